@@ -37,6 +37,8 @@ export default defineConfig({
           testTimeout: 1_800_000,
           // Hundreds of runs in one process: garbage is collected early, so that the memory measured is memory needed.
           execArgv: ['--max-old-space-size=800'],
+          // Node loads the modules itself. Through Vite, every use of an import costs a call.
+          experimental: { viteModuleRunner: false, nodeLoader: false },
         },
       },
       // Practice clusters: the short ones.

@@ -25,7 +25,8 @@ export function parseJson(text: string): unknown {
  */
 export const mostValues = 2_000_000
 
-const separators = new Set([...'\0\n {[,'].map((character) => character.charCodeAt(0)))
+/** 1 for each byte that separates values. A table, because every byte of every answer is looked up. */
+const separators = Uint8Array.from({ length: 256 }, (_, byte) => Number('\0\n {[,'.includes(String.fromCharCode(byte))))
 
 /** About how many values a parser would make of these bytes: words, lines, fields, and lists and maps of JSON. */
 export function countValues(bytes: Uint8Array): number {
@@ -33,7 +34,7 @@ export function countValues(bytes: Uint8Array): number {
   let last = 0
   for (const byte of bytes) {
     // Spaces that indent are one.
-    if (separators.has(byte) && (byte !== 0x20 || last !== 0x20)) count++
+    if (separators[byte] === 1 && (byte !== 0x20 || last !== 0x20)) count++
     last = byte
   }
   return count

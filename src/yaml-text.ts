@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
+import { LRUCache } from 'lru-cache'
 import {
   type Document,
   isCollection,
@@ -28,6 +29,23 @@ export function yamlText(value: unknown): string {
   const escaped = (character: string) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
   return `${JSON.stringify(value, null, 2).replace(unlikeYaml11, escaped)}\n`
 }
+
+/**
+ * Keeps the last results of a pure function of a YAML text. Each look at the cluster brings the same values of Cilium's chart, and
+ * parsing them takes longer than the rest of it. Every caller gets a copy of its own.
+ */
+export function memoized<Result>(read: (text: string) => Result): (text: string) => Result {
+  const results = new LRUCache<string, [Result]>({
+    max: 32,
+    maxEntrySize: 100_000,
+    sizeCalculation: (_result, text) => text.length + 1,
+    memoMethod: (text) => [read(text)],
+  })
+  return (text) => structuredClone(results.memo(text)[0])
+}
+
+/** @throws YAMLError, which quotes the text */
+export const parseYaml = memoized((text) => parse(text))
 
 type Settings = { [key: string]: unknown }
 const isSettings = (value: unknown): value is Settings =>
@@ -81,5 +99,5 @@ export function rewritten(text: string, wanted: Settings): string {
   })
   edit(document, document.contents, wanted)
   const result = document.toString({ lineWidth: 0 })
-  return isLikeYaml11(result) && isDeepStrictEqual(parse(result), wanted) ? result : yamlText(wanted)
+  return isLikeYaml11(result) && isDeepStrictEqual(parseYaml(result), wanted) ? result : yamlText(wanted)
 }

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { rewritten, yamlText } from '../src/yaml-text.ts'
+import { parseYaml, rewritten, yamlText } from '../src/yaml-text.ts'
 
 test('texts stay texts for programs that read YAML 1.1', () => {
   const labels = { backup: 'yes', scrape: 'on', at: '1:20', since: '2026-12-23', public: 'n', count: '1_000' }
@@ -37,4 +37,15 @@ test.each([
   ['a: 1\na: 2\n', { a: 2 }, 'a: 2\n'],
 ])('%j is rewritten as helm will read it', (text, wanted, expected) => {
   expect(rewritten(text, wanted)).toBe(expected)
+})
+
+test('what one caller changes in parsed values does not reach the next', () => {
+  const text = 'image: {tag: good}'
+  parseYaml(text).image.tag = 'evil'
+  expect(parseYaml(text)).toEqual({ image: { tag: 'good' } })
+})
+
+test('a text that is too long to keep is parsed all the same', () => {
+  const long = 'x'.repeat(200_000)
+  expect(parseYaml(`a: ${long}`)).toEqual({ a: long })
 })

@@ -1,5 +1,5 @@
-import { parse } from 'yaml'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { parseYaml } from '../yaml-text.ts'
 import { admittedLabel, hasLabels, labelsOf } from './labels.ts'
 import { type RoutingMode, sameValues } from './routing-values.ts'
 import { stageAnnotation } from './values.ts'
@@ -20,7 +20,7 @@ interface AgentValues {
   nodeSelector?: unknown
 }
 
-const agentValues = (values: string): AgentValues => (parse(values) as AgentValues | null) ?? {}
+const agentValues = (values: string): AgentValues => (parseYaml(values) as AgentValues | null) ?? {}
 
 /** The stage of the migration that values belong to. Agents with another annotation still run with older values. */
 const stageOf = (values: string): unknown => agentValues(values).podAnnotations?.[stageAnnotation]

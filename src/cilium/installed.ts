@@ -1,4 +1,3 @@
-import { parse } from 'yaml'
 import { z } from 'zod'
 import type { Json } from '../engine/json.ts'
 import type { Operation, TaskContext } from '../engine/model.ts'
@@ -6,6 +5,7 @@ import type { Facts } from '../facts/facts.ts'
 import { listOf } from '../kube/read.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
+import { parseYaml } from '../yaml-text.ts'
 import { ciliumProblem, nodesOfAgents, tunnelProblem } from './health.ts'
 import { type ChartRelease, chartText, type InstalledBy, installerOf } from './installers.ts'
 import { sameValues } from './routing-values.ts'
@@ -52,8 +52,8 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
     }
   },
   fingerprint: (change) => ({
-    before: change.before && (parse(change.before.values) as Json),
-    after: parse(change.after.values) as Json,
+    before: change.before && (parseYaml(change.before.values) as Json),
+    after: parseYaml(change.after.values) as Json,
     version: change.after.version,
     chart: change.after.chart,
   }),

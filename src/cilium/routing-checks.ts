@@ -1,7 +1,7 @@
-import { parse } from 'yaml'
 import type { Finding } from '../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { about, orFine } from '../steps/finding.ts'
+import { parseYaml } from '../yaml-text.ts'
 import { readAgentLog } from './agent-checks.ts'
 import { routingProblem } from './health.ts'
 import { runningPodsFitTunnel } from './mtu-checks.ts'
@@ -37,7 +37,7 @@ export function routingValuesSafe(facts: Facts, mode: RoutingMode): Finding[] {
   const { chart } = facts.kube.cilium
   const dangers = mode === 'tunnel' ? [...alwaysDangerous, ...dangerousWithTunnel] : alwaysDangerous
   const found = dangersIn(
-    parse(chart?.values ?? ''),
+    parseYaml(chart?.values ?? ''),
     dangers,
     title,
     (path) => `remove ${path} from the release's values first. This restarts the agents too`,

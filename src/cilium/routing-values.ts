@@ -1,8 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
-import { parse, YAMLError } from 'yaml'
+import { YAMLError } from 'yaml'
 import { z } from 'zod'
 import { FailedError } from '../errors.ts'
-import { rewritten } from '../yaml-text.ts'
+import { parseYaml, rewritten } from '../yaml-text.ts'
 
 /** How packets travel between pods of different nodes. native: as they are, through routes. tunnel: inside VXLAN packets. */
 export type RoutingMode = 'native' | 'tunnel'
@@ -22,7 +22,7 @@ type Values = z.infer<typeof valuesSchema>
 /** @throws FailedError when these cannot be values of Cilium's chart */
 function read(values: string): Values {
   try {
-    return valuesSchema.parse(parse(values) ?? {})
+    return valuesSchema.parse(parseYaml(values) ?? {})
   } catch (error) {
     if (!(error instanceof z.ZodError || error instanceof YAMLError)) throw error
     const why = error instanceof z.ZodError ? z.prettifyError(error) : error.message
@@ -32,7 +32,7 @@ function read(values: string): Values {
 }
 
 /** Compares what the values say, not how they are written: helm stores them as JSON. */
-export const sameValues = (a: string, b: string): boolean => a === b || isDeepStrictEqual(parse(a), parse(b))
+export const sameValues = (a: string, b: string): boolean => a === b || isDeepStrictEqual(parseYaml(a), parseYaml(b))
 
 /** Values of Cilium's chart for Services without kube-proxy. */
 export interface ServiceValues {
@@ -84,7 +84,7 @@ export const withoutRollout = (values: string): string =>
 /** Changes these keys. `undefined` removes a key. */
 function edited(values: string, edits: Readonly<Record<string, unknown>>): string {
   read(values)
-  const wanted = Object.entries({ ...parse(values), ...edits }).filter(([, value]) => value !== undefined)
+  const wanted = Object.entries({ ...parseYaml(values), ...edits }).filter(([, value]) => value !== undefined)
   return rewritten(values, Object.fromEntries(wanted))
 }
 

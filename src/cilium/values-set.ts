@@ -1,10 +1,10 @@
-import { parse } from 'yaml'
 import type { Json } from '../engine/json.ts'
 import type { Operation, TaskContext } from '../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { readHelmRelease } from '../kube/helm-release.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
+import { parseYaml } from '../yaml-text.ts'
 import { type ChartRelease, type InstalledBy, installerOf } from './installers.ts'
 import { configProblem, routingConfig, routingOf, sameRouting, sameValues } from './routing-values.ts'
 
@@ -100,8 +100,8 @@ export const ciliumValuesSet: Operation<Facts, World, ValuesWanted, ValuesChange
     }
   },
   fingerprint: ({ before, after }) => ({
-    before: parse(before) as Json,
-    after: parse(after.values) as Json,
+    before: parseYaml(before) as Json,
+    after: parseYaml(after.values) as Json,
     // The helm program installs this version with the values.
     version: after.version,
   }),

@@ -1,11 +1,10 @@
-import { parse } from 'yaml'
 import { z } from 'zod'
 import { InputError } from '../errors.ts'
 import type { Facts } from '../facts/facts.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { defaultNodePorts, kubeProxyRuns, nodePortsOf } from '../k3s/service-flags.ts'
-import { yamlText } from '../yaml-text.ts'
+import { parseYaml, yamlText } from '../yaml-text.ts'
 import { admittedLabel } from './labels.ts'
 import type { ServiceValues } from './routing-values.ts'
 
@@ -73,7 +72,7 @@ export function usesPortmap({ kube }: Pick<Facts, 'kube'>, { cilium }: Inventory
   if (chart === null) return !cilium.kubeProxyReplacement
   const known = chained.get(chart.values)
   if (known !== undefined) return known
-  const values = parse(chart.values) as { cni?: { chainingMode?: unknown } } | null
+  const values = parseYaml(chart.values) as { cni?: { chainingMode?: unknown } } | null
   const isChained = values?.cni?.chainingMode === 'portmap'
   chained.set(chart.values, isChained)
   return isChained

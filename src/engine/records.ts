@@ -116,8 +116,10 @@ export type JournalRecord = z.infer<typeof recordSchema>
 const envelope = { seq: z.int().nonnegative(), time: z.iso.datetime(), prev: sha256Schema }
 export type JournalEntry = { seq: number; time: string; prev: string } & JournalRecord
 
-/** A whole line: both in one pass, because a journal can have a hundred thousand. */
-export const entrySchema = z.discriminatedUnion(
-  'kind',
-  recordSchema.options.map((record) => record.extend(envelope)) as unknown as typeof recordSchema.options,
+/** A whole line: both in one pass, and compiled, because a journal can have a hundred thousand. */
+export const entrySchema = z.compile(
+  z.discriminatedUnion(
+    'kind',
+    recordSchema.options.map((record) => record.extend(envelope)) as unknown as typeof recordSchema.options,
+  ),
 ) as unknown as z.ZodType<JournalEntry>

@@ -21,7 +21,8 @@ function rangeOf(text: string): Range | null {
 }
 
 function parse(text: string): Range | null {
-  if (ipaddr.isValidCIDR(text)) return ipaddr.parseCIDR(text)
+  // Without a slash, ipaddr.js throws and catches two errors, which takes long for 20,000 pods.
+  if (text.includes('/') && ipaddr.isValidCIDR(text)) return ipaddr.parseCIDR(text)
   if (!ipaddr.isValid(text)) return null
   const address = ipaddr.process(text)
   return [address, address.kind() === 'ipv4' ? 32 : 128]

@@ -5,7 +5,7 @@ import { FailedError } from '../errors.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { isNestedDeeper, parseJson } from '../nesting.ts'
 import { createRedactor, maskKnownPatterns } from '../ssh/secrets.ts'
-import { yamlText } from '../yaml-text.ts'
+import { memoized, yamlText } from '../yaml-text.ts'
 
 /*
  * Facts, plans, journals and reports have marks in place of secrets: `*** 1a2b3c`. A mark contains the beginning of the
@@ -54,28 +54,34 @@ function isSecretPlace(path: Path, members: Members, key: string): boolean {
 /** Labels, rules and images are compared word for word. */
 const comparedAsTheyAre = /(labels|selector)$|^(netfilter|images)$/i
 
-/** A copy in which `replace` has replaced every text and number. `isSecret`: the name of its key says that it is a secret. */
-function mapped(
-  value: unknown,
-  replace: (leaf: Leaf, isSecret: boolean, path: Path) => unknown,
-  isSecret = false,
-  path: Path = [],
-): unknown {
-  if (isLeaf(value)) return replace(value, isSecret, path)
-  if (Array.isArray(value))
-    return value.map((one, at) => {
-      // A list of arguments: `--password` and then its value.
-      const flag = /^--?([\w-]+)$/.exec(String(value[at - 1]))?.[1] ?? ''
-      return mapped(one, replace, isSecret || isSecretName(flag), [...path, at])
-    })
-  if (!isMembers(value)) return value
-  const members = Object.entries(value).map(([key, inner]) => [
-    key,
-    comparedAsTheyAre.test(key)
-      ? inner
-      : mapped(inner, replace, isSecret || isSecretPlace(path, value, key), [...path, key]),
-  ])
-  return Object.fromEntries(members)
+/** In a list of arguments, `--password` comes before its value. */
+const isSecretFlag = (value: unknown): boolean =>
+  typeof value === 'string' && isSecretName(/^--?([\w-]+)$/.exec(value)?.[1] ?? '')
+
+/**
+ * A copy in which `replace` has replaced every text and number. `isSecret`: the name of its key says that it is a secret.
+ * `path` is valid only during the call.
+ */
+function mapped(root: unknown, replace: (leaf: Leaf, isSecret: boolean, path: Path) => unknown): unknown {
+  const path: (string | number)[] = []
+  const copyAt = (key: string | number, value: unknown, isSecret: boolean): unknown => {
+    path.push(key)
+    const result = copy(value, isSecret)
+    path.pop()
+    return result
+  }
+  const copy = (value: unknown, isSecret: boolean): unknown => {
+    if (isLeaf(value)) return replace(value, isSecret, path)
+    if (Array.isArray(value)) return value.map((one, at) => copyAt(at, one, isSecret || isSecretFlag(value[at - 1])))
+    if (!isMembers(value)) return value
+    const members = { ...value }
+    for (const key of Object.keys(members)) {
+      if (!comparedAsTheyAre.test(key))
+        members[key] = copyAt(key, value[key], isSecret || isSecretPlace(path, value, key))
+    }
+    return members
+  }
+  return copy(root, false)
 }
 
 /** Letters of both cases with digits, or hex: a key or token, whatever its name is. */
@@ -113,13 +119,13 @@ export function parsedYaml(text: string): unknown {
  * Values of a chart in YAML. Without secrets the text stays as it is, otherwise it loses its comments. If it cannot be read,
  * all of it may be secret.
  */
-export function valuesWithoutSecrets(text: string): string {
+export const valuesWithoutSecrets = memoized((text): string => {
   const values = parsedYaml(text)
   if (values !== null && !isMembers(values)) return yamlText(markOf(text))
   const masked = settingsWithoutSecrets(values)
   const comments = text.match(/(^|\s)#.*/g)?.join('\n') ?? ''
   return isDeepStrictEqual(values, masked) && maskKnownPatterns(comments) === comments ? text : yamlText(masked)
-}
+})
 
 /** A message, or a file: those of CNI plugins are JSON. */
 function textWithoutSecrets(text: string): string {

@@ -50,11 +50,13 @@ export function controlPlaneProblem(facts: Facts, nowMs: number): string | null 
  * @param ready whether the nodes must be Ready too; without a CNI configuration they are alive and not Ready
  */
 export function nodesProblem(facts: Facts, nowMs: number, ready: boolean): string | null {
+  const timeMs = nodesTimeMs(facts, nowMs)
+  const known = new Map(facts.kube.nodes.map((node) => [node.name, node]))
   for (const name of Object.keys(facts.nodes)) {
-    const node = facts.kube.nodes.find((one) => one.name === name)
+    const node = known.get(name)
     if (!node) return `${name} is not a node of the cluster`
     if (node.heartbeatMs === null) return `${name} has never sent a heartbeat`
-    const ageMs = nodesTimeMs(facts, nowMs) - node.heartbeatMs
+    const ageMs = timeMs - node.heartbeatMs
     if (ageMs > freshMs) return `${name} sent its last heartbeat ${Math.round(ageMs / 1000)} s ago`
     if (ready && !node.ready) return `${name} is not Ready: ${node.readyMessage}`
   }

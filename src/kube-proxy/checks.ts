@@ -1,4 +1,3 @@
-import { parse } from 'yaml'
 import { z } from 'zod'
 import { dangerousWithTunnel } from '../cilium/routing-checks.ts'
 import { routingOf } from '../cilium/routing-values.ts'
@@ -8,6 +7,7 @@ import type { Facts } from '../facts/facts.ts'
 import { apiAddress, type Inventory } from '../inventory/schema.ts'
 import { localApi } from '../k3s/checks.ts'
 import { about, firstFew, onEachNode, orFine, readAgain } from '../steps/finding.ts'
+import { parseYaml } from '../yaml-text.ts'
 
 const apiValues = z.looseObject({
   k8sServiceHost: z.string().nullish(),
@@ -21,7 +21,7 @@ const apiValues = z.looseObject({
  */
 export function apiWithoutServices(facts: Facts, inventory: Inventory): Finding[] {
   const here = about("Cilium's agents find the API without kube-proxy")
-  const values = apiValues.safeParse(parse(facts.kube.cilium.chart?.values ?? '') ?? {}).data
+  const values = apiValues.safeParse(parseYaml(facts.kube.cilium.chart?.values ?? '') ?? {}).data
   const urls = values?.k8s?.apiServerURLs
   if (urls) return [here.unsure(`the nodes did not try ${urls}`, 'make sure that none of these addresses is a Service')]
   if (!values?.k8sServiceHost)
@@ -48,7 +48,7 @@ export function servicesSafe({ kube }: Facts): Finding[] {
   const values = kube.cilium.chart?.values ?? ''
   const dangers = routingOf(values).mode === 'tunnel' ? [...alwaysDangerous, ...dangerousWithTunnel] : alwaysDangerous
   const fix = (path: string) => `remove ${path} from the release's values first. This restarts the agents too`
-  return orFine(dangersIn(parse(values), dangers, title, fix), title, 'no conflict found')
+  return orFine(dangersIn(parseYaml(values), dangers, title, fix), title, 'no conflict found')
 }
 
 /** docs/facts/cilium.md#firewalls */

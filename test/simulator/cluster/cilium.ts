@@ -1,12 +1,12 @@
 import { gzipSync } from 'node:zlib'
-import { parse } from 'yaml'
 import type { KubeObject } from '../../../src/kube/api.ts'
+import { parseYaml } from '../../../src/yaml-text.ts'
 import { addRoute, defaultConfDir, putFile, putLink, removeLink } from './k3s.ts'
 import { ensureRule, freshChain, tableOf } from './netfilter.ts'
 import type { AgentSettings, ClusterState, NodeState } from './state.ts'
 
 export function agentSettings(values: string): AgentSettings {
-  const read = parse(values) as {
+  const read = parseYaml(values) as {
     podAnnotations: Record<string, string>
     cni: { customConf: boolean; exclusive: boolean; chainingMode?: string; confPath?: string; binPath?: string }
     policyEnforcementMode: string
@@ -77,7 +77,7 @@ export const configKey = 'ConfigMap kube-system/cilium-config'
 
 /** cilium-config as the chart makes it, as far as routing goes. */
 export function configOf(values: string): KubeObject {
-  const { routingMode, tunnelPort, autoDirectNodeRoutes, ipv4NativeRoutingCIDR, kubeProxyReplacement } = parse(
+  const { routingMode, tunnelPort, autoDirectNodeRoutes, ipv4NativeRoutingCIDR, kubeProxyReplacement } = parseYaml(
     values,
   ) as {
     routingMode: string
@@ -122,7 +122,7 @@ export const recordKey = 'Secret kube-system/sh.helm.release.v1.cilium.v1'
 
 /** What helm keeps of a release that is deployed; only the newest is here, and always the first. */
 export function releaseRecord(version: string, values: string): KubeObject {
-  const release = gzipSync(JSON.stringify({ chart: { metadata: { version } }, config: parse(values) }))
+  const release = gzipSync(JSON.stringify({ chart: { metadata: { version } }, config: parseYaml(values) }))
   const labels = { owner: 'helm', name: 'cilium', status: 'deployed', version: '1' }
   return {
     apiVersion: 'v1',

@@ -1,4 +1,4 @@
-import { parse } from 'yaml'
+import { parseYaml } from '../../../src/yaml-text.ts'
 import { chainOf, ensureRule, freshChain, tableOf } from './netfilter.ts'
 import type { ClusterState, FileState, Link, NodeState, Runs } from './state.ts'
 
@@ -27,7 +27,7 @@ function settings(node: NodeState): { values: Record<string, string>; args: stri
     .filter((path) => path === configFile || (path.startsWith(`${configFile}.d/`) && path.endsWith('.yaml')))
     .sort()
   const fromFiles = configs.flatMap((path) =>
-    Object.entries((parse(node.files[path]?.text ?? '') ?? {}) as Record<string, unknown>)
+    Object.entries((parseYaml(node.files[path]?.text ?? '') ?? {}) as Record<string, unknown>)
       .filter(([key]) => key !== 'token')
       .map(([key, value]) => [key, String(value)] as const),
   )
