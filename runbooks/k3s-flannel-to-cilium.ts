@@ -38,6 +38,7 @@ import {
   waitForClusterOnRollback,
 } from '../src/k3s/steps.ts'
 import { serveServicesOnRollback } from '../src/kube-proxy/stale-refusals.ts'
+import { admitNobodyOnRollback, admitPodsOnRollback } from '../src/kube-router/admitted.ts'
 import { removeKubeRouterRules } from '../src/kube-router/steps.ts'
 import { movePodsBackOnRollback, recreatePods, resumeJobs, suspendJobs } from '../src/pods/steps.ts'
 import { correctPolicies } from '../src/policies/corrected.ts'
@@ -71,6 +72,7 @@ const staged = (inventory: Inventory) => [
     seedCniConfig(inventory),
   ]),
   phase('stop', 'Stop K3s', [
+    admitNobodyOnRollback,
     movePodsBackOnRollback,
     waitForClusterOnRollback(flannelOff),
     stopAgents(inventory, flannelOff),
@@ -83,7 +85,7 @@ const staged = (inventory: Inventory) => [
     startAgents(inventory, flannelOff),
     nodesAlive(flannelOff, true),
   ]),
-  phase('pods', 'Move the pods', [removeKubeRouterRules, recreatePods(inventory, 20_000)]),
+  phase('pods', 'Move the pods', [admitPodsOnRollback, removeKubeRouterRules, recreatePods(inventory, 20_000)]),
   phase('clean', 'Clean', [removeFlannelRules, removeFlannel]),
   ...closing(inventory),
 ]

@@ -1,6 +1,7 @@
 import { ciliumNetworks } from '../cni/files.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { NodeFacts } from '../facts/facts.ts'
+import { admitChainRules } from './admit-chain.ts'
 import { egressChainRules } from './egress-chain.ts'
 import { rulesetNames } from './facts.ts'
 import { type IpSet, isCiliumSet, isKubeRouterSet } from './ipset.ts'
@@ -30,7 +31,8 @@ export interface Owner {
 const noSet = (): boolean => false
 
 export const owners: Readonly<Record<OwnerName, Owner>> = {
-  'kube-router': { finders: () => [kubeRouterRules], ownsSet: isKubeRouterSet },
+  // What migrate adds to its rules goes with them.
+  'kube-router': { finders: () => [kubeRouterRules, admitChainRules], ownsSet: isKubeRouterSet },
   // In iptables mode it has no sets.
   'kube-proxy': { finders: () => [kubeProxyRules], ownsSet: noSet },
   cilium: { finders: () => [ciliumRules], ownsSet: isCiliumSet },

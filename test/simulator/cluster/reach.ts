@@ -45,13 +45,20 @@ function isConnected(from: End, to: End): boolean {
   return ways.every((way) => way === 'native' || (way === 'tunnel' && isTunnelled))
 }
 
+/** Whether a rule gives kube-router's mark to what this node sends through flannel's tunnel. */
+const isMarked = (sender: NodeState, to: End): boolean =>
+  networkOf(to) === 'flannel' &&
+  tableOf(to.node, 'mangle').chains.some(({ rules }) =>
+    rules.includes(`-s 10.42.${sender.index}.0/32 -j MARK --set-xmark 0x10000/0x10000`),
+  )
+
 /** In the simulated clusters a policy with a rule admits the pods of its own namespace; one without admits nobody. */
 function admits(state: ClusterState, from: End, to: End, pod: PodState): boolean {
   const own = policiesOf(state).filter((policy) => selects(policy, pod))
   if (own.length === 0) return true
   if (from.pod === null) return true
   // The node's own address is always let in; another node's is no pod's.
-  if (crosses(from, to)) return from.node === to.node
+  if (crosses(from, to)) return from.node === to.node || isMarked(from.node, to)
   return own.some(
     (policy) => (policy.spec as PolicySpec).ingress.length > 0 && policy.metadata.namespace === from.pod?.namespace,
   )
