@@ -31,6 +31,10 @@ export function etcdProblem(facts: Facts): string | null {
   return null
 }
 
+/** When a controller of the system last renewed its lease, by its node's clock. null: never. */
+export const leaseRenewedMs = ({ leases }: Facts['kube'], name: string): number | null =>
+  leases.find((one) => one.namespace === 'kube-system' && one.name === name)?.renewMs ?? null
+
 /**
  * Why the control plane is not healthy, or null. Healthy: the API answers, and its controllers renew their leases.
  * @param nowMs this machine's clock when the facts were read
@@ -38,9 +42,8 @@ export function etcdProblem(facts: Facts): string | null {
 export function controlPlaneProblem(facts: Facts, nowMs: number): string | null {
   if (!facts.kube.reachable) return `the API does not answer: ${facts.kube.error ?? 'no reason given'}`
   for (const name of ['kube-controller-manager', 'kube-scheduler']) {
-    const lease = facts.kube.leases.find((one) => one.namespace === 'kube-system' && one.name === name)
-    if (!lease?.renewMs || nodesTimeMs(facts, nowMs) - lease.renewMs > freshMs)
-      return `no server renews the lease ${name} yet`
+    const renewMs = leaseRenewedMs(facts.kube, name)
+    if (!renewMs || nodesTimeMs(facts, nowMs) - renewMs > freshMs) return `no server renews the lease ${name} yet`
   }
   return null
 }

@@ -60,7 +60,7 @@ export function rollingFlags(
     targets,
     risk,
     membersUp: members(role),
-    takesMs: 20_000,
+    takesMs: 35_000,
   })
   return [
     // Rollback goes through these in reverse: files, servers, agents.

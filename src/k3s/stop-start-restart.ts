@@ -6,7 +6,7 @@ import { mustRun } from '../ssh/run.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
-import { clusterProblem, etcdProblem } from './cluster-health.ts'
+import { clusterProblem, etcdProblem, leaseRenewedMs } from './cluster-health.ts'
 import { runsFlannel, withFlannel } from './facts.ts'
 import { flagsInForce } from './flag-checks.ts'
 import { etcdRuns, startingServers, startsAfter } from './start-order.ts'
@@ -203,6 +203,28 @@ async function waitForRestart(world: World, target: string, change: RestartChang
     const facts = await world.look(['unit', 'etcd', 'kube', 'k3s'])
     return restartProblem(facts, target, change) ?? clusterProblem(facts, world.clock.nowMs())
   })
+  await waitForNewLeases(world, target, task)
+}
+
+/**
+ * When K3s is active, its leases still look fresh, but they are the old process's. Soon after its first heartbeat, the new kubelet
+ * reports pods as not ready for a moment. A node whose K3s stops just then refuses their Services until it is back. So this waits for
+ * the second heartbeat, and for the controller that updates Services (docs/facts/k3s.md#ready-is-stale-after-a-restart).
+ */
+async function waitForNewLeases(world: World, target: string, task: TaskContext): Promise<void> {
+  // The first time in each may be the old process's.
+  const [heartbeats, renewals] = [new Set<number>(), new Set<number>()]
+  const problem = async () => {
+    const { kube } = await world.look(['kube'])
+    const heartbeatMs = kube.nodes.find(({ name }) => name === target)?.heartbeatMs
+    const renewMs = leaseRenewedMs(kube, 'kube-controller-manager')
+    if (!heartbeatMs || !renewMs) return kube.error ?? 'the API has no lease of it'
+    heartbeats.add(heartbeatMs)
+    renewals.add(renewMs)
+    if (heartbeats.size < 3) return `${heartbeats.size - 1} of 2 heartbeats since the restart`
+    return renewals.size < 2 ? 'no server runs the controller manager yet' : null
+  }
+  await waitFor(world, task, `${target} to report its pods`, problem, 2_000)
 }
 
 /** Always a change, because on an agent nothing shows whether K3s was restarted since the flags changed. */

@@ -82,8 +82,9 @@ test('no server is restarted before every etcd member votes and is connected to 
   expect(shown).toEqual([expect.stringContaining('etcd on s3 is connected to 1 of 2 peers')])
 })
 
-test('a restart is complete when a new process runs with the right flags, and the cluster is healthy', async () => {
+test('a restart is complete when a new process runs with the right flags, the cluster is healthy, and leases are new', async () => {
   const { api, world, shown, task, s2, etcd, change } = onS2()
+  const heartbeat = (name: string) => () => Object.assign(api.node(name), { heartbeatMs: world.clock.nowMs() })
   const looks = [
     () => {},
     () => Object.assign(s2.unit, { mainPid: 0, activeState: 'activating', subState: 'start' }),
@@ -96,6 +97,13 @@ test('a restart is complete when a new process runs with the right flags, and th
       etcd.isLearner = true
     },
     () => Object.assign(etcd, { isLearner: false }),
+    () => {},
+    heartbeat('s1'),
+    heartbeat('s2'),
+    heartbeat('s2'),
+    () => {
+      for (const lease of api.facts.kube.leases) lease.renewMs = world.clock.nowMs()
+    },
   ]
   api.onLook = () => looks.shift()?.()
   await k3sRestarted.verify(world, 's2', change, task)
@@ -104,6 +112,10 @@ test('a restart is complete when a new process runs with the right flags, and th
     expect.stringContaining('k3s is activating (start)'),
     expect.stringContaining('it still runs without flannel'),
     expect.stringContaining('etcd on s3 is a learner'),
+    expect.stringContaining('0 of 2 heartbeats'),
+    expect.stringContaining('0 of 2 heartbeats'),
+    expect.stringContaining('1 of 2 heartbeats'),
+    expect.stringContaining('no server runs the controller manager yet'),
   ])
 })
 
