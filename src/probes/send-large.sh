@@ -11,8 +11,9 @@ attempt() {
   local padding inode left
   exec 2>/dev/null
   exec 3<>"/dev/tcp/$2/$3" || { printf '%s\tunknown\n' "$1"; return; }
-  printf -v padding '%05800d' 0
-  printf 'GET /?%s HTTP/1.0\r\n\r\n' "$padding" >&3 || { printf '%s\tunknown\n' "$1"; return; }
+  printf -v padding '%05994d' 0
+  # The line has no end, so a web server waits. After an answer it may reset the connection, and then nothing is known.
+  printf 'GET /?%s' "$padding" >&3 || { printf '%s\tunknown\n' "$1"; return; }
   inode=$(readlink "/proc/$BASHPID/fd/3")
   inode=${inode#socket:[}
   inode=${inode%]}
