@@ -4,6 +4,7 @@ import { clusterFamilies, nodeFamilies } from '../collect/schema.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
 import type { Clock, FactsReader, Plan } from '../engine/model.ts'
 import type { RunContext } from '../engine/session.ts'
+import { MigrateError } from '../errors.ts'
 import type { Facts } from '../facts/facts.ts'
 import { networkGuards } from '../guard/network-guards.ts'
 import type { Inventory } from '../inventory/schema.ts'
@@ -76,9 +77,30 @@ interface RunParts
     Pick<Context, 'runId' | 'initialFacts' | 'journal' | 'records' | 'reader' | 'operator' | 'interrupts' | 'emit'> {
   plan: Plan
   backups: World['backups']
-  /** @param look reads where pods and Services are now */
   probe: OutageProbe
   locks: Omit<LockOptions, 'places'> & { local: LockPlace }
+}
+
+/**
+ * A process that resumes knows the sandboxes of most nodes only from the plan. The probe would try pods that have moved since at their
+ * old addresses, and report outages that never were. So its first `follow` reads these nodes.
+ */
+function withFreshSandboxes(probe: OutageProbe, look: World['look'], planned: Facts): OutageProbe {
+  let isFirst = true
+  return {
+    ...probe,
+    async follow(runId, facts) {
+      const isUnread = (name: string) => facts.nodes[name]?.sandboxes === planned.nodes[name]?.sandboxes
+      const unread = isFirst ? Object.keys(facts.nodes).filter(isUnread) : []
+      isFirst = false
+      try {
+        await probe.follow(runId, unread.length === 0 ? facts : await look(['sandboxes'], unread))
+      } catch (error) {
+        // The pods move, even if that is not measured.
+        if (!(error instanceof MigrateError)) throw error
+      }
+    },
+  }
 }
 
 /** Everything that the engine needs for one run. */
@@ -105,7 +127,7 @@ export function openRun(parts: RunParts): Context {
       backups,
       clock,
       guards: networkGuards(nodes),
-      probe,
+      probe: withFreshSandboxes(probe, look, parts.initialFacts),
     },
     locks: { ...lockOptions, places: lockPlaces(parts, local, runbook.unsettled !== undefined) },
   }
