@@ -21,6 +21,7 @@ import {
   seedCniConfig,
 } from '../src/cilium/install-steps.ts'
 import { everyPodOnCilium } from '../src/cilium/pod-checks.ts'
+import { reconnectAgents, reconnectAgentsOnRollback } from '../src/cilium/reconnect-steps.ts'
 import type { Runbook } from '../src/engine/model.ts'
 import { takeSnapshot } from '../src/etcd/snapshot.ts'
 import type { Facts } from '../src/facts/facts.ts'
@@ -74,6 +75,7 @@ const staged = (inventory: Inventory) => [
   phase('stop', 'Stop K3s', [
     admitNobodyOnRollback,
     movePodsBackOnRollback,
+    reconnectAgentsOnRollback,
     waitForClusterOnRollback(flannelOff),
     stopAgents(inventory, flannelOff),
     stopServers(inventory, flannelOff),
@@ -84,6 +86,7 @@ const staged = (inventory: Inventory) => [
     serversSettled(flannelOff),
     startAgents(inventory, flannelOff),
     nodesAlive(flannelOff, true),
+    reconnectAgents,
   ]),
   phase('pods', 'Move the pods', [admitPodsOnRollback, removeKubeRouterRules, recreatePods(inventory, 20_000)]),
   phase('clean', 'Clean', [removeFlannelRules, removeFlannel]),

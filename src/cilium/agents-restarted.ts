@@ -56,7 +56,7 @@ export const ciliumAgentsRestarted: Operation<Facts, World, AgentsWanted, Restar
 }
 
 /** Deletes the agents' pods all at once. The DaemonSet creates others, which read the present values. */
-async function deleteAgents(world: World, names: readonly string[]): Promise<void> {
+export async function deleteAgents(world: World, names: readonly string[]): Promise<void> {
   await Promise.all(names.map((name) => world.kube.delete({ apiVersion: 'v1', kind: 'Pod' }, name, 'kube-system')))
 }
 

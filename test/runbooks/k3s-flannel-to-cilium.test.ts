@@ -100,7 +100,7 @@ describe('guards', () => {
   it('stand wherever agents of Cilium start, and rules or links are removed', () => {
     const removals = ['kube-router-rules', 'flannel-rules', 'flannel-files']
     const others = ['cilium-on-the-rest', 'cilium-on-the-lifeboat']
-    expect(guardedIn('staged')).toEqual(['cilium-beside', ...others, ...removals, 'policies-on'])
+    expect(guardedIn('staged')).toEqual(['cilium-beside', ...others, 'cilium-reconnected', ...removals, 'policies-on'])
     expect(guardedIn('seed')).toEqual([...removals, 'cilium-carrying', ...others, 'policies-on'])
   })
 

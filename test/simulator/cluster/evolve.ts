@@ -232,7 +232,9 @@ function runAgent(state: ClusterState, node: NodeState): void {
   const routing = routingNow(state)
   if (routing === null) return
   const former = agents[node.name]
-  if (former === undefined) state.cilium.arrivals.push({ node: node.name, after: Object.keys(agents) })
+  // While a deleted pod is replaced, Cilium's programs stay on the node.
+  if (!(node.name in state.cilium.enforcing))
+    state.cilium.arrivals.push({ node: node.name, after: Object.keys(agents) })
   const settings = settingsOn(state, node, release.settings)
   const isNew = former?.template !== settings.template
   startAgent(state, node, settings, routing)

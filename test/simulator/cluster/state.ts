@@ -248,7 +248,7 @@ export interface AgentState extends Pick<AgentSettings, 'stage' | 'template'> {
 export interface CiliumState {
   /** What helm applied last. Its ConfigMap is among the objects. */
   release: { version: string; values: string; settings: AgentSettings } | null
-  /** Nodes to which an agent came that had none, one after the other, and where Cilium ran by then. */
+  /** Nodes to which Cilium came, one after the other, and where Cilium ran by then. */
   arrivals: { node: string; after: string[] }[]
   /** Somebody deleted the DaemonSet of the release. */
   withoutAgents: boolean
