@@ -1,11 +1,14 @@
 /**
- * Measures how long a migration and its rollback interrupt a practice cluster of three servers, beside a plain restart of K3s (docs/measurements.md). Run it as root: npm run bench:outage. A number says how often each is done. With
- * REAL_K3S and the others that `npm run test:real` takes, the cluster is a real K3s, and the move is also made by hand.
+ * Measures how long a migration and its rollback interrupt a practice cluster, beside a plain restart of K3s and a move by hand
+ * (docs/measurements.md). Each run gets a new cluster: a real K3s with REAL_K3S and the others that `npm run test:real` takes.
+ * Run it as root: npm run bench:outage -- [--times 1] [--servers 3] [--agents 0] [staged] [open] [closed] [by-hand]
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { parseArgs } from 'node:util'
+import { z } from 'zod'
 import type { Lab } from '../src/lab/lab.ts'
 import { readRecordedAttempts } from '../src/probes/outage-probe.ts'
 import { outagesOf } from '../src/probes/outages.ts'
@@ -13,17 +16,10 @@ import { table } from '../src/report/table.ts'
 import { ciliumByHand } from '../test/lab/support/cilium-by-hand.ts'
 import { restartK3s, watchControlPlane } from '../test/lab/support/control-plane.ts'
 import { quietLab, takeDown } from '../test/lab/support/fresh-lab.ts'
-import { migrateUntil, mustMigrate } from '../test/lab/support/migrate.ts'
+import { mustMigrate } from '../test/lab/support/migrate.ts'
 import { journalFile } from '../test/lab/support/migrate-while.ts'
 import { sshConfig } from './support/bench-lab.ts'
 
-const name = 'bench'
-const live = ['--runbook', 'k3s-flannel-to-cilium-live', '--policies']
-const ways = [
-  ['all at once', []],
-  ['node by node, policies open', [...live, 'open']],
-  ['node by node, policies closed', [...live, 'closed']],
-] as const
 const byHand = join(import.meta.dirname, 'support/by-hand')
 
 const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`
@@ -47,7 +43,12 @@ async function measure(what: string, lab: Lab, work: () => Promise<unknown>, pro
     ({ id, workedAtFirst }) => workedAtFirst && !id.includes('service:default/kubernetes'),
   )
   const isService = ({ id }: { id: string }) => />(service|dns):/.test(id)
-  const longest = (some: typeof pairs) => seconds(Math.max(0, ...some.map(({ longestMs }) => longestMs)))
+  const longest = (some: typeof pairs) => {
+    const outages = some.flatMap((pair) => pair.outages)
+    const ended = outages.filter(({ endMs }) => endMs !== null).map(({ lengthMs }) => lengthMs)
+    const notBack = outages.length - ended.length
+    return `${seconds(Math.max(0, ...ended))}${notBack > 0 ? `, ${notBack} not back` : ''}`
+  }
   const ofPods = pairs.filter((pair) => !isService(pair))
   tell([what, longest(ofPods), longest(pairs.filter(isService)), seconds(awayMs), seconds(totalMs)])
 }
@@ -74,29 +75,48 @@ async function whileWatching(lab: Lab, folder: string, work: () => Promise<void>
   if (code !== 0) throw new Error(`the connections were not watched to the end: ${code}`)
 }
 
-const times = Number(process.argv[2] ?? 1)
-const lab = await quietLab({ name, servers: 3, agents: 0 })
-try {
+function measureCommand(what: string, lab: Lab, ...args: string[]): Promise<void> {
   const newestRun = () => join(dirname(journalFile(lab) ?? ''), 'probe')
-  for (let time = 0; time < times; time++) {
-    for (const [way, chosen] of ways) {
-      await measure(way, lab, () => mustMigrate(lab, 'run', '--yes', ...chosen), newestRun)
-      await measure(`${way}: rollback`, lab, () => mustMigrate(lab, 'rollback', '--yes'), newestRun)
-    }
-  }
-  // Cilium runs beside flannel, as when a move stops K3s: its pods must start too.
-  await migrateUntil(lab, 'step.afterCheckpoint:cilium-carries-nothing', 'run', '--yes')
-  const startedMs = Date.now()
-  const { awayMs } = await restartK3s(lab)
-  tell(['restart of K3s on all servers', '-', '-', seconds(awayMs), seconds(Date.now() - startedMs)])
-  await mustMigrate(lab, 'rollback', '--yes')
-  if (process.env.REAL_K3S) {
+  return measure(what, lab, () => mustMigrate(lab, ...args, '--yes'), newestRun)
+}
+
+const live = ['run', '--runbook', 'k3s-flannel-to-cilium-live', '--policies']
+const ways = {
+  async staged(lab: Lab) {
+    await measureCommand('all at once', lab, 'run')
+    // With Cilium installed, as when a move stops K3s.
+    const { awayMs } = await restartK3s(lab)
+    tell(['restart of K3s on all nodes', '-', '-', seconds(awayMs), '-'])
+    await measureCommand('rollback', lab, 'rollback')
+  },
+  open: (lab: Lab) => measureCommand('node by node, policies open', lab, ...live, 'open'),
+  closed: (lab: Lab) => measureCommand('node by node, policies closed', lab, ...live, 'closed'),
+  async 'by-hand'(lab: Lab) {
     const folder = `${lab.stateDir}/by-hand`
     const move = () => whileWatching(lab, folder, () => moveByHand(lab, folder))
     await measure('by hand', lab, move, () => folder)
+  },
+}
+
+const count = (usual: string) => ({ type: 'string', default: usual }) as const
+const options = { times: count('1'), servers: count('3'), agents: count('0') }
+const { values, positionals } = parseArgs({ options, allowPositionals: true })
+const whole = z.coerce.number().int().min(0)
+const { times, ...size } = z.object({ times: whole, servers: whole, agents: whole }).parse(values)
+const way = z.enum(['staged', 'open', 'closed', 'by-hand'])
+// The imitation lacks commands of kubectl that the move by hand uses.
+const possible = process.env.REAL_K3S ? way : way.exclude(['by-hand'])
+const chosen = z.array(possible).parse(positionals.length > 0 ? positionals : possible.options)
+
+for (let time = 0; time < times; time++) {
+  for (const one of chosen) {
+    const name = `bench-${one}`
+    try {
+      await ways[one](await quietLab({ name, ...size }))
+    } finally {
+      await takeDown(name)
+    }
   }
-} finally {
-  await takeDown(name)
 }
 const head = ['', 'longest outage of a pair of pods', 'DNS and Services', 'control plane away', 'whole run']
 process.stdout.write(`${table([head, ...rows], 120).join('\n')}\n`)

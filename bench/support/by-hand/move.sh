@@ -1,6 +1,6 @@
 #!/bin/sh
 # A move as somebody makes it for one evening: five-steps.sh, then Cilium, then new pods. Cilium's HelmChart comes on stdin.
-# $1: ssh's configuration   others: addresses of the servers
+# $1: ssh's configuration   others: addresses of the nodes, a server first
 set -eu
 config=$1 first=$2
 chart=$(cat)

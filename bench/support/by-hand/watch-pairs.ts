@@ -18,32 +18,27 @@ process.stdin.on('end', () => {
 })
 process.stdin.resume()
 
-/** A controller gives its new pods new names. Here they get those of the pods that they replace. */
+/** A controller gives its new pods new names. Here they take the place of the old ones, also while those are still ending. */
 function underOldNames(facts: Facts, before: Facts): Facts {
-  const now = new Set(facts.kube.pods.map(podName))
   const known = new Set(before.kube.pods.map(podName))
-  const gone = Map.groupBy(
-    before.kube.pods.filter((pod) => !now.has(podName(pod))),
-    ({ namespace, owner }) => `${namespace} ${owner}`,
-  )
+  const left = new Set(before.kube.pods)
   const oldNames = new Map<string, string>()
-  for (const pod of facts.kube.pods.filter((one) => !known.has(podName(one)))) {
-    const replaced = gone.get(`${pod.namespace} ${pod.owner}`)?.shift()
-    if (replaced) oldNames.set(podName(pod), replaced.name)
+  for (const pod of facts.kube.pods.filter((one) => one.ready && !known.has(podName(one)))) {
+    const alike = [...left].filter(({ namespace, owner }) => namespace === pod.namespace && owner === pod.owner)
+    const replaced = alike.find(({ node }) => node === pod.node) ?? alike[0]
+    if (!replaced) continue
+    left.delete(replaced)
+    oldNames.set(podName(pod), replaced.name)
   }
-  const renamed = <Named extends { namespace: string; name: string }>(one: Named): Named => ({
-    ...one,
-    name: oldNames.get(podName(one)) ?? one.name,
-  })
-  const nodes = Object.entries(facts.nodes).map(([name, node]) => {
-    const sandboxes = node.sandboxes?.map(renamed)
-    return [name, { ...node, ...(sandboxes === undefined ? {} : { sandboxes }) }] as const
-  })
-  return {
-    ...facts,
-    kube: { ...facts.kube, pods: facts.kube.pods.map(renamed) },
-    nodes: Object.fromEntries(nodes),
-  }
+  const gone = known.difference(new Set([...left].map(podName)))
+  const renamed = <Named extends { namespace: string; name: string }>(all: readonly Named[]): Named[] =>
+    all
+      .filter((one) => !gone.has(podName(one)))
+      .map((one) => ({ ...one, name: oldNames.get(podName(one)) ?? one.name }))
+  const nodes = Object.entries(facts.nodes).map(
+    ([name, node]) => [name, { ...node, sandboxes: node.sandboxes && renamed(node.sandboxes) }] as const,
+  )
+  return { ...facts, kube: { ...facts.kube, pods: renamed(facts.kube.pods) }, nodes: Object.fromEntries(nodes) }
 }
 
 const inventory = loadInventory(inventoryFile, { checkFiles: true })
@@ -58,7 +53,8 @@ const probe = outageProbe({
 })
 await probe.start(run, before)
 process.stdout.write('begun\n')
-while (!ended) {
+// Some rounds more, so that the last pods are tried too.
+for (let rounds = 5; rounds > 0; rounds -= Number(ended)) {
   await sleep(2_000)
   await probe.follow(run, underOldNames(await look(before), before))
 }

@@ -1,4 +1,5 @@
 import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { z } from 'zod'
@@ -29,6 +30,7 @@ export async function watchControlPlane(lab: Lab): Promise<{ stop(): Promise<Wat
   const parts: Buffer[] = []
   child.stdout.on('data', (part: Buffer) => parts.push(part))
   const ended = new Promise<void>((resolve) => child.on('close', () => resolve()))
+  await Promise.race([once(child.stdout, 'data'), ended])
   return {
     async stop() {
       child.stdin.end()

@@ -1,6 +1,7 @@
 /**
  * Run on the operator's side of a lab until its stdin ends: asks every server five times a second whether it is ready, and
- * then prints, as JSON, the times in which none was. Arguments: a file with a kubeconfig, the servers' addresses.
+ * then prints, as JSON, the times in which none was. An empty line says that it has begun.
+ * Arguments: a file with a kubeconfig, the servers' addresses.
  */
 import { readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -24,6 +25,7 @@ while (!ended) {
   const atMs = Date.now()
   const answers = await Promise.all(addresses.map((address) => get(address, '/readyz', 1_000)))
   looks += 1
+  if (looks === 1) process.stdout.write('\n')
   if (answers.some((answer) => answer === 'ok')) {
     if (gone) away.push({ startMs: lastThereMs, endMs: atMs })
     gone = false
