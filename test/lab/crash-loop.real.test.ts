@@ -36,6 +36,8 @@ test('cilium-crashloop-recovery removes a Cilium that fails beside flannel, whil
   await waitUntil({ waitingFor, timeoutMs: 300_000, everyMs: 2_000 }, async () =>
     (await onNode(lab, 's1', 'ip -o link show cilium_vxlan 2>&1 || :')).includes('state DOWN') ? true : undefined,
   )
+  // The tunnel fails before the agents are ready. Ready agents are the hard case: only the tunnel tells.
+  await onNode(lab, 's1', 'k3s kubectl -n kube-system rollout status daemonset/cilium --timeout=300s')
   expect(await mustMigrate(lab, 'preflight', '--json', ...recovery)).toMatch(/cilium_vxlan is DOWN on/)
   await power(name, 'a1', 'off')
   expect(await mustMigrate(lab, 'plan', ...recovery)).toMatch(/a1 .*\n +the node is silent/)

@@ -30,7 +30,7 @@ function underOldNames(facts: Facts, before: Facts): Facts {
     left.delete(replaced)
     oldNames.set(podName(pod), replaced.name)
   }
-  const gone = known.difference(new Set([...left].map(podName)))
+  const gone = new Set(before.kube.pods.filter((pod) => !left.has(pod)).map(podName))
   const renamed = <Named extends { namespace: string; name: string }>(all: readonly Named[]): Named[] =>
     all
       .filter((one) => !gone.has(podName(one)))
