@@ -70,6 +70,7 @@ echo "after: $(refused 10.42.1.0)"
       ['unshare', '--net', 'sh'],
     )
     expect(stderr).toBe('')
-    expect(stdout.split('\n').slice(0, 4)).toEqual(['before: 1', 'admitted: 0', 'another: 1', 'after: 1'])
+    // TCP sends its SYN again after a second, so one attempt can count twice.
+    expect(stdout).toMatch(/^before: [1-9]\nadmitted: 0\nanother: [1-9]\nafter: [1-9]\n/)
   },
 )
