@@ -120,7 +120,7 @@ const giveToCilium = ({ nodes, number, total, policies }: Wave): Change =>
 /** Measured: 7 to 15 s (docs/facts/measurements.md). */
 const restartMs = 20_000
 
-const recreatePodsOf = (inventory: Inventory, { nodes, number }: Wave): Change => {
+const recreatePodsOf = (inventory: Inventory, { nodes, number, policies }: Wave): Change => {
   const recreate = recreatePods(inventory, restartMs)
   return {
     ...recreate,
@@ -128,7 +128,9 @@ const recreatePodsOf = (inventory: Inventory, { nodes, number }: Wave): Change =
     title: 'Recreate every pod of the wave in place, DNS first',
     why: `${recreate.why} To honour PodDisruptionBudgets, first run in another terminal: kubectl drain --ignore-daemonsets ${nodes.join(' ')}. Pods that stay are recreated.`,
     targets: present(nodes),
-    order: 'parallel',
+    // Nodes that move together could restart all replicas of a workload at once. With closed policies they must: a pod may be
+    // ready only when it reaches pods of the other nodes again.
+    order: policies === 'open' ? 'serial' : 'parallel',
     outage: { what: `each pod of ${nodes.join(', ')}, while it restarts`, expectedMs: restartMs },
     checkedAgainBy: `moved-${number}`,
   }

@@ -2,7 +2,7 @@ import { duration } from '../duration.ts'
 import type { Finding } from '../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { Inventory } from '../inventory/schema.ts'
-import { workloadOf } from '../pods/recreate.ts'
+import { workloadOf } from '../pods/turns.ts'
 import { about, onEachNode, orFine, readAgain } from '../steps/finding.ts'
 
 const maxDifferenceMs = 2_000

@@ -5,7 +5,7 @@ import { podsBehind } from '../kube/services.ts'
 import { cilium } from '../policies/enforcers.ts'
 import { type End, policyVerdict } from '../policies/verdict.ts'
 import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
-import { type Pod, podName, workloadOf } from './recreate.ts'
+import { type Pod, podName, workloadOf } from './turns.ts'
 
 const notSaved = (title: string, what: string): Finding =>
   about(title).unsure(`the saved facts have no ${what}`, readAgain)

@@ -5,24 +5,14 @@
 import type { Rendering, TaskContext } from '../engine/model.ts'
 import { MigrateError } from '../errors.ts'
 import type { Facts, FamilyName } from '../facts/facts.ts'
+import { type Pair, pair } from '../probes/pairs.ts'
+import { measure } from '../probes/reachability.ts'
 import { shellFile } from '../shell-file.ts'
 import { mustRun, script } from '../ssh/run.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import type { Sandbox } from './containerd.ts'
-
-export type Pod = Facts['kube']['pods'][number]
-
-export const podName = ({ namespace, name }: { namespace: string; name: string }): string => `${namespace}/${name}`
-
-/**
- * What manages a pod, for kubectl: `deployment/web`. A Deployment would scale its ReplicaSet back. Who creates a pod can
- * write anything as its owner, and people copy this into a shell.
- */
-export function workloadOf({ owner, name }: Pick<Pod, 'owner' | 'name'>): string {
-  const workload = (owner ?? '').replace(/^ReplicaSet\/(.*)-[^-]+$/, 'Deployment/$1').toLowerCase()
-  return /^[a-z]+\/[a-z0-9.-]+$/.test(workload) ? workload : `pod/${name}`
-}
+import { type Pod, podName, turnsOf } from './turns.ts'
 
 const byNode = new WeakMap<readonly Pod[], Map<string | null, Pod[]>>()
 
@@ -33,45 +23,19 @@ function podsOn({ kube: { pods } }: Facts, node: string): readonly Pod[] {
   return sorted.get(node) ?? []
 }
 
-/** Anyone can set the label on pods of their own namespace. */
-const isDns = ({ namespace, labels }: Pod): boolean => namespace === 'kube-system' && labels['k8s-app'] === 'kube-dns'
-
 export interface PodsChange {
-  /** Sandboxes to stop, DNS first. */
+  /** Sandboxes to stop, in the order of their turns. */
   sandboxes: { id: string; pod: string }[]
   /** Pods that were ready before, as `namespace/name`. Only these are waited for: others were broken already. */
   ready: string[]
 }
 
 export const changeOf = (facts: Facts, target: string, sandboxes: readonly Sandbox[]): PodsChange => ({
-  sandboxes: dnsFirst(facts, target, sandboxes).map(({ id, pod }) => ({ id, pod })),
+  sandboxes: turnsOf(podsOn(facts, target), sandboxes)
+    .flatMap((turn) => turn.sandboxes)
+    .map((one) => ({ id: one.id, pod: podName(one) })),
   ready: readyPods(facts, target),
 })
-
-/**
- * DNS comes first, because every other pod needs it while it starts. Then the first pod of each workload, then the second, and so on: a
- * Service whose pods are all on this node keeps one.
- */
-function dnsFirst(
-  facts: Facts,
-  target: string,
-  sandboxes: readonly Sandbox[],
-): { id: string; pod: string; dns: boolean }[] {
-  const pods = new Map(podsOn(facts, target).map((pod) => [podName(pod), pod]))
-  const seen = new Map<string, number>()
-  return sandboxes
-    .toSorted((a, b) => podName(a).localeCompare(podName(b)))
-    .map((one) => {
-      const name = podName(one)
-      const pod = pods.get(name)
-      const workload = `${one.namespace}/${pod?.owner ?? name}`
-      const nth = seen.get(workload) ?? 0
-      seen.set(workload, nth + 1)
-      return { id: one.id, pod: name, dns: pod !== undefined && isDns(pod), nth }
-    })
-    .sort((a, b) => Number(b.dns) - Number(a.dns) || a.nth - b.nth)
-    .map(({ id, pod, dns }) => ({ id, pod, dns }))
-}
 
 export const readyPods = (facts: Facts, target: string): string[] =>
   podsOn(facts, target)
@@ -148,40 +112,76 @@ interface Move {
   ready: readonly string[]
 }
 
-/** Stops the sandboxes of DNS first, and the others when DNS is back as it was. */
+/** Stops a node's sandboxes in turns. Each turn begins when the pods that it needs serve again. */
 export async function recreatePods(world: World, target: string, move: Move, task: TaskContext): Promise<void> {
   const facts = await readSandboxes(world, target, task)
-  const sandboxes = dnsFirst(facts, target, move.pick(facts))
-  const dns = sandboxes.filter((one) => one.dns).map(({ id }) => id)
-  const others = sandboxes.filter((one) => !one.dns).map(({ id }) => id)
+  const pods = podsOn(facts, target)
+  const turns = turnsOf(pods, move.pick(facts)).map(({ sandboxes, after }) => ({
+    sandboxes,
+    after: after.filter((pod) => move.ready.includes(podName(pod))),
+  }))
+  const awaited = [...new Set(turns.flatMap(({ after }) => after))]
+  const ports = awaited.flatMap((pod) => pod.ports.map((port) => pair(`node:${target}`, podName(pod), port)))
+  const openBefore = await answering(world, ports, facts)
   // Whose containers do not always start again would be done, and not try again.
-  const ending = new Set(
-    podsOn(facts, target)
-      .filter(({ restartPolicy }) => restartPolicy !== 'Always')
-      .map(podName),
-  )
-  const atOnce = new Set(sandboxes.filter(({ pod }) => ending.has(pod)).map(({ id }) => id))
-  if (dns.length > 0) {
-    task.say('recreating DNS first')
-    await stopSandboxes(world, target, dns, task)
-    await waitFor(
-      world,
-      task,
-      'DNS',
-      async () => {
-        const now = await world.look(move.reads, [target])
-        await world.probe.follow(task.runId, now)
-        const pods = now.kube.pods.filter(
-          (pod) => pod.node === target && isDns(pod) && move.ready.includes(podName(pod)),
-        )
-        return pods.every((pod) => pod.ready && move.hasMoved(now, pod)) ? null : 'not ready yet'
-      },
-      500,
-    )
+  const ending = new Set(pods.filter(({ restartPolicy }) => restartPolicy !== 'Always').map(podName))
+  for (const { sandboxes, after } of turns) {
+    await waitUntilServing(world, target, move, new Set(after.map(podName)), openBefore, task)
+    task.say(`recreating ${fewNames(sandboxes.map(podName))}`)
+    const ids = sandboxes.map(({ id }) => id)
+    const atOnce = new Set(sandboxes.filter((one) => ending.has(podName(one))).map(({ id }) => id))
+    await followMeanwhile(world, target, task, stopSandboxes(world, target, ids, task, atOnce))
   }
-  if (others.length > 0) task.say(`recreating ${others.length} pods`)
-  await followMeanwhile(world, target, task, stopSandboxes(world, target, others, task, atOnce))
 }
+
+const fewNames = (names: readonly string[]): string =>
+  names.slice(0, 3).join(', ') + (names.length > 3 ? ` and ${names.length - 3} more` : '')
+
+/** The pairs that connect now. */
+async function answering(world: World, pairs: readonly Pair[], facts: Facts): Promise<Pair[]> {
+  const measured = await measure(world.nodes, pairs, facts)
+  return measured.filter(({ outcome }) => outcome === 'ok').map(({ from, to, port }) => pair(from, to, port))
+}
+
+/** A pod that is ready may keep its ports closed for good, for example until it is the leader. */
+const answersWithinMs = 30_000
+
+/**
+ * Waits until these pods are ready on the new network: only then do Services lead to them. Then until each answers on one of its
+ * ports, because a pod without a readiness probe is ready before its program listens.
+ * @param openBefore from the node to the ports that answered before the move. No policy keeps a node from its own pods
+ */
+async function waitUntilServing(
+  world: World,
+  target: string,
+  move: Move,
+  names: ReadonlySet<string>,
+  openBefore: readonly Pair[],
+  task: TaskContext,
+): Promise<void> {
+  if (names.size === 0) return
+  let untilMs: number | undefined
+  const problem = async (facts: Facts): Promise<string | null> => {
+    const pods = podsOn(facts, target).filter((pod) => names.has(podName(pod)) && !hasEnded(pod))
+    const waiting = pods.filter((pod) => !(pod.ready && move.hasMoved(facts, pod)))
+    const notReady = unreadProblem(facts, target) ?? waitingProblem(pods, waiting)
+    if (notReady !== null) return notReady
+    untilMs ??= world.clock.nowMs() + answersWithinMs
+    const expected = openBefore.filter(({ to }) => pods.some((pod) => podName(pod) === to))
+    const answered = new Set((await answering(world, expected, facts)).map(({ to }) => to))
+    const silent = fewNames([...new Set(expected.map(({ to }) => to).filter((to) => !answered.has(to)))])
+    if (silent === '') return null
+    if (world.clock.nowMs() < untilMs) return `ready, but no port answers yet: ${silent}`
+    await task.note(
+      `silent ${silent}`,
+      `${target}: ready, but no port answered in ${answersWithinMs / 1000} s: ${silent}`,
+    )
+    return null
+  }
+  await waitForPods(world, target, move.reads, problem, task)
+}
+
+export const hasEnded = ({ phase }: Pod): boolean => phase === 'Succeeded' || phase === 'Failed'
 
 /** Stopping the pods of a large node takes half a minute. The first are back long before, and the probe learns where they are. */
 async function followMeanwhile(world: World, target: string, task: TaskContext, work: Promise<void>): Promise<void> {
@@ -227,7 +227,7 @@ export async function waitForPods(
   world: World,
   target: string,
   reads: readonly FamilyName[],
-  problem: (facts: Facts) => string | null,
+  problem: (facts: Facts) => string | null | Promise<string | null>,
   task: TaskContext,
 ): Promise<void> {
   await waitFor(

@@ -11,9 +11,8 @@ import type { Sandbox } from './containerd.ts'
 import { readLeftovers, removeLeftovers } from './pod-leftovers.ts'
 import {
   changeOf,
-  type Pod,
+  hasEnded,
   type PodsChange,
-  podName,
   readyPods,
   recreatePods,
   renderPods,
@@ -22,6 +21,7 @@ import {
   waitingProblem,
   withoutSandboxes,
 } from './recreate.ts'
+import { type Pod, podName } from './turns.ts'
 
 type Network = 'cilium' | 'flannel'
 
@@ -63,7 +63,7 @@ export function podsProblem(
   if (left.length > 0)
     return `${left.length} pods are still on the old network (${left.slice(0, 3).map(podName).join(', ')})`
   const expected = facts.kube.pods.filter(
-    (pod) => pod.node === target && ready.includes(podName(pod)) && !['Succeeded', 'Failed'].includes(pod.phase),
+    (pod) => pod.node === target && ready.includes(podName(pod)) && !hasEnded(pod),
   )
   // For a moment after its sandbox was stopped, a pod is still Ready in the API.
   const runs = (pod: Pod) =>

@@ -5,9 +5,8 @@ import type { Sandbox } from './containerd.ts'
 import { hasLeftovers, readLeftovers, removeLeftovers, withoutLeftovers } from './pod-leftovers.ts'
 import {
   changeOf,
-  type Pod,
+  hasEnded,
   type PodsChange,
-  podName,
   recreatePods,
   renderPods,
   unreadProblem,
@@ -15,6 +14,7 @@ import {
   waitingProblem,
   withoutSandboxes,
 } from './recreate.ts'
+import { type Pod, podName } from './turns.ts'
 
 /**
  * Flannel's plugin writes a file for each sandbox on its network. The address of a pod would prove nothing here,
@@ -48,7 +48,7 @@ export function podsOnFlannelProblem(facts: Facts, target: string, ready: readon
   const left = sandboxesElsewhere(facts, target)
   if (left.length > 0) return `${left.length} pods are still on the old network`
   const expected = facts.kube.pods.filter(
-    (pod) => pod.node === target && ready.includes(podName(pod)) && !['Succeeded', 'Failed'].includes(pod.phase),
+    (pod) => pod.node === target && ready.includes(podName(pod)) && !hasEnded(pod),
   )
   return waitingProblem(
     expected,

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { stopSandboxes, workloadOf } from '../../src/pods/recreate.ts'
+import { stopSandboxes } from '../../src/pods/recreate.ts'
+import { workloadOf } from '../../src/pods/turns.ts'
 import type { World } from '../../src/steps/world.ts'
 import { ToyClock } from '../engine/toy/clock.ts'
 import { noting } from '../support/fake-guards.ts'

@@ -21,6 +21,12 @@ it('is refused until somebody says what is to be with policies meanwhile', () =>
   expect(() => plan(runbook, {}, someFacts(), meta)).toThrow(/Choose one:\n +--policies open .*\n +--policies closed /)
 })
 
+it('moves the pods of a wave node after node, unless closed policies cut the two networks apart', () => {
+  const orderOf = (policies: PoliciesMeanwhile) =>
+    planned(policies).steps.find(({ stepId }) => stepId === 'pods-2')?.order
+  expect([orderOf('open'), orderOf('closed')]).toEqual(['serial', 'parallel'])
+})
+
 it('says which parameter it does not know', () => {
   expect(() => plan(runbook, { ...params, order: 'seed' }, someFacts(), meta)).toThrow(/does not take --order/)
 })

@@ -1,0 +1,62 @@
+/** The order in which a node's pods restart, so that DNS and each workload keep a pod that serves. */
+import type { Facts } from '../facts/facts.ts'
+import type { Sandbox } from './containerd.ts'
+
+export type Pod = Facts['kube']['pods'][number]
+
+export const podName = ({ namespace, name }: { namespace: string; name: string }): string => `${namespace}/${name}`
+
+/**
+ * What manages a pod, for kubectl: `deployment/web`. A Deployment would scale its ReplicaSet back. Who creates a pod can
+ * write anything as its owner, and people copy this into a shell.
+ */
+export function workloadOf({ owner, name }: Pick<Pod, 'owner' | 'name'>): string {
+  const workload = (owner ?? '').replace(/^ReplicaSet\/(.*)-[^-]+$/, 'Deployment/$1').toLowerCase()
+  return /^[a-z]+\/[a-z0-9.-]+$/.test(workload) ? workload : `pod/${name}`
+}
+
+/** Anyone can set the label on pods of their own namespace. */
+const isDns = ({ namespace, labels }: Pod): boolean => namespace === 'kube-system' && labels['k8s-app'] === 'kube-dns'
+
+/** The same for pods that can take over each other's work. */
+const replicaKey = (pod: Pod): string => (isDns(pod) ? 'dns' : `${pod.namespace}/${workloadOf(pod)}`)
+
+/** Other pods may end for good when they are stopped, so nothing can wait for them. */
+const isReplica = (pod: Pod): boolean => pod.ready && !pod.hostNetwork && pod.restartPolicy === 'Always'
+
+/** Pods that restart without waiting for each other. */
+export interface Turn {
+  sandboxes: Sandbox[]
+  /** Pods that must serve on the new network before these stop. They are in an earlier turn, or moved before a resume. */
+  after: Pod[]
+}
+
+/**
+ * DNS comes first, because every other pod needs it while it starts. Of DNS and of each workload, half of the ready pods restart, and the
+ * others when those are back. So there are at most four turns, however many pods a node has.
+ * @param pods all pods of the node
+ * @param sandboxes those to stop
+ */
+export function turnsOf(pods: readonly Pod[], sandboxes: readonly Sandbox[]): Turn[] {
+  const stopping = new Set(sandboxes.map(podName))
+  const dns = new Set(pods.filter(isDns).map(podName))
+  const secondHalf = secondHalves(pods.filter((pod) => isReplica(pod) && stopping.has(podName(pod))))
+  const turnOf = (name: string) => (dns.has(name) ? 0 : 2) + (secondHalf.has(name) ? 1 : 0)
+  const byTurn = Map.groupBy(sandboxes.toSorted(byName), (one) => turnOf(podName(one)))
+  return [...byTurn]
+    .sort(([a], [b]) => a - b)
+    .map(([turn, own]) => {
+      const names = new Set(own.map(podName))
+      const workloads = new Set(pods.filter((pod) => names.has(podName(pod))).map(replicaKey))
+      const isEarlier = (name: string) => !stopping.has(name) || turnOf(name) < turn
+      const isNeeded = (pod: Pod) => isDns(pod) || (isReplica(pod) && workloads.has(replicaKey(pod)))
+      return { sandboxes: own, after: pods.filter((pod) => isEarlier(podName(pod)) && isNeeded(pod)) }
+    })
+}
+
+function secondHalves(replicas: readonly Pod[]): Set<string> {
+  const workloads = [...Map.groupBy(replicas.toSorted(byName), replicaKey).values()]
+  return new Set(workloads.flatMap((own) => own.slice(Math.ceil(own.length / 2))).map(podName))
+}
+
+const byName = (a: Pod | Sandbox, b: Pod | Sandbox): number => (podName(a) < podName(b) ? -1 : 1)
