@@ -2,14 +2,15 @@
  * Measures how long `migrate resume` reads a journal with 100,000 records before it goes on (docs/measurements.md). Run it with:
  * npm run bench:journal. It exits with 1 when that takes more than 0.3 s.
  */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { systemClock } from '../src/cli/session.ts'
-import { journalFile, openJournal } from '../src/engine/journal.ts'
+import { openJournal } from '../src/engine/journal.ts'
 import { sha256 } from '../src/engine/json.ts'
 import type { JournalRecord } from '../src/engine/records.ts'
-import { foldState } from '../src/engine/state.ts'
+import { openRunStore } from '../src/engine/run-store.ts'
+import { followState } from '../src/engine/state.ts'
 import { coreSeconds } from './support/core-seconds.ts'
 
 const mostSeconds = 0.3
@@ -36,13 +37,21 @@ const lines = Array.from({ length: stepCount }, (_, step) => recordsOf(`step-${s
   })
 const folder = mkdtempSync(join(tmpdir(), 'bench-'))
 try {
-  const path = join(folder, 'journal.jsonl')
-  writeFileSync(path, `${lines.join('\n')}\n`, { mode: 0o600 })
+  const store = await openRunStore(folder, 'bench')
+  const dir = join(store.root, 'runs', 'one')
+  mkdirSync(dir, { mode: 0o700 })
+  writeFileSync(join(dir, 'journal.jsonl'), `${lines.join('\n')}\n`, { mode: 0o600 })
+  // What no reader can do without.
+  const leastSeconds = await coreSeconds(() => lines.map((line) => [JSON.parse(line), sha256(line)]))
+  // As `resume`: it looks for the run, looks which runs have ended, and opens the journal.
   const seconds = await coreSeconds(async () => {
-    const { journal } = await openJournal(journalFile(path), systemClock)
-    foldState(journal.entries)
+    await store.newestUnfinished()
+    await store.runs()
+    const { journal } = await openJournal((await store.openRun('one')).journal, systemClock)
+    followState(journal.entries)()
   })
   process.stdout.write(`${lines.length} records: ${seconds.toFixed(2)} seconds of a core, at most ${mostSeconds}\n`)
+  process.stdout.write(`JSON.parse and SHA-256 of each line, and nothing else: ${leastSeconds.toFixed(2)}\n`)
   if (seconds > mostSeconds) process.exitCode = 1
 } finally {
   rmSync(folder, { recursive: true })

@@ -86,8 +86,19 @@ interface Chain {
   goodBytes: number
 }
 
+/** By journal, the lines that were checked last. `resume` reads a journal three times, and `--follow` again and again. */
+const checked = new Map<string, { bytes: Uint8Array; chain: Chain }>()
+
+/** The chain of the lines that were checked before, if the journal still begins with exactly those bytes. */
+function knownStart(name: string, bytes: Uint8Array): Chain {
+  const known = checked.get(name)
+  if (known && Buffer.compare(known.bytes, bytes.subarray(0, known.bytes.length)) === 0)
+    return { ...known.chain, entries: [...known.chain.entries] }
+  return { entries: [], head: chainStart, goodBytes: 0 }
+}
+
 function readEntries(name: string, bytes: Uint8Array): Chain {
-  const chain: Chain = { entries: [], head: chainStart, goodBytes: 0 }
+  const chain = knownStart(name, bytes)
   while (chain.goodBytes < bytes.length) {
     const newline = bytes.indexOf(10, chain.goodBytes)
     if (newline === -1) break
@@ -99,7 +110,9 @@ function readEntries(name: string, bytes: Uint8Array): Chain {
     chain.head = sha256(line)
     chain.goodBytes = newline + 1
   }
-  return chain
+  // Copies, because the caller may change its own.
+  checked.set(name, { bytes: Buffer.from(bytes.subarray(0, chain.goodBytes)), chain })
+  return { ...chain, entries: [...chain.entries] }
 }
 
 const utf8 = new TextDecoder('utf-8', { fatal: true })

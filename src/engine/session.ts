@@ -5,7 +5,7 @@ import { type HeldLocks, type LockOptions, takeLocks } from './lock.ts'
 import type { ChangeStep, Clock, FactsReader, Plan, Runbook, Step, Target } from './model.ts'
 import { type Emit, type Interrupts, type Operator, StoppedError } from './operator.ts'
 import { stepsById } from './planner.ts'
-import { foldState, hasNoChanges, notUndone, type RunState } from './state.ts'
+import { followState, hasNoChanges, notUndone, type RunState } from './state.ts'
 import { waysOnText } from './ways-on.ts'
 
 /** The facts that record steps save in the run's folder. */
@@ -89,7 +89,8 @@ async function openSession<Facts, World>(
 ): Promise<Session<Facts, World>> {
   const { plan, runbook, runId } = context
   const { journal, torn } = await openJournal(context.journal, context.clock)
-  const before = foldState(journal.entries)
+  const state = followState(journal.entries)
+  const before = state()
   const planDigest = digestOf(plan)
   checkIdentity(context, before, planDigest, journal)
   const steps = stepsById(runbook.phases(runbook.parseParams(plan.params), context.initialFacts))
@@ -113,16 +114,7 @@ async function openSession<Facts, World>(
   }
   await recordLocks(context, journal, locks)
   const facts = factsSoFar(context, steps, before)
-  return { context, journal, locks, steps, facts, state: stateOf(journal) }
-}
-
-/** Computed again only after a new record, because a step asks for each of its targets. */
-function stateOf({ entries }: Journal): () => RunState {
-  let known = { records: -1, state: foldState([]) }
-  return () => {
-    if (known.records !== entries.length) known = { records: entries.length, state: foldState(entries) }
-    return known.state
-  }
+  return { context, journal, locks, steps, facts, state }
 }
 
 function checkIdentity<Facts, World>(

@@ -135,16 +135,29 @@ interface StepDraft {
   stepId: string
   status: StepState['status']
   tasks: Map<Target, TaskDraft>
+  /** Its last state. null: a record has changed the step since. */
+  state: StepState | null
 }
 
 /**
  * The state of a run. It follows from its journal alone.
  * @throws InputError when a record refers to an intent that is not in the journal
  */
-export function foldState(entries: readonly JournalEntry[]): RunState {
+export const foldState = (entries: readonly JournalEntry[]): RunState => followState(entries)()
+
+/**
+ * The same for a journal that grows: each call folds only the new records. A state that was returned does not change.
+ * @throws as foldState, when it is called
+ */
+export function followState(entries: readonly JournalEntry[]): () => RunState {
   const fold = new Fold()
-  for (const entry of entries) fold.add(entry)
-  return fold.state()
+  let known = { records: 0, state: fold.state() }
+  return () => {
+    if (known.records === entries.length) return known.state
+    for (const entry of entries.slice(known.records)) fold.add(entry)
+    known = { records: entries.length, state: fold.state() }
+    return known.state
+  }
 }
 
 class Fold {
@@ -176,9 +189,16 @@ class Fold {
       case 'intent': {
         const { seq, taskId, stepId, target, change } = entry
         const intent: Draft<IntentState> = {
-          ...{ seq, taskId, stepId, target, change },
-          ...{ outcome: 'in-doubt', canUndo: !('impossible' in entry.undo) },
-          ...{ undo: 'none', undoTaskId: null, undoAttempts: 0 },
+          seq,
+          taskId,
+          stepId,
+          target,
+          change,
+          outcome: 'in-doubt',
+          canUndo: !('impossible' in entry.undo),
+          undo: 'none',
+          undoTaskId: null,
+          undoAttempts: 0,
         }
         this.#intents.set(seq, intent)
         const task = this.#task(stepId, target)
@@ -262,18 +282,23 @@ class Fold {
   }
 
   state(): RunState {
+    const steps = new Map<string, StepState>()
+    for (const step of this.#steps.values()) {
+      step.state ??= stepState(step)
+      steps.set(step.stepId, step.state)
+    }
     const { runId = null, planId = null, planDigest = null, startedAt = null } = this.#identity ?? {}
     return {
       ...{ runId, planId, planDigest, startedAt, changedAt: this.#changedAt },
-      steps: new Map([...this.#steps].map(([id, step]) => [id, stepState(step)])),
-      checkpoints: this.#checkpoints,
-      records: this.#records,
-      notes: this.#notes,
+      steps,
+      checkpoints: [...this.#checkpoints],
+      records: new Map(this.#records),
+      notes: [...this.#notes],
       direction: this.#direction,
       rollbackTo: this.#rollbackTo,
       finished: this.#finished,
       stopped: this.#stopped,
-      brokenRuns: this.#brokenRuns,
+      brokenRuns: new Set(this.#brokenRuns),
       next: this.#next(),
     }
   }
@@ -288,7 +313,7 @@ class Fold {
     this.#checkpoints = to === null ? [] : this.#checkpoints.slice(0, this.#checkpoints.indexOf(to) + 1)
     for (const step of this.#steps.values()) {
       if (this.#checkpoints.includes(step.stepId)) continue
-      step.status = 'undone'
+      this.#step(step.stepId).status = 'undone'
       for (const task of step.tasks.values()) Object.assign(task, { foundDone: false, reopened: false })
     }
     this.#direction = 'forward'
@@ -302,8 +327,10 @@ class Fold {
     if (index !== -1) this.#checkpoints = this.#checkpoints.slice(0, index)
   }
 
+  /** A step, to change it. */
   #step(stepId: string): StepDraft {
-    const step = this.#steps.get(stepId) ?? { stepId, status: 'started', tasks: new Map() }
+    const step = this.#steps.get(stepId) ?? { stepId, status: 'started', tasks: new Map(), state: null }
+    step.state = null
     this.#steps.set(stepId, step)
     return step
   }
@@ -317,10 +344,12 @@ class Fold {
 
   #intentOf({ seq, intent }: { seq: number; intent: number }): Draft<IntentState> {
     const found = this.#intents.get(intent)
-    if (found !== undefined) return found
-    throw new InputError(`journal line ${seq + 1} refers to line ${intent + 1}, which is not an intent`, {
-      next: 'The journal was changed after it was written. Restore it from a copy.',
-    })
+    if (found === undefined)
+      throw new InputError(`journal line ${seq + 1} refers to line ${intent + 1}, which is not an intent`, {
+        next: 'The journal was changed after it was written. Restore it from a copy.',
+      })
+    this.#step(found.stepId)
+    return found
   }
 }
 

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { JournalFailure, openJournal } from '../../src/engine/journal.ts'
-import { foldState } from '../../src/engine/state.ts'
+import type { JournalEntry } from '../../src/engine/records.ts'
+import { foldState, followState } from '../../src/engine/state.ts'
 import { ToyClock } from './toy/clock.ts'
 import { ToyMachine } from './toy/machine.ts'
 import { MemoryJournal, parseRecords } from './toy/memory-store.ts'
@@ -26,6 +27,26 @@ test('records are read back as they were written: numbered, with a time, each ch
   expect(journal.entries).toEqual(parseRecords(bytes))
   expect(journal.entries.map(({ seq }) => seq)).toEqual(journal.entries.map((_, index) => index))
   expect(foldState(journal.entries).finished).toBe('done')
+})
+
+test('a state that follows the journal is always that of all its records, and earlier states stay as they were', async () => {
+  const { machine } = await someRun()
+  await machine.rollback()
+  const entries: JournalEntry[] = []
+  const state = followState(entries)
+  const states = parseRecords(machine.journal.bytes).map((entry) => {
+    entries.push(entry)
+    return state()
+  })
+  expect(states.at(-1)?.finished).toBe('rolled-back')
+  expect(states).toEqual(entries.map((_, at) => foldState(entries.slice(0, at + 1))))
+})
+
+test('a journal that was read before is checked again when an old line has changed', async () => {
+  const store = stored((await someRun()).bytes)
+  await openJournal(store, clock)
+  store.bytes[Buffer.from(store.bytes).indexOf('"runId":"') + '"runId":"'.length] = 'X'.charCodeAt(0)
+  await expect(openJournal(store, clock)).rejects.toThrow(':2: prev is not the digest of the line before')
 })
 
 test('cut at any byte: the torn last line is moved to a file and reported, and the run can be resumed', async () => {
