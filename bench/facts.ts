@@ -43,9 +43,11 @@ async function compare(self: string): Promise<void> {
     writeFileSync(hosts, made.map(({ port }) => `127.0.0.1:${port}\n`).join(''))
     writeFileSync(known, made.map(({ port, hostKey }) => `[127.0.0.1]:${port} ${hostKey}\n`).join(''))
     const options = `-i ${made[0]?.identityFile} -o UserKnownHostsFile=${known}`
+    // As src/cli/main.js has it.
+    const env = { NODE_COMPILE_CACHE: join(folder, 'compiled') }
     await sideBySide(
       'facts of 100 nodes, 20 ms away',
-      { name: 'migrate', run: () => mustRun([process.execPath, self, inventory]) },
+      { name: 'migrate', run: () => mustRun([process.execPath, self, inventory], { env }) },
       [{ name: 'pssh true', run: () => mustRun(['parallel-ssh', '-h', hosts, '-x', options, 'true']), most: 1.5 }],
     )
   } finally {

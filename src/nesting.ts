@@ -32,7 +32,9 @@ const separators = Uint8Array.from({ length: 256 }, (_, byte) => Number('\0\n {[
 export function countValues(bytes: Uint8Array): number {
   let count = 0
   let last = 0
-  for (const byte of bytes) {
+  // By index: an iterator takes several times as long.
+  for (let at = 0; at < bytes.length; at++) {
+    const byte = bytes[at] ?? 0
     // Spaces that indent are one.
     if (separators[byte] === 1 && (byte !== 0x20 || last !== 0x20)) count++
     last = byte

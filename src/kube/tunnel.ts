@@ -1,6 +1,5 @@
 import type { Duplex } from 'node:stream'
 import { connect as tlsConnect } from 'node:tls'
-import { KubeConfig } from '@kubernetes/client-node'
 import { Agent, DecoratorHandler, type Dispatcher } from 'undici'
 import { messageOf } from '../errors.ts'
 import { countValues } from '../nesting.ts'
@@ -80,6 +79,7 @@ export function route(servers: readonly Node[]): Route {
 async function readCredentials(server: Node): Promise<Credentials> {
   const file = await readFile(server, kubeconfigPath)
   if (!file) throw new KubeUnreachableError(`${kubeconfigPath} does not exist`, { host: server.name })
+  const { KubeConfig } = await import('@kubernetes/client-node')
   const config = new KubeConfig()
   try {
     config.loadFromString(Buffer.from(file.bytes).toString('utf8'))

@@ -11,9 +11,13 @@ import type { Nodes } from '../ssh/node.ts'
 const pathsScript = shellFile(import.meta.url, './try-paths.sh')
 
 const timeoutMs = 15_000
-/** Longer than the attempts, because nodes do not start at exactly the same time. */
-const listenSeconds = 3
-const trySeconds = 2.4
+/** A node listens longer than it tries, because nodes do not start at exactly the same time. */
+interface Window {
+  listenSeconds: number
+  trySeconds: number
+}
+const short: Window = { listenSeconds: 0.8, trySeconds: 0.5 }
+const long: Window = { listenSeconds: 3, trySeconds: 2.4 }
 /** On large clusters, each node tries only this many others. Every node is still tried from somewhere. */
 const mostPeers = 11
 
@@ -127,11 +131,18 @@ function judge(target: Target, id: number, outputs: ReadonlyMap<string, Output>)
 }
 
 /**
- * Tries the ports between all nodes at the same time, for three seconds. Where nothing listens yet, each node itself listens for
- * that time, on its own address only. Nothing stays on the nodes.
+ * Tries the ports between all nodes at the same time. Where nothing listens yet, each node itself listens meanwhile, on its own
+ * address only. Nothing stays on the nodes. A short test proves that a port is open. If one of these listeners was not reached, nodes
+ * may have missed each other: then a long test decides.
  */
 export async function readPaths(nodes: Nodes, facts: Facts, cilium: Inventory['cilium']): Promise<PathsFacts> {
   const targets = choosePaths(facts, cilium)
+  const paths = await tryPaths(nodes, facts, targets, short)
+  const isProved = targets.every(({ ours }, id) => !ours || (paths[id]?.listening && paths[id].outcome === 'open'))
+  return isProved ? paths : await tryPaths(nodes, facts, targets, long)
+}
+
+async function tryPaths(nodes: Nodes, facts: Facts, targets: readonly Target[], window: Window): Promise<PathsFacts> {
   const token = randomBytes(8).toString('hex')
   const outputs = new Map<string, Output>()
   await Promise.all(
@@ -144,7 +155,7 @@ export async function readPaths(nodes: Nodes, facts: Facts, cilium: Inventory['c
           ? [`${id} ${target.protocol} ${target.address} ${target.port} ${target.ours ? 'again' : 'once'}\n`]
           : [],
       )
-      const times = [String(listenSeconds), String(trySeconds)]
+      const times = [String(window.listenSeconds), String(window.trySeconds)]
       const args = [token, name, addressOf(facts, name), ...times, ...new Set(listen)]
       const run = await nodes.get(name).run({
         argv: ['bash', '-c', pathsScript, 'node-paths', ...args],

@@ -12,7 +12,9 @@ import { Limiter } from './limiter.ts'
 import type { Endpoint } from './ssh-config.ts'
 
 /** sshd begins to drop connections when ten have not logged in yet. docs/facts/ssh.md#limits-of-the-server */
-const handshakesAtOnce = 8
+const handshakesAtOnceByProxy = 8
+/** Each node has its own sshd. So this limit only keeps this process from being too busy to log in within its time. */
+const handshakesAtOnce = 32
 /** Time for logging in. It does not run while the operator types a passphrase. */
 const handshakeMs = 10_000
 const keepaliveMs = 10_000
@@ -37,6 +39,8 @@ class DroppedEarly extends UnreachableError {}
 export class Connector {
   private readonly keys: KeyRing
   private readonly handshakes = new Limiter(handshakesAtOnce)
+  /** ProxyCommands may all log in at one host. */
+  private readonly handshakesByProxy = new Limiter(handshakesAtOnceByProxy)
   private readonly jumpHosts = new Map<string, Promise<Connection>>()
 
   constructor(keys: KeyRing) {
@@ -90,7 +94,7 @@ export class Connector {
   }
 
   private async openOnce(endpoint: Endpoint, via: Connection | null): Promise<Connection> {
-    const release = await this.handshakes.take(120_000)
+    const release = await (endpoint.proxyCommand ? this.handshakesByProxy : this.handshakes).take(120_000)
     if (!release) throw new UnreachableError(`${endpoint.label}: too many connections are being opened at once`)
     try {
       const sock = via ? await via.forward(endpoint.host, endpoint.port) : undefined

@@ -109,6 +109,24 @@ describe('the results', () => {
     })
   })
 
+  test.each([
+    { when: 'everything arrives at once', missed: 0, tests: 1 },
+    { when: 'the nodes miss each other at first', missed: 1, tests: 2 },
+  ])('come from $tests tests when $when', async ({ missed, tests }) => {
+    const asked: string[] = []
+    const found = await between((name, targets, token) => {
+      const isMissed = asked.filter((one) => one === name).length < missed
+      asked.push(name)
+      return [
+        ...['listening udp 8473 yes', 'listening tcp 4240 yes'],
+        ...(isMissed ? [] : [`arrived 8473 ${token} ${name === 's1' ? 'a1' : 's1'}`]),
+        ...targets.map(([id]) => `try ${id} open`),
+      ]
+    })
+    expect(found['s1 8473/udp']).toEqual(['open', true, null])
+    expect(asked).toHaveLength(2 * tests)
+  })
+
   test('say that a port was not tried if a node did not answer', async () => {
     const found = await between((name) => (name === 'a1' ? null : []))
     expect(found['a1 10250/tcp']).toEqual(['not-tried', true, 'the first node did not answer'])
