@@ -28,12 +28,17 @@ async function installPython(lab: Lab): Promise<void> {
   }
 }
 
-/** In the newest run: from the first server that was stopped until K3s was started on all of them. */
+/** In the newest run: from the first server that was stopped until K3s was started on all of them. Says how long each step took. */
 async function fiveStepsMs(lab: Lab): Promise<number> {
   const records = await readJournal(journalFile(newestJournal(lab) ?? ''))
   const timeOf = (kind: string, id: string) =>
     Date.parse(records.find((record) => record.kind === kind && Object.values(record).includes(id))?.time ?? '')
-  return timeOf('checkpoint', 'start-servers') - timeOf('phase-started', 'stop')
+  const startMs = timeOf('phase-started', 'stop')
+  const steps = records.flatMap((one) =>
+    one.kind === 'checkpoint' && Date.parse(one.time) >= startMs ? [one.stepId] : [],
+  )
+  say(steps.map((id) => `${id} ${timeOf('checkpoint', id) - timeOf('step-started', id)} ms`).join(' · '))
+  return timeOf('checkpoint', 'start-servers') - startMs
 }
 
 await installMissing([['ansible-core', '/usr/bin/ansible-playbook']], 'it is measured beside migrate', say)
