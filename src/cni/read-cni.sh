@@ -1,7 +1,7 @@
 # shellcheck shell=sh
 # Facts "cni": files and folders of CNI, flannel and Cilium. Runs after facts/prelude.sh. Changes nothing.
 # Only the texts of configurations are sent, because some CNIs keep a kubeconfig with a token beside them.
-# shellcheck disable=SC2154 # prelude.sh sets k3s_data
+# shellcheck disable=SC2154 # find-k3s.sh sets k3s_data
 
 cni_agent=$k3s_data/agent/etc
 cni_places() {

@@ -44,12 +44,15 @@ const families: { readonly [F in NodeFamily]: Family<Required<NodeFacts>[F]> } =
 const maxOutputBytes = 32 * 1024 ** 2
 
 const prelude = shellFile(import.meta.url, '../facts/prelude.sh')
+const findK3s = shellFile(import.meta.url, '../k3s/find-k3s.sh')
 
 /** The script that reads these families. */
-export const collectScript = (wanted: readonly NodeFamily[]): string =>
-  [prelude, ...wanted.map((name) => families[name].script), 'emit end date +%s%N', 'echo @end']
-    .join('\n')
-    .replace(/\n{2,}/g, '\n')
+export function collectScript(wanted: readonly NodeFamily[]): string {
+  const scripts = wanted.map((name) => families[name].script)
+  // Finding K3s takes longer than reading a small family, and a run reads those again and again.
+  const first = scripts.some((text) => /\$\{?k3s_/.test(text)) ? [prelude, findK3s] : [prelude]
+  return [...first, ...scripts, 'emit end date +%s%N', 'echo @end'].join('\n').replace(/\n{2,}/g, '\n')
+}
 
 function describe(error: unknown): string {
   if (error instanceof z.ZodError)

@@ -1,6 +1,6 @@
 # shellcheck shell=sh
 # Facts "etcd": a server's member, its metrics and snapshots. Runs after facts/prelude.sh. Changes nothing.
-# shellcheck disable=SC2154 # prelude.sh sets k3s_data and k3s_role
+# shellcheck disable=SC2154 # find-k3s.sh sets k3s_data and k3s_role
 
 etcd_metrics() {
   if has curl; then curl -s --max-time 5 http://127.0.0.1:2381/metrics

@@ -14,7 +14,7 @@ export interface About {
 export interface Family<F> {
   /**
    * POSIX sh, always the same text. It runs after prelude.sh, with the names of all nodes as arguments. All its output comes from
-   * `emit NAME COMMAND...`. It must change nothing on the node.
+   * `emit NAME COMMAND...`. It must change nothing on the node. If it uses a variable `$k3s_…`, find-k3s.sh runs before it.
    */
   readonly script: string
   /** Pure. It may throw any error: the caller adds the names of node and family. */

@@ -1,7 +1,7 @@
 # shellcheck shell=sh
 # Facts "host": the machine itself. Arguments: the names of all nodes; each is resolved here.
 # Runs after facts/prelude.sh. Changes nothing.
-# shellcheck disable=SC2154 # prelude.sh sets k3s_data
+# shellcheck disable=SC2154 # find-k3s.sh sets k3s_data
 
 installed() { for program in "$@"; do if has "$program"; then echo "$program yes"; else echo "$program no"; fi; done; }
 # Programs that the migration uses on a node, or that change what it does there. K3s brings an iptables of its own, which its

@@ -1,7 +1,7 @@
 # shellcheck shell=sh
 # Facts "k3s": version, files, and settings of containerd. Secrets are masked before anything is sent.
 # Runs after facts/prelude.sh. Changes nothing.
-# shellcheck disable=SC2154 # prelude.sh sets k3s_unit, k3s_other, k3s_program, k3s_config and k3s_data
+# shellcheck disable=SC2154 # find-k3s.sh sets k3s_unit, k3s_other, k3s_program, k3s_config and k3s_data
 
 masked_files() {
   for path in "$@"; do

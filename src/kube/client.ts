@@ -1,7 +1,7 @@
 import { createInterface } from 'node:readline'
 import type { Readable } from 'node:stream'
-import { createConfiguration, KubernetesObjectApi, PatchStrategy, ServerConfiguration } from '@kubernetes/client-node'
-import { errors, request } from 'undici'
+import type { KubernetesObjectApi } from '@kubernetes/client-node'
+import { type Dispatcher, errors, request } from 'undici'
 import { FailedError } from '../errors.ts'
 import type { Node } from '../ssh/node.ts'
 import { type KindRef, type KubeApi, type KubeObject, objectPath } from './api.ts'
@@ -61,10 +61,10 @@ function safeJson(text: string): unknown {
   }
 }
 
-/** The API of a cluster, through SSH to its servers. Connects with the first call. */
-export function openKube(servers: readonly Node[]): KubeApi {
-  const { dispatcher, rotate } = tunnel(servers)
-  const objects = new KubernetesObjectApi(
+/** The library takes half a second and 60 MB to load. Loaded with the first call, it does so while the nodes are read. */
+async function objectApi(dispatcher: Dispatcher): Promise<KubernetesObjectApi> {
+  const { createConfiguration, KubernetesObjectApi, ServerConfiguration } = await import('@kubernetes/client-node')
+  return new KubernetesObjectApi(
     createConfiguration({
       baseServer: new ServerConfiguration(origin, {}),
       authMethods: {
@@ -78,6 +78,16 @@ export function openKube(servers: readonly Node[]): KubeApi {
       },
     }),
   )
+}
+
+/** The API of a cluster, through SSH to its servers. Connects with the first call. */
+export function openKube(servers: readonly Node[]): KubeApi {
+  const { dispatcher, rotate } = tunnel(servers)
+  let loading: Promise<KubernetesObjectApi> | undefined
+  const objects = () => {
+    loading ??= objectApi(dispatcher)
+    return loading
+  }
 
   const call = async <T>(what: string, run: () => Promise<T>): Promise<T> => {
     try {
@@ -132,7 +142,7 @@ export function openKube(servers: readonly Node[]): KubeApi {
       for (let asked = 0; asked < mostObjects; asked += size) {
         const page = [undefined, undefined, undefined, undefined, labelSelector, size, next] as const
         const result = await orNull(() =>
-          repeatable(what, () => objects.list(kind.apiVersion, kind.kind, namespace, ...page)),
+          repeatable(what, async () => (await objects()).list(kind.apiVersion, kind.kind, namespace, ...page)),
         ).catch((error: unknown) => {
           if (error instanceof LargeAnswerError && size > smallPageSize) return 'too large' as const
           throw error
@@ -152,14 +162,14 @@ export function openKube(servers: readonly Node[]): KubeApi {
     },
     async get(kind, name, namespace) {
       const result = await orNull(() =>
-        repeatable(`get ${kind.kind} ${name}`, () => objects.read(header(kind, name, namespace))),
+        repeatable(`get ${kind.kind} ${name}`, async () => (await objects()).read(header(kind, name, namespace))),
       )
       return result ? fromModel(plain<KubeObject>(result)) : null
     },
     async create(object) {
       return answered(
-        await call(`create ${object.kind} ${object.metadata.name}`, () =>
-          objects.create(toModel(plain<KubeObject>(object)) as never),
+        await call(`create ${object.kind} ${object.metadata.name}`, async () =>
+          (await objects()).create(toModel(plain<KubeObject>(object)) as never),
         ),
       )
     },
@@ -167,22 +177,22 @@ export function openKube(servers: readonly Node[]): KubeApi {
       const body = { ...patch, ...header(kind, name, namespace) } as KubeObject
       const metadata = { ...(patch as { metadata?: object }).metadata, ...body.metadata }
       return answered(
-        await repeatable(`patch ${kind.kind} ${name}`, () =>
-          objects.patch(
+        await repeatable(`patch ${kind.kind} ${name}`, async () =>
+          (await objects()).patch(
             toModel({ ...body, metadata }) as never,
             undefined,
             undefined,
             undefined,
             undefined,
-            PatchStrategy.MergePatch,
+            'application/merge-patch+json',
           ),
         ),
       )
     },
     async replace(object) {
       return answered(
-        await call(`replace ${object.kind} ${object.metadata.name}`, () =>
-          objects.replace(toModel(plain<KubeObject>(object)) as never),
+        await call(`replace ${object.kind} ${object.metadata.name}`, async () =>
+          (await objects()).replace(toModel(plain<KubeObject>(object)) as never),
         ),
       )
     },
@@ -195,8 +205,8 @@ export function openKube(servers: readonly Node[]): KubeApi {
         preconditions: { uid: options.uid },
       }
       await orNull(() =>
-        repeatable(`delete ${kind.kind} ${name}`, () =>
-          objects.delete(
+        repeatable(`delete ${kind.kind} ${name}`, async () =>
+          (await objects()).delete(
             header(kind, name, namespace),
             undefined,
             undefined,
@@ -215,7 +225,13 @@ export function openKube(servers: readonly Node[]): KubeApi {
     async deleteNodeCondition(name, type) {
       const path = `${objectPath({ apiVersion: 'v1', plural: 'nodes', namespace: null, name })}/status`
       const patch = { status: { conditions: [{ type, $patch: 'delete' }] } }
-      await send(`delete condition ${type} of Node ${name}`, 'PATCH', path, patch, PatchStrategy.StrategicMergePatch)
+      await send(
+        `delete condition ${type} of Node ${name}`,
+        'PATCH',
+        path,
+        patch,
+        'application/strategic-merge-patch+json',
+      )
     },
     async raw(path) {
       return await call(`GET ${path}`, async () => {

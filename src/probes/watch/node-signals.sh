@@ -3,6 +3,7 @@
 # $1: since when, in seconds since 1970 by the node's clock. Prints sections, as facts do.
 
 . ../../facts/prelude.sh
+. ../../k3s/find-k3s.sh
 
 since=$1
 lock_journal() {
