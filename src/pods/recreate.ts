@@ -183,21 +183,24 @@ async function waitUntilServing(
 
 export const hasEnded = ({ phase }: Pod): boolean => phase === 'Succeeded' || phase === 'Failed'
 
-/** Stopping the pods of a large node takes half a minute. The first are back long before, and the probe learns where they are. */
+/** Until the probe knows a pod's new address, it counts an outage. */
+const followEveryMs = 250
+
+/** Tells the probe where the node's pods are, while the work goes on and once after it. */
 async function followMeanwhile(world: World, target: string, task: TaskContext, work: Promise<void>): Promise<void> {
   const over = new AbortController()
   const follow = async () => {
-    while (!over.signal.aborted) {
+    do {
       // The end of the work ends the pause too.
-      await world.clock.sleep(1_000, over.signal).catch(() => undefined)
-      if (over.signal.aborted) return
+      await world.clock.sleep(followEveryMs, over.signal).catch(() => undefined)
+      if (task.signal.aborted) return
       try {
-        await world.probe.follow(task.runId, await world.look(['sandboxes'], [target]))
+        await world.probe.follow(task.runId, await world.look([], [target]), target)
       } catch (error) {
         // The pods move, even if that is not measured.
         if (!(error instanceof MigrateError)) throw error
       }
-    }
+    } while (!over.signal.aborted)
   }
   await Promise.all([work.finally(() => over.abort()), follow()])
 }
@@ -230,17 +233,8 @@ export async function waitForPods(
   problem: (facts: Facts) => string | null | Promise<string | null>,
   task: TaskContext,
 ): Promise<void> {
-  await waitFor(
-    world,
-    task,
-    `the pods of ${target}`,
-    async () => {
-      const facts = await world.look(reads, [target])
-      await world.probe.follow(task.runId, facts)
-      return problem(facts)
-    },
-    500,
-  )
+  const look = async () => problem(await world.look(reads, [target]))
+  await followMeanwhile(world, target, task, waitFor(world, task, `the pods of ${target}`, look, 500))
 }
 
 /** Why the state of the node's pods is not known, or null. */

@@ -6,6 +6,7 @@ import { FailedError, MigrateError } from '../errors.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { Nodes } from '../ssh/node.ts'
 import type { World } from '../steps/world.ts'
+import { type Attachments, readAttachments, withAttachments } from './attachments.ts'
 import { type Attempt, parseAttempts } from './attempts.ts'
 import { choosePairs } from './choose-pairs.ts'
 import { collectProbe, forgetProbe, probeContinuously } from './continuous.ts'
@@ -68,7 +69,7 @@ const pairsSchema = z.array(
 const leftAloneMs = 60_000
 
 /**
- * Tells the nodes what to try. A `start` tells all of them. `follow` is called twice a second while pods move, and tells only those
+ * Tells the nodes what to try. A `start` tells all of them. `follow` is called four times a second while pods move, and tells only those
  * whose targets have changed. It never fails because of a node that does not answer: pods move even if that is not measured.
  */
 export function targetSender(nodes: Nodes, clock: Pick<Clock, 'nowMs'>) {
@@ -114,6 +115,8 @@ export function outageProbe(options: OutageProbeOptions) {
   }
 
   const sendTargets = targetSender(nodes, clock)
+  /** Of every node whose pods have moved, because several may move at once. */
+  const attachments = new Map<string, Attachments>()
 
   return {
     /** Chooses and saves the pairs, and starts. If the run was probed before, it goes on with the same pairs. */
@@ -125,9 +128,11 @@ export function outageProbe(options: OutageProbeOptions) {
     },
 
     /** Tells the nodes where the pods are now. While the API is away nobody knows, and they go on as before. */
-    async follow(runId: string, facts: Facts): Promise<void> {
+    async follow(runId: string, facts: Facts, moving?: string): Promise<void> {
       const pairs = await readPairs(pairsFile(runId))
-      if (pairs !== null && facts.kube.reachable) await sendTargets(runId, pairs, facts, 'follow')
+      if (pairs === null || !facts.kube.reachable) return
+      if (moving !== undefined) attachments.set(moving, await readAttachments(nodes.get(moving)))
+      await sendTargets(runId, pairs, withAttachments(facts, attachments), 'follow')
     },
 
     /**

@@ -89,12 +89,12 @@ function withFreshSandboxes(probe: OutageProbe, look: World['look'], planned: Fa
   let isFirst = true
   return {
     ...probe,
-    async follow(runId, facts) {
+    async follow(runId, facts, moving) {
       const isUnread = (name: string) => facts.nodes[name]?.sandboxes === planned.nodes[name]?.sandboxes
       const unread = isFirst ? Object.keys(facts.nodes).filter(isUnread) : []
       isFirst = false
       try {
-        await probe.follow(runId, unread.length === 0 ? facts : await look(['sandboxes'], unread))
+        await probe.follow(runId, unread.length === 0 ? facts : await look(['sandboxes'], unread), moving)
       } catch (error) {
         // The pods move, even if that is not measured.
         if (!(error instanceof MigrateError)) throw error

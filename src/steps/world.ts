@@ -49,8 +49,11 @@ export interface NetworkGuards {
 export interface OutageProbe {
   /** Starts it on every node. A probe of this run that is running already is left alone. */
   start(runId: string, facts: Facts): Promise<void>
-  /** Tells the nodes where the pods are now. Call it whenever pods have moved. */
-  follow(runId: string, facts: Facts): Promise<void>
+  /**
+   * Tells the nodes where the pods are now. Call it whenever pods have moved.
+   * @param moving a node whose pods may have moved since the facts were read
+   */
+  follow(runId: string, facts: Facts, moving?: string): Promise<void>
   /** Stops it, saves its results in the run's folder, and removes its files from the nodes. */
   stop(runId: string): Promise<void>
 }

@@ -1,0 +1,44 @@
+/**
+ * Where pods are that have just restarted. Until the probe knows, it tries their old addresses and counts that as an outage. containerd's
+ * own list takes up to a second to read, on a node that is busy with starting pods. libcni's cache takes milliseconds.
+ */
+import { reportedIp } from '../facts/cidr.ts'
+import type { Facts } from '../facts/facts.ts'
+import { shellFile } from '../shell-file.ts'
+import type { Node } from '../ssh/node.ts'
+import { mustRun, script } from '../ssh/run.ts'
+
+const readScript = shellFile(import.meta.url, './read-attachments.sh')
+
+/** By the uid of a pod, the address and the network namespace of its newest sandbox. */
+export type Attachments = ReadonlyMap<string, { ip: string; netns: string }>
+
+/**
+ * Of the pods that got a network in the last two minutes.
+ * @throws as mustRun
+ */
+export async function readAttachments(node: Node, cache = '/var/lib/cni/results'): Promise<Attachments> {
+  const command = script('read-attachments', readScript, [cache])
+  const { stdout } = await mustRun(node, { ...command, mode: 'read', timeoutMs: 5_000 })
+  return new Map(
+    stdout.split('\n').flatMap((line) => {
+      const [uid, address, netns] = line.split(' ')
+      const ip = reportedIp(address?.split('/')[0])
+      return uid && ip && netns?.startsWith('/') ? [[uid, { ip, netns }] as const] : []
+    }),
+  )
+}
+
+/** The facts with the sandboxes of these nodes where they are now. */
+export function withAttachments(facts: Facts, byNode: ReadonlyMap<string, Attachments>): Facts {
+  const nodes = { ...facts.nodes }
+  for (const [name, attachments] of byNode) {
+    const node = nodes[name]
+    if (!node?.sandboxes) continue
+    const sandboxes = node.sandboxes.map((one) =>
+      attachments.has(one.uid) ? { ...one, ...attachments.get(one.uid), ready: true } : one,
+    )
+    nodes[name] = { ...node, sandboxes }
+  }
+  return { ...facts, nodes }
+}
