@@ -21,6 +21,7 @@ const nodeObject = z.object({
   metadata: z.object({ name: z.string() }),
   status: z.object({ conditions: z.array(condition).default([]) }).default({ conditions: [] }),
 })
+const leaseObject = z.object({ metadata: z.object({ name: z.string() }) })
 const podObject = z.object({
   metadata: z.object({ name: z.string(), namespace: z.string() }),
   status: z.object({ phase: z.string().default('Pending'), conditions: z.array(condition).default([]) }),
@@ -53,7 +54,10 @@ export async function startCluster(cluster: Cluster): Promise<void> {
     async () => {
       const found = await get(lab, first.name, list(nodeObject), ['nodes'])
       const ready = new Set(found?.items.filter((node) => isTrue(node, 'Ready')).map((node) => node.metadata.name))
-      missing = nodes.map((node) => node.name).filter((name) => !ready.has(name))
+      // A new node can be Ready seconds before its first heartbeat, and pre-flight blocks without one.
+      const leases = await get(lab, first.name, list(leaseObject), ['leases', '-n', 'kube-node-lease'])
+      const alive = new Set(leases?.items.map((lease) => lease.metadata.name))
+      missing = nodes.map((node) => node.name).filter((name) => !ready.has(name) || !alive.has(name))
       return missing.length === 0 ? true : undefined
     },
   )

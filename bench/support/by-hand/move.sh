@@ -8,7 +8,8 @@ chart=$(cat)
 
 on_first() { ssh -F "$config" "root@$first" "$1"; }
 until on_first 'k3s kubectl get --raw /readyz' >/dev/null 2>&1; do sleep 1; done
-printf %s "$chart" | on_first 'k3s kubectl apply -f -'
+# Not apply: it copies the object into an annotation, and the chart is too large for that.
+printf %s "$chart" | on_first 'k3s kubectl create -f -'
 until on_first 'k3s kubectl -n kube-system get daemonset cilium' >/dev/null 2>&1; do sleep 1; done
 on_first 'k3s kubectl -n kube-system rollout status daemonset cilium --timeout 10m'
 pods='{{range .items}}{{if not .spec.hostNetwork}}-n {{.metadata.namespace}} {{.metadata.name}}{{"\n"}}{{end}}{{end}}'
