@@ -249,7 +249,7 @@ export function preflightChecks(inventory: Inventory, { besideFlannel }: { besid
     gate(
       'pods-can-move',
       'Pods can be recreated',
-      'All pods of a node restart at once, in place.',
+      'All pods of a node restart within seconds, in place.',
       ['obstacles', 'kube', 'host', 'cni', 'k3s', 'network'],
       (facts) => [
         ...noOtherPlugins(facts),

@@ -82,7 +82,7 @@ function checks(inventory: Inventory): Gate[] {
     preflightGate(
       'pods-can-move',
       'Pods can be recreated',
-      'All pods of a node restart at once, in place.',
+      'All pods of a node restart within seconds, in place.',
       ['obstacles', 'kube', 'host'],
       (facts) => [
         ...podsStartAgain(facts),

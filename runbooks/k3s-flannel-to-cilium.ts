@@ -119,7 +119,7 @@ const seed = (inventory: Inventory) => [
     admitCanary(inventory),
     installCarryingPods(inventory),
     ...admitOthers(inventory),
-    recreatePods(inventory, 30_000),
+    recreatePods(inventory, 30_000, 'apart'),
     removePortMappings,
   ]),
   ...closing(inventory),

@@ -121,7 +121,7 @@ const giveToCilium = ({ nodes, number, total, policies }: Wave): Change =>
 const restartMs = 20_000
 
 const recreatePodsOf = (inventory: Inventory, { nodes, number, policies }: Wave): Change => {
-  const recreate = recreatePods(inventory, restartMs)
+  const recreate = recreatePods(inventory, restartMs, policies === 'open' ? 'connected' : 'apart')
   return {
     ...recreate,
     id: `pods-${number}`,

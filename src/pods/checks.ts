@@ -26,7 +26,7 @@ export function budgetsAllow(facts: Facts): Finding[] {
     .filter(({ allowed }) => allowed === 0)
     .map((budget) =>
       about(title).warns(
-        `${podName(budget)} allows no disruption now (${budget.healthy} healthy, ${budget.wanted} wanted), but all pods of a node restart at once`,
+        `${podName(budget)} allows no disruption now (${budget.healthy} healthy, ${budget.wanted} wanted), but pods restart without regard to it`,
         'add a replica on another node first, or announce that these pods will be away for some seconds',
       ),
     )

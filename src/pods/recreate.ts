@@ -12,7 +12,7 @@ import { mustRun, script } from '../ssh/run.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import type { Sandbox } from './containerd.ts'
-import { type Pod, podName, turnsOf } from './turns.ts'
+import { isDns, isReplica, type Pod, podName, turnsOf } from './turns.ts'
 
 const byNode = new WeakMap<readonly Pod[], Map<string | null, Pod[]>>()
 
@@ -110,41 +110,59 @@ interface Move {
   hasMoved(facts: Facts, pod: Pod): boolean
   /** Pods that were ready before. */
   ready: readonly string[]
+  /**
+   * Whether pods that have moved reach those that have not. If not, a pod may become ready only when others have moved too, so the wait
+   * for a replica has a limit.
+   */
+  isConnected: boolean
 }
+
+/** The owner of a pod chooses how many ports it has, and each attempt is a process on the node. */
+const mostPorts = 4
 
 /** Stops a node's sandboxes in turns. Each turn begins when the pods that it needs serve again. */
 export async function recreatePods(world: World, target: string, move: Move, task: TaskContext): Promise<void> {
-  const facts = await readSandboxes(world, target, task)
+  const facts = await readPods(world, target, task)
   const pods = podsOn(facts, target)
-  const turns = turnsOf(pods, move.pick(facts)).map(({ sandboxes, after }) => ({
-    sandboxes,
-    after: after.filter((pod) => move.ready.includes(podName(pod))),
-  }))
-  const awaited = [...new Set(turns.flatMap(({ after }) => after))]
-  const ports = awaited.flatMap((pod) => pod.ports.map((port) => pair(`node:${target}`, podName(pod), port)))
+  const sandboxes = move.pick(facts)
+  const stopping = new Set(sandboxes.map(podName))
+  const wasReady = (pod: Pod) => move.ready.includes(podName(pod))
+  const serving = pods.filter((pod) => isReplica(pod) && wasReady(pod) && stopping.has(podName(pod)))
+  const ports = serving.flatMap((pod) =>
+    pod.ports.slice(0, mostPorts).map((port) => pair(`node:${target}`, podName(pod), port)),
+  )
   const openBefore = await answering(world, ports, facts)
   // Whose containers do not always start again would be done, and not try again.
   const ending = new Set(pods.filter(({ restartPolicy }) => restartPolicy !== 'Always').map(podName))
-  for (const { sandboxes, after } of turns) {
-    await waitUntilServing(world, target, move, new Set(after.map(podName)), openBefore, task)
-    task.say(`recreating ${fewNames(sandboxes.map(podName))}`)
-    const ids = sandboxes.map(({ id }) => id)
-    const atOnce = new Set(sandboxes.filter((one) => ending.has(podName(one))).map(({ id }) => id))
-    await followMeanwhile(world, target, task, stopSandboxes(world, target, ids, task, atOnce))
+  for (const turn of turnsOf(pods, sandboxes)) {
+    // One that is not ready and not stopped here may have been stopped just before a resume.
+    const needed = turn.after.filter((pod) => wasReady(pod) || !stopping.has(podName(pod)))
+    await waitUntilServing(world, target, move, needed, openBefore, task)
+    task.say(`recreating ${fewNames(turn.sandboxes.map(podName))}`)
+    const ids = turn.sandboxes.map(({ id }) => id)
+    const atOnce = new Set(turn.sandboxes.filter((one) => ending.has(podName(one))).map(({ id }) => id))
+    await followMeanwhile(world, target, task, () => stopSandboxes(world, target, ids, task, atOnce))
   }
+  // The next node may have their other replicas.
+  if (move.isConnected) await waitUntilServing(world, target, move, serving, openBefore, task)
 }
 
 const fewNames = (names: readonly string[]): string =>
   names.slice(0, 3).join(', ') + (names.length > 3 ? ` and ${names.length - 3} more` : '')
 
-/** The pairs that connect now. */
+/** The pairs that are known to connect now. Pods move, even if that can't be tried. */
 async function answering(world: World, pairs: readonly Pair[], facts: Facts): Promise<Pair[]> {
-  const measured = await measure(world.nodes, pairs, facts)
-  return measured.filter(({ outcome }) => outcome === 'ok').map(({ from, to, port }) => pair(from, to, port))
+  try {
+    const measured = await measure(world.nodes, pairs, facts)
+    return measured.filter(({ outcome }) => outcome === 'ok').map(({ from, to, port }) => pair(from, to, port))
+  } catch (error) {
+    if (error instanceof MigrateError) return []
+    throw error
+  }
 }
 
-/** A pod that is ready may keep its ports closed for good, for example until it is the leader. */
-const answersWithinMs = 30_000
+/** For what may never come. A pod that is ready may keep its ports closed, for example until it is the leader. */
+const patienceMs = 30_000
 
 /**
  * Waits until these pods are ready on the new network: only then do Services lead to them. Then until each answers on one of its
@@ -155,27 +173,27 @@ async function waitUntilServing(
   world: World,
   target: string,
   move: Move,
-  names: ReadonlySet<string>,
+  needed: readonly Pod[],
   openBefore: readonly Pair[],
   task: TaskContext,
 ): Promise<void> {
-  if (names.size === 0) return
+  if (needed.length === 0) return
+  const names = new Set(needed.map(podName))
+  const mustBeReady = (pod: Pod) => move.ready.includes(podName(pod)) && (move.isConnected || isDns(pod))
   let untilMs: number | undefined
   const problem = async (facts: Facts): Promise<string | null> => {
     const pods = podsOn(facts, target).filter((pod) => names.has(podName(pod)) && !hasEnded(pod))
     const waiting = pods.filter((pod) => !(pod.ready && move.hasMoved(facts, pod)))
-    const notReady = unreadProblem(facts, target) ?? waitingProblem(pods, waiting)
+    const notReady = unreadProblem(facts, target) ?? waitingProblem(pods, waiting.filter(mustBeReady))
     if (notReady !== null) return notReady
-    untilMs ??= world.clock.nowMs() + answersWithinMs
+    untilMs ??= world.clock.nowMs() + patienceMs
     const expected = openBefore.filter(({ to }) => pods.some((pod) => podName(pod) === to))
     const answered = new Set((await answering(world, expected, facts)).map(({ to }) => to))
-    const silent = fewNames([...new Set(expected.map(({ to }) => to).filter((to) => !answered.has(to)))])
-    if (silent === '') return null
-    if (world.clock.nowMs() < untilMs) return `ready, but no port answers yet: ${silent}`
-    await task.note(
-      `silent ${silent}`,
-      `${target}: ready, but no port answered in ${answersWithinMs / 1000} s: ${silent}`,
-    )
+    const silent = expected.map(({ to }) => to).filter((to) => !answered.has(to))
+    const late = fewNames([...new Set([...waiting.map(podName), ...silent])])
+    if (late === '') return null
+    if (world.clock.nowMs() < untilMs) return `not serving yet: ${late}`
+    await task.note(`late ${late}`, `${target}: went on after ${patienceMs / 1000} s, but not serving yet: ${late}`)
     return null
   }
   await waitForPods(world, target, move.reads, problem, task)
@@ -186,39 +204,44 @@ export const hasEnded = ({ phase }: Pod): boolean => phase === 'Succeeded' || ph
 /** Until the probe knows a pod's new address, it counts an outage. */
 const followEveryMs = 250
 
-/** Tells the probe where the node's pods are, while the work goes on and once after it. */
-async function followMeanwhile(world: World, target: string, task: TaskContext, work: Promise<void>): Promise<void> {
-  const over = new AbortController()
+/** Tells the probe where the node's pods are: before the work, while it goes on, and once after it. */
+async function followMeanwhile(
+  world: World,
+  target: string,
+  task: TaskContext,
+  work: () => Promise<void>,
+): Promise<void> {
   const follow = async () => {
+    try {
+      if (!task.signal.aborted) await world.probe.follow(task.runId, await world.look([], [target]), target)
+    } catch (error) {
+      // The pods move, even if that is not measured.
+      if (!(error instanceof MigrateError)) throw error
+    }
+  }
+  const over = new AbortController()
+  const keepFollowing = async () => {
     do {
       // The end of the work ends the pause too.
       await world.clock.sleep(followEveryMs, over.signal).catch(() => undefined)
-      if (task.signal.aborted) return
-      try {
-        await world.probe.follow(task.runId, await world.look([], [target]), target)
-      } catch (error) {
-        // The pods move, even if that is not measured.
-        if (!(error instanceof MigrateError)) throw error
-      }
-    } while (!over.signal.aborted)
+      await follow()
+    } while (!over.signal.aborted && !task.signal.aborted)
   }
-  await Promise.all([work.finally(() => over.abort()), follow()])
+  // Alone: the first time it reads other nodes, and a look of the work at the same time would overwrite what it has read.
+  await follow()
+  for (const end of await Promise.allSettled([work().finally(() => over.abort()), keepFollowing()]))
+    if (end.status === 'rejected') throw end.reason
 }
 
-/** Waits for containerd, because K3s may have started only a moment ago. */
-async function readSandboxes(world: World, target: string, task: TaskContext): Promise<Facts> {
+/** Waits for containerd and the API, because K3s may have started only a moment ago. Without the API's pods there are no turns. */
+async function readPods(world: World, target: string, task: TaskContext): Promise<Facts> {
   const read = () => world.look(['sandboxes', 'kube', 'cni'], [target])
   let facts = await read()
-  await waitFor(
-    world,
-    task,
-    `containerd on ${target}`,
-    async () => {
-      if (!facts.nodes[target]?.sandboxes) facts = await read()
-      return facts.nodes[target]?.sandboxes ? null : 'it does not answer yet'
-    },
-    500,
-  )
+  const problem = async () => {
+    if (unreadProblem(facts, target) !== null) facts = await read()
+    return unreadProblem(facts, target)
+  }
+  await waitFor(world, task, `the list of pods on ${target}`, problem, 500)
   return facts
 }
 
@@ -234,7 +257,7 @@ export async function waitForPods(
   task: TaskContext,
 ): Promise<void> {
   const look = async () => problem(await world.look(reads, [target]))
-  await followMeanwhile(world, target, task, waitFor(world, task, `the pods of ${target}`, look, 500))
+  await followMeanwhile(world, target, task, () => waitFor(world, task, `the pods of ${target}`, look, 500))
 }
 
 /** Why the state of the node's pods is not known, or null. */

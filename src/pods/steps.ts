@@ -4,7 +4,7 @@ import { flannelRuns } from '../k3s/flannel-flags.ts'
 import { all, type Change, minutes } from '../steps/step.ts'
 
 import { cronJobsAndFluxSuspended } from './suspended.ts'
-import { podsRecreated, podsToFlannelOnRollback } from './to-cilium.ts'
+import { podsRecreated, podsRecreatedApart, podsToFlannelOnRollback } from './to-cilium.ts'
 
 export const movePodsBackOnRollback: Change = {
   kind: 'change',
@@ -19,13 +19,20 @@ export const movePodsBackOnRollback: Change = {
   when: flannelRuns,
 }
 
-/** @param expectedMs how long each pod is away */
-export const recreatePods = ({ cilium: { podCidr } }: Inventory, expectedMs: number): Change => ({
+/**
+ * @param expectedMs how long each pod is away
+ * @param networks whether pods on flannel and on Cilium reach each other meanwhile
+ */
+export const recreatePods = (
+  { cilium: { podCidr } }: Inventory,
+  expectedMs: number,
+  networks: 'connected' | 'apart' = 'connected',
+): Change => ({
   kind: 'change',
   id: 'pods',
   title: 'Recreate every pod in place, node by node, DNS first',
   why: 'A pod keeps the network that its sandbox was created with. A restart of K3s does not change it.',
-  operation: bind(podsRecreated, () => ({ podCidr })),
+  operation: bind(networks === 'connected' ? podsRecreated : podsRecreatedApart, () => ({ podCidr })),
   targets: all,
   order: 'serial',
   risk: 'every container restarts once; each pod keeps its name and its node. The network of the nodes themselves does not change',

@@ -93,7 +93,7 @@ async function move(
   world: World,
   target: string,
   network: Network,
-  ready: readonly string[],
+  how: { ready: readonly string[]; isConnected: boolean },
   task: TaskContext,
 ): Promise<void> {
   const { podCidr } = world.inventory.cilium
@@ -104,7 +104,7 @@ async function move(
       reads: ['kube', 'sandboxes'],
       pick: (facts) => sandboxesToMove(facts, target, network, podCidr),
       hasMoved: (_facts, pod) => isInCidr(pod.ip, podCidr) === (network === 'cilium'),
-      ready,
+      ...how,
     },
     task,
   )
@@ -134,9 +134,15 @@ export const podsRecreated: Operation<Facts, World, { podCidr: string }, PodsCha
   // Pods come and go between plan and run. That all of them move is what was planned.
   fingerprint: () => null,
   render: renderPods,
-  apply: (world, target, change, task) => move(world, target, 'cilium', change.ready, task),
+  apply: (world, target, { ready }, task) => move(world, target, 'cilium', { ready, isConnected: true }, task),
   verify: (world, target, change, task) => waitUntilMoved(world, target, 'cilium', change.ready, task),
   undo: { notNeeded: 'an earlier step moves the pods back, once K3s runs flannel again' },
+}
+
+/** The same where pods on flannel and on Cilium may not reach each other: flannel is gone, or policies are closed. */
+export const podsRecreatedApart: typeof podsRecreated = {
+  ...podsRecreated,
+  apply: (world, target, { ready }, task) => move(world, target, 'cilium', { ready, isConnected: false }, task),
 }
 
 /** Pods whose containers can't start, for reasons that no network mends. */
@@ -163,7 +169,8 @@ export const podsToFlannelOnRollback = onRollback({
         `failing ${target}`,
         `${target}: not waited for, because they failed before their move back: ${failing.join(', ')}`,
       )
-    await move(world, target, 'flannel', ready, task)
+    // People roll back because Cilium fails.
+    await move(world, target, 'flannel', { ready, isConnected: false }, task)
     await waitUntilMoved(world, target, 'flannel', ready, task)
     await removeLeftovers(world, target, before, task)
   },

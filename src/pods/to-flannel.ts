@@ -90,6 +90,7 @@ export const podsOnFlannel: Operation<Facts, World, undefined, PodsChange> = {
         pick: (facts) => sandboxesElsewhere(facts, target),
         hasMoved: (facts, pod) => runsOnFlannel(facts, target, pod),
         ready: change.ready,
+        isConnected: false,
       },
       task,
     )

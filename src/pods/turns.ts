@@ -16,18 +16,19 @@ export function workloadOf({ owner, name }: Pick<Pod, 'owner' | 'name'>): string
 }
 
 /** Anyone can set the label on pods of their own namespace. */
-const isDns = ({ namespace, labels }: Pod): boolean => namespace === 'kube-system' && labels['k8s-app'] === 'kube-dns'
+export const isDns = ({ namespace, labels }: Pod): boolean =>
+  namespace === 'kube-system' && labels['k8s-app'] === 'kube-dns'
 
 /** The same for pods that can take over each other's work. */
 const replicaKey = (pod: Pod): string => (isDns(pod) ? 'dns' : `${pod.namespace}/${workloadOf(pod)}`)
 
 /** Other pods may end for good when they are stopped, so nothing can wait for them. */
-const isReplica = (pod: Pod): boolean => pod.ready && !pod.hostNetwork && pod.restartPolicy === 'Always'
+export const isReplica = (pod: Pod): boolean => !pod.hostNetwork && pod.restartPolicy === 'Always'
 
 /** Pods that restart without waiting for each other. */
 export interface Turn {
   sandboxes: Sandbox[]
-  /** Pods that must serve on the new network before these stop. They are in an earlier turn, or moved before a resume. */
+  /** Pods that should serve on the new network before these stop. They are in an earlier turn, or moved before a resume. */
   after: Pod[]
 }
 
@@ -40,7 +41,7 @@ export interface Turn {
 export function turnsOf(pods: readonly Pod[], sandboxes: readonly Sandbox[]): Turn[] {
   const stopping = new Set(sandboxes.map(podName))
   const dns = new Set(pods.filter(isDns).map(podName))
-  const secondHalf = secondHalves(pods.filter((pod) => isReplica(pod) && stopping.has(podName(pod))))
+  const secondHalf = secondHalves(pods.filter((pod) => pod.ready && isReplica(pod) && stopping.has(podName(pod))))
   const turnOf = (name: string) => (dns.has(name) ? 0 : 2) + (secondHalf.has(name) ? 1 : 0)
   const byTurn = Map.groupBy(sandboxes.toSorted(byName), (one) => turnOf(podName(one)))
   return [...byTurn]
@@ -49,7 +50,7 @@ export function turnsOf(pods: readonly Pod[], sandboxes: readonly Sandbox[]): Tu
       const names = new Set(own.map(podName))
       const workloads = new Set(pods.filter((pod) => names.has(podName(pod))).map(replicaKey))
       const isEarlier = (name: string) => !stopping.has(name) || turnOf(name) < turn
-      const isNeeded = (pod: Pod) => isDns(pod) || (isReplica(pod) && workloads.has(replicaKey(pod)))
+      const isNeeded = (pod: Pod) => isReplica(pod) && (isDns(pod) || workloads.has(replicaKey(pod)))
       return { sandboxes: own, after: pods.filter((pod) => isEarlier(podName(pod)) && isNeeded(pod)) }
     })
 }

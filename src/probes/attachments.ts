@@ -7,10 +7,11 @@ import type { Facts } from '../facts/facts.ts'
 import { shellFile } from '../shell-file.ts'
 import type { Node } from '../ssh/node.ts'
 import { mustRun, script } from '../ssh/run.ts'
+import { podName } from './pairs.ts'
 
 const readScript = shellFile(import.meta.url, './read-attachments.sh')
 
-/** By the uid of a pod, the address and the network namespace of its newest sandbox. */
+/** By `namespace/pod`, the address and the network namespace of its newest sandbox. */
 export type Attachments = ReadonlyMap<string, { ip: string; netns: string }>
 
 /**
@@ -22,9 +23,9 @@ export async function readAttachments(node: Node, cache = '/var/lib/cni/results'
   const { stdout } = await mustRun(node, { ...command, mode: 'read', timeoutMs: 5_000 })
   return new Map(
     stdout.split('\n').flatMap((line) => {
-      const [uid, address, netns] = line.split(' ')
+      const [pod, address, netns] = line.split(' ')
       const ip = reportedIp(address?.split('/')[0])
-      return uid && ip && netns?.startsWith('/') ? [[uid, { ip, netns }] as const] : []
+      return pod && ip && netns?.startsWith('/') ? [[pod, { ip, netns }] as const] : []
     }),
   )
 }
@@ -36,7 +37,7 @@ export function withAttachments(facts: Facts, byNode: ReadonlyMap<string, Attach
     const node = nodes[name]
     if (!node?.sandboxes) continue
     const sandboxes = node.sandboxes.map((one) =>
-      attachments.has(one.uid) ? { ...one, ...attachments.get(one.uid), ready: true } : one,
+      attachments.has(podName(one)) ? { ...one, ...attachments.get(podName(one)), ready: true } : one,
     )
     nodes[name] = { ...node, sandboxes }
   }

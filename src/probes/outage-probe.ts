@@ -131,7 +131,13 @@ export function outageProbe(options: OutageProbeOptions) {
     async follow(runId: string, facts: Facts, moving?: string): Promise<void> {
       const pairs = await readPairs(pairsFile(runId))
       if (pairs === null || !facts.kube.reachable) return
-      if (moving !== undefined) attachments.set(moving, await readAttachments(nodes.get(moving)))
+      try {
+        if (moving !== undefined) attachments.set(moving, await readAttachments(nodes.get(moving)))
+      } catch (error) {
+        if (!(error instanceof MigrateError) || moving === undefined) throw error
+        // The facts may be newer by now.
+        attachments.delete(moving)
+      }
       await sendTargets(runId, pairs, withAttachments(facts, attachments), 'follow')
     },
 

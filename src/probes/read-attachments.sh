@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# Prints `POD-UID ADDRESS NETWORK-NAMESPACE` for each sandbox that got its network in the last two minutes, the oldest first.
+# Prints `NAMESPACE/POD ADDRESS NETWORK-NAMESPACE` for each sandbox that got its network in the last two minutes, the oldest first.
 # Changes nothing.   $1: libcni's cache, with one line of JSON for each sandbox and link.
 # The files also have the pods' annotations. Those may be secret, and may have any key, but their values are strings: so the
 # last `"result":{` is libcni's own.
@@ -15,6 +15,6 @@ done | awk '
     return text
   }
   {
-    uid = after("[\"K8S_POD_UID\",\"", $0)
-    if (sub(/.*"result":[{]/, "")) print uid, after("\"address\":\"", $0), after("\"sandbox\":\"", $0)
+    pod = after("[\"K8S_POD_NAMESPACE\",\"", $0) "/" after("[\"K8S_POD_NAME\",\"", $0)
+    if (sub(/.*"result":[{]/, "")) print pod, after("\"address\":\"", $0), after("\"sandbox\":\"", $0)
   }'

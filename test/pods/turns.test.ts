@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { recreatePods } from '../../src/pods/recreate.ts'
-import { type Pod, podName, turnsOf } from '../../src/pods/turns.ts'
+import { type Pod, turnsOf } from '../../src/pods/turns.ts'
+import { UnreachableError } from '../../src/ssh/errors.ts'
 import type { Command } from '../../src/ssh/node.ts'
 import type { World } from '../../src/steps/world.ts'
 import { ToyClock } from '../engine/toy/clock.ts'
@@ -39,10 +40,10 @@ describe('turns', () => {
     ])
   })
 
-  test('a pod that is not ready is no half, and nothing waits for it', () => {
+  test('a pod that is not ready is no half', () => {
     const broken = { ready: false }
     const pods = [pod('web-1'), pod('web-2'), pod('web-3', broken), pod('web-4', broken)]
-    expect(turns(pods)).toEqual(['web-1 web-3 web-4', 'web-2 after web-1'])
+    expect(turns(pods)).toEqual(['web-1 web-3 web-4', 'web-2 after web-1 web-3 web-4'])
   })
 
   test('the old and the new pods of a Deployment are one workload; namesakes in other namespaces are not', () => {
@@ -56,27 +57,50 @@ describe('turns', () => {
   })
 
   test('after a resume, the second half still waits for the first', () => {
-    expect(turns([pod('web-2')], [pod('web-1'), pod('db-1')])).toEqual(['web-2 after web-1'])
+    expect(turns([pod('web-2')], [pod('web-1', { ready: false }), pod('db-1')])).toEqual(['web-2 after web-1'])
   })
 })
 
 describe('two replicas on one node', () => {
-  /** Each is ready 5 s after its stop, and listens after `listensAfterMs`. Gives the time between the two stops. */
-  async function move(listensAfterMs: number, { listenedBefore = true } = {}) {
+  const never = Number.POSITIVE_INFINITY
+  const usual = {
+    /** Both from the stop of a pod. */
+    readyAfterMs: 5_000,
+    listensAfterMs: 1_000,
+    listenedBefore: true,
+    isConnected: true,
+    /** web-1 was stopped just before. */
+    isResumed: false,
+    canProbe: true,
+    apiAwayMs: 0,
+  }
+
+  /** Seconds from the stop of web-1 to that of web-2, and from there to the end. */
+  async function move(changed: Partial<typeof usual> = {}) {
+    const { readyAfterMs, listensAfterMs, listenedBefore, isConnected, ...more } = { ...usual, ...changed }
     const [clock, notes, stoppedMs] = [new ToyClock(), new Map<string, string>(), new Map<string, number>()]
-    const since = (name: string) => clock.nowMs() - (stoppedMs.get(name) ?? Number.POSITIVE_INFINITY)
+    const startMs = clock.nowMs()
+    if (more.isResumed) stoppedMs.set('web-1', startMs)
+    const since = (name: string) => clock.nowMs() - (stoppedMs.get(name) ?? never)
     const look = async () => {
       const facts = someFacts()
-      facts.kube.pods = ['web-1', 'web-2'].map((name) => pod(name, since(name) >= 5_000 ? { ip: '10.52.0.9' } : {}))
-      const running = facts.kube.pods.filter(({ name }) => !stoppedMs.has(name))
-      if (facts.nodes.s1) facts.nodes.s1.sandboxes = running.map(sandboxOf)
-      return facts
+      const pods = ['web-1', 'web-2'].map((name) =>
+        pod(name, stoppedMs.has(name) ? { ip: '10.52.0.9', ready: since(name) >= readyAfterMs } : {}),
+      )
+      if (facts.nodes.s1) facts.nodes.s1.sandboxes = pods.filter(({ name }) => !stoppedMs.has(name)).map(sandboxOf)
+      const reachable = clock.nowMs() - startMs >= more.apiAwayMs
+      return { ...facts, kube: { ...facts.kube, reachable, pods: reachable ? pods : [] } }
     }
-    const listens = () => (stoppedMs.has('web-1') ? since('web-1') >= listensAfterMs : listenedBefore)
+    const attempt = (line: string) => {
+      const name = /web-\d/.exec(line)?.[0] ?? ''
+      const listens = stoppedMs.has(name) ? since(name) >= listensAfterMs : listenedBefore
+      return `${line.split('\t')[0]}\t${clock.nowMs()}\t1\t${listens ? 'ok' : 'refused'}\t\n`
+    }
     const run = async ({ argv, stdin, mode }: Command) => {
       if (mode === 'write') for (const id of argv.slice(4)) stoppedMs.set(id, clock.nowMs())
-      const attempt = `${String(stdin).split('\t')[0]}\t${clock.nowMs()}\t1\t${listens() ? 'ok' : 'refused'}\t\n`
-      return { kind: 'exited', code: 0, stdout: mode === 'read' ? attempt : '', stderr: '', durationMs: 1 } as const
+      else if (!more.canProbe) throw new UnreachableError('s1: no answer')
+      const stdout = mode === 'read' ? String(stdin).trim().split('\n').map(attempt).join('') : ''
+      return { kind: 'exited', code: 0, stdout, stderr: '', durationMs: 1 } as const
     }
     const world = { nodes: { get: () => ({ name: 's1', run }) }, look, clock, probe: { follow: async () => {} } }
     await recreatePods(
@@ -86,27 +110,36 @@ describe('two replicas on one node', () => {
         reads: ['kube', 'sandboxes'],
         pick: ({ nodes }) => nodes.s1?.sandboxes ?? [],
         hasMoved: (_facts, { ip }) => ip === '10.52.0.9',
-        ready: (await look()).kube.pods.map(podName),
+        ready: more.isResumed ? ['shop/web-2'] : ['shop/web-1', 'shop/web-2'],
+        isConnected,
       },
       noting(notes),
     )
-    return { apartSeconds: Math.floor((since('web-1') - since('web-2')) / 1000), notes: [...notes.values()] }
+    const seconds = [since('web-1') - since('web-2'), since('web-2')].map((ms) => Math.floor(ms / 1000))
+    return { seconds, notes: [...notes.values()] }
   }
+  const late = (name: string) => `s1: went on after 30 s, but not serving yet: shop/${name}`
 
-  test('the second stops when the first is ready on the new network', async () => {
-    expect(await move(1_000)).toEqual({ apartSeconds: 5, notes: [] })
-  })
-
-  test('and when it answers: a pod without a readiness probe is ready too early', async () => {
-    expect(await move(12_000)).toEqual({ apartSeconds: 12, notes: [] })
-  })
-
-  test('a port that was closed before is not waited for', async () => {
-    expect(await move(Number.POSITIVE_INFINITY, { listenedBefore: false })).toEqual({ apartSeconds: 5, notes: [] })
+  test.each([
+    ['each is waited for until it is ready, however long', { readyAfterMs: 90_000 }, [90, 90]],
+    ['and until it answers: without a readiness probe it is ready too early', { listensAfterMs: 12_000 }, [12, 12]],
+    ['a port that was closed before is not waited for', { listensAfterMs: never, listenedBefore: false }, [5, 5]],
+    ['pods move when their ports cannot be tried', { canProbe: false }, [5, 5]],
+    ['a resume waits for the one that it does not know as ready', { isResumed: true }, [5, 5]],
+    ['nothing stops before the API has named the replicas', { apiAwayMs: 3_000 }, [5, 5]],
+  ])('%s', async (_title, changed, seconds) => {
+    expect(await move(changed)).toEqual({ seconds, notes: [] })
   })
 
   test('a ready pod that never answers holds the move up for 30 s, and is named', async () => {
-    const notes = ['s1: ready, but no port answered in 30 s: shop/web-1']
-    expect(await move(Number.POSITIVE_INFINITY)).toEqual({ apartSeconds: 35, notes })
+    const notes = [late('web-1'), late('web-1, shop/web-2')]
+    expect(await move({ listensAfterMs: never })).toEqual({ seconds: [35, 35], notes })
+  })
+
+  test('if the networks are apart, the first may need the second to become ready', async () => {
+    expect(await move({ readyAfterMs: never, isConnected: false })).toEqual({
+      seconds: [30, 0],
+      notes: [late('web-1')],
+    })
   })
 })

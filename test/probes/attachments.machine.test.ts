@@ -9,11 +9,11 @@ import type { Node } from '../../src/ssh/node.ts'
 import { someFacts } from '../support/some-facts.ts'
 
 /** As containerd 2.2 writes it. */
-const entry = (uid: string, ip: string, annotations = {}) => ({
+const entry = (name: string, ip: string, annotations = {}) => ({
   kind: 'cniCacheV1',
   cniArgs: [
-    ['K8S_POD_NAME', 'web-0'],
-    ['K8S_POD_UID', uid],
+    ['K8S_POD_NAMESPACE', 'shop'],
+    ['K8S_POD_NAME', name],
   ],
   capabilityArgs: { 'io.kubernetes.cri.pod-annotations': annotations },
   result: {
@@ -41,14 +41,13 @@ async function read(files: Record<string, { ageSeconds: number; content: object 
 
 test('the probe tries a pod at its newest address, and from its newest namespace', async () => {
   const facts = someFacts()
-  const uid = facts.nodes.s1?.sandboxes?.find(({ name }) => name === 'web-0')?.uid ?? ''
   const { attachments } = await read({
-    'a-new-eth0': { ageSeconds: 1, content: entry(uid, '10.52.0.9') },
-    'b-leaked-eth0': { ageSeconds: 60, content: entry(uid, '10.42.0.5') },
-    'cni-loopback-new-lo': { ageSeconds: 0, content: entry(uid, '127.0.0.1') },
+    'a-new-eth0': { ageSeconds: 1, content: entry('web-0', '10.52.0.9') },
+    'b-leaked-eth0': { ageSeconds: 60, content: entry('web-0', '10.42.0.5') },
+    'cni-loopback-new-lo': { ageSeconds: 0, content: entry('web-0', '127.0.0.1') },
     'c-of-last-week-eth0': { ageSeconds: 600_000, content: entry('other', '10.42.0.6') },
   })
-  expect([...attachments.keys()]).toEqual([uid])
+  expect([...attachments.keys()]).toEqual(['shop/web-0'])
   const pairs = [pair('shop/web-1', 'shop/web-0', 8080), pair('shop/web-0', 'shop/web-1', 8080)]
   const targets = locate(pairs, withAttachments(facts, new Map([['s1', attachments]])))
   expect(targets.get('s2')).toMatchObject([{ address: '10.52.0.9' }])
@@ -58,6 +57,6 @@ test('the probe tries a pod at its newest address, and from its newest namespace
 test("a pod's annotations do not leave the node, and can't lead the probe elsewhere", async () => {
   const forged = { address: '192.0.2.1', sandbox: '/proc/1/ns/net', result: '{', 'a"result': 'hunter2' }
   const { attachments, sent } = await read({ 'a-eth0': { ageSeconds: 1, content: entry('u', '10.52.0.9', forged) } })
-  expect(Object.fromEntries(attachments)).toEqual({ u: { ip: '10.52.0.9', netns: '/var/run/netns/cni-10.52.0.9' } })
+  expect([...attachments]).toEqual([['shop/u', { ip: '10.52.0.9', netns: '/var/run/netns/cni-10.52.0.9' }]])
   expect(sent).not.toContain('hunter2')
 })
