@@ -4,15 +4,15 @@
 # The link `decided` can be made only once: by this script (fired) or by disarm.sh (disarmed). Only the guard's own
 # files are synced: a mount that needs the network would block the script that repairs the network.
 
+. ../host/clock.sh
 cd "$1" || exit 0
 ln -s fired decided 2>/dev/null || exit 0
 umask 077
 export LC_ALL=C PATH="$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-# shellcheck disable=SC2238 # `at` is a file here
-date +%s%3N > at
+now_ms > at
 timeout 10 sync -- at
 sh ./restore 2>/dev/null </dev/null | tee -a receipt
-date +%s%3N > ended.new
+now_ms > ended.new
 timeout 10 sync -- receipt ended.new
 mv ended.new ended
 timeout 10 sync -- .
