@@ -4,8 +4,8 @@ import { fileURLToPath } from 'node:url'
 import type { Command } from 'commander'
 import { asCalled } from '../src/called.ts'
 import { program } from '../src/cli/program.ts'
-import { toolVersion } from '../src/cli/version.ts'
 import { wrap } from '../src/report/table.ts'
+import { toolVersion } from '../src/version.ts'
 
 const name = 'cni-migrate'
 

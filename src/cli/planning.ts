@@ -8,9 +8,9 @@ import type { Inventory } from '../inventory/schema.ts'
 import { comparePolicies, type PolicyComparison } from '../policies/compare.ts'
 import { ciliumWith } from '../policies/enforcers.ts'
 import { inventoryDigest, planAgain } from '../run/plan-check.ts'
+import { toolVersion } from '../version.ts'
 import { paramsOf, type RunbookFlags } from './runbook-options.ts'
 import type { Terminal } from './terminal.ts'
-import { toolVersion } from './version.ts'
 
 /** Reads the facts that this runbook is planned from. Some runbooks are made for nodes that do not answer. */
 export async function readFacts(inventory: Inventory, terminal: Terminal, { runbook }: RunbookFlags): Promise<Facts> {

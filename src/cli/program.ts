@@ -1,9 +1,9 @@
 import { Command, CommanderError } from 'commander'
 import { asCalled, calledAs } from '../called.ts'
 import { exitCodes } from '../errors.ts'
+import { toolVersion } from '../version.ts'
 import { commandsFor } from './commands.ts'
 import { withCommonOptions } from './options.ts'
-import { toolVersion } from './version.ts'
 
 /** The whole command line. @param args what was typed */
 export async function program(args: readonly string[]): Promise<Command> {

@@ -14,11 +14,11 @@ import { readRecordedAttempts } from '../probes/outage-probe.ts'
 import { outagesOf } from '../probes/outages.ts'
 import type { ReportData } from '../report/html/report-data.ts'
 import { failedBefore, interruptedBeforehand } from '../report/outages.ts'
+import { toolVersion } from '../version.ts'
 import { printedJson, visible } from '../visible.ts'
 import { commonOptions, inventoryOf } from './call.ts'
 import { baselineBefore, probeFolder, recordedFacts, savedEvidence, writeNamed } from './files.ts'
 import { policiesAfter } from './planning.ts'
-import { toolVersion } from './version.ts'
 
 interface Flags {
   run?: string

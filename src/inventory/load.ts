@@ -1,9 +1,10 @@
 import { accessSync, closeSync, constants, fstatSync, openSync, readFileSync, statSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { dirname, resolve } from 'node:path'
-import { digestOf, sha256 } from '../engine/json.ts'
+import { sha256 } from '../engine/json.ts'
 import { refuseOthers } from '../engine/own-file.ts'
 import { InputError, messageOf } from '../errors.ts'
+import { inventoryDigests } from './digest.ts'
 import { type ExtraRule, maxBytes, parseInventory } from './parse.ts'
 import type { Path, Problem } from './problems.ts'
 import type { ChartSource, Inventory, InventoryFile, InventoryNode, SshSettings } from './schema.ts'
@@ -25,19 +26,19 @@ export function loadInventory(file: string, options: LoadOptions): Inventory {
   const path = resolve(file)
   const absolute = (name: string) => resolvePath(dirname(path), name)
   const missing: ExtraRule = (inventory) => (options.checkFiles ? unreadableFiles(inventory, absolute) : [])
-  const parsed = parseInventory(readBytes(path, file), file, missing)
+  const bytes = readBytes(path, file)
+  const parsed = parseInventory(bytes, file, missing)
+  const chart = 'path' in parsed.cilium.chart ? packedChart(absolute(parsed.cilium.chart.path)) : parsed.cilium.chart
 
   const lifeboat = lifeboatOf(parsed)
   return {
     file: path,
+    digests: inventoryDigests(new TextDecoder().decode(bytes), 'path' in chart ? chart.sha256 : null),
     cluster: parsed.cluster,
     nodes: parsed.nodes.map((node) => resolveNode(parsed, node, dirname(path))),
     lifeboat,
     canary: canaryOf(parsed, lifeboat),
-    cilium: {
-      ...parsed.cilium,
-      chart: 'path' in parsed.cilium.chart ? packedChart(absolute(parsed.cilium.chart.path)) : parsed.cilium.chart,
-    },
+    cilium: { ...parsed.cilium, chart },
     k3s: parsed.k3s,
     probes: parsed.probes,
     ...(parsed.approvals === undefined ? {} : { approvals: parsed.approvals }),
@@ -60,23 +61,6 @@ function canaryOf({ canary, nodes }: InventoryFile, lifeboat: string): string {
   const others = nodes.filter(({ name }) => name !== lifeboat)
   const first = others.find(({ role }) => role === 'agent') ?? others[0]
   return canary ?? first?.name ?? lifeboat
-}
-
-/**
- * SHA-256 over everything that a plan depends on. Leaves out how the operator reaches the nodes (keys, jump hosts,
- * folders), so that a colleague with other keys can run the plan.
- */
-export function digest(inventory: Inventory): string {
-  const { cluster, nodes, lifeboat, canary, cilium, probes } = inventory
-  const relevant = {
-    cluster,
-    nodes: nodes.map(({ name, role, address }) => ({ name, role, address })),
-    lifeboat,
-    canary,
-    cilium: { ...cilium, chart: 'path' in cilium.chart ? { sha256: cilium.chart.sha256 } : cilium.chart },
-    probes,
-  }
-  return digestOf(relevant)
 }
 
 function readBytes(path: string, file: string): Uint8Array {

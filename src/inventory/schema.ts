@@ -302,6 +302,8 @@ export type CiliumSettings = Omit<InventoryFile['cilium'], 'chart'> & { chart: C
 export interface Inventory {
   /** Absolute path of the file it was read from. */
   file: string
+  /** By which plans know it. New plans get the first; the others are those of earlier releases. */
+  digests: readonly [string, ...string[]]
   cluster: { name: string }
   nodes: readonly InventoryNode[]
   /** Name of the server that gets Cilium last. */

@@ -6,12 +6,9 @@ import type { PlanFile } from '../engine/plan-file.ts'
 import { plan as makePlan } from '../engine/planner.ts'
 import { InputError, messageOf } from '../errors.ts'
 import type { Facts } from '../facts/facts.ts'
-import { inventoryWithoutSecrets } from '../facts/secrets.ts'
-import { digest } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 
-/** Leaves secrets out: with a digest of everything else and them, a weak password could be guessed. */
-export const inventoryDigest = (inventory: Inventory): string => digest(inventoryWithoutSecrets(inventory))
+export const inventoryDigest = (inventory: Inventory): string => inventory.digests[0]
 
 /** @throws InputError when the plan was made for another cluster or inventory */
 export function refuseOtherInventory(plan: Plan, inventory: Inventory): void {
@@ -24,7 +21,7 @@ export function refuseOtherInventory(plan: Plan, inventory: Inventory): void {
       next,
     )
   }
-  if (plan.inventoryDigest !== inventoryDigest(inventory)) {
+  if (!inventory.digests.includes(plan.inventoryDigest)) {
     const what = 'path' in inventory.cilium.chart ? `${inventory.file} or its chart file` : inventory.file
     throw new InputError(`the inventory ${what} has changed since plan ${plan.id} was made`, next)
   }

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { homedir, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
-import { digest, loadInventory } from '../../src/inventory/load.ts'
+import { loadInventory } from '../../src/inventory/load.ts'
 import { defaultLabName, labDir, planNodes } from '../../src/lab/layout.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'inventory-'))
@@ -56,7 +56,7 @@ test('errors about missing files name the line and key that mention them', () =>
 })
 
 test('the digest covers what a plan depends on, not who runs it from where', () => {
-  const load = (content: string) => digest(loadInventory(write(content), { checkFiles: false }))
+  const load = (content: string) => loadInventory(write(content), { checkFiles: false }).digests[0]
   const mine = load(text)
   expect(load(`# a comment\n${text.replace('user: admin', 'user: root')}\nstateDir: /elsewhere\n`)).toBe(mine)
   expect(load(text.replace('1.18.6', '1.18.7'))).not.toBe(mine)

@@ -61,10 +61,3 @@ test('a plan from another version of migrate is refused', () => {
     'plan.json was made by migrate 0.9.0, and this is 1.0.0',
   )
 })
-
-test('an inventory with another secret is another inventory', () => {
-  const of = (clientSecret: string) =>
-    inventoryDigest({ ...someInventory, cilium: { ...someInventory.cilium, values: { azure: { clientSecret } } } })
-  expect(of('hunter2')).toBe(of('hunter2'))
-  expect(of('hunter2')).not.toBe(of('hunter3'))
-})

@@ -49,6 +49,7 @@ function inventoryOf(scenario: Scenario): Inventory {
       correctPolicies: false,
       values: {},
     },
+    digests: ['0'.repeat(64)],
     k3s: { harmlessFlags: [] },
     probes: { externalTargets: [] },
     stateDir: '/simulated/.migrate',

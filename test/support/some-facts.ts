@@ -292,6 +292,7 @@ export const someInventory: Inventory = {
     correctPolicies: false,
     values: {},
   },
+  digests: ['0'.repeat(64)],
   k3s: { harmlessFlags: [] },
   probes: { externalTargets: [] },
   stateDir: '/tmp/.migrate',

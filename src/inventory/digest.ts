@@ -1,0 +1,40 @@
+import { parseDocument, visit } from 'yaml'
+import { digestOf, type Json, sha256 } from '../engine/json.ts'
+import { formerDigests, type Written } from './former-digests.ts'
+
+/**
+ * The digests by which plans and runs know an inventory: first today's, then those of earlier releases.
+ *
+ * They are made from the text, with nothing of the loader: new defaults, stricter checks and more masking must not change them, or
+ * a run could not be resumed after an update. They leave out how the operator reaches the nodes (keys, jump hosts, folders), so
+ * that a colleague with other keys can run the plan.
+ * @param text of an inventory that has been checked
+ * @param chartSha256 of the file that `cilium.chart.path` names
+ */
+export function inventoryDigests(text: string, chartSha256: string | null): [string, ...string[]] {
+  const document = parseDocument(text, { merge: true, stringKeys: true, uniqueKeys: false })
+  const former = formerDigests(document.toJS({ maxAliasCount: -1 }) as Written, chartSha256)
+  visit(document, {
+    // helm tells 0644 from 644, and yes from "yes".
+    Scalar(place, scalar) {
+      const { type, value, source = '' } = scalar
+      const isAmbiguous = String(value) !== source || /^(y|yes|n|no|on|off)$/i.test(source)
+      if (place !== 'key' && type === 'PLAIN' && isAmbiguous) scalar.value = `\0${source}`
+    },
+  })
+  const { cluster, nodes, lifeboat, canary, cilium, probes } = document.toJS({ maxAliasCount: -1 }) as Written
+  const chart = cilium.chart?.path === undefined ? cilium.chart : { sha256: chartSha256 }
+  const digest = digestOf({
+    ...{ cluster, lifeboat, canary, probes },
+    nodes: nodes.map(({ name, role, address }) => ({ name, role, address })),
+    cilium: { ...cilium, chart, values: cilium.values && blurred(cilium.values) },
+  })
+  return [digest, ...former]
+}
+
+/** Any value may be a secret. With only the beginning of its digest, a guess at a weak password can't be confirmed. */
+function blurred(value: Json): Json {
+  if (typeof value !== 'object' || value === null) return sha256(JSON.stringify(value)).slice(0, 6)
+  if (Array.isArray(value)) return value.map(blurred)
+  return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, blurred(one)]))
+}
