@@ -17,6 +17,7 @@ import {
 } from '../lab/lab.ts'
 import { defaultLabName } from '../lab/layout.ts'
 import { scenarioNames, scenarios } from '../lab/scenarios/scenarios.ts'
+import { labDatastores } from '../lab/shape.ts'
 import { printedJson } from '../visible.ts'
 import { chosenK3s, type K3sFlags, withK3sOptions } from './lab-k3s.ts'
 import { helpTable } from './options.ts'
@@ -33,8 +34,13 @@ export function labCommand(): Command {
     .command('up')
     .description('make a lab: nodes, K3s and pods. K3s is imitated, unless --k3s is given')
     .addOption(nameOption())
-    .option('--servers <n>', 'number of servers', count, 3)
+    .option('--servers <n>', 'number of servers (default: 3; with --datastore sqlite: 1)', count)
     .option('--agents <n>', "number of agents (default: the scenario's, mostly 1)", count)
+    .addOption(
+      new Option('--datastore <kind>', 'sqlite needs --k3s (default: sqlite for one real server, else etcd)').choices(
+        labDatastores,
+      ),
+    )
     .addOption(
       new Option('--scenario <name>', 'what runs there and what is wrong with it')
         .choices(scenarioNames)
@@ -110,8 +116,8 @@ export function labCommand(): Command {
   return lab
 }
 
-type UpFlags = Required<Pick<LabOptions, 'name' | 'servers' | 'scenario'>> &
-  Pick<LabOptions, 'agents' | 'iptables'> &
+type UpFlags = Required<Pick<LabOptions, 'name' | 'scenario'>> &
+  Pick<LabOptions, 'servers' | 'agents' | 'datastore' | 'iptables'> &
   K3sFlags & { json?: true }
 
 /** Digits only: `Number` would also accept "", "1e1" and "0x2". The lab checks how many are possible. */

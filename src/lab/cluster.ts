@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { FailedError } from '../errors.ts'
+import { type Component, isMadeBy, signsOfServing } from './components.ts'
 import { waitUntil } from './host.ts'
 import { imagesOf } from './images.ts'
 import type { PlannedNode } from './layout.ts'
@@ -12,6 +13,8 @@ interface Cluster {
   nodes: readonly PlannedNode[]
   /** Whether the nodes run a real K3s. */
   real: boolean
+  /** The packaged components of K3s that are not disabled. */
+  running: readonly Component[]
   say: (line: string) => void
 }
 
@@ -71,6 +74,7 @@ export async function applyWorkload(cluster: Cluster, scenario: Scenario): Promi
   const workload = scenario.workload(names, imagesOf(real ? await busyboxOn(lab, server) : undefined))
   say(`applying the workload: ${summary(workload)}`)
   await apply(lab, server, workload.objects)
+  await waitForComponents(cluster)
   await waitForPods(cluster, workload.pods)
   if (workload.trouble !== undefined) await apply(lab, server, workload.trouble)
 }
@@ -87,14 +91,57 @@ async function apply(lab: string, server: string, objects: readonly Manifest[]):
     throw new FailedError(`kubectl apply failed with exit code ${applied.code}: ${applied.stderr.trim()}`)
 }
 
-async function waitForPods({ lab, nodes, say }: Cluster, pods: number): Promise<void> {
+async function waitForComponents({ lab, nodes, running, say }: Cluster): Promise<void> {
+  const signs = signsOfServing(running)
+  if (signs.length === 0) return
+  const timeoutMs = 300_000
+  say(`waiting up to ${timeoutMs / 1000} s until K3s' packaged components serve`)
+  let waiting = signs
+  const waitingFor = () =>
+    `${waiting.map(([object]) => object).join(', ')} to serve. To see why, run on a server: k3s kubectl -n kube-system get pods`
+  await waitUntil({ waitingFor, timeoutMs, everyMs: 1_000 }, async () => {
+    for (const [object, condition] of waiting) {
+      const wait = ['wait', '-n', 'kube-system', object, `--for=${condition}`, '--timeout=5s']
+      const { code } = await execIn(lab, nodes[0]?.name ?? '', ['k3s', 'kubectl', ...wait])
+      if (code === 0) waiting = waiting.filter(([other]) => other !== object)
+    }
+    return waiting.length === 0 ? true : undefined
+  })
+}
+
+/**
+ * K3s starts kube-router only after a Ready heartbeat that is newer than its own start (its netpol.go). A kubelet with
+ * no news sends one every five minutes, but it corrects a wrong status within ten seconds.
+ */
+export async function waitForKubeRouter({ lab, nodes, say }: Cluster): Promise<void> {
+  const withoutRules = async () => {
+    const saved = await Promise.all(nodes.map(({ name }) => execIn(lab, name, ['iptables-save', '-t', 'filter'])))
+    return nodes.filter((_, at) => !saved[at]?.stdout.includes('-j KUBE-ROUTER-FORWARD')).map(({ name }) => name)
+  }
+  let late = await withoutRules()
+  if (late.length === 0) return
+  const timeoutMs = 360_000
+  say(`waiting up to ${timeoutMs / 1000} s until kube-router has its rules on ${late.join(', ')}`)
+  const noImages = ['--subresource=status', '--type=merge', '--patch={"status":{"images":null}}']
+  for (const name of late)
+    await execIn(lab, nodes[0]?.name ?? '', ['k3s', 'kubectl', 'patch', 'node', name, ...noImages])
+  const waitingFor = () =>
+    `kube-router's rules on ${late.join(', ')}. To see why, run on the node: journalctl -u 'k3s*' -g 'network policy'`
+  await waitUntil({ waitingFor, timeoutMs, everyMs: 1_000 }, async () => {
+    late = await withoutRules()
+    return late.length === 0 ? true : undefined
+  })
+}
+
+async function waitForPods({ lab, nodes, running, say }: Cluster, pods: number): Promise<void> {
   const server = nodes[0]?.name ?? ''
   const timeoutMs = 180_000
   say(`waiting up to ${timeoutMs / 1000} s until its pods are ready`)
   let waiting: string[] = ['any pod']
   await waitUntil({ waitingFor: () => `${waiting.join(', ')} to be ready`, timeoutMs, everyMs: 250 }, async () => {
     const found = await get(lab, server, list(podObject), ['pods', '-A'])
-    if (found === undefined || found.items.length < pods) return undefined
+    if (found === undefined) return undefined
+    if (found.items.filter(({ metadata }) => !isMadeBy(running, metadata)).length < pods) return undefined
     const behind = found.items.filter((pod) => pod.status.phase !== 'Succeeded' && !isTrue(pod, 'Ready'))
     waiting = behind.map((pod) => `${pod.metadata.namespace}/${pod.metadata.name}`)
     return behind.length === 0 ? true : undefined
@@ -115,7 +162,7 @@ async function start(lab: string, node: PlannedNode): Promise<void> {
   }
 }
 
-/** The unit has Type=notify, so it is active only when K3s is ready: with an etcd leader and an API. */
+/** The unit has Type=notify, so it is active only when K3s is ready: with its datastore and an API. */
 async function waitUntilActive(lab: string, node: PlannedNode): Promise<void> {
   const service = serviceOf(node)
   let state = 'not started'

@@ -1,6 +1,7 @@
 import { quote } from '../quote.ts'
 import { yamlText } from '../yaml-text.ts'
 import type { PlannedNode } from './layout.ts'
+import type { LabDatastore } from './shape.ts'
 
 /**
  * Where the flags of K3s are. `execstart` and `config.yaml`: all of them there, with flannel-backend and
@@ -22,6 +23,7 @@ interface K3sSettings {
   /** Address of the first server. */
   firstServer: string
   token: string
+  datastore: LabDatastore
   place: K3sConfigPlace
   /** Components of K3s that it must not deploy. */
   disable: readonly string[]
@@ -42,7 +44,8 @@ export function k3sFiles(settings: K3sSettings): NodeFile[] {
   const isServer = node.role === 'server'
   const isFirst = node.address === firstServer
   const url = `https://${firstServer}:6443`
-  const joining: Setting[] = !isServer ? [] : isFirst ? [['cluster-init', true]] : [['server', url]]
+  const hasEtcd = isServer && settings.datastore === 'etcd'
+  const joining: Setting[] = !hasEtcd ? [] : isFirst ? [['cluster-init', true]] : [['server', url]]
   const network: Setting[] = [
     ['flannel-backend', 'vxlan'],
     ['disable-network-policy', false],

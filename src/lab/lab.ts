@@ -4,8 +4,10 @@ import { FailedError, InputError } from '../errors.ts'
 import { type Ended, mustRun, type ProgramOptions, run, runInTerminal } from '../program.ts'
 import { commandLine, quote } from '../quote.ts'
 import { application, standinK3s } from './application.ts'
+import { contentsOf } from './archives.ts'
 import { removeCgroups } from './cgroups.ts'
-import { applyWorkload, startCluster } from './cluster.ts'
+import { applyWorkload, startCluster, waitForKubeRouter } from './cluster.ts'
+import { type Component, chooseComponents, components } from './components.ts'
 import type { Fault, FaultName } from './faults.ts'
 import { prepareHost } from './host.ts'
 import { type K3sConfigPlace, k3sFiles } from './k3s-files.ts'
@@ -20,18 +22,31 @@ import {
   planNodes,
 } from './layout.ts'
 import { createNetwork, removeNetwork } from './links.ts'
-import { createMachine, execIn, hostKeysOf, leaderOf, type Machine, type OwnFile, powerOff, powerOn } from './node.ts'
+import {
+  createMachine,
+  execIn,
+  hiddenPrograms,
+  hostKeysOf,
+  leaderOf,
+  type Machine,
+  type OwnFile,
+  powerOff,
+  powerOn,
+} from './node.ts'
 import { copyRealK3s, hasSysResource, type RealK3s } from './real-k3s.ts'
 import { ensureRootfs } from './rootfs.ts'
 import type { Scenario } from './scenarios/scenario.ts'
 import { type ScenarioName, scenarios } from './scenarios/scenarios.ts'
+import { type LabDatastore, serversAndDatastore } from './shape.ts'
 import { checkLabExists, type LabState, labNames, readState, writeInventory, writeState } from './state.ts'
 
 export interface LabOptions {
   /** Default `lab`. */
   name?: string
-  /** Default 3. */
+  /** Default 3; with SQLite 1. */
   servers?: number
+  /** Default: sqlite for one real server, else etcd. */
+  datastore?: LabDatastore
   /** Default `healthy`. */
   scenario?: ScenarioName
   /** A copy of another cluster, instead of a scenario. */
@@ -49,8 +64,14 @@ export interface LabOptions {
   say?: (line: string) => void
 }
 
-/** The options, with the real K3s that was asked for. */
-type Installed = Omit<LabOptions, 'k3s'> & { k3s: RealK3s | undefined }
+/** What the nodes get. */
+interface Installed extends Pick<LabOptions, 'k3sConfig'> {
+  k3s: RealK3s | undefined
+  datastore: LabDatastore
+  running: readonly Component[]
+  /** Digests of the images in the archives. */
+  digests: readonly string[]
+}
 
 interface LabNode extends PlannedNode {
   /** PID on this machine of the node's systemd. null: the node is off. */
@@ -79,7 +100,8 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
   const name = checkLabName(options.name ?? defaultLabName)
   const scenarioName = options.twin === undefined ? (options.scenario ?? 'healthy') : 'twin'
   const scenario: Scenario = options.twin ?? scenarios[options.scenario ?? 'healthy']
-  const nodes = planNodes(options.servers ?? 3, options.agents ?? scenario.agents ?? 1)
+  const { servers, datastore } = serversAndDatastore(options, options.k3s !== undefined)
+  const nodes = planNodes(servers, options.agents ?? scenario.agents ?? 1)
   checkScenario(scenarioName, scenario, nodes.length, options)
   const say = options.say ?? (() => {})
   if (existsSync(labDir(name))) {
@@ -89,6 +111,12 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
   }
   const k3s = typeof options.k3s === 'function' ? await options.k3s() : options.k3s
   await prepareHost(say)
+  const { names, digests } = await contentsOf(k3s?.archives ?? [], say)
+  const { running, lacking } = chooseComponents(names, scenario.disabled)
+  if (k3s !== undefined) {
+    say(`K3s gets the datastore ${datastore}, and ${running.join(', ') || 'no packaged component but CoreDNS'}`)
+    for (const { component, images } of lacking) say(`${component} is disabled: no archive has ${images.join(' or ')}`)
+  }
   const rootfs = await ensureRootfs(say)
   mkdirSync(places.state, { recursive: true, mode: 0o700 })
   // Two `up` with the same name at once: the second fails here.
@@ -104,11 +132,12 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
   }
   writeState(state)
   try {
-    await bootMachines(state, scenario, { ...options, k3s }, say)
+    await bootMachines(state, scenario, { ...options, k3s, datastore, running, digests }, say)
     if (options.cluster !== false) {
-      const cluster = { lab: name, nodes, real: k3s !== undefined, say }
+      const cluster = { lab: name, nodes, real: k3s !== undefined, running, say }
       await startCluster(cluster)
       await applyWorkload(cluster, scenario)
+      if (cluster.real && scenario.withoutKubeRouter !== true) await waitForKubeRouter(cluster)
       for (const node of nodes) if (scenario.fault !== undefined) breakNode(name, node.name, scenario.fault)
     }
   } catch (error) {
@@ -158,13 +187,13 @@ async function bootMachines(
       await createMachine(machine, nodes, authorizedKey, files)
       if (options.k3s !== undefined) copyRealK3s(options.k3s, machine)
       await powerOn(machine)
-      await finishMachine(state, node.name, sudoPassword)
+      await finishMachine(state, node.name, sudoPassword, options.k3s !== undefined)
     }),
   )
   say(`all nodes answer SSH after ${((performance.now() - since) / 1000).toFixed(1)} s`)
   const knownHosts = nodes.flatMap((node) => hostKeysOf(machineOf(state, node)))
   writeFileSync(`${dir}/known_hosts`, `${knownHosts.join('\n')}\n`, { mode: 0o600 })
-  writeInventory(dir, name, nodes, options.k3s?.chart, hasSysResource())
+  writeInventory(dir, name, nodes, options.k3s?.chart, hasSysResource(), options.digests)
 }
 
 /** Puts this program on the operator's PATH as `migrate`. */
@@ -190,14 +219,15 @@ function k3sOf(
   node: PlannedNode,
   token: string,
 ): OwnFile[] {
-  const packaged = ['traefik', 'servicelb', 'metrics-server', 'local-storage']
+  const off = components.filter((component) => !options.running.includes(component))
   const files = k3sFiles({
     node,
     firstServer: nodes[0]?.address ?? node.address,
     token,
+    datastore: options.datastore,
     place: options.k3sConfig ?? 'default',
     // The stand-in has no components of its own, so the workload contains CoreDNS.
-    disable: options.k3s === undefined ? [...packaged, 'coredns'] : packaged,
+    disable: options.k3s === undefined ? [...off, 'coredns'] : off,
     ...(scenario.k3sFlags === undefined ? {} : { own: scenario.k3sFlags(node.name) }),
   })
   if (options.k3s !== undefined) return files
@@ -205,7 +235,7 @@ function k3sOf(
 }
 
 /** Settings that are easier to make with the node's own programs than in its files. */
-async function finishMachine(state: LabState, node: string, sudoPassword: string): Promise<void> {
+async function finishMachine(state: LabState, node: string, sudoPassword: string, real: boolean): Promise<void> {
   const inside = async (argv: [string, ...string[]], stdin = '', why = '') => {
     const { code, stderr } = await execIn(state.name, node, argv, { stdin })
     if (code !== 0)
@@ -215,6 +245,11 @@ async function finishMachine(state: LabState, node: string, sudoPassword: string
   await inside(['ln', '-s', 'k3s', '/usr/local/bin/kubectl'])
   await inside(['ln', '-s', 'k3s', '/usr/local/bin/crictl'])
   await inside(['ln', '-s', 'k3s', '/usr/local/bin/ctr'])
+  if (real) {
+    // K3s brings its own, so few hosts have these. The stand-in needs them.
+    await inside(['mkdir', hiddenPrograms])
+    await inside(['mv', '/usr/sbin/ipset', '/usr/sbin/conntrack', hiddenPrograms])
+  }
   if (state.iptables === 'legacy') {
     for (const family of ['iptables', 'ip6tables']) {
       await inside(['update-alternatives', '--quiet', '--set', family, `/usr/sbin/${family}-legacy`])

@@ -207,7 +207,9 @@ export async function powerOff(lab: string, node: string): Promise<void> {
   await removeCgroups(lab, node)
 }
 
-const insidePath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
+/** Programs that only `execIn` finds: K3s and SSH do not. */
+export const hiddenPrograms = '/usr/lib/migrate-lab/hidden'
+const insidePath = `/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:${hiddenPrograms}`
 
 /** Runs a program on a node as root, without SSH. */
 export async function execIn(

@@ -11,6 +11,7 @@ import {
 } from 'node:fs'
 import { basename, join } from 'node:path'
 import { InputError } from '../errors.ts'
+import { isArchive } from './archives.ts'
 import type { Chart } from './download/chart.ts'
 import { nodeDir } from './layout.ts'
 import { createOwnFolder, type Machine } from './node.ts'
@@ -23,9 +24,6 @@ export interface RealK3s {
   chart?: Chart
 }
 
-// The archives that K3s imports from agent/images when it starts (docs.k3s.io/installation/airgap).
-const archive = /\.(tar|tar\.zst|tar\.zstd|tar\.gz|tgz|tar\.lz4|tar\.bz2|tbz)$/
-
 /** @throws InputError when the program is not a file, or the folder has no archives */
 export function checkRealK3s(binary: string, images: string): RealK3s {
   try {
@@ -37,7 +35,7 @@ export function checkRealK3s(binary: string, images: string): RealK3s {
   if (!statSync(images, { throwIfNoEntry: false })?.isDirectory()) {
     throw new InputError(`--images ${images}: expected a folder of image archives`)
   }
-  const archives = readdirSync(images).filter((name) => archive.test(name))
+  const archives = readdirSync(images).filter(isArchive)
   if (archives.length === 0) {
     throw new InputError(`--images ${images}: this folder has no image archives`, {
       next: 'Put k3s-airgap-images-<arch>.tar.zst of the same K3s release into it. The nodes cannot reach a registry.',

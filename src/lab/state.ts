@@ -61,17 +61,18 @@ export function labNames(): string[] {
 const standinVersion = '1.17.6'
 
 /** Cilium as the inventory names it: its chart lies in the lab's folder, because the nodes reach no repository. */
-function ciliumFrom(dir: string, { path, version, capabilities: wanted }: Chart, sysResource: boolean) {
+function ciliumFrom(dir: string, chart: Chart, sysResource: boolean, imported: readonly string[]) {
+  const { path, version, capabilities: wanted, digests } = chart
   const file = `cilium-${version}.tgz`
   copyFileSync(path, `${dir}/${file}`)
-  // K3s imports images by their tags.
-  const byTag = { useDigest: false }
+  // An archive that lacks the chart's digest has its image only by the tag.
+  const byTag = { image: { useDigest: false } }
   const possible = ([container, names]: [string, readonly string[]]) =>
     [container, names.filter((name) => name !== 'SYS_RESOURCE')] as const
   const capabilities = Object.fromEntries(Object.entries(wanted).map(possible))
   const values = {
-    image: byTag,
-    operator: { image: byTag },
+    ...(imported.includes(digests.agent) ? {} : byTag),
+    ...(imported.includes(digests.operator) ? {} : { operator: byTag }),
     ...(sysResource ? {} : { securityContext: { capabilities } }),
   }
   return { version, chart: { path: file }, values }
@@ -81,6 +82,7 @@ function ciliumFrom(dir: string, { path, version, capabilities: wanted }: Chart,
  * Writes inventory.yaml into the lab's folder. Paths in it are relative to that folder.
  * @param chart absent: the stand-in's Cilium
  * @param sysResource whether containers can have CAP_SYS_RESOURCE
+ * @param imported digests of the images that the nodes have
  */
 export function writeInventory(
   dir: string,
@@ -88,12 +90,13 @@ export function writeInventory(
   nodes: readonly PlannedNode[],
   chart?: Chart,
   sysResource = true,
+  imported: readonly string[] = [],
 ): void {
   const inventory = {
     cluster: { name: lab },
     ssh: { user: 'root', identityFile: 'id_ed25519', knownHostsFile: 'known_hosts' },
     nodes: nodes.map(({ name, role, address }) => ({ name, role, address })),
-    cilium: chart === undefined ? { version: standinVersion } : ciliumFrom(dir, chart, sysResource),
+    cilium: chart === undefined ? { version: standinVersion } : ciliumFrom(dir, chart, sysResource, imported),
   }
   const head =
     '# The practice cluster. Its nodes can be reached only with `migrate lab shell` and `migrate lab exec -- CMD`.\n'

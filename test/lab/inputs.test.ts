@@ -17,6 +17,8 @@ import { writeInventory } from '../../src/lab/state.ts'
 
 const scratch = () => mkdtempSync(join(tmpdir(), 'lab-inputs-'))
 
+const digests = { agent: 'sha256:a', operator: 'sha256:b' }
+
 test('the inventory of a lab is valid', () => {
   const dir = scratch()
   writeInventory(dir, 'lab', planNodes(3, 1))
@@ -31,7 +33,7 @@ test('the inventory of a lab with a real Cilium names a copy of its chart', () =
   writeFileSync(path, 'a chart')
   const capabilities = { ciliumAgent: ['NET_ADMIN', 'SYS_RESOURCE'] }
   const written = (sysResource: boolean) => {
-    writeInventory(dir, 'lab', planNodes(1, 0), { path, version: '1.18.6', capabilities }, sysResource)
+    writeInventory(dir, 'lab', planNodes(1, 0), { path, version: '1.18.6', capabilities, digests }, sysResource)
     return loadInventory(join(dir, 'inventory.yaml'), { checkFiles: false }).cilium
   }
   const cilium = written(true)
@@ -74,6 +76,7 @@ test('an unknown lab is an input error with its name', () => {
 test.each([
   ['up', '--servers', '3x'],
   ['up', '--servers', '0'],
+  ['up', '--datastore', 'sqlite'],
   ['up', '--k3s', '/bin/sh'],
   ['up', '--k3s', 'v1.34.4'],
   ['up', '--k3s', 'v1.34.4+k3s1/../..'],

@@ -12,7 +12,7 @@ const [s1, s2, a1] = planNodes(2, 1)
 function filesOf(node: typeof s1, place: K3sConfigPlace = 'default') {
   if (node === undefined) throw new Error('no such node')
   const disable = ['traefik', 'coredns']
-  const files = k3sFiles({ node, firstServer: '192.168.77.11', token: 'secret', place, disable })
+  const files = k3sFiles({ node, firstServer: '192.168.77.11', token: 'secret', datastore: 'etcd', place, disable })
   return Object.fromEntries(files.map((file) => [file.path, file]))
 }
 const unitOf = (node: typeof s1, place?: K3sConfigPlace) =>
@@ -33,6 +33,7 @@ describe('the unit', () => {
       node: { name: 'k1', role: 'server', address: '10.99.0.11' },
       firstServer: '10.99.0.11',
       token: 'x',
+      datastore: 'etcd',
       place: 'execstart',
       disable,
     })

@@ -48,6 +48,8 @@ export interface Chart {
   version: string
   /** Those that its agents' containers ask for by default, by container. */
   capabilities: Readonly<Record<string, readonly string[]>>
+  /** The digests by which it names the images of agent and operator. */
+  digests: { agent: string; operator: string }
 }
 
 const text = z.string().min(1)
@@ -85,7 +87,8 @@ export async function readChart(path: string): Promise<Chart & { images: Image[]
     // As templates/cilium-operator/_helpers.tpl of the chart names it outside of clouds.
     const generic = { ...operator, repository: `${operator.repository}-generic${suffix}` }
     const images = [pinned(values.image, values.image.digest), pinned(generic, genericDigest)]
-    return { path, version, capabilities: values.securityContext.capabilities, images }
+    const digests = { agent: values.image.digest, operator: genericDigest }
+    return { path, version, capabilities: values.securityContext.capabilities, digests, images }
   } catch (cause) {
     const why = cause instanceof z.ZodError ? z.prettifyError(cause) : messageOf(cause)
     throw new InputError(`${path} is not a packed chart of Cilium: ${why}`, {}, cause)

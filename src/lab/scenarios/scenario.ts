@@ -1,3 +1,4 @@
+import type { Component } from '../components.ts'
 import type { Fault } from '../faults.ts'
 import type { Images } from '../images.ts'
 import type { OwnFlags } from '../k3s-files.ts'
@@ -20,6 +21,10 @@ export interface Scenario {
   files?: readonly OwnFile[]
   /** Flags of K3s on this node, besides those of every lab. */
   k3sFlags?(node: string): OwnFlags
+  /** Packaged components that a real K3s must not run. */
+  disabled?: readonly Component[]
+  /** Its flags switch kube-router off. */
+  withoutKubeRouter?: boolean
   /** @param nodes their names, servers first */
   workload(nodes: readonly string[], images: Images): Workload
   /** Given to every node when the pods run. */
