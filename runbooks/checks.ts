@@ -20,7 +20,6 @@ import {
   namesResolve,
   networkdKeepsRoutes,
   noAutomaticUpgrades,
-  programsInstalled,
 } from '../src/host/host-checks.ts'
 import {
   bpfMounted,
@@ -31,6 +30,7 @@ import {
   rpFilter,
 } from '../src/host/kernel-checks.ts'
 import { firewallOpen, portsOpen, sameUplink } from '../src/host/network-checks.ts'
+import { programsInstalled } from '../src/host/programs.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
 import { apiAddress, isLoopback } from '../src/inventory/schema.ts'
 import {
@@ -205,7 +205,7 @@ export function preflightChecks(inventory: Inventory, { besideFlannel }: { besid
         ...clocksAgree(facts),
         ...diskSpaceFree(facts, inventory),
         ...namesResolve(facts),
-        ...programsInstalled(facts),
+        ...programsInstalled(facts, inventory.cilium),
       ],
     ),
     gate(

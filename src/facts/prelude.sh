@@ -6,9 +6,7 @@
 # unit_states UNIT...   prints each systemd unit and its state: `ufw inactive`
 # mask                  copies stdin without the values of secrets
 
-LC_ALL=C
-PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin
-export LC_ALL PATH
+. ../ssh/path.sh
 has() { command -v "$1" >/dev/null 2>&1; }
 for tool in awk base64 head sed sort stat; do has "$tool" || { echo "$tool is missing" >&2; exit 1; }; done
 has timeout || timeout() { shift; "$@"; }

@@ -29,7 +29,7 @@ printf '%s\n' "$restore" > restore
 printf '%s\n' "$boot" > boot
 sh -c "$save" guard-save "$@" >&2
 : > armed
-timeout 10 sync -- * .
+timeout 10 sync -d -- * .
 if [ -e at-boot ]; then
   cat > "$(boot_unit "$unit")" <<END
 [Unit]
@@ -42,7 +42,7 @@ Type=oneshot
 ExecStart=/bin/sh $folder/boot $folder
 END
   ln -sf "$(boot_unit "$unit")" "$(boot_link "$unit")"
-  timeout 10 sync -- "$(boot_unit "$unit")" /etc/systemd/system/multi-user.target.wants
+  timeout 10 sync -d -- "$(boot_unit "$unit")" /etc/systemd/system/multi-user.target.wants
 fi
 systemd-run --quiet --collect --unit="$unit" --on-active="$seconds" --timer-property=AccuracySec=1s \
   --property=RuntimeMaxSec="$limit" -- /bin/sh -c "$fire" guard "$folder"

@@ -3,12 +3,12 @@
 # $1: the guard's folder. Runs `at-boot` there, and keeps its output in `receipt`.
 # Nothing runs if the guard was disarmed. The link `decided` comes last: if this is cut short, the next boot repeats it.
 
+. ../ssh/path.sh
 . ../host/clock.sh
 cd "$1" && [ "$(readlink decided)" != disarmed ] || exit 0
 umask 077
-export LC_ALL=C PATH="$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 sh ./at-boot </dev/null | tee -a receipt
 ln -s fired decided 2>/dev/null || exit 0
-now_ms > at
+now_ms > ./at
 cp at ended
-timeout 10 sync -- at receipt ended .
+timeout 10 sync -d -- at receipt ended .

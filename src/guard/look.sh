@@ -10,9 +10,9 @@ case $(readlink decided) in
     if [ ! -e ended ] && systemctl is-active --quiet "$2.service"; then echo restoring; exit 0; fi
     whole=no
     [ ! -e ended ] || whole=yes
-    at=$(cat at 2>/dev/null)
+    at=$(head -c 19 at 2>/dev/null | tr -cd 0-9)
     echo "fired ${at:-0} $whole"
-    cat receipt 2>/dev/null
+    head -c 100000 receipt 2>/dev/null
     : ;;
   disarmed) echo none ;;
   *) if systemctl is-active --quiet "$2.timer"; then echo armed; else echo gone; fi ;;

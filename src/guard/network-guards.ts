@@ -60,7 +60,7 @@ export function networkGuards(nodes: Pick<Nodes, 'get'>): NetworkGuards {
       if (kind !== 'fired') throw new FailedError(`unexpected state of the guard on ${name}: ${first}`, { host: name })
       const lines = (mark: string) =>
         receipt.filter((line) => line.startsWith(mark)).map((line) => line.slice(mark.length))
-      return { kind, atMs: Number(at), whole: whole === 'yes', done: lines('done: '), failed: lines('failed: ') }
+      return { kind, atMs: firedAtMs(at), whole: whole === 'yes', done: lines('done: '), failed: lines('failed: ') }
     },
     async forget(name, run) {
       await change(nodes.get(name), 'forget-guard', forgetScript, guardOf(run))
@@ -69,6 +69,12 @@ export function networkGuards(nodes: Pick<Nodes, 'get'>): NetworkGuards {
       await change(nodes.get(name), 'release-agent', releaseScript, [])
     },
   }
+}
+
+/** 0: the record is unreadable. Guards of 0.1.0 wrote up to nine digits after the seconds where `date` is uutils'. */
+function firedAtMs(record = ''): number {
+  if (/^\d{1,13}$/.test(record)) return Number(record)
+  return /^\d{14,19}$/.test(record) ? Number(record.slice(0, 10)) * 1000 : 0
 }
 
 /** @throws GuardFiredError when the script ends with 95 */

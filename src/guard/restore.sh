@@ -5,7 +5,7 @@
 # Prints `done: WHAT` and `failed: WHAT`, one a line.
 
 . ./list-network.sh
-. ../netfilter/xtables.sh
+. ../netfilter/restorer.sh
 set -u
 try() {
   what=$1
@@ -41,7 +41,7 @@ if [ -e holds-agent ]; then
     for name in ip-nft ip-legacy ip6-nft ip6-legacy; do
       [ -e "saved-$name" ] || continue
       # Chains of Cilium and the jumps to them, as lines that delete them.
-      "$(xtables_program "$name" save)" | awk '
+      "$(xtables_saver "$name")" | awk '
         function flush_table(   i) {
           if (chains > 0) {
             print table
@@ -57,7 +57,7 @@ if [ -e holds-agent ]; then
         /^-A / && $2 !~ /^(OLD_)?CILIUM_/ && / -[jg] (OLD_)?CILIUM_/ { line = $0; sub(/^-A/, "-D", line); jump[++jumps] = line }
         /^COMMIT/ { flush_table() }
       ' > chains.now
-      [ ! -s chains.now ] || try "remove Cilium's chains from $name" "$(xtables_program "$name" restore)" -w 10 --noflush chains.now
+      [ ! -s chains.now ] || try "remove Cilium's chains from $name" "$(xtables_restorer "$name")" -w 10 --noflush chains.now
     done
   fi
   list_filters | grep -vxFf filters | while read -r link direction protocol priority handle; do
@@ -91,14 +91,15 @@ fi
 # Tables that the step removed rules from: restored as they were, with the ipsets that their rules name.
 section() { awk -v table="*$2" '$1 == table { inside = 1 } inside { if (/^:/) sub(/ \[[0-9]+:[0-9]+\]$/, ""); print } /^COMMIT/ { inside = 0 }' "$1"; }
 while read -r name table; do
-  "$(xtables_program "$name" save)" > now
+  "$(xtables_saver "$name")" > now
   section now "$table" > section.now
   section "saved-$name" "$table" > section.saved
   [ "$(cat section.now)" != "$(cat section.saved)" ] || continue
-  ipset list -n > sets.now
+  ipset=$(ipset_program)
+  "$ipset" list -n > sets.now
   awk 'NR == FNR { there[$1] = 1; next } !($2 in there)' sets.now ipsets > sets.missing
-  [ ! -s sets.missing ] || try "make $(grep -c '^create ' sets.missing) ipsets" ipset restore -exist -file sets.missing
-  try "put the table $table of $name back" "$(xtables_program "$name" restore)" -w 10 section.saved
+  [ ! -s sets.missing ] || try "make $(grep -c '^create ' sets.missing) ipsets" "$ipset" restore -exist -file sets.missing
+  try "put the table $table of $name back" "$(xtables_restorer "$name")" -w 10 section.saved
 done < tables
 
 # Routes last: they need their links up.

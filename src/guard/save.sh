@@ -4,7 +4,7 @@
 # `ip-nft filter`.
 
 . ./list-network.sh
-. ../netfilter/xtables.sh
+. ../netfilter/programs.sh
 set -eu
 if [ "$1" = agent ]; then
   : > holds-agent
@@ -23,8 +23,8 @@ list_filters > filters
 list_xdp > xdp
 list_pins > pins
 for name in ip-nft ip-legacy ip6-nft ip6-legacy; do
-  program=$(xtables_program "$name" save 2>/dev/null) || continue
+  program=$(xtables_saver "$name" 2>/dev/null) || continue
   "$program" > "saved-$name" || rm -f "saved-$name"
 done
 while read -r name table; do grep -qxF "*$table" "saved-$name"; done < tables
-[ ! -s tables ] || ipset save > ipsets
+[ ! -s tables ] || "$(ipset_program)" save > ipsets

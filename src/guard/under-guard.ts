@@ -215,9 +215,9 @@ async function noteFired(state: GuardState, node: string, task: TaskContext): Pr
 
 /** One line about what a guard did. */
 export function firedText(state: Extract<GuardState, { kind: 'fired' }>, node: string): string {
-  const at = new Date(state.atMs).toISOString()
+  const at = state.atMs === 0 ? 'an unknown time' : `${new Date(state.atMs).toISOString().slice(11, 19)} UTC`
   const parts = [
-    `${node}: its guard fired at ${at.slice(11, 19)} UTC`,
+    `${node}: its guard fired at ${at}`,
     ...(state.done.length > 0 ? [`done: ${[...new Set(state.done)].join(', ')}`] : []),
     ...(state.failed.length > 0 ? [`FAILED: ${[...new Set(state.failed)].join(', ')}`] : []),
     ...(state.whole ? [] : ['it was interrupted']),

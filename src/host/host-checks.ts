@@ -72,19 +72,6 @@ export function namesResolve(facts: Facts): Finding[] {
   return orFine(found, title, 'all names resolve on all nodes')
 }
 
-const needed = ['bash', 'ip', 'tc', 'ipset', 'nsenter', 'systemd-run', 'systemctl', 'timeout', 'sha256sum', 'base64']
-
-/** The programs that migrate runs on the nodes. */
-export function programsInstalled(facts: Facts): Finding[] {
-  return Object.values(facts.nodes).map(({ name, host }) => {
-    const here = about('the nodes have the programs that migrate needs', name)
-    const missing = needed.filter((command) => host.commands[command] === false)
-    return missing.length > 0
-      ? here.blocks(`these programs are missing: ${missing.join(', ')}`, "install them with the node's package manager")
-      : here.fine(needed.join(', '))
-  })
-}
-
 const upgraders =
   /^(apt-daily-upgrade|dnf-automatic|dnf-automatic-install|dnf5-automatic|transactional-update|rpm-ostreed-automatic|update-engine|zincati|locksmithd|nixos-upgrade)\./
 

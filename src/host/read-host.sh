@@ -4,14 +4,11 @@
 # shellcheck disable=SC2154 # find-k3s.sh sets k3s_data
 
 installed() { for program in "$@"; do if has "$program"; then echo "$program yes"; else echo "$program no"; fi; done; }
-# Programs that the migration uses on a node, or that change what it does there. K3s brings an iptables of its own, which its
-# containerd and the CNI plugins find too.
-programs() (
-  installed awk base64 bash bpftool conntrack curl ip ipset journalctl nft nsenter openssl sh sha256sum ss systemctl \
-    systemd-run tar tc timeout
-  PATH=$PATH:$k3s_data/data/current/bin:$k3s_data/data/current/bin/aux
-  installed ip6tables iptables iptables-legacy-save iptables-nft-save
-)
+# Programs that the migration uses on a node, or that change what it does there. Those of K3s count too.
+programs() {
+  installed awk base64 bash bpftool conntrack curl ip ip6tables ipset iptables iptables-legacy-save iptables-nft-save \
+    journalctl nft nsenter openssl sh sha256sum ss systemctl systemd-run tar tc timeout
+}
 disks() { for path in / "$k3s_data" /var/lib/kubelet; do [ ! -d "$path" ] || df -Pk "$path" | tail -n +2; done; }
 resolve_one() { echo "$1 $(timeout 5 getent ahosts "$1" | sed -n '1s/ .*//p')"; }
 # All at the same time, because each may wait for a name server that does not answer.

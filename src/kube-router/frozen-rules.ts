@@ -3,10 +3,9 @@ import { FailedError } from '../errors.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { type RulesetName, rulesetNames } from '../netfilter/facts.ts'
 import { parseIpsets, printIpsets } from '../netfilter/ipset.ts'
-import { changeRules, netfilterPurged, type PurgeChange, purgeOf } from '../netfilter/purge.ts'
+import { changeRules, changeSets, netfilterPurged, type PurgeChange, purgeOf } from '../netfilter/purge.ts'
 import { returnScript } from '../netfilter/removal.ts'
 import { parse } from '../netfilter/ruleset.ts'
-import { mustRun } from '../ssh/run.ts'
 import { textOf } from '../ssh/text.ts'
 import { about } from '../steps/finding.ts'
 import type { World } from '../steps/world.ts'
@@ -54,12 +53,7 @@ async function restoreSets(world: World, target: string, names: readonly string[
   const present = new Set(parseIpsets((await netfilterNow(world, target)).ipsets).map(({ name }) => name))
   const missing = saved.filter(({ name }) => names.includes(name) && !present.has(name))
   if (missing.length === 0) return
-  await mustRun(world.nodes.get(target), {
-    argv: ['ipset', 'restore'],
-    stdin: printIpsets(missing),
-    mode: 'write',
-    timeoutMs: 60_000,
-  })
+  await changeSets(world.nodes.get(target), printIpsets(missing))
 }
 
 /** The input for iptables-restore that puts missing rules back, by rule set. */

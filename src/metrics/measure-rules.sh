@@ -6,7 +6,7 @@
 set -u
 export LC_ALL=C
 proc=$2
-. ../netfilter/xtables.sh
+. ../netfilter/programs.sh
 . ./metric.sh
 
 # The lines of reject-counters.awk, of all pods and rule sets.
@@ -17,7 +17,7 @@ look() {
       ip-legacy) grep -qsx filter /proc/net/ip_tables_names || continue ;;
       ip6-legacy) grep -qsx filter /proc/net/ip6_tables_names || continue ;;
     esac
-    saver=$(xtables_program "$name" save) || continue
+    saver=$(xtables_saver "$name") || continue
     # The asterisk is a table without an end, which awk refuses.
     { "$saver" -c -t filter || echo '*'; } |
       awk -v set="$name" -v all=1 "$(cat ../probes/watch/reject-counters.awk)" || return 1

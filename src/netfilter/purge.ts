@@ -86,6 +86,14 @@ export async function changeRules(node: Node, name: string, ruleset: RulesetName
   await mustRun(node, { ...command, mode: 'write', timeoutMs: 60_000 })
 }
 
+const restoreSetsScript = shellFile(import.meta.url, './restore-sets.sh')
+
+/** @param lines input for `ipset restore` */
+export async function changeSets(node: Node, lines: string): Promise<void> {
+  const command = scriptWithInput('ipset-restore', restoreSetsScript, [], lines)
+  await mustRun(node, { ...command, mode: 'write', timeoutMs: 60_000 })
+}
+
 async function removeRules(world: World, target: string, rulesets: Owned['rulesets']): Promise<void> {
   const node = world.nodes.get(target)
   for (const name of rulesetNames) {
@@ -132,8 +140,7 @@ async function destroySets(
     async () => {
       if (left.length === 0) return null
       try {
-        const destroy = { argv: ['ipset', 'restore'], stdin: destroyScript(left) } as const
-        await mustRun(node, { ...destroy, mode: 'write', timeoutMs: 60_000 })
+        await changeSets(node, destroyScript(left))
         return null
       } catch (error) {
         if (!(error instanceof CommandFailedError)) throw error

@@ -3,7 +3,7 @@
 # come with it and the node's own may not use the same one.
 # Runs after facts/prelude.sh. Changes nothing.
 
-. ./xtables.sh
+. ./programs.sh
 # Rules of nft's own in the tables of iptables: `ip filter insert rule ... drop`. iptables-save prints them without their
 # conditions, or not at all. Every rule of iptables has a counter, and none looks into sets of nft. Only the bytecode tells
 # nft's `tcp dport { 22, 80 }` from `-m multiport --dports 22,80`: nft prints both alike.
@@ -23,7 +23,7 @@ native_rules() {
   done
 }
 for name in ip-nft ip-legacy ip6-nft ip6-legacy; do
-  if saver=$(xtables_program "$name" save); then
+  if saver=$(xtables_saver "$name"); then
     # The legacy program creates the tables that it reads. If the kernel lists none, there is nothing to read.
     case $name in
       ip-legacy) [ -n "$(cat /proc/net/ip_tables_names 2>/dev/null)" ] || continue ;;
@@ -33,7 +33,7 @@ for name in ip-nft ip-legacy ip6-nft ip6-legacy; do
   fi
 done
 ! has iptables || emit netfilter.version iptables --version
-! has ipset || emit netfilter.ipsets ipset save
+if ipset=$(ipset_program); then emit netfilter.ipsets "$ipset" save; fi
 if has nft; then
   emit netfilter.tables nft list tables
   emit netfilter.native native_rules

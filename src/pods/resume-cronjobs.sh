@@ -3,6 +3,7 @@
 # $1: the JSON patch. Then the CronJobs, as NAMESPACE/NAME.
 # A job that is gone or no longer marked needs nothing. An API that does not answer is asked again for ten minutes.
 
+. ../ssh/path.sh
 patch=$1
 shift
 for _ in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20; do

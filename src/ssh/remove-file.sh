@@ -4,12 +4,12 @@
 
 set -eu
 path=$1 before=$2
-remove_folder() { [ "${3-}" != folder ] || [ ! -d "${1%/*}" ] || rmdir --ignore-fail-on-non-empty -- "${1%/*}"; }
+remove_folder() { [ "${3-}" != folder ] || [ ! -d "${1%/*}" ] || [ -n "$(ls -A -- "${1%/*}")" ] || rmdir -- "${1%/*}"; }
 . ./digest.sh
 [ -L "$path" ] && exit 90
 now=$(digest "$path") || exit 90
 if [ "$now" = absent ]; then remove_folder "$@"; exit 0; fi
 [ "$now" = "$before" ] || exit 91
 rm -- "$path"
-sync -- "$(dirname -- "$path")" 2>/dev/null || sync
+sync -d -- "$(dirname -- "$path")" 2>/dev/null || sync
 remove_folder "$@"

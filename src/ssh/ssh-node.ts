@@ -120,7 +120,8 @@ export class SshNode implements Node {
     if (user === 'root') return { kind: 'none' }
     const without = await this.attempt(connection, { kind: 'sudo' })
     if (without.started) return { kind: 'sudo' }
-    if (!/password|terminal|askpass/i.test(without.said))
+    // sudo: "a password is required". sudo-rs: "interactive authentication is required".
+    if (!/password|authentication is required|terminal|askpass/i.test(without.said))
       throw new FailedError(`${this.name}: ${user} cannot become root: ${without.said || 'sudo gave no reason'}`, {
         host: this.name,
         next: `on ${this.name}, allow ${user} to use sudo. Or log in as root: ssh.user in the inventory`,

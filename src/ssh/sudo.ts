@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { FailedError } from '../errors.ts'
 import { commandLine } from '../quote.ts'
+import { shellFile } from '../shell-file.ts'
 import type { RawOutcome } from './connection.ts'
 import type { Redactor, Secrets } from './secrets.ts'
 import { bytesOf } from './text.ts'
@@ -10,12 +11,13 @@ export type Elevation = { kind: 'none' } | { kind: 'sudo' } | { kind: 'password'
 
 /**
  * Writes a mark to both outputs, then runs its arguments. Output of login shells, banners and sudo comes before the mark
- * and is cut off. No mark: the command did not start. PATH gets the folders of iptables and k3s, which sshd and sudo may leave
- * out. LC_ALL=C, because output is parsed.
+ * and is cut off. No mark: the command did not start. It is one line, because some login shells allow no other.
  */
-const launcher =
-  'printf %s "$0"; printf %s "$0" >&2; LC_ALL=C; PATH="$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin"; ' +
-  'export LC_ALL PATH; exec "$@"'
+const launcher = [
+  'printf %s "$0"; printf %s "$0" >&2',
+  ...shellFile(import.meta.url, './path.sh').split('\n'),
+  'exec "$@"',
+].join('; ')
 
 /** First skips stdin up to the mark, so that a password that sudo did not read never reaches the command. */
 const launcherAfterPassword = `while IFS= read -r line && [ "$line" != "$0" ]; do :; done; ${launcher}`

@@ -10,7 +10,7 @@ umask 077
 mkdir -p "$1"
 new=$(mktemp -d "$1/.lock.XXXXXX")
 printf %s "$2" > "$new/owner"
-sync -- "$new/owner" 2>/dev/null || sync
+sync -d -- "$new/owner" 2>/dev/null || sync
 for _ in 1 2 3; do
   if mv -T -- "$new" "$1/lock" 2>/dev/null; then echo taken; exit 0; fi
   if cat "$1/lock/owner" 2>/dev/null; then rm -rf -- "$new"; exit 0; fi

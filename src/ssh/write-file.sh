@@ -9,8 +9,8 @@ set -eu
 umask 077
 path=$1 before=$2 after=$3 mode=$4 owner=$5
 . ./digest.sh
-# `sync FILE` is coreutils' fsync. Elsewhere a plain sync does more than is needed.
-persist() { sync -- "$1" 2>/dev/null || sync; }
+# Without -d, uutils' sync writes out every file system, and a mount that needs the network can block it.
+persist() { sync -d -- "$1" 2>/dev/null || sync; }
 target=$(readlink -f -- "$path") || exit 92
 folder=$(dirname -- "$target")
 [ -d "$folder" ] || exit 92

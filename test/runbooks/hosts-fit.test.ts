@@ -32,11 +32,11 @@ eachIsTold([
     /s2 does not resolve/,
   ],
   [
-    'ipset missing',
+    'bash missing',
     on('s1', (node) => {
-      node.host.commands.ipset = false
+      node.host.commands.bash = false
     }),
     'blocks',
-    /missing: ipset/,
+    /has bash on s1: apt-get install bash$/,
   ],
 ])

@@ -12,7 +12,7 @@ set -u -o pipefail
 export LC_ALL=C
 length=$1 spent=$2 since=$3
 
-. ../../netfilter/xtables.sh
+. ../../netfilter/programs.sh
 . ../now.sh
 now
 begin=$at
@@ -44,7 +44,7 @@ for name in ip-nft ip-legacy ip6-nft ip6-legacy; do
     ip-legacy) grep -qsx filter /proc/net/ip_tables_names || continue ;;
     ip6-legacy) grep -qsx filter /proc/net/ip6_tables_names || continue ;;
   esac
-  saver=$(xtables_program "$name" save) && savers[$name]=$saver
+  saver=$(xtables_saver "$name") && savers[$name]=$saver
 done
 [ ${#savers[@]} -gt 0 ] || { echo 'no iptables-save, and none that came with K3s' >&2; exit 4; }
 

@@ -41,8 +41,7 @@ const ip: Handler = (_state, node, { args }) => {
   return said('')
 }
 
-const ipset: Handler = (_state, node, { args, input }) => {
-  if (args.join(' ') !== 'restore') return unknown('ipset', args)
+const ipsetRestore: Handler = (_state, node, { input }) => {
   const problem = destroySets(node, input)
   return problem === null ? said('') : failed(problem)
 }
@@ -95,7 +94,7 @@ const rm: Handler = (_state, node, { args }) => {
   return said('')
 }
 
-export const programs: Readonly<Record<string, Handler>> = { systemctl, ip, ipset, k3s, rm }
+export const programs: Readonly<Record<string, Handler>> = { systemctl, ip, k3s, rm }
 
 const iptablesRestore: Handler = (state, node, { args: [ruleset], input }) => {
   if (ruleset !== 'ip-nft') throw new Error(`the simulated nodes have no rule set ${ruleset}`)
@@ -157,6 +156,7 @@ export const changeScripts: Readonly<Record<string, Handler>> = {
   'agent-logs': () => said(''),
   // A simulated node has only tables that were there before.
   'empty-raw-table': () => said(''),
+  'ipset-restore': ipsetRestore,
   'iptables-add': iptablesRestore,
   'iptables-remove': iptablesRestore,
   'forget-results': forgetResults,
