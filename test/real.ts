@@ -1,7 +1,7 @@
 /**
  * `npm run test:real`: migrations and runbooks on a real K3s with a real Cilium.
  * REAL_K3S is what `lab up --k3s` takes: a release, or the program with REAL_IMAGES and REAL_CHART. REAL_INVENTORY names the
- * version of Cilium. Arguments go to vitest: `npm run test:real -- migration`.
+ * version of Cilium, REAL_INSTALL_SH K3s' installer. Arguments go to vitest: `npm run test:real -- migration`.
  */
 import { runInTerminal } from '../src/program.ts'
 

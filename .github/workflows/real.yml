@@ -14,6 +14,9 @@ jobs:
       matrix:
         k3s: [v1.34, v1.35, v1.36]
         cilium: [1.18.6, 1.19.10, 1.20.5]
+        # It cuts pods off from the nodes beside ServiceLB, unless migrate prevents that.
+        include:
+          - { k3s: v1.34, cilium: 1.19.4 }
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
@@ -22,5 +25,6 @@ jobs:
       - run: npm ci
       - run: |
           sed 's/^  version:.*/  version: ${{ matrix.cilium }}/' inventory/example.yaml > real.yaml
+      - run: curl --fail --silent --show-error --location --output install-k3s.sh https://get.k3s.io
       # The nodes of a practice cluster need root.
-      - run: sudo env "PATH=$PATH" REAL_K3S=${{ matrix.k3s }} "REAL_INVENTORY=$PWD/real.yaml" npm run test:real
+      - run: sudo env "PATH=$PATH" REAL_K3S=${{ matrix.k3s }} "REAL_INVENTORY=$PWD/real.yaml" "REAL_INSTALL_SH=$PWD/install-k3s.sh" npm run test:real

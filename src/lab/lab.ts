@@ -47,6 +47,8 @@ export interface LabOptions {
   servers?: number
   /** Default: sqlite for one real server, else etcd. */
   datastore?: LabDatastore
+  /** Packaged components that a real K3s must not run. */
+  disabled?: readonly Component[]
   /** Default `healthy`. */
   scenario?: ScenarioName
   /** A copy of another cluster, instead of a scenario. */
@@ -112,7 +114,7 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
   const k3s = typeof options.k3s === 'function' ? await options.k3s() : options.k3s
   await prepareHost(say)
   const { names, digests } = await contentsOf(k3s?.archives ?? [], say)
-  const { running, lacking } = chooseComponents(names, scenario.disabled)
+  const { running, lacking } = chooseComponents(names, options.disabled)
   if (k3s !== undefined) {
     say(`K3s gets the datastore ${datastore}, and ${running.join(', ') || 'no packaged component but CoreDNS'}`)
     for (const { component, images } of lacking) say(`${component} is disabled: no archive has ${images.join(' or ')}`)

@@ -1,6 +1,7 @@
 import { basename } from 'node:path'
 import { parse } from 'yaml'
 import type { NodeFacts } from '../facts/facts.ts'
+import { type Component, components } from '../lab/components.ts'
 import type { OwnFlags, Setting } from '../lab/k3s-files.ts'
 
 /** Flags that every lab sets itself: how nodes find and trust each other, and where they keep their data. */
@@ -32,7 +33,7 @@ export function k3sFlagsOf({ k3s, unit }: NodeFacts, real: boolean): { own: OwnF
       if (!isCopied) left.push(name)
       return isCopied
     })
-  const files = Object.entries(k3s.files).filter(([path]) => /\/config\.yaml(\.d\/[^/]+)?$/.test(path))
+  const files = configFilesOf(k3s)
   const dropIns = files.filter(([path]) => path.includes('.d/'))
   const settingsOf = ([, { text }]: (typeof files)[number]) => usable(inYaml(text))
   return {
@@ -44,6 +45,25 @@ export function k3sFlagsOf({ k3s, unit }: NodeFacts, real: boolean): { own: OwnF
     left,
   }
 }
+
+/** The packaged components that a server disables. A later file replaces the list, unless it says `disable+`. */
+export function disabledOn({ k3s, unit }: NodeFacts): Component[] {
+  const namesIn = ([, value]: Setting) => String(value).split(',')
+  let inFiles: string[] = []
+  for (const setting of configFilesOf(k3s).flatMap(([, { text }]) => inYaml(text))) {
+    if (setting[0] === 'disable') inFiles = namesIn(setting)
+    if (setting[0] === 'disable+') inFiles.push(...namesIn(setting))
+  }
+  const inUnit = inWords(unit.execStart).filter(([key]) => key === 'disable')
+  const names = [...inFiles, ...inUnit.flatMap(namesIn)].map((name) => name.trim())
+  return components.filter((component) => names.includes(component))
+}
+
+/** In the order in which K3s reads them. */
+const configFilesOf = ({ files }: NodeFacts['k3s']) =>
+  Object.entries(files)
+    .filter(([path]) => /\/config\.yaml(\.d\/[^/]+)?$/.test(path))
+    .toSorted(([a], [b]) => (a < b ? -1 : 1))
 
 function inYaml(text: string): Setting[] {
   const content: unknown = parse(text, { uniqueKeys: false })

@@ -12,6 +12,7 @@ import { foldState } from '../engine/state.ts'
 import { exitCodes, MigrateError } from '../errors.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { contentsOf } from '../lab/archives.ts'
 import { down, type Lab, up } from '../lab/lab.ts'
 import type { RealK3s } from '../lab/real-k3s.ts'
 import { parseJson } from '../nesting.ts'
@@ -57,7 +58,7 @@ function killedAt(plan: Plan): string | null {
 export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: Rehearsal; path: string }> {
   const { facts, plan, inventory, k3s, say } = options
   const started = new Date()
-  const twin = twinOf(facts, k3s !== undefined)
+  const twin = twinOf(facts, k3s !== undefined, (await contentsOf(k3s?.archives ?? [], say)).names)
   const stages: Rehearsal['stages'] = []
   const notProved = [...(k3s === undefined ? ['K3s and Cilium are imitated'] : []), ...twin.differences]
   const interruptions: Rehearsal['interruptions'] = []
@@ -81,9 +82,9 @@ export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: 
     }
   }
 
-  const { servers, agents, iptables, scenario } = twin
+  const { scenario, differences: _, ...shape } = twin
   const lab = await stage('copy the cluster', () =>
-    up({ name: labName, servers, agents, iptables, twin: scenario, ...(k3s === undefined ? {} : { k3s }), say }),
+    up({ name: labName, ...shape, twin: scenario, ...(k3s === undefined ? {} : { k3s }), say }),
   )
   let version: string | null = null
   if (lab !== undefined) {

@@ -1,9 +1,10 @@
 import type { Facts } from '../facts/facts.ts'
+import { type Component, chooseComponents, components } from '../lab/components.ts'
 import { type PlannedNode, planNodes } from '../lab/layout.ts'
 import type { Scenario } from '../lab/scenarios/scenario.ts'
 import { addressesOf } from './addresses.ts'
 import { firewallOf } from './firewall.ts'
-import { k3sFlagsOf } from './k3s-flags.ts'
+import { disabledOn, k3sFlagsOf } from './k3s-flags.ts'
 import { workloadOf } from './workload.ts'
 
 /** A lab that is like a cluster, and everything in which it is not. */
@@ -11,6 +12,8 @@ export interface Twin {
   servers: number
   agents: number
   iptables: 'nft' | 'legacy'
+  /** Packaged components of K3s that the cluster does not run. */
+  disabled: Component[]
   scenario: Scenario
   /** What was left out or made smaller, one sentence each. It is not proved by a rehearsal. */
   differences: string[]
@@ -24,8 +27,9 @@ const mostServers = 3
  * Plans a lab from the facts of a cluster: nodes and their roles, K3s' flags where they are, other programs' firewall
  * rules, and every workload with its labels, ports, Services and NetworkPolicies.
  * @param real whether the lab runs a real K3s. The stand-in always has the default range for Services
+ * @param images names of the images that a real K3s gets
  */
-export function twinOf(facts: Facts, real: boolean): Twin {
+export function twinOf(facts: Facts, real: boolean, images: readonly string[] = []): Twin {
   const ofRole = (role: string) => Object.values(facts.nodes).filter(({ unit }) => unit.role === role)
   const [servers, agents] = [ofRole('server'), ofRole('agent')]
   const serverCount = Math.min(servers.length, mostServers)
@@ -39,12 +43,22 @@ export function twinOf(facts: Facts, real: boolean): Twin {
   const addresses = addressesOf(facts, pairs)
   const flags = new Map(pairs.map(({ node, original }) => [node.name, k3sFlagsOf(original, real)]))
   const firewall = firewallOf(copied[0], addresses)
-  const workload = workloadOf(facts.kube, addresses)
+  const isSet = (flag: string) => servers.some(({ k3s }) => k3s.flags[flag]?.value === 'true')
+  const off = servers.flatMap(disabledOn)
+  // The helm controller installs Traefik.
+  if (isSet('disable-helm-controller')) off.push('traefik')
+  const disabled = components.filter((component) => off.includes(component))
+  const { running, lacking } = chooseComponents(images, disabled)
+  const workload = workloadOf(facts.kube, addresses, running)
   const differences = [
     ...sizeDifference(servers.length, agents.length, nodes),
     ...listed(
       'flags of K3s that are not copied',
       [...flags.values()].flatMap(({ left }) => left),
+    ),
+    ...listed(
+      'packaged components of K3s that the copy does not run',
+      lacking.map(({ component }) => component),
     ),
     ...firewall.differences,
     ...workload.differences,
@@ -54,11 +68,12 @@ export function twinOf(facts: Facts, real: boolean): Twin {
     minNodes: 1,
     real: true,
     files: firewall.files,
+    withoutKubeRouter: isSet('disable-network-policy'),
     k3sFlags: (node) => flags.get(node)?.own ?? { execStart: [], config: [], dropIns: {} },
     workload: (names, images) => workload.of(names.length, images),
   }
   const iptables = copied[0]?.netfilter.defaultBackend ?? 'nft'
-  return { servers: serverCount, agents: agentCount, iptables, scenario, differences }
+  return { servers: serverCount, agents: agentCount, iptables, disabled, scenario, differences }
 }
 
 function sizeDifference(servers: number, agents: number, nodes: readonly PlannedNode[]): string[] {

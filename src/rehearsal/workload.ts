@@ -1,6 +1,7 @@
 import { isInCidr } from '../facts/cidr.ts'
 import type { KubeFacts, KubePod } from '../kube/facts.ts'
 import type { PolicyPeer, PolicySpec } from '../kube/policy-spec.ts'
+import { type Component, isMadeBy } from '../lab/components.ts'
 import type { Images } from '../lab/images.ts'
 import { clusterDns, type Manifest, type Port } from '../lab/scenarios/manifests.ts'
 import type { Workload } from '../lab/scenarios/scenario.ts'
@@ -34,18 +35,26 @@ const isDns = ({ namespace, labels }: KubePod) => namespace === 'kube-system' &&
 const ownLabels = (labels: Labels): Labels =>
   Object.fromEntries(Object.entries(labels).filter(([key]) => !perPod.test(key)))
 
-/** Everything that runs on a cluster, with placeholders that listen on the same TCP ports. */
+/**
+ * Everything that runs on a cluster, with placeholders that listen on the same TCP ports.
+ * @param packaged components that the copy's K3s runs itself. They get no placeholders
+ */
 export function workloadOf(
   kube: KubeFacts,
   addresses: Addresses,
+  packaged: readonly Component[],
 ): { of(nodes: number, images: Images): Workload; differences: string[] } {
-  const running = kube.pods.filter((pod) => !isOver(pod) && !isDns(pod) && !/^(Job|Node)\//.test(pod.owner ?? ''))
+  const isOwn = (object: { namespace: string; name: string }) => !isMadeBy(packaged, object)
+  const running = kube.pods
+    .filter(isOwn)
+    .filter((pod) => !isOver(pod) && !isDns(pod) && !/^(Job|Node)\//.test(pod.owner ?? ''))
   const groups = Map.groupBy(running, (pod) => `${pod.namespace}/${workloadName(pod)}`)
   const all = [...groups.values()].flatMap(copyOf)
   // Those that most policies could be about: a namespace with policies comes first.
   const count = (namespace: string) => kube.policies.filter((policy) => policy.namespace === namespace).length
   const copied = all.toSorted((a, b) => count(b.namespace) - count(a.namespace)).slice(0, mostWorkloads)
-  const services = kube.services.filter(isCopied)
+  const ownServices = kube.services.filter(isOwn)
+  const services = ownServices.filter(isCopied)
   const leftOut = all.reduce((sum, { replicas }) => sum + Math.max(0, replicas - mostReplicas), 0)
   const udp = copied.filter(({ ports }) => ports.some(({ protocol }) => protocol === 'UDP')).length
   return {
@@ -58,7 +67,7 @@ export function workloadOf(
         : []),
       ...(leftOut > 0 ? [`workloads have at most ${mostReplicas} replicas. Pods left out: ${leftOut}`] : []),
       ...(udp > 0 ? [`${udp} workloads have UDP ports, on which nothing answers`] : []),
-      ...(kube.services.length > services.length + 2
+      ...(ownServices.length > services.length + 2
         ? ['Services without a selector, and external names, are not copied']
         : []),
     ],
@@ -73,7 +82,7 @@ export function workloadOf(
         ...kube.policies.map(({ namespace, name, spec }) => policyOf(namespace, name, spec, addresses)),
         ...copied.map((one) => manifestOf(one, images)),
         ...kube.cronJobs.map((one) => cronJobOf(one, kube.pods, images)),
-        ...services.map(serviceOf),
+        ...services.map((one) => serviceOf(one, packaged.includes('servicelb'))),
       ],
     }),
   }
@@ -175,12 +184,20 @@ type ServiceFacts = KubeFacts['services'][number]
 const isCopied = ({ namespace, name, type, selector }: ServiceFacts) =>
   type !== 'ExternalName' && Object.keys(selector).length > 0 && !(namespace === 'kube-system' && name === 'kube-dns')
 
-const serviceOf = ({ namespace, name, clusterIp, ports, selector }: ServiceFacts): Manifest => ({
+function typeOf({ type, ports }: Pick<ServiceFacts, 'type' | 'ports'>, hasServiceLb: boolean): string {
+  if (type === 'LoadBalancer' && hasServiceLb) return type
+  return ports.some(({ nodePort }) => nodePort !== null) ? 'NodePort' : 'ClusterIP'
+}
+
+const serviceOf = (
+  { namespace, name, type, clusterIp, ports, selector }: ServiceFacts,
+  hasServiceLb: boolean,
+): Manifest => ({
   apiVersion: 'v1',
   kind: 'Service',
   metadata: { name, namespace },
   spec: {
-    type: ports.some(({ nodePort }) => nodePort !== null) ? 'NodePort' : 'ClusterIP',
+    type: typeOf({ type, ports }, hasServiceLb),
     ...(clusterIp === null ? { clusterIP: 'None' } : {}),
     selector,
     ports: ports.map(({ protocol, port, nodePort, targetPort }, at) => ({

@@ -1,4 +1,3 @@
-import type { Component } from '../components.ts'
 import type { Fault } from '../faults.ts'
 import type { Images } from '../images.ts'
 import type { OwnFlags } from '../k3s-files.ts'
@@ -21,8 +20,6 @@ export interface Scenario {
   files?: readonly OwnFile[]
   /** Flags of K3s on this node, besides those of every lab. */
   k3sFlags?(node: string): OwnFlags
-  /** Packaged components that a real K3s must not run. */
-  disabled?: readonly Component[]
   /** Its flags switch kube-router off. */
   withoutKubeRouter?: boolean
   /** @param nodes their names, servers first */

@@ -1,0 +1,59 @@
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { parse, parseDocument } from 'yaml'
+import { application } from '../../../../src/lab/application.ts'
+import type { Lab } from '../../../../src/lab/lab.ts'
+import { type Ended, mustRun } from '../../../../src/program.ts'
+import { commandLine } from '../../../../src/quote.ts'
+
+/** A person with a folder for the cluster, whose `ssh` reaches the nodes. The lab's inventory is not theirs. */
+export async function operatorOf(lab: Lab) {
+  const home = join(lab.stateDir, 'home-cluster')
+  const bin = join(home, 'bin')
+  const inventoryFile = join(home, 'inventory.yaml')
+  mkdirSync(bin, { recursive: true })
+  // ssh ignores $HOME, and root's own configuration is not ours to change.
+  const sshConfig = join(home, 'ssh_config')
+  writeFileSync(sshConfig, `IdentityFile ${lab.stateDir}/id_ed25519\nUserKnownHostsFile ${lab.stateDir}/known_hosts\n`)
+  const ssh = commandLine([(await mustRun(['sh', '-c', 'command -v ssh'])).trim(), '-F', sshConfig])
+  writeFileSync(join(bin, 'ssh'), `#!/bin/sh\nexec ${ssh} "$@"\n`, { mode: 0o755 })
+  const { cilium } = parse(readFileSync(lab.inventoryFile, 'utf8'))
+
+  /** Its output is also added to migrate.log. `killAt`: the fault point that kills it. */
+  async function migrate(args: readonly string[], killAt?: string): Promise<Ended & { said: string }> {
+    const env = { PATH: `${bin}:${process.env.PATH}`, MIGRATE_INVENTORY: inventoryFile, MIGRATE_FAULT_POINT: killAt }
+    const ended = await lab.run([process.execPath, application().commandLine, ...args], { env })
+    const said = `$ migrate ${args.join(' ')}\n${ended.stdout}${ended.stderr}`
+    writeFileSync(join(home, 'migrate.log'), said, { flag: 'a' })
+    return { ...ended, said }
+  }
+
+  async function ends(code: number, args: readonly string[], killAt?: string): Promise<string> {
+    const ended = await migrate(args, killAt)
+    if (ended.code === code) return ended.said
+    throw new Error(`migrate ${args.join(' ')} ended with ${ended.code}, not ${code}:\n${ended.said.slice(-6_000)}`)
+  }
+
+  return {
+    home,
+    ciliumVersion: String(cilium.version),
+    migrate,
+    must: (...args: string[]) => ends(0, args),
+    killedAt: (point: string, ...args: string[]) => ends(128 + 9, args, point),
+    /** Then chooses the Cilium whose chart and images the lab has. */
+    async init(): Promise<void> {
+      await ends(0, ['init', lab.nodes[0]?.address ?? ''])
+      const inventory = parseDocument(readFileSync(inventoryFile, 'utf8'))
+      inventory.set('cilium', { ...cilium, chart: { path: join(lab.stateDir, cilium.chart.path) } })
+      writeFileSync(inventoryFile, inventory.toString())
+    },
+    hasInventory: () => existsSync(inventoryFile),
+    /** The folder of the newest run. undefined: there is none. */
+    newestRun(): string | undefined {
+      const runs = join(home, '.migrate', 'home-cluster', 'runs')
+      const newest = existsSync(runs) ? readdirSync(runs).sort().at(-1) : undefined
+      return newest === undefined ? undefined : join(runs, newest)
+    },
+  }
+}
+export type Operator = Awaited<ReturnType<typeof operatorOf>>
