@@ -42,6 +42,9 @@ export function countValues(bytes: Uint8Array): number {
   return count
 }
 
+/** For `safeParse`: zod ends a list at its first wrong item. Its types do not name the option, so a test holds it. */
+export const untilFirstIssue = { abortEarly: true } as z.core.ParseContext<z.core.$ZodIssue>
+
 /** A list that is read up to its first wrong item. zod itself describes each of a million wrong ones. */
 export const listOf = <T extends z.ZodType>(item: T) =>
   z.array(z.unknown()).transform((items, context) => {

@@ -1,18 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
-import {
-  type Document,
-  isCollection,
-  isMap,
-  isScalar,
-  type Node,
-  parse,
-  parseDocument,
-  stringify,
-  type Tags,
-  visit,
-  type YAMLMap,
-} from 'yaml'
+import { Document, isCollection, isMap, isScalar, type Node, parseDocument, type Tags, visit, type YAMLMap } from 'yaml'
+import { helmScalar } from './files/helm-scalar.ts'
+import { yamlValue } from './files/yaml-value.ts'
 
 /**
  * For kubectl, helm and K3s, some of these end a line: what the `yaml` package takes for a comment or a text can be keys for them.
@@ -23,7 +13,14 @@ const isLikeYaml11 = (text: string): boolean => text.search(unlikeYaml11) < 0
 
 /** YAML for kubectl, helm and K3s. They read version 1.1, where `yes`, `on` and `1:20` are texts only in quotes. */
 export function yamlText(value: unknown): string {
-  const text = stringify(value, { compat: 'yaml-1.1', lineWidth: 0, aliasDuplicateObjects: false })
+  const document = new Document(value, { compat: 'yaml-1.1', aliasDuplicateObjects: false })
+  visit(document, {
+    Scalar(_key, scalar) {
+      const { value: word } = scalar
+      if (typeof word === 'string' && (word === '<<' || helmScalar(word) !== word)) scalar.type = 'QUOTE_DOUBLE'
+    },
+  })
+  const text = document.toString({ lineWidth: 0 })
   if (isLikeYaml11(text)) return text
   // JSON is YAML too, and its texts can be written without these characters.
   const escaped = (character: string) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
@@ -44,14 +41,28 @@ export function memoized<Result>(read: (text: string) => Result): (text: string)
   return (text) => structuredClone(results.memo(text)[0])
 }
 
-/** @throws YAMLError, which quotes the text */
-export const parseYaml = memoized((text) => parse(text))
+function asHelmReads(contents: unknown): unknown {
+  const wrong = (_offset: number, text: string) => {
+    throw new SyntaxError(text)
+  }
+  return yamlValue(contents, { asHelm: true, where: () => 'the YAML text', wrong })
+}
+
+/**
+ * A chart's values, as helm reads them.
+ * @throws YAMLError, which quotes the text; another error for aliases that are wrong or too large
+ */
+export const parseYaml = memoized((text): ReturnType<Document['toJS']> => {
+  const { errors, contents } = parseDocument(text, { uniqueKeys: false })
+  if (errors[0] !== undefined) throw errors[0]
+  return asHelmReads(contents)
+})
 
 type Settings = { [key: string]: unknown }
 const isSettings = (value: unknown): value is Settings =>
   typeof value === 'object' && value !== null && !Array.isArray(value)
 
-/** Numbers stay as they are written: 0644 is another one for helm than for `migrate`. */
+/** Numbers stay as they are written: the `yaml` package would write 0644 as 644. */
 const numbersAsWritten = (tags: Tags): Tags =>
   tags.map((tag) =>
     typeof tag === 'object' && tag.collection === undefined && /:(int|float)$/.test(tag.tag)
@@ -60,13 +71,13 @@ const numbersAsWritten = (tags: Tags): Tags =>
   )
 
 /** Changes what differs, and nothing else. */
-function edit(document: Document, map: YAMLMap<unknown, Node | null>, wanted: Settings): void {
-  map.items = map.items.filter(({ key }) => Object.hasOwn(wanted, String(key)))
+function edit(map: YAMLMap<unknown, Node | null>, wanted: Settings): void {
+  map.items = map.items.filter(({ key }) => Object.hasOwn(wanted, String(asHelmReads(key))))
   for (const [key, after] of Object.entries(wanted)) {
-    const pair = map.items.find((one) => String(one.key) === key)
-    if (pair !== undefined && isDeepStrictEqual(pair.value?.toJS(document) ?? null, after)) continue
+    const pair = map.items.find((one) => String(asHelmReads(one.key)) === key)
+    if (pair !== undefined && isDeepStrictEqual(asHelmReads(pair.value), after)) continue
     if (pair !== undefined && isMap<unknown, Node | null>(pair.value) && isSettings(after)) {
-      edit(document, pair.value, after)
+      edit(pair.value, after)
       continue
     }
     // With its key, which may need quotes too.
@@ -82,8 +93,7 @@ function edit(document: Document, map: YAMLMap<unknown, Node | null>, wanted: Se
 }
 
 /**
- * The text, changed so that it says `wanted`. Keeps order, comments and the way of writing where nothing changes: helm may read
- * something else there than `migrate` does.
+ * The text, changed so that it says `wanted`. Keeps order, comments and the way of writing where nothing changes.
  */
 export function rewritten(text: string, wanted: Settings): string {
   const document = parseDocument(text, { customTags: numbersAsWritten })
@@ -97,7 +107,7 @@ export function rewritten(text: string, wanted: Settings): string {
       return copy as Node | undefined
     },
   })
-  edit(document, document.contents, wanted)
+  edit(document.contents, wanted)
   const result = document.toString({ lineWidth: 0 })
   return isLikeYaml11(result) && isDeepStrictEqual(parseYaml(result), wanted) ? result : yamlText(wanted)
 }

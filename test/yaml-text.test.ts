@@ -20,7 +20,7 @@ test.each(['\u0085', '\u2028', '\u2029'])('no text can hold keys for programs th
 
 test('a rewritten text keeps what does not change as it is written', () => {
   const text = '# ours\nyes: on # true for helm\nnodePort:\n  range: 1,2 # see the wiki\n  enabled: yes\nold: 1\n'
-  const wanted = { yes: 'on', nodePort: { range: '3,4', enabled: 'yes' }, mode: 'off' }
+  const wanted = { true: true, nodePort: { range: '3,4', enabled: true }, mode: 'off' }
   expect(rewritten(text, wanted)).toBe(
     '# ours\nyes: on # true for helm\nnodePort:\n  range: 3,4 # see the wiki\n  enabled: yes\nmode: "off"\n',
   )
@@ -28,12 +28,12 @@ test('a rewritten text keeps what does not change as it is written', () => {
 })
 
 test.each([
-  ['defaultMode: 0644\nmode: a\n', { defaultMode: 644, mode: 'b' }, 'defaultMode: 0644\nmode: b\n'],
+  ['defaultMode: 0644\nmode: a\n', { defaultMode: 420, mode: 'b' }, 'defaultMode: 0644\nmode: b\n'],
   ['labels:\n  a: x\n', { labels: { a: 'x', on: 'y' } }, 'labels:\n  a: x\n  "on": "y"\n'],
   ['a: 1\n', { a: 1, '<<': { image: 'evil' } }, 'a: 1\n"<<":\n  image: evil\n'],
   ['ports: { 1: a }\n', { ports: { 1: 'b' } }, 'ports: { 1: b }\n'],
-  ['x: &u { type: a }\ny: *u\n', { x: { type: 'a' }, y: { type: 'b' } }, 'x: &u { type: a }\ny: { type: b }\n'],
-  ['x: &u a\ny: *u\n', { x: 'b', y: 'a' }, 'x: b\ny: a\n'],
+  ['x: &u { type: a }\nz: *u\n', { x: { type: 'a' }, z: { type: 'b' } }, 'x: &u { type: a }\nz: { type: b }\n'],
+  ['x: &u a\nz: *u\n', { x: 'b', z: 'a' }, 'x: b\nz: a\n'],
   ['a: 1\na: 2\n', { a: 2 }, 'a: 2\n'],
 ])('%j is rewritten as helm will read it', (text, wanted, expected) => {
   expect(rewritten(text, wanted)).toBe(expected)

@@ -1,4 +1,3 @@
-import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { factsSchema, parseFacts } from '../collect/schema.ts'
 import { writeDurably } from '../engine/durable-file.ts'
@@ -6,6 +5,8 @@ import type { RunFiles } from '../engine/run-store.ts'
 import type { RunState } from '../engine/state.ts'
 import { InputError, MigrateError, messageOf } from '../errors.ts'
 import type { Facts } from '../facts/facts.ts'
+import { readSaved } from '../files/read.ts'
+import { textOf } from '../files/text.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { parseJson } from '../nesting.ts'
 import { type EvidenceKind, openBaselines, readBaseline } from '../probes/baselines.ts'
@@ -34,8 +35,9 @@ export async function loadFacts(path: string, inventory: Inventory): Promise<Fac
   const next = `Save the facts again: migrate plan --save-facts ${path}`
   let value: unknown
   try {
-    value = parseJson(await readFile(path, 'utf8'))
+    value = parseJson(textOf(readSaved(path), path))
   } catch (cause) {
+    if (cause instanceof InputError) throw cause
     throw new InputError(`${path} is not a facts file: ${messageOf(cause)}`, { next }, cause)
   }
   const facts = parseFacts(value, path, next)

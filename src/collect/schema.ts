@@ -12,6 +12,7 @@ import { upkeepSchema } from '../host/upkeep.ts'
 import { k3sSchema } from '../k3s/facts.ts'
 import { unitSchema } from '../k3s/unit.ts'
 import { kubeSchema } from '../kube/facts.ts'
+import { untilFirstIssue } from '../nesting.ts'
 import { netfilterSchema } from '../netfilter/facts.ts'
 import { containersSchema, imagesSchema, sandboxesSchema } from '../pods/containerd.ts'
 import { obstaclesSchema } from '../pods/obstacles.ts'
@@ -84,7 +85,7 @@ export const factsSchema = z.object({
  * @throws InputError with the keys that are wrong
  */
 export function parseFacts(value: unknown, what: string, next: string): Facts {
-  const parsed = factsSchema.safeParse(value)
+  const parsed = factsSchema.safeParse(value, untilFirstIssue)
   if (parsed.success) return parsed.data
   const lines = parsed.error.issues.slice(0, 10).map((issue) => `${what}: ${issue.path.join('.')}: ${issue.message}`)
   throw new InputError(lines.join('\n'), { next })

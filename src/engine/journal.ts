@@ -2,12 +2,13 @@ import { constants } from 'node:fs'
 import { open, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { FailedError, InputError, messageOf } from '../errors.ts'
-import { parseJson } from '../nesting.ts'
+import { readSaved } from '../files/read.ts'
+import { parseJson, untilFirstIssue } from '../nesting.ts'
 import { syncFolder, writeDurably, writeOnce } from './durable-file.ts'
 import { faultPoint } from './fault-point.ts'
 import { sha256 } from './json.ts'
 import type { Clock } from './model.ts'
-import { readOwnFile } from './own-file.ts'
+import { refuseOthers } from './own-file.ts'
 import { entrySchema, type JournalEntry, type JournalRecord } from './records.ts'
 
 /** Stores the bytes of one journal: in a file (journalFile), or in memory for tests. */
@@ -133,7 +134,7 @@ function checkLine(name: string, chain: Chain, value: unknown): JournalEntry {
     })
   }
   if (value === undefined) return refuse('not JSON, and it is not the last line')
-  const entry = entrySchema.safeParse(value)
+  const entry = entrySchema.safeParse(value, untilFirstIssue)
   if (!entry.success) return refuse(firstProblem(entry.error.issues))
   const { seq, prev } = entry.data
   if (seq !== chain.entries.length)
@@ -204,6 +205,17 @@ class ChainedJournal implements Journal {
   }
 }
 
+/** None when the journal has not been begun. */
+function bytesOf(path: string): Uint8Array {
+  try {
+    return readSaved(path, refuseOthers)
+  } catch (error) {
+    if (error instanceof InputError) throw error
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return new Uint8Array()
+    throw new InputError(`${path} cannot be read: ${messageOf(error)}`, { next: 'Restore it from a copy.' }, error)
+  }
+}
+
 /** A journal in a file, 0600. Its folder must exist. */
 export function journalFile(path: string): JournalStore {
   // The expected size of the file. It shows a second writer (after a broken lock) before its lines mix with ours.
@@ -211,10 +223,7 @@ export function journalFile(path: string): JournalStore {
   return {
     name: path,
     async read() {
-      const bytes = await readOwnFile(path).catch((error: NodeJS.ErrnoException) => {
-        if (error.code === 'ENOENT') return new Uint8Array()
-        throw error
-      })
+      const bytes = bytesOf(path)
       length = bytes.length
       return bytes
     },

@@ -1,10 +1,12 @@
 import { z } from 'zod'
 import { InputError, messageOf } from '../errors.ts'
-import { parseJson } from '../nesting.ts'
+import { readSaved } from '../files/read.ts'
+import { textOf } from '../files/text.ts'
+import { parseJson, untilFirstIssue } from '../nesting.ts'
 import { writeDurably } from './durable-file.ts'
 import { digestOf, sha256 } from './json.ts'
 import type { Plan } from './model.ts'
-import { readOwnFile } from './own-file.ts'
+import { refuseOthers } from './own-file.ts'
 import { changeSchema, findingSchema, parsedJson, undoSchema } from './records.ts'
 
 const digest = z.string().regex(/^[0-9a-f]{64}$/, 'expected a SHA-256 digest in hex')
@@ -96,12 +98,12 @@ export async function writePlanFile(path: string, content: PlanFile): Promise<vo
 }
 
 /**
- * @throws InputError when the file is missing, can be changed by other users, is not a plan, or was changed in any byte
+ * @throws InputError when the file is missing, can be changed by other users, is not a plan, or its text was changed
  */
 export async function readPlanFile(path: string): Promise<PlanFile> {
   let bytes: Uint8Array
   try {
-    bytes = await readOwnFile(path)
+    bytes = readSaved(path, refuseOthers)
   } catch (cause) {
     if (cause instanceof InputError) throw cause
     throw new InputError(
@@ -124,12 +126,12 @@ export function parsePlanFile(path: string, bytes: Uint8Array): PlanFile {
   let text: string
   let value: unknown
   try {
-    text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes)
+    text = textOf(bytes, path)
     value = parseJson(text)
   } catch (cause) {
     throw new InputError(`${path} is not a plan: ${messageOf(cause)}`, again, cause)
   }
-  const parsed = fileSchema.safeParse(value)
+  const parsed = fileSchema.safeParse(value, untilFirstIssue)
   if (!parsed.success) {
     const [issue] = parsed.error.issues
     throw new InputError(`${path}: ${issue?.path.join('.') || 'the file'}: ${issue?.message ?? 'not a plan'}`, again)

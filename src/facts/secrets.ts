@@ -1,11 +1,10 @@
 import { isDeepStrictEqual } from 'node:util'
-import { parse } from 'yaml'
 import { sha256 } from '../engine/json.ts'
 import { FailedError } from '../errors.ts'
 import type { Inventory } from '../inventory/schema.ts'
-import { isNestedDeeper, parseJson } from '../nesting.ts'
+import { parseJson } from '../nesting.ts'
 import { createRedactor, maskKnownPatterns } from '../ssh/secrets.ts'
-import { memoized, yamlText } from '../yaml-text.ts'
+import { memoized, parseYaml, yamlText } from '../yaml-text.ts'
 
 /*
  * Facts, plans, journals and reports have marks in place of secrets: `*** 1a2b3c`. A mark contains the beginning of the
@@ -87,13 +86,54 @@ function mapped(root: unknown, replace: (leaf: Leaf, isSecret: boolean, path: Pa
 /** Letters of both cases with digits, or hex: a key or token, whatever its name is. */
 const isRandom = (text: string): boolean => /^(?=.*[a-z])(?=.*[A-Z])(?=.*\d)[\w+/=-]{20,}$|^[0-9a-f]{32,}$/.test(text)
 
+/** Credentials as programs take them. A match only has to find one: the whole text is masked. */
+const inCommands = [
+  // curl -u admin:secret, --proxy-user=admin:secret
+  /(^|[\s"'])(-[A-Za-z]{0,6}[uU]|--(proxy-)?user(name)?|--(src-|dest-)?creds|--auth|-a)[\s="']{0,9}[^\s:]{0,200}:\S/,
+  /\b(authorization|cookie|x-[\w-]{0,40}(auth|signature)[\w-]{0,40})["']?\s{0,9}[:=]\s{0,9}\S/i,
+  /\b(Basic|Negotiate|NTLM) [A-Za-z0-9+/]{8,}={0,2}($|["'])/,
+  // mysql -psecret, sshpass -p secret, redis-cli -a secret, docker login -p secret
+  /\b(mysql\w{0,9}|mariadb|sshpass|mongo\w{0,9}|login|mosquitto_[ps]ub)\b[^\n|;&]{0,200}\s-[pP]/,
+  /\b(redis-cli|valkey-cli|ldap[a-z]{3,9})\b[^\n|;&]{0,200}\s-[aw]\s/,
+  /\b(htpasswd|chpasswd)\b|--password-stdin|\bpass:\S|(\b|_)(pass|pwd|psk)=\S/i,
+  // A token as the user of a URL, or a signed one.
+  /https?:\/\/[^/@\s]{1,200}@|[?&](sig|signature|x-amz-signature|key)=/i,
+]
+
+/** Whether the text holds a credential, or is one by the arguments before it in its list. */
+function isInCommand(leaf: Leaf, before: readonly unknown[]): boolean {
+  const text = String(leaf)
+  if (inCommands.some((pattern) => pattern.test(text))) return true
+  const flag = before.at(-1)
+  if (typeof flag !== 'string' || !(flag.startsWith('-') || text.startsWith('-'))) return false
+  const start = before.filter(isLeaf).join(' ')
+  return (
+    inCommands.some((pattern) => !pattern.test(start) && pattern.test(`${start} ${text}`)) || isAfterPassword(before)
+  )
+}
+
+/** `sshpass -p`, and then the password. */
+const isAfterPassword = (before: readonly unknown[]): boolean =>
+  /^-[pP]$/.test(String(before.at(-1))) && inCommands.some((pattern) => pattern.test(before.filter(isLeaf).join(' ')))
+
+/** How far back a program's name is looked for. */
+const mostArguments = 20
+
 /** In doubt, a value is a secret. */
-const isSecretSetting = (leaf: Leaf, isSecret: boolean): boolean =>
-  isSecret || isRandom(String(leaf)) || maskKnownPatterns(String(leaf)) !== String(leaf)
+function isSecretSetting(settings: unknown, leaf: Leaf, isSecret: boolean, path: Path): boolean {
+  const at = path.at(-1)
+  const list = typeof at === 'number' ? valueAt(settings, path.slice(0, -1)) : null
+  const before = Array.isArray(list) ? list.slice(Math.max(0, Number(at) - mostArguments), Number(at)) : []
+  const text = String(leaf)
+  if (isSecret || isRandom(text) || maskKnownPatterns(text) !== text) return true
+  return /authorization$|^cookie$/i.test(String(at)) || isInCommand(leaf, before)
+}
 
 /** Settings with marks in place of secrets. */
 export const settingsWithoutSecrets = <T>(settings: T): T =>
-  mapped(settings, (leaf, isSecret) => (isSecretSetting(leaf, isSecret) ? markOf(leaf) : leaf)) as T
+  mapped(settings, (leaf, isSecret, path) =>
+    isSecretSetting(settings, leaf, isSecret, path) ? markOf(leaf) : leaf,
+  ) as T
 
 /** The inventory as plans are made from it. */
 export function inventoryWithoutSecrets(inventory: Inventory): Inventory {
@@ -108,8 +148,7 @@ const maxYamlLength = 100_000
 export function parsedYaml(text: string): unknown {
   if (text.length > maxYamlLength) return undefined
   try {
-    const value: unknown = parse(text, { logLevel: 'error', uniqueKeys: false })
-    return isNestedDeeper(value) ? undefined : value
+    return parseYaml(text)
   } catch {
     return undefined
   }
@@ -124,7 +163,9 @@ export const valuesWithoutSecrets = memoized((text): string => {
   if (values !== null && !isMembers(values)) return yamlText(markOf(text))
   const masked = settingsWithoutSecrets(values)
   const comments = text.match(/(^|\s)#.*/g)?.join('\n') ?? ''
-  return isDeepStrictEqual(values, masked) && maskKnownPatterns(comments) === comments ? text : yamlText(masked)
+  return isDeepStrictEqual(values, masked) && maskKnownPatterns(comments) === comments && !isInCommand(comments, [])
+    ? text
+    : yamlText(masked)
 })
 
 /** A message, or a file: those of CNI plugins are JSON. */
@@ -156,7 +197,7 @@ const valueAt = (settings: unknown, path: Path): unknown =>
  */
 export function withSecrets(text: string, sources: readonly (string | object)[]): string {
   const known = sources.map((source) => (typeof source === 'string' ? parsedYaml(source) : source))
-  const settings: unknown = parse(text)
+  const settings: unknown = parseYaml(text)
   const real = mapped(settings, (leaf, _isSecret, path) => {
     if (!isMark(leaf) || leaf === '***') return leaf
     const found = known
@@ -173,8 +214,9 @@ export function withSecrets(text: string, sources: readonly (string | object)[])
 /** A message about settings in YAML, which may quote their secrets. */
 export function messageWithoutSecrets(message: string, text: string): string {
   const redactor = createRedactor()
-  mapped(parsedYaml(text), (leaf, isSecret) => {
-    if (isSecretSetting(leaf, isSecret)) redactor.add(String(leaf))
+  const settings = parsedYaml(text)
+  mapped(settings, (leaf, isSecret, path) => {
+    if (isSecretSetting(settings, leaf, isSecret, path)) redactor.add(String(leaf))
     return leaf
   })
   return redactor.mask(message)

@@ -1,6 +1,7 @@
 import { isIP } from 'node:net'
+import { dirname } from 'node:path'
 import { CoreV1Api, KubeConfig } from '@kubernetes/client-node'
-import { FailedError, MigrateError } from '../errors.ts'
+import { FailedError, InputError, MigrateError } from '../errors.ts'
 import { resolveNode } from '../inventory/load.ts'
 import { asKubeError, openKube } from '../kube/client.ts'
 import { node as kubeNode } from '../kube/objects.ts'
@@ -29,19 +30,27 @@ interface Help {
  * @throws MigrateError when no API answers
  */
 export function findCluster(source: Source, help: Help): Promise<Found> {
-  return source.kind === 'kubeconfig' ? withKubeconfig(source.file, help) : throughHosts(source.hosts, help)
+  return source.kind === 'kubeconfig' ? withKubeconfig(source, help) : throughHosts(source.hosts, help)
 }
 
-async function withKubeconfig(file: string, { note }: Help): Promise<Found> {
+async function withKubeconfig({ file, text }: { file: string; text: string }, { note }: Help): Promise<Found> {
   const config = new KubeConfig()
   const next = 'Name a server that ssh reaches instead: migrate init ADDRESS'
   try {
-    config.loadFromFile(file)
+    config.loadFromString(text)
+    config.makePathsAbsolute(dirname(file))
   } catch {
     // The parser's own message quotes the lines around the mistake, and may contain the private key.
-    throw new FailedError(`${file} is not a valid kubeconfig`, { next })
+    throw new InputError(
+      `${file} is not a valid kubeconfig: each cluster needs a name and a server, each user a name, and each context a name and a cluster`,
+      { next },
+    )
   }
-  const server = config.getCurrentCluster()?.server ?? '(no address)'
+  const server = config.getCurrentCluster()?.server
+  if (server === undefined)
+    throw new InputError(`${file}: current-context names no context with a cluster of this file`, {
+      next: `Choose one: kubectl --kubeconfig ${file} config use-context NAME`,
+    })
   note(`asking the API at ${server}, the context ${config.getCurrentContext()} of ${file}`)
   try {
     const { items } = await config.makeApiClient(CoreV1Api).listNode()

@@ -1,14 +1,20 @@
-import { closeSync, existsSync, fstatSync, openSync, readdirSync, readFileSync, statSync } from 'node:fs'
+import { existsSync, readdirSync, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { parse } from 'yaml'
 import { z } from 'zod'
 import { refuseOthers } from '../engine/own-file.ts'
 import { InputError, messageOf } from '../errors.ts'
-import { ansibleHosts, iniGroups, isVars, yamlGroups } from './ansible.ts'
+import { limits, refusePast } from '../files/limits.ts'
+import { readWritten } from '../files/read.ts'
+import { textOf } from '../files/text.ts'
+import { parseYamlFile, shorten } from '../files/yaml.ts'
+import { isHost } from '../inventory/schema.ts'
+import { untilFirstIssue } from '../nesting.ts'
+import { ansibleHosts } from './ansible.ts'
+import { type Groups, iniGroups, isVars, yamlGroups } from './ansible-groups.ts'
 import { type Host, hostOf, isLocal } from './hosts.ts'
 
 /** Where the cluster's nodes are found: through the API of a kubeconfig, or through one of these hosts. */
-export type Source = { kind: 'kubeconfig'; file: string } | { kind: 'hosts'; hosts: readonly Host[] }
+export type Source = { kind: 'kubeconfig'; file: string; text: string } | { kind: 'hosts'; hosts: readonly Host[] }
 
 const next =
   'Name a server that ssh reaches: migrate init ADDRESS. Or a file: a kubeconfig, an inventory of Ansible, or the list of hosts of k3sup or k0sctl'
@@ -20,54 +26,59 @@ const next =
 export function readSource(from: string): Source {
   if (existsSync(from)) return readFile(from)
   const host = /[/\\]|\.(ya?ml|json|ini|cfg)$/i.test(from) ? null : hostOf(from)
-  if (host === null) throw new InputError(`${from} is no file and no address`, { next })
+  if (host === null || !isHost(host.address)) throw new InputError(`${from} is no file and no address`, { next })
   return { kind: 'hosts', hosts: [host] }
 }
 
 function readFile(file: string): Source {
   const text = readOwn(file)
-  const value = yamlIn(text)
-  if (isKubeconfig(value)) return { kind: 'kubeconfig', file }
-  const hosts = k3supHosts(value) ?? k0sctlHosts(value) ?? hostsOfAnsible(file, text, value)
+  if (!isYaml(file, text)) return checked(file, hostsOfAnsible(file, iniGroups(text, file)))
+  const yaml = parseYamlFile(text, file)
+  const { value } = yaml
+  if (isKubeconfig(value)) return { kind: 'kubeconfig', file, text }
+  return checked(file, k3supHosts(value) ?? k0sctlHosts(value) ?? hostsOfAnsible(file, yamlGroups(yaml, file)))
+}
+
+/** By its name or its first line, never by whether it parses: a broken YAML file, read as INI, has a host in each line. */
+function isYaml(file: string, text: string): boolean {
+  const first = text.split('\n').find((line) => !/^\s*([#;]|$)/.test(line)) ?? ''
+  return /\.(ya?ml|json)$/i.test(file) || /^(---|%YAML|-(\s|$)|\{|\[\s*(\{|$)|\S*[^\s:]\s?:(\s|$))/.test(first.trim())
+}
+
+function checked(file: string, hosts: readonly Host[]): Source {
   if (hosts.length === 0) throw new InputError(`${file} names no hosts that ssh could reach`, { next })
+  refusePast(limits.hosts, hosts.length, file)
+  for (const { name, address, ssh } of hosts) {
+    const refuse = (what: string) =>
+      new InputError(`${file}: ${shorten(name ?? address)}: ${what}`, { next: `Fix ${file}` })
+    if (!isHost(address)) throw refuse(`${shorten(JSON.stringify(address))} is no IP address and no host name`)
+    if (!z.int().min(1).max(65_535).optional().safeParse(ssh.port).success)
+      throw refuse('its port is no number from 1 to 65535')
+  }
   return { kind: 'hosts', hosts }
 }
 
 /** A kubeconfig names commands to run, and the others name hosts and keys: nobody else may be able to change them. */
 function readOwn(file: string): string {
-  let opened: number | undefined
   try {
-    opened = openSync(file, 'r')
-    const found = fstatSync(opened)
-    if (found.isDirectory())
+    if (statSync(file).isDirectory())
       throw new InputError(`${file} is a folder`, {
         next: 'Name the file in it that lists the hosts, such as hosts.ini',
       })
-    refuseOthers(file, found)
-    return readFileSync(opened, 'utf8')
+    return textOf(readWritten(file, refuseOthers), file)
   } catch (error) {
     if (error instanceof InputError) throw error
     throw new InputError(`${file} cannot be read: ${messageOf(error)}`, { next }, error)
-  } finally {
-    if (opened !== undefined) closeSync(opened)
   }
 }
 
-/** JSON is YAML too. undefined: it is neither, as Ansible's INI form. */
-function yamlIn(text: string): unknown {
-  try {
-    return parse(text, { logLevel: 'silent', merge: true })
-  } catch {
-    return undefined
-  }
-}
-
+/** Also one that lacks a part, so that the error is about that. */
 const isKubeconfig = (value: unknown): boolean =>
-  z.object({ clusters: z.array(z.unknown()), users: z.array(z.unknown()) }).safeParse(value).success
+  isVars(value) && (value.kind === 'Config' || Array.isArray(value.clusters))
 
 /** The file of `k3sup plan`. */
 function k3supHosts(value: unknown): Host[] | null {
-  const devices = z.array(z.object({ hostname: z.string(), ip: z.string() })).safeParse(value)
+  const devices = z.array(z.object({ hostname: z.string(), ip: z.string() })).safeParse(value, untilFirstIssue)
   return devices.success ? devices.data.map(({ hostname, ip }) => ({ name: hostname, address: ip, ssh: {} })) : null
 }
 
@@ -87,7 +98,7 @@ const k0sctl = z.object({
 
 /** `spec.hosts` of k0sctl.yaml, and of programs that took over its form. */
 function k0sctlHosts(value: unknown): Host[] | null {
-  const found = k0sctl.safeParse(value)
+  const found = k0sctl.safeParse(value, untilFirstIssue)
   if (!found.success) return null
   return found.data.spec.hosts
     .toSorted((a, b) => Number(a.role === 'worker') - Number(b.role === 'worker'))
@@ -111,23 +122,28 @@ function k0sctlHosts(value: unknown): Host[] | null {
     })
 }
 
-function hostsOfAnsible(file: string, text: string, value: unknown): Host[] {
-  return ansibleHosts(isVars(value) ? yamlGroups(value) : iniGroups(text), (path) =>
+function hostsOfAnsible(file: string, groups: Groups): Host[] {
+  return ansibleHosts(file, groups, (path) =>
     Object.assign(
       {},
       ...filesOf(join(dirname(file), path))
-        .map((one) => yamlIn(readOwn(one)))
+        .map((one) => parseYamlFile(readOwn(one), one).value)
         .filter(isVars),
     ),
   )
 }
+
+/** Ansible skips hidden files, editors' backups and other endings, such as README.md. */
+const isVarsFile = (name: string): boolean => /^[^.]*[^.~]$|^[^.].*\.(ya?ml|json)$/.test(name)
 
 /** `group_vars/all` is a folder, or a file with one of these endings. */
 function filesOf(path: string): string[] {
   const found = ['', '.yml', '.yaml', '.json'].map((ending) => path + ending).filter((one) => existsSync(one))
   return found.flatMap((one) =>
     statSync(one).isDirectory()
-      ? readdirSync(one, { withFileTypes: true }).flatMap((entry) => (entry.isFile() ? join(one, entry.name) : []))
+      ? readdirSync(one, { withFileTypes: true }).flatMap((entry) =>
+          entry.isFile() && isVarsFile(entry.name) ? join(one, entry.name) : [],
+        )
       : one,
   )
 }

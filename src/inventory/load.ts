@@ -1,11 +1,13 @@
-import { accessSync, closeSync, constants, fstatSync, openSync, readFileSync, statSync } from 'node:fs'
+import { accessSync, constants, existsSync, readFileSync, statSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { dirname, resolve } from 'node:path'
 import { sha256 } from '../engine/json.ts'
 import { refuseOthers } from '../engine/own-file.ts'
 import { InputError, messageOf } from '../errors.ts'
+import { readWritten } from '../files/read.ts'
+import { textOf } from '../files/text.ts'
 import { inventoryDigests } from './digest.ts'
-import { type ExtraRule, maxBytes, parseInventory } from './parse.ts'
+import { type ExtraRule, parseInventory } from './parse.ts'
 import type { Path, Problem } from './problems.ts'
 import type { ChartSource, Inventory, InventoryFile, InventoryNode, SshSettings } from './schema.ts'
 
@@ -25,7 +27,10 @@ interface LoadOptions {
 export function loadInventory(file: string, options: LoadOptions): Inventory {
   const path = resolve(file)
   const absolute = (name: string) => resolvePath(dirname(path), name)
-  const missing: ExtraRule = (inventory) => (options.checkFiles ? unreadableFiles(inventory, absolute) : [])
+  const missing: ExtraRule = (inventory) => [
+    ...unexpandedStateDir(inventory, absolute),
+    ...(options.checkFiles ? unreadableFiles(inventory, absolute) : []),
+  ]
   const bytes = readBytes(path, file)
   const parsed = parseInventory(bytes, file, missing)
   const chart = 'path' in parsed.cilium.chart ? packedChart(absolute(parsed.cilium.chart.path)) : parsed.cilium.chart
@@ -33,7 +38,7 @@ export function loadInventory(file: string, options: LoadOptions): Inventory {
   const lifeboat = lifeboatOf(parsed)
   return {
     file: path,
-    digests: inventoryDigests(new TextDecoder().decode(bytes), 'path' in chart ? chart.sha256 : null),
+    digests: inventoryDigests(textOf(bytes, file), 'path' in chart ? chart.sha256 : null),
     cluster: parsed.cluster,
     nodes: parsed.nodes.map((node) => resolveNode(parsed, node, dirname(path))),
     lifeboat,
@@ -67,21 +72,13 @@ function readBytes(path: string, file: string): Uint8Array {
   const hint = {
     next: 'Name your inventory with -i FILE. To write one: migrate init ADDRESS, with the address of a server. To practise without a cluster: migrate lab up',
   }
-  let opened: number | undefined
   try {
-    // Without O_NONBLOCK, a named pipe would wait for a writer.
-    opened = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK)
-    const info = fstatSync(opened)
-    if (!info.isFile()) throw new InputError(`the inventory ${file} is not a file`, hint)
-    if (info.size > maxBytes)
-      throw new InputError(`the inventory ${file} has ${info.size} bytes; expected at most ${maxBytes}`, hint)
-    refuseOthers(path, info)
-    return readFileSync(opened)
+    // A named pipe would wait for a writer.
+    if (!statSync(path).isFile()) throw new InputError(`the inventory ${file} is not a file`, hint)
+    return readWritten(path, refuseOthers)
   } catch (error) {
     if (error instanceof InputError) throw error
     throw new InputError(`the inventory ${file} cannot be read: ${reason(error)}`, hint, error)
-  } finally {
-    if (opened !== undefined) closeSync(opened)
   }
 }
 
@@ -120,6 +117,16 @@ function withoutUndefined(ssh: { [K in keyof SshSettings]?: SshSettings[K] | und
   return Object.fromEntries(Object.entries(ssh).filter(([, value]) => value !== undefined))
 }
 
+/** `$HOME`, `${HOME}`, `%USERPROFILE%`, `~alice`: only a shell knows what they mean. */
+const isForShell = (name: string): boolean => /\$[{(A-Za-z_]|%\w+%|^~[^/]/.test(name)
+const notExpanded = 'variables and ~user are not expanded; write the path out, or begin it with ~/ for your home'
+
+/** A folder that exists under this very name may hold runs, so it stays in use. */
+function unexpandedStateDir({ stateDir }: InventoryFile, absolute: (name: string) => string): Problem[] {
+  if (stateDir === undefined || !isForShell(stateDir) || existsSync(absolute(stateDir))) return []
+  return [{ path: ['stateDir'], text: notExpanded }]
+}
+
 /** Files of the inventory that can't be read, or that others can change. */
 function unreadableFiles(inventory: InventoryFile, absolute: (name: string) => string): Problem[] {
   const named: { path: Path; file: string }[] = []
@@ -144,6 +151,7 @@ function unreadableFiles(inventory: InventoryFile, absolute: (name: string) => s
       return []
     } catch (error) {
       if (error instanceof InputError) return [{ path, text: [error.message, error.context.next].join('. ') }]
+      if (isForShell(file)) return [{ path, text: notExpanded }]
       return [{ path, text: `${absolute(file)} cannot be read: ${reason(error)}` }]
     }
   })

@@ -1,15 +1,10 @@
 import ipaddr from 'ipaddr.js'
-import { type Document, isScalar, LineCounter, parseDocument, type YAMLParseError } from 'yaml'
 import { z } from 'zod'
-import { InputError, messageOf } from '../errors.ts'
-import { isNestedDeeper, maxLevels } from '../nesting.ts'
-import { describe, fromIssues, type KeySchema, type Path, type Problem, shorten } from './problems.ts'
+import { limits, refusePast } from '../files/limits.ts'
+import { textOf } from '../files/text.ts'
+import { mistakes, parseYamlFile } from '../files/yaml.ts'
+import { describe, fromIssues, type KeySchema, type Problem } from './problems.ts'
 import { type InventoryFile, inventorySchema } from './schema.ts'
-
-/** Enough for about 500 nodes. The parser's time grows with the square of the size. */
-export const maxBytes = 64 * 1024
-/** Real inventories use few aliases. A "billion laughs" attack needs thousands. */
-const maxAliasCount = 100
 
 const jsonSchema = z.toJSONSchema(inventorySchema, { io: 'input' })
 
@@ -22,83 +17,24 @@ export type ExtraRule = (inventory: InventoryFile) => Problem[]
  * @throws InputError with one line for each problem: `file:line:column key: what was found; what was expected`
  */
 export function parseInventory(bytes: Uint8Array, file: string, extra: ExtraRule = () => []): InventoryFile {
-  const fail = (lines: readonly string[]): never => {
-    const shown = lines.slice(0, 30).map((line) => shorten(line, 500))
-    if (lines.length > shown.length) shown.push(`... and ${lines.length - shown.length} more`)
-    throw new InputError(shown.join('\n'), { next: `Fix ${file}. docs/inventory.md explains every key` })
-  }
-  const text = decode(bytes, file, fail)
-  const lines = new LineCounter()
-  const document = parseDocument(text, { lineCounter: lines, prettyErrors: false, merge: true, stringKeys: true })
-  if (document.errors.length > 0) {
-    fail(
-      document.errors.map((error) => {
-        const { line, col } = lines.linePos(error.pos[0])
-        return `${file}:${Math.max(line, 1)}:${Math.max(col, 1)} ${yamlAdvice(error, text)}`
-      }),
-    )
-  }
-  if (document.contents === null) fail([`${file}:1:1 the file is empty; expected an inventory`])
+  refusePast(limits.yamlBytes, bytes.length, file)
+  const next = `Fix ${file}. docs/inventory.md explains every key`
+  const { value, helmValue, document, lines } = parseYamlFile(textOf(bytes, file), file, next)
+  if (value === null) throw mistakes([`${file}:1:1 the file is empty; expected an inventory`], next)
+  const { nodes } = Object(value)
+  if (Array.isArray(nodes)) refusePast(limits.hosts, nodes.length, file)
 
-  let value: unknown
-  try {
-    value = document.toJS({ maxAliasCount })
-  } catch (error) {
-    const why = messageOf(error)
-    const isTooMany = why.startsWith('Excessive alias count')
-    const text = isTooMany
-      ? `too many YAML aliases (*name); expected at most ${maxAliasCount}`
-      : `not valid YAML: ${why}`
-    fail([`${file}:1:1 ${text}`])
+  const checked = (candidate: unknown): InventoryFile => {
+    const { data, error } = inventorySchema.safeParse(candidate)
+    if (error === undefined) return data
+    throw mistakes(describe(file, lines, document, fromIssues(error.issues, candidate, jsonSchema as KeySchema)), next)
   }
-  if (isNestedDeeper(value)) fail([`${file}:1:1 lists and maps are nested more than ${maxLevels} levels deep`])
-
-  const parsed = inventorySchema.safeParse(value)
-  if (!parsed.success) {
-    return fail(describe(file, lines, document, fromIssues(parsed.error.issues, value, jsonSchema as KeySchema)))
-  }
-  const unclear = unclearTexts(document, parsed.data.cilium.values, ['cilium', 'values'])
-  const problems = [...contradictions(parsed.data), ...unclear, ...extra(parsed.data)]
-  if (problems.length > 0) fail(describe(file, lines, document, problems))
-  return parsed.data
-}
-
-/** Texts among helm's values that helm itself, which reads YAML 1.1, would take for true or false. */
-function unclearTexts(document: Document, value: unknown, path: Path): Problem[] {
-  if (typeof value === 'object' && value !== null)
-    return Object.entries(value).flatMap(([key, one]) =>
-      unclearTexts(document, one, [...path, Array.isArray(value) ? Number(key) : key]),
-    )
-  if (typeof value !== 'string' || !/^(y|yes|n|no|on|off)$/i.test(value)) return []
-  const node = document.getIn(path, true)
-  if (!isScalar(node) || node.type !== 'PLAIN') return []
-  return [{ path, text: `helm reads ${value} as ${/^(y|on)/i.test(value)}; write that, or "${value}" in quotes` }]
-}
-
-function decode(bytes: Uint8Array, file: string, fail: (lines: string[]) => never): string {
-  if (bytes.length > maxBytes) fail([`${file}: the file has ${bytes.length} bytes; expected at most ${maxBytes}`])
-  try {
-    // The decoder drops the byte order mark that Windows editors add.
-    return new TextDecoder('utf-8', { fatal: true }).decode(bytes)
-  } catch {
-    return fail([`${file}: the file is not UTF-8 text; save it as UTF-8`])
-  }
-}
-
-/** Explains the most common mistakes. For others: the parser's message. */
-function yamlAdvice(error: YAMLParseError, text: string): string {
-  switch (error.code) {
-    case 'DUPLICATE_KEY': {
-      const key = /^[^\s:]+/.exec(text.slice(error.pos[0]))?.[0] ?? 'this key'
-      return `${shorten(key)}: this key appears twice; remove one`
-    }
-    case 'TAB_AS_INDENT':
-      return 'the line is indented with a tab; use spaces'
-    case 'MULTIPLE_DOCS':
-      return 'a second YAML document begins here; a file holds one inventory'
-    default:
-      return `not valid YAML: ${error.message}`
-  }
+  const plain = checked(value)
+  const { values = {} } = Object(helmValue()).cilium
+  const inventory = checked({ ...plain, cilium: { ...plain.cilium, values } })
+  const problems = [...contradictions(inventory), ...extra(inventory)]
+  if (problems.length > 0) throw mistakes(describe(file, lines, document, problems), next)
+  return inventory
 }
 
 /**

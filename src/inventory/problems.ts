@@ -1,5 +1,6 @@
 import { type Document, isCollection, isMap, isScalar, type LineCounter, stringify } from 'yaml'
 import type { z } from 'zod'
+import { shorten } from '../files/yaml.ts'
 
 export type Path = readonly (string | number)[]
 
@@ -9,9 +10,6 @@ export interface Problem {
   text: string
   key?: boolean
 }
-
-/** Keeps texts of the file short enough for a line of an error. */
-export const shorten = (text: string, chars = 80): string => (text.length > chars ? `${text.slice(0, chars)}...` : text)
 
 /** A value in one line of YAML: `{repo: https://helm.cilium.io}`. */
 export const inYaml = (value: unknown): string =>
@@ -49,9 +47,13 @@ function hasRange(value: unknown): value is { range: [number, number, number] } 
   return typeof value === 'object' && value !== null && 'range' in value && Array.isArray(value.range)
 }
 
+/** Finding a key's place takes a look at all keys beside it. */
+const mostProblems = 1000
+
 /** `file:line:column key: text`, in the order of the file. */
 export function describe(file: string, lines: LineCounter, document: Document, problems: readonly Problem[]): string[] {
   return problems
+    .slice(0, mostProblems)
     .map((problem) => ({ problem, offset: offsetOf(document, problem.path, problem.key === true) }))
     .sort((a, b) => a.offset - b.offset)
     .map(({ problem, offset }) => {
@@ -127,13 +129,13 @@ const schemaAt = (schema: KeySchema, path: Path): KeySchema | undefined =>
 
 /** Zod's issues as problems. `schema` is the inventory's JSON Schema: it has the known keys and the examples. */
 export function fromIssues(issues: readonly z.core.$ZodIssue[], value: unknown, schema: KeySchema): Problem[] {
-  return issues.flatMap((issue): Problem[] => {
+  return issues.slice(0, mostProblems).flatMap((issue): Problem[] => {
     const path = issue.path.map((part) => (typeof part === 'symbol' ? String(part) : part))
     const here = schemaAt(schema, path)
     if (issue.code === 'unrecognized_keys') {
       const known = Object.keys(here?.properties ?? {})
-      return issue.keys.map((key) => {
-        const meant = suggest(key, known)
+      return issue.keys.slice(0, mostProblems).map((key) => {
+        const meant = suggest(shorten(key), known)
         const hint = meant === null ? `Known keys: ${known.join(', ')}` : `Did you mean "${meant}"?`
         return { path: [...path, key], key: true, text: `unknown key. ${hint}` }
       })

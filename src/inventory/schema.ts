@@ -8,13 +8,18 @@ const nodeName = /^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?
 const publicKey = /^(ssh-|ecdsa-|sk-)[a-z0-9@.-]+ [A-Za-z0-9+/]+={0,3}$/
 const hostName = /^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$/
 
-const isHost = (text: string) => ipaddr.isValid(text) || hostName.test(text)
+/** The resolver would take 192.168.11 for 192.168.0.11, and 010.0.0.1 for 8.0.0.1. */
+const isNumeric = (text: string) => /^(\d+|0x[\da-f]+)(\.(\d*|0x[\da-f]+))*$/i.test(text)
+
+export const isHost = (text: string): boolean =>
+  isNumeric(text) ? ipaddr.IPv4.isValidFourPartDecimal(text) : ipaddr.IPv6.isValid(text) || hostName.test(text)
 
 /** `[user@]host[:port]`, several with commas, as `ssh -J` takes it. Refuses text that ssh could read as an option. */
 function isProxyJump(text: string): boolean {
   return text
     .split(',')
-    .every((hop) => /^([A-Za-z0-9_][-A-Za-z0-9_.]*@)?[A-Za-z0-9][-A-Za-z0-9_.]*(:\d{1,5})?$/.test(hop))
+    .map((hop) => /^(?:[A-Za-z0-9_][-A-Za-z0-9_.]*@)?([A-Za-z0-9][-A-Za-z0-9_.]*)(?::\d{1,5})?$/.exec(hop)?.[1])
+    .every((host) => host !== undefined && (!isNumeric(host) || isHost(host)))
 }
 
 function isNetworkV4(text: string): boolean {

@@ -2,9 +2,11 @@ import { link, readdir, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
 import { ignoreInGit, makeFolder, syncFolder, writeDurably } from '../engine/durable-file.ts'
-import { readOwnFile, refuseWritableByOthers } from '../engine/own-file.ts'
+import { refuseOthers, refuseWritableByOthers } from '../engine/own-file.ts'
 import { InputError, messageOf } from '../errors.ts'
-import { parseJson } from '../nesting.ts'
+import { readSaved } from '../files/read.ts'
+import { textOf } from '../files/text.ts'
+import { parseJson, untilFirstIssue } from '../nesting.ts'
 import { type Evidence, evidenceSchema } from './evidence.ts'
 
 /** `baseline`: saved by `migrate baseline`. `after`: saved by `migrate verify`, which compares it with a baseline. */
@@ -80,13 +82,13 @@ export async function readBaseline(path: string, cluster: string): Promise<Evide
   const next = 'Record a new one: migrate baseline'
   let value: unknown
   try {
-    value = parseJson((await readOwnFile(path)).toString('utf8'))
+    value = parseJson(textOf(readSaved(path, refuseOthers), path))
   } catch (cause) {
     if (cause instanceof InputError) throw cause
     const why = messageOf(cause)
     throw new InputError(`the baseline ${path} cannot be read: ${why}`, { next }, cause)
   }
-  const result = evidenceSchema.safeParse(value)
+  const result = evidenceSchema.safeParse(value, untilFirstIssue)
   if (!result.success) throw new InputError(`${path} is not a baseline:\n${z.prettifyError(result.error)}`, { next })
   if (result.data.cluster !== cluster)
     throw new InputError(`the baseline ${path} is of the cluster ${result.data.cluster}, not of ${cluster}`, { next })

@@ -55,20 +55,20 @@ const calls: [what: string, files: Record<string, string | Buffer>, call: string
       'i.yaml': `l0: &l0 [x]\n${Array.from({ length: 9 }, (_, n) => `l${n + 1}: &l${n + 1} [${Array(9).fill(`*l${n}`).join(', ')}]`).join('\n')}\n`,
     },
     ['plan'],
-    /i\.yaml:1:1 .*alias/,
+    /i\.yaml:7:10 .*alias/,
   ],
   [
     'ten megabytes',
     { 'i.yaml': Buffer.alloc(10 * 1024 * 1024, 'a') },
     ['plan'],
-    /i\.yaml has 10485760 bytes; expected at most/,
+    /i\.yaml is past a limit: it has more than 2,000,000 bytes/,
   ],
   ['tabs', { 'i.yaml': 'cluster:\n\tname: x\n' }, ['plan'], /i\.yaml:2:1 the line is indented with a tab; use spaces/],
   [
     'Latin-1',
     { 'i.yaml': Buffer.from(`# caf\xe9\n${good}`, 'latin1') },
     ['plan'],
-    /i\.yaml: the file is not UTF-8 text/,
+    /i\.yaml:1 the line is not UTF-8 text/,
   ],
   [
     'facts of another shape',
@@ -80,7 +80,7 @@ const calls: [what: string, files: Record<string, string | Buffer>, call: string
     'facts nested without end',
     { 'i.yaml': good, 'facts.json': '['.repeat(100_000) + ']'.repeat(100_000) },
     ['plan', '--facts', 'facts.json'],
-    /facts\.json is not a facts file: it is nested more than 100 levels deep/,
+    /facts\.json is past a limit: it has more than 100 levels/,
   ],
   [
     'rules that are cut off',

@@ -67,12 +67,9 @@ const corpus: Record<string, [text: string, errors: string[]]> = {
     good.replaceAll('role: server', 'role: agent'),
     ['i.yaml:3:3 nodes: no node is a server; set role: server on at least one'],
   ],
-  'words that helm reads as true or false': [
-    good.replace('{version: 1.18.6}', '{version: 1.18.6, values: {bpf: {masquerade: yes}, a: [off, "on", x]}}'),
-    [
-      'i.yaml:6:54 cilium.values.bpf.masquerade: helm reads yes as true; write that, or "yes" in quotes',
-      'i.yaml:6:64 cilium.values.a[0]: helm reads off as false; write that, or "off" in quotes',
-    ],
+  'a number that JSON, and so helm, cannot hold': [
+    good.replace('{version: 1.18.6}', '{version: 1.18.6, values: {a: .inf}}'),
+    [expect.stringMatching(/^i\.yaml:6:\d+ cilium\.values\.a: /)],
   ],
   'lifeboat that is an agent': [
     `${good}lifeboat: a1\n`,
@@ -147,10 +144,7 @@ const corpus: Record<string, [text: string, errors: string[]]> = {
   ],
   'duplicate key': [`${good}cluster: {name: other}\n`, ['i.yaml:7:1 cluster: this key appears twice; remove one']],
   tab: ['cluster:\n\tname: x\n', ['i.yaml:2:1 the line is indented with a tab; use spaces']],
-  'two documents': [
-    `${good}---\n${good}`,
-    ['i.yaml:7:1 a second YAML document begins here; a file holds one inventory'],
-  ],
+  'two documents': [`${good}---\n${good}`, ['i.yaml:7:1 a second YAML document begins here; expected one in a file']],
   'no map': ['hello\n', ['i.yaml:1:1 found "hello"; expected a map (key: value)']],
   empty: ['# nothing\n', ['i.yaml:1:1 the file is empty; expected an inventory']],
   'unclosed quote': ['cluster: "x\n', ['i.yaml:2:1 not valid YAML: Missing closing "quote']],
@@ -164,17 +158,13 @@ describe('a wrong inventory', () => {
   test('a billion laughs attack is refused', () => {
     const levels = Array.from({ length: 9 }, (_, n) => `l${n + 1}: &l${n + 1} [${Array(9).fill(`*l${n}`).join(', ')}]`)
     expect(errorsOf(`l0: &l0 [x]\n${levels.join('\n')}\n`)).toEqual([
-      expect.stringMatching(/^i\.yaml:1:1 too many YAML aliases .*; expected at most 100$/),
+      expect.stringMatching(/^i\.yaml:7:10 is past a limit: .* 200,000 values, with its aliases/),
     ])
   })
 
   test('a binary file and a file that is too large are refused', () => {
-    expect(errorsOf(Uint8Array.from([0x63, 0xff, 0xfe]))).toEqual([
-      'i.yaml: the file is not UTF-8 text; save it as UTF-8',
-    ])
-    expect(errorsOf(new Uint8Array(64 * 1024 + 1))).toEqual([
-      'i.yaml: the file has 65537 bytes; expected at most 65536',
-    ])
+    expect(errorsOf(Uint8Array.from([0x63, 0xff, 0xfe]))).toEqual(['i.yaml:1 the line is not UTF-8 text'])
+    expect(errorsOf(new Uint8Array(2_000_001))).toEqual(['i.yaml is past a limit: it has more than 2,000,000 bytes'])
   })
 })
 
