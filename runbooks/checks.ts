@@ -25,11 +25,12 @@ import {
   bpfMounted,
   cgroupV2,
   checksumOffload,
+  kernelHasBtf,
   kernelOptions,
   kernelVersion,
   rpFilter,
 } from '../src/host/kernel-checks.ts'
-import { firewallOpen, portsOpen, sameUplink } from '../src/host/network-checks.ts'
+import { firewallOpen, portsOpen, sameUplink, tunnelStaysInTailscale } from '../src/host/network-checks.ts'
 import { programsInstalled } from '../src/host/programs.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
 import { apiAddress, isLoopback } from '../src/inventory/schema.ts'
@@ -216,6 +217,7 @@ export function preflightChecks(inventory: Inventory, { besideFlannel }: { besid
       (facts) => [
         ...kernelVersion(facts, inventory),
         ...kernelOptions(facts),
+        ...kernelHasBtf(facts, inventory),
         ...bpfMounted(facts),
         ...cgroupV2(facts),
         ...rpFilter(facts),
@@ -229,6 +231,7 @@ export function preflightChecks(inventory: Inventory, { besideFlannel }: { besid
       ['paths', 'firewall', 'netfilter', 'host', 'network', 'k3s'],
       (facts) => [
         ...sameUplink(facts),
+        ...tunnelStaysInTailscale(facts),
         ...portsOpen(facts),
         ...firewallOpen(facts, inventory),
         ...nodesAcceptPods(facts, podCidr),

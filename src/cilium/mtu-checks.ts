@@ -7,7 +7,7 @@ import { about } from '../steps/finding.ts'
 
 /** What VXLAN adds to each packet, over IPv4. */
 const overheadBytes = 50
-/** What IPv6 needs. For IPv4 it could be less, but nobody has tried it. */
+/** Cilium gives its own devices this MTU, and the kernel takes IPv6 off a device with less. Only pods' routes get the overhead less. */
 const leastBytes = 1280
 
 /**
@@ -56,10 +56,10 @@ function mtuInRange(facts: Facts, { cilium }: Inventory): Finding {
       `cilium.mtu is ${mtu}, larger than the MTU of a node's network device (${all})`,
       `set cilium.mtu to ${least} or less in the inventory`,
     )
-  if (mtu - overheadBytes < leastBytes)
+  if (mtu < leastBytes)
     return here.blocks(
-      `an MTU of ${mtu} leaves pods ${mtu - overheadBytes} bytes inside the tunnel. Less than ${leastBytes} was never tried`,
-      "raise the MTU of the nodes' network devices. If they are in a VPN, whose MTU is fixed: connect the nodes outside of it",
+      `a node's network device has an MTU below ${leastBytes} (${all}). Cilium was never tried with that`,
+      `raise it to ${leastBytes} or more where the device is configured, and restart K3s there`,
     )
   return new Set(mtus.map((one) => one.mtu)).size > 1
     ? here.warns(

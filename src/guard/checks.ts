@@ -23,7 +23,7 @@ export function silentNodes({ silent = {}, kube }: Facts): Finding[] {
       ? api.fine('yes')
       : api.warns(
           `${kube.error ?? 'no reason given'}. The run waits for it`,
-          'bring servers back: the API needs more than half of them',
+          "start K3s on every server where it is down. Its log says why: journalctl -u 'k3s*'",
         ),
   ]
 }
@@ -37,17 +37,19 @@ export function nodesAnswer({ silent = {} }: Facts): Finding[] {
 }
 
 /** Blocks if the lifeboat is silent: it is the one server that the run begins from. */
-export function lifeboatAnswers({ silent = {} }: Facts, { lifeboat }: Pick<Inventory, 'lifeboat'>): Finding[] {
-  const here = about('the lifeboat answers', lifeboat)
+export function lifeboatAnswers({ silent = {} }: Facts, { lifeboat, nodes }: Inventory): Finding[] {
+  const isAlone = nodes.filter(({ role }) => role === 'server').length === 1
+  const here = about(isAlone ? 'the server answers' : 'the lifeboat answers', lifeboat)
+  const fix = isAlone
+    ? `${hint}. Then plan again`
+    : 'set lifeboat in the inventory to a server that answers, then plan again'
   const why = silent[lifeboat]
-  return why === undefined
-    ? [here.fine('the run begins from this server')]
-    : [here.blocks(why, 'set lifeboat in the inventory to a server that answers, then plan again')]
+  return why === undefined ? [here.fine('the run begins from this server')] : [here.blocks(why, fix)]
 }
 
 export function apiAnswers({ kube }: Facts): Finding[] {
   const here = about(apiTitle)
   return kube.reachable
     ? [here.fine(kube.version ?? 'yes')]
-    : [here.blocks(kube.error ?? 'no reason given', "read K3s' log on the servers: journalctl -u k3s")]
+    : [here.blocks(kube.error ?? 'no reason given', "read K3s' log on a server: journalctl -u 'k3s*'")]
 }

@@ -3,24 +3,21 @@ import type { Finding } from '../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { workloadOf } from '../pods/turns.ts'
-import { about, onEachNode, orFine, readAgain } from '../steps/finding.ts'
+import { about, firstFew, onEachNode, orFine, readAgain } from '../steps/finding.ts'
 
-const maxDifferenceMs = 2_000
+const usualDifferenceMs = 2_000
+/** An API server refuses a new pod's token if it was issued more than a minute in its future. */
+const maxDifferenceMs = 60_000
 
-/** Leases and certificates depend on the clocks. */
+/** Tokens and certificates depend on the clocks. */
 export function clocksAgree(facts: Facts): Finding[] {
   const offsets = Object.values(facts.nodes).map((node) => node.host.clockOffsetMs)
   const differenceMs = Math.max(...offsets) - Math.min(...offsets)
   const here = about("the nodes' clocks agree")
   const found = `the clocks differ by ${duration(differenceMs)}`
-  return [
-    differenceMs > maxDifferenceMs
-      ? here.blocks(
-          found,
-          'synchronise them with chrony or systemd-timesyncd: leases and certificates depend on the time',
-        )
-      : here.fine(found),
-  ]
+  if (differenceMs <= usualDifferenceMs) return [here.fine(found)]
+  const fix = 'synchronise them with chrony or systemd-timesyncd: tokens and certificates depend on the time'
+  return [differenceMs > maxDifferenceMs ? here.blocks(found, fix) : here.warns(found, fix)]
 }
 
 const MiB = 1024 ** 2
@@ -59,16 +56,14 @@ export function diskSpaceFree(facts: Facts, { lifeboat }: Inventory): Finding[] 
 /** Every node knows the names of the others, without the cluster's own DNS. */
 export function namesResolve(facts: Facts): Finding[] {
   const title = 'every node can resolve the names of all nodes'
-  const found = Object.values(facts.nodes).flatMap(({ name: node, host }) =>
-    Object.entries(host.resolves)
-      .filter(([, address]) => address === null)
-      .map(([name]) =>
-        about(title, node).warns(
-          `the name ${name} does not resolve`,
-          `add ${name} to /etc/hosts. Otherwise programs that use the name hang while DNS is down`,
-        ),
-      ),
-  )
+  const found = Object.values(facts.nodes).flatMap(({ name: node, host }) => {
+    const names = Object.keys(host.resolves).filter((name) => host.resolves[name] === null)
+    if (names.length === 0) return []
+    return about(title, node).warns(
+      `${firstFew(names)} ${names.length === 1 ? 'does' : 'do'} not resolve`,
+      'if your programs use the names of nodes, add them to /etc/hosts. K3s and Cilium use addresses',
+    )
+  })
   return orFine(found, title, 'all names resolve on all nodes')
 }
 
@@ -87,7 +82,8 @@ const inCluster: readonly { name: RegExp; does: string; pause: (namespace: strin
   {
     name: /^kured(-|$)/,
     does: 'reboots nodes by itself',
-    pause: (namespace) => `kubectl -n ${namespace} annotate ds kured weave.works/kured-node-lock='{"nodeID":"manual"}'`,
+    pause: (namespace, workload) =>
+      `kubectl -n ${namespace} annotate ${workload} weave.works/kured-node-lock='{"nodeID":"manual"}'`,
   },
   {
     name: /^system-upgrade-controller(-|$)/,

@@ -21,6 +21,8 @@ export const hostSchema = z.object({
   uplink: z.object({ name: z.string(), mtu: z.number(), address: z.string() }).nullable(),
   /** Whether these programs are on PATH, or come with K3s. */
   commands: z.record(z.string(), z.boolean()),
+  /** The paths of programs that only K3s has, which a person's shell does not find. Absent if there are none. */
+  bundled: z.record(z.string(), z.string()).exactOptional(),
   /** The active state of services that manage a firewall or the network. */
   services: z.record(z.string(), z.string()),
   /** The address to which each node name resolves on this node; null: it does not resolve. */
@@ -95,6 +97,7 @@ export const hostFamily: Family<HostFacts> = {
       disks: disks(sections.text('host.disks')),
       uplink: uplink(sections, about),
       commands: Object.fromEntries(pairs('host.commands').map(([key, value]) => [key, value === 'yes'])),
+      ...(sections.optional('host.bundled') ? { bundled: Object.fromEntries(pairs('host.bundled')) } : {}),
       services: Object.fromEntries(pairs('host.services').map(([key, value]) => [key, value || 'unknown'])),
       resolves: Object.fromEntries(pairs('host.resolves').map(([key, value]) => [key, value || null])),
     }

@@ -1,9 +1,10 @@
 import semver from 'semver'
 import type { Finding } from '../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
 import type { Inventory } from '../inventory/schema.ts'
-import { onEachNode } from '../steps/finding.ts'
+import { onEachNode, readAgain } from '../steps/finding.ts'
 import { clusterDevice } from './cluster-device.ts'
+import { commandOn, installAdvice } from './programs.ts'
 
 /**
  * The kernel that each Cilium release needs, and the build from which RHEL 8's kernel 4.18 has the same features (8.6 is build 372,
@@ -78,15 +79,38 @@ const proxy = [
 
 const options = (names: readonly string[]) => names.map((name) => `CONFIG_${name}`).join(', ')
 
+/** Ubuntu keeps some modules in a package of their own. Elsewhere they usually went with an upgrade of the kernel's package. */
+function modulesAdvice(node: NodeFacts): string {
+  const { os, kernel } = node.host
+  if (os.id === 'ubuntu')
+    return installAdvice(node, [`linux-modules-extra-${kernel.endsWith('-raspi') ? 'raspi' : '$(uname -r)'}`])
+  return `if the kernel was upgraded, reboot ${node.name}. Otherwise install the package with the modules of ${kernel}`
+}
+
+/** Cilium 1.20 fails without BTF. Earlier releases read no kernel types: docs/facts/cilium.md#btf */
+export function kernelHasBtf(facts: Facts, { cilium }: Inventory): Finding[] {
+  const isNeeded = semver.gte(cilium.version, '1.20.0-0')
+  return onEachNode(facts, 'kernel', 'the kernel has BTF', ({ btf }, here, { name }) => {
+    if (btf === undefined)
+      return isNeeded ? here.unknown(`the saved facts of ${name} do not say whether it has`, readAgain) : []
+    if (btf) return here.fine('in /sys/kernel/btf/vmlinux')
+    const lacks = 'the kernel was built without CONFIG_DEBUG_INFO_BTF, like that of Raspberry Pi OS'
+    const other = `boot ${name} with a kernel that has /sys/kernel/btf/vmlinux, such as Ubuntu's`
+    return isNeeded
+      ? here.blocks(
+          `${lacks}. Cilium ${cilium.version} may fail to load its programs (cilium#48778)`,
+          `set cilium.version in the inventory to a release of 1.19, or ${other}`,
+        )
+      : here.warns(`${lacks}. Cilium needs it from 1.20`, `before you upgrade Cilium to 1.20, ${other}`)
+  })
+}
+
 /** The kernel was built with the options that Cilium uses, and their modules are installed. */
 export function kernelOptions(facts: Facts): Finding[] {
   const title = 'the kernel has the options that Cilium uses'
-  return onEachNode(facts, 'kernel', title, ({ config, missingModules, filesystems }, here) => {
+  return onEachNode(facts, 'kernel', title, ({ config, missingModules, filesystems }, here, node) => {
     if (missingModules.length > 0)
-      return here.blocks(
-        `these kernel modules are not installed: ${missingModules.join(', ')}`,
-        "install the package with the kernel's extra modules. On a Raspberry Pi: apt install linux-modules-extra-raspi",
-      )
+      return here.blocks(`these kernel modules are not installed: ${missingModules.join(', ')}`, modulesAdvice(node))
     if (config === null) {
       if (!filesystems.includes('bpf')) return here.blocks('the kernel has no BPF file system', 'use a kernel with BPF')
       return here.unknown(
@@ -118,7 +142,7 @@ export function bpfMounted(facts: Facts): Finding[] {
       ? here.fine('at /sys/fs/bpf')
       : here.blocks(
           'no BPF file system is mounted at /sys/fs/bpf',
-          'mount it now and at every boot: systemctl enable --now sys-fs-bpf.mount. Or add it to /etc/fstab',
+          "mount it now and at every boot: echo 'bpffs /sys/fs/bpf bpf defaults 0 0' >> /etc/fstab && mount /sys/fs/bpf",
         ),
   )
 }
@@ -163,13 +187,13 @@ export function rpFilter(facts: Facts): Finding[] {
 /** Some virtual network cards corrupt the checksums of tunnelled TCP packets, while ping works: docs/facts/cilium.md#checksum-offload */
 export function checksumOffload(facts: Facts): Finding[] {
   const title = 'the network card does not corrupt tunnelled packets'
-  const driverOf = onEachNode(facts, 'kernel', title, ({ drivers }, here, { name }) => {
-    const device = clusterDevice(facts, name)?.name ?? ''
+  const driverOf = onEachNode(facts, 'kernel', title, ({ drivers }, here, node) => {
+    const device = clusterDevice(facts, node.name)?.name ?? ''
     const driver = drivers[device]
     return driver === 'vmxnet3'
       ? here.warns(
           `${device} is a vmxnet3 card. Some versions write wrong checksums into VXLAN packets (cilium#21801)`,
-          `if TCP hangs while ping works: ethtool -K ${device} tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off`,
+          `if TCP hangs while ping works: ${commandOn(node, 'ethtool')} -K ${device} tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off`,
         )
       : here.fine(driver === undefined ? 'the network device has no driver' : `the driver is ${driver}`)
   })

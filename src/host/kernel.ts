@@ -19,10 +19,12 @@ export const kernelSchema = z.object({
   mounts: z.array(z.object({ type: z.string(), path: z.string() })),
   /** By name, such as net.ipv4.ip_forward. Settings that do not exist are absent. */
   sysctls: z.record(z.string(), z.string()),
-  /** Files in sysctl.d that set rp_filter and are read after Cilium's 99-zzz-override_cilium.conf. */
+  /** Files in sysctl.d that turn rp_filter on for Cilium's devices and are read after Cilium's 99-zzz-override_cilium.conf. */
   lateRpFilter: z.array(z.string()),
   /** Whether /etc/sysctl.d is writable, so that Cilium can create its file. */
   sysctlWritable: z.boolean(),
+  /** Whether the kernel describes its own types, in /sys/kernel/btf/vmlinux. Absent in facts of 0.1.0. */
+  btf: z.boolean().exactOptional(),
   /** The driver of each network device that has one. */
   drivers: z.record(z.string(), z.string()),
 })
@@ -64,6 +66,7 @@ export const kernelFamily: Family<KernelFacts> = {
     // grep ends with 1 when no file matches.
     lateRpFilter: lines(sections.get('kernel.late')?.stdout.toString('utf8') ?? ''),
     sysctlWritable: sections.get('kernel.writable')?.code === 0,
+    ...(sections.get('kernel.btf') ? { btf: sections.get('kernel.btf')?.code === 0 } : {}),
     drivers: Object.fromEntries(pairs(sections.optional('kernel.drivers'))),
   }),
 }

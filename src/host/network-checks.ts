@@ -155,8 +155,7 @@ function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
   }
   for (const [why, those] of Map.groupBy(untried, (path) => path.why ?? '')) {
     const found = `not tried: ${firstFew(those.map(way))}: ${why}`
-    const fix =
-      first.protocol === 'icmp' ? 'install ping there (iputils-ping), to check it. Cilium works without it' : open
+    const fix = first.protocol === 'icmp' ? 'install ping there, to check it. Cilium works without it' : open
     findings.push(otherEvidence(here, first, found, those, facts) ?? worst(found, fix))
   }
   return findings.length > 0 ? findings : [here.fine(`all ${paths.length} connections worked`)]
@@ -209,6 +208,26 @@ export function sameUplink(facts: Facts): Finding[] {
     )
   })
   return orFine(found, title, "flannel uses the device of each node's address")
+}
+
+/**
+ * Cilium marks a tunnel's packets with the pod's identity. One identity in 256 then looks like Tailscale's own mark, whose packets
+ * must leave outside the VPN: docs/facts/cilium.md#tailscale
+ */
+export function tunnelStaysInTailscale(facts: Facts): Finding[] {
+  if (Object.keys(facts.nodes).length === 1) return []
+  return Object.values(facts.nodes).flatMap(({ name, network: { rules } }) => {
+    const first = (pattern: RegExp) => Number.parseInt(rules.find((rule) => pattern.test(rule)) ?? '', 10)
+    const bypass = first(/ fwmark 0x80000\/0xff0000 /)
+    if (Number.isNaN(bypass) || !clusterDevice(facts, name)?.name.startsWith('tailscale')) return []
+    const here = about("Cilium's tunnel stays inside Tailscale", name)
+    return first(/ fwmark 0x400\/0xf00 lookup 52\b/) < bypass
+      ? here.fine('a routing rule keeps it there')
+      : here.warns(
+          "about one workload in 256 gets a packet mark that Tailscale uses too. Its pods can't reach other nodes (cilium#36104)",
+          `on ${name}, now and at every boot: ip rule add fwmark 0x400/0xf00 lookup 52 priority ${Math.min(bypass - 1, 5199)}`,
+        )
+  })
 }
 
 /**

@@ -2,6 +2,7 @@ import semver from 'semver'
 import type { Finding } from '../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { readableCommand } from '../quote.ts'
 import { about } from '../steps/finding.ts'
 
 /** The programs that every run uses, and their packages. K3s brings most of them: docs/facts/ssh.md#programs */
@@ -15,6 +16,10 @@ const always = {
   sha256sum: 'coreutils',
   base64: 'coreutils',
 }
+
+/** A program as a person must type it on a node: with its path, if only K3s has it. */
+export const commandOn = ({ host }: NodeFacts, program: string): string =>
+  host.bundled?.[program] === undefined ? program : readableCommand([host.bundled[program]])
 
 const usesDnf = /^(rhel|centos|rocky|almalinux|ol|fedora|amzn)$/
 

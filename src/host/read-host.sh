@@ -1,15 +1,22 @@
 # shellcheck shell=sh
 # Facts "host": the machine itself. Arguments: the names of all nodes; each is resolved here.
 # Runs after facts/prelude.sh. Changes nothing.
-# shellcheck disable=SC2154 # find-k3s.sh sets k3s_data
+# shellcheck disable=SC2154 # find-k3s.sh sets k3s_data, path.sh sets bundled
 
 installed() { for program in "$@"; do if has "$program"; then echo "$program yes"; else echo "$program no"; fi; done; }
+# Those that advice may name, where only K3s has them.
+only_of_k3s() {
+  for program in conntrack ethtool ipset iptables-legacy iptables-legacy-save iptables-nft iptables-nft-save nft; do
+    case $(command -v "$program") in "$bundled"/*) echo "$program $(command -v "$program")" ;; esac
+  done
+}
 # Programs that the migration uses on a node, or that change what it does there. Those of K3s count too.
 programs() {
   installed awk base64 bash bpftool conntrack curl ip ip6tables ipset iptables iptables-legacy-save iptables-nft-save \
     journalctl nft nsenter openssl sh sha256sum ss systemctl systemd-run tar tc timeout
 }
-disks() { for path in / "$k3s_data" /var/lib/kubelet; do [ ! -d "$path" ] || df -Pk "$path" | tail -n +2; done; }
+# Only where images and backups go. The root file system may be read-only, and full by design.
+disks() { for path in "$k3s_data/agent/containerd" "$k3s_data"; do [ ! -d "$path" ] || df -Pk "$path" | tail -n +2; done; }
 resolve_one() { echo "$1 $(timeout 5 getent ahosts "$1" | sed -n '1s/ .*//p')"; }
 # All at the same time, because each may wait for a name server that does not answer.
 resolve() { { for name in "$@"; do resolve_one "$name" & done; wait; } | sort; }
@@ -21,5 +28,6 @@ emit host.disks disks
 emit host.addresses ip -j addr show
 emit host.default ip route show default
 emit host.commands programs
+emit host.bundled only_of_k3s
 emit host.services unit_states ufw firewalld nftables docker systemd-networkd NetworkManager
 emit host.resolves resolve "$@"

@@ -33,9 +33,10 @@ kernel_sysctls() {
     [ ! -r "/proc/sys/$key" ] || echo "$(echo "$key" | tr / .) $(cat "/proc/sys/$key")"
   done
 }
-# Files that set rp_filter and are read after Cilium's. The order is that of their names, whatever folder they are in.
+# Files that turn rp_filter on for Cilium's devices, and are read after Cilium's. The order is that of their names, whatever folder they are in.
 kernel_late() {
-  grep -lE '^[[:space:]]*-?net[./].*rp_filter' /etc/sysctl.d/*.conf /run/sysctl.d/*.conf /usr/lib/sysctl.d/*.conf 2>/dev/null |
+  grep -lE '^[[:space:]]*-?net[./]ipv4[./]conf[./](all|[*]|lxc.*|cilium.*)[./]rp_filter[[:space:]]*=[[:space:]]*[12]' \
+    /etc/sysctl.d/*.conf /run/sysctl.d/*.conf /usr/lib/sysctl.d/*.conf 2>/dev/null |
     awk -F / '$NF > "99-zzz-override_cilium.conf"'
 }
 kernel_drivers() {
@@ -52,4 +53,5 @@ emit kernel.mounts awk '$3 == "bpf" || $3 == "cgroup2" { print $3, $2 }' /proc/s
 emit kernel.sysctls kernel_sysctls
 emit kernel.late kernel_late
 emit kernel.writable test -w /etc/sysctl.d
+emit kernel.btf test -e /sys/kernel/btf/vmlinux
 emit kernel.drivers kernel_drivers

@@ -1,6 +1,7 @@
 import type { Finding } from '../engine/model.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
+import { commandOn, installAdvice } from '../host/programs.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import { rulesetNames } from './facts.ts'
 import {
@@ -43,7 +44,8 @@ export function foreignRules(facts: Facts, podCidr: string): Finding[] {
   const clusterCidrs = (server?.k3s.flags['cluster-cidr']?.value ?? '').split(',').filter((cidr) => cidr !== '')
   const ranges = clusterCidrs.join(' and ')
   const title = 'other firewall rules do not depend on flannel or kube-router'
-  const found = Object.values(facts.nodes).flatMap(({ name, netfilter }) => {
+  const found = Object.values(facts.nodes).flatMap((node) => {
+    const { name, netfilter } = node
     const here = about(title, name)
     const native = netfilter.nftTables.filter((table) => !/cilium|kube|firewalld/.test(table))
     return [
@@ -79,7 +81,7 @@ export function foreignRules(facts: Facts, podCidr: string): Finding[] {
         : [
             here.unsure(
               `migrate does not read these nftables tables: ${firstFew(native)}`,
-              `look at them with "nft list ruleset". They must not depend on ${ranges}, or drop forwarded packets`,
+              `look at them with "${commandOn(node, 'nft')} list ruleset". They must not depend on ${ranges}, or drop forwarded packets`,
             ),
           ]),
     ]
@@ -112,8 +114,9 @@ export function rulesOfIptablesOnly(facts: Facts): Finding[] {
  */
 export function nodesAcceptPods(facts: Facts, podCidr: string): Finding[] {
   const title = "the nodes' own rules accept packets of Cilium's pods"
-  const found = Object.values(facts.nodes).flatMap(({ name, netfilter, firewall }) =>
-    firewall?.ufw || firewall?.firewalld
+  const found = Object.values(facts.nodes).flatMap((node) => {
+    const { name, netfilter, firewall } = node
+    return firewall?.ufw || firewall?.firewalld
       ? []
       : (['ip-nft', 'ip-legacy'] as const)
           .filter((ruleset) =>
@@ -124,10 +127,10 @@ export function nodesAcceptPods(facts: Facts, podCidr: string): Finding[] {
           .map((ruleset) =>
             about(title, name).blocks(
               `INPUT denies by default in ${ruleset}, and no rule accepts ${podCidr}: pods would not reach the API and the kubelet of their node`,
-              `on ${name}: iptables -I INPUT -s ${podCidr} -j ACCEPT. Save the rule where the others are saved`,
+              `on ${name}: ${commandOn(node, ruleset.replace('ip', 'iptables'))} -I INPUT -s ${podCidr} -j ACCEPT. Save the rule where the others are saved`,
             ),
-          ),
-  )
+          )
+  })
   return orFine(found, title, 'yes')
 }
 
@@ -196,7 +199,9 @@ const kubernetesChainLine = /^:KUBE-|^:FLANNEL-|^:CNI-/m
 
 /** Rules in the nft and the legacy backend both apply, but each program sees only one: docs/facts/kube-router.md#iptables-backends */
 export function oneIptablesBackend(facts: Facts): Finding[] {
-  return Object.values(facts.nodes).map(({ name, netfilter, host }) => {
+  return Object.values(facts.nodes).map((node) => {
+    const { name, netfilter, host } = node
+    const saver = (backend: string) => commandOn(node, `iptables-${backend}-save`)
     const here = about('only one iptables backend is in use', name)
     const used = rulesetNames.filter((ruleset) => kubernetesChainLine.test(netfilter.rulesets[ruleset] ?? ''))
     const [backend, second] = new Set(used.map((ruleset) => ruleset.split('-')[1]))
@@ -207,15 +212,18 @@ export function oneIptablesBackend(facts: Facts): Finding[] {
       )
     if (backend === undefined)
       return host.commands['iptables-nft-save'] === false && host.commands['iptables-legacy-save'] === false
-        ? here.unknown('the node has no iptables-save, so its rules cannot be read', 'install iptables on the node')
+        ? here.unknown(
+            'neither the node nor its K3s has iptables-save, so its rules cannot be read',
+            installAdvice(node, ['iptables']),
+          )
         : here.unsure(
             'Kubernetes has no rules on this node',
-            'find out why: iptables-nft-save and iptables-legacy-save print all rules',
+            `find out why: ${saver('nft')} and ${saver('legacy')} print all rules`,
           )
     if (netfilter.defaultBackend !== null && netfilter.defaultBackend !== backend)
       return here.warns(
-        `K3s uses the ${backend} backend, and the node's own iptables uses ${netfilter.defaultBackend}. Cilium may choose either`,
-        `use the same for both: update-alternatives --set iptables /usr/sbin/iptables-${backend}`,
+        `K3s uses the ${backend} backend, and the node's own iptables uses ${netfilter.defaultBackend}. So "iptables -S" does not show Kubernetes' rules`,
+        `to see them, use ${saver(backend)}. Do not switch the backend during the run`,
       )
     const foreign = rulesetNames.filter(
       (ruleset) => netfilter.rulesets[ruleset] && !used.includes(ruleset) && ruleset.split('-')[1] !== backend,

@@ -18,10 +18,10 @@ eachIsTold([
   [
     'the MTU is too small for a tunnel',
     (facts) => {
-      for (const node of Object.values(facts.nodes)) setMtu(node, 1300)
+      for (const node of Object.values(facts.nodes)) setMtu(node, 1279)
     },
     'blocks',
-    /leaves pods 1250 bytes/,
+    /MTU below 1280/,
   ],
   [
     'no network device matches cilium.devices',

@@ -6,6 +6,14 @@ eachIsTold([
     on('s1', (node) => {
       node.host.clockOffsetMs = 5000
     }),
+    'warns',
+    /synchronise them/,
+  ],
+  [
+    'clocks so far apart that new tokens are refused',
+    on('s1', (node) => {
+      node.host.clockOffsetMs = 90_000
+    }),
     'blocks',
     /synchronise them/,
   ],

@@ -57,6 +57,7 @@ eachIsTold([
     'modules not on the disk',
     on('s1', (node) => {
       node.kernel.missingModules = ['vxlan']
+      Object.assign(node.host, { os: { id: 'ubuntu', version: '22.04' }, kernel: '5.15.0-1061-raspi' })
     }),
     'blocks',
     /linux-modules-extra-raspi/,
@@ -67,7 +68,7 @@ eachIsTold([
       node.kernel.mounts = []
     }),
     'blocks',
-    /sys-fs-bpf\.mount/,
+    />> \/etc\/fstab/,
   ],
   [
     'a later rp_filter',

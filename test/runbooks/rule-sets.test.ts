@@ -54,7 +54,7 @@ eachIsTold([
     'INPUT ends with a catch-all',
     on('s1', rules(input('-A INPUT -i lo -j ACCEPT\n-A INPUT -j REJECT --reject-with icmp-host-prohibited\n'))),
     'blocks',
-    /no rule accepts 10\..*iptables -I INPUT -s 10\./,
+    /no rule accepts 10\..*iptables-nft -I INPUT -s 10\./,
   ],
   [
     'INPUT of NixOS, which lets cni0 in',

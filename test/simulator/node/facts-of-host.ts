@@ -35,6 +35,7 @@ export const kernelSections: SectionsOf = () => [
   ['kernel.sysctls', 'net.ipv4.conf.all.rp_filter 0\nnet.ipv4.ip_forward 1\n'],
   ['kernel.late', { code: 1 }],
   ['kernel.writable', ''],
+  ['kernel.btf', ''],
   ['kernel.drivers', 'eth0 virtio_net\n'],
 ]
 
