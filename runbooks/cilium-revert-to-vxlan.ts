@@ -10,6 +10,7 @@
 
 import { isRouted, releaseFits, routingPhases } from '../src/cilium/routing-steps.ts'
 import type { RoutingWanted } from '../src/cilium/routing-values.ts'
+import { verified } from '../src/diagnosis/verification.ts'
 import type { Runbook } from '../src/engine/model.ts'
 import { takeSnapshot } from '../src/etcd/snapshot.ts'
 import type { Facts } from '../src/facts/facts.ts'
@@ -17,7 +18,7 @@ import type { Inventory } from '../src/inventory/schema.ts'
 import { clusterHealthy } from '../src/k3s/cluster-health.ts'
 import { flagsInForce, serverFlagsAgree } from '../src/k3s/flag-checks.ts'
 import { resumeJobs, suspendJobs } from '../src/pods/steps.ts'
-import { nothingLost, recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
 import { backup } from '../src/steps/backups.ts'
 import { type Gate, type NoParams, noParams, phase, preflightGate } from '../src/steps/step.ts'
 import type { World } from '../src/steps/world.ts'
@@ -65,7 +66,7 @@ export function ciliumRevertToVxlan(inventory: Inventory): Runbook<Facts, World,
       phase('safety', 'Safety', [backup, takeSnapshot(inventory), startProbing]),
       phase('quiet', 'Quiet', [suspendJobs]),
       ...routingPhases(inventory, facts, wanted(facts)),
-      phase('validate', 'Validate', [resumeJobs, stopProbing, recordAfter, nothingLost]),
+      phase('validate', 'Validate', [resumeJobs, stopProbing, recordAfter, verified(inventory, 'warns')]),
     ],
   }
 }

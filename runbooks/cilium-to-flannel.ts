@@ -14,6 +14,7 @@ import {
   removeCiliumLeftovers,
   uninstallCilium,
 } from '../src/cilium/to-flannel-steps.ts'
+import { verified } from '../src/diagnosis/verification.ts'
 import type { Runbook } from '../src/engine/model.ts'
 import { embeddedEtcd, etcdReady } from '../src/etcd/checks.ts'
 import { takeSnapshot } from '../src/etcd/snapshot.ts'
@@ -35,7 +36,7 @@ import {
 import { serveServices } from '../src/kube-proxy/stale-refusals.ts'
 import { budgetsAllow, podsEndSoon, podsStartAgain, volumesSafe, webhooksReachable } from '../src/pods/checks.ts'
 import { resumeJobs, suspendJobs } from '../src/pods/steps.ts'
-import { nothingLost, recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
 import { backup } from '../src/steps/backups.ts'
 import { type Gate, isDone, type NoParams, noParams, phase, preflightGate } from '../src/steps/step.ts'
 import type { World } from '../src/steps/world.ts'
@@ -118,7 +119,13 @@ export function ciliumToFlannel(inventory: Inventory): Runbook<Facts, World, NoP
         nodesAlive(flannelOn, true),
       ]),
       phase('pods', 'Move the pods', [recreatePodsOnFlannel, serveServices]),
-      phase('validate', 'Validate', [everyPodOnFlannel, resumeJobs, stopProbing, recordAfter, nothingLost]),
+      phase('validate', 'Validate', [
+        everyPodOnFlannel,
+        resumeJobs,
+        stopProbing,
+        recordAfter,
+        verified(inventory, 'warns'),
+      ]),
     ],
   }
 }

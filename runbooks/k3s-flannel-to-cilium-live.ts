@@ -23,6 +23,7 @@ import { removeFormerCni } from '../src/cilium/leftovers.ts'
 import { everyPodOnCilium } from '../src/cilium/pod-checks.ts'
 import { closeEgress, movePhase, waves } from '../src/cilium/wave-steps.ts'
 import { cniDirsAgree } from '../src/cni/checks.ts'
+import { verified } from '../src/diagnosis/verification.ts'
 import type { Runbook } from '../src/engine/model.ts'
 import { InputError } from '../src/errors.ts'
 import { takeSnapshot } from '../src/etcd/snapshot.ts'
@@ -34,7 +35,7 @@ import { serveServicesOnRollback } from '../src/kube-proxy/stale-refusals.ts'
 import { removeKubeRouterRules } from '../src/kube-router/steps.ts'
 import { resumeJobs, suspendJobs } from '../src/pods/steps.ts'
 import { correctPolicies } from '../src/policies/corrected.ts'
-import { connectivitySame, recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
 import { backup } from '../src/steps/backups.ts'
 import { isDone, phase, preflightGate, wrongParams } from '../src/steps/step.ts'
 import type { World } from '../src/steps/world.ts'
@@ -139,7 +140,7 @@ export function flannelToCiliumLive(inventory: Inventory): Runbook<Facts, World,
           resumeJobs,
           stopProbing,
           recordAfter,
-          connectivitySame,
+          verified(inventory, 'blocks'),
         ]),
       ]
     },

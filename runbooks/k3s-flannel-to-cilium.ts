@@ -22,6 +22,7 @@ import {
 } from '../src/cilium/install-steps.ts'
 import { everyPodOnCilium } from '../src/cilium/pod-checks.ts'
 import { reconnectAgents, reconnectAgentsOnRollback } from '../src/cilium/reconnect-steps.ts'
+import { verified } from '../src/diagnosis/verification.ts'
 import type { Runbook } from '../src/engine/model.ts'
 import { takeSnapshot } from '../src/etcd/snapshot.ts'
 import type { Facts } from '../src/facts/facts.ts'
@@ -43,7 +44,7 @@ import { admitNobodyOnRollback, admitPodsOnRollback } from '../src/kube-router/a
 import { removeKubeRouterRules } from '../src/kube-router/steps.ts'
 import { movePodsBackOnRollback, recreatePods, resumeJobs, suspendJobs } from '../src/pods/steps.ts'
 import { correctPolicies } from '../src/policies/corrected.ts'
-import { connectivitySame, recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
 import { backup } from '../src/steps/backups.ts'
 import { isDone, phase, wrongParams } from '../src/steps/step.ts'
 import type { World } from '../src/steps/world.ts'
@@ -137,7 +138,7 @@ const closing = (inventory: Inventory) => [
     resumeJobs,
     stopProbing,
     recordAfter,
-    connectivitySame,
+    verified(inventory, 'blocks'),
   ]),
 ]
 

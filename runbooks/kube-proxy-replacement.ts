@@ -5,6 +5,7 @@
 
 import { agentsEverywhere } from '../src/cilium/agent-checks.ts'
 import { releaseChangeable } from '../src/cilium/release-checks.ts'
+import { verified } from '../src/diagnosis/verification.ts'
 import type { Runbook } from '../src/engine/model.ts'
 import { embeddedEtcd } from '../src/etcd/checks.ts'
 import { takeSnapshot } from '../src/etcd/snapshot.ts'
@@ -19,7 +20,7 @@ import { clientsServed, isReplaced, replacementPhases } from '../src/kube-proxy/
 import { nfsThroughServices, webhooksReachable } from '../src/pods/checks.ts'
 import { resumeJobs, suspendJobs } from '../src/pods/steps.ts'
 import { nodePortsSame } from '../src/policies/checks.ts'
-import { nothingLost, recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
 import { backup } from '../src/steps/backups.ts'
 import { type Gate, type NoParams, noParams, phase, preflightGate } from '../src/steps/step.ts'
 import type { World } from '../src/steps/world.ts'
@@ -91,11 +92,17 @@ export function kubeProxyReplacement(inventory: Inventory): Runbook<Facts, World
     finished: (facts) => isReplaced(inventory, facts),
     phases: (_params, facts) => [
       phase('checks', 'Checks', checks(inventory)),
-      phase('evidence', 'Evidence before', [{ ...recordBefore, reads: [...recordBefore.reads, 'entrances'] }]),
+      phase('evidence', 'Evidence before', [recordBefore]),
       phase('safety', 'Safety', [backup, takeSnapshot(inventory), startProbing]),
       phase('quiet', 'Quiet', [suspendJobs]),
       ...replacementPhases(inventory, facts),
-      phase('validate', 'Validate', [resumeJobs, stopProbing, recordAfter, nothingLost, clientsServed]),
+      phase('validate', 'Validate', [
+        resumeJobs,
+        stopProbing,
+        recordAfter,
+        clientsServed,
+        verified(inventory, 'warns'),
+      ]),
     ],
   }
 }

@@ -4,6 +4,7 @@
  * restores the rules in their places.
  */
 
+import { verified } from '../src/diagnosis/verification.ts'
 import type { Runbook } from '../src/engine/model.ts'
 import { takeSnapshot } from '../src/etcd/snapshot.ts'
 import type { Facts } from '../src/facts/facts.ts'
@@ -11,7 +12,7 @@ import type { Inventory } from '../src/inventory/schema.ts'
 import { clusterHealthy } from '../src/k3s/cluster-health.ts'
 import { controllerOff, flagsInForce } from '../src/k3s/flag-checks.ts'
 import { frozenRulesGone, removeFrozenRules } from '../src/kube-router/steps.ts'
-import { nothingLost, recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
 import { backup } from '../src/steps/backups.ts'
 import { type Gate, isDone, type NoParams, noParams, phase, preflightGate } from '../src/steps/step.ts'
 import type { World } from '../src/steps/world.ts'
@@ -49,7 +50,7 @@ export function kubeRouterPurge(inventory: Inventory): Runbook<Facts, World, NoP
       phase('evidence', 'Evidence before', [recordBefore]),
       phase('safety', 'Safety', [backup, takeSnapshot(inventory), startProbing]),
       phase('clean', 'Clean', [removeFrozenRules]),
-      phase('validate', 'Validate', [frozenRulesGone, stopProbing, recordAfter, nothingLost]),
+      phase('validate', 'Validate', [frozenRulesGone, stopProbing, recordAfter, verified(inventory, 'warns')]),
     ],
   }
 }

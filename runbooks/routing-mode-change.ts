@@ -9,6 +9,7 @@ import { z } from 'zod'
 import { podsInRange } from '../src/cilium/pod-range-checks.ts'
 import { isRouted, releaseFits, routingPhases } from '../src/cilium/routing-steps.ts'
 import type { RoutingWanted } from '../src/cilium/routing-values.ts'
+import { verified } from '../src/diagnosis/verification.ts'
 import type { Runbook } from '../src/engine/model.ts'
 import { takeSnapshot } from '../src/etcd/snapshot.ts'
 import type { Facts } from '../src/facts/facts.ts'
@@ -17,7 +18,7 @@ import type { Inventory } from '../src/inventory/schema.ts'
 import { webhooksReachable } from '../src/pods/checks.ts'
 import { resumeJobs, suspendJobs } from '../src/pods/steps.ts'
 import { nodePortsSame } from '../src/policies/checks.ts'
-import { connectivitySame, recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
 import { backup } from '../src/steps/backups.ts'
 import { type Gate, phase, preflightGate, wrongParams } from '../src/steps/step.ts'
 import type { World } from '../src/steps/world.ts'
@@ -77,7 +78,7 @@ export function routingModeChange(inventory: Inventory): Runbook<Facts, World, P
       phase('safety', 'Safety', [backup, takeSnapshot(inventory), startProbing]),
       phase('quiet', 'Quiet', [suspendJobs]),
       ...routingPhases(inventory, facts, wanted(params)),
-      phase('validate', 'Validate', [resumeJobs, stopProbing, recordAfter, connectivitySame]),
+      phase('validate', 'Validate', [resumeJobs, stopProbing, recordAfter, verified(inventory, 'blocks')]),
     ],
   }
 }

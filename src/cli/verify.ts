@@ -1,26 +1,18 @@
 import type { Command } from 'commander'
-import { isMigrated } from '../cilium/health.ts'
-import { podsOnCilium } from '../cilium/pod-checks.ts'
-import { policyMapsFinding } from '../cilium/policy-maps.ts'
 import { parseFacts } from '../collect/schema.ts'
-import { type Finding, isBlocking } from '../engine/model.ts'
+import { verification, verifiedFamilies } from '../diagnosis/verification.ts'
+import { type FactsReader, type Finding, isBlocking } from '../engine/model.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
 import { exitCodes, FailedError, InputError } from '../errors.ts'
 import type { Facts } from '../facts/facts.ts'
-import { leftoversGone } from '../flannel/leftovers.ts'
 import type { Inventory } from '../inventory/schema.ts'
-import type { KubeApi } from '../kube/api.ts'
-import { KubeError } from '../kube/errors.ts'
 import { openBaselines, readBaseline } from '../probes/baselines.ts'
 import { comparePeriods, isWorse } from '../probes/compare-periods.ts'
-import { connectivityKept } from '../probes/connectivity.ts'
 import type { Evidence } from '../probes/evidence.ts'
-import { probeState } from '../probes/probe-state.ts'
-import { dnsAnswered, hostPortsLead, largePacketsCross, policiesEnforced } from '../probes/state-checks.ts'
 import { compareEvidence } from '../report/evidence-counts.ts'
 import type { Verified } from '../report/json-reports.ts'
 import { verifyText } from '../report/verify-text.ts'
-import type { Nodes } from '../ssh/node.ts'
+import { about } from '../steps/finding.ts'
 import { printedJson } from '../visible.ts'
 import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
 import type { WatchFlags } from './options.ts'
@@ -78,14 +70,11 @@ async function againstBaseline(
   }
   const saved = await openBaselines(inventory.stateDir, inventory.cluster.name).save(now, 'after')
   await using cluster = openForReading(inventory, options.terminal)
-  const answered = before.series.filter(
-    ({ sort, attempts }) => sort === 'dns' && attempts.some(([, , outcome]) => outcome === 'ok'),
-  )
   return {
     kind: 'verify',
     against: { baseline: file, fromMs: before.fromMs, untilMs: before.untilMs },
     watched: { fromMs: now.fromMs, untilMs: now.untilMs, file: saved },
-    findings: await checkState(inventory, cluster, now.facts, namespacesOf(answered)),
+    findings: await verifyAfterWatching(inventory, cluster.reader, before, now.facts),
     evidence: compareEvidence(before.facts, now.facts),
     compared: comparePeriods(before, now),
   }
@@ -95,24 +84,16 @@ async function againstBaseline(
 async function againstRun(inventory: Inventory, { terminal }: CommonOptions): Promise<Verified> {
   const { runId, facts: before } = await recordOf(await openRunStore(inventory.stateDir, inventory.cluster.name))
   await using cluster = openForReading(inventory, terminal)
-  const families = ['host', 'k3s', 'netfilter', 'network', 'cni', 'sandboxes', 'kube', 'reachability'] as const
-  const now = await cluster.reader.read(families, 'all', null)
-  const answered = (before.reachability ?? []).filter(({ to, outcome }) => to.startsWith('dns:') && outcome === 'ok')
+  const now = await cluster.reader.read(verifiedFamilies, 'all', null)
   return {
     kind: 'verify',
     against: { runId, recordedAt: before.readAt },
     watched: null,
-    findings: [
-      ...connectivityKept(before, now),
-      ...(await checkState(inventory, cluster, now, namespacesOf(answered))),
-    ],
+    findings: verification(inventory, before, now, { ifOpened: 'blocks' }),
     evidence: compareEvidence(before, now),
     compared: null,
   }
 }
-
-const namespacesOf = (pairs: readonly { from: string }[]): ReadonlySet<string> =>
-  new Set(pairs.map(({ from }) => from.split('/')[0] ?? ''))
 
 async function recordOf(store: RunStore): Promise<{ runId: string; facts: Facts }> {
   for (const { runId, state } of await store.runs()) {
@@ -131,57 +112,23 @@ async function recordOf(store: RunStore): Promise<{ runId: string; facts: Facts 
   )
 }
 
-/**
- * Checks that apply to every migrated cluster. For other clusters there are none. A node that does not answer is a
- * finding, not an error: an error would discard the comparison, which took minutes.
- * @param answeredBefore namespaces that got answers from the cluster's DNS before. null: unknown
- */
-export async function checkState(
-  { cilium }: Inventory,
-  { nodes, kube }: { nodes: Nodes; kube: KubeApi },
-  facts: Facts,
-  answeredBefore: ReadonlySet<string> | null,
+/** A node that does not answer is a finding, not an error: an error would discard the comparison, which took minutes. */
+export async function verifyAfterWatching(
+  inventory: Inventory,
+  reader: FactsReader<Facts>,
+  before: Pick<Evidence, 'facts' | 'series'>,
+  known: Facts,
 ): Promise<Finding[]> {
-  if (!isMigrated(facts)) return []
-  const listed = [
-    ...podsOnCilium(facts, cilium.podCidr, cilium.tunnelPort),
-    ...leftoversGone(facts),
-    policyMapsFinding(facts),
-  ]
+  const options = { ifOpened: 'blocks', watched: before.series } as const
+  const families = verifiedFamilies.filter((family) => family !== 'reachability')
   try {
-    const [state, otherPolicies] = await Promise.all([probeState(nodes, facts), ownPolicies(kube)])
-    return [
-      ...listed,
-      ...policiesEnforced(state.policies, otherPolicies),
-      ...dnsAnswered(state.dns, answeredBefore),
-      ...hostPortsLead(state),
-      ...largePacketsCross(state.large),
-    ]
+    return verification(inventory, before.facts, await reader.read(families, 'all', known), options)
   } catch (error) {
     if (!(error instanceof FailedError)) throw error
-    return [...listed, notTested(error)]
+    const notTested = about('the cluster works at the end of the watch').unknown(
+      `not tested: ${error.message}`,
+      'when it answers, run migrate verify again',
+    )
+    return [...verification(inventory, before.facts, known, options), notTested]
   }
-}
-
-const notTested = ({ message }: FailedError): Finding => ({
-  level: 'unknown',
-  title: 'policies, DNS, host ports and large packets work',
-  detail: `not tested: ${message}`,
-  fix: 'when the node answers, run migrate verify again',
-})
-
-/** The number of Cilium's own policies. They also decide who may connect. */
-async function ownPolicies(kube: KubeApi): Promise<number> {
-  const counts = await Promise.all(
-    ['CiliumNetworkPolicy', 'CiliumClusterwideNetworkPolicy'].map(async (kind) => {
-      try {
-        return (await kube.list({ apiVersion: 'cilium.io/v2', kind })).length
-      } catch (error) {
-        // 404: the API does not know this kind, so there are none.
-        if (error instanceof KubeError && error.status === 404) return 0
-        throw error
-      }
-    }),
-  )
-  return counts.reduce((sum, one) => sum + one, 0)
 }

@@ -26,7 +26,9 @@ export async function watch(
     if (!json) line.ending()
   })
   await using cluster = openForProbing(inventory, terminal)
-  const everything = [...nodeFamilies, ...clusterFamilies].filter((family) => family !== 'reachability')
+  const everything = [...nodeFamilies, ...clusterFamilies].filter(
+    (family) => family !== 'reachability' && family !== 'probed',
+  )
   try {
     const evidence = await gather({
       cluster: inventory.cluster.name,

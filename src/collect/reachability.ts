@@ -68,6 +68,78 @@ export const entrancesSchema = z.array(
 )
 export type EntrancesFacts = z.infer<typeof entrancesSchema>
 
+export const wayKinds = [
+  ...(['pod-to-node', 'node-to-pod', 'host-port', 'node-port', 'load-balancer'] as const),
+  ...(['ingress', 'aggregated-api', 'webhook'] as const),
+] as const
+
+/** A way into or out of the cluster, tried from a node, a pod or the API server. */
+export const waySchema = z.object({
+  kind: z.enum(wayKinds),
+  /** `namespace/pod`, `node:NAME` or `api-server`. */
+  from: z.string(),
+  fromNode: z.string().nullable(),
+  /** As in a pair, or `ingress:namespace/name@host/path`. */
+  to: z.string(),
+  /** The destination for people to read. */
+  what: z.string(),
+  /** null: the API server chooses it, or there is none. */
+  address: z.string().nullable(),
+  port: z.number(),
+  outcome: z.enum(attemptClasses),
+  /** Of an HTTP answer. */
+  status: z.number().exactOptional(),
+})
+export type Way = z.infer<typeof waySchema>
+
+const pairSchema = z.object({
+  id: z.string(),
+  from: z.string(),
+  to: z.string(),
+  port: z.number(),
+  kind: z.enum(['tcp', 'http', 'dns']),
+})
+
+/** A pair of which the cluster's objects say whether it must connect. */
+const triedSchema = pairSchema.extend({
+  fromNode: z.string(),
+  toNode: z.string().nullable(),
+  /** By NetworkPolicies, as Cilium reads them. */
+  allowed: z.boolean(),
+  /** The same as kube-router reads them. It differs for an ipBlock that contains pods: docs/facts/policies.md#ipblock */
+  allowedBefore: z.boolean(),
+  /** One if the first was as expected, otherwise up to three. */
+  outcomes: z.array(z.enum(attemptClasses)),
+})
+
+/**
+ * `passed`: all data arrived. `stuck`: the connection opened, but data larger than a packet did not arrive. `unknown`: no
+ * connection, or the other end closed it too early.
+ */
+export const largeResults = ['passed', 'stuck', 'unknown'] as const
+
+/** Which connections work on a migrated cluster, for comparison with what its objects say. */
+export const probedSchema = z.object({
+  policies: z.array(triedSchema),
+  /** The number of Cilium's own policies. They also decide who may connect. */
+  otherPolicies: z.number(),
+  dns: z.array(triedSchema),
+  /** `direct`: the same pod from the same source, by the pod's own address. */
+  hostPorts: z.array(triedSchema.extend({ direct: pairSchema, pod: z.string() })),
+  /** By the id of such a pair: whether it connects. */
+  direct: z.record(z.string(), z.boolean()),
+  /** Data larger than a packet, sent from pods on one node to pods on another. */
+  large: z.array(
+    z.object({
+      fromNode: z.string(),
+      toNode: z.string(),
+      /** One for each pair that was tried. Empty: no pair connects in this direction. */
+      results: z.array(z.object({ from: z.string(), to: z.string(), port: z.number(), result: z.enum(largeResults) })),
+    }),
+  ),
+})
+export type ProbedState = z.infer<typeof probedSchema>
+
 declare module '../facts/facts.ts' {
   interface Facts {
     /** null until it is read. */
@@ -75,5 +147,9 @@ declare module '../facts/facts.ts' {
     /** Absent until they are read. */
     paths?: PathsFacts
     entrances?: EntrancesFacts
+    /** Present only if they were asked for when these facts were read. */
+    ways?: Way[]
+    /** The same. null: the cluster is not migrated. */
+    probed?: ProbedState | null
   }
 }

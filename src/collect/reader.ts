@@ -11,7 +11,7 @@ import type { Nodes } from '../ssh/node.ts'
 import { readStuck } from '../stuck/read.ts'
 import { collect } from './collect.ts'
 import type { OperatorFacts } from './operator.ts'
-import type { EntrancesFacts, PathsFacts, ReachabilityFacts } from './reachability.ts'
+import type { EntrancesFacts, PathsFacts, ProbedState, ReachabilityFacts, Way } from './reachability.ts'
 import { nodeFamilies } from './schema.ts'
 
 export interface FactsSources {
@@ -24,6 +24,10 @@ export interface FactsSources {
   paths(facts: Facts): Promise<PathsFacts>
   /** Tries Services from the operator's machine, as clients outside the cluster do. Gets all other facts. */
   entrances(facts: Facts): Promise<EntrancesFacts>
+  /** Tries the ways into and out of the cluster from inside. Gets all other facts. */
+  ways(facts: Facts): Promise<Way[]>
+  /** Tries what must hold on a migrated cluster. Gets all other facts. */
+  probed(facts: Facts): Promise<ProbedState | null>
   /** Looks at the operator's own machine. Absent if nothing there is used. */
   operator?(): Promise<OperatorFacts>
   clock: Clock
@@ -53,7 +57,7 @@ const isNoAnswer = (error: unknown): error is Error =>
 /**
  * Reads facts from nodes and the API, all at the same time. A node without facts is read completely, whatever was asked for. A
  * node that did not answer before is read only when it is asked for. Slow families, or those that only pre-flight needs, are read
- * only when they are asked for: reachability, paths, entrances, obstacles, stuck.
+ * only when they are asked for: reachability, paths, entrances, ways, probed, obstacles, stuck.
  */
 export function factsReader(sources: FactsSources): FactsReader<Facts> {
   const nodeNames = sources.inventory.nodes.map((node) => node.name)
@@ -131,6 +135,8 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         ...(families.includes('reachability') ? { reachability: await sources.reachability(facts) } : {}),
         ...(families.includes('paths') ? { paths: await sources.paths(facts) } : {}),
         ...(families.includes('entrances') ? { entrances: await sources.entrances(facts) } : {}),
+        ...(families.includes('ways') ? { ways: await sources.ways(facts) } : {}),
+        ...(families.includes('probed') ? { probed: await sources.probed(facts) } : {}),
       }
     },
   }

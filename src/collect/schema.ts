@@ -19,7 +19,7 @@ import { obstaclesSchema } from '../pods/obstacles.ts'
 import { endpointsSchema } from '../policies/endpoints.ts'
 import { stuckSchema } from '../stuck/facts.ts'
 import { operatorSchema } from './operator.ts'
-import { entrancesSchema, pathsSchema, reachabilitySchema } from './reachability.ts'
+import { entrancesSchema, pathsSchema, probedSchema, reachabilitySchema, waySchema } from './reachability.ts'
 
 /** One node's facts, by family. The compiler compares this schema with NodeFacts. */
 export const nodeFactsSchema = z.object({
@@ -56,6 +56,8 @@ export const clusterFamilies = [
   'obstacles',
   'paths',
   'entrances',
+  'ways',
+  'probed',
   'stuck',
 ] as const satisfies readonly ClusterFamily[]
 
@@ -76,6 +78,8 @@ export const factsSchema = z.object({
   obstacles: obstaclesSchema.exactOptional(),
   paths: pathsSchema.exactOptional(),
   entrances: entrancesSchema.exactOptional(),
+  ways: z.array(waySchema).exactOptional(),
+  probed: probedSchema.nullable().exactOptional(),
   stuck: stuckSchema.exactOptional(),
 }) satisfies z.ZodType<Facts>
 

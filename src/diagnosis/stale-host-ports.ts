@@ -19,7 +19,7 @@ const portsOf = (rule: IptablesRule): number[] => {
  * Host port rules of deleted pods, and their ports. null: it is not known which pods exist. Rules and pods are not read at
  * the same moment, so ports of pods that are starting or have just ended are left out.
  */
-function staleOf({ kube }: Facts, node: NodeFacts): { entries: number; ports: number[] } | null {
+export function staleOf({ kube }: Facts, node: NodeFacts): { entries: number; ports: number[] } | null {
   if (node.sandboxes === null) return null
   const sandboxes = new Set(node.sandboxes.map(({ id }) => id))
   const passing = kube.pods.filter((pod) => pod.node === node.name && pod.phase !== 'Running')

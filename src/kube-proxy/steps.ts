@@ -16,7 +16,7 @@ import { rollingFlags } from '../k3s/rolling-steps.ts'
 import { kubeProxyRuns, withoutKubeProxy } from '../k3s/service-flags.ts'
 import { netfilterPurged } from '../netfilter/purge.ts'
 import { connectivityKept } from '../probes/connectivity.ts'
-import { entrancesKept } from '../probes/entrances.ts'
+import { entrancesKept } from '../probes/ways-kept.ts'
 import { about } from '../steps/finding.ts'
 import { all, type Change, type Gate, isDone, minutes, phase } from '../steps/step.ts'
 

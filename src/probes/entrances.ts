@@ -1,11 +1,20 @@
 import { connect } from 'node:net'
-import type { EntrancesFacts } from '../collect/reachability.ts'
-import type { Finding } from '../engine/model.ts'
+import type { EntrancesFacts, Way } from '../collect/reachability.ts'
 import type { Facts } from '../facts/facts.ts'
-import { about, firstFew } from '../steps/finding.ts'
+import { pickVaried } from './choose-pairs.ts'
 import { nodeAddress, podName } from './pairs.ts'
 
-type Entrance = Omit<EntrancesFacts[number], 'outcome'>
+/** How the name of each kind begins. Stored facts have only the name. */
+const names = { 'load-balancer': 'external address', 'node-port': 'NodePort', 'host-port': 'host port' } as const
+type Kind = keyof typeof names
+
+interface Entrance extends Omit<EntrancesFacts[number], 'outcome'> {
+  kind: Kind
+  /** As in a pair. */
+  to: string
+  /** The node whose address it is. */
+  node: string | null
+}
 type Outcome = EntrancesFacts[number]['outcome']
 
 /** Opens a TCP connection and closes it. */
@@ -13,7 +22,9 @@ export type Connect = (address: string, port: number) => Promise<Outcome>
 
 const attemptMs = 2_000
 /** At most this many are tried, all at once. */
-const most = 64
+export const mostEntrances = 128
+/** `from` of a way that the operator's machine tried. */
+export const outside = 'outside'
 
 export const connectTcp: Connect = (address, port) =>
   new Promise((resolve) => {
@@ -30,74 +41,57 @@ export const connectTcp: Connect = (address, port) =>
     })
   })
 
+function entranceAt({ kube }: Facts, kind: Kind, what: string, address: string, port: number): Entrance {
+  const node = kube.nodes.find(({ internalIp }) => internalIp === address)?.name ?? null
+  return { kind, what, address, port, node, to: `${kind}:${kind === 'load-balancer' ? address : node}` }
+}
+
 /** Where clients outside the cluster connect over TCP: NodePorts on every node, host ports, external and load balancer addresses. */
 export function entrancesOf(facts: Facts): Entrance[] {
   const nodes = facts.kube.nodes.flatMap(({ name }) => nodeAddress(name, facts) ?? [])
+  const of = (kind: Kind, owner: Parameters<typeof podName>[0], address: string, port: number) =>
+    entranceAt(facts, kind, `${names[kind]} of ${podName(owner)}`, address, port)
   const ofServices = facts.kube.services.flatMap((service) =>
     service.ports
       .filter(({ protocol }) => protocol === 'TCP')
       .flatMap(({ port, nodePort }) => [
-        ...(service.addresses ?? []).map((address) => ({
-          what: `external address of ${podName(service)}`,
-          address,
-          port,
-        })),
-        ...(nodePort === null
-          ? []
-          : nodes.map((address) => ({ what: `NodePort of ${podName(service)}`, address, port: nodePort }))),
+        ...(service.addresses ?? []).map((address) => of('load-balancer', service, address, port)),
+        ...(nodePort === null ? [] : nodes.map((address) => of('node-port', service, address, nodePort))),
       ]),
   )
+  // Also of pods that are not ready: a port must not count as removed because its pod fails.
   const ofPods = facts.kube.pods.flatMap((pod) => {
-    const address = pod.hostNetwork || !pod.ready ? null : nodeAddress(pod.node ?? '', facts)
-    return address === null
-      ? []
-      : pod.hostPorts.map((port) => ({ what: `host port of ${podName(pod)}`, address, port }))
+    const hasEnded = pod.phase === 'Succeeded' || pod.phase === 'Failed'
+    const address = pod.hostNetwork || hasEnded ? null : nodeAddress(pod.node ?? '', facts)
+    return address === null ? [] : pod.hostPorts.map((port) => of('host-port', pod, address, port))
   })
   return [...ofServices, ...ofPods]
 }
 
+/** All of them, or on a large cluster some of each kind, port and address. */
+export function chooseEntrances(facts: Facts): Entrance[] {
+  const all = entrancesOf(facts)
+  if (all.length <= mostEntrances) return all
+  const candidates = all.map((one) => ({
+    one,
+    id: `${one.to}:${one.port}`,
+    traits: [one.kind, `${one.kind} ${one.port}`, one.address],
+  }))
+  return pickVaried(candidates, mostEntrances).map(({ one }) => one)
+}
+
 export const readEntrances = (facts: Facts, tryTo: Connect): Promise<EntrancesFacts> =>
   Promise.all(
-    entrancesOf(facts)
-      .slice(0, most)
-      .map(async (one) => ({ ...one, outcome: await tryTo(one.address, one.port) })),
+    chooseEntrances(facts).map(async ({ what, address, port }) => ({
+      ...{ what, address, port },
+      outcome: await tryTo(address, port),
+    })),
   )
 
-const placeOf = ({ what, address, port }: Entrance) => `${what} (${address}:${port})`
-
-/** Compares where clients outside the cluster reached Services before and where they do now. */
-export function entrancesKept(before: Facts | null, now: Facts): Finding[] {
-  const here = about('clients outside the cluster reach the same Services over TCP')
-  if (!before?.entrances || !now.entrances)
-    return [here.unknown('these addresses were not tried', 'plan and run again')]
-  const open = before.entrances.filter(({ outcome }) => outcome === 'open')
-  if (open.length === 0)
-    return [
-      before.entrances.length === 0
-        ? here.fine('no Service or pod has a TCP port outside the cluster')
-        : here.unsure(
-            `your machine reached none of ${before.entrances.length} addresses before, so nothing can be compared`,
-            'try them from where your clients are',
-          ),
-    ]
-  const after = new Map(now.entrances.map((one) => [placeOf(one), one.outcome]))
-  const untried = entrancesOf(now).filter((one) => !after.has(placeOf(one)))
-  // One that is no longer listed belongs to a pod or Service that is gone.
-  const lost = open.filter((one) => (after.get(placeOf(one)) ?? 'open') !== 'open')
-  return [
-    lost.length === 0
-      ? here.fine(`${open.length} of ${before.entrances.length} addresses answered your machine before, and do now`)
-      : here.blocks(
-          `${lost.length} of ${open.length} addresses no longer answer your machine: ${firstFew(lost.map((one) => `${placeOf(one)}: ${after.get(placeOf(one))}`))}`,
-          "look at Cilium's Services on the node: kubectl -n kube-system exec ds/cilium -- cilium-dbg service list. Or go back: migrate rollback",
-        ),
-    ...(untried.length === 0
-      ? []
-      : [
-          here.unsure(
-            `${untried.length} more addresses were not tried: at most ${most} are`,
-            'try them from where your clients are',
-          ),
-        ]),
-  ]
-}
+/** What the operator's machine tried, in the form of the other ways. */
+export const waysFromOutside = (facts: Facts): Way[] =>
+  (facts.entrances ?? []).map(({ what, address, port, outcome }) => {
+    const kind = (['node-port', 'host-port'] as const).find((one) => what.startsWith(names[one])) ?? 'load-balancer'
+    const { node: _, ...entrance } = entranceAt(facts, kind, what, address, port)
+    return { ...entrance, from: outside, fromNode: null, outcome: outcome === 'open' ? 'ok' : outcome }
+  })

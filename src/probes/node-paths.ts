@@ -21,6 +21,12 @@ const long: Window = { listenSeconds: 3, trySeconds: 2.4 }
 /** On large clusters, each node tries only this many others. Every node is still tried from somewhere. */
 const mostPeers = 11
 
+/** The other nodes that this one tries: those that follow it. */
+export function peersOf(names: readonly string[], name: string): string[] {
+  const at = names.indexOf(name)
+  return [...names.slice(at + 1), ...names.slice(0, at)].slice(0, mostPeers)
+}
+
 /** A port that must be open between nodes. */
 interface Port {
   protocol: 'tcp' | 'udp' | 'icmp'
@@ -74,12 +80,11 @@ export function choosePaths(facts: Facts, cilium: Inventory['cilium']): Target[]
           to: host,
           address: host,
         }))
-  const between = names.flatMap((from, index) =>
-    Array.from({ length: Math.min(names.length - 1, mostPeers) }, (_, step) => {
-      const to = names[(index + step + 1) % names.length] ?? from
+  const between = names.flatMap((from) =>
+    peersOf(names, from).flatMap((to) => {
       const address = addressOf(facts, to)
       return portsFor(isServer(from), isServer(to), cilium).map((one) => ({ ...one, from, to, address }))
-    }).flat(),
+    }),
   )
   return [...between, ...api]
 }

@@ -12,6 +12,7 @@ import { choosePairs } from './choose-pairs.ts'
 import { collectProbe, forgetProbe, probeContinuously } from './continuous.ts'
 import { locate, type Pair, pair } from './pairs.ts'
 import { measure } from './reachability.ts'
+import { waysToFollow } from './ways.ts'
 
 type ProbingChange = { running: boolean }
 
@@ -52,6 +53,12 @@ export const measuring: Operation<Facts, World, { running: boolean }, ProbingCha
 
 /** Share of the pairs that represent the cluster. Each pair costs the nodes two attempts a second. */
 const continuousShare = 0.5
+
+/** What is probed during a run, if it connects at the beginning. */
+export const pairsToFollow = (facts: Facts, externalTargets: readonly string[]): Pair[] => [
+  ...choosePairs(facts, externalTargets, continuousShare),
+  ...waysToFollow(facts),
+]
 
 export interface OutageProbeOptions {
   nodes: Nodes
@@ -105,7 +112,7 @@ export function outageProbe(options: OutageProbeOptions) {
 
   /** Pairs that connect now. The others cannot be interrupted, and waiting for their time-outs costs the most. */
   async function workingPairs(facts: Facts): Promise<Pair[]> {
-    const chosen = choosePairs(facts, options.externalTargets, continuousShare)
+    const chosen = pairsToFollow(facts, options.externalTargets)
     const working = new Set(
       (await measure(nodes, chosen, facts))
         .filter(({ outcome }) => outcome === 'ok')

@@ -43,7 +43,7 @@ export interface PairOutages {
  *   begins while policies are off, they connect at first. That they fail at the end is no outage.
  */
 export function outagesOf(attempts: readonly Attempt[], failedBefore: ReadonlySet<string> = new Set()): PairOutages[] {
-  const byPair = Map.groupBy(attempts, (attempt) => attempt.id)
+  const byPair = Map.groupBy(attempts.map(nodeReached), (attempt) => attempt.id)
   return [...byPair]
     .map(([id, list]) =>
       ofPair(
@@ -54,6 +54,10 @@ export function outagesOf(attempts: readonly Attempt[], failedBefore: ReadonlySe
     )
     .toSorted((a, b) => (a.id < b.id ? -1 : 1))
 }
+
+/** The kubelet's port is closed while K3s is stopped. A node that refuses the connection was reached. */
+const nodeReached = (attempt: Attempt): Attempt =>
+  attempt.outcome === 'refused' && attempt.id.includes('>node:') ? { ...attempt, outcome: 'ok' } : attempt
 
 function ofPair(id: string, all: readonly Attempt[], failedBefore: boolean): PairOutages {
   const list = all.filter(isMeasured)

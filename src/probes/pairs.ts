@@ -8,8 +8,9 @@ export interface Pair {
   /** `namespace/pod`, or `node:NAME` for the node itself. */
   from: string
   /**
-   * `namespace/pod`, `service:namespace/name`, `host-port:NODE`, `external:HOST` or `dns:namespace/name`. The last one may
-   * say which name to ask for, `@namespace/service` or `@HOST`. Otherwise it asks for the DNS Service itself.
+   * `namespace/pod`, `service:namespace/name`, `node:NODE`, `host-port:NODE`, `node-port:NODE`, `load-balancer:ADDRESS`,
+   * `external:HOST` or `dns:namespace/name`. The last one may say which name to ask for,
+   * `@namespace/service` or `@HOST`. Otherwise it asks for the DNS Service itself.
    */
   to: string
   port: number
@@ -57,11 +58,11 @@ export function locate(pairs: readonly Pair[], facts: Facts): Map<string, Target
     const source = sourceOf(from, facts, pods)
     const [scheme, name] = split(to)
     const address =
-      scheme === 'external'
+      scheme === 'external' || scheme === 'load-balancer'
         ? name
         : scheme === 'pod'
           ? addressOf(pods.get(name), facts)
-          : scheme === 'host-port'
+          : ['node', 'host-port', 'node-port'].includes(scheme)
             ? nodeAddress(name, facts)
             : (services.get(name)?.clusterIp ?? null)
     if (!source || !address) continue
@@ -73,7 +74,7 @@ export function locate(pairs: readonly Pair[], facts: Facts): Map<string, Target
 }
 
 function split(to: string): [scheme: string, name: string] {
-  const match = /^(service|dns|host-port|external):(.*)$/.exec(withoutQuestion(to))
+  const match = /^(service|dns|node|host-port|node-port|load-balancer|external):(.*)$/.exec(withoutQuestion(to))
   return [match?.[1] ?? 'pod', match?.[2] ?? to]
 }
 

@@ -1,39 +1,18 @@
+import { largeResults, type ProbedState } from '../collect/reachability.ts'
 import type { Facts } from '../facts/facts.ts'
+import type { KubeApi } from '../kube/api.ts'
 import { shellFile } from '../shell-file.ts'
 import type { Nodes } from '../ssh/node.ts'
 import { mustRun } from '../ssh/run.ts'
 import { type AttemptClass, targetLines } from './attempts.ts'
 import { locate, type Pair, type Target } from './pairs.ts'
 import { measure } from './reachability.ts'
-import { dnsPairs, type HostPortPair, hostPortPairs, policyPairs, type StatePair, serversToTry } from './state-pairs.ts'
+import { dnsPairs, hostPortPairs, policyPairs, type StatePair, serversToTry } from './state-pairs.ts'
 
-/** A pair and the outcomes of its attempts: one if the first was as expected, otherwise up to three. */
+/** A pair and the outcomes of its attempts. */
 export type Tried<P extends Pair = StatePair> = P & { outcomes: AttemptClass[] }
-
-/**
- * `passed`: all data arrived. `stuck`: the connection opened, but data larger than a packet did not arrive. `unknown`: no
- * connection, or the other end closed it too early.
- */
 export type LargeResult = (typeof largeResults)[number]
-const largeResults = ['passed', 'stuck', 'unknown'] as const
-
-/** Data larger than a packet, sent from pods on one node to pods on another. */
-export interface LargePath {
-  fromNode: string
-  toNode: string
-  /** One for each pair that was tried. Empty: no pair connects in this direction. */
-  results: { from: string; to: string; port: number; result: LargeResult }[]
-}
-
-/** Which connections work, for comparison with what the cluster's objects say. */
-export interface ProbedState {
-  policies: Tried[]
-  dns: Tried[]
-  hostPorts: Tried<HostPortPair>[]
-  /** By Pair.id: whether the pod behind a host port answers the same source by its own address. */
-  direct: Record<string, boolean>
-  large: LargePath[]
-}
+export type LargePath = ProbedState['large'][number]
 
 const mostTries = 3
 const pairsPerPath = 2
@@ -42,7 +21,7 @@ const largeTimeoutMs = 30_000
 const sendScript = shellFile(import.meta.url, './send-large.sh')
 
 /** Tries connections that represent the cluster. Changes nothing. */
-export async function probeState(nodes: Nodes, facts: Facts): Promise<ProbedState> {
+export async function probeState(nodes: Nodes, kube: KubeApi, facts: Facts): Promise<ProbedState> {
   const asked = await tryOnce(nodes, facts, serversToTry(facts))
   const answering = new Set([...asked].flatMap(([id, outcome]) => (outcome === 'ok' ? [destinationOf(id)] : [])))
   const policies = policyPairs(facts, answering)
@@ -68,6 +47,7 @@ export async function probeState(nodes: Nodes, facts: Facts): Promise<ProbedStat
     })
   return {
     policies: tried(policies),
+    otherPolicies: await countOwnPolicies(kube),
     dns: tried(dns),
     hostPorts: tried(hostPorts),
     direct: Object.fromEntries(direct.map(({ id }) => [id, outcomes.get(id)?.at(-1) === 'ok'])),
@@ -77,6 +57,12 @@ export async function probeState(nodes: Nodes, facts: Facts): Promise<ProbedStat
       tried(policies).filter((one) => one.outcomes.at(-1) === 'ok'),
     ),
   }
+}
+
+async function countOwnPolicies(kube: KubeApi): Promise<number> {
+  const kinds = ['CiliumNetworkPolicy', 'CiliumClusterwideNetworkPolicy']
+  const lists = await Promise.all(kinds.map((kind) => kube.list({ apiVersion: 'cilium.io/v2', kind })))
+  return lists.flat().length
 }
 
 /** `namespace/pod` of `node:s1>namespace/pod:80`. */

@@ -144,7 +144,7 @@ in_namespace() {
   rm -f "$scratch/$tag."*
   return 0
 }
-export -f now attempt in_namespace
+export -f now now_ms attempt in_namespace
 
 # All attempts of one namespace, from outside. $1: its path, or `-`. $2: the targets.
 enter() {

@@ -1,3 +1,4 @@
+import type { ProbedState } from '../collect/reachability.ts'
 import type { Finding } from '../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeRouter } from '../policies/enforcers.ts'
@@ -5,7 +6,8 @@ import { about, firstFew } from '../steps/finding.ts'
 import { isDns } from './choose-pairs.ts'
 import { pairAllowed } from './pair-policies.ts'
 import { pairText } from './pairs.ts'
-import type { LargePath, ProbedState, Tried } from './probe-state.ts'
+import type { LargePath, Tried } from './probe-state.ts'
+import type { Cause } from './ways-kept.ts'
 
 /**
  * Whether the cluster's DNS answers pods of every namespace.
@@ -57,7 +59,10 @@ export function dnsReached(facts: Facts): Finding[] {
 }
 
 /** Host ports must answer from another node if their pods answer there by their own address. */
-export function hostPortsLead({ hostPorts, direct }: Pick<ProbedState, 'hostPorts' | 'direct'>): Finding[] {
+export function hostPortsLead(
+  { hostPorts, direct }: Pick<ProbedState, 'hostPorts' | 'direct'>,
+  explain: (dead: ProbedState['hostPorts'][number]) => Cause | null,
+): Finding[] {
   const title = 'host ports lead to their pods'
   if (hostPorts.length === 0) return [about(title).fine('there is no host port that another node could try')]
   const answering = hostPorts.filter(({ direct: { id } }) => direct[id])
@@ -68,10 +73,11 @@ export function hostPortsLead({ hostPorts, direct }: Pick<ProbedState, 'hostPort
       10,
     )
   if (dead.length > 0) {
+    const cause = dead.map(explain).find((one) => one !== null)
     return [
       about(title).blocks(
-        `${dead.length} of ${answering.length} host ports do not answer, although their pods do: ${shown(dead)}`,
-        'on that node, look in the iptables chain CNI-HOSTPORT-DNAT for rules of deleted pods, and in /etc/cni/net.d for the plugin portmap. Then delete the pod: the new one gets new rules',
+        `${dead.length} of ${answering.length} host ports do not answer, although their pods do: ${shown(dead)}. ${cause?.says ?? 'The cause is not known'}`,
+        cause?.fix ?? "on the port's node, look at its rules: iptables -t nat -S CNI-HOSTPORT-DNAT",
       ),
     ]
   }
@@ -127,8 +133,13 @@ const isMeasured = ({ outcomes }: Tried) => outcomes.every((one) => one !== 'no-
 /**
  * Whether pairs connect exactly if NetworkPolicies allow them.
  * @param otherPolicies number of Cilium's own policies. They decide too, and are not read here.
+ * @param ifOpened level of denied pairs that connect
  */
-export function policiesEnforced(tried: readonly Tried[], otherPolicies: number): Finding[] {
+export function policiesEnforced(
+  tried: readonly Tried[],
+  otherPolicies: number,
+  ifOpened: 'blocks' | 'warns' = 'blocks',
+): Finding[] {
   if (otherPolicies > 0) {
     const detail = `not checked, because there are ${otherPolicies} policies of Cilium's own kinds. This check reads NetworkPolicies only`
     return [{ level: 'unknown', title: 'NetworkPolicies are enforced', detail }]
@@ -139,7 +150,7 @@ export function policiesEnforced(tried: readonly Tried[], otherPolicies: number)
   const shut = of(true).filter((one) => !connects(one))
   const narrower = of(false).filter((one) => one.allowedBefore && !connects(one))
   return [
-    deniedPairs(open, of(false).length),
+    deniedPairs(open, of(false).length, ifOpened),
     allowedPairs(shut, of(true).length),
     ...(narrower.length === 0
       ? []
@@ -152,11 +163,11 @@ export function policiesEnforced(tried: readonly Tried[], otherPolicies: number)
   ]
 }
 
-function deniedPairs(open: readonly Tried[], denied: number): Finding {
+function deniedPairs(open: readonly Tried[], denied: number, ifOpened: 'blocks' | 'warns'): Finding {
   const here = about('pairs that policies deny do not connect')
   if (denied === 0) return here.fine('no policy denies any of the tried pairs')
   if (open.length === 0) return here.fine(`${denied} denied pairs were tried: none connects`)
-  return here.blocks(
+  return here[ifOpened](
     `${open.length} of ${denied} denied pairs connect, so policies are not enforced there: ${firstFew(open.map(pairText), 10)}`,
     "run cilium-dbg endpoint list in the Cilium pod of the destination's node, and look at enable-policy in the ConfigMap cilium-config. If both are right, see docs/facts/policies.md#old-entries-after-policies-are-switched-on",
   )

@@ -1,3 +1,4 @@
+import type { ProbedState } from '../collect/reachability.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { KubePod } from '../kube/facts.ts'
 import { podsBehind } from '../kube/services.ts'
@@ -6,21 +7,8 @@ import { type End, policyVerdict } from '../policies/verdict.ts'
 import { isDns, isServer, pickVaried, representativePods, sourcesOf } from './choose-pairs.ts'
 import { nodeAddress, type Pair, pair, podName } from './pairs.ts'
 
-/** A pair of which the cluster's objects say whether it must connect. */
-export interface StatePair extends Pair {
-  fromNode: string
-  toNode: string | null
-  /** By NetworkPolicies, as Cilium reads them. */
-  allowed: boolean
-  /** The same as kube-router reads them. It differs for an ipBlock that contains pods: docs/facts/policies.md#ipblock */
-  allowedBefore: boolean
-}
-
-export interface HostPortPair extends StatePair {
-  /** The same pod from the same source, by the pod's own address. */
-  direct: Pair
-  pod: string
-}
+export type StatePair = Omit<ProbedState['policies'][number], 'outcomes'>
+type HostPortPair = Omit<ProbedState['hostPorts'][number], 'outcomes'>
 
 /** For each pod this many allowed and this many denied pairs, as the destination and as the source. */
 const perDestination = 2

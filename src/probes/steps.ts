@@ -1,40 +1,23 @@
 /** Who reaches whom before and after a run, and how long it was interrupted. */
 import { bind, CLUSTER } from '../engine/model.ts'
-import { type Change, type Gate, minutes, type Recording } from '../steps/step.ts'
-import { connectivityKept } from './connectivity.ts'
+import { type Change, minutes, type Recording } from '../steps/step.ts'
 import { measuring } from './outage-probe.ts'
 
-export const recordBefore: Recording = {
-  kind: 'record',
-  id: 'evidence-before',
-  title: 'Record who reaches whom, REJECT counters and all rule sets',
-  why: 'The end of the run is compared with it.',
-  reads: ['kube', 'sandboxes', 'reachability', 'netfilter', 'network', 'cni'],
-  saveAs: 'before',
-}
-
 export const recordAfter: Recording = {
-  ...recordBefore,
+  kind: 'record',
   id: 'evidence-after',
   title: 'Record who reaches whom now',
+  why: 'The end of the run is compared with it.',
+  reads: ['kube', 'sandboxes', 'reachability', 'entrances', 'netfilter', 'network', 'cni'],
   saveAs: 'after',
 }
 
-export const connectivitySame: Gate = {
-  kind: 'gate',
-  id: 'connectivity-kept',
-  title: 'Connections that worked before work now, and denied ones are still denied',
-  why: 'New connections are opened both ways from inside pods.',
-  reads: ['kube', 'sandboxes', 'reachability'],
-  check: (facts, records) => connectivityKept(records.before ?? null, facts),
-  timeoutMs: minutes(2),
-}
-
-/** For runbooks that forbid nothing: a connection that works now and did not before is reported, and does not block. */
-export const nothingLost: Gate = {
-  ...connectivitySame,
-  title: 'Connections that worked before work now',
-  check: (facts, records) => connectivityKept(records.before ?? null, facts, 'warns'),
+export const recordBefore: Recording = {
+  ...recordAfter,
+  id: 'evidence-before',
+  title: 'Record who reaches whom, REJECT counters and all rule sets',
+  reads: [...recordAfter.reads, 'endpoints', 'ways', 'probed'],
+  saveAs: 'before',
 }
 
 export const startProbing: Change = {

@@ -1,4 +1,5 @@
 import { runbookOf } from '../../runbooks/runbooks.ts'
+import { isMigrated } from '../cilium/health.ts'
 import { type FactsSources, factsReader } from '../collect/reader.ts'
 import { clusterFamilies, nodeFamilies } from '../collect/schema.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
@@ -12,7 +13,9 @@ import type { KubeApi } from '../kube/api.ts'
 import { leaseLock } from '../kube/lease-lock.ts'
 import { type Connect, readEntrances } from '../probes/entrances.ts'
 import { readPaths } from '../probes/node-paths.ts'
+import { probeState } from '../probes/probe-state.ts'
 import { readReachability } from '../probes/reachability.ts'
+import { readWays } from '../probes/ways.ts'
 import type { Nodes } from '../ssh/node.ts'
 import { nodeLock } from '../ssh/node-lock.ts'
 import type { OutageProbe, World } from '../steps/world.ts'
@@ -31,13 +34,15 @@ export function clusterReader(
   connect: Connect,
   operator?: FactsSources['operator'],
 ): FactsReader<Facts> {
-  const { inventory, nodes } = access
+  const { inventory, nodes, kube } = access
   return factsReader({
     ...access,
     ...(operator === undefined ? {} : { operator }),
     reachability: (facts) => readReachability(nodes, facts, inventory.probes.externalTargets),
     paths: (facts) => readPaths(nodes, facts, inventory.cilium),
     entrances: (facts) => readEntrances(facts, connect),
+    ways: (facts) => readWays(nodes, kube, facts),
+    probed: async (facts) => (isMigrated(facts) ? await probeState(nodes, kube, facts) : null),
   })
 }
 
@@ -46,8 +51,8 @@ export function clusterReader(
  * @param required `answering`: nodes and the API may be silent. Then nothing is read that needs them all.
  */
 export function readForPlan(reader: FactsReader<Facts>, required: 'all' | 'answering'): Promise<Facts> {
-  const leftOut: readonly string[] =
-    required === 'all' ? ['reachability', 'entrances'] : ['reachability', 'entrances', 'paths', 'obstacles', 'stuck']
+  const tried = ['reachability', 'entrances', 'ways', 'probed']
+  const leftOut = required === 'all' ? tried : [...tried, 'paths', 'obstacles', 'stuck']
   const families = [...nodeFamilies, ...clusterFamilies].filter((family) => !leftOut.includes(family))
   return reader.read(families, required, null)
 }

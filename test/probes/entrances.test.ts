@@ -1,6 +1,7 @@
 import { createServer } from 'node:net'
 import { expect, test } from 'vitest'
-import { connectTcp, entrancesKept, entrancesOf, readEntrances } from '../../src/probes/entrances.ts'
+import { connectTcp, entrancesOf, readEntrances } from '../../src/probes/entrances.ts'
+import { entrancesKept } from '../../src/probes/ways-kept.ts'
 import { someFacts } from '../support/some-facts.ts'
 
 function exposed() {
@@ -24,7 +25,7 @@ function exposed() {
 test('a NodePort is tried on every node, a host port on its own, an external address once', () => {
   const facts = exposed()
   const addresses = facts.kube.nodes.map(({ internalIp }) => internalIp)
-  expect(entrancesOf(facts)).toEqual([
+  expect(entrancesOf(facts)).toMatchObject([
     { what: 'external address of shop/web', address: '192.0.2.7', port: 80 },
     ...addresses.map((address) => ({ what: 'NodePort of shop/web', address, port: 30080 })),
     {
@@ -41,11 +42,16 @@ test('an address that answered before and does not now blocks; one that never an
     ...facts,
     entrances: entrancesOf(facts).map((one, index) => ({ ...one, outcome: outcomes[index] ?? 'timeout' })),
   })
+  const neverReached = { level: 'unknown', atWorst: 'warns', detail: expect.stringContaining('not reach 4 addresses') }
   expect(entrancesKept(tried('open', 'open'), tried('open', 'open'))).toMatchObject([
-    { level: 'fine', detail: '2 of 6 addresses answered your machine before, and do now' },
+    { level: 'fine', title: 'NodePorts answer' },
+    { level: 'fine', title: 'LoadBalancer addresses answer' },
+    neverReached,
   ])
   expect(entrancesKept(tried('open', 'open'), tried('open', 'refused'))).toMatchObject([
-    { level: 'blocks', detail: expect.stringMatching(/^1 of 2 .*NodePort of shop\/web \(.*:30080\): refused$/) },
+    { level: 'blocks', detail: expect.stringMatching(/NodePort of shop\/web \(.*:30080\) from your machine: refused/) },
+    { level: 'fine', title: 'LoadBalancer addresses answer' },
+    neverReached,
   ])
   expect(entrancesKept(tried(), tried())).toMatchObject([{ level: 'unknown', atWorst: 'warns' }])
   expect(entrancesKept(null, tried())).toMatchObject([{ level: 'unknown' }])
@@ -58,15 +64,13 @@ test('addresses beyond the limit are not called fine', async () => {
   if (!service) throw new Error('fixture')
   facts.kube.services = Array.from({ length: 70 }, (_, index) => ({ ...service, name: `web-${index}` }))
   const tried = { ...facts, entrances: await readEntrances(facts, async () => 'open') }
-  expect(tried.entrances).toHaveLength(64)
-  expect(entrancesKept(tried, tried)).toMatchObject([
-    { level: 'fine' },
-    {
-      level: 'unknown',
-      atWorst: 'warns',
-      detail: `${entrancesOf(facts).length - 64} more addresses were not tried: at most 64 are`,
-    },
-  ])
+  expect(tried.entrances).toHaveLength(128)
+  expect(tried.entrances.map(({ what }) => what)).toContain('host port of edge/gate')
+  expect(entrancesKept(tried, tried).at(-1)).toMatchObject({
+    level: 'unknown',
+    atWorst: 'warns',
+    detail: `${entrancesOf(facts).length - 128} more addresses were not tried: at most 128 are`,
+  })
 })
 
 test('a real connection, and one that is refused', async () => {

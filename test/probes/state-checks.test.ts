@@ -103,7 +103,7 @@ describe('host ports', () => {
     direct,
   })
   const found = (outcome: AttemptClass, answers: boolean, allowed = true) =>
-    hostPortsLead({ hostPorts: [port(outcome, allowed)], direct: { [direct.id]: answers } })[0]
+    hostPortsLead({ hostPorts: [port(outcome, allowed)], direct: { [direct.id]: answers } }, () => null)[0]
 
   test('block if they do not answer although the pod does', () => {
     expect(found('ok', true)).toMatchObject({
@@ -122,7 +122,7 @@ describe('host ports', () => {
   })
 
   test('are fine if there are none', () => {
-    expect(hostPortsLead({ hostPorts: [], direct: {} })[0]?.level).toBe('fine')
+    expect(hostPortsLead({ hostPorts: [], direct: {} }, () => null)[0]?.level).toBe('fine')
   })
 })
 

@@ -5,7 +5,8 @@
 
 set -u -o pipefail
 export LC_ALL=C
-echo "at $(date +%s%3N)"
+. ../../host/clock.sh
+echo "at $(now_ms)"
 page() {
   exec 3<>/dev/tcp/127.0.0.1/10249 || return 7
   printf 'GET %s HTTP/1.0\r\nHost: localhost\r\n\r\n' "$1" >&3

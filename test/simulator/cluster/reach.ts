@@ -3,7 +3,15 @@ import { wayTo } from './cilium.ts'
 import { enforcesFor, policiesOf, selects } from './kube-router.ts'
 import { chainOf, tableOf } from './netfilter.ts'
 import { linkOf, sandboxOf } from './pods.ts'
-import { type ClusterState, isReached, type NodeState, type PodState, podKey, type Sandbox } from './state.ts'
+import {
+  type ClusterState,
+  isReached,
+  kubeletLives,
+  type NodeState,
+  type PodState,
+  podKey,
+  type Sandbox,
+} from './state.ts'
 
 interface End {
   node: NodeState
@@ -56,9 +64,8 @@ const isMarked = (sender: NodeState, to: End): boolean =>
 function admits(state: ClusterState, from: End, to: End, pod: PodState): boolean {
   const own = policiesOf(state).filter((policy) => selects(policy, pod))
   if (own.length === 0) return true
-  if (from.pod === null) return true
   // The node's own address is always let in; another node's is no pod's.
-  if (crosses(from, to)) return from.node === to.node || isMarked(from.node, to)
+  if (from.pod === null || crosses(from, to)) return from.node === to.node || isMarked(from.node, to)
   return own.some(
     (policy) => (policy.spec as PolicySpec).ingress.length > 0 && policy.metadata.namespace === from.pod?.namespace,
   )
@@ -111,8 +118,8 @@ export function attempt(
   node: NodeState,
   netns: string,
   address: string,
-  _port: number,
-): 'ok' | 'timeout' | 'no-netns' {
+  port: number,
+): 'ok' | 'timeout' | 'refused' | 'no-netns' {
   const sandbox = netns === '-' ? null : (node.sandboxes.find((one) => one.ready && netns.endsWith(one.id)) ?? null)
   if (netns !== '-' && sandbox === null) return 'no-netns'
   const pod = sandbox === null ? null : (state.pods.find((one) => podKey(one) === sandbox.pod) ?? null)
@@ -123,14 +130,34 @@ export function attempt(
     const backends = isServed(from) ? backendsOf(state, ({ clusterIP }) => clusterIP === address) : []
     return backends.length > 0 && backends.every(reaches) ? 'ok' : 'timeout'
   }
+  const host = Object.values(state.nodes).find((one) => one.address === address)
+  if (host !== undefined) {
+    const itself: End = { node: host, pod: null, sandbox: null }
+    if (!isReached(host) || !isConnected(from, { ...itself, node })) return 'timeout'
+    if (state.cilium.dropsToNodes && networkOf(from) === 'cilium') return 'timeout'
+    if (port === 10250 || port === 6443) return kubeletLives(host) ? 'ok' : 'refused'
+    return attemptFromOutside(state, address, port) === 'open' ? 'ok' : 'timeout'
+  }
   const to = endOf(state, address)
   return to !== null && reaches(to) ? 'ok' : 'timeout'
 }
 
-/** A client outside the cluster tries a NodePort. */
+/** Where portmap's first rule for this port leads, whether a pod is still there or not. */
+function hostPortTarget(node: NodeState, port: number): string | undefined {
+  const nat = tableOf(node, 'nat')
+  const rule = chainOf(nat, 'CNI-HOSTPORT-DNAT')?.rules.find((one) => one.includes(`--dports ${port} `))
+  return /--to-destination ([\d.]+)/.exec(chainOf(nat, rule?.split(' ').at(-1) ?? '')?.rules.join() ?? '')?.[1]
+}
+
+/** A client outside the cluster tries a NodePort or a host port. */
 export function attemptFromOutside(state: ClusterState, address: string, port: number): 'open' | 'timeout' {
   const node = Object.values(state.nodes).find((one) => one.address === address)
-  if (node === undefined || !isReached(node) || !isServed({ node, pod: null, sandbox: null })) return 'timeout'
+  if (node === undefined || !isReached(node)) return 'timeout'
+  const hasPort = (pod: PodState) => pod.node === node.name && pod.ports.some(({ hostPort }) => hostPort === port)
+  if (node.ciliumServes && state.pods.some((pod) => pod.ready && hasPort(pod))) return 'open'
+  const mapped = hostPortTarget(node, port)
+  if (mapped !== undefined) return endOf(state, mapped) === null ? 'timeout' : 'open'
+  if (!isServed({ node, pod: null, sandbox: null })) return 'timeout'
   const backends = backendsOf(state, ({ ports }) => ports.some(({ nodePort }) => nodePort === port))
   return backends.length > 0 ? 'open' : 'timeout'
 }

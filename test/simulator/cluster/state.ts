@@ -254,6 +254,8 @@ export interface CiliumState {
   withoutAgents: boolean
   /** The same of its operator. */
   withoutOperator?: true
+  /** A fault: what its pods send to the address of a node is dropped. */
+  dropsToNodes?: true
   generation: number
   observed: number
   /** By node: the agent that runs there. */

@@ -39,6 +39,15 @@ const connectProbe: Handler = (state, node, { args, input }) => {
   return said(lines.join(''), 300)
 }
 
+/** The simulated links carry packets of any size. */
+const largePackets: Handler = (state, node, { input }) => {
+  const lines = input.split('\n').flatMap((line) => {
+    const [id, netns = '', address = '', port] = line.split('\t')
+    return id ? [`${id}\t${attempt(state, node, netns, address, Number(port)) === 'ok' ? 'passed' : 'unknown'}\n`] : []
+  })
+  return said(lines.join(''), 300)
+}
+
 /** Every port between nodes that are switched on is open: the simulated network filters nothing. */
 const nodePaths: Handler = (state, node, { args, input }) => {
   const [token, , , , , ...ports] = args
@@ -61,5 +70,6 @@ export const probeScripts: Readonly<Record<string, Handler>> = {
   'stop-probe': stopProbe,
   'forget-probe': forgetProbe,
   'connect-probe': connectProbe,
+  'large-packets': largePackets,
   'node-paths': nodePaths,
 }

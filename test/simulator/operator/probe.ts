@@ -1,6 +1,5 @@
-import { choosePairs } from '../../../src/probes/choose-pairs.ts'
 import { forgetProbe, stopProbe } from '../../../src/probes/continuous.ts'
-import { targetSender } from '../../../src/probes/outage-probe.ts'
+import { pairsToFollow, targetSender } from '../../../src/probes/outage-probe.ts'
 import { type Pair, pair } from '../../../src/probes/pairs.ts'
 import { measure } from '../../../src/probes/reachability.ts'
 import type { OutageProbe } from '../../../src/steps/world.ts'
@@ -19,7 +18,7 @@ export function simulatedProbe(process: OperatorProcess, disk: Disk, names: read
   const sendTargets = targetSender({ ...nodes, names }, process.clock)
   return {
     async start(run, facts) {
-      const chosen = choosePairs(facts, [], 0.5)
+      const chosen = pairsToFollow(facts, [])
       const working = async () => {
         const tried = await measure({ ...nodes, names }, chosen, facts)
         const ids = new Set(

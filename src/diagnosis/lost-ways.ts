@@ -1,0 +1,137 @@
+/** Why a way into or out of the cluster is lost. A cause is named only if the facts show it. */
+import semver from 'semver'
+import type { Way } from '../collect/reachability.ts'
+import { isInCidr } from '../facts/cidr.ts'
+import type { Facts } from '../facts/facts.ts'
+import { podsBehind } from '../kube/services.ts'
+import { ciliumOf, kubeRouter } from '../policies/enforcers.ts'
+import { type End, judgeOf } from '../policies/verdict.ts'
+import { type Backend, backendsOf, nodeEnd } from '../probes/pair-policies.ts'
+import { podName } from '../probes/pairs.ts'
+import type { Cause, Explain } from '../probes/ways-kept.ts'
+import { firstFew } from '../steps/finding.ts'
+import { staleOf } from './stale-host-ports.ts'
+
+type Finder = (way: Way, now: Facts, before: Facts) => Cause | null
+
+const podOf = ({ kube }: Facts, name: string) => kube.pods.find((pod) => podName(pod) === name)
+const nodeAt = ({ kube }: Facts, address: string | null) => kube.nodes.find((node) => node.internalIp === address)?.name
+
+/** Cilium drops what pods send to such an address, and so their answers to that node too. */
+const addressTakenByService: Finder = ({ kind, from, fromNode, address, port }, now) => {
+  const { chart, config } = now.kube.cilium
+  const version = semver.valid(chart?.version ?? null)
+  if (version === null || !semver.satisfies(version, '>=1.19.0 <1.19.5')) return null
+  if (config?.['default-lb-service-ipam'] === 'none') return null
+  const isAnswer = kind === 'host-port' && from.startsWith('node:')
+  if (!isAnswer && !from.includes('/')) return null
+  const dropped = (at: string) => (isAnswer ? nodeAt(now, at) === fromNode : at === address && nodeAt(now, at))
+  const services = now.kube.services.filter(
+    ({ type, addresses }) => type === 'LoadBalancer' && addresses?.some(dropped),
+  )
+  const isServed = !isAnswer && services.some(({ ports }) => ports.some((one) => one.port === port))
+  if (services.length === 0 || isServed) return null
+  const named = now.kube.services.filter(
+    (one) => one.type === 'LoadBalancer' && one.addresses?.some((at) => nodeAt(now, at)),
+  )
+  return {
+    says: `Cilium ${version} drops what pods send to the other ports of a load balancer's address, and ${firstFew(named.map(podName), 3)} has the addresses of nodes (cilium#44430)`,
+    fix: 'take Cilium 1.19.5 or later: migrate rollback, set cilium.version in the inventory, and run again. To see the fault: kubectl -n kube-system exec ds/cilium -- cilium-dbg bpf lb list | grep non-routable',
+  }
+}
+
+/** ServiceLB's addresses are host ports too. */
+const staleRules: Finder = ({ kind, address, port }, now) => {
+  const node = now.nodes[nodeAt(now, address) ?? '']
+  if (kind !== 'host-port' || !node || !staleOf(now, node)?.ports.includes(port)) return null
+  return {
+    says: `On ${node.name}, the chain CNI-HOSTPORT-DNAT still sends the port to a sandbox that is gone`,
+    fix: `on ${node.name}, list the rules: iptables -t nat -L CNI-HOSTPORT-DNAT -n --line-numbers. Delete those whose id is not in k3s crictl pods --no-trunc: iptables -t nat -D CNI-HOSTPORT-DNAT NUMBER`,
+  }
+}
+
+/** The firewall names the pod's former range, and not its present one. */
+const firewall: Finder = ({ kind, from, address }, now, before) => {
+  const node = now.nodes[nodeAt(now, address) ?? '']
+  const [was, is] = [podOf(before, from)?.ip, podOf(now, from)?.ip]
+  if (kind !== 'pod-to-node' || !node?.firewall || !was || !is) return null
+  const { ufw, firewalld } = node.firewall
+  const admitted = {
+    ufw:
+      ufw?.incoming === 'allow'
+        ? []
+        : (ufw?.rules ?? []).flatMap((one) => (/^ALLOW/.test(one.action) ? [one.from] : [])),
+    firewalld: (firewalld ?? []).flatMap(({ target, sources }) => (target === 'ACCEPT' ? sources : [])),
+  }
+  const admits = (ranges: readonly string[], ip: string) => ranges.some((range) => isInCidr(ip, range))
+  const [name] = Object.entries(admitted).find(([, ranges]) => admits(ranges, was) && !admits(ranges, is)) ?? []
+  if (name === undefined) return null
+  const range = now.kube.cilium.config?.['cluster-pool-ipv4-cidr'] ?? 'POD-RANGE'
+  const command =
+    name === 'ufw'
+      ? `ufw allow from ${range}`
+      : `firewall-cmd --permanent --zone=trusted --add-source=${range} && firewall-cmd --reload`
+  return { says: `${name} admits the pods' former range, and not their new one`, fix: `on these nodes: ${command}` }
+}
+
+/** The pods that answer a way. Empty: a node does, or it is not known. */
+function backendsOfWay({ kind, to, what, address, port }: Way, now: Facts): Backend[] {
+  const pods = kind === 'node-to-pod' ? [podOf(now, to)] : []
+  if (kind === 'host-port')
+    return now.kube.pods
+      .filter((pod) => what.endsWith(` of ${podName(pod)}`) && pod.node === nodeAt(now, address))
+      .map((pod) => ({
+        end: { kind: 'pod', pod },
+        port: pod.containerPorts?.find(({ hostPort }) => hostPort === port)?.port ?? port,
+      }))
+  const service = serviceOf({ to, what }, now)
+  const served = service?.ports.find((one) => (kind === 'node-port' ? one.nodePort : one.port) === port)
+  if (service && served) return backendsOf(service, served, now)
+  return pods.flatMap((pod) => (pod ? [{ end: { kind: 'pod', pod }, port }] : []))
+}
+
+const serviceOf = ({ to, what }: Pick<Way, 'to' | 'what'>, { kube }: Facts) =>
+  kube.services.find(
+    (one) =>
+      to === `service:${podName(one)}` ||
+      (/^(node-port|load-balancer):/.test(to) && what.endsWith(` of ${podName(one)}`)),
+  )
+
+const noReadyPod: Finder = (way, now) => {
+  const service = serviceOf(way, now)
+  if (!service || Object.keys(service.selector).length === 0) return null
+  if (podsBehind(now.kube.pods, service).some(({ ready }) => ready)) return null
+  return {
+    says: `The Service ${podName(service)} has no ready pod`,
+    fix: `see why: kubectl -n ${service.namespace} get pods. If it is not needed any more, delete the Service and what refers to it`,
+  }
+}
+
+const policies: Finder = (way, now) => {
+  const pod = podOf(now, way.from)
+  if (way.fromNode === null) return null
+  const from: End = pod ? { kind: 'pod', pod } : nodeEnd(way.fromNode, now)
+  const toNode = way.kind === 'pod-to-node' ? nodeAt(now, way.address) : undefined
+  const backends = toNode === undefined ? backendsOfWay(way, now) : [{ end: nodeEnd(toNode, now), port: way.port }]
+  const judge = judgeOf(now.kube, now.kube.cilium.config === null ? kubeRouter : ciliumOf(now))
+  const verdicts = backends.map(({ end, port }) => judge.verdict({ from, to: end, port, protocol: 'TCP' }))
+  if (backends.length === 0 || verdicts.some(({ allowed }) => allowed !== false)) return null
+  const selecting = [
+    ...(pod ? judge.selecting(pod, 'Egress') : []),
+    ...backends.flatMap(({ end }) => (end.kind === 'pod' ? judge.selecting(end.pod, 'Ingress') : [])),
+  ]
+  return {
+    says: `NetworkPolicies forbid it: ${firstFew([...new Set(selecting.map(podName))].sort())}`,
+    fix: 'if an application needs these connections, allow them. To see what changed under Cilium: migrate policies',
+    // Policies may forbid what only we try. The API server needs its connections.
+    isHarmless: way.kind !== 'aggregated-api' && way.kind !== 'webhook',
+  }
+}
+
+/** A fault that blocks comes before a policy that would only warn. */
+const finders = [addressTakenByService, staleRules, firewall, noReadyPod, policies]
+
+export const causesIn =
+  (before: Facts, now: Facts): Explain =>
+  (way) =>
+    finders.reduce<Cause | null>((found, finder) => found ?? finder(way, now, before), null)
