@@ -43,7 +43,7 @@ const addressTakenByService: Finder = ({ kind, from, fromNode, address, port }, 
 /** ServiceLB's addresses are host ports too. */
 const staleRules: Finder = ({ kind, address, port }, now) => {
   const node = now.nodes[nodeAt(now, address) ?? '']
-  if (kind !== 'host-port' || !node || !staleOf(now, node)?.ports.includes(port)) return null
+  if (!['host-port', 'load-balancer'].includes(kind) || !node || !staleOf(now, node)?.ports.includes(port)) return null
   return {
     says: `On ${node.name}, the chain CNI-HOSTPORT-DNAT still sends the port to a sandbox that is gone`,
     fix: `on ${node.name}, list the rules: iptables -t nat -L CNI-HOSTPORT-DNAT -n --line-numbers. Delete those whose id is not in k3s crictl pods --no-trunc: iptables -t nat -D CNI-HOSTPORT-DNAT NUMBER`,

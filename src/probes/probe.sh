@@ -17,6 +17,7 @@
 # namespace is kept open longer than an attempt, because a deleted pod's must be able to go.
 
 set -u
+. ../ssh/path.sh
 export LC_ALL=C mode=$1 timeout_ms=$2 scratch
 command -v nsenter >/dev/null || { echo 'nsenter is missing' >&2; exit 3; }
 

@@ -50,16 +50,16 @@ const sourceText = ({ from }: Way): string =>
 
 function outcomeText({ kind, address, outcome, status }: Way): string {
   if (status !== undefined) return `HTTP ${status}`
-  return kind === 'ingress' && address === null ? 'it has no address of this cluster' : outcome
+  return kind === 'ingress' && address === null ? 'no address of this cluster to try' : outcome
 }
 
-/** `host port of edge/gate (192.0.2.7:443) from s1, your machine: timeout`, once for each destination and outcome. */
+/** `host port of edge/gate at 192.0.2.7:443 (timeout from s1, s2)`, once for each destination and outcome. */
 function listed(ways: readonly Way[], outcomeOf = outcomeText): string {
-  const placeOf = ({ what, address, port }: Way) => (address === null ? what : `${what} (${address}:${port})`)
+  const placeOf = ({ what, address, port }: Way) => (address === null ? what : `${what} at ${address}:${port}`)
   const groups = Map.groupBy(ways, (one) => `${placeOf(one)} ${outcomeOf(one)}`)
   return firstFew(
     [...groups.values()].flatMap((group) =>
-      group.slice(0, 1).map((one) => `${placeOf(one)} from ${group.map(sourceText).join(' and ')}: ${outcomeOf(one)}`),
+      group.slice(0, 1).map((one) => `${placeOf(one)} (${outcomeOf(one)} from ${firstFew(group.map(sourceText), 3)})`),
     ),
     4,
   )

@@ -19,10 +19,11 @@ const [kubeletPort, apiPort] = [10250, 6443]
 /** Longer than for pairs of pods, because a node may make a few hundred attempts at once. */
 const attemptMs = 2_000
 
-/** For each node the pod that stands for it: one that no policy selects, if there is one. */
+/** For each node the pod that stands for it: if possible one that no policy selects. ServiceLB's pods only pass packets on. */
 function podOfEachNode(facts: Facts, pods: readonly KubePod[], direction: Direction): Map<string, KubePod> {
+  const isSelected = (pod: KubePod) => policiesOf(facts.kube.policies, pod, direction).length > 0
   const ranked = pods
-    .map((pod) => ({ pod, rank: `${policiesOf(facts.kube.policies, pod, direction).length > 0} ${podName(pod)}` }))
+    .map((pod) => ({ pod, rank: `${isSelected(pod)} ${pod.hostPorts.length > 0} ${podName(pod)}` }))
     .toSorted((a, b) => compareText(b.rank, a.rank))
   // The last one of a node stays.
   return new Map(ranked.map(({ pod }) => [pod.node ?? '', pod]))

@@ -49,7 +49,10 @@ test('an address that answered before and does not now blocks; one that never an
     neverReached,
   ])
   expect(entrancesKept(tried('open', 'open'), tried('open', 'refused'))).toMatchObject([
-    { level: 'blocks', detail: expect.stringMatching(/NodePort of shop\/web \(.*:30080\) from your machine: refused/) },
+    {
+      level: 'blocks',
+      detail: expect.stringMatching(/NodePort of shop\/web at .*:30080 \(refused from your machine\)/),
+    },
     { level: 'fine', title: 'LoadBalancer addresses answer' },
     neverReached,
   ])

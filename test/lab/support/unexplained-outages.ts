@@ -6,6 +6,7 @@ import { readPlanFile } from '../../../src/engine/plan-file.ts'
 import type { Lab } from '../../../src/lab/lab.ts'
 import { outagesOf } from '../../../src/probes/outages.ts'
 import { endsOf } from '../../../src/probes/pair-policies.ts'
+import { podName } from '../../../src/probes/pairs.ts'
 import { attemptsOfNewestRun } from './migrate.ts'
 import { journalFile } from './migrate-while.ts'
 
@@ -44,6 +45,12 @@ export async function unexplainedOutages(lab: Lab): Promise<string[]> {
   function nodesOf(id: string): string[] {
     const { from = '', to = '', port } = pairId.exec(id)?.groups ?? {}
     const [, hostPortOf] = /^host-port:(.*)$/.exec(to) ?? []
+    // Any node may have the pod behind a load balancer, and ServiceLB's host ports lead there too.
+    const isBalanced = facts.kube.services.some(
+      ({ type, ports }) => type === 'LoadBalancer' && ports.some((one) => one.port === Number(port)),
+    )
+    if (isBalanced && /^(load-balancer|host-port):/.test(to)) return Object.keys(facts.nodes)
+    if (to.startsWith('node:')) return facts.kube.pods.flatMap((pod) => (podName(pod) === from ? (pod.node ?? []) : []))
     const ends = endsOf(facts, { from, to, port: Number(port) }) ?? []
     const ofPods = ends.flatMap((end) => (end.kind === 'pod' ? [end.pod.node ?? ''] : []))
     return hostPortOf === undefined ? ofPods : [...ofPods, hostPortOf]
