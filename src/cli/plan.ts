@@ -12,10 +12,10 @@ import { isBlocked, mayChange } from '../report/plan-summary.ts'
 import { changesText, digestsText, planText } from '../report/plan-text.ts'
 import { policiesLine } from '../report/policies-text.ts'
 import { wrap } from '../report/table.ts'
-import { printedJson } from '../visible.ts'
+import { printedJson, visible } from '../visible.ts'
 import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
 import { loadFacts, saveFacts, writeNamed } from './files.ts'
-import { planFrom, policiesAfter, readFacts, readPlan } from './planning.ts'
+import { planFrom, policiesAfter, readFacts, readPlanToShow } from './planning.ts'
 import { type RunbookFlags, waysToMove } from './runbook-options.ts'
 import type { Terminal } from './terminal.ts'
 
@@ -40,8 +40,10 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
   const { json, terminal } = options
   const inventory = inventoryOf(options, flags.facts === undefined && flags.show === undefined)
   if (flags.show !== undefined) {
-    const { plan } = await readPlan(flags.show, inventory)
-    return show(plan, flags, options)
+    const { plan, cannotRun } = await readPlanToShow(flags.show, inventory)
+    show(plan, flags, options)
+    if (cannotRun) process.stderr.write(`note: ${visible(`${cannotRun.message}. ${cannotRun.context.next}`)}\n`)
+    return
   }
   const saved = flags.facts === undefined ? null : await loadFacts(flags.facts, inventory)
   const facts = saved ?? (await readFacts(inventory, terminal, flags))
@@ -66,7 +68,11 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
 /** What else is known about this move: its policies, and its last rehearsal. */
 async function notesOn(plan: Plan, facts: Facts, inventory: Inventory): Promise<string[]> {
   const rehearsal = await rehearsalOf(inventory.stateDir, plan)
-  const changed = rehearsal === null ? [] : changedSince(rehearsal.outline, outlineOfNow(plan, facts))
+  // An earlier release knew the same inventory by another digest.
+  const inventoryDigest =
+    inventory.digests.find((one) => one === rehearsal?.outline.inventoryDigest) ?? plan.inventoryDigest
+  const changed =
+    rehearsal === null ? [] : changedSince(rehearsal.outline, outlineOfNow({ ...plan, inventoryDigest }, facts))
   const policies = facts.kube.policies.length > 0 ? policiesAfter(plan, facts, inventory) : null
   return [...(policies === null ? [] : [policiesLine(policies)]), rehearsedLine(rehearsal, changed)]
 }

@@ -7,7 +7,7 @@ import type { Facts } from '../facts/facts.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { comparePolicies, type PolicyComparison } from '../policies/compare.ts'
 import { ciliumWith } from '../policies/enforcers.ts'
-import { inventoryDigest, planAgain } from '../run/plan-check.ts'
+import { inventoryDigest, OtherReleaseError, planAgain } from '../run/plan-check.ts'
 import { toolVersion } from '../version.ts'
 import { paramsOf, type RunbookFlags } from './runbook-options.ts'
 import type { Terminal } from './terminal.ts'
@@ -42,7 +42,21 @@ export async function planNow(inventory: Inventory, terminal: Terminal, flags: R
 export const policiesAfter = (plan: Plan, facts: Facts, { cilium }: Inventory): PolicyComparison | null =>
   plan.runbook.startsWith('k3s-flannel-to-cilium') ? comparePolicies(facts, ciliumWith(cilium)) : null
 
-/** Reads a plan file, to show or to run it. @throws InputError when it does not show exactly what it would do */
+/** Reads a plan file, to show it. One of another release is shown as it was written, with why it can't be run. */
+export async function readPlanToShow(
+  path: string,
+  inventory: Inventory,
+): Promise<{ plan: Plan; cannotRun?: OtherReleaseError }> {
+  const file = await readPlanFile(path)
+  try {
+    return planAgain(path, file, inventory, toolVersion())
+  } catch (error) {
+    if (error instanceof OtherReleaseError) return { plan: file.plan, cannotRun: error }
+    throw error
+  }
+}
+
+/** Reads a plan file, to approve or to run it. @throws InputError when it does not show exactly what it would do */
 export const readPlan = async (path: string, inventory: Inventory): Promise<PlanFile> =>
   planAgain(path, await readPlanFile(path), inventory, toolVersion())
 

@@ -5,6 +5,7 @@ import { openRunStore } from '../engine/run-store.ts'
 import { toRollBack } from '../engine/ways-on.ts'
 import { InputError } from '../errors.ts'
 import { rollbackText } from '../report/status-text.ts'
+import { continuedPlan } from '../run/plan-check.ts'
 import { refuseNewNodes, removesCilium } from '../run/rollback-check.ts'
 import { commonOptions, inventoryOf, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
@@ -30,8 +31,9 @@ export async function rollBack(flags: RollbackFlags, self: Command): Promise<voi
   const run = await store.openRun(newest.runId)
   const file = await run.plan()
   const to = flags.to ?? null
-  const steps = rollbackSteps(file.plan, newest.state, to)
-  if (!json) process.stdout.write(rollbackText(newest.runId, file.plan, steps, to))
+  const plan = continuedPlan(file, inventory)
+  const steps = rollbackSteps(plan, newest.state, to)
+  if (!json) process.stdout.write(rollbackText(newest.runId, plan, steps, to))
   if (!flags.yes) await confirm(steps)
   // One question for the whole rollback: between two steps there is no good place to stop.
   await drive(inventory, options, { ...flags, yes: true }, run, file, async (context) => {

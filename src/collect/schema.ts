@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { cniSchema } from '../cni/facts.ts'
+import { refuseLaterFormat } from '../engine/formats.ts'
 import { InputError } from '../errors.ts'
 import { etcdSchema } from '../etcd/facts.ts'
 import type { ClusterFamily, Facts, NodeFacts, NodeFamily } from '../facts/facts.ts'
@@ -89,6 +90,7 @@ export const factsSchema = z.object({
  * @throws InputError with the keys that are wrong
  */
 export function parseFacts(value: unknown, what: string, next: string): Facts {
+  refuseLaterFormat('facts', what, value)
   const parsed = factsSchema.safeParse(value, untilFirstIssue)
   if (parsed.success) return parsed.data
   const lines = parsed.error.issues.slice(0, 10).map((issue) => `${what}: ${issue.path.join('.')}: ${issue.message}`)

@@ -1,9 +1,17 @@
 import { BlockedError, FailedError, InputError, MigrateError, messageOf } from '../errors.ts'
 import { faultPoint } from './fault-point.ts'
-import { type Difference, differences } from './json.ts'
-import { type ChangeStep, type PlannedStep, type Target, type TaskContext, undoNote } from './model.ts'
+import { isEarlierRelease } from './formats.ts'
+import { type Difference, differences, type Json } from './json.ts'
+import {
+  type ChangeStep,
+  type PlannedStep,
+  type PlannedTask,
+  type Target,
+  type TaskContext,
+  undoNote,
+} from './model.ts'
 import type { StepInfo } from './operator.ts'
-import { lockTargets, type Session, stopRun } from './session.ts'
+import { factsSoFar, lockTargets, type Session, stopRun } from './session.ts'
 import { nextTaskId, notUndone, type TaskState } from './state.ts'
 import { allEnded, endOnTrouble, inOrder, runTask, type TaskTrouble, type Trouble } from './task.ts'
 import { rollbackCommand, waysOnText } from './ways-on.ts'
@@ -156,7 +164,7 @@ async function findJob<Facts, World>(
   // The plan has no change to compare with.
   if (planned.unread?.includes(target)) return { target, change }
   const fingerprint = step.operation.fingerprint(change)
-  const moved = fingerprint === null ? [] : differences(plannedTask?.fingerprint, fingerprint)
+  const moved = fingerprint === null ? [] : driftOf(session, step, plannedTask, fingerprint)
   if (moved.length === 0) return { target, change }
   context.emit({ kind: 'drift', stepId: step.id, target, moved })
   const answer = await context.operator.drift(planned, target, moved)
@@ -167,6 +175,22 @@ async function findJob<Facts, World>(
     step: step.id,
     next: inOrder('Undo that change', waysOnText(session.state())),
   })
+}
+
+/**
+ * An earlier release may have put the same change in other words. That is no drift: so the change is also compared with the one
+ * that this release finds in the plan's facts.
+ */
+function driftOf<Facts, World>(
+  { context, steps, state }: Session<Facts, World>,
+  { operation }: ChangeStep<Facts, World>,
+  planned: PlannedTask | undefined,
+  now: Json,
+): Difference[] {
+  const moved = differences(planned?.fingerprint, now)
+  if (moved.length === 0 || planned === undefined || !isEarlierRelease(context.plan.toolVersion)) return moved
+  const expected = operation.diff(factsSoFar(context, steps, state()), planned.target)
+  return expected === null ? moved : differences(operation.fingerprint(expected), now)
 }
 
 function shorten(moved: readonly Difference[]): string {

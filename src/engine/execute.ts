@@ -1,10 +1,12 @@
 import { BlockedError } from '../errors.ts'
+import { toolVersion } from '../version.ts'
 import { runChangeStep } from './change-step.ts'
 import { faultPoint } from './fault-point.ts'
 import { runGate } from './gate-step.ts'
 import type { PlannedStep, RecordStep } from './model.ts'
 import { undoSteps } from './rollback.ts'
-import { type RunContext, type Session, stopRun, withSession } from './session.ts'
+import { lostStep, type RunContext, type Session, stopRun, withSession } from './session.ts'
+import { notUndone } from './state.ts'
 
 /** `rolled-back`: the operator chose it at a question, or the run was rolled back before. Any other end is an error. */
 export type RunEnd = 'finished' | 'rolled-back'
@@ -39,10 +41,13 @@ async function runSteps<Facts, World>(session: Session<Facts, World>): Promise<R
   }
   if (state.finished !== null) return state.finished === 'done' ? 'finished' : 'rolled-back'
   const { steps } = context.plan
+  const reached = steps.findLastIndex(({ stepId }) => (state.steps.get(stepId)?.status ?? 'undone') !== 'undone')
   let phaseId: string | null = null
   for (const [index, planned] of steps.entries()) {
     // A step that was reopened has a checkpoint, and has still to end.
     if (state.checkpoints.includes(planned.stepId) && state.steps.get(planned.stepId)?.status !== 'started') continue
+    // The run was past this place before the runbook gained the step.
+    if (planned.gained && index < reached) continue
     if (context.interrupts.stop.aborted) await stopRun(session, `stopped before: ${planned.title}`, planned.stepId)
     if (planned.phaseId !== phaseId) {
       await journal.append({ kind: 'phase-started', phaseId: planned.phaseId })
@@ -68,13 +73,22 @@ async function runStep<Facts, World>(
   planned: PlannedStep,
   where: { position: number; total: number; remaining: readonly PlannedStep[] },
 ): Promise<'done' | 'rollback'> {
-  // openSession has checked that the runbook has every planned step.
   const step = session.steps.get(planned.stepId)
-  if (step?.kind === 'change') return await runChangeStep(session, planned, step, where)
+  if (step === undefined) return await passOver(session, planned)
+  if (step.kind === 'change') return await runChangeStep(session, planned, step, where)
   await session.journal.append({ kind: 'step-started', stepId: planned.stepId })
   session.context.emit({ kind: 'step-started', step: planned })
-  if (step?.kind === 'gate') await runGate(session, planned, step)
-  if (step?.kind === 'record') await runRecord(session, step)
+  if (step.kind === 'gate') await runGate(session, planned, step)
+  if (step.kind === 'record') await runRecord(session, step)
+  return 'done'
+}
+
+/** A step of an earlier release that the runbook no longer needs. One that is half done can't be left so. */
+async function passOver<Facts, World>(session: Session<Facts, World>, { stepId }: PlannedStep): Promise<'done'> {
+  const tasks = [...(session.state().steps.get(stepId)?.tasks.values() ?? [])]
+  if (tasks.flatMap(notUndone).length > 0) throw lostStep(session, stepId)
+  await session.journal.append({ kind: 'skipped', stepId, by: `migrate ${toolVersion()}` })
+  session.context.emit({ kind: 'step-skipped', stepId })
   return 'done'
 }
 

@@ -6,6 +6,7 @@ import { readSaved } from '../files/read.ts'
 import { parseJson, untilFirstIssue } from '../nesting.ts'
 import { syncFolder, writeDurably, writeOnce } from './durable-file.ts'
 import { faultPoint } from './fault-point.ts'
+import { isLaterRelease, migratedRecord, ofLaterRelease, refuseLaterFormat } from './formats.ts'
 import { sha256 } from './json.ts'
 import type { Clock } from './model.ts'
 import { refuseOthers } from './own-file.ts'
@@ -134,14 +135,23 @@ function checkLine(name: string, chain: Chain, value: unknown): JournalEntry {
     })
   }
   if (value === undefined) return refuse('not JSON, and it is not the last line')
-  const entry = entrySchema.safeParse(value, untilFirstIssue)
-  if (!entry.success) return refuse(firstProblem(entry.error.issues))
+  refuseLaterFormat('journal', name, value)
+  const entry = entrySchema.safeParse(migratedRecord(value), untilFirstIssue)
+  if (!entry.success) {
+    const release = lastWriter([...chain.entries, Object(value)])
+    if (isLaterRelease(release)) throw ofLaterRelease(name, release)
+    return refuse(firstProblem(entry.error.issues))
+  }
   const { seq, prev } = entry.data
   if (seq !== chain.entries.length)
     refuse(`seq is ${seq}, expected ${chain.entries.length}: a line was removed or added`)
   if (prev !== chain.head) refuse('prev is not the digest of the line before: one of these two lines was changed')
   return entry.data
 }
+
+/** The release that wrote the last of these lines. */
+export const lastWriter = (entries: readonly JournalEntry[]): string | undefined =>
+  entries.findLast((entry) => entry.kind === 'run-started' || entry.kind === 'resumed')?.toolVersion
 
 function firstProblem(issues: readonly { path: readonly PropertyKey[]; message: string }[]): string {
   const issue = issues[0]

@@ -27,8 +27,8 @@ export interface LockOwner {
   since: string
 }
 
-/** A lock as files, Leases and nodes hold it. */
-export const lockOwnerSchema: z.ZodType<LockOwner> = z.strictObject({
+/** A lock as files, Leases and nodes hold it. Not strict: the lock of a later release must hold too. */
+export const lockOwnerSchema: z.ZodType<LockOwner> = z.object({
   nonce: z.string().min(1),
   runId: z.string(),
   cluster: z.string(),

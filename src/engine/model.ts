@@ -80,6 +80,8 @@ export interface Operation<Facts, World, Wanted, Change> {
    * before anything is touched.
    */
   readonly undoUses?: z.ZodType
+  /** `apply` does nothing. So its step may join a run that was planned without it. */
+  readonly actsOnlyOnRollback?: true
 }
 
 export type Undo<World, Change> =
@@ -297,6 +299,8 @@ export interface PlannedStep {
   unread?: Target[]
   /** Empty for gates and records, and when no change is needed. */
   tasks: PlannedTask[]
+  /** Never in a file: the runbook has gained this step since an earlier release made the plan. */
+  gained?: true
 }
 
 /** What a plan file holds, and what `run` executes. */

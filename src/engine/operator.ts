@@ -81,6 +81,8 @@ export type EngineEvent =
   | { kind: 'lock-taken'; places: readonly string[]; unasked: readonly string[]; tookOver: boolean }
   /** The journal's last line was incomplete, as after a power cut. It was moved to the file `asideName`. */
   | { kind: 'journal-mended'; line: number; asideName: string }
+  /** An earlier release planned this run. The lists are those of RunbookChanges. */
+  | { kind: 'release-changed'; from: string; to: string; gained: string[]; leftOut: string[]; lost: string[] }
   | { kind: 'step-asked'; step: PlannedStep }
   | { kind: 'step-answered'; stepId: string; answer: StepAnswer }
   | { kind: 'step-started'; step: PlannedStep }

@@ -4,6 +4,7 @@ import { readSaved } from '../files/read.ts'
 import { textOf } from '../files/text.ts'
 import { parseJson, untilFirstIssue } from '../nesting.ts'
 import { writeDurably } from './durable-file.ts'
+import { isLaterRelease, ofLaterRelease, refuseLaterFormat } from './formats.ts'
 import { digestOf, sha256 } from './json.ts'
 import type { Plan } from './model.ts'
 import { refuseOthers } from './own-file.ts'
@@ -131,8 +132,11 @@ export function parsePlanFile(path: string, bytes: Uint8Array): PlanFile {
   } catch (cause) {
     throw new InputError(`${path} is not a plan: ${messageOf(cause)}`, again, cause)
   }
+  const written: { toolVersion?: unknown } = Object(Object(value).plan)
+  refuseLaterFormat('plan', path, written)
   const parsed = fileSchema.safeParse(value, untilFirstIssue)
   if (!parsed.success) {
+    if (isLaterRelease(written.toolVersion)) throw ofLaterRelease(path, written.toolVersion)
     const [issue] = parsed.error.issues
     throw new InputError(`${path}: ${issue?.path.join('.') || 'the file'}: ${issue?.message ?? 'not a plan'}`, again)
   }

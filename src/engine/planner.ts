@@ -40,13 +40,9 @@ export function plan<Facts extends object, World, Params>(
       for (const step of phase.steps) {
         if (step.when !== undefined && !step.when(facts)) continue
         if (step.kind === 'gate' && step.preflight === true) findings.push(...step.check(facts, {}, {}))
-        if (step.kind === 'change') {
-          const changes = planChanges(step, predicted, unsettled)
-          steps.push({ ...describe(phase, step), ...describeChanges(step, changes, predicted) })
-          predicted = changes.facts
-        } else {
-          steps.push({ ...describe(phase, step), ...(step.kind === 'gate' ? { timeoutMs: step.timeoutMs } : {}) })
-        }
+        const { planned, after } = planStep(phase, step, predicted, unsettled)
+        steps.push(planned)
+        predicted = after
       }
     }
   }
@@ -64,6 +60,21 @@ export function plan<Facts extends object, World, Params>(
     findings,
     steps,
   }
+}
+
+/** One step of a plan, and the facts after it. */
+export function planStep<Facts, World>(
+  phase: Phase<Facts, World>,
+  step: Step<Facts, World>,
+  before: Facts,
+  unsettled: readonly Target[],
+): { planned: PlannedStep; after: Facts } {
+  if (step.kind !== 'change') {
+    const limit = step.kind === 'gate' ? { timeoutMs: step.timeoutMs } : {}
+    return { planned: { ...describe(phase, step), ...limit }, after: before }
+  }
+  const changes = planChanges(step, before, unsettled)
+  return { planned: { ...describe(phase, step), ...describeChanges(step, changes, before) }, after: changes.facts }
 }
 
 /**

@@ -16,6 +16,9 @@ const recordFile = z.string().regex(/^records\/[A-Za-z0-9][\w.-]*\.json$/, 'expe
 /** `seq` of the intent that a later record belongs to. */
 const intent = z.int().nonnegative()
 
+/** A process says in its first record how it writes. One journal can have lines of several releases. */
+const writer = { format: z.int().positive().exactOptional(), toolVersion: z.string().exactOptional() }
+
 /** A Finding as files hold it. */
 export const findingSchema = z.strictObject({
   level: z.enum(['fine', 'warns', 'blocks', 'unknown']),
@@ -46,8 +49,9 @@ export const recordSchema = z.discriminatedUnion('kind', [
     runbook: z.string(),
     params: parsedJson,
     operator: z.string(),
+    ...writer,
   }),
-  z.strictObject({ kind: z.literal('resumed'), operator: z.string() }),
+  z.strictObject({ kind: z.literal('resumed'), operator: z.string(), ...writer }),
   z.strictObject({
     kind: z.literal('lock-taken'),
     nonce: z.string(),

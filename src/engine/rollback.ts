@@ -1,8 +1,8 @@
 import { BlockedError, InputError, messageOf } from '../errors.ts'
 import { faultPoint } from './fault-point.ts'
-import type { Plan, Target } from './model.ts'
+import { type Plan, type PlannedStep, type Target, undoNote } from './model.ts'
 import { changeStep, lockTargets, type RunContext, type Session, stopRun, withSession } from './session.ts'
-import { type IntentState, nextUndoTaskId, notUndone, type RunState } from './state.ts'
+import { type IntentState, nextTaskId, nextUndoTaskId, notUndone, type RunState } from './state.ts'
 import { allEnded, endOnTrouble, runTask, type TaskTrouble, type Trouble } from './task.ts'
 import { reachableCheckpoints, waysOnText } from './ways-on.ts'
 
@@ -28,14 +28,42 @@ export function rollbackSteps(plan: Plan, state: RunState, to: string | null): r
     throw new InputError(`--to ${to} is not a checkpoint of this run`, { next })
   }
   const kept = to === null ? 0 : plan.steps.findIndex((step) => step.stepId === to) + 1
-  return plan.steps
-    .slice(kept)
-    .toReversed()
-    .flatMap(({ stepId, title, order = 'serial' }) => {
-      const tasks = [...(state.steps.get(stepId)?.tasks.values() ?? [])]
-      const intents = tasks.flatMap(notUndone).toSorted((a, b) => b.seq - a.seq)
-      return intents.length === 0 ? [] : [{ stepId, title, order, intents }]
-    })
+  const steps: RollbackStep[] = []
+  for (const planned of plan.steps.slice(kept).toReversed()) {
+    const { stepId, title, order = 'serial' } = planned
+    const tasks = [...(state.steps.get(stepId)?.tasks.values() ?? [])]
+    const made = tasks.flatMap(notUndone).toSorted((a, b) => b.seq - a.seq)
+    const intents = planned.gained && steps.length > 0 ? [...missedIntents(planned, state, made), ...made] : made
+    if (intents.length > 0) steps.push({ stepId, title, order, intents })
+  }
+  return steps
+}
+
+const notInJournal = -1
+
+/** What a step that acts only on rollback would have noted, if the runbook had had it when the run passed its place. */
+function missedIntents({ stepId, tasks }: PlannedStep, state: RunState, made: readonly IntentState[]): IntentState[] {
+  return tasks
+    .filter(({ target }) => !made.some((intent) => intent.target === target))
+    .map(({ target, change }) => ({
+      ...{ seq: notInJournal, stepId, target, change, outcome: 'done', canUndo: true },
+      ...{ undo: 'none', undoTaskId: null, undoAttempts: 0 },
+      taskId: nextTaskId(stepId, target, state.steps.get(stepId)?.tasks.get(target)),
+    }))
+}
+
+/** Before the first undo, so that a rollback that is interrupted still knows them. */
+async function recordMissed<Facts, World>(
+  session: Session<Facts, World>,
+  steps: readonly RollbackStep[],
+): Promise<void> {
+  for (const { seq, taskId, stepId, target, change } of steps.flatMap(({ intents }) => intents).toReversed()) {
+    if (seq !== notInJournal) continue
+    const about = { taskId, stepId, target }
+    const undo = undoNote(changeStep(session, stepId).operation.undo)
+    const intent = await session.journal.append({ kind: 'intent', ...about, change, undo })
+    await session.journal.append({ kind: 'done', ...about, intent: intent.seq })
+  }
 }
 
 /**
@@ -54,12 +82,14 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
   const { context, journal } = session
   const state = session.state()
   if (state.finished === 'rolled-back') return
-  const steps = rollbackSteps(context.plan, state, to)
-  refuseImpossible(session, state, steps)
+  const wanted = rollbackSteps(context.plan, state, to)
+  refuseImpossible(session, state, wanted)
   if (state.direction !== 'rollback' || state.rollbackTo !== to) {
     const { user, host } = context.locks.owner
     await journal.append({ kind: 'rollback-started', to, operator: `${user}@${host}` })
   }
+  await recordMissed(session, wanted)
+  const steps = rollbackSteps(context.plan, session.state(), to)
   const shown = steps.map(({ stepId, intents }) => ({ stepId, targets: targetsOf(intents) }))
   context.emit({ kind: 'rollback-started', runId: context.runId, to, steps: shown })
   for (const step of steps) {

@@ -1,5 +1,8 @@
 import { InputError } from '../errors.ts'
-import { type Journal, type JournalStore, openJournal } from './journal.ts'
+import { toolVersion } from '../version.ts'
+import { continued, undoerOf } from './earlier-run.ts'
+import { formats, isEarlierRelease, isLaterRelease, ofLaterRelease } from './formats.ts'
+import { type Journal, type JournalStore, lastWriter, openJournal } from './journal.ts'
 import { digestOf } from './json.ts'
 import { type HeldLocks, type LockOptions, takeLocks } from './lock.ts'
 import type { ChangeStep, Clock, FactsReader, Plan, Runbook, Step, Target } from './model.ts'
@@ -37,10 +40,11 @@ export interface RunContext<Facts, World> {
 
 /** A run while a process works on it: the locks are held, the journal is open and checked. */
 export interface Session<Facts, World> {
+  /** Its plan is the one that this release carries on: see earlier-run.ts. */
   readonly context: RunContext<Facts, World>
   readonly journal: Journal
   readonly locks: HeldLocks
-  /** The runbook's steps by id, as they were when the plan was made. */
+  /** The runbook's steps by id. It may have lost some since an earlier release made the plan. */
   readonly steps: ReadonlyMap<string, Step<Facts, World>>
   /** The latest facts: read, or predicted from changes that were made. */
   facts: Facts
@@ -93,28 +97,35 @@ async function openSession<Facts, World>(
   const before = state()
   const planDigest = digestOf(plan)
   checkIdentity(context, before, planDigest, journal)
-  const steps = stepsById(runbook.phases(runbook.parseParams(plan.params), context.initialFacts))
+  const later = [plan.toolVersion, lastWriter(journal.entries)].find(isLaterRelease)
+  if (later !== undefined) throw ofLaterRelease(`run ${runId}`, later)
+  const phases = runbook.phases(runbook.parseParams(plan.params), context.initialFacts)
+  const steps = stepsById(phases)
+  const { plan: carriedOn, ...changes } = continued(plan, phases, context.initialFacts)
   for (const { stepId, kind } of plan.steps) {
-    if (steps.get(stepId)?.kind === kind) continue
+    if (steps.get(stepId)?.kind === kind || changes.lost.includes(stepId)) continue
     throw new InputError(`step ${stepId} (${kind}) of the plan is not in runbook ${runbook.name}`, {
-      next: 'Another version of migrate made this plan. Use that version, or make a new plan: migrate plan',
+      next: `Use migrate ${plan.toolVersion}, which made this plan`,
     })
   }
-  checkChanges(journal, steps)
+  checkChanges(journal, plan, steps)
   const resumed = before.runId !== null
-  context.emit({ kind: 'run-started', runId, plan, resumed })
+  context.emit({ kind: 'run-started', runId, plan: carriedOn, resumed })
+  if (isEarlierRelease(plan.toolVersion))
+    context.emit({ kind: 'release-changed', from: plan.toolVersion, to: toolVersion(), ...changes })
   if (torn !== null) context.emit({ kind: 'journal-mended', line: torn.line, asideName: torn.asideName })
   const operator = `${context.locks.owner.user}@${context.locks.owner.host}`
+  const writer = { operator, format: formats.journal, toolVersion: toolVersion() }
   if (resumed) {
-    await journal.append({ kind: 'resumed', operator })
+    await journal.append({ kind: 'resumed', ...writer })
   } else {
     const { id: planId, params } = plan
     const { name } = runbook
-    await journal.append({ kind: 'run-started', runId, planId, planDigest, runbook: name, params, operator })
+    await journal.append({ kind: 'run-started', runId, planId, planDigest, runbook: name, params, ...writer })
   }
   await recordLocks(context, journal, locks)
   const facts = factsSoFar(context, steps, before)
-  return { context, journal, locks, steps, facts, state }
+  return { context: { ...context, plan: carriedOn }, journal, locks, steps, facts, state }
 }
 
 function checkIdentity<Facts, World>(
@@ -137,11 +148,14 @@ function checkIdentity<Facts, World>(
 }
 
 /** The journal may be from somebody else, or changed by hand: its digests prove nothing. */
-function checkChanges<Facts, World>({ name, entries }: Journal, steps: ReadonlyMap<string, Step<Facts, World>>): void {
+function checkChanges<Facts, World>(
+  { name, entries }: Journal,
+  plan: Plan,
+  steps: ReadonlyMap<string, Step<Facts, World>>,
+): void {
   for (const entry of entries) {
-    const step = entry.kind === 'intent' ? steps.get(entry.stepId) : undefined
-    if (entry.kind !== 'intent' || step?.kind !== 'change') continue
-    const issue = step.operation.undoUses?.safeParse(entry.change).error?.issues[0]
+    if (entry.kind !== 'intent') continue
+    const issue = undoerOf(plan, steps, entry.stepId)?.operation.undoUses?.safeParse(entry.change).error?.issues[0]
     if (issue !== undefined)
       throw new InputError(`${name}:${entry.seq + 1}: ${['change', ...issue.path].join('.')}: ${issue.message}`, {
         next: 'The journal was changed after it was written. Restore it from a copy.',
@@ -177,7 +191,7 @@ export async function lockTargets<Facts, World>(
 }
 
 /** The initial facts, with the run's changes so far predicted. */
-function factsSoFar<Facts, World>(
+export function factsSoFar<Facts, World>(
   context: RunContext<Facts, World>,
   steps: ReadonlyMap<string, Step<Facts, World>>,
   state: RunState,
@@ -195,11 +209,16 @@ function factsSoFar<Facts, World>(
   return facts
 }
 
+/** The step that undoes the changes of this one. */
 export function changeStep<Facts, World>(session: Session<Facts, World>, stepId: string): ChangeStep<Facts, World> {
-  const step = session.steps.get(stepId)
-  if (step?.kind === 'change') return step
-  throw new InputError(`step ${stepId} of the journal is not in runbook ${session.context.runbook.name}`, {
-    next: 'Use the version of migrate that started this run',
+  const step = undoerOf(session.context.plan, session.steps, stepId)
+  if (step !== undefined) return step
+  throw lostStep(session, stepId)
+}
+
+export function lostStep<Facts, World>({ context }: Session<Facts, World>, stepId: string): InputError {
+  return new InputError(`step ${stepId} of the journal is not in runbook ${context.runbook.name}`, {
+    next: `Use migrate ${context.plan.toolVersion}, which started this run`,
   })
 }
 

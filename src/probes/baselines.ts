@@ -2,6 +2,7 @@ import { link, readdir, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
 import { ignoreInGit, makeFolder, syncFolder, writeDurably } from '../engine/durable-file.ts'
+import { refuseLaterFormat } from '../engine/formats.ts'
 import { refuseOthers, refuseWritableByOthers } from '../engine/own-file.ts'
 import { InputError, messageOf } from '../errors.ts'
 import { readSaved } from '../files/read.ts'
@@ -88,6 +89,7 @@ export async function readBaseline(path: string, cluster: string): Promise<Evide
     const why = messageOf(cause)
     throw new InputError(`the baseline ${path} cannot be read: ${why}`, { next }, cause)
   }
+  refuseLaterFormat('baseline', path, value)
   const result = evidenceSchema.safeParse(value, untilFirstIssue)
   if (!result.success) throw new InputError(`${path} is not a baseline:\n${z.prettifyError(result.error)}`, { next })
   if (result.data.cluster !== cluster)

@@ -53,6 +53,15 @@ export function eventText(event: EngineEvent): string | null {
     }
     case 'journal-mended':
       return visible(`the journal ended in an incomplete line (${event.line}), which is kept in ${event.asideName}`)
+    case 'release-changed': {
+      const list = (what: string, ids: readonly string[]) => (ids.length === 0 ? '' : `. ${what}: ${ids.join(', ')}`)
+      return visible(
+        `migrate ${event.from} planned this run, and ${event.to} goes on with its steps` +
+          list('New checks and parts of the rollback', event.gained) +
+          list('New changes, which this run leaves out', event.leftOut) +
+          list('No longer needed', event.lost),
+      )
+    }
     case 'step-skipped':
       return visible(`skipped ${event.stepId}`)
     case 'task-in-doubt':

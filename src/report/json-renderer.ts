@@ -23,6 +23,10 @@ const bodies = {
   },
   'lock-taken': { places: z.array(z.string()), unasked: z.array(z.string()), tookOver: z.boolean() },
   'journal-mended': { line: z.int(), asideName: z.string() },
+  'release-changed': {
+    ...{ from: z.string(), to: z.string() },
+    ...{ gained: z.array(stepId), leftOut: z.array(stepId), lost: z.array(stepId) },
+  },
   'step-asked': { stepId },
   'step-answered': { stepId, answer: z.enum(['go', 'skip', 'stop', 'rollback']) },
   'step-started': { stepId },
@@ -55,6 +59,8 @@ const bodies = {
   stopped: { reason: z.string() },
   'run-finished': {},
 } satisfies Record<EngineEvent['kind'], z.core.$ZodLooseShape>
+
+export const eventKinds = Object.keys(bodies) as EngineEvent['kind'][]
 
 /** One line of `--json` for each `kind` of event. Diffs are in the plan, not here. */
 export function eventLineSchema(kind: EngineEvent['kind']): z.ZodType {

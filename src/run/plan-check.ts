@@ -1,5 +1,7 @@
 import { runbookOf } from '../../runbooks/runbooks.ts'
 import { parseFacts } from '../collect/schema.ts'
+import { continued } from '../engine/earlier-run.ts'
+import { isEarlierRelease, isLaterRelease } from '../engine/formats.ts'
 import { differences, type Json } from '../engine/json.ts'
 import type { Plan } from '../engine/model.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
@@ -13,7 +15,7 @@ export const inventoryDigest = (inventory: Inventory): string => inventory.diges
 /** @throws InputError when the plan was made for another cluster or inventory */
 export function refuseOtherInventory(plan: Plan, inventory: Inventory): void {
   const next = {
-    next: 'Make a new plan with this inventory: migrate plan. Or use the inventory of the old plan: -i FILE. If only an address is new, keep the old one, and name the new one as its HostName in ~/.ssh/config',
+    next: 'Use the inventory as it was then: -i FILE. A run that has begun needs it. If only an address is new, keep the old one, and name the new one as its HostName in ~/.ssh/config. For a new run, make a new plan: migrate plan',
   }
   if (plan.cluster !== inventory.cluster.name) {
     throw new InputError(
@@ -31,7 +33,8 @@ export function refuseOtherInventory(plan: Plan, inventory: Inventory): void {
  * A plan is an approval: what runs is what was read. A file from someone else could show one thing and do another, with
  * digests that match. So the plan is made again from the file's own facts, and a file that shows anything else is refused.
  * @param path for messages
- * @throws InputError also when the plan is for another inventory, or from another version of migrate
+ * @throws OtherReleaseError when another release made it, and this one would plan something else
+ * @throws InputError also when the plan is for another inventory
  */
 export function planAgain(
   path: string,
@@ -40,17 +43,19 @@ export function planAgain(
   toolVersion: string,
 ): { plan: Plan; facts: Facts } {
   refuseOtherInventory(plan, inventory)
-  const next = `Make a new plan: migrate plan -o ${path}`
-  if (plan.toolVersion !== toolVersion) {
-    throw new InputError(`${path} was made by migrate ${plan.toolVersion}, and this is ${toolVersion}`, {
-      next: `${next}. Or run it with migrate ${plan.toolVersion}`,
-    })
-  }
+  const next = `Make a new plan: ${planCommand(plan, path)}`
+  const otherRelease = (): OtherReleaseError =>
+    new OtherReleaseError(
+      `${path} was made by migrate ${plan.toolVersion}, and this is ${toolVersion}, which would not run it exactly as it reads`,
+      { next: inventory.approvals === undefined ? next : `${next}. The new plan needs new approvals` },
+    )
+  if (isLaterRelease(plan.toolVersion)) throw otherRelease()
   const known = parseFacts(facts, path, next)
   let again: Plan
   try {
     again = makePlan(runbookOf(plan.runbook, inventory), plan.params, known, plan)
   } catch (error) {
+    if (plan.toolVersion !== toolVersion) throw otherRelease()
     if (error instanceof InputError) throw error
     // These facts never came from a cluster.
     throw new InputError(`no plan can be made from the facts in ${path}: ${messageOf(error)}`, { next }, error)
@@ -58,11 +63,34 @@ export function planAgain(
   const different = differences(asJson(plan), asJson(again))
   const [first] = different
   if (first === undefined) return { plan: again, facts: known }
+  if (plan.toolVersion !== toolVersion) throw otherRelease()
   const places = different.length === 1 ? 'one place' : `${different.length} places`
   throw new InputError(
     `${path} does not show what it would do. It differs in ${places} from the plan that its facts lead to. The first is ${first.path.replace('$', 'plan')}: ${short(first.before)} instead of ${short(first.now)}`,
     { next: `Someone or something changed this file: find out who gave it to you. ${next}` },
   )
+}
+
+/** Nothing is wrong with the file: it can be shown, but not run or approved. */
+export class OtherReleaseError extends InputError {}
+
+/** The command that plans the same again. The file may be from anybody, so only plain words of it get into a command. */
+function planCommand({ runbook, params }: Plan, path: string): string {
+  const isWord = (text: unknown): boolean => typeof text === 'string' && /^[a-z0-9-]+$/.test(text)
+  const options = Object.entries({ runbook, ...Object(params) })
+    .filter(([name, value]) => isWord(name) && isWord(value))
+    .map(([name, value]) => `--${name} ${value}`)
+    .filter((option) => !['--runbook k3s-flannel-to-cilium', '--order staged'].includes(option))
+  return ['migrate plan', ...options, '-o', path].join(' ')
+}
+
+/** The plan of a run as this release carries it on, to show what a rollback will do. */
+export function continuedPlan({ plan, facts }: PlanFile, inventory: Inventory): Plan {
+  if (!isEarlierRelease(plan.toolVersion)) return plan
+  refuseOtherInventory(plan, inventory)
+  const runbook = runbookOf(plan.runbook, inventory)
+  const known = parseFacts(facts, `the facts of plan ${plan.id}`, `Use migrate ${plan.toolVersion}, which made it`)
+  return continued(plan, runbook.phases(runbook.parseParams(plan.params), known), known).plan
 }
 
 /** As a file holds it: without properties that are undefined. */

@@ -18,6 +18,7 @@ export function onRollback<Note extends Json>(part: {
   return {
     name: part.name,
     reads: part.reads,
+    actsOnlyOnRollback: true,
     diff: (facts, target) => ({ remember: part.note(facts, target) }),
     predict: (facts) => facts,
     fingerprint: () => part.name,

@@ -43,7 +43,7 @@ test('errors name the file and the key', async () => {
   const text = formatPlanFile(content)
   const cases: [string, RegExp][] = [
     [text.replace('"kind": "record"', '"kind": "recrod"'), /plan\.json: plan\.steps\.1\.kind: /],
-    [text.replace('"format": 1', '"format": 2'), /plan\.json: plan\.format: /],
+    [text.replace('"format": 1', '"format": 0'), /plan\.json: plan\.format: /],
     [text.replace('"cluster": "toy"', '"clutser": "toy"'), /plan\.json: plan/],
     ['{', /plan\.json is not a plan: /],
     ['[]', /plan\.json: the file: /],

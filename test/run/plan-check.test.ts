@@ -14,7 +14,7 @@ const planOf = (of: Facts): Plan =>
       makePlan(runbookOf('k3s-flannel-to-cilium', someInventory), {}, of, {
         id: 'plan',
         createdAt: '2026-12-17T22:00:00Z',
-        toolVersion: '1.0.0',
+        toolVersion: '0.1.0',
         cluster: 'lab',
         inventoryDigest: inventoryDigest(someInventory),
       }),
@@ -27,7 +27,7 @@ function read(change: (file: { plan: Plan; facts: Facts }) => void) {
   const file = structuredClone({ plan, facts })
   change(file)
   file.plan.factsDigest = digestOf(file.facts)
-  return planAgain('plan.json', file, someInventory, '1.0.0')
+  return planAgain('plan.json', file, someInventory, '0.1.0')
 }
 const step = (of: Plan, id: string) => of.steps.find(({ stepId }) => stepId === id) ?? of.steps[0]
 
@@ -56,8 +56,18 @@ describe('a plan file that shows one thing and does another is refused', () => {
   })
 })
 
-test('a plan from another version of migrate is refused', () => {
-  expect(() => read(({ plan }) => Object.assign(plan, { toolVersion: '0.9.0' }))).toThrow(
-    'plan.json was made by migrate 0.9.0, and this is 1.0.0',
-  )
+describe('a plan of another release', () => {
+  test('runs if this release would do exactly what it shows, and keeps its digest, which approvals sign', () => {
+    const earlier = { ...plan, toolVersion: '0.0.9' }
+    expect(digestOf(read((file) => Object.assign(file, { plan: earlier })).plan)).toBe(digestOf(earlier))
+  })
+
+  test('is refused if not, with the command that plans the same again', () => {
+    expect(() => read(({ plan }) => Object.assign(plan, { toolVersion: '0.0.9', params: { order: 'seed' } }))).toThrow(
+      expect.objectContaining({
+        message: expect.stringContaining('plan.json was made by migrate 0.0.9, and this is 0.1.0'),
+        context: { next: 'Make a new plan: migrate plan --order seed -o plan.json' },
+      }),
+    )
+  })
 })

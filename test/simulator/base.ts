@@ -5,6 +5,7 @@ import { plan as makePlan } from '../../src/engine/planner.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 import { readForPlan } from '../../src/run/open-run.ts'
 import { inventoryDigest } from '../../src/run/plan-check.ts'
+import { toolVersion } from '../../src/version.ts'
 import { makeCluster, nodeNames, type Shape } from './cluster/make.ts'
 import { type RunOf, readerOf } from './operator/context.ts'
 import { Simulation } from './simulation.ts'
@@ -56,7 +57,7 @@ function inventoryOf(scenario: Scenario): Inventory {
   }
 }
 
-export const simulatedVersion = '0.1.0'
+export const simulatedVersion = toolVersion()
 
 /** Reads the facts of a simulated cluster over its nodes and API, and plans. */
 export async function planNow(

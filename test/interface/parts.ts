@@ -1,0 +1,117 @@
+/** Everything that people's scripts and stored runs depend on, one line for each part. As a program: adds new parts to held.txt. */
+import { globSync, readFileSync, writeFileSync } from 'node:fs'
+import { fileURLToPath } from 'node:url'
+import type { Command } from 'commander'
+import { z } from 'zod'
+import manifest from '../../package.json' with { type: 'json' }
+import { runbookOf, runbooks } from '../../runbooks/runbooks.ts'
+import { program } from '../../src/cli/program.ts'
+import { planSchema } from '../../src/engine/plan-file.ts'
+import { exitCodes, InputError } from '../../src/errors.ts'
+import { inventorySchema } from '../../src/inventory/schema.ts'
+import { eventKinds, eventLineSchema } from '../../src/report/json-renderer.ts'
+import { jsonSchemas } from '../../src/report/write-json-schemas.ts'
+import { unpack } from '../stored/samples.ts'
+import { someFacts, someInventory } from '../support/some-facts.ts'
+
+const root = fileURLToPath(new URL('../..', import.meta.url))
+const heldFile = new URL('./held.txt', import.meta.url)
+export const held = (): string[] => readFileSync(heldFile, 'utf8').split('\n').filter(Boolean)
+
+function commandParts(command: Command, name: string): string[] {
+  const options = command.options.flatMap(({ short, long, argChoices = [] }) => [
+    ...[short, long].flatMap((flag) => flag ?? []),
+    ...argChoices.map((choice) => `${long} ${choice}`),
+  ])
+  return [
+    `command ${name}`,
+    ...command.registeredArguments.map((_argument, at) => `command ${name} argument ${at + 1}`),
+    ...options.map((option) => `command ${name} ${option}`),
+    ...command.commands.flatMap((child) => commandParts(child, `${name} ${child.name()}`)),
+  ]
+}
+
+type Schema = z.core.JSONSchema.JSONSchema
+
+/** The paths of all keys, and the values that each may have, if they are listed. */
+function schemaKeys(schema: unknown, path = ''): string[] {
+  if (typeof schema !== 'object' || schema === null) return []
+  const { properties = {}, items, additionalProperties, anyOf = [], oneOf = [], enum: values = [] } = schema as Schema
+  return [
+    ...values.map((value) => `${path}=${value}`),
+    ...Object.entries(properties).flatMap(([key, one]) => [`${path}.${key}`, ...schemaKeys(one, `${path}.${key}`)]),
+    ...schemaKeys(items, `${path}[]`),
+    ...schemaKeys(additionalProperties, `${path}.*`),
+    ...[...anyOf, ...oneOf].flatMap((one) => schemaKeys(one, path)),
+  ]
+}
+const keysOf = (schema: z.ZodType) => schemaKeys(z.toJSONSchema(schema, { io: 'input', unrepresentable: 'any' }))
+
+function valueKeys(value: unknown, path = ''): string[] {
+  if (Array.isArray(value)) return value.flatMap((one) => valueKeys(one, `${path}[]`))
+  if (typeof value !== 'object' || value === null) return []
+  return Object.entries(value).flatMap(([key, one]) => [`${path}.${key}`, ...valueKeys(one, `${path}.${key}`)])
+}
+
+const allParams = [
+  ...[{}, { order: 'seed' }, { policies: 'open' }, { policies: 'closed' }],
+  ...[{ to: 'native' }, { to: 'tunnel' }],
+]
+
+function stepParts(name: string): string[] {
+  const cilium = { ...someInventory.cilium, auditPolicies: true, correctPolicies: true }
+  const runbook = runbookOf(name, { ...someInventory, cilium })
+  return allParams.flatMap((params) => {
+    try {
+      const steps = runbook.phases(runbook.parseParams(params), someFacts()).flatMap((phase) => phase.steps)
+      const way = [name, ...Object.values(params)].join(':')
+      return steps.map((step) => `step ${way} ${step.id} ${step.kind === 'change' ? step.operation.name : step.kind}`)
+    } catch (error) {
+      // The runbook does not take these parameters.
+      if (error instanceof InputError) return []
+      throw error
+    }
+  })
+}
+
+/** Short answers have no schema, and most need a cluster. Their keys stand in one line of the source. */
+function shortAnswers(): string[] {
+  const source = globSync('src/cli/*.ts', { cwd: root }).map((file) => readFileSync(`${root}/${file}`, 'utf8'))
+  return [...source.join('').matchAll(/printedJson\(\{\s*kind: '([\w-]+)',([^}]*)/g)].flatMap(([, kind, rest = '']) =>
+    [...`,${rest}`.matchAll(/,\s*(\w+)(?=\s*[:,]|\s*$)/g)].map(([, key]) => `json ${kind} .${key}`),
+  )
+}
+
+async function printedParts(): Promise<string[]> {
+  using sample = unpack('0.1.0-e328a44')
+  const commands = {
+    status: ['status', '--state-dir', sample.path('killed')],
+    compare: ['plan', '--compare', '--facts', sample.path('facts.json')],
+    error: ['resume', '--yes'],
+  }
+  const parts: string[] = []
+  for (const [name, args] of Object.entries(commands)) {
+    const { stdout } = await sample.migrate(...args, '--json')
+    parts.push(...valueKeys(JSON.parse(stdout)).map((key) => `json ${name} ${key}`))
+  }
+  return parts
+}
+
+export async function parts(): Promise<string[]> {
+  return [
+    ...Object.keys(manifest.bin).map((name) => `program ${name}`),
+    ...commandParts(await program(['lab', 'rehearse']), 'migrate'),
+    ...Object.entries(exitCodes).map(([name, code]) => `exit ${code} ${name}`),
+    ...keysOf(inventorySchema).map((key) => `inventory ${key}`),
+    ...[...runbooks.keys()].flatMap(stepParts),
+    ...jsonSchemas().flatMap(([file, text]) =>
+      schemaKeys(JSON.parse(text)).map((key) => `json ${file.replace('.json', '')} ${key}`),
+    ),
+    ...keysOf(planSchema).map((key) => `json plan ${key}`),
+    ...eventKinds.flatMap((kind) => keysOf(eventLineSchema(kind)).map((key) => `json ${kind} ${key}`)),
+    ...shortAnswers(),
+    ...(await printedParts()),
+  ]
+}
+
+if (import.meta.main) writeFileSync(heldFile, `${[...new Set([...held(), ...(await parts())])].sort().join('\n')}\n`)

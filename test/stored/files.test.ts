@@ -1,0 +1,105 @@
+import { appendFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { afterAll, describe, expect, test } from 'vitest'
+import { loadFacts } from '../../src/cli/files.ts'
+import { formats } from '../../src/engine/formats.ts'
+import { journalFile, readJournal } from '../../src/engine/journal.ts'
+import { sha256 } from '../../src/engine/json.ts'
+import { readPlanFile } from '../../src/engine/plan-file.ts'
+import { readBaseline } from '../../src/probes/baselines.ts'
+import { releases, unpack } from './samples.ts'
+
+const json = (path: string) => JSON.parse(readFileSync(path, 'utf8'))
+const journalIn = (stateDir: string) => `${stateDir}/rely/runs/${readdirSync(`${stateDir}/rely/runs`)[0]}/journal.jsonl`
+
+describe.each(releases)('what %s stored', (release) => {
+  const sample = unpack(release)
+  const { path, migrate } = sample
+  afterAll(() => sample[Symbol.dispose]())
+
+  test('its facts open whole, and give a plan', async () => {
+    expect(await loadFacts(path('facts.json'), sample.inventory())).toMatchObject(json(path('facts.json')))
+    const { stdout, stderr } = await migrate('plan', '--facts', path('facts.json'), '--json')
+    expect(stderr).toBe('')
+    expect(JSON.parse(stdout).steps.length).toBeGreaterThan(30)
+  })
+
+  test('its baseline opens whole, and can be diagnosed', async () => {
+    expect(await readBaseline(path('baseline.json'), 'rely')).toMatchObject(json(path('baseline.json')))
+    const { stdout, stderr } = await migrate('diagnose', '--baseline', path('baseline.json'), '--json')
+    expect([JSON.parse(stdout).kind, stderr]).toEqual(['diagnose', ''])
+  })
+
+  test('its plan is shown as it was written', async () => {
+    const { code, stdout, stderr } = await migrate('plan', '--show', path('plan.json'), '--json')
+    expect(JSON.parse(stdout)).toMatchObject(json(path('plan.json')).plan)
+    expect(code).toBe(0)
+    expect(stderr).not.toMatch(/error|changed/)
+  })
+
+  test.each([
+    ['killed', ['resume', 'rollback']],
+    ['finished', ['rollback']],
+  ])('its %s run has a status and a report', async (run, next) => {
+    const status = await migrate('status', '--json', '--state-dir', path(run))
+    expect(JSON.parse(status.stdout).runs).toMatchObject([{ next }])
+    expect(await migrate('report', '--state-dir', path(run))).toMatchObject({ code: 0, stderr: '' })
+  })
+})
+
+test('a plan that would now do something else names its release and the command that plans again', async () => {
+  using sample = unpack('0.1.0-35bf5ba')
+  const plan = sample.path('plan.json')
+  const { code, stderr } = await sample.migrate('run', plan, '--yes')
+  expect(code).toBe(2)
+  expect(stderr).toContain('was made by migrate 0.1.0')
+  expect(stderr).toContain(`next: Make a new plan: migrate plan -o ${plan}\n`)
+  expect(stderr).not.toMatch(/changed/)
+})
+
+test('a journal of format 1 is read as written by 0.1.0', async () => {
+  using sample = unpack('0.1.0-35bf5ba')
+  const entries = await readJournal(journalFile(journalIn(sample.path('finished'))))
+  expect(entries.filter(({ kind }) => kind === 'run-started' || kind === 'resumed')).toMatchObject([
+    { kind: 'run-started', format: 1, toolVersion: '0.1.0' },
+    { kind: 'resumed', format: 1, toolVersion: '0.1.0' },
+  ])
+})
+
+describe('a file of a later release asks for an update, and is not blamed', () => {
+  const sample = unpack('0.1.0-e328a44')
+  afterAll(() => sample[Symbol.dispose]())
+  const edited = (name: string, change: (content: ReturnType<typeof json>) => void) => {
+    const content = json(sample.path(name))
+    change(content)
+    writeFileSync(sample.path(`later-${name}`), JSON.stringify(content), { mode: 0o600 })
+    return sample.path(`later-${name}`)
+  }
+  const unnamed = /was written by a later release of migrate, and this is/
+  const named = /was written by migrate 99\.0\.0, and this is/
+
+  test('facts and baselines', async () => {
+    const facts = edited('facts.json', (file) => Object.assign(file, { format: formats.facts + 1 }))
+    await expect(loadFacts(facts, sample.inventory())).rejects.toThrow(unnamed)
+    const baseline = edited('baseline.json', (file) => Object.assign(file, { format: formats.baseline + 1 }))
+    await expect(readBaseline(baseline, 'rely')).rejects.toThrow(unnamed)
+  })
+
+  test.each([{ format: formats.plan + 1 }, { newKey: true }])('a plan with %o', async (keys) => {
+    const file = edited('plan.json', ({ plan }) => Object.assign(plan, { toolVersion: '99.0.0', ...keys }))
+    await expect(readPlanFile(file)).rejects.toThrow(named)
+  })
+
+  test.each([
+    ['another format', 'killed', [{ format: formats.journal + 1 }]],
+    ['a new kind of record', 'finished', [{ format: formats.journal }, { kind: 'new' }]],
+  ])('a journal with %s', async (_what, run, records) => {
+    const file = journalIn(sample.path(run))
+    for (const record of records) {
+      const lines = readFileSync(file, 'utf8').trimEnd().split('\n')
+      const envelope = { seq: lines.length, time: '2030-01-01T00:00:00.000Z', prev: sha256(lines.at(-1) ?? '') }
+      const resumed = 'kind' in record ? {} : { kind: 'resumed', operator: 'bob', toolVersion: '99.0.0' }
+      appendFileSync(file, `${JSON.stringify({ ...envelope, ...resumed, ...record })}\n`)
+    }
+    await expect(readJournal(journalFile(file))).rejects.toThrow(named)
+  })
+})
