@@ -32,13 +32,21 @@ test('the inventory of a lab with a real Cilium names a copy of its chart', () =
   const path = join(dir, 'downloaded.tgz')
   writeFileSync(path, 'a chart')
   const capabilities = { ciliumAgent: ['NET_ADMIN', 'SYS_RESOURCE'] }
-  const written = (sysResource: boolean) => {
-    writeInventory(dir, 'lab', planNodes(1, 0), { path, version: '1.18.6', capabilities, digests }, sysResource)
+  const written = (sysResource: boolean, imported: string[] = []) => {
+    writeInventory(
+      dir,
+      'lab',
+      planNodes(1, 0),
+      { path, version: '1.18.6', capabilities, digests },
+      sysResource,
+      imported,
+    )
     return loadInventory(join(dir, 'inventory.yaml'), { checkFiles: false }).cilium
   }
   const cilium = written(true)
   expect(cilium).toMatchObject({ version: '1.18.6', chart: { sha256: sha256('a chart') } })
   expect(cilium.values).toEqual({ image: { useDigest: false }, operator: { image: { useDigest: false } } })
+  expect(written(true, [digests.agent]).values).toEqual({ operator: { image: { useDigest: false } } })
   expect(written(false).values).toMatchObject({ securityContext: { capabilities: { ciliumAgent: ['NET_ADMIN'] } } })
 })
 

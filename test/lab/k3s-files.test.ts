@@ -67,6 +67,14 @@ describe('where flags are', () => {
     expect(unitOf(s1)).not.toContain('flannel')
   })
 
+  test('SQLite: the server has no argument, as after the plain install command', () => {
+    const node = { name: 's1', role: 'server', address: '192.168.77.11' } as const
+    const settings = { node, firstServer: node.address, token: 'x', disable: [] }
+    const [unit, , config] = k3sFiles({ ...settings, datastore: 'sqlite', place: 'default' })
+    expect(unit?.content).toContain('    server \\\n\n')
+    expect(parse(config?.content ?? '')).toEqual({ 'node-ip': node.address })
+  })
+
   test('execstart: all flags there, and no config.yaml', () => {
     expect(configOf(s1, 'execstart')).toBeUndefined()
     expect(unitOf(s1, 'execstart')).toContain(

@@ -3,6 +3,7 @@ import type { KubePod } from '../../src/kube/facts.ts'
 import { policySpecSchema } from '../../src/kube/policy-spec.ts'
 import { imagesOf } from '../../src/lab/images.ts'
 import { twinOf } from '../../src/rehearsal/twin.ts'
+import { airgapImages } from '../lab/support/default-k3s/images.ts'
 import { someFacts, someNode } from '../support/some-facts.ts'
 
 const facts = () => {
@@ -103,4 +104,40 @@ COMMIT
   expect(rules).not.toContain('KUBE-')
   expect(differences).toContain('firewall rules that use ipsets are not copied (1)')
   expect(twinOf(facts(), false).scenario.files).toEqual([])
+})
+
+test('packaged components that a server disables, wherever, are disabled on the copy', () => {
+  const cluster = facts()
+  const s1 = cluster.nodes.s1
+  if (s1 === undefined) throw new Error('no s1')
+  const file = { sha256: 'a'.repeat(64), mode: 0o600, uid: 0, gid: 0 }
+  s1.unit.execStart.push('--disable=coredns,servicelb')
+  s1.k3s.files['/etc/rancher/k3s/config.yaml.d/b.yaml'] = { ...file, text: 'disable+: local-storage\n' }
+  s1.k3s.files['/etc/rancher/k3s/config.yaml.d/a.yaml'] = { ...file, text: 'disable: [traefik]\n' }
+  s1.k3s.files['/etc/rancher/k3s/config.yaml'] = { ...file, text: 'disable: [metrics-server]\n' }
+  const { disabled, differences } = twinOf(cluster, true)
+  expect(disabled).toEqual(['traefik', 'servicelb', 'local-storage'])
+  expect(differences).toContain('packaged components of K3s that the copy does not run: metrics-server')
+})
+
+test('components that the copy runs get no placeholders, and LoadBalancers stay LoadBalancers', () => {
+  const cluster = facts()
+  const inSystem = { namespace: 'kube-system', labels: {} }
+  cluster.kube.pods = [
+    pod('traefik-1', 'ReplicaSet/traefik', inSystem),
+    pod('svclb-shop-1-a', 'DaemonSet/svclb-shop-1', inSystem),
+  ]
+  const ports = [{ protocol: 'TCP', port: 80, nodePort: 30_080 }]
+  const balancer = { type: 'LoadBalancer', clusterIp: '10.43.0.9', ports, selector: { app: 'a' } }
+  cluster.kube.services = [
+    { ...balancer, namespace: 'kube-system', name: 'traefik' },
+    { ...balancer, namespace: 'shop', name: 'shop' },
+  ]
+  const copied = (images: readonly string[]) =>
+    twinOf(cluster, true, images)
+      .scenario.workload(['s1'], imagesOf('busybox:1'))
+      .objects.filter(({ kind }) => ['Deployment', 'DaemonSet', 'Service'].includes(kind))
+      .map(({ kind, metadata, spec }) => `${spec?.type ?? kind} ${metadata.name}`)
+  expect(copied(airgapImages)).toEqual(['LoadBalancer shop'])
+  expect(copied([])).toEqual(['Deployment traefik', 'DaemonSet svclb-shop-1', 'NodePort traefik', 'NodePort shop'])
 })
