@@ -2,6 +2,7 @@ import type { Facts } from '../facts/facts.ts'
 import { type Component, chooseComponents, components } from '../lab/components.ts'
 import { type PlannedNode, planNodes } from '../lab/layout.ts'
 import type { Scenario } from '../lab/scenarios/scenario.ts'
+import { type LabDatastore, serversAndDatastore } from '../lab/shape.ts'
 import { addressesOf } from './addresses.ts'
 import { firewallOf } from './firewall.ts'
 import { disabledOn, k3sFlagsOf } from './k3s-flags.ts'
@@ -11,6 +12,7 @@ import { workloadOf } from './workload.ts'
 export interface Twin {
   servers: number
   agents: number
+  datastore: LabDatastore
   iptables: 'nft' | 'legacy'
   /** Packaged components of K3s that the cluster does not run. */
   disabled: Component[]
@@ -50,7 +52,11 @@ export function twinOf(facts: Facts, real: boolean, images: readonly string[] = 
   const disabled = components.filter((component) => off.includes(component))
   const { running, lacking } = chooseComponents(images, disabled)
   const workload = workloadOf(facts.kube, addresses, running)
+  const original = datastoreOf(facts)
+  const asked = { servers: serverCount, datastore: original === 'etcd' ? original : undefined }
+  const { datastore } = serversAndDatastore(asked, real)
   const differences = [
+    ...(datastore === original ? [] : [`the cluster's datastore is ${original}, the copy's is ${datastore}`]),
     ...sizeDifference(servers.length, agents.length, nodes),
     ...listed(
       'flags of K3s that are not copied',
@@ -73,7 +79,13 @@ export function twinOf(facts: Facts, real: boolean, images: readonly string[] = 
     workload: (names, images) => workload.of(names.length, images),
   }
   const iptables = copied[0]?.netfilter.defaultBackend ?? 'nft'
-  return { servers: serverCount, agents: agentCount, iptables, disabled, scenario, differences }
+  return { servers: serverCount, agents: agentCount, datastore, iptables, disabled, scenario, differences }
+}
+
+function datastoreOf({ nodes }: Facts): LabDatastore | 'external' {
+  const all = Object.values(nodes)
+  if (all.some(({ etcd }) => etcd?.initialized)) return 'etcd'
+  return all.some(({ k3s }) => k3s.flags['datastore-endpoint']?.value) ? 'external' : 'sqlite'
 }
 
 function sizeDifference(servers: number, agents: number, nodes: readonly PlannedNode[]): string[] {

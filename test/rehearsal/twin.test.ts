@@ -141,3 +141,20 @@ test('components that the copy runs get no placeholders, and LoadBalancers stay 
   expect(copied(airgapImages)).toEqual(['LoadBalancer shop'])
   expect(copied([])).toEqual(['Deployment traefik', 'DaemonSet svclb-shop-1', 'NodePort traefik', 'NodePort shop'])
 })
+
+test('the copy has the datastore of the cluster, or says that it has another', () => {
+  const cluster = facts()
+  const s1 = cluster.nodes.s1
+  if (!s1?.etcd) throw new Error('no s1')
+  cluster.nodes = { s1 }
+  const copied = (real: boolean) => {
+    const { datastore, differences } = twinOf(cluster, real)
+    return [datastore, ...differences.filter((line) => line.includes("cluster's datastore"))]
+  }
+  expect(copied(true)).toEqual(['etcd'])
+  s1.etcd.initialized = false
+  expect(copied(true)).toEqual(['sqlite'])
+  expect(copied(false)).toEqual(['etcd', "the cluster's datastore is sqlite, the copy's is etcd"])
+  s1.k3s.flags['datastore-endpoint'] = { value: '***', from: '/etc/rancher/k3s/config.yaml' }
+  expect(copied(true)).toEqual(['sqlite', "the cluster's datastore is external, the copy's is sqlite"])
+})
