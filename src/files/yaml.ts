@@ -45,6 +45,9 @@ export function parseYamlFile(text: string, file: string, next = `Fix ${file}`):
   const composed = new Composer({ uniqueKeys: false }).compose(tokensOf(text, lines, where), true, text.length)
   const [first, ...others] = composed
   const document: Document = first ?? new Document()
+  const fence = document.errors.length === 0 ? -1 : text.search(/^```/m)
+  if (fence !== -1)
+    throw mistakes([`${where(fence)} this line is Markdown, not YAML; remove each line that begins with \`\`\``], next)
   // What follows a tab is misread, and its errors would mislead.
   const tab = document.errors.find(({ code }) => code === 'TAB_AS_INDENT')
   for (const error of tab === undefined ? document.errors : [tab]) wrong(error.pos[0], advice(error, text))

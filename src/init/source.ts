@@ -5,7 +5,7 @@ import { refuseOthers } from '../engine/own-file.ts'
 import { InputError, messageOf } from '../errors.ts'
 import { limits, refusePast } from '../files/limits.ts'
 import { readWritten } from '../files/read.ts'
-import { textOf } from '../files/text.ts'
+import { lineAt, textOf } from '../files/text.ts'
 import { parseYamlFile, shorten } from '../files/yaml.ts'
 import { isHost } from '../inventory/schema.ts'
 import { untilFirstIssue } from '../nesting.ts'
@@ -33,6 +33,12 @@ export function readSource(from: string): Source {
 function readFile(file: string): Source {
   const text = readOwn(file)
   if (!isYaml(file, text)) return checked(file, hostsOfAnsible(file, iniGroups(text, file)))
+  // Copied from a web page. To YAML, such a key and its value are one text.
+  const glued = text.search(/^ *[\w.-]+:\u00a0/m)
+  if (glued !== -1)
+    throw new InputError(`${file}:${lineAt(text, glued)} a no-break space follows the colon; use a plain one`, {
+      next: `Fix ${file}`,
+    })
   const yaml = parseYamlFile(text, file)
   const { value } = yaml
   if (isKubeconfig(value)) return { kind: 'kubeconfig', file, text }

@@ -72,6 +72,9 @@ describe.each<[string, (text: string) => string | Uint8Array]>([
 })
 
 describe('an inventory', () => {
+  test('with a fence of Markdown is told so', () => {
+    expect(() => load(`${inventory}\`\`\`\n`)).toThrow(/:12:1 this line is Markdown/)
+  })
   test('may end with ---', () => {
     expect(load(`---\n${inventory}---\n`)).toEqual(load(inventory))
   })
@@ -108,6 +111,8 @@ describe('init makes up no host and drops none', () => {
     ['a host among variables', moved('192.0.2.22', 2), /hosts:13:11 .*looks like a host/],
     ['a host beside hosts', moved('192.0.2.22', -2), /hosts:13:7 .*expected hosts, children or vars/],
     ['vars among groups', moved('vars', 2).replace('  ansible_user', '    ansible_user'), /hosts:14:5 /],
+    ['a no-break space', yaml.replace('host: ', 'host:\u00a0'), /hosts:6 a no-break space/],
+    ['a fence of Markdown', `\`\`\`yaml\n${yaml}\`\`\`\n`, /hosts:1\b/],
     ['a host twice', yaml.replace('s2:', 's1:'), /hosts:7:9 s1: this key appears twice/],
     ['a second document', `${yaml}---\nmore:\n  hosts:\n    a3:\n`, /hosts:16:1 a second YAML document/],
     ['a kubeconfig with a tab', `${kubeconfig}contexts:\n\t- name: x\n`, /hosts:6:1 .*tab/],
