@@ -1,6 +1,5 @@
-import { parse } from 'yaml'
 import { valuesWithoutSecrets } from '../facts/secrets.ts'
-import { yamlText } from '../yaml-text.ts'
+import { parseYaml, yamlText } from '../yaml-text.ts'
 import { helmChartObject } from './installers.ts'
 
 /** The release as it is installed. */
@@ -45,7 +44,7 @@ export function exportedRelease({ version, values }: Release, repo: string): Exp
           spec: {
             ...{ interval: '1h', releaseName: metadata.name },
             chart: { spec: { ...chart, sourceRef: source } },
-            values: parse(values) as unknown,
+            values: parseYaml(values) as unknown,
           },
         },
       ),

@@ -6,7 +6,7 @@ import { parsedYaml, withSecrets } from '../facts/secrets.ts'
 import { readChart } from '../kube/read.ts'
 import { parseJson } from '../nesting.ts'
 import type { World } from '../steps/world.ts'
-import { rewritten, yamlText } from '../yaml-text.ts'
+import { parseYaml, rewritten, yamlText } from '../yaml-text.ts'
 
 const backup = 'cilium-values.json'
 const texts = z.array(z.string())
@@ -33,11 +33,21 @@ export async function keepValues({ kube, backups }: Pick<World, 'kube' | 'backup
  */
 export async function realValues(world: World, values: string): Promise<string> {
   const kept = await keepValues(world)
-  const wanted = parse(withSecrets(values, [world.inventory.cilium.values, ...kept])) ?? {}
+  const real = withSecrets(values, [world.inventory.cilium.values, ...kept, ...kept.map(asFormerlyRead)])
+  const wanted = parseYaml(real) ?? {}
   const [present] = kept
   const says = (text: string) => {
     const found = parsedYaml(text)
     return found !== undefined && isDeepStrictEqual(found ?? {}, wanted)
   }
-  return kept.find(says) ?? (present === undefined ? yamlText(wanted) : rewritten(present, wanted))
+  const saidFormerly = (text: string) =>
+    parsedYaml(text) !== undefined && isDeepStrictEqual(asFormerlyRead(text), wanted)
+  const known = kept.find(says) ?? kept.find(saidFormerly)
+  return known ?? (present === undefined ? yamlText(wanted) : rewritten(present, wanted))
+}
+
+/** By YAML 1.2, as the journals of 0.1.0 have the chart's values: `yes` as a text, 0644 as 644. Their rollback must find them. */
+function asFormerlyRead(text: string): object {
+  if (parsedYaml(text) === undefined) return {}
+  return Object(parse(text, { logLevel: 'error', uniqueKeys: false, maxAliasCount: -1 }))
 }

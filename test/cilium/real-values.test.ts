@@ -25,6 +25,11 @@ test('what a plan hides in a comment from migrate, but not from helm, is not sen
   )
 })
 
+test('values mean what helm takes them to mean', async () => {
+  const sent = await realValues(worldWith({ values: 'mode: 0644\na: 1\n' }), 'mode: 0644\na: 2\nb: on\n')
+  expect(sent).toBe('mode: 0644\na: 2\nb: true\n')
+})
+
 test('a rollback sends what the chart had, as it was written', async () => {
   const chart = { values: written }
   const world = worldWith(chart)
