@@ -5,6 +5,7 @@ const packages = [
   ['ipset', '/usr/sbin/ipset|/sbin/ipset'],
   ['conntrack', '/usr/sbin/conntrack|/sbin/conntrack'],
   ['nftables', '/usr/sbin/nft|/sbin/nft'],
+  ['rust-coreutils', '/usr/bin/coreutils'],
   ['busybox', '/usr/bin/busybox|/bin/busybox'],
 ] as const
 

@@ -12,6 +12,8 @@ try() {
   shift
   if timeout 20 "$@" >/dev/null; then echo "done: $what"; else echo "failed: $what"; fi
 }
+# Copies the lines of stdin that a file lacks. BusyBox's `grep -vf` prints nothing if the file is empty.
+not_in() { awk -v file="$1" 'BEGIN { while ((getline line < file) > 0) known[line] = 1 } !($0 in known)'; }
 if [ -e holds-agent ]; then
   sh ./at-boot
   for process in /proc/[0-9]*; do
@@ -21,11 +23,11 @@ fi
 
 # The node's own links and addresses.
 list_up > up.now
-grep -vxFf up.now up | while read -r link; do
+not_in up.now < ./up | while read -r link; do
   is_there "$link" && try "set $link up" ip link set dev "$link" up
 done
 list_addresses > addresses.now
-grep -vxFf addresses.now addresses | while read -r link words; do
+not_in addresses.now < addresses | while read -r link words; do
   # shellcheck disable=SC2086 # $words are several
   try "give $link its address" ip address add $words dev "$link"
 done
@@ -35,7 +37,7 @@ done
 # network until the pod is recreated; and an agent that starts again recognises it.
 if [ -e holds-agent ]; then
   if ! grep -qx cilium_host links; then
-    for link in $(list_links | grep -vxFf links); do
+    for link in $(list_links | not_in links); do
       if is_ciliums "$link" && ! is_pods "$link" && is_there "$link"; then try "delete $link" ip link delete dev "$link"; fi
     done
     for name in ip-nft ip-legacy ip6-nft ip6-legacy; do
@@ -60,16 +62,16 @@ if [ -e holds-agent ]; then
       [ ! -s chains.now ] || try "remove Cilium's chains from $name" "$(xtables_restorer "$name")" -w 10 --noflush chains.now
     done
   fi
-  list_filters | grep -vxFf filters | while read -r link direction protocol priority handle; do
+  list_filters | not_in filters | while read -r link direction protocol priority handle; do
     is_pods "$link" && continue
     is_ciliums "$link" && grep -qx "$link" links && continue
     try "remove Cilium's filter from $link $direction" \
       tc filter delete dev "$link" "$direction" protocol "$protocol" pref "$priority" handle "$handle" bpf
   done
-  list_xdp | grep -vxFf xdp | while read -r link; do
+  list_xdp | not_in xdp | while read -r link; do
     is_ciliums "$link" || try "take the XDP program off $link" ip link set dev "$link" xdp off
   done
-  list_pins | grep -vxFf pins | while read -r pin; do
+  list_pins | not_in pins | while read -r pin; do
     device=${pin#/sys/fs/bpf/cilium/devices/}
     device=${device%/links}
     is_pods "$device" && continue
@@ -80,7 +82,7 @@ if [ -e holds-agent ]; then
     if ! list_rules "$family" | grep -q '^0:.*lookup local' && grep -q '^0:.*lookup local' "rules$family"; then
       try "put the rule for local addresses first again ($family)" ip "$family" rule add from all lookup local priority 0
     fi
-    list_rules "$family" | grep -vxFf "rules$family" |
+    list_rules "$family" | not_in "rules$family" |
       ciliums_rules | while read -r priority selector; do
         # shellcheck disable=SC2086 # $selector is several words
         try "remove the rule $priority ($family)" ip "$family" rule delete priority "$priority" $selector
@@ -97,7 +99,7 @@ while read -r name table; do
   [ "$(cat section.now)" != "$(cat section.saved)" ] || continue
   ipset=$(ipset_program)
   "$ipset" list -n > sets.now
-  awk 'NR == FNR { there[$1] = 1; next } !($2 in there)' sets.now ipsets > sets.missing
+  awk 'FILENAME == "sets.now" { there[$1] = 1; next } !($2 in there)' sets.now ipsets > sets.missing
   [ ! -s sets.missing ] || try "make $(grep -c '^create ' sets.missing) ipsets" "$ipset" restore -exist -file sets.missing
   try "put the table $table of $name back" "$(xtables_restorer "$name")" -w 10 section.saved
 done < tables
@@ -105,7 +107,7 @@ done < tables
 # Routes last: they need their links up.
 for family in -4 -6; do
   list_routes "$family" > routes.now
-  grep -vxFf routes.now "routes$family" | while read -r route; do
+  not_in routes.now < "routes$family" | while read -r route; do
     # The kernel or a daemon may have restored the route by now.
     # shellcheck disable=SC2086 # $route is several words
     ip -o "$family" route show table all | grep -qF -- "$route" || try "put back the route $route" ip "$family" route replace $route

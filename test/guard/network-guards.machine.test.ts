@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
 import { shellFile } from '../../src/shell-file.ts'
 import { runFolder, unitName } from '../../src/ssh/state-folder.ts'
+import { userlands } from '../host/userlands.ts'
 
 const tools = ['unshare', 'ip', 'tc', 'ipset', 'nft', 'iptables-nft-restore', 'iptables-legacy-restore']
 const sh = (script: string, args: readonly string[] = [], argv: readonly string[] = ['sh']) => {
@@ -88,6 +89,38 @@ ip route add 203.0.113.0/24 dev wire`,
     expect(after).toContain('default via 192.0.2.1 dev eth0')
     expect(after).toContain('203.0.113.0/24 dev wire')
     expect(after, 'nothing is held down where no agent starts').not.toContain('cilium')
+  })
+
+  test.each(userlands)('with $name, on a host that has only the iptables and ipset of K3s', ({ into }) => {
+    const bundled = '/var/lib/rancher/k3s/data/current/bin'
+    const { said, after } = fired(['agent', 'ip-nft filter'], {
+      before: `
+ipset create KUBE-SRC-A hash:ip
+iptables-nft -A INPUT -m set --match-set KUBE-SRC-A src -m mark --mark 0x8000/0x8000 -j DROP
+sbin=$(readlink -f /sbin)
+mount -t tmpfs tmpfs /var/lib
+mkdir -p ${bundled}/aux /mnt/sbin /mnt/work
+cp -L $sbin/ipset ${bundled}
+cp -L $sbin/iptables-nft* ${bundled}/aux
+mount -t overlay -o lowerdir=$sbin,upperdir=/mnt/sbin,workdir=/mnt/work none $sbin
+rm $sbin/ip*tables* $sbin/ipset
+${into('/mnt/bin')}
+hash -r`,
+      broken: `
+ip address flush dev eth0
+ip link add cilium_host type veth peer name cilium_net
+ip link set eth0 down
+ip link set lo down
+ip link set wire down
+${bundled}/aux/iptables-nft -F INPUT
+until ${bundled}/ipset destroy KUBE-SRC-A 2>/dev/null; do sleep 0.05; done`,
+      after: `ip -o address; ip -o link; ip route; ${bundled}/aux/iptables-nft -S INPUT`,
+    })
+    expect(said.filter((line) => !line.startsWith('done: '))).toEqual([])
+    expect(after).toContain('inet 192.0.2.10/24')
+    expect(after).toContain('default via 192.0.2.1 dev eth0')
+    expect(after).toContain('--match-set KUBE-SRC-A src -m mark --mark 0x8000/0x8000 -j DROP')
+    expect(after).not.toContain('cilium')
   })
 
   test('restores no virtual address that another server may have by now, but a /32 that is the only one of its link', () => {

@@ -10,7 +10,7 @@ import { type FakeSshd, fakeSshd, nodeOn, type TestNode } from './fake-sshd.ts'
  * Behaves as sudo does. With -S it reads the password byte by byte from stdin, up to three times, if one is needed. With a
  * ticket it reads nothing, unless -k is given. Every attempt is recorded.
  */
-const sudo = (need: 'password' | 'nopasswd' | 'ticket' | 'forbidden') => `#!/bin/sh
+const sudo = (need: 'password' | 'nopasswd' | 'ticket' | 'forbidden', required = 'a password') => `#!/bin/sh
 need=${need} S=0 n=0 k=0
 while [ "$1" != -- ]; do
   case $1 in -S) S=1 ;; -n) n=1 ;; -k) k=1 ;; -p) shift ;; esac
@@ -21,7 +21,7 @@ echo "sudo: unable to resolve host" >&2
 [ $need = ticket ] && { [ $k = 1 ] && need=password || need=nopasswd; }
 [ $need = forbidden ] && { echo "alice is not allowed to run sudo" >&2; exit 1; }
 if [ $need = password ]; then
-  [ $n = 1 ] && { echo "sudo: a password is required" >&2; exit 1; }
+  [ $n = 1 ] && { echo "sudo: ${required} is required" >&2; exit 1; }
   [ $S = 1 ] || exit 1
   for try in 1 2 3; do
     IFS= read -r given || { echo "sudo: no password was provided" >&2; exit 1; }
@@ -71,6 +71,12 @@ describe('becoming root', () => {
     for (let i = 0; i < 3; i++) expect(await node.run(cat)).toMatchObject({ stdout: 'payload\n', stderr: '' })
     expect(node.asked).toEqual([expect.stringMatching(/alice for n1 and every other node that asks/)])
     expect(server.seen.join('\n')).not.toContain('correct horse')
+  })
+
+  test('sudo-rs asks in other words', async () => {
+    const { node, server } = await nodeWith('password', ['correct horse'])
+    writeFileSync(join(server.folder, 'bin/sudo'), sudo('password', 'interactive authentication'))
+    expect(await node.run(cat)).toMatchObject({ stdout: 'payload\n', stderr: '' })
   })
 
   test('when sudo stops asking for the password, the command does not get it as input', async () => {
