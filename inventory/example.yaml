@@ -7,4 +7,4 @@ nodes:
   - { name: s3, role: server, address: 192.168.1.13 }
   - { name: a1, role: agent, address: 192.168.1.21 }
 cilium:
-  version: 1.18.6
+  version: 1.19.10

@@ -5,6 +5,8 @@
  * Most stand for a trap that people have fallen into: docs/facts/traps.md lists them all, and what avoids each.
  */
 
+import { imagesUsable } from '../src/cilium/images.ts'
+import { knownFaults } from '../src/cilium/known-faults.ts'
 import { mtuFits } from '../src/cilium/mtu-checks.ts'
 import { hostPorts } from '../src/cilium/pod-checks.ts'
 import { rangeLargeEnough, rangesFree } from '../src/cilium/pod-range-checks.ts'
@@ -187,9 +189,11 @@ export function preflightChecks(inventory: Inventory, { besideFlannel }: { besid
       'installer-ready',
       'Cilium can be installed',
       'Better now than in the middle of the run.',
-      ['kube', 'operator', 'k3s'],
+      ['kube', 'operator', 'k3s', 'host', 'images'],
       (facts) => [
         ...kubernetesTested(facts, inventory.cilium),
+        ...knownFaults(facts, inventory.cilium),
+        ...imagesUsable(facts, inventory.cilium),
         ...noOtherCilium(facts),
         ...installerReady(facts, install),
         ...agentsAdmitted(facts),

@@ -4,6 +4,7 @@
  */
 
 import { agentsEverywhere } from '../src/cilium/agent-checks.ts'
+import { safeWithoutKubeProxy } from '../src/cilium/known-faults.ts'
 import { releaseChangeable } from '../src/cilium/release-checks.ts'
 import { verified } from '../src/diagnosis/verification.ts'
 import type { Runbook } from '../src/engine/model.ts'
@@ -58,6 +59,7 @@ function checks(inventory: Inventory): Gate[] {
         ...releaseChangeable(facts, inventory.cilium),
         ...agentsEverywhere(facts),
         ...servicesSafe(facts),
+        ...safeWithoutKubeProxy(facts, inventory.cilium),
         ...apiWithoutServices(facts, inventory),
       ],
     ),

@@ -7,25 +7,27 @@ import { flannelRuns } from '../k3s/flannel-flags.ts'
 import { imagesPresent } from '../pods/images-present.ts'
 import { all, type Change, minutes } from '../steps/step.ts'
 import { guardedAgents } from './guarded-steps.ts'
+import { ciliumImages } from './images.ts'
 import { ciliumInstalled } from './installed.ts'
 import { plannedChart } from './installers.ts'
 import { ciliumWayBack } from './leftovers.ts'
 import { ciliumNodeConfig } from './node-config.ts'
-import {
-  type CiliumStage,
-  ciliumImages,
-  ciliumValues,
-  type PoliciesMeanwhile,
-  usesPortmap,
-  valuesText,
-} from './values.ts'
+import { safeguardKeys } from './safeguards.ts'
+import { type CiliumStage, ciliumValues, type PoliciesMeanwhile, usesPortmap, valuesText } from './values.ts'
 
 /** Cilium installed, or its values changed, for a stage of the move. */
 const ciliumAt = (inventory: Inventory, stage: CiliumStage, policies: PoliciesMeanwhile = 'open') =>
   bind(ciliumInstalled, (facts: Facts) => {
     const { version, chart, install, tunnelPort } = inventory.cilium
     const values = valuesText(ciliumValues(inventory, facts, stage, policies))
-    return { version, chart: plannedChart(chart), install, tunnelPort, values }
+    return {
+      version,
+      chart: plannedChart(chart),
+      install,
+      tunnelPort,
+      values,
+      safeguards: safeguardKeys(inventory.cilium),
+    }
   })
 
 const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial' } as const

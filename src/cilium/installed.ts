@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import type { Json } from '../engine/json.ts'
 import type { Operation, TaskContext } from '../engine/model.ts'
@@ -5,17 +6,20 @@ import type { Facts } from '../facts/facts.ts'
 import { listOf } from '../kube/read.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
-import { parseYaml } from '../yaml-text.ts'
 import { ciliumProblem, nodesOfAgents, tunnelProblem } from './health.ts'
 import { type ChartRelease, chartText, type InstalledBy, installerOf } from './installers.ts'
-import { sameValues } from './routing-values.ts'
+import { withoutSafeguards } from './safeguards.ts'
 import { isOwnKind, kindsGone, uninstallRelease } from './uninstalled.ts'
 import { waitForAgents } from './wait-for-agents.ts'
 
 interface CiliumWanted extends ChartRelease {
   install: InstalledBy
   tunnelPort: number
+  /** Keys of the values that are only safeguards. Absent in changes of an older version. */
+  safeguards?: readonly string[]
 }
+
+const meaningOf = (values: string, { safeguards = [] }: CiliumWanted) => withoutSafeguards(values, safeguards) as Json
 
 interface CiliumChange {
   before: { version: string | null; values: string } | null
@@ -33,8 +37,8 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
   reads: ['kube', 'network'],
   diff(facts, _target, wanted) {
     const now = facts.kube.cilium.chart
-    if (now && sameValues(now.values, wanted.values) && (now.version === null || now.version === wanted.version))
-      return null
+    const isSame = now && isDeepStrictEqual(meaningOf(now.values, wanted), meaningOf(wanted.values, wanted))
+    if (isSame && (now.version === null || now.version === wanted.version)) return null
     return { before: now, after: wanted, kindsBefore: facts.kube.cilium.kinds }
   },
   predict(facts, _target, change) {
@@ -52,8 +56,8 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
     }
   },
   fingerprint: (change) => ({
-    before: change.before && (parseYaml(change.before.values) as Json),
-    after: parseYaml(change.after.values) as Json,
+    before: change.before && meaningOf(change.before.values, change.after),
+    after: meaningOf(change.after.values, change.after),
     version: change.after.version,
     chart: change.after.chart,
   }),

@@ -13,7 +13,10 @@ import { readableCommand } from '../quote.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { retryFailedUpgrade, returnConfigToHelm } from './helm-conflicts.ts'
+import { letHelmJobStart } from './helm-job.ts'
+import { hasLabels } from './labels.ts'
 import { keepValues, realValues } from './real-values.ts'
+import { keptByHelm } from './safeguards.ts'
 
 /** What installs Cilium's chart: the operator's own helm, or K3s' helm controller. */
 export type InstalledBy = Inventory['cilium']['install']
@@ -87,6 +90,7 @@ export function installerOf(world: World, by: InstalledBy): ChartInstaller {
     async remove(task) {
       await keepValues(world)
       await installer.remove(task)
+      await deleteSecretsNamespace(world.kube)
     },
   }
 }
@@ -97,6 +101,13 @@ const secret = { apiVersion: 'v1', kind: 'Secret' }
 const helmChart = { apiVersion: 'helm.cattle.io/v1', kind: 'HelmChart' }
 const job = { apiVersion: 'batch/v1', kind: 'Job' }
 const jobStatus = z.object({ succeeded: z.number().nullish() }).nullish()
+
+/** helm leaves it, because it would wait for it. Kubernetes ends it once all aggregated APIs answer again. */
+async function deleteSecretsNamespace(kube: KubeApi): Promise<void> {
+  const kind = { apiVersion: 'v1', kind: 'Namespace' }
+  const found = await kube.get(kind, 'cilium-secrets')
+  if (hasLabels(found?.metadata.annotations, keptByHelm)) await kube.delete(kind, 'cilium-secrets')
+}
 
 /** Runs the operator's own helm. It reaches the API through a port on this machine's loopback. */
 function helm(world: World): ChartInstaller {
@@ -180,6 +191,7 @@ function chartObject(world: World): ChartInstaller {
         const uninstalling = await kube.get(job, 'helm-delete-cilium', namespace)
         if (!jobStatus.parse(uninstalling?.status)?.succeeded) {
           idleSinceMs = null
+          await letHelmJobStart(kube)
           return 'helm uninstalls Cilium'
         }
         idleSinceMs ??= clock.nowMs()

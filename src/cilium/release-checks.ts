@@ -5,6 +5,7 @@ import type { CiliumSettings } from '../inventory/schema.ts'
 import { about, readAgain } from '../steps/finding.ts'
 import { isInstalledByRun } from './health.ts'
 import type { InstalledBy } from './installers.ts'
+import { bestRelease, testedKubernetes, versionsOf } from './releases.ts'
 
 /** Whether the inventory's installer works, and is the one that installed Cilium: two installers would fight. */
 export function installerReady(facts: Facts, install: InstalledBy): Finding[] {
@@ -140,23 +141,12 @@ export function ciliumRemovable(facts: Facts, install: InstalledBy): Finding[] {
   ]
 }
 
-/**
- * Minor versions of Kubernetes 1 that Cilium tests each of its releases with, first and last. State of December 2026.
- * Source: Documentation/network/kubernetes/compatibility.rst of each release
- */
-const testedKubernetes: Readonly<Record<string, readonly [first: number, last: number]>> = {
-  '1.16': [27, 30],
-  '1.17': [29, 32],
-  '1.18': [30, 33],
-  '1.19': [32, 35],
-  '1.20': [33, 36],
-}
-
 /** A warning at most: Cilium relies on stable APIs, and the practice cluster shows whether this pair works. */
-export function kubernetesTested({ kube }: Facts, { version }: CiliumSettings): Finding[] {
+export function kubernetesTested(facts: Facts, { version }: CiliumSettings): Finding[] {
+  const { kube } = facts
   const here = about(`Cilium ${version} is tested with this Kubernetes`)
   const kubernetes = semver.coerce(kube.version)
-  const tested = testedKubernetes[`${semver.major(version)}.${semver.minor(version)}`]
+  const tested = testedKubernetes(version)
   const tryIt = 'try this pair first: migrate lab up --k3s like -i INVENTORY'
   const understood = agentsUnderstood(version)
   if (understood.level !== 'fine') return [understood]
@@ -165,10 +155,9 @@ export function kubernetesTested({ kube }: Facts, { version }: CiliumSettings): 
   const [first, last] = tested
   const range = `1.${first} to 1.${last}`
   if (kubernetes.minor >= first && kubernetes.minor <= last) return [here.fine(range)]
-  const fitting = Object.keys(testedKubernetes).findLast((one) => {
-    const [from, to] = testedKubernetes[one] ?? [0, 0]
-    return kubernetes.minor >= from && kubernetes.minor <= to
-  })
-  const other = fitting === undefined ? tryIt : `choose Cilium ${fitting} in the inventory, or ${tryIt}`
+  const best = bestRelease(versionsOf(facts))
+  const [from, to] = testedKubernetes(best) ?? tested
+  const fits = kubernetes.minor >= from && kubernetes.minor <= to
+  const other = fits ? `set cilium.version in the inventory to ${best}, or ${tryIt}` : tryIt
   return [here.warns(`Cilium tests this release with ${range}, and the cluster runs ${kube.version}`, other)]
 }

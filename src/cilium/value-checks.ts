@@ -96,7 +96,7 @@ export function dangersIn(
 
 const tree = z.record(z.string(), z.unknown())
 
-function valueAt(values: unknown, path: string): unknown {
+export function valueAt(values: unknown, path: string): unknown {
   return path.split('.').reduce<unknown>((value, key) => {
     const parsed = tree.safeParse(value)
     return parsed.success ? parsed.data[key] : undefined

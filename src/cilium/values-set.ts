@@ -5,6 +5,7 @@ import { readHelmRelease } from '../kube/helm-release.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { parseYaml } from '../yaml-text.ts'
+import { isHelmJobWaiting, letHelmJobStart } from './helm-job.ts'
 import { type ChartRelease, type InstalledBy, installerOf } from './installers.ts'
 import { configProblem, routingConfig, routingOf, sameRouting, sameValues } from './routing-values.ts'
 
@@ -33,7 +34,9 @@ const configMap = { apiVersion: 'v1', kind: 'ConfigMap' }
  * compared by routing only, because a HelmChartConfig can add other values.
  */
 async function releaseProblem(world: World, values: string): Promise<string | null> {
-  const { chart, daemonSet } = (await readKube(world)).cilium
+  const kube = await readKube(world)
+  if (isHelmJobWaiting(kube)) await letHelmJobStart(world.kube)
+  const { chart, daemonSet } = kube.cilium
   if (!chart || !sameValues(chart.values, values)) return 'the release has other values'
   const { strategy } = routingOf(values)
   if (daemonSet?.strategy !== strategy) return `the DaemonSet's strategy is ${daemonSet?.strategy}, not ${strategy}`

@@ -1,4 +1,3 @@
-import { z } from 'zod'
 import { InputError } from '../errors.ts'
 import type { Facts } from '../facts/facts.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
@@ -7,6 +6,7 @@ import { defaultNodePorts, kubeProxyRuns, nodePortsOf } from '../k3s/service-fla
 import { parseYaml, yamlText } from '../yaml-text.ts'
 import { admittedLabel } from './labels.ts'
 import type { ServiceValues } from './routing-values.ts'
+import { safeguards, withPortmapLink } from './safeguards.ts'
 
 /**
  * The stages of the migration, each with its own chart values.
@@ -125,7 +125,7 @@ export function ciliumValues(
   const { cilium } = inventory
   // Without kube-proxy nothing else would serve Services, whatever the inventory says.
   const replacesKubeProxy = cilium.kubeProxyReplacement || !kubeProxyRuns(facts)
-  return mergeValues(
+  const values = mergeValues(
     {
       // K3s serves the API here on every node (docs/facts/cilium.md#api-address).
       k8sServiceHost: '127.0.0.1',
@@ -162,35 +162,13 @@ export function ciliumValues(
       podAnnotations: { [stageAnnotation]: stage },
       // Until Cilium is healthy everywhere, a crash then affects few nodes, and the lifeboat last.
       ...(stage === 'enforcing' ? {} : { nodeSelector: admittedLabel }),
+      ...safeguards(facts, cilium),
     },
     cilium.values,
   )
+  // Only the last stage puts an agent on a node that joins.
+  return stage === 'enforcing' && usesPortmap(facts, inventory) ? withPortmapLink(values, cilium) : values
 }
 
 /** The values as YAML. */
 export const valuesText = (values: Values): string => yamlText(values)
-
-const imageValues = z.looseObject({
-  override: z.string().nullish(),
-  repository: z.string().nullish(),
-  suffix: z.string().nullish(),
-  tag: z.string().nullish(),
-})
-const imagesInValues = z.looseObject({
-  image: imageValues.optional(),
-  operator: z.looseObject({ image: imageValues.optional() }).optional(),
-})
-
-/**
- * Images of the agent and the operator, by tag, as containerd lists them. The inventory's values may name a registry of one's
- * own (templates/_helpers.tpl of Cilium's chart).
- */
-export function ciliumImages({ version, values }: Pick<Inventory['cilium'], 'version' | 'values'>): string[] {
-  const { image, operator } = imagesInValues.safeParse(values).data ?? {}
-  const nameOf = (own: z.infer<typeof imageValues> | undefined, repository: string, ending = '') =>
-    own?.override || `${own?.repository || repository}${ending}:${own?.tag || `v${version}`}`
-  return [
-    nameOf(image, 'quay.io/cilium/cilium'),
-    nameOf(operator?.image, 'quay.io/cilium/operator', `-generic${operator?.image?.suffix ?? ''}`),
-  ]
-}

@@ -5,6 +5,7 @@ import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { visible } from '../visible.ts'
 import { failingAgents, keepAgentLog, whereAgentLog } from './agent-logs.ts'
+import { isHelmJobWaiting, letHelmJobStart } from './helm-job.ts'
 import { settlePolicyMaps } from './policy-maps.ts'
 
 /**
@@ -22,6 +23,7 @@ export async function waitForAgents(
   const failing = failingAgents()
   await waitFor(world, task, what, async () => {
     const facts = await world.look(families)
+    if (isHelmJobWaiting(facts.kube)) await letHelmJobStart(world.kube)
     const found = problem(facts)
     const agent = found === null ? null : failing(facts)
     if (agent) throw await cannotStart(world, agent)

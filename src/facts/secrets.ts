@@ -37,7 +37,8 @@ const besideNames = ['operator', 'effect', 'values', 'value', 'name', 'path']
 /** Anything can stand there, under any name. */
 const freeTexts = /(annotations|^data|^stringData)$/i
 /** These are read by checks, and never hold a secret. */
-const ownAnnotations = /^(cni-migrate\.io\/|flannel\.alpha\.coreos\.com\/|k3s\.io\/node-args$)/
+const ownAnnotations =
+  /^(cni-migrate\.io\/|flannel\.alpha\.coreos\.com\/|k3s\.io\/node-args$|helm\.sh\/resource-policy$)/
 const harmless = /^(true|false|\d{1,5}[A-Za-z%]{0,2}|)$/
 
 /** Whether the place of a value says that it is a secret, or may be one. */

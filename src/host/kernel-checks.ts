@@ -21,8 +21,17 @@ const newestKnown = '1.19'
 
 const architectures = ['x86_64', 'aarch64', 'arm64']
 
+const needOf = (version: string) => needs.find(({ from }) => semver.gte(version, from)) ?? needs[0]
+
+/** Whether this release of Cilium runs on this kernel. false for a version that can't be compared. */
+export function isKernelEnough(kernel: string, version: string): boolean {
+  const need = needOf(version)
+  const rhelBuild = Number(/^4\.18\.0-(\d+)\..*el8/.exec(kernel)?.[1] ?? 0)
+  return semver.gte(semver.coerce(kernel) ?? '0.0.0', need.kernel) || rhelBuild >= need.rhelBuild
+}
+
 export function kernelVersion(facts: Facts, { cilium }: Inventory): Finding[] {
-  const need = needs.find(({ from }) => semver.gte(cilium.version, from)) ?? needs[0]
+  const need = needOf(cilium.version)
   const isNewer = semver.gt(cilium.version, `${newestKnown}.999`)
   const title = `the kernel is new enough for Cilium ${cilium.version}`
   return onEachNode(facts, 'kernel', title, ({ arch }, here, { host }) => {
@@ -37,8 +46,7 @@ export function kernelVersion(facts: Facts, { cilium }: Inventory): Finding[] {
         `the kernel's version "${host.kernel}" cannot be compared`,
         `make sure that it is ${need.kernel} or later`,
       )
-    const rhelBuild = Number(/^4\.18\.0-(\d+)\..*el8/.exec(host.kernel)?.[1] ?? 0)
-    if (semver.lt(running, need.kernel) && rhelBuild < need.rhelBuild)
+    if (!isKernelEnough(host.kernel, cilium.version))
       return here.blocks(
         `the kernel is ${host.kernel}. Cilium ${cilium.version} needs ${need.kernel} or later`,
         'update the kernel, or set an older cilium.version in the inventory',

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { Document, isSeq } from 'yaml'
 import type { z } from 'zod'
+import { bestRelease } from '../cilium/releases.ts'
 import type { inventorySchema } from '../inventory/schema.ts'
 import type { node as kubeNode } from '../kube/objects.ts'
 import type { Host } from './hosts.ts'
@@ -11,6 +12,8 @@ export interface ClusterNode {
   role: 'server' | 'agent'
   /** The internal one first. */
   addresses: readonly string[]
+  kubernetes?: string
+  kernel?: string
 }
 
 /** K3s puts these labels on its servers. */
@@ -24,6 +27,8 @@ export function clusterNode({ metadata, status }: z.infer<typeof kubeNode>): Clu
     name: metadata.name,
     role: serverLabels.some((label) => label in metadata.labels) ? 'server' : 'agent',
     addresses: internalFirst.map(({ address }) => address),
+    kubernetes: status.nodeInfo.kubeletVersion,
+    ...(status.nodeInfo.kernelVersion ? { kernel: status.nodeInfo.kernelVersion } : {}),
   }
 }
 
@@ -45,9 +50,6 @@ const commonOf = (all: readonly Ssh[]): Ssh =>
     ),
   )
 
-/** As in inventory/example.yaml. */
-const ciliumVersion = '1.18.6'
-
 /**
  * An inventory of these nodes. A node that no host matches is reached as the others are, at its internal address.
  * @param hosts how people reach them; others may be among them
@@ -59,6 +61,8 @@ export function draftInventory(clusterName: string, nodes: readonly ClusterNode[
   const found = serversFirst.map((node) => ({ node, host: hosts.find((host) => isNode(host, node)) }))
   const known = found.flatMap(({ host }) => (host === undefined ? [] : host.ssh))
   const common = commonOf(known.length > 0 ? known : hosts.map(({ ssh }) => ssh))
+  const kubernetes = serversFirst[0]?.kubernetes ?? null
+  const kernels = nodes.flatMap(({ kernel }) => kernel ?? [])
   return {
     cluster: { name: clusterName },
     ...(Object.keys(common).length === 0 ? {} : { ssh: common }),
@@ -69,7 +73,7 @@ export function draftInventory(clusterName: string, nodes: readonly ClusterNode[
         ...(Object.keys(own).length === 0 ? {} : { ssh: own }),
       }
     }),
-    cilium: { version: ciliumVersion },
+    cilium: { version: bestRelease({ kubernetes, kernels }) },
   }
 }
 

@@ -6,6 +6,7 @@ import { refuseOthers } from '../engine/own-file.ts'
 import { InputError, messageOf } from '../errors.ts'
 import { readWritten } from '../files/read.ts'
 import { textOf } from '../files/text.ts'
+import { imagesOfChart } from './chart-images.ts'
 import { inventoryDigests } from './digest.ts'
 import { type ExtraRule, parseInventory } from './parse.ts'
 import type { Path, Problem } from './problems.ts'
@@ -53,7 +54,9 @@ export function loadInventory(file: string, options: LoadOptions): Inventory {
 
 function packedChart(path: string): ChartSource {
   try {
-    return { path, sha256: sha256(readFileSync(path)) }
+    const packed = readFileSync(path)
+    const images = imagesOfChart(packed)
+    return { path, sha256: sha256(packed), ...(images && { images }) }
   } catch {
     return { path, sha256: null }
   }

@@ -1,6 +1,7 @@
 import ipaddr from 'ipaddr.js'
 import semver from 'semver'
 import { z } from 'zod'
+import type { ChartImages } from './chart-images.ts'
 
 const label = /^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/
 const nodeName = /^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$/
@@ -296,7 +297,7 @@ export interface InventoryNode {
  * `repo`: URL of a chart repository. `path`: absolute path of a packed chart, with its digest; null if it can't be read, as
  * when planning elsewhere from saved facts.
  */
-export type ChartSource = { repo: string } | { path: string; sha256: string | null }
+export type ChartSource = { repo: string } | { path: string; sha256: string | null; images?: ChartImages }
 
 /** Who must approve a plan before it may run. */
 export type Approvals = z.infer<typeof approvals>

@@ -74,7 +74,7 @@ export const node = z.object({
   status: z.object({
     conditions,
     addresses: list(z.object({ type: z.string(), address: z.string() })),
-    nodeInfo: z.object({ kubeletVersion: z.string() }),
+    nodeInfo: z.object({ kubeletVersion: z.string(), kernelVersion: z.string().nullish() }),
     capacity: z.object({ pods: z.string().nullish() }).nullish(),
   }),
 })

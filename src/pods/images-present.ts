@@ -9,13 +9,15 @@ interface ImagesChange {
   missing: string[]
 }
 
-/** containerd adds `docker.io/` to images of Docker Hub. */
-const shortName = (image: string) => image.replace(/^docker\.io\//, '').split('@sha256:', 1)[0] ?? ''
+/** containerd adds `docker.io/` to images of Docker Hub, and lists a digest without the tag: only the digest counts then. */
+const asListed = (image: string) => image.replace(/^docker\.io\//, '').replace(/:[^:/@]+@/, '@')
 
-const missingImages = (facts: Facts, target: string, wanted: readonly string[]): string[] => {
-  const present = new Set((facts.nodes[target]?.images ?? []).map(shortName))
-  return wanted.filter((image) => !present.has(shortName(image)))
-}
+/** @param images those of a node; null: containerd does not answer */
+export const hasImage = (images: readonly string[] | null, image: string): boolean =>
+  (images ?? []).some((one) => asListed(one) === asListed(image))
+
+const missingImages = (facts: Facts, target: string, wanted: readonly string[]): string[] =>
+  wanted.filter((image) => !hasImage(facts.nodes[target]?.images ?? null, image))
 
 /** Pulls images before they are needed, because nothing can be pulled during the outage. */
 export const imagesPresent: Operation<Facts, World, readonly string[], ImagesChange> = {
@@ -31,7 +33,8 @@ export const imagesPresent: Operation<Facts, World, readonly string[], ImagesCha
     const images = [...(node.images ?? []), ...change.missing]
     return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, images } } }
   },
-  fingerprint: (change) => change.missing,
+  // Plans of an older version name no digests. The chart has them, and its own checksum is compared.
+  fingerprint: (change) => change.missing.map((image) => image.replace(/@.*/, '')),
   render: (change) => ({
     summary: `pull ${change.missing.length} ${change.missing.length === 1 ? 'image' : 'images'}`,
     notes: change.missing,

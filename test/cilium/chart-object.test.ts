@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { installerOf } from '../../src/cilium/installers.ts'
+import { keptByHelm } from '../../src/cilium/safeguards.ts'
 import type { KubeApi, KubeObject } from '../../src/kube/api.ts'
 import type { World } from '../../src/steps/world.ts'
 import { ToyClock } from '../engine/toy/clock.ts'
@@ -14,15 +15,17 @@ test("K3s' helm controller is reminded of the HelmChart object when its Job has 
     ...{ apiVersion: 'helm.cattle.io/v1', kind: 'HelmChart', metadata: { name: 'cilium' }, spec: { bootstrap: true } },
   }
   let remindedMs: number | null = null
+  const deleted: string[] = []
   const kube: Partial<KubeApi> = {
     async get({ kind }, name) {
       if (kind === 'HelmChart') return chart
+      if (kind === 'Namespace') return { apiVersion: 'v1', kind, metadata: { name, annotations: keptByHelm } }
       expect(`${kind} ${name}`).toBe('Job helm-delete-cilium')
       const status = hasSucceeded() ? { succeeded: 1 } : {}
       return { apiVersion: 'batch/v1', kind, metadata: { name }, status }
     },
     list: async () => [],
-    delete: async () => {},
+    delete: async ({ kind }, name) => void deleted.push(`${kind} ${name}`),
     async patch() {
       if (chart === null) throw new Error('patched after it was gone')
       remindedMs = clock.nowMs() - startedMs
@@ -35,6 +38,7 @@ test("K3s' helm controller is reminded of the HelmChart object when its Job has 
     noting(new Map()),
   )
   expect(chart).toBeNull()
+  expect(deleted).toEqual(['HelmChart cilium', 'Namespace cilium-secrets'])
   expect(remindedMs).toBeGreaterThanOrEqual(20_000)
   expect(clock.nowMs() - startedMs).toBeLessThan(30_000)
 })

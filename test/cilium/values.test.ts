@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { ciliumImages, ciliumValues, usesPortmap, valuesText } from '../../src/cilium/values.ts'
+import { ciliumImages } from '../../src/cilium/images.ts'
+import { ciliumValues, usesPortmap, valuesText } from '../../src/cilium/values.ts'
 import type { Facts } from '../../src/facts/facts.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
@@ -38,5 +39,5 @@ test.each([
     ['registry.home/agent:1', 'quay.io/cilium/operator-generic:v1.18.6'],
   ],
 ])('the images that are pulled are those that the values name: %s', (_what, values, images) => {
-  expect(ciliumImages({ version: '1.18.6', values })).toEqual(images)
+  expect(ciliumImages({ ...someInventory.cilium, version: '1.18.6', values })).toEqual(images)
 })

@@ -1,0 +1,49 @@
+/** Which release of Cilium fits which cluster. State of December 2026: docs/facts/versions.md#cilium */
+import semver from 'semver'
+import type { Facts } from '../facts/facts.ts'
+import { isKernelEnough } from '../host/kernel-checks.ts'
+
+interface Series {
+  /** The newest release that is known here. */
+  newest: string
+  /** Minor versions of Kubernetes 1 that Cilium tests it with: Documentation/network/kubernetes/compatibility.rst */
+  kubernetes: readonly [first: number, last: number]
+}
+
+/** The one to take if it fits: the move was tried with it on a real K3s. */
+const preferred: Series = { newest: '1.19.10', kubernetes: [32, 35] }
+
+/** The better choice first. */
+const series: readonly Series[] = [
+  preferred,
+  { newest: '1.20.5', kubernetes: [33, 36] },
+  { newest: '1.17.18', kubernetes: [29, 32] },
+  { newest: '1.18.12', kubernetes: [30, 33] },
+  { newest: '1.16.19', kubernetes: [27, 30] },
+]
+
+/** undefined: not known here. */
+export const testedKubernetes = (version: string): Series['kubernetes'] | undefined =>
+  series.find(({ newest }) => semver.satisfies(newest, `${semver.major(version)}.${semver.minor(version)}.x`))
+    ?.kubernetes
+
+/** As the cluster reports them, such as `v1.34.10+k3s1` and `6.8.0-45-generic`. */
+export interface ClusterVersions {
+  kubernetes: string | null
+  kernels: readonly string[]
+}
+
+export const versionsOf = ({ kube, nodes }: Facts): ClusterVersions => ({
+  kubernetes: kube.version,
+  kernels: Object.values(nodes).map(({ host }) => host.kernel),
+})
+
+/** Of the releases that run on every kernel, the one that Cilium tests with this Kubernetes, or with the nearest. */
+export function bestRelease({ kubernetes, kernels }: ClusterVersions): string {
+  const minor = semver.coerce(kubernetes)?.minor
+  const distance = ({ kubernetes: [first, last] }: Series) =>
+    minor === undefined ? 0 : Math.max(first - minor, minor - last, 0)
+  const running = series.filter(({ newest }) => kernels.every((kernel) => isKernelEnough(kernel, newest)))
+  const [best = preferred] = running.toSorted((a, b) => distance(a) - distance(b))
+  return best.newest
+}
