@@ -6,6 +6,7 @@ import type { Facts } from '../facts/facts.ts'
 import { podsBehind } from '../kube/services.ts'
 import { ciliumOf, kubeRouter } from '../policies/enforcers.ts'
 import { type End, judgeOf } from '../policies/verdict.ts'
+import { outside } from '../probes/entrances.ts'
 import { type Backend, backendsOf, nodeEnd } from '../probes/pair-policies.ts'
 import { podName } from '../probes/pairs.ts'
 import type { Cause, Explain } from '../probes/ways-kept.ts'
@@ -107,24 +108,38 @@ const noReadyPod: Finder = (way, now) => {
   }
 }
 
-const policies: Finder = (way, now) => {
-  const pod = podOf(now, way.from)
-  if (way.fromNode === null) return null
-  const from: End = pod ? { kind: 'pod', pod } : nodeEnd(way.fromNode, now)
+/** Who the pod may see as the source. Our own address is not known, so one that no policy names stands for it. */
+function sourcesOfWay({ from, fromNode }: Way, now: Facts): End[] {
+  const pod = podOf(now, from)
+  if (pod) return [{ kind: 'pod', pod }]
+  if (fromNode !== null) return [nodeEnd(fromNode, now)]
+  const nodes = Object.values(now.nodes)
+  return from === outside
+    ? [{ kind: 'address', address: '192.0.2.1' }, ...nodes.map(({ name }) => nodeEnd(name, now, ''))]
+    : nodes.flatMap(({ name, unit }) => (unit.role === 'server' ? [nodeEnd(name, now)] : []))
+}
+
+const policies: Finder = (way, now, before) => {
+  const sources = sourcesOfWay(way, now)
   const toNode = way.kind === 'pod-to-node' ? nodeAt(now, way.address) : undefined
   const backends = toNode === undefined ? backendsOfWay(way, now) : [{ end: nodeEnd(toNode, now), port: way.port }]
   const judge = judgeOf(now.kube, now.kube.cilium.config === null ? kubeRouter : ciliumOf(now))
-  const verdicts = backends.map(({ end, port }) => judge.verdict({ from, to: end, port, protocol: 'TCP' }))
-  if (backends.length === 0 || verdicts.some(({ allowed }) => allowed !== false)) return null
+  const verdicts = sources.flatMap((from) =>
+    backends.map(({ end, port }) => judge.verdict({ from, to: end, port, protocol: 'TCP' })),
+  )
+  if (verdicts.length === 0 || verdicts.some(({ allowed }) => allowed !== false)) return null
   const selecting = [
-    ...(pod ? judge.selecting(pod, 'Egress') : []),
+    ...sources.flatMap((end) => (end.kind === 'pod' ? judge.selecting(end.pod, 'Egress') : [])),
     ...backends.flatMap(({ end }) => (end.kind === 'pod' ? judge.selecting(end.pod, 'Ingress') : [])),
   ]
+  const names = [...new Set(selecting.map(podName))].sort()
+  // Policies may forbid what only we try, and owners may close their applications. Clients and the API server need the rest.
+  const isNew = !before.kube.policies.some((one) => names.includes(podName(one)))
+  const isHarmless = way.kind !== 'aggregated-api' && way.kind !== 'webhook' && (way.from !== outside || isNew)
   return {
-    says: `NetworkPolicies forbid it: ${firstFew([...new Set(selecting.map(podName))].sort())}`,
+    says: `NetworkPolicies forbid it: ${firstFew(names)}`,
     fix: 'if an application needs these connections, allow them. To see what changed under Cilium: migrate policies',
-    // Policies may forbid what only we try. The API server needs its connections.
-    isHarmless: way.kind !== 'aggregated-api' && way.kind !== 'webhook',
+    isHarmless,
   }
 }
 

@@ -28,7 +28,7 @@ export const startProbing: Change = {
   operation: bind(measuring, () => ({ running: true })),
   targets: () => [CLUSTER],
   order: 'serial',
-  risk: 'a few new connections a second between pods',
+  risk: 'a few new connections a second to pods, host ports and kubelets',
   timeoutMs: minutes(1),
   skippable: 'nothing depends on it, but the outage is then not measured',
 }

@@ -81,7 +81,9 @@ function isWithdrawn({ kind, what, address, port }: Way, { kube }: Facts): boole
 function lostFindings(lost: readonly Way[], explain: Explain): Finding[] {
   const explained = lost.map((way) => ({ way, cause: explain(way) }))
   // One cause is one finding, whatever it cuts off.
-  return [...Map.groupBy(explained, ({ way, cause }) => cause?.says ?? way.kind).values()].flatMap((group) =>
+  return [
+    ...Map.groupBy(explained, ({ way, cause }) => (cause ? `${cause.says} ${cause.isHarmless}` : way.kind)).values(),
+  ].flatMap((group) =>
     group.slice(0, 1).map(({ way, cause }) => {
       const ways = group.map((one) => one.way)
       const here = about([...new Set(ways.map(({ kind }) => subjects[kind].title))].join(', '))

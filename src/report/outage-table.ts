@@ -27,7 +27,7 @@ export function outageTable(outages: readonly StepOutage[], width: number, maxPa
     ])
   })
   if (rows.length === 0) return []
-  return table([['step', 'announced', 'expected', 'lasted', 'between pods', 'pair'], ...rows], width)
+  return table([['step', 'announced', 'expected', 'lasted', 'connections', 'pair'], ...rows], width)
 }
 
 function lastedCells({ lasted, expectedMs }: StepOutage): string[] {

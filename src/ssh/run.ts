@@ -89,7 +89,7 @@ export function describeCommand(command: Pick<Command, 'argv' | 'stdin'>): strin
     const name = /^# (.+)\n/.exec(String(command.stdin).slice(0, 100))?.[1] ?? 'script'
     return maskKnownPatterns(`[${name}] ${readableCommand(rest)}`.trimEnd())
   }
-  if (shell === 'sh' && option === '-c' && text?.includes('\n'))
+  if ((shell === 'sh' || shell === 'bash') && option === '-c' && text?.includes('\n'))
     return maskKnownPatterns(`[${rest[0] ?? 'script'}] ${readableCommand(rest.slice(1))}`.trimEnd())
   return maskKnownPatterns(readableCommand(command.argv))
 }

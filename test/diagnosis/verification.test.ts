@@ -152,6 +152,21 @@ describe('the cause', () => {
   })
 })
 
+test('a policy that shuts out clients blocks, unless it is new', () => {
+  const spec = policySpecSchema.parse({ podSelector: {}, policyTypes: ['Ingress'] })
+  const closed = changed(({ kube }) => kube.policies.push({ namespace: 'kube-system', name: 'closed', spec }))
+  const reached = (facts: Facts, outcome: 'open' | 'timeout'): Facts => ({
+    ...facts,
+    entrances: [{ what: 'NodePort of kube-system/traefik', address: '192.168.77.11', port: 30080, outcome }],
+  })
+  const found = [closed, before].flatMap((was) => notFine(reached(was, 'open'), reached(closed, 'timeout')))
+  const detail = expect.stringContaining('NetworkPolicies forbid it: kube-system/closed')
+  expect(found.filter(({ title }) => title === 'NodePorts answer')).toMatchObject([
+    { level: 'blocks', detail },
+    { level: 'warns', detail },
+  ])
+})
+
 describe('the last gate', () => {
   const gate = (was: Facts, now: Facts) => verified(someInventory, 'blocks').check(now, { before: was }, {})
   const tried = (facts: Facts): Facts => ({ ...facts, reachability: [] })

@@ -22,6 +22,7 @@ export function clusterFacts(pods: readonly PodSpec[], options: { policies?: str
       {
         name,
         address: '192.0.2.1',
+        unit: { role: 'agent' },
         sandboxes: pods.flatMap((pod, index) =>
           pod.node === name
             ? [
@@ -43,6 +44,7 @@ export function clusterFacts(pods: readonly PodSpec[], options: { policies?: str
   )
   const kube = {
     reachable: true,
+    nodes: [],
     pods: pods.map((pod, index) => ({
       ...pod,
       uid: `u${index}`,

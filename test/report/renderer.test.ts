@@ -137,7 +137,7 @@ test('the outage table: expected and measured outages, the longest pairs, what w
       2,
     ),
   ).toEqual([
-    'step           announced      expected  lasted                                            between pods                      pair',
+    'step           announced      expected  lasted                                            connections                       pair',
     'stop-servers   control plane  40 s      21 s                                              not measured',
     '                                        50 s (longer than expected), during the rollback',
     'recreate-pods  pod to pod     6 s                                                         7 s (longer than expected)        a/p6 -> b/q',

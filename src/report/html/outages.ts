@@ -22,7 +22,7 @@ ${steps.length === 0 ? html`<p>No step announced an interruption, and none was m
 ${
   data.pairs.length === 0
     ? notMeasured(
-        'Interruptions between pods were not measured.',
+        'Interruptions of connections were not measured.',
         'The step “measure” was skipped, or its results are missing in the folder of the run.',
       )
     : [podTable(data), pairFigure(data)]

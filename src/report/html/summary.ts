@@ -76,7 +76,7 @@ function controlPlane({ plan, journal, pairs, beforehand }: ReportData): KeyFigu
 }
 
 function longestOutage({ pairs, beforehand }: ReportData): KeyFigure {
-  const name = 'Longest interruption between pods'
+  const name = 'Longest interruption of a connection'
   if (pairs.length === 0) return missing(name, 'not measured')
   const { interrupted, working, longestMs, notBack } = summarize(pairs)
   const back = notBack.length === 0 ? 'All work again' : `${notBack.length} still fail`

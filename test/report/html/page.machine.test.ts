@@ -43,7 +43,7 @@ test('the key figures of a recorded run', () => {
   expect(textOf(recordedRun, '.key')).toMatch(/Took 1 min 35 s 37 steps, 58 changes done\. Paused for 3\.8 s more/)
   expect(textOf(recordedRun, '.key')).toMatch(/Kubernetes API down 4\.4 s Announced: at most 1 min/)
   expect(textOf(recordedRun, '.key')).toMatch(
-    /Longest interruption between pods 5\.5 s 16 of 18 pairs were interrupted\. All work again/,
+    /Longest interruption of a connection 5\.5 s 16 of 18 pairs were interrupted\. All work again/,
   )
   expect(textOf(recordedRun, '.key')).toMatch(/Pairs that still connect 33 of 33 0 lost, 0 new, of 60 tried/)
   expect(textOf(recordedRun, '#story figcaption')).toMatch(
