@@ -1,14 +1,38 @@
 #!/usr/bin/env node
 // JavaScript: for a first file in TypeScript, Node.js loads its compiler at each start, which takes 60 ms.
-import { enableCompileCache } from 'node:module'
+// Node.js 12 must be able to read this file, to say that it is too old: no `?.`, no `??`, no top-level await, no new named import.
+import { existsSync } from 'node:fs'
+import nodeModule from 'node:module'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 
-// Saves half of the time to start. It has code, so nobody else may write there: not in /tmp, the default, and for root not in
-// the home of the user who called sudo.
-const home = process.getuid?.() === 0 ? '/root' : homedir()
-enableCompileCache(process.env.NODE_COMPILE_CACHE ?? join(home, '.cache', 'cni-migrate'))
+// The package is compiled for the `engines` of package.json. A clone runs its source, which needs more.
+const isClone = existsSync(new URL('start.ts', import.meta.url))
+const [neededMajor, neededMinor] = isClone ? [24, 0] : [22, 19]
+const [major = 0, minor = 0] = process.versions.node.split('.').map(Number)
 
-// Loaded now, so that the cache is used for it.
-const { start } = await import('./start.ts')
-await start(process.argv.slice(2))
+if (major < neededMajor || (major === neededMajor && minor < neededMinor)) {
+  const next = isClone
+    ? 'npm ci installs it. Then: npm run -s migrate -- --help'
+    : 'Install a newer one from https://nodejs.org/en/download, and put it first on your PATH'
+  process.stderr.write(
+    `error: migrate needs Node.js ${neededMajor}.${neededMinor} or later, and ${process.execPath} is ${process.versions.node}\n  next: ${next}\n`,
+  )
+  process.exitCode = 2
+} else {
+  // Saves half of the time to start. It has code, so nobody else may write there: not in /tmp, the default, and for root not in
+  // the home of the user who called sudo.
+  const { getuid = () => -1 } = process
+  const home = getuid() === 0 ? '/root' : homedir()
+  nodeModule.enableCompileCache(process.env.NODE_COMPILE_CACHE || join(home, '.cache', 'cni-migrate'))
+
+  // Loaded now, so that the cache is used for it. Until it has ended, the exit code is that of Node's own unsettled await.
+  let hasEnded = false
+  process.on('exit', (code) => {
+    if (!hasEnded && code === 0) process.exitCode = 13
+  })
+  void import('./start.ts').then(async ({ start }) => {
+    await start(process.argv.slice(2))
+    hasEnded = true
+  })
+}
