@@ -1,6 +1,6 @@
 import { basename } from 'node:path'
 
-/** Installed, the program is `cni-migrate`: other programs are called migrate too. In a clone it is `npm run migrate`. */
+/** Installed, the program is `migrate` and `cni-migrate`, for machines where another program has the short name. */
 export const calledAs = basename(process.argv[1] ?? '').startsWith('cni-migrate') ? 'cni-migrate' : 'migrate'
 
 const commands =

@@ -6,6 +6,7 @@ import type { Facts } from '../facts/facts.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { rehearsedLine } from '../rehearsal/page.ts'
 import { changedSince, outlineOf as outlineOfNow, rehearsalOf } from '../rehearsal/rehearsal.ts'
+import { withFindingIds } from '../report/finding-ids.ts'
 import { comparisonText, outlineOf } from '../report/plan-comparison.ts'
 import { planMarkdown } from '../report/plan-markdown.ts'
 import { isBlocked, mayChange } from '../report/plan-summary.ts'
@@ -84,7 +85,7 @@ function show(plan: Plan, flags: PlanFlags, { json, terminal }: CommonOptions): 
 }
 
 function print(plan: Plan, format: Format, { diff, verbose }: PlanFlags, terminal: Terminal): string {
-  if (format === 'json') return printedJson(plan, 2)
+  if (format === 'json') return printedJson(withFindingIds(plan), 2)
   if (format === 'markdown') return planMarkdown(plan)
   if (diff !== undefined) {
     const maxDiffLines = process.stdout.isTTY ? screenDiffLines : Number.POSITIVE_INFINITY

@@ -10,6 +10,7 @@ import { openBaselines, readBaseline } from '../probes/baselines.ts'
 import { comparePeriods, isWorse } from '../probes/compare-periods.ts'
 import type { Evidence } from '../probes/evidence.ts'
 import { compareEvidence } from '../report/evidence-counts.ts'
+import { withFindingIds } from '../report/finding-ids.ts'
 import type { Verified } from '../report/json-reports.ts'
 import { verifyText } from '../report/verify-text.ts'
 import { about } from '../steps/finding.ts'
@@ -34,7 +35,7 @@ export async function verify(flags: Flags, self: Command): Promise<void> {
     ? await againstBaseline(inventory, options, flags, baseline)
     : await againstRun(inventory, options)
   const { json, terminal } = options
-  process.stdout.write(json ? printedJson(verified) : `${verifyText(verified, terminal).join('\n')}\n`)
+  process.stdout.write(json ? printedJson(withFindingIds(verified)) : `${verifyText(verified, terminal).join('\n')}\n`)
   process.exitCode = exitCodeOf(verified)
 }
 

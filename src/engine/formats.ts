@@ -4,7 +4,7 @@ import { InputError } from '../errors.ts'
 import { toolVersion } from '../version.ts'
 
 /** The format in which this release writes each kind of file. It reads these and all before them. */
-export const formats = { facts: 1, baseline: 1, plan: 1, journal: 2 } as const
+export const formats = { inventory: 1, facts: 1, baseline: 1, plan: 1, journal: 2 } as const
 
 const compare = (release: unknown): number =>
   typeof release === 'string' && semver.valid(release) !== null ? semver.compare(release, toolVersion()) : 0

@@ -1,5 +1,6 @@
 import ipaddr from 'ipaddr.js'
 import { z } from 'zod'
+import { refuseLaterFormat } from '../engine/formats.ts'
 import { limits, refusePast } from '../files/limits.ts'
 import { textOf } from '../files/text.ts'
 import { mistakes, parseYamlFile } from '../files/yaml.ts'
@@ -21,6 +22,7 @@ export function parseInventory(bytes: Uint8Array, file: string, extra: ExtraRule
   const next = `Fix ${file}. docs/inventory.md explains every key`
   const { value, helmValue, document, lines } = parseYamlFile(textOf(bytes, file), file, next)
   if (value === null) throw mistakes([`${file}:1:1 the file is empty; expected an inventory`], next)
+  refuseLaterFormat('inventory', file, value)
   const { nodes } = Object(value)
   if (Array.isArray(nodes)) refusePast(limits.hosts, nodes.length, file)
 

@@ -203,6 +203,7 @@ const approvals = z.strictObject({
 
 /** The inventory as its file holds it. Paths are relative to the file; `~` is the operator's home. */
 export const inventorySchema = z.strictObject({
+  format: z.literal(1).optional().describe('Version of the format of this file. Default: 1.'),
   cluster: z
     .strictObject({
       name: z

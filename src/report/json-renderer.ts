@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import type { EngineEvent } from '../engine/operator.ts'
-import { findingSchema } from '../engine/records.ts'
 import { printedJson } from '../visible.ts'
+import { printedFindingSchema, withFindingIds } from './finding-ids.ts'
 import type { Now, Renderer } from './renderer.ts'
 
 const stepId = z.string()
@@ -42,8 +42,8 @@ const bodies = {
     ...task,
     moved: z.array(z.strictObject({ path: z.string(), before: z.json().optional(), now: z.json().optional() })),
   },
-  'gate-waiting': { stepId, remainingMs: milliseconds, findings: z.array(findingSchema) },
-  'gate-passed': { stepId, findings: z.array(findingSchema) },
+  'gate-waiting': { stepId, remainingMs: milliseconds, findings: z.array(printedFindingSchema) },
+  'gate-passed': { stepId, findings: z.array(printedFindingSchema) },
   recorded: { stepId, name: z.string(), file: z.string() },
   checkpoint: { stepId },
   'rollback-started': {
@@ -83,6 +83,9 @@ function lean(event: EngineEvent): object {
     case 'step-asked':
     case 'step-started':
       return { kind: event.kind, stepId: event.step.stepId }
+    case 'gate-waiting':
+    case 'gate-passed':
+      return withFindingIds(event)
     default:
       return event
   }

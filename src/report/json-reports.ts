@@ -3,11 +3,11 @@ import { attemptClasses } from '../collect/reachability.ts'
 import type { Diagnoses } from '../diagnosis/diagnose.ts'
 import { diagnosisSchema } from '../diagnosis/diagnosis.ts'
 import { type Finding, isBlocking } from '../engine/model.ts'
-import { findingSchema } from '../engine/records.ts'
 import { pairVerdicts } from '../probes/compare-pairs.ts'
 import type { Evidence } from '../probes/evidence.ts'
 import { evidenceSchema, pairSorts } from '../probes/evidence.ts'
 import { printedJson } from '../visible.ts'
+import { printedFindingSchema, withFindingIds } from './finding-ids.ts'
 
 /**
  * What `migrate baseline --json` prints, on one line. The file has the content of `evidence`. See schema/baseline.json.
@@ -55,13 +55,14 @@ export const preflightSchema = z
       .boolean()
       .describe('Whether a run would be refused, because a finding blocks or is unknown and may block.'),
     findings: z
-      .array(findingSchema)
+      .array(printedFindingSchema)
       .describe('In the order of the checks. An unknown finding with atWorst "warns" does not block a run.'),
   })
   .describe('Pre-flight of migrate')
 
 export function preflightJson(cluster: string, findings: readonly Finding[]): z.infer<typeof preflightSchema> {
-  return { kind: 'preflight', format: 1, cluster, blocked: findings.some(isBlocking), findings: [...findings] }
+  const blocked = findings.some(isBlocking)
+  return { kind: 'preflight', format: 1, cluster, blocked, ...withFindingIds({ findings }) }
 }
 
 const milliseconds = z.number()
@@ -143,7 +144,7 @@ export const verifiedSchema = z.object({
   ]),
   /** When the pairs were watched now, and the file with the result. null: each pair was tried once. */
   watched: z.object({ fromMs: milliseconds, untilMs: milliseconds, file: z.string() }).nullable(),
-  findings: z.array(findingSchema),
+  findings: z.array(printedFindingSchema),
   evidence: z.object({
     before: countsSchema,
     now: countsSchema,
@@ -160,4 +161,5 @@ export const verifiedSchema = z.object({
     })
     .nullable(),
 })
-export type Verified = z.infer<typeof verifiedSchema>
+/** Findings get their ids when they are printed. */
+export type Verified = Omit<z.infer<typeof verifiedSchema>, 'findings'> & { findings: Finding[] }

@@ -9,6 +9,7 @@ import { program } from '../../src/cli/program.ts'
 import { planSchema } from '../../src/engine/plan-file.ts'
 import { exitCodes, InputError } from '../../src/errors.ts'
 import { inventorySchema } from '../../src/inventory/schema.ts'
+import { titlesById } from '../../src/report/finding-ids.ts'
 import { eventKinds, eventLineSchema } from '../../src/report/json-renderer.ts'
 import { jsonSchemas } from '../../src/report/write-json-schemas.ts'
 import { unpack } from '../stored/samples.ts'
@@ -109,6 +110,7 @@ export async function parts(): Promise<string[]> {
     ),
     ...keysOf(planSchema).map((key) => `json plan ${key}`),
     ...eventKinds.flatMap((kind) => keysOf(eventLineSchema(kind)).map((key) => `json ${kind} ${key}`)),
+    ...Object.entries(titlesById).flatMap(([id, titles]) => titles.map((title) => `finding ${id} ${title}`)),
     ...shortAnswers(),
     ...(await printedParts()),
   ]

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { comparePeriods } from '../../src/probes/compare-periods.ts'
+import { withFindingIds } from '../../src/report/finding-ids.ts'
 import { type Verified, verifiedSchema } from '../../src/report/json-reports.ts'
 import { verifyTable, verifyText } from '../../src/report/verify-text.ts'
 import { someEvidence, someSeries } from '../probes/some-evidence.ts'
@@ -65,7 +66,7 @@ test('names of pods cannot control the terminal, and lines fit its width', () =>
 })
 
 test('--json is what its schema says', () => {
-  const one = verified([['edge/cli>shop/web', ok]])
+  const one = withFindingIds(verified([['edge/cli>shop/web', ok]]))
   expect(verifiedSchema.parse(JSON.parse(JSON.stringify(one)))).toEqual(JSON.parse(JSON.stringify(one)))
 })
 

@@ -5,6 +5,7 @@ import { formats } from '../../src/engine/formats.ts'
 import { journalFile, readJournal } from '../../src/engine/journal.ts'
 import { sha256 } from '../../src/engine/json.ts'
 import { readPlanFile } from '../../src/engine/plan-file.ts'
+import { loadInventory } from '../../src/inventory/load.ts'
 import { readBaseline } from '../../src/probes/baselines.ts'
 import { releases, unpack } from './samples.ts'
 
@@ -76,6 +77,15 @@ describe('a file of a later release asks for an update, and is not blamed', () =
   }
   const unnamed = /was written by a later release of migrate, and this is/
   const named = /was written by migrate 99\.0\.0, and this is/
+
+  test('an inventory', async () => {
+    appendFileSync(sample.path('inventory.yaml'), 'format: 1\n')
+    const file = sample.path('later.yaml')
+    const text = readFileSync(sample.path('inventory.yaml'), 'utf8')
+    writeFileSync(file, text.replace('format: 1', `format: ${formats.inventory + 1}`), { mode: 0o600 })
+    expect(sample.inventory().cluster.name).toBe('rely')
+    expect(() => loadInventory(file, { checkFiles: false })).toThrow(unnamed)
+  })
 
   test('facts and baselines', async () => {
     const facts = edited('facts.json', (file) => Object.assign(file, { format: formats.facts + 1 }))
