@@ -1,8 +1,9 @@
 /** Why a way into or out of the cluster is lost. A cause is named only if the facts show it. */
-import semver from 'semver'
+import { whyNodesCutOff } from '../cilium/known-faults.ts'
 import type { Way } from '../collect/reachability.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
+import type { CiliumSettings } from '../inventory/schema.ts'
 import { podsBehind } from '../kube/services.ts'
 import { ciliumOf, kubeRouter } from '../policies/enforcers.ts'
 import { type End, judgeOf } from '../policies/verdict.ts'
@@ -18,27 +19,18 @@ type Finder = (way: Way, now: Facts, before: Facts) => Cause | null
 const podOf = ({ kube }: Facts, name: string) => kube.pods.find((pod) => podName(pod) === name)
 const nodeAt = ({ kube }: Facts, address: string | null) => kube.nodes.find((node) => node.internalIp === address)?.name
 
-/** Cilium drops what pods send to such an address, and so their answers to that node too. */
-const addressTakenByService: Finder = ({ kind, from, fromNode, address, port }, now) => {
-  const { chart, config } = now.kube.cilium
-  const version = semver.valid(chart?.version ?? null)
-  if (version === null || !semver.satisfies(version, '>=1.19.0 <1.19.5')) return null
-  if (config?.['default-lb-service-ipam'] === 'none') return null
+/**
+ * Whether a pod sends to a node whose address a load balancer has, at a port that is not the load balancer's. A pod
+ * behind a host port does so when it answers that node.
+ */
+function isAtTakenAddress({ kind, from, fromNode, address, port }: Way, now: Facts): boolean {
   const isAnswer = kind === 'host-port' && from.startsWith('node:')
-  if (!isAnswer && !from.includes('/')) return null
-  const dropped = (at: string) => (isAnswer ? nodeAt(now, at) === fromNode : at === address && nodeAt(now, at))
-  const services = now.kube.services.filter(
-    ({ type, addresses }) => type === 'LoadBalancer' && addresses?.some(dropped),
+  const node = isAnswer ? fromNode : podOf(now, from) && nodeAt(now, address)
+  if (!node) return false
+  const taking = now.kube.services.filter(
+    ({ type, addresses }) => type === 'LoadBalancer' && addresses?.some((one) => nodeAt(now, one) === node),
   )
-  const isServed = !isAnswer && services.some(({ ports }) => ports.some((one) => one.port === port))
-  if (services.length === 0 || isServed) return null
-  const named = now.kube.services.filter(
-    (one) => one.type === 'LoadBalancer' && one.addresses?.some((at) => nodeAt(now, at)),
-  )
-  return {
-    says: `Cilium ${version} drops what pods send to the other ports of a load balancer's address, and ${firstFew(named.map(podName), 3)} has the addresses of nodes (cilium#44430)`,
-    fix: 'take Cilium 1.19.5 or later: migrate rollback, set cilium.version in the inventory, and run again. To see the fault: kubectl -n kube-system exec ds/cilium -- cilium-dbg bpf lb list | grep non-routable',
-  }
+  return taking.length > 0 && (isAnswer || !taking.some(({ ports }) => ports.some((one) => one.port === port)))
 }
 
 /** ServiceLB's addresses are host ports too. */
@@ -143,10 +135,11 @@ const policies: Finder = (way, now, before) => {
   }
 }
 
-/** A fault that blocks comes before a policy that would only warn. */
-const finders = [addressTakenByService, staleRules, firewall, noReadyPod, policies]
-
-export const causesIn =
-  (before: Facts, now: Facts): Explain =>
-  (way) =>
-    finders.reduce<Cause | null>((found, finder) => found ?? finder(way, now, before), null)
+/** A cause that blocks comes before a policy, which may only warn. */
+export function causesIn(cilium: CiliumSettings, before: Facts, now: Facts): Explain {
+  const fault = whyNodesCutOff(now, cilium)
+  const knownFault: Finder = (way) =>
+    fault && isAtTakenAddress(way, now) ? { says: fault.detail, fix: fault.fix } : null
+  const finders = [knownFault, staleRules, firewall, noReadyPod, policies]
+  return (way) => finders.reduce<Cause | null>((found, finder) => found ?? finder(way, now, before), null)
+}

@@ -41,7 +41,7 @@ function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, w
   const asked = watched
     ? watched.filter(({ sort, attempts }) => sort === 'dns' && attempts.some(([, , outcome]) => outcome === 'ok'))
     : (before.reachability ?? []).filter(({ to, outcome }) => to.startsWith('dns:') && outcome === 'ok')
-  const causeOf = causesIn(before, now)
+  const causeOf = causesIn(cilium, before, now)
   return [
     ...listed,
     ...policiesEnforced(probed.policies, probed.otherPolicies, ifOpened),
@@ -64,7 +64,7 @@ export function verification(inventory: Inventory, before: Facts, now: Facts, op
   if (!now.kube.reachable)
     return [about('the Kubernetes API answers').unknown(`${now.kube.error}`, "read K3s' log: journalctl -u k3s")]
   return [
-    ...waysKept(before, now, causesIn(before, now)),
+    ...waysKept(before, now, causesIn(inventory.cilium, before, now)),
     ...(options.watched ? [] : connectivityKept(before, now, options.ifOpened)),
     ...stateOf(inventory, before, now, options),
   ]

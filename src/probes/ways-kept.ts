@@ -86,7 +86,7 @@ function lostFindings(lost: readonly Way[], explain: Explain): Finding[] {
   ].flatMap((group) =>
     group.slice(0, 1).map(({ way, cause }) => {
       const ways = group.map((one) => one.way)
-      const here = about([...new Set(ways.map(({ kind }) => subjects[kind].title))].join(', '))
+      const here = about(subjects[way.kind].title)
       const detail = `${ways.length} worked before and ${ways.length === 1 ? 'does' : 'do'} not now: ${listed(ways)}`
       if (cause === null)
         return here.blocks(`${detail}. The cause is not known`, `${subjects[way.kind].look}. Or: migrate rollback`)

@@ -21,7 +21,6 @@ function changed(change: (facts: Facts) => void, fails?: (way: Way) => boolean):
 const withCilium =
   (version: string, values = '') =>
   (facts: Facts) => {
-    if (values !== '') facts.kube.cilium.config = { 'default-lb-service-ipam': 'none' }
     facts.kube.cilium.chart = { by: 'helm-chart-object', version, values }
   }
 
@@ -100,8 +99,8 @@ describe('the cause', () => {
     expect(notFine(before, changed(withCilium('1.19.4'), cutOff))).toMatchObject([
       {
         level: 'blocks',
-        title: 'pods reach the nodes, host ports answer',
-        detail: expect.stringMatching(/cilium#44430.*kube-system\/traefik/),
+        title: 'pods reach the nodes',
+        detail: expect.stringMatching(/cilium#44430.*kube-system\/traefik.*host port of/),
       },
     ])
   })
