@@ -1,7 +1,7 @@
 # shellcheck shell=sh
 # Facts "k3s": version, files, and settings of containerd. Secrets are masked before anything is sent.
 # Runs after facts/prelude.sh. Changes nothing.
-# shellcheck disable=SC2154 # find-k3s.sh sets k3s_unit, k3s_other, k3s_program, k3s_config and k3s_data
+# shellcheck disable=SC2154 # find-k3s.sh sets k3s_unit, k3s_other, k3s_program, k3s_config and k3s_data; path.sh sets bundled
 
 masked_files() {
   for path in "$@"; do
@@ -48,7 +48,7 @@ if [ -n "$k3s_unit" ]; then
   # shellcheck disable=SC2086
   emit k3s.readonly read_only $k3s_files "$k3s_config.d"
   emit k3s.config printf %s "$k3s_config"
-  if has k3s; then k3s_program=k3s; else emit k3s.program printf %s "$k3s_program"; fi
+  if has k3s && [ "$(command -v k3s)" != "$bundled/k3s" ]; then k3s_program=k3s; else emit k3s.program printf %s "$k3s_program"; fi
   emit k3s.version timeout 20 "$k3s_program" --version
   # Only this section: another may have a registry's password.
   emit k3s.cni awk '/^[ \t]*\[/ { on = /cni\]/ } on' "$k3s_data/agent/etc/containerd/config.toml"
