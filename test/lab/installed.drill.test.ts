@@ -1,4 +1,4 @@
-/** The two ways in which npm installs the last commit, each outside the clone, against a practice cluster. */
+/** The two ways in which npm installs, each outside the clone, against a practice cluster. A git address gives the last commit. */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
@@ -39,7 +39,7 @@ const ways: Record<string, (dir: string) => Promise<string>> = {
     return join(dir, 'node_modules/.bin')
   },
   async pack(dir) {
-    await npm(dir, 'pack', `git+file://${root}`)
+    await npm(root, 'pack', '--pack-destination', dir)
     await npm(dir, 'install', '--global', '--prefix', dir, `./${readdirSync(dir)[0]}`)
     return join(dir, 'bin')
   },
