@@ -17,7 +17,7 @@ length=$1 spent=$2 since=$3
 now
 begin=$at
 echo "begin $at"
-command -v awk >/dev/null || { echo 'awk is missing' >&2; exit 3; }
+[ -x "$(command -v awk)" ] || { echo 'awk is missing' >&2; exit 3; }
 # Pipes to itself. 9: to wait, and to read what `times` prints, without starting a program. 8: for error messages.
 exec 8<> <(:) 9<> <(:)
 

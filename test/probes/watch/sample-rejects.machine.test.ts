@@ -139,8 +139,8 @@ look`,
 })
 
 test.skipIf(reason !== undefined)('it reports missing programs', () => {
-  const script = `PATH=/nowhere; /bin/bash -c "$SAMPLER" reject-sampler 1 0 0`
-  const { status, stderr } = spawnSync('/bin/bash', ['-c', script], {
+  const script = `mount --bind /dev/null "$(readlink -f /usr/bin/awk)"; /bin/bash -c "$SAMPLER" reject-sampler 1 0 0`
+  const { status, stderr } = spawnSync('/usr/bin/unshare', ['--mount', '/bin/bash', '-c', script], {
     env: { SAMPLER: rejectSamplerScript, BASH_ENV: '' },
     encoding: 'utf8',
   })
