@@ -40,7 +40,7 @@ test.each([
   const env = { MIGRATE_INVENTORY: lab.inventoryFile, MIGRATE_FAULT_POINT: 'task.afterApply:flags' }
   const old = await lab.run([process.execPath, join(await checkOut(commit), main), 'run', '--yes'], { env })
   expect(old.code, `${old.stdout}\n${old.stderr}`).toBe(killed)
-  expect(await onNode(lab, 's1', 'systemctl is-active k3s || true')).toBe('inactive\n')
+  expect(await onNode(lab, 's1', 'systemctl show -P MainPID k3s')).toBe('0\n')
 
   const resumed = await mustMigrate(lab, 'resume', '--yes')
   expect(resumed).toContain('migrate 0.1.0 planned this run')
