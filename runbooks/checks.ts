@@ -8,6 +8,7 @@
 import { imagesUsable } from '../src/cilium/images.ts'
 import { knownFaults } from '../src/cilium/known-faults.ts'
 import { mtuFits } from '../src/cilium/mtu-checks.ts'
+import { oldRangeUnused } from '../src/cilium/old-range.ts'
 import { hostPorts } from '../src/cilium/pod-checks.ts'
 import { rangeLargeEnough, rangesFree } from '../src/cilium/pod-range-checks.ts'
 import { agentsAdmitted, installerReady, kubernetesTested, noOtherCilium } from '../src/cilium/release-checks.ts'
@@ -268,6 +269,7 @@ export function preflightChecks(inventory: Inventory, { besideFlannel }: { besid
         ...webhooksReachable(facts),
         ...volumesSafe(facts, inventory),
         ...dnsCaches(facts),
+        ...oldRangeUnused(facts, inventory),
       ],
     ),
     gate(

@@ -12,6 +12,7 @@ import { ciliumInstalled } from './installed.ts'
 import { plannedChart } from './installers.ts'
 import { ciliumWayBack } from './leftovers.ts'
 import { ciliumNodeConfig } from './node-config.ts'
+import { rangeChange } from './old-range.ts'
 import { safeguardKeys } from './safeguards.ts'
 import { type CiliumStage, ciliumValues, type PoliciesMeanwhile, usesPortmap, valuesText } from './values.ts'
 
@@ -69,6 +70,7 @@ export const installBesideFlannel = (
     title: `Install Cilium beside flannel on the canary ${inventory.canary}, without any pod on it`,
     why: 'If Cilium cannot start, it shows here, while everything still runs.',
     operation: ciliumAt(inventory, stage, policies),
+    afterwards: (facts) => rangeChange(facts, inventory),
     risk: 'an agent that crashes could cut its node off',
     timeoutMs: minutes(10),
     takesMs: 20_000,
@@ -105,6 +107,7 @@ export const installCarryingPods = (inventory: Inventory): Change =>
     title: `Install Cilium, first on the canary ${inventory.canary}`,
     why: 'Nodes stay NotReady until they have a CNI.',
     operation: ciliumAt(inventory, 'carrying'),
+    afterwards: (facts) => rangeChange(facts, inventory),
     risk: 'no pod can start before Cilium runs; an agent that crashes could cut its node off',
     timeoutMs: minutes(10),
     takesMs: 40_000,

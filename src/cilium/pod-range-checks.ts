@@ -25,11 +25,13 @@ function overlaps({ name, k3s, network }: NodeFacts, podCidr: string): Finding[]
       (k3s.flags[key]?.value ?? '').split(',').map((cidr) => ({ cidr, what: `K3s' ${key} ${cidr}` })),
     ),
     ...network.routes
-      .filter((route) => !route.includes(' dev cilium_') && !/ dev lxc/.test(route))
+      // flannel's routes only follow from cluster-cidr.
+      .filter((route) => !/ dev (cilium_|lxc|cni0|flannel\.1)/.test(route))
       .map((route) => ({ cidr: destination(route) ?? '', what: `the route "${route}"` })),
   ]
+  // A VPN's two routes /1 are a default route.
   return used
-    .filter(({ cidr }) => ipaddr.isValidCIDR(cidr) && !cidr.endsWith('/0') && overlap(cidr, podCidr))
+    .filter(({ cidr }) => ipaddr.isValidCIDR(cidr) && !/\/[01]$/.test(cidr) && overlap(cidr, podCidr))
     .map(({ what }) =>
       about(`Cilium's pod range ${podCidr} is free`, name).blocks(
         `${podCidr} overlaps ${what}`,

@@ -50,7 +50,6 @@ const dangerous: readonly Danger[] = [
     Boolean,
     'the operator would delete DNS pods that have not moved yet',
   ],
-  ['operator.replicas', 'warns', always, 'two replicas never run on one node'],
   [
     'operator.tolerations',
     'warns',
@@ -72,9 +71,16 @@ const dangerous: readonly Danger[] = [
 ]
 
 /** Whether the inventory's chart values leave alone what the runbook relies on. */
-export function valuesSafe({ cilium: { values } }: Inventory): Finding[] {
+export function valuesSafe({ cilium: { values }, nodes }: Inventory): Finding[] {
   const title = 'cilium.values do not break the migration'
-  const found = dangersIn(values, dangerous, title, (path) => `remove ${path} from cilium.values in the inventory`)
+  const isTooMany = (replicas: unknown) => Number(replicas) > nodes.length
+  const replicas: Danger = ['operator.replicas', 'warns', isTooMany, 'two replicas never run on one node']
+  const found = dangersIn(
+    values,
+    [...dangerous, replicas],
+    title,
+    (path) => `remove ${path} from cilium.values in the inventory`,
+  )
   const own = Object.keys(values)
   return orFine(found, title, own.length === 0 ? 'cilium.values is empty' : own.join(', '))
 }

@@ -196,6 +196,8 @@ export interface ChangeStep<Facts, World> extends StepBase {
   readonly outage?: Outage
   /** How many etcd members stay up while it runs, as the plan shows it. */
   membersUp?(facts: Facts, targets: readonly Target[]): string
+  /** What is different for good, and concerns the cluster's users. The plan says it first. */
+  afterwards?(facts: Facts): string
   /** What is open to whom from this step on, until a later step says otherwise. */
   readonly exposure?: string
   /**
@@ -286,6 +288,7 @@ export interface PlannedStep {
   skippable?: string
   outage?: Outage
   membersUp?: string
+  afterwards?: string
   exposure?: string
   pointOfNoReturn?: string
   guard?: Guard

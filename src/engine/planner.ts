@@ -169,6 +169,7 @@ function describeEffects<Facts, World>(
   return {
     ...(outage === undefined ? {} : { outage: { ...outage } }),
     ...(step.membersUp === undefined ? {} : { membersUp: step.membersUp(before, targets) }),
+    ...(step.afterwards === undefined ? {} : { afterwards: step.afterwards(before) }),
     ...(exposure === undefined ? {} : { exposure }),
     ...(pointOfNoReturn === undefined ? {} : { pointOfNoReturn }),
     ...(step.guard === undefined ? {} : { guard: step.guard(before, targets) }),

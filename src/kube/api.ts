@@ -33,7 +33,8 @@ export interface DeleteOptions {
  * only reads are allowed, as on nodes.
  */
 export interface KubeApi {
-  list(kind: KindRef, options?: { namespace?: string; labelSelector?: string }): Promise<KubeObject[]>
+  /** @param options.most no further page is read once there are so many objects */
+  list(kind: KindRef, options?: { namespace?: string; labelSelector?: string; most?: number }): Promise<KubeObject[]>
   get(kind: KindRef, name: string, namespace?: string): Promise<KubeObject | null>
   create(object: KubeObject): Promise<KubeObject>
   /** JSON merge patch. */

@@ -135,7 +135,7 @@ export function openKube(servers: readonly Node[]): KubeApi {
   return {
     async list(kind, options = {}) {
       const what = `list ${kind.kind}`
-      const { namespace, labelSelector } = options
+      const { namespace, labelSelector, most = Number.POSITIVE_INFINITY } = options
       const found: KubeObject[] = []
       let next: string | undefined
       let size = pageSize
@@ -154,6 +154,7 @@ export function openKube(servers: readonly Node[]): KubeApi {
         }
         const { items = [], metadata } = plain<Page>(result)
         for (const item of items) found.push(fromModel({ ...item, ...kind }))
+        if (found.length >= most) return found
         // The client's models rename the field.
         next = metadata?._continue || metadata?.continue
         if (!next) return found

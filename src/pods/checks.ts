@@ -10,6 +10,12 @@ import { type Pod, podName, workloadOf } from './turns.ts'
 const notSaved = (title: string, what: string): Finding =>
   about(title).unsure(`the saved facts have no ${what}`, readAgain)
 
+/** Longhorn runs these pods for ever, and replaces them itself. `volumesSafe` says what to do about Longhorn. */
+const isLonghorns = ({ owner }: Pod): boolean =>
+  /^(InstanceManager|ShareManager|BackingImageManager)\//.test(owner ?? '')
+
+const isOneNode = ({ nodes }: Facts): boolean => Object.keys(nodes).length === 1
+
 /** Pods are recreated in place, which PodDisruptionBudgets cannot prevent. */
 export function budgetsAllow(facts: Facts): Finding[] {
   const title = 'PodDisruptionBudgets allow a restart of their pods'
@@ -22,12 +28,14 @@ export function budgetsAllow(facts: Facts): Finding[] {
         'look at them yourself: kubectl get pdb -A',
       ),
     ]
+  // Longhorn names each budget as its pod.
+  const longhorns = new Set(facts.kube.pods.filter(isLonghorns).map(podName))
   const found = disruptionBudgets
-    .filter(({ allowed }) => allowed === 0)
+    .filter((budget) => budget.allowed === 0 && !longhorns.has(podName(budget)))
     .map((budget) =>
       about(title).warns(
         `${podName(budget)} allows no disruption now (${budget.healthy} healthy, ${budget.wanted} wanted), but pods restart without regard to it`,
-        'add a replica on another node first, or announce that these pods will be away for some seconds',
+        `${isOneNode(facts) ? '' : 'add a replica on another node first, or '}announce that these pods will be away for some seconds`,
       ),
     )
   return orFine(found, title, `${disruptionBudgets.length} budgets`)
@@ -58,7 +66,9 @@ export function podsEndSoon(facts: Facts): Finding[] {
  */
 export function podsStartAgain(facts: Facts): Finding[] {
   const title = 'every pod starts again after its sandbox was stopped'
-  const pods = facts.kube.pods.filter(({ hostNetwork, phase }) => !hostNetwork && /^(Running|Pending)$/.test(phase))
+  const pods = facts.kube.pods.filter(
+    (pod) => !pod.hostNetwork && /^(Running|Pending)$/.test(pod.phase) && !isLonghorns(pod),
+  )
   if (pods.some(({ restartPolicy }) => restartPolicy === undefined)) return [notSaved(title, 'restartPolicy of pods')]
   const [ofJobs = [], others = []] = [true, false].map((isOfJob) =>
     pods.filter(
@@ -83,7 +93,7 @@ export function podsStartAgain(facts: Facts): Finding[] {
           ),
         ]),
   ]
-  return orFine(found, title, 'no pod has restartPolicy Never')
+  return orFine(found, title, 'no pod that would end for good has restartPolicy Never')
 }
 
 /** Resources that are written while pods move: by the run, by Cilium or by controllers. */
@@ -137,12 +147,14 @@ export function webhooksReachable(facts: Facts): Finding[] {
           'allow its port from everywhere (a rule without "from"), or set its failurePolicy to Ignore during the move',
         ),
       ]
+    // It guards Longhorn's own objects and volumes, which `volumesSafe` speaks of.
+    if (service.name === 'longhorn-admission-webhook') return []
     const affected = resources.filter((resource) => written.has(resource))
     if (affected.length === 0 || (pods.length > 0 && pods.every((pod) => pod.hostNetwork))) return []
     return [
       about(title).warns(
         `${webhook} ${pods.length === 0 ? 'has no running pod' : 'is away while its pods restart'}. Until it answers, the API refuses changes to ${firstFew(affected)}`,
-        'run two replicas on different nodes, or set its failurePolicy to Ignore during the move',
+        `${isOneNode(facts) ? '' : 'run two replicas on different nodes, or '}set its failurePolicy to Ignore during the move`,
       ),
     ]
   })
@@ -174,11 +186,15 @@ function shutsOutServers(facts: Facts, pod: Pod): boolean {
   )
 }
 
+const longhorn = 'driver.longhorn.io'
+const untilDetached =
+  '. Wait until all are detached: kubectl get volumes.longhorn.io -A. Leave Longhorn running: it replaces its own pods'
+
 /**
  * Drivers whose storage is served by pods, and what a restart does to it (docs/facts/cilium.md#storage-served-by-pods).
  */
 const servedByPods: Readonly<Record<string, string>> = {
-  'driver.longhorn.io':
+  [longhorn]:
     'Longhorn: its engines and replicas find each other by pod addresses, so attached volumes turn faulted or read-only',
   'cstor.csi.openebs.io': 'OpenEBS: its targets are pods',
   'io.openebs.csi-mayastor': 'OpenEBS Mayastor: its targets are pods',
@@ -251,7 +267,7 @@ export function volumesSafe(facts: Facts, { cilium }: Inventory): Finding[] {
       return [
         about(title).warns(
           `${why}. Volumes: ${claims}`,
-          'take a backup, and scale the workloads that use these volumes to 0 before the move',
+          `take a backup, and scale the workloads that use these volumes to 0 before the move${kind === longhorn ? untilDetached : ''}`,
         ),
       ]
     if (isNfs(kind))
@@ -288,11 +304,15 @@ export function gitopsPaused(facts: Facts): Finding[] {
       ),
     )
   const applications = facts.obstacles?.argo ?? []
+  const argo = facts.kube.pods.find(({ name }) => /argo-?cd-application-controller-/.test(name))
+  const controller = argo
+    ? `${argo.namespace} scale ${workloadOf(argo)}`
+    : 'argocd scale statefulset argocd-application-controller'
   if (applications.length > 0)
     found.push(
       about(title).warns(
         `Argo CD syncs by itself: ${firstFew(applications.map(podName))}`,
-        'stop it until the move is done: kubectl -n argocd scale statefulset argocd-application-controller --replicas 0',
+        `stop it until the move is done: kubectl -n ${controller} --replicas 0`,
       ),
     )
   const fleet = facts.kube.pods.find(({ name, phase }) => /^fleet-agent(-|$)/.test(name) && phase === 'Running')

@@ -2,6 +2,7 @@ import { z } from 'zod'
 import { FailedError } from '../errors.ts'
 import type { KubeApi } from '../kube/api.ts'
 import { KubeError, KubeUnreachableError } from '../kube/errors.ts'
+import { rangeHoldersSchema, readRangeHolders } from './range-holders.ts'
 
 /** Objects of the API that can stop pods from moving, or suffer when pods move. Only pre-flight reads them. */
 export const obstaclesSchema = z.object({
@@ -33,6 +34,8 @@ export const obstaclesSchema = z.object({
       accessModes: z.array(z.string()),
     }),
   ),
+  /** Absent in facts of an older version. */
+  rangeHolders: rangeHoldersSchema.exactOptional(),
 })
 type ObstaclesFacts = z.infer<typeof obstaclesSchema>
 
@@ -122,6 +125,7 @@ export async function readObstacles(api: KubeApi): Promise<ObstaclesFacts> {
   ])
   return {
     unread,
+    rangeHolders: await readRangeHolders(api),
     disruptionBudgets: budgets
       .filter(({ status }) => (status?.expectedPods ?? 0) > 0)
       .map(({ metadata: { name, namespace }, status }) => ({

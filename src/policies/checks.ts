@@ -189,7 +189,7 @@ export function policiesEnforcedNow(facts: Facts): Finding[] {
   const server = Object.values(facts.nodes).find((node) => node.unit.role === 'server')
   const isOff = server?.k3s.flags['disable-network-policy']?.value === 'true'
   const policies = facts.kube.policies.length
-  return Object.values(facts.nodes).map(({ name, netfilter }) => {
+  return Object.values(facts.nodes).map(({ name, netfilter, unit }) => {
     const here = about("policies are enforced as K3s' flags say", name)
     const hasRules = rulesetNames.some((ruleset) => policyRule.test(netfilter.rulesets[ruleset] ?? ''))
     if (isOff)
@@ -204,7 +204,7 @@ export function policiesEnforcedNow(facts: Facts): Finding[] {
       ? here.fine('there are no policies')
       : here.warns(
           'there are NetworkPolicies, but kube-router has no rules: nothing is enforced today, and Cilium will enforce all of them',
-          'find out why before you migrate: journalctl -u k3s | grep -i "network policy controller". A missing ipset program is a known cause',
+          `find out why before you migrate. On ${name}: journalctl -u ${unit.name} | grep -i "network policy controller". A kernel without the module ip_set is a known cause`,
         )
   })
 }

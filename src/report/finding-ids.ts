@@ -18,6 +18,7 @@ export const titlesById: Readonly<Record<string, readonly string[]>> = {
   'datastore-healthy': ['every etcd member votes and is connected to the others'],
   'datastore-supported': ["K3s' datastore is embedded etcd"],
   'etcd-disk': ["etcd's disk is fast enough"],
+  'old-pod-range': ['no setting depends on the old pod range'],
   'server-loss': ['the cluster survives the loss of one server'],
   'k3s-runs': ['K3s runs on every node'],
   'k3s-stop-keeps-containers': ['containers go on running when K3s stops'],

@@ -21,6 +21,8 @@ export interface PlanSummary {
   /** Nodes that are changed. */
   nodes: string[]
   changesCluster: boolean
+  /** What is different for good. */
+  afterwards: string[]
   /** Expected outages: one for each thing that is interrupted, added up over the steps. */
   outages: { what: string; expectedMs: number }[]
   /** Steps with changes that cannot be rolled back. */
@@ -50,6 +52,7 @@ export function summarise(plan: Plan): PlanSummary {
     changes: plan.steps.reduce((sum, step) => sum + step.tasks.length, 0),
     nodes: [...targets].filter((target) => target !== CLUSTER),
     changesCluster: targets.has(CLUSTER),
+    afterwards: plan.steps.flatMap(({ afterwards }) => afterwards ?? []),
     outages: [...outages].map(([what, expectedMs]) => ({ what, expectedMs })),
     open: openSpans(plan.steps),
     estimatedMs: takesMs(plan.steps),

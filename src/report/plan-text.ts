@@ -70,6 +70,7 @@ function totals(plan: Plan, colours: Colours, width: number): string[] {
   const params = paramsText(plan.params)
   const rows: Cell[][] = [
     [{ text: 'runbook' }, { text: params === '' ? plan.runbook : `${plan.runbook} (${params})` }],
+    ...summary.afterwards.map((text) => [{ text: 'afterwards' }, { text, style: colours.yellow }]),
     [
       { text: 'changes' },
       {

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { podsInRange } from '../../src/cilium/pod-range-checks.ts'
+import { podsInRange, rangesFree } from '../../src/cilium/pod-range-checks.ts'
 import { cilium, eachIsTold, found, on } from '../runbooks/spoiled.ts'
 import { routedFacts } from '../support/routed-facts.ts'
-import { podCidr } from '../support/some-facts.ts'
+import { podCidr, someFacts, someInventory } from '../support/some-facts.ts'
 
 eachIsTold([
   ['the pod range is in use', cilium({ podCidr: '10.43.0.0/16' }), 'blocks', /overlaps K3s' service-cidr/],
@@ -41,4 +41,12 @@ test("podsInRange blocks when the inventory's pod range is not Cilium's", () => 
     target: 's1',
     detail: "the node's pod range 10.52.0.0/24 is outside 10.99.0.0/16",
   })
+})
+
+test("a VPN's default routes and flannel's own routes are no overlap", () => {
+  const facts = someFacts()
+  facts.nodes.s1?.network.routes.push('0.0.0.0/1 via 10.8.0.1 dev tun0')
+  expect(rangesFree(facts, someInventory, true)).toMatchObject([{ level: 'fine' }])
+  const same = { ...someInventory, cilium: { ...someInventory.cilium, podCidr: '10.42.0.0/16' } }
+  expect(rangesFree(facts, same, true).filter(({ detail }) => !detail.includes('cluster-cidr'))).toEqual([])
 })

@@ -250,7 +250,14 @@ export function someFacts(): Facts {
       },
     },
     reachability: null,
-    obstacles: { unread: {}, disruptionBudgets: [], webhooks: [], argo: [], volumes: [] },
+    obstacles: {
+      unread: {},
+      disruptionBudgets: [],
+      webhooks: [],
+      argo: [],
+      volumes: [],
+      rangeHolders: { found: [], incomplete: [] },
+    },
     paths: nodes.flatMap((from) =>
       nodes
         .filter((to) => to !== from)
