@@ -4,7 +4,7 @@ import { type RollbackStep, rollback, rollbackSteps } from '../engine/rollback.t
 import { openRunStore } from '../engine/run-store.ts'
 import { toRollBack } from '../engine/ways-on.ts'
 import { InputError } from '../errors.ts'
-import { rollbackText } from '../report/status-text.ts'
+import { rollbackText } from '../report/rollback-text.ts'
 import { continuedPlan } from '../run/plan-check.ts'
 import { refuseNewNodes, removesCilium } from '../run/rollback-check.ts'
 import { commonOptions, inventoryOf, requireAnswers } from './call.ts'
@@ -33,7 +33,7 @@ export async function rollBack(flags: RollbackFlags, self: Command): Promise<voi
   const to = flags.to ?? null
   const plan = continuedPlan(file, inventory)
   const steps = rollbackSteps(plan, newest.state, to)
-  if (!json) process.stdout.write(rollbackText(newest.runId, plan, steps, to))
+  if (!json) process.stdout.write(rollbackText({ ...newest, plan, steps, to }, options.terminal))
   if (!flags.yes) await confirm(steps)
   // One question for the whole rollback: between two steps there is no good place to stop.
   await drive(inventory, options, { ...flags, yes: true }, run, file, async (context) => {

@@ -36,7 +36,7 @@ export interface PlanSummary {
 }
 
 /** For steps without an estimate. Reading facts, a check or an edit takes seconds. */
-const usualStepMs = 2_000
+export const usualStepMs = 2_000
 
 export function summarise(plan: Plan): PlanSummary {
   const targets = new Set(
@@ -64,10 +64,9 @@ export function summarise(plan: Plan): PlanSummary {
 }
 
 /** An estimate is not exact to the second: from two minutes on it is rounded to minutes. */
-export function estimateText(ms: number): string {
-  const rounded = ms < 120_000 ? ms : Math.round(ms / 60_000) * 60_000
-  return `about ${duration(rounded)}, plus the time for your answers`
-}
+export const roughly = (ms: number): string => duration(ms < 120_000 ? ms : Math.round(ms / 60_000) * 60_000)
+
+export const estimateText = (ms: number): string => `about ${roughly(ms)}, plus the time for your answers`
 
 function takesMs(steps: readonly PlannedStep[]): number {
   return steps.filter(isEffective).reduce((sum, step) => sum + (step.takesMs ?? usualStepMs), 0)

@@ -1,11 +1,8 @@
 import type { LockOwner } from '../engine/lock.ts'
-import type { Plan } from '../engine/model.ts'
-import type { RollbackStep } from '../engine/rollback.ts'
 import type { RunSummary } from '../engine/run-store.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
 import { reachableCheckpoints, toRollBack, waysOn } from '../engine/ways-on.ts'
 import { visible } from '../visible.ts'
-import { undoText } from './plan-summary.ts'
 import { table, wrap } from './table.ts'
 
 /** The state of a run in a few words. */
@@ -70,17 +67,4 @@ function lockText(lock: HeldLock | null): string[] {
     '',
     visible(`Locked by ${user}@${host} (process ${pid}) since ${since} for run ${runId} (nonce ${nonce})${ended}`),
   ]
-}
-
-/** What a rollback will undo, in its order. */
-export function rollbackText(runId: string, plan: Plan, steps: readonly RollbackStep[], to: string | null): string {
-  const goal = to === null ? '' : ` to ${to}`
-  if (steps.length === 0) return visible(`Rollback of run ${runId}${goal}: there is nothing to undo.`).concat('\n')
-  const lines = steps.flatMap(({ stepId, intents }) => {
-    const undo = plan.steps.find((step) => step.stepId === stepId)?.undo
-    const how = undo === undefined ? '' : undoText(undo)
-    const targets = [...new Set(intents.map(({ target }) => target))].join(' ')
-    return [visible(`  ${stepId} on ${targets}: ${how}`)]
-  })
-  return `${visible(`The rollback of run ${runId}${goal} undoes these steps, in this order:`)}\n${lines.join('\n')}\n`
 }

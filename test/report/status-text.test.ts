@@ -1,9 +1,8 @@
 import { expect, test } from 'vitest'
 import { lockName } from '../../src/diagnosis/controlled-test.ts'
 import type { JournalEntry, JournalRecord } from '../../src/engine/records.ts'
-import { rollbackSteps } from '../../src/engine/rollback.ts'
 import { foldState } from '../../src/engine/state.ts'
-import { rollbackText, statusText } from '../../src/report/status-text.ts'
+import { statusText } from '../../src/report/status-text.ts'
 import { planFixture } from './plan-fixture.ts'
 
 function stateOf(records: readonly JournalRecord[]) {
@@ -68,12 +67,4 @@ test('status: the lock that a killed controlled test left, and how to release it
 test('status: notes of the unfinished run', () => {
   const text = statusText('home', [{ runId: 'r2', dir: '/r2', state: noted }], null, 160)
   expect(text).toContain('  2026-11-21T22:00:00.000Z a1: its guard fired \\x1b[2J\n')
-})
-
-test('rollback: shows before it begins what is undone, where and how', () => {
-  const steps = rollbackSteps(planFixture, half, null)
-  expect(rollbackText('r2', planFixture, steps, null)).toBe(
-    'The rollback of run r2 undoes these steps, in this order:\n  stop-agents on a1: K3s is started again\n',
-  )
-  expect(rollbackText('r2', planFixture, [], 'check-etcd')).toContain('there is nothing to undo')
 })

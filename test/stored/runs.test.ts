@@ -16,6 +16,7 @@ import { openRunStore } from '../../src/engine/run-store.ts'
 import { factsSoFar, type RunContext } from '../../src/engine/session.ts'
 import { foldState, hasNoChanges } from '../../src/engine/state.ts'
 import type { Facts } from '../../src/facts/facts.ts'
+import { rollbackEffects } from '../../src/report/rollback-effects.ts'
 import { continuedPlan, refuseOtherInventory } from '../../src/run/plan-check.ts'
 import type { World } from '../../src/steps/world.ts'
 import { ToyClock } from '../engine/toy/clock.ts'
@@ -69,7 +70,11 @@ async function open(release: string, name: string) {
   facts = factsSoFar(context, stepsById(phases), await state())
   const undone = () => [...new Set(events.flatMap((event) => (event.kind === 'undo-done' ? event.stepId : [])))]
   const preview = async () => rollbackSteps(continuedPlan(file, inventory), await state(), null).map((s) => s.stepId)
-  return { context, events, state, undone, preview }
+  const effects = async () => {
+    const plan = continuedPlan(file, inventory)
+    return rollbackEffects(plan, await state(), rollbackSteps(plan, await state(), null))
+  }
+  return { context, events, state, undone, preview, effects }
 }
 
 describe.each(releases)('a run of %s', (release) => {
@@ -94,6 +99,12 @@ describe.each(releases)('a run of %s', (release) => {
     expect(undone()).toEqual(shown)
     expect(undone().filter((id) => made.includes(id))).toEqual(made)
     expect(await state()).toMatchObject({ finished: 'rolled-back' })
+  })
+
+  test('that has finished says what its rollback interrupts and leaves unprotected', async () => {
+    const { outages, open: span } = await (await open(release, 'finished')).effects()
+    expect(outages.map(({ what }) => what).join()).toMatch(/Kubernetes API.*each pod/)
+    expect(span).toMatchObject({ from: 'policies-on', to: 'policies-way-back' })
   })
 
   test('is refused with an inventory that really has changed', async () => {

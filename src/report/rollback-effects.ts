@@ -1,0 +1,166 @@
+/**
+ * What a rollback interrupts and leaves unprotected. It follows from the operations that are undone and from how far the run came.
+ * Names of operations and ids of steps never change, so this also holds for plans of earlier releases.
+ */
+import type { Outage, Plan, PlannedStep, Target } from '../engine/model.ts'
+import type { RollbackStep } from '../engine/rollback.ts'
+import { notUndone, type RunState } from '../engine/state.ts'
+import { usualStepMs } from './plan-summary.ts'
+
+export interface RollbackEffects {
+  outages: Pick<Outage, 'what' | 'expectedMs'>[]
+  /** What a rollback to a checkpoint leaves interrupted when it ends. */
+  lasting: string[]
+  /** `from` null: it is so already. `to` null: also when the rollback has ended. */
+  open: { what: string; from: string | null; to: string | null; lastsMs: number } | null
+}
+
+interface Undone extends PlannedStep {
+  on: Target[]
+}
+
+interface Situation {
+  plan: Plan
+  state: RunState
+  /** In the rollback's order. */
+  undone: readonly Undone[]
+}
+
+/** Measured: docs/facts/measurements.md. */
+const measuredMs = { apiAway: 90_000, podAway: 20_000, noPodNetwork: 180_000 }
+
+export function rollbackEffects(plan: Plan, state: RunState, steps: readonly RollbackStep[]): RollbackEffects {
+  const undone = steps.flatMap(({ stepId, intents }) => {
+    const planned = plan.steps.find((step) => step.stepId === stepId)
+    return planned === undefined ? [] : [{ ...planned, on: [...new Set(intents.map(({ target }) => target))] }]
+  })
+  // Such a rollback is refused before it begins.
+  if (undone.some(({ undo }) => undo !== undefined && 'impossible' in undo))
+    return { outages: [], lasting: [], open: null }
+  const now = { plan, state, undone }
+  const all = [...apiOutages(now), ...podOutages(now), ...agentOutages(now)]
+  const outages = [...Map.groupBy(all, ({ what }) => what)].map(([what, alike]) => ({
+    what,
+    expectedMs: alike.reduce((sum, { expectedMs }) => sum + expectedMs, 0),
+  }))
+  return { outages, lasting: lasting(now), open: openSpan(now) }
+}
+
+const doing = <Step extends PlannedStep>(steps: readonly Step[], ...operations: string[]): Step[] =>
+  steps.filter(({ operation = '' }) => operations.includes(operation))
+const named = <Step extends PlannedStep>(steps: readonly Step[], id: string) =>
+  steps.find(({ stepId }) => stepId === id)
+const tasksOf = (state: RunState, { stepId }: PlannedStep) => [...(state.steps.get(stepId)?.tasks.values() ?? [])]
+
+/**
+ * Those of `steps` whose effect only `wayBack` takes back: they have acted since it was passed. That they count as undone
+ * says nothing, because their own undo does nothing.
+ */
+function actedSince(state: RunState, wayBack: PlannedStep, steps: readonly PlannedStep[]): PlannedStep[] {
+  const own = tasksOf(state, wayBack)
+  const waiting = own.flatMap(notUndone).map(({ seq }) => seq)
+  // A step that the run has gained gets into the journal only when the rollback begins.
+  const since = wayBack.gained && (own.length === 0 || waiting.length > 0) ? -1 : Math.min(...waiting)
+  return steps.filter((step) => tasksOf(state, step).some(({ intents }) => intents.some(({ seq }) => seq > since)))
+}
+
+function apiOutages({ plan, undone }: Situation): Outage[] {
+  const stop = named(plan.steps, 'stop-servers')?.outage ?? {
+    what: 'the Kubernetes API',
+    expectedMs: measuredMs.apiAway,
+  }
+  const restarts = doing(undone, 'k3s.restart-way-back').flatMap(
+    ({ stepId }) => named(plan.steps, stepId.replace(/-back$/, ''))?.outage ?? [],
+  )
+  return [...(named(undone, 'stop-servers') ? [stop] : []), ...restarts]
+}
+
+function lasting({ undone }: Situation): string[] {
+  const started = doing(undone, 'k3s.stopped').flatMap(({ on }) => on)
+  const stopped = doing(undone, 'k3s.started')
+    .flatMap(({ on }) => on)
+    .filter((node) => !started.includes(node))
+    .sort()
+  const hasNoCni = named(undone, 'cilium-carrying') && !named(undone, 'stop-servers')
+  return [
+    ...(stopped.length > 0 ? [`K3s stays stopped on ${stopped.join(', ')}`] : []),
+    ...(hasNoCni ? ['neither Cilium nor flannel runs, so no pod can start'] : []),
+  ]
+}
+
+function podOutages({ plan, state, undone }: Situation): Outage[] {
+  const waysBack = doing(undone, 'pods.way-back')
+  const acted = (...operations: string[]) =>
+    waysBack.flatMap((wayBack) => actedSince(state, wayBack, doing(plan.steps, ...operations)))
+  // From these steps on, new pods start on Cilium, or old ones have lost their link.
+  if (acted('k3s.started', 'node.on-cilium', 'flannel.absent', 'pods.recreated').length === 0) return []
+  const nodes = waysBack.flatMap(({ on }) => on).sort()
+  const which =
+    acted('flannel.absent', 'pods.recreated').length > 0 ? 'each pod' : 'each pod that has started on Cilium'
+  const where = doing(plan.steps, 'pods.way-back').length > 1 ? ` (${nodes.join(', ')})` : ''
+  const [removal] = doing(plan.steps, 'cilium.way-back')
+  const [podsBack] = doing(plan.steps, 'pods.way-back')
+  const ciliumGoesFirst = removal && podsBack && plan.steps.indexOf(removal) > plan.steps.indexOf(podsBack)
+  return [
+    ciliumGoesFirst
+      ? { what: 'every connection of pods, until each has restarted on flannel', expectedMs: measuredMs.noPodNetwork }
+      : { what: `${which}${where}, while it restarts on flannel`, expectedMs: measuredMs.podAway },
+    // With closed policies, while there are two networks.
+    ...doing(plan.steps, 'node.on-cilium').flatMap(({ outage }) => outage ?? []),
+  ]
+}
+
+/** Agents that have restarted with new values restart with the old ones, and that interrupts the same. */
+function agentOutages({ plan, state, undone }: Situation): Outage[] {
+  const restarts = doing(plan.steps, 'cilium.agents-restarted', 'cilium.agent-recreated')
+  return doing(undone, 'cilium.agents-way-back').flatMap((wayBack) =>
+    actedSince(state, wayBack, restarts).length === 0 ? [] : restarts.flatMap(({ outage }) => outage ?? []),
+  )
+}
+
+function openSpan({ plan, state, undone }: Situation): RollbackEffects['open'] {
+  const enforcing = named(plan.steps, 'policies-on')
+  if (enforcing === undefined) return null
+  const isEnforced = tasksOf(state, enforcing).flatMap(notUndone).length > 0
+  if (isEnforced && !named(undone, enforcing.stepId)) return null
+  // The last of these in a rollback makes kube-router's policies whole again.
+  const closing = doing(plan.steps, 'policies.way-back', 'pods.way-back', 'k3s.restart-way-back').find(
+    ({ tasks }) => tasks.length > 0,
+  )
+  const opening = plan.steps.filter((step) => step !== enforcing && step.exposure !== undefined)
+  if (!isEnforced && (closing === undefined || actedSince(state, closing, opening).length === 0)) return null
+  // With closed policies Cilium enforces them on its pods to the end.
+  const isClosed = Object(plan.params).policies === 'closed'
+  const first = isClosed ? doing(undone, 'pods.way-back')[0] : named(undone, enforcing.stepId)
+  if (isEnforced && first === undefined) return null
+  const from = isEnforced ? first : undefined
+  const to = closing && named(undone, closing.stepId)
+  const meanwhile = undone.slice(from ? undone.indexOf(from) : 0, to ? undone.indexOf(to) + 1 : undefined)
+  return {
+    what: isClosed
+      ? 'no NetworkPolicy protects pods that start on flannel or return to it'
+      : 'NetworkPolicies are not enforced: every pod can reach every other',
+    from: from?.stepId ?? null,
+    to: to?.stepId ?? null,
+    lastsMs: meanwhile.reduce((sum, step) => sum + undoMs(step), 0),
+  }
+}
+
+/** How long the undo of a step usually takes. */
+function undoMs({ operation, on, takesMs = usualStepMs, outage }: Undone): number {
+  switch (operation) {
+    case 'cilium.installed':
+    case 'node.on-cilium':
+      return takesMs
+    case 'k3s.stopped':
+      return outage?.expectedMs ?? usualStepMs
+    case 'cilium.reconnect-way-back':
+      return 40_000
+    case 'k3s.restart-way-back':
+      return on.length * 35_000
+    case 'pods.way-back':
+      return on.length * 7_000
+    default:
+      return usualStepMs
+  }
+}

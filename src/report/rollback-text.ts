@@ -1,0 +1,56 @@
+import { createColors } from 'picocolors'
+import { duration } from '../duration.ts'
+import type { Plan } from '../engine/model.ts'
+import type { RollbackStep } from '../engine/rollback.ts'
+import type { RunState } from '../engine/state.ts'
+import { visible } from '../visible.ts'
+import { roughly, undoText } from './plan-summary.ts'
+import type { TextOptions } from './plan-text.ts'
+import { type RollbackEffects, rollbackEffects } from './rollback-effects.ts'
+import { table, wrap } from './table.ts'
+
+interface Rollback {
+  runId: string
+  plan: Plan
+  state: RunState
+  steps: readonly RollbackStep[]
+  to: string | null
+}
+
+/** What a rollback interrupts and leaves unprotected, then what it will undo, in its order. */
+export function rollbackText({ runId, plan, state, steps, to }: Rollback, { colour, width }: TextOptions): string {
+  const title = visible(`Rollback of run ${runId}${to === null ? '' : ` to ${to}`}`)
+  if (steps.length === 0) return `${wrap(`${title}: there is nothing to undo.`, width).join('\n')}\n`
+  const colours = createColors(colour)
+  const effects = effectRows(rollbackEffects(plan, state, steps)).map(([name, text]) => [
+    name,
+    { text: visible(text), style: colours.yellow },
+  ])
+  const undone = steps.flatMap(({ stepId, intents }) => {
+    const undo = plan.steps.find((step) => step.stepId === stepId)?.undo
+    const targets = [...new Set(intents.map(({ target }) => target))].join(' ')
+    const text = visible(`${stepId} on ${targets}: ${undo === undefined ? '' : undoText(undo)}`)
+    return wrap(text, width - 4).map((line, index) => `${index === 0 ? '  ' : '    '}${line}`)
+  })
+  return `${[
+    ...wrap(title, width).map(colours.bold),
+    ...table(effects, width - 2).map((line) => `  ${line}`),
+    '',
+    colours.bold('It undoes these steps, in this order:'),
+    ...undone,
+  ].join('\n')}\n`
+}
+
+const afterwards = 'until you resume the run or roll back further'
+
+function effectRows({ outages, lasting, open }: RollbackEffects): [string, string][] {
+  const rows = outages.map(({ what, expectedMs }): [string, string] => [
+    'interrupted',
+    `${duration(expectedMs)}: ${what}`,
+  ])
+  for (const what of lasting) rows.push(['interrupted', `${what}, ${afterwards}`])
+  if (open === null) return rows
+  const { what, from, to, lastsMs } = open
+  const end = to === null ? `on, ${afterwards}` : `to ${to}, about ${roughly(lastsMs)}`
+  return [...rows, ['unprotected', `${what}, from ${from ?? 'now'} ${end}`]]
+}

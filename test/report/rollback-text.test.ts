@@ -1,0 +1,141 @@
+import { describe, expect, test } from 'vitest'
+import { runbookOf } from '../../runbooks/runbooks.ts'
+import type { Plan } from '../../src/engine/model.ts'
+import { plan as makePlan } from '../../src/engine/planner.ts'
+import type { JournalRecord } from '../../src/engine/records.ts'
+import { rollbackSteps } from '../../src/engine/rollback.ts'
+import { foldState } from '../../src/engine/state.ts'
+import { rollbackText } from '../../src/report/rollback-text.ts'
+import { routedFacts } from '../support/routed-facts.ts'
+import { someFacts, someInventory } from '../support/some-facts.ts'
+
+const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
+const planOf = (name: string, params = {}, facts = someFacts()) =>
+  makePlan(runbookOf(name, someInventory), params, facts, meta)
+
+interface Course {
+  /** The last step that the run has done. */
+  through?: string
+  /** An earlier rollback went to this checkpoint. */
+  backAt?: string
+  to?: string
+}
+
+function preview(plan: Plan, { through, backAt, to }: Course = {}): string {
+  const records: JournalRecord[] = [
+    { kind: 'run-started', runId: 'r', planId: 'p', planDigest: 'd', runbook: plan.runbook, params: {}, operator: 'a' },
+  ]
+  const state = () => foldState(records.map((record, seq) => ({ seq, time: meta.createdAt, prev: '', ...record })))
+  for (const { stepId, tasks, undo = { how: '' } } of plan.steps) {
+    for (const { target, change } of tasks) {
+      const about = { taskId: `${stepId}_${target}`, stepId, target }
+      records.push({ kind: 'intent', ...about, change, undo }, { kind: 'done', ...about, intent: records.length })
+    }
+    records.push({ kind: 'checkpoint', stepId })
+    if (stepId === through) break
+  }
+  if (backAt !== undefined) {
+    const intents = rollbackSteps(plan, state(), backAt).flatMap((step) => step.intents)
+    records.push({ kind: 'rollback-started', to: backAt, operator: 'a' })
+    for (const { taskId, stepId, target, seq } of intents) {
+      const about = { taskId: `${taskId}_undo`, stepId, target, intent: seq }
+      records.push({ kind: 'undo-intent', ...about }, { kind: 'undone', ...about })
+    }
+    records.push({ kind: 'rollback-finished', to: backAt })
+  }
+  const steps = rollbackSteps(plan, state(), to ?? null)
+  return rollbackText({ runId: 'r', plan, state: state(), steps, to: to ?? null }, { colour: false, width: 80 })
+}
+
+/** What stands between the title and the steps, each statement on one line. */
+const effects = (plan: Plan, course?: Course): string[] =>
+  (preview(plan, course).split('\n\n')[0] ?? '')
+    .replace(/\n {3,}/g, ' ')
+    .split('\n')
+    .slice(1)
+    .map((line) => line.trim())
+
+const api = expect.stringMatching(/^interrupted {2}1 min 30 s: the Kubernetes API/)
+const pods = 'interrupted  20 s: each pod, while it restarts on flannel'
+const open = (span: string) =>
+  expect.stringContaining(`unprotected  NetworkPolicies are not enforced: every pod can reach every other, ${span}`)
+
+describe('all at once', () => {
+  const plan = planOf('k3s-flannel-to-cilium')
+
+  test('from the end: the API, every pod and the policies, above the steps and within 80 columns', () => {
+    expect(effects(plan)).toEqual([api, pods, open('from policies-on to policies-way-back, about 4 min')])
+    expect(preview(plan)).toMatch(/\n\nIt undoes these steps, in this order:\n(.*\n)+ {2}stop-agents on a1: start K3s/)
+    expect(
+      preview(plan)
+        .split('\n')
+        .filter((line) => line.length > 80),
+    ).toEqual([])
+  })
+
+  test.each([
+    [{ through: 'cni-seed' }, []],
+    [{ through: 'stop-agents' }, []],
+    [{ through: 'flags' }, [api]],
+    [{ through: 'nodes-heard' }, [api, expect.stringContaining('each pod that has started on Cilium')]],
+    [{ through: 'pods' }, [api, pods, open('from now to policies-way-back')]],
+    [{ to: 'policies-on' }, []],
+    [{ to: 'pods' }, [open('from policies-on on, until you resume')]],
+    [{ to: 'flags' }, [expect.stringContaining('K3s stays stopped on a1, s1, s2, s3'), open('from policies-on on')]],
+    [{ backAt: 'nodes-heard' }, [api, pods, open('from now to policies-way-back')]],
+    [{ backAt: 'cni-seed' }, []],
+  ])('%j', (course, expected) => {
+    expect(effects(plan, course)).toEqual(expected)
+  })
+
+  test('with nothing to undo', () => {
+    expect(preview(plan, { through: plan.steps[0]?.stepId ?? '' })).toBe(
+      'Rollback of run r: there is nothing to undo.\n',
+    )
+  })
+
+  test('--order seed takes Cilium away before the pods move', () => {
+    const seed = planOf('k3s-flannel-to-cilium', { order: 'seed' })
+    const cutOff = expect.stringContaining('3 min: every connection of pods')
+    expect(effects(seed)).toEqual([api, cutOff, open('from policies-on to pods-way-back')])
+    expect(effects(seed, { to: 'nodes-heard' })[0]).toContain('no pod can start, until you resume')
+  })
+})
+
+describe('node by node', () => {
+  const live = (policies: string) => planOf('k3s-flannel-to-cilium-live', { policies })
+  const restarts = expect.stringContaining('some new connections to the API')
+
+  test('only the pods of nodes that have moved restart', () => {
+    expect(effects(live('open'), { through: 'moved-1' })).toEqual([
+      restarts,
+      'interrupted  20 s: each pod (a1), while it restarts on flannel',
+      open('from now to policies-off-agents-back'),
+    ])
+  })
+
+  test('closed policies cut the two networks apart again, and protect pods until they leave Cilium', () => {
+    expect(effects(live('closed'))).toEqual([
+      restarts,
+      expect.stringContaining('each pod (a1, s1, s2, s3)'),
+      expect.stringContaining('between pods on flannel and pods on Cilium'),
+      expect.stringMatching(/^unprotected .* return to it, from pods-way-back-4 to policies-off-agents-back, about/),
+    ])
+    expect(effects(live('closed'), { to: 'uncordon-4' })).toEqual([restarts])
+  })
+})
+
+test("a change of Cilium's values interrupts on the way back only if agents have restarted", () => {
+  const routing = planOf('routing-mode-change', { to: 'native' }, routedFacts('tunnel'))
+  expect(effects(routing)).toEqual(['interrupted  30 s: pods on different nodes'])
+  expect(effects(routing, { through: 'routing-values' })).toEqual([])
+  expect(effects(planOf('kube-proxy-replacement', {}, routedFacts('tunnel'))).join()).toMatch(
+    /connections to the API.*from outside the cluster/,
+  )
+})
+
+test('a rollback that will be refused announces no outage', () => {
+  const plan = planOf('cilium-to-flannel', {}, routedFacts('tunnel'))
+  expect(preview(plan)).toContain('impossible')
+  expect(effects(plan)).toEqual([])
+})
