@@ -6,6 +6,7 @@ import { exitCodes } from '../../src/errors.ts'
 import { waitUntil } from '../../src/lab/host.ts'
 import { find, type Lab, list, power } from '../../src/lab/lab.ts'
 import { nodeDir } from '../../src/lab/layout.ts'
+import { quote } from '../../src/quote.ts'
 import { frontDoors } from './support/default-k3s/front-door.ts'
 import { joinAgent, removeAgent } from './support/default-k3s/new-agent.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
@@ -71,9 +72,13 @@ test('the move, killed once and resumed, keeps every way in and out', async () =
 
 /** Cilium 1.19.0 to 1.19.4 drop all other ports of a LoadBalancer's address, unless its IPAM is `none` (cilium#44430). */
 async function withoutProtection(work: () => Promise<void>): Promise<void> {
+  const values = await kubectl(lab, "-n kube-system get helmchart cilium -o 'jsonpath={.spec.valuesContent}'")
   const setIpam = async (value: string) => {
-    const patch = JSON.stringify({ data: { 'default-lb-service-ipam': value } })
-    await kubectl(lab, `-n kube-system patch configmap cilium-config --patch '${patch}'`)
+    const valuesContent = values.replace(/(defaultLBServiceIPAM\W+)none/, `$1${value}`)
+    const patch = quote(JSON.stringify({ spec: { valuesContent } }))
+    await kubectl(lab, `-n kube-system patch helmchart cilium --type merge --patch ${patch}`)
+    const isSet = `--for='jsonpath={.data.default-lb-service-ipam}=${value}'`
+    await kubectl(lab, `-n kube-system wait configmap cilium-config ${isSet} --timeout=300s`)
     await kubectl(lab, '-n kube-system rollout restart daemonset cilium')
     await kubectl(lab, '-n kube-system rollout status daemonset cilium --timeout=300s')
   }
