@@ -111,18 +111,40 @@ function sourcesOfWay({ from, fromNode }: Way, now: Facts): End[] {
     : nodes.flatMap(({ name, unit }) => (unit.role === 'server' ? [nodeEnd(name, now)] : []))
 }
 
+/** Connections of which a way needs at least one. */
+interface Leg {
+  sources: End[]
+  backends: Backend[]
+}
+
+/**
+ * Cilium judges what a pod sends before iptables translates the address, kube-router afterwards. So a pod must be allowed to
+ * reach the address itself, and from there on it may have its node's.
+ */
+function legsOf(way: Way, now: Facts): Leg[] {
+  const { kind, from, fromNode, address, port } = way
+  const [sources, backends] = [sourcesOfWay(way, now), backendsOfWay(way, now)]
+  if (!podOf(now, from) || fromNode === null || address === null) return [{ sources, backends }]
+  const node = nodeAt(now, address)
+  const end: End = node === undefined ? { kind: 'address', address } : nodeEnd(node, now)
+  const toAddress = { sources, backends: [{ end, port }] }
+  return kind === 'pod-to-node'
+    ? [toAddress]
+    : [toAddress, { sources, backends }, { sources: [nodeEnd(fromNode, now)], backends }]
+}
+
 const policies: Finder = (way, now, before) => {
-  const sources = sourcesOfWay(way, now)
-  const toNode = way.kind === 'pod-to-node' ? nodeAt(now, way.address) : undefined
-  const backends = toNode === undefined ? backendsOfWay(way, now) : [{ end: nodeEnd(toNode, now), port: way.port }]
   const judge = judgeOf(now.kube, now.kube.cilium.config === null ? kubeRouter : ciliumOf(now))
-  const verdicts = sources.flatMap((from) =>
-    backends.map(({ end, port }) => judge.verdict({ from, to: end, port, protocol: 'TCP' })),
+  const isDenied = (from: End, { end, port }: Backend) =>
+    judge.verdict({ from, to: end, port, protocol: 'TCP' }).allowed === false
+  const denied = legsOf(way, now).find(
+    ({ sources, backends }) =>
+      backends.length > 0 && sources.every((from) => backends.every((backend) => isDenied(from, backend))),
   )
-  if (verdicts.length === 0 || verdicts.some(({ allowed }) => allowed !== false)) return null
+  if (denied === undefined) return null
   const selecting = [
-    ...sources.flatMap((end) => (end.kind === 'pod' ? judge.selecting(end.pod, 'Egress') : [])),
-    ...backends.flatMap(({ end }) => (end.kind === 'pod' ? judge.selecting(end.pod, 'Ingress') : [])),
+    ...denied.sources.flatMap((end) => (end.kind === 'pod' ? judge.selecting(end.pod, 'Egress') : [])),
+    ...denied.backends.flatMap(({ end }) => (end.kind === 'pod' ? judge.selecting(end.pod, 'Ingress') : [])),
   ]
   const names = [...new Set(selecting.map(podName))].sort()
   // Policies may forbid what only we try, and owners may close their applications. Clients and the API server need the rest.

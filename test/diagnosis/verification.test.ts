@@ -141,6 +141,13 @@ describe('the cause', () => {
     ])
   })
 
+  test("is a policy that lets a pod reach the pod behind a host port, and not the node's address", () => {
+    const toPods = { podSelector: {}, policyTypes: ['Egress'], egress: [{ to: [{ namespaceSelector: {} }] }] }
+    const now = withWays(defaultK3s(), ({ kind, from }) => kind === 'host-port' && from === 'shop/web-s1')
+    now.kube.policies.push({ namespace: 'shop', name: 'to-pods', spec: policySpecSchema.parse(toPods) })
+    expect(notFine(before, now)).toMatchObject([{ level: 'warns', detail: expect.stringContaining('shop/to-pods') }])
+  })
+
   test('is a policy, which only warns', () => {
     const spec = policySpecSchema.parse({ podSelector: {}, policyTypes: ['Egress'] })
     const now = changed(
