@@ -113,16 +113,17 @@ function compare(before: readonly Way[], now: readonly Way[], facts: Facts, expl
     const isOfKind = (one: Way) => one.kind === kind
     const here = about(subjects[kind].title)
     const kept = both.filter(({ is }) => isOfKind(is)).length
-    // A machine that reaches nothing there says nothing about what the nodes reach.
-    const failing = never.filter((one) => isOfKind(one) && one.from !== outside)
+    // A machine that reaches nothing there says nothing about what the nodes reach. What policies forbid is meant to fail.
+    const failing = never.filter((one) => isOfKind(one) && one.from !== outside && !explain(one)?.isHarmless)
+    const cause = failing.map(explain).find((one) => one !== null)
     return [
       ...(kept === 0 || [...lost, ...withdrawn].some(isOfKind) ? [] : [here.fine(`${kept} worked before, and do now`)]),
       ...(failing.length === 0
         ? []
         : [
             here.unsure(
-              `${failing.length} fail, and were not seen to work before: ${listed(failing)}`,
-              `if they should work, ${subjects[kind].look}`,
+              `${failing.length} fail, and were not seen to work before: ${listed(failing)}${cause ? `. ${cause.says}` : ''}`,
+              `if they should work, ${cause?.fix ?? subjects[kind].look}`,
             ),
           ]),
     ]

@@ -155,6 +155,8 @@ describe('the cause', () => {
       ({ kind, from }) => kind === 'pod-to-node' && from.startsWith('shop/'),
     )
     expect(notFine(before, now)).toMatchObject([{ level: 'warns', detail: expect.stringContaining('shop/no-egress') }])
+    // What it forbade before too is meant to fail.
+    expect(notFine(now, now)).toEqual([])
   })
 })
 
