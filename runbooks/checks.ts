@@ -15,7 +15,7 @@ import { agentsAdmitted, installerReady, kubernetesTested, noOtherCilium } from 
 import { routedByTunnel } from '../src/cilium/routing-checks.ts'
 import { valuesSafe } from '../src/cilium/value-checks.ts'
 import { cniFolderReady, noOtherPlugins } from '../src/cni/checks.ts'
-import { embeddedEtcd, etcdReady } from '../src/etcd/checks.ts'
+import { datastoreReady, oneDatastore } from '../src/datastore/checks.ts'
 import {
   clocksAgree,
   diskSpaceFree,
@@ -103,10 +103,10 @@ export const rulesUnderstood: Gate = preflightGate(
 /** For runbooks that change a cluster which has moved. */
 export const clusterWhole: Gate = preflightGate(
   'cluster-whole',
-  'The cluster is whole, and etcd is steady',
+  'The cluster is healthy',
   'Otherwise the change is blamed for what was broken before.',
   ['etcd', 'kube'],
-  (facts) => [...clusterHealthy(facts), ...etcdReady(facts)],
+  (facts) => [...clusterHealthy(facts), ...datastoreReady(facts)],
 )
 
 export const nobodyInterferes: Gate = preflightGate(
@@ -127,10 +127,10 @@ export function preflightChecks(inventory: Inventory, { besideFlannel }: { besid
     inventoryAgrees(inventory, 'A node left out would keep flannel.'),
     gate(
       'cluster-whole',
-      'The cluster is whole, and etcd is steady',
+      'The cluster is healthy',
       'Otherwise the move is blamed for what was broken before.',
       ['etcd', 'kube', 'unit'],
-      (facts) => [...k3sRunning(facts), ...clusterHealthy(facts), ...etcdReady(facts)],
+      (facts) => [...k3sRunning(facts), ...clusterHealthy(facts), ...datastoreReady(facts)],
     ),
     gate(
       'k3s-as-expected',
@@ -138,7 +138,7 @@ export function preflightChecks(inventory: Inventory, { besideFlannel }: { besid
       'The run edits the file that wins for each flag.',
       ['unit', 'k3s', 'etcd', 'kube', 'network'],
       (facts) => [
-        ...embeddedEtcd(facts),
+        ...oneDatastore(facts),
         ...dataDirDefault(facts),
         ...containersSurviveStop(facts),
         ...flagsSupported(facts, inventory.k3s.harmlessFlags),

@@ -21,9 +21,9 @@ import {
   whatNext,
 } from '../src/cilium/recovery-steps.ts'
 import { everyPodOnFlannel, recreatePodsOnFlannel, removeCiliumLeftovers } from '../src/cilium/to-flannel-steps.ts'
+import { oneDatastore } from '../src/datastore/checks.ts'
+import { backUpDatastore } from '../src/datastore/steps.ts'
 import { CLUSTER, type Runbook } from '../src/engine/model.ts'
-import { embeddedEtcd } from '../src/etcd/checks.ts'
-import { takeSnapshot } from '../src/etcd/snapshot.ts'
 import type { Facts } from '../src/facts/facts.ts'
 import { lifeboatAnswers, silentNodes } from '../src/guard/checks.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
@@ -57,7 +57,7 @@ function expected(inventory: Inventory): Gate[] {
       'K3s is set up as this runbook expects',
       'The run edits the file that wins for each flag.',
       ['unit', 'k3s', 'etcd'],
-      (facts) => [...embeddedEtcd(facts), ...dataDirDefault(facts), ...serverFlagsAgree(facts), ...agentFlags(facts)],
+      (facts) => [...oneDatastore(facts), ...dataDirDefault(facts), ...serverFlagsAgree(facts), ...agentFlags(facts)],
     ),
     rulesUnderstood,
   ].map(later)
@@ -98,12 +98,12 @@ export function ciliumCrashloopRecovery(inventory: Inventory): Runbook<Facts, Wo
         phase('checks', 'Checks', [checks]),
         phase('agents', 'Remove the agents', [removeAgents]),
         phase('nodes', 'Wait for the nodes', [everyNodeAnswers, controlPlaneBack, ...expected(inventory)]),
-        phase('safety', 'Safety', [everywhere(backup), takeSnapshot(inventory)]),
+        phase('safety', 'Safety', [everywhere(backup), ...backUpDatastore(inventory)]),
         phase('quiet', 'Quiet', [suspendJobs]),
         phase('release', 'Remove the release', [deleteRelease, everywhere(endFormerGuards)]),
         ...(isOff
           ? [
-              phase('stop', 'Stop K3s', [stopAgents(inventory, flannelOn), stopServers(inventory, flannelOn)]),
+              phase('stop', 'Stop K3s', [stopAgents(inventory, flannelOn), stopServers(inventory, flannelOn, facts)]),
               phase('flags', 'Flags', [setFlags(inventory, flannelOn)]),
             ]
           : []),

@@ -10,9 +10,9 @@
 
 import { isRouted, releaseFits, routingPhases } from '../src/cilium/routing-steps.ts'
 import type { RoutingWanted } from '../src/cilium/routing-values.ts'
+import { backUpDatastore } from '../src/datastore/steps.ts'
 import { verified } from '../src/diagnosis/verification.ts'
 import type { Runbook } from '../src/engine/model.ts'
-import { takeSnapshot } from '../src/etcd/snapshot.ts'
 import type { Facts } from '../src/facts/facts.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
 import { clusterHealthy } from '../src/k3s/cluster-health.ts'
@@ -63,7 +63,7 @@ export function ciliumRevertToVxlan(inventory: Inventory): Runbook<Facts, World,
     phases: (_params, facts) => [
       phase('checks', 'Checks', checks(inventory)),
       phase('evidence', 'Evidence before', [recordBefore]),
-      phase('safety', 'Safety', [backup, takeSnapshot(inventory), startProbing]),
+      phase('safety', 'Safety', [backup, ...backUpDatastore(inventory), startProbing]),
       phase('quiet', 'Quiet', [suspendJobs]),
       ...routingPhases(inventory, facts, wanted(facts)),
       phase('validate', 'Validate', [resumeJobs, stopProbing, recordAfter, verified(inventory, 'warns')]),

@@ -14,10 +14,10 @@ import {
   removeCiliumLeftovers,
   uninstallCilium,
 } from '../src/cilium/to-flannel-steps.ts'
+import { datastoreReady, oneDatastore } from '../src/datastore/checks.ts'
+import { backUpDatastore } from '../src/datastore/steps.ts'
 import { verified } from '../src/diagnosis/verification.ts'
 import type { Runbook } from '../src/engine/model.ts'
-import { embeddedEtcd, etcdReady } from '../src/etcd/checks.ts'
-import { takeSnapshot } from '../src/etcd/snapshot.ts'
 import type { Facts } from '../src/facts/facts.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
 import { containerdOwn, containersSurviveStop, dataDirDefault } from '../src/k3s/checks.ts'
@@ -50,7 +50,7 @@ function checks(inventory: Inventory): Gate[] {
       'The control plane is whole, and every node sends heartbeats',
       'Servers are stopped and started. Nodes need not be Ready: Cilium may be their problem.',
       ['etcd', 'kube'],
-      (facts) => [...clusterHealthy(facts, false), ...etcdReady(facts)],
+      (facts) => [...clusterHealthy(facts, false), ...datastoreReady(facts)],
     ),
     preflightGate(
       'k3s-as-expected',
@@ -58,7 +58,7 @@ function checks(inventory: Inventory): Gate[] {
       'The run edits the file that wins for each flag.',
       ['unit', 'k3s', 'etcd', 'kube'],
       (facts) => [
-        ...embeddedEtcd(facts),
+        ...oneDatastore(facts),
         ...dataDirDefault(facts),
         ...containersSurviveStop(facts),
         ...flagsEditable(facts, (server) => flannelOn.wanted(facts, server)),
@@ -103,13 +103,13 @@ export function ciliumToFlannel(inventory: Inventory): Runbook<Facts, World, NoP
     parseParams: noParams('cilium-to-flannel'),
     finished: (facts) =>
       !flannelOn.when(facts) && isDone(facts, [uninstallCilium, removeCiliumLeftovers, recreatePodsOnFlannel]),
-    phases: () => [
+    phases: (_params, facts) => [
       phase('checks', 'Checks', checks(inventory)),
       phase('evidence', 'Evidence before', [recordBefore]),
-      phase('safety', 'Safety', [backup, takeSnapshot(inventory), startProbing]),
+      phase('safety', 'Safety', [backup, ...backUpDatastore(inventory), startProbing]),
       phase('quiet', 'Quiet', [suspendJobs]),
       phase('uninstall', 'Uninstall Cilium', [uninstallCilium]),
-      phase('stop', 'Stop K3s', [stopAgents(inventory, flannelOn), stopServers(inventory, flannelOn)]),
+      phase('stop', 'Stop K3s', [stopAgents(inventory, flannelOn), stopServers(inventory, flannelOn, facts)]),
       phase('flags', 'Flags', [setFlags(inventory, flannelOn)]),
       phase('clean', 'Clean', [removeCiliumLeftovers]),
       phase('start', 'Start K3s', [

@@ -23,10 +23,10 @@ import { removeFormerCni } from '../src/cilium/leftovers.ts'
 import { everyPodOnCilium } from '../src/cilium/pod-checks.ts'
 import { closeEgress, movePhase, waves } from '../src/cilium/wave-steps.ts'
 import { cniDirsAgree } from '../src/cni/checks.ts'
+import { backUpDatastore } from '../src/datastore/steps.ts'
 import { verified } from '../src/diagnosis/verification.ts'
 import type { Runbook } from '../src/engine/model.ts'
 import { InputError } from '../src/errors.ts'
-import { takeSnapshot } from '../src/etcd/snapshot.ts'
 import type { Facts } from '../src/facts/facts.ts'
 import { nothingOfFlannelLeft, removeFlannel, removeFlannelRules } from '../src/flannel/steps.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
@@ -101,7 +101,7 @@ export function flannelToCiliumLive(inventory: Inventory): Runbook<Facts, World,
       return [
         phase('checks', 'Checks', [...preflightChecks(inventory, { besideFlannel: true }), oneCniDirectory]),
         phase('evidence', 'Evidence before', [recordBefore]),
-        phase('safety', 'Safety', [backup, takeSnapshot(inventory), startProbing]),
+        phase('safety', 'Safety', [backup, ...backUpDatastore(inventory), startProbing]),
         phase('quiet', 'Quiet', [
           serveServicesOnRollback,
           suspendJobs,

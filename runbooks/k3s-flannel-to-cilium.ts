@@ -22,9 +22,9 @@ import {
 } from '../src/cilium/install-steps.ts'
 import { everyPodOnCilium } from '../src/cilium/pod-checks.ts'
 import { reconnectAgents, reconnectAgentsOnRollback } from '../src/cilium/reconnect-steps.ts'
+import { backUpDatastore } from '../src/datastore/steps.ts'
 import { verified } from '../src/diagnosis/verification.ts'
 import type { Runbook } from '../src/engine/model.ts'
-import { takeSnapshot } from '../src/etcd/snapshot.ts'
 import type { Facts } from '../src/facts/facts.ts'
 import { nothingOfFlannelLeft, removeFlannel, removeFlannelRules, removePortMappings } from '../src/flannel/steps.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
@@ -59,10 +59,10 @@ const quiet = (inventory: Inventory) => [
   ...(inventory.cilium.correctPolicies ? [correctPolicies(inventory)] : []),
 ]
 
-const staged = (inventory: Inventory) => [
+const staged = (inventory: Inventory, facts: Facts) => [
   phase('checks', 'Checks', preflightChecks(inventory, { besideFlannel: true })),
   phase('evidence', 'Evidence before', [recordBefore]),
-  phase('safety', 'Safety', [backup, takeSnapshot(inventory), startProbing]),
+  phase('safety', 'Safety', [backup, ...backUpDatastore(inventory), startProbing]),
   phase('quiet', 'Quiet', quiet(inventory)),
   phase('stage', 'Stage Cilium beside flannel', [
     pullImages(inventory),
@@ -79,7 +79,7 @@ const staged = (inventory: Inventory) => [
     reconnectAgentsOnRollback,
     waitForClusterOnRollback(flannelOff),
     stopAgents(inventory, flannelOff),
-    stopServers(inventory, flannelOff),
+    stopServers(inventory, flannelOff, facts),
   ]),
   phase('flags', 'Flags', [setFlags(inventory, flannelOff)]),
   phase('start', 'Start K3s', [
@@ -94,17 +94,17 @@ const staged = (inventory: Inventory) => [
   ...closing(inventory),
 ]
 
-const seed = (inventory: Inventory) => [
+const seed = (inventory: Inventory, facts: Facts) => [
   phase('checks', 'Checks', preflightChecks(inventory, { besideFlannel: false })),
   phase('evidence', 'Evidence before', [recordBefore]),
-  phase('safety', 'Safety', [backup, takeSnapshot(inventory), startProbing]),
+  phase('safety', 'Safety', [backup, ...backUpDatastore(inventory), startProbing]),
   phase('quiet', 'Quiet', quiet(inventory)),
   phase('stage', 'Images', [pullImages(inventory)]),
   phase('stop', 'Stop K3s', [
     movePodsBackOnRollback,
     waitForClusterOnRollback(flannelOff),
     stopAgents(inventory, flannelOff),
-    stopServers(inventory, flannelOff),
+    stopServers(inventory, flannelOff, facts),
     // While K3s is stopped on rollback too: flannel can't start while cilium_vxlan holds its port.
     removeLeftoversOnRollback,
   ]),
@@ -164,6 +164,6 @@ export function flannelToCilium(inventory: Inventory): Runbook<Facts, World, Par
       throw wrongParams('k3s-flannel-to-cilium', parsed.error, 'The only parameter is --order staged or --order seed')
     },
     finished: (facts) => isMoved(facts, inventory),
-    phases: ({ order }) => (order === 'staged' ? staged(inventory) : seed(inventory)),
+    phases: ({ order }, facts) => (order === 'staged' ? staged : seed)(inventory, facts),
   }
 }

@@ -6,10 +6,10 @@
 import { agentsEverywhere } from '../src/cilium/agent-checks.ts'
 import { safeWithoutKubeProxy } from '../src/cilium/known-faults.ts'
 import { releaseChangeable } from '../src/cilium/release-checks.ts'
+import { oneDatastore } from '../src/datastore/checks.ts'
+import { backUpDatastore } from '../src/datastore/steps.ts'
 import { verified } from '../src/diagnosis/verification.ts'
 import type { Runbook } from '../src/engine/model.ts'
-import { embeddedEtcd } from '../src/etcd/checks.ts'
-import { takeSnapshot } from '../src/etcd/snapshot.ts'
 import type { Facts } from '../src/facts/facts.ts'
 import { cgroupV2, kernelVersion } from '../src/host/kernel-checks.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
@@ -39,7 +39,7 @@ function checks(inventory: Inventory): Gate[] {
       'The run edits the file that wins for each flag.',
       ['unit', 'k3s', 'etcd', 'kube', 'network'],
       (facts) => [
-        ...embeddedEtcd(facts),
+        ...oneDatastore(facts),
         ...dataDirDefault(facts),
         ...containersSurviveStop(facts),
         ...flagsSupported(facts, inventory.k3s.harmlessFlags),
@@ -95,7 +95,7 @@ export function kubeProxyReplacement(inventory: Inventory): Runbook<Facts, World
     phases: (_params, facts) => [
       phase('checks', 'Checks', checks(inventory)),
       phase('evidence', 'Evidence before', [recordBefore]),
-      phase('safety', 'Safety', [backup, takeSnapshot(inventory), startProbing]),
+      phase('safety', 'Safety', [backup, ...backUpDatastore(inventory), startProbing]),
       phase('quiet', 'Quiet', [suspendJobs]),
       ...replacementPhases(inventory, facts),
       phase('validate', 'Validate', [

@@ -4,9 +4,9 @@
  * restores the rules in their places.
  */
 
+import { backUpDatastore } from '../src/datastore/steps.ts'
 import { verified } from '../src/diagnosis/verification.ts'
 import type { Runbook } from '../src/engine/model.ts'
-import { takeSnapshot } from '../src/etcd/snapshot.ts'
 import type { Facts } from '../src/facts/facts.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
 import { clusterHealthy } from '../src/k3s/cluster-health.ts'
@@ -48,7 +48,7 @@ export function kubeRouterPurge(inventory: Inventory): Runbook<Facts, World, NoP
     phases: () => [
       phase('checks', 'Checks', checks(inventory)),
       phase('evidence', 'Evidence before', [recordBefore]),
-      phase('safety', 'Safety', [backup, takeSnapshot(inventory), startProbing]),
+      phase('safety', 'Safety', [backup, ...backUpDatastore(inventory), startProbing]),
       phase('clean', 'Clean', [removeFrozenRules]),
       phase('validate', 'Validate', [frozenRulesGone, stopProbing, recordAfter, verified(inventory, 'warns')]),
     ],

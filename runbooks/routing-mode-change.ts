@@ -9,9 +9,9 @@ import { z } from 'zod'
 import { podsInRange } from '../src/cilium/pod-range-checks.ts'
 import { isRouted, releaseFits, routingPhases } from '../src/cilium/routing-steps.ts'
 import type { RoutingWanted } from '../src/cilium/routing-values.ts'
+import { backUpDatastore } from '../src/datastore/steps.ts'
 import { verified } from '../src/diagnosis/verification.ts'
 import type { Runbook } from '../src/engine/model.ts'
-import { takeSnapshot } from '../src/etcd/snapshot.ts'
 import type { Facts } from '../src/facts/facts.ts'
 import { oneSegment } from '../src/host/network-checks.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
@@ -75,7 +75,7 @@ export function routingModeChange(inventory: Inventory): Runbook<Facts, World, P
     phases: (params, facts) => [
       phase('checks', 'Checks', checks(inventory, params)),
       phase('evidence', 'Evidence before', [recordBefore]),
-      phase('safety', 'Safety', [backup, takeSnapshot(inventory), startProbing]),
+      phase('safety', 'Safety', [backup, ...backUpDatastore(inventory), startProbing]),
       phase('quiet', 'Quiet', [suspendJobs]),
       ...routingPhases(inventory, facts, wanted(params)),
       phase('validate', 'Validate', [resumeJobs, stopProbing, recordAfter, verified(inventory, 'blocks')]),

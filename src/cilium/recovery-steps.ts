@@ -39,7 +39,7 @@ export const everyNodeAnswers: Gate = {
 export const controlPlaneBack: Gate = {
   kind: 'gate',
   id: 'control-plane-back',
-  title: 'etcd and the control plane are whole, and every node sends heartbeats',
+  title: 'The control plane is healthy, and every node sends heartbeats',
   why: 'The next steps change every node. Nodes need not be Ready.',
   reads: ['unit', 'etcd', 'kube'],
   check: (facts) => [...k3sRunning(facts), ...clusterHealthy(facts, false)],

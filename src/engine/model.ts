@@ -194,8 +194,8 @@ export interface ChangeStep<Facts, World> extends StepBase {
   /** Why it is safe to skip. Absent: it can't be skipped. */
   readonly skippable?: string
   readonly outage?: Outage
-  /** How many etcd members stay up while it runs, as the plan shows it. */
-  membersUp?(facts: Facts, targets: readonly Target[]): string
+  /** How many etcd members stay up while it runs, as the plan shows it. undefined: the cluster has no quorum to keep. */
+  membersUp?(facts: Facts, targets: readonly Target[]): string | undefined
   /** What is different for good, and concerns the cluster's users. The plan says it first. */
   afterwards?(facts: Facts): string
   /** What is open to whom from this step on, until a later step says otherwise. */

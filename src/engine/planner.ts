@@ -166,9 +166,10 @@ function describeEffects<Facts, World>(
   targets: readonly Target[],
 ): Partial<PlannedStep> {
   const { outage, exposure, pointOfNoReturn, takesMs, order } = step
+  const membersUp = step.membersUp?.(before, targets)
   return {
     ...(outage === undefined ? {} : { outage: { ...outage } }),
-    ...(step.membersUp === undefined ? {} : { membersUp: step.membersUp(before, targets) }),
+    ...(membersUp === undefined ? {} : { membersUp }),
     ...(step.afterwards === undefined ? {} : { afterwards: step.afterwards(before) }),
     ...(exposure === undefined ? {} : { exposure }),
     ...(pointOfNoReturn === undefined ? {} : { pointOfNoReturn }),

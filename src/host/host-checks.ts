@@ -1,3 +1,4 @@
+import { backupBytes } from '../datastore/kind.ts'
 import { duration } from '../duration.ts'
 import type { Finding } from '../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -23,19 +24,18 @@ export function clocksAgree(facts: Facts): Finding[] {
 const MiB = 1024 ** 2
 const minFreeBytes = 1024 * MiB
 
-/** Every node needs space for Cilium's images. The lifeboat also needs space for a snapshot, twice the size of etcd's database. */
+/** Every node needs space for Cilium's images. One server also needs space for the datastore's backup. */
 export function diskSpaceFree(facts: Facts, { lifeboat }: Inventory): Finding[] {
   const title = 'the disks have enough free space'
-  const found = Object.values(facts.nodes).flatMap(({ name, host, etcd }) => {
-    const isLifeboat = name === lifeboat
-    const known = Math.max(etcd?.dbSizeBytes ?? 0, ...(etcd?.snapshots ?? []).map((one) => one.sizeBytes))
-    const neededBytes = minFreeBytes + (isLifeboat ? 2 * known : 0)
+  const found = Object.values(facts.nodes).flatMap(({ name, host }) => {
+    const forBackup = name === lifeboat ? backupBytes(facts, name) : 0
+    const neededBytes = minFreeBytes + (forBackup ?? 0)
     const here = about(title, name)
     return [
-      ...(isLifeboat && etcd && known === 0
+      ...(forBackup === null
         ? [
             here.unsure(
-              "the size of etcd's database is not known, so neither is that of the snapshot",
+              'the size of the datastore is not known, so neither is that of its backup',
               'make sure that twice the size of /var/lib/rancher/k3s/server/db is free',
             ),
           ]
@@ -44,13 +44,13 @@ export function diskSpaceFree(facts: Facts, { lifeboat }: Inventory): Finding[] 
         .filter((disk) => disk.freeBytes < neededBytes)
         .map((disk) =>
           here.blocks(
-            `${disk.path} has ${Math.round(disk.freeBytes / MiB)} MiB free and needs ${Math.round(neededBytes / MiB)} MiB for Cilium's images${isLifeboat ? ' and the etcd snapshot' : ''}`,
+            `${disk.path} has ${Math.round(disk.freeBytes / MiB)} MiB free and needs ${Math.round(neededBytes / MiB)} MiB for Cilium's images${forBackup ? " and the datastore's backup" : ''}`,
             `free some space on ${disk.path}`,
           ),
         ),
     ]
   })
-  return orFine(found, title, "there is space for Cilium's images and the etcd snapshot")
+  return orFine(found, title, "there is space for Cilium's images and the datastore's backup")
 }
 
 /** Every node knows the names of the others, without the cluster's own DNS. */

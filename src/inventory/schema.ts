@@ -243,6 +243,15 @@ export const inventorySchema = z.strictObject({
           'Flags of K3s that you have looked at, and that have nothing to do with the CNI. Pre-flight stops at flags that it does not know.',
         )
         .meta({ examples: [['some-new-flag']] }),
+      databaseBackup: z
+        .string()
+        .min(1)
+        .max(200)
+        .exactOptional()
+        .describe(
+          'Only with an external database (`datastore-endpoint`): where your own backup of it is. Pre-flight blocks without it. Plans show this text, so write no password. Default: none.',
+        )
+        .meta({ examples: ['db1:/var/backups/k3s.dump'] }),
     })
     .default({ harmlessFlags: [] })
     .describe('What you know of K3s, and `migrate` does not.'),
@@ -318,7 +327,7 @@ export interface Inventory {
   /** Name of the node that gets Cilium first. In a cluster of one node, the same as the lifeboat. */
   canary: string
   cilium: CiliumSettings
-  k3s: { harmlessFlags: readonly string[] }
+  k3s: { harmlessFlags: readonly string[]; databaseBackup?: string }
   probes: { externalTargets: readonly string[] }
   /** Absent: no approval is needed. */
   approvals?: Approvals

@@ -1,6 +1,6 @@
+import { datastoreHealthy, datastoreProblem, hasControllerLeases } from '../datastore/health.ts'
 import type { Finding } from '../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
-import { nodesOfRole } from '../steps/step.ts'
 
 /** An older heartbeat proves nothing: the kubelet renews its Lease every 10 s. */
 const freshMs = 30_000
@@ -14,33 +14,17 @@ function nodesTimeMs(facts: Facts, nowMs: number): number {
   return nowMs + (offsets.toSorted((a, b) => a - b)[Math.floor(offsets.length / 2)] ?? 0)
 }
 
-/**
- * Why etcd is not healthy, or null. Healthy: every member has a leader, votes, and is connected to all others. Read
- * from each member, because the API reports late (docs/facts/k3s.md#ready-is-stale-after-a-restart).
- */
-export function etcdProblem(facts: Facts): string | null {
-  const servers = nodesOfRole(facts, 'server')
-  for (const name of servers) {
-    const etcd = facts.nodes[name]?.etcd
-    if (!etcd || etcd.hasLeader === null) return `etcd on ${name} does not answer`
-    if (!etcd.hasLeader) return `etcd on ${name} has no leader`
-    if (etcd.isLearner) return `etcd on ${name} is a learner and does not vote`
-    if (etcd.activePeers !== null && etcd.activePeers < servers.length - 1)
-      return `etcd on ${name} is connected to ${etcd.activePeers} of ${servers.length - 1} peers`
-  }
-  return null
-}
-
 /** When a controller of the system last renewed its lease, by its node's clock. null: never. */
 export const leaseRenewedMs = ({ leases }: Facts['kube'], name: string): number | null =>
   leases.find((one) => one.namespace === 'kube-system' && one.name === name)?.renewMs ?? null
 
 /**
- * Why the control plane is not healthy, or null. Healthy: the API answers, and its controllers renew their leases.
+ * Why the control plane is not healthy, or null. Healthy: the API answers, and its controllers renew their leases, if they have any.
  * @param nowMs this machine's clock when the facts were read
  */
 export function controlPlaneProblem(facts: Facts, nowMs: number): string | null {
   if (!facts.kube.reachable) return `the API does not answer: ${facts.kube.error ?? 'no reason given'}`
+  if (!hasControllerLeases(facts)) return null
   for (const name of ['kube-controller-manager', 'kube-scheduler']) {
     const renewMs = leaseRenewedMs(facts.kube, name)
     if (!renewMs || nodesTimeMs(facts, nowMs) - renewMs > freshMs) return `no server renews the lease ${name} yet`
@@ -73,25 +57,24 @@ function unitsProblem(facts: Facts): string | null {
   return null
 }
 
-/** Why the cluster is not healthy, or null: etcd, control plane, K3s on each node, nodes. */
+/** Why the cluster is not healthy, or null: datastore, control plane, K3s on each node, nodes. */
 export const clusterProblem = (facts: Facts, nowMs: number): string | null =>
-  etcdProblem(facts) ?? controlPlaneProblem(facts, nowMs) ?? unitsProblem(facts) ?? nodesProblem(facts, nowMs, true)
+  datastoreProblem(facts) ??
+  controlPlaneProblem(facts, nowMs) ??
+  unitsProblem(facts) ??
+  nodesProblem(facts, nowMs, true)
 
 const judge = (title: string, problem: string | null, fix: string): Finding =>
   problem === null ? { level: 'fine', title, detail: 'yes' } : { level: 'blocks', title, detail: problem, fix }
 
-/** etcd and the control plane, without the nodes: these come back first after a restart of all servers. */
+/** The datastore and the control plane, without the nodes: these come back first after a restart of all servers. */
 export function controlPlaneHealthy(facts: Facts): Finding[] {
   return [
+    ...datastoreHealthy(facts),
     judge(
-      'every etcd member votes and is connected to the others',
-      etcdProblem(facts),
-      "read K3s' log on that server: journalctl -u 'k3s*'",
-    ),
-    judge(
-      'the API answers, and the control plane has its leaders',
+      'the control plane is healthy',
       controlPlaneProblem(facts, Date.parse(facts.readAt)),
-      "read K3s' log on the servers: journalctl -u 'k3s*'",
+      "read K3s' log on a server: journalctl -u 'k3s*'",
     ),
   ]
 }
@@ -99,9 +82,14 @@ export function controlPlaneHealthy(facts: Facts): Finding[] {
 /** @param nodesReady false while the nodes have no CNI configuration */
 export const clusterHealthy = (facts: Facts, nodesReady = true): Finding[] => [
   ...controlPlaneHealthy(facts),
-  judge(
-    'every node is alive',
-    nodesProblem(facts, Date.parse(facts.readAt), nodesReady),
-    "read K3s' log on that node: journalctl -u 'k3s*'",
-  ),
+  // Without the API, nothing is known of heartbeats, and the control plane's finding blocks.
+  ...(facts.kube.reachable
+    ? [
+        judge(
+          'every node is alive',
+          nodesProblem(facts, Date.parse(facts.readAt), nodesReady),
+          "read K3s' log on that node: journalctl -u 'k3s*'",
+        ),
+      ]
+    : []),
 ]

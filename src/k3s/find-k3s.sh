@@ -39,8 +39,11 @@ variable() {
 k3s_config=$(variable K3S_CONFIG_FILE | tail -n 1)
 [ -n "$k3s_config" ] || k3s_config=$(printf '%s\n' "$k3s_exec" | flag_in 'config|c')
 k3s_config=${k3s_config:-/etc/rancher/k3s/config.yaml}
-k3s_data=$(printf '%s\n' "$k3s_exec" | flag_in 'data-dir|d')
-[ -n "$k3s_data" ] || k3s_data=$(cat "$k3s_config" "$k3s_config.d"/*.y*ml 2>/dev/null |
-  sed -nE "s/^[\"']?data-dir[\"']?:[ \t]*[\"']?([^\"' #]+).*/\\1/p" | tail -n 1)
+# The value of a flag, from the unit or else from the configuration. $1: its name. $2: its short name, if it has one.
+setting() {
+  printf '%s\n' "$k3s_exec" | flag_in "$1${2:+|$2}" | grep . || cat "$k3s_config" "$k3s_config.d"/*.y*ml 2>/dev/null |
+    sed -nE "s/^[\"']?$1[\"']?:[ \t]*[\"']?([^\"' #]+).*/\\1/p" | tr -d '\r' | tail -n 1
+}
+k3s_data=$(setting data-dir d)
 [ -n "$k3s_data" ] || k3s_data=$(variable K3S_DATA_DIR | tail -n 1)
 k3s_data=${k3s_data:-/var/lib/rancher/k3s}

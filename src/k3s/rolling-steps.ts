@@ -1,3 +1,4 @@
+import { membersUp } from '../datastore/health.ts'
 import { bind } from '../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { Inventory } from '../inventory/schema.ts'
@@ -26,11 +27,12 @@ interface Rolling {
  * last.
  */
 export function rollingFlags(
-  { lifeboat }: Inventory,
+  { lifeboat, nodes }: Inventory,
   { id, title, flags, flannel, again, pointOfNoReturn, exposure }: Rolling,
 ): Change[] {
   const servers = (facts: Facts) => nodesOfRole(facts, 'server', lifeboat)
   const agents = (facts: Facts) => nodesOfRole(facts, 'agent')
+  const isAlone = nodes.filter(({ role }) => role === 'server').length === 1
   const one = {
     // A second plan may find the flags set and in force: then no node is restarted.
     when: (facts: Facts) => servers(facts).some((name) => k3sFlags.diff(facts, name, { flags }) !== null),
@@ -47,15 +49,16 @@ export function rollingFlags(
     targets,
     risk: 'none: nothing happens now',
   })
-  const members = (role: 'servers' | 'agents') => (facts: Facts) => {
-    const count = servers(facts).length
-    return role === 'servers' ? `${count - 1} of ${count} while one restarts` : `${count} of ${count}`
-  }
+  const members = (role: 'servers' | 'agents') =>
+    membersUp((count) => (role === 'servers' ? `${count - 1} of ${count} while one restarts` : `${count} of ${count}`))
   const restart = (role: 'servers' | 'agents', targets: Change['targets'], risk: string): Change => ({
     ...one,
     id: `${id}-${role}`,
-    title: `Restart K3s on the ${role}, one after the other${role === 'servers' ? ', the lifeboat last' : ''}`,
-    why: 'K3s reads flags only when it starts. Pods still talk to each other, and etcd keeps its quorum.',
+    title:
+      role === 'servers' && isAlone
+        ? 'Restart K3s on the server'
+        : `Restart K3s on the ${role}, one after the other${role === 'servers' ? ', the lifeboat last' : ''}`,
+    why: 'K3s reads flags only when it starts. Pods still talk to each other.',
     operation: bind(k3sRestarted, () => ({ flannel })),
     targets,
     risk,
@@ -70,7 +73,7 @@ export function rollingFlags(
       kind: 'change',
       id: `${id}-flags`,
       title,
-      why: 'Each flag is changed in the file that wins for it. Agents take these flags from the servers.',
+      why: 'Each flag is set where it wins. Agents take these flags from the servers.',
       operation: bind(k3sFlags, () => ({ flags, ...(again ? { again } : {}) })),
       targets: servers,
       order: 'parallel',
@@ -79,12 +82,13 @@ export function rollingFlags(
       ...(pointOfNoReturn === undefined ? {} : { pointOfNoReturn }),
     },
     {
-      ...restart(
-        'servers',
-        servers,
-        'a server may not come up again. The run then stops, because etcd may not survive the loss of another one',
-      ),
-      outage: { what: 'some new connections to the API, while the server behind them restarts', expectedMs: 20_000 },
+      ...restart('servers', servers, 'a server may not come up again. The run then stops'),
+      outage: {
+        what: isAlone
+          ? 'the Kubernetes API, while the server restarts'
+          : 'some new connections to the API, while the server behind them restarts',
+        expectedMs: 20_000,
+      },
       ...(exposure === undefined ? {} : { exposure }),
     },
     restart('agents', agents, 'no new pod starts on the node meanwhile'),

@@ -1,7 +1,9 @@
 /**
  * K3s stopped on every node, its flags changed, and all of it started again: one announced outage of the control plane.
  */
+import { membersUp, stopsTheApi } from '../datastore/health.ts'
 import { bind, CLUSTER } from '../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { type Change, type Gate, minutes } from '../steps/step.ts'
 import { clusterHealthy, controlPlaneHealthy } from './cluster-health.ts'
@@ -20,7 +22,9 @@ const serversOf = (inventory: Inventory) => [
   inventory.lifeboat,
 ]
 
-const allVote = (inventory: Inventory) => `${serversOf(inventory).length} of ${serversOf(inventory).length}`
+const isAlone = (inventory: Inventory) => serversOf(inventory).length === 1
+
+const allVote = membersUp((count) => `${count} of ${count}`)
 
 export const waitForClusterOnRollback = ({ when }: FlannelSwitch): Change => ({
   kind: 'change',
@@ -46,18 +50,20 @@ export const stopAgents = (inventory: Inventory, { when }: FlannelSwitch): Chang
   risk: 'running pods go on; no new pod starts there',
   timeoutMs: minutes(3),
   when,
-  membersUp: () => allVote(inventory),
+  membersUp: allVote,
 })
 
-export const stopServers = (inventory: Inventory, { when }: FlannelSwitch): Change => ({
+export const stopServers = (inventory: Inventory, { when }: FlannelSwitch, facts: Facts): Change => ({
   kind: 'change',
   id: 'stop-servers',
-  title: 'Stop K3s on the servers, one after the other, the lifeboat last',
-  why: 'Flannel and kube-router run inside the k3s process. They can be switched off only for all servers together.',
+  title: isAlone(inventory)
+    ? 'Stop K3s on the server'
+    : 'Stop K3s on the servers, one after the other, the lifeboat last',
+  why: 'Flannel and kube-router run inside the k3s process. They can be switched only for the whole cluster.',
   operation: bind(k3sStopped, () => undefined),
   targets: () => serversOf(inventory),
   order: 'serial',
-  risk: 'the control plane is away from the second server on, until the servers start again',
+  risk: 'the control plane is down until K3s starts again',
   timeoutMs: minutes(3),
   takesMs: 2_000,
   when,
@@ -67,46 +73,53 @@ export const stopServers = (inventory: Inventory, { when }: FlannelSwitch): Chan
     // Measured: 50 to 75 s, in a rollback 85 s (docs/facts/measurements.md).
     expectedMs: 90_000,
     lasts: {
-      // The server with which etcd loses its quorum: the second of three.
-      targets: Math.ceil(serversOf(inventory).length / 2),
+      targets: stopsTheApi(facts, serversOf(inventory).length),
       until: 'servers-settled',
       wayBack: { from: 'start-servers', until: 'cluster-way-back' },
     },
   },
-  membersUp: () => `0 of ${serversOf(inventory).length} at its end (announced outage)`,
+  membersUp: membersUp((count) => `0 of ${count} at its end (announced outage)`),
 })
 
 export const setFlags = (inventory: Inventory, { title, wanted }: FlannelSwitch): Change => ({
   kind: 'change',
   id: 'flags',
   title,
-  why: 'Each flag is changed in the file that wins for it. Agents take these flags from the servers.',
+  why: 'Each flag is set where it wins. Agents take these flags from the servers.',
   operation: bind(k3sFlags, (facts, server) => ({ flags: wanted(facts, server) })),
   targets: () => serversOf(inventory),
   order: 'parallel',
   risk: 'none until K3s starts',
   timeoutMs: minutes(2),
-  membersUp: () => `0 of ${serversOf(inventory).length} (announced outage)`,
+  membersUp: membersUp((count) => `0 of ${count} (announced outage)`),
 })
 
 export const startServers = (inventory: Inventory, { flannel }: FlannelSwitch): Change => ({
   kind: 'change',
   id: 'start-servers',
-  title: 'Start K3s on the servers, seconds apart',
-  why: 'A server is ready only when a second one is up, so none is waited for alone. Started at the same moment, they can wait half a minute for each other.',
+  ...(isAlone(inventory)
+    ? {
+        title: 'Start K3s on the server',
+        why: 'It reads the new flags when it starts.',
+        risk: 'the server may not come up: repair it and resume, or roll back',
+      }
+    : {
+        title: 'Start K3s on the servers, seconds apart',
+        why: 'A server may be ready only when a second one is up, so none is waited for alone. Started at the same moment, they can wait half a minute for each other.',
+        risk: 'a server may not come up. The run waits for all: repair the server, then resume',
+      }),
   operation: bind(k3sStarted, () => ({ flannel })),
   targets: () => serversOf(inventory),
   order: 'parallel',
-  risk: 'a server may not come up. Two of three keep the API up, but the run waits for all: repair the server, then resume',
   timeoutMs: minutes(5),
   takesMs: 20_000,
-  membersUp: () => `0, then ${allVote(inventory)}`,
+  membersUp: membersUp((count) => `0, then ${count} of ${count}`),
 })
 
 export const serversSettled = ({ when }: FlannelSwitch): Gate => ({
   kind: 'gate',
   id: 'servers-settled',
-  title: 'etcd has a leader, every member votes, the control plane has its leaders',
+  title: 'The datastore and the control plane are healthy',
   why: 'After a restart "Ready" may be stale. Leases and heartbeats are not.',
   reads: ['etcd', 'kube'],
   check: controlPlaneHealthy,
@@ -125,7 +138,7 @@ export const startAgents = (inventory: Inventory, { flannel }: FlannelSwitch): C
   risk: 'none for running pods',
   timeoutMs: minutes(5),
   takesMs: 10_000,
-  membersUp: () => allVote(inventory),
+  membersUp: allVote,
 })
 
 /** @param ready whether the nodes have a CNI by then, and must be Ready */

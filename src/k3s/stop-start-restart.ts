@@ -1,4 +1,6 @@
 import { z } from 'zod'
+import { datastoreProblem, hasControllerLeases, hasQuorum } from '../datastore/health.ts'
+import { etcdRuns, startingServers, startsAfter } from '../datastore/start-order.ts'
 import type { Operation, TaskContext } from '../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { k3sUnitSchema } from '../facts/names.ts'
@@ -6,10 +8,9 @@ import { mustRun } from '../ssh/run.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
-import { clusterProblem, etcdProblem, leaseRenewedMs } from './cluster-health.ts'
+import { clusterProblem, leaseRenewedMs } from './cluster-health.ts'
 import { runsFlannel, withFlannel } from './facts.ts'
 import { flagsInForce } from './flag-checks.ts'
-import { etcdRuns, startingServers, startsAfter } from './start-order.ts'
 import { isActive, isStopped, withUnitState } from './unit.ts'
 
 async function stop(world: World, target: string, unit: string, task: TaskContext): Promise<void> {
@@ -106,16 +107,18 @@ export const k3sStarted: Operation<Facts, World, { flannel: boolean }, StartChan
     if (after !== undefined) await etcdRuns(world, [after], task)
     await restart(world, target, unit)
   },
-  async verify(world, target, { unit, role, flannel = false }, task) {
+  async verify(world, target, { unit, flannel = false }, task) {
     await waitFor(world, task, `${unit} to be active`, async () => {
-      const node = (await world.look(['unit', 'etcd'], [target])).nodes[target]
+      const facts = await world.look(['unit', 'etcd'], [target])
+      const node = facts.nodes[target]
       if (!node) return `${target} does not answer`
       const { activeState, subState, result } = node.unit
       if (activeState === 'active') {
         const started = (await world.look(['k3s'], [target])).nodes[target]
         return started ? flannelProblem(started, flannel) : null
       }
-      const etcd = role === 'server' ? `, etcd has ${node.etcd?.hasLeader ? 'a leader' : 'no leader yet'}` : ''
+      const etcd =
+        node.etcd && hasQuorum(facts) ? `, etcd has ${node.etcd.hasLeader ? 'a leader' : 'no leader yet'}` : ''
       return `it is ${activeState} (${subState}${result === 'success' ? '' : `, last result: ${result}`})${etcd}`
     })
   },
@@ -124,7 +127,7 @@ export const k3sStarted: Operation<Facts, World, { flannel: boolean }, StartChan
     how: 'stop K3s again',
     async run(world, target, { unit, role }, task) {
       if (role === 'server')
-        await waitFor(world, task, 'etcd to be healthy before K3s stops', () => brokenMember(world))
+        await waitFor(world, task, 'the datastore to be healthy before K3s stops', () => brokenMember(world))
       await stop(world, target, unit, task)
       await waitForStop(world, target, unit, task)
     },
@@ -139,7 +142,7 @@ export const clusterReadyOnRollback = onRollback({
   name: 'cluster.way-back',
   reads: [],
   note: () => null,
-  how: 'start K3s where it is still stopped; wait until etcd, the control plane and all nodes are healthy',
+  how: 'start K3s where it is still stopped; wait until the control plane and all nodes are healthy',
   async run(world, _target, _note, task) {
     const { nodes } = await world.look(['unit'])
     for (const { name, unit } of Object.values(nodes)) {
@@ -161,7 +164,7 @@ async function brokenMember(world: World): Promise<string | null> {
   const facts = await world.look(['unit', 'etcd', 'kube'])
   const servers = Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server')
   const isWorking = facts.kube.reachable && servers.every(({ unit }) => isActive(unit))
-  const problem = isWorking ? etcdProblem(facts) : null
+  const problem = isWorking ? datastoreProblem(facts) : null
   return (
     problem &&
     `${problem}. Repair that server. If only Cilium keeps it away, stop K3s there, then repeat migrate rollback`
@@ -192,8 +195,8 @@ function restartProblem(facts: Facts, target: string, { unit, mainPid, flannel }
  * healthy cluster after it (P4). Running pods are not touched (docs/facts/k3s.md#stopping-k3s).
  */
 async function restartAlone(world: World, target: string, unit: string, task: TaskContext): Promise<void> {
-  await waitFor(world, task, 'etcd to be healthy before the restart', async () =>
-    etcdProblem(await world.look(['etcd'])),
+  await waitFor(world, task, 'the datastore to be healthy before the restart', async () =>
+    datastoreProblem(await world.look(['etcd'])),
   )
   await restart(world, target, unit)
 }
@@ -215,14 +218,15 @@ async function waitForNewLeases(world: World, target: string, task: TaskContext)
   // The first time in each may be the old process's.
   const [heartbeats, renewals] = [new Set<number>(), new Set<number>()]
   const problem = async () => {
-    const { kube } = await world.look(['kube'])
+    const facts = await world.look(['kube'])
+    const { kube } = facts
     const heartbeatMs = kube.nodes.find(({ name }) => name === target)?.heartbeatMs
     const renewMs = leaseRenewedMs(kube, 'kube-controller-manager')
-    if (!heartbeatMs || !renewMs) return kube.error ?? 'the API has no lease of it'
+    if (!heartbeatMs) return kube.error ?? 'the API has no lease of it'
     heartbeats.add(heartbeatMs)
-    renewals.add(renewMs)
+    if (renewMs) renewals.add(renewMs)
     if (heartbeats.size < 3) return `${heartbeats.size - 1} of 2 heartbeats since the restart`
-    return renewals.size < 2 ? 'no server runs the controller manager yet' : null
+    return hasControllerLeases(facts) && renewals.size < 2 ? 'no server runs the controller manager yet' : null
   }
   await waitFor(world, task, `${target} to report its pods`, problem, 2_000)
 }
@@ -238,7 +242,7 @@ export const k3sRestarted: Operation<Facts, World, { flannel: boolean }, Restart
   predict: (facts, target, { flannel }) => withFlannel(facts, target, flannel),
   fingerprint: ({ unit, flannel }) => ({ unit, flannel }),
   render: ({ unit }) => ({
-    summary: `systemctl restart ${unit}, once every etcd member votes; then wait until the cluster is healthy`,
+    summary: `systemctl restart ${unit}, once the datastore is healthy; then wait until the cluster is healthy`,
     notes: ['running pods go on, and still talk to each other'],
   }),
   apply: (world, target, { unit }, task) => restartAlone(world, target, unit, task),
@@ -254,7 +258,7 @@ export const k3sRestartedOnRollback = onRollback({
     const node = facts.nodes[target]
     return { flannel: node !== undefined && runsFlannel(node) }
   },
-  how: 'restart K3s with its former flags, once every etcd member votes; then wait until the cluster is healthy',
+  how: 'restart K3s with its former flags, once the datastore is healthy; then wait until the cluster is healthy',
   async run(world, target, { flannel }, task) {
     const unit = (await world.look(['unit'], [target])).nodes[target]?.unit
     const change = { unit: unit?.name ?? 'k3s', mainPid: unit?.mainPid ?? 0, flannel }

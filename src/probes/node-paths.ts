@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import ipaddr from 'ipaddr.js'
 import { z } from 'zod'
 import { type PathsFacts, pathOutcomes } from '../collect/reachability.ts'
+import { hasEtcd } from '../datastore/kind.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { apiAddress, isLoopback } from '../inventory/schema.ts'
@@ -44,7 +45,7 @@ interface Target extends Port {
 }
 
 /** The ports between two nodes, of K3s and of Cilium: docs/facts/k3s.md#ports, docs/facts/cilium.md#ports */
-function portsFor(fromServer: boolean, toServer: boolean, { tunnelPort, hubble }: Inventory['cilium']): Port[] {
+function portsFor(fromMember: boolean, toServer: boolean, { tunnelPort, hubble }: Inventory['cilium']): Port[] {
   const tcp = (port: number, what: string): Port => ({ protocol: 'tcp', port, what, ours: false })
   return [
     { protocol: 'udp', port: tunnelPort, what: "Cilium's tunnel", ours: true },
@@ -52,7 +53,7 @@ function portsFor(fromServer: boolean, toServer: boolean, { tunnelPort, hubble }
     { protocol: 'icmp', port: 0, what: "Cilium's health checks", ours: false },
     tcp(10250, 'kubelet'),
     ...(toServer ? [tcp(6443, 'Kubernetes API')] : []),
-    ...(fromServer && toServer ? [tcp(2379, 'etcd clients'), tcp(2380, 'etcd peers')] : []),
+    ...(fromMember && toServer ? [tcp(2379, 'etcd clients'), tcp(2380, 'etcd peers')] : []),
     ...(hubble ? [{ protocol: 'tcp', port: 4244, what: 'Hubble', ours: true } as const] : []),
   ]
 }
@@ -67,6 +68,7 @@ const addressOf = (facts: Facts, name: string): string =>
 export function choosePaths(facts: Facts, cilium: Inventory['cilium']): Target[] {
   const names = Object.keys(facts.nodes)
   const isServer = (name: string) => facts.nodes[name]?.unit.role === 'server'
+  const isEtcd = hasEtcd(facts)
   const { host, port } = apiAddress(cilium)
   const api: Target[] =
     isLoopback(host) || !ipaddr.isValid(host)
@@ -83,7 +85,7 @@ export function choosePaths(facts: Facts, cilium: Inventory['cilium']): Target[]
   const between = names.flatMap((from) =>
     peersOf(names, from).flatMap((to) => {
       const address = addressOf(facts, to)
-      return portsFor(isServer(from), isServer(to), cilium).map((one) => ({ ...one, from, to, address }))
+      return portsFor(isEtcd && isServer(from), isServer(to), cilium).map((one) => ({ ...one, from, to, address }))
     }),
   )
   return [...between, ...api]

@@ -1,3 +1,4 @@
+import { datastoreOf } from '../datastore/kind.ts'
 import type { Facts } from '../facts/facts.ts'
 import { type Component, chooseComponents, components } from '../lab/components.ts'
 import { type PlannedNode, planNodes } from '../lab/layout.ts'
@@ -80,12 +81,6 @@ export function twinOf(facts: Facts, real: boolean, images: readonly string[] = 
   }
   const iptables = copied[0]?.netfilter.defaultBackend ?? 'nft'
   return { servers: serverCount, agents: agentCount, datastore, iptables, disabled, scenario, differences }
-}
-
-function datastoreOf({ nodes }: Facts): LabDatastore | 'external' {
-  const all = Object.values(nodes)
-  if (all.some(({ etcd }) => etcd?.initialized)) return 'etcd'
-  return all.some(({ k3s }) => k3s.flags['datastore-endpoint']?.value) ? 'external' : 'sqlite'
 }
 
 function sizeDifference(servers: number, agents: number, nodes: readonly PlannedNode[]): string[] {

@@ -22,6 +22,7 @@ export function fileBackups(folder: string): Backups {
     return path
   }
   return {
+    pathOf,
     async put(target, name, bytes) {
       const path = pathOf(target, name)
       await makeFolder(dirname(path))

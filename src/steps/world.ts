@@ -64,6 +64,8 @@ export interface Backups {
   put(target: Target, name: string, bytes: Uint8Array): Promise<void>
   /** Copies a file of any size from a node, and compares its digest with the one on the node. */
   fetch(target: Target, name: string, node: Node, path: string): Promise<{ sha256: string; sizeBytes: number }>
+  /** Where a backup is on this machine, for programs that open files. */
+  pathOf(target: Target, name: string): string
   /** null: there is no such backup. */
   get(target: Target, name: string): Promise<Uint8Array | null>
 }

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest'
-import { clusterProblem, controlPlaneProblem, etcdProblem, nodesProblem } from '../../src/k3s/cluster-health.ts'
+import { datastoreProblem } from '../../src/datastore/health.ts'
+import { clusterProblem, controlPlaneProblem, nodesProblem } from '../../src/k3s/cluster-health.ts'
 import { eachIsTold, on } from '../runbooks/spoiled.ts'
 import { someFacts } from '../support/some-facts.ts'
 
@@ -17,7 +18,7 @@ it.each([
 ])('an etcd member with %j is a problem', (part, words) => {
   const facts = someFacts()
   Object.assign(facts.nodes.s2?.etcd ?? {}, part)
-  expect(etcdProblem(facts)).toContain(words)
+  expect(datastoreProblem(facts)).toContain(words)
 })
 
 it('an old heartbeat counts more than Ready', () => {

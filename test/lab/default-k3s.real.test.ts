@@ -155,7 +155,7 @@ test("the last gate blocks without the protection against Cilium's ServiceLB fau
 test('the backup of SQLite is restored: a later object is gone, older ones are there', async () => {
   await startOn('flannel')
   if (operator.newestRun() === undefined) {
-    await operator.killedAt('step.afterCheckpoint:etcd-snapshot', 'run', '--yes')
+    await operator.killedAt('step.afterCheckpoint:sqlite-backup', 'run', '--yes')
     await operator.must('rollback', '--yes')
   }
   const backup = join(operator.newestRun() ?? '', 'backups/s1/snapshot')

@@ -5,6 +5,7 @@ export function memoryBackups(): Backups & { kept: Map<string, string> } {
   const kept = new Map<string, string>()
   return {
     kept,
+    pathOf: (target, name) => `${target}/${name}`,
     async put(target, name, bytes) {
       kept.set(`${target}/${name}`, Buffer.from(bytes).toString('utf8'))
     },

@@ -80,6 +80,7 @@ export const simulatedBackups = (process: OperatorProcess, disk: Disk): Backups 
     writeFile(process, disk, place(target, name), Buffer.from(bytes).toString('utf8'))
   return {
     put,
+    pathOf: place,
     async fetch(target, name, node, path) {
       const file = await readFile(node, path)
       if (file === null) throw new InputError(`${path} is not there`)

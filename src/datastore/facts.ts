@@ -5,7 +5,7 @@ import { pathSchema } from '../facts/names.ts'
 import type { Sections } from '../facts/sections.ts'
 import { shellFile } from '../shell-file.ts'
 
-/** The node's etcd member, from its metrics and files. null on agents. docs/facts/k3s.md#etcd-health */
+/** A server's datastore: its etcd member, from its metrics and files, or SQLite. null on agents. docs/facts/k3s.md#etcd-health */
 export const etcdSchema = z
   .object({
     /** Whether K3s uses embedded etcd: server/db/etcd/member/wal exists. */
@@ -19,6 +19,8 @@ export const etcdSchema = z
     walFsyncP99Ms: z.number().nullable(),
     /** The size of the database. A snapshot is not larger. Absent in facts of an older version. */
     dbSizeBytes: z.number().nullable().exactOptional(),
+    /** Of SQLite's database and its log. Absent where there is none, and in facts of an older version. */
+    sqliteSizeBytes: z.number().exactOptional(),
     snapshots: z.array(z.object({ name: z.string(), path: pathSchema, sizeBytes: z.number(), modifiedMs: z.number() })),
   })
   .nullable()
@@ -93,10 +95,12 @@ export const etcdFamily: Family<EtcdFacts> = {
   script: shellFile(import.meta.url, './read-etcd.sh'),
   parse(sections) {
     if (sections.text('etcd.role') !== 'server') return null
+    const sqliteSizes = sections.optional('etcd.sqlite')?.match(/^\d+$/gm)
     return {
       initialized: sections.get('etcd.wal')?.code === 0,
       memberName: sections.optional('etcd.name')?.trim() || null,
       ...health(sections),
+      ...(sqliteSizes && { sqliteSizeBytes: sqliteSizes.reduce((sum, size) => sum + Number(size), 0) }),
       snapshots: sections
         .text('etcd.snapshots')
         .split('\n')

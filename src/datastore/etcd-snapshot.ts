@@ -1,19 +1,15 @@
-import { bind, type Operation } from '../engine/model.ts'
+import type { Operation } from '../engine/model.ts'
 import { FailedError } from '../errors.ts'
 import type { Facts } from '../facts/facts.ts'
-import type { Inventory } from '../inventory/schema.ts'
-import { readFile } from '../ssh/files.ts'
 import { mustRun } from '../ssh/run.ts'
-import { type Change, minutes } from '../steps/step.ts'
 import type { World } from '../steps/world.ts'
+import { copyToken, requireToken } from './token.ts'
 
 interface SnapshotChange {
   name: string
   /** Snapshots that existed before. A new one is not among them. */
   existing: string[]
 }
-
-const tokenPath = '/var/lib/rancher/k3s/server/token'
 
 /**
  * Saves an etcd snapshot and copies it to this machine, together with the server token that restoring it needs. K3s may exit with 0
@@ -46,18 +42,13 @@ export const etcdSnapshot: Operation<Facts, World, { name: string }, SnapshotCha
     const copy = await world.backups.fetch(target, `snapshot/${snapshot.name}`, node, snapshot.path)
     if (copy.sizeBytes !== snapshot.sizeBytes)
       throw new FailedError(`${snapshot.name} changed while it was copied`, { host: target, next: 'migrate resume' })
-    const token = await readFile(node, tokenPath)
-    if (!token)
-      throw new FailedError(`${target} has no ${tokenPath}. The snapshot cannot be restored without it`, {
-        host: target,
-      })
-    await world.backups.put(target, 'snapshot/token', token.bytes)
+    await copyToken(world, target)
   },
   async verify(world, target, change) {
     const snapshot = await newSnapshot(world, target, change)
-    for (const name of [snapshot.name, 'token'])
-      if (!(await world.backups.get(target, `snapshot/${name}`)))
-        throw new FailedError(`the copy of ${name} is missing in the folder of the run`, { host: target })
+    if (!(await world.backups.get(target, `snapshot/${snapshot.name}`)))
+      throw new FailedError(`the copy of ${snapshot.name} is missing in the folder of the run`, { host: target })
+    await requireToken(world, target)
   },
   undo: { notNeeded: 'the snapshot is kept' },
 }
@@ -77,16 +68,3 @@ async function newSnapshot(world: World, target: string, change: SnapshotChange)
     })
   return newest
 }
-
-export const takeSnapshot = ({ lifeboat }: Inventory): Change => ({
-  kind: 'change',
-  id: 'etcd-snapshot',
-  title: 'Take an etcd snapshot, check it, and copy it to this machine with the server token',
-  why: 'It is the last resort. It restores API objects, not the network of the nodes.',
-  operation: bind(etcdSnapshot, () => ({ name: 'cni-migrate' })),
-  targets: () => [lifeboat],
-  order: 'serial',
-  risk: 'none: a large database takes a while',
-  timeoutMs: minutes(15),
-  takesMs: 10_000,
-})

@@ -1,20 +1,11 @@
-import { eachIsTold, flag, on } from '../runbooks/spoiled.ts'
+import { eachIsTold, on } from '../runbooks/spoiled.ts'
 
 eachIsTold([
   [
-    'SQLite',
+    'a server with a datastore of its own',
     on('s1', (node) => Object.assign(node.etcd ?? {}, { initialized: false })),
     'blocks',
-    /SQLite .*convert the datastore/s,
-  ],
-  [
-    'another datastore',
-    on('s1', (node) => {
-      Object.assign(node.etcd ?? {}, { initialized: false })
-      flag('datastore-endpoint', '***', '/c')(node)
-    }),
-    'blocks',
-    /an external datastore, set in \/c/,
+    /s1 has SQLite, s2 has embedded etcd/,
   ],
   ['a slow disk', on('s1', (node) => Object.assign(node.etcd ?? {}, { walFsyncP99Ms: 45 })), 'warns', /up to 45 ms/],
   [

@@ -6,15 +6,17 @@ import type { TaskContext } from '../engine/model.ts'
 import { MigrateError } from '../errors.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { World } from '../steps/world.ts'
+import { hasEtcd } from './kind.ts'
 
 /** Then a server starts all the same: as late as if it had waited for the others itself. */
 const longestMs = 20_000
 
 /**
- * The server that starts before this one. null: it is the first, or an agent. Servers that name no other in `server:` come last: while
+ * The server that starts before this one. null: it is the first, or an agent, or there is no etcd. Servers that name no other in `server:` come last: while
  * they start, the others would wait 10 s for their answer.
  */
 export function startsAfter({ nodes }: Facts, target: string): string | null {
+  if (!hasEtcd({ nodes })) return null
   const servers = Object.values(nodes).filter(({ unit }) => unit.role === 'server')
   const named = (hasJoined: boolean) =>
     servers.filter(({ k3s }) => (k3s.flags.server !== undefined) === hasJoined).map(({ name }) => name)
@@ -41,12 +43,12 @@ async function isRunning(world: World, servers: readonly string[]): Promise<bool
   }
 }
 
-/** Servers whose K3s is starting now. Those that do not answer are not among them. */
+/** Servers with etcd whose K3s is starting now. Those that do not answer are not among them. */
 export async function startingServers(world: World): Promise<string[]> {
   try {
     const { nodes } = await world.look(['unit'])
-    return Object.values(nodes).flatMap(({ name, unit }) =>
-      unit.role === 'server' && unit.activeState === 'activating' ? [name] : [],
+    return Object.values(nodes).flatMap(({ name, unit, etcd }) =>
+      etcd?.initialized && unit.activeState === 'activating' ? [name] : [],
     )
   } catch (error) {
     if (error instanceof MigrateError) return []
