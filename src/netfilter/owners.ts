@@ -52,12 +52,7 @@ export const owners: Readonly<Record<OwnerName, Owner>> = {
  * just starting, whose sandbox is not listed yet.
  */
 export function goneHostPorts(before: NodeFacts): Owner {
-  const known = new Set(
-    rulesetNames.flatMap((name) => {
-      const text = before.netfilter.rulesets[name]
-      return text ? hostPortSandboxes(parse(text, `${before.name}: ${name}`)) : []
-    }),
-  )
+  const known = new Set(hostPortsOf(before).map(({ sandbox }) => sandbox))
   return {
     finders(node) {
       const isGone = goneSandboxes(node)
@@ -214,10 +209,6 @@ function podOf(rule: Rule): { network: string; sandbox: string } | null {
   return network === undefined || sandbox === undefined ? null : { network, sandbox }
 }
 
-/** Ids of the sandboxes that have host ports. */
-const hostPortSandboxes = (ruleset: Ruleset): string[] =>
-  tablesOf(ruleset).flatMap((table) => hostPortRules(table).flatMap((rule) => podOf(rule)?.sandbox ?? []))
-
 /**
  * Host port rules of pods that no longer exist. They send traffic nowhere, and come before the rules of running pods:
  * docs/facts/flannel.md#host-port-rules. If no others are left, portmap's shared chains are included.
@@ -249,3 +240,46 @@ export const staleHostPortRules =
         return { table: table.name, chains: chainNames(table, isWanted), rules: stale }
       })
   }
+
+/** A rule that leads host ports to one sandbox. */
+export interface HostPort {
+  sandbox: string
+  /** Ports, if they are UDP's. */
+  udpPorts: string[]
+  /** A later rule leads the same ports to another sandbox, and gets no packet while this one is there. */
+  isInTheWay: boolean
+}
+
+export function hostPortsOf(node: NodeFacts): HostPort[] {
+  return rulesetNames.flatMap((name) => {
+    const text = node.netfilter.rulesets[name]
+    if (!text?.includes('CNI-DN-')) return []
+    const rules = tablesOf(parse(text, `${node.name}: ${name}`)).flatMap(hostPortRules)
+    const found = rules.flatMap((rule) => {
+      const words = wordsOf(rule)
+      const after = (option: string) => (words.includes(option) ? (words[words.indexOf(option) + 1] ?? '') : '')
+      const sandbox = podOf(rule)?.sandbox
+      return sandbox === undefined ? [] : [{ sandbox, protocol: after('-p'), ports: after('--dports') }]
+    })
+    return found.map(({ sandbox, protocol, ports }, at) => ({
+      sandbox,
+      udpPorts: protocol === 'udp' ? ports.split(',').filter((port) => /^\d+$/.test(port)) : [],
+      isInTheWay: found
+        .slice(at + 1)
+        .some((later) => later.sandbox !== sandbox && later.protocol === protocol && later.ports === ports),
+    }))
+  })
+}
+
+/** The host ports of these sandboxes, if they no longer run. portmap's shared chains stay: it may be adding a rule to them. */
+export const hostPortsOfStopped = (ids: ReadonlySet<string>): Owner => ({
+  finders(node) {
+    const isGone = goneSandboxes(node)
+    const find = staleHostPortRules(isGone && ((id) => ids.has(id) && isGone(id)), ['cbr0', ...ciliumNetworks])
+    return [
+      (ruleset) =>
+        find(ruleset).map((own) => ({ ...own, chains: own.chains.filter((name) => hostPortChain.test(name)) })),
+    ]
+  },
+  ownsSet: noSet,
+})

@@ -12,6 +12,7 @@ import { mustRun, script } from '../ssh/run.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import type { Sandbox } from './containerd.ts'
+import { withHostPortsFollowing } from './host-ports.ts'
 import { isDns, isReplica, type Pod, podName, turnsOf } from './turns.ts'
 
 const byNode = new WeakMap<readonly Pod[], Map<string | null, Pod[]>>()
@@ -123,6 +124,12 @@ const mostPorts = 4
 /** Stops a node's sandboxes in turns. Each turn begins when the pods that it needs serve again. */
 export async function recreatePods(world: World, target: string, move: Move, task: TaskContext): Promise<void> {
   const facts = await readPods(world, target, task)
+  await withHostPortsFollowing(world, target, facts, move.pick(facts), task, () =>
+    stopInTurns(world, target, move, facts, task),
+  )
+}
+
+async function stopInTurns(world: World, target: string, move: Move, facts: Facts, task: TaskContext): Promise<void> {
   const pods = podsOn(facts, target)
   const sandboxes = move.pick(facts)
   const stopping = new Set(sandboxes.map(podName))
@@ -235,7 +242,7 @@ async function followMeanwhile(
 
 /** Waits for containerd and the API, because K3s may have started only a moment ago. Without the API's pods there are no turns. */
 async function readPods(world: World, target: string, task: TaskContext): Promise<Facts> {
-  const read = () => world.look(['sandboxes', 'kube', 'cni'], [target])
+  const read = () => world.look(['sandboxes', 'kube', 'cni', 'netfilter'], [target])
   let facts = await read()
   const problem = async () => {
     if (unreadProblem(facts, target) !== null) facts = await read()
