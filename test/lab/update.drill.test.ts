@@ -37,6 +37,8 @@ test.each([
   ['35bf5ba', 'src/cli/main.ts'],
   ['e328a44', 'src/cli/main.js'],
 ])('a run of %s, killed with K3s stopped, is resumed to its end and rolled back', async (commit, main) => {
+  // An earlier release can't read the journals that this one has written to.
+  rmSync(join(lab.stateDir, '.migrate'), { recursive: true, force: true })
   const env = { MIGRATE_INVENTORY: lab.inventoryFile, MIGRATE_FAULT_POINT: 'task.afterApply:flags' }
   const old = await lab.run([process.execPath, join(await checkOut(commit), main), 'run', '--yes'], { env })
   expect(old.code, `${old.stdout}\n${old.stderr}`).toBe(killed)
