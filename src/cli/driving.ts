@@ -20,6 +20,7 @@ import { failedBefore, interruptedBeforehand, stepOutages } from '../report/outa
 import { guidedOperator, unattendedOperator } from '../report/prompts.ts'
 import type { Renderer } from '../report/renderer.ts'
 import { plainRenderer } from '../report/renderer.ts'
+import { toDoText } from '../report/status-text.ts'
 import type { World } from '../steps/world.ts'
 import { printedJson } from '../visible.ts'
 import type { CommonOptions } from './call.ts'
@@ -58,6 +59,7 @@ export async function drive<Result>(
     const result = await work(opened.context)
     await renderer.close()
     await showOutages(inventory, file.plan, run, json, terminal)
+    if (!json) process.stdout.write(toDoText(foldState(await readJournal(run.journal))))
     return result
   } finally {
     await renderer.close()

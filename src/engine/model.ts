@@ -31,6 +31,9 @@ export interface Rendering {
   notes?: readonly string[]
 }
 
+/** A note whose key begins with this leaves the operator something to do. A finished run ends with these notes. */
+export const toDo = 'to do '
+
 /** What an operation gets while it applies, verifies or undoes a change. */
 export interface TaskContext {
   runId: string

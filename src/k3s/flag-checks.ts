@@ -5,6 +5,7 @@ import type { Facts } from '../facts/facts.ts'
 import { type About, about, orFine } from '../steps/finding.ts'
 import { effectiveFlags, isFromVariable } from './effective-flags.ts'
 import { runsFlannel } from './facts.ts'
+import { asArguments, defaultConfig } from './flag-edits.ts'
 import { k3sFlags } from './flags.ts'
 import { unsupported } from './known-flags.ts'
 
@@ -252,38 +253,44 @@ export function flagsEditable(facts: Facts, wantedOn: (server: string) => Readon
     .flatMap(({ name, k3s }): Finding[] => {
       const here = about(title, name)
       const wanted = wantedOn(name)
-      const inVariable = Object.keys(wanted).filter((key) => isFromVariable(k3s.flags[key]?.from ?? ''))
+      const config = k3s.config ?? defaultConfig
+      const inVariable = Object.keys(wanted).filter(
+        (key) => k3s.flags[key]?.value !== wanted[key] && isFromVariable(k3s.flags[key]?.from ?? ''),
+      )
+      const asLines = (keys: readonly string[]) => keys.map((key) => `"${key}: ${k3s.flags[key]?.value}"`).join(' and ')
       if (inVariable.length > 0)
         return [
           here.blocks(
             `${inVariable.join(' and ')} on ${name} is set by ${k3s.flags[inVariable[0] ?? '']?.from}`,
-            `write it as a flag in ${k3s.config ?? '/etc/rancher/k3s/config.yaml'} instead`,
+            `take it out of the variable, and write ${asLines(inVariable)} into ${config}`,
           ),
         ]
-      if (/^https?:/.test(k3s.config ?? ''))
-        return [here.blocks(`K3s on ${name} reads its configuration from ${k3s.config}`, 'use a file on the node')]
       const files = k3sFlags.diff(facts, name, { flags: wanted })?.files ?? []
-      const notPlain = files.flatMap((file) => (file.notPlain ? [file] : []))
-      if (notPlain.length > 0)
-        return notPlain.map(({ path, kind, edits }) => {
-          const keys = edits.map(({ key }) => key)
-          const lines = keys.map((key) => `"${key}: ${k3s.flags[key]?.value}"`).join(' and ')
+      return files.flatMap(({ path, kind, edits, notPlain }) => {
+        const keys = edits.map(({ key }) => key)
+        const isUnit = kind === 'unit'
+        if (!isUnit && /^https?:/.test(config))
+          return here.blocks(
+            `K3s on ${name} reads its configuration from ${config}`,
+            'save it as a file on the node, name that file in --config or K3S_CONFIG_FILE, and restart K3s',
+          )
+        const moveOut = `take ${keys.map((key) => `--${key}`).join(' and ')} out of the unit's arguments, write ${asLines(keys)} into ${config}, then: systemctl daemon-reload`
+        if ((k3s.readOnly ?? []).some((one) => path === one || path.startsWith(`${one}/`)))
+          return here.blocks(
+            `${path} on ${name} cannot be written: its file system is read-only`,
+            isUnit ? moveOut : `make ${config}.d writable, or start K3s with --config and a file in a folder that is`,
+          )
+        if (notPlain)
           return here.blocks(
             `${path} on ${name} has ${keys.join(' and ')}, but not as a plain line that can be edited`,
-            kind === 'unit'
-              ? `write the present value there as ${keys.map((key) => `--${key}=${k3s.flags[key]?.value}`).join(' ')}`
-              : `write the present value as a plain line into a file that K3s reads later: ${lines} in ${k3s.config ?? '/etc/rancher/k3s/config.yaml'}.d/80-flags.yaml`,
+            isUnit ? moveOut : `write ${asLines(keys)} there`,
           )
-        })
-      const closed = files.filter(({ path }) =>
-        (k3s.readOnly ?? []).some((one) => path === one || path.startsWith(`${one}/`)),
-      )
-      return closed.map(({ path }) =>
-        here.blocks(
-          `${path} on ${name} cannot be written: its file system is read-only`,
-          `move K3s' flags into ${k3s.config ?? '/etc/rancher/k3s/config.yaml'}, if it can be written there`,
-        ),
-      )
+        if (!isUnit) return []
+        return here.warns(
+          `${path} on ${name} has ${keys.join(' and ')} among its arguments, so the run edits it. A playbook or K3s' install script that writes the unit again would undo that`,
+          `after the run, give your playbook or install command ${asArguments(edits)}. Or now: ${moveOut}`,
+        )
+      })
     })
   return orFine(found, title, 'yes')
 }

@@ -6,11 +6,30 @@ export interface FlagEdit {
   value: string
 }
 
+export const defaultConfig = '/etc/rancher/k3s/config.yaml'
+
+const ownEnding = '-cni-migrate.yaml'
+export const isOwnDropIn = (path: string): boolean => path.endsWith(ownEnding)
+
 /**
- * A drop-in of our own, beside the configuration file that K3s reads. It wins over others by its name, and needs no
- * config.yaml (docs/facts/k3s.md#flag-precedence).
+ * A drop-in of our own, beside the configuration file that K3s reads. It needs no config.yaml, and wins because its name
+ * sorts last (docs/facts/k3s.md#flag-precedence).
+ * @param present paths of K3s' files
  */
-export const dropInPath = (config = '/etc/rancher/k3s/config.yaml'): string => `${config}.d/90-cni-migrate.yaml`
+export function dropInPath(config = defaultConfig, present: readonly string[] = []): string {
+  const folder = `${config}.d/`
+  const last =
+    present
+      .filter((path) => path.startsWith(folder))
+      .sort()
+      .at(-1) ?? ''
+  if (isOwnDropIn(last)) return last
+  return ['90', 'zz'].map((start) => folder + start + ownEnding).find((path) => path > last) ?? last + ownEnding
+}
+
+/** The edits as words of a command line. */
+export const asArguments = (edits: readonly FlagEdit[]): string =>
+  edits.map(({ key, value }) => `--${key}=${value}`).join(' ')
 
 /**
  * Sets a top-level key of a K3s configuration file, and changes no other byte.
@@ -66,7 +85,7 @@ export function editDropIn(text: string, edits: readonly FlagEdit[]): string {
     (now, edit) =>
       new RegExp(`^${edit.key}:`, 'm').test(now)
         ? editYaml(now, edit, dropInPath())
-        : `${now}${edit.key}: ${edit.value}\n`,
+        : `${now}${now.endsWith('\n') ? '' : '\n'}${edit.key}: ${edit.value}\n`,
     start,
   )
 }

@@ -1,7 +1,7 @@
 import { dirname } from 'node:path/posix'
 import { applyPatch, structuredPatch } from 'diff'
 import { z } from 'zod'
-import type { Operation, TaskContext } from '../engine/model.ts'
+import { type Operation, type TaskContext, toDo } from '../engine/model.ts'
 import { FailedError, InputError } from '../errors.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { pathSchema } from '../facts/names.ts'
@@ -10,8 +10,17 @@ import { mustRun } from '../ssh/run.ts'
 import { bytesOf, textOf } from '../ssh/text.ts'
 import { backupName } from '../steps/backups.ts'
 import type { World } from '../steps/world.ts'
-import { dropInPath, editDropIn, editUnit, editYaml, type FlagEdit } from './flag-edits.ts'
-import { judged } from './known-flags.ts'
+import { effectiveFlags } from './effective-flags.ts'
+import {
+  asArguments,
+  defaultConfig,
+  dropInPath,
+  editDropIn,
+  editUnit,
+  editYaml,
+  type FlagEdit,
+  isOwnDropIn,
+} from './flag-edits.ts'
 
 interface FlagsWanted {
   /** Names and values. For those that switch flannel off or on, see flannel-flags.ts. */
@@ -27,6 +36,7 @@ interface FlagsChange {
 
 interface FileEdit {
   path: string
+  /** `yaml`: a person's configuration file. Only changes of release 0.1.0 edit one. */
   kind: 'unit' | 'yaml' | 'drop-in'
   edits: FlagEdit[]
   /** null: the file does not exist yet. */
@@ -38,8 +48,9 @@ interface FileEdit {
 }
 
 /**
- * Sets K3s flags on a server, each in the file that wins for it (effective-flags.ts). A flag that no file sets goes
- * into a drop-in of our own. Not for agents: they get these flags from a server when they start, and with a server-only
+ * Sets K3s flags on a server, in a drop-in of our own: it still wins when Terraform or Ansible writes config.yaml again.
+ * Arguments win over every file, so a flag that is an argument is edited in the unit.
+ * Not for agents: they get these flags from a server when they start, and with a server-only
  * flag in their files they do not start (docs/facts/k3s.md#server-only-flags).
  */
 export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
@@ -56,7 +67,8 @@ export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
     for (const { path, before, edits, masked } of change.files) {
       if (masked.after === null) delete k3s.files[path]
       else k3s.files[path] = { ...(before ?? newFile), sha256: sha256(Buffer.from(masked.after)), text: masked.after }
-      for (const { key, value } of edits) k3s.flags[key] = { value, from: masked.after === null ? 'default' : path }
+      const left = masked.after === null ? flagsWithout(k3s, path) : {}
+      for (const { key, value } of edits) k3s.flags[key] = left[key] ?? { value, from: path }
     }
     return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, k3s } } }
   },
@@ -100,7 +112,7 @@ export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
     }
     await reloadUnits(world, target, change)
   },
-  async verify(world, target, change) {
+  async verify(world, target, change, task) {
     const flags = (await world.look(['k3s'], [target])).nodes[target]?.k3s.flags ?? {}
     for (const file of change.files)
       for (const { key, value } of file.edits) {
@@ -108,6 +120,11 @@ export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
         if (now !== value)
           throw new FailedError(`${key} was set to ${value} in ${file.path}, but is ${now} (${from})`, { host: target })
       }
+    for (const { path, edits } of change.files.filter(({ kind }) => kind === 'unit'))
+      await task.note(
+        `${toDo}${target} ${asArguments(edits)}`,
+        `${target}: your playbook or K3s' install command would write ${path} again. Give it these arguments, in place of their former values: ${asArguments(edits)}`,
+      )
   },
   undoUses: z.object({ files: z.array(z.object({ path: pathSchema })) }),
   undo: {
@@ -175,32 +192,41 @@ const newFile = { mode: 0o600, uid: 0, gid: 0 }
 /** Several steps may edit the same file. Each has a backup of its own, named after the digest. */
 const backupOf = (path: string, digest: string) => `${backupName(path)}.${digest.slice(0, 12)}`
 
+type K3s = NodeFacts['k3s']
+
+const isConfig = ({ config = defaultConfig }: K3s, path: string) => path === config || path.startsWith(`${config}.d/`)
+
+/** What the other configuration files and K3s' defaults say. */
+function flagsWithout(k3s: K3s, own: string): K3s['flags'] {
+  const files = Object.keys(k3s.files)
+    .filter((path) => path !== own && isConfig(k3s, path))
+    .sort()
+    .map((path) => ({ path, text: k3s.files[path]?.text ?? '' }))
+  return effectiveFlags({ role: 'server', args: [], files, env: [] }).flags
+}
+
 /** Whether K3s has these values without our drop-in, and it has nothing else. Then it is deleted, as it says itself. */
-function isObsolete({ files }: NodeFacts['k3s'], own: string, edits: readonly FlagEdit[]): boolean {
-  const keys = [...(files[own]?.text ?? '').matchAll(/^([\w-]+)\+?:/gm)].map(([, key = '']) => key)
-  const isNamedElsewhere = (key: string) =>
-    Object.entries(files).some(([path, { text }]) => path !== own && text.includes(key))
-  return (
-    keys.length > 0 &&
-    keys.every((key) => edits.some((edit) => edit.key === key)) &&
-    edits.every(({ key, value }) => judged[key]?.default === value && !isNamedElsewhere(key))
-  )
+function isObsolete(k3s: K3s, own: string, edits: readonly FlagEdit[]): boolean {
+  const keys = [...(k3s.files[own]?.text ?? '').matchAll(/^([\w-]+)\+?:/gm)].map(([, key = '']) => key)
+  if (keys.length === 0 || !keys.every((key) => edits.some((edit) => edit.key === key))) return false
+  const left = flagsWithout(k3s, own)
+  return edits.every(({ key, value }) => left[key]?.value === value)
 }
 
 function fileEdits(facts: Facts, target: string, wanted: FlagsWanted['flags']): FileEdit[] {
   const k3s = facts.nodes[target]?.k3s
   if (!k3s) return []
-  const ownDropIn = dropInPath(k3s.config)
   const byPath = new Map<string, FlagEdit[]>()
   for (const [key, value] of Object.entries(wanted)) {
-    const flag = k3s.flags[key]
-    if (flag?.value === value) continue
-    const path = flag && k3s.files[flag.from] ? flag.from : ownDropIn
+    const { value: now, from = 'default' } = k3s.flags[key] ?? {}
+    if (now === value) continue
+    const staysThere = from in k3s.files && (isOwnDropIn(from) || !isConfig(k3s, from))
+    const path = staysThere ? from : dropInPath(k3s.config, Object.keys(k3s.files))
     byPath.set(path, [...(byPath.get(path) ?? []), { key, value }])
   }
   return [...byPath].map(([path, edits]): FileEdit => {
     const file = k3s.files[path]
-    const kind = path === ownDropIn ? 'drop-in' : path.endsWith('.yaml') || path.endsWith('.yml') ? 'yaml' : 'unit'
+    const kind = isOwnDropIn(path) ? 'drop-in' : 'unit'
     const before = file ? { sha256: file.sha256, mode: file.mode, uid: file.uid, gid: file.gid } : null
     const isDeleted = kind === 'drop-in' && isObsolete(k3s, path, edits)
     const after = isDeleted ? null : editedIfPlain({ path, kind, edits }, file?.text ?? '')

@@ -1,4 +1,5 @@
 import type { LockOwner } from '../engine/lock.ts'
+import { toDo } from '../engine/model.ts'
 import type { RunSummary } from '../engine/run-store.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
 import { reachableCheckpoints, toRollBack, waysOn } from '../engine/ways-on.ts'
@@ -67,4 +68,12 @@ function lockText(lock: HeldLock | null): string[] {
     '',
     visible(`Locked by ${user}@${host} (process ${pid}) since ${since} for run ${runId} (nonce ${nonce})${ended}`),
   ]
+}
+
+/** What a finished run leaves the operator to do. Nothing after a rollback, which took the reason away. */
+export function toDoText({ notes, finished }: Pick<RunState, 'notes' | 'finished'>): string {
+  const open = finished === 'done' ? notes.filter(({ key }) => key.startsWith(toDo)) : []
+  return open.length === 0
+    ? ''
+    : `\nLeft for you to do:\n${open.map(({ message }) => `  ${visible(message)}\n`).join('')}`
 }

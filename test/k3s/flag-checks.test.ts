@@ -91,7 +91,7 @@ const withFiles = (texts: Record<string, string>) =>
     Object.assign(k3s.flags, effectiveFlags({ role: 'server', args: [], files, env: [] }).flags)
   })
 
-test('a flag in JSON is a finding, and its fix leads to a plan', () => {
+test('a flag in JSON needs no edit: our drop-in wins', () => {
   const judged = (texts: Record<string, string>) => {
     const facts = someFacts()
     withFiles(texts)(facts)
@@ -99,11 +99,7 @@ test('a flag in JSON is a finding, and its fix leads to a plan', () => {
     return findings.filter(({ level }) => level !== 'fine')
   }
   const rancher = { '50-rancher.yaml': JSON.stringify({ 'flannel-backend': 'vxlan' }, null, 2) }
-  expect(judged(rancher)[0]).toMatchObject({
-    level: 'blocks',
-    fix: expect.stringMatching(/"flannel-backend: vxlan" in .*config\.yaml\.d\/80-flags\.yaml$/),
-  })
-  expect(judged({ ...rancher, '80-flags.yaml': 'flannel-backend: vxlan\n' })).toEqual([])
+  expect(judged(rancher)).toEqual([])
 })
 
 test('no restart is advised that would leave the cluster without a CNI', () => {

@@ -1,7 +1,10 @@
 import { expect, it } from 'vitest'
 import type { TaskContext } from '../../src/engine/model.ts'
+import { effectiveFlags } from '../../src/k3s/effective-flags.ts'
+import { flagsEditable } from '../../src/k3s/flag-checks.ts'
 import { dropInPath as ownDropIn } from '../../src/k3s/flag-edits.ts'
 import { k3sFlags } from '../../src/k3s/flags.ts'
+import { toDoText } from '../../src/report/status-text.ts'
 import { sha256 } from '../../src/ssh/files.ts'
 import type { Command, Node } from '../../src/ssh/node.ts'
 import { describeCommand } from '../../src/ssh/run.ts'
@@ -20,7 +23,7 @@ it('writes a drop-in when no file sets the flags', () => {
   expect(k3sFlags.diff(k3sFlags.predict(facts, 's1', change), 's1', { flags })).toBeNull()
 })
 
-it('edits each flag in the file that wins for it', () => {
+it('edits an argument in the unit, and leaves config.yaml alone', () => {
   const facts = someFacts()
   const { k3s, unit } = facts.nodes.s1 ?? {}
   if (!k3s || !unit) throw new Error('no facts')
@@ -33,7 +36,7 @@ it('edits each flag in the file that wins for it', () => {
   const change = k3sFlags.diff(facts, 's1', { flags })
   expect(change?.files.map((file) => [file.kind, file.masked.after])).toEqual([
     ['unit', "ExecStart=k3s server \\\n\t'--flannel-backend=none' \\\n"],
-    ['yaml', 'disable-network-policy: true\n'],
+    ['drop-in', expect.stringMatching(/\ndisable-network-policy: true\n$/)],
   ])
 })
 
@@ -50,16 +53,20 @@ it('a rollback removes the folder of the drop-in, even if the drop-in was never 
   expect(sent).toEqual([`[read-file] ${dropInPath}`, `[remove-file] ${dropInPath} '' folder`])
 })
 
-it('changes no other byte of a file, in any encoding', async () => {
+it("an earlier release's edit of config.yaml changes no other byte, in any encoding", async () => {
   const path = '/etc/rancher/k3s/config.yaml'
   const file = (value: string) => Buffer.from(`# caf\xe9\nflannel-backend: ${value}\n`, 'latin1')
-  const facts = someFacts()
-  const k3s = facts.nodes.s1?.k3s
-  if (!k3s) throw new Error('no facts')
-  k3s.files[path] = { mode: 0o600, uid: 0, gid: 0, sha256: sha256(file('vxlan')), text: textOf(file('vxlan')) }
-  k3s.flags['flannel-backend'] = { value: 'vxlan', from: path }
-  const change = k3sFlags.diff(facts, 's1', { flags: { 'flannel-backend': 'none' } })
-  if (!change) throw new Error('no change')
+  const change = {
+    files: [
+      {
+        path,
+        kind: 'yaml' as const,
+        edits: [{ key: 'flannel-backend', value: 'none' }],
+        before: { mode: 0o600, uid: 0, gid: 0, sha256: sha256(file('vxlan')) },
+        masked: { before: textOf(file('vxlan')), after: textOf(file('none')) },
+      },
+    ],
+  }
 
   const written: Uint8Array[] = []
   const node: Node = {
@@ -174,4 +181,67 @@ it('deletes our drop-in when K3s has the wanted values without it', async () => 
   const owner = { mode: 0o600, uid: 0, gid: 0, sha256: 'c'.repeat(64) }
   k3s.files['/etc/rancher/k3s/config.yaml'] = { ...owner, text: 'flannel-backend: host-gw\n' }
   expect(k3sFlags.render(k3sFlags.diff(facts, 's1', { flags: defaults }) ?? on).summary).toMatch(/^edit /)
+})
+
+const config = '/etc/rancher/k3s/config.yaml'
+const generated = '"disable-network-policy": false\n"flannel-backend": "vxlan"\n'
+
+/** A server with these configuration files, and the flags that K3s takes from them. */
+function withFiles(texts: Record<string, string>) {
+  const facts = someFacts()
+  const k3s = facts.nodes.s1?.k3s
+  if (!k3s) throw new Error('no facts')
+  const files = Object.keys(texts)
+    .sort()
+    .map((path) => ({ path, text: texts[path] ?? '' }))
+  for (const { path, text } of files) k3s.files[path] = { mode: 0o600, uid: 0, gid: 0, sha256: 'c'.repeat(64), text }
+  k3s.flags = effectiveFlags({ role: 'server', args: [], files, env: [] }).flags
+  return { facts, k3s }
+}
+
+it.each([
+  ['', '90-cni-migrate.yaml'],
+  ['.d/50-ansible.yaml', '90-cni-migrate.yaml'],
+  ['.d/99-last.yaml', 'zz-cni-migrate.yaml'],
+  ['.d/network.yml', 'zz-cni-migrate.yaml'],
+  ['.d/zzz.yaml', 'zzz.yaml-cni-migrate.yaml'],
+])('flannel stays off when config.yaml%s is written again, and can be switched on', (ending, name) => {
+  const theirs = { [config + ending]: generated }
+  const own = `${config}.d/${name}`
+  const off = k3sFlags.diff(withFiles(theirs).facts, 's1', { flags })
+  expect(off?.files.map(({ path }) => path)).toEqual([own])
+  const { facts } = withFiles({ ...theirs, [own]: off?.files[0]?.masked.after ?? '' })
+  expect(k3sFlags.diff(facts, 's1', { flags })).toBeNull()
+  const on = k3sFlags.diff(facts, 's1', { flags: { 'flannel-backend': 'vxlan', 'disable-network-policy': 'false' } })
+  if (!on) throw new Error('no change')
+  expect(on.files.map(({ path, masked }) => [path, masked.after])).toEqual([[own, null]])
+  expect(k3sFlags.predict(facts, 's1', on).nodes.s1?.k3s.flags).toEqual(withFiles(theirs).k3s.flags)
+})
+
+it('switches flannel on where config.yaml has it off', () => {
+  const { facts } = withFiles({ [config]: 'flannel-backend: none\n' })
+  const on = k3sFlags.diff(facts, 's1', { flags: { 'flannel-backend': 'vxlan' } })
+  expect(on?.files).toMatchObject([{ path: dropInPath, masked: { after: expect.stringContaining('backend: vxlan') } }])
+})
+
+it('for an argument, pre-flight warns and a finished run ends with the words for the playbook', async () => {
+  const { facts, k3s } = withFiles({})
+  const path = '/etc/systemd/system/k3s.service'
+  const text = 'ExecStart=k3s server --flannel-backend=vxlan\n'
+  k3s.files[path] = { mode: 0o644, uid: 0, gid: 0, sha256: 'c'.repeat(64), text }
+  k3s.flags['flannel-backend'] = { value: 'vxlan', from: path }
+  expect(flagsEditable(facts, () => flags)).toMatchObject([
+    { level: 'warns', target: 's1', fix: expect.stringContaining('--flannel-backend=none') },
+  ])
+  const change = k3sFlags.diff(facts, 's1', { flags })
+  if (!change) throw new Error('no change')
+  const world = { look: async () => k3sFlags.predict(facts, 's1', change) } as unknown as World
+  const notes = [{ time: '', stepId: 'flags', target: 's1', key: 'late', message: 'a pod was late' }]
+  const note = async (key: string, message: string) =>
+    void notes.push({ time: '', stepId: 'flags', target: 's1', key, message })
+  await k3sFlags.verify(world, 's1', change, { note } as TaskContext)
+  expect(toDoText({ notes, finished: 'done' })).toMatch(
+    /^\nLeft for you to do:\n {2}s1: .*k3s\.service.*: --flannel-backend=none\n$/,
+  )
+  expect(toDoText({ notes, finished: 'rolled-back' })).toBe('')
 })
