@@ -17,7 +17,7 @@ const needs = [
 ] as const
 
 /** The newest Cilium release in this list. */
-const newestKnown = '1.19'
+const newestKnown = '1.20'
 
 const architectures = ['x86_64', 'aarch64', 'arm64']
 
