@@ -4,6 +4,7 @@
  */
 import { bind } from '../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { canaryText, hasCanary, lifeboatText } from '../inventory/roles.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { flannelRuns } from '../k3s/flannel-flags.ts'
@@ -24,34 +25,39 @@ const admit = (way: Pick<Change, 'id' | 'title' | 'why' | 'targets' | 'risk'>): 
   when: flannelRuns,
 })
 
-export const admitCanary = ({ canary }: Inventory): Change =>
+export const admitCanary = (inventory: Inventory): Change =>
   admit({
     id: 'canary',
-    title: `Allow Cilium on the canary ${canary} only`,
-    why: 'If something goes wrong, it goes wrong on one node.',
-    targets: () => [canary],
+    title: `Allow Cilium on ${canaryText(inventory)}${hasCanary(inventory) ? ' only' : ''}`,
+    why: hasCanary(inventory)
+      ? 'If something goes wrong, it goes wrong on one node.'
+      : 'Until the move ends, Cilium runs only on nodes with this label.',
+    targets: () => [inventory.canary],
     risk: 'none: nothing is installed yet',
   })
 
-export const admitRest = ({ canary, lifeboat }: Inventory): Change =>
+const restOf = ({ canary, lifeboat }: Inventory, facts: Facts) =>
+  all(facts).filter((name) => name !== canary && name !== lifeboat)
+
+export const admitRest = (inventory: Inventory): Change =>
   guardedAgents(
     admit({
       id: 'cilium-on-the-rest',
-      title: `Start Cilium on the other nodes, but not on the lifeboat ${lifeboat}`,
-      why: `Cilium is healthy on ${canary}.`,
-      targets: (facts) => all(facts).filter((name) => name !== canary && name !== lifeboat),
+      title: `Start Cilium on the other nodes, but not on ${lifeboatText(inventory)}`,
+      why: `Cilium is healthy on ${inventory.canary}.`,
+      targets: (facts) => restOf(inventory, facts),
       risk: 'an agent that crashes could cut its node off',
     }),
     () => 'taken-away',
   )
 
-export const admitLifeboat = ({ canary, lifeboat }: Inventory): Change =>
+export const admitLifeboat = (inventory: Inventory): Change =>
   guardedAgents(
     admit({
       id: 'cilium-on-the-lifeboat',
-      title: `Start Cilium on the lifeboat ${lifeboat}`,
+      title: `Start Cilium on ${lifeboatText(inventory)}`,
       why: 'Cilium is healthy on all other nodes.',
-      targets: () => (canary === lifeboat ? [] : [lifeboat]),
+      targets: () => (hasCanary(inventory) ? [inventory.lifeboat] : []),
       risk: 'an agent that crashes could cut its node off',
     }),
     () => 'taken-away',
@@ -61,11 +67,17 @@ const healthy = (id: string, title: string, check: Gate['check']): Gate => ({
   kind: 'gate',
   id,
   title,
-  why: 'The next nodes follow only then.',
+  why: 'The run goes on only then.',
   reads: ['kube', 'network', 'etcd', 'sandboxes'],
   check,
   timeoutMs: minutes(5),
   when: flannelRuns,
+})
+
+/** Without nodes between the first and the last, it would repeat the gate before it. */
+const restHealthy = (inventory: Inventory, title: string, check: Gate['check']): Gate => ({
+  ...healthy('rest-healthy', title, check),
+  when: (facts) => flannelRuns(facts) && restOf(inventory, facts).length > 0,
 })
 
 const agents = ({ cilium }: Inventory, facts: Facts) => agentsHealthy(facts, cilium.tunnelPort)
@@ -77,12 +89,15 @@ const besideFlannel =
 
 /** Cilium on all other nodes while flannel carries the pods, with a proof after each part. */
 export const admitOthersBesideFlannel = (inventory: Inventory): (Change | Gate)[] => {
-  const { canary, lifeboat } = inventory
+  const { lifeboat } = inventory
   const check = besideFlannel(inventory)
   return [
-    healthy('canary-healthy', `Cilium is healthy on the canary ${canary} and has no pod`, check),
+    {
+      ...healthy('canary-healthy', `Cilium is healthy on ${canaryText(inventory)} and has no pod`, check),
+      when: (facts) => flannelRuns(facts) && hasCanary(inventory),
+    },
     admitRest(inventory),
-    healthy('rest-healthy', `Cilium is healthy on all nodes except ${lifeboat} and has no pod`, check),
+    restHealthy(inventory, `Cilium is healthy on all nodes except ${lifeboat} and has no pod`, check),
     admitLifeboat(inventory),
     healthy('cilium-carries-nothing', 'Cilium is healthy on every node and has no pod', check),
   ]
@@ -90,12 +105,12 @@ export const admitOthersBesideFlannel = (inventory: Inventory): (Change | Gate)[
 
 /** Cilium on all other nodes when flannel is gone. */
 export const admitOthers = (inventory: Inventory): (Change | Gate)[] => {
-  const { canary, lifeboat } = inventory
+  const { lifeboat } = inventory
   const check: Gate['check'] = (facts) => agents(inventory, facts)
   return [
-    healthy('canary-healthy', `Cilium is healthy on the canary ${canary}`, check),
+    healthy('canary-healthy', `Cilium is healthy on ${canaryText(inventory)}`, check),
     admitRest(inventory),
-    healthy('rest-healthy', `Cilium is healthy on all nodes except ${lifeboat}`, check),
+    restHealthy(inventory, `Cilium is healthy on all nodes except ${lifeboat}`, check),
     admitLifeboat(inventory),
   ]
 }

@@ -2,6 +2,7 @@
 import { cniPortmap, cniSeeded } from '../cni/files.ts'
 import { bind, CLUSTER } from '../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { canaryText, hasCanary } from '../inventory/roles.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { flannelRuns } from '../k3s/flannel-flags.ts'
 import { imagesPresent } from '../pods/images-present.ts'
@@ -67,7 +68,7 @@ export const installBesideFlannel = (
   guardedAgents({
     ...onCluster,
     id: 'cilium-beside',
-    title: `Install Cilium beside flannel on the canary ${inventory.canary}, without any pod on it`,
+    title: `Install Cilium beside flannel on ${canaryText(inventory)}, without any pod on it`,
     why: 'If Cilium cannot start, it shows here, while everything still runs.',
     operation: ciliumAt(inventory, stage, policies),
     afterwards: (facts) => rangeChange(facts, inventory),
@@ -104,14 +105,17 @@ export const installCarryingPods = (inventory: Inventory): Change =>
   guardedAgents({
     ...onCluster,
     id: 'cilium-carrying',
-    title: `Install Cilium, first on the canary ${inventory.canary}`,
+    title: `Install Cilium${hasCanary(inventory) ? ', first' : ''} on ${canaryText(inventory)}`,
     why: 'Nodes stay NotReady until they have a CNI.',
     operation: ciliumAt(inventory, 'carrying'),
     afterwards: (facts) => rangeChange(facts, inventory),
     risk: 'no pod can start before Cilium runs; an agent that crashes could cut its node off',
     timeoutMs: minutes(10),
     takesMs: 40_000,
-    outage: { what: 'pods on different nodes', expectedMs: 180_000 },
+    outage: {
+      what: hasCanary(inventory) ? 'pods on different nodes' : 'every connection of pods',
+      expectedMs: 180_000,
+    },
     when: flannelRuns,
   })
 

@@ -47,7 +47,7 @@ const agentsReconnected: Operation<Facts, World, undefined, { agents: Agents }> 
   predict: (facts) => facts,
   fingerprint: () => 'agents',
   render: () => ({
-    summary: "delete the pods of Cilium's agents, the lifeboat's last; their DaemonSet creates others",
+    summary: "delete the pods of Cilium's agents; their DaemonSet creates others",
   }),
   async apply(world, _target, { agents }, task) {
     const [others, lifeboat] = lifeboatLast(world, agents)
@@ -123,7 +123,7 @@ export const reconnectAgentsOnRollback: Change = {
       name: 'cilium.reconnect-way-back',
       reads: [],
       note: () => null,
-      how: `restart the healthy agents that carry pods, under guards, the lifeboat's last; wait at most ${patienceMs / 1000} s for them`,
+      how: `restart the healthy agents that carry pods, under guards; wait at most ${patienceMs / 1000} s for them`,
       run: (world, _target, _note, task) => reconnectWhatWorks(world, task),
     }),
     () => undefined,

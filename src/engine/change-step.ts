@@ -10,7 +10,6 @@ import {
   type TaskContext,
   undoNote,
 } from './model.ts'
-import type { StepInfo } from './operator.ts'
 import { factsSoFar, lockTargets, type Session, stopRun } from './session.ts'
 import { nextTaskId, notUndone, type TaskState } from './state.ts'
 import { allEnded, endOnTrouble, inOrder, runTask, type TaskTrouble, type Trouble } from './task.ts'
@@ -27,14 +26,13 @@ export async function runChangeStep<Facts, World>(
   session: Session<Facts, World>,
   planned: PlannedStep,
   step: ChangeStep<Facts, World>,
-  where: Pick<StepInfo, 'position' | 'total' | 'remaining'>,
 ): Promise<'done' | 'rollback'> {
   const { context, journal } = session
   const open = targetsOf(planned).filter((target) => taskOf(session, step.id, target)?.status !== 'done')
   const isUnfinished = open.some((target) => hasBegun(taskOf(session, step.id, target)))
   const mayChange = [...planned.tasks.map(({ target }) => target), ...(planned.unread ?? [])]
   if (isUnfinished || mayChange.some((target) => open.includes(target))) {
-    const answer = await ask(session, planned, where)
+    const answer = await ask(session, planned)
     if (answer === 'rollback') return 'rollback'
     if (answer === 'stop') await stopRun(session, `stopped before: ${planned.title}`, step.id)
     if (answer === 'skip') {
@@ -50,18 +48,14 @@ export async function runChangeStep<Facts, World>(
   return 'done'
 }
 
-async function ask<Facts, World>(
-  session: Session<Facts, World>,
-  planned: PlannedStep,
-  where: Pick<StepInfo, 'position' | 'total' | 'remaining'>,
-) {
+async function ask<Facts, World>(session: Session<Facts, World>, planned: PlannedStep) {
   const { context } = session
   const tasks = targetsOf(planned).map((target) => taskOf(session, planned.stepId, target))
   const canSkip = planned.skippable !== undefined && !tasks.some(hasBegun)
   const statuses = targetsOf(planned).map((target, index) => ({ target, status: tasks[index]?.status ?? 'pending' }))
   context.emit({ kind: 'step-asked', step: planned })
   const canRollBack = rollbackCommand(session.state()) === 'migrate rollback'
-  const answer = await context.operator.confirm(planned, { ...where, canSkip, canRollBack, tasks: statuses })
+  const answer = await context.operator.confirm(planned, { canSkip, canRollBack, tasks: statuses })
   if (answer === 'skip' && !canSkip) throw new InputError(`step ${planned.stepId} can't be skipped`)
   context.emit({ kind: 'step-answered', stepId: planned.stepId, answer })
   return answer

@@ -53,8 +53,7 @@ async function runSteps<Facts, World>(session: Session<Facts, World>): Promise<R
       await journal.append({ kind: 'phase-started', phaseId: planned.phaseId })
       phaseId = planned.phaseId
     }
-    const where = { position: index + 1, total: steps.length, remaining: steps.slice(index + 1) }
-    if ((await runStep(session, planned, where)) === 'rollback') {
+    if ((await runStep(session, planned)) === 'rollback') {
       await undoSteps(session, null)
       return 'rolled-back'
     }
@@ -71,11 +70,10 @@ async function runSteps<Facts, World>(session: Session<Facts, World>): Promise<R
 async function runStep<Facts, World>(
   session: Session<Facts, World>,
   planned: PlannedStep,
-  where: { position: number; total: number; remaining: readonly PlannedStep[] },
 ): Promise<'done' | 'rollback'> {
   const step = session.steps.get(planned.stepId)
   if (step === undefined) return await passOver(session, planned)
-  if (step.kind === 'change') return await runChangeStep(session, planned, step, where)
+  if (step.kind === 'change') return await runChangeStep(session, planned, step)
   await session.journal.append({ kind: 'step-started', stepId: planned.stepId })
   session.context.emit({ kind: 'step-started', step: planned })
   if (step.kind === 'gate') await runGate(session, planned, step)

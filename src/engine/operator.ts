@@ -5,11 +5,6 @@ import type { TaskStatus } from './state.ts'
 
 /** What an operator sees with the question about a step. */
 export interface StepInfo {
-  /** The step's place in the plan, from 1. */
-  position: number
-  total: number
-  /** The steps after this one. */
-  remaining: readonly PlannedStep[]
   /** False when the step can't be skipped, or when some of its tasks have begun. */
   canSkip: boolean
   /** False when a change of this run can't be undone. */

@@ -1,5 +1,6 @@
 import type { Finding } from '../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { hasLifeboat } from '../inventory/roles.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { about } from '../steps/finding.ts'
 import { guardMs } from './under-guard.ts'
@@ -37,8 +38,9 @@ export function nodesAnswer({ silent = {} }: Facts): Finding[] {
 }
 
 /** Blocks if the lifeboat is silent: it is the one server that the run begins from. */
-export function lifeboatAnswers({ silent = {} }: Facts, { lifeboat, nodes }: Inventory): Finding[] {
-  const isAlone = nodes.filter(({ role }) => role === 'server').length === 1
+export function lifeboatAnswers({ silent = {} }: Facts, inventory: Inventory): Finding[] {
+  const { lifeboat } = inventory
+  const isAlone = !hasLifeboat(inventory)
   const here = about(isAlone ? 'the server answers' : 'the lifeboat answers', lifeboat)
   const fix = isAlone
     ? `${hint}. Then plan again`

@@ -9,6 +9,7 @@ import { waves } from '../cilium/wave-steps.ts'
 import { bind } from '../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { guardedRules } from '../guard/steps.ts'
+import { hasCanary } from '../inventory/roles.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { flagsInForce } from '../k3s/flag-checks.ts'
@@ -109,7 +110,9 @@ export function replacementPhases(inventory: Inventory, facts: Facts) {
       },
       values: {
         id: 'services-values',
-        why: 'The agents restart wave by wave, so that trouble shows on the canary.',
+        why: hasCanary(inventory)
+          ? 'The agents restart wave by wave, so that trouble shows on the canary.'
+          : 'The agent restarts in the next step, under a guard.',
         risk: 'none: an agent that restarts by itself serves Services beside kube-proxy',
       },
     },

@@ -4,10 +4,11 @@ import { visible } from '../visible.ts'
 import { eventText, waitingFor } from './event-text.ts'
 import type { Now, Renderer } from './renderer.ts'
 import { StepDisplay } from './step-display.ts'
+import { stepHeadings } from './step-headings.ts'
 
 /** A run on a terminal. Each step is a list of its targets with spinners, drawn by listr2. The rest is plain lines. */
 export function liveRenderer(stream: NodeJS.WriteStream, now: Now): Renderer {
-  let stepIds: string[] = []
+  const headings = stepHeadings()
   let undoTargets = new Map<string, readonly string[]>()
   let display: StepDisplay | null = null
   let undoing = ''
@@ -37,19 +38,12 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now): Renderer {
 
   const handle = (event: EngineEvent): void => {
     const text = eventText(event) ?? ''
+    const heading = headings(event)
+    if (heading !== null) {
+      const { place, step, targets } = heading
+      open(visible(`[${place}] ${step.title}`), targets.length > 0 ? targets : [step.kind], step.order !== 'serial')
+    }
     switch (event.kind) {
-      case 'run-started':
-        stepIds = event.plan.steps.map((step) => step.stepId)
-        say(event)
-        break
-      case 'step-started': {
-        const { step } = event
-        const acting = [...step.tasks.map(({ target }) => target), ...(step.unread ?? [])]
-        const targets = acting.length > 0 ? acting : [step.kind]
-        const title = visible(`[${stepIds.indexOf(step.stepId) + 1}/${stepIds.length}] ${step.title}`)
-        open(title, targets, step.order !== 'serial')
-        break
-      }
       case 'rollback-started':
         undoTargets = new Map(event.steps.map(({ stepId, targets }) => [stepId, targets]))
         close()

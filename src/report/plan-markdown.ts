@@ -7,10 +7,11 @@ import {
   alike,
   countFindings,
   guardText,
-  isEffective,
+  listedSteps,
   mayChange,
   paramsText,
   sortFindings,
+  stepNumber,
   summarise,
   targetsOf,
   undoText,
@@ -21,6 +22,8 @@ import {
 export function planMarkdown(plan: Plan): string {
   const summary = summarise(plan)
   const effective = plan.steps.filter(mayChange)
+  const listed = listedSteps(plan)
+  const hasEtcd = listed.some(({ membersUp }) => membersUp !== undefined)
   const parts = [
     `# Change: ${plain(plan.runbook)} on the cluster ${plain(plan.cluster)}`,
     rows(
@@ -63,16 +66,16 @@ export function planMarkdown(plan: Plan): string {
     plan.steps.length === 0
       ? 'Nothing to do: the cluster is already as the runbook wants it.'
       : rows(
-          plan.steps.map((step, index) => [
+          listed.map((step, index) => [
             String(index + 1),
             plain(step.phaseTitle),
             plain(step.title),
             plain(targetsOf(step)),
-            plain(step.membersUp ?? ''),
-            step.outage && isEffective(step) ? `${plain(step.outage.what)}: ${duration(step.outage.expectedMs)}` : '',
-            mayChange(step) ? rollback(step) : '',
+            ...(hasEtcd ? [plain(step.membersUp ?? '')] : []),
+            step.outage ? `${plain(step.outage.what)}: ${duration(step.outage.expectedMs)}` : '',
+            rollback(step),
           ]),
-          ['', 'Phase', 'Step', 'On', 'etcd members up', 'Expected outage', 'Rollback'],
+          ['', 'Phase', 'Step', 'On', ...(hasEtcd ? ['etcd members up'] : []), 'Expected outage', 'Rollback'],
         ),
     ...(effective.length === 0 ? [] : ['## Every change', ...effective.map((step) => stepMarkdown(plan, step))]),
   ]
@@ -87,7 +90,7 @@ function rollback(step: PlannedStep): string {
 
 function stepMarkdown(plan: Plan, step: PlannedStep): string {
   const about = [
-    `### ${plan.steps.indexOf(step) + 1}. ${plain(step.title)}`,
+    `### ${stepNumber(plan, step.stepId)}. ${plain(step.title)}`,
     `- Why: ${plain(step.why)}`,
     `- Risk: ${plain(step.risk ?? 'none named')}`,
     `- Rollback: ${rollback(step) || 'none named'}`,

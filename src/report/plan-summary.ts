@@ -47,8 +47,8 @@ export function summarise(plan: Plan): PlanSummary {
     if (outage) outages.set(outage.what, (outages.get(outage.what) ?? 0) + outage.expectedMs)
   }
   return {
-    phases: new Set(plan.steps.map((step) => step.phaseId)).size,
-    steps: plan.steps.length,
+    phases: new Set(listedSteps(plan).map((step) => step.phaseId)).size,
+    steps: listedSteps(plan).length,
     changes: plan.steps.reduce((sum, step) => sum + step.tasks.length, 0),
     nodes: [...targets].filter((target) => target !== CLUSTER),
     changesCluster: targets.has(CLUSTER),
@@ -92,6 +92,17 @@ export const mayChange = ({ tasks, unread = [] }: PlannedStep): boolean => tasks
 /** A change step without changes does nothing, so it interrupts nothing. */
 export const isEffective = (step: PlannedStep): boolean => step.kind !== 'change' || mayChange(step)
 
+/** The steps that people see and count. The others stay in the plan, because a run reads their targets again. */
+export const listedSteps = (plan: Plan): PlannedStep[] => plan.steps.filter(isEffective)
+
+/** The number of a step, from 1. One that is not listed has the number of the step before it. */
+export const stepNumber = ({ steps }: Plan, stepId: string): number =>
+  steps.slice(0, steps.findIndex((step) => step.stepId === stepId) + 1).filter(isEffective).length
+
+/** `4/37`. */
+export const placeText = (plan: Plan, stepId: string): string =>
+  `${stepNumber(plan, stepId)}/${listedSteps(plan).length}`
+
 /** For targets whose changes were not known when the plan was made. */
 export const unreadText = (unread: readonly Target[]): string =>
   `${unread.join(', ')}: did not answer or was still changing when the plan was made. Read before the step, then changed in the same way`
@@ -112,9 +123,7 @@ export function targetsOf(step: PlannedStep): string {
   if (step.kind === 'gate') return 'check'
   if (step.kind === 'record') return 'record'
   const { tasks, unread = [] } = step
-  return mayChange(step)
-    ? [...tasks.map(({ target }) => target), ...unread.map((target) => `${target}?`)].join(' ')
-    : 'no change needed'
+  return [...tasks.map(({ target }) => target), ...unread.map((target) => `${target}?`)].join(' ')
 }
 
 /** Groups equal tasks: a file that is the same on four nodes is shown once. */

@@ -9,8 +9,9 @@ import {
   estimateText,
   guardText,
   isEffective,
-  mayChange,
+  listedSteps,
   paramsText,
+  placeText,
   shortDigest,
   summarise,
   targetsOf,
@@ -123,7 +124,8 @@ const leastTitleWidth = 36
 
 /** The steps under their phases. A long title is wrapped. On a narrow screen, titles have their own lines. */
 function stepLines(plan: Plan, width: number, colours: Colours): string[] {
-  const rows = plan.steps.map((step, index) => ({
+  const listed = listedSteps(plan)
+  const rows = listed.map((step, index) => ({
     step,
     number: String(index + 1),
     id: visible(step.stepId),
@@ -158,18 +160,14 @@ function stepLines(plan: Plan, width: number, colours: Colours): string[] {
     ]
     const below = indent + ' '.repeat(titles === 0 ? 2 : ids + 2)
     const lines = [cells.join('  ').trimEnd(), ...more.map((text) => below + text)]
-    const isNew = step.phaseId !== plan.steps[index - 1]?.phaseId
-    return [
-      ...(isNew ? [colours.cyan(visible(step.phaseTitle))] : []),
-      ...(step.kind === 'change' && !mayChange(step) ? lines.map(colours.dim) : lines),
-    ]
+    const isNew = step.phaseId !== listed[index - 1]?.phaseId
+    return [...(isNew ? [colours.cyan(visible(step.phaseTitle))] : []), ...lines]
   })
   return [colours.bold('Steps'), ...lines]
 }
 
 /** What makes a step special: an outage, no rollback. */
 function noteOf(step: PlannedStep): string {
-  if (!isEffective(step)) return ''
   return [
     step.outage === undefined ? '' : `interrupts ${duration(step.outage.expectedMs)}`,
     step.undo !== undefined && 'impossible' in step.undo ? 'no rollback' : '',
@@ -192,7 +190,7 @@ export const digestsText = (plan: Plan): string =>
 /** One step with all its changes: with --diff, and on request before the step runs. */
 export function stepText(plan: Plan, step: PlannedStep, options: DiffOptions): string[] {
   const colours = createColors(options.colour)
-  const number = plan.steps.indexOf(step) + 1
+  const place = isEffective(step) ? `${placeText(plan, step.stepId)} ` : ''
   const about = [
     ['why', step.why],
     ['risk', step.risk],
@@ -206,7 +204,7 @@ export function stepText(plan: Plan, step: PlannedStep, options: DiffOptions): s
   const rows = about.flatMap(([name, text]) => (text === undefined ? [] : [[name, visible(text)]]))
   const unread = step.unread === undefined ? [] : [`  ${visible(unreadText(step.unread))}`]
   return [
-    colours.bold(`${number}/${plan.steps.length} ${visible(step.stepId)}: ${visible(step.title)}`),
+    colours.bold(`${place}${visible(step.stepId)}: ${visible(step.title)}`),
     ...table(rows, options.width - 2).map((line) => `  ${line}`),
     ...alike(step.tasks).flatMap((task) => taskText(task, options, colours)),
     ...unread,

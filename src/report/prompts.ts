@@ -3,6 +3,7 @@ import type { Plan, PlannedStep, Target } from '../engine/model.ts'
 import type { Operator, StepAnswer, StepInfo } from '../engine/operator.ts'
 import { visible } from '../visible.ts'
 import { movedText } from './event-text.ts'
+import { listedSteps, stepNumber } from './plan-summary.ts'
 import { stepText, type TextOptions } from './plan-text.ts'
 import type { Renderer } from './renderer.ts'
 
@@ -68,7 +69,7 @@ function stepQuestion(plan: Plan, step: PlannedStep, info: StepInfo, text: TextO
   const [, ...about] = stepText(plan, summaries, { ...text, maxDiffLines: 0 })
   const begun = info.tasks.filter(({ status }) => status !== 'pending')
   return [
-    `Step ${info.position} of ${info.total}: ${visible(step.title)}`,
+    `Step ${stepNumber(plan, step.stepId)} of ${listedSteps(plan).length}: ${visible(step.title)}`,
     ...about,
     ...begun.map(({ target, status }) => `  ${visible(target)} was ${status} earlier`),
   ]

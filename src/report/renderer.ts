@@ -2,6 +2,7 @@ import { timeLeft } from '../duration.ts'
 import type { EngineEvent } from '../engine/operator.ts'
 import { visible } from '../visible.ts'
 import { eventText, waitingFor } from './event-text.ts'
+import { stepHeadings } from './step-headings.ts'
 
 /** Shows the progress of a run. The engine never waits for it. */
 export interface Renderer {
@@ -21,7 +22,7 @@ const repeatMs = 15_000
 
 /** Plain lines with the time in UTC: for pipes, CI, NO_COLOR and logs. */
 export function plainRenderer(write: (text: string) => void, now: Now): Renderer {
-  let stepIds: string[] = []
+  const headings = stepHeadings()
   const deadlines = new Map<string, { startedMs: number; timeoutMs: number }>()
   const saidAtMs = new Map<string, number>()
 
@@ -33,15 +34,13 @@ export function plainRenderer(write: (text: string) => void, now: Now): Renderer
   }
 
   const handle = (event: EngineEvent): void => {
-    if (event.kind === 'run-started') stepIds = event.plan.steps.map(({ stepId }) => stepId)
+    const heading = headings(event)
+    if (heading !== null) line(visible(`[${heading.place}] ${heading.step.stepId}: ${heading.step.title}`))
     if (event.kind === 'task-started' || event.kind === 'undo-started') {
       deadlines.set(event.target, { startedMs: now(), timeoutMs: event.timeoutMs })
       saidAtMs.delete(event.target)
     }
-    if (event.kind === 'step-started') {
-      const { stepId, title } = event.step
-      line(`[${stepIds.indexOf(stepId) + 1}/${stepIds.length}] ${visible(`${stepId}: ${title}`)}`)
-    } else if (event.kind === 'task-said') {
+    if (event.kind === 'task-said') {
       const { startedMs, timeoutMs } = deadlines.get(event.target) ?? { startedMs: now(), timeoutMs: 0 }
       wait(event.target, visible(`${event.target}: ${event.message}`), timeLeft(startedMs + timeoutMs - now()))
     } else if (event.kind === 'gate-waiting') {

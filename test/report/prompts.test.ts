@@ -12,14 +12,7 @@ function stepOf(id: string): PlannedStep {
 
 function infoOf(step: PlannedStep, canSkip = true): StepInfo {
   const tasks = step.tasks.map(({ target }) => ({ target, status: 'pending' as const }))
-  return {
-    position: planFixture.steps.indexOf(step) + 1,
-    total: planFixture.steps.length,
-    remaining: [],
-    canSkip,
-    canRollBack: true,
-    tasks,
-  }
+  return { canSkip, canRollBack: true, tasks }
 }
 
 /** An operator whose answers are given beforehand; keeps what was shown and offered. */
@@ -57,7 +50,7 @@ test('a step is told with what, why, where, risk, way back, outage; then asked, 
   expect(log[0]).toBe('<pause>')
   expect(log.at(-1)).toBe('<resume>')
   expect(log[1]).toBe(`
-Step 4 of 8: Stop K3s on the servers, one after the other, the lifeboat last
+Step 4 of 7: Stop K3s on the servers, one after the other, the lifeboat last
   why         flannel-backend is compared when a server joins, so all servers must change together.
   risk        The Kubernetes API is away until the servers are started again. Pods go on running and talking.
   rollback    K3s is started on all servers inside one window

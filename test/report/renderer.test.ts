@@ -70,6 +70,34 @@ test('plain: one timestamped line for each thing; a wait says for what and how l
   expect(text).not.toContain('\u001b')
 })
 
+test('a step with nothing to do is shown only if the run finds work for it', async () => {
+  const step = planFixture.steps.find((one) => one.stepId === 'remove-links')
+  if (!step) throw new Error('fixture')
+  const about = { stepId: step.stepId, target: 's1' }
+  const work: EngineEvent[] = [
+    { kind: 'task-started', ...about, taskId: 't', summary: 'delete cni0', timeoutMs: 1000 },
+    { kind: 'task-done', ...about, durationMs: 5 },
+  ]
+  const shown = async (events: EngineEvent[]) => {
+    const texts = { plain: '', live: '' }
+    const stream = Object.assign(new PassThrough(), { isTTY: true, columns: 120, rows: 40 })
+    stream.on('data', (part: Buffer) => (texts.live += part.toString()))
+    for (const renderer of [
+      plainRenderer((part) => (texts.plain += part), Date.now),
+      liveRenderer(stream as unknown as NodeJS.WriteStream, Date.now),
+    ]) {
+      renderer.handle({ kind: 'run-started', runId: 'r1', plan: planFixture, resumed: false })
+      renderer.handle({ kind: 'step-started', step: { ...step, targets: ['s1'] } })
+      for (const event of events) renderer.handle(event)
+      renderer.handle({ kind: 'checkpoint', stepId: step.stepId })
+      await renderer.close()
+    }
+    return Object.values(texts).map((text) => stripVTControlCharacters(text))
+  }
+  for (const text of await shown([])) expect(text).not.toContain(step.title)
+  for (const text of await shown(work)) expect(text).toMatch(/\[\+\] .*Remove flannel.1 and cni0.*s1: done after/s)
+})
+
 test('json: one event a line, each by its schema; diffs are left to the plan', () => {
   const lines: string[] = []
   const { tick, now } = clock()

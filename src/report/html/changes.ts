@@ -2,7 +2,7 @@ import type { FileDiff, PlannedStep } from '../../engine/model.ts'
 import type { RunState } from '../../engine/state.ts'
 import { foldState } from '../../engine/state.ts'
 import { unifiedDiff } from '../file-diff.ts'
-import { alike, mayChange, undoText, unreadText } from '../plan-summary.ts'
+import { alike, mayChange, stepNumber, undoText, unreadText } from '../plan-summary.ts'
 import { html, type Markup } from './html.ts'
 import type { ReportData } from './report-data.ts'
 
@@ -12,7 +12,7 @@ export function changeSection({ plan, journal }: ReportData): Markup {
   const steps = plan.steps.filter(mayChange)
   return html`<section id="changes"><h2>Changes</h2>
 <p class="quiet">Changes as planned. Secrets are masked. Folded parts are not printed: open them first.</p>
-${steps.map((step) => stepMarkup(step, plan.steps.indexOf(step) + 1, state))}
+${steps.map((step) => stepMarkup(step, stepNumber(plan, step.stepId), state))}
 </section>`
 }
 

@@ -3,7 +3,7 @@ import { foldState, type RunState } from '../../engine/state.ts'
 import { waysOnText } from '../../engine/ways-on.ts'
 import { journalLine } from '../journal-text.ts'
 import { interruptions } from '../outages.ts'
-import { isEffective, summarise } from '../plan-summary.ts'
+import { isEffective, listedSteps, stepNumber, summarise } from '../plan-summary.ts'
 import { activeMs, runStory } from '../run-story.ts'
 import { frame } from './frame.ts'
 import { html, Markup, notMeasured } from './html.ts'
@@ -71,11 +71,10 @@ ${timelineFigure(run, nowMs)}
 function lastStep({ plan, journal }: LiveRun): KeyFigure {
   const last = journal.findLast((entry) => entry.kind === 'step-started' || entry.kind === 'undo-intent')
   const stepId = last !== undefined && 'stepId' in last ? last.stepId : ''
-  const index = plan.steps.findIndex((step) => step.stepId === stepId)
-  const title = plan.steps[index]?.title ?? ''
+  const title = plan.steps.find((step) => step.stepId === stepId)?.title ?? ''
   return {
     name: 'Step',
-    value: `${index + 1} of ${plan.steps.length}`,
+    value: `${stepNumber(plan, stepId)} of ${listedSteps(plan).length}`,
     note: last?.kind === 'undo-intent' ? `Undoing: ${title}` : title,
   }
 }

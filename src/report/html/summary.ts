@@ -3,6 +3,7 @@ import { foldState, type RunState } from '../../engine/state.ts'
 import { compareReachability } from '../../probes/connectivity.ts'
 import { summarize } from '../../probes/outages.ts'
 import { stepOutages } from '../outages.ts'
+import { listedSteps } from '../plan-summary.ts'
 import { activeMs, runStory } from '../run-story.ts'
 import { standing } from '../status-text.ts'
 import { html, type Markup, type Part } from './html.ts'
@@ -54,7 +55,7 @@ function took({ plan, journal }: ReportData): KeyFigure {
   return {
     name: 'Took',
     value: duration(activeForMs),
-    note: `${plan.steps.length} steps, ${done} changes done${paused}`,
+    note: `${listedSteps(plan).length} steps, ${done} changes done${paused}`,
   }
 }
 

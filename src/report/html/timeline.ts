@@ -2,6 +2,7 @@ import { duration } from '../../duration.ts'
 import { CLUSTER, type Plan } from '../../engine/model.ts'
 import type { JournalEntry } from '../../engine/records.ts'
 import { stepOutages } from '../outages.ts'
+import { isEffective, stepNumber } from '../plan-summary.ts'
 import { activeMs, type RunStory, runStory, type TaskEnd, whyEnded } from '../run-story.ts'
 import { figure } from './figure.ts'
 import { html, htmlTable, type Markup } from './html.ts'
@@ -96,7 +97,12 @@ const placesText = (targets: readonly string[]) => {
 const times = (count: number) => (count === 1 ? 'once' : `${count} times`)
 
 function stepTable(plan: Plan, story: RunStory): Markup {
-  const stepOf = new Map(plan.steps.map((step, index) => [step.stepId, { ...step, number: index + 1 }]))
+  const stepOf = new Map(
+    plan.steps.map((step) => [
+      step.stepId,
+      { ...step, number: isEffective(step) ? stepNumber(plan, step.stepId) : '' },
+    ]),
+  )
   const steps = story.steps.map((one) => {
     const step = stepOf.get(one.stepId)
     const tasks = story.tasks.filter(
