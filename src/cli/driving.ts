@@ -5,6 +5,7 @@ import { readJournal } from '../engine/journal.ts'
 import type { Finding, Plan } from '../engine/model.ts'
 import { processInterrupts } from '../engine/operator.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
+import { rollbackSteps } from '../engine/rollback.ts'
 import type { RunFiles } from '../engine/run-store.ts'
 import type { RunContext } from '../engine/session.ts'
 import { foldState } from '../engine/state.ts'
@@ -20,7 +21,9 @@ import { failedBefore, interruptedBeforehand, stepOutages } from '../report/outa
 import { guidedOperator, unattendedOperator } from '../report/prompts.ts'
 import type { Renderer } from '../report/renderer.ts'
 import { plainRenderer } from '../report/renderer.ts'
+import { rollbackText } from '../report/rollback-text.ts'
 import { toDoText } from '../report/status-text.ts'
+import { continuedPlan } from '../run/plan-check.ts'
 import type { World } from '../steps/world.ts'
 import { printedJson } from '../visible.ts'
 import type { CommonOptions } from './call.ts'
@@ -46,7 +49,9 @@ export async function drive<Result>(
   setMaxListeners(0, interrupts.stop, interrupts.abort)
   const renderer = rendererFor(json, terminal)
   try {
-    const operator = yes ? unattendedOperator : guided(file.plan, renderer, interrupts.stop, terminal)
+    const operator = yes
+      ? unattendedOperator
+      : guided(run, continuedPlan(file, inventory), renderer, interrupts.stop, terminal)
     await using opened = await connectRun(inventory, terminal, run, file, {
       emit(event) {
         if (event.kind === 'gate-waiting') keepWaits(run, event.findings)
@@ -75,9 +80,13 @@ function keepWaits({ logDir }: RunFiles, findings: readonly Finding[]): void {
   }
 }
 
-function guided(plan: Plan, renderer: Renderer, stop: AbortSignal, text: Terminal) {
+function guided(run: RunFiles, plan: Plan, renderer: Renderer, stop: AbortSignal, text: Terminal) {
   const write = (part: string) => process.stdout.write(part)
-  return guidedOperator({ ask: promptAsk(stop), write, renderer, plan, text })
+  const rollbackPreview = async () => {
+    const state = foldState(await readJournal(run.journal))
+    return rollbackText({ runId: run.runId, plan, state, steps: rollbackSteps(plan, state, null), to: null }, text)
+  }
+  return guidedOperator({ ask: promptAsk(stop), write, renderer, plan, text, rollbackPreview })
 }
 
 function rendererFor(json: boolean, terminal: Terminal): Renderer {

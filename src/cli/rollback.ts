@@ -4,6 +4,7 @@ import { type RollbackStep, rollback, rollbackSteps } from '../engine/rollback.t
 import { openRunStore } from '../engine/run-store.ts'
 import { toRollBack } from '../engine/ways-on.ts'
 import { InputError } from '../errors.ts'
+import { confirmsRollback } from '../report/prompts.ts'
 import { rollbackText } from '../report/rollback-text.ts'
 import { continuedPlan } from '../run/plan-check.ts'
 import { refuseNewNodes, removesCilium } from '../run/rollback-check.ts'
@@ -44,10 +45,6 @@ export async function rollBack(flags: RollbackFlags, self: Command): Promise<voi
 
 async function confirm({ length }: readonly RollbackStep[]): Promise<void> {
   const question = length === 1 ? 'Undo this step?' : `Undo these ${length} steps?`
-  const answer = await promptAsk(new AbortController().signal).select(question, [
-    { value: 'stop', name: 'No, leave everything as it is' },
-    { value: 'go', name: 'Yes, roll back' },
-  ])
-  if (answer !== 'go')
+  if (!(await confirmsRollback(promptAsk(new AbortController().signal), question)))
     throw new StoppedError('nothing was rolled back', { next: 'To see what you can do: migrate status' })
 }

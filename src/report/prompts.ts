@@ -25,8 +25,10 @@ export function guidedOperator(options: {
   renderer: Pick<Renderer, 'pause' | 'resume'>
   plan: Plan
   text: TextOptions
+  /** What a rollback of everything would do now. */
+  rollbackPreview: () => Promise<string>
 }): Operator {
-  const { ask, write, renderer, plan, text } = options
+  const { ask, write, renderer, plan, text, rollbackPreview } = options
   const paused = async <T>(question: () => Promise<T>): Promise<T> => {
     await renderer.pause()
     try {
@@ -44,6 +46,11 @@ export function guidedOperator(options: {
     write(`\n${stepQuestion(plan, step, info, text).join('\n')}\n`)
     for (;;) {
       const answer = await ask.select('Run this step?', stepChoices(step, info))
+      if (answer === 'rollback') {
+        write(`\n${await rollbackPreview()}\n`)
+        if (await confirmsRollback(ask, 'Roll back?')) return answer
+        continue
+      }
       if (answer !== 'diff') return answer ?? 'stop'
       write(`\n${stepText(plan, step, { ...text, maxDiffLines: Number.POSITIVE_INFINITY }).join('\n')}\n\n`)
     }
@@ -58,6 +65,15 @@ export function guidedOperator(options: {
     ])
     return answer ?? 'stop'
   }
+}
+
+/** The question below the preview of a rollback. Ctrl-C is a no. */
+export async function confirmsRollback(ask: Ask, question: string): Promise<boolean> {
+  const answer = await ask.select(question, [
+    { value: 'stop', name: 'No, leave everything as it is' },
+    { value: 'go', name: 'Yes, roll back' },
+  ])
+  return answer === 'go'
 }
 
 /** What the operator reads before a decision: the step, its reason, risk and rollback, without diffs. */

@@ -38,6 +38,7 @@ function scripted(answers: (string | null)[]) {
       resume: async () => void log.push('<resume>'),
     },
     plan: planFixture,
+    rollbackPreview: async () => 'what a rollback does',
     text: { colour: false, width: 120 },
   })
   return { operator, log, offered, named }
@@ -104,4 +105,12 @@ test('unattended: every step, but never over something that is not as planned', 
   const step = stepOf('stop-agents')
   expect(await unattendedOperator.confirm(step, infoOf(step))).toBe('go')
   expect(await unattendedOperator.drift(step, 'a1', [])).toBe('stop')
+})
+
+test('a rollback that is chosen at a step first says what it does, and can be declined', async () => {
+  const step = planFixture.steps[3] as PlannedStep
+  const declined = scripted(['rollback', 'stop', 'stop'])
+  expect(await declined.operator.confirm(step, infoOf(step))).toBe('stop')
+  expect(declined.log.join('')).toContain('what a rollback does')
+  expect(await scripted(['rollback', 'go']).operator.confirm(step, infoOf(step))).toBe('rollback')
 })
