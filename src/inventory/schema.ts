@@ -87,9 +87,7 @@ const node = z.strictObject({
     .regex(nodeName, 'the name that `kubectl get nodes` shows')
     .describe('The name that `kubectl get nodes` shows.')
     .meta({ examples: ['s1'] }),
-  role: z
-    .enum(['server', 'agent'])
-    .describe('`server`: runs the control plane and etcd. `agent`: runs only workloads.'),
+  role: z.enum(['server', 'agent']).describe('`server`: runs the control plane. `agent`: runs only workloads.'),
   address: z
     .string()
     .refine(isHost, 'an IP address or a host name')

@@ -6,6 +6,8 @@ import type { Facts } from '../facts/facts.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { apiAddress, type Inventory, isLoopback } from '../inventory/schema.ts'
 import { about, onEachNode, orFine, readAgain } from '../steps/finding.ts'
+import { onServers } from './flag-checks.ts'
+import { defaultConfig } from './flag-edits.ts'
 import { isStopped } from './unit.ts'
 
 /**
@@ -59,7 +61,7 @@ export function containersSurviveStop(facts: Facts): Finding[] {
     const dropIn = `/etc/systemd/system/${unit.name}.service.d/10-kill-mode.conf`
     if (killMode !== 'process')
       return here.blocks(
-        `${unit.name} on ${name} has KillMode=${killMode}: systemd would end every container with K3s`,
+        `${unit.name} on ${name} has KillMode=${killMode}: systemd would ${killMode === 'none' ? 'not stop K3s' : 'end every container with K3s'}`,
         `write "[Service]" and "KillMode=process" on two lines into ${dropIn}, then: systemctl daemon-reload`,
       )
     return killers.length === 0
@@ -107,7 +109,7 @@ export function dataDirDefault(facts: Facts): Finding[] {
       ? here.fine('yes')
       : here.blocks(
           `data-dir is ${dir.value} (${dir.from}), which is not supported`,
-          `move the data to ${defaultDataDir} and remove the flag`,
+          `stay with flannel. Or stop K3s on ${name}, move the folder to ${defaultDataDir}, leave a link in its place for the volumes that name it, remove the setting, and reboot`,
         )
   })
 }
@@ -122,7 +124,7 @@ export function containerdOwn(facts: Facts): Finding[] {
       )
     return k3s.containerdTemplate
       ? here.blocks(
-          `${name} has a template, config.toml.tmpl or config-v3.toml.tmpl. Its CNI directories may not change when flannel is switched off (k3s#7999, k3s#9557)`,
+          `${name} has a template, config.toml.tmpl or config-v3.toml.tmpl, in ${k3s.flags['data-dir']?.value ?? defaultDataDir}/agent/etc/containerd. Its CNI directories may not change when flannel is switched off (k3s#7999, k3s#9557)`,
           'remove the template, or only its CNI section if it extends the base template; restart K3s; plan again',
         )
       : here.fine('no template')
@@ -140,7 +142,8 @@ export function onlyIpv4(facts: Facts): Finding[] {
       return [about(title, name).blocks(detail, 'this cluster cannot be moved yet: IPv6 is not supported')]
     }),
   )
-  return orFine(found, title, 'yes')
+  // Every server has both ranges: one cause.
+  return orFine(found.slice(0, 1), title, 'yes')
 }
 
 /**
@@ -149,7 +152,9 @@ export function onlyIpv4(facts: Facts): Finding[] {
  */
 export function kubeProxyMode(facts: Facts): Finding[] {
   const title = 'kube-proxy uses iptables'
-  const off = Object.values(facts.nodes).find(({ k3s }) => k3s.flags['disable-kube-proxy']?.value === 'true')
+  const off = Object.values(facts.nodes).find(
+    ({ unit, k3s }) => unit.role === 'server' && k3s.flags['disable-kube-proxy']?.value === 'true',
+  )
   if (off !== undefined) {
     const here = about(title)
     const served = facts.kube.cilium.config?.['kube-proxy-replacement'] ?? ''
@@ -171,15 +176,18 @@ export function kubeProxyMode(facts: Facts): Finding[] {
         `kube-proxy on ${name} reads ${file} (${flag?.from}), which can set another mode`,
         `write the settings of ${file} as kube-proxy-arg, without "config", and restart K3s`,
       )
-    const mode = /(?:^|,)(?:--)?proxy-mode=([a-z]+)/.exec(flag?.value ?? '')?.[1]
-    const hasIpvs = network.links.some((link) => link.name === 'kube-ipvs0')
-    if ((mode === undefined || mode === 'iptables') && !hasIpvs) return here.fine('yes')
-    return here.blocks(
-      mode === undefined
-        ? `${name} has the link kube-ipvs0, so kube-proxy uses IPVS, or did before`
-        : `kube-proxy uses ${mode} (${flag?.from})`,
-      'remove proxy-mode from kube-proxy-arg, restart K3s, and reboot the node to remove the old rules',
-    )
+    const mode = [...(flag?.value ?? '').matchAll(/(?:^|,)(?:--)?proxy-mode=([a-z]+)/g)].at(-1)?.[1] ?? 'iptables'
+    if (mode !== 'iptables')
+      return here.blocks(
+        `kube-proxy uses ${mode} (${flag?.from})`,
+        `remove proxy-mode from kube-proxy-arg, then reboot ${name} to remove the old rules`,
+      )
+    return network.links.some((link) => link.name === 'kube-ipvs0')
+      ? here.blocks(
+          `${name} has the link kube-ipvs0, so kube-proxy uses IPVS, or did before`,
+          `reboot ${name}: its flags say iptables, and the link and the old rules do not come back`,
+        )
+      : here.fine('yes')
   })
 }
 
@@ -210,7 +218,7 @@ export function egressSelector(facts: Facts): Finding[] {
     ? [
         here.blocks(
           `egress-selector-mode is ${mode.value} (${mode.from}): the API server would not reach webhooks and aggregated APIs`,
-          'set it to agent, the default, on all servers and restart K3s',
+          `set it to agent, the default, ${onServers(facts)} and restart K3s`,
         ),
       ]
     : [here.fine(`egress-selector-mode is ${mode.value}`)]
@@ -226,8 +234,10 @@ export function localApi(facts: Facts, inventory: Inventory): Finding[] {
     'in the inventory, under cilium.values, set k8sServiceHost and k8sServicePort to an address that works on every node'
   const here = about(title)
   if (isLoopback(host) && port === 6444)
-    return Object.values(facts.nodes).map(({ name, k3s }) => {
+    return Object.values(facts.nodes).map(({ name, unit, k3s }) => {
       if (k3s.localApi) return about(title, name).fine('yes')
+      if (isStopped(unit))
+        return about(title, name).unsure(`not tested: K3s is stopped on ${name}`, 'start it, then plan again')
       const moved = (['https-listen-port', 'lb-server-port'] as const)
         .filter((key) => k3s.flags[key] !== undefined && k3s.flags[key].from !== 'default')
         .map((key) => `${key} is ${k3s.flags[key]?.value}`)
@@ -275,13 +285,13 @@ export function nodeIpSet(facts: Facts): Finding[] {
     if (onUplink === undefined || known === undefined)
       return here.unsure(
         `node-ip is not set on ${name}, and the addresses of its uplink are not known`,
-        'set node-ip in /etc/rancher/k3s/config.yaml',
+        `set node-ip in ${k3s.config ?? defaultConfig}`,
       )
     return onUplink.length === 1 && onUplink[0]?.startsWith(`${known}/`)
       ? here.fine(`${known} is the only address of ${device}`)
       : here.warns(
           `node-ip is not set on ${name}, and its uplink has several addresses: ${onUplink.join(', ')}. The cluster uses ${known}`,
-          `set "node-ip: ${known}" in /etc/rancher/k3s/config.yaml`,
+          `set "node-ip: ${known}" in ${k3s.config ?? defaultConfig}`,
         )
   })
 }
@@ -311,8 +321,8 @@ export function virtualAddresses(facts: Facts): Finding[] {
   const hosts = Map.groupBy(joined, ({ host }) => host)
   const fronts = [...hosts].map(([host, nodes]) =>
     about(title).warns(
-      `${nodes.map(({ name }) => name).join(', ')} reach the servers through ${host}, a load balancer or a virtual address`,
-      'during the announced outage it will see all servers as down: check that it uses them again afterwards',
+      `${nodes.map(({ name }) => name).join(', ')} reach the API through ${host}, which may be a load balancer or a virtual address`,
+      'if so, it sees the API as down during the announced outage: check that it forwards again afterwards',
     ),
   )
   const balancers = onEachNode(facts, 'upkeep', title, ({ units }, here, { name }) => {

@@ -1,6 +1,7 @@
+import semver from 'semver'
 import { z } from 'zod'
 import { isInstalledByRun } from '../cilium/health.ts'
-import type { Finding } from '../engine/model.ts'
+import { type Finding, isBlocking } from '../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { type About, about, orFine } from '../steps/finding.ts'
 import { effectiveFlags, isFromVariable } from './effective-flags.ts'
@@ -8,6 +9,14 @@ import { runsFlannel } from './facts.ts'
 import { asArguments, defaultConfig } from './flag-edits.ts'
 import { k3sFlags } from './flags.ts'
 import { unsupported } from './known-flags.ts'
+
+const serversOf = (facts: Facts) => Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server')
+
+/** Where a server's flag is set, as advice says it. */
+export function onServers(facts: Facts): string {
+  const [first, second] = serversOf(facts)
+  return first !== undefined && second === undefined ? `on ${first.name}` : 'on all servers'
+}
 
 /**
  * K3s compares most of these flags only when a server joins the cluster, and disable-kube-proxy never. So a difference
@@ -20,7 +29,8 @@ const sameOnAllServers = [
 
 export function serverFlagsAgree(facts: Facts): Finding[] {
   const title = 'all servers have the same flags'
-  const servers = Object.values(facts.nodes).filter((node) => node.unit.role === 'server')
+  const servers = serversOf(facts)
+  if (servers.length === 1) return []
   const found = sameOnAllServers.flatMap((key) => {
     const values = new Set(servers.map((node) => node.k3s.flags[key]?.value ?? ''))
     const where = servers.map(({ name, k3s: { flags } }) => {
@@ -64,10 +74,13 @@ function joined(args: readonly string[]): string[] {
   })
 }
 
-/** With these, a restart takes the CNI or the Services away, or K3s does not start (docs/facts/k3s.md#cluster-range). */
-const harmfulAtRestart = (key: string, value: string | undefined) =>
+/**
+ * With a change of these, a restart takes the CNI or the Services away, starts flannel or kube-router under another CNI,
+ * or K3s does not start (docs/facts/k3s.md#cluster-range).
+ */
+const harmfulAtRestart = (key: string, value: string | undefined, runningBackend: string | undefined) =>
   (key === 'flannel-backend' && value === 'none') ||
-  (key === 'disable-kube-proxy' && value === 'true') ||
+  (key === 'disable-kube-proxy' ? value === 'true' : runningBackend === 'none' && value !== 'true') ||
   key.endsWith('-cidr')
 
 /**
@@ -89,13 +102,14 @@ export function flagsInForce(facts: Facts): Finding[] {
     const changed = serverOnly.filter((key) => flags[key] !== undefined && flags[key].value !== started[key]?.value)
     if (changed.length === 0) return [here.fine('yes')]
     const differences = changed.map(
-      (key) => `${key} is ${flags[key]?.value} in ${flags[key]?.from}, but K3s runs with ${started[key]?.value}`,
+      (key) =>
+        `${key} is ${flags[key]?.value} ${flags[key]?.from === 'default' ? 'by default' : `in ${flags[key]?.from}`}, but K3s runs with ${started[key]?.value}`,
     )
     const former = changed.map((key) => `"${key}: ${started[key]?.value}"`).join(' and ')
     return [
       here.blocks(
         differences.join('; '),
-        changed.some((key) => harmfulAtRestart(key, flags[key]?.value))
+        changed.some((key) => harmfulAtRestart(key, flags[key]?.value, started['flannel-backend']?.value))
           ? `undo the edit: write ${former} again. Do not restart K3s on ${name} before`
           : `restart K3s on ${name}, or undo the edit`,
       ),
@@ -125,15 +139,16 @@ export function agentFlags(facts: Facts): Finding[] {
  */
 export function controllerOff(facts: Facts): Finding[] {
   const title = "kube-router's rules are unused"
-  const servers = Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server')
-  const controllers = servers
-    .filter(({ k3s }) => k3s.flags['disable-network-policy']?.value !== 'true')
-    .map(({ name }) =>
-      about(title, name).blocks(
-        'K3s runs its policy controller: these rules enforce your NetworkPolicies',
-        'to move to Cilium, which also removes the rules: migrate plan. To give up policies: set disable-network-policy on every server and restart K3s',
-      ),
-    )
+  const enforcing = serversOf(facts).find(({ k3s }) => k3s.flags['disable-network-policy']?.value !== 'true')
+  const controllers =
+    enforcing === undefined
+      ? []
+      : [
+          about(title, enforcing.name).blocks(
+            'K3s runs its policy controller: these rules enforce your NetworkPolicies',
+            `to move to Cilium, which also removes the rules: migrate plan. To give up policies: set disable-network-policy ${onServers(facts)}, and restart K3s there and then on any agents`,
+          ),
+        ]
   const separate = facts.kube.pods
     .filter(({ name }) => name.startsWith('kube-router'))
     .map(({ namespace, name, node }) =>
@@ -142,14 +157,14 @@ export function controllerOff(facts: Facts): Finding[] {
         'leave the rules, or uninstall that kube-router first',
       ),
     )
-  return orFine([...controllers, ...separate], title, `the policy controller is off on all ${servers.length} servers`)
+  return orFine([...controllers, ...separate], title, `the policy controller is off ${onServers(facts)}`)
 }
 
 /** How to get a backend that is supported, and what that costs. */
-function toVxlan(backend: string | undefined, where = 'flannel-backend'): string {
+function toVxlan(facts: Facts, backend: string | undefined, where = 'flannel-backend'): string {
   if (backend === 'tailscale' || backend === 'extension') return 'stay with flannel'
   const cost = backend?.startsWith('wireguard') ? '. Pod traffic between nodes is then not encrypted' : ''
-  return `set ${where} to vxlan and restart K3s on all servers, then on the agents${cost}. Or stay with flannel`
+  return `set ${where} to vxlan and restart K3s ${onServers(facts)}, then on any agents${cost}. Or stay with flannel`
 }
 
 /** Why other backends of flannel are not supported (docs/facts/flannel.md#backends). */
@@ -169,12 +184,12 @@ export function flannelOverVxlan(facts: Facts): Finding[] {
   const backend = Object.values(facts.nodes).find((node) => node.unit.role === 'server')?.k3s.flags['flannel-backend']
   if (backend === undefined) return [here.unknown('no server has a flannel-backend', 'check the flags of the servers')]
   const kind = backend.value.split('=')[0] ?? ''
-  if (kind === 'none') return [flannelOffByRun(facts, here)]
+  if (kind === 'none') return flannelOffByRun(facts, here)
   if (kind !== 'vxlan')
     return [
       here.blocks(
         `flannel-backend is ${kind}, which is not supported: ${unsupportedBackends[kind] ?? 'it is not known here'}`,
-        toVxlan(kind),
+        toVxlan(facts, kind),
       ),
     ]
   const found = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
@@ -186,7 +201,7 @@ export function flannelOverVxlan(facts: Facts): Finding[] {
     return [
       about(title, name).blocks(
         `${what} on ${name}, although flannel-backend is vxlan${file === undefined ? '' : `: it reads ${file}`}`,
-        toVxlan(own, file === undefined ? 'flannel-backend' : `the backend in ${file}`),
+        toVxlan(facts, own, file === undefined ? 'flannel-backend' : `the backend in ${file}`),
       ),
     ]
   })
@@ -197,24 +212,30 @@ export function flannelOverVxlan(facts: Facts): Finding[] {
  * Without K3s' own flannel, another CNI carries the pods, unless an earlier run switched flannel off: a run installs Cilium
  * first, or can only be resumed.
  */
-function flannelOffByRun(facts: Facts, here: About): Finding {
-  if (isInstalledByRun(facts)) return here.fine('flannel is off already, and Cilium was installed by migrate')
+function flannelOffByRun(facts: Facts, here: About): Finding[] {
+  if (isInstalledByRun(facts)) return [here.fine('flannel is off already, and Cilium was installed by migrate')]
   const running = Object.values(facts.nodes).find((node) => node.unit.role === 'server' && runsFlannel(node))
+  // That finding names the same edit.
+  if (running !== undefined && flagsInForce(facts).some(isBlocking)) return []
   if (running !== undefined)
-    return here.blocks(
-      `flannel-backend is none in ${running.k3s.flags['flannel-backend']?.from}, but K3s on ${running.name} still runs flannel`,
-      `undo the edit, for example "flannel-backend: vxlan". Do not restart K3s before: pods would have no network`,
-    )
+    return [
+      here.blocks(
+        `flannel-backend is none in ${running.k3s.flags['flannel-backend']?.from}, but K3s on ${running.name} still runs flannel`,
+        `undo the edit, for example "flannel-backend: vxlan". Do not restart K3s before: pods would have no network`,
+      ),
+    ]
   const { chart, daemonSet } = facts.kube.cilium
-  return chart === null && daemonSet === null
-    ? here.blocks(
-        "flannel-backend is none, and Cilium is not installed: pods have a network that is not K3s' own flannel. This move knows only that one",
-        'stay with the present network. If a run was stopped half-way: migrate resume, or migrate rollback. If that run has lost a node for good: migrate plan --runbook cilium-to-flannel',
-      )
-    : here.blocks(
-        'flannel-backend is none, and this Cilium was not installed by migrate. The move would replace all its values, also for encryption and BGP',
-        'stay with this Cilium. To change only its routing: migrate plan --runbook routing-mode-change --to native',
-      )
+  return [
+    chart === null && daemonSet === null
+      ? here.blocks(
+          "flannel-backend is none, and Cilium is not installed: pods have a network that is not K3s' own flannel. This move knows only that one",
+          'stay with the present network. If a run was stopped half-way: migrate resume, or migrate rollback. If that run has lost a node for good: migrate plan --runbook cilium-to-flannel',
+        )
+      : here.blocks(
+          'flannel-backend is none, and this Cilium was not installed by migrate. The move would replace all its values, also for encryption and BGP',
+          'stay with this Cilium. To change only its routing: migrate plan --runbook routing-mode-change --to native',
+        ),
+  ]
 }
 
 /** Flannel writes it at each start (docs/facts/flannel.md#backends). */
@@ -226,22 +247,23 @@ const backendAnnotation = 'flannel.alpha.coreos.com/backend-type'
  */
 export function flagsSupported(facts: Facts, accepted: readonly string[]): Finding[] {
   const title = "all of K3s' flags are known to work with this move"
-  const found = Object.values(facts.nodes).flatMap(({ name, k3s }) =>
-    (k3s.otherFlags ?? [])
-      .filter((flag) => !accepted.includes(flag.name))
-      .map((flag) => {
-        const known = unsupported[flag.name]
-        return known === undefined
-          ? about(title, name).unknown(
-              `${flag.name} (${flag.from}) is not known here: nobody has looked at what it means for the CNI`,
-              `read about it. If it is harmless, add it to the inventory under k3s.harmlessFlags`,
-            )
-          : about(title, name).blocks(
-              `${flag.name} (${flag.from}) is not supported: ${known.why}`,
-              known.stays ? 'stay with flannel' : 'remove it and restart K3s, or stay with flannel',
-            )
-      }),
-  )
+  const found = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
+    const open = (k3s.otherFlags ?? []).filter((flag) => !accepted.includes(flag.name))
+    // Flags with one reason are one cause: a server with a separate role has three.
+    return [...Map.groupBy(open, (flag) => unsupported[flag.name]?.why ?? flag.name).values()].map((flags) => {
+      const known = unsupported[flags[0]?.name ?? '']
+      const which = flags.map((flag) => `${flag.name} (${flag.from})`).join(' with ')
+      return known === undefined
+        ? about(title, name).unknown(
+            `${which} is not known here: nobody has looked at what it means for the CNI`,
+            `read about it. If it is harmless, add it to the inventory under k3s.harmlessFlags`,
+          )
+        : about(title, name).blocks(
+            `${which} is not supported: ${known.why}`,
+            known.stays ? 'stay with flannel' : 'remove it and restart K3s, or stay with flannel',
+          )
+    })
+  })
   return orFine(found, title, 'yes')
 }
 
@@ -273,6 +295,11 @@ export function flagsEditable(facts: Facts, wantedOn: (server: string) => Readon
           return here.blocks(
             `K3s on ${name} reads its configuration from ${config}`,
             'save it as a file on the node, name that file in --config or K3S_CONFIG_FILE, and restart K3s',
+          )
+        if (!isUnit && semver.satisfies(semver.coerce(k3s.version) ?? '', '<1.21'))
+          return here.blocks(
+            `K3s ${k3s.version} on ${name} reads no drop-ins, and the run writes its flags into one`,
+            'upgrade K3s first, one minor version at a time, to one that Cilium is tested with',
           )
         const moveOut = `take ${keys.map((key) => `--${key}`).join(' and ')} out of the unit's arguments, write ${asLines(keys)} into ${config}, then: systemctl daemon-reload`
         if ((k3s.readOnly ?? []).some((one) => path === one || path.startsWith(`${one}/`)))

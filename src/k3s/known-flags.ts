@@ -46,7 +46,7 @@ interface Unsupported {
   why: string
   env?: string
   isBoolean?: true
-  /** Without it, nodes would leave their VPN or lose each other, or etcd would change its members. */
+  /** Without it, nodes would leave their VPN or lose each other, etcd would change its members, or K3s would not find its data. */
   stays?: true
 }
 
@@ -62,7 +62,7 @@ export const unsupported: Readonly<Record<string, Unsupported>> = {
     isBoolean: true,
     stays: true,
   },
-  rootless: { why: 'K3s does not run as root', isBoolean: true },
+  rootless: { why: 'K3s does not run as root', isBoolean: true, stays: true },
   'disable-agent': { why: separateRoles, isBoolean: true, stays: true },
   'disable-apiserver': { why: separateRoles, isBoolean: true, stays: true },
   'disable-controller-manager': { why: separateRoles, isBoolean: true, stays: true },
@@ -111,6 +111,8 @@ const harmlessValues = [
   ...['secrets-encryption-provider', 'servicelb-namespace', 'snapshotter'],
   ...['system-default-registry', 'tls-san', 'token', 'token-file', 'v', 'vmodule', 'write-kubeconfig'],
   ...['write-kubeconfig-group', 'write-kubeconfig-mode', 'write-kubeconfig-name'],
+  // The former name of `disable`.
+  'no-deploy',
 ]
 
 const booleans = new Set([

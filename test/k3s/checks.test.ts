@@ -109,7 +109,7 @@ eachIsTold([
     'a load balancer in front',
     on('a1', flag('server', 'https://192.168.0.45:6443')),
     'warns',
-    /a1 reach the servers through 192\.168\.0\.45/,
+    /a1 reach the API through 192\.168\.0\.45/,
   ],
   [
     'keepalived',

@@ -1,13 +1,16 @@
 import { expect, test, vi } from 'vitest'
+import { flannelToCilium } from '../../runbooks/k3s-flannel-to-cilium.ts'
 import { collect } from '../../src/collect/collect.ts'
-import type { Finding } from '../../src/engine/model.ts'
+import { type Finding, isBlocking } from '../../src/engine/model.ts'
+import { plan } from '../../src/engine/planner.ts'
 import type { Facts, NodeFacts } from '../../src/facts/facts.ts'
 import { kubeProxyMode, onlyIpv4 } from '../../src/k3s/checks.ts'
 import { flagsEditable, flagsSupported, flannelOverVxlan } from '../../src/k3s/flag-checks.ts'
 import { k3sFlags } from '../../src/k3s/flags.ts'
 import { withoutFlannel } from '../../src/k3s/flannel-flags.ts'
 import { machine, noMachine } from '../collect/machine.ts'
-import { someFacts } from '../support/some-facts.ts'
+import { someFacts, someInventory } from '../support/some-facts.ts'
+import { onSqlite } from '../support/sqlite.ts'
 
 // Configurations from public reports and repositories, read by the scripts that run on nodes.
 vi.setConfig({ testTimeout: 60_000 })
@@ -23,10 +26,18 @@ interface Cluster {
   files?: Record<string, string>
   environment?: string
   setup?: string
+  version?: string
 }
 
 /** A server with this configuration, as it is read from the node. */
-async function read({ args = 'server', program = '/usr/local/bin/k3s', files = {}, environment = '', setup }: Cluster) {
+async function read({
+  args = 'server',
+  program = '/usr/local/bin/k3s',
+  files = {},
+  environment = '',
+  setup,
+  version = 'v1.34.4+k3s1',
+}: Cluster) {
   const exec = `ExecStart={ path=${program} ; argv[]=${program} ${args} ; ignore_errors=no ; start_time=[n/a] ; stop_time=[n/a] ; pid=0 ; code=(null) ; status=0/0 }`
   const env = files['/etc/k3s.env'] === undefined ? '' : 'EnvironmentFiles=/etc/k3s.env (ignore_errors=no)\n'
   const show = `ActiveState=active\nSubState=running\nResult=success\nUnitFileState=enabled\nFragmentPath=${unitFile}\nDropInPaths=\nMainPID=7\nKillMode=process\nEnvironment=${environment}\n${env}${exec}\n`
@@ -37,7 +48,7 @@ async function read({ args = 'server', program = '/usr/local/bin/k3s', files = {
   list-unit-files*) echo 'k3s.service enabled enabled' ;;
   show*) printf '%s' '${show.replaceAll("'", "'\\''")}' ;;
 esac`,
-      k3s: "echo 'k3s version v1.34.4+k3s1 (x)'",
+      k3s: `echo 'k3s version ${version} (x)'`,
     },
     ...(setup === undefined ? {} : { setup }),
   })
@@ -151,4 +162,81 @@ test.skipIf(noMachine)('a program that is not in PATH is found by its unit', asy
   const setup = `mkdir -p /var/lib/tools; mv /mnt/bin/k3s ${program}`
   const { k3s } = await read({ program, setup })
   expect(k3s).toMatchObject({ version: 'v1.34.4+k3s1', notInPath: program })
+})
+
+/** The plan for a healthy cluster whose servers are set up so: three with etcd, or one with SQLite. It has one agent. */
+async function planFor(cluster: Cluster) {
+  const { k3s, unit } = await read(cluster)
+  const hasEtcd = JSON.stringify(cluster).includes('cluster-init')
+  const isThere = ({ name }: { name: string }) => hasEtcd || !['s2', 's3'].includes(name)
+  const facts = someFacts()
+  const nodes = Object.values(facts.nodes).filter(isThere)
+  for (const node of nodes) {
+    if (k3s === undefined || unit === undefined) throw new Error('the server was not read')
+    node.k3s.version = k3s.version
+    // The fake node runs neither containerd nor the API.
+    if (node.unit.role === 'server') Object.assign(node, { unit, k3s: { ...k3s, cni: node.k3s.cni, localApi: true } })
+  }
+  facts.nodes = Object.fromEntries(nodes.map((node) => [node.name, node]))
+  facts.kube.version = cluster.version ?? facts.kube.version
+  facts.kube.nodes = facts.kube.nodes.filter(isThere)
+  facts.kube.pods = facts.kube.pods.filter(({ node }) => isThere({ name: node ?? '' }))
+  const inventory = { ...someInventory, nodes: someInventory.nodes.filter(isThere), lifeboat: 's1' }
+  const meta = { id: 'p', createdAt: facts.readAt, toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
+  return plan(flannelToCilium(inventory), {}, hasEtcd ? facts : onSqlite(facts), meta)
+}
+
+const server = (flags: string): Cluster => ({ args: `server ${flags}`.trim() })
+const disabling = (...names: string[]) => names.map((name) => `--disable ${name}`).join(' ')
+
+// Repositories on GitHub, as a search for installations of K3s listed them. Their flags are retyped, with our addresses and
+// names. Model-labelled.
+test.skipIf(noMachine).each<[string, Cluster, RegExp[]]>([
+  ['war-turtle/homeTurtle', { ...server('--disable=traefik'), environment: 'K3S_KUBECONFIG_MODE=644' }, []],
+  ['technoavengers/swift_training', server('--disable=traefik'), []],
+  ['ulrich-sun/datascientest', server('--disable=traefik --tls-san=192.0.2.1'), []],
+  [
+    'codejsha/infrastructure-examples',
+    { ...server('--cluster-cidr=10.42.0.0/16 --service-cidr=10.43.0.0/16 --disable=traefik'), version: 'v1.32.5+k3s1' },
+    [],
+  ],
+  [
+    'alinflorin/inference-bros',
+    inConfig(
+      'cluster-init: true\nnode-name: s1\nnode-ip: 192.168.77.11\nflannel-iface: eth0\ntls-san: [192.0.2.1, example.org]\ndisable: [servicelb, traefik, local-storage]\nwrite-kubeconfig-mode: "0644"\n',
+    ),
+    [],
+  ],
+  ['qdzlug/k3s-ansible', server('--tls-san 192.0.2.1 --tls-san 192.168.77.11'), []],
+  ['pongsatt/k3s', { ...server('--no-deploy traefik'), version: 'v1.20.8+k3s1' }, [/v1\.20\.8.* reads no drop-ins/]],
+  [
+    'pet2cattle/aws-k3s',
+    server(
+      `--cluster-init --token EXAMPLE --disable-cloud-controller ${disabling('servicelb', 'traefik', 'metrics-server')} --node-ip 192.168.77.11 --advertise-address 192.168.77.11 --flannel-iface eth0 --write-kubeconfig-mode=644 --kubelet-arg=cloud-provider=external --kubelet-arg=provider-id=aws:///zone/id --etcd-s3 --etcd-s3-bucket b --etcd-s3-folder f --etcd-s3-region r --node-label node.lifecycle=spot`,
+    ),
+    [],
+  ],
+  ['HomeDevopsLab/homelab-tf', server(''), []],
+  [
+    'khuedoan/horus',
+    inConfig(
+      'cluster-init: true\ndisable-cloud-controller: true\ndisable: [local-storage, servicelb, traefik]\ntoken: EXAMPLE\n',
+    ),
+    [],
+  ],
+  ['mars-office/terraform', server('--cluster-init --disable traefik --tls-san 192.0.2.1'), []],
+])('%s gets a plan, or one reason', async (_repository, cluster, reasons) => {
+  const { findings, steps } = await planFor(cluster)
+  expect(blocking(findings.filter(isBlocking))).toEqual(reasons.map((reason) => expect.stringMatching(reason)))
+  expect(steps.find(({ stepId }) => stepId === 'flags')?.tasks).not.toHaveLength(0)
+})
+
+test.skipIf(noMachine)('alexwaibel/home-cluster-proxmox is refused: k3OS has no systemd', async () => {
+  const node = machine('s1', { programs: { systemctl: 'exit 127' } })
+  const clock = { nowMs: Date.now, sleep: () => Promise.resolve() }
+  await expect(
+    collect(node, ['unit', 'k3s'], { address: '192.168.77.11', nodeNames: [], clock }),
+  ).rejects.toMatchObject({
+    context: { next: expect.stringContaining('without systemd is not supported') },
+  })
 })

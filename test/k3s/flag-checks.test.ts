@@ -2,8 +2,15 @@ import { expect, test } from 'vitest'
 import { flannelToCilium } from '../../runbooks/k3s-flannel-to-cilium.ts'
 import { plan } from '../../src/engine/planner.ts'
 import type { Facts } from '../../src/facts/facts.ts'
+import { egressSelector, kubeProxyMode, localApi, onlyIpv4 } from '../../src/k3s/checks.ts'
 import { effectiveFlags } from '../../src/k3s/effective-flags.ts'
-import { flagsInForce, flagsSupported, flannelOverVxlan } from '../../src/k3s/flag-checks.ts'
+import {
+  controllerOff,
+  flagsInForce,
+  flagsSupported,
+  flannelOverVxlan,
+  serverFlagsAgree,
+} from '../../src/k3s/flag-checks.ts'
 import { both, eachIsTold, flag, on, onServers } from '../runbooks/spoiled.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
@@ -32,7 +39,7 @@ eachIsTold([
     'flannel switched off in the files only',
     flannelOff,
     'blocks',
-    /K3s on s1 still runs flannel undo the edit.*Do not restart K3s/,
+    /K3s runs with vxlan undo the edit.*Do not restart K3s/,
   ],
   [
     "somebody's own Cilium",
@@ -117,4 +124,53 @@ test('no fix takes a node out of its VPN, or a member out of etcd', () => {
     k3s.otherFlags = names.map((name) => ({ name, from: '/c' }))
   })(facts)
   expect(flagsSupported(facts, []).map(({ fix }) => fix)).toEqual(names.map(() => 'stay with flannel'))
+})
+
+function spoiled(spoil: (facts: Facts) => void): Facts {
+  const facts = someFacts()
+  spoil(facts)
+  return facts
+}
+
+test('no restart is advised that would start flannel under Cilium', () => {
+  const facts = spoiled(({ kube }) => {
+    for (const node of kube.nodes) node.annotations['k3s.io/node-args'] = '["server","--flannel-backend","none"]'
+  })
+  expect(flagsInForce(facts)[0]).toMatchObject({
+    detail: 'flannel-backend is vxlan by default, but K3s runs with none',
+    fix: expect.stringContaining('Do not restart K3s on s1'),
+  })
+})
+
+test('one cause is one blocker', () => {
+  expect(onlyIpv4(spoiled(onServers(flag('cluster-cidr', '10.42.0.0/16,fd00::/56'))))).toHaveLength(1)
+  expect(controllerOff(someFacts())).toHaveLength(1)
+  const onlyEtcd = on('s1', ({ k3s }) => {
+    k3s.otherFlags = ['disable-apiserver', 'disable-scheduler'].map((name) => ({ name, from: '/c' }))
+  })
+  expect(flagsSupported(spoiled(onlyEtcd), [])).toHaveLength(1)
+  const edited = spoiled(flannelOff)
+  expect(flannelOverVxlan(edited)).toEqual([])
+  for (const node of edited.kube.nodes) node.annotations = {}
+  expect(flannelOverVxlan(edited)).toMatchObject([{ level: 'blocks', detail: expect.stringMatching(/still runs/) }])
+  const stopped = on('a1', ({ unit, k3s }) => {
+    Object.assign(unit, { activeState: 'inactive', subState: 'dead', mainPid: 0 })
+    k3s.localApi = false
+  })
+  expect(localApi(spoiled(stopped), someInventory).at(-1)).toMatchObject({ level: 'unknown', atWorst: 'warns' })
+})
+
+test('the last proxy-mode counts', () => {
+  const facts = spoiled(on('s1', flag('kube-proxy-arg', 'proxy-mode=iptables,proxy-mode=ipvs')))
+  expect(kubeProxyMode(facts)[0]?.level).toBe('blocks')
+})
+
+test('with one server, no finding speaks of several', () => {
+  const facts = spoiled(on('s1', flag('flannel-backend', 'host-gw')))
+  on('s1', flag('egress-selector-mode', 'pod'))(facts)
+  delete facts.nodes.s2
+  delete facts.nodes.s3
+  const findings = [serverFlagsAgree, flannelOverVxlan, egressSelector, controllerOff].flatMap((check) => check(facts))
+  expect(findings).toHaveLength(3)
+  expect(JSON.stringify(findings)).not.toMatch(/servers|every server/)
 })

@@ -38,7 +38,7 @@ test('frozen rules: nothing but those is changed, on every node, and all that un
 
 test('while K3s runs the controller its rules are in use: refused, with what to do instead', () => {
   const inTheWay = planned(someFacts()).findings.filter(isBlocking)
-  expect(inTheWay.map(({ target }) => target)).toEqual(['s1', 's2', 's3'])
+  expect(inTheWay.map(({ target }) => target)).toEqual(['s1'])
   for (const { detail, fix } of inTheWay) {
     expect(detail).toMatch(/K3s runs its policy controller/)
     expect(fix).toMatch(/migrate plan/)
