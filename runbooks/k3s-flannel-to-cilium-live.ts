@@ -57,7 +57,7 @@ const oneCniDirectory = preflightGate(
 const policyControllerOff = (inventory: Inventory, policies: Params['policies']) =>
   rollingFlags(inventory, {
     id: 'policies-off',
-    title: 'Switch the policy controller off on the servers',
+    title: 'Switch the policy controller off in K3s',
     flags: { 'disable-network-policy': 'true' },
     flannel: true,
     ...(policies === 'closed'
@@ -71,7 +71,7 @@ const policyControllerOff = (inventory: Inventory, policies: Params['policies'])
 const flannelOff = (inventory: Inventory) =>
   rollingFlags(inventory, {
     id: 'flannel-off',
-    title: 'Switch flannel off on the servers',
+    title: 'Switch flannel off in K3s',
     flags: { 'flannel-backend': 'none' },
     flannel: false,
     again: true,

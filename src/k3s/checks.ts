@@ -1,6 +1,5 @@
 import { normalize } from 'node:path/posix'
 import ipaddr from 'ipaddr.js'
-import semver from 'semver'
 import type { Finding } from '../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
@@ -8,6 +7,7 @@ import { apiAddress, type Inventory, isLoopback } from '../inventory/schema.ts'
 import { about, onEachNode, orFine, readAgain } from '../steps/finding.ts'
 import { onServers } from './flag-checks.ts'
 import { defaultConfig } from './flag-edits.ts'
+import { knownK3sFaults } from './known-faults.ts'
 import { isStopped } from './unit.ts'
 
 /**
@@ -73,13 +73,9 @@ export function containersSurviveStop(facts: Facts): Finding[] {
   })
 }
 
-/** These releases may not start with only `flannel-backend: none` (k3s#9570). */
-const startBug = ['1.26.13', '1.27.10', '1.28.6', '1.29.1']
-
 export function k3sVersion(facts: Facts): Finding[] {
   const here = about('all nodes run the same K3s version')
   const versions = [...new Set(Object.values(facts.nodes).map((node) => node.k3s.version))]
-  const affected = versions.filter((version) => startBug.includes(semver.coerce(version)?.version ?? ''))
   return [
     versions.length > 1
       ? here.warns(
@@ -87,14 +83,7 @@ export function k3sVersion(facts: Facts): Finding[] {
           'upgrade first: after two changes at once the cause of a problem is hard to find',
         )
       : here.fine(versions.join(', ')),
-    ...(affected.length === 0
-      ? []
-      : [
-          about('K3s starts without flannel').warns(
-            `${affected.join(', ')} may not start when only flannel is switched off (k3s#9570). This move also switches the policy controller off, which avoids it`,
-            'upgrade K3s to the next patch release first',
-          ),
-        ]),
+    ...knownK3sFaults(facts),
   ]
 }
 

@@ -22,7 +22,7 @@ export const flannelOff: FlannelSwitch = {
   flannel: false,
   when: flannelRuns,
   wanted: () => withoutFlannel,
-  title: 'Switch flannel and the policy controller off on the servers',
+  title: 'Switch flannel and the policy controller off in K3s',
 }
 
 /**
@@ -42,5 +42,5 @@ export const flannelOn: FlannelSwitch = {
   flannel: true,
   when: (facts) => nodesOfRole(facts, 'server').some((name) => Object.keys(on(facts, name)).length > 0),
   wanted: on,
-  title: 'Switch flannel, the policy controller and kube-proxy on again on the servers',
+  title: 'Switch flannel, the policy controller and kube-proxy on again in K3s',
 }

@@ -43,7 +43,7 @@ export function rollingFlags(
   const back = (role: 'servers' | 'agents', targets: Change['targets']): Change => ({
     ...one,
     id: `${id}-${role}-back`,
-    title: `On rollback: restart K3s on the ${role} with its former flags`,
+    title: `On rollback: restart K3s on the ${role === 'servers' && isAlone ? 'server' : role} with its former flags`,
     why: 'K3s reads flags only when it starts.',
     operation: bind(k3sRestartedOnRollback, () => undefined),
     targets,
@@ -73,7 +73,7 @@ export function rollingFlags(
       kind: 'change',
       id: `${id}-flags`,
       title,
-      why: 'Each flag is set where it wins. Agents take these flags from the servers.',
+      why: 'Flags go into a drop-in that wins; an argument is edited in the unit. Agents need no change.',
       operation: bind(k3sFlags, () => ({ flags, ...(again ? { again } : {}) })),
       targets: servers,
       order: 'parallel',

@@ -85,7 +85,7 @@ export const setFlags = (inventory: Inventory, { title, wanted }: FlannelSwitch)
   kind: 'change',
   id: 'flags',
   title,
-  why: 'Each flag is set where it wins. Agents take these flags from the servers.',
+  why: 'Flags go into a drop-in that wins; an argument is edited in the unit. Agents need no change.',
   operation: bind(k3sFlags, (facts, server) => ({ flags: wanted(facts, server) })),
   targets: () => serversOf(inventory),
   order: 'parallel',
@@ -145,7 +145,7 @@ export const startAgents = (inventory: Inventory, { flannel }: FlannelSwitch): C
 export const nodesAlive = ({ when }: FlannelSwitch, ready: boolean): Gate => ({
   kind: 'gate',
   id: 'nodes-heard',
-  title: 'Every node sends heartbeats, and the servers run with their new flags',
+  title: 'Every node sends heartbeats, and K3s runs with its new flags',
   why: 'After a restart "Ready" may be stale. Leases and heartbeats are not.',
   reads: ['etcd', 'kube', 'k3s'],
   // A node that was switched off and on meanwhile may have started when only some of the flags were set.

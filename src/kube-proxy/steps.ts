@@ -145,7 +145,7 @@ export function replacementPhases(inventory: Inventory, facts: Facts) {
     phase('kube-proxy-off', 'kube-proxy off', [
       ...rollingFlags(inventory, {
         id: 'kube-proxy-off',
-        title: 'Switch kube-proxy off on the servers',
+        title: 'Switch kube-proxy off in K3s',
         flags: withoutKubeProxy,
         flannel: false,
       }),

@@ -17,6 +17,7 @@ export const titlesById: Readonly<Record<string, readonly string[]>> = {
   'control-plane-healthy': ['the API answers, and the control plane has its leaders', 'the control plane is healthy'],
   'datastore-healthy': ['every etcd member votes and is connected to the others', 'etcd is healthy'],
   'datastore-supported': ["K3s' datastore is embedded etcd", "K3s' datastore is known"],
+  'k3s-snapshot-fault': ['K3s saves a snapshot on the server that is asked'],
   'database-backup': ['the external database has a backup'],
   'etcd-disk': ["etcd's disk is fast enough"],
   'server-loss': ['the cluster survives the loss of one server'],

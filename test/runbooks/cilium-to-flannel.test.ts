@@ -56,15 +56,17 @@ test('pods with addresses of K3s’ own range are told by whose plugin made them
   expect(pods?.tasks.map(({ rendering }) => rendering.notes)).toEqual([0, 1, 2, 3].map((n) => [`shop/web-${n}`]))
 })
 
-test('only flags that are off are turned, where they stand; another backend of flannel is left alone', () => {
+test('only flags that are off are turned, in a drop-in that wins; another backend of flannel is left alone', () => {
   const facts = onCilium()
   const flagsOf = (server: string) =>
     planned(facts)
       .steps.find(({ stepId }) => stepId === 'flags')
       ?.tasks.find(({ target }) => target === server)?.rendering.diffs?.[0]
   expect(flagsOf('s1')).toMatchObject({
-    subject: config,
-    after: 'flannel-backend: vxlan\ndisable-network-policy: false\ndisable-kube-proxy: false\n',
+    subject: `${config}.d/90-cni-migrate.yaml`,
+    after: expect.stringMatching(
+      /\nflannel-backend: vxlan\ndisable-network-policy: false\ndisable-kube-proxy: false\n$/,
+    ),
   })
   for (const name of ['s1', 's2', 's3']) {
     const k3s = facts.nodes[name]?.k3s
@@ -74,7 +76,7 @@ test('only flags that are off are turned, where they stand; another backend of f
     k3s.flags['flannel-backend'] = { value: 'wireguard-native', from: config }
     k3s.flags['disable-kube-proxy'] = { value: 'false', from: 'default' }
   }
-  expect(flagsOf('s1')?.after).toBe('flannel-backend: wireguard-native\ndisable-network-policy: false\n')
+  expect(flagsOf('s1')?.after).toMatch(/^#.*\ndisable-network-policy: false\n$/)
 })
 
 test('a Cilium that nobody can uninstall the way it came: refused, with what to do instead', () => {
