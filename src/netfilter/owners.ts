@@ -254,32 +254,40 @@ export function hostPortsOf(node: NodeFacts): HostPort[] {
   return rulesetNames.flatMap((name) => {
     const text = node.netfilter.rulesets[name]
     if (!text?.includes('CNI-DN-')) return []
-    const rules = tablesOf(parse(text, `${node.name}: ${name}`)).flatMap(hostPortRules)
-    const found = rules.flatMap((rule) => {
-      const words = wordsOf(rule)
-      const after = (option: string) => (words.includes(option) ? (words[words.indexOf(option) + 1] ?? '') : '')
-      const sandbox = podOf(rule)?.sandbox
-      return sandbox === undefined ? [] : [{ sandbox, protocol: after('-p'), ports: after('--dports') }]
-    })
-    return found.map(({ sandbox, protocol, ports }, at) => ({
+    const found = tablesOf(parse(text, `${node.name}: ${name}`)).flatMap((table) =>
+      hostPortRules(table).flatMap((rule) => {
+        const sandbox = podOf(rule)?.sandbox
+        // Two pods of a node can have one port on different addresses.
+        const own = rulesOf(table).filter(({ chain }) => chain === targetOf(rule))
+        const addresses = [...new Set(own.map((one) => optionOf(one, '-d')))].sort().join()
+        const [protocol, ports] = [optionOf(rule, '-p'), optionOf(rule, '--dports')]
+        return sandbox === undefined ? [] : [{ sandbox, protocol, ports, key: `${protocol} ${addresses} ${ports}` }]
+      }),
+    )
+    return found.map(({ sandbox, protocol, ports, key }, at) => ({
       sandbox,
       udpPorts: protocol === 'udp' ? ports.split(',').filter((port) => /^\d+$/.test(port)) : [],
-      isInTheWay: found
-        .slice(at + 1)
-        .some((later) => later.sandbox !== sandbox && later.protocol === protocol && later.ports === ports),
+      isInTheWay: found.slice(at + 1).some((later) => later.sandbox !== sandbox && later.key === key),
     }))
   })
 }
 
-/** The host ports of these sandboxes, if they no longer run. portmap's shared chains stay: it may be adding a rule to them. */
-export const hostPortsOfStopped = (ids: ReadonlySet<string>): Owner => ({
-  finders(node) {
-    const isGone = goneSandboxes(node)
-    const find = staleHostPortRules(isGone && ((id) => ids.has(id) && isGone(id)), ['cbr0', ...ciliumNetworks])
-    return [
-      (ruleset) =>
-        find(ruleset).map((own) => ({ ...own, chains: own.chains.filter((name) => hostPortChain.test(name)) })),
-    ]
-  },
+function optionOf(rule: Rule, option: string): string {
+  const words = wordsOf(rule)
+  return words.includes(option) ? (words[words.indexOf(option) + 1] ?? '') : ''
+}
+
+/** The host ports of these sandboxes. portmap's shared chains stay: it may be adding a rule to them. */
+export const hostPortsOfSandboxes = (ids: ReadonlySet<string>): Owner => ({
+  finders: () => [
+    (ruleset) =>
+      staleHostPortRules(
+        (id) => ids.has(id),
+        ['cbr0', ...ciliumNetworks],
+      )(ruleset).map((own) => ({
+        ...own,
+        chains: own.chains.filter((name) => hostPortChain.test(name)),
+      })),
+  ],
   ownsSet: noSet,
 })

@@ -159,9 +159,18 @@ async function factsOf(world: World, target: string): Promise<NodeFacts> {
   return node
 }
 
-/** Removes everything that the owner has now, whatever was planned. Gives whether there was anything. */
-export async function purge(world: World, target: string, owner: Owner, task: TaskContext): Promise<boolean> {
-  const owned = ownedBy(await factsOf(world, target), owner)
+/**
+ * Removes everything that the owner has now, whatever was planned. Gives whether there was anything.
+ * @param now the node, if it was just read
+ */
+export async function purge(
+  world: World,
+  target: string,
+  owner: Owner,
+  task: TaskContext,
+  now?: NodeFacts,
+): Promise<boolean> {
+  const owned = ownedBy(now ?? (await factsOf(world, target)), owner)
   if (owned) await remove(world, target, owned, owner, task)
   return owned !== null
 }

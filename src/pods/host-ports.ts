@@ -3,8 +3,8 @@
  * rule stays, and stands before the rule of its new sandbox (docs/facts/flannel.md#host-port-rules).
  */
 import type { TaskContext } from '../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
-import { type HostPort, hostPortsOf, hostPortsOfStopped } from '../netfilter/owners.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { type HostPort, hostPortsOf, hostPortsOfSandboxes } from '../netfilter/owners.ts'
 import { purge } from '../netfilter/purge.ts'
 import type { World } from '../steps/world.ts'
 import type { Sandbox } from './containerd.ts'
@@ -36,12 +36,19 @@ export async function withHostPortsFollowing(
   let untilMs = Number.POSITIVE_INFINITY
   const follow = async () => {
     while (!task.signal.aborted) {
-      const now = (await world.look(['netfilter'], [target])).nodes[target]
+      const isLast = world.clock.nowMs() >= untilMs
+      // Sandboxes take long to read, and a new rule shows that the old sandbox has stopped.
+      const now = (await world.look(isLast ? ['netfilter', 'sandboxes'] : ['netfilter'], [target])).nodes[target]
       const left = (now ? hostPortsOf(now) : []).filter(({ sandbox }) => old.has(sandbox))
-      if (left.length === 0) return
-      if (world.clock.nowMs() >= untilMs) return await remove(world, target, left, task)
-      const inTheWay = left.filter(({ isInTheWay }) => isInTheWay)
-      if (inTheWay.length > 0) await remove(world, target, inTheWay, task)
+      if (now === undefined || left.length === 0) return
+      const hasStopped = ({ sandbox }: HostPort) => now.sandboxes?.every(({ id, ready }) => id !== sandbox || !ready)
+      await remove(
+        world,
+        now,
+        left.filter((rule) => rule.isInTheWay || (isLast && hasStopped(rule))),
+        task,
+      )
+      if (isLast) return
       if (Number.isFinite(untilMs)) task.say('waiting for host ports to lead to the new sandboxes')
       await world.clock.sleep(lookEveryMs, task.signal)
     }
@@ -58,12 +65,12 @@ export async function withHostPortsFollowing(
   for (const end of await Promise.allSettled([working, follow()])) if (end.status === 'rejected') throw end.reason
 }
 
-async function remove(world: World, target: string, rules: readonly HostPort[], task: TaskContext): Promise<void> {
+async function remove(world: World, node: NodeFacts, rules: readonly HostPort[], task: TaskContext): Promise<void> {
   const ids = new Set(rules.map(({ sandbox }) => sandbox))
-  if (!(await purge(world, target, hostPortsOfStopped(ids), task))) return
+  if (ids.size > 0) await purge(world, node.name, hostPortsOfSandboxes(ids), task, node)
   // A flow of UDP keeps its first destination for as long as it sends. conntrack exits with 1 when there is no such flow.
   for (const port of new Set(rules.flatMap(({ udpPorts }) => udpPorts))) {
     const argv = ['conntrack', '-D', '-p', 'udp', '--orig-port-dst', port, '--dst-nat'] as const
-    await world.nodes.get(target).run({ argv, mode: 'write', timeoutMs: 30_000 })
+    await world.nodes.get(node.name).run({ argv, mode: 'write', timeoutMs: 30_000 })
   }
 }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { goneHostPorts } from '../../src/netfilter/owners.ts'
+import { goneHostPorts, hostPortsOf } from '../../src/netfilter/owners.ts'
 import { ownedBy } from '../../src/netfilter/purge.ts'
 import { someNode } from '../support/some-facts.ts'
 
@@ -43,4 +43,13 @@ test('the shared chains are removed with the last host port', () => {
   const before = nodeWith(['a', 'b'], ['a', 'b'])
   expect(chainsIn(nodeWith(['a', 'b'], []), before)).toContain('CNI-HOSTPORT-DNAT')
   expect(chainsIn(nodeWith(['a', 'b'], ['b']), before)).toEqual([chainOf('a')])
+})
+
+test('a rule is in the way of a later one for the same port, unless that is for another address', () => {
+  const node = nodeWith(['a', 'b'], [])
+  const inTheWay = () => hostPortsOf(node).map(({ isInTheWay }) => isInTheWay)
+  expect(inTheWay()).toEqual([true, false])
+  const dnat = `-A ${chainOf('b')} -d 192.168.77.5/32 -p tcp -m tcp --dport 80 -j DNAT --to-destination 10.42.0.9:80`
+  node.netfilter.rulesets['ip-nft'] = node.netfilter.rulesets['ip-nft'].replace('COMMIT', `${dnat}\nCOMMIT`)
+  expect(inTheWay()).toEqual([false, false])
 })
