@@ -72,5 +72,7 @@ export function copyRealK3s(real: RealK3s, machine: Machine): void {
   }
   const images = `${dir}/rancher/k3s/agent/images`
   mkdirSync(images, { recursive: true, mode: 0o755 })
+  // Without this file K3s imports all archives at each start, before its kubelet runs. A K3s that pulls has no such wait.
+  writeFileSync(`${images}/.cache.json`, '')
   for (const path of real.archives) copyFileSync(path, join(images, basename(path)), constants.COPYFILE_FICLONE)
 }
