@@ -56,7 +56,10 @@ const wrong: [args: string[], said: string][] = [
   [['rollback', '--yes', '-i', example, '--state-dir', at('state')], 'that can be rolled back'],
   [['verify', '-i', example, '--state-dir', at('state')], 'there is nothing to compare with'],
   [['plan', '-i', example, '--facts', at('none.json')], 'none.json is not a facts file: ENOENT'],
-  [['plan', '-i', example, '--facts', file('f.json', '{"format": 2}')], 'f.json: format: '],
+  [
+    ['plan', '-i', example, '--facts', file('f.json', '{"format": 2}')],
+    'f.json (format 2) was written by a later release',
+  ],
   [
     ['plan', '-i', example, '--facts', 'a', '--save-facts', 'b'],
     "option '--save-facts <file>' cannot be used with option '--facts <file>'",

@@ -48,6 +48,8 @@ for address in 10.42.1.0 10.42.1.9; do nsenter --net=/proc/$other/ns/net ip addr
 nsenter --net=/proc/$other/ns/net ip route add default dev eth0
 # Each end answers for every address, as a bridge would.
 for link in flannel.1 cni0; do echo 1 > /proc/sys/net/ipv4/conf/$link/proxy_arp; done
+# By default such an answer waits up to 0.8 s, and an attempt has one second.
+for link in flannel.1 cni0; do echo 0 > /proc/sys/net/ipv4/neigh/$link/proxy_delay; done
 restore() { iptables-${backend}-restore --noflush; }
 restore <<'RULES'
 ${kubeRouter}RULES
