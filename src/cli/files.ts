@@ -1,3 +1,4 @@
+import { existsSync, realpathSync } from 'node:fs'
 import { join } from 'node:path'
 import { factsSchema, parseFacts } from '../collect/schema.ts'
 import { writeDurably } from '../engine/durable-file.ts'
@@ -25,6 +26,15 @@ export async function writeNamed(file: string, content: () => Promise<void>): Pr
   })
 }
 
+/** A rollback needs the inventory as it was. @throws InputError when a command would write a file that it reads */
+export function refuseToReplace(written: string | undefined, read: readonly (string | undefined)[]): void {
+  if (written === undefined || !existsSync(written)) return
+  if (read.some((file) => file !== undefined && existsSync(file) && realpathSync(file) === realpathSync(written)))
+    throw new InputError(`${written} is a file that this command reads. It was left as it is`, {
+      next: 'Choose another name for the new file.',
+    })
+}
+
 /** Saves facts, to plan later without the cluster. Mode 0600: they name everything that runs there. */
 export async function saveFacts(path: string, facts: Facts): Promise<void> {
   await writeDurably(path, `${JSON.stringify(facts, null, 2)}\n`)
@@ -32,7 +42,8 @@ export async function saveFacts(path: string, facts: Facts): Promise<void> {
 
 /** @throws InputError with the file, the key and what was expected */
 export async function loadFacts(path: string, inventory: Inventory): Promise<Facts> {
-  const next = `Save the facts again: migrate plan --save-facts ${path}`
+  // Not this path: it may be another file of the person's.
+  const next = 'Name a file that migrate plan --save-facts FILE has written, or save the facts again that way'
   let value: unknown
   try {
     value = parseJson(textOf(readSaved(path), path))
@@ -44,7 +55,7 @@ export async function loadFacts(path: string, inventory: Inventory): Promise<Fac
   if (facts.cluster !== inventory.cluster.name) {
     throw new InputError(
       `${path} has facts of the cluster ${facts.cluster}, but the inventory is for the cluster ${inventory.cluster.name}`,
-      { next: `Use the inventory of ${facts.cluster}: -i FILE. Or save new facts: migrate plan --save-facts ${path}` },
+      { next: `Use the inventory of ${facts.cluster}: -i FILE. Or save new facts: migrate plan --save-facts FILE` },
     )
   }
   return facts

@@ -15,7 +15,7 @@ import { policiesLine } from '../report/policies-text.ts'
 import { wrap } from '../report/table.ts'
 import { printedJson, visible } from '../visible.ts'
 import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
-import { loadFacts, saveFacts, writeNamed } from './files.ts'
+import { loadFacts, refuseToReplace, saveFacts, writeNamed } from './files.ts'
 import { planFrom, policiesAfter, readFacts, readPlanToShow } from './planning.ts'
 import { type RunbookFlags, waysToMove } from './runbook-options.ts'
 import type { Terminal } from './terminal.ts'
@@ -46,6 +46,7 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
     if (cannotRun) process.stderr.write(`note: ${visible(`${cannotRun.message}. ${cannotRun.context.next}`)}\n`)
     return
   }
+  for (const written of [flags.output, flags.saveFacts]) refuseToReplace(written, [inventory.file, flags.facts])
   const saved = flags.facts === undefined ? null : await loadFacts(flags.facts, inventory)
   const facts = saved ?? (await readFacts(inventory, terminal, flags))
   const { saveFacts: factsFile, output } = flags

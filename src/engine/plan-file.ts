@@ -124,7 +124,8 @@ export function formatPlanFile({ plan, facts }: PlanFile): string {
 }
 
 export function parsePlanFile(path: string, bytes: Uint8Array): PlanFile {
-  const again = { next: `Make a new plan: migrate plan -o ${path}` }
+  // Not this path: it may be another file of the person's.
+  const again = { next: 'Make a new plan: migrate plan -o FILE' }
   let text: string
   let value: unknown
   try {

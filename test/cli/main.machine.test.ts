@@ -37,6 +37,10 @@ const bad = file(
   'bad.yaml',
   'cluster: {name: home}\nnodes:\n  - {name: s1, rol: server, address: 10.0.0.1}\ncilium: {version: 1.18.6}\n',
 )
+const own = file(
+  'own.yaml',
+  'cluster: {name: a}\nnodes: [{name: s1, role: server, address: 127.0.0.1}]\ncilium: {version: 1.19.10}\n',
+)
 const hostile = file('hostile.yaml', 'cluster: {name: "\\e[2J\\a"}\n')
 
 /** Wrong calls and their messages. All exit with 2 and show no stack trace. */
@@ -55,6 +59,8 @@ const wrong: [args: string[], said: string][] = [
   [['resume', '--yes', '-i', example, '--state-dir', at('state')], 'home has no unfinished run'],
   [['rollback', '--yes', '-i', example, '--state-dir', at('state')], 'that can be rolled back'],
   [['verify', '-i', example, '--state-dir', at('state')], 'there is nothing to compare with'],
+  [['plan', '-i', example, '--facts', at('f.json'), '-o', at('f.json')], 'is a file that this command reads'],
+  [['plan', '-i', own, '--facts', at('none.json'), '-o', own], 'is a file that this command reads'],
   [['plan', '-i', example, '--facts', at('none.json')], 'none.json is not a facts file: ENOENT'],
   [
     ['plan', '-i', example, '--facts', file('f.json', '{"format": 2}')],
