@@ -10,7 +10,7 @@ interface Series {
   kubernetes: readonly [first: number, last: number]
 }
 
-/** The one to take if it fits: the move was tried with it on a real K3s. */
+/** The one to take if it fits: the move was tried with 1.19.4 on a real K3s. */
 const preferred: Series = { newest: '1.19.10', kubernetes: [32, 35] }
 
 /** The better choice first. */
