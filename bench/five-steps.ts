@@ -5,10 +5,10 @@
  */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { mustRun } from '../src/base/program.ts'
 import { journalFile, readJournal } from '../src/engine/journal.ts'
 import { installMissing, waitUntil } from '../src/lab/host.ts'
 import type { Lab } from '../src/lab/lab.ts'
-import { mustRun } from '../src/program.ts'
 import { onNode } from '../test/lab/support/lab-access.ts'
 import { migrateUntil, mustMigrate } from '../test/lab/support/migrate.ts'
 import { journalFile as newestJournal } from '../test/lab/support/migrate-while.ts'

@@ -3,8 +3,8 @@
  * (docs/measurements.md). Run it with: npm run bench:plan. It exits with 1 when 1,000 nodes take more than 5 s or 300 MB.
  */
 import { flannelToCilium } from '../runbooks/k3s-flannel-to-cilium.ts'
+import { mustRun } from '../src/base/program.ts'
 import { plan } from '../src/engine/planner.ts'
-import { mustRun } from '../src/program.ts'
 import { table } from '../src/report/table.ts'
 import { coreSeconds } from './support/core-seconds.ts'
 import { largeCluster } from './support/large-cluster.ts'

@@ -3,11 +3,11 @@
  * (docs/measurements.md). Run it with: npm run bench:policies. It exits with 1 when the comparison takes more than 5 s of a core
  * or 500 MB.
  */
-import { policySpecSchema } from '../src/kube/policy-spec.ts'
+import { policySpecSchema } from '../src/access/kube/policy-spec.ts'
+import { comparePolicies } from '../src/cluster/policies/compare.ts'
+import { cilium } from '../src/cluster/policies/enforcers.ts'
+import { judgeOf } from '../src/cluster/policies/verdict.ts'
 import { policiesOf } from '../src/lab/scenarios/ring-policies.ts'
-import { comparePolicies } from '../src/policies/compare.ts'
-import { cilium } from '../src/policies/enforcers.ts'
-import { judgeOf } from '../src/policies/verdict.ts'
 import { table } from '../src/report/table.ts'
 import { someFacts } from '../test/support/some-facts.ts'
 import { coreSeconds } from './support/core-seconds.ts'

@@ -3,8 +3,8 @@
  * Run it as root: npm run bench:preflight
  */
 import { writeFileSync } from 'node:fs'
-import { collectScript } from '../src/collect/collect.ts'
-import { nodeFamilies } from '../src/collect/schema.ts'
+import { collectScript } from '../src/cluster/collect/collect.ts'
+import { nodeFamilies } from '../src/cluster/collect/schema.ts'
 import { mustMigrate } from '../test/lab/support/migrate.ts'
 import { onFreshLab } from './support/bench-lab.ts'
 import { sideBySide } from './support/side-by-side.ts'

@@ -7,12 +7,12 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { systemClock } from '../src/cli/session.ts'
-import { sampleRejects } from '../src/probes/watch/reject-sampler.ts'
+import { sampleRejects } from '../src/evidence/baseline/reject-sampler.ts'
 import { table } from '../src/report/table.ts'
 import { filterTable, setsOfTable } from './support/kube-router-rules.ts'
 import { nodeIn, openNamespace, within } from './support/namespace.ts'
 
-/** The limit for src/probes/watch/sample-rejects.sh, as a part of one core. */
+/** The limit for src/evidence/baseline/sample-rejects.sh, as a part of one core. */
 const mostCpuShare = 0.02
 
 const secondsEach = 60

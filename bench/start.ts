@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { buildExecutable } from '../packaging/executable.ts'
-import { mustRun } from '../src/program.ts'
+import { mustRun } from '../src/base/program.ts'
 import { sideBySide } from './support/side-by-side.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'bench-'))

@@ -8,8 +8,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { build, type Plugin } from 'esbuild'
-import { mustRun } from '../src/program.ts'
-import { shellFile } from '../src/shell-file.ts'
+import { mustRun } from '../src/base/program.ts'
+import { shellFile } from '../src/base/shell-file.ts'
 
 const root = fileURLToPath(new URL('..', import.meta.url))
 

@@ -2,10 +2,10 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import type { Command } from 'commander'
-import { asCalled } from '../src/called.ts'
+import { asCalled } from '../src/base/called.ts'
+import { toolVersion } from '../src/base/version.ts'
 import { program } from '../src/cli/program.ts'
 import { wrap } from '../src/report/table.ts'
-import { toolVersion } from '../src/version.ts'
 
 const name = 'cni-migrate'
 

@@ -5,17 +5,22 @@
  * Most stand for a trap that people have fallen into: docs/facts/traps.md lists them all, and what avoids each.
  */
 
-import { imagesUsable } from '../src/cilium/images.ts'
-import { knownFaults } from '../src/cilium/known-faults.ts'
-import { mtuFits } from '../src/cilium/mtu-checks.ts'
-import { oldRangeUnused } from '../src/cilium/old-range.ts'
-import { hostPorts } from '../src/cilium/pod-checks.ts'
-import { rangeLargeEnough, rangesFree } from '../src/cilium/pod-range-checks.ts'
-import { agentsAdmitted, installerReady, kubernetesTested, noOtherCilium } from '../src/cilium/release-checks.ts'
-import { routedByTunnel } from '../src/cilium/routing-checks.ts'
-import { valuesSafe } from '../src/cilium/value-checks.ts'
-import { cniFolderReady, noOtherPlugins } from '../src/cni/checks.ts'
-import { datastoreReady, oneDatastore } from '../src/datastore/checks.ts'
+import { imagesUsable } from '../src/cluster/cilium/images.ts'
+import { knownFaults } from '../src/cluster/cilium/known-faults.ts'
+import { mtuFits } from '../src/cluster/cilium/mtu-checks.ts'
+import { oldRangeUnused } from '../src/cluster/cilium/old-range.ts'
+import { hostPorts } from '../src/cluster/cilium/pod-checks.ts'
+import { rangeLargeEnough, rangesFree } from '../src/cluster/cilium/pod-range-checks.ts'
+import {
+  agentsAdmitted,
+  installerReady,
+  kubernetesTested,
+  noOtherCilium,
+} from '../src/cluster/cilium/release-checks.ts'
+import { routedByTunnel } from '../src/cluster/cilium/routing-checks.ts'
+import { valuesSafe } from '../src/cluster/cilium/value-checks.ts'
+import { cniFolderReady, noOtherPlugins } from '../src/cluster/cni/checks.ts'
+import { datastoreReady, oneDatastore } from '../src/cluster/datastore/checks.ts'
 import {
   clocksAgree,
   diskSpaceFree,
@@ -23,7 +28,7 @@ import {
   namesResolve,
   networkdKeepsRoutes,
   noAutomaticUpgrades,
-} from '../src/host/host-checks.ts'
+} from '../src/cluster/host/host-checks.ts'
 import {
   bpfMounted,
   cgroupV2,
@@ -32,11 +37,9 @@ import {
   kernelOptions,
   kernelVersion,
   rpFilter,
-} from '../src/host/kernel-checks.ts'
-import { firewallOpen, portsOpen, sameUplink, tunnelStaysInTailscale } from '../src/host/network-checks.ts'
-import { programsInstalled } from '../src/host/programs.ts'
-import type { Inventory } from '../src/inventory/schema.ts'
-import { apiAddress, isLoopback } from '../src/inventory/schema.ts'
+} from '../src/cluster/host/kernel-checks.ts'
+import { firewallOpen, portsOpen, sameUplink, tunnelStaysInTailscale } from '../src/cluster/host/network-checks.ts'
+import { programsInstalled } from '../src/cluster/host/programs.ts'
 import {
   containerdOwn,
   containersSurviveStop,
@@ -51,8 +54,8 @@ import {
   nodeIpSet,
   onlyIpv4,
   virtualAddresses,
-} from '../src/k3s/checks.ts'
-import { clusterHealthy } from '../src/k3s/cluster-health.ts'
+} from '../src/cluster/k3s/checks.ts'
+import { clusterHealthy } from '../src/cluster/k3s/cluster-health.ts'
 import {
   agentFlags,
   flagsEditable,
@@ -60,10 +63,15 @@ import {
   flagsSupported,
   flannelOverVxlan,
   serverFlagsAgree,
-} from '../src/k3s/flag-checks.ts'
-import { withoutFlannel } from '../src/k3s/flannel-flags.ts'
-import { localServices } from '../src/kube-proxy/checks.ts'
-import { foreignRules, nodesAcceptPods, oneIptablesBackend, rulesOfIptablesOnly } from '../src/netfilter/checks.ts'
+} from '../src/cluster/k3s/flag-checks.ts'
+import { withoutFlannel } from '../src/cluster/k3s/flannel-flags.ts'
+import { localServices } from '../src/cluster/kube-proxy/checks.ts'
+import {
+  foreignRules,
+  nodesAcceptPods,
+  oneIptablesBackend,
+  rulesOfIptablesOnly,
+} from '../src/cluster/netfilter/checks.ts'
 import {
   budgetsAllow,
   dnsCaches,
@@ -72,15 +80,17 @@ import {
   podsStartAgain,
   volumesSafe,
   webhooksReachable,
-} from '../src/pods/checks.ts'
+} from '../src/cluster/pods/checks.ts'
 import {
   hostNetworkPeers,
   pingUnderPolicies,
   policiesEnforcedNow,
   policiesSame,
   sctpGetsThrough,
-} from '../src/policies/checks.ts'
-import { type Gate, preflightGate as gate, preflightGate } from '../src/steps/step.ts'
+} from '../src/cluster/policies/checks.ts'
+import { type Gate, preflightGate as gate, preflightGate } from '../src/cluster/steps/step.ts'
+import type { Inventory } from '../src/inventory/schema.ts'
+import { apiAddress, isLoopback } from '../src/inventory/schema.ts'
 
 /** @param why what happens to a node that the inventory lacks */
 export const inventoryAgrees = (inventory: Inventory, why: string): Gate =>

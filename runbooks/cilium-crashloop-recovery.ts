@@ -10,7 +10,7 @@
  * follow.
  */
 
-import { ciliumFails } from '../src/cilium/agent-checks.ts'
+import { ciliumFails } from '../src/cluster/cilium/agent-checks.ts'
 import {
   controlPlaneBack,
   deleteRelease,
@@ -19,17 +19,19 @@ import {
   everyNodeAnswers,
   removeAgents,
   whatNext,
-} from '../src/cilium/recovery-steps.ts'
-import { everyPodOnFlannel, recreatePodsOnFlannel, removeCiliumLeftovers } from '../src/cilium/to-flannel-steps.ts'
-import { oneDatastore } from '../src/datastore/checks.ts'
-import { backUpDatastore } from '../src/datastore/steps.ts'
-import { CLUSTER, type Runbook } from '../src/engine/model.ts'
-import type { Facts } from '../src/facts/facts.ts'
-import { lifeboatAnswers, silentNodes } from '../src/guard/checks.ts'
-import type { Inventory } from '../src/inventory/schema.ts'
-import { dataDirDefault, k3sRunning } from '../src/k3s/checks.ts'
-import { agentFlags, serverFlagsAgree } from '../src/k3s/flag-checks.ts'
-import { flannelOn } from '../src/k3s/flannel-flags.ts'
+} from '../src/cluster/cilium/recovery-steps.ts'
+import {
+  everyPodOnFlannel,
+  recreatePodsOnFlannel,
+  removeCiliumLeftovers,
+} from '../src/cluster/cilium/to-flannel-steps.ts'
+import { oneDatastore } from '../src/cluster/datastore/checks.ts'
+import { backUpDatastore } from '../src/cluster/datastore/steps.ts'
+import type { Facts } from '../src/cluster/facts/facts.ts'
+import { lifeboatAnswers, silentNodes } from '../src/cluster/guard/checks.ts'
+import { dataDirDefault, k3sRunning } from '../src/cluster/k3s/checks.ts'
+import { agentFlags, serverFlagsAgree } from '../src/cluster/k3s/flag-checks.ts'
+import { flannelOn } from '../src/cluster/k3s/flannel-flags.ts'
 import {
   nodesAlive,
   serversSettled,
@@ -38,12 +40,22 @@ import {
   startServers,
   stopAgents,
   stopServers,
-} from '../src/k3s/steps.ts'
-import { serveServices } from '../src/kube-proxy/stale-refusals.ts'
-import { resumeJobs, suspendJobs } from '../src/pods/steps.ts'
-import { backup } from '../src/steps/backups.ts'
-import { type Change, type Gate, isDone, type NoParams, noParams, phase, preflightGate } from '../src/steps/step.ts'
-import type { World } from '../src/steps/world.ts'
+} from '../src/cluster/k3s/steps.ts'
+import { serveServices } from '../src/cluster/kube-proxy/stale-refusals.ts'
+import { resumeJobs, suspendJobs } from '../src/cluster/pods/steps.ts'
+import { backup } from '../src/cluster/steps/backups.ts'
+import {
+  type Change,
+  type Gate,
+  isDone,
+  type NoParams,
+  noParams,
+  phase,
+  preflightGate,
+} from '../src/cluster/steps/step.ts'
+import type { World } from '../src/cluster/steps/world.ts'
+import { CLUSTER, type Runbook } from '../src/engine/model.ts'
+import type { Inventory } from '../src/inventory/schema.ts'
 import { inventoryAgrees, rulesUnderstood } from './checks.ts'
 
 /** Checked only when every node answers. Until then nothing may delay removing the agents. */

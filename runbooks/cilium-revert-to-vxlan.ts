@@ -8,20 +8,20 @@
  * patch. It also lets Cilium replace kube-proxy exactly when K3s runs with disable-kube-proxy: otherwise Services would stop.
  */
 
-import { isRouted, releaseFits, routingPhases } from '../src/cilium/routing-steps.ts'
-import type { RoutingWanted } from '../src/cilium/routing-values.ts'
-import { backUpDatastore } from '../src/datastore/steps.ts'
-import { verified } from '../src/diagnosis/verification.ts'
+import { isRouted, releaseFits, routingPhases } from '../src/cluster/cilium/routing-steps.ts'
+import type { RoutingWanted } from '../src/cluster/cilium/routing-values.ts'
+import { backUpDatastore } from '../src/cluster/datastore/steps.ts'
+import type { Facts } from '../src/cluster/facts/facts.ts'
+import { clusterHealthy } from '../src/cluster/k3s/cluster-health.ts'
+import { flagsInForce, serverFlagsAgree } from '../src/cluster/k3s/flag-checks.ts'
+import { resumeJobs, suspendJobs } from '../src/cluster/pods/steps.ts'
+import { backup } from '../src/cluster/steps/backups.ts'
+import { type Gate, type NoParams, noParams, phase, preflightGate } from '../src/cluster/steps/step.ts'
+import type { World } from '../src/cluster/steps/world.ts'
 import type { Runbook } from '../src/engine/model.ts'
-import type { Facts } from '../src/facts/facts.ts'
+import { verified } from '../src/evidence/diagnosis/verification.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/evidence/probes/steps.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
-import { clusterHealthy } from '../src/k3s/cluster-health.ts'
-import { flagsInForce, serverFlagsAgree } from '../src/k3s/flag-checks.ts'
-import { resumeJobs, suspendJobs } from '../src/pods/steps.ts'
-import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
-import { backup } from '../src/steps/backups.ts'
-import { type Gate, type NoParams, noParams, phase, preflightGate } from '../src/steps/step.ts'
-import type { World } from '../src/steps/world.ts'
 import { inventoryAgrees, nobodyInterferes } from './checks.ts'
 
 const checks = (inventory: Inventory): Gate[] => [

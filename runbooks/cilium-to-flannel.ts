@@ -6,24 +6,21 @@
  * that Cilium left would still translate Services to pods that are gone.
  */
 
-import { ciliumRemovable } from '../src/cilium/release-checks.ts'
-import { routedByTunnel } from '../src/cilium/routing-checks.ts'
+import { ciliumRemovable } from '../src/cluster/cilium/release-checks.ts'
+import { routedByTunnel } from '../src/cluster/cilium/routing-checks.ts'
 import {
   everyPodOnFlannel,
   recreatePodsOnFlannel,
   removeCiliumLeftovers,
   uninstallCilium,
-} from '../src/cilium/to-flannel-steps.ts'
-import { datastoreReady, oneDatastore } from '../src/datastore/checks.ts'
-import { backUpDatastore } from '../src/datastore/steps.ts'
-import { verified } from '../src/diagnosis/verification.ts'
-import type { Runbook } from '../src/engine/model.ts'
-import type { Facts } from '../src/facts/facts.ts'
-import type { Inventory } from '../src/inventory/schema.ts'
-import { containerdOwn, containersSurviveStop, dataDirDefault } from '../src/k3s/checks.ts'
-import { clusterHealthy } from '../src/k3s/cluster-health.ts'
-import { agentFlags, flagsEditable, flagsInForce, serverFlagsAgree } from '../src/k3s/flag-checks.ts'
-import { flannelOn } from '../src/k3s/flannel-flags.ts'
+} from '../src/cluster/cilium/to-flannel-steps.ts'
+import { datastoreReady, oneDatastore } from '../src/cluster/datastore/checks.ts'
+import { backUpDatastore } from '../src/cluster/datastore/steps.ts'
+import type { Facts } from '../src/cluster/facts/facts.ts'
+import { containerdOwn, containersSurviveStop, dataDirDefault } from '../src/cluster/k3s/checks.ts'
+import { clusterHealthy } from '../src/cluster/k3s/cluster-health.ts'
+import { agentFlags, flagsEditable, flagsInForce, serverFlagsAgree } from '../src/cluster/k3s/flag-checks.ts'
+import { flannelOn } from '../src/cluster/k3s/flannel-flags.ts'
 import {
   nodesAlive,
   serversSettled,
@@ -32,14 +29,23 @@ import {
   startServers,
   stopAgents,
   stopServers,
-} from '../src/k3s/steps.ts'
-import { serveServices } from '../src/kube-proxy/stale-refusals.ts'
-import { budgetsAllow, podsEndSoon, podsStartAgain, volumesSafe, webhooksReachable } from '../src/pods/checks.ts'
-import { resumeJobs, suspendJobs } from '../src/pods/steps.ts'
-import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
-import { backup } from '../src/steps/backups.ts'
-import { type Gate, isDone, type NoParams, noParams, phase, preflightGate } from '../src/steps/step.ts'
-import type { World } from '../src/steps/world.ts'
+} from '../src/cluster/k3s/steps.ts'
+import { serveServices } from '../src/cluster/kube-proxy/stale-refusals.ts'
+import {
+  budgetsAllow,
+  podsEndSoon,
+  podsStartAgain,
+  volumesSafe,
+  webhooksReachable,
+} from '../src/cluster/pods/checks.ts'
+import { resumeJobs, suspendJobs } from '../src/cluster/pods/steps.ts'
+import { backup } from '../src/cluster/steps/backups.ts'
+import { type Gate, isDone, type NoParams, noParams, phase, preflightGate } from '../src/cluster/steps/step.ts'
+import type { World } from '../src/cluster/steps/world.ts'
+import type { Runbook } from '../src/engine/model.ts'
+import { verified } from '../src/evidence/diagnosis/verification.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/evidence/probes/steps.ts'
+import type { Inventory } from '../src/inventory/schema.ts'
 import { inventoryAgrees, nobodyInterferes, rulesUnderstood } from './checks.ts'
 
 function checks(inventory: Inventory): Gate[] {

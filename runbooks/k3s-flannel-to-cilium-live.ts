@@ -7,7 +7,8 @@
  * nothing in the run: they stand where the rollback needs them.
  */
 import { z } from 'zod'
-import { admitCanary, admitOthersBesideFlannel, endAdmission } from '../src/cilium/admission-steps.ts'
+import { InputError } from '../src/base/errors.ts'
+import { admitCanary, admitOthersBesideFlannel, endAdmission } from '../src/cluster/cilium/admission-steps.ts'
 import {
   auditPolicies,
   carryPodsEverywhere,
@@ -18,27 +19,26 @@ import {
   pullImages,
   removeLeftoversOnRollback,
   removeNodeConfig,
-} from '../src/cilium/install-steps.ts'
-import { removeFormerCni } from '../src/cilium/leftovers.ts'
-import { everyPodOnCilium } from '../src/cilium/pod-checks.ts'
-import { closeEgress, movePhase, waves } from '../src/cilium/wave-steps.ts'
-import { cniDirsAgree } from '../src/cni/checks.ts'
-import { backUpDatastore } from '../src/datastore/steps.ts'
-import { verified } from '../src/diagnosis/verification.ts'
+} from '../src/cluster/cilium/install-steps.ts'
+import { removeFormerCni } from '../src/cluster/cilium/leftovers.ts'
+import { everyPodOnCilium } from '../src/cluster/cilium/pod-checks.ts'
+import { closeEgress, movePhase, waves } from '../src/cluster/cilium/wave-steps.ts'
+import { cniDirsAgree } from '../src/cluster/cni/checks.ts'
+import { backUpDatastore } from '../src/cluster/datastore/steps.ts'
+import type { Facts } from '../src/cluster/facts/facts.ts'
+import { nothingOfFlannelLeft, removeFlannel, removeFlannelRules } from '../src/cluster/flannel/steps.ts'
+import { rollingFlags } from '../src/cluster/k3s/rolling-steps.ts'
+import { serveServicesOnRollback } from '../src/cluster/kube-proxy/stale-refusals.ts'
+import { removeKubeRouterRules } from '../src/cluster/kube-router/steps.ts'
+import { resumeJobs, suspendJobs } from '../src/cluster/pods/steps.ts'
+import { correctPolicies } from '../src/cluster/policies/corrected.ts'
+import { backup } from '../src/cluster/steps/backups.ts'
+import { isDone, phase, preflightGate, wrongParams } from '../src/cluster/steps/step.ts'
+import type { World } from '../src/cluster/steps/world.ts'
 import type { Runbook } from '../src/engine/model.ts'
-import { InputError } from '../src/errors.ts'
-import type { Facts } from '../src/facts/facts.ts'
-import { nothingOfFlannelLeft, removeFlannel, removeFlannelRules } from '../src/flannel/steps.ts'
+import { verified } from '../src/evidence/diagnosis/verification.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/evidence/probes/steps.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
-import { rollingFlags } from '../src/k3s/rolling-steps.ts'
-import { serveServicesOnRollback } from '../src/kube-proxy/stale-refusals.ts'
-import { removeKubeRouterRules } from '../src/kube-router/steps.ts'
-import { resumeJobs, suspendJobs } from '../src/pods/steps.ts'
-import { correctPolicies } from '../src/policies/corrected.ts'
-import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
-import { backup } from '../src/steps/backups.ts'
-import { isDone, phase, preflightGate, wrongParams } from '../src/steps/step.ts'
-import type { World } from '../src/steps/world.ts'
 import { preflightChecks } from './checks.ts'
 import { isMoved } from './k3s-flannel-to-cilium.ts'
 

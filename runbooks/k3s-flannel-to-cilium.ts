@@ -9,7 +9,12 @@
  * nothing in the run: they stand where the rollback needs them.
  */
 import { z } from 'zod'
-import { admitCanary, admitOthers, admitOthersBesideFlannel, endAdmission } from '../src/cilium/admission-steps.ts'
+import {
+  admitCanary,
+  admitOthers,
+  admitOthersBesideFlannel,
+  endAdmission,
+} from '../src/cluster/cilium/admission-steps.ts'
 import {
   auditPolicies,
   copyPortmap,
@@ -19,16 +24,18 @@ import {
   pullImages,
   removeLeftoversOnRollback,
   seedCniConfig,
-} from '../src/cilium/install-steps.ts'
-import { everyPodOnCilium } from '../src/cilium/pod-checks.ts'
-import { reconnectAgents, reconnectAgentsOnRollback } from '../src/cilium/reconnect-steps.ts'
-import { backUpDatastore } from '../src/datastore/steps.ts'
-import { verified } from '../src/diagnosis/verification.ts'
-import type { Runbook } from '../src/engine/model.ts'
-import type { Facts } from '../src/facts/facts.ts'
-import { nothingOfFlannelLeft, removeFlannel, removeFlannelRules, removePortMappings } from '../src/flannel/steps.ts'
-import type { Inventory } from '../src/inventory/schema.ts'
-import { flannelOff, flannelRuns } from '../src/k3s/flannel-flags.ts'
+} from '../src/cluster/cilium/install-steps.ts'
+import { everyPodOnCilium } from '../src/cluster/cilium/pod-checks.ts'
+import { reconnectAgents, reconnectAgentsOnRollback } from '../src/cluster/cilium/reconnect-steps.ts'
+import { backUpDatastore } from '../src/cluster/datastore/steps.ts'
+import type { Facts } from '../src/cluster/facts/facts.ts'
+import {
+  nothingOfFlannelLeft,
+  removeFlannel,
+  removeFlannelRules,
+  removePortMappings,
+} from '../src/cluster/flannel/steps.ts'
+import { flannelOff, flannelRuns } from '../src/cluster/k3s/flannel-flags.ts'
 import {
   nodesAlive,
   serversSettled,
@@ -38,16 +45,19 @@ import {
   stopAgents,
   stopServers,
   waitForClusterOnRollback,
-} from '../src/k3s/steps.ts'
-import { serveServicesOnRollback } from '../src/kube-proxy/stale-refusals.ts'
-import { admitNobodyOnRollback, admitPodsOnRollback } from '../src/kube-router/admitted.ts'
-import { removeKubeRouterRules } from '../src/kube-router/steps.ts'
-import { movePodsBackOnRollback, recreatePods, resumeJobs, suspendJobs } from '../src/pods/steps.ts'
-import { correctPolicies } from '../src/policies/corrected.ts'
-import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
-import { backup } from '../src/steps/backups.ts'
-import { isDone, phase, wrongParams } from '../src/steps/step.ts'
-import type { World } from '../src/steps/world.ts'
+} from '../src/cluster/k3s/steps.ts'
+import { serveServicesOnRollback } from '../src/cluster/kube-proxy/stale-refusals.ts'
+import { admitNobodyOnRollback, admitPodsOnRollback } from '../src/cluster/kube-router/admitted.ts'
+import { removeKubeRouterRules } from '../src/cluster/kube-router/steps.ts'
+import { movePodsBackOnRollback, recreatePods, resumeJobs, suspendJobs } from '../src/cluster/pods/steps.ts'
+import { correctPolicies } from '../src/cluster/policies/corrected.ts'
+import { backup } from '../src/cluster/steps/backups.ts'
+import { isDone, phase, wrongParams } from '../src/cluster/steps/step.ts'
+import type { World } from '../src/cluster/steps/world.ts'
+import type { Runbook } from '../src/engine/model.ts'
+import { verified } from '../src/evidence/diagnosis/verification.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/evidence/probes/steps.ts'
+import type { Inventory } from '../src/inventory/schema.ts'
 import { preflightChecks } from './checks.ts'
 
 const paramsSchema = z.strictObject({ order: z.enum(['staged', 'seed']).default('staged') })

@@ -3,28 +3,39 @@
  * over wave by wave, and only then does K3s restart without kube-proxy, node by node. kube-proxy's rules go last.
  */
 
-import { agentsEverywhere } from '../src/cilium/agent-checks.ts'
-import { safeWithoutKubeProxy } from '../src/cilium/known-faults.ts'
-import { releaseChangeable } from '../src/cilium/release-checks.ts'
-import { oneDatastore } from '../src/datastore/checks.ts'
-import { backUpDatastore } from '../src/datastore/steps.ts'
-import { verified } from '../src/diagnosis/verification.ts'
+import { agentsEverywhere } from '../src/cluster/cilium/agent-checks.ts'
+import { safeWithoutKubeProxy } from '../src/cluster/cilium/known-faults.ts'
+import { releaseChangeable } from '../src/cluster/cilium/release-checks.ts'
+import { oneDatastore } from '../src/cluster/datastore/checks.ts'
+import { backUpDatastore } from '../src/cluster/datastore/steps.ts'
+import type { Facts } from '../src/cluster/facts/facts.ts'
+import { cgroupV2, kernelVersion } from '../src/cluster/host/kernel-checks.ts'
+import { containersSurviveStop, dataDirDefault, kubeProxyMode } from '../src/cluster/k3s/checks.ts'
+import {
+  agentFlags,
+  flagsEditable,
+  flagsInForce,
+  flagsSupported,
+  serverFlagsAgree,
+} from '../src/cluster/k3s/flag-checks.ts'
+import { withoutKubeProxy } from '../src/cluster/k3s/service-flags.ts'
+import {
+  apiWithoutServices,
+  firewalldLetsCiliumServe,
+  servicesSafe,
+  stickyServices,
+} from '../src/cluster/kube-proxy/checks.ts'
+import { clientsServed, isReplaced, replacementPhases } from '../src/cluster/kube-proxy/steps.ts'
+import { nfsThroughServices, webhooksReachable } from '../src/cluster/pods/checks.ts'
+import { resumeJobs, suspendJobs } from '../src/cluster/pods/steps.ts'
+import { nodePortsSame } from '../src/cluster/policies/checks.ts'
+import { backup } from '../src/cluster/steps/backups.ts'
+import { type Gate, type NoParams, noParams, phase, preflightGate } from '../src/cluster/steps/step.ts'
+import type { World } from '../src/cluster/steps/world.ts'
 import type { Runbook } from '../src/engine/model.ts'
-import type { Facts } from '../src/facts/facts.ts'
-import { cgroupV2, kernelVersion } from '../src/host/kernel-checks.ts'
+import { verified } from '../src/evidence/diagnosis/verification.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/evidence/probes/steps.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
-import { containersSurviveStop, dataDirDefault, kubeProxyMode } from '../src/k3s/checks.ts'
-import { agentFlags, flagsEditable, flagsInForce, flagsSupported, serverFlagsAgree } from '../src/k3s/flag-checks.ts'
-import { withoutKubeProxy } from '../src/k3s/service-flags.ts'
-import { apiWithoutServices, firewalldLetsCiliumServe, servicesSafe, stickyServices } from '../src/kube-proxy/checks.ts'
-import { clientsServed, isReplaced, replacementPhases } from '../src/kube-proxy/steps.ts'
-import { nfsThroughServices, webhooksReachable } from '../src/pods/checks.ts'
-import { resumeJobs, suspendJobs } from '../src/pods/steps.ts'
-import { nodePortsSame } from '../src/policies/checks.ts'
-import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
-import { backup } from '../src/steps/backups.ts'
-import { type Gate, type NoParams, noParams, phase, preflightGate } from '../src/steps/step.ts'
-import type { World } from '../src/steps/world.ts'
 import { apiPaths, clusterWhole, inventoryAgrees, nobodyInterferes } from './checks.ts'
 
 const name = 'kube-proxy-replacement'

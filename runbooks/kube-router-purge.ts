@@ -4,18 +4,18 @@
  * restores the rules in their places.
  */
 
-import { backUpDatastore } from '../src/datastore/steps.ts'
-import { verified } from '../src/diagnosis/verification.ts'
+import { backUpDatastore } from '../src/cluster/datastore/steps.ts'
+import type { Facts } from '../src/cluster/facts/facts.ts'
+import { clusterHealthy } from '../src/cluster/k3s/cluster-health.ts'
+import { controllerOff, flagsInForce } from '../src/cluster/k3s/flag-checks.ts'
+import { frozenRulesGone, removeFrozenRules } from '../src/cluster/kube-router/steps.ts'
+import { backup } from '../src/cluster/steps/backups.ts'
+import { type Gate, isDone, type NoParams, noParams, phase, preflightGate } from '../src/cluster/steps/step.ts'
+import type { World } from '../src/cluster/steps/world.ts'
 import type { Runbook } from '../src/engine/model.ts'
-import type { Facts } from '../src/facts/facts.ts'
+import { verified } from '../src/evidence/diagnosis/verification.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/evidence/probes/steps.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
-import { clusterHealthy } from '../src/k3s/cluster-health.ts'
-import { controllerOff, flagsInForce } from '../src/k3s/flag-checks.ts'
-import { frozenRulesGone, removeFrozenRules } from '../src/kube-router/steps.ts'
-import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/probes/steps.ts'
-import { backup } from '../src/steps/backups.ts'
-import { type Gate, isDone, type NoParams, noParams, phase, preflightGate } from '../src/steps/step.ts'
-import type { World } from '../src/steps/world.ts'
 import { inventoryAgrees, rulesUnderstood } from './checks.ts'
 
 function checks(inventory: Inventory): Gate[] {

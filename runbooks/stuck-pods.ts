@@ -6,14 +6,12 @@
  * It has few checks, because it is for clusters that are not whole, with any CNI.
  */
 
-import type { Runbook } from '../src/engine/model.ts'
-import type { Facts } from '../src/facts/facts.ts'
-import { apiAnswers } from '../src/guard/checks.ts'
-import type { Inventory } from '../src/inventory/schema.ts'
-import { inventoryComplete } from '../src/k3s/checks.ts'
-import { type Gate, type NoParams, noParams, phase, preflightGate } from '../src/steps/step.ts'
-import type { World } from '../src/steps/world.ts'
-import { stuckLeftAlone } from '../src/stuck/checks.ts'
+import type { Facts } from '../src/cluster/facts/facts.ts'
+import { apiAnswers } from '../src/cluster/guard/checks.ts'
+import { inventoryComplete } from '../src/cluster/k3s/checks.ts'
+import { type Gate, type NoParams, noParams, phase, preflightGate } from '../src/cluster/steps/step.ts'
+import type { World } from '../src/cluster/steps/world.ts'
+import { stuckLeftAlone } from '../src/cluster/stuck/checks.ts'
 import {
   deleteBarePods,
   deletePods,
@@ -21,8 +19,10 @@ import {
   nothingStuck,
   removeFinalizers,
   stopSandboxes,
-} from '../src/stuck/steps.ts'
-import { isAnythingStuck } from '../src/stuck/stuck.ts'
+} from '../src/cluster/stuck/steps.ts'
+import { isAnythingStuck } from '../src/cluster/stuck/stuck.ts'
+import type { Runbook } from '../src/engine/model.ts'
+import type { Inventory } from '../src/inventory/schema.ts'
 
 const checks = (inventory: Inventory): Gate[] => [
   preflightGate('api-answers', 'The API answers', 'It says what is stuck.', ['kube'], apiAnswers),

@@ -4,15 +4,15 @@
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { z } from 'zod'
+import { duration } from '../src/base/duration.ts'
+import { FailedError, InputError, MigrateError } from '../src/base/errors.ts'
+import { runInTerminal } from '../src/base/program.ts'
 import { failureOf, failureText } from '../src/cli/failure.ts'
-import { duration } from '../src/duration.ts'
-import { FailedError, InputError, MigrateError } from '../src/errors.ts'
 import { application } from '../src/lab/application.ts'
 import { canRunNodes } from '../src/lab/host.ts'
 import { find, type Lab, list, runFromOperator } from '../src/lab/lab.ts'
 import { cgroupOf, labDir } from '../src/lab/layout.ts'
 import { childrenOf, processAt } from '../src/lab/processes.ts'
-import { runInTerminal } from '../src/program.ts'
 import { table } from '../src/report/table.ts'
 import { demonstrateSimulated } from './simulator/demo.ts'
 

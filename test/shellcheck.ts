@@ -1,6 +1,6 @@
 import { globSync } from 'node:fs'
+import { run, runInTerminal } from '../src/base/program.ts'
 import { canRunNodes, installMissing } from '../src/lab/host.ts'
-import { run, runInTerminal } from '../src/program.ts'
 
 /** Checks every shell script. The settings are in .shellcheckrc. */
 async function check(): Promise<number> {

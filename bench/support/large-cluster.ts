@@ -1,4 +1,4 @@
-import type { Facts } from '../../src/facts/facts.ts'
+import type { Facts } from '../../src/cluster/facts/facts.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 import { someFacts, someInventory, someNode } from '../../test/support/some-facts.ts'
 import { filterTable, setsOfTable } from './kube-router-rules.ts'

@@ -1,6 +1,6 @@
 import { execFile, spawnSync } from 'node:child_process'
 import { promisify } from 'node:util'
-import type { Node } from '../../src/ssh/node.ts'
+import type { Node } from '../../src/access/ssh/node.ts'
 
 /** Creates a network namespace. It lasts as long as the process that holds it. `argv` enters it. */
 export async function openNamespace(): Promise<{ argv: string[]; close(): void }> {

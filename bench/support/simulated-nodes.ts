@@ -1,11 +1,11 @@
 /** Starts so many simulated nodes, 20 ms away, and prints how to reach them. They end when stdin does. */
 
-import { collectScript } from '../../src/collect/collect.ts'
-import { nodeFamilies } from '../../src/collect/schema.ts'
-import { script } from '../../src/ssh/run.ts'
+import { script } from '../../src/access/ssh/run.ts'
+import { collectScript } from '../../src/cluster/collect/collect.ts'
+import { nodeFamilies } from '../../src/cluster/collect/schema.ts'
+import { type Exec, fakeSshd } from '../../test/access/ssh/fake-sshd.ts'
 import { makeCluster } from '../../test/simulator/cluster/make.ts'
 import { runCommand } from '../../test/simulator/node/run-command.ts'
-import { type Exec, fakeSshd } from '../../test/ssh/fake-sshd.ts'
 
 const cluster = makeCluster({ servers: 3, agents: 0, hostPort: false, flags: 'config' }, 1)
 const { s1 } = cluster.nodes

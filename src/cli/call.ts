@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { InputError } from '../errors.ts'
+import { InputError } from '../base/errors.ts'
 import { loadInventory } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { DriveFlags } from './options.ts'

@@ -1,9 +1,9 @@
 import { mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { exitCodes, MigrateError, messageOf } from '../errors.ts'
-import { maskKnownPatterns } from '../ssh/secrets.ts'
-import { printedJson, visible, visibleLines } from '../visible.ts'
+import { maskKnownPatterns } from '../access/ssh/secrets.ts'
+import { exitCodes, MigrateError, messageOf } from '../base/errors.ts'
+import { printedJson, visible, visibleLines } from '../base/visible.ts'
 
 /** What is printed of an error, and the exit code. */
 export interface Failure {

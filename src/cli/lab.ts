@@ -1,5 +1,6 @@
 import { Command, Option } from 'commander'
-import { InputError } from '../errors.ts'
+import { InputError } from '../base/errors.ts'
+import { printedJson } from '../base/visible.ts'
 import { type FaultName, faults, parseFault } from '../lab/faults.ts'
 import { requireRoot } from '../lab/host.ts'
 import {
@@ -18,7 +19,6 @@ import {
 import { defaultLabName } from '../lab/layout.ts'
 import { scenarioNames, scenarios } from '../lab/scenarios/scenarios.ts'
 import { labDatastores } from '../lab/shape.ts'
-import { printedJson } from '../visible.ts'
 import { chosenK3s, type K3sFlags, withK3sOptions } from './lab-k3s.ts'
 import { helpTable } from './options.ts'
 

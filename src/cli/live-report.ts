@@ -1,10 +1,10 @@
-import { asCalled } from '../called.ts'
+import { asCalled } from '../base/called.ts'
+import { InputError } from '../base/errors.ts'
+import { printedJson } from '../base/visible.ts'
 import { readJournal } from '../engine/journal.ts'
 import type { JournalEntry } from '../engine/records.ts'
 import type { RunFiles, RunStore } from '../engine/run-store.ts'
-import { InputError } from '../errors.ts'
 import { livePage, liveSections } from '../report/html/live-page.ts'
-import { printedJson } from '../visible.ts'
 import { growing, hasEnded, isDriven } from './following.ts'
 import { servePage } from './page-server.ts'
 

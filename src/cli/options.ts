@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { duration } from '../duration.ts'
+import { duration } from '../base/duration.ts'
 import { table } from '../report/table.ts'
 
 /** Adds the common options. They can stand before or after the command's name. */

@@ -1,7 +1,7 @@
 import { Command, CommanderError } from 'commander'
-import { asCalled, calledAs } from '../called.ts'
-import { exitCodes } from '../errors.ts'
-import { toolVersion } from '../version.ts'
+import { asCalled, calledAs } from '../base/called.ts'
+import { exitCodes } from '../base/errors.ts'
+import { toolVersion } from '../base/version.ts'
 import { commandsFor } from './commands.ts'
 import { withCommonOptions } from './options.ts'
 

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
+import { InputError } from '../base/errors.ts'
 import { resume } from '../engine/execute.ts'
 import { openRunStore } from '../engine/run-store.ts'
-import { InputError } from '../errors.ts'
 import { commonOptions, inventoryOf, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
 import type { DriveFlags } from './options.ts'

@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import type { PoliciesMeanwhile } from '../cilium/values.ts'
+import type { PoliciesMeanwhile } from '../cluster/cilium/values.ts'
 import { helpTable } from './options.ts'
 
 export interface RunbookFlags {

@@ -1,4 +1,4 @@
-import { asCalled } from '../called.ts'
+import { asCalled } from '../base/called.ts'
 import { migrate } from './program.ts'
 
 /** Runs the command line of this process. */

@@ -1,10 +1,10 @@
 import type { Command } from 'commander'
+import { InputError } from '../base/errors.ts'
+import { printedJson } from '../base/visible.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
 import { waysOn } from '../engine/ways-on.ts'
-import { InputError } from '../errors.ts'
 import { journalLine } from '../report/journal-text.ts'
 import { standing, statusText } from '../report/status-text.ts'
-import { printedJson } from '../visible.ts'
 import { commonOptions, inventoryOf } from './call.ts'
 import { growing, heldLock } from './following.ts'
 

@@ -1,9 +1,9 @@
 import { closeSync, constants, openSync, readSync } from 'node:fs'
 import { password, select } from '@inquirer/prompts'
-import { InputError } from '../errors.ts'
+import type { Secrets } from '../access/ssh/secrets.ts'
+import { InputError } from '../base/errors.ts'
+import { visible } from '../base/visible.ts'
 import type { Ask } from '../report/prompts.ts'
-import type { Secrets } from '../ssh/secrets.ts'
-import { visible } from '../visible.ts'
 
 /** What the terminal can do. */
 export interface Terminal {

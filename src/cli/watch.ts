@@ -1,9 +1,9 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Command } from 'commander'
-import { watchFiles } from '../metrics/files.ts'
+import { printedJson } from '../base/visible.ts'
+import { watchFiles } from '../evidence/watch/files.ts'
 import { table } from '../report/table.ts'
-import { printedJson } from '../visible.ts'
 import { commonOptions } from './call.ts'
 import { writeNamed } from './files.ts'
 

@@ -1,4 +1,4 @@
-import { BlockedError, FailedError, InputError, MigrateError, messageOf } from '../errors.ts'
+import { BlockedError, FailedError, InputError, MigrateError, messageOf } from '../base/errors.ts'
 import { faultPoint } from './fault-point.ts'
 import { isEarlierRelease } from './formats.ts'
 import { type Difference, differences, type Json } from './json.ts'

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto'
 import { constants } from 'node:fs'
 import { type FileHandle, mkdir, open, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { FailedError, messageOf } from '../errors.ts'
+import { FailedError, messageOf } from '../base/errors.ts'
 
 /** A failed write on the operator's own machine: its disk is full, or the file belongs to someone else. */
 export const writeFailed = (path: string, cause: unknown): FailedError =>

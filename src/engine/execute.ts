@@ -1,5 +1,5 @@
-import { BlockedError } from '../errors.ts'
-import { toolVersion } from '../version.ts'
+import { BlockedError } from '../base/errors.ts'
+import { toolVersion } from '../base/version.ts'
 import { runChangeStep } from './change-step.ts'
 import { faultPoint } from './fault-point.ts'
 import { runGate } from './gate-step.ts'

@@ -1,7 +1,7 @@
 /** The versions of what is stored, and what happens to a file of another release. CONTRIBUTING.md#stored-formats */
 import semver from 'semver'
-import { InputError } from '../errors.ts'
-import { toolVersion } from '../version.ts'
+import { InputError } from '../base/errors.ts'
+import { toolVersion } from '../base/version.ts'
 
 /** The format in which this release writes each kind of file. It reads these and all before them. */
 export const formats = { inventory: 1, facts: 1, baseline: 1, plan: 1, journal: 2 } as const

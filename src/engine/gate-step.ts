@@ -1,5 +1,5 @@
-import { BlockedError, InputError, MigrateError, messageOf } from '../errors.ts'
-import { visible } from '../visible.ts'
+import { BlockedError, InputError, MigrateError, messageOf } from '../base/errors.ts'
+import { visible } from '../base/visible.ts'
 import { JournalFailure } from './journal.ts'
 import { type ChangeStep, type Finding, type GateStep, isBlocking, type PlannedStep, type Target } from './model.ts'
 import { type Session, stopRun } from './session.ts'

@@ -1,4 +1,4 @@
-import { exitCodes, MigrateError } from '../errors.ts'
+import { exitCodes, MigrateError } from '../base/errors.ts'
 import type { Difference } from './json.ts'
 import type { Finding, Plan, PlannedStep, Target } from './model.ts'
 import type { TaskStatus } from './state.ts'

@@ -4,7 +4,7 @@
  */
 import type { Stats } from 'node:fs'
 import { open, stat } from 'node:fs/promises'
-import { InputError } from '../errors.ts'
+import { InputError } from '../base/errors.ts'
 
 /** The operator, root, and who called sudo. */
 function isTrusted(uid: number): boolean {

@@ -1,4 +1,4 @@
-import { InputError } from '../errors.ts'
+import { InputError } from '../base/errors.ts'
 import { digestOf, type Json } from './json.ts'
 import {
   type ChangeStep,

@@ -1,4 +1,4 @@
-import { BlockedError, InputError, messageOf } from '../errors.ts'
+import { BlockedError, InputError, messageOf } from '../base/errors.ts'
 import { faultPoint } from './fault-point.ts'
 import { type Plan, type PlannedStep, type Target, undoNote } from './model.ts'
 import { changeStep, lockTargets, type RunContext, type Session, stopRun, withSession } from './session.ts'

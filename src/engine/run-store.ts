@@ -1,6 +1,6 @@
 import { chmod, readdir, readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { InputError, messageOf } from '../errors.ts'
+import { InputError, messageOf } from '../base/errors.ts'
 import { ignoreInGit, makeFolder, writeDurably } from './durable-file.ts'
 import { type JournalStore, journalFile, readJournal } from './journal.ts'
 import { sha256 } from './json.ts'

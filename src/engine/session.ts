@@ -1,5 +1,5 @@
-import { InputError } from '../errors.ts'
-import { toolVersion } from '../version.ts'
+import { InputError } from '../base/errors.ts'
+import { toolVersion } from '../base/version.ts'
 import { continued, undoerOf } from './earlier-run.ts'
 import { formats, isEarlierRelease, isLaterRelease, ofLaterRelease } from './formats.ts'
 import { type Journal, type JournalStore, lastWriter, openJournal } from './journal.ts'

@@ -1,4 +1,4 @@
-import { InputError } from '../errors.ts'
+import { InputError } from '../base/errors.ts'
 import type { Target } from './model.ts'
 import type { JournalEntry } from './records.ts'
 

@@ -1,4 +1,4 @@
-import { FailedError, MigrateError, messageOf } from '../errors.ts'
+import { FailedError, MigrateError, messageOf } from '../base/errors.ts'
 import { JournalFailure } from './journal.ts'
 import type { Target, TaskContext } from './model.ts'
 import { type Session, stopRun } from './session.ts'

@@ -1,9 +1,9 @@
 import ipaddr from 'ipaddr.js'
 import { z } from 'zod'
+import { limits, refusePast } from '../base/files/limits.ts'
+import { textOf } from '../base/files/text.ts'
+import { mistakes, parseYamlFile } from '../base/files/yaml.ts'
 import { refuseLaterFormat } from '../engine/formats.ts'
-import { limits, refusePast } from '../files/limits.ts'
-import { textOf } from '../files/text.ts'
-import { mistakes, parseYamlFile } from '../files/yaml.ts'
 import { describe, fromIssues, type KeySchema, type Problem } from './problems.ts'
 import { type InventoryFile, inventorySchema } from './schema.ts'
 

@@ -1,6 +1,6 @@
 import { type Document, isCollection, isMap, isScalar, type LineCounter, stringify } from 'yaml'
 import type { z } from 'zod'
-import { shorten } from '../files/yaml.ts'
+import { shorten } from '../base/files/yaml.ts'
 
 export type Path = readonly (string | number)[]
 

@@ -2,7 +2,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { isSea } from 'node:sea'
 import { fileURLToPath } from 'node:url'
-import { InputError } from '../errors.ts'
+import { InputError } from '../base/errors.ts'
 
 export interface Application {
   /** Folders and files of this program that the nodes can read: [path here, path in the node]. */

@@ -1,7 +1,7 @@
 import { z } from 'zod'
-import { InputError } from '../errors.ts'
-import { parseJson } from '../nesting.ts'
-import { run } from '../program.ts'
+import { InputError } from '../base/errors.ts'
+import { parseJson } from '../base/nesting.ts'
+import { run } from '../base/program.ts'
 import { installMissing } from './host.ts'
 
 /** What archives of images hold. */

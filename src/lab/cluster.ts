@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { FailedError } from '../errors.ts'
+import { FailedError } from '../base/errors.ts'
 import { type Component, isMadeBy, signsOfServing } from './components.ts'
 import { waitUntil } from './host.ts'
 import { imagesOf } from './images.ts'

@@ -1,4 +1,4 @@
-import { InputError } from '../errors.ts'
+import { InputError } from '../base/errors.ts'
 
 /**
  * Faults for `migrate lab break`, besides power-off. A fault is a file in /var/lib/migrate-lab/faults on the node,

@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from 'node:fs'
-import { FailedError, InputError } from '../errors.ts'
-import { mustRun } from '../program.ts'
+import { FailedError, InputError } from '../base/errors.ts'
+import { mustRun } from '../base/program.ts'
 
 /** Calls `ready` again and again until it returns a value. @throws FailedError with `waitingFor` when the time is up */
 export async function waitUntil<T>(

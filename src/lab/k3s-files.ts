@@ -1,5 +1,5 @@
-import { quote } from '../quote.ts'
-import { yamlText } from '../yaml-text.ts'
+import { quote } from '../base/quote.ts'
+import { yamlText } from '../base/yaml-text.ts'
 import type { PlannedNode } from './layout.ts'
 import type { LabDatastore } from './shape.ts'
 

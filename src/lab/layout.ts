@@ -1,4 +1,4 @@
-import { InputError } from '../errors.ts'
+import { InputError } from '../base/errors.ts'
 
 /** Folders of the practice clusters on this machine. */
 export const places = {

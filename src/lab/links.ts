@@ -1,5 +1,5 @@
 import { existsSync, readdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs'
-import { mustRun, run } from '../program.ts'
+import { mustRun, run } from '../base/program.ts'
 import { isNamespaceOf, namespaceOf, network, places } from './layout.ts'
 
 const namespaces = '/run/netns'

@@ -11,9 +11,9 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { dirname } from 'node:path'
-import { FailedError } from '../errors.ts'
-import { type Ended, type ProgramOptions, run, startInBackground } from '../program.ts'
-import { shellFile } from '../shell-file.ts'
+import { FailedError } from '../base/errors.ts'
+import { type Ended, type ProgramOptions, run, startInBackground } from '../base/program.ts'
+import { shellFile } from '../base/shell-file.ts'
 import { application } from './application.ts'
 import { createCgroups, removeCgroups } from './cgroups.ts'
 import { waitUntil } from './host.ts'

@@ -10,7 +10,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { basename, join } from 'node:path'
-import { InputError } from '../errors.ts'
+import { InputError } from '../base/errors.ts'
 import { isArchive } from './archives.ts'
 import type { Chart } from './download/chart.ts'
 import { nodeDir } from './layout.ts'

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto'
 import { chmodSync, existsSync, mkdirSync, readFileSync } from 'node:fs'
-import { FailedError } from '../errors.ts'
-import { run } from '../program.ts'
-import { shellFile } from '../shell-file.ts'
+import { FailedError } from '../base/errors.ts'
+import { run } from '../base/program.ts'
+import { shellFile } from '../base/shell-file.ts'
 import { places } from './layout.ts'
 
 const release = 'bookworm'

@@ -1,4 +1,4 @@
-import { InputError } from '../errors.ts'
+import { InputError } from '../base/errors.ts'
 
 export const labDatastores = ['sqlite', 'etcd'] as const
 export type LabDatastore = (typeof labDatastores)[number]

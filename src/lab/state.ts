@@ -1,7 +1,7 @@
 import { copyFileSync, existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { stringify } from 'yaml'
 import { z } from 'zod'
-import { FailedError, InputError } from '../errors.ts'
+import { FailedError, InputError } from '../base/errors.ts'
 import type { Chart } from './download/chart.ts'
 import { checkLabName, labDir, type PlannedNode, places } from './layout.ts'
 import { scenarioNames } from './scenarios/scenarios.ts'

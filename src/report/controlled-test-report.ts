@@ -1,10 +1,10 @@
 import { createColors } from 'picocolors'
 import { z } from 'zod'
-import { cronJobShares, reconcileCauses } from '../diagnosis/coincidence.ts'
-import type { TestResult, TestStage } from '../diagnosis/controlled-test.ts'
-import { type Compared, comparePeriods } from '../probes/compare-periods.ts'
-import type { Evidence } from '../probes/evidence.ts'
-import { printedJson, visible } from '../visible.ts'
+import { printedJson, visible } from '../base/visible.ts'
+import { type Compared, comparePeriods } from '../evidence/baseline/compare-periods.ts'
+import type { Evidence } from '../evidence/baseline/evidence.ts'
+import { cronJobShares, reconcileCauses } from '../evidence/diagnosis/coincidence.ts'
+import type { TestResult, TestStage } from '../evidence/diagnosis/controlled-test.ts'
 import { table, wrap } from './table.ts'
 
 const rateSchema = z.object({

@@ -1,8 +1,8 @@
-import { duration } from '../duration.ts'
+import { duration } from '../base/duration.ts'
+import { visible } from '../base/visible.ts'
 import type { Difference } from '../engine/json.ts'
 import { type Finding, isBlocking } from '../engine/model.ts'
 import type { EngineEvent } from '../engine/operator.ts'
-import { visible } from '../visible.ts'
 import { alike } from './findings-text.ts'
 import { summarise } from './plan-summary.ts'
 

@@ -1,10 +1,10 @@
-import { refusedForMs } from '../diagnosis/fresh-pods.ts'
-import { duration } from '../duration.ts'
-import { type Evidence, pairSorts, type Series } from '../probes/evidence.ts'
-import { blockLength, blocksOf } from '../probes/statistics/blocks.ts'
-import { proportionOfBlocks, rateOfParts } from '../probes/statistics/intervals.ts'
-import { burstsOf, type Clustering, clustering, summarizeBursts } from '../probes/statistics/patterns.ts'
-import { visible } from '../visible.ts'
+import { duration } from '../base/duration.ts'
+import { visible } from '../base/visible.ts'
+import { type Evidence, pairSorts, type Series } from '../evidence/baseline/evidence.ts'
+import { refusedForMs } from '../evidence/diagnosis/fresh-pods.ts'
+import { blockLength, blocksOf } from '../evidence/statistics/blocks.ts'
+import { proportionOfBlocks, rateOfParts } from '../evidence/statistics/intervals.ts'
+import { burstsOf, type Clustering, clustering, summarizeBursts } from '../evidence/statistics/patterns.ts'
 import { table, wrap } from './table.ts'
 
 /** This many names are listed, worst first. The rest is counted. */

@@ -1,6 +1,6 @@
 import { structuredPatch } from 'diff'
+import { visible } from '../base/visible.ts'
 import type { FileDiff } from '../engine/model.ts'
-import { visible } from '../visible.ts'
 
 interface DiffText {
   subject: string

@@ -1,6 +1,6 @@
 import { createColors } from 'picocolors'
+import { visible } from '../base/visible.ts'
 import { CLUSTER, type Finding, isBlocking, type Level } from '../engine/model.ts'
-import { visible } from '../visible.ts'
 import { type Cell, table, wrap } from './table.ts'
 
 interface FindingsOptions {

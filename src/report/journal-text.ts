@@ -1,6 +1,6 @@
+import { visible } from '../base/visible.ts'
 import type { Plan } from '../engine/model.ts'
 import type { JournalEntry } from '../engine/records.ts'
-import { visible } from '../visible.ts'
 
 /** What a journal says, as a person follows it: one line for each step, target and end. null: nothing to tell. */
 export function journalLine(plan: Plan, entry: JournalEntry): string | null {

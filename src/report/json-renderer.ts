@@ -1,6 +1,6 @@
 import { z } from 'zod'
+import { printedJson } from '../base/visible.ts'
 import type { EngineEvent } from '../engine/operator.ts'
-import { printedJson } from '../visible.ts'
 import { printedFindingSchema, withFindingIds } from './finding-ids.ts'
 import type { Now, Renderer } from './renderer.ts'
 

@@ -1,6 +1,6 @@
-import { duration } from '../duration.ts'
-import type { PodOutage } from '../probes/outages.ts'
-import { visible } from '../visible.ts'
+import { duration } from '../base/duration.ts'
+import { visible } from '../base/visible.ts'
+import type { PodOutage } from '../evidence/outages/outages.ts'
 import { type StepOutage, toTheApi } from './outages.ts'
 import { table } from './table.ts'
 

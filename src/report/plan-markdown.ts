@@ -1,6 +1,6 @@
-import { duration } from '../duration.ts'
+import { duration } from '../base/duration.ts'
+import { visible } from '../base/visible.ts'
 import type { Plan, PlannedStep } from '../engine/model.ts'
-import { visible } from '../visible.ts'
 import { unifiedDiff } from './file-diff.ts'
 import { alike as alikeFindings } from './findings-text.ts'
 import {

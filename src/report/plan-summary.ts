@@ -1,4 +1,5 @@
-import { duration } from '../duration.ts'
+import { duration } from '../base/duration.ts'
+import { visible } from '../base/visible.ts'
 import {
   CLUSTER,
   type Finding,
@@ -11,7 +12,6 @@ import {
   type Target,
   type UndoNote,
 } from '../engine/model.ts'
-import { visible } from '../visible.ts'
 
 /** The totals of a plan, for all output formats. */
 export interface PlanSummary {

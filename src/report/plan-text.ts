@@ -1,7 +1,7 @@
 import { createColors } from 'picocolors'
-import { duration } from '../duration.ts'
+import { duration } from '../base/duration.ts'
+import { visible } from '../base/visible.ts'
 import type { Plan, PlannedStep } from '../engine/model.ts'
-import { visible } from '../visible.ts'
 import { collapse, unifiedDiff } from './file-diff.ts'
 import { findingsText, verdict } from './findings-text.ts'
 import {

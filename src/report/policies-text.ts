@@ -1,9 +1,9 @@
 import { createColors } from 'picocolors'
 import { z } from 'zod'
-import { whyDifferent } from '../policies/checks.ts'
-import type { PolicyComparison, PolicyDifference } from '../policies/compare.ts'
-import type { Correction } from '../policies/corrections.ts'
-import { visible } from '../visible.ts'
+import { visible } from '../base/visible.ts'
+import { whyDifferent } from '../cluster/policies/checks.ts'
+import type { PolicyComparison, PolicyDifference } from '../cluster/policies/compare.ts'
+import type { Correction } from '../cluster/policies/corrections.ts'
 import { wrap } from './table.ts'
 
 /** What `migrate policies --json` prints. See schema/policies.json. */

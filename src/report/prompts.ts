@@ -1,7 +1,7 @@
+import { visible } from '../base/visible.ts'
 import type { Difference } from '../engine/json.ts'
 import type { Plan, PlannedStep, Target } from '../engine/model.ts'
 import type { Operator, StepAnswer, StepInfo } from '../engine/operator.ts'
-import { visible } from '../visible.ts'
 import { movedText } from './event-text.ts'
 import { listedSteps, stepNumber } from './plan-summary.ts'
 import { stepText, type TextOptions } from './plan-text.ts'

@@ -1,9 +1,9 @@
+import { visible } from '../base/visible.ts'
 import type { LockOwner } from '../engine/lock.ts'
 import { toDo } from '../engine/model.ts'
 import type { RunSummary } from '../engine/run-store.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
 import { reachableCheckpoints, toRollBack, waysOn } from '../engine/ways-on.ts'
-import { visible } from '../visible.ts'
 import { table, wrap } from './table.ts'
 
 /** The state of a run in a few words. */

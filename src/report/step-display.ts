@@ -1,6 +1,6 @@
 import { DefaultRenderer, Listr, ListrLogger, type ListrTaskWrapper, ProcessOutput } from 'listr2'
-import { duration } from '../duration.ts'
-import { visible } from '../visible.ts'
+import { duration } from '../base/duration.ts'
+import { visible } from '../base/visible.ts'
 import type { Now } from './renderer.ts'
 
 type Wrapper = Pick<

@@ -1,4 +1,4 @@
-import { asCalled } from '../called.ts'
+import { asCalled } from '../base/called.ts'
 
 /** Plain text of one or more lines. Its style is applied after the layout, because colour codes have no width. */
 export interface Cell {

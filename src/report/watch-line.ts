@@ -1,5 +1,5 @@
-import { duration } from '../duration.ts'
-import type { GatherProgress } from '../probes/watch/gather.ts'
+import { duration } from '../base/duration.ts'
+import type { GatherProgress } from '../evidence/baseline/gather.ts'
 import { liveLine } from './live-line.ts'
 
 /** The progress of a watch in one line. It is redrawn on a terminal, and printed once a minute elsewhere. */

@@ -1,11 +1,11 @@
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { homedir, tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { BlockedError, FailedError, InputError } from '../base/errors.ts'
+import { run } from '../base/program.ts'
 import { digestOf } from '../engine/json.ts'
 import type { Plan } from '../engine/model.ts'
-import { BlockedError, FailedError, InputError } from '../errors.ts'
 import type { Approvals } from '../inventory/schema.ts'
-import { run } from '../program.ts'
 
 /** A signature for anything else, such as a Git commit, is no approval. */
 const namespace = 'cni-migrate-plan'

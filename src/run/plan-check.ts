@@ -1,13 +1,13 @@
 import { runbookOf } from '../../runbooks/runbooks.ts'
-import { parseFacts } from '../collect/schema.ts'
+import { InputError, messageOf } from '../base/errors.ts'
+import { parseFacts } from '../cluster/collect/schema.ts'
+import type { Facts } from '../cluster/facts/facts.ts'
 import { continued } from '../engine/earlier-run.ts'
 import { isEarlierRelease, isLaterRelease } from '../engine/formats.ts'
 import { differences, type Json } from '../engine/json.ts'
 import type { Plan } from '../engine/model.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
 import { plan as makePlan } from '../engine/planner.ts'
-import { InputError, messageOf } from '../errors.ts'
-import type { Facts } from '../facts/facts.ts'
 import type { Inventory } from '../inventory/schema.ts'
 
 export const inventoryDigest = (inventory: Inventory): string => inventory.digests[0]

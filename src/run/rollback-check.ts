@@ -1,8 +1,8 @@
-import { ciliumInstalled, isUninstalledByUndo } from '../cilium/installed.ts'
+import { BlockedError } from '../base/errors.ts'
+import { ciliumInstalled, isUninstalledByUndo } from '../cluster/cilium/installed.ts'
+import type { Facts } from '../cluster/facts/facts.ts'
 import type { Plan } from '../engine/model.ts'
 import type { RollbackStep } from '../engine/rollback.ts'
-import { BlockedError } from '../errors.ts'
-import type { Facts } from '../facts/facts.ts'
 
 /** Whether undoing these steps uninstalls Cilium. */
 export const removesCilium = (plan: Plan, steps: readonly RollbackStep[]): boolean =>

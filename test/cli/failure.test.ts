@@ -1,8 +1,8 @@
 import { readFileSync, rmSync, statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { expect, test } from 'vitest'
+import { BlockedError, FailedError } from '../../src/base/errors.ts'
 import { failureJson, failureOf, failureText } from '../../src/cli/failure.ts'
-import { BlockedError, FailedError } from '../../src/errors.ts'
 
 test('a known error shows what, where and what next, without a stack trace', () => {
   const failure = failureOf(

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { migrate } from '../../src/cli/program.ts'
 import { localLock } from '../../src/engine/lock.ts'
 import { openRunStore } from '../../src/engine/run-store.ts'
-import { type EvidenceKind, openBaselines } from '../../src/probes/baselines.ts'
+import { type EvidenceKind, openBaselines } from '../../src/evidence/baseline/baselines.ts'
 import { ToyMachine } from '../engine/toy/machine.ts'
 import { someEvidence } from '../report/html/report-fixture.ts'
 

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { dropInPath } from '../../src/k3s/flag-edits.ts'
+import { dropInPath } from '../../src/cluster/k3s/flag-edits.ts'
 
 const page = readFileSync(new URL('../../docs/after-the-move.md', import.meta.url), 'utf8')
 

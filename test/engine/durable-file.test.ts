@@ -11,8 +11,8 @@ import {
 import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
+import { FailedError } from '../../src/base/errors.ts'
 import { makeFolder, writeDurably } from '../../src/engine/durable-file.ts'
-import { FailedError } from '../../src/errors.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'durable-'))
 afterAll(() => rmSync(folder, { recursive: true }))

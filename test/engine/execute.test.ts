@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
+import { FailedError } from '../../src/base/errors.ts'
 import { bind, type Finding } from '../../src/engine/model.ts'
-import { FailedError } from '../../src/errors.ts'
 import { ToyMachine } from './toy/machine.ts'
 import { setKey, setStep, type ToyStep, toyRunbook, toySteps } from './toy/runbook.ts'
 import { nodes } from './toy/world.ts'

@@ -1,10 +1,10 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
+import { MigrateError } from '../../src/base/errors.ts'
 import { execute, resume } from '../../src/engine/execute.ts'
 import { openJournal } from '../../src/engine/journal.ts'
 import { rollback } from '../../src/engine/rollback.ts'
 import { hasNoChanges } from '../../src/engine/state.ts'
-import { MigrateError } from '../../src/errors.ts'
 import { dieAt, ToyMachine } from './toy/machine.ts'
 import type { ToyFacts } from './toy/world.ts'
 

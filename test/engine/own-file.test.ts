@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { afterAll, afterEach, expect, test, vi } from 'vitest'
 import { readOwnFile, refuseOthers } from '../../src/engine/own-file.ts'
 import { readPlanFile } from '../../src/engine/plan-file.ts'
-import { readSource } from '../../src/init/source.ts'
+import { readSource } from '../../src/inventory/init/source.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'own-'))

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
+import { InputError } from '../../src/base/errors.ts'
 import { bind } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
-import { InputError } from '../../src/errors.ts'
 import { setKey, setStep, toyRunbook, toySteps } from './toy/runbook.ts'
 import { nodes, type ToyFacts, ToyWorld } from './toy/world.ts'
 

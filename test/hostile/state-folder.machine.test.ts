@@ -3,12 +3,12 @@ import { chmodSync, mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, relative } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { InputError } from '../../src/base/errors.ts'
 import { readJournal } from '../../src/engine/journal.ts'
 import { openRunStore } from '../../src/engine/run-store.ts'
-import { InputError } from '../../src/errors.ts'
-import { openBaselines, readBaseline } from '../../src/probes/baselines.ts'
-import { healthy } from '../diagnosis/support/evidence.ts'
+import { openBaselines, readBaseline } from '../../src/evidence/baseline/baselines.ts'
 import { ToyMachine } from '../engine/toy/machine.ts'
+import { healthy } from '../evidence/diagnosis/support/evidence.ts'
 
 const evidence = healthy()
 const { cluster } = evidence

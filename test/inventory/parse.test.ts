@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { InputError } from '../../src/errors.ts'
+import { InputError } from '../../src/base/errors.ts'
 import { parseInventory } from '../../src/inventory/parse.ts'
 
 const good = `cluster: {name: home}

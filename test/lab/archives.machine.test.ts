@@ -2,8 +2,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
+import { mustRun } from '../../src/base/program.ts'
 import { contentsOf } from '../../src/lab/archives.ts'
-import { mustRun } from '../../src/program.ts'
 
 const dir = mkdtempSync(join(tmpdir(), 'lab-archives-'))
 afterAll(() => rmSync(dir, { recursive: true }))

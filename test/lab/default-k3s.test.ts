@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { InputError } from '../../src/errors.ts'
+import { InputError } from '../../src/base/errors.ts'
 import { chooseComponents, components, signsOfServing } from '../../src/lab/components.ts'
 import { serversAndDatastore } from '../../src/lab/shape.ts'
 import { longestGapMs } from './support/default-k3s/gaps.ts'

@@ -2,9 +2,14 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { z } from 'zod'
+import {
+  churnSchema,
+  nodeSignalsSchema,
+  podNetworkSchema,
+  rejectSamplesSchema,
+} from '../../src/evidence/baseline/evidence.ts'
 import { waitUntil } from '../../src/lab/host.ts'
 import { down, type Lab, list, up } from '../../src/lab/lab.ts'
-import { churnSchema, nodeSignalsSchema, podNetworkSchema, rejectSamplesSchema } from '../../src/probes/evidence.ts'
 import { onNode } from './support/lab-access.ts'
 
 const name = 'ev-rejects'

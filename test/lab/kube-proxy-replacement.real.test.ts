@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { outagesOf } from '../../src/evidence/outages/outages.ts'
 import type { Lab } from '../../src/lab/lab.ts'
-import { outagesOf } from '../../src/probes/outages.ts'
 import { type ClusterState, differences, settledState } from './support/cluster-state.ts'
 import { quietLab, takeDown } from './support/fresh-lab.ts'
 import { onNode, serverOf } from './support/lab-access.ts'

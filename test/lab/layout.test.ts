@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { InputError } from '../../src/errors.ts'
+import { InputError } from '../../src/base/errors.ts'
 import { checkLabName, isCgroupOf, isNamespaceOf, planNodes } from '../../src/lab/layout.ts'
 
 describe('planNodes', () => {

@@ -1,11 +1,11 @@
 import { spawn } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { mustRun } from '../../src/base/program.ts'
 import { prepareHost, waitUntil } from '../../src/lab/host.ts'
 import { breakNode, down, find, type Lab, list, mendNode, power, up } from '../../src/lab/lab.ts'
 import { places } from '../../src/lab/layout.ts'
 import { ensureRootfs } from '../../src/lab/rootfs.ts'
-import { mustRun } from '../../src/program.ts'
 
 // Other labs may run on this machine: what is theirs is left out of every comparison.
 const [name, second, killed] = ['machines', 'machines-2', 'machines-killed']

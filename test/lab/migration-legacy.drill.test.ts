@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { outagesOf, summarize } from '../../src/evidence/outages/outages.ts'
 import type { Lab } from '../../src/lab/lab.ts'
-import { outagesOf, summarize } from '../../src/probes/outages.ts'
 import { type ClusterState, expectState, settledState } from './support/cluster-state.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { attemptsOfNewestRun, mustMigrate, type PlanJson, planOf } from './support/migrate.ts'

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { FaultPoint } from '../../src/engine/fault-point.ts'
+import { outagesOf, summarize } from '../../src/evidence/outages/outages.ts'
 import type { Lab } from '../../src/lab/lab.ts'
-import { outagesOf, summarize } from '../../src/probes/outages.ts'
 import { type ClusterState, differences, expectState, settledState } from './support/cluster-state.ts'
 import { restartK3s, type Watched, watchControlPlane } from './support/control-plane.ts'
 import { quietLab, takeDown } from './support/fresh-lab.ts'

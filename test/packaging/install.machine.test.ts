@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { run } from '../../src/program.ts'
+import { run } from '../../src/base/program.ts'
 
 const script = readFileSync(new URL('../../packaging/install.sh', import.meta.url), 'utf8')
 const name = `cni-migrate-${process.platform}-${process.arch}`

@@ -1,7 +1,7 @@
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import manifest from '../../package.json' with { type: 'json' }
-import { mustRun, run } from '../../src/program.ts'
+import { mustRun, run } from '../../src/base/program.ts'
 
 test('the command of the npm package starts, and tells a Node that is too old which one it needs', async () => {
   const cwd = fileURLToPath(new URL('../..', import.meta.url))

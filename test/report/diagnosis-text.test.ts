@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import { diagnose } from '../../src/diagnosis/diagnose.ts'
+import { diagnose } from '../../src/evidence/diagnosis/diagnose.ts'
 import { diagnosisText, figureValue } from '../../src/report/diagnosis-text.ts'
 import { diagnosisJson, diagnosisReportSchema } from '../../src/report/json-reports.ts'
-import { causes } from '../diagnosis/support/causes.ts'
-import { healthy } from '../diagnosis/support/evidence.ts'
+import { causes } from '../evidence/diagnosis/support/causes.ts'
+import { healthy } from '../evidence/diagnosis/support/evidence.ts'
 
 const plain = { colour: false, width: 80 }
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { evidenceText } from '../../src/report/evidence-text.ts'
-import { rejectGap } from '../diagnosis/support/causes.ts'
-import { healthy, samples, series } from '../diagnosis/support/evidence.ts'
+import { rejectGap } from '../evidence/diagnosis/support/causes.ts'
+import { healthy, samples, series } from '../evidence/diagnosis/support/evidence.ts'
 
 const text = (evidence: Parameters<typeof evidenceText>[0]) => evidenceText(evidence, 100).join('\n')
 /** The lines under a heading. */

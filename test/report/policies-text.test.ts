@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { policySpecSchema } from '../../src/kube/policy-spec.ts'
-import { comparePolicies } from '../../src/policies/compare.ts'
-import { correctionsOf } from '../../src/policies/corrections.ts'
-import { cilium } from '../../src/policies/enforcers.ts'
+import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
+import { comparePolicies } from '../../src/cluster/policies/compare.ts'
+import { correctionsOf } from '../../src/cluster/policies/corrections.ts'
+import { cilium } from '../../src/cluster/policies/enforcers.ts'
 import { policiesJson, policiesLine, policiesSchema, policiesText } from '../../src/report/policies-text.ts'
 import { someFacts } from '../support/some-facts.ts'
 

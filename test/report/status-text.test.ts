@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { lockName } from '../../src/diagnosis/controlled-test.ts'
 import type { JournalEntry, JournalRecord } from '../../src/engine/records.ts'
 import { foldState } from '../../src/engine/state.ts'
+import { lockName } from '../../src/evidence/diagnosis/controlled-test.ts'
 import { statusText } from '../../src/report/status-text.ts'
 import { planFixture } from './plan-fixture.ts'
 

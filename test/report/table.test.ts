@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { duration, timeLeft } from '../../src/duration.ts'
+import { duration, timeLeft } from '../../src/base/duration.ts'
 import { table, wrap } from '../../src/report/table.ts'
 
 test('columns are aligned, and the widest give way', () => {

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { ciliumCrashloopRecovery } from '../../runbooks/cilium-crashloop-recovery.ts'
+import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
-import type { Facts } from '../../src/facts/facts.ts'
 import { wholeText } from '../report/plan-fixture.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { ciliumRevertToVxlan } from '../../runbooks/cilium-revert-to-vxlan.ts'
+import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
-import type { Facts } from '../../src/facts/facts.ts'
 import { route, routedFacts, someValues } from '../support/routed-facts.ts'
 import { someInventory } from '../support/some-facts.ts'
 

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { kubeRouterPurge } from '../../runbooks/kube-router-purge.ts'
+import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
-import type { Facts } from '../../src/facts/facts.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }

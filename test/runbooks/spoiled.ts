@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { preflightChecks } from '../../runbooks/checks.ts'
+import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
+import type { Facts, NodeFacts } from '../../src/cluster/facts/facts.ts'
 import type { Finding } from '../../src/engine/model.ts'
-import type { Facts, NodeFacts } from '../../src/facts/facts.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
-import { policySpecSchema } from '../../src/kube/policy-spec.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 /** What all gates find that is not fine, when the cluster is as it should be but for this. */

@@ -1,6 +1,6 @@
+import { FailedError } from '../../src/base/errors.ts'
 import { execute } from '../../src/engine/execute.ts'
 import type { EngineEvent } from '../../src/engine/operator.ts'
-import { FailedError } from '../../src/errors.ts'
 import { planText, stepText } from '../../src/report/plan-text.ts'
 import { plainRenderer } from '../../src/report/renderer.ts'
 import { statusText } from '../../src/report/status-text.ts'

@@ -1,5 +1,5 @@
 import { afterEach, expect, test } from 'vitest'
-import type { Outcome } from '../../src/ssh/node.ts'
+import type { Outcome } from '../../src/access/ssh/node.ts'
 import { prepareScenario } from './campaign.ts'
 import { differences, endStateOf } from './end-state.ts'
 import { OperatorProcess } from './operator/process.ts'

@@ -3,7 +3,7 @@
  * back. `--seed N [--faults INSTANT:KIND:CHANCE,...]` replays one. Exit 1 when a promise was broken.
  */
 import { parseArgs } from 'node:util'
-import { InputError } from '../../src/errors.ts'
+import { InputError } from '../../src/base/errors.ts'
 import { table } from '../../src/report/table.ts'
 import { type Prepared, prepareScenario, runSeed, type SeedResult, scenarios } from './campaign.ts'
 import { faultKinds, formatFaults, parseFaults } from './faults.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { FailedError } from '../../src/errors.ts'
+import { FailedError } from '../../src/base/errors.ts'
 import { prepare } from './base.ts'
 import { type Alter, play, unaltered } from './play.ts'
 

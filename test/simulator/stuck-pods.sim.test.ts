@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { KubeObject } from '../../src/kube/api.ts'
+import type { KubeObject } from '../../src/access/kube/api.ts'
 import { type Base, planNow } from './base.ts'
 import { prepareScenario, scenarios } from './campaign.ts'
 import { differences, endStateOf } from './end-state.ts'

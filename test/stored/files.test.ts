@@ -5,8 +5,8 @@ import { formats } from '../../src/engine/formats.ts'
 import { journalFile, readJournal } from '../../src/engine/journal.ts'
 import { sha256 } from '../../src/engine/json.ts'
 import { readPlanFile } from '../../src/engine/plan-file.ts'
+import { readBaseline } from '../../src/evidence/baseline/baselines.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
-import { readBaseline } from '../../src/probes/baselines.ts'
 import { releases, unpack } from './samples.ts'
 
 const json = (path: string) => JSON.parse(readFileSync(path, 'utf8'))

@@ -1,5 +1,5 @@
-import type { KindRef, KubeApi, KubeObject } from '../../src/kube/api.ts'
-import { suspendedAnnotation } from '../../src/kube/facts.ts'
+import type { KindRef, KubeApi, KubeObject } from '../../src/access/kube/api.ts'
+import { suspendedAnnotation } from '../../src/access/kube/facts.ts'
 
 interface CronJob {
   suspend: boolean

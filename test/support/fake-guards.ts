@@ -1,7 +1,7 @@
+import { CommandFailedError, UnreachableError } from '../../src/access/ssh/errors.ts'
+import { GuardFiredError } from '../../src/cluster/guard/network-guards.ts'
+import type { GuardState, NetworkGuards } from '../../src/cluster/steps/world.ts'
 import type { TaskContext } from '../../src/engine/model.ts'
-import { GuardFiredError } from '../../src/guard/network-guards.ts'
-import { CommandFailedError, UnreachableError } from '../../src/ssh/errors.ts'
-import type { GuardState, NetworkGuards } from '../../src/steps/world.ts'
 import { ToyClock } from '../engine/toy/clock.ts'
 
 const receipt = { whole: true, done: ['set eth0 up', "hold Cilium's agent down"], failed: [] }

@@ -1,6 +1,6 @@
-import type { Facts } from '../../src/facts/facts.ts'
-import type { KindRef, KubeApi } from '../../src/kube/api.ts'
-import type { World } from '../../src/steps/world.ts'
+import type { KindRef, KubeApi } from '../../src/access/kube/api.ts'
+import type { Facts } from '../../src/cluster/facts/facts.ts'
+import type { World } from '../../src/cluster/steps/world.ts'
 import { ToyClock } from '../engine/toy/clock.ts'
 import { someFacts, someInventory } from './some-facts.ts'
 

@@ -1,4 +1,4 @@
-import type { Facts, NodeFacts } from '../../src/facts/facts.ts'
+import type { Facts, NodeFacts } from '../../src/cluster/facts/facts.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 
 export const podCidr = '10.52.0.0/16'

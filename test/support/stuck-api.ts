@@ -1,5 +1,5 @@
-import type { DeleteOptions, KindRef, KubeApi, KubeObject } from '../../src/kube/api.ts'
-import { KubeError } from '../../src/kube/errors.ts'
+import type { DeleteOptions, KindRef, KubeApi, KubeObject } from '../../src/access/kube/api.ts'
+import { KubeError } from '../../src/access/kube/errors.ts'
 
 /** The kinds that this API serves. */
 const kinds: Readonly<Record<string, { apiVersion: string; plural: string; namespaced: boolean }>> = {

@@ -5,10 +5,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { openForProbing, systemClock } from '../../../src/cli/session.ts'
 import { terminalOf } from '../../../src/cli/terminal.ts'
-import type { Facts } from '../../../src/facts/facts.ts'
+import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import { outageProbe } from '../../../src/evidence/outages/outage-probe.ts'
+import { podName } from '../../../src/evidence/probes/pairs.ts'
 import { loadInventory } from '../../../src/inventory/load.ts'
-import { outageProbe } from '../../../src/probes/outage-probe.ts'
-import { podName } from '../../../src/probes/pairs.ts'
 
 const [inventoryFile = '', folder = ''] = process.argv.slice(2)
 const run = 'by-hand'

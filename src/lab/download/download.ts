@@ -1,4 +1,4 @@
-import { InputError } from '../../errors.ts'
+import { InputError } from '../../base/errors.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { RealK3s } from '../real-k3s.ts'
 import { downloadChart, readChart } from './chart.ts'

@@ -13,7 +13,7 @@ import {
 import { dirname } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { FailedError, messageOf } from '../../errors.ts'
+import { FailedError, messageOf } from '../../base/errors.ts'
 import { type Get, piecesOf, TransientError, type Web } from './web.ts'
 
 export interface Progress {

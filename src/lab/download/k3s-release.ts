@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { FailedError, InputError } from '../../errors.ts'
+import { FailedError, InputError } from '../../base/errors.ts'
 import { type Downloads, downloadFile } from './file.ts'
 import { contentOf, type Get, type Web } from './web.ts'
 

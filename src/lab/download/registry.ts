@@ -1,6 +1,6 @@
 import { z } from 'zod'
-import { FailedError } from '../../errors.ts'
-import { parseJson } from '../../nesting.ts'
+import { FailedError } from '../../base/errors.ts'
+import { parseJson } from '../../base/nesting.ts'
 import { type Answer, contentOf, type Get, parseAnswer, type Web } from './web.ts'
 
 /** Asks for `manifests/REFERENCE` or `blobs/DIGEST` of one repository. */

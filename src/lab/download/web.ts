@@ -1,6 +1,6 @@
 import { type Dispatcher, EnvHttpProxyAgent, interceptors, request } from 'undici'
 import type { z } from 'zod'
-import { FailedError, messageOf } from '../../errors.ts'
+import { FailedError, messageOf } from '../../base/errors.ts'
 
 /** Addresses that are used in place of `https://HOST`, by host. */
 export type Mirrors = ReadonlyMap<string, URL>

@@ -1,4 +1,4 @@
-import { yamlText } from '../../yaml-text.ts'
+import { yamlText } from '../../base/yaml-text.ts'
 import type { Program } from '../images.ts'
 
 export interface Manifest {

@@ -1,4 +1,4 @@
-import { shellFile } from '../../shell-file.ts'
+import { shellFile } from '../../base/shell-file.ts'
 import { clusterDns, cronJob, daemonSet, deployment, namespace, server, service } from './manifests.ts'
 import type { Scenario } from './scenario.ts'
 

@@ -1,6 +1,6 @@
 import * as Plot from '@observablehq/plot'
 import { parseHTML } from 'linkedom'
-import { visible } from '../../visible.ts'
+import { visible } from '../../base/visible.ts'
 import { html, Markup } from './html.ts'
 
 /** Marks, scales and sizes of one picture. Its colours are variables in style.ts. */

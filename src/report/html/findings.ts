@@ -1,6 +1,6 @@
-import type { Advice, Diagnosis, Figure, Point } from '../../diagnosis/diagnosis.ts'
-import { duration } from '../../duration.ts'
+import { duration } from '../../base/duration.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
+import type { Advice, Diagnosis, Figure, Point } from '../../evidence/diagnosis/diagnosis.ts'
 import { countFindings, sortFindings } from '../plan-summary.ts'
 import { html, htmlTable, type Markup, notMeasured } from './html.ts'
 import type { Measured, ReportData } from './report-data.ts'

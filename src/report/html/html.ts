@@ -1,4 +1,4 @@
-import { visibleLines } from '../../visible.ts'
+import { visibleLines } from '../../base/visible.ts'
 
 /** Markup that is safe in a page. Made by `html`, which escapes everything else. */
 export class Markup {

@@ -1,4 +1,4 @@
-import { duration } from '../../duration.ts'
+import { duration } from '../../base/duration.ts'
 import { foldState, type RunState } from '../../engine/state.ts'
 import { waysOnText } from '../../engine/ways-on.ts'
 import { journalLine } from '../journal-text.ts'

@@ -1,5 +1,5 @@
 import * as Plot from '@observablehq/plot'
-import { duration } from '../../duration.ts'
+import { duration } from '../../base/duration.ts'
 import { figure, isNarrow, shortened, shownText } from './figure.ts'
 import { html, htmlTable, type Markup, notMeasured } from './html.ts'
 import { type Cell, cellsOf, fromRecord, fromSeries, judgedCells, type Look, type Seen } from './matrix-cells.ts'

@@ -1,6 +1,6 @@
 import * as Plot from '@observablehq/plot'
-import { duration } from '../../duration.ts'
-import { type Outage, type PairOutages, podOutages, summarize } from '../../probes/outages.ts'
+import { duration } from '../../base/duration.ts'
+import { type Outage, type PairOutages, podOutages, summarize } from '../../evidence/outages/outages.ts'
 import { expectedOf, remarksOn } from '../outage-table.ts'
 import type { StepOutage } from '../outages.ts'
 import { stepOutages } from '../outages.ts'

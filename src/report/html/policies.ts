@@ -1,5 +1,5 @@
-import { whyDifferent } from '../../policies/checks.ts'
-import type { PolicyDifference } from '../../policies/compare.ts'
+import { whyDifferent } from '../../cluster/policies/checks.ts'
+import type { PolicyDifference } from '../../cluster/policies/compare.ts'
 import { html, htmlTable, type Markup } from './html.ts'
 import type { ReportData } from './report-data.ts'
 

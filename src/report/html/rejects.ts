@@ -1,6 +1,6 @@
 import * as Plot from '@observablehq/plot'
-import type { Evidence } from '../../probes/evidence.ts'
-import { type Rate, rateOfParts } from '../../probes/statistics/intervals.ts'
+import type { Evidence } from '../../evidence/baseline/evidence.ts'
+import { type Rate, rateOfParts } from '../../evidence/statistics/intervals.ts'
 import { compareEvidence } from '../evidence-counts.ts'
 import { figure, isNarrow, type Picture } from './figure.ts'
 import { html, htmlTable, type Markup, notMeasured } from './html.ts'

@@ -1,11 +1,11 @@
-import type { Diagnoses } from '../../diagnosis/diagnose.ts'
+import type { Facts } from '../../cluster/facts/facts.ts'
+import type { PolicyComparison } from '../../cluster/policies/compare.ts'
 import type { Plan } from '../../engine/model.ts'
 import type { JournalEntry } from '../../engine/records.ts'
-import type { Facts } from '../../facts/facts.ts'
-import type { PolicyComparison } from '../../policies/compare.ts'
-import type { PeriodsCompared } from '../../probes/compare-periods.ts'
-import type { Evidence } from '../../probes/evidence.ts'
-import type { PairOutages } from '../../probes/outages.ts'
+import type { PeriodsCompared } from '../../evidence/baseline/compare-periods.ts'
+import type { Evidence } from '../../evidence/baseline/evidence.ts'
+import type { Diagnoses } from '../../evidence/diagnosis/diagnose.ts'
+import type { PairOutages } from '../../evidence/outages/outages.ts'
 
 /** The run itself. */
 export interface RunData {

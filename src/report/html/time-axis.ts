@@ -1,5 +1,5 @@
 import * as Plot from '@observablehq/plot'
-import { duration } from '../../duration.ts'
+import { duration } from '../../base/duration.ts'
 import type { Pause, RunStory } from '../run-story.ts'
 import { isNarrow, shownText } from './figure.ts'
 

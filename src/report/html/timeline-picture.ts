@@ -1,5 +1,5 @@
 import * as Plot from '@observablehq/plot'
-import { duration } from '../../duration.ts'
+import { duration } from '../../base/duration.ts'
 import type { Plan } from '../../engine/model.ts'
 import type { Interruption } from '../outages.ts'
 import type { RunStory, TaskEnd } from '../run-story.ts'

@@ -1,4 +1,4 @@
-import { duration } from '../../duration.ts'
+import { duration } from '../../base/duration.ts'
 import { CLUSTER, type Plan } from '../../engine/model.ts'
 import type { JournalEntry } from '../../engine/records.ts'
 import { stepOutages } from '../outages.ts'

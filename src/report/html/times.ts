@@ -1,4 +1,4 @@
-import { duration } from '../../duration.ts'
+import { duration } from '../../base/duration.ts'
 
 /** `2026-11-21 12:59:06` (UTC, because a report is also read in other time zones). */
 export function dateAndTime(ms: number): string {

@@ -1,8 +1,8 @@
+import { InputError } from '../../../src/base/errors.ts'
 import type { JournalStore } from '../../../src/engine/journal.ts'
 import { sha256 } from '../../../src/engine/json.ts'
 import type { JournalEntry } from '../../../src/engine/records.ts'
 import type { RecordFiles } from '../../../src/engine/session.ts'
-import { InputError } from '../../../src/errors.ts'
 
 /** A journal in memory. `bytes` is what a disk would hold after a power cut. */
 export class MemoryJournal implements JournalStore {

@@ -1,6 +1,6 @@
 import { expect } from 'vitest'
+import { InputError, MigrateError } from '../../../src/base/errors.ts'
 import { failureJson, failureOf, failureText } from '../../../src/cli/failure.ts'
-import { InputError, MigrateError } from '../../../src/errors.ts'
 
 /** Controls but line breaks, and what turns or hides text: none of it may reach a terminal. */
 const unprintable = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u

@@ -3,7 +3,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { FailedError, InputError } from '../../../src/errors.ts'
+import { FailedError, InputError } from '../../../src/base/errors.ts'
 import { downloadK3s } from '../../../src/lab/download/download.ts'
 import { agent, anInternet, type Internet, images, imagesName, program, programName, version } from './internet.ts'
 

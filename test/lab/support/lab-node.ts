@@ -1,5 +1,5 @@
+import type { Node } from '../../../src/access/ssh/node.ts'
 import type { Lab } from '../../../src/lab/lab.ts'
-import type { Node } from '../../../src/ssh/node.ts'
 
 /** A node of a lab past sshd: also one that the operator's side can no longer reach. */
 export function labNode(lab: Lab, name: string): Node {

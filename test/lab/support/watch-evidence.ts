@@ -3,17 +3,17 @@
  * seen by now stands in the file of the last argument, a line each: `reconciles COUNT`, `VERB KIND NAME`.
  */
 import { appendFileSync } from 'node:fs'
+import { openKube } from '../../../src/access/kube/client.ts'
+import { readKube } from '../../../src/access/kube/read.ts'
+import { openNodes } from '../../../src/access/ssh/nodes.ts'
+import { createRedactor } from '../../../src/access/ssh/secrets.ts'
 import { systemClock } from '../../../src/cli/session.ts'
-import { collect } from '../../../src/collect/collect.ts'
+import { collect } from '../../../src/cluster/collect/collect.ts'
+import { watchChurn } from '../../../src/evidence/baseline/churn.ts'
+import { watchSignals } from '../../../src/evidence/baseline/node-signals.ts'
+import { watchPodNetworks } from '../../../src/evidence/baseline/pod-networks.ts'
+import { sampleRejects } from '../../../src/evidence/baseline/reject-sampler.ts'
 import { loadInventory } from '../../../src/inventory/load.ts'
-import { openKube } from '../../../src/kube/client.ts'
-import { readKube } from '../../../src/kube/read.ts'
-import { watchChurn } from '../../../src/probes/watch/churn.ts'
-import { watchSignals } from '../../../src/probes/watch/node-signals.ts'
-import { watchPodNetworks } from '../../../src/probes/watch/pod-networks.ts'
-import { sampleRejects } from '../../../src/probes/watch/reject-sampler.ts'
-import { openNodes } from '../../../src/ssh/nodes.ts'
-import { createRedactor } from '../../../src/ssh/secrets.ts'
 
 const [inventoryFile = '', seconds = '', nodeName = '', namespace = '', app = '', seenFile = ''] = process.argv.slice(2)
 const tell = (line: string) => appendFileSync(seenFile, `${line}\n`)

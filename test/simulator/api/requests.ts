@@ -1,4 +1,4 @@
-import type { KubeObject } from '../../../src/kube/api.ts'
+import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { ciliumKinds } from '../cluster/cilium.ts'
 import { due } from '../cluster/evolve.ts'
 import type { Answer, ApiRequest, ClusterState } from '../cluster/state.ts'

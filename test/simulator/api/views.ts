@@ -1,4 +1,4 @@
-import type { KubeObject } from '../../../src/kube/api.ts'
+import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { ciliumKinds, hasAgent } from '../cluster/cilium.ts'
 import { type ClusterState, hexId, type NodeState, type PodState, podKey } from '../cluster/state.ts'
 

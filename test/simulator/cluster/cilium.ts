@@ -1,6 +1,6 @@
 import { gzipSync } from 'node:zlib'
-import type { KubeObject } from '../../../src/kube/api.ts'
-import { parseYaml } from '../../../src/yaml-text.ts'
+import type { KubeObject } from '../../../src/access/kube/api.ts'
+import { parseYaml } from '../../../src/base/yaml-text.ts'
 import { addRoute, defaultConfDir, putFile, putLink, removeLink } from './k3s.ts'
 import { ensureRule, freshChain, tableOf } from './netfilter.ts'
 import type { AgentSettings, ClusterState, NodeState } from './state.ts'

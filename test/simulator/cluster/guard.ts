@@ -29,7 +29,7 @@ export function rebootGuard(node: NodeState, atMs: number): void {
   if (node.agentHeld) guard.did.push("hold Cilium's agent down")
 }
 
-/** The timer of a guard that nobody has renewed: the node's network as it was saved (src/guard/restore.sh). */
+/** The timer of a guard that nobody has renewed: the node's network as it was saved (src/cluster/guard/restore.sh). */
 export function fireGuard(state: ClusterState, node: NodeState): void {
   const { guard } = node
   if (guard?.state !== 'armed' || state.nowMs < guard.firesAtMs) return

@@ -1,4 +1,4 @@
-import { parseYaml } from '../../../src/yaml-text.ts'
+import { parseYaml } from '../../../src/base/yaml-text.ts'
 import { chainOf, ensureRule, freshChain, tableOf } from './netfilter.ts'
 import type { ClusterState, FileState, Link, NodeState, Runs } from './state.ts'
 

@@ -1,5 +1,5 @@
-import type { KubeObject } from '../../../src/kube/api.ts'
-import type { PolicySpec } from '../../../src/kube/policy-spec.ts'
+import type { KubeObject } from '../../../src/access/kube/api.ts'
+import type { PolicySpec } from '../../../src/access/kube/policy-spec.ts'
 import { chainOf, ensureRule, freshChain, tableOf } from './netfilter.ts'
 import { type ClusterState, kubeletLives, type NodeState, podKey } from './state.ts'
 

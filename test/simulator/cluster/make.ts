@@ -1,4 +1,4 @@
-import type { KubeObject } from '../../../src/kube/api.ts'
+import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { advanceTo, happen, reconcile, start } from './evolve.ts'
 import { bundledBinDir, configFile, execWords, putFile } from './k3s.ts'
 import { type ClusterState, kubeletLives, type NodeState, type PodState, type Table } from './state.ts'

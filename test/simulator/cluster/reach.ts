@@ -1,4 +1,4 @@
-import type { PolicySpec } from '../../../src/kube/policy-spec.ts'
+import type { PolicySpec } from '../../../src/access/kube/policy-spec.ts'
 import { wayTo } from './cilium.ts'
 import { enforcesFor, policiesOf, selects } from './kube-router.ts'
 import { chainOf, tableOf } from './netfilter.ts'

@@ -1,5 +1,5 @@
-import type { DeleteOptions, KubeObject } from '../../../src/kube/api.ts'
-import type { Command, Outcome } from '../../../src/ssh/node.ts'
+import type { DeleteOptions, KubeObject } from '../../../src/access/kube/api.ts'
+import type { Command, Outcome } from '../../../src/access/ssh/node.ts'
 import type { RandomState } from '../random.ts'
 
 /**
@@ -142,7 +142,7 @@ export interface Sandbox {
   tornDown: boolean
 }
 
-/** A guard of a run on its node (src/guard/units.ts). `gone`: its timer is no more, as after a reboot. */
+/** A guard of a run on its node (src/cluster/guard/units.ts). `gone`: its timer is no more, as after a reboot. */
 export interface GuardOfNode {
   state: 'armed' | 'gone' | 'fired'
   firesAtMs: number

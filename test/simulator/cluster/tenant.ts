@@ -1,4 +1,4 @@
-import type { KubeObject } from '../../../src/kube/api.ts'
+import type { KubeObject } from '../../../src/access/kube/api.ts'
 
 /**
  * A hostile tenant, who may create anything in one namespace: pods that never start, and claim to be what a run waits

@@ -1,4 +1,4 @@
-import type { NodeFamily } from '../../../src/facts/facts.ts'
+import type { NodeFamily } from '../../../src/cluster/facts/facts.ts'
 import type { ClusterState, NodeState } from '../cluster/state.ts'
 import { type Handler, said } from './answer.ts'
 import { guardSections, hostSections, kernelSections, upkeepSections } from './facts-of-host.ts'

@@ -38,7 +38,7 @@ const renewGuard: Handler = (state, node, _call) => {
   return said('')
 }
 
-/** How long an operation arms a guard for (src/guard/under-guard.ts). A renewal does not repeat it. */
+/** How long an operation arms a guard for (src/cluster/guard/under-guard.ts). A renewal does not repeat it. */
 const guardMs = 120_000
 
 const disarmGuard: Handler = (_state, node, { args: [folder = ''] }) => {

@@ -4,10 +4,10 @@ import type { SentCommand } from '../cluster/state.ts'
 export type Recognised =
   | { kind: 'program'; argv: readonly string[]; input: string }
   | { kind: 'script'; name: string; text: string; args: readonly string[]; input: string }
-  /** Its text did not arrive whole: the shell reads all of it before it runs any of it (src/ssh/run.ts). */
+  /** Its text did not arrive whole: the shell reads all of it before it runs any of it (src/access/ssh/run.ts). */
   | { kind: 'torn' }
 
-/** Tells a command by how src/ssh/run.ts makes it. */
+/** Tells a command by how src/access/ssh/run.ts makes it. */
 export function recognise({ argv, stdin }: SentCommand): Recognised {
   const [shell = '', option, text = '', name = '', ...rest] = argv
   if (shell === 'sh' || shell === 'bash') {

@@ -1,8 +1,8 @@
-import { forgetProbe, stopProbe } from '../../../src/probes/continuous.ts'
-import { pairsToFollow, targetSender } from '../../../src/probes/outage-probe.ts'
-import { type Pair, pair } from '../../../src/probes/pairs.ts'
-import { measure } from '../../../src/probes/reachability.ts'
-import type { OutageProbe } from '../../../src/steps/world.ts'
+import type { OutageProbe } from '../../../src/cluster/steps/world.ts'
+import { forgetProbe, stopProbe } from '../../../src/evidence/outages/continuous.ts'
+import { pairsToFollow, targetSender } from '../../../src/evidence/outages/outage-probe.ts'
+import { type Pair, pair } from '../../../src/evidence/probes/pairs.ts'
+import { measure } from '../../../src/evidence/probes/reachability.ts'
 import type { Disk } from './disk.ts'
 import type { OperatorProcess } from './process.ts'
 

@@ -1,6 +1,7 @@
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { mustRun } from '../../../../src/base/program.ts'
 import {
   app,
   type Container,
@@ -15,7 +16,6 @@ import {
   tcpPort,
 } from '../../../../src/lab/scenarios/manifests.ts'
 import type { Scenario } from '../../../../src/lab/scenarios/scenario.ts'
-import { mustRun } from '../../../../src/program.ts'
 
 export const ports = { ingress: 80, loadBalancer: 8081, host: 9100 }
 export const apiGroup = 'practice.example.org'

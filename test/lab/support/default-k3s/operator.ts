@@ -1,10 +1,10 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parse, parseDocument } from 'yaml'
+import { type Ended, mustRun } from '../../../../src/base/program.ts'
+import { commandLine } from '../../../../src/base/quote.ts'
 import { application } from '../../../../src/lab/application.ts'
 import type { Lab } from '../../../../src/lab/lab.ts'
-import { type Ended, mustRun } from '../../../../src/program.ts'
-import { commandLine } from '../../../../src/quote.ts'
 
 /** A person with a folder for the cluster, whose `ssh` reaches the nodes. The lab's inventory is not theirs. */
 export async function operatorOf(lab: Lab) {

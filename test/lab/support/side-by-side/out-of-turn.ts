@@ -1,16 +1,16 @@
+import { CommandFailedError } from '../../../../src/access/ssh/errors.ts'
+import { readFile, removeFile, sha256, writeFileAtomic } from '../../../../src/access/ssh/files.ts'
+import type { Command } from '../../../../src/access/ssh/node.ts'
+import { nodeLock } from '../../../../src/access/ssh/node-lock.ts'
+import { scriptWithInput } from '../../../../src/access/ssh/run.ts'
+import { MigrateError } from '../../../../src/base/errors.ts'
+import { shellFile } from '../../../../src/base/shell-file.ts'
+import type { NodeFacts } from '../../../../src/cluster/facts/facts.ts'
+import { isKubeRouterSet, parseIpsets } from '../../../../src/cluster/netfilter/ipset.ts'
+import type { World } from '../../../../src/cluster/steps/world.ts'
 import type { LockOwner } from '../../../../src/engine/lock.ts'
-import { MigrateError } from '../../../../src/errors.ts'
-import type { NodeFacts } from '../../../../src/facts/facts.ts'
-import { isKubeRouterSet, parseIpsets } from '../../../../src/netfilter/ipset.ts'
-import { shellFile } from '../../../../src/shell-file.ts'
-import { CommandFailedError } from '../../../../src/ssh/errors.ts'
-import { readFile, removeFile, sha256, writeFileAtomic } from '../../../../src/ssh/files.ts'
-import type { Command } from '../../../../src/ssh/node.ts'
-import { nodeLock } from '../../../../src/ssh/node-lock.ts'
-import { scriptWithInput } from '../../../../src/ssh/run.ts'
-import type { World } from '../../../../src/steps/world.ts'
 
-const restoreScript = shellFile(import.meta.url, '../../../../src/netfilter/restore-rules.sh')
+const restoreScript = shellFile(import.meta.url, '../../../../src/cluster/netfilter/restore-rules.sh')
 
 /** Things done in an order in which no run does them, and what each came to. */
 export interface Turn {

@@ -1,5 +1,5 @@
-import type { Nodes, Outcome } from '../../../../src/ssh/node.ts'
-import { describeCommand } from '../../../../src/ssh/run.ts'
+import type { Nodes, Outcome } from '../../../../src/access/ssh/node.ts'
+import { describeCommand } from '../../../../src/access/ssh/run.ts'
 
 /** By node, in their order. */
 export type Commands = Record<string, string[]>

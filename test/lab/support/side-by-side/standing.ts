@@ -1,7 +1,7 @@
-import type { Facts, NodeFacts } from '../../../../src/facts/facts.ts'
-import { suspendedByTest } from '../../../../src/kube/facts.ts'
-import { goneHostPorts, owners } from '../../../../src/netfilter/owners.ts'
-import { ownedBy } from '../../../../src/netfilter/purge.ts'
+import { suspendedByTest } from '../../../../src/access/kube/facts.ts'
+import type { Facts, NodeFacts } from '../../../../src/cluster/facts/facts.ts'
+import { goneHostPorts, owners } from '../../../../src/cluster/netfilter/owners.ts'
+import { ownedBy } from '../../../../src/cluster/netfilter/purge.ts'
 
 /** What two clusters of other names, addresses and pods have in common at the same step: sorted lines by section. */
 export type Standing = Record<string, string[]>

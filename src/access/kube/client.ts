@@ -1,0 +1,317 @@
+import { createInterface } from 'node:readline'
+import type { Readable } from 'node:stream'
+import type { KubernetesObjectApi } from '@kubernetes/client-node'
+import { type Dispatcher, errors, request } from 'undici'
+import { FailedError } from '../../base/errors.ts'
+import type { Node } from '../ssh/node.ts'
+import { type KindRef, type KubeApi, type KubeObject, objectPath } from './api.ts'
+import { ConnectionLostError, KubeError, KubeUnreachableError, LargeAnswerError } from './errors.ts'
+import { tunnel } from './tunnel.ts'
+
+const origin = 'https://127.0.0.1'
+/** For a whole answer: one that arrives byte by byte never idles. Watches have no end. */
+const inTime = () => AbortSignal.timeout(60_000)
+/** Objects in one answer: a large cluster's lists come in several. */
+const pageSize = 500
+/** For large objects, which the owner of any namespace can create. So many fit into an answer, whatever their size. */
+const smallPageSize = 10
+const mostObjects = 50_000
+const unknownKind = /Unrecognized API version and kind/
+
+/** Turns the client's dates back into strings, as the API sent them. */
+const plain = <T>(value: unknown): T => JSON.parse(JSON.stringify(value)) as T
+
+interface Page {
+  items?: KubeObject[]
+  metadata?: { continue?: string; _continue?: string }
+}
+
+/** The API's answer. */
+const answered = (value: unknown): KubeObject => fromModel(plain<KubeObject>(value))
+
+/** Finds the API's own message in the error of a failed call. */
+export function asKubeError(error: unknown, what: string): Error {
+  if (error instanceof KubeError || error instanceof KubeUnreachableError) return error
+  const code = (error as { code?: unknown }).code
+  if (typeof code === 'number') {
+    const body = (error as { body?: unknown }).body
+    return new KubeError(code, `${what}: ${messageOf(code, body)}`)
+  }
+  if (error instanceof Error && unknownKind.test(error.message)) return new KubeError(404, `${what}: ${error.message}`)
+  const cause = (error as { cause?: unknown }).cause
+  if (cause instanceof KubeUnreachableError) return cause
+  const isLost = [error, cause].some((one) => one instanceof errors.SocketError)
+  return new (isLost ? ConnectionLostError : KubeUnreachableError)(
+    `${what}: ${cause instanceof Error ? cause.message : error instanceof Error ? error.message : String(error)}`,
+  )
+}
+
+/** The message of a Status object. */
+function messageOf(code: number, body: unknown): string {
+  const parsed = typeof body === 'string' ? safeJson(body) : body
+  const message = (parsed as { message?: unknown } | undefined)?.message
+  return typeof message === 'string' ? message : `HTTP ${code}`
+}
+
+function safeJson(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
+  }
+}
+
+/** The library takes half a second and 60 MB to load. Loaded with the first call, it does so while the nodes are read. */
+async function objectApi(dispatcher: Dispatcher): Promise<KubernetesObjectApi> {
+  const { createConfiguration, KubernetesObjectApi, ServerConfiguration } = await import('@kubernetes/client-node')
+  return new KubernetesObjectApi(
+    createConfiguration({
+      baseServer: new ServerConfiguration(origin, {}),
+      authMethods: {
+        default: {
+          getName: () => 'client certificate over SSH',
+          applySecurityAuthentication: (context) => {
+            context.setDispatcher(dispatcher)
+            context.setSignal(inTime())
+          },
+        },
+      },
+    }),
+  )
+}
+
+/** The API of a cluster, through SSH to its servers. Connects with the first call. */
+export function openKube(servers: readonly Node[]): KubeApi {
+  const { dispatcher, rotate } = tunnel(servers)
+  let loading: Promise<KubernetesObjectApi> | undefined
+  const objects = () => {
+    loading ??= objectApi(dispatcher)
+    return loading
+  }
+
+  const call = async <T>(what: string, run: () => Promise<T>): Promise<T> => {
+    try {
+      return await run()
+    } catch (error) {
+      const known = asKubeError(error, what)
+      // The next call goes to another server: this one may accept connections and have no leader.
+      if (known instanceof KubeUnreachableError || (known instanceof KubeError && known.status >= 500)) rotate()
+      throw known
+    }
+  }
+  /** For requests that may be carried out twice: the next server is asked when the connection to one is lost. */
+  const repeatable = async <T>(what: string, run: () => Promise<T>): Promise<T> => {
+    for (const _server of servers) {
+      try {
+        return await call(what, run)
+      } catch (error) {
+        if (!(error instanceof ConnectionLostError)) throw error
+      }
+    }
+    return await call(what, run)
+  }
+  const orNull = async <T>(run: () => Promise<T>): Promise<T | null> => {
+    try {
+      return await run()
+    } catch (error) {
+      if (error instanceof KubeError && error.status === 404) return null
+      throw error
+    }
+  }
+  /** For subresources, which the client does not know. */
+  const send = (what: string, method: 'PUT' | 'PATCH', path: string, content: object, type = 'application/json') =>
+    call(what, async () => {
+      const headers = { 'content-type': type }
+      const sending = { dispatcher, method, headers, body: JSON.stringify(content), signal: inTime() }
+      const { statusCode, body } = await request(origin + path, sending)
+      const text = await body.text()
+      if (statusCode !== 200) throw new KubeError(statusCode, `${what}: ${messageOf(statusCode, text)}`)
+    })
+  const header = (kind: KindRef, name: string, namespace?: string) => ({
+    ...kind,
+    metadata: { name, ...(namespace === undefined ? {} : { namespace }) },
+  })
+
+  return {
+    async list(kind, options = {}) {
+      const what = `list ${kind.kind}`
+      const { namespace, labelSelector, most = Number.POSITIVE_INFINITY } = options
+      const found: KubeObject[] = []
+      let next: string | undefined
+      let size = pageSize
+      for (let asked = 0; asked < mostObjects; asked += size) {
+        const page = [undefined, undefined, undefined, undefined, labelSelector, size, next] as const
+        const result = await orNull(() =>
+          repeatable(what, async () => (await objects()).list(kind.apiVersion, kind.kind, namespace, ...page)),
+        ).catch((error: unknown) => {
+          if (error instanceof LargeAnswerError && size > smallPageSize) return 'too large' as const
+          throw error
+        })
+        if (result === null) return []
+        if (result === 'too large') {
+          size = smallPageSize
+          continue
+        }
+        const { items = [], metadata } = plain<Page>(result)
+        for (const item of items) found.push(fromModel({ ...item, ...kind }))
+        if (found.length >= most) return found
+        // The client's models rename the field.
+        next = metadata?._continue || metadata?.continue
+        if (!next) return found
+      }
+      throw new FailedError(`${what}: the Kubernetes API sent ${found.length} objects, and more would follow`)
+    },
+    async get(kind, name, namespace) {
+      const result = await orNull(() =>
+        repeatable(`get ${kind.kind} ${name}`, async () => (await objects()).read(header(kind, name, namespace))),
+      )
+      return result ? fromModel(plain<KubeObject>(result)) : null
+    },
+    async create(object) {
+      return answered(
+        await call(`create ${object.kind} ${object.metadata.name}`, async () =>
+          (await objects()).create(toModel(plain<KubeObject>(object)) as never),
+        ),
+      )
+    },
+    async patch(kind, name, namespace, patch) {
+      const body = { ...patch, ...header(kind, name, namespace) } as KubeObject
+      const metadata = { ...(patch as { metadata?: object }).metadata, ...body.metadata }
+      return answered(
+        await repeatable(`patch ${kind.kind} ${name}`, async () =>
+          (await objects()).patch(
+            toModel({ ...body, metadata }) as never,
+            undefined,
+            undefined,
+            undefined,
+            undefined,
+            'application/merge-patch+json',
+          ),
+        ),
+      )
+    },
+    async replace(object) {
+      return answered(
+        await call(`replace ${object.kind} ${object.metadata.name}`, async () =>
+          (await objects()).replace(toModel(plain<KubeObject>(object)) as never),
+        ),
+      )
+    },
+    async delete(kind, name, namespace, options) {
+      // With a body, the API ignores the query.
+      const propagationPolicy = 'Background'
+      const body = options && {
+        propagationPolicy,
+        gracePeriodSeconds: options.graceSeconds,
+        preconditions: { uid: options.uid },
+      }
+      await orNull(() =>
+        repeatable(`delete ${kind.kind} ${name}`, async () =>
+          (await objects()).delete(
+            header(kind, name, namespace),
+            undefined,
+            undefined,
+            undefined,
+            undefined,
+            propagationPolicy,
+            body,
+          ),
+        ),
+      )
+    },
+    async finalize(namespace) {
+      const place = { apiVersion: 'v1', plural: 'namespaces', namespace: null, name: namespace.metadata.name }
+      await send(`finalize Namespace ${place.name}`, 'PUT', `${objectPath(place)}/finalize`, namespace)
+    },
+    async deleteNodeCondition(name, type) {
+      const path = `${objectPath({ apiVersion: 'v1', plural: 'nodes', namespace: null, name })}/status`
+      const patch = { status: { conditions: [{ type, $patch: 'delete' }] } }
+      await send(
+        `delete condition ${type} of Node ${name}`,
+        'PATCH',
+        path,
+        patch,
+        'application/strategic-merge-patch+json',
+      )
+    },
+    async raw(path) {
+      return await call(`GET ${path}`, async () => {
+        const response = await request(origin + path, { dispatcher, signal: inTime() })
+        return { status: response.statusCode, body: await response.body.text() }
+      })
+    },
+    async *follow(path, { idleMs, signal }) {
+      const what = `GET ${path}`
+      const { statusCode, body } = await call(what, () =>
+        request(origin + path, { dispatcher, bodyTimeout: idleMs, ...(signal ? { signal } : {}) }),
+      )
+      if (statusCode !== 200) throw new KubeError(statusCode, `${what}: ${messageOf(statusCode, await body.text())}`)
+      try {
+        for await (const line of lines(body)) yield safeJson(line)
+      } catch (error) {
+        throw asKubeError(error, what)
+      }
+    },
+    async close() {
+      await dispatcher.destroy()
+    },
+  }
+}
+
+/** The same API, but calls that change the cluster are refused. Planning uses only this. */
+export function readOnlyKube(api: KubeApi): KubeApi {
+  const refuse = (what: string) => () =>
+    Promise.reject(
+      new FailedError(`refused while only reading: ${what} would change the cluster`, {
+        next: 'this is a bug in migrate: please report it',
+      }),
+    )
+  return {
+    ...api,
+    create: refuse('create'),
+    patch: refuse('patch'),
+    replace: refuse('replace'),
+    delete: refuse('delete'),
+    finalize: refuse('finalize'),
+    deleteNodeCondition: refuse('deleting a condition'),
+  }
+}
+
+/**
+ * The lines of an answer, until it ends. A lost connection ends it too, because K3s ends its watches that way when it restarts.
+ * @throws undici's error when no line came for too long, or when the signal was aborted
+ */
+export async function* lines(body: Readable): AsyncGenerator<string> {
+  try {
+    for await (const line of createInterface({ input: body })) if (line !== '') yield line
+  } catch (error) {
+    if (!(error instanceof errors.SocketError)) throw error
+  }
+}
+
+interface Rule {
+  from?: unknown
+  _from?: unknown
+}
+interface MayBePolicy {
+  kind?: string
+  spec?: { ingress?: readonly Rule[] | null } | null
+}
+
+/**
+ * The client renames one field of the kinds used here: `from` in the ingress rules of a NetworkPolicy becomes `_from`. A policy
+ * that lost this field would allow all traffic.
+ */
+function renamed<T>(object: T, rename: (rule: Rule) => Rule): T {
+  const { kind, spec } = object as MayBePolicy
+  if (kind !== 'NetworkPolicy' || !Array.isArray(spec?.ingress)) return object
+  return { ...object, spec: { ...spec, ingress: spec.ingress.map(rename) } }
+}
+
+/** An object from the client's models, as the API has it. */
+export const fromModel = <T>(object: T): T =>
+  renamed(object, ({ _from, ...rule }) => (_from === undefined ? rule : { ...rule, from: _from }))
+
+/** An object from the API, as the client's models have it. */
+export const toModel = <T>(object: T): T =>
+  renamed(object, ({ from, ...rule }) => (from === undefined ? rule : { ...rule, _from: from }))

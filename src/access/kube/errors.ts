@@ -1,0 +1,19 @@
+import { type ErrorContext, FailedError } from '../../base/errors.ts'
+
+/** The API answered with an error. */
+export class KubeError extends FailedError {
+  readonly status: number
+  constructor(status: number, message: string, context: ErrorContext = {}) {
+    super(message, context)
+    this.status = status
+  }
+}
+
+/** No server's API answered. A request that changes something may have been carried out. */
+export class KubeUnreachableError extends FailedError {}
+
+/** The connection was lost before the answer came, such as when the server's K3s restarts. */
+export class ConnectionLostError extends KubeUnreachableError {}
+
+/** An answer was given up because it was too large. */
+export class LargeAnswerError extends KubeUnreachableError {}

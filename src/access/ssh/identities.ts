@@ -1,0 +1,165 @@
+import { readFile } from 'node:fs/promises'
+import ssh2, {
+  type AnyAuthMethod,
+  type BaseAgent,
+  type IdentityCallback,
+  type ParsedKey,
+  type PublicKeyEntry,
+  type SignCallback,
+  type SigningRequestOptions,
+} from 'ssh2'
+import { FailedError, InputError } from '../../base/errors.ts'
+import type { Redactor, Secrets } from './secrets.ts'
+import type { Endpoint } from './ssh-config.ts'
+
+const { utils } = ssh2
+/** A key file that cannot be used. Others can still be tried. */
+export class UnusableKeyError extends InputError {}
+
+type AgentKey = string | Buffer | ParsedKey
+
+/** The private keys of this run. Each passphrase is asked for once, when it is needed, and kept in memory. */
+export class KeyRing {
+  private readonly secrets: Secrets
+  private readonly redactor: Redactor
+  private readonly opened = new Map<string, Promise<ParsedKey | null>>()
+
+  constructor(secrets: Secrets, redactor: Redactor) {
+    this.secrets = secrets
+    this.redactor = redactor
+  }
+
+  /** Reads a private key; null when there is no such file. */
+  open(path: string): Promise<ParsedKey | null> {
+    const known = this.opened.get(path)
+    if (known) return known
+    const opening = this.load(path)
+    this.opened.set(path, opening)
+    // After three wrong passphrases, the next attempt asks again.
+    opening.catch(() => this.opened.delete(path))
+    return opening
+  }
+
+  private async load(path: string): Promise<ParsedKey | null> {
+    const bytes = await readKeyFile(path)
+    if (!bytes) return null
+    let parsed = asKey(utils.parseKey(bytes))
+    for (let attempt = 0; isLocked(parsed) && attempt < 3; attempt++) {
+      const passphrase = await this.secrets.ask(`${attempt === 0 ? '' : 'Wrong passphrase. '}Passphrase of ${path}`)
+      this.redactor.add(passphrase)
+      const next = asKey(utils.parseKey(bytes, passphrase))
+      if (!(next instanceof Error)) parsed = next
+    }
+    if (isLocked(parsed))
+      throw new FailedError(`${path}: three wrong passphrases`, { next: `add the key to your agent: ssh-add ${path}` })
+    if (parsed instanceof Error)
+      throw new UnusableKeyError(`${path} is not a private key that migrate can use: ${parsed.message}`, {
+        next: 'use another key: hardware keys (sk-) and certificates do not work, neither from a file nor from the agent',
+      })
+    if (!parsed.isPrivateKey()) throw new UnusableKeyError(`${path} is a public key; give the path of the private key`)
+    return parsed
+  }
+}
+
+async function readKeyFile(path: string): Promise<Buffer | null> {
+  try {
+    return await readFile(path)
+  } catch (error) {
+    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return null
+    throw new InputError(`cannot read the private key ${path}`, { next: `make ${path} readable for you` }, error)
+  }
+}
+
+function asKey(parsed: ParsedKey | ParsedKey[] | Error): ParsedKey | Error {
+  return Array.isArray(parsed) ? (parsed[0] ?? new Error('empty')) : parsed
+}
+
+function isLocked(parsed: ParsedKey | Error): boolean {
+  return parsed instanceof Error && /encrypted/i.test(parsed.message)
+}
+
+/** An agent that offers only some of its keys: servers count every wrong key as a failed login. */
+class ChosenKeys extends ssh2.BaseAgent {
+  private readonly agent: BaseAgent
+  private readonly wanted: readonly Buffer[]
+
+  constructor(agent: BaseAgent, wanted: readonly Buffer[]) {
+    super()
+    this.agent = agent
+    this.wanted = wanted
+  }
+
+  override getIdentities(callback: IdentityCallback<AgentKey>): void {
+    this.agent.getIdentities((error, keys) => {
+      if (error) return callback(error)
+      callback(
+        undefined,
+        (keys ?? []).filter((key) => this.wanted.some((wanted) => wanted.equals(publicPart(key)))) as AgentKey[],
+      )
+    })
+  }
+
+  override sign(
+    key: AgentKey,
+    data: Buffer,
+    options: SigningRequestOptions | SignCallback,
+    callback?: SignCallback,
+  ): void {
+    if (typeof options === 'function') this.agent.sign(key, data, options)
+    else this.agent.sign(key, data, options, callback)
+  }
+}
+
+function publicPart(key: AgentKey | PublicKeyEntry): Buffer {
+  if (typeof key === 'string') return Buffer.from(key, 'base64')
+  if (Buffer.isBuffer(key)) return key
+  return 'pubKey' in key ? publicPart(key.pubKey as AgentKey | PublicKeyEntry) : key.getPublicSSH()
+}
+
+export interface Offer {
+  /** "the agent", or the key's path: shown when every key was refused. */
+  what: string
+  method: () => Promise<AnyAuthMethod | null>
+}
+
+/** Name of the first offer: some servers, such as Tailscale's, let people in who need no key. sshd does not count it. */
+export const noKey = 'no key'
+
+/** What to offer to a server, in ssh's order: no key, then the agent's, then files. A file is opened when its turn comes. */
+export async function offersFor(endpoint: Endpoint, keys: KeyRing): Promise<Offer[]> {
+  const username = endpoint.user
+  const offers: Offer[] = [{ what: noKey, method: async () => ({ type: 'none', username }) }]
+  if (endpoint.agentSocket !== undefined) {
+    const agent = ssh2.createAgent(endpoint.agentSocket)
+    const chosen = endpoint.identitiesOnly ? new ChosenKeys(agent, await publicKeys(endpoint.identityFiles)) : agent
+    offers.push({
+      what: 'the agent',
+      method: async () => ((await hasKeys(chosen)) ? { type: 'agent', username, agent: chosen } : null),
+    })
+  }
+  for (const path of endpoint.identityFiles)
+    offers.push({
+      what: path,
+      method: async () => {
+        const key = await keys.open(path)
+        return key ? { type: 'publickey', username, key } : null
+      },
+    })
+  return offers
+}
+
+/** Asked first, because an agent that does not answer would end the login before the files are tried. */
+function hasKeys(agent: BaseAgent): Promise<boolean> {
+  return new Promise((resolve) => agent.getIdentities((error, keys) => resolve(!error && (keys?.length ?? 0) > 0)))
+}
+
+async function publicKeys(files: readonly string[]): Promise<Buffer[]> {
+  const keys = await Promise.all(
+    files.map(async (path) => {
+      const bytes = (await readKeyFile(`${path}.pub`)) ?? (await readKeyFile(path))
+      const parsed = bytes ? asKey(utils.parseKey(bytes)) : new Error('absent')
+      return parsed instanceof Error ? [] : [parsed.getPublicSSH()]
+    }),
+  )
+  return keys.flat()
+}

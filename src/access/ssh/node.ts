@@ -1,0 +1,42 @@
+import type { Duplex } from 'node:stream'
+
+/** One command on a node, as separate arguments. The SSH transport quotes them (src/base/quote.ts). */
+export interface Command {
+  argv: readonly [string, ...string[]]
+  /** `write`: it changes the node, or may. Refused while planning. */
+  mode: 'read' | 'write'
+  /** A string is sent as the bytes it was read from (text.ts). */
+  stdin?: string | Uint8Array
+  /** From opening the SSH session to the last byte of output. */
+  timeoutMs: number
+  /** More output than this is an error, each for stdout and stderr. Default: 1 MiB. */
+  maxOutputBytes?: number
+}
+
+/**
+ * How a command ended, with its output (text.ts: no byte is lost).
+ * `unknown`: the connection was lost or the command timed out. The command may have run, may still run, or may never have started.
+ * Look at the node before you do anything else.
+ */
+export type Outcome =
+  | { kind: 'exited'; code: number; stdout: string; stderr: string; durationMs: number }
+  | { kind: 'signalled'; signal: string; stdout: string; stderr: string; durationMs: number }
+  | { kind: 'unknown'; reason: string; stdout: string; stderr: string; durationMs: number }
+
+/** One machine, as root: over SSH (ssh-node.ts), or simulated in tests. */
+export interface Node {
+  readonly name: string
+  run(command: Command): Promise<Outcome>
+  /** A byte stream to an address as the node sees it, such as the Kubernetes API on its loopback. */
+  connect(host: string, port: number): Promise<Duplex>
+  /** Closes the connection and opens a new one. This proves that the node can still be reached from outside. */
+  reconnect(): Promise<void>
+}
+
+/** All nodes of a cluster by name. */
+export interface Nodes {
+  readonly names: readonly string[]
+  /** @throws InputError for a name that is not in the inventory */
+  get(name: string): Node
+  close(): Promise<void>
+}

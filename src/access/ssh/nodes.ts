@@ -1,0 +1,77 @@
+import { FailedError, InputError } from '../../base/errors.ts'
+import type { InventoryNode } from '../../inventory/schema.ts'
+import { Connector } from './connector.ts'
+import { KeyRing } from './identities.ts'
+import { type CommandLog, logged } from './logging.ts'
+import type { Node, Nodes } from './node.ts'
+import { describeCommand } from './run.ts'
+import type { Redactor, Secrets } from './secrets.ts'
+import { type OperatorEnvironment, operatorEnvironment, resolveEndpoint } from './ssh-config.ts'
+import { SshNode } from './ssh-node.ts'
+import { SudoPasswords } from './sudo.ts'
+
+interface OpenNodesOptions {
+  secrets: Secrets
+  redactor: Redactor
+  /** 'read': refuse every command that may change a node. */
+  mode: 'read' | 'write'
+  /** Absent when there is no run yet. */
+  log?: CommandLog
+  /** Default: this process's own. */
+  environment?: OperatorEnvironment
+  /** Gets each note of an endpoint once. */
+  note?: (message: string) => void
+}
+
+/** All nodes of an inventory. Each connects when it is first used. */
+export function openNodes(inventory: { nodes: readonly InventoryNode[] }, options: OpenNodesOptions): Nodes {
+  const environment = options.environment ?? operatorEnvironment()
+  const connector = new Connector(new KeyRing(options.secrets, options.redactor))
+  const shared = { connector, passwords: new SudoPasswords(options.secrets, options.redactor) }
+  const noted = new Set<string>()
+  const machines = inventory.nodes.map((node) => {
+    const resolve = async () => {
+      const endpoint = await resolveEndpoint(node, environment)
+      for (const note of endpoint.notes) {
+        if (!noted.has(note)) options.note?.(note)
+        noted.add(note)
+      }
+      return endpoint
+    }
+    return new SshNode(node.name, resolve, shared)
+  })
+  const nodes = new Map<string, Node>()
+  for (const machine of machines) {
+    const withLog = options.log ? logged(machine, options.log) : machine
+    nodes.set(machine.name, options.mode === 'read' ? readOnly(withLog) : withLog)
+  }
+  return {
+    names: [...nodes.keys()],
+    get(name) {
+      const node = nodes.get(name)
+      if (node) return node
+      throw new InputError(`the inventory has no node "${name}"; it has ${[...nodes.keys()].join(', ')}`)
+    },
+    async close() {
+      for (const machine of machines) machine.close()
+      connector.close()
+      options.log?.close()
+    },
+  }
+}
+
+/** The same node, but commands that may change it are refused before they are sent. Planning uses only such nodes. */
+export function readOnly(node: Node): Node {
+  return {
+    name: node.name,
+    connect: (host, port) => node.connect(host, port),
+    reconnect: () => node.reconnect(),
+    async run(command) {
+      if (command.mode === 'read') return node.run(command)
+      throw new FailedError(`${node.name}: refused while only reading: ${describeCommand(command)}`, {
+        host: node.name,
+        next: 'this is a bug in migrate: please report it',
+      })
+    },
+  }
+}

@@ -1,0 +1,208 @@
+import { homedir, userInfo } from 'node:os'
+import { InputError } from '../../base/errors.ts'
+import { run } from '../../base/program.ts'
+import type { InventoryNode, SshSettings } from '../../inventory/schema.ts'
+import type { HostKeyPlace } from './host-keys.ts'
+
+/** A machine to connect to over SSH, and the jump hosts on the way. Every default is filled in. */
+export interface Endpoint extends HostKeyPlace {
+  host: string
+  port: number
+  user: string
+  /** Absolute paths, in the order in which the keys are offered. They need not exist. */
+  identityFiles: readonly string[]
+  /** Offer only the keys of identityFiles, also from the agent. */
+  identitiesOnly: boolean
+  /** Path of the SSH agent's socket. */
+  agentSocket?: string | undefined
+  /** A shell command whose stdin and stdout are the connection, with its tokens filled in. */
+  proxyCommand?: string | undefined
+  /** The nearest first. */
+  jumps: readonly Endpoint[]
+  /** Shown to the operator, such as "there is no ssh program". */
+  notes: readonly string[]
+}
+
+type SshOptions = ReadonlyMap<string, readonly string[]>
+
+/** The operator's account, SSH agent and ssh program. Tests pass their own. */
+export interface OperatorEnvironment {
+  home: string
+  user: string
+  agentSocket?: string | undefined
+  /** The ssh program, for `ssh -G`. */
+  ssh: string
+}
+
+export function operatorEnvironment(): OperatorEnvironment {
+  return { home: homedir(), user: userInfo().username, agentSocket: process.env.SSH_AUTH_SOCK, ssh: 'ssh' }
+}
+
+/**
+ * How to reach a node: what the inventory says, and for the rest what `ssh -G` says, which knows Match, Include and tokens.
+ * @throws InputError when ssh refuses its configuration
+ */
+export async function resolveEndpoint(node: InventoryNode, environment: OperatorEnvironment): Promise<Endpoint> {
+  return resolve(node.name, node.address, node.ssh, environment, 0)
+}
+
+async function resolve(
+  label: string,
+  address: string,
+  settings: SshSettings,
+  environment: OperatorEnvironment,
+  depth: number,
+): Promise<Endpoint> {
+  if (depth > 8) throw new InputError(`${label}: more than eight jump hosts in a row: does ProxyJump lead in a circle?`)
+  const options = await askSsh(label, address, settings, environment)
+  const first = (name: string) => options?.get(name)?.[0]
+  const host = first('hostname') ?? address
+  const port = settings.port ?? Number(first('port') ?? 22)
+  const user = settings.user ?? first('user') ?? environment.user
+  const tokens = { host, port, user, environment, address }
+  const expand = (path: string) => expandPath(path, tokens)
+  const paths = (name: string) => (first(name) ?? '').split(' ').filter((path) => path !== '' && path !== 'none')
+
+  const command = settings.proxyJump === undefined ? first('proxycommand') : undefined
+
+  const alias = first('hostkeyalias')
+  const revoked = first('revokedhostkeys')
+  const files = [...paths('userknownhostsfile'), ...paths('globalknownhostsfile')].map(expand)
+  const usual = [`${environment.home}/.ssh/known_hosts`, '/etc/ssh/ssh_known_hosts']
+  return {
+    label,
+    host,
+    port,
+    user,
+    knownAs: alias ?? host,
+    knownPort: alias === undefined ? port : 22,
+    knownHostsFiles: settings.knownHostsFile ?? (options ? files : usual),
+    revokedKeysFile: revoked === undefined || revoked === 'none' ? undefined : expand(revoked),
+    pinnedKey: settings.hostKey,
+    identityFiles: settings.identityFile
+      ? [settings.identityFile]
+      : (options?.get('identityfile')?.map(expand) ?? [`${environment.home}/.ssh/id_ed25519`]),
+    identitiesOnly: settings.identityFile !== undefined || first('identitiesonly') === 'yes',
+    agentSocket: agentSocket(first('identityagent'), expand, environment),
+    proxyCommand: command === undefined || command === 'none' ? undefined : fillTokens(command, tokens),
+    jumps: await resolveJumps(label, settings, settings.proxyJump ?? first('proxyjump'), environment, depth),
+    notes: options
+      ? []
+      : ['this machine has no ssh program, so your ssh configuration was not read: only the inventory counts'],
+  }
+}
+
+/** What `ssh -G` says; null when this machine has no ssh program. */
+async function askSsh(
+  label: string,
+  address: string,
+  settings: SshSettings,
+  environment: OperatorEnvironment,
+): Promise<SshOptions | null> {
+  const args = ['-G']
+  if (settings.configFile !== undefined) args.push('-F', settings.configFile)
+  if (settings.user !== undefined) args.push('-l', settings.user)
+  if (settings.port !== undefined) args.push('-p', String(settings.port))
+  const { code, stdout, stderr } = await run([environment.ssh, ...args, '--', address], {
+    env: { LC_ALL: 'C' },
+    signal: AbortSignal.timeout(10_000),
+  })
+  if (code === 0) return parseSshOptions(stdout)
+  if (code === 127) return null
+  const said = stderr.trim().slice(0, 500) || `exit code ${code}`
+  throw new InputError(`${label}: ssh cannot read its configuration for ${address}: ${said}`, {
+    host: label,
+    next: `try: ssh -G ${address}`,
+  })
+}
+
+/** The output of `ssh -G`: lines of `keyword value`. A keyword may have several lines. */
+function parseSshOptions(text: string): SshOptions {
+  const options = new Map<string, string[]>()
+  for (const line of text.split('\n')) {
+    const space = line.indexOf(' ')
+    if (space < 1) continue
+    const name = line.slice(0, space).toLowerCase()
+    options.set(name, [...(options.get(name) ?? []), line.slice(space + 1).trim()])
+  }
+  return options
+}
+
+interface TokenValues {
+  /** As the inventory names it. */
+  address: string
+  host: string
+  port: number
+  user: string
+  environment: OperatorEnvironment
+}
+
+/** Fills in the tokens of ssh_config(5), such as %h, which `ssh -G` leaves as they are. */
+function fillTokens(text: string, { address, host, port, user, environment }: TokenValues): string {
+  const values: Readonly<Record<string, string>> = {
+    '%': '%',
+    d: environment.home,
+    h: host,
+    n: address,
+    p: String(port),
+    r: user,
+    u: environment.user,
+  }
+  return text.replace(/%(.)/g, (token, letter: string) => values[letter] ?? token)
+}
+
+/** The same for a path, which may also have `~` and `${VARIABLE}`. */
+function expandPath(path: string, tokens: TokenValues): string {
+  const expanded = fillTokens(path, tokens).replace(/\$\{(\w+)\}/g, (_, name: string) => process.env[name] ?? '')
+  return expanded.startsWith('~/') ? `${tokens.environment.home}/${expanded.slice(2)}` : expanded
+}
+
+function agentSocket(
+  configured: string | undefined,
+  expand: (path: string) => string,
+  environment: OperatorEnvironment,
+): string | undefined {
+  if (configured === undefined || configured === 'SSH_AUTH_SOCK') return environment.agentSocket
+  if (configured === 'none') return undefined
+  return configured.startsWith('$') ? process.env[configured.slice(1)] : expand(configured)
+}
+
+/** Looks up each jump host in the same configuration, as `ssh -J` does. The node's own host key does not apply to it. */
+async function resolveJumps(
+  label: string,
+  settings: SshSettings,
+  jump: string | undefined,
+  environment: OperatorEnvironment,
+  depth: number,
+): Promise<Endpoint[]> {
+  if (jump === undefined || jump === 'none') return []
+  const hops: Endpoint[] = []
+  for (const text of jump.split(',')) {
+    const hop = parseHop(text.trim())
+    if (hop === null)
+      throw new InputError(`${label}: ProxyJump "${text.trim()}" is not [user@]host[:port]`, { host: label })
+    const inherited: SshSettings = {
+      ...(settings.configFile === undefined ? {} : { configFile: settings.configFile }),
+      ...(settings.identityFile === undefined ? {} : { identityFile: settings.identityFile }),
+      ...(settings.knownHostsFile === undefined ? {} : { knownHostsFile: settings.knownHostsFile }),
+      ...(hop.user === undefined ? {} : { user: hop.user }),
+      ...(hop.port === undefined ? {} : { port: hop.port }),
+    }
+    const endpoint = await resolve(`jump host ${hop.host}`, hop.host, inherited, environment, depth + 1)
+    // Only the first jump host is reached from here, so only its own jump hosts count.
+    hops.push(...(hops.length === 0 ? endpoint.jumps : []), { ...endpoint, jumps: [] })
+  }
+  return hops
+}
+
+/** `[user@]host[:port]`, also as a URL. null: it is none. */
+export function parseHop(text: string): { user?: string; host: string; port?: number } | null {
+  const match = /^(?:ssh:\/\/)?(?:([^@]+)@)?(?:\[([^\]]+)\]|([^:[\]]+))(?::(\d{1,5}))?\/?$/.exec(text)
+  const host = match?.[2] ?? match?.[3]
+  if (!match || !host || host.startsWith('-')) return null
+  return {
+    host,
+    ...(match[1] === undefined ? {} : { user: match[1] }),
+    ...(match[4] === undefined ? {} : { port: Number(match[4]) }),
+  }
+}

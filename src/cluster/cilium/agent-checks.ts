@@ -1,0 +1,51 @@
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { about } from '../steps/finding.ts'
+import { ciliumProblem, nodesOfAgents, tunnelProblem } from './health.ts'
+
+/** Whether Cilium's DaemonSet covers every node. A node without an agent would keep its old routes. */
+export function agentsEverywhere({ kube, nodes }: Facts): Finding[] {
+  const here = about('every node has a Cilium agent')
+  const [desired, wanted] = [kube.cilium.daemonSet?.desired ?? 0, Object.keys(nodes).length]
+  if (desired >= wanted) return [here.fine(`${desired} agents`)]
+  return [
+    here.blocks(
+      `Cilium's DaemonSet has agents on ${desired} of ${wanted} nodes`,
+      "find the node without an agent: kubectl -n kube-system get pods -o wide -l k8s-app=cilium. Then correct the DaemonSet's nodeSelector or tolerations",
+    ),
+  ]
+}
+
+export const readAgentLog = "read the agents' log: kubectl -n kube-system logs -l k8s-app=cilium --prefix --tail=100"
+
+/** Whether Cilium's agents are ready on the nodes where they run so far, and their tunnels are up. */
+export function agentsHealthy(facts: Facts, tunnelPort: number): Finding[] {
+  const here = about('Cilium is healthy where it runs')
+  const values = facts.kube.cilium.chart?.values ?? ''
+  const names = nodesOfAgents(facts, values)
+  const problem = ciliumProblem(facts, values) ?? tunnelProblem(facts, tunnelPort, names)
+  return [problem === null ? here.fine(names.join(', ')) : here.blocks(problem, readAgentLog)]
+}
+
+/**
+ * Blocks the recovery from a failing Cilium where Cilium works. A silent node or API may be the trouble itself. Beside flannel on the
+ * same port all agents are ready, but their tunnels are down (docs/facts/cilium.md#tunnel-port).
+ */
+export function ciliumFails({ silent = {}, kube, nodes }: Facts): Finding[] {
+  const here = about('Cilium does not work')
+  const { daemonSet } = kube.cilium
+  const isReady = daemonSet !== null && daemonSet.desired > 0 && daemonSet.ready === daemonSet.desired
+  if (!kube.reachable || Object.keys(silent).length > 0 || !isReady)
+    return [here.fine('an agent is not ready, or a node or the API does not answer')]
+  const withoutTunnel = Object.values(nodes).filter(({ network }) =>
+    network.links.some(({ name, up }) => name === 'cilium_vxlan' && !up),
+  )
+  return withoutTunnel.length > 0
+    ? [here.fine(`cilium_vxlan is DOWN on ${withoutTunnel.map(({ name }) => name).join(', ')}`)]
+    : [
+        here.blocks(
+          `it works: every node answers, and all ${daemonSet.ready} agents are ready`,
+          'to leave a working Cilium, use --runbook cilium-to-flannel',
+        ),
+      ]
+}

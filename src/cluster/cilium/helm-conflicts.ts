@@ -1,0 +1,35 @@
+import { z } from 'zod'
+import type { KubeApi } from '../../access/kube/api.ts'
+
+const namespace = 'kube-system'
+const configMap = { apiVersion: 'v1', kind: 'ConfigMap' }
+const secret = { apiVersion: 'v1', kind: 'Secret' }
+const job = { apiVersion: 'batch/v1', kind: 'Job' }
+
+const managedSchema = z.object({ managedFields: z.array(z.looseObject({ manager: z.string().nullish() })).default([]) })
+
+/**
+ * Helm 4 does not change a field that somebody else has changed: "Apply failed with 1 conflict". People change cilium-config by hand in
+ * every emergency. Without its other owners, helm may change it again (docs/facts/k3s.md#helmchart-objects).
+ */
+export async function returnConfigToHelm(kube: KubeApi): Promise<void> {
+  const config = await kube.get(configMap, 'cilium-config', namespace)
+  if (config === null) return
+  const { managedFields } = managedSchema.parse(config.metadata)
+  const own = managedFields.filter(({ manager }) => manager === 'helm')
+  if (own.length === 0 || own.length === managedFields.length) return
+  await kube.patch(configMap, 'cilium-config', namespace, { metadata: { managedFields: own } })
+}
+
+/**
+ * After a failed upgrade, K3s' helm controller waits for a person, because of `failurePolicy: abort`. Without the record of the failure,
+ * and without its Job, it tries again. Does nothing unless an older release is in force.
+ */
+export async function retryFailedUpgrade(kube: KubeApi): Promise<void> {
+  const records = await kube.list(secret, { namespace, labelSelector: 'owner=helm,name=cilium' })
+  const recordsOf = (status: string) => records.filter(({ metadata }) => metadata.labels?.status === status)
+  const failed = recordsOf('failed')
+  if (failed.length === 0 || recordsOf('deployed').length === 0) return
+  for (const { metadata } of failed) await kube.delete(secret, metadata.name, namespace)
+  await kube.delete(job, 'helm-install-cilium', namespace)
+}

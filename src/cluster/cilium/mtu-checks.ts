@@ -1,0 +1,81 @@
+import semver from 'semver'
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../facts/facts.ts'
+import { clusterDevice } from '../host/cluster-device.ts'
+import { about } from '../steps/finding.ts'
+
+/** What VXLAN adds to each packet, over IPv4. */
+const overheadBytes = 50
+/** Cilium gives its own devices this MTU, and the kernel takes IPv6 off a device with less. Only pods' routes get the overhead less. */
+const leastBytes = 1280
+
+/**
+ * Whether the network devices and the MTU that Cilium will get fit the nodes. Left to itself, Cilium would use flannel.1's
+ * smaller MTU and keep it (docs/facts/cilium.md#devices-and-mtu).
+ */
+export function mtuFits(facts: Facts, inventory: Inventory): Finding[] {
+  return [...devicesFound(facts, inventory), mtuInRange(facts, inventory)]
+}
+
+function devicesFound(facts: Facts, { cilium: { devices } }: Inventory): Finding[] {
+  const matches = (wanted: string, link: string) =>
+    wanted.endsWith('+') ? link.startsWith(wanted.slice(0, -1)) : link === wanted
+  return Object.values(facts.nodes).map(({ name, address, network }) => {
+    const here = about('the network device for Cilium is known', name)
+    const device = clusterDevice(facts, name)
+    if (devices === undefined)
+      return device === null
+        ? here.blocks(
+            `no network device has the node's address ${address}`,
+            'set cilium.devices and cilium.mtu in the inventory',
+          )
+        : here.fine(device.name)
+    return devices.some((wanted) => network.links.some((link) => matches(wanted, link.name)))
+      ? here.fine(devices.join(', '))
+      : here.blocks(
+          `the node has no network device named ${devices.join(' or ')}`,
+          'correct cilium.devices in the inventory',
+        )
+  })
+}
+
+function mtuInRange(facts: Facts, { cilium }: Inventory): Finding {
+  const here = about("Cilium's MTU fits the network between the nodes")
+  const mtus = Object.keys(facts.nodes).flatMap((name) => {
+    const device = clusterDevice(facts, name)
+    return device === null ? [] : [{ name, mtu: device.mtu }]
+  })
+  if (mtus.length === 0)
+    return here.unknown('the network devices between the nodes are not known', 'set cilium.mtu in the inventory')
+  const all = mtus.map(({ name, mtu }) => `${name} ${mtu}`).join(', ')
+  const least = Math.min(...mtus.map(({ mtu }) => mtu))
+  const mtu = cilium.mtu ?? least
+  if (mtu > least)
+    return here.blocks(
+      `cilium.mtu is ${mtu}, larger than the MTU of a node's network device (${all})`,
+      `set cilium.mtu to ${least} or less in the inventory`,
+    )
+  if (mtu < leastBytes)
+    return here.blocks(
+      `a node's network device has an MTU below ${leastBytes} (${all}). Cilium was never tried with that`,
+      `raise it to ${leastBytes} or more where the device is configured, and restart K3s there`,
+    )
+  return new Set(mtus.map((one) => one.mtu)).size > 1
+    ? here.warns(
+        `the nodes' network devices have different MTUs (${all}). Cilium will use ${mtu}`,
+        'if the nodes are in one network, give their devices the same MTU',
+      )
+    : here.fine(`${mtu}, and ${mtu - overheadBytes} for pods inside the tunnel`)
+}
+
+/** Agents before 1.17 do not change the MTU of running pods (Cilium's pkg/mtu/endpoint_updater.go). */
+export function runningPodsFitTunnel(version: string | null): Finding {
+  const here = about("running pods' packets fit into the tunnel")
+  return version !== null && semver.gte(version, '1.17.0')
+    ? here.fine(`Cilium ${version} changes the MTU of running pods`)
+    : here.warns(
+        `Cilium ${version ?? 'of unknown version'} may not change the MTU of running pods. Their largest packets would then not fit into the tunnel`,
+        'after the change, run migrate verify, which sends large packets. Recreate the pods that fail',
+      )
+}

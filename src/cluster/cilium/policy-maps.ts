@@ -1,0 +1,86 @@
+import { mustRun, script } from '../../access/ssh/run.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Finding, TaskContext } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import { waitFor } from '../steps/wait-for.ts'
+import type { World } from '../steps/world.ts'
+
+/*
+ * An agent that restarts takes over the policy maps of running pods. It may believe that they already hold the present
+ * policies, and compares only every 15 minutes. After policies were switched on, pods stay open to everybody meanwhile
+ * (docs/facts/policies.md#old-entries-after-policies-are-switched-on).
+ */
+
+const againScript = shellFile(import.meta.url, './apply-policies-again.sh')
+
+interface Problem {
+  text: string
+  /** Nodes whose agents must write the maps again. */
+  nodes: readonly string[]
+}
+
+function problemOf(facts: Facts, nodes: readonly string[]): Problem | null {
+  const silent = silentAgents(facts, nodes)
+  if (silent.length > 0)
+    return { text: `Cilium's agent on ${firstFew(silent, 3)} does not tell its endpoints`, nodes: [] }
+  const endpoints = nodes.flatMap((node) =>
+    (facts.nodes[node]?.endpoints ?? []).map((one) => ({
+      ...one,
+      node,
+      name: one.pod ?? `endpoint ${one.id} on ${node}`,
+    })),
+  )
+  const named = (which: typeof endpoints) =>
+    firstFew(
+      which.map(({ name }) => name),
+      3,
+    )
+  const unready = endpoints.filter(({ ready }) => !ready)
+  if (unready.length > 0) return { text: `not applied yet to ${named(unready)}`, nodes: [] }
+  const [opened, shut] = [
+    endpoints.filter((one) => one.opened.length > 0),
+    endpoints.filter((one) => one.shut.length > 0),
+  ]
+  const wrong = [...opened, ...shut]
+  if (wrong.length === 0) return null
+  const text =
+    opened.length > 0 ? `old entries leave ${named(opened)} open` : `allowed connections of ${named(shut)} are dropped`
+  return { text, nodes: [...new Set(wrong.map(({ node }) => node))] }
+}
+
+const silentAgents = (facts: Facts, nodes: readonly string[]): string[] =>
+  nodes.filter((node) => facts.nodes[node]?.endpoints == null)
+
+/**
+ * Resolves when the kernel has the policies that the agents believe it has, on every node of the inventory whose agent is ready,
+ * or on those `among` them. Compares rules for every port. Where they differ, the agent writes all of them again.
+ */
+export async function settlePolicyMaps(world: World, task: TaskContext, among?: readonly string[]): Promise<void> {
+  await waitFor(world, task, 'the policies of each pod', async () => {
+    const { kube } = await world.look(['kube'])
+    // A node that joined during the run is not in the inventory, and can't be asked.
+    const asked = world.inventory.nodes.map(({ name }) => name).filter((name) => among?.includes(name) ?? true)
+    const nodes = kube.cilium.agents.flatMap(({ node, ready }) => (ready && asked.includes(node) ? [node] : []))
+    const problem = problemOf(await world.look(['endpoints'], nodes), nodes)
+    await Promise.all(
+      (problem?.nodes ?? []).map((node) => {
+        const command = script('apply-policies-again', againScript, [])
+        return mustRun(world.nodes.get(node), { ...command, mode: 'write', timeoutMs: 180_000 })
+      }),
+    )
+    return problem?.text ?? null
+  })
+}
+
+/** Whether the kernel enforces what Cilium's agents say, as far as rules for every port go. */
+export function policyMapsFinding(facts: Facts): Finding {
+  const here = about("the kernel has the agents' policies")
+  const nodes = facts.kube.cilium.agents.map(({ node }) => node)
+  if (nodes.length === 0) return here.fine('Cilium does not run')
+  const problem = problemOf(facts, nodes)
+  if (problem === null) return here.fine(`on ${nodes.length} nodes. Rules for single ports were not compared`)
+  return silentAgents(facts, nodes).length > 0
+    ? here.unknown(problem.text, 'when all agents are ready, run migrate verify again')
+    : here.blocks(problem.text, 'Cilium repairs it within 15 minutes. Then run migrate verify again')
+}

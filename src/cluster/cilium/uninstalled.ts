@@ -1,0 +1,148 @@
+import { z } from 'zod'
+import type { KubeApi } from '../../access/kube/api.ts'
+import type { Operation, TaskContext } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { waitFor } from '../steps/wait-for.ts'
+import { readKube, type World } from '../steps/world.ts'
+import { type InstalledBy, installerOf } from './installers.ts'
+
+interface UninstallChange {
+  /** null: the release is already gone, but not what it left in the API. */
+  release: { by: InstalledBy; version: string | null; values: string } | null
+}
+
+/**
+ * Uninstalls Cilium's release and deletes what Cilium itself wrote to the API. Policies of Cilium's own kinds stay: the
+ * user wrote them. Running pods keep their network until the node is cleaned
+ * (docs/facts/cilium.md#uninstalling-while-pods-run).
+ */
+export const ciliumUninstalled: Operation<Facts, World, undefined, UninstallChange> = {
+  name: 'cilium.uninstalled',
+  reads: ['kube'],
+  diff(facts) {
+    const { chart, kinds } = facts.kube.cilium
+    if (chart) return { release: { by: chart.by, version: chart.version, values: chart.values } }
+    // An interrupted run, and any other uninstall, leaves these kinds.
+    return kinds.some(isOwnKind) ? { release: null } : null
+  },
+  predict: (facts) => ({
+    ...facts,
+    kube: {
+      ...facts.kube,
+      cilium: {
+        ...facts.kube.cilium,
+        ...{ chart: null, daemonSet: null, config: null, agents: [], operatorReady: 0 },
+        kinds: facts.kube.cilium.kinds.filter((kind) => !isOwnKind(kind)),
+      },
+    },
+  }),
+  fingerprint: ({ release }) => release && { by: release.by, version: release.version },
+  render: ({ release }) => ({
+    summary: release
+      ? `uninstall Cilium ${release.version ?? ''} (${release.by === 'helm' ? 'helm release' : 'HelmChart object'} kube-system/cilium)`
+      : 'delete what the uninstalled Cilium left in the API',
+    ...(release
+      ? { diffs: [{ subject: 'values of the chart kube-system/cilium', before: release.values, after: null }] }
+      : {}),
+    notes: [keptKinds],
+  }),
+  async apply(world, _target, { release }, task) {
+    if (release) await uninstallRelease(world, release.by, task)
+    await deleteOwnKinds(world.kube)
+  },
+  async verify(world, _target, _change, task) {
+    await waitFor(world, task, "Cilium's release to disappear", async () => {
+      const { chart, daemonSet } = (await readKube(world)).cilium
+      return chart || daemonSet ? 'it still exists' : null
+    })
+    await kindsGone(world, isOwnKind, task)
+  },
+  undo: {
+    impossible: 'pods lose their network with Cilium. To install it again, run k3s-flannel-to-cilium',
+  },
+}
+
+export const keptKinds =
+  "Cilium's own objects (CiliumNode, CiliumEndpoint, CiliumIdentity) are deleted; its policies stay"
+
+/** Kinds with objects that only Cilium writes. Its other kinds are policies and settings of the user. */
+const ownKinds = ['ciliumendpoints', 'ciliumendpointslices', 'ciliumidentities', 'ciliumnodes'].map(
+  (kind) => `${kind}.cilium.io`,
+)
+
+export const isOwnKind = (kind: string): boolean => ownKinds.includes(kind)
+
+/** Waits until the API no longer serves these kinds. It goes on deleting them after it has answered. */
+export const kindsGone = (world: World, isGoing: (kind: string) => boolean, task: TaskContext): Promise<void> =>
+  waitFor(world, task, "Cilium's kinds to disappear", async () => {
+    const left = (await readKube(world)).cilium.kinds.filter(isGoing)
+    return left.length > 0 ? `${left.join(', ')} still exist` : null
+  })
+
+/** Deletes the kinds that only Cilium writes, with all their objects. For the end of it, see `kindsGone`. */
+export async function deleteOwnKinds(kube: KubeApi): Promise<void> {
+  const definition = { apiVersion: 'apiextensions.k8s.io/v1', kind: 'CustomResourceDefinition' }
+  for (const kind of ownKinds) await kube.delete(definition, kind)
+}
+
+const namespace = 'kube-system'
+const node = { apiVersion: 'v1', kind: 'Node' }
+const pod = { apiVersion: 'v1', kind: 'Pod' }
+
+/**
+ * Uninstalls the release and waits until its pods are gone. Cilium's kinds, and what it left on the nodes, stay
+ * (docs/facts/cilium.md#what-an-uninstall-leaves).
+ */
+export async function uninstallRelease(world: World, by: InstalledBy, task: TaskContext): Promise<void> {
+  await stopOperator(world, task)
+  await installerOf(world, by).remove(task)
+  await releaseGone(world, task)
+}
+
+/** Waits until Cilium's DaemonSet and pods are gone. */
+export async function releaseGone(world: Pick<World, 'kube' | 'clock'>, task: TaskContext): Promise<void> {
+  const { kube } = world
+  await waitFor(world, task, 'Cilium to be uninstalled', async () => {
+    if (await kube.get({ apiVersion: 'apps/v1', kind: 'DaemonSet' }, 'cilium', namespace))
+      return 'the DaemonSet still exists'
+    const pods = await kube.list(pod, { namespace, labelSelector: 'app.kubernetes.io/part-of=cilium' })
+    return pods.length > 0 ? `${pods.length} pods still exist` : null
+  })
+  // A later installation would wait for this lease (docs/facts/cilium.md#operator).
+  await kube.delete({ apiVersion: 'coordination.k8s.io/v1', kind: 'Lease' }, 'cilium-operator-resource-lock', namespace)
+}
+
+const taintSchema = z.looseObject({ key: z.string(), effect: z.string() })
+const nodeSchema = z.object({
+  metadata: z.object({ name: z.string() }),
+  spec: z.object({ taints: z.array(taintSchema).nullish() }),
+  status: z
+    .object({ conditions: z.array(z.object({ type: z.string(), reason: z.string().nullish() })).nullish() })
+    .nullish(),
+})
+
+/** The operator sets this taint with NoSchedule. With NoExecute it is an administrator's, and stays. */
+const isOperators = ({ key, effect }: z.infer<typeof taintSchema>): boolean =>
+  key === 'node.cilium.io/agent-not-ready' && effect === 'NoSchedule'
+
+/**
+ * Stops Cilium's operator and removes what it wrote to nodes: the condition `CiliumIsUp`, and its taint where no agent is
+ * ready. With the taint, no new pod starts there, not even the Job that uninstalls Cilium
+ * (docs/facts/cilium.md#agent-not-ready-taint).
+ */
+export async function stopOperator(world: Pick<World, 'kube' | 'clock'>, task: TaskContext): Promise<void> {
+  const { kube } = world
+  await kube.delete({ apiVersion: 'apps/v1', kind: 'Deployment' }, 'cilium-operator', namespace)
+  await waitFor(world, task, "Cilium's operator to stop", async () => {
+    const pods = await kube.list(pod, { namespace, labelSelector: 'io.cilium/app=operator' })
+    return pods.length > 0 ? `${pods.length} pods still exist` : null
+  })
+  for (const object of await kube.list(node)) {
+    const { metadata, spec, status } = nodeSchema.parse(object)
+    const taints = spec.taints ?? []
+    const others = taints.filter((taint) => !isOperators(taint))
+    if (others.length < taints.length) await kube.patch(node, metadata.name, undefined, { spec: { taints: others } })
+    for (const { type, reason } of status?.conditions ?? [])
+      if (reason === 'CiliumIsUp') await kube.deleteNodeCondition(metadata.name, type)
+  }
+}

@@ -1,0 +1,110 @@
+import { z } from 'zod'
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import { about, orFine } from '../steps/finding.ts'
+
+/** A value of the chart that does harm: its path, when it does, and what happens then. */
+export type Danger = readonly [
+  path: string,
+  level: 'blocks' | 'warns',
+  isHarmful: (value: unknown) => boolean,
+  effect: string,
+]
+
+const always = () => true
+/** `cni.exclusive: false` keeps the CNI configurations of other programs, and changes nothing for Cilium. */
+const isMoreThanExclusive = (cni: unknown) => JSON.stringify(cni) !== '{"exclusive":false}'
+
+/** They do harm with every runbook (docs/facts/cilium.md#dangerous-values). */
+export const alwaysDangerous: readonly Danger[] = [
+  ['cleanState', 'blocks', Boolean, 'each start of an agent deletes its state and all open connections'],
+  ['cleanBpfState', 'blocks', Boolean, 'each start of an agent deletes its BPF maps'],
+]
+
+/** Values in the inventory that would break the migration. They override those that the runbook sets. */
+const dangerous: readonly Danger[] = [
+  ...alwaysDangerous,
+  ['routingMode', 'blocks', (value) => value !== 'tunnel', 'this runbook needs the mode tunnel'],
+  ['autoDirectNodeRoutes', 'blocks', Boolean, 'an agent with a tunnel exits with it'],
+  ['tunnelProtocol', 'blocks', (value) => value !== 'vxlan', 'this runbook checks the ports of vxlan only'],
+  ['tunnelPort', 'blocks', always, 'set cilium.tunnelPort in the inventory instead, which is checked'],
+  ['kubeProxyReplacement', 'blocks', always, 'set cilium.kubeProxyReplacement in the inventory instead'],
+  ['ipam', 'blocks', always, 'set cilium.podCidr in the inventory instead'],
+  ['policyEnforcementMode', 'blocks', always, 'the runbook changes this value from stage to stage'],
+  [
+    'policyAuditMode',
+    'warns',
+    Boolean,
+    'policies are then only logged, never enforced. To log them for one step, set cilium.auditPolicies in the inventory',
+  ],
+  ['cni', 'warns', isMoreThanExclusive, 'the runbook sets where and when the CNI configuration is written'],
+  [
+    'hostFirewall.enabled',
+    'blocks',
+    Boolean,
+    'when first enabled, it drops replies on open connections, also of SSH and etcd (cilium#25448)',
+  ],
+  [
+    'operator.unmanagedPodWatcher.restart',
+    'blocks',
+    Boolean,
+    'the operator would delete DNS pods that have not moved yet',
+  ],
+  [
+    'operator.tolerations',
+    'warns',
+    always,
+    'if the operator cannot run on tainted and cordoned nodes, no node gets a pod range',
+  ],
+  [
+    'encryption.enabled',
+    'warns',
+    Boolean,
+    'its port (UDP 51871 for WireGuard) and what it adds to each packet are not checked',
+  ],
+  [
+    'bpf.hostLegacyRouting',
+    'blocks',
+    (value) => value === false,
+    "while pods move, traffic between both networks needs the host's routes",
+  ],
+]
+
+/** Whether the inventory's chart values leave alone what the runbook relies on. */
+export function valuesSafe({ cilium: { values }, nodes }: Inventory): Finding[] {
+  const title = 'cilium.values do not break the migration'
+  const isTooMany = (replicas: unknown) => Number(replicas) > nodes.length
+  const replicas: Danger = ['operator.replicas', 'warns', isTooMany, 'two replicas never run on one node']
+  const found = dangersIn(
+    values,
+    [...dangerous, replicas],
+    title,
+    (path) => `remove ${path} from cilium.values in the inventory`,
+  )
+  const own = Object.keys(values)
+  return orFine(found, title, own.length === 0 ? 'cilium.values is empty' : own.join(', '))
+}
+
+/** One finding for each dangerous value that is set in the chart's values. */
+export function dangersIn(
+  values: unknown,
+  dangers: readonly Danger[],
+  title: string,
+  fix: (path: string) => string,
+): Finding[] {
+  return dangers.flatMap(([path, level, isHarmful, effect]) => {
+    const value = valueAt(values, path)
+    return value === undefined || !isHarmful(value)
+      ? []
+      : [about(title)[level](`${path} is ${JSON.stringify(value)}: ${effect}`, fix(path))]
+  })
+}
+
+const tree = z.record(z.string(), z.unknown())
+
+export function valueAt(values: unknown, path: string): unknown {
+  return path.split('.').reduce<unknown>((value, key) => {
+    const parsed = tree.safeParse(value)
+    return parsed.success ? parsed.data[key] : undefined
+  }, values)
+}

@@ -1,0 +1,49 @@
+import { MigrateError } from '../../base/errors.ts'
+import { visible } from '../../base/visible.ts'
+import type { TaskContext } from '../../engine/model.ts'
+import type { Facts, FamilyName } from '../facts/facts.ts'
+import { HopelessError, waitFor } from '../steps/wait-for.ts'
+import type { World } from '../steps/world.ts'
+import { failingAgents, keepAgentLog, whereAgentLog } from './agent-logs.ts'
+import { isHelmJobWaiting, letHelmJobStart } from './helm-job.ts'
+import { settlePolicyMaps } from './policy-maps.ts'
+
+/**
+ * As waitFor, reading these families each time. Ends early when an agent can't start, with the reason and the last lines
+ * of its log. Then waits until the kernel has the policies of the agents on `nodes`: see policy-maps.ts.
+ */
+export async function waitForAgents(
+  world: World,
+  task: TaskContext,
+  what: string,
+  families: readonly FamilyName[],
+  problem: (facts: Facts) => string | null,
+  nodes?: readonly string[],
+): Promise<void> {
+  const failing = failingAgents()
+  await waitFor(world, task, what, async () => {
+    const facts = await world.look(families)
+    if (isHelmJobWaiting(facts.kube)) await letHelmJobStart(world.kube)
+    const found = problem(facts)
+    const agent = found === null ? null : failing(facts)
+    if (agent) throw await cannotStart(world, agent)
+    return found
+  })
+  await settlePolicyMaps(world, task, nodes)
+}
+
+async function cannotStart(
+  world: World,
+  { name, node, ended }: Facts['kube']['cilium']['agents'][number],
+): Promise<HopelessError> {
+  const lines = await keepAgentLog(world, node).catch((error: unknown) => {
+    if (error instanceof MigrateError) return []
+    throw error
+  })
+  const log = lines.length === 0 ? '' : `. Its log says: ${lines.join(' | ')}`
+  const why = visible(`${name} on ${node} can't start. It ended three times for the same reason: ${ended}${log}`)
+  return new HopelessError(why, {
+    host: node,
+    next: `repair the cause${lines.length === 0 ? '' : `. The whole log is in ${whereAgentLog(node)}`}`,
+  })
+}

@@ -1,0 +1,66 @@
+import { z } from 'zod'
+import { textOf } from '../../access/ssh/text.ts'
+import { FailedError } from '../../base/errors.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Family } from '../facts/family.ts'
+import { pathSchema } from '../facts/names.ts'
+import type { Sections } from '../facts/sections.ts'
+
+const cniFileSchema = z.object({
+  path: pathSchema,
+  type: z.enum(['file', 'dir', 'link']),
+  sizeBytes: z.number(),
+  mode: z.number(),
+  /** For configuration files of up to 64 KiB; null for others. */
+  text: z.string().nullable(),
+  /** For regular files. */
+  sha256: z.string().nullable(),
+})
+
+/** By path: the files and folders of CNI plugins, flannel and Cilium. read-cni.sh lists the places. */
+export const cniSchema = z.object({ files: z.record(pathSchema, cniFileSchema) })
+export type CniFacts = z.infer<typeof cniSchema>
+
+declare module '../facts/facts.ts' {
+  interface NodeFacts {
+    cni: CniFacts
+  }
+}
+
+const types: Readonly<Record<string, CniFacts['files'][string]['type']>> = { f: 'file', d: 'dir', l: 'link' }
+
+/** The output as pairs: a path, and its value. */
+function byPath(sections: Sections, name: string): Map<string, string> {
+  const fields = sections.fields(name)
+  const found = new Map<string, string>()
+  for (let at = 0; at < fields.length; at += 2) found.set(fields[at] ?? '', fields[at + 1] ?? '')
+  return found
+}
+
+export const cniFamily: Family<CniFacts> = {
+  script: shellFile(import.meta.url, './read-cni.sh'),
+  parse(sections) {
+    const texts = byPath(sections, 'cni.texts')
+    // `sha256sum -z`: digest, two characters, path.
+    const digests = new Map(sections.fields('cni.digests').map((one) => [one.slice(66), one.slice(0, 64)]))
+    const files: CniFacts['files'] = {}
+    const fields = sections.fields('cni.list')
+    for (let at = 0; at < fields.length; at += 2) {
+      const path = fields[at + 1] ?? ''
+      const [, kind, mode, sizeBytes] = /^(\S) ([0-7]+) (\d+)$/.exec(fields[at] ?? '') ?? []
+      if (sizeBytes === undefined) throw new FailedError(`cni.list: expected type, mode and size of ${path}`)
+      const type = types[kind ?? '']
+      if (type === undefined) continue
+      const text = texts.get(path)
+      files[path] = {
+        path,
+        type,
+        sizeBytes: Number(sizeBytes),
+        mode: Number.parseInt(mode ?? '', 8),
+        text: text === undefined ? null : textOf(Buffer.from(text, 'base64')),
+        sha256: digests.get(path) ?? null,
+      }
+    }
+    return { files }
+  },
+}

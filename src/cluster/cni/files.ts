@@ -1,0 +1,145 @@
+import { readFile, removeFile, writeFileAtomic } from '../../access/ssh/files.ts'
+import { mustRun, script } from '../../access/ssh/run.ts'
+import { FailedError } from '../../base/errors.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Operation } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import type { World } from '../steps/world.ts'
+
+/** Where containerd looks for CNI files if K3s runs without flannel. docs/facts/k3s.md#cni-directories */
+export const defaultConfDir = '/etc/cni/net.d'
+export const defaultBinDir = '/opt/cni/bin'
+export const conflistName = '05-cilium.conflist'
+export const conflistPath = `${defaultConfDir}/${conflistName}`
+
+interface SeedWanted {
+  portmap: boolean
+}
+interface SeedChange {
+  conflist: { before: null; after: string }
+}
+
+/** The names of Cilium's CNI network, with and without portmap. */
+export const ciliumNetworks = ['portmap', 'cilium'] as const
+
+/** As Cilium's agent (1.16 to 1.19) writes it, so that the agent has nothing to change. */
+export const conflistText = (portmap: boolean): string =>
+  `${JSON.stringify(
+    {
+      cniVersion: '0.3.1',
+      name: portmap ? 'portmap' : 'cilium',
+      plugins: [
+        { type: 'cilium-cni', 'enable-debug': false, 'log-file': '/var/run/cilium/cilium-cni.log' },
+        ...(portmap ? [{ type: 'portmap', capabilities: { portMappings: true } }] : []),
+      ],
+    },
+    null,
+    2,
+  )}\n`
+
+/**
+ * Writes Cilium's CNI configuration before K3s is restarted without flannel. Until then, K3s does not read it. Without it, the nodes
+ * would come back NotReady.
+ */
+export const cniSeeded: Operation<Facts, World, SeedWanted, SeedChange> = {
+  name: 'cni.seeded',
+  reads: ['cni', 'k3s'],
+  diff(facts, target, wanted) {
+    const node = facts.nodes[target]
+    if (!node) return null
+    if (node.cni.files[conflistPath]) return null
+    return { conflist: { before: null, after: conflistText(wanted.portmap) } }
+  },
+  predict(facts, target, change) {
+    const node = facts.nodes[target]
+    if (!node) return facts
+    const text = change.conflist.after
+    const file = { path: conflistPath, type: 'file' as const, sizeBytes: text.length, mode: 0o600, text, sha256: null }
+    const files = { ...node.cni.files, [conflistPath]: file }
+    return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, cni: { files } } } }
+  },
+  fingerprint: (change) => ({ conflist: change.conflist }),
+  render: (change) => ({
+    summary: `write ${conflistPath}`,
+    diffs: [{ subject: conflistPath, before: change.conflist.before, after: change.conflist.after }],
+  }),
+  async apply(world, target, change) {
+    const node = world.nodes.get(target)
+    await mustRun(node, { argv: ['mkdir', '-p', defaultConfDir, defaultBinDir], mode: 'write', timeoutMs: 30_000 })
+    await writeFileAtomic(node, conflistPath, Buffer.from(change.conflist.after), {
+      mode: 0o600,
+      uid: 0,
+      gid: 0,
+      expectedSha256Before: null,
+    })
+  },
+  async verify(world, target) {
+    const files = (await world.look(['cni'], [target])).nodes[target]?.cni.files ?? {}
+    for (const path of [conflistPath, `${defaultBinDir}/cilium-cni`, `${defaultBinDir}/loopback`])
+      if (!files[path])
+        throw new FailedError(`${target} has no ${path}. Without it, the node would become NotReady`, { host: target })
+  },
+  undo: {
+    how: `remove ${conflistPath}`,
+    async run(world, target) {
+      const node = world.nodes.get(target)
+      const now = await readFile(node, conflistPath)
+      if (now) await removeFile(node, conflistPath, now.sha256)
+    },
+  },
+}
+
+const copyScript = shellFile(import.meta.url, './copy-plugin.sh')
+const portmapPath = `${defaultBinDir}/portmap`
+
+interface CopyChange {
+  from: string
+  to: string
+}
+
+/**
+ * Copies K3s' portmap plugin to where containerd looks when K3s runs without flannel. Pods with host ports need it, and Cilium does not
+ * bring it: docs/facts/cilium.md#host-ports
+ */
+export const cniPortmap: Operation<Facts, World, { needed: boolean }, CopyChange> = {
+  name: 'cni.portmap',
+  reads: ['cni', 'k3s'],
+  diff(facts, target, { needed }) {
+    const node = facts.nodes[target]
+    return !needed || !node || node.cni.files[portmapPath]
+      ? null
+      : { from: `${node.k3s.cni.binDir}/portmap`, to: portmapPath }
+  },
+  predict(facts, target, { to }) {
+    const node = facts.nodes[target]
+    if (!node) return facts
+    const file = { path: to, type: 'file' as const, sizeBytes: 0, mode: 0o755, text: null, sha256: null }
+    return {
+      ...facts,
+      nodes: { ...facts.nodes, [target]: { ...node, cni: { files: { ...node.cni.files, [to]: file } } } },
+    }
+  },
+  fingerprint: ({ from, to }) => ({ from, to }),
+  render: ({ from, to }) => ({ summary: `copy ${from} to ${to}` }),
+  async apply(world, target, { from, to }) {
+    await mustRun(world.nodes.get(target), {
+      ...script('copy-plugin', copyScript, [from, to]),
+      mode: 'write',
+      timeoutMs: 60_000,
+    })
+  },
+  async verify(world, target, { to }) {
+    if (!(await world.look(['cni'], [target])).nodes[target]?.cni.files[to])
+      throw new FailedError(`${target} has no ${to}. Without it, pods with host ports cannot start`, { host: target })
+  },
+  undo: {
+    how: 'remove the copied plugin',
+    async run(world, target) {
+      const node = world.nodes.get(target)
+      for (const path of [portmapPath, `${portmapPath}.new`]) {
+        const copied = await readFile(node, path)
+        if (copied) await removeFile(node, path, copied.sha256)
+      }
+    },
+  },
+}

@@ -1,0 +1,110 @@
+import { z } from 'zod'
+import type { Node } from '../../access/ssh/node.ts'
+import { mustRun, script } from '../../access/ssh/run.ts'
+import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Clock } from '../../engine/model.ts'
+import { cniFamily } from '../cni/facts.ts'
+import { etcdFamily } from '../datastore/facts.ts'
+import type { NodeFacts, NodeFamily } from '../facts/facts.ts'
+import type { About, Family } from '../facts/family.ts'
+import { parseSections, type Sections } from '../facts/sections.ts'
+import { guardsFamily } from '../guard/facts.ts'
+import { firewallFamily } from '../host/firewall.ts'
+import { clockOffsetIn, hostFamily } from '../host/host.ts'
+import { kernelFamily } from '../host/kernel.ts'
+import { networkFamily } from '../host/network.ts'
+import { upkeepFamily } from '../host/upkeep.ts'
+import { k3sFamily } from '../k3s/facts.ts'
+import { unitFamily } from '../k3s/unit.ts'
+import { netfilterFamily } from '../netfilter/facts.ts'
+import { containersFamily, imagesFamily, sandboxesFamily } from '../pods/containerd.ts'
+import { endpointsFamily } from '../policies/endpoints.ts'
+import { nodeFactsSchema } from './schema.ts'
+
+const families: { readonly [F in NodeFamily]: Family<Required<NodeFacts>[F]> } = {
+  host: hostFamily,
+  unit: unitFamily,
+  k3s: k3sFamily,
+  etcd: etcdFamily,
+  netfilter: netfilterFamily,
+  network: networkFamily,
+  cni: cniFamily,
+  sandboxes: sandboxesFamily,
+  images: imagesFamily,
+  kernel: kernelFamily,
+  firewall: firewallFamily,
+  upkeep: upkeepFamily,
+  containers: containersFamily,
+  guards: guardsFamily,
+  endpoints: endpointsFamily,
+}
+
+/** Nodes with 20,000 firewall rules answer with 8 MiB. */
+const maxOutputBytes = 32 * 1024 ** 2
+
+const prelude = shellFile(import.meta.url, '../facts/prelude.sh')
+const findK3s = shellFile(import.meta.url, '../k3s/find-k3s.sh')
+
+/** The script that reads these families. */
+export function collectScript(wanted: readonly NodeFamily[]): string {
+  const scripts = wanted.map((name) => families[name].script)
+  // Finding K3s takes longer than reading a small family, and a run reads those again and again.
+  const first = scripts.some((text) => /\$\{?k3s_/.test(text)) ? [prelude, findK3s] : [prelude]
+  return [...first, ...scripts, 'emit end date +%s%N', 'echo @end'].join('\n').replace(/\n{2,}/g, '\n')
+}
+
+function describe(error: unknown): string {
+  if (error instanceof z.ZodError)
+    return error.issues
+      .slice(0, 3)
+      .map((issue) => `${issue.path.join('.')}: ${issue.message}`)
+      .join('; ')
+  return messageOf(error)
+}
+
+/** An error gets the names of the node and the family. */
+function parseFamily(name: NodeFamily, sections: Sections, about: About): unknown {
+  try {
+    return nodeFactsSchema.shape[name].parse(families[name].parse(sections, about))
+  } catch (error) {
+    const context = { host: about.node, ...(error instanceof MigrateError ? error.context : {}) }
+    throw new FailedError(`${about.node}: facts of ${name}: ${describe(error)}`, context, error)
+  }
+}
+
+interface CollectOptions {
+  /** The node's address in the inventory. */
+  address: string
+  /** The names of all nodes. Each is resolved on this node. */
+  nodeNames: readonly string[]
+  clock: Clock
+  timeoutMs?: number
+}
+
+/**
+ * Reads families of facts from a node, in one round trip, and the offset of its clock. Changes nothing on the node.
+ * @throws FailedError with the node, the family and the command when an answer is not the expected one
+ */
+export async function collect<F extends NodeFamily>(
+  node: Node,
+  wanted: readonly F[],
+  options: CollectOptions,
+): Promise<Pick<Required<NodeFacts>, F> & { clockOffsetMs: number }> {
+  const sentMs = options.clock.nowMs()
+  const { stdout } = await mustRun(node, {
+    ...script('facts', collectScript(wanted), options.nodeNames),
+    mode: 'read',
+    timeoutMs: options.timeoutMs ?? 120_000,
+    maxOutputBytes,
+  })
+  const about = { node: node.name, address: options.address, sentMs, answeredMs: options.clock.nowMs() }
+  let sections: Sections
+  try {
+    sections = parseSections(stdout)
+  } catch (error) {
+    throw new FailedError(`${node.name}: facts: ${describe(error)}`, { host: node.name }, error)
+  }
+  const read = Object.fromEntries(wanted.map((name) => [name, parseFamily(name, sections, about)]))
+  return { ...(read as Pick<Required<NodeFacts>, F>), clockOffsetMs: clockOffsetIn(sections, about) }
+}

@@ -1,0 +1,143 @@
+import type { KubeApi } from '../../access/kube/api.ts'
+import { readKube } from '../../access/kube/read.ts'
+import { UnknownOutcomeError, UnreachableError } from '../../access/ssh/errors.ts'
+import type { Nodes } from '../../access/ssh/node.ts'
+import { FailedError, InputError, messageOf } from '../../base/errors.ts'
+import type { Clock, FactsReader, ReadTargets } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts, NodeFacts, NodeFamily } from '../facts/facts.ts'
+import { factsWithoutSecrets } from '../facts/secrets.ts'
+import { readObstacles } from '../pods/obstacles.ts'
+import { readStuck } from '../stuck/read.ts'
+import { collect } from './collect.ts'
+import type { OperatorFacts } from './operator.ts'
+import type { EntrancesFacts, PathsFacts, ProbedState, ReachabilityFacts, Way } from './reachability.ts'
+import { nodeFamilies } from './schema.ts'
+
+export interface FactsSources {
+  inventory: Pick<Inventory, 'cluster' | 'nodes'>
+  nodes: Nodes
+  kube: KubeApi
+  /** Tests which pods can connect to which. Gets all other facts. */
+  reachability(facts: Facts): Promise<ReachabilityFacts>
+  /** Tries the ports between the nodes. Gets all other facts. */
+  paths(facts: Facts): Promise<PathsFacts>
+  /** Tries Services from the operator's machine, as clients outside the cluster do. Gets all other facts. */
+  entrances(facts: Facts): Promise<EntrancesFacts>
+  /** Tries the ways into and out of the cluster from inside. Gets all other facts. */
+  ways(facts: Facts): Promise<Way[]>
+  /** Tries what must hold on a migrated cluster. Gets all other facts. */
+  probed(facts: Facts): Promise<ProbedState | null>
+  /** Looks at the operator's own machine. Absent if nothing there is used. */
+  operator?(): Promise<OperatorFacts>
+  clock: Clock
+}
+
+const isNodeFamily = (name: string): name is NodeFamily => nodeFamilies.some((family) => family === name)
+
+/** Waits for all, and throws one error with every reason. A reason that all nodes share is listed once. */
+async function waitForAll<T>(promises: readonly Promise<T>[]): Promise<T[]> {
+  const settled = await Promise.allSettled(promises)
+  const errors = settled.flatMap((one) => (one.status === 'rejected' ? [one.reason as unknown] : []))
+  const messages = [...new Set(errors.map(messageOf))]
+  if (messages.length === 1) throw errors[0]
+  if (messages.length > 1) {
+    const Kind = errors.every((error) => error instanceof InputError) ? InputError : FailedError
+    throw new Kind(messages.join('\n'))
+  }
+  return settled.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []))
+}
+
+type NodeAnswer = { node: NodeFacts } | { silent: string; why: string }
+
+/** The node did not answer, or not completely. An unknown host key or an unexpected answer is an error of its own. */
+const isNoAnswer = (error: unknown): error is Error =>
+  error instanceof UnreachableError || error instanceof UnknownOutcomeError
+
+/**
+ * Reads facts from nodes and the API, all at the same time. A node without facts is read completely, whatever was asked for. A
+ * node that did not answer before is read only when it is asked for. Slow families, or those that only pre-flight needs, are read
+ * only when they are asked for: reachability, paths, entrances, ways, probed, obstacles, stuck.
+ */
+export function factsReader(sources: FactsSources): FactsReader<Facts> {
+  const nodeNames = sources.inventory.nodes.map((node) => node.name)
+  const readNode = async (name: string, families: readonly NodeFamily[], before: NodeFacts | undefined) => {
+    const address = sources.inventory.nodes.find((node) => node.name === name)?.address ?? name
+    const wanted = before ? families : nodeFamilies
+    if (wanted.length === 0 && before) return before
+    const options = { address, nodeNames, clock: sources.clock }
+    const { clockOffsetMs, ...read } = await collect(sources.nodes.get(name), wanted, options)
+    const node = { ...before, ...factsWithoutSecrets(read), name, address } as NodeFacts
+    // The earlier offset may be from another machine: a plan is made here and run there.
+    return { ...node, host: { ...node.host, clockOffsetMs } }
+  }
+
+  return {
+    problem({ kube, stuck }, families) {
+      if (families.includes('kube') && !kube.reachable)
+        return `the Kubernetes API does not answer: ${kube.error ?? 'no reason given'}`
+      if (families.includes('stuck') && stuck?.error)
+        return `stuck objects cannot be read from the Kubernetes API: ${stuck.error}`
+      return null
+    },
+    async read(families: readonly string[], targets: ReadTargets, previous: Facts | null) {
+      const ofNodes = families.filter(isNodeFamily)
+      const asked = typeof targets === 'string' ? nodeNames : targets.filter((target) => nodeNames.includes(target))
+      const isWanted = (name: string) => {
+        if (previous?.silent?.[name] !== undefined) return ofNodes.length > 0 && asked.includes(name)
+        return asked.includes(name) || !previous?.nodes[name]
+      }
+      const names = nodeNames.filter(isWanted)
+      const readOne = async (name: string): Promise<NodeAnswer> => {
+        try {
+          return { node: await readNode(name, ofNodes, previous?.nodes[name]) }
+        } catch (error) {
+          if (targets === 'answering' && isNoAnswer(error)) return { silent: name, why: error.message }
+          throw error
+        }
+      }
+      const kubeWanted = families.includes('kube') || previous === null
+      const operatorWanted = families.includes('operator') || previous === null
+      const [read, kube, operator, obstacles, stuck] = await Promise.all([
+        waitForAll(names.map(readOne)),
+        previous && !kubeWanted ? previous.kube : readKube(sources.kube).then(factsWithoutSecrets),
+        operatorWanted ? sources.operator?.() : previous.operator,
+        families.includes('obstacles') ? readObstacles(sources.kube).then(factsWithoutSecrets) : previous?.obstacles,
+        families.includes('stuck') ? readStuck(sources.kube).then(factsWithoutSecrets) : previous?.stuck,
+      ])
+      const nodes = { ...previous?.nodes }
+      const silent = { ...previous?.silent }
+      for (const one of read) {
+        if ('node' in one) {
+          nodes[one.node.name] = one.node
+          delete silent[one.node.name]
+        } else {
+          silent[one.silent] = one.why
+          delete nodes[one.silent]
+        }
+      }
+      const facts: Facts = {
+        format: 1,
+        cluster: sources.inventory.cluster.name,
+        readAt: new Date(sources.clock.nowMs()).toISOString(),
+        nodes,
+        ...(Object.keys(silent).length === 0 ? {} : { silent }),
+        kube,
+        reachability: previous?.reachability ?? null,
+        ...(operator === undefined ? {} : { operator }),
+        ...(obstacles === undefined ? {} : { obstacles }),
+        ...(stuck === undefined ? {} : { stuck }),
+        ...(previous?.paths === undefined ? {} : { paths: previous.paths }),
+        ...(previous?.entrances === undefined ? {} : { entrances: previous.entrances }),
+      }
+      return {
+        ...facts,
+        ...(families.includes('reachability') ? { reachability: await sources.reachability(facts) } : {}),
+        ...(families.includes('paths') ? { paths: await sources.paths(facts) } : {}),
+        ...(families.includes('entrances') ? { entrances: await sources.entrances(facts) } : {}),
+        ...(families.includes('ways') ? { ways: await sources.ways(facts) } : {}),
+        ...(families.includes('probed') ? { probed: await sources.probed(facts) } : {}),
+      }
+    },
+  }
+}

@@ -1,0 +1,98 @@
+import { z } from 'zod'
+import { kubeSchema } from '../../access/kube/facts.ts'
+import { InputError } from '../../base/errors.ts'
+import { untilFirstIssue } from '../../base/nesting.ts'
+import { refuseLaterFormat } from '../../engine/formats.ts'
+import { cniSchema } from '../cni/facts.ts'
+import { etcdSchema } from '../datastore/facts.ts'
+import type { ClusterFamily, Facts, NodeFacts, NodeFamily } from '../facts/facts.ts'
+import { guardsSchema } from '../guard/facts.ts'
+import { firewallSchema } from '../host/firewall.ts'
+import { hostSchema } from '../host/host.ts'
+import { kernelSchema } from '../host/kernel.ts'
+import { networkSchema } from '../host/network.ts'
+import { upkeepSchema } from '../host/upkeep.ts'
+import { k3sSchema } from '../k3s/facts.ts'
+import { unitSchema } from '../k3s/unit.ts'
+import { netfilterSchema } from '../netfilter/facts.ts'
+import { containersSchema, imagesSchema, sandboxesSchema } from '../pods/containerd.ts'
+import { obstaclesSchema } from '../pods/obstacles.ts'
+import { endpointsSchema } from '../policies/endpoints.ts'
+import { stuckSchema } from '../stuck/facts.ts'
+import { operatorSchema } from './operator.ts'
+import { entrancesSchema, pathsSchema, probedSchema, reachabilitySchema, waySchema } from './reachability.ts'
+
+/** One node's facts, by family. The compiler compares this schema with NodeFacts. */
+export const nodeFactsSchema = z.object({
+  name: z.string(),
+  address: z.string(),
+  host: hostSchema,
+  unit: unitSchema,
+  k3s: k3sSchema,
+  etcd: etcdSchema,
+  netfilter: netfilterSchema,
+  network: networkSchema,
+  cni: cniSchema,
+  sandboxes: sandboxesSchema,
+  images: imagesSchema,
+  /** This and all that follow are absent in facts of an older version. */
+  kernel: kernelSchema.exactOptional(),
+  firewall: firewallSchema.exactOptional(),
+  upkeep: upkeepSchema.exactOptional(),
+  containers: containersSchema.exactOptional(),
+  guards: guardsSchema.exactOptional(),
+  endpoints: endpointsSchema.exactOptional(),
+}) satisfies z.ZodType<NodeFacts>
+
+/** The families that are read on each node. */
+export const nodeFamilies = [
+  ...(['host', 'unit', 'k3s', 'etcd', 'netfilter', 'network', 'cni', 'sandboxes', 'images'] as const),
+  ...(['kernel', 'firewall', 'upkeep', 'containers', 'guards', 'endpoints'] as const),
+] as const satisfies readonly NodeFamily[]
+/** The families that are read once for the whole cluster. */
+export const clusterFamilies = [
+  'kube',
+  'reachability',
+  'operator',
+  'obstacles',
+  'paths',
+  'entrances',
+  'ways',
+  'probed',
+  'stuck',
+] as const satisfies readonly ClusterFamily[]
+
+/** Everything known about a cluster at one time, as `migrate plan --facts FILE` reads it. */
+export const factsSchema = z.object({
+  format: z.literal(1),
+  cluster: z.string(),
+  readAt: z.string(),
+  nodes: z.record(z.string(), nodeFactsSchema),
+  /** Nodes that did not answer, with the reason, in a run that can go on without them. */
+  silent: z.record(z.string(), z.string()).exactOptional(),
+  kube: kubeSchema,
+  /** null until it is read. */
+  reachability: reachabilitySchema.nullable(),
+  /** Absent if nothing on the operator's machine is used. */
+  operator: operatorSchema.exactOptional(),
+  /** This and all that follow are absent until they are read. */
+  obstacles: obstaclesSchema.exactOptional(),
+  paths: pathsSchema.exactOptional(),
+  entrances: entrancesSchema.exactOptional(),
+  ways: z.array(waySchema).exactOptional(),
+  probed: probedSchema.nullable().exactOptional(),
+  stuck: stuckSchema.exactOptional(),
+}) satisfies z.ZodType<Facts>
+
+/**
+ * Facts from a file.
+ * @param what for messages: "run X recorded (records/before.json)"
+ * @throws InputError with the keys that are wrong
+ */
+export function parseFacts(value: unknown, what: string, next: string): Facts {
+  refuseLaterFormat('facts', what, value)
+  const parsed = factsSchema.safeParse(value, untilFirstIssue)
+  if (parsed.success) return parsed.data
+  const lines = parsed.error.issues.slice(0, 10).map((issue) => `${what}: ${issue.path.join('.')}: ${issue.message}`)
+  throw new InputError(lines.join('\n'), { next })
+}

@@ -1,0 +1,69 @@
+import { mustRun, script } from '../../access/ssh/run.ts'
+import { FailedError } from '../../base/errors.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Operation, TaskContext } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { waitFor } from '../steps/wait-for.ts'
+import type { World } from '../steps/world.ts'
+import { checkSqliteFile } from './sqlite-file.ts'
+import { copyToken, requireToken } from './token.ts'
+
+const database = '/var/lib/rancher/k3s/server/db/state.db'
+const copies = '/var/lib/rancher/k3s/server/db/cni-migrate-copy'
+const copyScript = shellFile(import.meta.url, './copy-sqlite.sh')
+
+/** Copies SQLite's database to this machine while K3s runs, with the server token. */
+export const sqliteBackup: Operation<Facts, World, undefined, Record<never, never>> = {
+  name: 'sqlite.backup',
+  reads: [],
+  diff: () => ({}),
+  predict: (facts) => facts,
+  fingerprint: () => database,
+  render: () => ({
+    summary: `copy ${database} while K3s runs`,
+    notes: ['check the copy, and keep it and the server token in the folder of the run on this machine'],
+  }),
+  async apply(world, target, _change, task) {
+    const node = world.nodes.get(target)
+    const folder = await copyOnServer(world, target, task)
+    for (const name of ['state.db', 'state.db-wal']) {
+      task.say(`copying ${name} to this machine`)
+      await world.backups.fetch(target, `snapshot/${name}`, node, `${folder}/${name}`)
+    }
+    await removeCopies(world, target)
+    await copyToken(world, target)
+  },
+  async verify(world, target, _change, task) {
+    task.say('checking the copy')
+    const problem = await checkSqliteFile(world.backups.pathOf(target, 'snapshot/state.db'))
+    if (problem !== null)
+      throw new FailedError(`the copy of ${database} is no backup: ${problem}`, {
+        host: target,
+        next: `if a second copy fails too, look for errors of the disk or the database on ${target}: journalctl -k; journalctl -u 'k3s*'`,
+      })
+    await requireToken(world, target)
+  },
+  undo: { how: 'remove a copy that is left on the server. The backup on this machine is kept', run: removeCopies },
+}
+
+/** @returns the folder of a consistent copy */
+async function copyOnServer(world: World, target: string, task: TaskContext): Promise<string> {
+  let name = ''
+  await waitFor(world, task, 'a consistent copy of the database', async () => {
+    const command = script('copy-sqlite', copyScript, [database, copies])
+    const { stdout } = await mustRun(world.nodes.get(target), {
+      ...command,
+      mode: 'write',
+      timeoutMs: task.remainingMs(),
+    })
+    name = stdout.trim()
+    if (name === 'again') return 'SQLite began a new log during the copy. It helps to pause what writes most to the API'
+    if (/^[A-Za-z0-9]{6}$/.test(name)) return null
+    throw new FailedError(`${target}: unexpected output of the copy of ${database}`, { host: target })
+  })
+  return `${copies}/${name}`
+}
+
+async function removeCopies(world: World, target: string): Promise<void> {
+  await mustRun(world.nodes.get(target), { argv: ['rm', '-rf', '--', copies], mode: 'write', timeoutMs: 60_000 })
+}

@@ -1,0 +1,76 @@
+import { bind, type Operation } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../facts/facts.ts'
+import { type Change, type Gate, minutes, preflightGate } from '../steps/step.ts'
+import type { World } from '../steps/world.ts'
+import { databaseBackedUp } from './checks.ts'
+import { etcdSnapshot } from './etcd-snapshot.ts'
+import { type Datastore, datastoreOf } from './kind.ts'
+import { sqliteBackup } from './sqlite-backup.ts'
+import { copyToken, requireToken } from './token.ts'
+
+/** Of an external database, only the person can make a backup. It needs the token too. */
+const ownBackup: Operation<Facts, World, string, { backup: string }> = {
+  name: 'database.backup',
+  reads: [],
+  diff: (_facts, _target, backup) => ({ backup }),
+  predict: (facts) => facts,
+  fingerprint: ({ backup }) => backup,
+  render: ({ backup }) => ({
+    summary: 'copy the server token to the folder of the run on this machine',
+    notes: [`migrate does not back up the database. Your own backup: ${backup}`],
+  }),
+  apply: copyToken,
+  verify: requireToken,
+  undo: { notNeeded: 'the copy of the token is kept' },
+}
+
+const only = (datastore: Datastore) => ({ when: (facts: Facts) => datastoreOf(facts) === datastore })
+
+/** The backup of the datastore. A plan has only the steps of its cluster's datastore. */
+export function backUpDatastore(inventory: Inventory): (Change | Gate)[] {
+  const onOneServer = {
+    kind: 'change',
+    why: 'It is the last resort. It restores API objects, not the network of the nodes.',
+    targets: () => [inventory.lifeboat],
+    order: 'serial',
+    risk: 'none: a large database takes a while',
+    timeoutMs: minutes(15),
+    takesMs: 10_000,
+  } as const
+  return [
+    {
+      ...onOneServer,
+      ...only('etcd'),
+      id: 'etcd-snapshot',
+      title: 'Take an etcd snapshot, check it, and copy it to this machine with the server token',
+      operation: bind(etcdSnapshot, () => ({ name: 'cni-migrate' })),
+    },
+    {
+      ...onOneServer,
+      ...only('sqlite'),
+      id: 'sqlite-backup',
+      title: "Copy SQLite's database to this machine with the server token, and check it",
+      operation: bind(sqliteBackup, () => undefined),
+    },
+    {
+      ...preflightGate(
+        'database-confirmed',
+        'You have backed up the external database',
+        'migrate cannot back it up.',
+        [],
+        () => databaseBackedUp(inventory),
+      ),
+      ...only('external'),
+    },
+    {
+      ...onOneServer,
+      ...only('external'),
+      id: 'database-backup',
+      title: 'Rely on your own backup of the external database, and copy the server token to this machine',
+      operation: bind(ownBackup, () => inventory.k3s.databaseBackup ?? 'not named'),
+      risk: 'your backup is not checked',
+      takesMs: 1_000,
+    },
+  ]
+}

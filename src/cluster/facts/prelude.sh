@@ -1,0 +1,24 @@
+# shellcheck shell=sh
+# Every script that reads facts begins with this. Changes nothing.
+# emit NAME COMMAND...  runs a command and frames its output, as sections.ts reads it: `@@ NAME`, stdout in base64,
+#                       `@= CODE`, the beginning of stderr in base64, `@.`
+# has PROGRAM           whether the node has this program
+# unit_states UNIT...   prints each systemd unit and its state: `ufw inactive`
+# mask                  copies stdin without the values of secrets
+
+. ../../access/ssh/path.sh
+has() { command -v "$1" >/dev/null 2>&1; }
+for tool in awk base64 head sed sort stat; do has "$tool" || { echo "$tool is missing" >&2; exit 1; }; done
+has timeout || timeout() { shift; "$@"; }
+exec 4>&1
+emit() {
+  printf '@@ %s\n' "$1"
+  shift
+  said=$( { { "$@" 2>&3; echo "@$?" >&3; } | base64 >&4; } 3>&1 )
+  printf '@= %s\n' "${said##*@}"
+  printf '%s' "${said%@*}" | head -c 400 | base64
+  echo @.
+}
+unit_states() { for unit in "$@"; do echo "$unit $(systemctl is-active "$unit" 2>/dev/null)"; done; }
+mask() { awk "$(cat ./mask.awk)"; }
+emit begin date +%s%N

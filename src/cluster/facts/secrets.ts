@@ -1,0 +1,224 @@
+import { isDeepStrictEqual } from 'node:util'
+import { createRedactor, maskKnownPatterns } from '../../access/ssh/secrets.ts'
+import { FailedError } from '../../base/errors.ts'
+import { parseJson } from '../../base/nesting.ts'
+import { memoized, parseYaml, yamlText } from '../../base/yaml-text.ts'
+import { sha256 } from '../../engine/json.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+
+/*
+ * Facts, plans, journals and reports have marks in place of secrets: `*** 1a2b3c`. A mark contains the beginning of the
+ * secret's digest, so that a changed secret is noticed. A whole digest would confirm a guess at a weak password.
+ */
+
+type Leaf = string | number
+type Path = readonly (string | number)[]
+type Members = Readonly<Record<string, unknown>>
+
+const isMembers = (value: unknown): value is Members =>
+  typeof value === 'object' && value !== null && !Array.isArray(value)
+
+const isLeaf = (value: unknown): value is Leaf => typeof value === 'string' || typeof value === 'number'
+const isMark = (value: unknown): boolean => typeof value === 'string' && /^\*{3}( [0-9a-f]{6})?$/.test(value)
+const markOf = (value: Leaf): string =>
+  isMark(value) ? String(value) : `*** ${sha256(JSON.stringify(value)).slice(0, 6)}`
+
+/** `clientSecret`, `DB_PASS`, `vpn-auth`. Not `secretName` and `token-file`, which only refer to a secret. */
+const isSecretName = (name: string): boolean =>
+  // Nearly every name ends here, with one look.
+  /pass|pwd|psk|auth|dsn|secret|token|credential|key/i.test(name) &&
+  /(password|passwd|passphrase|secret|token|credential|key)s?$|(^|[^a-z])(pass|pwd|psk|auth|dsn)$/.test(
+    name.replace(/([a-z0-9])([A-Z])/g, '$1-$2').toLowerCase(),
+  ) &&
+  name !== 'topologyKey'
+
+/** Beside one of these, `key` is the name of a label, a taint or an entry. */
+const besideNames = ['operator', 'effect', 'values', 'value', 'name', 'path']
+/** Anything can stand there, under any name. */
+const freeTexts = /(annotations|^data|^stringData)$/i
+/** These are read by checks, and never hold a secret. */
+const ownAnnotations =
+  /^(cni-migrate\.io\/|flannel\.alpha\.coreos\.com\/|k3s\.io\/node-args$|helm\.sh\/resource-policy$)/
+const harmless = /^(true|false|\d{1,5}[A-Za-z%]{0,2}|)$/
+
+/** Whether the place of a value says that it is a secret, or may be one. */
+function isSecretPlace(path: Path, members: Members, key: string): boolean {
+  if (key === 'key' && besideNames.some((name) => name in members)) return false
+  if (isSecretName(key)) return true
+  const isFree = freeTexts.test(String(path.at(-1)))
+    ? !ownAnnotations.test(key)
+    : key === 'value' && typeof members.name === 'string'
+  return isFree && !harmless.test(String(members[key]))
+}
+
+/** Labels, rules and images are compared word for word. */
+const comparedAsTheyAre = /(labels|selector)$|^(netfilter|images)$/i
+
+/** In a list of arguments, `--password` comes before its value. */
+const isSecretFlag = (value: unknown): boolean =>
+  typeof value === 'string' && isSecretName(/^--?([\w-]+)$/.exec(value)?.[1] ?? '')
+
+/**
+ * A copy in which `replace` has replaced every text and number. `isSecret`: the name of its key says that it is a secret.
+ * `path` is valid only during the call.
+ */
+function mapped(root: unknown, replace: (leaf: Leaf, isSecret: boolean, path: Path) => unknown): unknown {
+  const path: (string | number)[] = []
+  const copyAt = (key: string | number, value: unknown, isSecret: boolean): unknown => {
+    path.push(key)
+    const result = copy(value, isSecret)
+    path.pop()
+    return result
+  }
+  const copy = (value: unknown, isSecret: boolean): unknown => {
+    if (isLeaf(value)) return replace(value, isSecret, path)
+    if (Array.isArray(value)) return value.map((one, at) => copyAt(at, one, isSecret || isSecretFlag(value[at - 1])))
+    if (!isMembers(value)) return value
+    const members = { ...value }
+    for (const key of Object.keys(members)) {
+      if (!comparedAsTheyAre.test(key))
+        members[key] = copyAt(key, value[key], isSecret || isSecretPlace(path, value, key))
+    }
+    return members
+  }
+  return copy(root, false)
+}
+
+/** Letters of both cases with digits, or hex: a key or token, whatever its name is. */
+const isRandom = (text: string): boolean => /^(?=.*[a-z])(?=.*[A-Z])(?=.*\d)[\w+/=-]{20,}$|^[0-9a-f]{32,}$/.test(text)
+
+/** Credentials as programs take them. A match only has to find one: the whole text is masked. */
+const inCommands = [
+  // curl -u admin:secret, --proxy-user=admin:secret
+  /(^|[\s"'])(-[A-Za-z]{0,6}[uU]|--(proxy-)?user(name)?|--(src-|dest-)?creds|--auth|-a)[\s="']{0,9}[^\s:]{0,200}:\S/,
+  /\b(authorization|cookie|x-[\w-]{0,40}(auth|signature)[\w-]{0,40})["']?\s{0,9}[:=]\s{0,9}\S/i,
+  /\b(Basic|Negotiate|NTLM) [A-Za-z0-9+/]{8,}={0,2}($|["'])/,
+  // mysql -psecret, sshpass -p secret, redis-cli -a secret, docker login -p secret
+  /\b(mysql\w{0,9}|mariadb|sshpass|mongo\w{0,9}|login|mosquitto_[ps]ub)\b[^\n|;&]{0,200}\s-[pP]/,
+  /\b(redis-cli|valkey-cli|ldap[a-z]{3,9})\b[^\n|;&]{0,200}\s-[aw]\s/,
+  /\b(htpasswd|chpasswd)\b|--password-stdin|\bpass:\S|(\b|_)(pass|pwd|psk)=\S/i,
+  // A token as the user of a URL, or a signed one.
+  /https?:\/\/[^/@\s]{1,200}@|[?&](sig|signature|x-amz-signature|key)=/i,
+]
+
+/** Whether the text holds a credential, or is one by the arguments before it in its list. */
+function isInCommand(leaf: Leaf, before: readonly unknown[]): boolean {
+  const text = String(leaf)
+  if (inCommands.some((pattern) => pattern.test(text))) return true
+  const flag = before.at(-1)
+  if (typeof flag !== 'string' || !(flag.startsWith('-') || text.startsWith('-'))) return false
+  const start = before.filter(isLeaf).join(' ')
+  return (
+    inCommands.some((pattern) => !pattern.test(start) && pattern.test(`${start} ${text}`)) || isAfterPassword(before)
+  )
+}
+
+/** `sshpass -p`, and then the password. */
+const isAfterPassword = (before: readonly unknown[]): boolean =>
+  /^-[pP]$/.test(String(before.at(-1))) && inCommands.some((pattern) => pattern.test(before.filter(isLeaf).join(' ')))
+
+/** How far back a program's name is looked for. */
+const mostArguments = 20
+
+/** In doubt, a value is a secret. */
+function isSecretSetting(settings: unknown, leaf: Leaf, isSecret: boolean, path: Path): boolean {
+  const at = path.at(-1)
+  const list = typeof at === 'number' ? valueAt(settings, path.slice(0, -1)) : null
+  const before = Array.isArray(list) ? list.slice(Math.max(0, Number(at) - mostArguments), Number(at)) : []
+  const text = String(leaf)
+  if (isSecret || isRandom(text) || maskKnownPatterns(text) !== text) return true
+  return /authorization$|^cookie$/i.test(String(at)) || isInCommand(leaf, before)
+}
+
+/** Settings with marks in place of secrets. */
+export const settingsWithoutSecrets = <T>(settings: T): T =>
+  mapped(settings, (leaf, isSecret, path) =>
+    isSecretSetting(settings, leaf, isSecret, path) ? markOf(leaf) : leaf,
+  ) as T
+
+/** The inventory as plans are made from it. */
+export function inventoryWithoutSecrets(inventory: Inventory): Inventory {
+  const { cilium } = inventory
+  return { ...inventory, cilium: { ...cilium, values: settingsWithoutSecrets(cilium.values) } }
+}
+
+/** More takes seconds to parse. Values for Cilium have a few KB. */
+const maxYamlLength = 100_000
+
+/** undefined: it cannot be read. The parser's errors would quote the text. */
+export function parsedYaml(text: string): unknown {
+  if (text.length > maxYamlLength) return undefined
+  try {
+    return parseYaml(text)
+  } catch {
+    return undefined
+  }
+}
+
+/**
+ * Values of a chart in YAML. Without secrets the text stays as it is, otherwise it loses its comments. If it cannot be read,
+ * all of it may be secret.
+ */
+export const valuesWithoutSecrets = memoized((text): string => {
+  const values = parsedYaml(text)
+  if (values !== null && !isMembers(values)) return yamlText(markOf(text))
+  const masked = settingsWithoutSecrets(values)
+  const comments = text.match(/(^|\s)#.*/g)?.join('\n') ?? ''
+  return isDeepStrictEqual(values, masked) && maskKnownPatterns(comments) === comments && !isInCommand(comments, [])
+    ? text
+    : yamlText(masked)
+})
+
+/** A message, or a file: those of CNI plugins are JSON. */
+function textWithoutSecrets(text: string): string {
+  if (!/^\s*[{[]/.test(text)) return maskKnownPatterns(text)
+  try {
+    const settings = parseJson(text)
+    const masked = settingsWithoutSecrets(settings)
+    return isDeepStrictEqual(settings, masked) ? text : JSON.stringify(masked, null, 2)
+  } catch {
+    return maskKnownPatterns(text)
+  }
+}
+
+/** What a node or the API answered, with marks in place of secrets. The only way into the facts. */
+export const factsWithoutSecrets = <T>(facts: T): T =>
+  mapped(facts, (leaf, isSecret, path) => {
+    if (isSecret) return markOf(leaf)
+    if (typeof leaf !== 'string') return leaf
+    return path.at(-1) === 'values' ? valuesWithoutSecrets(leaf) : textWithoutSecrets(leaf)
+  }) as T
+
+const valueAt = (settings: unknown, path: Path): unknown =>
+  path.reduce<unknown>((value, key) => (Object.hasOwn(Object(value), key) ? Object(value)[key] : undefined), settings)
+
+/**
+ * Puts the secrets back into settings in YAML. Each is looked for at the same place in the sources, which are settings too.
+ * @throws FailedError when none of the sources has the secret that the mark was made of
+ */
+export function withSecrets(text: string, sources: readonly (string | object)[]): string {
+  const known = sources.map((source) => (typeof source === 'string' ? parsedYaml(source) : source))
+  const settings: unknown = parseYaml(text)
+  const real = mapped(settings, (leaf, _isSecret, path) => {
+    if (!isMark(leaf) || leaf === '***') return leaf
+    const found = known
+      .map((source) => valueAt(source, path))
+      .find((value) => isLeaf(value) && !isMark(value) && markOf(value) === leaf)
+    if (found !== undefined) return found
+    throw new FailedError(`the secret ${path.join('.')} is not the one that the plan was made with`, {
+      next: 'Set the old value again',
+    })
+  })
+  return isDeepStrictEqual(settings, real) ? text : yamlText(real)
+}
+
+/** A message about settings in YAML, which may quote their secrets. */
+export function messageWithoutSecrets(message: string, text: string): string {
+  const redactor = createRedactor()
+  const settings = parsedYaml(text)
+  mapped(settings, (leaf, isSecret, path) => {
+    if (isSecretSetting(settings, leaf, isSecret, path)) redactor.add(String(leaf))
+    return leaf
+  })
+  return redactor.mask(message)
+}

@@ -1,0 +1,91 @@
+import {
+  type BoundOperation,
+  type ChangeStep,
+  CLUSTER,
+  type Target,
+  type TaskContext,
+  type Undo,
+} from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import type { GuardScope, World } from '../steps/world.ts'
+import { armAll, guardMs, underGuard, whileRenewing } from './under-guard.ts'
+
+interface Guarding {
+  scope(change: unknown): GuardScope
+  /** What the guard does when it fires, as the plan shows it. */
+  does: string
+  /** What undo does with a Cilium agent that a guard has stopped. Default: needed. */
+  agentInUndo?(change: unknown): AgentInUndo
+}
+
+/**
+ * What undo does with a Cilium agent that a guard has stopped.
+ * - needed: lets it start again first.
+ * - taken-away: removes it, and only then lifts the stop.
+ * - left: keeps it stopped, because it could cut its node off again. A later undo removes it.
+ */
+export type AgentInUndo = 'needed' | 'taken-away' | 'left'
+
+const nodesOf = (world: World, target: Target): readonly string[] => (target === CLUSTER ? world.nodes.names : [target])
+
+/**
+ * The step with a guard on every node that it could cut off. Guards are armed before the step is applied or undone, and
+ * disarmed after it was verified. If `migrate` is killed in between, they fire by themselves.
+ */
+export function guarded(step: ChangeStep<Facts, World>, guarding: Guarding): ChangeStep<Facts, World> {
+  const { operation } = step
+  return {
+    ...step,
+    operation: { ...operation, ...guardedEffects(operation, guarding) },
+    guard: (facts, targets) => ({
+      targets: targets.flatMap((target) => (target === CLUSTER ? Object.keys(facts.nodes) : [target])),
+      timeMs: guardMs,
+      does: guarding.does,
+    }),
+  }
+}
+
+function guardedEffects(
+  { apply, verify, undo }: BoundOperation<Facts, World>,
+  { scope, agentInUndo = () => 'needed' }: Guarding,
+): Pick<BoundOperation<Facts, World>, 'apply' | 'verify' | 'undo'> {
+  return {
+    async apply(world, target, change, task) {
+      const nodes = nodesOf(world, target)
+      const sentMs = await armAll(world, nodes, scope(change), task, true)
+      await whileRenewing(world, nodes, task, sentMs, (own) => apply(world, target, change, own))
+    },
+    // After a resume, a step that was already applied is only verified. Its guards are armed here then.
+    async verify(world, target, change, task) {
+      const work = (own: TaskContext) => verify(world, target, change, own)
+      await underGuard(world, nodesOf(world, target), scope(change), task, work)
+    },
+    undo: guardedUndo(undo, { scope, agentInUndo }),
+  }
+}
+
+function guardedUndo(
+  undo: Undo<World, unknown>,
+  { scope, agentInUndo }: Required<Pick<Guarding, 'scope' | 'agentInUndo'>>,
+): Undo<World, unknown> {
+  if ('impossible' in undo) return undo
+  if ('notNeeded' in undo) {
+    return {
+      // If the step was half done, its guards would fire during the rollback.
+      how: `disarm this step's guards. Nothing else is needed: ${undo.notNeeded}`,
+      async run(world, target, change, task) {
+        await underGuard(world, nodesOf(world, target), { ...scope(change), tables: [] }, task, async () => {})
+      },
+    }
+  }
+  return {
+    how: undo.how,
+    async run(world, target, change, task) {
+      const nodes = nodesOf(world, target)
+      const agent = agentInUndo(change)
+      const work = (own: TaskContext) => undo.run(world, target, change, own)
+      await underGuard(world, nodes, scope(change), task, work, agent === 'needed')
+      if (agent === 'taken-away') await Promise.all(nodes.map((node) => world.guards.release(node)))
+    },
+  }
+}

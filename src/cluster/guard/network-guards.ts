@@ -1,0 +1,88 @@
+import { CommandFailedError } from '../../access/ssh/errors.ts'
+import type { Node, Nodes } from '../../access/ssh/node.ts'
+import { mustRun, script } from '../../access/ssh/run.ts'
+import { runFolder, unitArguments, unitName } from '../../access/ssh/state-folder.ts'
+import { FailedError } from '../../base/errors.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { NetworkGuards } from '../steps/world.ts'
+
+/*
+ * A guard is a systemd timer on a node. If it is not renewed or disarmed in time, the node restores its own network: its
+ * links, addresses, routes and rules as they were when the guard was armed. It also removes what Cilium has added since,
+ * except pods' links. Anything else stays as it is. This needs nothing but the node itself (restore.sh).
+ */
+
+const armScript = shellFile(import.meta.url, './arm.sh')
+const bootScript = shellFile(import.meta.url, './boot.sh')
+const disarmScript = shellFile(import.meta.url, './disarm.sh')
+const fireScript = shellFile(import.meta.url, './fire.sh')
+const forgetScript = shellFile(import.meta.url, './forget.sh')
+const lookScript = shellFile(import.meta.url, './look.sh')
+const releaseScript = shellFile(import.meta.url, './release-agent.sh')
+const renewScript = shellFile(import.meta.url, './renew.sh')
+const restoreScript = shellFile(import.meta.url, './restore.sh')
+const saveScript = shellFile(import.meta.url, './save.sh')
+
+const timeoutMs = 15_000
+/** A restore that takes longer is ended. */
+const restoringS = 120
+
+/** The guard has fired, so the node's network is no longer as the step left it. Read first what the guard did. */
+export class GuardFiredError extends FailedError {}
+
+/** The guard's folder and the name of its units, which every script gets. */
+const guardOf = (run: string) => [`${runFolder(run)}/guard`, unitName(run, 'guard')]
+
+export function networkGuards(nodes: Pick<Nodes, 'get'>): NetworkGuards {
+  return {
+    async arm(name, run, { agent, tables }, afterMs) {
+      const [fire = ''] = unitArguments([fireScript])
+      const seconds = [Math.ceil(afterMs / 1000), restoringS].map(String)
+      const scripts = [fire, bootScript, saveScript, restoreScript]
+      const args = [...guardOf(run), ...seconds, ...scripts, agent ? 'agent' : '-', ...tables]
+      const { stdout } = await change(nodes.get(name), 'arm-guard', armScript, args)
+      return stdout.trim() === 'renewed' ? 'renewed' : 'armed'
+    },
+    async renew(name, run) {
+      await change(nodes.get(name), 'renew-guard', renewScript, guardOf(run))
+    },
+    async disarm(name, run) {
+      const node = nodes.get(name)
+      await node.reconnect()
+      await change(node, 'disarm-guard', disarmScript, guardOf(run))
+    },
+    async look(name, run) {
+      const command = script('look-at-guard', lookScript, guardOf(run))
+      const { stdout } = await mustRun(nodes.get(name), { ...command, mode: 'read', timeoutMs })
+      const [first = '', ...receipt] = stdout.trimEnd().split('\n')
+      const [kind = '', at, whole] = first.split(' ')
+      if (kind === 'none' || kind === 'armed' || kind === 'gone' || kind === 'restoring') return { kind }
+      if (kind !== 'fired') throw new FailedError(`unexpected state of the guard on ${name}: ${first}`, { host: name })
+      const lines = (mark: string) =>
+        receipt.filter((line) => line.startsWith(mark)).map((line) => line.slice(mark.length))
+      return { kind, atMs: firedAtMs(at), whole: whole === 'yes', done: lines('done: '), failed: lines('failed: ') }
+    },
+    async forget(name, run) {
+      await change(nodes.get(name), 'forget-guard', forgetScript, guardOf(run))
+    },
+    async release(name) {
+      await change(nodes.get(name), 'release-agent', releaseScript, [])
+    },
+  }
+}
+
+/** 0: the record is unreadable. Guards of 0.1.0 wrote up to nine digits after the seconds where `date` is uutils'. */
+function firedAtMs(record = ''): number {
+  if (/^\d{1,13}$/.test(record)) return Number(record)
+  return /^\d{14,19}$/.test(record) ? Number(record.slice(0, 10)) * 1000 : 0
+}
+
+/** @throws GuardFiredError when the script ends with 95 */
+async function change(node: Node, name: string, text: string, args: readonly string[]) {
+  try {
+    return await mustRun(node, { ...script(name, text, args), mode: 'write', timeoutMs })
+  } catch (error) {
+    if (!(error instanceof CommandFailedError) || error.code !== 95) throw error
+    throw new GuardFiredError(`${node.name}: its guard has fired`, { host: node.name, next: 'migrate resume' })
+  }
+}

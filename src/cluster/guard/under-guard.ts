@@ -1,0 +1,226 @@
+import { UnknownOutcomeError } from '../../access/ssh/errors.ts'
+import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
+import type { TaskContext } from '../../engine/model.ts'
+import type { GuardScope, GuardState, World } from '../steps/world.ts'
+import { GuardFiredError } from './network-guards.ts'
+
+const renewEveryMs = 10_000
+/** After this long without an answer from a node, the step is given up. */
+const patienceMs = 60_000
+/** The last try before that gets this long, even when the time seems to be over: this machine may have slept. */
+const lastTryMs = 5_000
+/** A command that was sent before may still run for this long: every command of a guarded step ends by then. */
+const inFlightMs = 60_000
+/** How long after its last renewal a guard fires. Late enough that nothing of the step still changes the node. */
+export const guardMs = patienceMs + inFlightMs
+/** How long a node may take to restore its network and answer again. */
+const answerMs = 60_000
+
+type Guarded = Pick<World, 'guards' | 'clock'>
+
+/**
+ * Arms guards on all nodes, does `work`, and disarms them over new connections. `work` must verify what it did.
+ * @param release lets Cilium's agents start again where an earlier guard stopped them
+ */
+export async function underGuard(
+  world: Guarded,
+  nodes: readonly string[],
+  scope: GuardScope,
+  task: TaskContext,
+  work: (task: TaskContext) => Promise<void>,
+  release = true,
+): Promise<void> {
+  const sentMs = await armAll(world, nodes, scope, task, release)
+  await whileRenewing(world, nodes, task, sentMs, work)
+  await Promise.all(nodes.map((node) => disarm(world, node, task)))
+}
+
+/** Disarms one guard. Tries again for as long as the guard surely has time: a lost connection does not fail a good step. */
+async function disarm({ guards, clock }: Guarded, node: string, task: TaskContext): Promise<void> {
+  const untilMs = clock.nowMs() + guardMs - patienceMs
+  for (;;) {
+    try {
+      return await guards.disarm(node, task.runId)
+    } catch (error) {
+      if (error instanceof GuardFiredError) throw error
+      if (!(error instanceof FailedError) || clock.nowMs() >= untilMs) throw withGuards(error, [node])
+      task.say(`waiting for a new connection to ${node}, to disarm its guard: ${error.message}`)
+    }
+    await clock.sleep(2_000, task.signal)
+  }
+}
+
+/**
+ * Arms a guard on each node. First notes what a guard that has fired did, once. If one node's guard can't be armed, no new
+ * guard stays and the step does not begin.
+ * @returns when the first command was sent: no guard's time began earlier
+ */
+export async function armAll(
+  world: Guarded,
+  nodes: readonly string[],
+  scope: GuardScope,
+  task: TaskContext,
+  release: boolean,
+): Promise<number> {
+  await Promise.all(
+    nodes.map(async (node) => {
+      const state = await world.guards.look(node, task.runId)
+      await noteFired(state, node, task)
+      if (state.kind === 'fired') await world.guards.forget(node, task.runId)
+    }),
+  )
+  const sentMs = world.clock.nowMs()
+  const armed = await Promise.allSettled(
+    nodes.map(async (node) => await world.guards.arm(node, task.runId, scope, guardMs)),
+  )
+  const failed = armed.find((one) => one.status === 'rejected')
+  if (failed === undefined) {
+    // Only under guards, because an agent may cut its node off as soon as it starts. If this fails, the guards fire.
+    if (release && scope.agent) await Promise.all(nodes.map((node) => world.guards.release(node)))
+    return sentMs
+  }
+  const newlyArmed = nodes.filter((_node, index) => {
+    const one = armed[index]
+    return one?.status === 'fulfilled' && one.value === 'armed'
+  })
+  await Promise.allSettled(newlyArmed.map((node) => world.guards.disarm(node, task.runId)))
+  throw failed.reason
+}
+
+/**
+ * Does `work` and renews the guards meanwhile. Gives `work` up when a node has not answered for `patienceMs`, then waits to
+ * see what the guards do.
+ * @param sentMs when the guards were armed
+ * @throws UnknownOutcomeError when a node was lost, with what its guard did
+ */
+export async function whileRenewing(
+  world: Guarded,
+  nodes: readonly string[],
+  task: TaskContext,
+  sentMs: number,
+  work: (task: TaskContext) => Promise<void>,
+): Promise<void> {
+  const over = new AbortController()
+  const lost = new AbortController()
+  const renewing = AbortSignal.any([over.signal, lost.signal, task.signal])
+  const loops = nodes.map((node) => renew(world, node, task, sentMs, renewing, lost))
+  const givenUp = new Promise<never>((_resolve, reject) => {
+    lost.signal.addEventListener('abort', () => reject(lost.signal.reason), { once: true })
+  })
+  givenUp.catch(() => {})
+  try {
+    await Promise.race([work({ ...task, signal: AbortSignal.any([task.signal, lost.signal]) }), givenUp])
+  } catch (error) {
+    if (!lost.signal.aborted) throw withGuards(error, nodes)
+    throw await outcomeOfGuards(world, nodes, task, messageOf(lost.signal.reason))
+  } finally {
+    over.abort()
+    await Promise.all(loops)
+  }
+}
+
+/** Renews one guard until `renewing` is aborted. Aborts `lost` when the node is silent for too long, or its guard has fired. */
+async function renew(
+  { guards, clock }: Guarded,
+  node: string,
+  task: TaskContext,
+  armedMs: number,
+  renewing: AbortSignal,
+  lost: AbortController,
+): Promise<void> {
+  const lastTryAfterMs = patienceMs - lastTryMs
+  // Added up, because the clock may be set back. Time in which this machine slept counts: the guard's time went on.
+  let silentMs = Math.max(0, clock.nowMs() - armedMs)
+  while (!renewing.aborted) {
+    const pauseMs = Math.min(renewEveryMs, Math.max(0, lastTryAfterMs - silentMs))
+    const fromMs = clock.nowMs()
+    await clock.sleep(pauseMs, renewing).catch(() => undefined)
+    if (renewing.aborted) return
+    const sentMs = clock.nowMs()
+    silentMs += Math.max(pauseMs, sentMs - fromMs)
+    const isLast = silentMs >= lastTryAfterMs
+    // A try that hangs does not extend the patience.
+    const tried = new AbortController()
+    const limit = clock.sleep(isLast ? lastTryMs : lastTryAfterMs - silentMs, AbortSignal.any([renewing, tried.signal]))
+    const end = await Promise.race([
+      guards.renew(node, task.runId).then(
+        () => 'renewed' as const,
+        (error: unknown) => error,
+      ),
+      limit.then(
+        () => 'silent' as const,
+        () => 'over' as const,
+      ),
+    ])
+    tried.abort()
+    if (end === 'over') return
+    const tookMs = Math.max(0, clock.nowMs() - sentMs)
+    silentMs = end === 'renewed' ? tookMs : silentMs + tookMs
+    if (end === 'renewed') continue
+    if (end instanceof GuardFiredError || !(end === 'silent' || end instanceof MigrateError)) lost.abort(end)
+    else if (isLast) lost.abort(new FailedError(`${node} has not answered for ${Math.round(silentMs / 1000)} s`))
+  }
+}
+
+/**
+ * Waits until the guards of a given-up step have fired, and notes what they did. All of them fire, because none is renewed
+ * any longer: nodes that still answer are restored too.
+ */
+async function outcomeOfGuards(
+  { guards, clock }: Guarded,
+  nodes: readonly string[],
+  task: TaskContext,
+  why: string,
+): Promise<UnknownOutcomeError> {
+  const untilMs = clock.nowMs() + guardMs + answerMs
+  const waiting = new Set(nodes)
+  const look = async (node: string): Promise<void> => {
+    while (!task.signal.aborted && clock.nowMs() < untilMs) {
+      const state = await guards.look(node, task.runId).catch((error: unknown) => {
+        if (error instanceof MigrateError) return null
+        throw error
+      })
+      if (state?.kind === 'fired' || state?.kind === 'none' || state?.kind === 'gone') {
+        await noteFired(state, node, task)
+        waiting.delete(node)
+        return
+      }
+      task.say(`${why}. Waiting for the guards on ${[...waiting].join(', ')}`)
+      await clock.sleep(2_000, task.signal).catch(() => undefined)
+    }
+  }
+  await Promise.all(nodes.map(look))
+  const back = nodes.filter((node) => !waiting.has(node)).join(', ')
+  const restored = back === '' ? '' : `. Guards have restored the network of ${back}`
+  const silent = waiting.size === 0 ? '' : `. Nothing is known yet about ${[...waiting].join(', ')}`
+  return new UnknownOutcomeError(`${why}, so the step was given up${restored}${silent}`, {
+    next: 'find out what cut the nodes off, and repair it before you go on',
+  })
+}
+
+/** A step that fails leaves its guards to fire. The nodes then return to a network that is known to work. */
+function withGuards(error: unknown, nodes: readonly string[]): unknown {
+  if (!(error instanceof MigrateError)) return error
+  const note = `guards restore the network of ${nodes.join(', ')} within ${guardMs / 1000} s, and stop Cilium's agent if the step starts it`
+  error.context.next = error.context.next === undefined ? note : `${error.context.next}; ${note}`
+  return error
+}
+
+async function noteFired(state: GuardState, node: string, task: TaskContext): Promise<void> {
+  if (state.kind !== 'fired') return
+  const stoppedAgent = state.done.some((done) => done.startsWith('hold '))
+  const next = stoppedAgent ? "; migrate resume lets Cilium's agent start again, migrate rollback removes it" : ''
+  await task.note(`guard ${node} ${state.atMs}`, `${firedText(state, node)}${next}`)
+}
+
+/** One line about what a guard did. */
+export function firedText(state: Extract<GuardState, { kind: 'fired' }>, node: string): string {
+  const at = state.atMs === 0 ? 'an unknown time' : `${new Date(state.atMs).toISOString().slice(11, 19)} UTC`
+  const parts = [
+    `${node}: its guard fired at ${at}`,
+    ...(state.done.length > 0 ? [`done: ${[...new Set(state.done)].join(', ')}`] : []),
+    ...(state.failed.length > 0 ? [`FAILED: ${[...new Set(state.failed)].join(', ')}`] : []),
+    ...(state.whole ? [] : ['it was interrupted']),
+  ]
+  return parts.join('; ')
+}

@@ -1,0 +1,105 @@
+import { z } from 'zod'
+import { FailedError } from '../../base/errors.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import { reportedIp } from '../facts/cidr.ts'
+import { type About, clockOffsetMs, type Family } from '../facts/family.ts'
+import { parseSectionJson, type Sections } from '../facts/sections.ts'
+import { addressesSchema } from './network.ts'
+
+/** The machine itself: disks, clock, names, programs and services. */
+export const hostSchema = z.object({
+  hostname: z.string(),
+  kernel: z.string(),
+  os: z.object({ id: z.string(), version: z.string() }),
+  /** Changes at every boot. So a reboot can be told from a hang. */
+  bootId: z.string(),
+  /** The node's clock when it was read. Its offset from this machine's clock: see clockOffsetMs. */
+  epochMs: z.number(),
+  clockOffsetMs: z.number(),
+  disks: z.array(z.object({ path: z.string(), freeBytes: z.number(), totalBytes: z.number() })),
+  /** The network device with the inventory's address, or else that of the default route. Never flannel's or Cilium's. */
+  uplink: z.object({ name: z.string(), mtu: z.number(), address: z.string() }).nullable(),
+  /** Whether these programs are on PATH, or come with K3s. */
+  commands: z.record(z.string(), z.boolean()),
+  /** The paths of programs that only K3s has, which a person's shell does not find. Absent if there are none. */
+  bundled: z.record(z.string(), z.string()).exactOptional(),
+  /** The active state of services that manage a firewall or the network. */
+  services: z.record(z.string(), z.string()),
+  /** The address to which each node name resolves on this node; null: it does not resolve. */
+  resolves: z.record(z.string(), z.string().nullable()),
+})
+type HostFacts = z.infer<typeof hostSchema>
+
+declare module '../facts/facts.ts' {
+  interface NodeFacts {
+    host: HostFacts
+  }
+}
+
+const lines = (text: string) => text.split('\n').filter((line) => line !== '')
+
+function epochMs(sections: Sections, name: string): number {
+  // Seconds and nanoseconds. Some versions of `date` leave out the nanoseconds.
+  const [, seconds, nanoseconds] = /^(\d{10})(\d{9})?/.exec(sections.text(name)) ?? []
+  if (seconds === undefined) throw new FailedError(`${name}: expected the time in seconds and nanoseconds`)
+  return Number(seconds) * 1000 + Math.round(Number(nanoseconds ?? 0) / 1e6)
+}
+
+/** The offset of the node's clock. Every answer of a node has it, whatever was read. */
+export const clockOffsetIn = (sections: Sections, about: About): number =>
+  clockOffsetMs({ beginMs: epochMs(sections, 'begin'), endMs: epochMs(sections, 'end') }, about)
+
+function osRelease(text: string): HostFacts['os'] {
+  const value = (key: string) => new RegExp(`^${key}=["']?([^"'\\n]*)`, 'm').exec(text)?.[1] ?? ''
+  return { id: value('ID'), version: value('VERSION_ID') }
+}
+
+/** The output of `df -Pk`: file system, KiB, used, free, percentage, mount point. Paths on the same file system count once. */
+function disks(text: string): HostFacts['disks'] {
+  const found = lines(text).flatMap((line) => {
+    const [, total, , free, path] = /^\S+ +(\d+) +(\d+) +(\d+) +\S+ +(\/.*)$/.exec(line) ?? []
+    return path === undefined ? [] : [{ path, freeBytes: Number(free) * 1024, totalBytes: Number(total) * 1024 }]
+  })
+  return [...Map.groupBy(found, ({ path }) => path).values()].flatMap((same) => same.slice(0, 1))
+}
+
+function uplink(sections: Sections, about: About): HostFacts['uplink'] {
+  const links = addressesSchema
+    .parse(parseSectionJson('host.addresses', sections.text('host.addresses')))
+    .filter((link) => link.ifname !== 'lo' && !/^(flannel|cni|cilium|lxc|veth|docker|br-)/.test(link.ifname))
+  const route = /^default .*?\bdev (\S+)/m.exec(sections.optional('host.default') ?? '')?.[1]
+  const link =
+    links.find((one) => one.addr_info.some((address) => address.local === about.address)) ??
+    links.find((one) => one.ifname === route)
+  const address =
+    link?.addr_info.find((one) => one.local === about.address) ??
+    link?.addr_info.find((one) => one.family === 'inet' && one.scope === 'global') ??
+    link?.addr_info.find((one) => one.scope === 'global')
+  const local = reportedIp(address?.local)
+  return link && local ? { name: link.ifname, mtu: link.mtu, address: local } : null
+}
+
+export const hostFamily: Family<HostFacts> = {
+  script: shellFile(import.meta.url, './read-host.sh'),
+  parse(sections, about) {
+    const pairs = (name: string) =>
+      lines(sections.text(name)).map((line) => {
+        const [key = '', value = ''] = line.split(' ')
+        return [key, value] as const
+      })
+    return {
+      hostname: sections.text('host.hostname').trim(),
+      kernel: sections.text('host.kernel').trim(),
+      os: osRelease(sections.optional('host.os') ?? ''),
+      bootId: sections.text('host.boot').trim(),
+      epochMs: epochMs(sections, 'end'),
+      clockOffsetMs: clockOffsetIn(sections, about),
+      disks: disks(sections.text('host.disks')),
+      uplink: uplink(sections, about),
+      commands: Object.fromEntries(pairs('host.commands').map(([key, value]) => [key, value === 'yes'])),
+      ...(sections.optional('host.bundled') ? { bundled: Object.fromEntries(pairs('host.bundled')) } : {}),
+      services: Object.fromEntries(pairs('host.services').map(([key, value]) => [key, value || 'unknown'])),
+      resolves: Object.fromEntries(pairs('host.resolves').map(([key, value]) => [key, value || null])),
+    }
+  },
+}

@@ -1,0 +1,221 @@
+import semver from 'semver'
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { onEachNode, readAgain } from '../steps/finding.ts'
+import { clusterDevice } from './cluster-device.ts'
+import { commandOn, installAdvice } from './programs.ts'
+
+/**
+ * The kernel that each Cilium release needs, and the build from which RHEL 8's kernel 4.18 has the same features (8.6 is build 372,
+ * 8.10 is build 553): docs/facts/cilium.md#kernel
+ */
+const needs = [
+  { from: '1.18.0', kernel: '5.10.0', rhelBuild: 553 },
+  { from: '1.16.0', kernel: '5.4.0', rhelBuild: 372 },
+  { from: '0.0.0', kernel: '4.19.57', rhelBuild: Number.POSITIVE_INFINITY },
+] as const
+
+/** The newest Cilium release in this list. */
+const newestKnown = '1.20'
+
+const architectures = ['x86_64', 'aarch64', 'arm64']
+
+const needOf = (version: string) => needs.find(({ from }) => semver.gte(version, from)) ?? needs[0]
+
+/** Whether this release of Cilium runs on this kernel. false for a version that can't be compared. */
+export function isKernelEnough(kernel: string, version: string): boolean {
+  const need = needOf(version)
+  const rhelBuild = Number(/^4\.18\.0-(\d+)\..*el8/.exec(kernel)?.[1] ?? 0)
+  return semver.gte(semver.coerce(kernel) ?? '0.0.0', need.kernel) || rhelBuild >= need.rhelBuild
+}
+
+export function kernelVersion(facts: Facts, { cilium }: Inventory): Finding[] {
+  const need = needOf(cilium.version)
+  const isNewer = semver.gt(cilium.version, `${newestKnown}.999`)
+  const title = `the kernel is new enough for Cilium ${cilium.version}`
+  return onEachNode(facts, 'kernel', title, ({ arch }, here, { host }) => {
+    if (!architectures.includes(arch))
+      return here.blocks(
+        `the processor is ${arch}, and Cilium has images only for amd64 and arm64`,
+        'this node cannot run Cilium: replace it, or remove it from the cluster',
+      )
+    const running = semver.coerce(host.kernel)
+    if (running === null)
+      return here.unknown(
+        `the kernel's version "${host.kernel}" cannot be compared`,
+        `make sure that it is ${need.kernel} or later`,
+      )
+    if (!isKernelEnough(host.kernel, cilium.version))
+      return here.blocks(
+        `the kernel is ${host.kernel}. Cilium ${cilium.version} needs ${need.kernel} or later`,
+        'update the kernel, or set an older cilium.version in the inventory',
+      )
+    if (isNewer)
+      return here.unsure(
+        `the kernel is ${host.kernel}. migrate does not know what Cilium releases after ${newestKnown} need`,
+        `read "System Requirements" in the documentation of Cilium ${cilium.version}`,
+      )
+    return here.fine(`${host.kernel} on ${arch}`)
+  })
+}
+
+/** Without these, no agent starts, or no packet gets through the tunnel: docs/facts/cilium.md#kernel-options */
+const essential = [
+  'BPF',
+  'BPF_SYSCALL',
+  'NET_CLS_BPF',
+  'NET_CLS_ACT',
+  'NET_SCH_INGRESS',
+  'CGROUPS',
+  'CGROUP_BPF',
+  'VXLAN',
+  'FIB_RULES',
+]
+/** Cilium masquerades with iptables here, and kube-proxy stays. */
+const masquerading = ['NETFILTER_XT_SET', 'IP_SET', 'IP_SET_HASH_IP', 'NETFILTER_XT_MATCH_COMMENT']
+/** Cilium's documentation lists them. 1.13.9 ran without CRYPTO_USER_API_HASH and SCHEDSTATS. */
+const recommended = ['BPF_JIT', 'CRYPTO_SHA1', 'CRYPTO_USER_API_HASH', 'PERF_EVENTS', 'SCHEDSTATS']
+/** For policies on layer 7 and with DNS names. */
+const proxy = [
+  'NETFILTER_XT_TARGET_TPROXY',
+  'NETFILTER_XT_TARGET_MARK',
+  'NETFILTER_XT_TARGET_CT',
+  'NETFILTER_XT_MATCH_MARK',
+  'NETFILTER_XT_MATCH_SOCKET',
+]
+
+const options = (names: readonly string[]) => names.map((name) => `CONFIG_${name}`).join(', ')
+
+/** Ubuntu keeps some modules in a package of their own. Elsewhere they usually went with an upgrade of the kernel's package. */
+function modulesAdvice(node: NodeFacts): string {
+  const { os, kernel } = node.host
+  if (os.id === 'ubuntu')
+    return installAdvice(node, [`linux-modules-extra-${kernel.endsWith('-raspi') ? 'raspi' : '$(uname -r)'}`])
+  return `if the kernel was upgraded, reboot ${node.name}. Otherwise install the package with the modules of ${kernel}`
+}
+
+/** Cilium 1.20 fails without BTF. Earlier releases read no kernel types: docs/facts/cilium.md#btf */
+export function kernelHasBtf(facts: Facts, { cilium }: Inventory): Finding[] {
+  const isNeeded = semver.gte(cilium.version, '1.20.0-0')
+  return onEachNode(facts, 'kernel', 'the kernel has BTF', ({ btf }, here, { name }) => {
+    if (btf === undefined)
+      return isNeeded ? here.unknown(`the saved facts of ${name} do not say whether it has`, readAgain) : []
+    if (btf) return here.fine('in /sys/kernel/btf/vmlinux')
+    const lacks = 'the kernel was built without CONFIG_DEBUG_INFO_BTF, like that of Raspberry Pi OS'
+    const other = `boot ${name} with a kernel that has /sys/kernel/btf/vmlinux, such as Ubuntu's`
+    return isNeeded
+      ? here.blocks(
+          `${lacks}. Cilium ${cilium.version} may fail to load its programs (cilium#48778)`,
+          `set cilium.version in the inventory to a release of 1.19, or ${other}`,
+        )
+      : here.warns(`${lacks}. Cilium needs it from 1.20`, `before you upgrade Cilium to 1.20, ${other}`)
+  })
+}
+
+/** The kernel was built with the options that Cilium uses, and their modules are installed. */
+export function kernelOptions(facts: Facts): Finding[] {
+  const title = 'the kernel has the options that Cilium uses'
+  return onEachNode(facts, 'kernel', title, ({ config, missingModules, filesystems }, here, node) => {
+    if (missingModules.length > 0)
+      return here.blocks(`these kernel modules are not installed: ${missingModules.join(', ')}`, modulesAdvice(node))
+    if (config === null) {
+      if (!filesystems.includes('bpf')) return here.blocks('the kernel has no BPF file system', 'use a kernel with BPF')
+      return here.unknown(
+        "the kernel's configuration is neither in /proc/config.gz nor in /boot nor in /lib/modules",
+        'run "modprobe configs", or copy the file config-$(uname -r) to /boot',
+      )
+    }
+    const without = (names: readonly string[]) => names.filter((name) => config.options[name] === undefined)
+    const missing = without([...essential, ...masquerading])
+    if (missing.length > 0)
+      return here.blocks(
+        `the kernel lacks ${options(missing)}, according to ${config.file}`,
+        'use a kernel that was built with these options',
+      )
+    const [lesser, forProxy] = [without(recommended), without(proxy)]
+    if (lesser.length + forProxy.length === 0) return here.fine(`according to ${config.file}`)
+    const effect = forProxy.length > 0 ? '. Policies on layer 7 and with DNS names will not work' : ''
+    return here.warns(
+      `the kernel lacks ${options([...lesser, ...forProxy])}, which Cilium recommends${effect}`,
+      'use a kernel that was built with these options, or first try Cilium on a similar machine',
+    )
+  })
+}
+
+/** On the host's own mount, BPF maps survive a restart of the agent's pod. Otherwise the node can lose its network (cilium#28755). */
+export function bpfMounted(facts: Facts): Finding[] {
+  return onEachNode(facts, 'kernel', 'the BPF file system is mounted', ({ mounts }, here) =>
+    mounts.some(({ type, path }) => type === 'bpf' && path === '/sys/fs/bpf')
+      ? here.fine('at /sys/fs/bpf')
+      : here.blocks(
+          'no BPF file system is mounted at /sys/fs/bpf',
+          "mount it now and at every boot: echo 'bpffs /sys/fs/bpf bpf defaults 0 0' >> /etc/fstab && mount /sys/fs/bpf",
+        ),
+  )
+}
+
+/** Cilium mounts it itself, if the kernel has it. Every process is in it, also where the node uses version 1. */
+export function cgroupV2(facts: Facts): Finding[] {
+  return onEachNode(facts, 'kernel', 'the kernel has cgroup v2', ({ filesystems, mounts }, here) => {
+    if (!filesystems.includes('cgroup2'))
+      return here.blocks('the kernel has no cgroup v2', 'use a kernel with cgroup v2: version 4.5 or later')
+    const path = mounts.find(({ type }) => type === 'cgroup2')?.path
+    return here.fine(path === undefined ? 'Cilium mounts it' : `mounted at ${path}`)
+  })
+}
+
+/**
+ * Strict reverse path filtering drops Cilium's packets. Cilium turns it off in 99-zzz-override_cilium.conf:
+ * docs/facts/cilium.md#reverse-path-filter
+ */
+export function rpFilter(facts: Facts): Finding[] {
+  return onEachNode(facts, 'kernel', "reverse path filtering does not drop Cilium's packets", (kernel, here) => {
+    if (kernel.lateRpFilter.length > 0)
+      return here.blocks(
+        `${kernel.lateRpFilter.join(', ')} sets rp_filter and is read after Cilium's 99-zzz-override_cilium.conf`,
+        'rename the file so that it sorts before 99-zzz',
+      )
+    const strict = ['all', 'default'].filter((which) => kernel.sysctls[`net.ipv4.conf.${which}.rp_filter`] === '1')
+    const settings = strict.map((which) => `net.ipv4.conf.${which}.rp_filter`).join(' and ')
+    if (!kernel.sysctlWritable)
+      return strict.length > 0
+        ? here.blocks(
+            `${settings} is 1 (strict), and Cilium cannot change it, because /etc/sysctl.d is read-only`,
+            "set net.ipv4.conf.*.rp_filter to 0 in the system's own configuration",
+          )
+        : here.warns(
+            '/etc/sysctl.d is read-only, so Cilium cannot keep systemd from setting rp_filter on new devices',
+            'set net.ipv4.conf.*.rp_filter to 0 yourself, and sysctlfix.enabled to false under cilium.values in the inventory',
+          )
+    return here.fine(strict.length > 0 ? 'it is strict now, and Cilium turns it off' : 'it is not strict')
+  })
+}
+
+/** Some virtual network cards corrupt the checksums of tunnelled TCP packets, while ping works: docs/facts/cilium.md#checksum-offload */
+export function checksumOffload(facts: Facts): Finding[] {
+  const title = 'the network card does not corrupt tunnelled packets'
+  const driverOf = onEachNode(facts, 'kernel', title, ({ drivers }, here, node) => {
+    const device = clusterDevice(facts, node.name)?.name ?? ''
+    const driver = drivers[device]
+    return driver === 'vmxnet3'
+      ? here.warns(
+          `${device} is a vmxnet3 card. Some versions write wrong checksums into VXLAN packets (cilium#21801)`,
+          `if TCP hangs while ping works: ${commandOn(node, 'ethtool')} -K ${device} tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off`,
+        )
+      : here.fine(driver === undefined ? 'the network device has no driver' : `the driver is ${driver}`)
+  })
+  const tuned = onEachNode(
+    facts,
+    'upkeep',
+    "no setting applies only to flannel's network devices",
+    ({ flannelTuning }, here) =>
+      flannelTuning.length === 0
+        ? here.fine('no udev rule, network file or dispatcher script names flannel')
+        : here.warns(
+            `${flannelTuning.join(', ')} names flannel. Its settings will not apply to Cilium's device cilium_vxlan`,
+            'if it works around a fault of the network card, do the same for cilium_vxlan',
+          ),
+  )
+  return [...driverOf, ...tuned]
+}

@@ -1,0 +1,72 @@
+import { z } from 'zod'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Family } from '../facts/family.ts'
+
+/**
+ * The kernel's options, file systems, settings and drivers that Cilium depends on
+ * (docs/facts/cilium.md#what-nodes-need).
+ */
+export const kernelSchema = z.object({
+  /** As `uname -m` prints it. */
+  arch: z.string(),
+  /** The options that Cilium needs and the kernel has, and the file that lists them; null: there is no such file. */
+  config: z.object({ file: z.string(), options: z.record(z.string(), z.enum(['y', 'm'])) }).nullable(),
+  /** Modules that belong to the kernel but are not installed, as on a Raspberry Pi without linux-modules-extra. */
+  missingModules: z.array(z.string()),
+  /** Those of bpf and cgroup2 that the kernel has. */
+  filesystems: z.array(z.string()),
+  /** Where bpf and cgroup2 are mounted. */
+  mounts: z.array(z.object({ type: z.string(), path: z.string() })),
+  /** By name, such as net.ipv4.ip_forward. Settings that do not exist are absent. */
+  sysctls: z.record(z.string(), z.string()),
+  /** Files in sysctl.d that turn rp_filter on for Cilium's devices and are read after Cilium's 99-zzz-override_cilium.conf. */
+  lateRpFilter: z.array(z.string()),
+  /** Whether /etc/sysctl.d is writable, so that Cilium can create its file. */
+  sysctlWritable: z.boolean(),
+  /** Whether the kernel describes its own types, in /sys/kernel/btf/vmlinux. Absent in facts of 0.1.0. */
+  btf: z.boolean().exactOptional(),
+  /** The driver of each network device that has one. */
+  drivers: z.record(z.string(), z.string()),
+})
+type KernelFacts = z.infer<typeof kernelSchema>
+
+declare module '../facts/facts.ts' {
+  interface NodeFacts {
+    kernel?: KernelFacts
+  }
+}
+
+const lines = (text: string | null) => (text ?? '').split('\n').filter((line) => line !== '')
+
+const pairs = (text: string | null) =>
+  lines(text).map((line) => {
+    const at = line.indexOf(' ')
+    return [line.slice(0, at), line.slice(at + 1)] as const
+  })
+
+function configOf(text: string | null): KernelFacts['config'] {
+  const [file, ...rest] = lines(text)
+  if (file === undefined) return null
+  const options = rest.flatMap((line) => {
+    const [, name, value] = /^CONFIG_([A-Z0-9_]+)=([ym])$/.exec(line) ?? []
+    return name !== undefined && (value === 'y' || value === 'm') ? [[name, value] as const] : []
+  })
+  return { file, options: Object.fromEntries(options) }
+}
+
+export const kernelFamily: Family<KernelFacts> = {
+  script: shellFile(import.meta.url, './read-kernel.sh'),
+  parse: (sections) => ({
+    arch: sections.text('kernel.arch').trim(),
+    config: configOf(sections.optional('kernel.config')),
+    missingModules: lines(sections.optional('kernel.modules')),
+    filesystems: lines(sections.text('kernel.filesystems')),
+    mounts: pairs(sections.text('kernel.mounts')).map(([type, path]) => ({ type, path })),
+    sysctls: Object.fromEntries(pairs(sections.text('kernel.sysctls'))),
+    // grep ends with 1 when no file matches.
+    lateRpFilter: lines(sections.get('kernel.late')?.stdout.toString('utf8') ?? ''),
+    sysctlWritable: sections.get('kernel.writable')?.code === 0,
+    ...(sections.get('kernel.btf') ? { btf: sections.get('kernel.btf')?.code === 0 } : {}),
+    drivers: Object.fromEntries(pairs(sections.optional('kernel.drivers'))),
+  }),
+}

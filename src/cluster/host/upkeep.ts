@@ -1,0 +1,51 @@
+import { z } from 'zod'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Family } from '../facts/family.ts'
+
+/** What else may restart or change the node's network during a run. */
+export const upkeepSchema = z.object({
+  /** The active state of units that upgrade automatically, balance load, manage addresses or write configurations. */
+  units: z.record(z.string(), z.string()),
+  /** Whether apt's timer installs upgrades; null: the node has no apt. */
+  aptInstalls: z.boolean().nullable(),
+  /** systemd-networkd's ManageForeign* settings. An absent one is "yes": networkd.conf(5). */
+  networkd: z.record(z.string(), z.string()),
+  /** Files that change flannel's network devices. Such changes do not apply to Cilium's. */
+  flannelTuning: z.array(z.string()),
+})
+type UpkeepFacts = z.infer<typeof upkeepSchema>
+
+declare module '../facts/facts.ts' {
+  interface NodeFacts {
+    upkeep?: UpkeepFacts
+  }
+}
+
+const lines = (text: string) => text.split('\n').filter((line) => line !== '')
+
+function unitStates(text: string): UpkeepFacts['units'] {
+  return Object.fromEntries(
+    lines(text).map((line) => {
+      const [unit = '', state = ''] = line.split(' ')
+      return [unit, state || 'unknown']
+    }),
+  )
+}
+
+function settings(text: string): UpkeepFacts['networkd'] {
+  const found = [...text.matchAll(/^[ \t]*(ManageForeign\w+)[ \t]*=[ \t]*(\S+)/gm)]
+  return Object.fromEntries(found.map(([, key = '', value = '']) => [key, value]))
+}
+
+export const upkeepFamily: Family<UpkeepFacts> = {
+  script: shellFile(import.meta.url, './read-upkeep.sh'),
+  parse(sections) {
+    const said = (name: string) => sections.get(name)?.stdout.toString('utf8') ?? ''
+    return {
+      units: unitStates(said('upkeep.units')),
+      aptInstalls: sections.get('upkeep.apt') ? /"[1-9]\d*"/.test(said('upkeep.apt')) : null,
+      networkd: settings(said('upkeep.networkd')),
+      flannelTuning: lines(said('upkeep.tuning')),
+    }
+  },
+}

@@ -1,0 +1,337 @@
+import { normalize } from 'node:path/posix'
+import ipaddr from 'ipaddr.js'
+import type { Finding } from '../../engine/model.ts'
+import { apiAddress, type Inventory, isLoopback } from '../../inventory/schema.ts'
+import type { Facts } from '../facts/facts.ts'
+import { clusterDevice } from '../host/cluster-device.ts'
+import { about, onEachNode, orFine, readAgain } from '../steps/finding.ts'
+import { onServers } from './flag-checks.ts'
+import { defaultConfig } from './flag-edits.ts'
+import { knownK3sFaults } from './known-faults.ts'
+import { isStopped } from './unit.ts'
+
+/**
+ * The inventory lists all nodes of the cluster, with their roles. A node that is missing would keep flannel.
+ * @param missing the level of that finding
+ */
+export function inventoryComplete(
+  facts: Facts,
+  inventory: Inventory,
+  missing: 'blocks' | 'warns' = 'blocks',
+): Finding[] {
+  const title = 'the inventory lists every node with its role'
+  const unlisted = facts.kube.nodes
+    .filter(({ name }) => !inventory.nodes.some((one) => one.name === name))
+    .map(({ name, internalIp }) =>
+      about(title, name)[missing](
+        `${name} (${internalIp}) is a node of the cluster, but not in ${inventory.file}`,
+        'add it under "nodes"',
+      ),
+    )
+  const wrongRoles = inventory.nodes.flatMap(({ name, role: listed }) => {
+    const role = facts.nodes[name]?.unit.role
+    if (role === undefined || role === listed) return []
+    return [
+      about(title, name).blocks(`${name} runs as ${role}, but the inventory says ${listed}`, `set its role to ${role}`),
+    ]
+  })
+  return orFine([...unlisted, ...wrongRoles], title, `${inventory.nodes.length} nodes`)
+}
+
+/** A run that was abandoned half-way may have left K3s stopped on some nodes. */
+export function k3sRunning(facts: Facts): Finding[] {
+  const title = 'K3s runs on every node'
+  const stopped = Object.values(facts.nodes).filter(({ unit }) => isStopped(unit))
+  const findings = stopped.map(({ name, unit }) =>
+    about(title, name).blocks(
+      `${unit.name} on ${name} is ${unit.activeState}`,
+      `start it on ${name}: systemctl start --no-block ${unit.name}`,
+    ),
+  )
+  return orFine(findings, title, 'yes')
+}
+
+/** The move stops K3s, and pods must go on meanwhile (docs/facts/k3s.md#unit-file). */
+export function containersSurviveStop(facts: Facts): Finding[] {
+  return Object.values(facts.nodes).map(({ name, unit }) => {
+    const here = about('containers go on running when K3s stops', name)
+    const { killMode, killers = [] } = unit
+    if (killMode === undefined)
+      return here.unsure(`the saved facts of ${name} lack KillMode of ${unit.name}`, readAgain)
+    const dropIn = `/etc/systemd/system/${unit.name}.service.d/10-kill-mode.conf`
+    if (killMode !== 'process')
+      return here.blocks(
+        `${unit.name} on ${name} has KillMode=${killMode}: systemd would ${killMode === 'none' ? 'not stop K3s' : 'end every container with K3s'}`,
+        `write "[Service]" and "KillMode=process" on two lines into ${dropIn}, then: systemctl daemon-reload`,
+      )
+    return killers.length === 0
+      ? here.fine('KillMode=process')
+      : here.blocks(
+          `when ${unit.name} on ${name} stops, systemd runs ${killers.join(' and ')}, which ends every container`,
+          `remove ExecStop and ExecStopPost from the unit on ${name}, then: systemctl daemon-reload`,
+        )
+  })
+}
+
+export function k3sVersion(facts: Facts): Finding[] {
+  const here = about('all nodes run the same K3s version')
+  const versions = [...new Set(Object.values(facts.nodes).map((node) => node.k3s.version))]
+  return [
+    versions.length > 1
+      ? here.warns(
+          `the nodes run ${versions.join(', ')}`,
+          'upgrade first: after two changes at once the cause of a problem is hard to find',
+        )
+      : here.fine(versions.join(', ')),
+    ...knownK3sFaults(facts),
+  ]
+}
+
+const defaultDataDir = '/var/lib/rancher/k3s'
+
+/** Flannel's files, the token and the CNI directories are looked for in the default data directory only. */
+export function dataDirDefault(facts: Facts): Finding[] {
+  return Object.values(facts.nodes).map(({ name, k3s }) => {
+    const here = about(`K3s keeps its data in ${defaultDataDir}`, name)
+    const dir = k3s.flags['data-dir']
+    return dir === undefined || normalize(`${dir.value}/`) === `${defaultDataDir}/`
+      ? here.fine('yes')
+      : here.blocks(
+          `data-dir is ${dir.value} (${dir.from}), which is not supported`,
+          `stay with flannel. Or stop K3s on ${name}, move the folder to ${defaultDataDir}, leave a link in its place for the volumes that name it, remove the setting, and reboot`,
+        )
+  })
+}
+
+export function containerdOwn(facts: Facts): Finding[] {
+  return Object.values(facts.nodes).map(({ name, k3s }) => {
+    const here = about("containerd's configuration comes from K3s alone", name)
+    if (k3s.containerdTemplate && k3s.templateKeepsCni)
+      return here.warns(
+        `${name} has a template that adds to K3s' own configuration, and names no CNI directory. The move was never tried with one`,
+        'after the run, test the pods that need it, such as those with a GPU',
+      )
+    return k3s.containerdTemplate
+      ? here.blocks(
+          `${name} has a template, config.toml.tmpl or config-v3.toml.tmpl, in ${k3s.flags['data-dir']?.value ?? defaultDataDir}/agent/etc/containerd. Its CNI directories may not change when flannel is switched off (k3s#7999, k3s#9557)`,
+          'remove the template, or only its CNI section if it extends the base template; restart K3s; plan again',
+        )
+      : here.fine('no template')
+  })
+}
+
+/** Cilium would give pods and Services only IPv4 addresses: this move was never tried with two families. */
+export function onlyIpv4(facts: Facts): Finding[] {
+  const title = 'pods and Services have only IPv4 addresses'
+  const found = Object.values(facts.nodes).flatMap(({ name, k3s }) =>
+    ['cluster-cidr', 'service-cidr'].flatMap((key) => {
+      const flag = k3s.flags[key]
+      if (!flag?.value.includes(':')) return []
+      const detail = `${key} is ${flag.value} (${flag.from}): pods would lose their IPv6 addresses`
+      return [about(title, name).blocks(detail, 'this cluster cannot be moved yet: IPv6 is not supported')]
+    }),
+  )
+  // Every server has both ranges: one cause.
+  return orFine(found.slice(0, 1), title, 'yes')
+}
+
+/**
+ * Cilium works beside kube-proxy in iptables mode. With IPVS, NodePorts do not reach pods on other nodes (cilium#18610).
+ * K3s itself always chooses iptables; only a person's kube-proxy-arg changes that.
+ */
+export function kubeProxyMode(facts: Facts): Finding[] {
+  const title = 'kube-proxy uses iptables'
+  const off = Object.values(facts.nodes).find(
+    ({ unit, k3s }) => unit.role === 'server' && k3s.flags['disable-kube-proxy']?.value === 'true',
+  )
+  if (off !== undefined) {
+    const here = about(title)
+    const served = facts.kube.cilium.config?.['kube-proxy-replacement'] ?? ''
+    return ['true', 'strict'].includes(served)
+      ? [here.fine('Cilium has replaced kube-proxy')]
+      : [
+          here.blocks(
+            `disable-kube-proxy is set (${off.k3s.flags['disable-kube-proxy']?.from}), and Cilium does not serve Services: another program does, and its rules are not known here`,
+            'stay with flannel, or let K3s run kube-proxy again before the move',
+          ),
+        ]
+  }
+  return Object.values(facts.nodes).map(({ name, k3s, network }) => {
+    const here = about(title, name)
+    const flag = k3s.flags['kube-proxy-arg']
+    const file = /(?:^|,)(?:--)?config=([^,]+)/.exec(flag?.value ?? '')?.[1]
+    if (file !== undefined)
+      return here.unknown(
+        `kube-proxy on ${name} reads ${file} (${flag?.from}), which can set another mode`,
+        `write the settings of ${file} as kube-proxy-arg, without "config", and restart K3s`,
+      )
+    const mode = [...(flag?.value ?? '').matchAll(/(?:^|,)(?:--)?proxy-mode=([a-z]+)/g)].at(-1)?.[1] ?? 'iptables'
+    if (mode !== 'iptables')
+      return here.blocks(
+        `kube-proxy uses ${mode} (${flag?.from})`,
+        `remove proxy-mode from kube-proxy-arg, then reboot ${name} to remove the old rules`,
+      )
+    return network.links.some((link) => link.name === 'kube-ipvs0')
+      ? here.blocks(
+          `${name} has the link kube-ipvs0, so kube-proxy uses IPVS, or did before`,
+          `reboot ${name}: its flags say iptables, and the link and the old rules do not come back`,
+        )
+      : here.fine('yes')
+  })
+}
+
+/** Commands call `k3s` by its name. */
+export function k3sInPath(facts: Facts): Finding[] {
+  const title = 'k3s is found by its name'
+  const found = Object.values(facts.nodes).flatMap(({ name, k3s: { notInPath } }) =>
+    notInPath === undefined
+      ? []
+      : [
+          about(title, name).blocks(
+            `${notInPath} is in no folder where commands are looked for`,
+            `on ${name}: ln -s ${notInPath} /usr/local/bin/k3s`,
+          ),
+        ],
+  )
+  return orFine(found, title, 'yes')
+}
+
+/** In the modes `pod` and `cluster` the API server does not reach Cilium's pods (docs/facts/k3s.md#egress-selector). */
+export function egressSelector(facts: Facts): Finding[] {
+  const here = about('the API server can reach pods of Cilium')
+  const server = Object.values(facts.nodes).find((node) => node.unit.role === 'server')
+  const mode = server?.k3s.flags['egress-selector-mode']
+  if (mode === undefined)
+    return [here.unknown('no server has an egress-selector-mode', 'check the flags of the servers')]
+  return ['pod', 'cluster'].includes(mode.value)
+    ? [
+        here.blocks(
+          `egress-selector-mode is ${mode.value} (${mode.from}): the API server would not reach webhooks and aggregated APIs`,
+          `set it to agent, the default, ${onServers(facts)} and restart K3s`,
+        ),
+      ]
+    : [here.fine(`egress-selector-mode is ${mode.value}`)]
+}
+
+/**
+ * Cilium starts before the cluster's DNS, and on agents too: every node needs an address of the API that works there.
+ */
+export function localApi(facts: Facts, inventory: Inventory): Finding[] {
+  const { host, port } = apiAddress(inventory.cilium)
+  const title = `every node reaches the API at ${host}:${port}`
+  const fix =
+    'in the inventory, under cilium.values, set k8sServiceHost and k8sServicePort to an address that works on every node'
+  const here = about(title)
+  if (isLoopback(host) && port === 6444)
+    return Object.values(facts.nodes).map(({ name, unit, k3s }) => {
+      if (k3s.localApi) return about(title, name).fine('yes')
+      if (isStopped(unit))
+        return about(title, name).unsure(`not tested: K3s is stopped on ${name}`, 'start it, then plan again')
+      const moved = (['https-listen-port', 'lb-server-port'] as const)
+        .filter((key) => k3s.flags[key] !== undefined && k3s.flags[key].from !== 'default')
+        .map((key) => `${key} is ${k3s.flags[key]?.value}`)
+      const why = moved.length > 0 ? ` (${moved.join(', ')})` : ''
+      return about(title, name).blocks(`on ${name} the API does not answer there${why}, and Cilium needs it`, fix)
+    })
+  if (host === 'auto')
+    return [here.blocks('"k8sServiceHost: auto" needs a ConfigMap of kubeadm, which K3s does not have', fix)]
+  if (isLoopback(host)) {
+    const agents = Object.values(facts.nodes).filter((node) => node.unit.role === 'agent')
+    return agents.length > 0 && port === 6443
+      ? [here.blocks(`on agents nothing answers there (${agents.map((node) => node.name).join(', ')})`, fix)]
+      : [here.unknown('on loopback only port 6444 is tested', fix)]
+  }
+  if (!ipaddr.isValid(host))
+    return [
+      here.blocks(
+        `${host} is a name. It may not resolve while Cilium starts, and without the API Cilium does not start`,
+        'use an address instead',
+      ),
+    ]
+  const tries = (facts.paths ?? []).filter((path) => path.address === host && path.port === port)
+  if (tries.length === 0) return [here.unknown('this address was not tested when the facts were saved', readAgain)]
+  return tries.map(({ from, outcome }) =>
+    outcome === 'open'
+      ? about(title, from).fine('yes')
+      : about(title, from).blocks(`${from} cannot connect: ${outcome}`, fix),
+  )
+}
+
+/**
+ * Without node-ip, a K3s that starts beside Cilium may take the address of cilium_host for its own
+ * (docs/facts/cilium.md#node-address). With only one address on the uplink there is nothing to confuse.
+ */
+export function nodeIpSet(facts: Facts): Finding[] {
+  return Object.values(facts.nodes).map(({ name, k3s, network }) => {
+    const here = about('K3s will keep the address of its node', name)
+    const set = k3s.flags['node-ip']
+    if (set) return here.fine(`node-ip is ${set.value}`)
+    const device = clusterDevice(facts, name)?.name
+    const onUplink = network.links
+      .find((link) => link.name === device)
+      ?.addresses.filter((one) => ipaddr.IPv4.isValidCIDR(one))
+    const known = facts.kube.nodes.find((node) => node.name === name)?.internalIp
+    if (onUplink === undefined || known === undefined)
+      return here.unsure(
+        `node-ip is not set on ${name}, and the addresses of its uplink are not known`,
+        `set node-ip in ${k3s.config ?? defaultConfig}`,
+      )
+    return onUplink.length === 1 && onUplink[0]?.startsWith(`${known}/`)
+      ? here.fine(`${known} is the only address of ${device}`)
+      : here.warns(
+          `node-ip is not set on ${name}, and its uplink has several addresses: ${onUplink.join(', ')}. The cluster uses ${known}`,
+          `set "node-ip: ${known}" in ${k3s.config ?? defaultConfig}`,
+        )
+  })
+}
+
+/** Pods of programs that announce addresses, such as kube-vip and MetalLB. */
+const announcers = /^(kube-vip|metallb-speaker|speaker|kube-vip-ds)(-|$)/
+
+const hostOf = (url: string): string | null => URL.parse(url)?.hostname.replace(/^\[|\]$/g, '') ?? null
+
+/**
+ * Load balancers and virtual addresses in front of the cluster: HAProxy, keepalived, kube-vip. The move does not use
+ * them, but their health checks notice the outage.
+ */
+export function virtualAddresses(facts: Facts): Finding[] {
+  const title = 'no load balancer or virtual address is affected'
+  const own = new Set(
+    Object.values(facts.nodes).flatMap(({ name, address, network }) => [
+      name,
+      address,
+      ...network.links.flatMap((link) => link.addresses.map((one) => one.split('/')[0] ?? '')),
+    ]),
+  )
+  const joined = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
+    const host = hostOf(k3s.flags.server?.value ?? '')
+    return host === null || host === '' || own.has(host) ? [] : [{ name, host }]
+  })
+  const hosts = Map.groupBy(joined, ({ host }) => host)
+  const fronts = [...hosts].map(([host, nodes]) =>
+    about(title).warns(
+      `${nodes.map(({ name }) => name).join(', ')} reach the API through ${host}, which may be a load balancer or a virtual address`,
+      'if so, it sees the API as down during the announced outage: check that it forwards again afterwards',
+    ),
+  )
+  const balancers = onEachNode(facts, 'upkeep', title, ({ units }, here, { name }) => {
+    const active = ['haproxy.service', 'keepalived.service'].filter((unit) => units[unit] === 'active')
+    return active.length === 0
+      ? null
+      : here.warns(
+          `${active.join(' and ')} runs on ${name}`,
+          'check that it does not move addresses or traffic when its health checks fail during the announced outage',
+        )
+  })
+  const pods = facts.kube.pods.filter((pod) => announcers.test(pod.name))
+  const inCluster =
+    pods.length === 0
+      ? []
+      : [
+          about(title).warns(
+            `${[...new Set(pods.map((pod) => pod.owner ?? pod.name))].join(', ')} announces addresses from inside the cluster`,
+            'after the move, test every LoadBalancer address from outside',
+          ),
+        ]
+  return orFine([...fronts, ...balancers, ...inCluster], title, 'none found')
+}

@@ -1,0 +1,95 @@
+import type { Finding } from '../../engine/model.ts'
+import { datastoreHealthy, datastoreProblem, hasControllerLeases } from '../datastore/health.ts'
+import type { Facts } from '../facts/facts.ts'
+
+/** An older heartbeat proves nothing: the kubelet renews its Lease every 10 s. */
+const freshMs = 30_000
+
+/**
+ * The time on the nodes, which leases and heartbeats have. This machine's clock may be wrong, and so may be that of one
+ * node: the middle one counts.
+ */
+function nodesTimeMs(facts: Facts, nowMs: number): number {
+  const offsets = Object.values(facts.nodes).map(({ host }) => host.clockOffsetMs)
+  return nowMs + (offsets.toSorted((a, b) => a - b)[Math.floor(offsets.length / 2)] ?? 0)
+}
+
+/** When a controller of the system last renewed its lease, by its node's clock. null: never. */
+export const leaseRenewedMs = ({ leases }: Facts['kube'], name: string): number | null =>
+  leases.find((one) => one.namespace === 'kube-system' && one.name === name)?.renewMs ?? null
+
+/**
+ * Why the control plane is not healthy, or null. Healthy: the API answers, and its controllers renew their leases, if they have any.
+ * @param nowMs this machine's clock when the facts were read
+ */
+export function controlPlaneProblem(facts: Facts, nowMs: number): string | null {
+  if (!facts.kube.reachable) return `the API does not answer: ${facts.kube.error ?? 'no reason given'}`
+  if (!hasControllerLeases(facts)) return null
+  for (const name of ['kube-controller-manager', 'kube-scheduler']) {
+    const renewMs = leaseRenewedMs(facts.kube, name)
+    if (!renewMs || nodesTimeMs(facts, nowMs) - renewMs > freshMs) return `no server renews the lease ${name} yet`
+  }
+  return null
+}
+
+/**
+ * Why not every node is alive, or null. Heartbeats count, because `Ready` may be stale.
+ * @param ready whether the nodes must be Ready too; without a CNI configuration they are alive and not Ready
+ */
+export function nodesProblem(facts: Facts, nowMs: number, ready: boolean): string | null {
+  const timeMs = nodesTimeMs(facts, nowMs)
+  const known = new Map(facts.kube.nodes.map((node) => [node.name, node]))
+  for (const name of Object.keys(facts.nodes)) {
+    const node = known.get(name)
+    if (!node) return `${name} is not a node of the cluster`
+    if (node.heartbeatMs === null) return `${name} has never sent a heartbeat`
+    const ageMs = timeMs - node.heartbeatMs
+    if (ageMs > freshMs) return `${name} sent its last heartbeat ${Math.round(ageMs / 1000)} s ago`
+    if (ready && !node.ready) return `${name} is not Ready: ${node.readyMessage}`
+  }
+  return null
+}
+
+/** Why K3s does not run on every node, or null. Asks systemd, because a heartbeat stays fresh for a while after a stop. */
+function unitsProblem(facts: Facts): string | null {
+  for (const { name, unit } of Object.values(facts.nodes))
+    if (unit.activeState !== 'active') return `${unit.name} on ${name} is ${unit.activeState}`
+  return null
+}
+
+/** Why the cluster is not healthy, or null: datastore, control plane, K3s on each node, nodes. */
+export const clusterProblem = (facts: Facts, nowMs: number): string | null =>
+  datastoreProblem(facts) ??
+  controlPlaneProblem(facts, nowMs) ??
+  unitsProblem(facts) ??
+  nodesProblem(facts, nowMs, true)
+
+const judge = (title: string, problem: string | null, fix: string): Finding =>
+  problem === null ? { level: 'fine', title, detail: 'yes' } : { level: 'blocks', title, detail: problem, fix }
+
+/** The datastore and the control plane, without the nodes: these come back first after a restart of all servers. */
+export function controlPlaneHealthy(facts: Facts): Finding[] {
+  return [
+    ...datastoreHealthy(facts),
+    judge(
+      'the control plane is healthy',
+      controlPlaneProblem(facts, Date.parse(facts.readAt)),
+      "read K3s' log on a server: journalctl -u 'k3s*'",
+    ),
+  ]
+}
+
+/** @param nodesReady false while the nodes have no CNI configuration */
+export const clusterHealthy = (facts: Facts, nodesReady = true): Finding[] => [
+  ...controlPlaneHealthy(facts),
+  // Without the API, nothing is known of heartbeats, and the control plane's finding blocks.
+  ...(facts.kube.reachable
+    ? [
+        judge(
+          'every node is alive',
+          nodesProblem(facts, Date.parse(facts.readAt), nodesReady),
+          "read K3s' log on that node: journalctl -u 'k3s*'",
+        ),
+      ]
+    : []),
+]

@@ -1,0 +1,175 @@
+import { isMap, isNode, isSeq, parseDocument, visit } from 'yaml'
+import { FailedError } from '../../base/errors.ts'
+import { visible } from '../../base/visible.ts'
+import { type Flag, fullName, judged, takesValue, unsupported, useOf } from './known-flags.ts'
+
+/** A word of a command line, and the file that it is in. */
+export interface Word {
+  text: string
+  from: string
+}
+
+interface Variable {
+  name: string
+  value: string
+  from: string
+}
+
+export interface FlagSources {
+  role: 'server' | 'agent'
+  /** What comes after `server` or `agent` in ExecStart. */
+  args: readonly Word[]
+  /** config.yaml first, then its drop-ins in the order of their names. */
+  files: readonly { path: string; text: string }[]
+  /** Variables in the order in which systemd sets them: the last one wins. */
+  env: readonly Variable[]
+}
+
+/** A value, and the path of the file that sets it, or `default`. */
+interface Given {
+  value: string
+  from: string
+}
+
+interface Flags {
+  /** The judged flags in force (known-flags.ts). */
+  flags: Record<string, Given>
+  /** Flags that are set, and are neither judged nor harmless. */
+  others: { name: string; from: string }[]
+}
+
+/**
+ * The value of each flag, and the file that wins for it. The strongest first: arguments, drop-ins, config.yaml,
+ * environment, default (docs/facts/k3s.md#flag-precedence). An agent has a server-only flag only when a file sets it.
+ */
+export function effectiveFlags(sources: FlagSources): Flags {
+  const given = new Map<string, Given[]>()
+  const add = (name: string, one: Given) => {
+    if (!takesValue(name) && !isTruth(one.value))
+      throw new FailedError(`${one.from}: ${name} must be true or false, but is ${visible(one.value) || 'empty'}`, {
+        next: 'correct it: K3s cannot start with it either',
+      })
+    given.set(name, [...(given.get(name) ?? []), one])
+  }
+  for (const [name, values] of fromFiles(sources.files)) for (const value of values) add(fullName(name), value)
+  for (const { name, ...one } of fromArgs(sources.args)) add(name, one)
+  const variableOf = (env: string | undefined) => sources.env.findLast((one) => one.name === env)
+  const has = (flag: Flag) => sources.role === 'server' || flag.agent === true
+
+  const flags: Record<string, Given> = {}
+  for (const [name, flag] of Object.entries(judged)) {
+    const variable = has(flag) ? variableOf(flag.env) : undefined
+    const found =
+      effective(name, given.get(name) ?? []) ??
+      (variable?.value ? { value: variable.value, from: variable.from } : null)
+    const preset = has(flag) ? flag.default : null
+    // An empty text is like none, but not where K3s needs one: without a CNI's name, for example, it does not start.
+    const isNone = found?.value === '' && (flag.default === null || name === 'data-dir')
+    if (found && !isNone) flags[name] = found
+    else if (preset !== null) flags[name] = { value: preset, from: 'default' }
+  }
+  const others = [...given].flatMap(([name, values]) => {
+    const last = values.at(-1)
+    const isSet = last !== undefined && (takesValue(name) || truth(last.value) === 'true')
+    return isSet && ['unsupported', 'unknown'].includes(useOf(name)) ? [{ name, from: last.from }] : []
+  })
+  const byVariable = Object.entries(unsupported).flatMap(([name, { env }]) => {
+    const variable = given.has(name) ? undefined : variableOf(env)
+    return variable?.value ? [{ name, from: variable.from }] : []
+  })
+  return { flags, others: [...others, ...byVariable] }
+}
+
+/** The value in force: all values of a list, joined by commas, and otherwise the last value. */
+function effective(name: string, given: readonly Given[]): Given | null {
+  const last = given.at(-1)
+  if (!last) return null
+  if (judged[name]?.kind === 'boolean') return { ...last, value: truth(last.value) }
+  return judged[name]?.kind === 'list' ? { ...last, value: given.map((one) => one.value).join(',') } : last
+}
+
+/** As Go reads it. */
+const isTruth = (value: string) => /^([01tTfF]|TRUE|true|True|FALSE|false|False)$/.test(value)
+const truth = (value: string) => (/^[1tT]/.test(value) ? 'true' : 'false')
+
+function fromArgs(words: readonly Word[]): (Given & { name: string })[] {
+  const given: (Given & { name: string })[] = []
+  for (let at = 0; at < words.length; at++) {
+    const word = words[at]
+    const [, written, value] = /^--?([A-Za-z][A-Za-z0-9-]*)(?:=(.*))?$/s.exec(word?.text ?? '') ?? []
+    if (word === undefined || written === undefined) continue
+    const name = fullName(written)
+    const next = words[at + 1]?.text
+    // Of a flag that is not known here, a word that is no flag is the value.
+    const isValueNext = value === undefined && takesValue(name) && (useOf(name) !== 'unknown' || !next?.startsWith('-'))
+    given.push({ name, value: value ?? (isValueNext ? (next ?? '') : 'true'), from: word.from })
+    if (isValueNext) at++
+  }
+  return given
+}
+
+/**
+ * The words as systemd gives them to K3s: `$NAME` alone becomes the words of its value, `${NAME}` its text. A variable that is
+ * not set is empty.
+ */
+export function expandVariables(words: readonly Word[], env: readonly Variable[]): Word[] {
+  const variableNamed = (name: string) => env.findLast((one) => one.name === name)
+  return words.flatMap((word) => {
+    const [, alone] = /^\$([A-Za-z_][A-Za-z0-9_]*)$/.exec(word.text) ?? []
+    if (alone !== undefined) {
+      const variable = variableNamed(alone)
+      const parts = (variable?.value ?? '').split(/\s+/).filter((part) => part !== '')
+      return parts.map((text) => ({ text, from: fromVariable(alone) }))
+    }
+    const text = word.text.replaceAll(
+      /\$\{([A-Za-z_][A-Za-z0-9_]*)\}/g,
+      (_, name: string) => variableNamed(name)?.value ?? '',
+    )
+    const [, name] = /\$\{([A-Za-z_][A-Za-z0-9_]*)\}/.exec(word.text) ?? []
+    return [{ text, from: name === undefined ? word.from : fromVariable(name) }]
+  })
+}
+
+const fromVariable = (name: string) => `the variable ${name}`
+/** Flags in variables cannot be edited: their file is not a list of flags. */
+export const isFromVariable = (from: string): boolean => from.startsWith('the variable ')
+
+/**
+ * The last file with a key wins. A key that ends in `+` adds its values to those of earlier files. A long and a short name are
+ * two keys.
+ */
+function fromFiles(files: FlagSources['files']): Map<string, Given[]> {
+  const given = new Map<string, Given[]>()
+  for (const { path, text } of files) {
+    for (const [written, value] of entriesOf(path, text)) {
+      const name = written.replace(/\+$/, '')
+      const values = (Array.isArray(value) ? value : [value]).map((one) => ({ value: String(one ?? ''), from: path }))
+      const former = written.endsWith('+') ? given.get(name) : undefined
+      given.set(name, former === undefined ? values : [...former, ...(value === null ? [] : values)])
+    }
+  }
+  return given
+}
+
+/** The keys of a file with their values. A key can be there twice: then the order counts. */
+function entriesOf(path: string, text: string): [string, unknown][] {
+  // As K3s reads it: `yes` and `on` are true.
+  const document = parseDocument(text, { uniqueKeys: false, version: '1.1' })
+  const { contents, errors } = document
+  if (errors[0] !== undefined)
+    throw new FailedError(`${path} is not YAML: ${errors[0].message.split('\n')[0]}`, {
+      next: 'correct it: K3s cannot start with it either',
+    })
+  // The time for resolving them grows with the square of their number.
+  visit(document, {
+    Alias: (_key, { source }) => {
+      throw new FailedError(`${path}: *${source} is an alias, which migrate does not read`, {
+        next: 'write out the value that it stands for',
+      })
+    },
+  })
+  if (contents === null || document.toJS() === null) return []
+  if (!isMap(contents))
+    throw new FailedError(`${path}: expected keys with values, got ${isSeq(contents) ? 'a list' : 'a text'}`)
+  return contents.items.map(({ key, value }) => [String(key), isNode(value) ? value.toJS(document) : value])
+}

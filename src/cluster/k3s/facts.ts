@@ -1,0 +1,171 @@
+import { z } from 'zod'
+import { textOf } from '../../access/ssh/text.ts'
+import { FailedError } from '../../base/errors.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import { defaultBinDir, defaultConfDir } from '../cni/files.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import type { Family } from '../facts/family.ts'
+import { pathSchema } from '../facts/names.ts'
+import type { Sections } from '../facts/sections.ts'
+import { splitWords } from '../netfilter/ruleset.ts'
+import { effectiveFlags, expandVariables, type FlagSources } from './effective-flags.ts'
+import { parseUnit, property, type UnitFacts } from './unit.ts'
+
+/** A file that K3s reads. In `text` the values of secrets (token, datastore-endpoint, S3 keys) are masked. */
+const textFileSchema = z.object({
+  sha256: z.string(),
+  mode: z.number(),
+  uid: z.number(),
+  gid: z.number(),
+  text: z.string(),
+})
+type TextFile = z.infer<typeof textFileSchema>
+
+/** `from`: path of the file that sets the flag, or `default`. */
+const flagSchema = z.object({ value: z.string(), from: z.string() })
+
+/** K3s as installed on the node (docs/facts/k3s.md). */
+export const k3sSchema = z.object({
+  version: z.string(),
+  /** By path: the unit, its drop-ins and environment files, config.yaml, config.yaml.d/*. */
+  files: z.record(pathSchema, textFileSchema),
+  /** The flags that matter to a change of CNI, by name: see known-flags.ts. */
+  flags: z.record(z.string(), flagSchema),
+  /** This and all that follow are absent in facts of an older version. Flags that are set and not supported, or not known. */
+  otherFlags: z.array(z.object({ name: z.string(), from: z.string() })).exactOptional(),
+  /** The configuration file that K3s reads. Its drop-ins are in the folder of that name with `.d`. */
+  config: z.string().exactOptional(),
+  /** Of K3s' files, those that cannot be written, such as on a read-only file system. */
+  readOnly: z.array(pathSchema).exactOptional(),
+  /** Where the program is, if `k3s` is not found by its name. */
+  notInPath: pathSchema.exactOptional(),
+  /** Where containerd looks for CNI configurations and plugins now, from its config.toml. */
+  cni: z.object({ confDir: pathSchema, binDir: pathSchema }),
+  /** Whether there is a template of containerd's configuration: config.toml.tmpl or config-v3.toml.tmpl. */
+  containerdTemplate: z.boolean(),
+  /** Whether it only adds to K3s' own configuration, and names no CNI directory. Absent in facts of an older version. */
+  templateKeepsCni: z.boolean().exactOptional(),
+  /** Whether the API answers on 127.0.0.1:6444, its local address on servers and agents. */
+  localApi: z.boolean(),
+})
+type K3sFacts = z.infer<typeof k3sSchema>
+
+declare module '../facts/facts.ts' {
+  interface NodeFacts {
+    k3s: K3sFacts
+  }
+}
+
+/** Of all files together, in base64. Larger ones take seconds to parse. */
+const mostTextLength = 400_000
+
+/** Three fields for each file: its path, `mode uid gid sha256`, and its masked text as base64. */
+function textFiles(sections: Sections): Record<string, TextFile> {
+  const fields = sections.fields('k3s.files')
+  const files: Record<string, TextFile> = {}
+  let length = 0
+  for (let at = 0; at < fields.length; at += 3) {
+    const [path = '', meta = '', text = ''] = fields.slice(at, at + 3)
+    const [, mode, uid, gid, sha256] = /^([0-7]+) (\d+) (\d+) ([0-9a-f]{64})$/.exec(meta) ?? []
+    length += text.length
+    if (length > mostTextLength)
+      throw new FailedError(`k3s.files: ${path}: K3s' files are larger than those of any node`)
+    if (!sha256) throw new FailedError(`k3s.files: ${path}: expected mode, owner and digest, got ${meta.slice(0, 80)}`)
+    files[path] = {
+      sha256,
+      mode: Number.parseInt(mode ?? '', 8),
+      uid: Number(uid),
+      gid: Number(gid),
+      text: textOf(Buffer.from(text, 'base64')),
+    }
+  }
+  return files
+}
+
+/** Variables of the unit itself, then those of its environment files, in the order in which systemd sets them. */
+function variables(show: string, files: Record<string, TextFile>, fragmentPath: string): FlagSources['env'] {
+  const ofUnit = splitWords(property(show, 'Environment') ?? '').map((word) => ({
+    line: word,
+    from: fragmentPath,
+  }))
+  const paths = [...show.matchAll(/^EnvironmentFiles=(.*) \(ignore_errors=\w+\)$/gm)].map((match) => match[1] ?? '')
+  const ofFiles = paths.flatMap((path) => (files[path]?.text ?? '').split('\n').map((line) => ({ line, from: path })))
+  return [...ofUnit, ...ofFiles].flatMap(({ line, from }) => {
+    const [, name, value] = /^(?:export )?([A-Z][A-Z0-9_]*)=(.*)$/.exec(line.trim()) ?? []
+    return name === undefined ? [] : [{ name, value: (value ?? '').replace(/^(['"])(.*)\1$/, '$2'), from }]
+  })
+}
+
+/** Without flannel K3s writes no CNI section, and containerd uses its defaults (docs/facts/k3s.md#cni-directories). */
+function cniDirs(section: string): K3sFacts['cni'] {
+  const value = (key: string) =>
+    new RegExp(`^[ \\t]*${key}[ \\t]*=[ \\t]*(?:\\[\\s*)?["']([^"']*)["']`, 'm').exec(section)?.[1]
+  return {
+    confDir: value('conf_dir') ?? defaultConfDir,
+    binDir: value('bin_dirs?') ?? defaultBinDir,
+  }
+}
+
+/** The file that sets ExecStart: the last drop-in that does, or else the unit. */
+const execStartFile = (unit: UnitFacts, dropIns: readonly string[], files: Record<string, TextFile>): string =>
+  dropIns.findLast((path) => /^ExecStart=./m.test(files[path]?.text ?? '')) ?? unit.fragmentPath
+
+/** Secrets are masked on the node, before anything is sent. */
+export const k3sFamily: Family<K3sFacts> = {
+  script: shellFile(import.meta.url, './read-k3s.sh'),
+  parse(sections) {
+    const show = sections.text('k3s.show')
+    const unit = parseUnit(sections.text('k3s.unit'), show, sections.optional('k3s.other') ?? '')
+    const files = textFiles(sections)
+    const config = sections.text('k3s.config')
+    const dropIns = (property(show, 'DropInPaths') ?? '').split(' ').filter((path) => path !== '')
+    const version = /^k3s version (\S+)/m.exec(sections.text('k3s.version'))?.[1]
+    if (version === undefined) throw new FailedError('k3s.version: expected "k3s version v1.x.y+k3sN"')
+    const configs = Object.keys(files).filter((path) => path === config || path.startsWith(`${config}.d/`))
+    const env = variables(show, files, unit.fragmentPath)
+    const from = execStartFile(unit, dropIns, files)
+    const { flags, others } = effectiveFlags({
+      role: unit.role,
+      args: expandVariables(
+        unit.execStart.slice(2).map((text) => ({ text, from })),
+        env,
+      ),
+      // K3s reads config.yaml first, then the drop-ins by name. Sorted paths have the same order.
+      files: configs.sort().map((path) => ({ path, text: files[path]?.text ?? '' })),
+      env,
+    })
+    const program = (sections.optional('k3s.program') ?? '').trim()
+    const readOnly = (sections.optional('k3s.readonly') ?? '').split('\n').filter((path) => path !== '')
+    return {
+      version,
+      files,
+      flags,
+      otherFlags: others,
+      config,
+      readOnly,
+      ...(program === '' ? {} : { notInPath: program }),
+      cni: cniDirs(sections.optional('k3s.cni') ?? ''),
+      containerdTemplate: (sections.optional('k3s.template') ?? '').trim() !== '',
+      templateKeepsCni: sections.optional('k3s.cnitemplate') === '',
+      localApi: sections.get('k3s.localapi')?.code === 0,
+    }
+  },
+}
+
+/** Where containerd looks while K3s runs flannel. */
+const bundledCni = { confDir: '/var/lib/rancher/k3s/agent/etc/cni/net.d', binDir: '/var/lib/rancher/k3s/data/cni' }
+
+/**
+ * Whether the running K3s runs flannel. Its files may have changed since it started, so containerd's configuration is
+ * asked: K3s writes it at each start, and without flannel it leaves the CNI section out
+ * (docs/facts/k3s.md#cni-directories).
+ */
+export const runsFlannel = ({ k3s }: Pick<NodeFacts, 'k3s'>): boolean => k3s.cni.confDir !== defaultConfDir
+
+/** The facts after K3s was started on a node, with flannel or without. */
+export function withFlannel(facts: Facts, target: string, flannel: boolean): Facts {
+  const node = facts.nodes[target]
+  if (!node) return facts
+  const cni = flannel ? bundledCni : { confDir: defaultConfDir, binDir: defaultBinDir }
+  return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, k3s: { ...node.k3s, cni } } } }
+}

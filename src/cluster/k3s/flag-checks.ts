@@ -1,0 +1,323 @@
+import semver from 'semver'
+import { z } from 'zod'
+import { type Finding, isBlocking } from '../../engine/model.ts'
+import { isInstalledByRun } from '../cilium/health.ts'
+import type { Facts } from '../facts/facts.ts'
+import { type About, about, orFine } from '../steps/finding.ts'
+import { effectiveFlags, isFromVariable } from './effective-flags.ts'
+import { runsFlannel } from './facts.ts'
+import { asArguments, defaultConfig } from './flag-edits.ts'
+import { k3sFlags } from './flags.ts'
+import { unsupported } from './known-flags.ts'
+
+const serversOf = (facts: Facts) => Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server')
+
+/** Where a server's flag is set, as advice says it. */
+export function onServers(facts: Facts): string {
+  const [first, second] = serversOf(facts)
+  return first !== undefined && second === undefined ? `on ${first.name}` : 'on all servers'
+}
+
+/**
+ * K3s compares most of these flags only when a server joins the cluster, and disable-kube-proxy never. So a difference
+ * can stay unnoticed for long (docs/facts/k3s.md#flags-that-must-match).
+ */
+const sameOnAllServers = [
+  ...['flannel-backend', 'disable-network-policy', 'disable-kube-proxy', 'cluster-cidr', 'service-cidr', 'cluster-dns'],
+  ...['egress-selector-mode', 'https-listen-port', 'disable-helm-controller'],
+]
+
+export function serverFlagsAgree(facts: Facts): Finding[] {
+  const title = 'all servers have the same flags'
+  const servers = serversOf(facts)
+  if (servers.length === 1) return []
+  const found = sameOnAllServers.flatMap((key) => {
+    const values = new Set(servers.map((node) => node.k3s.flags[key]?.value ?? ''))
+    const where = servers.map(({ name, k3s: { flags } }) => {
+      const flag = flags[key]
+      return `${name}: ${flag ? `${flag.value} (${flag.from})` : 'not set'}`
+    })
+    return values.size > 1
+      ? [
+          about(title).blocks(
+            `${key} differs: ${where.join(', ')}`,
+            'set one value on all servers and restart K3s there',
+          ),
+        ]
+      : []
+  })
+  const values = sameOnAllServers.map((key) => `${key}: ${servers[0]?.k3s.flags[key]?.value ?? 'not set'}`)
+  return orFine(found, title, values.join(', '))
+}
+
+/** Flags that the move changes or depends on. Only servers have them. */
+const serverOnly = ['flannel-backend', 'disable-network-policy', 'disable-kube-proxy', 'cluster-cidr', 'service-cidr']
+
+/** The flags that a server was started with, from the annotation that K3s writes at each start; null: there is none. */
+function startedWith(nodeArgs: string | undefined) {
+  let words: string[]
+  try {
+    words = z.array(z.string()).parse(JSON.parse(nodeArgs ?? ''))
+  } catch {
+    return null
+  }
+  const args = joined(words.slice(1)).map((text) => ({ text, from: '' }))
+  return effectiveFlags({ role: 'server', args, files: [], env: [] }).flags
+}
+
+/** K3s splits `--flag=false` into two words. They are joined again, because `--flag` alone would mean true. */
+function joined(args: readonly string[]): string[] {
+  const isTruth = (word: string | undefined) => word === 'true' || word === 'false'
+  return args.flatMap((word, index) => {
+    if (isTruth(word) && args[index - 1]?.startsWith('--')) return []
+    return word.startsWith('--') && isTruth(args[index + 1]) ? [`${word}=${args[index + 1]}`] : [word]
+  })
+}
+
+/**
+ * With a change of these, a restart takes the CNI or the Services away, starts flannel or kube-router under another CNI,
+ * or K3s does not start (docs/facts/k3s.md#cluster-range).
+ */
+const harmfulAtRestart = (key: string, value: string | undefined, runningBackend: string | undefined) =>
+  (key === 'flannel-backend' && value === 'none') ||
+  (key === 'disable-kube-proxy' ? value === 'true' : runningBackend === 'none' && value !== 'true') ||
+  key.endsWith('-cidr')
+
+/**
+ * Each server runs with the flags that its files have now. An edit without a restart would take effect in the middle of
+ * the move.
+ */
+export function flagsInForce(facts: Facts): Finding[] {
+  return Object.values(facts.nodes).flatMap(({ name, unit, k3s: { flags } }): Finding[] => {
+    if (unit.role !== 'server') return []
+    const here = about('K3s runs with the flags in its files', name)
+    const started = startedWith(facts.kube.nodes.find((one) => one.name === name)?.annotations['k3s.io/node-args'])
+    if (started === null)
+      return [
+        here.unsure(
+          `the flags that K3s runs with are not known: the Node object ${name} has no annotation k3s.io/node-args`,
+          `if somebody edited the files since K3s started, restart K3s on ${name}`,
+        ),
+      ]
+    const changed = serverOnly.filter((key) => flags[key] !== undefined && flags[key].value !== started[key]?.value)
+    if (changed.length === 0) return [here.fine('yes')]
+    const differences = changed.map(
+      (key) =>
+        `${key} is ${flags[key]?.value} ${flags[key]?.from === 'default' ? 'by default' : `in ${flags[key]?.from}`}, but K3s runs with ${started[key]?.value}`,
+    )
+    const former = changed.map((key) => `"${key}: ${started[key]?.value}"`).join(' and ')
+    return [
+      here.blocks(
+        differences.join('; '),
+        changed.some((key) => harmfulAtRestart(key, flags[key]?.value, started['flannel-backend']?.value))
+          ? `undo the edit: write ${former} again. Do not restart K3s on ${name} before`
+          : `restart K3s on ${name}, or undo the edit`,
+      ),
+    ]
+  })
+}
+
+/** With a server-only flag in its files an agent does not start again (docs/facts/k3s.md#server-only-flags). */
+export function agentFlags(facts: Facts): Finding[] {
+  const title = 'agents have no server-only flags'
+  const found = Object.values(facts.nodes)
+    .filter((node) => node.unit.role === 'agent')
+    .flatMap(({ name, k3s }) =>
+      serverOnly.flatMap((key) => {
+        const flag = k3s.flags[key]
+        if (!flag || !k3s.files[flag.from]) return []
+        const detail = `${key} is set in ${flag.from} on the agent ${name}: K3s will not start again with it (k3s#3142)`
+        return [about(title, name).blocks(detail, `remove ${key} from that file`)]
+      }),
+    )
+  return orFine(found, title, 'yes')
+}
+
+/**
+ * Nothing uses or rewrites kube-router's rules. K3s' policy controller and a separate kube-router write them again
+ * within minutes. When K3s' controller is switched off, it leaves its rules behind (k3s#7244).
+ */
+export function controllerOff(facts: Facts): Finding[] {
+  const title = "kube-router's rules are unused"
+  const enforcing = serversOf(facts).find(({ k3s }) => k3s.flags['disable-network-policy']?.value !== 'true')
+  const controllers =
+    enforcing === undefined
+      ? []
+      : [
+          about(title, enforcing.name).blocks(
+            'K3s runs its policy controller: these rules enforce your NetworkPolicies',
+            `to move to Cilium, which also removes the rules: migrate plan. To give up policies: set disable-network-policy ${onServers(facts)}, and restart K3s there and then on any agents`,
+          ),
+        ]
+  const separate = facts.kube.pods
+    .filter(({ name }) => name.startsWith('kube-router'))
+    .map(({ namespace, name, node }) =>
+      about(title, node ?? undefined).blocks(
+        `the pod ${namespace}/${name} is a separate kube-router, which uses these rules`,
+        'leave the rules, or uninstall that kube-router first',
+      ),
+    )
+  return orFine([...controllers, ...separate], title, `the policy controller is off ${onServers(facts)}`)
+}
+
+/** How to get a backend that is supported, and what that costs. */
+function toVxlan(facts: Facts, backend: string | undefined, where = 'flannel-backend'): string {
+  if (backend === 'tailscale' || backend === 'extension') return 'stay with flannel'
+  const cost = backend?.startsWith('wireguard') ? '. Pod traffic between nodes is then not encrypted' : ''
+  return `set ${where} to vxlan and restart K3s ${onServers(facts)}, then on any agents${cost}. Or stay with flannel`
+}
+
+/** Why other backends of flannel are not supported (docs/facts/flannel.md#backends). */
+const unsupportedBackends: Readonly<Record<string, string>> = {
+  'wireguard-native': 'its links vanish when K3s stops, and pods on different nodes lose each other',
+  'host-gw': 'its routes have no link of their own, so they could not be found and removed',
+  tailscale: 'its routes belong to Tailscale',
+}
+
+/**
+ * Only VXLAN's links and routes survive a stop of K3s, and can be removed at the end. Flannel says itself which backend it
+ * runs: a file of its own (flannel-conf) or a VPN can replace what the flag says.
+ */
+export function flannelOverVxlan(facts: Facts): Finding[] {
+  const title = 'flannel uses VXLAN'
+  const here = about(title)
+  const backend = Object.values(facts.nodes).find((node) => node.unit.role === 'server')?.k3s.flags['flannel-backend']
+  if (backend === undefined) return [here.unknown('no server has a flannel-backend', 'check the flags of the servers')]
+  const kind = backend.value.split('=')[0] ?? ''
+  if (kind === 'none') return flannelOffByRun(facts, here)
+  if (kind !== 'vxlan')
+    return [
+      here.blocks(
+        `flannel-backend is ${kind}, which is not supported: ${unsupportedBackends[kind] ?? 'it is not known here'}`,
+        toVxlan(facts, kind),
+      ),
+    ]
+  const found = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
+    const own = facts.kube.nodes.find((one) => one.name === name)?.annotations[backendAnnotation]
+    const file = k3s.flags['flannel-conf']?.value
+    if (own === undefined && file === undefined) return []
+    if (own === 'vxlan') return []
+    const what = own === undefined ? 'flannel does not say which backend it runs' : `flannel runs ${own}`
+    return [
+      about(title, name).blocks(
+        `${what} on ${name}, although flannel-backend is vxlan${file === undefined ? '' : `: it reads ${file}`}`,
+        toVxlan(facts, own, file === undefined ? 'flannel-backend' : `the backend in ${file}`),
+      ),
+    ]
+  })
+  return orFine(found, title, backend.from)
+}
+
+/**
+ * Without K3s' own flannel, another CNI carries the pods, unless an earlier run switched flannel off: a run installs Cilium
+ * first, or can only be resumed.
+ */
+function flannelOffByRun(facts: Facts, here: About): Finding[] {
+  if (isInstalledByRun(facts)) return [here.fine('flannel is off already, and Cilium was installed by migrate')]
+  const running = Object.values(facts.nodes).find((node) => node.unit.role === 'server' && runsFlannel(node))
+  // That finding names the same edit.
+  if (running !== undefined && flagsInForce(facts).some(isBlocking)) return []
+  if (running !== undefined)
+    return [
+      here.blocks(
+        `flannel-backend is none in ${running.k3s.flags['flannel-backend']?.from}, but K3s on ${running.name} still runs flannel`,
+        `undo the edit, for example "flannel-backend: vxlan". Do not restart K3s before: pods would have no network`,
+      ),
+    ]
+  const { chart, daemonSet } = facts.kube.cilium
+  return [
+    chart === null && daemonSet === null
+      ? here.blocks(
+          "flannel-backend is none, and Cilium is not installed: pods have a network that is not K3s' own flannel. This move knows only that one",
+          'stay with the present network. If a run was stopped half-way: migrate resume, or migrate rollback. If that run has lost a node for good: migrate plan --runbook cilium-to-flannel',
+        )
+      : here.blocks(
+          'flannel-backend is none, and this Cilium was not installed by migrate. The move would replace all its values, also for encryption and BGP',
+          'stay with this Cilium. To change only its routing: migrate plan --runbook routing-mode-change --to native',
+        ),
+  ]
+}
+
+/** Flannel writes it at each start (docs/facts/flannel.md#backends). */
+const backendAnnotation = 'flannel.alpha.coreos.com/backend-type'
+
+/**
+ * Every flag that is set was looked at by somebody: a check judges it, or it does not concern the CNI.
+ * @param accepted names that the inventory calls harmless
+ */
+export function flagsSupported(facts: Facts, accepted: readonly string[]): Finding[] {
+  const title = "all of K3s' flags are known to work with this move"
+  const found = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
+    const open = (k3s.otherFlags ?? []).filter((flag) => !accepted.includes(flag.name))
+    // Flags with one reason are one cause: a server with a separate role has three.
+    return [...Map.groupBy(open, (flag) => unsupported[flag.name]?.why ?? flag.name).values()].map((flags) => {
+      const known = unsupported[flags[0]?.name ?? '']
+      const which = flags.map((flag) => `${flag.name} (${flag.from})`).join(' with ')
+      return known === undefined
+        ? about(title, name).unknown(
+            `${which} is not known here: nobody has looked at what it means for the CNI`,
+            `read about it. If it is harmless, add it to the inventory under k3s.harmlessFlags`,
+          )
+        : about(title, name).blocks(
+            `${which} is not supported: ${known.why}`,
+            known.stays ? 'stay with flannel' : 'remove it and restart K3s, or stay with flannel',
+          )
+    })
+  })
+  return orFine(found, title, 'yes')
+}
+
+/** Flags that a run sets may be changed while K3s is stopped, so it must be certain before that they can. */
+export function flagsEditable(facts: Facts, wantedOn: (server: string) => Readonly<Record<string, string>>): Finding[] {
+  const title = "K3s' flags can be changed"
+  const found = Object.values(facts.nodes)
+    .filter(({ unit }) => unit.role === 'server')
+    .flatMap(({ name, k3s }): Finding[] => {
+      const here = about(title, name)
+      const wanted = wantedOn(name)
+      const config = k3s.config ?? defaultConfig
+      const inVariable = Object.keys(wanted).filter(
+        (key) => k3s.flags[key]?.value !== wanted[key] && isFromVariable(k3s.flags[key]?.from ?? ''),
+      )
+      const asLines = (keys: readonly string[]) => keys.map((key) => `"${key}: ${k3s.flags[key]?.value}"`).join(' and ')
+      if (inVariable.length > 0)
+        return [
+          here.blocks(
+            `${inVariable.join(' and ')} on ${name} is set by ${k3s.flags[inVariable[0] ?? '']?.from}`,
+            `take it out of the variable, and write ${asLines(inVariable)} into ${config}`,
+          ),
+        ]
+      const files = k3sFlags.diff(facts, name, { flags: wanted })?.files ?? []
+      return files.flatMap(({ path, kind, edits, notPlain }) => {
+        const keys = edits.map(({ key }) => key)
+        const isUnit = kind === 'unit'
+        if (!isUnit && /^https?:/.test(config))
+          return here.blocks(
+            `K3s on ${name} reads its configuration from ${config}`,
+            'save it as a file on the node, name that file in --config or K3S_CONFIG_FILE, and restart K3s',
+          )
+        if (!isUnit && semver.satisfies(semver.coerce(k3s.version) ?? '', '<1.21'))
+          return here.blocks(
+            `K3s ${k3s.version} on ${name} reads no drop-ins, and the run writes its flags into one`,
+            'upgrade K3s first, one minor version at a time, to one that Cilium is tested with',
+          )
+        const moveOut = `take ${keys.map((key) => `--${key}`).join(' and ')} out of the unit's arguments, write ${asLines(keys)} into ${config}, then: systemctl daemon-reload`
+        if ((k3s.readOnly ?? []).some((one) => path === one || path.startsWith(`${one}/`)))
+          return here.blocks(
+            `${path} on ${name} cannot be written: its file system is read-only`,
+            isUnit ? moveOut : `make ${config}.d writable, or start K3s with --config and a file in a folder that is`,
+          )
+        if (notPlain)
+          return here.blocks(
+            `${path} on ${name} has ${keys.join(' and ')}, but not as a plain line that can be edited`,
+            isUnit ? moveOut : `write ${asLines(keys)} there`,
+          )
+        if (!isUnit) return []
+        return here.warns(
+          `${path} on ${name} has ${keys.join(' and ')} among its arguments, so the run edits it. A playbook or K3s' install script that writes the unit again would undo that`,
+          `after the run, give your playbook or install command ${asArguments(edits)}. Or now: ${moveOut}`,
+        )
+      })
+    })
+  return orFine(found, title, 'yes')
+}

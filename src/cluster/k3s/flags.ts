@@ -1,0 +1,270 @@
+import { dirname } from 'node:path/posix'
+import { applyPatch, structuredPatch } from 'diff'
+import { z } from 'zod'
+import { readFile, removeFile, sha256, writeFileAtomic } from '../../access/ssh/files.ts'
+import { mustRun } from '../../access/ssh/run.ts'
+import { bytesOf, textOf } from '../../access/ssh/text.ts'
+import { FailedError, InputError } from '../../base/errors.ts'
+import { type Operation, type TaskContext, toDo } from '../../engine/model.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { pathSchema } from '../facts/names.ts'
+import { backupName } from '../steps/backups.ts'
+import type { World } from '../steps/world.ts'
+import { effectiveFlags } from './effective-flags.ts'
+import {
+  asArguments,
+  defaultConfig,
+  dropInPath,
+  editDropIn,
+  editUnit,
+  editYaml,
+  type FlagEdit,
+  isOwnDropIn,
+} from './flag-edits.ts'
+
+interface FlagsWanted {
+  /** Names and values. For those that switch flannel off or on, see flannel-flags.ts. */
+  flags: Readonly<Record<string, string>>
+  again?: true
+}
+
+interface FlagsChange {
+  files: FileEdit[]
+  /** An earlier step of the same run edits these files too, so their digests are not known when planning. */
+  again?: true
+}
+
+interface FileEdit {
+  path: string
+  /** `yaml`: a person's configuration file. Only changes of release 0.1.0 edit one. */
+  kind: 'unit' | 'yaml' | 'drop-in'
+  edits: FlagEdit[]
+  /** null: the file does not exist yet. */
+  before: { sha256: string; mode: number; uid: number; gid: number } | null
+  /** Texts for the diff, with secrets masked. `after` is null when the file is deleted. */
+  masked: { before: string | null; after: string | null }
+  /** Pre-flight blocks: a flag is written in a way that cannot be edited. */
+  notPlain?: true
+}
+
+/**
+ * Sets K3s flags on a server, in a drop-in of our own: it still wins when Terraform or Ansible writes config.yaml again.
+ * Arguments win over every file, so a flag that is an argument is edited in the unit.
+ * Not for agents: they get these flags from a server when they start, and with a server-only
+ * flag in their files they do not start (docs/facts/k3s.md#server-only-flags).
+ */
+export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
+  name: 'k3s.flags',
+  reads: ['k3s'],
+  diff(facts, target, { flags, again }) {
+    const files = fileEdits(facts, target, flags)
+    return files.length === 0 ? null : { files, ...(again ? { again } : {}) }
+  },
+  predict(facts, target, change) {
+    const node = facts.nodes[target]
+    if (!node) return facts
+    const k3s = { ...node.k3s, files: { ...node.k3s.files }, flags: { ...node.k3s.flags } }
+    for (const { path, before, edits, masked } of change.files) {
+      if (masked.after === null) delete k3s.files[path]
+      else k3s.files[path] = { ...(before ?? newFile), sha256: sha256(Buffer.from(masked.after)), text: masked.after }
+      const left = masked.after === null ? flagsWithout(k3s, path) : {}
+      for (const { key, value } of edits) k3s.flags[key] = left[key] ?? { value, from: path }
+    }
+    return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, k3s } } }
+  },
+  fingerprint: (change) =>
+    change.files.map(({ path, edits, before }) => ({
+      path,
+      edits: edits.map((edit) => ({ ...edit })),
+      ...(change.again ? {} : { before: before?.sha256 ?? null }),
+    })),
+  render: (change) => ({
+    summary: change.files
+      .map(
+        (file) =>
+          `${file.masked.after === null ? 'delete' : file.before ? 'edit' : 'write'} ${file.path}: ${file.edits.map((e) => `${e.key}=${e.value}`).join(', ')}`,
+      )
+      .join('; '),
+    diffs: change.files.map((file) => ({ subject: file.path, before: file.masked.before, after: file.masked.after })),
+  }),
+  async apply(world, target, change) {
+    const node = world.nodes.get(target)
+    for (const file of change.files) {
+      // A file that must not exist yet is not read first, because K3s may be stopped meanwhile. Writing fails if it
+      // exists.
+      const now = file.before && (await readFile(node, file.path))
+      if (now?.sha256 !== file.before?.sha256)
+        throw new FailedError(`${file.path} has changed since the plan was made. It was left as it is`, {
+          host: target,
+          next: 'migrate plan',
+        })
+      if (now) await world.backups.put(target, backupOf(file.path, now.sha256), now.bytes)
+      if (now && file.masked.after === null) {
+        await removeFile(node, file.path, now.sha256, true)
+        continue
+      }
+      const text = edited(file, now ? textOf(now.bytes) : '')
+      const { mode, uid, gid } = file.before ?? newFile
+      if (!file.before)
+        await mustRun(node, { argv: ['mkdir', '-p', dirname(file.path)], mode: 'write', timeoutMs: 30_000 })
+      const expectedSha256Before = file.before?.sha256 ?? null
+      await writeFileAtomic(node, file.path, bytesOf(text), { mode, uid, gid, expectedSha256Before })
+    }
+    await reloadUnits(world, target, change)
+  },
+  async verify(world, target, change, task) {
+    const flags = (await world.look(['k3s'], [target])).nodes[target]?.k3s.flags ?? {}
+    for (const file of change.files)
+      for (const { key, value } of file.edits) {
+        const { value: now = 'not set', from = 'K3s' } = flags[key] ?? {}
+        if (now !== value)
+          throw new FailedError(`${key} was set to ${value} in ${file.path}, but is ${now} (${from})`, { host: target })
+      }
+    for (const { path, edits } of change.files.filter(({ kind }) => kind === 'unit'))
+      await task.note(
+        `${toDo}${target} ${asArguments(edits)}`,
+        `${target}: your playbook or K3s' install command would write ${path} again. Give it these arguments, in place of their former values: ${asArguments(edits)}`,
+      )
+  },
+  undoUses: z.object({ files: z.array(z.object({ path: pathSchema })) }),
+  undo: {
+    how: 'put the former files back from the backup; remove the ones that were added. What others changed in them since stays',
+    async run(world, target, change, task) {
+      const node = world.nodes.get(target)
+      for (const file of change.files) {
+        const now = await readFile(node, file.path)
+        if (!file.before) {
+          const rest = now && (await keepingLaterChanges(world, target, file, '', now, task))
+          if (now && rest)
+            await writeFileAtomic(node, file.path, rest, { ...newFile, expectedSha256Before: now.sha256 })
+          // Also without the file: the step may have failed after it created the folder.
+          else await removeFile(node, file.path, now?.sha256 ?? '', true)
+          continue
+        }
+        if (now?.sha256 === file.before.sha256) continue
+        const bytes =
+          (await world.backups.get(target, backupOf(file.path, file.before.sha256))) ??
+          (await world.backups.get(target, backupName(file.path)))
+        if (!bytes || sha256(bytes) !== file.before.sha256)
+          throw new FailedError(`the backup of ${file.path} is missing or damaged. The file was left as it is`, {
+            host: target,
+          })
+        const { mode, uid, gid } = file.before
+        if (!now) await mustRun(node, { argv: ['mkdir', '-p', dirname(file.path)], mode: 'write', timeoutMs: 30_000 })
+        const former = (now && (await keepingLaterChanges(world, target, file, textOf(bytes), now, task))) ?? bytes
+        await writeFileAtomic(node, file.path, former, { mode, uid, gid, expectedSha256Before: now?.sha256 ?? null })
+      }
+      await reloadUnits(world, target, change)
+    },
+  },
+}
+
+/**
+ * The file without the flags that this run set, if somebody has changed it since. Otherwise null: the former file comes back. The
+ * present one is kept with the backups.
+ */
+async function keepingLaterChanges(
+  world: World,
+  target: string,
+  file: FileEdit,
+  former: string,
+  now: { bytes: Uint8Array; sha256: string },
+  task: TaskContext,
+): Promise<Uint8Array | null> {
+  const written = file.masked.after === null ? '' : edited(file, former)
+  const present = textOf(now.bytes)
+  if (present === written) return null
+  // Taken back before, by a rollback that was interrupted.
+  if (!file.edits.some((edit) => isIn(present, file, edit))) return now.bytes
+  await world.backups.put(target, backupOf(file.path, now.sha256), now.bytes)
+  const back = structuredPatch(file.path, file.path, written, former, undefined, undefined, { context: 0 })
+  const merged = applyPatch(present, back)
+  const kept = merged !== false && merged.trim() !== ''
+  await task.note(
+    `changed since ${target} ${file.path}`,
+    `${target}: ${file.path} was changed after the run. ${kept ? 'Only what the run wrote was taken back' : 'The former file is back'}. The changed one is in the run's folder, under backups/${target}`,
+  )
+  return kept ? bytesOf(merged) : null
+}
+
+const newFile = { mode: 0o600, uid: 0, gid: 0 }
+
+/** Several steps may edit the same file. Each has a backup of its own, named after the digest. */
+const backupOf = (path: string, digest: string) => `${backupName(path)}.${digest.slice(0, 12)}`
+
+type K3s = NodeFacts['k3s']
+
+const isConfig = ({ config = defaultConfig }: K3s, path: string) => path === config || path.startsWith(`${config}.d/`)
+
+/** What the other configuration files and K3s' defaults say. */
+function flagsWithout(k3s: K3s, own: string): K3s['flags'] {
+  const files = Object.keys(k3s.files)
+    .filter((path) => path !== own && isConfig(k3s, path))
+    .sort()
+    .map((path) => ({ path, text: k3s.files[path]?.text ?? '' }))
+  return effectiveFlags({ role: 'server', args: [], files, env: [] }).flags
+}
+
+/** Whether K3s has these values without our drop-in, and it has nothing else. Then it is deleted, as it says itself. */
+function isObsolete(k3s: K3s, own: string, edits: readonly FlagEdit[]): boolean {
+  const keys = [...(k3s.files[own]?.text ?? '').matchAll(/^([\w-]+)\+?:/gm)].map(([, key = '']) => key)
+  if (keys.length === 0 || !keys.every((key) => edits.some((edit) => edit.key === key))) return false
+  const left = flagsWithout(k3s, own)
+  return edits.every(({ key, value }) => left[key]?.value === value)
+}
+
+function fileEdits(facts: Facts, target: string, wanted: FlagsWanted['flags']): FileEdit[] {
+  const k3s = facts.nodes[target]?.k3s
+  if (!k3s) return []
+  const byPath = new Map<string, FlagEdit[]>()
+  for (const [key, value] of Object.entries(wanted)) {
+    const { value: now, from = 'default' } = k3s.flags[key] ?? {}
+    if (now === value) continue
+    const staysThere = from in k3s.files && (isOwnDropIn(from) || !isConfig(k3s, from))
+    const path = staysThere ? from : dropInPath(k3s.config, Object.keys(k3s.files))
+    byPath.set(path, [...(byPath.get(path) ?? []), { key, value }])
+  }
+  return [...byPath].map(([path, edits]): FileEdit => {
+    const file = k3s.files[path]
+    const kind = isOwnDropIn(path) ? 'drop-in' : 'unit'
+    const before = file ? { sha256: file.sha256, mode: file.mode, uid: file.uid, gid: file.gid } : null
+    const isDeleted = kind === 'drop-in' && isObsolete(k3s, path, edits)
+    const after = isDeleted ? null : editedIfPlain({ path, kind, edits }, file?.text ?? '')
+    return {
+      ...{ path, kind, edits, before },
+      masked: { before: file?.text ?? null, after: after === undefined ? (file?.text ?? '') : after },
+      ...(after === undefined && { notPlain: true }),
+    }
+  })
+}
+
+/** undefined: a flag is written in a way that cannot be edited, such as JSON. */
+function editedIfPlain(file: Pick<FileEdit, 'kind' | 'edits' | 'path'>, text: string): string | undefined {
+  try {
+    return edited(file, text)
+  } catch (error) {
+    if (error instanceof InputError) return undefined
+    throw error
+  }
+}
+
+const edited = ({ kind, edits, path }: Pick<FileEdit, 'kind' | 'edits' | 'path'>, text: string): string =>
+  kind === 'drop-in'
+    ? editDropIn(text, edits)
+    : edits.reduce((now, edit) => (kind === 'unit' ? editUnit : editYaml)(now, edit, path), text)
+
+/** Whether a file still has what an edit wrote. */
+function isIn(text: string, file: FileEdit, edit: FlagEdit): boolean {
+  try {
+    return edited({ ...file, edits: [edit] }, text) === text
+  } catch (error) {
+    if (error instanceof InputError) return false
+    throw error
+  }
+}
+
+/** systemd must read a changed unit again. */
+async function reloadUnits(world: World, target: string, change: FlagsChange): Promise<void> {
+  if (!change.files.some((file) => file.kind === 'unit')) return
+  await mustRun(world.nodes.get(target), { argv: ['systemctl', 'daemon-reload'], mode: 'write', timeoutMs: 60_000 })
+}

@@ -1,0 +1,80 @@
+import { z } from 'zod'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Family } from '../facts/family.ts'
+import { isEmpty, normalise, parse, print, type Ruleset, rulesOf, tablesOf, targetOf } from './ruleset.ts'
+
+/** The four rule sets that a node can have at the same time. */
+export const rulesetNames = ['ip-nft', 'ip-legacy', 'ip6-nft', 'ip6-legacy'] as const
+export type RulesetName = (typeof rulesetNames)[number]
+
+/** The output of `iptables-save`, without counters and comments, and of `ipset save`. */
+export const netfilterSchema = z.object({
+  /** null: the rule set is empty, or the node has no program that reads it. */
+  rulesets: z.record(z.enum(rulesetNames), z.string().nullable()),
+  /** The backend of the node's own `iptables`. */
+  defaultBackend: z.enum(['nft', 'legacy']).nullable(),
+  ipsets: z.string(),
+  /** Packets that kube-router's REJECT rules counted. Each sync starts again at 0: docs/facts/kube-router.md#sync */
+  rejected: z.number().exactOptional(),
+  /** Names of nftables tables that iptables does not show. */
+  nftTables: z.array(z.string()),
+  /** Rules of nft's own in the tables of iptables, as `ip filter INPUT: ...`. Absent in facts of an older version. */
+  nativeRules: z.array(z.string()).exactOptional(),
+})
+export type NetfilterFacts = z.infer<typeof netfilterSchema>
+
+declare module '../facts/facts.ts' {
+  interface NodeFacts {
+    netfilter: NetfilterFacts
+  }
+}
+
+/** Tables that belong to iptables-nft. */
+const compatible = /^(ip|ip6) (filter|nat|mangle|raw|security)$/
+
+const chain = /^KUBE-(POD-FW|NWPLCY)-/
+
+function rejectedPackets(ruleset: Ruleset): number {
+  const rejects = tablesOf(ruleset)
+    .flatMap(rulesOf)
+    .filter((rule) => chain.test(rule.chain) && rule.text.includes('REJECT') && targetOf(rule) === 'REJECT')
+  return rejects.reduce((sum, { counters }) => sum + Number(/^\[(\d+):/.exec(counters ?? '')?.[1] ?? 0), 0)
+}
+
+/** Where nft added what iptables does not know, such as `ct state`, iptables-save prints one comment instead of the table. */
+const unreadable = /^# Table `(filter|nat|mangle|raw|security)' is incompatible/gm
+
+const textOf = (ruleset: Ruleset): string | null => (isEmpty(ruleset) ? null : print(normalise(ruleset)))
+
+export const netfilterFamily: Family<NetfilterFacts> = {
+  script: shellFile(import.meta.url, './read-rules.sh'),
+  parse(sections) {
+    const version = sections.optional('netfilter.version')
+    const tables = (sections.optional('netfilter.tables') ?? '').split('\n').map((line) => line.replace(/^table /, ''))
+    let rejected = 0
+    const nativeRules = (sections.optional('netfilter.native') ?? '').split('\n').filter((line) => line !== '')
+    const one = (name: RulesetName) => {
+      if (!sections.get(`netfilter.${name}`)) return null
+      const text = sections.text(`netfilter.${name}`)
+      for (const [, table] of text.matchAll(unreadable))
+        nativeRules.push(`${name.replace('-nft', '')} ${table}: iptables cannot read this table`)
+      const ruleset = parse(text, name)
+      rejected += rejectedPackets(ruleset)
+      return textOf(ruleset)
+    }
+    const rulesets = {
+      'ip-nft': one('ip-nft'),
+      'ip-legacy': one('ip-legacy'),
+      'ip6-nft': one('ip6-nft'),
+      'ip6-legacy': one('ip6-legacy'),
+    }
+    return {
+      rulesets,
+      defaultBackend: version === null ? null : version.includes('nf_tables') ? 'nft' : 'legacy',
+      ipsets: sections.get('netfilter.ipsets') ? sections.text('netfilter.ipsets') : '',
+      rejected,
+      nftTables: tables.filter((line) => line !== '' && !compatible.test(line)),
+      nativeRules,
+    }
+  },
+}

@@ -1,0 +1,163 @@
+import { FailedError } from '../../base/errors.ts'
+import { chainsOf, type Rule, type Ruleset, rulesOf, type Table, tablesOf, targetOf } from './ruleset.ts'
+
+/** What belongs to one program in one table. */
+export interface OwnRules {
+  readonly table: string
+  /** Chains with everything in them. Jumps to them are removed with them, and need not be listed. */
+  readonly chains: readonly string[]
+  /** Single rules in chains that belong to others. */
+  readonly rules: readonly Rule[]
+}
+
+/** Finds what belongs to one program in a rule set. */
+export type RuleFinder = (ruleset: Ruleset) => readonly OwnRules[]
+
+interface TableRemoval {
+  /** Chains to delete, with everything in them. */
+  chains: string[]
+  /** Rules in chains that stay, as exact text from `-A` on. A rule that exists twice is listed twice. */
+  rules: string[]
+}
+
+/** What to remove from one rule set, by table. Plain JSON. Empty: nothing. */
+export type Removal = Record<string, TableRemoval>
+
+export const isNothing = (removal: Removal): boolean => Object.keys(removal).length === 0
+
+/** Rules in a deleted chain go with it. Jumps to it are listed, because the kernel keeps a chain that has jumps. */
+function removalOf(table: Table, ownChains: ReadonlySet<string>, ownRules: ReadonlySet<Rule>): TableRemoval {
+  return {
+    chains: chainsOf(table)
+      .map((chain) => chain.name)
+      .filter((name) => ownChains.has(name)),
+    rules: rulesOf(table)
+      .filter((rule) => !ownChains.has(rule.chain) && (ownRules.has(rule) || ownChains.has(targetOf(rule) ?? '')))
+      .map((rule) => rule.text),
+  }
+}
+
+/** Everything that the finders find, and all jumps to it. */
+export function planRemoval(ruleset: Ruleset, finders: readonly RuleFinder[]): Removal {
+  const found = Map.groupBy(
+    finders.flatMap((find) => find(ruleset)),
+    (one) => one.table,
+  )
+  const removal: Removal = {}
+  for (const table of tablesOf(ruleset)) {
+    const own = found.get(table.name) ?? []
+    const [chains, rules] = [own.flatMap((one) => one.chains), own.flatMap((one) => one.rules)]
+    const removed = removalOf(table, new Set(chains), new Set(rules))
+    if (removed.chains.length + removed.rules.length > 0) removal[table.name] = removed
+  }
+  return removal
+}
+
+/** filter comes first. If nat then fails, its rules still show which FORWARD rules were flannel's. */
+const inOrder = (removal: Removal) =>
+  Object.entries(removal).sort(([a], [b]) => Number(b === 'filter') - Number(a === 'filter'))
+
+function oneLine(text: string): string {
+  // iptables allows line breaks in comments. In this input, the rest of the comment would be read as commands.
+  if (/[\n\r]/.test(text))
+    throw new FailedError(`a rule cannot be removed, because its comment has a line break: ${text}`, {
+      next: 'delete the rule yourself with iptables -D, then plan again',
+    })
+  return text
+}
+
+/**
+ * Input for `iptables-restore -w --noflush` that removes these chains and rules and touches nothing else. Each table is one atomic
+ * transaction: if a line fails, the table stays as it was. docs/facts/kube-router.md#removing-its-rules
+ */
+export function removalScript(removal: Removal): string {
+  return inOrder(removal)
+    .flatMap(([table, { chains, rules }]) => [
+      `*${table}`,
+      ...chains.map((chain) => `:${chain} - [0:0]`),
+      ...rules.map((rule) => oneLine(rule).replace(/^-A /, '-D ')),
+      ...chains.map((chain) => `-X ${chain}`),
+      'COMMIT',
+    ])
+    .map((line) => `${line}\n`)
+    .join('')
+}
+
+function withoutIn(table: Table, { chains, rules }: TableRemoval): Table {
+  const gone = new Set(chains)
+  const left = new Map<string, number>()
+  for (const rule of rules) left.set(rule, (left.get(rule) ?? 0) + 1)
+  return {
+    ...table,
+    lines: table.lines.filter((line) => {
+      if (line.kind === 'remark') return true
+      if (line.kind === 'chain') return !gone.has(line.name)
+      if (gone.has(line.chain)) return false
+      const count = left.get(line.text) ?? 0
+      // As `iptables -D` does, remove the first rules that match.
+      if (count > 0) left.set(line.text, count - 1)
+      return count === 0
+    }),
+  }
+}
+
+/** The rule set after the removal. Everything else keeps its text and order. */
+export function applyRemoval(ruleset: Ruleset, removal: Removal): Ruleset {
+  return {
+    parts: ruleset.parts.map((part) => {
+      const one = part.kind === 'table' ? removal[part.name] : undefined
+      return part.kind === 'table' && one ? withoutIn(part, one) : part
+    }),
+  }
+}
+
+/** `-I` lines that put a chain's removed rules back at their old places between the present ones. */
+function returnedTo(chain: string, saved: readonly Rule[], now: readonly Rule[], removed: readonly string[]): string[] {
+  const wanted = new Map<string, number>()
+  for (const text of removed) wanted.set(text, (wanted.get(text) ?? 0) + 1)
+  // Where each text is now, the last place first.
+  const places = Map.groupBy(now.keys().toArray().toReversed(), (place) => now[place]?.text)
+  const lines: string[] = []
+  // The number of present rules before the next one to insert.
+  let passed = 0
+  for (const { text } of saved) {
+    const own = places.get(text) ?? []
+    while ((own.at(-1) ?? passed) < passed) own.pop()
+    const at = own.at(-1)
+    const count = wanted.get(text) ?? 0
+    if (at !== undefined) passed = at + 1
+    else if (count > 0)
+      lines.push(`-I ${chain} ${passed + lines.length + 1}${oneLine(text).slice(`-A ${chain}`.length)}`)
+    if (count > 0) wanted.set(text, count - 1)
+  }
+  return lines
+}
+
+function tableLines(saved: Table, now: Table | undefined, { chains, rules }: TableRemoval): string[] {
+  const there = new Set(now === undefined ? [] : chainsOf(now).map(({ name }) => name))
+  const missing = new Set(chains.filter((name) => !there.has(name)))
+  const standing = Map.groupBy(now === undefined ? [] : rulesOf(now), ({ chain }) => chain)
+  const emptied = rulesOf(saved).filter(({ chain }) => missing.has(chain))
+  const others = [...Map.groupBy(rulesOf(saved), ({ chain }) => chain)].filter(([chain]) => !chains.includes(chain))
+  return [
+    ...[...missing].map((name) => `:${name} - [0:0]`),
+    ...emptied.map(({ text }) => oneLine(text)),
+    ...others.flatMap(([chain, list]) => returnedTo(chain, list, standing.get(chain) ?? [], rules)),
+  ]
+}
+
+/**
+ * Input for `iptables-restore -w --noflush` that undoes a removal: rules return to their old places between those of others. Each
+ * table is one transaction. Rules that exist are left alone. Empty: everything is there.
+ */
+export function returnScript(saved: Ruleset, now: Ruleset, removal: Removal): string {
+  const standing = new Map(tablesOf(now).map((table) => [table.name, table]))
+  return tablesOf(saved)
+    .flatMap((table) => {
+      const one = removal[table.name]
+      const lines = one === undefined ? [] : tableLines(table, standing.get(table.name), one)
+      return lines.length === 0 ? [] : [`*${table.name}`, ...lines, 'COMMIT']
+    })
+    .map((line) => `${line}\n`)
+    .join('')
+}

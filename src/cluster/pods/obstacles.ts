@@ -1,0 +1,164 @@
+import { z } from 'zod'
+import type { KubeApi } from '../../access/kube/api.ts'
+import { KubeError, KubeUnreachableError } from '../../access/kube/errors.ts'
+import { FailedError } from '../../base/errors.ts'
+import { rangeHoldersSchema, readRangeHolders } from './range-holders.ts'
+
+/** Objects of the API that can stop pods from moving, or suffer when pods move. Only pre-flight reads them. */
+export const obstaclesSchema = z.object({
+  /** Kinds that could not be read, with the reason. Their lists are empty. */
+  unread: z.record(z.string(), z.string()),
+  disruptionBudgets: z.array(
+    z.object({ namespace: z.string(), name: z.string(), allowed: z.number(), healthy: z.number(), wanted: z.number() }),
+  ),
+  /** Admission webhooks with failurePolicy `Fail`. `service` is null when the webhook is outside the cluster. */
+  webhooks: z.array(
+    z.object({
+      kind: z.string(),
+      configuration: z.string(),
+      name: z.string(),
+      service: z.object({ namespace: z.string(), name: z.string() }).nullable(),
+      /** Resources whose requests it checks; `*` for all. */
+      resources: z.array(z.string()),
+    }),
+  ),
+  /** Applications of Argo CD with automatic sync. */
+  argo: z.array(z.object({ namespace: z.string(), name: z.string() })),
+  volumes: z.array(
+    z.object({
+      name: z.string(),
+      /** `namespace/name` of its claim; null: it has none. */
+      claim: z.string().nullable(),
+      /** `nfs`, a CSI driver's name, `local`, ... */
+      kind: z.string(),
+      accessModes: z.array(z.string()),
+    }),
+  ),
+  /** Absent in facts of an older version. */
+  rangeHolders: rangeHoldersSchema.exactOptional(),
+})
+type ObstaclesFacts = z.infer<typeof obstaclesSchema>
+
+declare module '../facts/facts.ts' {
+  interface Facts {
+    /** Absent until pre-flight reads them. */
+    obstacles?: ObstaclesFacts
+  }
+}
+
+const metadata = z.object({ name: z.string(), namespace: z.string().nullish() })
+const count = z
+  .number()
+  .nullish()
+  .transform((value) => value ?? 0)
+
+const budget = z.object({
+  metadata,
+  status: z
+    .object({ disruptionsAllowed: count, currentHealthy: count, desiredHealthy: count, expectedPods: count })
+    .nullish(),
+})
+
+const webhookConfiguration = z.object({
+  metadata,
+  webhooks: z
+    .array(
+      z.object({
+        name: z.string(),
+        failurePolicy: z.string().nullish(),
+        clientConfig: z.object({ service: z.object({ namespace: z.string(), name: z.string() }).nullish() }),
+        rules: z.array(z.object({ resources: z.array(z.string()).nullish() })).nullish(),
+      }),
+    )
+    .nullish(),
+})
+
+const application = z.object({
+  metadata,
+  spec: z.object({ syncPolicy: z.object({ automated: z.unknown().optional() }).nullish() }).nullish(),
+})
+
+const volume = z.object({
+  metadata,
+  spec: z.object({
+    accessModes: z.array(z.string()).nullish(),
+    claimRef: z.object({ namespace: z.string().nullish(), name: z.string().nullish() }).nullish(),
+    nfs: z.unknown().optional(),
+    csi: z.object({ driver: z.string() }).nullish(),
+    local: z.unknown().optional(),
+    hostPath: z.unknown().optional(),
+    iscsi: z.unknown().optional(),
+  }),
+})
+
+function volumeKind({ nfs, csi, local, hostPath, iscsi }: z.infer<typeof volume>['spec']): string {
+  if (csi) return csi.driver
+  if (nfs) return 'nfs'
+  if (iscsi) return 'iscsi'
+  return local ? 'local' : hostPath ? 'hostPath' : 'other'
+}
+
+/** A kind that the cluster does not have is empty. A kind that cannot be read is named in `unread`. */
+export async function readObstacles(api: KubeApi): Promise<ObstaclesFacts> {
+  const unread: ObstaclesFacts['unread'] = {}
+  const list = async <S extends z.ZodType>(apiVersion: string, kind: string, schema: S): Promise<z.infer<S>[]> => {
+    try {
+      return (await api.list({ apiVersion, kind })).map((object) => {
+        const parsed = schema.safeParse(object)
+        if (parsed.success) return parsed.data
+        throw new FailedError(`${kind} ${object.metadata.name} has an unknown format`)
+      })
+    } catch (error) {
+      if (error instanceof KubeError && error.status === 404) return []
+      if (!(error instanceof KubeError || error instanceof KubeUnreachableError || error instanceof FailedError))
+        throw error
+      unread[kind] = error.message
+      return []
+    }
+  }
+  const kinds = ['ValidatingWebhookConfiguration', 'MutatingWebhookConfiguration']
+  const [budgets, argo, volumes, ...configurations] = await Promise.all([
+    list('policy/v1', 'PodDisruptionBudget', budget),
+    list('argoproj.io/v1alpha1', 'Application', application),
+    list('v1', 'PersistentVolume', volume),
+    ...kinds.map((kind) => list('admissionregistration.k8s.io/v1', kind, webhookConfiguration)),
+  ])
+  return {
+    unread,
+    rangeHolders: await readRangeHolders(api),
+    disruptionBudgets: budgets
+      .filter(({ status }) => (status?.expectedPods ?? 0) > 0)
+      .map(({ metadata: { name, namespace }, status }) => ({
+        namespace: namespace ?? '',
+        name,
+        allowed: status?.disruptionsAllowed ?? 0,
+        healthy: status?.currentHealthy ?? 0,
+        wanted: status?.desiredHealthy ?? 0,
+      })),
+    webhooks: kinds.flatMap((kind, index) =>
+      (configurations[index] ?? []).flatMap((configuration) =>
+        (configuration.webhooks ?? [])
+          // `Fail` is the default.
+          .filter(({ failurePolicy }) => (failurePolicy ?? 'Fail') === 'Fail')
+          .map(({ name, clientConfig, rules }) => ({
+            kind,
+            configuration: configuration.metadata.name,
+            name,
+            service: clientConfig.service
+              ? { namespace: clientConfig.service.namespace, name: clientConfig.service.name }
+              : null,
+            resources: [...new Set((rules ?? []).flatMap((rule) => rule.resources ?? []))].sort(),
+          })),
+      ),
+    ),
+    argo: argo
+      .filter(({ spec }) => spec?.syncPolicy?.automated !== undefined && spec.syncPolicy.automated !== null)
+      .map(({ metadata: { name, namespace } }) => ({ namespace: namespace ?? '', name })),
+    volumes: volumes.map(({ metadata: { name }, spec }) => ({
+      name,
+      claim: spec.claimRef?.name ? `${spec.claimRef.namespace ?? ''}/${spec.claimRef.name}` : null,
+      kind: volumeKind(spec),
+      accessModes: spec.accessModes ?? [],
+    })),
+  }
+}

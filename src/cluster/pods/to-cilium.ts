@@ -1,0 +1,177 @@
+/**
+ * Moves a node's pods from flannel to Cilium, and back on rollback. The address of a pod shows its network, because
+ * Cilium has a range of its own.
+ */
+import type { Operation, TaskContext } from '../../engine/model.ts'
+import { isInCidr } from '../facts/cidr.ts'
+import type { Facts } from '../facts/facts.ts'
+import { onRollback } from '../steps/on-rollback.ts'
+import type { World } from '../steps/world.ts'
+import type { Sandbox } from './containerd.ts'
+import { readLeftovers, removeLeftovers } from './pod-leftovers.ts'
+import {
+  changeOf,
+  hasEnded,
+  type PodsChange,
+  readyPods,
+  recreatePods,
+  renderPods,
+  unreadProblem,
+  waitForPods,
+  waitingProblem,
+  withoutSandboxes,
+} from './recreate.ts'
+import { type Pod, podName } from './turns.ts'
+
+type Network = 'cilium' | 'flannel'
+
+/** Ready sandboxes with an address on this network. Pods with hostNetwork have no network namespace, and never move. */
+function sandboxesOn(facts: Facts, target: string, network: Network, podCidr: string): Sandbox[] {
+  const onPodNetwork = (facts.nodes[target]?.sandboxes ?? []).filter((one) => one.ready && one.netns !== null)
+  return onPodNetwork.filter((one) => isInCidr(one.ip, podCidr) === (network === 'cilium'))
+}
+
+/**
+ * Sandboxes to stop, so that all pods of a node are on this network. On the way to flannel this includes pods of
+ * flannel without a lease: their bridge cni0 was deleted, and they are not connected to the new one (measured).
+ */
+export function sandboxesToMove(facts: Facts, target: string, network: Network, podCidr: string): Sandbox[] {
+  if (network === 'cilium') return sandboxesOn(facts, target, 'flannel', podCidr)
+  const files = facts.nodes[target]?.cni.files ?? {}
+  const hasNoLease = ({ ip }: Sandbox) => ip !== null && files[`/var/lib/cni/networks/cbr0/${ip}`] === undefined
+  return [
+    ...sandboxesOn(facts, target, 'cilium', podCidr),
+    ...sandboxesOn(facts, target, 'flannel', podCidr).filter(hasNoLease),
+  ]
+}
+
+/**
+ * Why the pods of a node are not all on this network, or null. Each pod is compared with its sandbox, because the API
+ * can be late. A pod without a sandbox is on no network: nobody waits for one that never starts.
+ * @param ready pods that must be ready, as `namespace/name`
+ */
+export function podsProblem(
+  facts: Facts,
+  target: string,
+  network: Network,
+  podCidr: string,
+  ready: readonly string[],
+): string | null {
+  const unread = unreadProblem(facts, target)
+  if (unread !== null) return unread
+  const left = sandboxesOn(facts, target, network === 'cilium' ? 'flannel' : 'cilium', podCidr)
+  if (left.length > 0)
+    return `${left.length} pods are still on the old network (${left.slice(0, 3).map(podName).join(', ')})`
+  const expected = facts.kube.pods.filter(
+    (pod) => pod.node === target && ready.includes(podName(pod)) && !hasEnded(pod),
+  )
+  // For a moment after its sandbox was stopped, a pod is still Ready in the API.
+  const runs = (pod: Pod) =>
+    pod.ready &&
+    facts.nodes[target]?.sandboxes?.some((one) => one.ready && podName(one) === podName(pod) && one.ip === pod.ip)
+  const waiting = waitingProblem(
+    expected,
+    expected.filter((pod) => !runs(pod)),
+  )
+  if (waiting !== null || network === 'flannel') return waiting
+  const [unmanaged] = withoutEndpoint(facts, target).filter(({ namespace }) => namespace === 'kube-system')
+  return unmanaged ? `${podName(unmanaged)} has no CiliumEndpoint with its address yet` : null
+}
+
+/**
+ * Ready pods of a node that Cilium does not list with their addresses. Counts can mislead
+ * (docs/facts/cilium.md#managed-pods). The owner of a namespace can keep such objects out, with a ResourceQuota.
+ */
+export function withoutEndpoint({ kube: { pods, cilium } }: Facts, target: string): Pod[] {
+  const listed = new Set(cilium.endpoints.map((one) => `${podName(one)} ${one.ip}`))
+  return pods.filter(
+    (pod) => pod.node === target && pod.ready && !pod.hostNetwork && !listed.has(`${podName(pod)} ${pod.ip}`),
+  )
+}
+
+async function move(
+  world: World,
+  target: string,
+  network: Network,
+  how: { ready: readonly string[]; isConnected: boolean },
+  task: TaskContext,
+): Promise<void> {
+  const { podCidr } = world.inventory.cilium
+  await recreatePods(
+    world,
+    target,
+    {
+      reads: ['kube', 'sandboxes'],
+      pick: (facts) => sandboxesToMove(facts, target, network, podCidr),
+      hasMoved: (_facts, pod) => isInCidr(pod.ip, podCidr) === (network === 'cilium'),
+      ...how,
+    },
+    task,
+  )
+}
+
+async function waitUntilMoved(
+  world: World,
+  target: string,
+  network: Network,
+  ready: readonly string[],
+  task: TaskContext,
+): Promise<void> {
+  const { podCidr } = world.inventory.cilium
+  const problem = (facts: Facts) => podsProblem(facts, target, network, podCidr, ready)
+  await waitForPods(world, target, ['sandboxes', 'kube'], problem, task)
+}
+
+export const podsRecreated: Operation<Facts, World, { podCidr: string }, PodsChange> = {
+  name: 'pods.recreated',
+  reads: ['sandboxes', 'kube'],
+  diff(facts, target, { podCidr }) {
+    const left = sandboxesOn(facts, target, 'flannel', podCidr)
+    const isKnown = facts.nodes[target]?.sandboxes !== null
+    return isKnown && left.length === 0 ? null : changeOf(facts, target, left)
+  },
+  predict: withoutSandboxes,
+  // Pods come and go between plan and run. That all of them move is what was planned.
+  fingerprint: () => null,
+  render: renderPods,
+  apply: (world, target, { ready }, task) => move(world, target, 'cilium', { ready, isConnected: true }, task),
+  verify: (world, target, change, task) => waitUntilMoved(world, target, 'cilium', change.ready, task),
+  undo: { notNeeded: 'an earlier step moves the pods back, once K3s runs flannel again' },
+}
+
+/** The same where pods on flannel and on Cilium may not reach each other: flannel is gone, or policies are closed. */
+export const podsRecreatedApart: typeof podsRecreated = {
+  ...podsRecreated,
+  apply: (world, target, { ready }, task) => move(world, target, 'cilium', { ready, isConnected: false }, task),
+}
+
+/** Pods whose containers can't start, for reasons that no network mends. */
+export const failingPods = (facts: Facts, target: string): string[] =>
+  facts.kube.pods
+    .filter(
+      ({ node, waiting }) =>
+        node === target && /CrashLoopBackOff|ImagePull|InvalidImageName|CreateContainer/.test(waiting ?? ''),
+    )
+    .map(podName)
+
+/** Its step comes before K3s is stopped, so a rollback does this when K3s runs flannel again. */
+export const podsToFlannelOnRollback = onRollback({
+  name: 'pods.way-back',
+  reads: ['kube'],
+  note: (facts, target) => ({ ready: readyPods(facts, target) }),
+  how: 'recreate the pods on flannel, DNS first; remove host ports, leases and caches of deleted pods',
+  async run(world, target, { ready: readyBefore }, task) {
+    const before = await readLeftovers(world, target)
+    const failing = failingPods(await world.look(['kube'], [target]), target)
+    const ready = readyBefore.filter((name) => !failing.includes(name))
+    if (ready.length < readyBefore.length)
+      await task.note(
+        `failing ${target}`,
+        `${target}: not waited for, because they failed before their move back: ${failing.join(', ')}`,
+      )
+    // People roll back because Cilium fails.
+    await move(world, target, 'flannel', { ready, isConnected: false }, task)
+    await waitUntilMoved(world, target, 'flannel', ready, task)
+    await removeLeftovers(world, target, before, task)
+  },
+})

@@ -1,0 +1,210 @@
+import { z } from 'zod'
+import type { KubePod } from '../../access/kube/facts.ts'
+import type { PolicyPeer } from '../../access/kube/policy-spec.ts'
+import { podsBehind } from '../../access/kube/services.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../facts/facts.ts'
+import { rulesetNames } from '../netfilter/facts.ts'
+import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
+import { comparePolicies, type Reason, waitingPolicies } from './compare.ts'
+import { ciliumWith } from './enforcers.ts'
+import { matches, policiesOf, rulesOf } from './verdict.ts'
+
+/** Why kube-router and Cilium differ, and what to do. docs/facts/policies.md#differences */
+const reasons: Readonly<Record<Reason, { why: string; fix: string }>> = {
+  inRange: {
+    why: 'under Cilium, its ranges do not match pods, nodes or the API servers',
+    fix: 'select pods with podSelector and namespaceSelector, not by address',
+  },
+  bothWays: {
+    why: 'it selects both ends of a connection: kube-router applies each rule in both directions, Cilium does not',
+    fix: 'add a rule for the other direction',
+  },
+  narrowestDecides: {
+    why: 'an exception of one range is in another range: kube-router refuses it, Cilium allows it',
+    fix: 'write the exception into both ranges',
+  },
+  unknownPortOpens: {
+    why: 'no pod has the port that it names: kube-router opens all ports instead, Cilium opens none',
+    fix: 'correct the name of the port',
+  },
+  sctp: { why: 'Cilium drops SCTP by default', fix: 'set sctp.enabled: true under cilium.values' },
+  seesLabel: {
+    why: 'it selects by a label that does not exist for Cilium',
+    fix: 'give these pods a label of their own, and select that',
+  },
+  several: { why: 'kube-router and Cilium read it differently in several ways', fix: 'write it in a simpler way' },
+}
+export const whyDifferent = (reason: Reason): { why: string; fix: string } => reasons[reason]
+
+/** Warns about each policy that means something else under Cilium, with the connections that open or close. */
+export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
+  const title = 'policies allow the same connections under Cilium'
+  const later = ciliumWith(cilium)
+  const { differences, unchanged, incomplete } = comparePolicies(facts, later)
+  const found = differences.map(({ policy, effect, reason, connections }) => {
+    const { why, fix } = reasons[reason]
+    const what =
+      effect === 'opens' ? 'refused today, and allowed under Cilium' : 'allowed today, and time out under Cilium'
+    return about(title).warns(
+      `${policy}: ${why}. These connections are ${what}: ${firstFew(connections, 8)}`,
+      `${fix}. To get the corrected policies: migrate policies -o FOLDER`,
+    )
+  })
+  const waiting = waitingPolicies(facts, later)
+  return orFine(
+    [
+      ...found,
+      ...incomplete.map((namespace) =>
+        about(title).unsure(
+          `the policies of ${namespace} were not compared completely: it has too many pods and policies`,
+          'compare them yourself: docs/facts/policies.md#differences',
+        ),
+      ),
+      ...(waiting.length === 0
+        ? []
+        : [
+            about(title).warns(
+              `no pod is selected now by ${firstFew(waiting)}. Once one is, kube-router and Cilium may read the policy differently`,
+              'look at their ranges, labels and port names: docs/facts/policies.md#differences',
+            ),
+          ]),
+    ],
+    title,
+    `policies: ${facts.kube.policies.length}, connections compared: ${unchanged}`,
+  )
+}
+
+/**
+ * Through a NodePort, policies see the pod that connects, its node, or another node. Which one depends on routing and on who serves
+ * Services (docs/facts/policies.md#nodeports).
+ */
+export function nodePortsSame({ kube }: Facts): Finding[] {
+  const title = 'policies see the same clients behind NodePorts'
+  if (kube.cilium.config?.['kube-proxy-replacement'] === 'true')
+    return [about(title).fine('Cilium serves Services: policies see the pod that connects')]
+  const asksWho = (pod: KubePod) =>
+    policiesOf(kube.policies, pod, 'Ingress').some((policy) =>
+      rulesOf(policy, 'Ingress').some(({ peers }) => peers.length > 0),
+    )
+  const behind = kube.services.filter(
+    (service) =>
+      service.ports.some(({ nodePort }) => nodePort !== null) && podsBehind(kube.pods, service).some(asksWho),
+  )
+  if (behind.length === 0) return [about(title).fine('behind no NodePort does a policy ask who connects')]
+  return [
+    about(title).warns(
+      `pods that connect to the NodePorts of ${firstFew(behind.map(({ namespace, name }) => `${namespace}/${name}`))} may be refused or let in where they are not today`,
+      "let pods use the Service's own name instead: then policies always see who connects",
+    ),
+  ]
+}
+
+/** The pods that a peer's selectors match by their labels, including those on the host network. */
+function labelled(facts: Facts, namespace: string, { podSelector, namespaceSelector, ipBlock }: PolicyPeer): KubePod[] {
+  if (ipBlock !== null) return []
+  return facts.kube.pods.filter((pod) => {
+    const labels = facts.kube.namespaces.find(({ name }) => name === pod.namespace)?.labels ?? {}
+    const inNamespace = namespaceSelector === null ? pod.namespace === namespace : matches(namespaceSelector, labels)
+    return inNamespace && (podSelector === null || matches(podSelector, pod.labels))
+  })
+}
+
+/** Whether a peer names certain pods, rather than all pods of a namespace. */
+const namesPods = ({ podSelector }: PolicyPeer) =>
+  podSelector !== null && Object.keys(podSelector.matchLabels).length + podSelector.matchExpressions.length > 0
+
+/**
+ * Warns about policies that try to select pods on the host network. No selector matches these, under kube-router or
+ * under Cilium (docs/facts/policies.md#pods-on-the-host-network). Pods on the same node are allowed anyway.
+ */
+export function hostNetworkPeers(facts: Facts): Finding[] {
+  const title = 'no policy selects pods on the host network'
+  const found = facts.kube.policies.flatMap(({ namespace, name, spec }) => {
+    const peers = [...spec.ingress.flatMap(({ from }) => from), ...spec.egress.flatMap(({ to }) => to)]
+    const meant = peers.flatMap((peer) => {
+      const pods = labelled(facts, namespace, peer)
+      const onHost = pods.filter((pod) => pod.hostNetwork)
+      return onHost.length > 0 && (namesPods(peer) || onHost.length === pods.length) ? onHost : []
+    })
+    if (meant.length === 0) return []
+    const pods = [...new Set(meant.map((pod) => `${pod.namespace}/${pod.owner?.split('/')[1] ?? pod.name}`))]
+    return [
+      about(title).warns(
+        `${namespace}/${name} selects ${firstFew(pods)}, which use the host network. No selector matches such pods, today or under Cilium. Their connections to or from other nodes are refused today and will time out under Cilium`,
+        'allow the nodes instead: a CiliumNetworkPolicy with the entities host and remote-node, or an ipBlock with the nodes and policyCIDRMatchMode: [nodes]',
+      ),
+    ]
+  })
+  return orFine(found, title, `policies checked: ${facts.kube.policies.length}`)
+}
+
+const sctpEnabled = z.object({ sctp: z.object({ enabled: z.literal(true) }) })
+
+/** Without `sctp.enabled`, Cilium lets no SCTP through, with or without a policy (docs/facts/policies.md#differences). */
+export function sctpGetsThrough({ kube }: Facts, { cilium }: Inventory): Finding[] {
+  const here = about('Cilium lets SCTP through where pods need it')
+  if (sctpEnabled.safeParse(cilium.values).success) return [here.fine('sctp.enabled is set')]
+  const names = (those: readonly { namespace: string; name: string }[]) =>
+    firstFew(those.map(({ namespace, name }) => `${namespace}/${name}`))
+  const fix = 'set sctp.enabled: true (beta) under cilium.values in the inventory'
+  const pods = kube.pods.filter(({ containerPorts = [] }) => containerPorts.some(({ protocol }) => protocol === 'SCTP'))
+  if (pods.length > 0) return [here.blocks(`${names(pods)} would lose SCTP: Cilium drops it by default`, fix)]
+  const policies = kube.policies.filter(({ spec }) =>
+    [...spec.ingress, ...spec.egress].some(({ ports }) => ports.some(({ protocol }) => protocol === 'SCTP')),
+  )
+  if (policies.length > 0) return [here.warns(`${names(policies)} allow SCTP, which Cilium drops by default`, fix)]
+  return kube.pods.some(({ containerPorts }) => containerPorts === undefined)
+    ? [here.unsure("the saved facts do not have the pods' ports", readAgain)]
+    : [here.fine('no pod or policy names an SCTP port')]
+}
+
+/**
+ * Warns that denied connections look different under Cilium: kube-router refuses them at once and answers ping since
+ * 2.6, Cilium drops both (docs/facts/policies.md#differences).
+ */
+export function pingUnderPolicies(facts: Facts): Finding[] {
+  const here = about('denied connections look the same under Cilium')
+  const selected = facts.kube.pods.filter((pod) => policiesOf(facts.kube.policies, pod, 'Ingress').length > 0)
+  if (selected.length === 0) return [here.fine('no policy restricts ingress')]
+  const namespaces = [...new Set(selected.map(({ namespace }) => namespace))].sort()
+  return [
+    here.warns(
+      `policies restrict ingress to ${selected.length} pods in ${firstFew(namespaces)}. Denied connections are refused at once today and will time out under Cilium. Ping will be denied too`,
+      'let monitoring check a port instead of ping; shorten the time-outs of clients that expect a refusal',
+    ),
+  ]
+}
+
+/** kube-router marks its rules with this comment. */
+const policyRule = /kube-router netpol - /
+
+/**
+ * Whether policies are enforced today: `migrate verify` compares with this state. Without ipset K3s does not start its
+ * policy controller and only logs that (docs/facts/kube-router.md#versions). Switched off, the controller leaves its
+ * rules behind (k3s#7244).
+ */
+export function policiesEnforcedNow(facts: Facts): Finding[] {
+  const server = Object.values(facts.nodes).find((node) => node.unit.role === 'server')
+  const isOff = server?.k3s.flags['disable-network-policy']?.value === 'true'
+  const policies = facts.kube.policies.length
+  return Object.values(facts.nodes).map(({ name, netfilter, unit }) => {
+    const here = about("policies are enforced as K3s' flags say", name)
+    const hasRules = rulesetNames.some((ruleset) => policyRule.test(netfilter.rulesets[ruleset] ?? ''))
+    if (isOff)
+      return hasRules
+        ? here.warns(
+            "K3s' policy controller is off, but its old rules are still there and still refuse connections (k3s#7244)",
+            'nothing to do: the migration removes these rules. Connections that they refuse now can work afterwards',
+          )
+        : here.fine('the policy controller is off and left no rules')
+    if (hasRules) return here.fine('kube-router enforces them')
+    return policies === 0
+      ? here.fine('there are no policies')
+      : here.warns(
+          'there are NetworkPolicies, but kube-router has no rules: nothing is enforced today, and Cilium will enforce all of them',
+          `find out why before you migrate. On ${name}: journalctl -u ${unit.name} | grep -i "network policy controller". A kernel without the module ip_set is a known cause`,
+        )
+  })
+}

@@ -1,0 +1,196 @@
+import type { KubePod } from '../../access/kube/facts.ts'
+import { isInCidr } from '../facts/cidr.ts'
+import type { Facts } from '../facts/facts.ts'
+import { blocksOf, endsOf, flowText, isAlive, peersOf, portsAt, selectorKeys } from './ends.ts'
+import { type Enforcer, kubeRouter } from './enforcers.ts'
+import { type Direction, type End, type Flow, type Judge, judgeOf, type Policy, typesOf } from './verdict.ts'
+
+/** The habit in which the two programs differ, or `several` together. */
+export type Reason = keyof Enforcer | 'several'
+
+/** What one policy means under Cilium, and does not mean today. */
+export interface PolicyDifference {
+  /** `namespace/name` */
+  policy: string
+  /** `opens`: refused today, allowed under Cilium. */
+  effect: 'opens' | 'closes'
+  reason: Reason
+  /** `from -> to:port/protocol`, by workload. */
+  connections: string[]
+}
+
+export interface PolicyComparison {
+  differences: PolicyDifference[]
+  /** Connections that a policy restricts, and that are decided alike. */
+  unchanged: number
+  /** Namespaces with more pods and policies than can be compared in a few seconds. */
+  incomplete: string[]
+}
+
+/**
+ * Judging a connection takes a step for each policy. So many steps of one namespace take some seconds: its owner could
+ * create pods and policies that take hours.
+ */
+const mostSteps = 3_000_000
+
+const directions: readonly Direction[] = ['Ingress', 'Egress']
+
+/** Whether the two can read a policy differently at all. */
+function isSuspect({ spec }: Policy, later: Enforcer): boolean {
+  const peers = peersOf(spec)
+  const keys = [spec.podSelector, ...peers.flatMap(({ podSelector }) => podSelector ?? [])].flatMap(selectorKeys)
+  const ports = [...spec.ingress, ...spec.egress].flatMap((rule) => rule.ports)
+  return (
+    peers.some(({ ipBlock }) => ipBlock !== null) ||
+    (typesOf(spec).length > 1 && spec.ingress.length + spec.egress.length > 0) ||
+    keys.some((key) => !later.seesLabel(key)) ||
+    ports.some(({ port, protocol }) => typeof port === 'string' || protocol === 'SCTP')
+  )
+}
+
+/**
+ * Compares what kube-router does today with what Cilium will do, for every connection that a policy can decide. Pods and
+ * addresses that no policy can tell apart are tried once.
+ */
+export function comparePolicies(facts: Facts, later: Enforcer): PolicyComparison {
+  const { policies } = facts.kube
+  const ends = endsOf(facts)
+  const judges = { today: judgeOf(facts.kube, kubeRouter), later: judgeOf(facts.kube, later) }
+  const reasonOf = reasonFinder(facts, later)
+  const steps = new Map<string, number>()
+  const tried = new Set<string>()
+  const found = new Map<string, PolicyDifference & { seen: Set<string> }>()
+  let unchanged = 0
+
+  const note = (flow: Flow, opens: boolean) => {
+    const reason = reasonOf(flow, opens)
+    const text = flowText(facts, flow)
+    for (const policy of decidersOf(judges, flow)) {
+      const effect = opens ? 'opens' : 'closes'
+      const name = `${policy.namespace}/${policy.name}`
+      const key = `${name} ${effect} ${reason}`
+      const one = found.get(key) ?? { policy: name, effect, reason, connections: [], seen: new Set<string>() }
+      one.seen.add(text)
+      found.set(key, one)
+    }
+  }
+
+  const suspects = new Set(policies.filter((policy) => isSuspect(policy, later)))
+  for (const policy of policies) {
+    for (const { flow, key } of flowsOf(facts, policy, ends, judges)) {
+      if (tried.has(key)) continue
+      tried.add(key)
+      const selecting = selectingEnds(judges, flow)
+      if (!selecting.some((one) => suspects.has(one.policy))) {
+        unchanged++
+        continue
+      }
+      const spent = (steps.get(policy.namespace) ?? 0) + 2 * selecting.length
+      steps.set(policy.namespace, spent)
+      if (spent > mostSteps) break
+      const [today, then] = [judges.today.verdict(flow).allowed, judges.later.verdict(flow).allowed]
+      // Where it depends on a node's route today, only a clear refusal under Cilium is a difference.
+      if (today === then || then === null || (today === null && then)) unchanged++
+      else {
+        // To find the reason, each habit is tried.
+        steps.set(policy.namespace, spent + 12 * selecting.length)
+        note(flow, then)
+      }
+    }
+  }
+  return {
+    differences: [...found.values()]
+      .map(({ seen, ...one }) => ({ ...one, connections: [...seen].sort() }))
+      .sort((a, b) => (a.effect === b.effect ? (a.policy < b.policy ? -1 : 1) : a.effect === 'opens' ? -1 : 1)),
+    unchanged,
+    incomplete: [...steps].filter(([, spent]) => spent > mostSteps).map(([namespace]) => namespace),
+  }
+}
+
+export interface Judges {
+  today: Judge
+  later: Judge
+}
+
+/** The policies that select the ends of a connection, for either program. */
+function selectingEnds({ today, later }: Judges, { from, to }: Flow): { policy: Policy; direction: Direction }[] {
+  const of = (end: End, direction: Direction) =>
+    end.kind !== 'pod'
+      ? []
+      : [...new Set([...today.selecting(end.pod, direction), ...later.selecting(end.pod, direction)])].map(
+          (policy) => ({
+            policy,
+            direction,
+          }),
+        )
+  return [...of(from, 'Egress'), ...of(to, 'Ingress')]
+}
+
+/** The policies because of which the two decide differently. */
+export function decidersOf(judges: Judges, flow: Flow): Set<Policy> {
+  const { today, later } = judges
+  const deciding = selectingEnds(judges, flow).filter(({ policy, direction }) => {
+    const end = direction === 'Ingress' ? flow.to : flow.from
+    const selects = (judge: Judge) => end.kind === 'pod' && judge.selecting(end.pod, direction).includes(policy)
+    return (
+      selects(today) !== selects(later) ||
+      today.admits(policy, direction, flow) !== later.admits(policy, direction, flow)
+    )
+  })
+  return new Set(deciding.map(({ policy }) => policy))
+}
+
+/** Connections to and from the pods that a policy selects, for either program. */
+function* flowsOf(
+  facts: Facts,
+  policy: Policy,
+  ends: readonly End[],
+  { today, later }: Judges,
+): Generator<{ flow: Flow; key: string }> {
+  const selects = (pod: KubePod, direction: Direction) =>
+    pod.namespace === policy.namespace &&
+    (today.selecting(pod, direction).includes(policy) || later.selecting(pod, direction).includes(policy))
+  for (const direction of directions) {
+    if (!typesOf(policy.spec).includes(direction)) continue
+    for (const [at, own] of ends.entries()) {
+      if (own.kind !== 'pod' || !selects(own.pod, direction)) continue
+      for (const [other, peer] of ends.entries()) {
+        if (other === at) continue
+        const [from, to] = direction === 'Ingress' ? [peer, own] : [own, peer]
+        const pair = direction === 'Ingress' ? `${other} ${at}` : `${at} ${other}`
+        for (const { port, protocol } of portsAt(facts, to, policy))
+          yield { flow: { from, to, port, protocol }, key: `${pair} ${port}${protocol}` }
+      }
+    }
+  }
+}
+
+/** Finds the one habit that makes the difference: today's program with only this habit of the other. */
+function reasonFinder(facts: Facts, later: Enforcer) {
+  const habits = Object.keys(kubeRouter) as (keyof Enforcer)[]
+  const mixed = habits.map((habit) => ({
+    habit,
+    judge: judgeOf(facts.kube, { ...kubeRouter, [habit]: later[habit] }),
+  }))
+  return (flow: Flow, allowed: boolean): Reason =>
+    mixed.find(({ judge }) => judge.verdict(flow).allowed === allowed)?.habit ?? 'several'
+}
+
+/** Policies that select no pod yet, and will mean something else when they do: by ranges of the cluster, or by labels. */
+export function waitingPolicies(facts: Facts, later: Enforcer): string[] {
+  const { nodes, policies } = facts.kube
+  const addresses = nodes.flatMap(({ internalIp, podCidr }) => [internalIp, podCidr])
+  const differs = (policy: Policy) =>
+    blocksOf(policy).some(({ cidr }) => addresses.some((address) => isInCidr(address, cidr))) ||
+    selectorKeys(policy.spec.podSelector).some((key) => !later.seesLabel(key))
+  return policies
+    .filter((policy) => differs(policy) && hasNoPod(facts, policy))
+    .map(({ namespace, name }) => `${namespace}/${name}`)
+}
+
+function hasNoPod({ kube }: Facts, policy: Policy): boolean {
+  const judge = judgeOf({ ...kube, policies: [policy] }, kubeRouter)
+  return !kube.pods.some(
+    (pod) => isAlive(pod) && directions.some((direction) => judge.selecting(pod, direction).length > 0),
+  )
+}

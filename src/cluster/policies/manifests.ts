@@ -1,0 +1,51 @@
+import { yamlText } from '../../base/yaml-text.ts'
+import { type Policy, typesOf } from './verdict.ts'
+
+/** Facts name every key. The API leaves out empty ones, and so do the manifests. */
+function trimmed(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(trimmed)
+  if (typeof value !== 'object' || value === null) return value
+  const entries = Object.entries(value).filter(([key, one]) => {
+    if (one === null) return false
+    // For these keys, absent and empty mean the same.
+    const empty = Array.isArray(one) ? one.length === 0 : typeof one === 'object' && Object.keys(one).length === 0
+    return !(empty && ['matchLabels', 'matchExpressions', 'from', 'to', 'ports', 'except'].includes(key))
+  })
+  return Object.fromEntries(entries.map(([key, one]) => [key, trimmed(one)]))
+}
+
+export const manifestOf = (object: object): string => yamlText(trimmed(object))
+
+/** A NetworkPolicy as it is, to put it back later. */
+export function policyManifest({ namespace, name, spec }: Policy): string {
+  const { ingress, egress, podSelector } = spec
+  const types = typesOf(spec)
+  return manifestOf({
+    apiVersion: 'networking.k8s.io/v1',
+    kind: 'NetworkPolicy',
+    metadata: { name, namespace },
+    spec: {
+      podSelector,
+      policyTypes: types,
+      ...(types.includes('Ingress') ? { ingress } : {}),
+      ...(types.includes('Egress') ? { egress } : {}),
+    },
+  })
+}
+
+/** A second policy for the same pods. Policies add up, so the existing one stays as it is, and deleting this one undoes it. */
+export function additionTo(
+  { namespace, name, spec: { podSelector } }: Policy,
+  suffix: string,
+  spec: object,
+): { name: string; manifest: string } {
+  // A name may have 253 characters.
+  const full = `${name.slice(0, 253 - suffix.length - 1)}-${suffix}`
+  const object = {
+    apiVersion: 'networking.k8s.io/v1',
+    kind: 'NetworkPolicy',
+    metadata: { name: full, namespace, labels: { 'app.kubernetes.io/managed-by': 'cni-migrate' } },
+    spec: { podSelector, ...spec },
+  }
+  return { name: full, manifest: manifestOf(object) }
+}

@@ -1,0 +1,293 @@
+import type { KubePod } from '../../access/kube/facts.ts'
+import type { LabelSelector, PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
+import type { Facts } from '../facts/facts.ts'
+import { type Enforcer, kubeRouter } from './enforcers.ts'
+
+export type Policy = Facts['kube']['policies'][number]
+export type Direction = 'Ingress' | 'Egress'
+type Kube = Pick<Facts['kube'], 'policies' | 'namespaces' | 'pods'>
+
+/**
+ * One end of a connection. A node's own processes and its pods on the host network have no labels for a policy, only
+ * addresses (docs/facts/policies.md#pods-on-the-host-network). `addresses` has all that a node may send from: the route
+ * decides which one it uses.
+ */
+export type End =
+  | { kind: 'pod'; pod: KubePod }
+  | { kind: 'node'; name: string; addresses: readonly string[] }
+  | { kind: 'address'; address: string }
+
+export interface Flow {
+  from: End
+  to: End
+  port: number
+  protocol: 'TCP' | 'UDP' | 'SCTP'
+}
+
+export interface Verdict {
+  /** Whether a policy selects the source for egress, and the destination for ingress. */
+  fromSelected: boolean
+  toSelected: boolean
+  /** null: it depends on which of a node's addresses the other end sees. */
+  allowed: boolean | null
+}
+
+/** Whether all NetworkPolicies together allow a connection. For many connections: `judgeOf`. */
+export const policyVerdict = (kube: Kube, flow: Flow, enforcer: Enforcer = kubeRouter): Verdict =>
+  judgeOf(kube, enforcer).verdict(flow)
+
+export interface Judge {
+  verdict(flow: Flow): Verdict
+  /** The policies that select a pod in one direction. No policy selects a pod on the host network. */
+  selecting(pod: KubePod, direction: Direction): readonly Policy[]
+  /** Whether this policy alone lets the selected end of a connection talk to the other. null: as in Verdict. */
+  admits(policy: Policy, direction: Direction, flow: Flow): boolean | null
+}
+
+/**
+ * Judges connections as networking.k8s.io/v1 defines it, and where that leaves it open, as this enforcer does. An end
+ * that no policy selects in that direction is open. An end that is selected allows what any of these policies allows. Both
+ * ends must allow the connection. A node always reaches its own pods.
+ */
+export function judgeOf(kube: Kube, enforcer: Enforcer = kubeRouter): Judge {
+  const selected = { Ingress: new Map<KubePod, Policy[]>(), Egress: new Map<KubePod, Policy[]>() }
+  const selecting = (pod: KubePod, direction: Direction): Policy[] => {
+    const known = selected[direction].get(pod)
+    if (known !== undefined) return known
+    const found = policiesOf(kube.policies, pod, direction, enforcer)
+    selected[direction].set(pod, found)
+    return found
+  }
+  const rules = ruleReader(kube, enforcer)
+
+  /** A rule for the other direction counts too, where one chain is used for both and the policy selects the peer. */
+  const admitsSeen = (policy: Policy, direction: Direction, own: KubePod, peer: End, seen: Aspect, flow: Flow) =>
+    rules.admit(policy, direction, seen, flow) ||
+    (enforcer.bothWays &&
+      peer.kind === 'pod' &&
+      selecting(peer.pod, opposite[direction]).includes(policy) &&
+      aspects({ kind: 'pod', pod: own }).some((one) => rules.admit(policy, opposite[direction], one, flow)))
+
+  const judge = (direction: Direction, flow: Flow, only?: Policy): { selected: boolean; allowed: boolean | null } => {
+    const [own, peer] = direction === 'Ingress' ? [flow.to, flow.from] : [flow.from, flow.to]
+    if (own.kind !== 'pod') return { selected: false, allowed: true }
+    const by = only === undefined ? selecting(own.pod, direction) : [only]
+    if (by.length === 0) return { selected: false, allowed: true }
+    if (direction === 'Ingress' && peer.kind === 'node' && peer.name === own.pod.node)
+      return { selected: true, allowed: true }
+    const answers = aspects(peer).map((seen) =>
+      by.some((policy) => admitsSeen(policy, direction, own.pod, peer, seen, flow)),
+    )
+    return { selected: true, allowed: unanimous(answers) }
+  }
+  return {
+    selecting,
+    verdict(flow) {
+      const [egress, ingress] = [judge('Egress', flow), judge('Ingress', flow)]
+      return {
+        fromSelected: egress.selected,
+        toSelected: ingress.selected,
+        allowed: isItself(flow) || both(egress.allowed, ingress.allowed),
+      }
+    },
+    admits: (policy, direction, flow) => judge(direction, flow, policy).allowed,
+  }
+}
+
+/** What a pod sends to its own address never leaves it, whatever policies say. Measured with both. */
+const isItself = ({ from, to }: Flow): boolean =>
+  from.kind === 'pod' && to.kind === 'pod' && from.pod.name === to.pod.name && from.pod.namespace === to.pod.namespace
+
+const opposite = { Ingress: 'Egress', Egress: 'Ingress' } as const
+
+/** The policies that select a pod in one direction. No policy selects a pod on the host network. */
+export function policiesOf(
+  policies: readonly Policy[],
+  pod: KubePod,
+  direction: Direction,
+  { seesLabel }: Enforcer = kubeRouter,
+): Policy[] {
+  if (pod.hostNetwork) return []
+  return policies.filter(
+    ({ namespace, spec }) =>
+      namespace === pod.namespace &&
+      typesOf(spec).includes(direction) &&
+      matches(spec.podSelector, pod.labels, seesLabel),
+  )
+}
+
+/** Without `policyTypes`: Ingress, and Egress if there is an egress rule. */
+export function typesOf({ policyTypes, egress }: PolicySpec): readonly string[] {
+  return policyTypes ?? (egress.length > 0 ? ['Ingress', 'Egress'] : ['Ingress'])
+}
+
+/** A peer as a rule sees it: a pod with labels, or one address. */
+type Aspect = { pod: KubePod; addresses: readonly string[] } | { pod: null; address: string; isNode: boolean }
+
+function aspects(end: End): Aspect[] {
+  if (end.kind === 'pod' && !end.pod.hostNetwork) {
+    return [{ pod: end.pod, addresses: end.pod.ip === null ? [] : [end.pod.ip] }]
+  }
+  if (end.kind === 'address') return [{ pod: null, address: end.address, isNode: false }]
+  const addresses = end.kind === 'node' ? end.addresses : end.pod.ip === null ? [] : [end.pod.ip]
+  return addresses.map((address) => ({ pod: null, address, isNode: true }))
+}
+
+export type Block = NonNullable<PolicyPeer['ipBlock']>
+type Ports = PolicySpec['ingress'][number]['ports']
+interface Rule {
+  peers: readonly PolicyPeer[]
+  ports: Ports
+}
+
+/** The rules of a policy in one direction. */
+export const rulesOf = ({ spec }: Policy, direction: Direction): Rule[] =>
+  direction === 'Ingress'
+    ? spec.ingress.map(({ from, ports }) => ({ peers: from, ports }))
+    : spec.egress.map(({ to, ports }) => ({ peers: to, ports }))
+
+type SeesLabel = Enforcer['seesLabel']
+
+/** Whether a peer's selectors match a pod. No namespaceSelector: the policy's own namespace. Without a podSelector: all pods. */
+function isSelected(
+  { namespaces }: Kube,
+  { podSelector, namespaceSelector }: PolicyPeer,
+  policyNamespace: string,
+  pod: KubePod,
+  seesLabel: SeesLabel,
+): boolean {
+  const inNamespace =
+    namespaceSelector === null
+      ? pod.namespace === policyNamespace
+      : matches(namespaceSelector, namespaces.find(({ name }) => name === pod.namespace)?.labels ?? {})
+  return (
+    inNamespace && (podSelector === null ? namespaceSelector !== null : matches(podSelector, pod.labels, seesLabel))
+  )
+}
+
+/** Whether a rule has only port names, and none of the pods that receive has one of them: those of the policy, or the peers. */
+export function hasUnknownPorts(
+  kube: Kube,
+  policy: Policy,
+  direction: Direction,
+  { ports, peers }: Rule,
+  seesLabel: SeesLabel = kubeRouter.seesLabel,
+): boolean {
+  if (ports.length === 0 || ports.some(({ port }) => typeof port !== 'string')) return false
+  const receivers = kube.pods.filter((pod) =>
+    direction === 'Ingress'
+      ? pod.namespace === policy.namespace && matches(policy.spec.podSelector, pod.labels, seesLabel)
+      : peers.some((peer) => peer.ipBlock === null && isSelected(kube, peer, policy.namespace, pod, seesLabel)),
+  )
+  return !receivers.some((pod) =>
+    pod.containerPorts?.some((one) =>
+      ports.some(({ port, protocol }) => one.name === port && one.protocol === protocol),
+    ),
+  )
+}
+
+function ruleReader(kube: Kube, enforcer: Enforcer) {
+  const { seesLabel, inRange } = enforcer
+  const read = new Map<Policy, Record<Direction, { rule: Rule; opensAll: boolean }[]>>()
+
+  const rulesIn = (policy: Policy, direction: Direction) => {
+    const known = read.get(policy)
+    if (known !== undefined) return known[direction]
+    const of = (one: Direction) =>
+      rulesOf(policy, one).map((rule) => ({
+        rule,
+        opensAll: enforcer.unknownPortOpens && hasUnknownPorts(kube, policy, one, rule, seesLabel),
+      }))
+    const made = { Ingress: of('Ingress'), Egress: of('Egress') }
+    read.set(policy, made)
+    return made[direction]
+  }
+
+  const isInRanges = (blocks: readonly Block[], peer: Aspect): boolean => {
+    const what = peer.pod !== null ? 'pod' : peer.isNode ? 'node' : 'other'
+    const addresses = peer.pod === null ? [peer.address] : peer.addresses
+    return addresses.some((address) => areOpen(blocks, (cidr) => inRange(what, address, cidr), enforcer))
+  }
+
+  return {
+    admit(policy: Policy, direction: Direction, peer: Aspect, flow: Flow): boolean {
+      return rulesIn(policy, direction).some(({ rule: { peers, ports }, opensAll }) => {
+        const isPortOpen = ports.length === 0 || ports.some((one) => isPort(one, flow, enforcer))
+        if (peers.length === 0) return isPortOpen
+        const { pod } = peer
+        const bySelector =
+          pod !== null &&
+          peers.some((one) => one.ipBlock === null && isSelected(kube, one, policy.namespace, pod, seesLabel))
+        if (bySelector && (isPortOpen || opensAll)) return true
+        return (
+          isPortOpen &&
+          isInRanges(
+            peers.flatMap(({ ipBlock }) => (ipBlock === null ? [] : [ipBlock])),
+            peer,
+          )
+        )
+      })
+    },
+  }
+}
+
+/**
+ * Whether the ranges of a rule let an address in.
+ * @param isIn whether the address is in this range
+ */
+export function areOpen(
+  blocks: readonly Block[],
+  isIn: (cidr: string) => boolean,
+  { narrowestDecides }: Pick<Enforcer, 'narrowestDecides'>,
+): boolean {
+  if (!narrowestDecides) return blocks.some(({ cidr, except }) => isIn(cidr) && !except.some(isIn))
+  const found = blocks
+    .flatMap(({ cidr, except }) => [{ cidr, let: true }, ...except.map((one) => ({ cidr: one, let: false }))])
+    .filter(({ cidr }) => isIn(cidr))
+  const narrowest = found.toSorted((a, b) => lengthOf(b.cidr) - lengthOf(a.cidr))[0]
+  return narrowest?.let === true
+}
+
+const lengthOf = (cidr: string) => Number(cidr.split('/')[1] ?? 128)
+
+/** A port name is looked up at the destination, in both directions. */
+function isPort(rule: Ports[number], asked: Flow, { sctp }: Enforcer): boolean {
+  if (rule.protocol !== asked.protocol || (rule.protocol === 'SCTP' && !sctp)) return false
+  if (rule.port === null) return true
+  if (typeof rule.port === 'number') return asked.port >= rule.port && asked.port <= (rule.endPort ?? rule.port)
+  if (asked.to.kind !== 'pod') return false
+  const ports = asked.to.pod.containerPorts ?? []
+  return ports.some(
+    ({ name, port, protocol }) => name === rule.port && port === asked.port && protocol === asked.protocol,
+  )
+}
+
+/** Labels and expressions must all match. An empty selector matches everything. */
+export function matches(
+  { matchLabels, matchExpressions }: LabelSelector,
+  labels: Record<string, string>,
+  seesLabel: (key: string) => boolean = () => true,
+): boolean {
+  const own = (key: string) => (Object.hasOwn(labels, key) && seesLabel(key) ? labels[key] : undefined)
+  return (
+    Object.entries(matchLabels).every(([key, value]) => own(key) === value) &&
+    matchExpressions.every(({ key, operator, values }) => {
+      const value = own(key)
+      if (operator === 'In') return value !== undefined && values.includes(value)
+      if (operator === 'NotIn') return value === undefined || !values.includes(value)
+      if (operator === 'Exists') return value !== undefined
+      return operator === 'DoesNotExist' && value === undefined
+    })
+  )
+}
+
+function unanimous(answers: readonly boolean[]): boolean | null {
+  const [first] = answers
+  return first !== undefined && answers.every((one) => one === first) ? first : null
+}
+
+/** One end that denies is enough. Otherwise an unknown end makes the result unknown. */
+function both(a: boolean | null, b: boolean | null): boolean | null {
+  if (a === false || b === false) return false
+  return a === null || b === null ? null : true
+}

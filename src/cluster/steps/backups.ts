@@ -1,0 +1,124 @@
+import { basename, dirname, resolve, sep } from 'node:path'
+import { type ObjectPlace, objectPath } from '../../access/kube/api.ts'
+import { KubeError } from '../../access/kube/errors.ts'
+import { fetchFile, readFile } from '../../access/ssh/files.ts'
+import { bytesOf } from '../../access/ssh/text.ts'
+import { FailedError, InputError } from '../../base/errors.ts'
+import { makeFolder, writeDurably } from '../../engine/durable-file.ts'
+import { bind, type Operation, type Target } from '../../engine/model.ts'
+import { readOwnFile } from '../../engine/own-file.ts'
+import type { Facts } from '../facts/facts.ts'
+import { all, type Change, minutes } from './step.ts'
+import type { Backups, World } from './world.ts'
+
+/** Backups as files in a run's `backups` folder: folders 0700, files 0600, on disk before `put` resolves. */
+export function fileBackups(folder: string): Backups {
+  // Names are made from paths that a node reported. They must not lead to another node's backups.
+  const pathOf = (target: string, name: string): string => {
+    const own = resolve(folder, target)
+    const path = resolve(own, name)
+    if (dirname(own) !== resolve(folder) || basename(own) !== target || !path.startsWith(own + sep))
+      throw new InputError(`backup ${JSON.stringify(name)} of ${JSON.stringify(target)}: its path is outside ${own}`)
+    return path
+  }
+  return {
+    pathOf,
+    async put(target, name, bytes) {
+      const path = pathOf(target, name)
+      await makeFolder(dirname(path))
+      await writeDurably(path, bytes)
+    },
+    async fetch(target, name, node, path) {
+      const local = pathOf(target, name)
+      await makeFolder(dirname(local))
+      return await fetchFile(node, path, local)
+    },
+    async get(target, name) {
+      try {
+        return await readOwnFile(pathOf(target, name))
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null
+        throw error
+      }
+    },
+  }
+}
+
+/** The backup name of a node's file: the same path, under `files`. */
+export const backupName = (path: string): string => `files${path}`
+
+interface BackupChange {
+  /** Path and sha256 of each file, as planned. */
+  files: Record<string, string>
+}
+
+/** Copies every file and rule set of a node that later steps change or remove to the operator's machine. */
+const backupTaken: Operation<Facts, World, undefined, BackupChange> = {
+  name: 'backup.taken',
+  reads: ['k3s', 'cni', 'netfilter', 'network'],
+  diff(facts, target) {
+    const node = facts.nodes[target]
+    if (!node) return null
+    const cniFiles = Object.values(node.cni.files).filter((file) => file.text !== null && file.sha256 !== null)
+    return {
+      files: {
+        ...Object.fromEntries(Object.entries(node.k3s.files).map(([path, file]) => [path, file.sha256])),
+        ...Object.fromEntries(cniFiles.map((file) => [file.path, file.sha256 ?? ''])),
+      },
+    }
+  },
+  predict: (facts) => facts,
+  // K3s and the CNI plugins rewrite their leases and caches all the time. Only a changed service file is drift.
+  fingerprint: (change) =>
+    Object.fromEntries(Object.entries(change.files).filter(([path]) => /^\/etc\/(?!cni\/)/.test(path))),
+  render: (change) => ({
+    summary: `copy ${Object.keys(change.files).length} files and all rule sets to the run's folder`,
+    notes: Object.keys(change.files).filter((path) => path.startsWith('/etc/')),
+  }),
+  async apply(world, target, change) {
+    const node = world.nodes.get(target)
+    for (const path of Object.keys(change.files)) {
+      const file = await readFile(node, path)
+      if (file) await world.backups.put(target, backupName(path), file.bytes)
+    }
+    const facts = await world.look(['netfilter', 'network'], [target])
+    const now = facts.nodes[target]
+    if (!now) throw new FailedError(`the rule sets of ${target} could not be read`, { host: target })
+    const texts: Record<string, string> = {
+      ...Object.fromEntries(
+        Object.entries(now.netfilter.rulesets).map(([name, text]) => [`${name}.rules`, text ?? '']),
+      ),
+      'ipsets.save': now.netfilter.ipsets,
+      'network.json': JSON.stringify(now.network, null, 2),
+    }
+    for (const [name, text] of Object.entries(texts)) await world.backups.put(target, name, bytesOf(text))
+  },
+  async verify(world, target, change) {
+    for (const path of Object.keys(change.files).filter((one) => one.startsWith('/etc/')))
+      if (!(await world.backups.get(target, backupName(path))))
+        throw new FailedError(`no backup of ${path} was written`, { host: target })
+  },
+  undo: { notNeeded: "the copies stay in the run's folder" },
+}
+
+export const backup: Change = {
+  kind: 'change',
+  id: 'backup',
+  title: 'Copy every file and rule set that will change to this machine',
+  why: 'A rollback needs these copies, so they are made before anything changes.',
+  operation: bind(backupTaken, () => undefined),
+  targets: all,
+  order: 'parallel',
+  risk: 'none: it only reads',
+  timeoutMs: minutes(5),
+}
+
+/** Saves an object of the API as it is now. It may contain secrets, so it goes into the backups only. */
+export async function backUpObject(world: World, target: Target, place: ObjectPlace): Promise<void> {
+  const { plural, namespace, name } = place
+  const { status, body } = await world.kube.raw(objectPath(place))
+  if (status === 404) return
+  if (status !== 200) throw new KubeError(status, `get ${plural} ${name}: HTTP ${status}`)
+  const folder = namespace === null ? plural : `${plural}/${namespace}`
+  await world.backups.put(target, `objects/${folder}/${name}.json`, Buffer.from(body))
+}

@@ -1,0 +1,39 @@
+import { BlockedError, FailedError, MigrateError } from '../../base/errors.ts'
+import { visible } from '../../base/visible.ts'
+import type { TaskContext } from '../../engine/model.ts'
+import type { World } from './world.ts'
+
+/** Ends a wait at once: more time would not help. */
+export class HopelessError extends FailedError {}
+
+/**
+ * Waits until `problem` returns null. Until then its answer is shown to the operator, and it is the error when the
+ * task's time is up. A MigrateError that it throws means "not yet": the API and the nodes come and go while K3s
+ * restarts. Only a HopelessError and a BlockedError end the wait.
+ * @param what what is waited for, as in "waiting for WHAT"
+ */
+export async function waitFor(
+  world: Pick<World, 'clock'>,
+  task: TaskContext,
+  what: string,
+  problem: () => Promise<string | null>,
+  everyMs = 1_000,
+): Promise<void> {
+  let last = 'not checked yet'
+  while (!task.signal.aborted) {
+    try {
+      const found = await problem()
+      if (found === null) return
+      // It may quote what the owner of a pod wrote, which can't begin a line of its own.
+      last = visible(found)
+    } catch (error) {
+      // A BlockedError is a host key that is not the known one.
+      if (!(error instanceof MigrateError) || error instanceof HopelessError || error instanceof BlockedError)
+        throw error
+      last = error.message
+    }
+    task.say(`waiting for ${what}: ${last}`)
+    await world.clock.sleep(everyMs, task.signal)
+  }
+  throw new FailedError(`gave up waiting for ${what}: ${last}`)
+}

@@ -1,0 +1,54 @@
+import { isIP } from 'node:net'
+import type { Nodes } from '../../access/ssh/node.ts'
+import type { Facts } from '../../cluster/facts/facts.ts'
+import { pair } from '../probes/pairs.ts'
+import { type Measured, measure } from '../probes/reachability.ts'
+import { type Answering, portsToAsk } from './matrix-candidates.ts'
+
+/** A proxy that cannot reach one of its backends may take five seconds to answer. */
+const slowAnswerMs = 7_000
+
+/** Finds out which ports of pods answer. A refusal counts only if it comes twice. Slow web servers get a second try. */
+export async function findAnswering(nodes: Nodes, facts: Facts): Promise<Answering> {
+  const wanted = portsToAsk(facts)
+  const http = new Set(wanted.filter(({ kind }) => kind === 'http').map(nameOf))
+  const first = await measure(nodes, wanted, facts)
+  const again = first.filter((one) => one.outcome === 'refused').map((one) => pair(one.from, one.to, one.port))
+  const slow = first.filter((one) => one.outcome === 'timeout' && http.has(nameOf(one)))
+  const [refused, waited] = await Promise.all([
+    measure(nodes, again, facts),
+    measure(
+      nodes,
+      slow.map((one) => pair(one.from, one.to, one.port, 'http')),
+      facts,
+      slowAnswerMs,
+    ),
+  ])
+  const silent = new Set(refused.filter(({ outcome }) => outcome === 'refused').map(nameOf))
+  const answered = new Set([...first, ...waited].filter(({ outcome }) => outcome === 'ok').map(nameOf))
+  return new Map(
+    first.map((one) => {
+      const name = nameOf(one)
+      return [name, silent.has(name) ? null : { http: http.has(name) && answered.has(name) }]
+    }),
+  )
+}
+
+const nameOf = ({ to, port }: { to: string; port: number }) => `${to}:${port}`
+
+/** The declared ports where nothing answers, as text. */
+export function silentPorts(answering: Answering): string[] {
+  const names = [...answering].flatMap(([name, answer]) => (answer === null ? [name] : []))
+  return names.length === 0 ? [] : [`nothing answers on ${names.join(', ')}, although the pods declare these ports`]
+}
+
+/** The source address of each pair, if the server's answer has exactly one address. Echo servers answer like that. */
+export function sourcesSeen(measured: readonly Measured[]): Map<string, string> {
+  return new Map(
+    measured.flatMap(({ from, to, port, said }) => {
+      const addresses = (said ?? '').split(/[^0-9A-Fa-f.:]+/).filter((word) => isIP(word) !== 0)
+      const [only, second] = new Set(addresses)
+      return only !== undefined && second === undefined ? [[pair(from, to, port).id, only] as const] : []
+    }),
+  )
+}

@@ -1,0 +1,204 @@
+import { isDeepStrictEqual } from 'node:util'
+import type { AttemptClass } from '../probes/attempts.ts'
+import { compareShares, holm } from '../statistics/comparisons.ts'
+import type { Proportion } from '../statistics/intervals.ts'
+import {
+  type BurstSummary,
+  burstsOf,
+  clustering,
+  type LatencyMode,
+  latencyModes,
+  type SeriesAttempt,
+  summarizeBursts,
+} from '../statistics/patterns.ts'
+import type { Evidence, Series } from './evidence.ts'
+
+/** `changed-kind`: still blocked, but in another way (rejected before, dropped now). `not-comparable`: `note` says why. */
+export const pairVerdicts = ['worse', 'fixed', 'changed-kind', 'same', 'not-comparable'] as const
+export type PairVerdict = (typeof pairVerdicts)[number]
+
+/** A pair's attempts in one of the two periods. */
+export interface PairSide {
+  attempts: number
+  /** Attempts with a bad result: see isBad. */
+  bad: Proportion
+  /** The most frequent outcome of the attempts that did not connect. null: all connected. */
+  usualFailure: AttemptClass | null
+  bursts: BurstSummary | null
+  /** Probability that bad attempts are this close together by chance. null: there are none, or all are bad. */
+  clusteredP: number | null
+  /** Of the attempts that connected. */
+  modes: LatencyMode[]
+}
+
+export interface PairCompared {
+  id: string
+  from: string
+  to: string
+  port: number
+  sort: Series['sort']
+  /** By the policies of the first period. null: unknown. */
+  allowed: boolean | null
+  before: PairSide | null
+  after: PairSide | null
+  verdict: PairVerdict
+  /** Of the difference in bad attempts. null: the periods cannot be compared. */
+  p: number | null
+  /** The same, corrected for the number of comparisons. */
+  correctedP: number | null
+  note: string
+}
+
+/** If nothing changed, at most 5 % of comparisons say that something did. */
+export const level = 0.05
+/** A connection that takes this long lost its first SYN (RFC 6298: the SYN is sent again after 1 s). */
+const lateMs = 1000
+
+/** Without the source's network namespace, or after an unknown error, an attempt says nothing about the network. */
+export const isMeasured = ([, , outcome]: SeriesAttempt) => outcome !== 'no-netns' && outcome !== 'other'
+
+/** If policies forbid the pair: a connection. Otherwise: a failure, or a connection that took a second or more. */
+export const isBad =
+  (allowed: boolean | null) =>
+  ([, durationMs, outcome]: SeriesAttempt): boolean =>
+    allowed === false ? outcome === 'ok' : outcome !== 'ok' || durationMs >= lateMs
+
+/** Compares each pair in two periods, by name because addresses may change. `judgePairs` gives the verdicts. */
+export function comparePairs(before: Evidence, after: Evidence): PairCompared[] {
+  const was = new Map(before.series.map((one) => [one.id, one]))
+  const is = new Map(after.series.map((one) => [one.id, one]))
+  return [...new Set([...was.keys(), ...is.keys()])].flatMap((id) => {
+    const [one, other] = [was.get(id), is.get(id)]
+    const named = one ?? other
+    if (!named) return []
+    return [comparePair(named, one, other, one && other ? obstacle(one, other, before, after) : null)]
+  })
+}
+
+/** Why a pair's two series cannot be compared. null: they can. */
+function obstacle(one: Series, other: Series, before: Evidence, after: Evidence): string | null {
+  const verdictOf = ({ allowed }: Series) => (allowed === null ? 'unknown' : allowed ? 'allowed' : 'forbidden')
+  // If only the verdict changed, Cilium reads the same policies differently: docs/facts/policies.md#differences
+  // Such a pair is compared, to report the difference.
+  if (one.allowed !== other.allowed && !isDeepStrictEqual(policiesAt(one, before), policiesAt(other, after)))
+    return `policies were changed in between: ${verdictOf(one)} before, ${verdictOf(other)} now`
+  if (!one.attempts.some(isMeasured)) return 'could not be tried before'
+  return other.attempts.some(isMeasured) ? null : 'could not be tried now'
+}
+
+/** The policies in the namespaces of both ends. */
+function policiesAt({ from, to }: Series, { facts }: Evidence) {
+  const namespaces = [from, to.replace(/^\w+:/, '')].map((end) => end.split('/')[0])
+  return facts.kube.policies
+    .filter(({ namespace }) => namespaces.includes(namespace))
+    .toSorted((a, b) => `${a.namespace}/${a.name}`.localeCompare(`${b.namespace}/${b.name}`))
+}
+
+function comparePair(
+  { id, from, to, port, sort, allowed }: Series,
+  one: Series | undefined,
+  other: Series | undefined,
+  why: string | null,
+): PairCompared {
+  const named = { id, from, to, port, sort, allowed }
+  const notComparable = { verdict: 'not-comparable' as const, p: null, correctedP: null }
+  if (!one || !other) {
+    const note = one ? 'not tried now: one end no longer exists' : 'not tried before'
+    const sides = { before: one ? sideAlone(one) : null, after: other ? sideAlone(other) : null }
+    return { ...named, ...notComparable, ...sides, note }
+  }
+  const [was, is] = [one, other].map(({ attempts }) => attempts.filter(isMeasured))
+  const bad = (attempts: readonly SeriesAttempt[] = []) => attempts.map(isBad(allowed))
+  const { before, after, p } = compareShares(bad(was), bad(is))
+  const sides = { before: sideOf(was ?? [], before, allowed), after: sideOf(is ?? [], after, allowed) }
+  if (why !== null) return { ...named, ...notComparable, ...sides, note: why }
+  return { ...named, ...sides, verdict: 'same', p, correctedP: null, note: '' }
+}
+
+function sideAlone(series: Series): PairSide {
+  const attempts = series.attempts.filter(isMeasured)
+  return sideOf(attempts, compareShares(attempts.map(isBad(series.allowed)), []).before, series.allowed)
+}
+
+function sideOf(attempts: readonly SeriesAttempt[], bad: Proportion, allowed: boolean | null): PairSide {
+  const failures = Map.groupBy(
+    attempts.map(([, , outcome]) => outcome).filter((outcome) => outcome !== 'ok'),
+    (outcome) => outcome,
+  )
+  const [usual] = [...failures].toSorted(([, a], [, b]) => b.length - a.length)
+  return {
+    attempts: attempts.length,
+    bad,
+    usualFailure: usual?.[0] ?? null,
+    bursts: summarizeBursts(burstsOf(attempts, isBad(allowed))),
+    clusteredP: clustering(attempts.map(isBad(allowed)))?.p ?? null,
+    modes: latencyModes(attempts.flatMap(([, durationMs, outcome]) => (outcome === 'ok' ? [durationMs] : []))),
+  }
+}
+
+/**
+ * The comparisons of the whole cluster come first and get this share of the level. If they were corrected together with some
+ * forty pairs, even a cluster that lost every fifth connection, and then none, would count as the same.
+ */
+const shareOfWhole = 1 / 3
+
+/**
+ * Gives each pair its verdict, worst first. If nothing changed, the chance that any verdict says otherwise is at most 5 %.
+ * There are two families, the whole cluster and the pairs, each corrected by Holm. If all of the whole cluster's comparisons
+ * show a change, the pairs also get that share of the level (parallel gatekeeping: Dmitrienko, Offen and Westfall,
+ * Statistics in Medicine 22, 2003).
+ * @param whole p-values of the comparisons of the whole cluster
+ * @returns `whole`: the same p-values, corrected
+ */
+export function judgePairs(
+  compared: readonly PairCompared[],
+  whole: readonly number[],
+): { pairs: PairCompared[]; whole: number[] } {
+  const pairValues = compared.flatMap(({ p }) => (p === null ? [] : [p]))
+  const correct = (pValues: readonly number[], share: number) => holm(pValues).map((p) => Math.min(1, p / share))
+  const correctedWhole = correct(whole, pairValues.length === 0 ? 1 : shareOfWhole)
+  const allChanged = correctedWhole.every((p) => p < level)
+  const corrected = correct(pairValues, allChanged ? 1 : 1 - shareOfWhole).values()
+  const pairs = compared
+    .map((one) => ({ ...one, ...judge(one, one.p === null ? null : (corrected.next().value ?? null)) }))
+    .toSorted((a, b) => pairVerdicts.indexOf(a.verdict) - pairVerdicts.indexOf(b.verdict))
+  return { pairs, whole: correctedWhole }
+}
+
+type Judged = Pick<PairCompared, 'verdict' | 'correctedP' | 'note'>
+
+function judge(one: PairCompared, correctedP: number | null): Judged {
+  const { before, after, allowed, p } = one
+  if (!before || !after || p === null) return { verdict: one.verdict, correctedP: null, note: one.note }
+  const [was, is] = [before.bad.share, after.bad.share]
+  if (correctedP !== null && correctedP < level) {
+    return { verdict: is > was ? 'worse' : 'fixed', correctedP, note: changeText(allowed, is > was, after) }
+  }
+  const kind = changedKind(before, after, allowed)
+  if (kind !== null) return { verdict: 'changed-kind', correctedP, note: kind }
+  const chance = was === is ? '' : `${is > was ? 'more' : 'fewer'} than before, but that may be chance`
+  return { verdict: 'same', correctedP, note: chance }
+}
+
+function changeText(allowed: boolean | null, isWorse: boolean, after: PairSide): string {
+  if (allowed === false)
+    return isWorse ? 'connects now, although policies forbid it' : 'no longer connects; policies forbid it'
+  if (!isWorse) return after.bad.hits === 0 ? 'every attempt connects in time now' : 'fewer attempts fail'
+  if (after.bad.hits < after.bad.tries) return 'more attempts fail'
+  return after.usualFailure === null ? 'every attempt takes a second or more now' : 'no attempt connects now'
+}
+
+/** An error that was sent back, or silence. */
+const kindOf = (outcome: AttemptClass | null) =>
+  outcome === 'timeout' ? 'silence' : outcome === null || outcome === 'dns-failed' ? null : 'error'
+
+/** For a pair that never connects: how the failure changed. null: it did not. */
+function changedKind(before: PairSide, after: PairSide, allowed: boolean | null): string | null {
+  const never = ({ attempts, bad }: PairSide) => bad.share === (allowed === false ? 0 : 1) && attempts > 0
+  const [was, is] = [kindOf(before.usualFailure), kindOf(after.usualFailure)]
+  if (!never(before) || !never(after) || was === null || is === null || was === is) return null
+  const outcomes = `${before.usualFailure} before, ${after.usualFailure} now`
+  return was === 'error' && allowed === false
+    ? `${outcomes}: expected, because kube-router rejects and Cilium drops`
+    : outcomes
+}

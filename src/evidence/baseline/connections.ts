@@ -1,0 +1,163 @@
+import type { Node, Nodes } from '../../access/ssh/node.ts'
+import { mustRun, script } from '../../access/ssh/run.ts'
+import type { Facts } from '../../cluster/facts/facts.ts'
+import { finishProbe, type Pace, probeContinuously, probeFolder, stopProbe } from '../outages/continuous.ts'
+import { type Attempt, parseAttempts } from '../probes/attempts.ts'
+import type { Target } from '../probes/pairs.ts'
+import type { Series } from './evidence.ts'
+import type { MatrixPair } from './matrix-candidates.ts'
+import { claimWatch, removeWatch, type WatchOwner } from './watch-owner.ts'
+import { messageOf } from './watch-time.ts'
+
+const timeoutMs = 30_000
+const pieceBytes = 4 * 1024 * 1024
+const mostPieces = 32
+
+/** Tries connections on all nodes for a time. It goes on while this machine has no connection, and ends by itself. */
+interface ConnectionWatch {
+  /** Starts it, or tells the nodes where the pods are now. */
+  point(targets: ReadonlyMap<string, readonly Target[]>): Promise<void>
+  /** Attempts since the last call, by the nodes' clocks. If a node does not answer, its attempts come with a later call. */
+  read(): Promise<AttemptsOnNode[]>
+  /**
+   * Ends it after the attempts that have begun, returns what was not read yet, and removes it from the nodes. A second call does
+   * nothing. `problems`: nodes that did not answer.
+   */
+  end(): Promise<{ seen: AttemptsOnNode[]; problems: string[] }>
+}
+
+export interface AttemptsOnNode {
+  node: string
+  attempts: Attempt[]
+  /** Lines that could not be read. */
+  broken: number
+}
+
+export function watchConnections(nodes: Nodes, watch: string, owner: WatchOwner, pace: Pace): ConnectionWatch {
+  const offsets = new Map<string, number>()
+  const started = new Set<string>()
+  let ended = false
+
+  async function readOn(node: Node): Promise<AttemptsOnNode> {
+    const seen: AttemptsOnNode = { node: node.name, attempts: [], broken: 0 }
+    // What is left comes with the next call.
+    for (let pieces = 0; pieces < mostPieces; pieces++) {
+      const offset = offsets.get(node.name) ?? 0
+      const piece = await readPiece(node, watch, offset)
+      // The last line may be incomplete.
+      const whole = piece.slice(0, piece.lastIndexOf('\n') + 1)
+      const { attempts, broken } = parseAttempts(whole)
+      for (const attempt of attempts) seen.attempts.push(attempt)
+      seen.broken += broken
+      offsets.set(node.name, offset + Buffer.byteLength(whole))
+      if (whole === '' || Buffer.byteLength(piece) < pieceBytes) break
+    }
+    return seen
+  }
+
+  return {
+    async point(targets) {
+      await Promise.all(
+        nodes.names.map(async (name) => {
+          const list = targets.get(name) ?? []
+          if (list.length === 0 && !started.has(name)) return
+          const node = nodes.get(name)
+          if (!started.has(name)) await claimWatch(node, watch, owner)
+          started.add(name)
+          await probeContinuously(node, watch, list, pace)
+        }),
+      )
+    },
+
+    async read() {
+      const results = await Promise.allSettled([...started].map((name) => readOn(nodes.get(name))))
+      return results.flatMap((result) => {
+        if (result.status === 'fulfilled') return [result.value]
+        messageOf(result.reason)
+        return []
+      })
+    },
+
+    async end() {
+      if (ended) return { seen: [], problems: [] }
+      ended = true
+      const results = await Promise.allSettled(
+        [...started].map(async (name) => {
+          const node = nodes.get(name)
+          await finishProbe(node, watch, pace)
+          const seen = (await stopProbe(node, watch)) ? await readOn(node) : null
+          await removeWatch(node, watch)
+          return seen
+        }),
+      )
+      return {
+        seen: results.flatMap((result) => (result.status === 'fulfilled' && result.value ? [result.value] : [])),
+        problems: results.flatMap((result) => (result.status === 'rejected' ? [messageOf(result.reason)] : [])),
+      }
+    },
+  }
+}
+
+const readScript = `[ ! -e "$1" ] || tail -c "+$2" -- "$1" | head -c "$3"`
+
+/** Reads results from the byte `offset` on. '' at the end. The prober writes ASCII only. */
+async function readPiece(node: Node, watch: string, offset: number): Promise<string> {
+  const args = [`${probeFolder(watch)}/results`, String(offset + 1), String(pieceBytes)]
+  const command = script('read-attempts', readScript, args)
+  return (await mustRun(node, { ...command, mode: 'read', timeoutMs, maxOutputBytes: pieceBytes })).stdout
+}
+
+/** Collects attempts by pair, with times by the operator's clock. */
+export function collectAttempts(matrix: readonly MatrixPair[], facts: Facts) {
+  const attempts = new Map<string, Series['attempts']>(matrix.map(({ id }) => [id, []]))
+  const addresses = new Map<string, string>()
+  const denied = new Set(matrix.filter(({ allowed }) => allowed === false).map(({ id }) => id))
+  const counts = { attempts: 0, failures: 0 }
+  const withoutSource = new Set<string>()
+  let broken = 0
+  return {
+    counts,
+    /** Notes the address of each pair. */
+    pointed(targets: ReadonlyMap<string, readonly Target[]>) {
+      for (const { id, address } of [...targets.values()].flat()) addresses.set(id, address)
+    },
+    /** Returns whether a source has moved: its network namespace no longer exists. */
+    add(seen: readonly AttemptsOnNode[]): boolean {
+      let hasMoved = false
+      for (const one of seen) {
+        const offsetMs = facts.nodes[one.node]?.host.clockOffsetMs ?? 0
+        broken += one.broken
+        for (const { id, atMs, durationMs, outcome, firstByteMs } of one.attempts) {
+          if (outcome === 'no-netns') {
+            hasMoved = true
+            withoutSource.add(id)
+            continue
+          }
+          attempts.get(id)?.push([atMs - offsetMs, durationMs, outcome, firstByteMs])
+          counts.attempts++
+          if (outcome !== 'ok' && !denied.has(id)) counts.failures++
+        }
+      }
+      return hasMoved
+    },
+    /** @param sourcesSeen by Pair.id: the source address that the other end reported */
+    series(sourcesSeen: ReadonlyMap<string, string>): Series[] {
+      return matrix.flatMap((one) => {
+        const address = addresses.get(one.id)
+        if (address === undefined) return []
+        const list = (attempts.get(one.id) ?? []).toSorted(([a], [b]) => a - b)
+        return [{ ...one, address, attempts: list, sourceSeen: sourcesSeen.get(one.id) ?? null }]
+      })
+    },
+    problems(): string[] {
+      const lost = matrix.filter(({ id }) => !addresses.has(id)).map(({ id }) => id)
+      return [
+        ...(lost.length === 0 ? [] : [`${lost.join(', ')}: not tried, because one end does not exist`]),
+        ...(withoutSource.size === 0
+          ? []
+          : [`${[...withoutSource].join(', ')}: not tried while the source did not exist`]),
+        ...(broken === 0 ? [] : [`${broken} results of the probe could not be read`]),
+      ]
+    },
+  }
+}

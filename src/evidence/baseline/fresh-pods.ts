@@ -1,0 +1,121 @@
+import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
+import type { KubePod } from '../../access/kube/facts.ts'
+import { podFacts, pod as podSchema } from '../../access/kube/objects.ts'
+import { changes } from '../../access/kube/watch.ts'
+import type { Nodes } from '../../access/ssh/node.ts'
+import { mustRun, script } from '../../access/ssh/run.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import { attemptClasses } from '../../cluster/collect/reachability.ts'
+import type { Facts } from '../../cluster/facts/facts.ts'
+import { policyVerdict } from '../../cluster/policies/verdict.ts'
+import { podName } from '../probes/pairs.ts'
+import type { FreshPod } from './evidence.ts'
+import { enforcerOf, type MatrixPair } from './matrix-candidates.ts'
+import { messageOf, pause, type WatchTime } from './watch-time.ts'
+
+const tryScript = shellFile(import.meta.url, './try-fresh-pod.sh')
+/** From being assigned to a node until its network is ready. Images are pulled later. */
+const networkWithinMs = 20_000
+const tryForMs = 10_000
+const slackMs = 15_000
+/** On each node at a time: an SSH connection has room for ten commands. */
+const mostAtOnce = 2
+const mostPods = 30
+
+type Target = Pick<FreshPod, 'to' | 'port'> & { address: string }
+
+/**
+ * Where a new pod connects to: a pod that policies let it reach, where a policy selects one of the two ends. So a refusal can
+ * only be kube-router's delay (docs/facts/kube-router.md#refusals-after-a-pod-starts). null: no policy matters to this pod.
+ */
+export function targetOf(from: KubePod, matrix: readonly MatrixPair[], facts: Facts): Target | null {
+  const pods = new Map(facts.kube.pods.map((pod) => [podName(pod), pod]))
+  const enforcer = enforcerOf(facts)
+  for (const { to, port } of matrix) {
+    const pod = pods.get(to)
+    if (!pod?.ip || pod.hostNetwork) continue
+    const flow = { from: { kind: 'pod', pod: from }, to: { kind: 'pod', pod }, port, protocol: 'TCP' } as const
+    const { allowed, fromSelected, toSelected } = policyVerdict(facts.kube, flow, enforcer)
+    if (allowed === true && (fromSelected || toSelected)) return { to, port, address: pod.ip }
+  }
+  return null
+}
+
+/** A pod that has a node, and no network yet. */
+function justScheduled(object: KubeObject): (KubePod & { node: string }) | null {
+  const parsed = podSchema.safeParse(object)
+  if (!parsed.success) return null
+  const pod = podFacts(parsed.data)
+  return pod.node === null || pod.ip !== null || pod.hostNetwork || pod.phase !== 'Pending'
+    ? null
+    : { ...pod, node: pod.node }
+}
+
+/**
+ * Connects from pods that are created while the cluster is watched, from their first moment on. It creates no pod itself.
+ * @returns `problem`: why it could not watch, or that no such pod was created
+ */
+export async function watchFreshPods(
+  nodes: Nodes,
+  kube: KubeApi,
+  matrix: readonly MatrixPair[],
+  facts: Facts,
+  { clock, durationMs, signal }: WatchTime,
+): Promise<{ freshPods: FreshPod[]; problem: string | null }> {
+  const ending = new AbortController()
+  const stopped = signal ? AbortSignal.any([signal, ending.signal]) : ending.signal
+  const known = new Set<string>()
+  const running = new Map<string, number>()
+  const trying: Promise<FreshPod | null>[] = []
+  const problems = new Set<string>()
+
+  async function connect(pod: KubePod & { node: string }, { address, ...target }: Target): Promise<FreshPod | null> {
+    running.set(pod.node, (running.get(pod.node) ?? 0) + 1)
+    const args = [pod.uid, address, String(target.port), String(networkWithinMs), String(tryForMs)]
+    const command = script('try-fresh-pod', tryScript, args, 'bash')
+    const timeoutMs = networkWithinMs + tryForMs + slackMs
+    try {
+      const { stdout } = await mustRun(nodes.get(pod.node), { ...command, mode: 'read', timeoutMs })
+      const attempts = parseFresh(stdout, facts.nodes[pod.node]?.host.clockOffsetMs ?? 0)
+      return attempts.length === 0 ? null : { pod: podName(pod), node: pod.node, owner: pod.owner, ...target, attempts }
+    } catch (error) {
+      problems.add(messageOf(error))
+      return null
+    } finally {
+      running.set(pod.node, (running.get(pod.node) ?? 1) - 1)
+    }
+  }
+
+  async function watch(): Promise<void> {
+    const options = { signal: stopped, sleep: clock.sleep.bind(clock) }
+    for await (const { verb, object } of changes(kube, { apiVersion: 'v1', kind: 'Pod' }, options)) {
+      const pod = verb === 'deleted' ? null : justScheduled(object)
+      if (!pod || known.has(pod.uid) || !nodes.names.includes(pod.node)) continue
+      if (trying.length >= mostPods || (running.get(pod.node) ?? 0) >= mostAtOnce) continue
+      known.add(pod.uid)
+      const target = targetOf(pod, matrix, facts)
+      if (target) trying.push(connect(pod, target))
+    }
+  }
+
+  const watching = watch().catch((error: unknown) => void problems.add(messageOf(error)))
+  // It is awaited at the end. Until then, a failure must not go unhandled.
+  watching.catch(() => {})
+  await pause(clock, durationMs, signal)
+  ending.abort()
+  await watching
+  const freshPods = (await Promise.all(trying)).filter((one) => one !== null)
+  if (freshPods.length === 0 && problems.size === 0)
+    problems.add(
+      'no pod started whose connections depend on a policy. Watch for longer, or restart a Deployment meanwhile',
+    )
+  return { freshPods, problem: problems.size === 0 ? null : [...problems].join('; ') }
+}
+
+export function parseFresh(text: string, clockOffsetMs: number): FreshPod['attempts'] {
+  return text.split('\n').flatMap((line): FreshPod['attempts'] => {
+    const [, at, duration, how] = /^(\d{13}) (\d{1,6}) ([a-z]+)$/.exec(line) ?? []
+    const outcome = attemptClasses.find((one) => one === how)
+    return outcome === undefined ? [] : [[Number(at) - clockOffsetMs, Number(duration), outcome]]
+  })
+}

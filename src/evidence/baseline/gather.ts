@@ -1,0 +1,289 @@
+import type { KubeApi } from '../../access/kube/api.ts'
+import type { Nodes } from '../../access/ssh/node.ts'
+import { FailedError } from '../../base/errors.ts'
+import type { Facts } from '../../cluster/facts/facts.ts'
+import type { Clock } from '../../engine/model.ts'
+import type { Interrupts } from '../../engine/operator.ts'
+import { notRepresented, sourcesOf } from '../probes/choose-pairs.ts'
+import { locate } from '../probes/pairs.ts'
+import { measure } from '../probes/reachability.ts'
+import { findAnswering, silentPorts, sourcesSeen } from './answering-ports.ts'
+import { watchChurn } from './churn.ts'
+import { collectAttempts, watchConnections } from './connections.ts'
+import type { Churn, Evidence, Series } from './evidence.ts'
+import { watchFreshPods } from './fresh-pods.ts'
+import { chooseMatrix } from './matrix.ts'
+import type { MatrixPair } from './matrix-candidates.ts'
+import { watchSignals } from './node-signals.ts'
+import { watchFailingPods } from './pod-networks.ts'
+import { type RejectProgress, sampleRejects } from './reject-sampler.ts'
+import { removeAbandoned, thisOwner, watchName } from './watch-owner.ts'
+import { messageOf, pause } from './watch-time.ts'
+
+interface GatherOptions {
+  cluster: string
+  nodes: Nodes
+  kube: KubeApi
+  clock: Clock
+  /** Reads all facts (`null`), or only where the pods are now, and takes the rest from earlier facts. */
+  look(previous: Facts | null): Promise<Facts>
+  externalTargets: readonly string[]
+  /** Pairs of an earlier time, to watch those again. Absent: pairs are chosen. */
+  again?: readonly Series[]
+  durationMs: number
+  /** Between two attempts of a pair that policies allow. */
+  intervalMs: number
+  /** `stop` ends it early and keeps what was measured. `abort` ends it at once and keeps nothing. */
+  interrupts: Interrupts
+  onProgress(progress: GatherProgress): void
+}
+
+export interface GatherProgress {
+  /** null: still preparing. */
+  leftMs: number | null
+  pairs: number
+  attempts: number
+  /** Of pairs that policies do not deny. */
+  failures: number
+  rejects: number
+  reconciles: number
+  /** Changes of pods, EndpointSlices, policies and namespaces. */
+  churn: number
+}
+
+/** An attempt that takes longer has failed. A proxy that waits for a dead backend may take five seconds. */
+const attemptMs = 7_000
+/** Denied pairs are tried so often, all before anything is counted: each attempt adds to kube-router's REJECT counters. */
+const deniedRounds = 10
+/** After this share of the time, it is clear which pods need a closer look. */
+const beforePods = 0.25
+const progressEveryMs = 2_000
+/** Reading where the pods are costs the nodes more than probing. */
+const lookEveryMs = 30_000
+/** The units on the nodes end this long after the planned end, even if the operator's machine is gone. */
+const graceMs = 60_000
+
+/**
+ * Watches a cluster for a time: connections of chosen pairs, kube-router's rejects, what makes it rewrite its rules, the nodes'
+ * packet handling, and the network namespaces of pods that fail. It writes nothing but the transient units of its probes, and
+ * removes them. If it is killed, the next one removes them.
+ * @throws FailedError if the API does not answer, or it was aborted
+ */
+export async function gather(options: GatherOptions): Promise<Evidence> {
+  const over = new AbortController()
+  try {
+    return await Promise.race([watch(options), whenAborted(options.interrupts.abort, over.signal)])
+  } finally {
+    over.abort()
+  }
+}
+
+/** Rejects on an abort, without waiting for attempts that take seconds to end. `over` releases it. */
+function whenAborted(abort: AbortSignal, over: AbortSignal): Promise<never> {
+  const next =
+    'To keep the results, press Ctrl-C only once. What is left on the nodes ends by itself, and the next run of the command removes it.'
+  return new Promise((_, reject) => {
+    const end = () => reject(new FailedError('stopped at once: nothing was saved', { next }))
+    if (abort.aborted) end()
+    else abort.addEventListener('abort', end, { once: true, signal: over })
+  })
+}
+
+async function watch(options: GatherOptions): Promise<Evidence> {
+  const { nodes, clock } = options
+  const signal = options.interrupts.stop
+  const counts: Omit<GatherProgress, 'leftMs' | 'pairs'> = {
+    ...{ attempts: 0, failures: 0, rejects: 0, reconciles: 0, churn: 0 },
+  }
+  options.onProgress({ leftMs: null, pairs: 0, ...counts })
+  const { facts, clusterId, matrix, answering, sources } = await prepare(options)
+
+  const lifetimeMs = options.durationMs + graceMs
+  const owner = await thisOwner(clock.nowMs(), clock.nowMs() + lifetimeMs)
+  await Promise.all(nodes.names.map((name) => removeAbandoned(nodes.get(name), owner, clock.nowMs())))
+  const name = watchName(clock.nowMs(), process.pid)
+  const connections = watchConnections(nodes, name, owner, { intervalMs: options.intervalMs, attemptMs, lifetimeMs })
+  const collected = collectAttempts(matrix, facts)
+  const denied = matrix.filter(({ allowed }) => allowed === false)
+  const open = matrix.filter(({ allowed }) => allowed !== false)
+  const point = (pairs: readonly MatrixPair[], now: Facts) => {
+    const located = locate(pairs, now)
+    collected.pointed(located)
+    return connections.point(located)
+  }
+
+  const ending = new AbortController()
+  const stopped = AbortSignal.any([signal, ending.signal])
+  let known = facts
+  try {
+    if (denied.length > 0) {
+      await point(denied, facts)
+      await pause(clock, deniedRounds * options.intervalMs, signal)
+      await point([], facts)
+      await pause(clock, attemptMs, signal)
+    }
+    const fromMs = clock.nowMs()
+    const untilMs = fromMs + options.durationMs
+    await point(open, facts)
+    const fresh = watchFreshPods(nodes, options.kube, matrix, facts, {
+      ...{ clock, durationMs: options.durationMs, signal: stopped },
+    })
+    fresh.catch(() => {})
+    const ends = new Set(matrix.flatMap(({ from, to }) => [from, to]))
+    let hasMoved = false
+    const cluster = watchCluster(options, stopped, facts, {
+      pods: async () => {
+        known = await options.look(known)
+        return known.kube.pods
+      },
+      onChurn: ({ kind, namespace, name }) => {
+        if (kind === 'Pod' && ends.has(`${namespace}/${name}`)) hasMoved = true
+      },
+    })
+    let inPods: ReturnType<typeof watchFailingPods> | undefined
+    const watchPods = () => {
+      const time = { clock, durationMs: untilMs - clock.nowMs(), signal: stopped }
+      inPods ??= watchFailingPods(nodes, time, collected.series(sources), known)
+      return inPods
+    }
+    // Both are awaited at the end. If the loop throws before, their failures must not go unhandled.
+    cluster.done.catch(() => {})
+    let lookedMs = fromMs
+    while (!signal.aborted && clock.nowMs() < untilMs) {
+      await pause(clock, Math.min(progressEveryMs, untilMs - clock.nowMs()), signal)
+      if (collected.add(await connections.read())) hasMoved = true
+      Object.assign(counts, collected.counts, cluster.counts())
+      options.onProgress({ leftMs: Math.max(0, untilMs - clock.nowMs()), pairs: matrix.length, ...counts })
+      if (clock.nowMs() - fromMs >= options.durationMs * beforePods) watchPods().catch(() => {})
+      if (!hasMoved || clock.nowMs() - lookedMs < lookEveryMs) continue
+      hasMoved = false
+      lookedMs = clock.nowMs()
+      known = (await lookIfPossible(options, known)) ?? known
+      await point(open, known).catch(messageOf)
+    }
+    const endedMs = clock.nowMs()
+    const { seen, problems } = await connections.end()
+    collected.add(seen)
+    const [{ notMeasured, ...rest }, ofPods, { freshPods, problem }] = await Promise.all([
+      cluster.done,
+      watchPods(),
+      fresh,
+    ])
+    return {
+      ...{ format: 1, cluster: options.cluster, clusterId, fromMs, untilMs: endedMs, facts },
+      series: collected.series(sources),
+      ...rest,
+      podNetworks: ofPods.podNetworks,
+      freshPods,
+      notMeasured: [
+        ...problems.map((problem) => `connections: ${problem}`),
+        ...collected.problems(),
+        ...silentPorts(answering),
+        ...(options.again?.length ? [] : notRepresented(sourcesOf(facts), facts)),
+        ...notMeasured,
+        ...ofPods.notMeasured,
+        ...(problem === null ? [] : [`new pods: ${problem}`]),
+      ],
+    }
+  } finally {
+    ending.abort()
+    await connections.end()
+  }
+}
+
+/** Reads the facts, finds out what answers, and chooses the pairs. */
+async function prepare({ nodes, kube, look, externalTargets, again }: GatherOptions) {
+  const facts = await look(null)
+  if (!facts.kube.reachable) throw new FailedError(`the Kubernetes API does not answer: ${facts.kube.error}`)
+  const clusterId = await readClusterId(kube)
+  const answering = await findAnswering(nodes, facts)
+  const matrix = chooseMatrix(facts, answering, externalTargets, again)
+  const open = matrix.filter(({ allowed }) => allowed !== false)
+  return { facts, clusterId, answering, matrix, sources: sourcesSeen(await measure(nodes, open, facts)) }
+}
+
+async function readClusterId(kube: KubeApi): Promise<string> {
+  const uid = (await kube.get({ apiVersion: 'v1', kind: 'Namespace' }, 'kube-system'))?.metadata.uid
+  if (uid === undefined || uid === '') throw new FailedError('the namespace kube-system has no uid')
+  return uid
+}
+
+/** null: not possible now. The watch goes on with the facts it has. */
+async function lookIfPossible({ look }: GatherOptions, known: Facts): Promise<Facts | null> {
+  const facts = await look(known).catch((error: unknown) => {
+    messageOf(error)
+    return null
+  })
+  return facts?.kube.reachable ? facts : null
+}
+
+type Pods = Facts['kube']['pods']
+
+/**
+ * Watches everything but connections: rejects, churn and the nodes' signals. Only reads. `done` resolves when the time is over or
+ * the signal comes.
+ * @param hooks `pods` reads all pods, once at the end
+ */
+function watchCluster(
+  { nodes, kube, clock, durationMs }: GatherOptions,
+  signal: AbortSignal,
+  facts: Facts,
+  hooks: { pods(): Promise<Pods>; onChurn(churn: Churn): void },
+): {
+  counts(): Pick<GatherProgress, 'rejects' | 'reconciles' | 'churn'>
+  done: Promise<Pick<Evidence, 'rejects' | 'churn' | 'signals' | 'notMeasured'>>
+} {
+  const time = { clock, durationMs, signal }
+  const rejectProgress = new Map<string, RejectProgress>()
+  let churned = 0
+  let pods: Promise<Pods> | undefined
+  const podsOnce = () => {
+    pods ??= hooks.pods()
+    return pods
+  }
+
+  async function run() {
+    const [rejects, { churn, problem }, signals] = await Promise.all([
+      Promise.all(
+        nodes.names.map((name) =>
+          sampleRejects(nodes.get(name), { ...time, onSample: (progress) => rejectProgress.set(name, progress) }),
+        ),
+      ),
+      watchChurn(kube, {
+        ...time,
+        onChurn: (churn) => {
+          churned++
+          hooks.onChurn(churn)
+        },
+      }),
+      Promise.all(
+        nodes.names.map(async (name) => {
+          const address = facts.nodes[name]?.address ?? name
+          return [name, await watchSignals(nodes.get(name), { ...time, address, pods: podsOnce })] as const
+        }),
+      ),
+    ])
+    return {
+      rejects,
+      churn,
+      signals: Object.fromEntries(signals),
+      notMeasured: [
+        ...rejects.flatMap((one) => (one.problem === null ? [] : [`rejects on ${one.node}: ${one.problem}`])),
+        ...(problem === null ? [] : [`changes in the API: ${problem}`]),
+        ...signals.flatMap(([, one]) => one.problems),
+      ],
+    }
+  }
+
+  return {
+    counts() {
+      const all = [...rejectProgress.values()]
+      return {
+        rejects: all.reduce((sum, one) => sum + one.rejects, 0),
+        reconciles: all.reduce((sum, one) => sum + one.reconciles, 0),
+        churn: churned,
+      }
+    },
+    done: run(),
+  }
+}

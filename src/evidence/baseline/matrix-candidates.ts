@@ -1,0 +1,256 @@
+import { isIP } from 'node:net'
+import type { KubePod } from '../../access/kube/facts.ts'
+import type { Facts } from '../../cluster/facts/facts.ts'
+import { cilium, type Enforcer, kubeRouter } from '../../cluster/policies/enforcers.ts'
+import { type End, type Flow, policyVerdict, type Verdict } from '../../cluster/policies/verdict.ts'
+import { compareText, isDns, isServer, isShortLived, representativePods, sourcesOf } from '../probes/choose-pairs.ts'
+import { type Backend, backendsOf, commonVerdict, nodeEnd } from '../probes/pair-policies.ts'
+import { externalEnd, nodeAddress, type Pair, type ProbeKind, pair, podName } from '../probes/pairs.ts'
+import type { Series } from './evidence.ts'
+
+/** A pair with the nodes of its ends and what policies say about it: a Series before its first attempt. */
+export type MatrixPair = Pair &
+  Pick<Series, 'fromNode' | 'toNode' | 'sort' | 'fromSelected' | 'toSelected'> & { allowed: boolean | null }
+
+/**
+ * What answers at `namespace/pod:port`, tried from the pod's own node, which policies never stop. null: nothing.
+ * A port that is missing here was not tried.
+ */
+export type Answering = ReadonlyMap<string, { http: boolean } | null>
+
+/** At most this many ports of each pod, and this many hostNetwork pods. */
+const portsOfPod = 2
+const mostHostPods = 12
+
+/** A pair that can be chosen. */
+export interface Candidate extends MatrixPair {
+  /** What the chosen pairs should differ in. */
+  traits: readonly string[]
+  /** A policy means to allow a hostNetwork pod on the source node, but its selector does not match such pods. */
+  meant?: boolean
+}
+
+/** The ports of pods that can be destinations. It must be tried first whether anything answers there. */
+export function portsToAsk(facts: Facts): Pair[] {
+  return [...servers(facts), ...hostServers(facts)].flatMap((pod) =>
+    pod.ports
+      .slice(0, portsOfPod)
+      .map((port) => pair(`node:${pod.node}`, podName(pod), port, looksLikeHttp(pod, port) ? 'http' : 'tcp')),
+  )
+}
+
+/** All pairs that can be chosen. Services are left out if policies allow some of their backends and deny others. */
+export function candidates(facts: Facts, answering: Answering, externalTargets: readonly string[]): Candidate[] {
+  const enforcer = enforcerOf(facts)
+  const view: View = {
+    facts,
+    answering,
+    sources: representativePods(sourcesOf(facts), facts),
+    verdictOf: (flow) => policyVerdict(facts.kube, flow, enforcer),
+  }
+  return [
+    ...toPods(view),
+    ...toServices(view),
+    ...toHostPorts(view),
+    ...toHostNetwork(view),
+    ...toExternal(view, externalTargets),
+  ]
+}
+
+interface View {
+  facts: Facts
+  answering: Answering
+  sources: readonly KubePod[]
+  verdictOf(flow: Flow): Verdict
+}
+
+function candidate(one: Pair, rest: Omit<MatrixPair, keyof Pair>, traits: readonly string[]): Candidate {
+  return { ...one, ...rest, traits: [`from ${one.from}`, `to ${one.to}`, ...traits] }
+}
+
+/** Ports of pods where something answers, or was not tried. */
+function destinations(pods: readonly KubePod[], answering: Answering) {
+  return pods.flatMap((pod) =>
+    pod.ports.slice(0, portsOfPod).flatMap((port) => {
+      const answer = answering.get(`${podName(pod)}:${port}`)
+      return answer === null ? [] : [{ pod, port, kind: answer?.http ? ('http' as const) : ('tcp' as const) }]
+    }),
+  )
+}
+
+function toPods({ facts, answering, sources, verdictOf }: View): Candidate[] {
+  const hostPods = facts.kube.pods.filter((pod) => pod.hostNetwork && pod.phase === 'Running')
+  return destinations(servers(facts), answering).flatMap(({ pod, port, kind }) => {
+    const to: End = { kind: 'pod', pod }
+    const toNode = pod.node
+    const fromPods = sources.flatMap((from) => {
+      if (from === pod) return []
+      const verdict = verdictOf({ from: { kind: 'pod', pod: from }, to, port, protocol: 'TCP' })
+      const sort = from.node === toNode ? ('same-node' as const) : ('cross-node' as const)
+      return candidate(
+        pair(podName(from), podName(pod), port, kind),
+        { fromNode: from.node ?? '', toNode, sort, ...verdict },
+        [`nodes ${from.node}>${toNode}`, `namespaces ${from.namespace}>${pod.namespace}`],
+      )
+    })
+    const fromNodes = nodeNames(facts).map((name) => {
+      const verdict = verdictOf({ from: nodeEnd(name, facts), to, port, protocol: 'TCP' })
+      const isMeant =
+        verdict.toSelected &&
+        verdictOf({ from: nodeEnd(name, facts, withoutPods), to, port, protocol: 'TCP' }).allowed === false &&
+        hostPods.some(
+          (host) =>
+            host.node === name &&
+            verdictOf({ from: { kind: 'pod', pod: { ...host, hostNetwork: false } }, to, port, protocol: 'TCP' })
+              .allowed === true,
+        )
+      const one = candidate(
+        pair(`node:${name}`, podName(pod), port, kind),
+        { fromNode: name, toNode, sort: 'node', ...verdict },
+        [`nodes ${name}>${toNode}`, name === toNode ? 'own node' : 'other node'],
+      )
+      return { ...one, meant: isMeant }
+    })
+    return [...fromPods, ...fromNodes]
+  })
+}
+
+function toServices({ facts, answering, sources, verdictOf }: View): Candidate[] {
+  return facts.kube.services.flatMap((service) => {
+    const name = podName(service)
+    const sort = isDns(service) ? ('dns' as const) : name === 'default/kubernetes' ? ('api' as const) : 'service'
+    const protocol = sort === 'dns' ? 'UDP' : 'TCP'
+    const port = service.ports.find((one) => one.protocol === protocol)
+    if (!service.clusterIp || service.clusterIp === 'None' || !port) return []
+    const backends = sort === 'api' ? apiBackends(facts) : backendsOf(service, port, facts)
+    const answers = backends.map((one) => answerOf(one, answering))
+    if (backends.length === 0 || (sort === 'service' && answers.includes(null))) return []
+    const kind: ProbeKind = sort === 'dns' ? 'dns' : answers.every((one) => one?.http) ? 'http' : 'tcp'
+    const [first, second] = backends
+    const toNode = first && !second ? nodeOf(first.end) : null
+    return sources.flatMap((from) => {
+      // Policies treat a pod that connects to itself through its Service in a way of their own.
+      if (backends.some(({ end }) => end.kind === 'pod' && end.pod === from)) return []
+      const verdict = commonVerdict(
+        backends.map((one) => verdictOf({ from: { kind: 'pod', pod: from }, to: one.end, port: one.port, protocol })),
+      )
+      if (verdict.allowed === null) return []
+      const to = sort === 'dns' ? `dns:${name}` : `service:${name}`
+      return candidate(
+        pair(podName(from), to, port.port, kind),
+        { fromNode: from.node ?? '', toNode, sort, ...verdict },
+        [`node ${from.node}`, `namespace ${from.namespace}`],
+      )
+    })
+  })
+}
+
+/** Host ports, each from the other nodes. */
+function toHostPorts({ facts, verdictOf }: View): Candidate[] {
+  return facts.kube.pods
+    .filter((pod) => isServer(pod, facts))
+    .flatMap((pod) =>
+      (pod.containerPorts ?? []).flatMap(({ port, hostPort, protocol }) => {
+        if (hostPort === null || protocol !== 'TCP' || pod.node === null) return []
+        const toNode = pod.node
+        return nodeNames(facts).flatMap((name) => {
+          if (name === toNode) return []
+          const from: End = { kind: 'node', name, addresses: present(nodeAddress(name, facts)) }
+          const verdict = verdictOf({ from, to: { kind: 'pod', pod }, port, protocol: 'TCP' })
+          // ServiceLB's pods forward to a Service, whose pods may have policies of their own.
+          const allowed = isServiceLb(pod) && verdict.allowed ? null : verdict.allowed
+          return candidate(
+            pair(`node:${name}`, `host-port:${toNode}`, hostPort),
+            { fromNode: name, toNode, sort: 'host-port', ...verdict, allowed },
+            [`nodes ${name}>${toNode}`],
+          )
+        })
+      }),
+    )
+}
+
+/**
+ * Requests to hostNetwork pods, from other nodes. One of them may be a proxy, such as an ingress controller. If it cannot
+ * reach its backends, its answers take longer.
+ */
+function toHostNetwork({ facts, answering }: View): Candidate[] {
+  return destinations(hostServers(facts), answering).flatMap(({ pod, port, kind }) =>
+    nodeNames(facts).flatMap((name) => {
+      if (name === pod.node) return []
+      return candidate(
+        pair(`node:${name}`, `host-port:${pod.node}`, port, kind),
+        // No policy selects a hostNetwork pod.
+        {
+          ...{ fromNode: name, toNode: pod.node, sort: 'host-port' },
+          ...{ fromSelected: false, toSelected: false, allowed: true },
+        },
+        [`nodes ${name}>${pod.node}`, kind],
+      )
+    }),
+  )
+}
+
+function toExternal({ sources, verdictOf }: View, externalTargets: readonly string[]): Candidate[] {
+  return externalTargets.flatMap((target) => {
+    const end = externalEnd(target)
+    if (end === null) return []
+    const { host, port } = end
+    return sources.map((from) => {
+      const to: End = { kind: 'address', address: host }
+      const verdict = verdictOf({ from: { kind: 'pod', pod: from }, to, port, protocol: 'TCP' })
+      // The addresses behind a DNS name are not known here.
+      const allowed = isIP(host) !== 0 || !verdict.fromSelected ? verdict.allowed : null
+      return candidate(
+        pair(podName(from), `external:${host}`, port),
+        { fromNode: from.node ?? '', toNode: null, sort: 'external', ...verdict, allowed },
+        [`node ${from.node}`],
+      )
+    })
+  })
+}
+
+const nodeNames = (facts: Facts) => Object.keys(facts.nodes).toSorted(compareText)
+const present = <T>(value: T | null) => (value === null ? [] : [value])
+const servers = (facts: Facts) =>
+  representativePods(
+    facts.kube.pods.filter((pod) => isServer(pod, facts)),
+    facts,
+  )
+const hostServers = (facts: Facts) =>
+  facts.kube.pods
+    .filter((pod) => pod.hostNetwork && pod.phase === 'Running' && pod.ready && !isShortLived(pod))
+    .toSorted((a, b) => compareText(podName(a), podName(b)))
+    .slice(0, mostHostPods)
+const isServiceLb = (pod: KubePod) => 'svccontroller.k3s.cattle.io/svcname' in pod.labels
+
+/** Whether a `GET /` is usual at this port. At other ports, connections are opened and nothing is sent. */
+function looksLikeHttp(pod: KubePod, port: number): boolean {
+  const name = pod.containerPorts?.find((one) => one.port === port && one.protocol === 'TCP')?.name ?? ''
+  return /^(http|web|ui|api|metrics)(-|$)/.test(name) || [80, 3000, 5000, 8000, 8080, 8081, 8123, 9090].includes(port)
+}
+
+/** kube-router enforces policies as long as any node has it switched on. */
+export function enforcerOf(facts: Facts): Enforcer {
+  const isOn = Object.values(facts.nodes).some(
+    ({ k3s }) => k3s.flags['disable-network-policy']?.value.toLowerCase() !== 'true',
+  )
+  return facts.kube.cilium.daemonSet !== null && !isOn ? cilium : kubeRouter
+}
+
+/** The name of no node. Policies then see a node without pods. */
+const withoutPods = ''
+
+/** The Service of the API leads to the servers themselves. */
+function apiBackends(facts: Facts): Backend[] {
+  return Object.values(facts.nodes)
+    .filter((node) => node.unit.role === 'server')
+    .map((node) => ({
+      end: { kind: 'node', name: node.name, addresses: present(nodeAddress(node.name, facts)) },
+      port: Number(node.k3s.flags['https-listen-port']?.value ?? 6443),
+    }))
+}
+
+const nodeOf = (end: End) => (end.kind === 'pod' ? end.pod.node : end.kind === 'node' ? end.name : null)
+
+const answerOf = ({ end, port }: Backend, answering: Answering) =>
+  end.kind === 'pod' ? answering.get(`${podName(end.pod)}:${port}`) : undefined

@@ -1,0 +1,209 @@
+import type { KubeFacts } from '../../access/kube/facts.ts'
+import type { Node } from '../../access/ssh/node.ts'
+import { mustRun, outcomeError, script } from '../../access/ssh/run.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import { collect } from '../../cluster/collect/collect.ts'
+import { parseSections, type Sections } from '../../cluster/facts/sections.ts'
+import { malformedRules, ruleCounts } from '../../cluster/netfilter/checks.ts'
+import { type NetfilterFacts, type RulesetName, rulesetNames } from '../../cluster/netfilter/facts.ts'
+import type { NodeSignals } from './evidence.ts'
+import { between, bucketsOf, type Metric, parseMetrics, quantile } from './prometheus.ts'
+import { messageOf, pause, type WatchTime } from './watch-time.ts'
+
+const kubeProxyScript = shellFile(import.meta.url, './kube-proxy-metrics.sh')
+const signalsScript = shellFile(import.meta.url, './node-signals.sh')
+
+const everyMs = 10_000
+const timeoutMs = 30_000
+/** Exit code of kube-proxy-metrics.sh if nothing answers. */
+const noAnswer = 7
+
+type Pods = KubeFacts['pods']
+
+interface WatchSignalsOptions extends WatchTime {
+  /** The node's address in the inventory. */
+  address: string
+  /** Reads all pods, at the end. */
+  pods(): Promise<Pods>
+}
+
+/** One reading of kube-proxy's metrics. Time by the node's clock. */
+interface Reading {
+  atMs: number
+  mode: string | null
+  metrics: Metric[]
+}
+
+/** Watches what can slow down or break packet handling on a node. Only reads. `problems` lists what could not be read. */
+export async function watchSignals(node: Node, options: WatchSignalsOptions): Promise<NodeSignals> {
+  const { clock, signal } = options
+  const problems: string[] = []
+  const problem = (error: unknown): null => {
+    const message = messageOf(error)
+    if (!problems.includes(message)) problems.push(message)
+    return null
+  }
+  const startedMs = clock.nowMs()
+  const untilMs = startedMs + options.durationMs
+  const first = await readKubeProxy(node).catch(problem)
+  if (first && first.metrics.length === 0) problems.push(`${node.name}: kube-proxy has no metrics on 127.0.0.1:10249`)
+  let last = first
+  const pendingChanges: [number, number][] = []
+  const sample = (reading: Reading, atMs: number) => {
+    last = reading
+    const pending = valuesOf(reading.metrics, 'endpoint_changes_pending')
+    if (pending.length > 0) pendingChanges.push([atMs, pending.reduce((sum, value) => sum + value, 0)])
+  }
+  if (first) sample(first, startedMs)
+  while (!signal?.aborted && clock.nowMs() < untilMs) {
+    await pause(clock, Math.min(everyMs, untilMs - clock.nowMs()), signal)
+    const atMs = clock.nowMs()
+    const reading = await readKubeProxy(node).catch(problem)
+    if (reading) sample(reading, atMs)
+  }
+  const watchedMs = Math.max(clock.nowMs() - startedMs, 1)
+  // By the node's clock, which its logs use.
+  const fromMs = (last?.atMs ?? clock.nowMs()) - watchedMs
+  const sections = await readAtEnd(node, fromMs).catch(problem)
+  if (sections && sections.optional('signals.lock-journal') === null)
+    problems.push(`${node.name}: the journal cannot be read`)
+  const collected = await collect(node, ['netfilter'], { address: options.address, nodeNames: [], clock }).catch(
+    problem,
+  )
+  const pods = (await options.pods().catch(problem)) ?? []
+  return {
+    kubeProxy: first && last && first.metrics.length > 0 ? kubeProxyOf(first, last, pendingChanges) : null,
+    xtablesLock: sections && lockOf(sections, fromMs, watchedMs),
+    iptables: sections ? iptablesOf(sections, pods) : [],
+    ...rulesOf(collected?.netfilter ?? null),
+    conntrack: conntrackOf(sections?.optional('signals.conntrack') ?? null),
+    cniRestarts: cniRestarts(pods, node.name),
+    stuckSandboxes: stuckSandboxes(pods, node.name, clock.nowMs()),
+    problems,
+  }
+}
+
+async function readKubeProxy(node: Node): Promise<Reading> {
+  const command = script('kube-proxy-metrics', kubeProxyScript, [], 'bash')
+  const outcome = await node.run({ ...command, mode: 'read', timeoutMs })
+  const [at = '', mode = '', ...lines] = outcome.stdout.split('\n')
+  const atMs = Number(/^at (\d{13})$/.exec(at)?.[1] ?? Number.NaN)
+  const answers = outcome.kind === 'exited' && (outcome.code === 0 || outcome.code === noAnswer)
+  if (!answers || Number.isNaN(atMs)) throw outcomeError(node.name, command, outcome)
+  return { atMs, mode: /^mode ([a-z]+)$/.exec(mode)?.[1] ?? null, metrics: parseMetrics(lines.join('\n')) }
+}
+
+/** Logs and counters, read once for the whole time. */
+async function readAtEnd(node: Node, fromMs: number): Promise<Sections> {
+  const { stdout } = await mustRun(node, {
+    ...script('node-signals', signalsScript, [String(Math.floor(fromMs / 1000))]),
+    mode: 'read',
+    timeoutMs: timeoutMs * 2,
+  })
+  return parseSections(stdout)
+}
+
+const valuesOf = (metrics: readonly Metric[], name: string): number[] =>
+  metrics.filter((metric) => metric.name === `kubeproxy_sync_proxy_rules_${name}`).map((metric) => metric.value)
+
+function kubeProxyOf(first: Reading, last: Reading, pendingChanges: [number, number][]): NodeSignals['kubeProxy'] {
+  const duration = 'kubeproxy_sync_proxy_rules_duration_seconds'
+  const observed = between(bucketsOf(first.metrics, duration), bucketsOf(last.metrics, duration))
+  const p99 = quantile(0.99, observed)
+  // One for each address family. The older one counts.
+  const written = valuesOf(last.metrics, 'last_timestamp_seconds').filter((seconds) => seconds > 0)
+  return {
+    mode: last.mode,
+    syncP99Ms: p99 === null ? null : p99 * 1000,
+    syncs: Math.max(0, ...observed.values()),
+    lastSyncAgeMs: written.length === 0 ? null : Math.max(0, last.atMs - Math.min(...written) * 1000),
+    pendingChanges,
+  }
+}
+
+/** null: the journal cannot be read. */
+function lockOf(sections: Sections, fromMs: number, watchedMs: number): NodeSignals['xtablesLock'] {
+  const journal = sections.optional('signals.lock-journal')
+  if (journal === null) return null
+  const [count = '0', ...examples] = journal.split('\n').filter((line) => line !== '')
+  // Lines of container logs: `TIME stderr F TEXT`. The node also sends some that are too old.
+  const ofContainers = (sections.optional('signals.lock-containers') ?? '').split('\n').flatMap((line) => {
+    const [, time = '', text = ''] = /^(\S+) (?:stdout|stderr) [FP] (.*)$/.exec(line) ?? []
+    return Date.parse(time) >= fromMs ? [text] : []
+  })
+  const messages = Number(count) + ofContainers.length
+  return {
+    messages,
+    perMinute: (messages * 60_000) / watchedMs,
+    examples: [...examples, ...ofContainers].slice(0, 5),
+  }
+}
+
+function iptablesOf(sections: Sections, pods: Pods): NodeSignals['iptables'] {
+  const own = (['host', 'k3s'] as const).flatMap((where) => {
+    const output = sections.optional(`signals.iptables-${where}`)
+    const [, version, backend] = /v(\d[\d.]*)(?: \((nf_tables|legacy)\))?/.exec(output ?? '') ?? []
+    if (version === undefined) return []
+    return [
+      {
+        where: where === 'k3s' ? 'bundled with K3s' : where,
+        version,
+        // Versions before 1.8 name no backend, and have only the legacy one.
+        backend: backend === 'nf_tables' ? ('nft' as const) : ('legacy' as const),
+      },
+    ]
+  })
+  const containers = (sections.optional('signals.iptables-containers') ?? '').split('\n').flatMap((line) => {
+    const [, uid, version = '', program = ''] = /^(\S+) (\S+) (\S+)$/.exec(line) ?? []
+    if (uid === undefined) return []
+    const pod = pods.find((one) => one.uid === uid)
+    const backend = program.includes('nft') ? 'nft' : program.includes('legacy') ? 'legacy' : null
+    return [
+      {
+        where: pod ? `${pod.namespace}/${pod.name}` : `a container of pod ${uid}`,
+        version: version === '-' ? 'unknown' : version,
+        backend: backend as 'nft' | 'legacy' | null,
+      },
+    ]
+  })
+  return [...own, ...containers]
+}
+
+function rulesOf(netfilter: NetfilterFacts | null): Pick<NodeSignals, 'ruleCounts' | 'malformedRules'> {
+  const texts = rulesetNames.flatMap((name): [RulesetName, string][] => {
+    const text = netfilter?.rulesets[name]
+    return text ? [[name, text]] : []
+  })
+  const counts = texts.flatMap(([name, text]) =>
+    Object.entries(ruleCounts(text)).map(([table, count]) => [`${name} ${table}`, count] as const),
+  )
+  return { ruleCounts: Object.fromEntries(counts), malformedRules: texts.flatMap(([, text]) => malformedRules(text)) }
+}
+
+function conntrackOf(text: string | null): NodeSignals['conntrack'] {
+  const [, count, max] = /^(\d+)\s+(\d+)\s*$/.exec(text ?? '') ?? []
+  return count === undefined || max === undefined ? null : { count: Number(count), max: Number(max) }
+}
+
+/** Names of common CNIs' pods, in one of these labels. */
+const cnis = new Set([
+  ...['cilium', 'cilium-agent', 'calico-node', 'canal', 'flannel', 'kube-flannel', 'weave-net', 'aws-node'],
+  ...['antrea', 'antrea-agent', 'kube-router', 'kube-ovn', 'ovs-ovn', 'multus', 'kindnet', 'azure-cns'],
+])
+const cniLabels = ['k8s-app', 'app', 'name', 'app.kubernetes.io/name']
+
+const cniRestarts = (pods: Pods, node: string): NodeSignals['cniRestarts'] =>
+  pods
+    .filter((pod) => pod.node === node && cniLabels.some((label) => cnis.has(pod.labels[label] ?? '')))
+    .map(({ namespace, name, restarts, startedMs }) => ({ pod: `${namespace}/${name}`, restarts, startedMs }))
+
+/** Pods on a node that have no sandbox yet. The kubelet sets their start time first. */
+const stuckSandboxes = (pods: Pods, node: string, nowMs: number): NodeSignals['stuckSandboxes'] =>
+  pods
+    .filter((pod) => pod.node === node && pod.phase === 'Pending' && pod.startedMs !== null)
+    .filter((pod) => !pod.ip && (pod.waiting === null || /^(ContainerCreating|PodInitializing)\b/.test(pod.waiting)))
+    .map(({ namespace, name, startedMs, waiting }) => ({
+      pod: `${namespace}/${name}`,
+      waitingMs: Math.max(0, nowMs - (startedMs ?? nowMs)),
+      reason: waiting ?? 'no sandbox yet',
+    }))

@@ -1,0 +1,210 @@
+import { isIP } from 'node:net'
+import type { KubePod } from '../../access/kube/facts.ts'
+import type { Command, Node, Nodes } from '../../access/ssh/node.ts'
+import { mustRun, script } from '../../access/ssh/run.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Facts } from '../../cluster/facts/facts.ts'
+import { compareText } from '../probes/choose-pairs.ts'
+import { podName, sandboxOf } from '../probes/pairs.ts'
+import type { Evidence, PodNetwork, Series } from './evidence.ts'
+import { messageOf, pause, type WatchTime } from './watch-time.ts'
+
+const lookScript = shellFile(import.meta.url, './look-into-pods.sh')
+
+/** On each node: pods whose connections fail, and one without failures to compare them with. */
+const failingPods = 3
+const soundPods = 1
+const mostDestinations = 3
+
+/**
+ * Chooses pods whose network namespace is worth a closer look, and addresses to look up there. These are pods that fail to
+ * connect although no policy denies it. If nothing fails, one pod of each node.
+ */
+export function podsToLookInto(series: readonly Series[], facts: Facts): { pods: KubePod[]; destinations: string[] } {
+  const pods = new Map(facts.kube.pods.map((pod) => [podName(pod), pod]))
+  const tried = series.filter(
+    ({ from, allowed, attempts }) => allowed !== false && pods.has(from) && attempts.length > 0,
+  )
+  const worst = (list: readonly Series[]) => Math.max(0, ...list.map(shareFailed))
+  const byNode = Map.groupBy(tried, ({ fromNode }) => fromNode)
+  const chosen = [...byNode].flatMap(([, list]) => {
+    const sources = [...Map.groupBy(list, ({ from }) => from)]
+      .map(([from, own]) => ({ from, share: worst(own) }))
+      .toSorted((a, b) => b.share - a.share || compareText(a.from, b.from))
+    const failing = sources.filter(({ share }) => share > 0).slice(0, failingPods)
+    const sound = sources.filter(({ share }) => share === 0).slice(0, soundPods)
+    return [...failing, ...sound]
+  })
+  const names = new Set(chosen.map(({ from }) => from))
+  const addresses = tried
+    .filter(({ from, address }) => names.has(from) && isIP(address) !== 0)
+    .toSorted((a, b) => shareFailed(b) - shareFailed(a) || compareText(a.id, b.id))
+    .map(({ address }) => address)
+  return {
+    pods: chosen.flatMap(({ from }) => pods.get(from) ?? []),
+    destinations: [...new Set(addresses)].slice(0, mostDestinations),
+  }
+}
+
+const shareFailed = ({ attempts }: Series) =>
+  attempts.filter(([, , outcome]) => outcome !== 'ok').length / attempts.length
+
+/** Watches the network namespaces of the pods that `podsToLookInto` chooses. */
+export async function watchFailingPods(
+  nodes: Nodes,
+  time: WatchTime,
+  series: readonly Series[],
+  facts: Facts,
+): Promise<Pick<Evidence, 'podNetworks' | 'notMeasured'>> {
+  const { pods, destinations } = podsToLookInto(series, facts)
+  const choices = pods.flatMap((pod) => {
+    const netns = sandboxOf(pod, facts)?.netns
+    if (!netns || pod.node === null) return []
+    return [{ node: pod.node, namespace: pod.namespace, pod: pod.name, netns, destinations }]
+  })
+  const watched = await Promise.all(
+    [...Map.groupBy(choices, ({ node }) => node)].map(([name, list]) => watchPodNetworks(nodes.get(name), list, time)),
+  )
+  return {
+    podNetworks: watched.flatMap(({ networks }) => networks),
+    notMeasured: watched.flatMap(({ problem }) => (problem === null ? [] : [`networks of pods: ${problem}`])),
+  }
+}
+
+/** A pod whose network namespace is read, and the addresses to look up in it. */
+interface PodChoice {
+  namespace: string
+  pod: string
+  /** Path of its network namespace on the node. */
+  netns: string
+  destinations: readonly string[]
+}
+
+/** Often enough to see a rule that exists for seconds only. Each look starts a dozen processes for each pod. */
+const shortestPauseS = 2
+const mostLooks = 60
+/** A command ends after this time, even if the operator's machine is gone. */
+const commandS = 10
+/** How often each address is looked up in one look. */
+const lookups = 5
+const timeoutMs = 60_000
+
+/**
+ * Reads the network namespaces of pods on one node again and again. Only reads. The result has everything that was there at
+ * least once. Sockets are those of the last look.
+ */
+export async function watchPodNetworks(
+  node: Node,
+  choices: readonly PodChoice[],
+  { clock, durationMs, signal }: WatchTime,
+): Promise<{ networks: PodNetwork[]; problem: string | null }> {
+  const untilMs = clock.nowMs() + durationMs
+  const pauseS = Math.max(shortestPauseS, Math.round(durationMs / 1000 / mostLooks))
+  const seen = choices.map(() => new Seen())
+  const problems = new Set<string>()
+  let looks = 0
+  while (choices.length > 0 && !signal?.aborted) {
+    const leftS = Math.max(0, untilMs - clock.nowMs()) / 1000
+    const rounds = Math.max(1, Math.floor(Math.min(commandS, leftS) / pauseS))
+    try {
+      const { stdout } = await mustRun(node, commandOf(choices, rounds, pauseS))
+      for (const line of stdout.split('\n')) addLine(seen, line)
+      looks += 1
+    } catch (error) {
+      problems.add(messageOf(error))
+    }
+    if (clock.nowMs() + pauseS * 1000 > untilMs) break
+    await pause(clock, pauseS * 1000, signal)
+  }
+  if (choices.length > 0 && looks === 0 && problems.size === 0)
+    return { networks: [], problem: `${node.name}: stopped before the pods' networks were read` }
+  const networks = choices.flatMap((choice, index) => {
+    const found = seen[index]
+    if (found?.exists) return [found.network(choice, node.name)]
+    problems.add(`${node.name}: ${choice.namespace}/${choice.pod} has no network namespace any longer`)
+    return []
+  })
+  return { networks, problem: problems.size > 0 ? [...problems].join('; ') : null }
+}
+
+function commandOf(choices: readonly PodChoice[], rounds: number, pauseS: number): Command {
+  const lines = choices.map(({ netns, destinations }, index) => `${index}\t${netns}\t${destinations.join(' ')}`)
+  const args = [String(rounds), String(pauseS), String(lookups), ...lines]
+  return { ...script('pod-network', lookScript, args, 'bash'), mode: 'read', timeoutMs, maxOutputBytes: 8 * 1024 ** 2 }
+}
+
+function addLine(seen: readonly Seen[], line: string): void {
+  const [, number, kind = '', rest = ''] = /^(\d+) (\S+)(?: (.*))?$/.exec(line) ?? []
+  seen[Number(number ?? -1)]?.add(kind, rest)
+}
+
+/** The kernel's own three routing rules, as `ip rule` prints them. */
+const kernelRules = /^(0:\s+from all lookup local|32766:\s+from all lookup main|32767:\s+from all lookup default)\s*$/
+const routeKinds = /^(local|broadcast|anycast|multicast|blackhole|unreachable|prohibit|throw|nat)\b/
+const mostRules = 100
+
+/** What was read from one namespace, in all looks together. */
+class Seen {
+  exists = false
+  private readonly routes = new Map<string, { asked: number; unicast: number; answers: Set<string> }>()
+  private readonly neighbours = new Map<string, string>()
+  private readonly groups = new Set<string>()
+  private readonly tables = new Set<string>()
+  private readonly rules = new Set<string>()
+  private sockets = { tcp: 0, tcpListening: 0, udp: 0, timeWait: 0 }
+  private noNetlink: string | null = null
+
+  add(kind: string, text: string): void {
+    if (kind === 'gone') return
+    this.exists = true
+    if (kind === 'ip' || kind === 'netlink') this.addRoute(kind, text)
+    else if (kind === 'no-netlink') this.noNetlink = text
+    else if (kind === 'rule') {
+      if (!kernelRules.test(text) && this.rules.size < mostRules) this.rules.add(text.replace(/\s+/g, ' ').trim())
+    } else if (kind === 'neigh') {
+      const [address = '', ...words] = text.trim().split(/\s+/)
+      const state = words.at(-1) ?? ''
+      if (/^[A-Z]+$/.test(state)) this.neighbours.set(address, state)
+    } else if (kind === 'group') this.groups.add(text)
+    else if (kind === 'table') this.tables.add(text.trim())
+    else if (kind === 'sockets') {
+      const [tcp = 0, tcpListening = 0, udp = 0, timeWait = 0] = text.split(' ').map(Number)
+      this.sockets = { tcp, tcpListening, udp, timeWait }
+    }
+  }
+
+  private addRoute(by: 'ip' | 'netlink', text: string): void {
+    const [, destination, words = ''] = /^(\S+) (.*)$/.exec(text) ?? []
+    if (destination === undefined) return
+    const route = this.routes.get(destination) ?? { asked: 0, unicast: 0, answers: new Set() }
+    this.routes.set(destination, route)
+    const answer = by === 'netlink' ? words : answerOf(words, destination)
+    route.asked += 1
+    if (answer === 'unicast') route.unicast += 1
+    route.answers.add(`${by === 'ip' ? 'ip route get' : 'netlink'}: ${answer}`)
+  }
+
+  network({ namespace, pod }: PodChoice, node: string): PodNetwork {
+    const notAsked = this.noNetlink === null ? [] : [`netlink: not asked (${this.noNetlink})`]
+    return {
+      namespace,
+      pod,
+      node,
+      routes: [...this.routes].map(([destination, { asked, unicast, answers }]) => ({
+        ...{ destination, asked, unicast },
+        answers: [...answers, ...notAsked],
+      })),
+      neighbours: [...this.neighbours].map(([address, state]) => ({ address, state })),
+      multicastGroups: [...this.groups],
+      sockets: this.sockets,
+      netfilterTables: [...this.tables],
+      foreignRules: [...this.rules],
+    }
+  }
+}
+
+/** The kind of route that `ip route get` printed. It does not name unicast. */
+function answerOf(words: string, destination: string): string {
+  if (words.startsWith(`${destination} `)) return 'unicast'
+  return routeKinds.exec(words)?.[1] ?? words.replace('RTNETLINK answers: ', '').slice(0, 80)
+}

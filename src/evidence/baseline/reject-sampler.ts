@@ -1,0 +1,177 @@
+import type { Command, Node, Outcome } from '../../access/ssh/node.ts'
+import { outcomeError, script } from '../../access/ssh/run.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import { clockOffsetMs } from '../../cluster/facts/family.ts'
+import type { RejectSamples } from './evidence.ts'
+import { difference, parseSlice, type RejectSample, type Slice } from './reject-samples.ts'
+import { messageOf, pause, type WatchTime } from './watch-time.ts'
+
+const sampleScript = shellFile(import.meta.url, './sample-rejects.sh')
+
+/**
+ * Each command on the node samples for this long. Progress is reported that often, and sampling ends then even if the operator's
+ * machine is gone. Nothing is lost between two commands, because the counters are in the kernel.
+ */
+const sliceMs = 5_000
+/** Extra time for the connection, sudo, and one iptables-save on a busy node. */
+const slackMs = 30_000
+const retryMs = 1_000
+
+/** What was counted since the start. */
+export interface RejectProgress {
+  samples: number
+  rejects: number
+  reconciles: number
+}
+
+interface SampleRejectsOptions extends WatchTime {
+  onSample?: (progress: RejectProgress) => void
+}
+
+/**
+ * Samples kube-router's REJECT counters on a node, once a second, or less often if that would take more than 2 % of a core. Only
+ * reads, and leaves nothing on the node. It goes on after a lost connection; `problem` then says for how long there was none.
+ */
+export async function sampleRejects(node: Node, options: SampleRejectsOptions): Promise<RejectSamples> {
+  const { clock, signal } = options
+  const tally = new Tally(node.name)
+  const startedMs = clock.nowMs()
+  const untilMs = startedMs + options.durationMs
+  let cpuMs = 0
+  while (!signal?.aborted && clock.nowMs() < untilMs) {
+    const sentMs = clock.nowMs()
+    const result = await runSlice(node, Math.min(sliceMs, untilMs - sentMs), cpuMs, sentMs - startedMs, signal)
+    if (result === 'aborted') break
+    const { outcome, error } = result
+    const answeredMs = clock.nowMs()
+    const slice = outcome && parseSlice(outcome.stdout)
+    if (slice) {
+      cpuMs += slice.cpuMs
+      tally.add(slice, sentMs, answeredMs)
+      options.onSample?.(tally.progress)
+    }
+    if (outcome?.kind === 'exited' && outcome.code !== 0) {
+      tally.problems.push(outcomeError(node.name, commandOf(0, 0, 0), outcome).message)
+      break
+    }
+    if (error !== undefined || outcome?.kind !== 'exited') {
+      await pause(clock, retryMs, signal)
+      tally.lostMs += clock.nowMs() - answeredMs + (slice ? 0 : answeredMs - sentMs)
+      tally.lostWhy = error ?? (outcome?.kind === 'unknown' ? outcome.reason : 'the sampler was killed')
+    } else if (slice?.dueMs && slice.endMs) {
+      await pause(clock, Math.min(slice.dueMs - slice.endMs, untilMs - answeredMs), signal)
+    } else {
+      tally.problems.push(`${node.name}: unexpected output of the sampler`)
+      break
+    }
+  }
+  return tally.result(cpuMs / Math.max(clock.nowMs() - startedMs, 1))
+}
+
+function commandOf(lengthMs: number, spentMs: number, sinceMs: number): Command {
+  const numbers = [lengthMs, spentMs, sinceMs].map((ms) => String(Math.round(ms)))
+  // On stdin, because sudo would write an argument into the node's log every few seconds.
+  return {
+    ...script('reject-sampler', sampleScript, numbers, 'bash'),
+    mode: 'read',
+    timeoutMs: lengthMs + slackMs,
+    maxOutputBytes: 8 * 1024 ** 2,
+  }
+}
+
+type SliceResult = { outcome: Outcome | null; error?: string }
+
+/** After an abort, it does not wait for the node. The script there ends by itself. */
+async function runSlice(
+  node: Node,
+  lengthMs: number,
+  spentMs: number,
+  sinceMs: number,
+  signal: AbortSignal | undefined,
+): Promise<SliceResult | 'aborted'> {
+  const running = node.run(commandOf(lengthMs, spentMs, sinceMs)).then(
+    (outcome): SliceResult => ({ outcome }),
+    (error: unknown): SliceResult => ({ outcome: null, error: messageOf(error) }),
+  )
+  if (!signal) return running
+  const { promise: aborted, resolve } = Promise.withResolvers<'aborted'>()
+  const stop = () => resolve('aborted')
+  signal.addEventListener('abort', stop, { once: true })
+  if (signal.aborted) stop()
+  try {
+    return await Promise.race([aborted, running])
+  } finally {
+    signal.removeEventListener('abort', stop)
+    running.catch(() => {})
+  }
+}
+
+/** Puts all slices of one node together, and converts times to the operator's clock. */
+class Tally {
+  readonly problems: string[] = []
+  lostMs = 0
+  lostWhy = ''
+  private before: RejectSample | null = null
+  private readonly byPod = new Map<string, RejectSamples['rejects'][number]>()
+  private readonly samplesMs: number[] = []
+  private readonly reconcilesMs: number[] = []
+  private readonly gaps: (RejectSamples['gaps'][number] & { certain: boolean })[] = []
+  /** Known only at the end, because a sample that caught a gap may not show kube-router's version. */
+  private emptyIsGap = false
+  private rejects = 0
+  private readonly node: string
+
+  constructor(node: string) {
+    this.node = node
+  }
+
+  get progress(): RejectProgress {
+    return { samples: this.samplesMs.length, rejects: this.rejects, reconciles: this.reconcilesMs.length }
+  }
+
+  add(slice: Slice, sentMs: number, answeredMs: number): void {
+    const endMs = slice.endMs ?? slice.samples.at(-1)?.atMs ?? slice.beginMs
+    const offsetMs = clockOffsetMs({ beginMs: slice.beginMs, endMs }, { sentMs, answeredMs })
+    for (const sample of slice.samples) this.addSample(sample, Math.round(sample.atMs - offsetMs))
+    for (const failure of slice.failures) {
+      const text = `${this.node}: iptables-save failed: ${failure}`
+      if (!this.problems.includes(text)) this.problems.push(text)
+    }
+  }
+
+  private addSample(sample: RejectSample, atMs: number): void {
+    const { increments, reconciled, gaps } = difference(this.before, sample)
+    this.before = sample
+    this.samplesMs.push(atMs)
+    if (reconciled) this.reconcilesMs.push(atMs)
+    for (const gap of gaps) this.gaps.push({ atMs, ...gap })
+    this.emptyIsGap ||= sample.emptyIsGap
+    for (const { namespace, pod, count } of increments) {
+      const key = `${namespace}/${pod}`
+      const one = this.byPod.get(key) ?? { namespace, pod, increments: [] }
+      this.byPod.set(key, one)
+      const last = one.increments.at(-1)
+      // A pod may be in two chains: in two rule sets, or in one from before and one from after a sync.
+      if (last?.[0] === atMs) last[1] += count
+      else one.increments.push([atMs, count])
+      this.rejects += count
+    }
+  }
+
+  result(cpuShare: number): RejectSamples {
+    const seconds = Math.round(this.lostMs / 1000)
+    const lost = this.lostMs > 0 ? [`${this.node}: no connection for ${seconds} s: ${this.lostWhy}`] : []
+    const problems = [...this.problems, ...lost]
+    return {
+      node: this.node,
+      samplesMs: this.samplesMs,
+      cpuShare,
+      reconcilesMs: this.reconcilesMs,
+      rejects: [...this.byPod.values()],
+      gaps: this.gaps
+        .filter((gap) => gap.certain || this.emptyIsGap)
+        .map(({ atMs, namespace, pod, what }) => ({ atMs, namespace, pod, what })),
+      problem: problems.length > 0 ? problems.join('; ') : null,
+    }
+  }
+}

@@ -1,0 +1,39 @@
+# shellcheck shell=bash
+# Connects from a new pod as soon as it has a network, again and again. Changes nothing.
+# $1 the pod's uid   $2 address   $3 port   $4 how long to wait for its network, in ms   $5 how long to try, in ms
+# Prints for each attempt: its start in ms since 1970, its duration in ms, and how it ended. Ends early when the pod has
+# connected ten times in a row, or is gone.
+
+set -u
+export LC_ALL=C
+. ../probes/now.sh
+# Nothing is ever written to this pipe: reading it with a timeout waits without starting a program.
+exec 9<> <(:)
+now
+until=$((at + $4)) netns=
+# The CNI library writes this file when the pod's network is ready.
+while [ -z "$netns" ]; do
+  netns=$(grep -hs "\"K8S_POD_UID\",\"$1\"" /var/lib/cni/results/*-eth0 | sed -n '1s/.*"netns":"\([^"]*\)".*/\1/p')
+  now
+  [ "$at" -lt "$until" ] || exit 0
+  [ -n "$netns" ] || read -r -t 0.1 -u 9
+done
+until=$((at + $5)) connected=0
+while [ "$at" -lt "$until" ] && [ "$connected" -lt 10 ] && [ -e "$netns" ]; do
+  start=$at
+  # shellcheck disable=SC2016 # these are the inner shell's arguments
+  said=$(timeout 1 nsenter --net="$netns" -- bash -c 'exec 3<>"/dev/tcp/$1/$2"' connect "$2" "$3" 2>&1)
+  case $?:$said in
+    0:*) how=ok ;;
+    *refused*) how=refused ;;
+    *unreachable* | *'No route to host'*) how=unreachable ;;
+    124:*) how=timeout ;;
+    *) how=other ;;
+  esac
+  now
+  echo "$start $((at - start)) $how"
+  if [ "$how" = ok ]; then connected=$((connected + 1)); else connected=0; fi
+  read -r -t 0.1 -u 9
+  now
+done
+exit 0

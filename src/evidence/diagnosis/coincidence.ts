@@ -1,0 +1,112 @@
+import type { Evidence } from '../baseline/evidence.ts'
+import type { Failure } from './watched-pairs.ts'
+
+/** Stretches of time, in order, that neither overlap nor touch. */
+type Spans = readonly (readonly [fromMs: number, untilMs: number])[]
+
+/** Joins overlapping stretches, and cuts them to the time watched. */
+export function joined(spans: Spans, watched: { fromMs: number; untilMs: number }): Spans {
+  const result: [number, number][] = []
+  const cut = spans.map(([from, until]) => [Math.max(from, watched.fromMs), Math.min(until, watched.untilMs)] as const)
+  for (const [from, until] of cut.toSorted(([a], [b]) => a - b)) {
+    if (until < from) continue
+    const last = result.at(-1)
+    if (last && from <= last[1]) last[1] = Math.max(last[1], until)
+    else result.push([from, until])
+  }
+  return result
+}
+
+export const lengthMs = (spans: Spans): number => spans.reduce((sum, [from, until]) => sum + until - from, 0)
+
+/** Whether some stretch overlaps the given time. Binary search, because a night has many of both. */
+export function touches(spans: Spans, fromMs: number, untilMs = fromMs): boolean {
+  let [low, high] = [0, spans.length]
+  while (low < high) {
+    const middle = (low + high) >> 1
+    if ((spans[middle]?.[1] ?? 0) < fromMs) low = middle + 1
+    else high = middle
+  }
+  const first = spans[low]
+  return first !== undefined && first[0] <= untilMs
+}
+
+/** Failures last as long as a sync of kube-router: 0.1 to 2.1 s with 61 policies (docs/facts/kube-router.md#sync). */
+const afterMs = 3_000
+/** The clocks of prober and sampler differ a little. */
+const slackMs = 500
+/** With fewer failures, chance is as good an explanation. */
+const fewestFailures = 5
+
+/** Failures, and the events that would explain them. */
+export interface FailuresAndEvents {
+  failures: readonly Failure[]
+  eventsMs: readonly number[]
+  /** The longest time between an event and its detection. */
+  seenAfterMs: number
+}
+
+interface Coincidence {
+  /** Share of the failures that are close to an event, 0 to 1. */
+  failures: number
+  /** Share of the time watched that is close to an event. Chance alone would give the failures this share. */
+  time: number
+  /** undefined: there are too few failures, or events nearly all the time. */
+  holds: boolean | undefined
+}
+
+/** Whether failures happen close to events more often than by chance. */
+export function coincidence(
+  groups: readonly FailuresAndEvents[],
+  watched: Pick<Evidence, 'fromMs' | 'untilMs'>,
+): Coincidence {
+  const watchedMs = Math.max(1, watched.untilMs - watched.fromMs)
+  let [all, close, byChance] = [0, 0, 0]
+  for (const { failures, eventsMs, seenAfterMs } of groups) {
+    const spans = joined(
+      eventsMs.map((at) => [at - seenAfterMs - slackMs, at + afterMs] as const),
+      watched,
+    )
+    all += failures.length
+    close += failures.filter(({ atMs, durationMs }) => touches(spans, atMs, atMs + durationMs)).length
+    byChance += failures.length * (lengthMs(spans) / watchedMs)
+  }
+  if (all === 0) return { failures: 0, time: 0, holds: undefined }
+  const [share, time] = [close / all, byChance / all]
+  if (all < fewestFailures || time > 0.85) return { failures: share, time, holds: undefined }
+  return { failures: share, time, holds: share >= time * 1.3 && share - time >= 0.1 }
+}
+
+/** Changes that make kube-router rewrite its rules: pods created or deleted, endpoints, policies, namespace labels. */
+export const reconcileCauses = ({ churn }: Evidence) =>
+  churn.filter(({ kind, verb }) => kind !== 'Pod' || verb !== 'modified')
+
+interface CronJobShare {
+  /** `namespace/name` */
+  name: string
+  schedule: string | null
+  /** Pods created and deleted. */
+  changes: number
+  /** Share of all pods created and deleted, 0 to 1. */
+  share: number
+}
+
+/** The CronJobs whose pods were created and deleted, the busiest first. */
+export function cronJobShares({ churn, facts }: Evidence): CronJobShare[] {
+  const pods = churn.filter(({ kind, verb }) => kind === 'Pod' && verb !== 'modified')
+  const counts = new Map<string, number>()
+  for (const { namespace, owner } of pods) {
+    if (!owner?.startsWith('CronJob/')) continue
+    const name = `${namespace}/${owner.slice('CronJob/'.length)}`
+    counts.set(name, (counts.get(name) ?? 0) + 1)
+  }
+  const schedules = new Map(facts.kube.cronJobs.map((job) => [`${job.namespace}/${job.name}`, job.schedule]))
+  return [...counts]
+    .map(([name, changes]) => ({
+      name,
+      schedule: schedules.get(name) ?? null,
+      changes,
+      share: changes / pods.length,
+    }))
+    .toSorted((a, b) => b.changes - a.changes || (a.name < b.name ? -1 : 1))
+}

@@ -1,0 +1,51 @@
+import type { NodeFacts } from '../../cluster/facts/facts.ts'
+import { flannelRules } from '../../cluster/netfilter/owners.ts'
+import { clusterCidrs, flannelIsOff, nodesWithRules, rulesByNode, sumOf } from './cni-traces.ts'
+import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
+
+const title = "flannel is off, but its rules still rewrite pods' addresses"
+
+const hasLinkUp = ({ network }: NodeFacts) => network.links.some(({ name, up }) => /^flannel[.-]/.test(name) && up)
+
+/** docs/facts/flannel.md#rewritten-addresses */
+export const flannelLeftovers: Rule = {
+  id: 'flannel-leftovers',
+  judge({ facts }) {
+    if (!flannelIsOff(facts)) return notFound
+    const found = nodesWithRules(facts, flannelRules(clusterCidrs(facts).join(',')))
+    if (found.length === 0) return notFound
+    const points = [
+      point('flannel is off on every server', true, 'flannel-backend: none'),
+      point('rules of flannel are left', true, rulesByNode(found)),
+    ]
+    return {
+      diagnosis: {
+        rule: 'flannel-leftovers',
+        title,
+        what: "Rules in the chain FLANNEL-POSTRTG replace a pod's address by its node's when it connects to a pod on another node. NetworkPolicies that allow the pod then do not match, and the connection is dropped without an error.",
+        where: found.map(({ node }) => `node ${node.name}`),
+        sinceMs: null,
+        confidence: confidenceOf(points, true) ?? 'possible',
+        figures: [
+          { what: 'rules of flannel', value: sumOf(found), unit: 'rules' },
+          {
+            what: "nodes where flannel's network link is still up",
+            value: found.filter(({ node }) => hasLinkUp(node)).length,
+            unit: 'count',
+          },
+        ],
+        points,
+        disproof: "pods on other nodes see the sending pod's own address",
+        advice: [
+          {
+            text: 'Remove these rules. The plan has a step for it.',
+            command: 'migrate plan',
+            warning: 'pods that still use flannel need these rules to connect to the outside',
+          },
+        ],
+        source: 'docs/facts/flannel.md#rewritten-addresses; tigera/docs PR#2768',
+      },
+      notMeasured: [],
+    }
+  },
+}

@@ -1,0 +1,140 @@
+import type { KubePod } from '../../access/kube/facts.ts'
+import type { LabelSelector, PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
+import type { Facts } from '../../cluster/facts/facts.ts'
+import { additionTo, manifestOf } from '../../cluster/policies/manifests.ts'
+import type { Policy } from '../../cluster/policies/verdict.ts'
+import { matches, policiesOf } from '../../cluster/policies/verdict.ts'
+import type { Evidence } from '../baseline/evidence.ts'
+import type { Advice } from './diagnosis.ts'
+
+type Ports = PolicySpec['ingress'][number]['ports']
+type Kube = Evidence['facts']['kube']
+
+/** An ingress rule that selects hostNetwork pods only. It matches nobody: docs/facts/policies.md#pods-on-the-host-network */
+export interface HostNetworkRule {
+  policy: Policy
+  ports: Ports
+  /** The hostNetwork pods that the rule means to let in. */
+  sources: readonly KubePod[]
+  /** The pods that the policy selects. */
+  backends: readonly KubePod[]
+}
+
+const matchesNothing: LabelSelector = { matchLabels: {}, matchExpressions: [] }
+
+/** The pods whose labels a peer selects. Pods of Jobs come and go; rules are not written for them. */
+function podsOf(kube: Kube, namespace: string, { podSelector, namespaceSelector }: PolicyPeer): KubePod[] {
+  const inNamespaces = kube.namespaces.filter(({ name, labels }) =>
+    namespaceSelector === null ? name === namespace : matches(namespaceSelector, labels),
+  )
+  const names = new Set(inNamespaces.map(({ name }) => name))
+  return kube.pods.filter(
+    (pod) =>
+      pod.phase === 'Running' &&
+      !pod.owner?.startsWith('Job/') &&
+      names.has(pod.namespace) &&
+      matches(podSelector ?? matchesNothing, pod.labels),
+  )
+}
+
+/** Rules whose selectors name hostNetwork pods and no others. If others are named too, the rule may be for those. */
+export function hostNetworkRules({ facts: { kube } }: Pick<Evidence, 'facts'>): HostNetworkRule[] {
+  return kube.policies.flatMap((policy) => {
+    const backends = kube.pods.filter(
+      (pod) => pod.phase === 'Running' && policiesOf([policy], pod, 'Ingress').length > 0,
+    )
+    if (backends.length === 0) return []
+    return policy.spec.ingress.flatMap(({ from, ports }) => {
+      const sources = from
+        .filter(({ ipBlock }) => ipBlock === null)
+        .map((peer) => podsOf(kube, policy.namespace, peer))
+        .filter((pods) => pods.length > 0 && pods.every(({ hostNetwork }) => hostNetwork))
+        .flat()
+      return sources.length === 0 ? [] : [{ policy, ports, sources: [...new Set(sources)], backends }]
+    })
+  })
+}
+
+/** Whether a rule opens this port. A named port is the container's. */
+export const opensPort = ({ ports }: HostNetworkRule, port: number, backend: KubePod): boolean =>
+  ports.length === 0 ||
+  ports.some(({ port: own, endPort }) => {
+    if (own === null) return true
+    if (typeof own === 'number') return port >= own && port <= (endPort ?? own)
+    return backend.containerPorts?.some((one) => one.name === own && one.port === port) ?? false
+  })
+
+/** The addresses from which the nodes' own processes connect to pods elsewhere: the node's, and that of flannel's tunnel. */
+function addressesOf(facts: Facts, nodes: ReadonlySet<string>): string[] {
+  const found = [...nodes].flatMap((name) => [
+    facts.kube.nodes.find((node) => node.name === name)?.internalIp ?? '',
+    ...(facts.nodes[name]?.network.links ?? [])
+      .filter((link) => /^flannel[.-]/.test(link.name))
+      .flatMap((link) => link.addresses.map((address) => address.split('/')[0] ?? '')),
+  ])
+  return [...new Set(found)].filter((address) => address !== '' && !address.startsWith('fe80:')).sort()
+}
+
+const range = (address: string) => `${address}/${address.includes(':') ? 128 : 32}`
+
+function ciliumPolicy({ policy, ports }: HostNetworkRule): string {
+  const toPorts = ports.flatMap(({ protocol, port, endPort }) =>
+    port === null ? [] : [{ port: String(port), protocol, ...(endPort === null ? {} : { endPort }) }],
+  )
+  return manifestOf({
+    apiVersion: 'cilium.io/v2',
+    kind: 'CiliumNetworkPolicy',
+    metadata: {
+      name: `${policy.name.slice(0, 230)}-host-network`,
+      namespace: policy.namespace,
+      labels: { 'app.kubernetes.io/managed-by': 'cni-migrate' },
+    },
+    spec: {
+      endpointSelector: policy.spec.podSelector,
+      ingress: [
+        {
+          fromEntities: ['host', 'remote-node'],
+          ...(toPorts.length === 0 ? {} : { toPorts: [{ ports: toPorts }] }),
+        },
+      ],
+    },
+  })
+}
+
+/** Four ways to let the hostNetwork pods in. */
+export function fixesFor(facts: Facts, rule: HostNetworkRule): Advice[] {
+  const { policy, ports, sources } = rule
+  const policyName = `${policy.namespace}/${policy.name}`
+  const addresses = addressesOf(facts, new Set(sources.flatMap(({ node }) => node ?? [])))
+  const anySource = additionTo(policy, 'any-source', {
+    policyTypes: ['Ingress'],
+    ingress: [ports.length === 0 ? {} : { ports }],
+  })
+  const fromNodes = additionTo(policy, 'host-network', {
+    policyTypes: ['Ingress'],
+    ingress: [{ from: addresses.map((address) => ({ ipBlock: { cidr: range(address) } })), ports }],
+  })
+  const undo = (name: string) => `Undo: kubectl -n ${policy.namespace} delete networkpolicy ${name}`
+  return [
+    {
+      text: `Fix 1: allow the ports of ${policyName} from any source. It works the same under every CNI. ${undo(anySource.name)}`,
+      warning: 'anyone who can reach the pod network can connect to these ports',
+      manifest: anySource.manifest,
+    },
+    {
+      text: `Fix 2: allow only the addresses of these nodes${addresses.length > 1 ? ", including those of flannel's tunnel" : ''}. ${undo(fromNodes.name)}`,
+      warning:
+        'it stops working when a node is added or gets another address. Cilium does not match nodes by ipBlock, unless policyCIDRMatchMode is nodes',
+      manifest: fromNodes.manifest,
+    },
+    {
+      text: `Fix 3, under Cilium: allow the nodes by this policy, and keep ${policyName}. Cilium does not solve this by itself, although some reports say so: no selector matches hostNetwork pods there either.`,
+      warning:
+        'every process on every node can then connect to these ports. It can be applied only after Cilium is installed',
+      manifest: ciliumPolicy(rule),
+    },
+    {
+      text: 'Fix 4: run these pods without hostNetwork, behind a Service of type LoadBalancer. Then the selector matches. It costs one more hop.',
+    },
+  ]
+}

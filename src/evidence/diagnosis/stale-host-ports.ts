@@ -1,0 +1,82 @@
+import type { Facts, NodeFacts } from '../../cluster/facts/facts.ts'
+import { rulesetNames } from '../../cluster/netfilter/facts.ts'
+import { staleHostPortRules } from '../../cluster/netfilter/owners.ts'
+import { type Rule as IptablesRule, parse, wordsOf } from '../../cluster/netfilter/ruleset.ts'
+import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
+
+const title = 'host ports lead to deleted pods'
+
+/** Names of CNI networks that use portmap: flannel's, and those in Cilium's configurations. */
+const networks = ['cbr0', 'portmap', 'cilium']
+
+const portsOf = (rule: IptablesRule): number[] => {
+  const words = wordsOf(rule)
+  const at = words.findIndex((word) => word === '--dports' || word === '--dport')
+  return at < 0 ? [] : (words[at + 1] ?? '').split(',').map(Number).filter(Number.isInteger)
+}
+
+/**
+ * Host port rules of deleted pods, and their ports. null: it is not known which pods exist. Rules and pods are not read at
+ * the same moment, so ports of pods that are starting or have just ended are left out.
+ */
+export function staleOf({ kube }: Facts, node: NodeFacts): { entries: number; ports: number[] } | null {
+  if (node.sandboxes === null) return null
+  const sandboxes = new Set(node.sandboxes.map(({ id }) => id))
+  const passing = kube.pods.filter((pod) => pod.node === node.name && pod.phase !== 'Running')
+  const unsettled = new Set(passing.flatMap(({ hostPorts }) => hostPorts))
+  const rules = rulesetNames
+    .flatMap((name) => {
+      const text = node.netfilter.rulesets[name]
+      return text ? staleHostPortRules((id) => !sandboxes.has(id), networks)(parse(text, `${node.name}: ${name}`)) : []
+    })
+    .flatMap((claim) => claim.rules)
+    .filter((rule) => !portsOf(rule).some((port) => unsettled.has(port)))
+  return { entries: rules.length, ports: [...new Set(rules.flatMap(portsOf))].sort((a, b) => a - b) }
+}
+
+/** docs/facts/k3s.md#pods-deleted-after-the-cni-changed */
+export const staleHostPorts: Rule = {
+  id: 'stale-host-ports',
+  judge({ facts }) {
+    const byNode = Object.values(facts.nodes).map((node) => ({ node: node.name, stale: staleOf(facts, node) }))
+    const notMeasured = byNode
+      .filter(({ stale }) => stale === null)
+      .map(({ node }) => `host ports of deleted pods on ${node}: its containerd did not list the running pods`)
+    const found = byNode.flatMap(({ node, stale }) => (stale && stale.entries > 0 ? [{ node, ...stale }] : []))
+    if (found.length === 0) return { ...notFound, notMeasured }
+    const entries = found.reduce((sum, one) => sum + one.entries, 0)
+    const ports = [...new Set(found.flatMap((one) => one.ports))].sort((a, b) => a - b)
+    const blocked = facts.kube.pods.filter(
+      ({ phase, hostPorts }) => phase === 'Running' && hostPorts.some((port) => ports.includes(port)),
+    )
+    const points = [
+      point('host port rules of deleted pods are left', true, `${entries}, ports ${ports.join(', ') || '-'}`),
+      point(
+        'a running pod uses one of these ports',
+        blocked.length > 0,
+        blocked.map(({ namespace, name }) => `${namespace}/${name}`).join(', ') || 'none',
+      ),
+    ]
+    return {
+      diagnosis: {
+        rule: 'stale-host-ports',
+        title,
+        what: 'The chain CNI-HOSTPORT-DNAT still has rules of deleted pods. They stand first and send connections to an address that no longer exists. A running pod with the same port gets none.',
+        where: found.map(({ node, ports: own }) => `node ${node}: ${own.join(', ')}`),
+        sinceMs: null,
+        confidence: confidenceOf(points, true) ?? 'possible',
+        figures: [
+          { what: 'host port rules of deleted pods', value: entries, unit: 'rules' },
+          { what: 'running pods that use such a port', value: blocked.length, unit: 'count' },
+        ],
+        points,
+        disproof: '`crictl pods` lists the sandbox ids that these rules name',
+        advice: [
+          { text: 'Remove these rules, and nothing else. The plan has a step for it.', command: 'migrate plan' },
+        ],
+        source: 'docs/facts/flannel.md#host-port-rules; rancher/rke#3440; cilium#38083',
+      },
+      notMeasured,
+    }
+  },
+}

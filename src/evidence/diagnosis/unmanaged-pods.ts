@@ -1,0 +1,96 @@
+import type { KubePod } from '../../access/kube/facts.ts'
+import type { Facts } from '../../cluster/facts/facts.ts'
+import { ciliumIsOn, clusterCidrs, flannelIsOff, hasOtherCni, isIn } from './cni-traces.ts'
+import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
+
+const title = 'pods still use the network of the old CNI'
+
+/** Cilium's endpoint appears in the API a moment after its pod runs. */
+const settledMs = 60_000
+
+/** Whether Cilium made the pod's network. */
+function isManaged({ kube }: Facts, pod: KubePod): boolean {
+  const ip = pod.ip ?? ''
+  const { endpoints, nodes: ciliumNodes } = kube.cilium
+  if (endpoints.some(({ namespace, name, ip: own }) => namespace === pod.namespace && name === pod.name && own === ip))
+    return true
+  // If Cilium has its own range, an address in it is enough.
+  const ofNodes = kube.nodes.flatMap(({ podCidr }) => podCidr ?? [])
+  const ofCilium = ciliumNodes.flatMap(({ podCidrs }) => podCidrs).filter((cidr) => !ofNodes.includes(cidr))
+  return isIn(ip, ofCilium)
+}
+
+/** docs/facts/k3s.md#pods-keep-their-network */
+export const unmanagedPods: Rule = {
+  id: 'unmanaged-pods',
+  judge({ facts }) {
+    if (!facts.kube.reachable)
+      return { diagnosis: null, notMeasured: ['pods on the network of an old CNI: the API did not answer'] }
+    // If flannel is on, it serves all pods that Cilium does not.
+    if (!flannelIsOff(facts)) return notFound
+    if (hasOtherCni(facts) || !ciliumIsOn(facts))
+      return {
+        diagnosis: null,
+        notMeasured: [
+          'pods on the network of an old CNI: flannel is off, and the CNI in use is not one that this check knows',
+        ],
+      }
+    const pods = facts.kube.pods.filter(
+      ({ phase, hostNetwork, ip }) => phase === 'Running' && !hostNetwork && ip !== null,
+    )
+    const nowMs = Date.parse(facts.readAt)
+    const left = pods.filter((pod) => !isManaged(facts, pod) && nowMs - (pod.startedMs ?? 0) > settledMs)
+    if (left.length === 0) return notFound
+    const inOldRange = left.filter(({ ip }) => isIn(ip ?? '', clusterCidrs(facts)))
+    const bridged = Object.values(facts.nodes).filter(({ network }) =>
+      network.links.some(({ kind, master }) => kind === 'veth' && master === 'cni0'),
+    )
+    const points = [
+      point(
+        'flannel is off and Cilium is installed',
+        true,
+        `flannel-backend: none; Cilium on ${facts.kube.cilium.nodes.length} nodes`,
+      ),
+      point(
+        'pods have no Cilium endpoint and no address of Cilium',
+        true,
+        `${left.length} of ${pods.length} running pods`,
+      ),
+      point(
+        "their addresses are in flannel's range",
+        inOldRange.length === left.length,
+        `${inOldRange.length} of ${left.length}`,
+      ),
+      point(
+        "pods are still connected to flannel's bridge cni0",
+        bridged.length > 0,
+        bridged.length > 0 ? `on ${bridged.map(({ name }) => name).join(', ')}` : 'none',
+      ),
+    ]
+    return {
+      diagnosis: {
+        rule: 'unmanaged-pods',
+        title,
+        what: 'These pods were created before the CNI was changed, and kept their old network. New pods cannot reach them, and no policy protects them. The API still shows them as Running and Ready.',
+        where: left.slice(0, 12).map(({ namespace, name, node }) => `${namespace}/${name} (${node ?? '-'})`),
+        sinceMs: null,
+        confidence: confidenceOf(points, true) ?? 'possible',
+        figures: [{ what: `pods on the old network, of ${pods.length}`, value: left.length, unit: 'count' }],
+        points,
+        disproof: '`kubectl get ciliumendpoints -A` lists every one of these pods',
+        advice: [
+          {
+            text: `Delete these pods. Their controllers create new ones, on the new network.${left.length > 3 ? ' The command deletes the first three.' : ''}`,
+            warning: 'each is away for a moment, and a pod without a controller does not come back',
+            command: left
+              .slice(0, 3)
+              .map(({ namespace, name }) => `kubectl -n ${namespace} delete pod ${name}`)
+              .join(' && '),
+          },
+        ],
+        source: "docs/facts/k3s.md#pods-keep-their-network; Cilium's migration guide",
+      },
+      notMeasured: [],
+    }
+  },
+}

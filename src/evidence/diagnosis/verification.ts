@@ -1,0 +1,100 @@
+/** Whether the cluster works as before. `migrate verify` and the last gate of a run both ask this. */
+import { isMigrated } from '../../cluster/cilium/health.ts'
+import { podsOnCilium } from '../../cluster/cilium/pod-checks.ts'
+import { policyMapsFinding } from '../../cluster/cilium/policy-maps.ts'
+import type { Facts } from '../../cluster/facts/facts.ts'
+import { leftoversGone } from '../../cluster/flannel/leftovers.ts'
+import { about } from '../../cluster/steps/finding.ts'
+import { type Gate, minutes } from '../../cluster/steps/step.ts'
+import { type Finding, isBlocking } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Series } from '../baseline/evidence.ts'
+import { connectivityKept } from '../probes/connectivity.ts'
+import { nodeAddress } from '../probes/pairs.ts'
+import { dnsAnswered, hostPortsLead, largePacketsCross, policiesEnforced } from '../probes/state-checks.ts'
+import { waysKept } from '../probes/ways-kept.ts'
+import { causesIn } from './lost-ways.ts'
+
+/** What `verification` needs of the cluster as it is now. */
+export const verifiedFamilies = [
+  ...(['kube', 'k3s', 'sandboxes', 'netfilter', 'network', 'cni', 'endpoints', 'firewall'] as const),
+  ...(['reachability', 'entrances', 'ways', 'probed'] as const),
+]
+
+interface Options {
+  /** The level of pairs that connect although policies forbid them. `warns` if nothing has to enforce policies. */
+  ifOpened: 'blocks' | 'warns'
+  /** The pairs of a baseline. The caller compares them, with their rates. */
+  watched?: readonly Series[]
+}
+
+/** What must hold on every migrated cluster, whatever was before. */
+function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, watched }: Options): Finding[] {
+  if (!isMigrated(now)) return []
+  const listed = [
+    ...podsOnCilium(now, cilium.podCidr, cilium.tunnelPort),
+    ...leftoversGone(now),
+    policyMapsFinding(now),
+  ]
+  const { probed } = now
+  if (!probed) return listed
+  const asked = watched
+    ? watched.filter(({ sort, attempts }) => sort === 'dns' && attempts.some(([, , outcome]) => outcome === 'ok'))
+    : (before.reachability ?? []).filter(({ to, outcome }) => to.startsWith('dns:') && outcome === 'ok')
+  const causeOf = causesIn(cilium, before, now)
+  return [
+    ...listed,
+    ...policiesEnforced(probed.policies, probed.otherPolicies, ifOpened),
+    ...dnsAnswered(probed.dns, new Set(asked.map(({ from }) => from.split('/')[0] ?? ''))),
+    // Without a record of host ports, their pods show which ones should answer.
+    ...(before.ways
+      ? []
+      : hostPortsLead(probed, ({ from, fromNode, to, toNode, port, pod }) =>
+          causeOf({
+            ...{ kind: 'host-port', from, fromNode, to, port, outcome: 'other' },
+            ...{ what: `host port of ${pod}`, address: nodeAddress(toNode ?? '', now) },
+          }),
+        )),
+    ...largePacketsCross(probed.large),
+  ]
+}
+
+/** @param now with `verifiedFamilies` */
+export function verification(inventory: Inventory, before: Facts, now: Facts, options: Options): Finding[] {
+  if (!now.kube.reachable)
+    return [about('the Kubernetes API answers').unknown(`${now.kube.error}`, "read K3s' log: journalctl -u k3s")]
+  return [
+    ...waysKept(before, now, causesIn(inventory.cilium, before, now)),
+    ...(options.watched ? [] : connectivityKept(before, now, options.ifOpened)),
+    ...stateOf(inventory, before, now, options),
+  ]
+}
+
+/** A run must be able to end. It does not wait for what was wrong before it began, or for what can never be known. */
+function forRun(findings: readonly Finding[], atStart: readonly Finding[]): Finding[] {
+  const wasWrong = ({ title, target }: Finding) =>
+    atStart.some((one) => one.level === 'blocks' && one.title === title && one.target === target)
+  return findings.map((finding): Finding => {
+    if (!isBlocking(finding)) return finding
+    if (finding.level === 'unknown') return finding.fix === undefined ? { ...finding, atWorst: 'warns' } : finding
+    return wasWrong(finding)
+      ? { ...finding, level: 'warns', detail: `${finding.detail}. This check failed before the run too` }
+      : finding
+  })
+}
+
+/** The last gate of a run. It waits for what comes back slowly, such as metrics-server. */
+export const verified = (inventory: Inventory, ifOpened: Options['ifOpened']): Gate => ({
+  kind: 'gate',
+  id: 'connectivity-kept',
+  title: 'Verify: everything that worked before works now',
+  why: 'Every way into and out of the cluster is tried, as migrate verify does.',
+  reads: verifiedFamilies,
+  check(now, { before }) {
+    if (before === undefined)
+      return [about('the cluster was recorded before').unknown('this run has no record', 'plan and run again')]
+    const atStart = before.probed ? stateOf(inventory, before, before, { ifOpened }) : []
+    return forRun(verification(inventory, before, now, { ifOpened }), atStart)
+  },
+  timeoutMs: minutes(5),
+})

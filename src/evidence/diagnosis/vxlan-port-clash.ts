@@ -1,0 +1,68 @@
+import type { NodeFacts } from '../../cluster/facts/facts.ts'
+import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
+
+const title = "flannel's and Cilium's tunnels use the same UDP port"
+
+interface Clash {
+  node: string
+  port: number
+  /** The tunnel that came second, and is down. */
+  down: string
+  /** The tunnel that has the port. null: none that is up. */
+  holder: string | null
+}
+
+/** A tunnel that is down, and the other one on its port. Two tunnels on one port are never both up. */
+function clashOf({ name, network }: NodeFacts): Clash | null {
+  const tunnels = network.links.filter((link) => link.kind === 'vxlan' && link.vxlanPort !== null)
+  if (!tunnels.some((link) => link.name === 'cilium_vxlan')) return null
+  for (const down of tunnels.filter((link) => !link.up)) {
+    const holder = tunnels.find((link) => link.up && link.vxlanPort === down.vxlanPort)
+    if (down.vxlanPort !== null && (holder || down.name === 'cilium_vxlan'))
+      return { node: name, port: down.vxlanPort, down: down.name, holder: holder?.name ?? null }
+  }
+  return null
+}
+
+/** docs/facts/cilium.md#tunnel-port */
+export const vxlanPortClash: Rule = {
+  id: 'vxlan-port-clash',
+  judge({ facts }) {
+    const found = Object.values(facts.nodes).flatMap((node) => clashOf(node) ?? [])
+    const [first] = found
+    if (first === undefined) return notFound
+    const holders = found.flatMap(({ holder }) => holder ?? [])
+    const points = [
+      point('a tunnel is DOWN', true, found.map(({ node, down }) => `${node}: ${down}`).join(', ')),
+      point(
+        'another tunnel has its port',
+        holders.length === found.length,
+        holders.length === 0 ? 'none that is up; it may be gone by now' : `${holders.join(', ')} on UDP ${first.port}`,
+      ),
+    ]
+    return {
+      diagnosis: {
+        rule: 'vxlan-port-clash',
+        title,
+        what: `Only one tunnel on a node can use UDP port ${first.port}. The second one stays DOWN, and no error is shown. Pods and Cilium's agent look healthy, but pods cannot reach pods on other nodes.`,
+        where: found.map(({ node, down }) => `node ${node}: ${down}`),
+        sinceMs: null,
+        confidence: confidenceOf(points, true) ?? 'possible',
+        figures: [{ what: `nodes whose tunnel on UDP ${first.port} is DOWN`, value: found.length, unit: 'count' }],
+        points,
+        disproof: '`ip -d link show type vxlan` shows each tunnel UP and on its own port',
+        advice: [
+          {
+            text: "Give Cilium's tunnel another port: set cilium.tunnelPort in the inventory, for example to 8473.",
+          },
+          {
+            text: "If flannel's tunnel is gone and Cilium's is still DOWN: set it up on the node, or restart Cilium's agent there.",
+            command: 'ip link set cilium_vxlan up',
+          },
+        ],
+        source: 'docs/facts/cilium.md#tunnel-port; cilium#2925, cilium#8990',
+      },
+      notMeasured: [],
+    }
+  },
+}

@@ -1,0 +1,46 @@
+/**
+ * Where pods are that have just restarted. Until the probe knows, it tries their old addresses and counts that as an outage. containerd's
+ * own list takes up to a second to read, on a node that is busy with starting pods. libcni's cache takes milliseconds.
+ */
+
+import type { Node } from '../../access/ssh/node.ts'
+import { mustRun, script } from '../../access/ssh/run.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import { reportedIp } from '../../cluster/facts/cidr.ts'
+import type { Facts } from '../../cluster/facts/facts.ts'
+import { podName } from '../probes/pairs.ts'
+
+const readScript = shellFile(import.meta.url, './read-attachments.sh')
+
+/** By `namespace/pod`, the address and the network namespace of its newest sandbox. */
+export type Attachments = ReadonlyMap<string, { ip: string; netns: string }>
+
+/**
+ * Of the pods that got a network in the last two minutes.
+ * @throws as mustRun
+ */
+export async function readAttachments(node: Node, cache = '/var/lib/cni/results'): Promise<Attachments> {
+  const command = script('read-attachments', readScript, [cache])
+  const { stdout } = await mustRun(node, { ...command, mode: 'read', timeoutMs: 5_000 })
+  return new Map(
+    stdout.split('\n').flatMap((line) => {
+      const [pod, address, netns] = line.split(' ')
+      const ip = reportedIp(address?.split('/')[0])
+      return pod && ip && netns?.startsWith('/') ? [[pod, { ip, netns }] as const] : []
+    }),
+  )
+}
+
+/** The facts with the sandboxes of these nodes where they are now. */
+export function withAttachments(facts: Facts, byNode: ReadonlyMap<string, Attachments>): Facts {
+  const nodes = { ...facts.nodes }
+  for (const [name, attachments] of byNode) {
+    const node = nodes[name]
+    if (!node?.sandboxes) continue
+    const sandboxes = node.sandboxes.map((one) =>
+      attachments.has(podName(one)) ? { ...one, ...attachments.get(podName(one)), ready: true } : one,
+    )
+    nodes[name] = { ...node, sandboxes }
+  }
+  return { ...facts, nodes }
+}

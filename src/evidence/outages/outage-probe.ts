@@ -1,0 +1,208 @@
+import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { z } from 'zod'
+import type { Nodes } from '../../access/ssh/node.ts'
+import { FailedError, MigrateError } from '../../base/errors.ts'
+import type { Facts } from '../../cluster/facts/facts.ts'
+import type { World } from '../../cluster/steps/world.ts'
+import type { Clock, Operation } from '../../engine/model.ts'
+import { type Attempt, parseAttempts } from '../probes/attempts.ts'
+import { choosePairs } from '../probes/choose-pairs.ts'
+import { locate, type Pair, pair } from '../probes/pairs.ts'
+import { measure } from '../probes/reachability.ts'
+import { waysToFollow } from '../probes/ways.ts'
+import { type Attachments, readAttachments, withAttachments } from './attachments.ts'
+import { collectProbe, forgetProbe, probeContinuously } from './continuous.ts'
+
+type ProbingChange = { running: boolean }
+
+/**
+ * Probes connections during a run. It starts before anything is interrupted and ends with the run. On the nodes it needs only a
+ * transient unit and a folder, and removes both.
+ */
+export const measuring: Operation<Facts, World, { running: boolean }, ProbingChange> = {
+  name: 'probe.measuring',
+  reads: ['kube', 'sandboxes'],
+  diff: (_facts, _target, wanted) => ({ running: wanted.running }),
+  predict: (facts) => facts,
+  fingerprint: (change) => change.running,
+  render: (change) => ({
+    summary: change.running
+      ? 'try connections between chosen pods twice a second, until the end of the run'
+      : 'stop trying connections and save the results',
+  }),
+  async apply(world, _target, change, task) {
+    if (change.running) await world.probe.start(task.runId, await world.look(['kube', 'sandboxes']))
+    else await world.probe.stop(task.runId)
+  },
+  verify: async () => {},
+  undo: {
+    how: 'stop a running probe and remove it from the nodes; start a stopped one again, to measure the rollback',
+    async run(world, _target, change, task) {
+      if (change.running) return await world.probe.stop(task.runId)
+      try {
+        await world.probe.start(task.runId, await world.look(['kube', 'sandboxes']))
+      } catch (error) {
+        if (!(error instanceof MigrateError)) throw error
+        // A rollback must not fail because it cannot be measured.
+        task.say(`the rollback is not measured: ${error.message}`)
+      }
+    },
+  },
+}
+
+/** Share of the pairs that represent the cluster. Each pair costs the nodes two attempts a second. */
+const continuousShare = 0.5
+
+/** What is probed during a run, if it connects at the beginning. */
+export const pairsToFollow = (facts: Facts, externalTargets: readonly string[]): Pair[] => [
+  ...choosePairs(facts, externalTargets, continuousShare),
+  ...waysToFollow(facts),
+]
+
+export interface OutageProbeOptions {
+  nodes: Nodes
+  clock: Pick<Clock, 'nowMs'>
+  /** `runs/<id>/probe`: the chosen pairs and the results are saved here. */
+  folder(runId: string): string
+  externalTargets: readonly string[]
+}
+
+const pairsSchema = z.array(
+  z.object({ id: z.string(), from: z.string(), to: z.string(), port: z.number(), kind: z.enum(['tcp', 'dns']) }),
+)
+
+/** How long a node that did not answer is left alone: asking it takes up to 10 s, and moving pods waits for that. */
+const leftAloneMs = 60_000
+
+/**
+ * Tells the nodes what to try. A `start` tells all of them. `follow` is called four times a second while pods move, and tells only those
+ * whose targets have changed. It never fails because of a node that does not answer: pods move even if that is not measured.
+ */
+export function targetSender(nodes: Nodes, clock: Pick<Clock, 'nowMs'>) {
+  const current = new Map<string, string>()
+  const leftAloneUntilMs = new Map<string, number>()
+  return async (runId: string, pairs: readonly Pair[], facts: Facts, why: 'start' | 'follow'): Promise<void> => {
+    const located = locate(pairs, facts)
+    await Promise.all(
+      nodes.names.map(async (name) => {
+        const targets = located.get(name) ?? []
+        const text = JSON.stringify(targets)
+        if (why === 'follow' && (current.get(name) === text || clock.nowMs() < (leftAloneUntilMs.get(name) ?? 0)))
+          return
+        current.delete(name)
+        try {
+          await probeContinuously(nodes.get(name), runId, targets)
+          current.set(name, text)
+        } catch (error) {
+          if (why === 'start' || !(error instanceof MigrateError)) throw error
+          leftAloneUntilMs.set(name, clock.nowMs() + leftAloneMs)
+        }
+      }),
+    )
+  }
+}
+
+/** Tries connections on all nodes for as long as a run lasts. */
+export function outageProbe(options: OutageProbeOptions) {
+  const { nodes, clock, folder } = options
+  const pairsFile = (runId: string) => join(folder(runId), 'pairs.json')
+  // With the time in the name, because a run that is rolled back is probed twice.
+  const resultsFile = (runId: string, node: string) => join(folder(runId), `${node}-${clock.nowMs()}.tsv`)
+
+  /** Pairs that connect now. The others cannot be interrupted, and waiting for their time-outs costs the most. */
+  async function workingPairs(facts: Facts): Promise<Pair[]> {
+    const chosen = pairsToFollow(facts, options.externalTargets)
+    const working = new Set(
+      (await measure(nodes, chosen, facts))
+        .filter(({ outcome }) => outcome === 'ok')
+        .map(({ from, to, port }) => pair(from, to, port).id),
+    )
+    return chosen.filter(({ id }) => working.has(id))
+  }
+
+  const sendTargets = targetSender(nodes, clock)
+  /** Of every node whose pods have moved, because several may move at once. */
+  const attachments = new Map<string, Attachments>()
+
+  return {
+    /** Chooses and saves the pairs, and starts. If the run was probed before, it goes on with the same pairs. */
+    async start(runId: string, facts: Facts): Promise<void> {
+      const known = await readPairs(pairsFile(runId))
+      const pairs = known ?? (await workingPairs(facts))
+      if (!known) await savePairs(folder(runId), pairsFile(runId), pairs)
+      await sendTargets(runId, pairs, facts, 'start')
+    },
+
+    /** Tells the nodes where the pods are now. While the API is away nobody knows, and they go on as before. */
+    async follow(runId: string, facts: Facts, moving?: string): Promise<void> {
+      const pairs = await readPairs(pairsFile(runId))
+      if (pairs === null || !facts.kube.reachable) return
+      try {
+        if (moving !== undefined) attachments.set(moving, await readAttachments(nodes.get(moving)))
+      } catch (error) {
+        if (!(error instanceof MigrateError) || moving === undefined) throw error
+        // The facts may be newer by now.
+        attachments.delete(moving)
+      }
+      await sendTargets(runId, pairs, withAttachments(facts, attachments), 'follow')
+    },
+
+    /**
+     * Stops the probe on all nodes, saves its results in the run's folder, and removes it from the nodes. Can be repeated.
+     * @throws FailedError if a node could not be reached, after the others are done
+     */
+    async stop(runId: string): Promise<void> {
+      await mkdir(folder(runId), { recursive: true, mode: 0o700 })
+      const results = await Promise.allSettled(
+        nodes.names.map(async (name) => {
+          await collectProbe(nodes.get(name), runId, resultsFile(runId, name))
+          await forgetProbe(nodes.get(name), runId)
+        }),
+      )
+      const failures = results.flatMap((result) => (result.status === 'rejected' ? [result.reason] : []))
+      const unexpected = failures.find((failure) => !(failure instanceof MigrateError))
+      if (unexpected !== undefined) throw unexpected
+      if (failures.length > 0)
+        throw new FailedError(`the probe could not be stopped on every node: ${failures.map(String).join('; ')}`)
+    },
+
+    /** The results, after `stop`. */
+    attempts: (runId: string): Promise<RecordedAttempts> => readRecordedAttempts(folder(runId)),
+  }
+}
+
+interface RecordedAttempts {
+  attempts: Attempt[]
+  /** Unreadable lines, which remain after a power cut. */
+  broken: number
+}
+
+/** Reads the results of a run's probe from `runs/<id>/probe`. Attempts that were saved twice count once. */
+export async function readRecordedAttempts(folder: string): Promise<RecordedAttempts> {
+  const names = ((await unlessMissing(readdir(folder))) ?? []).filter((name) => name.endsWith('.tsv')).sort()
+  const parsed = await Promise.all(names.map(async (name) => parseAttempts(await readFile(join(folder, name), 'utf8'))))
+  const attempts = new Map(parsed.flatMap((one) => one.attempts).map((one) => [`${one.id} ${one.atMs}`, one]))
+  return { attempts: [...attempts.values()], broken: parsed.reduce((sum, one) => sum + one.broken, 0) }
+}
+
+async function readPairs(path: string): Promise<Pair[] | null> {
+  const text = await unlessMissing(readFile(path, 'utf8'))
+  return text === null ? null : pairsSchema.parse(JSON.parse(text))
+}
+
+async function savePairs(folder: string, path: string, pairs: readonly Pair[]): Promise<void> {
+  await mkdir(folder, { recursive: true, mode: 0o700 })
+  await writeFile(`${path}.new`, JSON.stringify(pairs, null, 1), { mode: 0o600 })
+  await rename(`${path}.new`, path)
+}
+
+/** null: there is no such file or folder. */
+async function unlessMissing<T>(reading: Promise<T>): Promise<T | null> {
+  try {
+    return await reading
+  } catch (error) {
+    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return null
+    throw error
+  }
+}

@@ -1,0 +1,209 @@
+import type { Attempt, AttemptClass } from '../probes/attempts.ts'
+
+/** The first attempts, five seconds, show whether a pair works at all. Nothing is interrupted that early. */
+const firstAttempts = 10
+
+/** Attempts are half a second apart. A longer gap than this was not measured. */
+const gapMs = 2_500
+
+/** A time in which a pair did not connect, although it had before. */
+export interface Outage {
+  /** First attempt that failed. */
+  startMs: number
+  /** First attempt that worked again, or when the source went away itself. null: none worked again. */
+  endMs: number | null
+  /** From startMs to endMs, or to the last attempt. */
+  lengthMs: number
+  /** From the last good attempt before to the first one after: the longest it can have been. null: not over. */
+  atMostMs: number | null
+  failedAttempts: number
+  outcomes: AttemptClass[]
+}
+
+/** A time in which a pair was not measured, because its source did not exist or the node was off. */
+interface Unmeasured {
+  startMs: number
+  endMs: number
+}
+
+export interface PairOutages {
+  id: string
+  attempts: number
+  /** False: a policy denies the pair. It may connect while policies are off, and the end of that is no outage. */
+  workedAtFirst: boolean
+  outages: Outage[]
+  longestMs: number
+  totalMs: number
+  unmeasured: Unmeasured[]
+}
+
+/**
+ * The outages of each pair, from attempts in any order.
+ * @param failedBefore ids of pairs that did not connect before the run, such as those that a policy denies. If the record
+ *   begins while policies are off, they connect at first. That they fail at the end is no outage.
+ */
+export function outagesOf(attempts: readonly Attempt[], failedBefore: ReadonlySet<string> = new Set()): PairOutages[] {
+  const byPair = Map.groupBy(attempts.map(nodeReached), (attempt) => attempt.id)
+  return [...byPair]
+    .map(([id, list]) =>
+      ofPair(
+        id,
+        list.toSorted((a, b) => a.atMs - b.atMs),
+        failedBefore.has(id),
+      ),
+    )
+    .toSorted((a, b) => (a.id < b.id ? -1 : 1))
+}
+
+/** The kubelet's port is closed while K3s is stopped. A node that refuses the connection was reached. */
+const nodeReached = (attempt: Attempt): Attempt =>
+  attempt.outcome === 'refused' && attempt.id.includes('>node:') ? { ...attempt, outcome: 'ok' } : attempt
+
+function ofPair(id: string, all: readonly Attempt[], failedBefore: boolean): PairOutages {
+  const list = all.filter(isMeasured)
+  const workedAtFirst = list.slice(0, firstAttempts).some((attempt) => attempt.outcome === 'ok')
+  const outages = (workedAtFirst ? outagesIn(all) : []).filter(({ endMs }) => endMs !== null || !failedBefore)
+  return {
+    id,
+    attempts: list.length,
+    workedAtFirst,
+    outages,
+    longestMs: Math.max(0, ...outages.map((outage) => outage.lengthMs)),
+    totalMs: outages.reduce((sum, outage) => sum + outage.lengthMs, 0),
+    unmeasured: gaps(list, all.at(-1)?.atMs ?? 0),
+  }
+}
+
+/** False: the source is being recreated, and its new network namespace is not known yet. Nothing was tried. */
+const isMeasured = ({ outcome }: Attempt): boolean => outcome !== 'no-netns'
+
+function outagesIn(all: readonly Attempt[]): Outage[] {
+  const outages: Outage[] = []
+  let lastGood: Attempt | undefined
+  let failed: Attempt[] = []
+  /** Since when the source has been away, if the pair has not failed again since. */
+  let goneMs: number | null = null
+  for (const attempt of all) {
+    if (!isMeasured(attempt)) {
+      goneMs ??= attempt.atMs
+      continue
+    }
+    if (attempt.outcome !== 'ok') {
+      // Failures before the first good attempt are no interruption.
+      if (lastGood) failed.push(attempt)
+      goneMs = null
+      continue
+    }
+    if (lastGood && failed.length > 0) outages.push(outage(lastGood, failed, attempt, goneMs ?? attempt.atMs))
+    lastGood = attempt
+    failed = []
+    goneMs = null
+  }
+  if (lastGood && failed.length > 0) outages.push(outage(lastGood, failed, undefined, null))
+  return outages
+}
+
+function outage(before: Attempt, failed: readonly Attempt[], after: Attempt | undefined, endMs: number | null): Outage {
+  const startMs = failed[0]?.atMs ?? before.atMs
+  const last = failed.at(-1)
+  const untilMs = endMs ?? (last ? last.atMs + last.durationMs : startMs)
+  return {
+    startMs,
+    endMs,
+    lengthMs: untilMs - startMs,
+    atMostMs: after ? after.atMs - before.atMs : null,
+    failedAttempts: failed.length,
+    outcomes: [...new Set(failed.map((attempt) => attempt.outcome))],
+  }
+}
+
+function gaps(list: readonly Attempt[], untilMs: number): Unmeasured[] {
+  const times = [...list.map((attempt) => attempt.atMs), untilMs]
+  return times.flatMap((atMs, index) => {
+    const before = times[index - 1]
+    return before !== undefined && atMs - before > gapMs ? [{ startMs: before, endMs: atMs }] : []
+  })
+}
+
+interface OutageSummary {
+  pairs: number
+  /** Pairs that worked at first. */
+  working: number
+  interrupted: number
+  /** The longest single outage of any pair, and the longest total. */
+  longestMs: number
+  mostTotalMs: number
+  /** Pairs that worked at first and did not at the end. */
+  notBack: string[]
+  /** By source: the longest of its pairs. */
+  bySource: { source: string; longestMs: number; totalMs: number; pairs: number }[]
+}
+
+/** Summarizes all pairs. Their ids are `source>destination:port`. */
+export function summarize(pairs: readonly PairOutages[]): OutageSummary {
+  const working = pairs.filter((pair) => pair.workedAtFirst)
+  const most = (numbers: readonly number[]) => Math.max(0, ...numbers)
+  const bySource = Map.groupBy(working, (pair) => pair.id.split('>')[0] ?? '')
+  return {
+    pairs: pairs.length,
+    working: working.length,
+    interrupted: working.filter((pair) => pair.outages.length > 0).length,
+    longestMs: most(working.map((pair) => pair.longestMs)),
+    mostTotalMs: most(working.map((pair) => pair.totalMs)),
+    notBack: working.filter((pair) => pair.outages.at(-1)?.endMs === null).map((pair) => pair.id),
+    bySource: [...bySource].map(([source, list]) => ({
+      source,
+      longestMs: most(list.map((pair) => pair.longestMs)),
+      totalMs: most(list.map((pair) => pair.totalMs)),
+      pairs: list.length,
+    })),
+  }
+}
+
+/** How long a pod could not be reached by at least one source. */
+export interface PodOutage {
+  /** `namespace/pod` */
+  pod: string
+  totalMs: number
+  longestMs: number
+  failedAttempts: number
+  /** Whether all sources reached it again. */
+  isBack: boolean
+}
+
+/** Matches ids whose destination is a pod: `source>namespace/pod:port`. */
+const toPod = /^[^>]*>([^/:]+\/[^/:]+):\d+$/
+
+/** The outage of each pod that is the destination of a pair, the longest first. Includes pods without an outage. */
+export function podOutages(pairs: readonly PairOutages[]): PodOutage[] {
+  const byPod = Map.groupBy(pairs, ({ id }) => toPod.exec(id)?.[1] ?? null)
+  byPod.delete(null)
+  return [...byPod]
+    .flatMap(([pod, list]) =>
+      pod !== null && list.some(({ workedAtFirst }) => workedAtFirst) ? [ofPod(pod, list)] : [],
+    )
+    .toSorted((a, b) => b.totalMs - a.totalMs || (a.pod < b.pod ? -1 : 1))
+}
+
+function ofPod(pod: string, pairs: readonly PairOutages[]): PodOutage {
+  const outages = pairs.flatMap((pair) => pair.outages)
+  const lengths = merged(outages.map(({ startMs, lengthMs }) => [startMs, startMs + lengthMs] as const))
+  return {
+    pod,
+    totalMs: lengths.reduce((sum, length) => sum + length, 0),
+    longestMs: Math.max(0, ...lengths),
+    failedAttempts: outages.reduce((sum, outage) => sum + outage.failedAttempts, 0),
+    isBack: outages.every(({ endMs }) => endMs !== null),
+  }
+}
+
+/** The lengths of intervals after overlapping ones are joined. */
+function merged(intervals: readonly (readonly [number, number])[]): number[] {
+  const found: [number, number][] = []
+  for (const [from, to] of intervals.toSorted(([a], [b]) => a - b)) {
+    const last = found.at(-1)
+    if (last && from <= last[1]) last[1] = Math.max(last[1], to)
+    else found.push([from, to])
+  }
+  return found.map(([from, to]) => to - from)
+}

@@ -1,0 +1,137 @@
+import { readdir, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { z } from 'zod'
+import { parseJson } from '../../base/nesting.ts'
+import type { Facts } from '../../cluster/facts/facts.ts'
+import { ignoreInGit, makeFolder, writeDurably } from '../../engine/durable-file.ts'
+import { digestOf } from '../../engine/json.ts'
+import type { Plan } from '../../engine/model.ts'
+import { mayChange } from '../../report/plan-summary.ts'
+
+/** What a rehearsal was made for, to notice later that the cluster or the plan has changed since. */
+const outlineSchema = z.object({
+  runbook: z.string(),
+  paramsDigest: z.string(),
+  inventoryDigest: z.string(),
+  /** Ids of the steps that change something. */
+  steps: z.array(z.string()),
+  nodes: z.array(z.string()),
+  k3s: z.array(z.string()),
+  /** Digests of the NetworkPolicies, by namespace/name. */
+  policies: z.record(z.string(), z.string()),
+})
+type Outline = z.infer<typeof outlineSchema>
+
+const milliseconds = z.number()
+
+/** One rehearsal, as `rehearsals/<time>.json` keeps it. */
+export const rehearsalSchema = z.object({
+  kind: z.literal('rehearsal'),
+  format: z.literal(1),
+  cluster: z.string(),
+  startedAt: z.string(),
+  tookMs: milliseconds,
+  /** Version of the real K3s on the copy. null: an imitation. */
+  k3s: z.string().nullable(),
+  outline: outlineSchema,
+  /** In their order. After a failure only the way back is tried. */
+  stages: z.array(
+    z.object({
+      name: z.string(),
+      tookMs: milliseconds,
+      /** null: it went well. */
+      problem: z.string().nullable(),
+    }),
+  ),
+  /** What was interrupted on the copy, by step. */
+  interruptions: z.array(
+    z.object({
+      stepId: z.string(),
+      what: z.string(),
+      expectedMs: milliseconds.nullable(),
+      longestMs: milliseconds,
+      /** How many pairs of pods and Services were interrupted. */
+      pairs: z.number(),
+    }),
+  ),
+  /** Policies that mean something else under Cilium, compared and not tried. Older files lack them. */
+  policies: z
+    .array(
+      z.object({
+        policy: z.string(),
+        effect: z.enum(['opens', 'closes']),
+        why: z.string(),
+        connections: z.array(z.string()),
+      }),
+    )
+    .default([]),
+  /** What was different after the move: policies, DNS, host ports. */
+  findings: z.array(z.object({ level: z.string(), title: z.string(), target: z.string(), detail: z.string() })),
+  /** What the copy does not have. It is not proved. */
+  notProved: z.array(z.string()),
+})
+export type Rehearsal = z.infer<typeof rehearsalSchema>
+
+export const hasPassed = ({ stages }: Rehearsal): boolean => stages.every(({ problem }) => problem === null)
+
+export const outlineOf = (plan: Plan, facts: Facts): Outline => ({
+  runbook: plan.runbook,
+  paramsDigest: digestOf(plan.params),
+  inventoryDigest: plan.inventoryDigest,
+  steps: plan.steps.filter(mayChange).map(({ stepId }) => stepId),
+  nodes: Object.keys(facts.nodes).sort(),
+  k3s: [...new Set(Object.values(facts.nodes).map(({ k3s }) => k3s.version))].sort(),
+  policies: Object.fromEntries(
+    facts.kube.policies.map(({ namespace, name, spec }) => [`${namespace}/${name}`, digestOf(spec)]),
+  ),
+})
+
+/** What has changed since the rehearsal, one phrase each. */
+export function changedSince(before: Outline, now: Outline): string[] {
+  const names = new Set([...Object.keys(before.policies), ...Object.keys(now.policies)])
+  const policies = [...names].filter((name) => before.policies[name] !== now.policies[name]).length
+  const differs = (key: 'inventoryDigest' | 'steps' | 'nodes' | 'k3s') => digestOf(before[key]) !== digestOf(now[key])
+  return [
+    ...(differs('inventoryDigest') ? ['the inventory'] : []),
+    ...(differs('nodes') ? ['the nodes'] : []),
+    ...(differs('k3s') ? [`K3s (${before.k3s.join(', ')} then, ${now.k3s.join(', ')} now)`] : []),
+    ...(policies > 0 ? [policies === 1 ? 'one NetworkPolicy' : `${policies} NetworkPolicies`] : []),
+    ...(differs('steps') ? ['the steps of the plan'] : []),
+  ]
+}
+
+const folderOf = (stateDir: string, cluster: string) => join(stateDir, cluster, 'rehearsals')
+
+/** Saves it as `<stateDir>/<cluster>/rehearsals/<time>.json`. @returns the path without `.json` */
+export async function saveRehearsal(stateDir: string, rehearsal: Rehearsal): Promise<string> {
+  const folder = folderOf(stateDir, rehearsal.cluster)
+  await makeFolder(folder)
+  await ignoreInGit(join(stateDir, rehearsal.cluster))
+  const path = join(folder, rehearsal.startedAt.replaceAll(/[-:]|\.\d+/g, ''))
+  await writeDurably(`${path}.json`, `${JSON.stringify(rehearsal, null, 2)}\n`)
+  return path
+}
+
+/** The newest rehearsal of the same runbook with the same parameters. null: there is none that can be read. */
+export async function rehearsalOf(stateDir: string, { cluster, runbook, params }: Plan): Promise<Rehearsal | null> {
+  const folder = folderOf(stateDir, cluster)
+  const names = await readdir(folder).catch(() => [])
+  for (const name of names
+    .filter((one) => one.endsWith('.json'))
+    .toSorted()
+    .toReversed()) {
+    const text = await readFile(join(folder, name), 'utf8').catch(() => '')
+    const parsed = rehearsalSchema.safeParse(jsonOrNull(text))
+    const outline = parsed.data?.outline
+    if (parsed.success && outline?.runbook === runbook && outline.paramsDigest === digestOf(params)) return parsed.data
+  }
+  return null
+}
+
+function jsonOrNull(text: string): unknown {
+  try {
+    return parseJson(text)
+  } catch {
+    return null
+  }
+}

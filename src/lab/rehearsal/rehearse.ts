@@ -1,0 +1,215 @@
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { parse, stringify } from 'yaml'
+import { duration } from '../../base/duration.ts'
+import { exitCodes, MigrateError } from '../../base/errors.ts'
+import { parseJson } from '../../base/nesting.ts'
+import { mergeValues } from '../../cluster/cilium/values.ts'
+import { parseFacts } from '../../cluster/collect/schema.ts'
+import type { Facts } from '../../cluster/facts/facts.ts'
+import { whyDifferent } from '../../cluster/policies/checks.ts'
+import { comparePolicies } from '../../cluster/policies/compare.ts'
+import { ciliumWith } from '../../cluster/policies/enforcers.ts'
+import { readJournal } from '../../engine/journal.ts'
+import { isBlocking, type Plan } from '../../engine/model.ts'
+import { readPlanFile } from '../../engine/plan-file.ts'
+import { openRunStore } from '../../engine/run-store.ts'
+import { foldState } from '../../engine/state.ts'
+import { readRecordedAttempts } from '../../evidence/outages/outage-probe.ts'
+import { outagesOf } from '../../evidence/outages/outages.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import { type Verified, verifiedSchema } from '../../report/json-reports.ts'
+import { failedBefore, stepOutages } from '../../report/outages.ts'
+import { mayChange } from '../../report/plan-summary.ts'
+import { contentsOf } from '../archives.ts'
+import { down, type Lab, up } from '../lab.ts'
+import type { RealK3s } from '../real-k3s.ts'
+import { outlineOf, type Rehearsal, saveRehearsal } from './rehearsal.ts'
+import { twinOf } from './twin.ts'
+
+export const labName = 'rehearsal'
+
+export interface RehearsalOptions {
+  /** What is known of the cluster, and the plan that is made from it. */
+  facts: Facts
+  plan: Plan
+  inventory: Inventory
+  /** The options of `migrate plan` that chose the runbook. */
+  runbookArguments: readonly string[]
+  /** Absent: K3s and Cilium are imitated. */
+  k3s?: RealK3s
+  /** Keeps the lab, to look at it. It also stays after a failure. */
+  keep: boolean
+  say: (line: string) => void
+}
+
+/** A run is killed without warning here, in the middle of its changes, to show that it can be resumed. */
+function killedAt(plan: Plan): string | null {
+  const changing = plan.steps.filter(({ kind, tasks }) => kind === 'change' && tasks.length > 0)
+  const middle = changing[Math.floor(changing.length / 2)]
+  return middle === undefined ? null : `task.afterApply:${middle.stepId}`
+}
+
+/**
+ * Makes a copy of the cluster on this machine, moves it with the same runbook, kills the run once, resumes it, compares,
+ * and rolls it back. The cluster itself is not contacted.
+ * @returns what happened, and the path of its files without their endings
+ */
+export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: Rehearsal; path: string }> {
+  const { facts, plan, inventory, k3s, say } = options
+  const started = new Date()
+  const twin = twinOf(facts, k3s !== undefined, (await contentsOf(k3s?.archives ?? [], say)).names)
+  const stages: Rehearsal['stages'] = []
+  const notProved = [...(k3s === undefined ? ['K3s and Cilium are imitated'] : []), ...twin.differences]
+  const interruptions: Rehearsal['interruptions'] = []
+  const findings: Rehearsal['findings'] = []
+
+  /** @returns undefined when it failed */
+  const stage = async <T>(name: string, work: () => Promise<T>): Promise<T | undefined> => {
+    say(`${name} ...`)
+    const since = performance.now()
+    let problem: string | null = null
+    try {
+      return await work()
+    } catch (error) {
+      if (!(error instanceof MigrateError)) throw error
+      problem = error.message
+      return undefined
+    } finally {
+      const tookMs = performance.now() - since
+      stages.push({ name, tookMs, problem })
+      say(problem === null ? `${name}: ${duration(tookMs)}` : `${name}: failed after ${duration(tookMs)}`)
+    }
+  }
+
+  const { scenario, differences: _, ...shape } = twin
+  const lab = await stage('copy the cluster', () =>
+    up({ name: labName, ...shape, twin: scenario, ...(k3s === undefined ? {} : { k3s }), say }),
+  )
+  let version: string | null = null
+  if (lab !== undefined) {
+    if (k3s !== undefined) version = (await lab.exec('s1', ['k3s', '--version'])).stdout.split(' ')[2] ?? null
+    writeInventory(lab, inventory)
+    const planFile = join(lab.stateDir, 'plan.json')
+    const own = await stage('plan', async () => {
+      await migrate(lab, ['plan', ...options.runbookArguments, '-o', planFile], [exitCodes.done, exitCodes.blocked])
+      const made = (await readPlanFile(planFile)).plan
+      const blocking = made.findings.filter(isBlocking)
+      if (blocking.length === 0) return made
+      throw new MigrateError(blocking.map(({ title, detail }) => `${title}: ${detail}`).join('\n'), exitCodes.blocked)
+    })
+    if (own !== undefined) {
+      const missing = plan.steps
+        .filter(mayChange)
+        .filter(({ stepId }) => !own.steps.filter(mayChange).some((one) => one.stepId === stepId))
+      if (missing.length > 0)
+        notProved.push(
+          `steps that had nothing to change on the copy: ${missing.map(({ stepId }) => stepId).join(', ')}`,
+        )
+      const moved = await move(lab, planFile, own, stage)
+      if (moved) findings.push(...notFine((await stage('verify', () => verify(lab))) ?? null))
+      const hasRun = await reportOf(lab, interruptions)
+      if (hasRun) {
+        const back = await stage('rollback', () => migrate(lab, ['rollback', '--yes']))
+        if (back !== undefined) await stage('verify the way back', () => verify(lab))
+      }
+    }
+  }
+  const rehearsal: Rehearsal = {
+    kind: 'rehearsal',
+    format: 1,
+    cluster: facts.cluster,
+    startedAt: started.toISOString(),
+    tookMs: Date.now() - started.getTime(),
+    k3s: version,
+    outline: outlineOf(plan, facts),
+    stages,
+    interruptions,
+    policies: policiesThatDiffer(facts, inventory),
+    findings,
+    notProved,
+  }
+  const path = await saveRehearsal(inventory.stateDir, rehearsal)
+  if (lab !== undefined && interruptions.length > 0) await migrate(lab, ['report', '-o', `${path}.html`])
+  if (!options.keep && stages.every(({ problem }) => problem === null)) await down(labName)
+  return { rehearsal, path }
+}
+
+/** Nothing for runbooks that leave the enforcer of policies as it is. */
+const policiesThatDiffer = (facts: Facts, { cilium }: Inventory): Rehearsal['policies'] =>
+  facts.kube.cilium.daemonSet === null
+    ? comparePolicies(facts, ciliumWith(cilium)).differences.map(({ reason, ...difference }) => ({
+        ...difference,
+        why: whyDifferent(reason).why,
+      }))
+    : []
+
+type Stage = <T>(name: string, work: () => Promise<T>) => Promise<T | undefined>
+
+/** @returns whether the copy was moved */
+async function move(lab: Lab, planFile: string, plan: Plan, stage: Stage): Promise<boolean> {
+  const place = killedAt(plan)
+  if (place === null) return false
+  const killed = await stage(`run, killed in step ${place.split(':')[1]}`, async () => {
+    const { code, stderr } = await lab.run(['migrate', 'run', planFile, '--yes', '-i', lab.inventoryFile], {
+      env: { MIGRATE_FAULT_POINT: place },
+    })
+    if (code !== 128 + 9) throw new MigrateError(lastLines(stderr), exitCodes.failed)
+    return true
+  })
+  if (killed === undefined) return false
+  return (await stage('resume', () => migrate(lab, ['resume', '--yes']))) !== undefined
+}
+
+/** Fills in what was interrupted. @returns whether a run began */
+async function reportOf(lab: Lab, interruptions: Rehearsal['interruptions']): Promise<boolean> {
+  const store = await openRunStore(join(lab.stateDir, '.migrate'), lab.name)
+  const [newest] = await store.runs()
+  if (newest === undefined) return false
+  const run = await store.openRun(newest.runId)
+  const { attempts } = await readRecordedAttempts(join(run.dir, 'probe'))
+  const { plan } = await run.plan()
+  const journal = await readJournal(run.journal)
+  const record = foldState(journal).records.get('before')
+  const before = record && parseFacts(await run.records.load(record.file, record.sha256), record.file, '')
+  const measured = outagesOf(attempts, failedBefore(before ?? null))
+  for (const { stepId, what, expectedMs, lasted, pairs } of stepOutages(plan, journal, measured, [])) {
+    const lengths = [
+      ...(pairs ?? []).map(({ ms }) => ms),
+      ...(lasted ?? []).map(({ startMs, endMs }) => (endMs ?? startMs) - startMs),
+    ]
+    interruptions.push({ stepId, what, expectedMs, longestMs: Math.max(0, ...lengths), pairs: pairs?.length ?? 0 })
+  }
+  return true
+}
+
+async function verify(lab: Lab): Promise<Verified> {
+  const said = await migrate(lab, ['verify', '--json'], [exitCodes.done, exitCodes.worse])
+  const verified = verifiedSchema.parse(parseJson(said))
+  const worse = notFine(verified).filter(({ level }) => level === 'blocks')
+  if (worse.length === 0) return verified
+  throw new MigrateError(worse.map(({ title, detail }) => `${title}: ${detail}`).join('\n'), exitCodes.worse)
+}
+
+const notFine = (verified: Verified | null): Rehearsal['findings'] =>
+  (verified?.findings ?? [])
+    .filter(({ level }) => level !== 'fine')
+    .map(({ level, title, target, detail }) => ({ level, title, target: target ?? '', detail }))
+
+/** Runs `migrate` as an operator of the copy. @returns its output */
+async function migrate(lab: Lab, args: readonly string[], codes: readonly number[] = [0]): Promise<string> {
+  const { code, stdout, stderr } = await lab.run(['migrate', ...args, '-i', lab.inventoryFile])
+  if (codes.includes(code)) return stdout
+  throw new MigrateError(lastLines(stderr.trim() || stdout), code)
+}
+
+const lastLines = (text: string) => text.trim().split('\n').slice(-12).join('\n')
+
+/** Cilium as the cluster will have it, with what the lab needs: its addresses, its copy of the chart, and values. */
+function writeInventory(lab: Lab, { cilium, k3s }: Inventory): void {
+  const own = parse(readFileSync(lab.inventoryFile, 'utf8'))
+  const { podCidr, tunnelPort, kubeProxyReplacement, hubble, auditPolicies, correctPolicies } = cilium
+  const values = mergeValues(cilium.values, own.cilium.values ?? {})
+  const settings = { podCidr, tunnelPort, kubeProxyReplacement, hubble, auditPolicies, correctPolicies, values }
+  writeFileSync(lab.inventoryFile, stringify({ ...own, k3s, cilium: { ...own.cilium, ...settings } }), { mode: 0o600 })
+}

@@ -1,3 +1,0 @@
-import manifest from '../package.json' with { type: 'json' }
-
-export const toolVersion = (): string => manifest.version

@@ -1,0 +1,44 @@
+import { expect, test } from 'vitest'
+import type { KubeApi, KubeObject } from '../../../src/access/kube/api.ts'
+import { installerOf } from '../../../src/cluster/cilium/installers.ts'
+import { keptByHelm } from '../../../src/cluster/cilium/safeguards.ts'
+import type { World } from '../../../src/cluster/steps/world.ts'
+import { ToyClock } from '../../engine/toy/clock.ts'
+import { noting } from '../../support/fake-guards.ts'
+import { memoryBackups } from '../../support/memory-backups.ts'
+
+test("K3s' helm controller is reminded of the HelmChart object when its Job has uninstalled Cilium, not before", async () => {
+  const clock = new ToyClock()
+  const startedMs = clock.nowMs()
+  const hasSucceeded = () => clock.nowMs() >= startedMs + 20_000
+  let chart: KubeObject | null = {
+    ...{ apiVersion: 'helm.cattle.io/v1', kind: 'HelmChart', metadata: { name: 'cilium' }, spec: { bootstrap: true } },
+  }
+  let remindedMs: number | null = null
+  const deleted: string[] = []
+  const kube: Partial<KubeApi> = {
+    async get({ kind }, name) {
+      if (kind === 'HelmChart') return chart
+      if (kind === 'Namespace') return { apiVersion: 'v1', kind, metadata: { name, annotations: keptByHelm } }
+      expect(`${kind} ${name}`).toBe('Job helm-delete-cilium')
+      const status = hasSucceeded() ? { succeeded: 1 } : {}
+      return { apiVersion: 'batch/v1', kind, metadata: { name }, status }
+    },
+    list: async () => [],
+    delete: async ({ kind }, name) => void deleted.push(`${kind} ${name}`),
+    async patch() {
+      if (chart === null) throw new Error('patched after it was gone')
+      remindedMs = clock.nowMs() - startedMs
+      const now = chart
+      if (hasSucceeded()) chart = null
+      return now
+    },
+  }
+  await installerOf({ kube, clock, backups: memoryBackups() } as unknown as World, 'helm-chart-object').remove(
+    noting(new Map()),
+  )
+  expect(chart).toBeNull()
+  expect(deleted).toEqual(['HelmChart cilium', 'Namespace cilium-secrets'])
+  expect(remindedMs).toBeGreaterThanOrEqual(20_000)
+  expect(clock.nowMs() - startedMs).toBeLessThan(30_000)
+})

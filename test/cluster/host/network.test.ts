@@ -1,0 +1,20 @@
+import { expect, test } from 'vitest'
+import { addressesSchema } from '../../../src/cluster/host/network.ts'
+import { sameUplink } from '../../../src/cluster/host/network-checks.ts'
+import { someFacts } from '../../support/some-facts.ts'
+
+test('a link has a name as the kernel allows it: it becomes a value of Cilium’s chart', () => {
+  const accepts = (ifname: string) => addressesSchema.safeParse([{ ifname, flags: [], mtu: 1500 }]).success
+  expect(['eth0', 'enp3s0f1np1', 'br-lan.12', 'wg_home'].filter((name) => !accepts(name))).toEqual([])
+  expect(['', 'eth0\u2028image:', 'a\u0085b', 'a b', 'a/b', 'sixteen-letters-'].filter(accepts)).toEqual([])
+})
+
+test('flannel on another device than that of the node’s address blocks the move', () => {
+  const facts = someFacts()
+  expect(sameUplink(facts)).toMatchObject([{ level: 'fine' }])
+  const { flags } = facts.nodes.s1?.k3s ?? {}
+  if (flags) flags['flannel-iface'] = { value: 'eth0', from: '/etc/rancher/k3s/config.yaml' }
+  expect(sameUplink(facts)).toMatchObject([{ level: 'fine' }])
+  if (flags) flags['flannel-iface'] = { value: 'wg0', from: '/etc/rancher/k3s/config.yaml' }
+  expect(sameUplink(facts)).toMatchObject([{ level: 'blocks', target: 's1', detail: expect.stringContaining('wg0') }])
+})

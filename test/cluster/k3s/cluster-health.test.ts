@@ -1,0 +1,63 @@
+import { expect, it } from 'vitest'
+import { datastoreProblem } from '../../../src/cluster/datastore/health.ts'
+import { clusterProblem, controlPlaneProblem, nodesProblem } from '../../../src/cluster/k3s/cluster-health.ts'
+import { eachIsTold, on } from '../../runbooks/spoiled.ts'
+import { someFacts } from '../../support/some-facts.ts'
+
+const nowMs = Date.parse('2026-11-21T10:00:00Z')
+
+it('finds no problem in a healthy cluster', () => {
+  expect(clusterProblem(someFacts(), nowMs)).toBeNull()
+})
+
+it.each([
+  [{ hasLeader: false }, 's2 has no leader'],
+  [{ hasLeader: null }, 's2 does not answer'],
+  [{ isLearner: true }, 'learner'],
+  [{ activePeers: 1 }, '1 of 2 peers'],
+])('an etcd member with %j is a problem', (part, words) => {
+  const facts = someFacts()
+  Object.assign(facts.nodes.s2?.etcd ?? {}, part)
+  expect(datastoreProblem(facts)).toContain(words)
+})
+
+it('an old heartbeat counts more than Ready', () => {
+  const facts = someFacts()
+  const node = facts.kube.nodes[3]
+  if (node) node.heartbeatMs = nowMs - 45_000
+  expect(nodesProblem(facts, nowMs, false)).toBe('a1 sent its last heartbeat 45 s ago')
+  if (node) node.heartbeatMs = null
+  expect(nodesProblem(facts, nowMs, false)).toBe('a1 has never sent a heartbeat')
+})
+
+it('a fresh heartbeat does not prove that K3s runs', () => {
+  const facts = someFacts()
+  if (facts.nodes.a1) facts.nodes.a1.unit.activeState = 'activating'
+  expect(clusterProblem(facts, nowMs)).toContain('on a1 is activating')
+})
+
+it('nodes must be Ready only when they have a CNI configuration', () => {
+  const facts = someFacts()
+  const node = facts.kube.nodes[0]
+  if (node) Object.assign(node, { ready: false, readyMessage: 'cni plugin not initialized' })
+  expect(nodesProblem(facts, nowMs, false)).toBeNull()
+  expect(nodesProblem(facts, nowMs, true)).toContain('cni plugin not initialized')
+})
+
+it('the leases of the control plane must be renewed', () => {
+  const facts = someFacts()
+  const lease = facts.kube.leases[1]
+  if (lease) lease.renewMs = nowMs - 60_000
+  expect(controlPlaneProblem(facts, nowMs)).toContain('kube-scheduler')
+})
+
+it('a wrong clock of this machine makes no lease and no heartbeat old', () => {
+  const facts = someFacts()
+  for (const { host } of Object.values(facts.nodes)) host.clockOffsetMs = -60_000
+  expect(clusterProblem(facts, nowMs + 60_000)).toBeNull()
+  expect(clusterProblem(facts, nowMs + 120_000)).toMatch(/no server renews the lease/)
+})
+
+eachIsTold([
+  ['a learner', on('s1', (node) => Object.assign(node.etcd ?? {}, { isLearner: true })), 'blocks', /learner/],
+])

@@ -1,0 +1,89 @@
+import fc from 'fast-check'
+import { describe, expect, test } from 'vitest'
+import { evidenceSchema } from '../../../src/evidence/baseline/evidence.ts'
+import { diagnose, rules } from '../../../src/evidence/diagnosis/diagnose.ts'
+import { confidences, diagnosisSchema } from '../../../src/evidence/diagnosis/diagnosis.ts'
+import { causes, healthyOnCilium } from './support/causes.ts'
+import { attempts, healthy, refused, works } from './support/evidence.ts'
+
+const named = (ids: readonly { rule: string }[]) => ids.map(({ rule }) => rule)
+
+test('the evidence of these tests has the form of real evidence', () => {
+  for (const evidence of [healthy(), healthyOnCilium(), ...Object.values(causes).map((make) => make())])
+    evidenceSchema.parse(evidence)
+})
+
+test('every rule has a cluster that it must recognise', () => {
+  expect(rules.map(({ id }) => id).toSorted()).toEqual(Object.keys(causes).toSorted())
+})
+
+test('nothing is found on a healthy cluster, under flannel or Cilium', () => {
+  expect(diagnose(healthy())).toEqual({ diagnoses: [], notMeasured: [] })
+  expect(diagnose(healthyOnCilium())).toEqual({ diagnoses: [], notMeasured: [] })
+})
+
+describe.each(Object.entries(causes))('on a cluster with the cause %s', (cause, make) => {
+  test('it is named first, and no other cause is as likely', () => {
+    const { diagnoses } = diagnose(make())
+    const [first, ...others] = diagnoses
+    expect(first?.rule).toBe(cause)
+    const rank = (one: (typeof diagnoses)[number] | undefined) => (one ? confidences.indexOf(one.confidence) : -1)
+    for (const other of others) expect(rank(other), named([other]).join()).toBeGreaterThan(rank(first))
+  })
+
+  test('no other cause is named', () => {
+    expect(named(diagnose(make()).diagnoses)).toEqual([cause])
+  })
+
+  test('the diagnosis is valid and has figures and true points', () => {
+    const [first] = diagnose(make()).diagnoses
+    expect(diagnosisSchema.parse(first)).toEqual(first)
+    expect(first?.points.some(({ holds }) => holds === 'true')).toBe(true)
+    expect(first?.figures.every(({ value }) => Number.isFinite(value))).toBe(true)
+  })
+})
+
+test('two causes at the same time are both named', () => {
+  const evidence = causes['rule-conflict']?.() ?? healthy()
+  const gap = causes['reject-gap']?.() ?? healthy()
+  const { diagnoses } = diagnose({ ...gap, signals: evidence.signals })
+  expect(named(diagnoses).toSorted()).toEqual(['reject-gap', 'rule-conflict'])
+})
+
+test('what was not measured is listed once', () => {
+  const evidence = { ...healthy(), notMeasured: ['pods of s3: no answer', 'pods of s3: no answer'] }
+  expect(diagnose(evidence).notMeasured).toEqual(['pods of s3: no answer'])
+})
+
+test('nothing is found if only denied pairs fail, and a few other attempts are lost', () => {
+  const outcome = fc.constantFrom('refused', 'timeout', 'unreachable', 'reset', 'ok')
+  fc.assert(
+    fc.property(
+      fc.array(outcome, { minLength: 120, maxLength: 120 }),
+      fc.array(fc.nat(119), { maxLength: 2 }),
+      fc.array(fc.nat(200), { minLength: 60, maxLength: 60 }),
+      fc.array(fc.nat(59_000), { maxLength: 40 }),
+      (denied, lost, refusals, reconciles) => {
+        const evidence = healthy()
+        for (const series of evidence.series) {
+          series.attempts =
+            series.allowed === false
+              ? attempts((_, index) => [1, denied[index] ?? 'refused'])
+              : attempts((after, index) => (lost.includes(index) ? [1_000, 'timeout'] : works(after, index)))
+        }
+        for (const samples of evidence.rejects) {
+          samples.reconcilesMs = reconciles.map((after) => evidence.fromMs + after)
+          for (const one of samples.rejects)
+            one.increments = refusals.map((packets, second) => [evidence.fromMs + second * 1000, packets])
+        }
+        expect(named(diagnose(evidence).diagnoses)).toEqual([])
+      },
+    ),
+  )
+})
+
+test('a pair that never connects has none of these causes: nothing listens there', () => {
+  const evidence = healthy()
+  for (const series of evidence.series.filter(({ to }) => to === 'shop/web')) series.attempts = attempts(refused)
+  expect(diagnose(evidence).diagnoses).toEqual([])
+})

@@ -1,0 +1,205 @@
+import { describe, expect, test } from 'vitest'
+import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
+import type { Way } from '../../../src/cluster/collect/reachability.ts'
+import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import { isBlocking } from '../../../src/engine/model.ts'
+import { verification, verified } from '../../../src/evidence/diagnosis/verification.ts'
+import { someInventory } from '../../support/some-facts.ts'
+import { defaultK3s, withWays } from '../probes/some-ways.ts'
+
+const verify = (before: Facts, now: Facts) =>
+  verification(someInventory, before, now, { ifOpened: 'blocks', watched: [] })
+const notFine = (before: Facts, now: Facts) => verify(before, now).filter(({ level }) => level !== 'fine')
+const is = (kind: Way['kind']) => (way: Way) => way.kind === kind
+const before = withWays(defaultK3s())
+
+function changed(change: (facts: Facts) => void, fails?: (way: Way) => boolean): Facts {
+  const facts = defaultK3s()
+  change(facts)
+  return withWays(facts, fails)
+}
+const withCilium =
+  (version: string, values = '') =>
+  (facts: Facts) => {
+    facts.kube.cilium.chart = { by: 'helm-chart-object', version, values }
+  }
+
+describe('ways', () => {
+  test('that work as before are fine, also from and to other pods', () => {
+    const renamed = JSON.parse(JSON.stringify(defaultK3s()).replaceAll('"traefik"', '"traefik-2"'))
+    expect(notFine(before, before)).toEqual([])
+    expect(verify(before, withWays(renamed)).filter(isBlocking)).toEqual([])
+  })
+
+  test.each([
+    'pod-to-node',
+    'node-to-pod',
+    'host-port',
+    'node-port',
+    'load-balancer',
+  ] as const)('of the kind %s block when they are lost, and no cause is guessed', (kind) => {
+    expect(notFine(before, withWays(defaultK3s(), is(kind)))).toMatchObject([
+      { level: 'blocks', detail: expect.stringMatching(/timeout.*The cause is not known$/) },
+    ])
+  })
+
+  test('that failed before do not block, and are not fine', () => {
+    const broken = withWays(defaultK3s(), is('host-port'))
+    expect(verify(broken, broken).filter(({ title }) => title === 'host ports answer')).toMatchObject([
+      { level: 'unknown', atWorst: 'warns' },
+    ])
+  })
+
+  test('block when a load balancer withdraws its address, and warn when the Service is deleted', () => {
+    const withdrawn = changed(({ kube }) => delete kube.services[0]?.addresses)
+    expect(notFine(before, withdrawn)).toMatchObject([{ level: 'blocks', title: 'LoadBalancer addresses answer' }])
+    const deleted = changed(({ kube }) => kube.services.pop())
+    expect(notFine(before, deleted)).toMatchObject([{ level: 'warns' }])
+  })
+
+  test.each([
+    [200, 'other', 502, true],
+    [200, 'ok', 404, true],
+    [404, 'ok', 404, false],
+    [200, 'ok', 302, false],
+  ] as const)('an ingress that said %s and is %s with %s: blocks %s', (was, outcome, status, blocks) => {
+    const way = {
+      kind: 'ingress',
+      from: 'node:s1',
+      fromNode: 's1',
+      to: 'i',
+      what: 'i',
+      address: 'a',
+      port: 80,
+    } as const
+    const found = verify(
+      { ...before, ways: [{ ...way, outcome: 'ok', status: was }] },
+      { ...before, ways: [{ ...way, outcome, status }] },
+    )
+    expect(found.some(isBlocking)).toBe(blocks)
+  })
+
+  test('that an earlier release did not record are said to be unknown, and do not block', () => {
+    const found = verify(defaultK3s(), withWays(defaultK3s(), is('pod-to-node')))
+    expect(found.filter(isBlocking)).toEqual([])
+    expect(found.map(({ detail }) => detail).join()).toMatch(/kubelet of s1.*an earlier release made the record/)
+  })
+
+  test('are not fine while the API is away', () => {
+    const away = changed(({ kube }) => Object.assign(kube, { reachable: false, pods: [], services: [] }))
+    expect(verify(before, away).some(isBlocking)).toBe(true)
+  })
+})
+
+describe('the cause', () => {
+  const cutOff = (way: Way) =>
+    (way.kind === 'pod-to-node' && way.to === 'node:s1') || (way.kind === 'host-port' && way.from === 'node:s1')
+
+  test('is Cilium 1.19.4 beside ServiceLB, once for all that it cuts off', () => {
+    expect(notFine(before, changed(withCilium('1.19.4'), cutOff))).toMatchObject([
+      {
+        level: 'blocks',
+        title: 'pods reach the nodes',
+        detail: expect.stringMatching(/cilium#44430.*kube-system\/traefik.*host port of/),
+      },
+    ])
+  })
+
+  test.each([
+    ['a later release', withCilium('1.19.5'), cutOff],
+    ['the value that avoids it', withCilium('1.19.4', 'defaultLBServiceIPAM: none'), cutOff],
+    ['a node whose address no Service has', withCilium('1.19.4'), (way: Way) => way.to === 'node:a1'],
+  ])('is not that with %s', (_name, change, fails) => {
+    const found = notFine(before, changed(change, fails))
+    expect(found.some(isBlocking)).toBe(true)
+    expect(JSON.stringify(found)).not.toContain('44430')
+  })
+
+  test("is a gone sandbox's rule, also for ServiceLB's address", () => {
+    const chain = `CNI-DN-${'0'.repeat(21)}`
+    const rule = `-A CNI-HOSTPORT-DNAT -p tcp -m comment --comment "dnat name: \\"cbr0\\" id: \\"${'d'.repeat(64)}\\"" -m multiport --dports 80 -j ${chain}`
+    const now = changed(
+      ({ nodes }) => {
+        const rules = `*nat\n:CNI-HOSTPORT-DNAT - [0:0]\n:${chain} - [0:0]\n${rule}\nCOMMIT\n`
+        if (nodes.s1) nodes.s1.netfilter.rulesets['ip-nft'] = rules
+      },
+      ({ port }) => port === 80,
+    )
+    expect(notFine(before, now)).toMatchObject([{ level: 'blocks', detail: expect.stringContaining('is gone') }])
+  })
+
+  test('is a firewall that admits only the former range', () => {
+    const now = changed(({ nodes, kube }) => {
+      const rules = [{ to: 'Anywhere', action: 'ALLOW IN', from: '10.42.0.0/16' }]
+      for (const node of Object.values(nodes))
+        node.firewall = { ufw: { incoming: 'deny', rules }, firewalld: null, silent: [] }
+      for (const pod of kube.pods) pod.ip = '10.52.0.7'
+      kube.cilium.config = { 'cluster-pool-ipv4-cidr': '10.52.0.0/16' }
+    }, is('pod-to-node'))
+    expect(notFine(before, now)).toMatchObject([
+      { level: 'blocks', fix: 'on these nodes: ufw allow from 10.52.0.0/16' },
+    ])
+  })
+
+  test("is a policy that lets a pod reach the pod behind a host port, and not the node's address", () => {
+    const toPods = { podSelector: {}, policyTypes: ['Egress'], egress: [{ to: [{ namespaceSelector: {} }] }] }
+    const now = withWays(defaultK3s(), ({ kind, from }) => kind === 'host-port' && from === 'shop/web-s1')
+    now.kube.policies.push({ namespace: 'shop', name: 'to-pods', spec: policySpecSchema.parse(toPods) })
+    expect(notFine(before, now)).toMatchObject([{ level: 'warns', detail: expect.stringContaining('shop/to-pods') }])
+  })
+
+  test('is a policy, which only warns', () => {
+    const spec = policySpecSchema.parse({ podSelector: {}, policyTypes: ['Egress'] })
+    const now = changed(
+      ({ kube }) => kube.policies.push({ namespace: 'shop', name: 'no-egress', spec }),
+      ({ kind, from }) => kind === 'pod-to-node' && from.startsWith('shop/'),
+    )
+    expect(notFine(before, now)).toMatchObject([{ level: 'warns', detail: expect.stringContaining('shop/no-egress') }])
+    // What it forbade before too is meant to fail.
+    expect(notFine(now, now)).toEqual([])
+  })
+})
+
+test('a policy that shuts out clients blocks, unless it is new', () => {
+  const spec = policySpecSchema.parse({ podSelector: {}, policyTypes: ['Ingress'] })
+  const closed = changed(({ kube }) => kube.policies.push({ namespace: 'kube-system', name: 'closed', spec }))
+  const reached = (facts: Facts, outcome: 'open' | 'timeout'): Facts => ({
+    ...facts,
+    entrances: [{ what: 'NodePort of kube-system/traefik', address: '192.168.77.11', port: 30080, outcome }],
+  })
+  const found = [closed, before].flatMap((was) => notFine(reached(was, 'open'), reached(closed, 'timeout')))
+  const detail = expect.stringContaining('NetworkPolicies forbid it: kube-system/closed')
+  expect(found.filter(({ title }) => title === 'NodePorts answer')).toMatchObject([
+    { level: 'blocks', detail },
+    { level: 'warns', detail },
+  ])
+})
+
+describe('the last gate', () => {
+  const gate = (was: Facts, now: Facts) => verified(someInventory, 'blocks').check(now, { before: was }, {})
+  const tried = (facts: Facts): Facts => ({ ...facts, reachability: [] })
+  const migrated = (otherPolicies: number): Facts => ({
+    ...tried(
+      changed((facts) => {
+        withCilium('1.19.6')(facts)
+        for (const { k3s } of Object.values(facts.nodes)) k3s.flags['flannel-backend'] = { value: 'none', from: 'file' }
+      }),
+    ),
+    probed: { policies: [], otherPolicies, dns: [], hostPorts: [], direct: {}, large: [] },
+  })
+
+  test('finds what verify finds', () => {
+    const [was, now] = [tried(before), tried(withWays(defaultK3s(), is('pod-to-node')))]
+    expect(gate(was, now)).toEqual(verification(someInventory, was, now, { ifOpened: 'blocks' }))
+    expect(gate(was, now).some(isBlocking)).toBe(true)
+  })
+
+  test('blocks for what the run left wrong, and not for what was wrong before or can never be judged', () => {
+    const blocking = (was: Facts) =>
+      gate(was, migrated(2))
+        .filter(isBlocking)
+        .map(({ title }) => title)
+    expect(blocking(tried(before))).toContain('nothing of flannel and kube-router is left')
+    expect(blocking(migrated(2))).toEqual([])
+  })
+})

@@ -1,0 +1,48 @@
+import { readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { parse } from 'yaml'
+import { node as kubeNode } from '../../../src/access/kube/objects.ts'
+import { type ClusterNode, clusterNode, draftInventory, inventoryText } from '../../../src/inventory/init/draft.ts'
+import { parseInventory } from '../../../src/inventory/parse.ts'
+
+const example = readFileSync(new URL('../../../inventory/example.yaml', import.meta.url), 'utf8')
+const nodes: ClusterNode[] = parse(example).nodes.map(
+  ({ name, role, address }: { name: string; role: 'server' | 'agent'; address: string }) => ({
+    ...{ name, role, addresses: [address, name] },
+  }),
+)
+
+test("a cluster that ssh reaches without settings: the example's text", () => {
+  const text = inventoryText(draftInventory('home', nodes.toReversed(), []))
+  expect(text).toBe(example)
+})
+
+test('settings that all nodes share stand once, the others at their node', () => {
+  const draft = draftInventory('home', nodes, [
+    { name: 's1', address: 's1.example.org', ssh: { user: 'pi', port: 2222 } },
+    { name: null, address: '192.168.1.12', ssh: { user: 'pi' } },
+    { name: 'db', address: '192.168.1.99', ssh: { user: 'postgres' } },
+  ])
+  expect(draft.ssh).toEqual({ user: 'pi' })
+  expect(draft.nodes).toEqual([
+    { name: 's1', role: 'server', address: 's1.example.org', ssh: { port: 2222 } },
+    { name: 's2', role: 'server', address: '192.168.1.12' },
+    { name: 's3', role: 'server', address: '192.168.1.13' },
+    { name: 'a1', role: 'agent', address: '192.168.1.21' },
+  ])
+  const text = inventoryText(draft)
+  expect(parseInventory(Buffer.from(text), 'inventory.yaml').nodes[0]?.ssh).toEqual({ port: 2222 })
+})
+
+test("the user of the one server that was named is every node's", () => {
+  const draft = draftInventory('home', nodes, [{ name: null, address: 'vip.example.org', ssh: { user: 'pi' } }])
+  expect(draft).toMatchObject({ ssh: { user: 'pi' }, nodes: nodes.map(({ addresses: [address] }) => ({ address })) })
+})
+
+test('a node as the API shows it', () => {
+  const items = parse(
+    readFileSync(new URL('../../fixtures/k3s-1.21.3/A-running/kube/nodes.yaml', import.meta.url), 'utf8'),
+  ).items
+  const [first] = items.map((item: unknown) => clusterNode(kubeNode.parse(item)))
+  expect(first).toMatchObject({ name: 'k1', role: 'server', addresses: [expect.stringMatching(/^[\d.]+$/), 'k1'] })
+})

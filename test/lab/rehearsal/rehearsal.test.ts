@@ -1,0 +1,53 @@
+import { expect, test } from 'vitest'
+import { runbookOf } from '../../../runbooks/runbooks.ts'
+import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
+import { plan as makePlan } from '../../../src/engine/planner.ts'
+import { rehearsalText, rehearsedLine } from '../../../src/lab/rehearsal/page.ts'
+import { changedSince, outlineOf, type Rehearsal } from '../../../src/lab/rehearsal/rehearsal.ts'
+import { someFacts, someInventory } from '../../support/some-facts.ts'
+
+const outline = (facts = someFacts()) => {
+  const made = { id: 'p', createdAt: '', toolVersion: '1', cluster: 'lab', inventoryDigest: 'i' }
+  return outlineOf(makePlan(runbookOf('k3s-flannel-to-cilium', someInventory), {}, facts, made), facts)
+}
+
+test('names what has changed since a rehearsal', () => {
+  const changed = someFacts()
+  changed.kube.policies = [{ namespace: 'shop', name: 'new', spec: policySpecSchema.parse({}) }]
+  expect(changedSince(outline(), outline())).toEqual([])
+  expect(changedSince(outline(), outline(changed))).toEqual(['one NetworkPolicy'])
+})
+
+const rehearsal = (problem: string | null): Rehearsal => ({
+  ...{ kind: 'rehearsal', format: 1, cluster: 'lab', startedAt: '2026-12-18T17:00:00.000Z', tookMs: 600_000 },
+  ...{ k3s: 'v1.34.4+k3s1', outline: outline() },
+  stages: [
+    { name: 'copy the cluster', tookMs: 60_000, problem: null },
+    { name: 'resume', tookMs: 120_000, problem },
+  ],
+  interruptions: [{ stepId: 'pods', what: "each node's pods", expectedMs: 10_000, longestMs: 5_400, pairs: 12 }],
+  policies: [
+    { policy: 'shop/office', effect: 'closes', why: 'its ranges do not match pods', connections: ['a -> b:80'] },
+  ],
+  findings: [{ level: 'warns', title: 'policies', target: 's1', detail: 'web accepts more' }],
+  notProved: ['containers are placeholders'],
+})
+
+test('the page begins with the result and ends with what is not proved', () => {
+  const passed = rehearsalText(rehearsal(null), 100)
+  expect(passed[0]).toContain('was moved, killed, resumed and rolled back in 10 min, with K3s v1.34.4+k3s1')
+  expect(passed.join('\n')).toMatch(/pods +each node's pods +10 s +5\.4 s +12/)
+  expect(passed).toContain('  shop/office closes a -> b:80: its ranges do not match pods')
+  expect(passed.at(-1)).toBe('  containers are placeholders')
+  const failed = rehearsalText(rehearsal('flannel is still there\nnext line'), 100)
+  expect(failed[0]).toBe('The rehearsal failed: resume.')
+  expect(failed).toContain('  next line')
+})
+
+test('a plan says how it was rehearsed', () => {
+  expect(rehearsedLine(null, [])).toContain('migrate rehearse')
+  expect(rehearsedLine(rehearsal(null), ['the nodes'])).toBe(
+    'Rehearsed on a copy at 2026-12-18 17:00 UTC: passed. Changed since: the nodes',
+  )
+  expect(rehearsedLine(rehearsal('no'), [])).toContain(': failed')
+})
