@@ -21,6 +21,7 @@ import { routedByTunnel } from '../src/cluster/cilium/routing-checks.ts'
 import { valuesSafe } from '../src/cluster/cilium/value-checks.ts'
 import { cniFolderReady, noOtherPlugins } from '../src/cluster/cni/checks.ts'
 import { datastoreReady, oneDatastore } from '../src/cluster/datastore/checks.ts'
+import { withoutFlannel } from '../src/cluster/flannel/flags.ts'
 import {
   clocksAgree,
   diskSpaceFree,
@@ -64,7 +65,6 @@ import {
   flannelOverVxlan,
   serverFlagsAgree,
 } from '../src/cluster/k3s/flag-checks.ts'
-import { withoutFlannel } from '../src/cluster/k3s/flannel-flags.ts'
 import { localServices } from '../src/cluster/kube-proxy/checks.ts'
 import {
   foreignRules,

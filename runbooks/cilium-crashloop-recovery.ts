@@ -28,10 +28,10 @@ import {
 import { oneDatastore } from '../src/cluster/datastore/checks.ts'
 import { backUpDatastore } from '../src/cluster/datastore/steps.ts'
 import type { Facts } from '../src/cluster/facts/facts.ts'
+import { flannelOn } from '../src/cluster/flannel/flags.ts'
 import { lifeboatAnswers, silentNodes } from '../src/cluster/guard/checks.ts'
 import { dataDirDefault, k3sRunning } from '../src/cluster/k3s/checks.ts'
 import { agentFlags, serverFlagsAgree } from '../src/cluster/k3s/flag-checks.ts'
-import { flannelOn } from '../src/cluster/k3s/flannel-flags.ts'
 import {
   nodesAlive,
   serversSettled,

@@ -17,10 +17,10 @@ import {
 import { datastoreReady, oneDatastore } from '../src/cluster/datastore/checks.ts'
 import { backUpDatastore } from '../src/cluster/datastore/steps.ts'
 import type { Facts } from '../src/cluster/facts/facts.ts'
+import { flannelOn } from '../src/cluster/flannel/flags.ts'
 import { containerdOwn, containersSurviveStop, dataDirDefault } from '../src/cluster/k3s/checks.ts'
 import { clusterHealthy } from '../src/cluster/k3s/cluster-health.ts'
 import { agentFlags, flagsEditable, flagsInForce, serverFlagsAgree } from '../src/cluster/k3s/flag-checks.ts'
-import { flannelOn } from '../src/cluster/k3s/flannel-flags.ts'
 import {
   nodesAlive,
   serversSettled,
@@ -44,7 +44,7 @@ import { type Gate, isDone, type NoParams, noParams, phase, preflightGate } from
 import type { World } from '../src/cluster/steps/world.ts'
 import type { Runbook } from '../src/engine/model.ts'
 import { verified } from '../src/evidence/diagnosis/verification.ts'
-import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/evidence/probes/steps.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/evidence/outages/steps.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
 import { inventoryAgrees, nobodyInterferes, rulesUnderstood } from './checks.ts'
 

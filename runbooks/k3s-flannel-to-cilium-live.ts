@@ -37,7 +37,7 @@ import { isDone, phase, preflightGate, wrongParams } from '../src/cluster/steps/
 import type { World } from '../src/cluster/steps/world.ts'
 import type { Runbook } from '../src/engine/model.ts'
 import { verified } from '../src/evidence/diagnosis/verification.ts'
-import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/evidence/probes/steps.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/evidence/outages/steps.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
 import { preflightChecks } from './checks.ts'
 import { isMoved } from './k3s-flannel-to-cilium.ts'

@@ -29,13 +29,13 @@ import { everyPodOnCilium } from '../src/cluster/cilium/pod-checks.ts'
 import { reconnectAgents, reconnectAgentsOnRollback } from '../src/cluster/cilium/reconnect-steps.ts'
 import { backUpDatastore } from '../src/cluster/datastore/steps.ts'
 import type { Facts } from '../src/cluster/facts/facts.ts'
+import { flannelOff, flannelRuns } from '../src/cluster/flannel/flags.ts'
 import {
   nothingOfFlannelLeft,
   removeFlannel,
   removeFlannelRules,
   removePortMappings,
 } from '../src/cluster/flannel/steps.ts'
-import { flannelOff, flannelRuns } from '../src/cluster/k3s/flannel-flags.ts'
 import {
   nodesAlive,
   serversSettled,
@@ -56,7 +56,7 @@ import { isDone, phase, wrongParams } from '../src/cluster/steps/step.ts'
 import type { World } from '../src/cluster/steps/world.ts'
 import type { Runbook } from '../src/engine/model.ts'
 import { verified } from '../src/evidence/diagnosis/verification.ts'
-import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/evidence/probes/steps.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/evidence/outages/steps.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
 import { preflightChecks } from './checks.ts'
 

@@ -34,7 +34,7 @@ import { type Gate, type NoParams, noParams, phase, preflightGate } from '../src
 import type { World } from '../src/cluster/steps/world.ts'
 import type { Runbook } from '../src/engine/model.ts'
 import { verified } from '../src/evidence/diagnosis/verification.ts'
-import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/evidence/probes/steps.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/evidence/outages/steps.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
 import { apiPaths, clusterWhole, inventoryAgrees, nobodyInterferes } from './checks.ts'
 

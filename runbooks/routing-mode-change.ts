@@ -20,7 +20,7 @@ import { type Gate, phase, preflightGate, wrongParams } from '../src/cluster/ste
 import type { World } from '../src/cluster/steps/world.ts'
 import type { Runbook } from '../src/engine/model.ts'
 import { verified } from '../src/evidence/diagnosis/verification.ts'
-import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/evidence/probes/steps.ts'
+import { recordAfter, recordBefore, startProbing, stopProbing } from '../src/evidence/outages/steps.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
 import { clusterWhole, inventoryAgrees, nobodyInterferes } from './checks.ts'
 

@@ -1,6 +1,7 @@
 import { accessSync, constants, existsSync, readFileSync, statSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { dirname, resolve } from 'node:path'
+import type { SshSettings } from '../access/ssh/settings.ts'
 import { InputError, messageOf } from '../base/errors.ts'
 import { readWritten } from '../base/files/read.ts'
 import { textOf } from '../base/files/text.ts'
@@ -10,7 +11,7 @@ import { imagesOfChart } from './chart-images.ts'
 import { inventoryDigests } from './digest.ts'
 import { type ExtraRule, parseInventory } from './parse.ts'
 import type { Path, Problem } from './problems.ts'
-import type { ChartSource, Inventory, InventoryFile, InventoryNode, SshSettings } from './schema.ts'
+import type { ChartSource, Inventory, InventoryFile, InventoryNode } from './schema.ts'
 
 interface LoadOptions {
   /**

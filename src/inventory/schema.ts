@@ -1,6 +1,7 @@
 import ipaddr from 'ipaddr.js'
 import semver from 'semver'
 import { z } from 'zod'
+import type { SshHost } from '../access/ssh/settings.ts'
 import type { ChartImages } from './chart-images.ts'
 
 const label = /^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/
@@ -275,30 +276,8 @@ export const inventorySchema = z.strictObject({
 })
 export type InventoryFile = z.infer<typeof inventorySchema>
 
-/**
- * How to reach one node: the common settings, overridden by the node's own. Missing ones come from the ssh
- * configuration.
- */
-export interface SshSettings {
-  user?: string
-  port?: number
-  /** Absolute path. */
-  identityFile?: string
-  /** Absolute path. */
-  configFile?: string
-  /** Absolute paths. */
-  knownHostsFile?: readonly string[]
-  /** `type base64`. Replaces known_hosts. */
-  hostKey?: string
-  proxyJump?: string
-}
-
-export interface InventoryNode {
-  name: string
+export interface InventoryNode extends SshHost {
   role: 'server' | 'agent'
-  /** IP address or a name that ssh resolves. */
-  address: string
-  ssh: SshSettings
 }
 
 /**

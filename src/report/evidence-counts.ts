@@ -1,7 +1,7 @@
 import type { Facts } from '../cluster/facts/facts.ts'
 import type { OwnerName } from '../cluster/netfilter/owners.ts'
 import { purgeOf } from '../cluster/netfilter/purge.ts'
-import { compareReachability } from '../evidence/probes/connectivity.ts'
+import { compareReachability } from '../cluster/probes/connectivity.ts'
 
 /** Connectivity and rules of the whole cluster, in numbers. */
 export interface EvidenceCounts {

@@ -1,10 +1,10 @@
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { type Evidence, pairSorts, type Series } from '../evidence/baseline/evidence.ts'
+import { burstsOf, type Clustering, clustering, summarizeBursts } from '../evidence/baseline/patterns.ts'
 import { refusedForMs } from '../evidence/diagnosis/fresh-pods.ts'
 import { blockLength, blocksOf } from '../evidence/statistics/blocks.ts'
 import { proportionOfBlocks, rateOfParts } from '../evidence/statistics/intervals.ts'
-import { burstsOf, type Clustering, clustering, summarizeBursts } from '../evidence/statistics/patterns.ts'
 import { table, wrap } from './table.ts'
 
 /** This many names are listed, worst first. The rest is counted. */

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { printedJson } from '../base/visible.ts'
-import { attemptClasses } from '../cluster/collect/reachability.ts'
+import { attemptClasses } from '../cluster/probes/facts.ts'
 import { type Finding, isBlocking } from '../engine/model.ts'
 import { pairVerdicts } from '../evidence/baseline/compare-pairs.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'

@@ -1,10 +1,10 @@
 import type { Facts } from '../cluster/facts/facts.ts'
+import { pair } from '../cluster/probes/pairs.ts'
 import type { OutageSpan, Plan } from '../engine/model.ts'
 import type { JournalEntry } from '../engine/records.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
 import { expectedPairs, isIntermittent } from '../evidence/diagnosis/watched-pairs.ts'
 import type { PairOutages } from '../evidence/outages/outages.ts'
-import { pair } from '../evidence/probes/pairs.ts'
 import { isEffective } from './plan-summary.ts'
 
 /** What was interrupted while one step ran. */

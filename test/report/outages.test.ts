@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import type { JournalEntry, JournalRecord } from '../../src/engine/records.ts'
 import { outagesOf } from '../../src/evidence/outages/outages.ts'
 import { interruptedBeforehand, interruptions, stepOutages } from '../../src/report/outages.ts'
-import { someEvidence, someSeries } from '../evidence/probes/some-evidence.ts'
+import { someEvidence, someSeries } from '../evidence/baseline/some-evidence.ts'
 import { planFixture } from './plan-fixture.ts'
 
 const t0 = Date.UTC(2026, 10, 21, 22)

@@ -3,7 +3,7 @@ import { comparePeriods } from '../../src/evidence/baseline/compare-periods.ts'
 import { withFindingIds } from '../../src/report/finding-ids.ts'
 import { type Verified, verifiedSchema } from '../../src/report/json-reports.ts'
 import { verifyTable, verifyText } from '../../src/report/verify-text.ts'
-import { someEvidence, someSeries } from '../evidence/probes/some-evidence.ts'
+import { someEvidence, someSeries } from '../evidence/baseline/some-evidence.ts'
 
 const ok = '.'.repeat(240)
 const inBursts = '......xxxx...............xx.......xxx...'.repeat(6)

@@ -1,6 +1,6 @@
-import type { AttemptClass } from '../../src/evidence/probes/attempts.ts'
-import { pair } from '../../src/evidence/probes/pairs.ts'
-import type { Tried } from '../../src/evidence/probes/probe-state.ts'
+import type { AttemptClass } from '../../src/cluster/probes/attempts.ts'
+import { pair } from '../../src/cluster/probes/pairs.ts'
+import type { Tried } from '../../src/cluster/probes/probe-state.ts'
 
 /** A pair with the outcomes of its attempts. @param allowed whether policies allow it */
 export const tried = (

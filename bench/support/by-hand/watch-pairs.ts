@@ -6,8 +6,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { openForProbing, systemClock } from '../../../src/cli/session.ts'
 import { terminalOf } from '../../../src/cli/terminal.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import { podName } from '../../../src/cluster/probes/pairs.ts'
 import { outageProbe } from '../../../src/evidence/outages/outage-probe.ts'
-import { podName } from '../../../src/evidence/probes/pairs.ts'
 import { loadInventory } from '../../../src/inventory/load.ts'
 
 const [inventoryFile = '', folder = ''] = process.argv.slice(2)

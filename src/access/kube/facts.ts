@@ -181,10 +181,4 @@ export const kubeSchema = z.object({
   }),
 })
 export type KubeFacts = z.infer<typeof kubeSchema>
-
-declare module '../../cluster/facts/facts.ts' {
-  interface Facts {
-    kube: KubeFacts
-  }
-}
 export type KubePod = KubeFacts['pods'][number]

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { listOf } from '../../base/nesting.ts'
-import { reportedIp } from '../../cluster/facts/cidr.ts'
+import { reportedIp } from '../reported-ip.ts'
 import type { KubeFacts } from './facts.ts'
 import { policySpecSchema } from './policy-spec.ts'
 

@@ -1,11 +1,11 @@
 import { FailedError, InputError } from '../../base/errors.ts'
-import type { InventoryNode } from '../../inventory/schema.ts'
 import { Connector } from './connector.ts'
 import { KeyRing } from './identities.ts'
 import { type CommandLog, logged } from './logging.ts'
 import type { Node, Nodes } from './node.ts'
 import { describeCommand } from './run.ts'
 import type { Redactor, Secrets } from './secrets.ts'
+import type { SshHost } from './settings.ts'
 import { type OperatorEnvironment, operatorEnvironment, resolveEndpoint } from './ssh-config.ts'
 import { SshNode } from './ssh-node.ts'
 import { SudoPasswords } from './sudo.ts'
@@ -24,7 +24,7 @@ interface OpenNodesOptions {
 }
 
 /** All nodes of an inventory. Each connects when it is first used. */
-export function openNodes(inventory: { nodes: readonly InventoryNode[] }, options: OpenNodesOptions): Nodes {
+export function openNodes(inventory: { nodes: readonly SshHost[] }, options: OpenNodesOptions): Nodes {
   const environment = options.environment ?? operatorEnvironment()
   const connector = new Connector(new KeyRing(options.secrets, options.redactor))
   const shared = { connector, passwords: new SudoPasswords(options.secrets, options.redactor) }

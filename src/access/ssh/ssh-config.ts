@@ -1,8 +1,8 @@
 import { homedir, userInfo } from 'node:os'
 import { InputError } from '../../base/errors.ts'
 import { run } from '../../base/program.ts'
-import type { InventoryNode, SshSettings } from '../../inventory/schema.ts'
 import type { HostKeyPlace } from './host-keys.ts'
+import type { SshHost, SshSettings } from './settings.ts'
 
 /** A machine to connect to over SSH, and the jump hosts on the way. Every default is filled in. */
 export interface Endpoint extends HostKeyPlace {
@@ -42,7 +42,7 @@ export function operatorEnvironment(): OperatorEnvironment {
  * How to reach a node: what the inventory says, and for the rest what `ssh -G` says, which knows Match, Include and tokens.
  * @throws InputError when ssh refuses its configuration
  */
-export async function resolveEndpoint(node: InventoryNode, environment: OperatorEnvironment): Promise<Endpoint> {
+export async function resolveEndpoint(node: SshHost, environment: OperatorEnvironment): Promise<Endpoint> {
   return resolve(node.name, node.address, node.ssh, environment, 0)
 }
 

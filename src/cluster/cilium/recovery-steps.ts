@@ -1,10 +1,10 @@
 /** Steps out of an incident in which Cilium's agents crash and cut their nodes off. */
 import { bind, CLUSTER } from '../../engine/model.ts'
-import { dnsReached } from '../../evidence/probes/state-checks.ts'
 import { nodesAnswer } from '../guard/checks.ts'
 import { formerGuardsEnded } from '../guard/former-guards.ts'
 import { k3sRunning } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
+import { dnsReached } from '../probes/state-checks.ts'
 import { about } from '../steps/finding.ts'
 import { all, type Change, type Gate, minutes } from '../steps/step.ts'
 import { agentErrors } from './agent-logs.ts'

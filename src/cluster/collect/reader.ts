@@ -8,10 +8,10 @@ import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts, NodeFamily } from '../facts/facts.ts'
 import { factsWithoutSecrets } from '../facts/secrets.ts'
 import { readObstacles } from '../pods/obstacles.ts'
+import type { EntrancesFacts, PathsFacts, ProbedState, ReachabilityFacts, Way } from '../probes/facts.ts'
 import { readStuck } from '../stuck/read.ts'
 import { collect } from './collect.ts'
 import type { OperatorFacts } from './operator.ts'
-import type { EntrancesFacts, PathsFacts, ProbedState, ReachabilityFacts, Way } from './reachability.ts'
 import { nodeFamilies } from './schema.ts'
 
 export interface FactsSources {

@@ -18,9 +18,9 @@ import { netfilterSchema } from '../netfilter/facts.ts'
 import { containersSchema, imagesSchema, sandboxesSchema } from '../pods/containerd.ts'
 import { obstaclesSchema } from '../pods/obstacles.ts'
 import { endpointsSchema } from '../policies/endpoints.ts'
+import { entrancesSchema, pathsSchema, probedSchema, reachabilitySchema, waySchema } from '../probes/facts.ts'
 import { stuckSchema } from '../stuck/facts.ts'
 import { operatorSchema } from './operator.ts'
-import { entrancesSchema, pathsSchema, probedSchema, reachabilitySchema, waySchema } from './reachability.ts'
 
 /** One node's facts, by family. The compiler compares this schema with NodeFacts. */
 export const nodeFactsSchema = z.object({

@@ -1,3 +1,5 @@
+import type { KubeFacts } from '../../access/kube/facts.ts'
+
 /**
  * One node's facts, by family. Each subject adds its own families with `declare module`: see src/cluster/k3s/facts.ts. A family that is
  * missing in facts of an older version is optional.
@@ -14,6 +16,7 @@ export interface Facts {
   cluster: string
   readAt: string
   nodes: Record<string, NodeFacts>
+  kube: KubeFacts
   /** Nodes that did not answer, with the reason, in a run that can go on without them. They have no facts. */
   silent?: Record<string, string>
 }

@@ -1,7 +1,7 @@
 import { z } from 'zod'
+import { reportedIp } from '../../access/reported-ip.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import { reportedIp } from '../facts/cidr.ts'
 import { type About, clockOffsetMs, type Family } from '../facts/family.ts'
 import { parseSectionJson, type Sections } from '../facts/sections.ts'
 import { addressesSchema } from './network.ts'

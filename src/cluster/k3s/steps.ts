@@ -6,11 +6,11 @@ import { bind, CLUSTER } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { membersUp, stopsTheApi } from '../datastore/health.ts'
 import type { Facts } from '../facts/facts.ts'
+import type { FlannelSwitch } from '../flannel/flags.ts'
 import { type Change, type Gate, minutes } from '../steps/step.ts'
 import { clusterHealthy, controlPlaneHealthy } from './cluster-health.ts'
 import { flagsInForce } from './flag-checks.ts'
 import { k3sFlags } from './flags.ts'
-import type { FlannelSwitch } from './flannel-flags.ts'
 import { clusterReadyOnRollback, k3sStarted, k3sStopped } from './stop-start-restart.ts'
 
 /** From the inventory, which pre-flight compares with the cluster: a node that is silent keeps its steps. */

@@ -4,7 +4,7 @@
  */
 import { bind, type Operation, type TaskContext } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { flannelRuns } from '../k3s/flannel-flags.ts'
+import { flannelRuns } from '../flannel/flags.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
 import type { Owner } from '../netfilter/owners.ts'
 import { purge } from '../netfilter/purge.ts'

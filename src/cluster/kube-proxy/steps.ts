@@ -1,8 +1,6 @@
 /** kube-proxy replaced: Cilium takes over Services on one wave of nodes after the other while kube-proxy still runs. */
 
 import { bind } from '../../engine/model.ts'
-import { connectivityKept } from '../../evidence/probes/connectivity.ts'
-import { entrancesKept } from '../../evidence/probes/ways-kept.ts'
 import { hasCanary } from '../../inventory/roles.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { ciliumAgentRecreated } from '../cilium/agents-restarted.ts'
@@ -18,6 +16,8 @@ import { flagsInForce } from '../k3s/flag-checks.ts'
 import { rollingFlags } from '../k3s/rolling-steps.ts'
 import { kubeProxyRuns, withoutKubeProxy } from '../k3s/service-flags.ts'
 import { netfilterPurged } from '../netfilter/purge.ts'
+import { connectivityKept } from '../probes/connectivity.ts'
+import { entrancesKept } from '../probes/ways-kept.ts'
 import { about } from '../steps/finding.ts'
 import { all, type Change, type Gate, isDone, minutes, phase } from '../steps/step.ts'
 

@@ -5,7 +5,7 @@
  */
 import { bind, type TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
-import { flannelRuns } from '../k3s/flannel-flags.ts'
+import { flannelRuns } from '../flannel/flags.ts'
 import { admitChainRules, admittingInput } from '../netfilter/admit-chain.ts'
 import { changeRules, purge } from '../netfilter/purge.ts'
 import { onRollback } from '../steps/on-rollback.ts'

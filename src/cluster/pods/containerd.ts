@@ -1,10 +1,11 @@
 /**
  * What containerd has on a node: pod sandboxes, containers and images. Each is null while containerd does not answer.
  */
+
 import { z } from 'zod'
+import { reportedIp } from '../../access/reported-ip.ts'
 import { listOf } from '../../base/nesting.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import { reportedIp } from '../facts/cidr.ts'
 import type { Family } from '../facts/family.ts'
 import { parseSectionJson } from '../facts/sections.ts'
 

@@ -1,6 +1,6 @@
 import { bind, CLUSTER } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import { flannelRuns } from '../k3s/flannel-flags.ts'
+import { flannelRuns } from '../flannel/flags.ts'
 import { all, type Change, minutes } from '../steps/step.ts'
 
 import { cronJobsAndFluxSuspended } from './suspended.ts'

@@ -1,8 +1,8 @@
 import { isIP } from 'node:net'
 import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
-import { pair } from '../probes/pairs.ts'
-import { type Measured, measure } from '../probes/reachability.ts'
+import { pair } from '../../cluster/probes/pairs.ts'
+import { type Measured, measure } from '../../cluster/probes/reachability.ts'
 import { type Answering, portsToAsk } from './matrix-candidates.ts'
 
 /** A proxy that cannot reach one of its backends may take five seconds to answer. */

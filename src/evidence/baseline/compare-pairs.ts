@@ -1,7 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
-import type { AttemptClass } from '../probes/attempts.ts'
+import type { AttemptClass } from '../../cluster/probes/attempts.ts'
 import { compareShares, holm } from '../statistics/comparisons.ts'
 import type { Proportion } from '../statistics/intervals.ts'
+import type { Evidence, Series } from './evidence.ts'
 import {
   type BurstSummary,
   burstsOf,
@@ -10,8 +11,7 @@ import {
   latencyModes,
   type SeriesAttempt,
   summarizeBursts,
-} from '../statistics/patterns.ts'
-import type { Evidence, Series } from './evidence.ts'
+} from './patterns.ts'
 
 /** `changed-kind`: still blocked, but in another way (rejected before, dropped now). `not-comparable`: `note` says why. */
 export const pairVerdicts = ['worse', 'fixed', 'changed-kind', 'same', 'not-comparable'] as const

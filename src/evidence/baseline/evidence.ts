@@ -1,6 +1,6 @@
 import { z } from 'zod'
-import { attemptClasses } from '../../cluster/collect/reachability.ts'
 import { factsSchema } from '../../cluster/collect/schema.ts'
+import { attemptClasses } from '../../cluster/probes/facts.ts'
 
 /** The kinds of connections that are watched. */
 export const pairSorts = ['same-node', 'cross-node', 'service', 'node', 'host-port', 'dns', 'api', 'external'] as const

@@ -3,9 +3,16 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { cilium, type Enforcer, kubeRouter } from '../../cluster/policies/enforcers.ts'
 import { type End, type Flow, policyVerdict, type Verdict } from '../../cluster/policies/verdict.ts'
-import { compareText, isDns, isServer, isShortLived, representativePods, sourcesOf } from '../probes/choose-pairs.ts'
-import { type Backend, backendsOf, commonVerdict, nodeEnd } from '../probes/pair-policies.ts'
-import { externalEnd, nodeAddress, type Pair, type ProbeKind, pair, podName } from '../probes/pairs.ts'
+import {
+  compareText,
+  isDns,
+  isServer,
+  isShortLived,
+  representativePods,
+  sourcesOf,
+} from '../../cluster/probes/choose-pairs.ts'
+import { type Backend, backendsOf, commonVerdict, nodeEnd } from '../../cluster/probes/pair-policies.ts'
+import { externalEnd, nodeAddress, type Pair, type ProbeKind, pair, podName } from '../../cluster/probes/pairs.ts'
 import type { Series } from './evidence.ts'
 
 /** A pair with the nodes of its ends and what policies say about it: a Series before its first attempt. */

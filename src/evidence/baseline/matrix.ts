@@ -1,7 +1,7 @@
 import { isIP } from 'node:net'
 import type { Facts } from '../../cluster/facts/facts.ts'
-import { compareText, pickVaried } from '../probes/choose-pairs.ts'
-import { pair, withoutQuestion } from '../probes/pairs.ts'
+import { compareText, pickVaried } from '../../cluster/probes/choose-pairs.ts'
+import { pair, withoutQuestion } from '../../cluster/probes/pairs.ts'
 import type { Series } from './evidence.ts'
 import { type Answering, type Candidate, candidates, type MatrixPair } from './matrix-candidates.ts'
 

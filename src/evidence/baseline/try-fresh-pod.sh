@@ -6,7 +6,7 @@
 
 set -u
 export LC_ALL=C
-. ../probes/now.sh
+. ../../cluster/probes/now.sh
 # Nothing is ever written to this pipe: reading it with a timeout waits without starting a program.
 exec 9<> <(:)
 now

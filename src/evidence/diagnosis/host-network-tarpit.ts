@@ -1,5 +1,5 @@
 import type { Evidence, Series } from '../baseline/evidence.ts'
-import { type LatencyMode, latencyModes } from '../statistics/patterns.ts'
+import { type LatencyMode, latencyModes } from '../baseline/patterns.ts'
 import { confidenceOf, type Detail, type Figure, notFound, point, type Rule } from './diagnosis.ts'
 import { fixesFor, type HostNetworkRule, hostNetworkRules, opensPort } from './host-network-policies.ts'
 import { failureRate, shareText, tally, type WatchedPair, watchedPair } from './watched-pairs.ts'

@@ -2,17 +2,17 @@
 
 import { podsBehind } from '../../access/kube/services.ts'
 import { whyNodesCutOff } from '../../cluster/cilium/known-faults.ts'
-import type { Way } from '../../cluster/collect/reachability.ts'
 import { isInCidr } from '../../cluster/facts/cidr.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { ciliumOf, kubeRouter } from '../../cluster/policies/enforcers.ts'
 import { type End, judgeOf } from '../../cluster/policies/verdict.ts'
+import { outside } from '../../cluster/probes/entrances.ts'
+import type { Way } from '../../cluster/probes/facts.ts'
+import { type Backend, backendsOf, nodeEnd } from '../../cluster/probes/pair-policies.ts'
+import { podName } from '../../cluster/probes/pairs.ts'
+import type { Cause, Explain } from '../../cluster/probes/ways-kept.ts'
 import { firstFew } from '../../cluster/steps/finding.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
-import { outside } from '../probes/entrances.ts'
-import { type Backend, backendsOf, nodeEnd } from '../probes/pair-policies.ts'
-import { podName } from '../probes/pairs.ts'
-import type { Cause, Explain } from '../probes/ways-kept.ts'
 import { staleOf } from './stale-host-ports.ts'
 
 type Finder = (way: Way, now: Facts, before: Facts) => Cause | null

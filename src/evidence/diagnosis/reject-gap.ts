@@ -1,5 +1,5 @@
 import type { Evidence } from '../baseline/evidence.ts'
-import { burstsOf, summarizeBursts } from '../statistics/patterns.ts'
+import { burstsOf, summarizeBursts } from '../baseline/patterns.ts'
 import { coincidence, cronJobShares, type FailuresAndEvents, reconcileCauses } from './coincidence.ts'
 import {
   type Advice,

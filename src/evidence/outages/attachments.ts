@@ -3,12 +3,12 @@
  * own list takes up to a second to read, on a node that is busy with starting pods. libcni's cache takes milliseconds.
  */
 
+import { reportedIp } from '../../access/reported-ip.ts'
 import type { Node } from '../../access/ssh/node.ts'
 import { mustRun, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import { reportedIp } from '../../cluster/facts/cidr.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
-import { podName } from '../probes/pairs.ts'
+import { podName } from '../../cluster/probes/pairs.ts'
 
 const readScript = shellFile(import.meta.url, './read-attachments.sh')
 

@@ -1,6 +1,7 @@
 import { shellFile } from '../../base/shell-file.ts'
+import { watchNamespace } from '../../cluster/probes/choose-pairs.ts'
 
-export const namespace = 'cni-migrate'
+export const namespace = watchNamespace
 /** Where node_exporter of Debian and Ubuntu reads files. */
 const folder = '/var/lib/prometheus/node-exporter'
 /** K3s' own image for LoadBalancer Services, which most nodes have: a shell, and iptables for both backends. */

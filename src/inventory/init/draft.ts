@@ -2,7 +2,6 @@ import { isDeepStrictEqual } from 'node:util'
 import { Document, isSeq } from 'yaml'
 import type { z } from 'zod'
 import type { node as kubeNode } from '../../access/kube/objects.ts'
-import { bestRelease } from '../../cluster/cilium/releases.ts'
 import type { inventorySchema } from '../schema.ts'
 import type { Host } from './hosts.ts'
 
@@ -53,8 +52,14 @@ const commonOf = (all: readonly Ssh[]): Ssh =>
 /**
  * An inventory of these nodes. A node that no host matches is reached as the others are, at its internal address.
  * @param hosts how people reach them; others may be among them
+ * @param ciliumFor chooses the version of Cilium
  */
-export function draftInventory(clusterName: string, nodes: readonly ClusterNode[], hosts: readonly Host[]): Draft {
+export function draftInventory(
+  clusterName: string,
+  nodes: readonly ClusterNode[],
+  hosts: readonly Host[],
+  ciliumFor: (cluster: { kubernetes: string | null; kernels: readonly string[] }) => string,
+): Draft {
   const serversFirst = nodes.toSorted(
     (a, b) => b.role.localeCompare(a.role) || a.name.localeCompare(b.name, 'en', { numeric: true }),
   )
@@ -73,7 +78,7 @@ export function draftInventory(clusterName: string, nodes: readonly ClusterNode[
         ...(Object.keys(own).length === 0 ? {} : { ssh: own }),
       }
     }),
-    cilium: { version: bestRelease({ kubernetes, kernels }) },
+    cilium: { version: ciliumFor({ kubernetes, kernels }) },
   }
 }
 

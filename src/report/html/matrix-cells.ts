@@ -1,7 +1,7 @@
-import type { ReachabilityFacts } from '../../cluster/collect/reachability.ts'
+import type { AttemptClass } from '../../cluster/probes/attempts.ts'
+import type { ReachabilityFacts } from '../../cluster/probes/facts.ts'
 import type { PairCompared } from '../../evidence/baseline/compare-pairs.ts'
 import type { Series } from '../../evidence/baseline/evidence.ts'
-import type { AttemptClass } from '../../evidence/probes/attempts.ts'
 
 /** The result of a pair at one time. `mixed`: some attempts worked and some did not. */
 export type Look = 'works' | 'mixed' | 'refused' | 'timeout' | 'dns-failed' | 'unknown'

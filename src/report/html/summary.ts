@@ -1,7 +1,7 @@
 import { duration } from '../../base/duration.ts'
+import { compareReachability } from '../../cluster/probes/connectivity.ts'
 import { foldState, type RunState } from '../../engine/state.ts'
 import { summarize } from '../../evidence/outages/outages.ts'
-import { compareReachability } from '../../evidence/probes/connectivity.ts'
 import { stepOutages } from '../outages.ts'
 import { listedSteps } from '../plan-summary.ts'
 import { activeMs, runStory } from '../run-story.ts'

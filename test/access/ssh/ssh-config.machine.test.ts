@@ -2,8 +2,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import type { SshSettings } from '../../../src/access/ssh/settings.ts'
 import { resolveEndpoint } from '../../../src/access/ssh/ssh-config.ts'
-import type { SshSettings } from '../../../src/inventory/schema.ts'
 
 let home: string
 beforeEach(() => {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { PathsFacts } from '../../../src/cluster/collect/reachability.ts'
 import { portsOpen } from '../../../src/cluster/host/network-checks.ts'
+import type { PathsFacts } from '../../../src/cluster/probes/facts.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 type Path = PathsFacts[number]

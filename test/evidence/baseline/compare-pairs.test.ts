@@ -2,8 +2,8 @@ import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { comparePairs, judgePairs } from '../../../src/evidence/baseline/compare-pairs.ts'
 import type { Evidence } from '../../../src/evidence/baseline/evidence.ts'
-import { someEvidence, someSeries } from '../probes/some-evidence.ts'
 import { bursty, seeded } from '../statistics/simulated.ts'
+import { someEvidence, someSeries } from './some-evidence.ts'
 
 const compareAll = (before: Evidence, after: Evidence) => judgePairs(comparePairs(before, after), []).pairs
 

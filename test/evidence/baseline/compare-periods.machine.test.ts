@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { comparePeriods, isWorse } from '../../../src/evidence/baseline/compare-periods.ts'
 import type { RejectSamples } from '../../../src/evidence/baseline/evidence.ts'
-import { someEvidence, someSeries } from '../probes/some-evidence.ts'
 import { bursty, poisson, seeded } from '../statistics/simulated.ts'
+import { someEvidence, someSeries } from './some-evidence.ts'
 
 const ok = '.'.repeat(240)
 const inBursts = '......xxxx...............xx.......xxx...'.repeat(6)

@@ -5,11 +5,11 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { KubeApi } from '../../../src/access/kube/api.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
+import { pair } from '../../../src/cluster/probes/pairs.ts'
 import { watchFreshPods } from '../../../src/evidence/baseline/fresh-pods.ts'
 import type { MatrixPair } from '../../../src/evidence/baseline/matrix-candidates.ts'
-import { pair } from '../../../src/evidence/probes/pairs.ts'
 import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
-import { clusterFacts } from '../probes/cluster-facts.ts'
+import { clusterFacts } from '../../cluster/probes/cluster-facts.ts'
 
 let node: LocalNode
 let server: net.Server

@@ -10,7 +10,7 @@ import { FailedError } from '../../../src/base/errors.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { type GatherProgress, gather } from '../../../src/evidence/baseline/gather.ts'
 import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
-import { clusterFacts } from '../probes/cluster-facts.ts'
+import { clusterFacts } from '../../cluster/probes/cluster-facts.ts'
 
 let node: LocalNode
 let server: net.Server

@@ -2,11 +2,11 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import { locate } from '../../../src/cluster/probes/pairs.ts'
 import { targetOf } from '../../../src/evidence/baseline/fresh-pods.ts'
 import { chooseMatrix } from '../../../src/evidence/baseline/matrix.ts'
 import { type Answering, type MatrixPair, portsToAsk } from '../../../src/evidence/baseline/matrix-candidates.ts'
-import { locate } from '../../../src/evidence/probes/pairs.ts'
-import { clusterFacts, type PodSpec } from '../probes/cluster-facts.ts'
+import { clusterFacts, type PodSpec } from '../../cluster/probes/cluster-facts.ts'
 
 const web = { labels: { app: 'web' } }
 const pods: (PodSpec & { labels?: Record<string, string> })[] = [

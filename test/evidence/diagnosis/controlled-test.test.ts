@@ -7,7 +7,7 @@ import {
   type TestStage,
 } from '../../../src/evidence/diagnosis/controlled-test.ts'
 import { aJob, CronJobsApi } from '../../support/cronjobs-api.ts'
-import { someEvidence } from '../probes/some-evidence.ts'
+import { someEvidence } from '../baseline/some-evidence.ts'
 
 const cronJobs = ['infra/often', 'infra/seldom']
 let api: CronJobsApi

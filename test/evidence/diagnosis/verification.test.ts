@@ -1,11 +1,11 @@
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import type { Way } from '../../../src/cluster/collect/reachability.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import type { Way } from '../../../src/cluster/probes/facts.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { verification, verified } from '../../../src/evidence/diagnosis/verification.ts'
+import { defaultK3s, withWays } from '../../cluster/probes/some-ways.ts'
 import { someInventory } from '../../support/some-facts.ts'
-import { defaultK3s, withWays } from '../probes/some-ways.ts'
 
 const verify = (before: Facts, now: Facts) =>
   verification(someInventory, before, now, { ifOpened: 'blocks', watched: [] })

@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Node } from '../../../src/access/ssh/node.ts'
 import { run } from '../../../src/base/program.ts'
+import { locate, pair } from '../../../src/cluster/probes/pairs.ts'
 import { readAttachments, withAttachments } from '../../../src/evidence/outages/attachments.ts'
-import { locate, pair } from '../../../src/evidence/probes/pairs.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 /** As containerd 2.2 writes it. */

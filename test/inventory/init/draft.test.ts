@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { node as kubeNode } from '../../../src/access/kube/objects.ts'
+import { bestRelease } from '../../../src/cluster/cilium/releases.ts'
 import { type ClusterNode, clusterNode, draftInventory, inventoryText } from '../../../src/inventory/init/draft.ts'
 import { parseInventory } from '../../../src/inventory/parse.ts'
 
@@ -12,13 +13,15 @@ const nodes: ClusterNode[] = parse(example).nodes.map(
   }),
 )
 
+const draftOf = (nodes, hosts) => draftInventory('home', nodes, hosts, bestRelease)
+
 test("a cluster that ssh reaches without settings: the example's text", () => {
-  const text = inventoryText(draftInventory('home', nodes.toReversed(), []))
+  const text = inventoryText(draftOf(nodes.toReversed(), []))
   expect(text).toBe(example)
 })
 
 test('settings that all nodes share stand once, the others at their node', () => {
-  const draft = draftInventory('home', nodes, [
+  const draft = draftOf(nodes, [
     { name: 's1', address: 's1.example.org', ssh: { user: 'pi', port: 2222 } },
     { name: null, address: '192.168.1.12', ssh: { user: 'pi' } },
     { name: 'db', address: '192.168.1.99', ssh: { user: 'postgres' } },
@@ -35,7 +38,7 @@ test('settings that all nodes share stand once, the others at their node', () =>
 })
 
 test("the user of the one server that was named is every node's", () => {
-  const draft = draftInventory('home', nodes, [{ name: null, address: 'vip.example.org', ssh: { user: 'pi' } }])
+  const draft = draftOf(nodes, [{ name: null, address: 'vip.example.org', ssh: { user: 'pi' } }])
   expect(draft).toMatchObject({ ssh: { user: 'pi' }, nodes: nodes.map(({ addresses: [address] }) => ({ address })) })
 })
 

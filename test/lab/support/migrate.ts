@@ -1,8 +1,8 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { z } from 'zod'
 import type { Ended } from '../../../src/base/program.ts'
+import { type Attempt, parseAttempts } from '../../../src/cluster/probes/attempts.ts'
 import type { FaultPoint } from '../../../src/engine/fault-point.ts'
-import { type Attempt, parseAttempts } from '../../../src/evidence/probes/attempts.ts'
 import type { Lab } from '../../../src/lab/lab.ts'
 
 /** Runs `migrate` on the operator's side. `killAt`: the fault point that kills it, like a power cut. */

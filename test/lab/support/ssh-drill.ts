@@ -9,8 +9,8 @@ import { nodeLock } from '../../../src/access/ssh/node-lock.ts'
 import { openNodes } from '../../../src/access/ssh/nodes.ts'
 import { mustRun } from '../../../src/access/ssh/run.ts'
 import { createRedactor } from '../../../src/access/ssh/secrets.ts'
-import { collectProbe, forgetProbe, probeContinuously } from '../../../src/evidence/outages/continuous.ts'
-import { parseAttempts } from '../../../src/evidence/probes/attempts.ts'
+import { parseAttempts } from '../../../src/cluster/probes/attempts.ts'
+import { collectProbe, forgetProbe, probeContinuously } from '../../../src/cluster/probes/continuous.ts'
 import { loadInventory } from '../../../src/inventory/load.ts'
 
 const [inventoryFile = '', drill = '', nodeName = ''] = process.argv.slice(2)

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { AttemptClass } from '../../../src/evidence/probes/attempts.ts'
+import type { AttemptClass } from '../../../src/cluster/probes/attempts.ts'
 import { cellsOf, fromRecord, fromSeries } from '../../../src/report/html/matrix-cells.ts'
 
 const tried = (outcome: AttemptClass, to = 'b') =>

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { z } from 'zod'
-import { reachabilitySchema } from '../../../src/cluster/collect/reachability.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import { reachabilitySchema } from '../../../src/cluster/probes/facts.ts'
 import { planSchema } from '../../../src/engine/plan-file.ts'
 import type { JournalEntry } from '../../../src/engine/records.ts'
 import { comparePeriods } from '../../../src/evidence/baseline/compare-periods.ts'

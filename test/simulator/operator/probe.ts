@@ -1,14 +1,14 @@
+import { forgetProbe, stopProbe } from '../../../src/cluster/probes/continuous.ts'
+import { type Pair, pair } from '../../../src/cluster/probes/pairs.ts'
+import { measure } from '../../../src/cluster/probes/reachability.ts'
 import type { OutageProbe } from '../../../src/cluster/steps/world.ts'
-import { forgetProbe, stopProbe } from '../../../src/evidence/outages/continuous.ts'
 import { pairsToFollow, targetSender } from '../../../src/evidence/outages/outage-probe.ts'
-import { type Pair, pair } from '../../../src/evidence/probes/pairs.ts'
-import { measure } from '../../../src/evidence/probes/reachability.ts'
 import type { Disk } from './disk.ts'
 import type { OperatorProcess } from './process.ts'
 
 const pairsFile = 'probe/pairs.json'
 
-/** As probes/outage-probe.ts, with its notes on the simulated disk and nothing measured: only what it leaves on nodes counts here. */
+/** As src/evidence/outages/outage-probe.ts, with its notes on the simulated disk and nothing measured: only what it leaves on nodes counts here. */
 export function simulatedProbe(process: OperatorProcess, disk: Disk, names: readonly string[]): OutageProbe {
   const { nodes } = process
   const known = (): Pair[] | null => {

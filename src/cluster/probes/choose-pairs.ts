@@ -1,0 +1,208 @@
+import type { KubePod } from '../../access/kube/facts.ts'
+import type { Facts } from '../facts/facts.ts'
+import { policiesOf } from '../policies/verdict.ts'
+import { externalEnd, type Pair, pair, podName, sandboxOf } from './pairs.ts'
+
+/** Where the pods of `migrate watch` run. */
+export const watchNamespace = 'cni-migrate'
+
+/** At most this many pairs of each kind, about 60 in total, whatever the size of the cluster. */
+const quotas = { sameNode: 12, crossNode: 22, service: 12, node: 8, dns: 6, external: 4 }
+
+interface Candidate extends Pair {
+  /** What the chosen pairs should differ in: namespaces decide which policies apply, nodes which tunnels. */
+  traits: readonly string[]
+}
+
+/**
+ * Chooses pairs that represent the cluster: pods on one node and on two, with and without policies, Services, nodes to pods,
+ * DNS, and external addresses. Pairs that policies deny are included, to see that they stay denied. The same facts give the
+ * same pairs.
+ * @param share how much of the quotas to use, 0 to 1
+ */
+export function choosePairs(facts: Facts, externalTargets: readonly string[] = [], share = 1): Pair[] {
+  const quota = (kind: keyof typeof quotas) => Math.ceil(quotas[kind] * share)
+  const withPolicy = new Set(facts.kube.policies.map((policy) => policy.namespace))
+  const sources = representativePods(sourcesOf(facts), facts)
+  const servers = representativePods(
+    facts.kube.pods.filter((pod) => isServer(pod, facts)),
+    facts,
+  )
+  const services = facts.kube.services
+    .filter((service) => service.clusterIp !== null && service.clusterIp !== 'None' && service.clusterIp !== '')
+    .toSorted((a, b) => compareText(podName(a), podName(b)))
+  const trait = (namespace: string) => `${namespace}${withPolicy.has(namespace) ? '+policy' : ''}`
+
+  const between = sources.flatMap((from) =>
+    servers
+      .filter((to) => to !== from)
+      .map((to) => ({
+        same: from.node === to.node,
+        candidate: candidate(pair(podName(from), podName(to), to.ports[0] ?? 0), [
+          `ns ${trait(from.namespace)}>${trait(to.namespace)}`,
+          `nodes ${from.node}>${to.node}`,
+          `from ${podName(from)}`,
+          `to ${podName(to)}`,
+        ]),
+      })),
+  )
+  const toServices = sources.flatMap((from) =>
+    services
+      .filter((service) => !isDns(service))
+      .flatMap((service) => {
+        const tcp = service.ports.find((one) => one.protocol === 'TCP')
+        if (!tcp) return []
+        const to = `service:${podName(service)}`
+        return [
+          candidate(pair(podName(from), to, tcp.port), [`to ${to}`, `from ${podName(from)}`, `node ${from.node}`]),
+        ]
+      }),
+  )
+  const fromNodes = Object.keys(facts.nodes)
+    .toSorted(compareText)
+    .flatMap((name) =>
+      servers.map((to) =>
+        candidate(pair(`node:${name}`, podName(to), to.ports[0] ?? 0), [
+          `node ${name}`,
+          `nodes ${name}>${to.node}`,
+          `to ${podName(to)}`,
+        ]),
+      ),
+    )
+  const dns = services
+    .filter(isDns)
+    .flatMap((service) =>
+      sources.map((from) =>
+        candidate(pair(podName(from), `dns:${podName(service)}`, 53, 'dns'), [
+          `node ${from.node}`,
+          `ns ${trait(from.namespace)}`,
+        ]),
+      ),
+    )
+  const external = externalTargets.flatMap((target) => {
+    const end = externalEnd(target)
+    if (end === null) return []
+    return sources.map((from) =>
+      candidate(pair(podName(from), `external:${end.host}`, end.port), [`to ${target}`, `node ${from.node}`]),
+    )
+  })
+  return [
+    ...pickVaried(
+      between.filter((one) => one.same).map((one) => one.candidate),
+      quota('sameNode'),
+    ),
+    ...pickVaried(
+      between.filter((one) => !one.same).map((one) => one.candidate),
+      quota('crossNode'),
+    ),
+    ...pickVaried(toServices, quota('service')),
+    ...pickVaried(fromNodes, quota('node')),
+    ...pickVaried(dns, quota('dns')),
+    ...pickVaried(external, quota('external')),
+  ].map(({ traits: _, ...one }) => one)
+}
+
+const candidate = (one: Pair, traits: readonly string[]): Candidate => ({ ...one, traits })
+export const isDns = (service: { namespace: string; name: string }) => podName(service) === 'kube-system/kube-dns'
+
+/** The pods from which connections can be tried. */
+export const sourcesOf = (facts: Facts): KubePod[] => facts.kube.pods.filter((pod) => isSource(pod, facts))
+
+function isSource(pod: KubePod, facts: Facts): boolean {
+  // Those of `migrate watch` may only reach DNS: whatever else is tried from there sets off an alert.
+  if (pod.hostNetwork || isShortLived(pod) || pod.namespace === watchNamespace) return false
+  return pod.phase === 'Running' && Boolean(sandboxOf(pod, facts)?.netns)
+}
+
+export function isServer(pod: KubePod, facts: Facts): boolean {
+  return isSource(pod, facts) && pod.ready && pod.ports.length > 0
+}
+
+/** Pods of Jobs end by themselves, and that would look like an outage. */
+export function isShortLived(pod: KubePod): boolean {
+  return pod.owner?.startsWith('Job/') ?? false
+}
+
+/** Choosing from more pods than this is slow on a large cluster. */
+const mostPods = 40
+/** How many names a list in a text has. */
+const namesShown = 5
+
+/** What a pod can represent: its node, its namespace, and the policies that select it. */
+interface Representative {
+  pod: KubePod
+  id: string
+  policies: string[]
+  traits: string[]
+}
+
+function representativesOf(pods: readonly KubePod[], { kube }: Facts): Representative[] {
+  const byNamespace = Map.groupBy(kube.policies, ({ namespace }) => namespace)
+  return pods.map((pod) => {
+    const own = byNamespace.get(pod.namespace) ?? []
+    const selecting = new Set([...policiesOf(own, pod, 'Ingress'), ...policiesOf(own, pod, 'Egress')])
+    const policies = [...selecting].map(podName).sort()
+    const traits = [
+      `${pod.namespace} on ${pod.node}`,
+      pod.namespace,
+      `${pod.node}`,
+      `selected by ${policies.join(' ')}`,
+    ]
+    return { pod, id: podName(pod), policies, traits }
+  })
+}
+
+/** At most 40 pods, from as many nodes, namespaces and sets of selecting policies as possible. */
+export function representativePods(pods: readonly KubePod[], facts: Facts): KubePod[] {
+  return pickVaried(representativesOf(pods, facts), mostPods).map(({ pod }) => pod)
+}
+
+/** Which nodes, namespaces and policies no representative pod stands for, as text. Empty: all pods are representatives. */
+export function notRepresented(pods: readonly KubePod[], facts: Facts): string[] {
+  const all = representativesOf(pods, facts)
+  const chosen = pickVaried(all, mostPods)
+  if (chosen.length === all.length) return []
+  const missing = (what: string, of: (one: Representative) => readonly string[]) => {
+    const met = new Set(chosen.flatMap(of))
+    const every = new Set(all.flatMap(of))
+    const names = [...every].filter((name) => !met.has(name)).sort()
+    if (names.length === 0) return []
+    const rest = names.length > namesShown ? ` and ${names.length - namesShown} more` : ''
+    return [`${names.length} of ${every.size} ${what} (${names.slice(0, namesShown).join(', ')}${rest})`]
+  }
+  const left = [
+    ...missing('nodes', ({ pod }) => [`${pod.node}`]),
+    ...missing('namespaces', ({ pod }) => [pod.namespace]),
+    ...missing('policies', ({ policies }) => policies),
+  ]
+  const without = left.length === 0 ? '' : `; none from ${left.join(', ')}`
+  return [`connections were tried from ${chosen.length} of ${all.length} pods only${without}`]
+}
+
+export const compareText = (a: string, b: string) => (a < b ? -1 : a > b ? 1 : 0)
+
+/** Picks one after another, each time the one that shares the fewest traits with those already picked. */
+export function pickVaried<T extends { id: string; traits: readonly string[] }>(
+  list: readonly T[],
+  count: number,
+): T[] {
+  const left = list.toSorted((a, b) => compareText(a.id, b.id))
+  const seen = new Map<string, number>()
+  const chosen: T[] = []
+  while (chosen.length < count && left.length > 0) {
+    let best = 0
+    let bestCost = Number.POSITIVE_INFINITY
+    for (const [index, one] of left.entries()) {
+      const cost = one.traits.reduce((sum, trait) => sum + (seen.get(trait) ?? 0), 0)
+      if (cost < bestCost) {
+        best = index
+        bestCost = cost
+      }
+    }
+    const [one] = left.splice(best, 1)
+    if (!one) break
+    for (const trait of one.traits) seen.set(trait, (seen.get(trait) ?? 0) + 1)
+    chosen.push(one)
+  }
+  return chosen
+}

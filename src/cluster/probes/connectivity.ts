@@ -1,0 +1,205 @@
+import type { Finding } from '../../engine/model.ts'
+import { isInCidr } from '../facts/cidr.ts'
+import type { Facts } from '../facts/facts.ts'
+import { cilium, ciliumOf, kubeRouter } from '../policies/enforcers.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import type { AttemptClass } from './attempts.ts'
+import type { ReachabilityFacts } from './facts.ts'
+import { endsOf, isWitness, pairAllowed, policiesThatDiffer } from './pair-policies.ts'
+import { pairText } from './pairs.ts'
+
+type Recorded = ReachabilityFacts[number]
+
+/**
+ * Compares which pairs connected before and which do now. It does not matter how an attempt fails, because Cilium drops what
+ * kube-router rejects (docs/facts/policies.md#differences). A lost pair blocks. An opened pair is good if policies allow it,
+ * because kube-router also refuses such pairs at times. If policies forbid it, they are not enforced.
+ * @param ifOpened level of pairs that connect now although policies forbid them. `warns` if nothing has to enforce policies.
+ */
+export function connectivityKept(before: Facts | null, now: Facts, ifOpened: 'blocks' | 'warns' = 'blocks'): Finding[] {
+  const title = 'pairs that connected before connect now'
+  if (!before?.reachability || !now.reachability) {
+    const when = before?.reachability ? 'now' : 'before'
+    return [{ level: 'unknown', title, detail: `it was not recorded which pairs connect ${when}` }]
+  }
+  const after = new Map(now.reachability.map((attempt) => [pairText(attempt), attempt.outcome]))
+  const old = before.reachability.map((attempt) => ({ ...attempt, pair: pairText(attempt) }))
+  const both = old.filter((one) => after.has(one.pair) && isWitness(before, one) && isWitness(now, one))
+  const gone = both.filter(({ pair, outcome }) => outcome === 'ok' && after.get(pair) !== 'ok')
+  const why = Map.groupBy(gone, (pair) => whyGone(before, now, pair))
+  const lost = why.get('lost') ?? []
+  const opened = both.filter(({ pair, outcome }) => outcome !== 'ok' && after.get(pair) === 'ok')
+  const missing = old.filter(({ pair }) => !after.has(pair))
+  const worked = both.filter(({ outcome }) => outcome === 'ok').length
+  const findings: Finding[] = [
+    lost.length === 0
+      ? about(title).fine(`${worked - gone.length} of ${old.length} pairs connected before, and do now`)
+      : about(title).blocks(
+          `${lost.length} of ${old.length} pairs no longer connect: ${firstFew(
+            lost.map(({ pair }) => `${pair} (${after.get(pair)})`),
+            10,
+          )}`,
+          'look for policies whose ipBlock is meant for pods, nodes or the API (docs/facts/policies.md#ipblock), or go back: migrate rollback. If only one application is concerned and does not work itself: scale it to 0, then: migrate resume',
+        ),
+  ]
+  const names = (reason: WhyGone) => (why.get(reason) ?? []).map(({ pair }) => pair)
+  return [
+    ...findings,
+    ...foretoldPairs(before, now, why.get('foretold') ?? []),
+    ...closedPairs(names('forbidden'), names('unjudged')),
+    ...openedPairs(before, now, opened, ifOpened),
+    ...missingPairs([...missing.map(({ pair }) => pair), ...names('no-pod')]),
+  ]
+}
+
+/**
+ * Why a pair no longer connects. The owners of its pods can change policies and pods during the run, which must not stop
+ * it. foretold: kube-router allowed it by a policy that forbids it under Cilium, as the plan said. forbidden: by policies that
+ * are new, or were not enforced before. unjudged: there are new policies of Cilium's own kinds. no-pod: its Service has no
+ * ready pod.
+ */
+type WhyGone = 'foretold' | 'forbidden' | 'unjudged' | 'no-pod' | 'lost'
+
+function whyGone(before: Facts, now: Facts, pair: Recorded): WhyGone {
+  // Judged as Cilium does, which ignores the pods' addresses: they have changed.
+  const isForbidden = pairAllowed(now, pair, cilium) === false
+  if (isForbidden && pairAllowed(before, pair, cilium) !== false) return 'forbidden'
+  if (isForbidden && pairAllowed(now, pair, kubeRouter) === false) return 'forbidden'
+  if (policiesThatDiffer(before, pair, ciliumOf(now)).length > 0) return 'foretold'
+  if (hasNewCiliumPolicy(before, now, pair)) return 'unjudged'
+  return pair.to.startsWith('service:') && endsOf(before, pair) !== null && endsOf(now, pair) === null
+    ? 'no-pod'
+    : 'lost'
+}
+
+function foretoldPairs(before: Facts, now: Facts, pairs: readonly Recorded[]): Finding[] {
+  if (pairs.length === 0) return []
+  const policies = [...new Set(pairs.flatMap((pair) => policiesThatDiffer(before, pair, ciliumOf(now))))].sort()
+  return [
+    about('policies allow the same connections under Cilium').warns(
+      `${pairs.length} pairs no longer connect, as the plan said, because of ${firstFew(policies)}: ${firstFew(pairs.map(pairText), 10)}`,
+      'if an application needs them, apply corrected policies: migrate policies -o FOLDER',
+    ),
+  ]
+}
+
+/** Whether one of its namespaces has its first policy of Cilium's own kinds since. These are not read here. */
+function hasNewCiliumPolicy(before: Facts, now: Facts, pair: Recorded): boolean {
+  const had = before.kube.cilium.policies ?? []
+  const has = (now.kube.cilium.policies ?? []).filter((namespace) => !had.includes(namespace))
+  return (endsOf(now, pair) ?? []).some((end) => end.kind === 'pod' && has.includes(end.pod.namespace))
+}
+
+function closedPairs(forbidden: readonly string[], unjudged: readonly string[]): Finding[] {
+  const here = about('pairs that policies forbid no longer connect')
+  const fix = 'make sure that no application needs these connections'
+  return [
+    ...(forbidden.length === 0
+      ? []
+      : [
+          here.warns(
+            `${forbidden.length} pairs connected before, because policies were not enforced, or others were there. NetworkPolicies forbid them: ${firstFew(forbidden, 10)}`,
+            fix,
+          ),
+        ]),
+    ...(unjudged.length === 0
+      ? []
+      : [
+          here.warns(
+            `${unjudged.length} pairs connected before, and their namespaces have new CiliumNetworkPolicies: ${firstFew(unjudged, 10)}`,
+            fix,
+          ),
+        ]),
+  ]
+}
+
+function openedPairs(before: Facts, now: Facts, opened: readonly Recorded[], ifOpened: 'blocks' | 'warns'): Finding[] {
+  const by = Map.groupBy(opened, (one) => (hasNewCiliumPolicy(before, now, one) ? null : pairAllowed(now, one, cilium)))
+  const names = (allowed: boolean | null) => (by.get(allowed) ?? []).map(pairText)
+  const [forbidden, allowed, unknown] = [names(false), names(true), names(null)]
+  const here = about('pairs that did not connect before still do not')
+  const findings: Finding[] = []
+  if (forbidden.length > 0)
+    findings.push(
+      here[ifOpened](
+        `${forbidden.length} pairs connect now and did not before, although NetworkPolicies forbid them: ${firstFew(forbidden, 10)}`,
+        'policies may not be enforced yet (docs/facts/policies.md#old-entries-after-policies-are-switched-on). If this stays, go back: migrate rollback',
+      ),
+    )
+  if (unknown.length > 0)
+    findings.push(
+      here.warns(
+        `${unknown.length} pairs connect now and did not before, and it is not known whether NetworkPolicies allow them: ${firstFew(unknown, 10)}`,
+        'check whether a policy should forbid them',
+      ),
+    )
+  if (allowed.length > 0)
+    findings.push(
+      about('pairs that policies allow connect').fine(
+        `${allowed.length} pairs failed before although NetworkPolicies allow them, and connect now: ${firstFew(allowed, 10)}`,
+      ),
+    )
+  return findings
+}
+
+function missingPairs(missing: readonly string[]): Finding[] {
+  if (missing.length === 0) return []
+  const detail = `${missing.length} pairs were not tried, because one of their pods no longer exists or is not ready: ${firstFew(missing, 10)}`
+  return [{ level: 'warns', title: 'all recorded pairs were tried again', detail }]
+}
+
+/**
+ * The same while pods move from flannel to Cilium, for pairs whose ends are both on one of the two networks. Between the
+ * networks, policies refuse connections until all pods have moved.
+ */
+export function connectivityWithin(before: Facts | null, now: Facts, podCidr: string): Finding[] {
+  const isWithin = (pair: Recorded): boolean => {
+    const networks = (endsOf(now, pair) ?? []).flatMap((end) =>
+      end.kind === 'pod' ? [isInCidr(end.pod.ip, podCidr)] : [],
+    )
+    return new Set(networks).size < 2
+  }
+  const within = (facts: Facts): Facts => ({ ...facts, reachability: facts.reachability?.filter(isWithin) ?? null })
+  return connectivityKept(before && within(before), within(now))
+}
+
+export interface Compared {
+  from: string
+  to: string
+  port: number
+  before: AttemptClass | null
+  after: AttemptClass | null
+  /** `unknown`: not measured before or after. */
+  verdict: 'same' | 'worse' | 'better' | 'unknown'
+  /** What changed, as text. null: nothing of interest. */
+  note: string | null
+}
+
+/** Compares two recordings pair by pair, by name because addresses may change. New pairs come last. */
+export function compareReachability(before: ReachabilityFacts, after: ReachabilityFacts): Compared[] {
+  const now = new Map(after.map((one) => [pairText(one), one]))
+  const then = new Map(before.map((one) => [pairText(one), one]))
+  const keys = new Set([...then.keys(), ...now.keys()])
+  return [...keys].flatMap((key) => {
+    const one = then.get(key) ?? now.get(key)
+    if (!one) return []
+    const [was, is] = [then.get(key)?.outcome ?? null, now.get(key)?.outcome ?? null]
+    return [{ from: one.from, to: one.to, port: one.port, before: was, after: is, ...judge(was, is) }]
+  })
+}
+
+function judge(before: AttemptClass | null, after: AttemptClass | null): Pick<Compared, 'verdict' | 'note'> {
+  if (before === null) return { verdict: 'unknown', note: 'not measured before' }
+  if (after === null) return { verdict: 'unknown', note: 'no longer exists' }
+  if (!isMeasured(before) || !isMeasured(after)) return { verdict: 'unknown', note: `${before} before, ${after} now` }
+  const [worked, works] = [before === 'ok', after === 'ok']
+  if (worked && !works) return { verdict: 'worse', note: `connected before, now: ${after}` }
+  if (!worked && works)
+    return { verdict: 'better', note: `${before} before, connects now: make sure that no policy should forbid it` }
+  // A rejected connection may look like a time-out: docs/facts/kube-router.md#refusals-can-look-like-time-outs
+  return { verdict: 'same', note: before === after ? null : `still does not connect: ${before} before, ${after} now` }
+}
+
+function isMeasured(outcome: AttemptClass): boolean {
+  return outcome !== 'no-netns' && outcome !== 'other'
+}

@@ -1,0 +1,82 @@
+import { fetchFile } from '../../access/ssh/files.ts'
+import type { Node } from '../../access/ssh/node.ts'
+import { mustRun, script, scriptWithInput } from '../../access/ssh/run.ts'
+import { runFolder, unitArguments, unitName } from '../../access/ssh/state-folder.ts'
+import { FailedError } from '../../base/errors.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import { targetLines } from './attempts.ts'
+import type { Target } from './pairs.ts'
+
+const probeScript = shellFile(import.meta.url, './probe.sh')
+const startScript = shellFile(import.meta.url, './start-probe.sh')
+const finishScript = shellFile(import.meta.url, './finish-probe.sh')
+const stopScript = shellFile(import.meta.url, './stop-probe.sh')
+const forgetScript = shellFile(import.meta.url, './forget-probe.sh')
+
+const timeoutMs = 20_000
+
+/** How often a node probes, and for how long. */
+export interface Pace {
+  /** From the start of one round to the start of the next. */
+  intervalMs: number
+  /** An attempt that takes longer has failed. */
+  attemptMs: number
+  /** The probe then ends by itself, even if the operator's machine is gone. */
+  lifetimeMs: number
+}
+
+/** During a run: an outage is measured to half a second. */
+const runPace: Pace = { intervalMs: 500, attemptMs: 1000, lifetimeMs: 4 * 3_600_000 }
+
+export const probeFolder = (run: string) => `${runFolder(run)}/probe`
+const unitOf = (run: string) => unitName(run, 'probe')
+
+/**
+ * Lets a node probe these targets again and again, in a transient unit that survives a lost connection. A running probe goes
+ * on with the new targets. One that has ended, because the node was switched off, starts again and keeps its results.
+ */
+export async function probeContinuously(
+  node: Node,
+  run: string,
+  targets: readonly Target[],
+  { intervalMs, attemptMs, lifetimeMs }: Pace = runPace,
+): Promise<void> {
+  const seconds = String(Math.ceil(lifetimeMs / 1000))
+  const pace = [String(intervalMs), String(attemptMs)]
+  const args = [probeFolder(run), unitOf(run), seconds, ...unitArguments([probeScript]), ...pace]
+  const command = scriptWithInput('follow-targets', startScript, args, targetLines(targets))
+  await mustRun(node, { ...command, mode: 'write', timeoutMs })
+}
+
+/**
+ * Lets the probe on a node start no more attempts, and waits for those that have begun. If it were stopped at once, the slowest
+ * attempts would be missing, and those are the ones that fail.
+ */
+export async function finishProbe(node: Node, run: string, { intervalMs, attemptMs }: Pace): Promise<void> {
+  const longestMs = intervalMs + attemptMs + 1000
+  const args = [probeFolder(run), unitOf(run), String(Math.ceil(longestMs / 100))]
+  const command = script('finish-probe', finishScript, args)
+  await mustRun(node, { ...command, mode: 'write', timeoutMs: longestMs + timeoutMs })
+}
+
+/** Stops the probe on a node. Its results stay there. Returns whether there are any. Can be repeated. */
+export async function stopProbe(node: Node, run: string): Promise<boolean> {
+  const command = script('stop-probe', stopScript, [probeFolder(run), unitOf(run)])
+  const { stdout } = await mustRun(node, { ...command, mode: 'write', timeoutMs })
+  if (stdout !== 'none\n' && stdout !== 'there\n')
+    throw new FailedError(`${node.name}: unexpected output when the probe was stopped`)
+  return stdout === 'there\n'
+}
+
+/**
+ * Stops the probe on a node and copies its results, if there are any, to `localPath`, with mode 0600. They stay on the node
+ * until `forgetProbe`, so this can be repeated.
+ */
+export async function collectProbe(node: Node, run: string, localPath: string): Promise<void> {
+  if (await stopProbe(node, run)) await fetchFile(node, `${probeFolder(run)}/results`, localPath)
+}
+
+/** Removes the probe's files from a node. */
+export async function forgetProbe(node: Node, run: string): Promise<void> {
+  await mustRun(node, { ...script('forget-probe', forgetScript, [probeFolder(run)]), mode: 'write', timeoutMs })
+}

@@ -1,0 +1,77 @@
+import type { Connect } from '../../access/tcp.ts'
+import type { Facts } from '../facts/facts.ts'
+import { pickVaried } from './choose-pairs.ts'
+import type { EntrancesFacts, Way } from './facts.ts'
+import { nodeAddress, podName } from './pairs.ts'
+
+/** How the name of each kind begins. Stored facts have only the name. */
+const names = { 'load-balancer': 'external address', 'node-port': 'NodePort', 'host-port': 'host port' } as const
+type Kind = keyof typeof names
+
+interface Entrance extends Omit<EntrancesFacts[number], 'outcome'> {
+  kind: Kind
+  /** As in a pair. */
+  to: string
+  /** The node whose address it is. */
+  node: string | null
+}
+
+/** At most this many are tried, all at once. */
+export const mostEntrances = 128
+/** `from` of a way that the operator's machine tried. */
+export const outside = 'outside'
+
+function entranceAt({ kube }: Facts, kind: Kind, what: string, address: string, port: number): Entrance {
+  const node = kube.nodes.find(({ internalIp }) => internalIp === address)?.name ?? null
+  return { kind, what, address, port, node, to: `${kind}:${kind === 'load-balancer' ? address : node}` }
+}
+
+/** Where clients outside the cluster connect over TCP: NodePorts on every node, host ports, external and load balancer addresses. */
+export function entrancesOf(facts: Facts): Entrance[] {
+  const nodes = facts.kube.nodes.flatMap(({ name }) => nodeAddress(name, facts) ?? [])
+  const of = (kind: Kind, owner: Parameters<typeof podName>[0], address: string, port: number) =>
+    entranceAt(facts, kind, `${names[kind]} of ${podName(owner)}`, address, port)
+  const ofServices = facts.kube.services.flatMap((service) =>
+    service.ports
+      .filter(({ protocol }) => protocol === 'TCP')
+      .flatMap(({ port, nodePort }) => [
+        ...(service.addresses ?? []).map((address) => of('load-balancer', service, address, port)),
+        ...(nodePort === null ? [] : nodes.map((address) => of('node-port', service, address, nodePort))),
+      ]),
+  )
+  // Also of pods that are not ready: a port must not count as removed because its pod fails.
+  const ofPods = facts.kube.pods.flatMap((pod) => {
+    const hasEnded = pod.phase === 'Succeeded' || pod.phase === 'Failed'
+    const address = pod.hostNetwork || hasEnded ? null : nodeAddress(pod.node ?? '', facts)
+    return address === null ? [] : pod.hostPorts.map((port) => of('host-port', pod, address, port))
+  })
+  return [...ofServices, ...ofPods]
+}
+
+/** All of them, or on a large cluster some of each kind, port and address. */
+export function chooseEntrances(facts: Facts): Entrance[] {
+  const all = entrancesOf(facts)
+  if (all.length <= mostEntrances) return all
+  const candidates = all.map((one) => ({
+    one,
+    id: `${one.to}:${one.port}`,
+    traits: [one.kind, `${one.kind} ${one.port}`, one.address],
+  }))
+  return pickVaried(candidates, mostEntrances).map(({ one }) => one)
+}
+
+export const readEntrances = (facts: Facts, tryTo: Connect): Promise<EntrancesFacts> =>
+  Promise.all(
+    chooseEntrances(facts).map(async ({ what, address, port }) => ({
+      ...{ what, address, port },
+      outcome: await tryTo(address, port),
+    })),
+  )
+
+/** What the operator's machine tried, in the form of the other ways. */
+export const waysFromOutside = (facts: Facts): Way[] =>
+  (facts.entrances ?? []).map(({ what, address, port, outcome }) => {
+    const kind = (['node-port', 'host-port'] as const).find((one) => what.startsWith(names[one])) ?? 'load-balancer'
+    const { node: _, ...entrance } = entranceAt(facts, kind, what, address, port)
+    return { ...entrance, from: outside, fromNode: null, outcome: outcome === 'open' ? 'ok' : outcome }
+  })

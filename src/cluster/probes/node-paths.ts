@@ -1,0 +1,177 @@
+import { randomBytes } from 'node:crypto'
+import ipaddr from 'ipaddr.js'
+import { z } from 'zod'
+import type { Nodes } from '../../access/ssh/node.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import { apiAddress, isLoopback } from '../../inventory/schema.ts'
+import { hasEtcd } from '../datastore/kind.ts'
+import type { Facts } from '../facts/facts.ts'
+import { type PathsFacts, pathOutcomes } from './facts.ts'
+
+const pathsScript = shellFile(import.meta.url, './try-paths.sh')
+
+const timeoutMs = 15_000
+/** A node listens longer than it tries, because nodes do not start at exactly the same time. */
+interface Window {
+  listenSeconds: number
+  trySeconds: number
+}
+const short: Window = { listenSeconds: 0.8, trySeconds: 0.5 }
+const long: Window = { listenSeconds: 3, trySeconds: 2.4 }
+/** On large clusters, each node tries only this many others. Every node is still tried from somewhere. */
+const mostPeers = 11
+
+/** The other nodes that this one tries: those that follow it. */
+export function peersOf(names: readonly string[], name: string): string[] {
+  const at = names.indexOf(name)
+  return [...names.slice(at + 1), ...names.slice(0, at)].slice(0, mostPeers)
+}
+
+/** A port that must be open between nodes. */
+interface Port {
+  protocol: 'tcp' | 'udp' | 'icmp'
+  port: number
+  /** What needs it. */
+  what: string
+  /** Nothing listens there before Cilium is installed, so the script listens itself during the test. */
+  ours: boolean
+}
+
+interface Target extends Port {
+  from: string
+  to: string
+  address: string
+}
+
+/** The ports between two nodes, of K3s and of Cilium: docs/facts/k3s.md#ports, docs/facts/cilium.md#ports */
+function portsFor(fromMember: boolean, toServer: boolean, { tunnelPort, hubble }: Inventory['cilium']): Port[] {
+  const tcp = (port: number, what: string): Port => ({ protocol: 'tcp', port, what, ours: false })
+  return [
+    { protocol: 'udp', port: tunnelPort, what: "Cilium's tunnel", ours: true },
+    { protocol: 'tcp', port: 4240, what: "Cilium's health checks", ours: true },
+    { protocol: 'icmp', port: 0, what: "Cilium's health checks", ours: false },
+    tcp(10250, 'kubelet'),
+    ...(toServer ? [tcp(6443, 'Kubernetes API')] : []),
+    ...(fromMember && toServer ? [tcp(2379, 'etcd clients'), tcp(2380, 'etcd peers')] : []),
+    ...(hubble ? [{ protocol: 'tcp', port: 4244, what: 'Hubble', ours: true } as const] : []),
+  ]
+}
+
+/** The node's address in Kubernetes, which Cilium uses too. */
+const addressOf = (facts: Facts, name: string): string =>
+  facts.kube.nodes.find((node) => node.name === name)?.internalIp ||
+  facts.nodes[name]?.host.uplink?.address ||
+  (facts.nodes[name]?.address ?? name)
+
+/** Which ports each node tries on which others. If the inventory sets an address for the API, every node tries that too. */
+export function choosePaths(facts: Facts, cilium: Inventory['cilium']): Target[] {
+  const names = Object.keys(facts.nodes)
+  const isServer = (name: string) => facts.nodes[name]?.unit.role === 'server'
+  const isEtcd = hasEtcd(facts)
+  const { host, port } = apiAddress(cilium)
+  const api: Target[] =
+    isLoopback(host) || !ipaddr.isValid(host)
+      ? []
+      : names.map((from) => ({
+          protocol: 'tcp',
+          port,
+          what: 'Kubernetes API',
+          ours: false,
+          from,
+          to: host,
+          address: host,
+        }))
+  const between = names.flatMap((from) =>
+    peersOf(names, from).flatMap((to) => {
+      const address = addressOf(facts, to)
+      return portsFor(isEtcd && isServer(from), isServer(to), cilium).map((one) => ({ ...one, from, to, address }))
+    }),
+  )
+  return [...between, ...api]
+}
+
+/** The output of one node's script. */
+interface Output {
+  /** By `PROTOCOL:PORT`: whether the script could listen there. */
+  listening: Map<string, boolean>
+  /** Outcomes by the number of the target. */
+  tries: Map<number, PathsFacts[number]['outcome']>
+  /** UDP packets that arrived: `PORT SENDER`. */
+  arrived: Set<string>
+}
+
+const outcome = z.enum(pathOutcomes)
+
+/** Reads the output of try-paths.sh. Other lines are ignored, such as a greeting at login. */
+export function parsePaths(stdout: string, token: string): Output {
+  const output: Output = { listening: new Map(), tries: new Map(), arrived: new Set() }
+  for (const line of stdout.split('\n')) {
+    const [word, first = '', second = '', third = ''] = line.split(' ')
+    if (word === 'listening') output.listening.set(`${first}:${second}`, third === 'yes')
+    else if (word === 'try' && outcome.safeParse(second).success) output.tries.set(Number(first), outcome.parse(second))
+    else if (word === 'arrived' && second === token) output.arrived.add(`${first} ${third}`)
+  }
+  return output
+}
+
+function judge(target: Target, id: number, outputs: ReadonlyMap<string, Output>): PathsFacts[number] {
+  const { protocol, port, what, from, to, address } = target
+  const [near, far] = [outputs.get(from), outputs.get(to)]
+  const listening = !target.ours || far?.listening.get(`${protocol}:${port}`) === true
+  const path = { from, to, address, protocol, port, what, listening }
+  // No node's name: findings are grouped by the reason.
+  const notTried = (why: string) => ({ ...path, outcome: 'not-tried' as const, why })
+  if (!near) return notTried('the first node did not answer')
+  if (protocol === 'udp') {
+    if (far?.arrived.has(`${port} ${from}`)) return { ...path, outcome: 'open', why: null }
+    if (!listening)
+      return notTried(
+        'the second node could not listen there: the port is in use, or systemd-socket-activate is missing',
+      )
+    return { ...path, outcome: 'lost', why: null }
+  }
+  const tried = near.tries.get(id)
+  if (tried === undefined || tried === 'not-tried')
+    return notTried(protocol === 'icmp' ? 'the first node has no ping' : 'the first node reported no result')
+  return { ...path, outcome: tried, why: null }
+}
+
+/**
+ * Tries the ports between all nodes at the same time. Where nothing listens yet, each node itself listens meanwhile, on its own
+ * address only. Nothing stays on the nodes. A short test proves that a port is open. If one of these listeners was not reached, nodes
+ * may have missed each other: then a long test decides.
+ */
+export async function readPaths(nodes: Nodes, facts: Facts, cilium: Inventory['cilium']): Promise<PathsFacts> {
+  const targets = choosePaths(facts, cilium)
+  const paths = await tryPaths(nodes, facts, targets, short)
+  const isProved = targets.every(({ ours }, id) => !ours || (paths[id]?.listening && paths[id].outcome === 'open'))
+  return isProved ? paths : await tryPaths(nodes, facts, targets, long)
+}
+
+async function tryPaths(nodes: Nodes, facts: Facts, targets: readonly Target[], window: Window): Promise<PathsFacts> {
+  const token = randomBytes(8).toString('hex')
+  const outputs = new Map<string, Output>()
+  await Promise.all(
+    Object.keys(facts.nodes).map(async (name) => {
+      const listen = targets
+        .filter(({ to, ours }) => to === name && ours)
+        .map(({ protocol, port }) => `${protocol}:${port}`)
+      const lines = targets.flatMap((target, id) =>
+        target.from === name
+          ? [`${id} ${target.protocol} ${target.address} ${target.port} ${target.ours ? 'again' : 'once'}\n`]
+          : [],
+      )
+      const times = [String(window.listenSeconds), String(window.trySeconds)]
+      const args = [token, name, addressOf(facts, name), ...times, ...new Set(listen)]
+      const run = await nodes.get(name).run({
+        argv: ['bash', '-c', pathsScript, 'node-paths', ...args],
+        mode: 'read',
+        stdin: lines.join(''),
+        timeoutMs,
+      })
+      if (run.kind === 'exited') outputs.set(name, parsePaths(run.stdout, token))
+    }),
+  )
+  return targets.map((target, id) => judge(target, id, outputs))
+}

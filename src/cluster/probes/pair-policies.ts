@@ -1,0 +1,132 @@
+import { isIPv4 } from 'node:net'
+import { podsBehind } from '../../access/kube/services.ts'
+import type { Facts } from '../facts/facts.ts'
+import { decidersOf } from '../policies/compare.ts'
+import { ciliumOf, type Enforcer, kubeRouter } from '../policies/enforcers.ts'
+import { type End, judgeOf, policyVerdict, type Verdict } from '../policies/verdict.ts'
+import { nodeAddress, type Pair, podName, withoutQuestion } from './pairs.ts'
+
+/**
+ * What NetworkPolicies say about a pair, by its names. null: unknown, because an end does not exist or is external, or because
+ * the answer differs between the backends of a Service.
+ */
+export function pairAllowed(
+  facts: Facts,
+  { from, to, port }: Pick<Pair, 'from' | 'to' | 'port'>,
+  enforcer: Enforcer,
+): boolean | null {
+  const source = sourceOf(facts, from)
+  if (source === null) return null
+  const protocol = to.startsWith('dns:') ? 'UDP' : 'TCP'
+  const verdicts = destinationsOf(facts, to, port).map((one) =>
+    policyVerdict(facts.kube, { from: source, to: one.end, port: one.port, protocol }, enforcer),
+  )
+  return commonVerdict(verdicts).allowed
+}
+
+/**
+ * Whether the same attempt gives the same answer again. A pod that reaches itself through its Service, or a Service whose pods
+ * have different policies, answers by the pod that is hit.
+ */
+export function isWitness(facts: Facts, { from, to, port }: Pick<Pair, 'from' | 'to' | 'port'>): boolean {
+  if (!/^service:/.test(to)) return true
+  const [source, backends] = [sourceOf(facts, from), destinationsOf(facts, to, port)]
+  if (source === null || backends.length === 0) return true
+  if (backends.some(({ end }) => end.kind === 'pod' && source.kind === 'pod' && end.pod === source.pod)) return false
+  return [kubeRouter, ciliumOf(facts)].every((enforcer) => {
+    const { verdict } = judgeOf(facts.kube, enforcer)
+    const answers = backends.map(
+      (one) => verdict({ from: source, to: one.end, port: one.port, protocol: 'TCP' }).allowed,
+    )
+    return new Set(answers).size === 1
+  })
+}
+
+/** Policies that allow a pair under kube-router, and not under Cilium. Empty: both decide alike. */
+export function policiesThatDiffer(
+  facts: Facts,
+  { from, to, port }: Pick<Pair, 'from' | 'to' | 'port'>,
+  later: Enforcer,
+): string[] {
+  const source = sourceOf(facts, from)
+  if (source === null) return []
+  const judges = { today: judgeOf(facts.kube, kubeRouter), later: judgeOf(facts.kube, later) }
+  const protocol = to.startsWith('dns:') ? 'UDP' : 'TCP'
+  const policies = destinationsOf(facts, to, port).flatMap((one) => {
+    const flow = { from: source, to: one.end, port: one.port, protocol } as const
+    const differ = judges.today.verdict(flow).allowed !== false && judges.later.verdict(flow).allowed === false
+    return differ ? [...decidersOf(judges, flow)] : []
+  })
+  return [...new Set(policies.map(({ namespace, name }) => `${namespace}/${name}`))].sort()
+}
+
+/** The source of a pair and everything that may answer it. null: one end does not exist. */
+export function endsOf(facts: Facts, { from, to, port }: Pick<Pair, 'from' | 'to' | 'port'>): End[] | null {
+  const source = sourceOf(facts, from)
+  const ends = destinationsOf(facts, to, port).map(({ end }) => end)
+  return source === null || ends.length === 0 ? null : [source, ...ends]
+}
+
+const sourceOf = (facts: Facts, from: string): End | null =>
+  from.startsWith('node:') ? nodeEnd(from.slice('node:'.length), facts) : podEnd(facts, from)
+
+function podEnd(facts: Facts, name: string): End | null {
+  const pod = facts.kube.pods.find((one) => podName(one) === name)
+  return pod ? { kind: 'pod', pod } : null
+}
+
+function destinationsOf(facts: Facts, to: string, port: number): Backend[] {
+  const [, scheme, name = ''] = /^(service|dns):(.*)$/.exec(withoutQuestion(to)) ?? []
+  if (scheme === undefined) {
+    const end = podEnd(facts, to)
+    return end ? [{ end, port }] : []
+  }
+  const service = facts.kube.services.find((one) => podName(one) === name)
+  const protocol = scheme === 'dns' ? 'UDP' : 'TCP'
+  const servicePort = service?.ports.find((one) => one.port === port && one.protocol === protocol)
+  return service && servicePort ? backendsOf(service, servicePort, facts) : []
+}
+
+/**
+ * A node as a source, with all addresses from which it may connect to pods: its own and those of the CNI's links.
+ * @param as another name: '' makes it a node without pods
+ */
+export function nodeEnd(name: string, facts: Facts, as = name): End {
+  const own = nodeAddress(name, facts)
+  const ofLinks = (facts.nodes[name]?.network.links ?? [])
+    .filter((link) => link.up && ['flannel.1', 'flannel-wg', 'cilium_host'].includes(link.name))
+    .flatMap((link) => link.addresses.map((one) => one.split('/')[0] ?? ''))
+    .filter((one) => isIPv4(one))
+  return { kind: 'node', name: as, addresses: [...(own === null ? [] : [own]), ...ofLinks] }
+}
+
+export interface Backend {
+  end: End
+  port: number
+}
+
+/** The ready pods behind one port of a Service. */
+export function backendsOf(
+  service: Facts['kube']['services'][number],
+  port: Facts['kube']['services'][number]['ports'][number],
+  { kube }: Facts,
+): Backend[] {
+  const target = port.targetPort ?? port.port
+  return podsBehind(kube.pods, service)
+    .filter((pod) => pod.ready && pod.phase === 'Running')
+    .flatMap((pod) => {
+      const named = pod.containerPorts?.find((one) => one.name === target && one.protocol === port.protocol)?.port
+      const number = typeof target === 'number' ? target : named
+      return number === undefined ? [] : [{ end: { kind: 'pod', pod } as const, port: number }]
+    })
+}
+
+/** One verdict for all backends. `allowed` is null if it differs between them. */
+export function commonVerdict(verdicts: readonly Verdict[]): Verdict {
+  const [first] = verdicts
+  return {
+    fromSelected: verdicts.some((one) => one.fromSelected),
+    toSelected: verdicts.some((one) => one.toSelected),
+    allowed: first && verdicts.every((one) => one.allowed === first.allowed) ? first.allowed : null,
+  }
+}

@@ -1,0 +1,119 @@
+import type { KubePod } from '../../access/kube/facts.ts'
+import type { Facts } from '../facts/facts.ts'
+
+/** A connection to try: who connects to whom, by name, because addresses change when pods are recreated. */
+export interface Pair {
+  /** Unique. Printable characters without blanks. */
+  id: string
+  /** `namespace/pod`, or `node:NAME` for the node itself. */
+  from: string
+  /**
+   * `namespace/pod`, `service:namespace/name`, `node:NODE`, `host-port:NODE`, `node-port:NODE`, `load-balancer:ADDRESS`,
+   * `external:HOST` or `dns:namespace/name`. The last one may say which name to ask for,
+   * `@namespace/service` or `@HOST`. Otherwise it asks for the DNS Service itself.
+   */
+  to: string
+  port: number
+  kind: ProbeKind
+}
+
+/** `tcp` opens a connection. `http` also sends a request and waits for the first byte of the answer. */
+export type ProbeKind = 'tcp' | 'http' | 'dns'
+
+/** Where a pair's ends are now. */
+export interface Target {
+  id: string
+  /** Path of the source's network namespace, or `-` for the node's own. */
+  netns: string
+  address: string
+  port: number
+  /** For DNS with the name to ask for: `dns:example.org`. */
+  kind: ProbeKind | `dns:${string}`
+}
+
+export const podName = (pod: Pick<KubePod, 'namespace' | 'name'>) => `${pod.namespace}/${pod.name}`
+
+export function pair(from: string, to: string, port: number, kind: ProbeKind = 'tcp'): Pair {
+  return { id: `${from}>${to}:${port}`, from, to, port, kind }
+}
+
+/** `a/x -> b/y:80`, for people to read. */
+export const pairText = ({ from, to, port }: Pick<Pair, 'from' | 'to' | 'port'>): string => `${from} -> ${to}:${port}`
+
+/** Host and port of an external target: `example.org:443`, `[2001:db8::1]:443`. null: it has another form. */
+export function externalEnd(target: string): { host: string; port: number } | null {
+  const [, host, port] = /^\[?([^\]]+?)\]?:(\d+)$/.exec(target) ?? []
+  return host === undefined ? null : { host, port: Number(port) }
+}
+
+// Targets are written to a file of lines and tabs, and names and paths come from nodes and the API.
+const harmless = /^[A-Za-z0-9_.:/>@-]{1,600}$/
+
+/** The targets of each node. Pairs with an end that does not exist now are left out. */
+export function locate(pairs: readonly Pair[], facts: Facts): Map<string, Target[]> {
+  const pods = new Map(facts.kube.pods.map((pod) => [podName(pod), pod]))
+  const services = new Map(facts.kube.services.map((service) => [`${service.namespace}/${service.name}`, service]))
+  const targets = new Map<string, Target[]>(Object.keys(facts.nodes).map((name) => [name, []]))
+  for (const { id, from, to, port, kind } of pairs) {
+    const source = sourceOf(from, facts, pods)
+    const [scheme, name] = split(to)
+    const address =
+      scheme === 'external' || scheme === 'load-balancer'
+        ? name
+        : scheme === 'pod'
+          ? addressOf(pods.get(name), facts)
+          : ['node', 'host-port', 'node-port'].includes(scheme)
+            ? nodeAddress(name, facts)
+            : (services.get(name)?.clusterIp ?? null)
+    if (!source || !address) continue
+    const asked = kind === 'dns' ? (`dns:${questionOf(to, facts)}` as const) : kind
+    if (![id, source.netns, address, asked].every((text) => harmless.test(text))) continue
+    targets.get(source.node)?.push({ id, netns: source.netns, address, port, kind: asked })
+  }
+  return targets
+}
+
+function split(to: string): [scheme: string, name: string] {
+  const match = /^(service|dns|node|host-port|node-port|load-balancer|external):(.*)$/.exec(withoutQuestion(to))
+  return [match?.[1] ?? 'pod', match?.[2] ?? to]
+}
+
+/** A DNS destination without the name to ask for. */
+export const withoutQuestion = (to: string): string => (to.startsWith('dns:') ? (to.split('@', 1)[0] ?? to) : to)
+
+/** The full DNS name to ask for. */
+function questionOf(to: string, { nodes }: Facts): string {
+  const [own = '', asked = own] = to.replace(/^dns:/, '').split('@')
+  const [namespace = '', service] = asked.split('/')
+  const domain = Object.values(nodes).flatMap(({ k3s }) => k3s?.flags['cluster-domain']?.value ?? [])[0]
+  return service === undefined ? asked : `${service}.${namespace}.svc.${domain ?? 'cluster.local'}`
+}
+
+function sourceOf(
+  from: string,
+  facts: Facts,
+  pods: ReadonlyMap<string, KubePod>,
+): { node: string; netns: string } | null {
+  if (from.startsWith('node:')) return { node: from.slice('node:'.length), netns: '-' }
+  const pod = pods.get(from)
+  const sandbox = pod && sandboxOf(pod, facts)
+  return sandbox?.netns && pod?.node ? { node: pod.node, netns: sandbox.netns } : null
+}
+
+/** The pod's newest sandbox, because older ones may still be listed. */
+export function sandboxOf(pod: KubePod, facts: Facts) {
+  return facts.nodes[pod.node ?? '']?.sandboxes
+    ?.filter((sandbox) => sandbox.ready && sandbox.namespace === pod.namespace && sandbox.name === pod.name)
+    .toSorted((a, b) => b.createdMs - a.createdMs)[0]
+}
+
+/** By the runtime if possible: after a change of the CNI, the API may show the old address for a while. */
+function addressOf(pod: KubePod | undefined, facts: Facts): string | null {
+  if (!pod) return null
+  return sandboxOf(pod, facts)?.ip ?? pod.ip
+}
+
+/** The node's address in Kubernetes. null: there is no such node. */
+export function nodeAddress(name: string, facts: Facts): string | null {
+  return facts.kube.nodes.find((node) => node.name === name)?.internalIp || null
+}

@@ -1,0 +1,126 @@
+import type { KubeApi } from '../../access/kube/api.ts'
+import type { Nodes } from '../../access/ssh/node.ts'
+import { mustRun } from '../../access/ssh/run.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Facts } from '../facts/facts.ts'
+import { type AttemptClass, targetLines } from './attempts.ts'
+import { largeResults, type ProbedState } from './facts.ts'
+import { locate, type Pair, type Target } from './pairs.ts'
+import { measure } from './reachability.ts'
+import { dnsPairs, hostPortPairs, policyPairs, type StatePair, serversToTry } from './state-pairs.ts'
+
+/** A pair and the outcomes of its attempts. */
+export type Tried<P extends Pair = StatePair> = P & { outcomes: AttemptClass[] }
+export type LargeResult = (typeof largeResults)[number]
+export type LargePath = ProbedState['large'][number]
+
+const mostTries = 3
+const pairsPerPath = 2
+const largeTimeoutMs = 30_000
+
+const sendScript = shellFile(import.meta.url, './send-large.sh')
+
+/** Tries connections that represent the cluster. Changes nothing. */
+export async function probeState(nodes: Nodes, kube: KubeApi, facts: Facts): Promise<ProbedState> {
+  const asked = await tryOnce(nodes, facts, serversToTry(facts))
+  const answering = new Set([...asked].flatMap(([id, outcome]) => (outcome === 'ok' ? [destinationOf(id)] : [])))
+  const policies = policyPairs(facts, answering)
+  const dns = dnsPairs(facts)
+  const hostPorts = hostPortPairs(facts)
+  const direct = hostPorts.map((one) => one.direct)
+  const expected = new Map([
+    ...[...policies, ...dns].map((one) => [one.id, one.allowed] as const),
+    ...[...hostPorts, ...direct].map((one) => [one.id, true] as const),
+  ])
+  const all = [...policies, ...dns, ...hostPorts, ...direct]
+  const outcomes = new Map<string, AttemptClass[]>()
+  let left: Pair[] = [...new Map(all.map((one) => [one.id, one])).values()]
+  for (let round = 0; round < mostTries && left.length > 0; round++) {
+    const found = await tryOnce(nodes, facts, left)
+    for (const [id, outcome] of found) outcomes.set(id, [...(outcomes.get(id) ?? []), outcome])
+    left = left.filter(({ id }) => found.has(id) && (found.get(id) === 'ok') !== expected.get(id))
+  }
+  const tried = <P extends Pair>(list: readonly P[]) =>
+    list.flatMap((one): Tried<P>[] => {
+      const seen = outcomes.get(one.id)
+      return seen ? [{ ...one, outcomes: seen }] : []
+    })
+  return {
+    policies: tried(policies),
+    otherPolicies: await countOwnPolicies(kube),
+    dns: tried(dns),
+    hostPorts: tried(hostPorts),
+    direct: Object.fromEntries(direct.map(({ id }) => [id, outcomes.get(id)?.at(-1) === 'ok'])),
+    large: await largePaths(
+      nodes,
+      facts,
+      tried(policies).filter((one) => one.outcomes.at(-1) === 'ok'),
+    ),
+  }
+}
+
+async function countOwnPolicies(kube: KubeApi): Promise<number> {
+  const kinds = ['CiliumNetworkPolicy', 'CiliumClusterwideNetworkPolicy']
+  const lists = await Promise.all(kinds.map((kind) => kube.list({ apiVersion: 'cilium.io/v2', kind })))
+  return lists.flat().length
+}
+
+/** `namespace/pod` of `node:s1>namespace/pod:80`. */
+const destinationOf = (id: string) => id.replace(/^[^>]*>/, '').replace(/:\d+$/, '')
+
+async function tryOnce(nodes: Nodes, facts: Facts, pairs: readonly Pair[]): Promise<Map<string, AttemptClass>> {
+  const measured = await measure(nodes, pairs, facts)
+  return new Map(measured.map((one) => [`${one.from}>${one.to}:${one.port}`, one.outcome]))
+}
+
+/** Sends large data from each node to each other one, through pairs that connect. */
+async function largePaths(nodes: Nodes, facts: Facts, connecting: readonly StatePair[]): Promise<LargePath[]> {
+  const names = Object.keys(facts.nodes)
+  const paths = names.flatMap((fromNode) =>
+    names
+      .filter((toNode) => toNode !== fromNode)
+      .map((toNode) => ({
+        fromNode,
+        toNode,
+        pairs: connecting
+          .filter((one) => one.fromNode === fromNode && one.toNode === toNode)
+          // Pods first. The node itself uses the same tunnel and will do if there are none.
+          .toSorted((a, b) => Number(a.from.startsWith('node:')) - Number(b.from.startsWith('node:')))
+          .slice(0, pairsPerPath),
+      })),
+  )
+  const targets = locate(
+    paths.flatMap(({ pairs }) => pairs),
+    facts,
+  )
+  const found = await Promise.all([...targets].map(([name, list]) => sendLarge(nodes, name, list)))
+  const results = new Map(found.flatMap((one) => [...one]))
+  return paths.map(({ fromNode, toNode, pairs }) => ({
+    fromNode,
+    toNode,
+    results: pairs.map(({ id, from, to, port }) => ({ from, to, port, result: results.get(id) ?? 'stuck' })),
+  }))
+}
+
+/** Results by Pair.id. A target is missing if its connection hung. */
+async function sendLarge(nodes: Nodes, node: string, targets: readonly Target[]): Promise<Map<string, LargeResult>> {
+  if (targets.length === 0) return new Map()
+  const { stdout } = await mustRun(nodes.get(node), {
+    argv: ['bash', '-c', sendScript, 'large-packets'],
+    mode: 'read',
+    stdin: targetLines(targets),
+    timeoutMs: largeTimeoutMs,
+  })
+  return parseLarge(stdout)
+}
+
+/** Reads the output of send-large.sh. Other lines are ignored. */
+export function parseLarge(text: string): Map<string, LargeResult> {
+  const results = new Map<string, LargeResult>()
+  for (const line of text.split('\n')) {
+    const [id, word] = line.split('\t')
+    const result = largeResults.find((one) => one === word)
+    if (id && result) results.set(id, result)
+  }
+  return results
+}

@@ -1,0 +1,64 @@
+import type { Nodes } from '../../access/ssh/node.ts'
+import { mustRun } from '../../access/ssh/run.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Facts } from '../facts/facts.ts'
+import { type Attempt, parseAttempts, targetLines } from './attempts.ts'
+import { choosePairs } from './choose-pairs.ts'
+import type { ReachabilityFacts } from './facts.ts'
+import { locate, type Pair } from './pairs.ts'
+
+const probeScript = shellFile(import.meta.url, './probe.sh')
+
+/** An attempt that takes longer has failed, unless the caller waits longer. */
+const usualAttemptMs = 1000
+/** Extra time for busy nodes. */
+const slackMs = 20_000
+
+/** A measured pair. `said`: the last line that the server sent. */
+export type Measured = ReachabilityFacts[number] & { said: string | null }
+
+/**
+ * Opens one connection for each pair, on all nodes at the same time, from inside the pods' network namespaces. Pairs whose pods
+ * do not exist are missing from the result. Changes nothing.
+ * @throws CommandFailedError when a node has no bash or nsenter
+ */
+export async function measure(
+  nodes: Nodes,
+  pairs: readonly Pair[],
+  facts: Facts,
+  attemptMs = usualAttemptMs,
+): Promise<Measured[]> {
+  const targets = locate(pairs, facts)
+  const byId = new Map(pairs.map((pair) => [pair.id, pair]))
+  const results = await Promise.all(
+    [...targets].map(async ([name, list]) => {
+      const attempts = list.length === 0 ? [] : await probeOnce(nodes, name, targetLines(list), attemptMs)
+      const addresses = new Map(list.map((target) => [target.id, target.address]))
+      return attempts.flatMap((attempt): Measured[] => {
+        const pair = byId.get(attempt.id)
+        const address = addresses.get(attempt.id)
+        if (!pair || address === undefined) return []
+        const { outcome, durationMs, said } = attempt
+        return [{ from: pair.from, to: pair.to, address, port: pair.port, outcome, durationMs, said }]
+      })
+    }),
+  )
+  const order = new Map(pairs.map((pair, index) => [`${pair.from}>${pair.to}:${pair.port}`, index]))
+  const place = (one: Measured) => order.get(`${one.from}>${one.to}:${one.port}`) ?? 0
+  return results.flat().toSorted((a, b) => place(a) - place(b))
+}
+
+async function probeOnce(nodes: Nodes, name: string, stdin: string, attemptMs: number): Promise<Attempt[]> {
+  const argv = ['bash', '-c', probeScript, 'connect-probe', 'once', String(attemptMs)] as const
+  const { stdout } = await mustRun(nodes.get(name), { argv, mode: 'read', stdin, timeoutMs: attemptMs + slackMs })
+  return parseAttempts(stdout).attempts
+}
+
+/** Which of the pairs that represent the cluster connect now. */
+export async function readReachability(
+  nodes: Nodes,
+  facts: Facts,
+  externalTargets: readonly string[] = [],
+): Promise<Measured[]> {
+  return measure(nodes, choosePairs(facts, externalTargets), facts)
+}

@@ -1,0 +1,187 @@
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { kubeRouter } from '../policies/enforcers.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import { isDns } from './choose-pairs.ts'
+import type { ProbedState } from './facts.ts'
+import { pairAllowed } from './pair-policies.ts'
+import { pairText } from './pairs.ts'
+import type { LargePath, Tried } from './probe-state.ts'
+import type { Cause } from './ways-kept.ts'
+
+/**
+ * Whether the cluster's DNS answers pods of every namespace.
+ * @param answeredBefore namespaces that got answers before the migration. null: unknown.
+ */
+export function dnsAnswered(
+  tried: readonly Pick<Tried, 'from' | 'outcomes' | 'allowed'>[],
+  answeredBefore: ReadonlySet<string> | null,
+): Finding[] {
+  const title = 'the cluster DNS answers pods of every namespace'
+  if (tried.length === 0)
+    return [{ level: 'unknown', title, detail: 'not tried: there is no running pod, or no kube-dns Service' }]
+  const byNamespace = Map.groupBy(tried, ({ from }) => from.split('/')[0] ?? '')
+  const findings = [...byNamespace].flatMap(([namespace, pods]): Finding[] => {
+    const unanswered = pods.filter(({ outcomes }) => outcomes.at(-1) !== 'ok')
+    if (unanswered.length === 0) return []
+    const which = firstFew(
+      unanswered.map(({ from, outcomes }) => `${from} (${outcomes.at(-1)})`),
+      10,
+    )
+    const detail = `${unanswered.length} of ${pods.length} tried pods in ${namespace} got no answer: ${which}`
+    if (unanswered.some(({ allowed }) => allowed)) {
+      return [
+        about(title).blocks(
+          `${detail}. No policy denies it`,
+          "see whether all pods fail or only those on one node, and what is dropped there: run cilium-dbg monitor --type drop in that node's Cilium pod",
+        ),
+      ]
+    }
+    const worked = answeredBefore?.has(namespace) ?? false
+    const denied = `${detail}. Egress policies in ${namespace} deny it${worked ? ', but it worked before' : ''}`
+    const fix = `unless this is intended, allow UDP and TCP port 53 to the namespace kube-system in an egress policy of ${namespace}`
+    return [worked ? about(title).blocks(denied, fix) : about(title).warns(denied, fix)]
+  })
+  if (findings.length > 0) return findings
+  return [about(title).fine(`${tried.length} pods in ${byNamespace.size} namespaces asked, and all got an answer`)]
+}
+
+/** The same on flannel, from the recorded reachability. */
+export function dnsReached(facts: Facts): Finding[] {
+  if (!facts.kube.services.some(isDns)) return [about('the cluster DNS answers').fine('this cluster has no kube-dns')]
+  const asked = (facts.reachability ?? []).filter(({ to }) => to.startsWith('dns:'))
+  const tried = asked.map((one) => ({
+    from: one.from,
+    allowed: pairAllowed(facts, one, kubeRouter) ?? true,
+    outcomes: [one.outcome],
+  }))
+  return dnsAnswered(tried, null)
+}
+
+/** Host ports must answer from another node if their pods answer there by their own address. */
+export function hostPortsLead(
+  { hostPorts, direct }: Pick<ProbedState, 'hostPorts' | 'direct'>,
+  explain: (dead: ProbedState['hostPorts'][number]) => Cause | null,
+): Finding[] {
+  const title = 'host ports lead to their pods'
+  if (hostPorts.length === 0) return [about(title).fine('there is no host port that another node could try')]
+  const answering = hostPorts.filter(({ direct: { id } }) => direct[id])
+  const dead = answering.filter(({ outcomes }) => outcomes.at(-1) !== 'ok')
+  const shown = (list: typeof hostPorts) =>
+    firstFew(
+      list.map((one) => `${one.toNode}:${one.port} of ${one.pod} (${one.outcomes.at(-1)} from ${one.fromNode})`),
+      10,
+    )
+  if (dead.length > 0) {
+    const cause = dead.map(explain).find((one) => one !== null)
+    return [
+      about(title).blocks(
+        `${dead.length} of ${answering.length} host ports do not answer, although their pods do: ${shown(dead)}. ${cause?.says ?? 'The cause is not known'}`,
+        cause?.fix ?? "on the port's node, look at its rules: iptables -t nat -S CNI-HOSTPORT-DNAT",
+      ),
+    ]
+  }
+  const unknown = hostPorts.filter(({ direct: { id }, allowed }) => !direct[id] && allowed)
+  if (unknown.length > 0) {
+    const detail = `${unknown.length} of ${hostPorts.length} host ports cannot be judged, because their pods do not answer either: ${shown(unknown)}`
+    return [{ level: 'unknown', title, detail }]
+  }
+  return [
+    about(title).fine(`${answering.length} of ${hostPorts.length} host ports were tried from another node: all answer`),
+  ]
+}
+
+/** Whether data larger than a packet arrives between pods on different nodes. If not, the pods' MTU is too large. */
+export function largePacketsCross(paths: readonly LargePath[]): Finding[] {
+  const title = 'large packets arrive on other nodes'
+  if (paths.length === 0) return [about(title).fine('there is only one node')]
+  const passed = paths.filter(({ results }) => results.some(({ result }) => result === 'passed'))
+  const stuck = paths.filter((path) => !passed.includes(path) && path.results.some(({ result }) => result === 'stuck'))
+  const unknown = paths.filter((path) => !passed.includes(path) && !stuck.includes(path))
+  const shown = ({ fromNode, toNode, results }: LargePath) => {
+    const [one] = results.filter(({ result }) => result === 'stuck')
+    return one ? `${fromNode} -> ${toNode} (${pairText(one)})` : `${fromNode} -> ${toNode}`
+  }
+  const findings: Finding[] = []
+  if (stuck.length > 0)
+    findings.push(
+      about(title).blocks(
+        `in ${stuck.length} of ${paths.length} directions connections open, but 6000 bytes do not arrive: ${firstFew(stuck.map(shown), 10)}`,
+        "the pods' MTU is too large for the network between these nodes. With VXLAN it must be 50 bytes less than the uplink's: set MTU in the values of Cilium's chart, and recreate the pods",
+      ),
+    )
+  if (unknown.length > 0)
+    findings.push({
+      level: 'unknown',
+      title,
+      // Policies may leave no pair for a direction. The MTU is a property of a node, so other directions show it as well.
+      ...(unknown.every((path) => isCovered(path, passed)) ? { atWorst: 'warns' } : {}),
+      detail: `not known for ${unknown.length} of ${paths.length} directions, because no pair there connects for long enough: ${firstFew(unknown.map(shown), 10)}`,
+    })
+  if (findings.length === 0)
+    findings.push(about(title).fine(`6000 bytes arrived in all ${paths.length} directions between nodes`))
+  return findings
+}
+
+/** Large packets left the one node and reached the other, in other directions. */
+const isCovered = ({ fromNode, toNode }: LargePath, passed: readonly LargePath[]): boolean =>
+  passed.some((other) => other.fromNode === fromNode) && passed.some((other) => other.toNode === toNode)
+
+const connects = ({ outcomes }: Tried) => outcomes.at(-1) === 'ok'
+const isMeasured = ({ outcomes }: Tried) => outcomes.every((one) => one !== 'no-netns' && one !== 'other')
+
+/**
+ * Whether pairs connect exactly if NetworkPolicies allow them.
+ * @param otherPolicies number of Cilium's own policies. They decide too, and are not read here.
+ * @param ifOpened level of denied pairs that connect
+ */
+export function policiesEnforced(
+  tried: readonly Tried[],
+  otherPolicies: number,
+  ifOpened: 'blocks' | 'warns' = 'blocks',
+): Finding[] {
+  if (otherPolicies > 0) {
+    const detail = `not checked, because there are ${otherPolicies} policies of Cilium's own kinds. This check reads NetworkPolicies only`
+    return [{ level: 'unknown', title: 'NetworkPolicies are enforced', detail }]
+  }
+  const measured = tried.filter(isMeasured)
+  const of = (allowed: boolean) => measured.filter((one) => one.allowed === allowed)
+  const open = of(false).filter(connects)
+  const shut = of(true).filter((one) => !connects(one))
+  const narrower = of(false).filter((one) => one.allowedBefore && !connects(one))
+  return [
+    deniedPairs(open, of(false).length, ifOpened),
+    allowedPairs(shut, of(true).length),
+    ...(narrower.length === 0
+      ? []
+      : [
+          about('policies allow the same as under kube-router').warns(
+            `${narrower.length} pairs were allowed under kube-router and are denied under Cilium: ${firstFew(narrower.map(pairText), 10)}`,
+            'if an ipBlock is meant for pods or nodes, replace it by selectors, or by a CiliumNetworkPolicy with entities: docs/facts/policies.md#ipblock',
+          ),
+        ]),
+  ]
+}
+
+function deniedPairs(open: readonly Tried[], denied: number, ifOpened: 'blocks' | 'warns'): Finding {
+  const here = about('pairs that policies deny do not connect')
+  if (denied === 0) return here.fine('no policy denies any of the tried pairs')
+  if (open.length === 0) return here.fine(`${denied} denied pairs were tried: none connects`)
+  return here[ifOpened](
+    `${open.length} of ${denied} denied pairs connect, so policies are not enforced there: ${firstFew(open.map(pairText), 10)}`,
+    "run cilium-dbg endpoint list in the Cilium pod of the destination's node, and look at enable-policy in the ConfigMap cilium-config. If both are right, see docs/facts/policies.md#old-entries-after-policies-are-switched-on",
+  )
+}
+
+function allowedPairs(shut: readonly Tried[], allowed: number): Finding {
+  const here = about('pairs that policies allow connect')
+  if (shut.length === 0) return here.fine(`${allowed} allowed pairs were tried: all connect`)
+  const which = firstFew(
+    shut.map((one) => `${pairText(one)} (${one.outcomes.at(-1)})`),
+    10,
+  )
+  return here.blocks(
+    `${shut.length} of ${allowed} allowed pairs do not connect in ${shut[0]?.outcomes.length} attempts: ${which}`,
+    "see what is dropped: run cilium-dbg monitor --type drop in the Cilium pod of the destination's node. If all pods on a node fail, look at its tunnel: ip -d link show cilium_vxlan",
+  )
+}

@@ -1,0 +1,192 @@
+/** Compares the ways into and out of the cluster, before and now. */
+
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import { mostExtensions } from './api-extensions.ts'
+import { entrancesOf, mostEntrances, outside, waysFromOutside } from './entrances.ts'
+import { type Way, wayKinds } from './facts.ts'
+import { mostIngressRequests } from './ingresses.ts'
+import { podName } from './pairs.ts'
+
+/** Why a way is lost, where the facts show it. */
+export interface Cause {
+  says: string
+  fix: string
+  /** Only our own attempt is known to suffer, so it warns. */
+  isHarmless?: boolean
+}
+export type Explain = (lost: Way) => Cause | null
+
+/** `look`: where to begin if the cause is not known. */
+const subjects: Record<Way['kind'], { title: string; look: string }> = {
+  'pod-to-node': {
+    title: 'pods reach the nodes',
+    look: "look at the node's firewall: it must admit the pods' range",
+  },
+  'node-to-pod': { title: 'nodes reach the pods', look: 'on the first node, look at the route: ip route get ADDRESS' },
+  'host-port': { title: 'host ports answer', look: 'see whether its pod is ready: kubectl get pods -A -o wide' },
+  'node-port': { title: 'NodePorts answer', look: 'see whether the Service has pods: kubectl get endpointslices -A' },
+  'load-balancer': {
+    title: 'LoadBalancer addresses answer',
+    look: "read the Service's events: kubectl describe service -n NAMESPACE NAME",
+  },
+  ingress: { title: 'ingresses answer', look: "read the ingress controller's log" },
+  'aggregated-api': { title: 'aggregated APIs answer', look: 'read their state: kubectl get apiservices' },
+  webhook: {
+    title: 'the API server reaches the admission webhooks',
+    look: 'see whether the Service has pods: kubectl get endpointslices -A',
+  },
+}
+
+/** Another pod may stand for its node by now, and another pod may have the host port. */
+function keyOf({ kind, from, fromNode, to, port, what }: Way): string {
+  const source = from.includes('/') ? `pod on ${fromNode}` : from
+  // One Service may serve several APIs.
+  return [kind, source, to, port, from === 'api-server' ? what : ''].join(' ')
+}
+
+const sourceText = ({ from }: Way): string =>
+  from === outside ? 'your machine' : from === 'api-server' ? 'the API server' : from.replace(/^node:/, '')
+
+function outcomeText({ kind, address, outcome, status }: Way): string {
+  if (status !== undefined) return `HTTP ${status}`
+  return kind === 'ingress' && address === null ? 'no address of this cluster to try' : outcome
+}
+
+/** `host port of edge/gate at 192.0.2.7:443 (timeout from s1, s2)`, once for each destination and outcome. */
+function listed(ways: readonly Way[], outcomeOf = outcomeText): string {
+  const placeOf = ({ what, address, port }: Way) => (address === null ? what : `${what} at ${address}:${port}`)
+  const groups = Map.groupBy(ways, (one) => `${placeOf(one)} ${outcomeOf(one)}`)
+  return firstFew(
+    [...groups.values()].flatMap((group) =>
+      group.slice(0, 1).map((one) => `${placeOf(one)} (${outcomeOf(one)} from ${firstFew(group.map(sourceText), 3)})`),
+    ),
+    4,
+  )
+}
+
+/** A controller that drops a route without pods answers 404. */
+const works = (now: Way, before: Way): boolean =>
+  now.outcome === 'ok' && !(now.kind === 'ingress' && now.status === 404 && before.status !== 404)
+
+/** A load balancer withdraws an address when its pods fail. That is no Service that its owner removed. */
+function isWithdrawn({ kind, what, address, port }: Way, { kube }: Facts): boolean {
+  const service = kube.services.find((one) => what.endsWith(` of ${podName(one)}`))
+  if (kind !== 'load-balancer' || service?.type !== 'LoadBalancer') return false
+  const { addresses = [], ports, localOnly } = service
+  if (addresses.includes(address ?? '') || !ports.some((one) => one.port === port)) return false
+  return addresses.length === 0 || (!localOnly && kube.nodes.some(({ internalIp }) => internalIp === address))
+}
+
+function lostFindings(lost: readonly Way[], explain: Explain): Finding[] {
+  const explained = lost.map((way) => ({ way, cause: explain(way) }))
+  // One cause is one finding, whatever it cuts off.
+  return [
+    ...Map.groupBy(explained, ({ way, cause }) => (cause ? `${cause.says} ${cause.isHarmless}` : way.kind)).values(),
+  ].flatMap((group) =>
+    group.slice(0, 1).map(({ way, cause }) => {
+      const ways = group.map((one) => one.way)
+      const here = about(subjects[way.kind].title)
+      const detail = `${ways.length} worked before and ${ways.length === 1 ? 'does' : 'do'} not now: ${listed(ways)}`
+      if (cause === null)
+        return here.blocks(`${detail}. The cause is not known`, `${subjects[way.kind].look}. Or: migrate rollback`)
+      return here[cause.isHarmless ? 'warns' : 'blocks'](`${cause.says}. ${detail}`, cause.fix)
+    }),
+  )
+}
+
+/** What worked before and does not now blocks. What did not work before does not, and is not called fine. */
+function compare(before: readonly Way[], now: readonly Way[], facts: Facts, explain: Explain): Finding[] {
+  const tried = new Map(now.map((one) => [keyOf(one), one]))
+  const worked = before.filter(({ outcome }) => outcome === 'ok')
+  const missing = worked.filter((one) => !tried.has(keyOf(one)))
+  const withdrawn = missing.filter((one) => isWithdrawn(one, facts))
+  const gone = missing.filter((one) => !withdrawn.includes(one))
+  const both = worked.flatMap((was) => {
+    const is = tried.get(keyOf(was))
+    return is ? [{ is, isKept: works(is, was) }] : []
+  })
+  const lost = both.flatMap(({ is, isKept }) => (isKept ? [] : [is]))
+  const workedKeys = new Set(worked.map(keyOf))
+  const never = now.filter((one) => one.outcome !== 'ok' && !workedKeys.has(keyOf(one)))
+  const ofKinds = wayKinds.flatMap((kind): Finding[] => {
+    const isOfKind = (one: Way) => one.kind === kind
+    const here = about(subjects[kind].title)
+    const kept = both.filter(({ is }) => isOfKind(is)).length
+    // A machine that reaches nothing there says nothing about what the nodes reach. What policies forbid is meant to fail.
+    const failing = never.filter((one) => isOfKind(one) && one.from !== outside && !explain(one)?.isHarmless)
+    const cause = failing.map(explain).find((one) => one !== null)
+    return [
+      ...(kept === 0 || [...lost, ...withdrawn].some(isOfKind) ? [] : [here.fine(`${kept} worked before, and do now`)]),
+      ...(failing.length === 0
+        ? []
+        : [
+            here.unsure(
+              `${failing.length} fail, and were not seen to work before: ${listed(failing)}${cause ? `. ${cause.says}` : ''}`,
+              `if they should work, ${cause?.fix ?? subjects[kind].look}`,
+            ),
+          ]),
+    ]
+  })
+  const unreached = never.filter(({ from }) => from === outside)
+  const when = (ways: readonly Way[], finding: () => Finding) => (ways.length === 0 ? [] : [finding()])
+  return [
+    ...lostFindings(lost, explain),
+    ...when(withdrawn, () =>
+      about(subjects['load-balancer'].title).blocks(
+        `their Services no longer have these addresses: ${firstFew([...new Set(withdrawn.map(({ what, address }) => `${what} (${address})`))])}`,
+        `${subjects['load-balancer'].look}. ServiceLB's pods are kube-system/svclb-*`,
+      ),
+    ),
+    ...ofKinds,
+    ...when(unreached, () =>
+      about(fromOutside).unsure(
+        `your machine does not reach ${unreached.length} addresses, and was not seen to before: ${listed(unreached)}`,
+        tryYourself,
+      ),
+    ),
+    ...when(gone, () =>
+      about('all ways that worked were tried again').warns(
+        `${gone.length} were not, because a pod or an object is gone or not ready: ${listed(gone, () => 'not tried')}`,
+        'make sure that this is intended',
+      ),
+    ),
+  ]
+}
+
+const fromOutside = 'clients outside the cluster reach it'
+const tryYourself = 'try them from where your clients are'
+
+/** What is beyond the limits for large clusters. */
+function beyondLimits(now: Facts): Finding[] {
+  const count = (kind: Way['kind'], from?: string) =>
+    (now.ways ?? []).filter((one) => one.kind === kind && (from === undefined || one.from === from)).length
+  const more = entrancesOf(now).length - mostEntrances
+  const limits = [
+    ...(more > 0 ? [`${more} more addresses were not tried: at most ${mostEntrances} are`] : []),
+    ...(count('ingress') < mostIngressRequests ? [] : [`at most ${mostIngressRequests} rules of ingresses are tried`]),
+    ...(count('aggregated-api', 'api-server') < mostExtensions ? [] : [`at most ${mostExtensions} APIs are asked`]),
+    ...(count('webhook', 'api-server') < mostExtensions ? [] : [`at most ${mostExtensions} webhooks are asked`]),
+  ]
+  return limits.length === 0 ? [] : [about('every way was tried').unsure(limits.join('; '), tryYourself)]
+}
+
+/** Compares every way. If an earlier release recorded `before`, it says what can't be compared. */
+export function waysKept(before: Facts, now: Facts, explain: Explain): Finding[] {
+  const all = (facts: Facts) => [...(facts.ways ?? []), ...waysFromOutside(facts)]
+  const unrecorded = about('every way into and out of the cluster was compared').unsure(
+    `an earlier release made the record. It lacks pods to nodes, ingresses, aggregated APIs, webhooks, and ports ${before.entrances ? 'from inside the cluster' : 'on nodes and load balancers'}`,
+    'read what fails now, and try your applications',
+  )
+  return [...compare(all(before), all(now), now, explain), ...(before.ways ? [] : [unrecorded]), ...beyondLimits(now)]
+}
+
+/** Compares only what the operator's machine reached. */
+export function entrancesKept(before: Facts | null, now: Facts): Finding[] {
+  if (!before?.entrances || !now.entrances)
+    return [about(fromOutside).unknown('these addresses were not tried', 'plan and run again')]
+  if (before.entrances.length === 0)
+    return [about(fromOutside).fine('no Service or pod has a TCP port outside the cluster')]
+  return [...compare(waysFromOutside(before), waysFromOutside(now), now, () => null), ...beyondLimits(now)]
+}

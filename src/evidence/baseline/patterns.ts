@@ -1,0 +1,137 @@
+import jstat from 'jstat'
+import { type Proportion, proportion } from '../statistics/intervals.ts'
+import type { Series } from './evidence.ts'
+
+const { combinationln } = jstat.jStat
+
+export type SeriesAttempt = Series['attempts'][number]
+
+/** Consecutive attempts that failed. */
+interface Burst {
+  startMs: number
+  /** Until the next good attempt began, or until the last failed one ended. */
+  lengthMs: number
+  attempts: number
+  /** It began before the first attempt or went on after the last, so it lasted longer than measured. */
+  cut: boolean
+}
+
+export function burstsOf(attempts: readonly SeriesAttempt[], isBad: (attempt: SeriesAttempt) => boolean): Burst[] {
+  const bursts: Burst[] = []
+  let open: Burst | undefined
+  for (const [index, attempt] of attempts.entries()) {
+    const [atMs, durationMs] = attempt
+    if (!isBad(attempt)) {
+      if (open) open.lengthMs = atMs - open.startMs
+      open = undefined
+      continue
+    }
+    if (!open) {
+      open = { startMs: atMs, lengthMs: 0, attempts: 0, cut: index === 0 }
+      bursts.push(open)
+    }
+    open.attempts++
+    open.lengthMs = atMs + durationMs - open.startMs
+  }
+  if (open) open.cut = true
+  return bursts
+}
+
+export interface BurstSummary {
+  bursts: number
+  longestMs: number
+  medianMs: number
+  /** From the end of one burst to the start of the next. null: there is only one. */
+  medianGapMs: number | null
+}
+
+export function summarizeBursts(bursts: readonly Burst[]): BurstSummary | null {
+  if (bursts.length === 0) return null
+  const lengths = bursts.map(({ lengthMs }) => lengthMs)
+  const gaps = bursts.slice(1).map(({ startMs }, index) => {
+    const before = bursts[index]
+    return before ? startMs - before.startMs - before.lengthMs : 0
+  })
+  return {
+    bursts: bursts.length,
+    longestMs: Math.max(...lengths),
+    medianMs: median(lengths),
+    medianGapMs: gaps.length === 0 ? null : median(gaps),
+  }
+}
+
+/** The middle number, or the lower of the two in the middle. */
+function median(numbers: readonly number[]): number {
+  const sorted = numbers.toSorted((a, b) => a - b)
+  return sorted[Math.floor((sorted.length - 1) / 2)] ?? Number.NaN
+}
+
+export interface Clustering {
+  /** Stretches of equal outcomes, and how many chance would give. */
+  runs: number
+  expectedRuns: number
+  /** Probability of so few runs, or fewer, in a random order. */
+  p: number
+}
+
+/**
+ * Whether hits are closer together than chance explains: the runs test of Wald and Wolfowitz, one-sided and exact.
+ * null: all are hits, or none.
+ */
+export function clustering(hits: readonly boolean[]): Clustering | null {
+  const some = hits.filter(Boolean).length
+  const others = hits.length - some
+  if (some === 0 || others === 0) return null
+  const runs = hits.filter((hit, at) => at === 0 || hit !== hits[at - 1]).length
+  let p = 0
+  for (let count = 2; count <= runs; count++) p += probabilityOfRuns(count, some, others)
+  return { runs, expectedRuns: 1 + (2 * some * others) / hits.length, p: Math.min(1, p) }
+}
+
+/** The probability of exactly so many runs in a random order of `a` hits and `b` misses. */
+function probabilityOfRuns(runs: number, a: number, b: number): number {
+  const half = Math.floor(runs / 2)
+  const all = choose(a + b, a)
+  const orders = (ofA: number, ofB: number) => Math.exp(choose(a - 1, ofA - 1) + choose(b - 1, ofB - 1) - all)
+  return runs % 2 === 0 ? 2 * orders(half, half) : orders(half, half + 1) + orders(half + 1, half)
+}
+
+/** ln C(n, k), or -Infinity if that is 0. */
+const choose = (n: number, k: number) => (k < 0 || k > n ? Number.NEGATIVE_INFINITY : combinationln(n, k))
+
+/** A group of similar durations, apart from all others. */
+export interface LatencyMode {
+  medianMs: number
+  fromMs: number
+  untilMs: number
+  share: Proportion
+}
+
+/** Two groups are apart if the gap is this wide, and the upper one begins at twice the end of the lower one. */
+const gapMs = 100
+const gapFactor = 2
+/** Fewer durations than this are outliers and no group. */
+const leastCount = 3
+
+/**
+ * Groups of durations, fastest first. A healthy path has one. "Fast or 5 s" has two. SYNs that are sent again after 1 s, 3 s
+ * and 7 s add more. Shares are of all durations, with outliers.
+ */
+export function latencyModes(durationsMs: readonly number[]): LatencyMode[] {
+  const groups: number[][] = []
+  let last: number | undefined
+  for (const duration of durationsMs.toSorted((a, b) => a - b)) {
+    const apart = last === undefined || (duration - last >= gapMs && duration >= gapFactor * last)
+    if (apart) groups.push([duration])
+    else groups.at(-1)?.push(duration)
+    last = duration
+  }
+  return groups
+    .filter((group) => group.length >= leastCount)
+    .map((group) => ({
+      medianMs: median(group),
+      fromMs: group[0] ?? Number.NaN,
+      untilMs: group.at(-1) ?? Number.NaN,
+      share: proportion(group.length, durationsMs.length),
+    }))
+}

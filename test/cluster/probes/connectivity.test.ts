@@ -1,0 +1,198 @@
+import { describe, expect, test } from 'vitest'
+import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
+import type { AttemptClass } from '../../../src/cluster/probes/attempts.ts'
+import { compareReachability, connectivityKept, connectivityWithin } from '../../../src/cluster/probes/connectivity.ts'
+import type { ReachabilityFacts } from '../../../src/cluster/probes/facts.ts'
+import { someFacts } from '../../support/some-facts.ts'
+
+describe('connectivity before and now', () => {
+  const facts = (...outcomes: ReachabilityFacts[number]['outcome'][]) => ({
+    ...someFacts(),
+    reachability: outcomes.map((outcome, index) => ({
+      from: 'a/x',
+      to: `b/${index}`,
+      address: '10.42.0.1',
+      port: 80,
+      outcome,
+      durationMs: 1,
+    })),
+  })
+  const levels = (before: ReturnType<typeof facts> | null, after: ReturnType<typeof facts>) =>
+    connectivityKept(before, after).map((finding) => finding.level)
+
+  test('is the same if a refusal became a time-out', () => {
+    expect(levels(facts('ok', 'refused'), facts('ok', 'timeout'))).toEqual(['fine'])
+  })
+
+  test('blocks if a pair no longer connects, and warns if it was not tried', () => {
+    expect(levels(facts('ok', 'ok'), facts('ok', 'timeout'))).toEqual(['blocks'])
+    expect(levels(facts('ok', 'ok'), facts('ok'))).toEqual(['fine', 'warns'])
+  })
+
+  test('is unknown if nothing was recorded before', () => {
+    expect(levels(null, facts('ok'))).toEqual(['unknown'])
+  })
+
+  /** One pair of pods under these policies. `isOff`: K3s' policy controller is off. */
+  function underPolicies(outcome: ReachabilityFacts[number]['outcome'], specs: readonly object[], isOff = false) {
+    const all = facts(outcome)
+    const pair = { from: 'shop/web-0', to: 'shop/web-1', port: 8080 }
+    const policies = specs.map((spec, index) => ({
+      namespace: 'shop',
+      name: `p${index}`,
+      spec: policySpecSchema.parse(spec),
+    }))
+    if (isOff)
+      for (const { k3s } of Object.values(all.nodes)) k3s.flags['disable-network-policy'] = { value: 'true', from: 'x' }
+    return {
+      ...all,
+      kube: { ...all.kube, policies },
+      reachability: all.reachability.map((one) => ({ ...one, ...pair })),
+    }
+  }
+  const forbid = [{ podSelector: {} }]
+  const allow = [{ podSelector: {}, ingress: [{ from: [{ podSelector: {} }] }] }]
+
+  test.each([
+    ['forbid it', forbid, 'blocks'],
+    ['allow it', allow, 'fine'],
+    ['do not select it', [], 'fine'],
+  ] as const)('a pair that connects only now, although policies %s', (_, specs, level) => {
+    expect(levels(underPolicies('refused', specs), underPolicies('ok', specs))).toEqual(['fine', level])
+  })
+
+  test.each([
+    ['policies were not enforced before, and forbid it', forbid, true, ['fine', 'warns']],
+    ['policies were not enforced before, and allow it', allow, true, ['blocks']],
+    ['policies forbade it before, and did not keep it from connecting', forbid, false, ['fine', 'warns']],
+  ] as const)('a pair that no longer connects, if %s', (_, specs, isOff, expected) => {
+    expect(levels(underPolicies('ok', specs, isOff), underPolicies('timeout', specs, isOff))).toEqual(expected)
+  })
+
+  test('a pair that the plan said would close does not stop the run, and its policy is named', () => {
+    const byRange = [{ podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '10.42.0.0/16' } }] }] }]
+    const found = connectivityKept(underPolicies('ok', byRange), underPolicies('timeout', byRange))
+    expect(found.map(({ level }) => level)).toEqual(['fine', 'warns'])
+    expect(found[1]?.detail).toBe(
+      '1 pairs no longer connect, as the plan said, because of shop/p0: shop/web-0 -> shop/web-1:8080',
+    )
+  })
+
+  test('a policy that appears during the run closes pairs, and does not stop it', () => {
+    expect(levels(underPolicies('ok', []), underPolicies('timeout', forbid))).toEqual(['fine', 'warns'])
+    expect(levels(underPolicies('ok', allow), underPolicies('timeout', forbid))).toEqual(['fine', 'warns'])
+    expect(levels(underPolicies('ok', []), underPolicies('timeout', allow))).toEqual(['blocks'])
+  })
+
+  test("new policies of Cilium's own kinds are not judged, and do not stop the run", () => {
+    const withOwn = (now: ReturnType<typeof underPolicies>) => {
+      now.kube.cilium.policies = ['shop']
+      return now
+    }
+    expect(levels(underPolicies('ok', []), withOwn(underPolicies('timeout', [])))).toEqual(['fine', 'warns'])
+    expect(levels(underPolicies('refused', forbid), withOwn(underPolicies('ok', forbid)))).toEqual(['fine', 'warns'])
+    // They were there before.
+    expect(levels(withOwn(underPolicies('ok', [])), withOwn(underPolicies('timeout', [])))).toEqual(['blocks'])
+  })
+
+  test('a Service whose pods were taken away does not stop the run', () => {
+    const toService = (outcome: 'ok' | 'refused', isReady: boolean) => {
+      const all = underPolicies(outcome, [])
+      const ports = [{ protocol: 'TCP', port: 8080, nodePort: null, targetPort: 8080 }]
+      const service = { namespace: 'shop', name: 'web', type: 'ClusterIP', clusterIp: '10.43.0.7', ports }
+      all.kube.services = [{ ...service, selector: { app: 'web' } }]
+      for (const pod of all.kube.pods.slice(1)) Object.assign(pod, { labels: { app: 'web' }, ready: isReady })
+      return { ...all, reachability: all.reachability.map((one) => ({ ...one, to: 'service:shop/web' })) }
+    }
+    expect(levels(toService('ok', true), toService('refused', false))).toEqual(['fine', 'warns'])
+    expect(levels(toService('ok', true), toService('refused', true))).toEqual(['blocks'])
+  })
+
+  test('a pod that reaches itself through its Service proves nothing', () => {
+    const ports = [{ protocol: 'TCP', port: 8080, nodePort: null, targetPort: 8080 }]
+    const toItself = (outcome: 'ok' | 'timeout') => {
+      const all = underPolicies(outcome, [])
+      all.kube.services = [
+        { namespace: 'shop', name: 'web', type: 'ClusterIP', clusterIp: '10.43.0.7', ports, selector: { app: 'web' } },
+      ]
+      for (const pod of all.kube.pods) pod.labels = { app: 'web' }
+      return { ...all, reachability: all.reachability.map((one) => ({ ...one, to: 'service:shop/web' })) }
+    }
+    expect(levels(toItself('ok'), toItself('timeout'))).toEqual(['fine'])
+  })
+
+  test('only warns if it is not known whether policies allow a pair that connects only now', () => {
+    expect(levels(facts('ok', 'refused'), facts('ok', 'ok'))).toEqual(['fine', 'warns'])
+  })
+})
+
+describe('connectivity while pods move', () => {
+  const podCidr = '10.52.0.0/16'
+
+  /** Pods 0 and 1 have moved. Each pod connects to the next one. */
+  function factsWith(outcomes: readonly ('ok' | 'timeout')[]) {
+    const facts = someFacts()
+    for (const pod of facts.kube.pods.slice(0, 2)) pod.ip = pod.ip?.replace('10.42.', '10.52.') ?? null
+    facts.reachability = outcomes.map((outcome, index) => ({
+      ...{
+        from: `shop/web-${index}`,
+        to: `shop/web-${index + 1}`,
+        port: 8080,
+        address: '10.0.0.1',
+        outcome,
+        durationMs: 1,
+      },
+    }))
+    return facts
+  }
+
+  const blocked = (before: readonly ('ok' | 'timeout')[], now: readonly ('ok' | 'timeout')[]) =>
+    connectivityWithin(factsWith(before), factsWith(now), podCidr).flatMap(({ level, detail }) =>
+      level === 'blocks' ? [detail] : [],
+    )
+
+  test('may be lost between the two networks, but not within one', () => {
+    expect(blocked(['ok', 'ok', 'ok'], ['ok', 'timeout', 'ok'])).toEqual([])
+    expect(blocked(['ok', 'ok', 'ok'], ['timeout', 'ok', 'ok'])).toEqual([
+      expect.stringMatching(/web-0 -> shop\/web-1/),
+    ])
+    expect(blocked(['ok', 'ok', 'ok'], ['ok', 'ok', 'timeout'])).toEqual([
+      expect.stringMatching(/web-2 -> shop\/web-3/),
+    ])
+  })
+})
+
+describe('comparing two recordings', () => {
+  const one = (to: string, outcome: AttemptClass, address = '10.42.0.1') => ({
+    from: 'a/x',
+    to,
+    address,
+    port: 80,
+    outcome,
+    durationMs: 1,
+  })
+
+  test.each<[AttemptClass, AttemptClass, string, RegExp | null]>([
+    ['ok', 'ok', 'same', null],
+    ['refused', 'timeout', 'same', /still does not connect: refused before, timeout now/],
+    ['timeout', 'timeout', 'same', null],
+    ['ok', 'timeout', 'worse', /connected before, now: timeout/],
+    ['ok', 'dns-failed', 'worse', /dns-failed/],
+    ['refused', 'ok', 'better', /no policy should forbid it/],
+    ['ok', 'no-netns', 'unknown', /no-netns now/],
+    ['other', 'ok', 'unknown', /other before/],
+  ])('%s before and %s now is %s', (before, after, verdict, note) => {
+    const [result] = compareReachability([one('b/y', before)], [one('b/y', after, '10.52.0.9')])
+    expect(result).toMatchObject({ verdict, before, after })
+    if (note) expect(result?.note).toMatch(note)
+    else expect(result?.note).toBeNull()
+  })
+
+  test('a pair in only one of them is not judged', () => {
+    const result = compareReachability([one('b/gone', 'ok')], [one('b/new', 'ok')])
+    expect(result.map(({ to, verdict, note }) => [to, verdict, note])).toEqual([
+      ['b/gone', 'unknown', 'no longer exists'],
+      ['b/new', 'unknown', 'not measured before'],
+    ])
+  })
+})

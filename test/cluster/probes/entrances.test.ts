@@ -1,0 +1,88 @@
+import { createServer } from 'node:net'
+import { expect, test } from 'vitest'
+import { connectTcp } from '../../../src/access/tcp.ts'
+import { entrancesOf, readEntrances } from '../../../src/cluster/probes/entrances.ts'
+import { entrancesKept } from '../../../src/cluster/probes/ways-kept.ts'
+import { someFacts } from '../../support/some-facts.ts'
+
+function exposed() {
+  const facts = structuredClone(someFacts())
+  const [pod] = facts.kube.pods
+  if (!pod) throw new Error('fixture')
+  facts.kube.services = [
+    {
+      ...{ namespace: 'shop', name: 'web', type: 'NodePort', clusterIp: '10.43.7.1', selector: {} },
+      addresses: ['192.0.2.7'],
+      ports: [
+        { protocol: 'TCP', port: 80, nodePort: 30080, targetPort: 80 },
+        { protocol: 'UDP', port: 53, nodePort: 30053, targetPort: 53 },
+      ],
+    },
+  ]
+  facts.kube.pods = [{ ...pod, namespace: 'edge', name: 'gate', node: 's2', ready: true, hostPorts: [443] }]
+  return facts
+}
+
+test('a NodePort is tried on every node, a host port on its own, an external address once', () => {
+  const facts = exposed()
+  const addresses = facts.kube.nodes.map(({ internalIp }) => internalIp)
+  expect(entrancesOf(facts)).toMatchObject([
+    { what: 'external address of shop/web', address: '192.0.2.7', port: 80 },
+    ...addresses.map((address) => ({ what: 'NodePort of shop/web', address, port: 30080 })),
+    {
+      what: 'host port of edge/gate',
+      address: facts.kube.nodes.find(({ name }) => name === 's2')?.internalIp,
+      port: 443,
+    },
+  ])
+})
+
+test('an address that answered before and does not now blocks; one that never answered does not', () => {
+  const facts = exposed()
+  const tried = (...outcomes: ('open' | 'timeout' | 'refused')[]) => ({
+    ...facts,
+    entrances: entrancesOf(facts).map((one, index) => ({ ...one, outcome: outcomes[index] ?? 'timeout' })),
+  })
+  const neverReached = { level: 'unknown', atWorst: 'warns', detail: expect.stringContaining('not reach 4 addresses') }
+  expect(entrancesKept(tried('open', 'open'), tried('open', 'open'))).toMatchObject([
+    { level: 'fine', title: 'NodePorts answer' },
+    { level: 'fine', title: 'LoadBalancer addresses answer' },
+    neverReached,
+  ])
+  expect(entrancesKept(tried('open', 'open'), tried('open', 'refused'))).toMatchObject([
+    {
+      level: 'blocks',
+      detail: expect.stringMatching(/NodePort of shop\/web at .*:30080 \(refused from your machine\)/),
+    },
+    { level: 'fine', title: 'LoadBalancer addresses answer' },
+    neverReached,
+  ])
+  expect(entrancesKept(tried(), tried())).toMatchObject([{ level: 'unknown', atWorst: 'warns' }])
+  expect(entrancesKept(null, tried())).toMatchObject([{ level: 'unknown' }])
+  expect(entrancesKept({ ...facts, entrances: [] }, { ...facts, entrances: [] })).toMatchObject([{ level: 'fine' }])
+})
+
+test('addresses beyond the limit are not called fine', async () => {
+  const facts = exposed()
+  const [service] = facts.kube.services
+  if (!service) throw new Error('fixture')
+  facts.kube.services = Array.from({ length: 70 }, (_, index) => ({ ...service, name: `web-${index}` }))
+  const tried = { ...facts, entrances: await readEntrances(facts, async () => 'open') }
+  expect(tried.entrances).toHaveLength(128)
+  expect(tried.entrances.map(({ what }) => what)).toContain('host port of edge/gate')
+  expect(entrancesKept(tried, tried).at(-1)).toMatchObject({
+    level: 'unknown',
+    atWorst: 'warns',
+    detail: `${entrancesOf(facts).length - 128} more addresses were not tried: at most 128 are`,
+  })
+})
+
+test('a real connection, and one that is refused', async () => {
+  const server = createServer().listen(0, '127.0.0.1')
+  await new Promise((resolve) => server.once('listening', resolve))
+  const address = server.address()
+  const port = typeof address === 'object' && address ? address.port : 0
+  expect(await connectTcp('127.0.0.1', port)).toBe('open')
+  await new Promise((resolve) => server.close(resolve))
+  expect(await connectTcp('127.0.0.1', port)).toBe('refused')
+})

@@ -1,0 +1,140 @@
+import { describe, expect, test } from 'vitest'
+import type { Command, Node, Nodes } from '../../../src/access/ssh/node.ts'
+import { choosePaths, parsePaths, readPaths } from '../../../src/cluster/probes/node-paths.ts'
+import { someFacts, someInventory, someNode } from '../../support/some-facts.ts'
+
+const cilium = someInventory.cilium
+
+describe('the chosen ports', () => {
+  const paths = choosePaths(someFacts(), cilium)
+  const of = (from: string, to: string) =>
+    paths.filter((one) => one.from === from && one.to === to).map(({ protocol, port }) => `${port}/${protocol}`)
+
+  test('depend on the roles of both nodes', () => {
+    const always = ['8473/udp', '4240/tcp', '0/icmp', '10250/tcp']
+    expect(of('s1', 'a1')).toEqual(always)
+    expect(of('a1', 's1')).toEqual([...always, '6443/tcp'])
+    expect(of('s1', 's2')).toEqual([...always, '6443/tcp', '2379/tcp', '2380/tcp'])
+    expect(of('s1', 's1')).toEqual([])
+  })
+
+  test('include the API address of the inventory, unless it is a name or a loopback', () => {
+    const given = (k8sServiceHost: string) =>
+      choosePaths(someFacts(), { ...cilium, values: { k8sServiceHost, k8sServicePort: 6443 } }).filter(
+        ({ to }) => to === k8sServiceHost,
+      )
+    expect(given('192.168.0.45').map(({ from, port }) => [from, port])).toEqual(
+      ['s1', 's2', 's3', 'a1'].map((name) => [name, 6443]),
+    )
+    expect(given('k8s.example')).toEqual([])
+    expect(given('127.0.0.1')).toEqual([])
+  })
+
+  test('cover every node of a large cluster, but not every pair of nodes', () => {
+    const names = Array.from({ length: 40 }, (_, index) => `n${index}`)
+    const facts = {
+      ...someFacts(),
+      nodes: Object.fromEntries(names.map((name, index) => [name, someNode(name, index, 'agent')])),
+    }
+    const tried = choosePaths(facts, cilium).filter(({ port }) => port === 4240)
+    expect(tried).toHaveLength(40 * 11)
+    expect(new Set(tried.map(({ to }) => to)).size).toBe(40)
+  })
+})
+
+test('other output lines and packets with another token are ignored', () => {
+  const said = parsePaths(
+    [
+      'Welcome!',
+      'listening udp 8473 yes',
+      'try 3 open',
+      'try 4 marvellous',
+      'arrived 8473 old s2',
+      'arrived 8473 new s3',
+    ].join('\n'),
+    'new',
+  )
+  expect(said).toEqual({
+    listening: new Map([['udp:8473', true]]),
+    tries: new Map([[3, 'open']]),
+    arrived: new Set(['8473 s3']),
+  })
+})
+
+describe('the results', () => {
+  /** Two nodes. `say` gives the output of each for its targets, `ID PROTOCOL ADDRESS PORT RETRY`. */
+  async function between(say: (node: string, targets: string[][], token: string) => string[] | null) {
+    const facts = someFacts()
+    facts.nodes = Object.fromEntries(Object.entries(facts.nodes).filter(([name]) => ['s1', 'a1'].includes(name)))
+    const node = (name: string): Node => ({
+      name,
+      async run(command: Command) {
+        expect(command.mode).toBe('read')
+        const targets = String(command.stdin)
+          .trim()
+          .split('\n')
+          .map((line) => line.split(' '))
+        const lines = say(name, targets, command.argv[4] ?? '')
+        return lines === null
+          ? { kind: 'unknown', reason: 'lost', stdout: '', stderr: '', durationMs: 1 }
+          : { kind: 'exited', code: 0, stdout: `${lines.join('\n')}\n`, stderr: '', durationMs: 1 }
+      },
+      connect: () => Promise.reject(new Error('no')),
+      reconnect: () => Promise.resolve(),
+    })
+    const nodes: Nodes = { names: ['s1', 'a1'], get: node, close: async () => undefined }
+    const paths = await readPaths(nodes, facts, cilium)
+    return Object.fromEntries(
+      paths.map((one) => [`${one.from} ${one.port}/${one.protocol}`, [one.outcome, one.listening, one.why]]),
+    )
+  }
+
+  test('tell open, lost and refused ports apart, and say that ping is missing', async () => {
+    const found = await between((name, targets, token) => [
+      'listening udp 8473 yes',
+      `listening tcp 4240 ${name === 's1' ? 'yes' : 'no'}`,
+      ...(name === 'a1' ? [`arrived 8473 ${token} s1`] : []),
+      ...targets.map(
+        ([id, protocol, , port]) =>
+          `try ${id} ${protocol === 'icmp' ? 'not-tried' : port === '4240' ? 'refused' : 'open'}`,
+      ),
+    ])
+    expect(found).toMatchObject({
+      's1 8473/udp': ['open', true, null],
+      'a1 8473/udp': ['lost', true, null],
+      's1 4240/tcp': ['refused', false, null],
+      'a1 4240/tcp': ['refused', true, null],
+      's1 0/icmp': ['not-tried', true, 'the first node has no ping'],
+      'a1 6443/tcp': ['open', true, null],
+    })
+  })
+
+  test.each([
+    { when: 'everything arrives at once', missed: 0, tests: 1 },
+    { when: 'the nodes miss each other at first', missed: 1, tests: 2 },
+  ])('come from $tests tests when $when', async ({ missed, tests }) => {
+    const asked: string[] = []
+    const found = await between((name, targets, token) => {
+      const isMissed = asked.filter((one) => one === name).length < missed
+      asked.push(name)
+      return [
+        ...['listening udp 8473 yes', 'listening tcp 4240 yes'],
+        ...(isMissed ? [] : [`arrived 8473 ${token} ${name === 's1' ? 'a1' : 's1'}`]),
+        ...targets.map(([id]) => `try ${id} open`),
+      ]
+    })
+    expect(found['s1 8473/udp']).toEqual(['open', true, null])
+    expect(asked).toHaveLength(2 * tests)
+  })
+
+  test('say that a port was not tried if a node did not answer', async () => {
+    const found = await between((name) => (name === 'a1' ? null : []))
+    expect(found['a1 10250/tcp']).toEqual(['not-tried', true, 'the first node did not answer'])
+    expect(found['s1 8473/udp']).toEqual([
+      'not-tried',
+      false,
+      expect.stringContaining('the second node could not listen there'),
+    ])
+    expect(found['s1 10250/tcp']).toEqual(['not-tried', true, 'the first node reported no result'])
+  })
+})

@@ -1,0 +1,49 @@
+import type { KubePod } from '../../../src/access/kube/facts.ts'
+import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import type { Way } from '../../../src/cluster/probes/facts.ts'
+import { nodeAddress } from '../../../src/cluster/probes/pairs.ts'
+import { chooseWays } from '../../../src/cluster/probes/ways.ts'
+import { someFacts } from '../../support/some-facts.ts'
+
+/** A running pod with its sandbox. */
+export function addPod(facts: Facts, namespace: string, name: string, node: string, rest: Partial<KubePod> = {}): void {
+  const ip = `10.42.9.${facts.kube.pods.length + 2}`
+  facts.kube.pods.push({
+    ...{ namespace, name, uid: name, node, phase: 'Running', ip, hostNetwork: false, ready: true, owner: null },
+    ...{ labels: { app: name }, ports: [8080], hostPorts: [], waiting: null, restarts: 0, startedMs: 0, ...rest },
+  })
+  const sandbox = { id: name, namespace, name, uid: name, ready: true, createdMs: 0, ip, netns: `/run/netns/${name}` }
+  facts.nodes[node]?.sandboxes?.push(sandbox)
+}
+
+/** A pod on each node, and Traefik behind ServiceLB on s1. */
+export function defaultK3s(): Facts {
+  const facts = structuredClone(someFacts())
+  Object.assign(facts.kube, { pods: [], policies: [] })
+  for (const node of Object.values(facts.nodes)) {
+    node.sandboxes = []
+    addPod(facts, 'shop', `web-${node.name}`, node.name)
+  }
+  addPod(facts, 'kube-system', 'traefik', 's2')
+  addPod(facts, 'kube-system', 'svclb', 's1', { ports: [80], hostPorts: [80] })
+  facts.kube.services = [
+    {
+      ...{ namespace: 'kube-system', name: 'traefik', type: 'LoadBalancer', clusterIp: '10.43.0.9' },
+      selector: { app: 'traefik' },
+      addresses: [nodeAddress('s1', facts) ?? ''],
+      ports: [{ protocol: 'TCP', port: 80, nodePort: 30080, targetPort: 8080 }],
+    },
+  ]
+  return facts
+}
+
+/** The facts after each of their ways was tried. */
+export function withWays(facts: Facts, fails: (way: Way) => boolean = () => false): Facts {
+  const ways = chooseWays(facts).map(({ way: kind, from, fromNode, to, what, port }): Way => {
+    const name = to.split(':')[1] ?? ''
+    const address = kind === 'load-balancer' ? name : (nodeAddress(name, facts) ?? '10.42.9.2')
+    const way = { kind, from, fromNode, to, what, port, address, outcome: 'ok' } as const
+    return fails(way) ? { ...way, outcome: 'timeout' } : way
+  })
+  return { ...facts, ways }
+}

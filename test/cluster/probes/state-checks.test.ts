@@ -1,0 +1,181 @@
+import { describe, expect, test } from 'vitest'
+import type { AttemptClass } from '../../../src/cluster/probes/attempts.ts'
+import { pair } from '../../../src/cluster/probes/pairs.ts'
+import { type LargeResult, parseLarge } from '../../../src/cluster/probes/probe-state.ts'
+import {
+  dnsAnswered,
+  hostPortsLead,
+  largePacketsCross,
+  policiesEnforced,
+} from '../../../src/cluster/probes/state-checks.ts'
+import { tried } from '../../support/probe-state.ts'
+
+describe('NetworkPolicies', () => {
+  const allowed = tried('shop/cli', 'shop/web', true, ['ok'])
+  const denied = tried('pay/cli', 'shop/web', false, ['timeout'])
+  const levels = (...list: Parameters<typeof policiesEnforced>) => policiesEnforced(...list).map(({ level }) => level)
+
+  test('are fine if allowed pairs connect and denied ones do not', () => {
+    expect(policiesEnforced([allowed, denied], 0)).toEqual([
+      expect.objectContaining({ level: 'fine', detail: '1 denied pairs were tried: none connects' }),
+      expect.objectContaining({ level: 'fine', detail: '1 allowed pairs were tried: all connect' }),
+    ])
+    expect(policiesEnforced([], 0)[0]?.detail).toBe('no policy denies any of the tried pairs')
+  })
+
+  test('block if a denied pair connects or an allowed one does not, and the pair is named', () => {
+    const [open, shut] = policiesEnforced(
+      [
+        tried('pay/cli', 'shop/web', false, ['ok', 'ok', 'ok']),
+        tried('shop/cli', 'shop/web', true, ['timeout', 'timeout', 'timeout']),
+        allowed,
+      ],
+      0,
+    )
+    expect(open).toMatchObject({
+      level: 'blocks',
+      detail: expect.stringMatching(/^1 of 1 denied pairs connect.*pay\/cli -> shop\/web:8080/),
+    })
+    expect(shut).toMatchObject({
+      level: 'blocks',
+      detail: expect.stringMatching(
+        /^1 of 2 allowed pairs do not connect in 3 attempts: shop\/cli -> shop\/web:8080 \(timeout\)/,
+      ),
+    })
+  })
+
+  test('are fine if a failed attempt was not repeated', () => {
+    expect(levels([tried('shop/cli', 'shop/web', true, ['timeout', 'ok'])], 0)).toEqual(['fine', 'fine'])
+  })
+
+  test('warn if kube-router allowed a pair that Cilium denies', () => {
+    const found = policiesEnforced([tried('pay/cli', 'shop/web', false, ['timeout'], true)], 0)
+    expect(found[2]).toMatchObject({
+      level: 'warns',
+      detail: expect.stringMatching(/^1 pairs were allowed under kube/),
+    })
+  })
+
+  test("are not judged if there are policies of Cilium's own kinds", () => {
+    expect(levels([allowed, denied], 2)).toEqual(['unknown'])
+  })
+
+  test('are not judged by pairs that could not be tried', () => {
+    expect(levels([tried('shop/cli', 'shop/web', true, ['no-netns'])], 0)).toEqual(['fine', 'fine'])
+  })
+})
+
+describe('the cluster DNS', () => {
+  const dns = 'dns:kube-system/kube-dns'
+  const shop = tried('shop/cli', dns, true, ['ok'])
+
+  test('is fine if it answers pods of every namespace', () => {
+    expect(dnsAnswered([shop, tried('pay/cli', dns, true, ['ok'])], null)).toEqual([
+      expect.objectContaining({ level: 'fine', detail: '2 pods in 2 namespaces asked, and all got an answer' }),
+    ])
+  })
+
+  test('blocks if a namespace gets no answer although policies allow it', () => {
+    const found = dnsAnswered([shop, tried('pay/cli', dns, true, ['timeout', 'timeout', 'timeout'])], null)
+    expect(found).toHaveLength(1)
+    expect(found[0]).toMatchObject({
+      level: 'blocks',
+      detail: '1 of 1 tried pods in pay got no answer: pay/cli (timeout). No policy denies it',
+    })
+  })
+
+  test('blocks if a policy denies it but it worked before, and otherwise warns', () => {
+    const denied = [tried('pay/cli', dns, false, ['timeout'])]
+    expect(dnsAnswered(denied, new Set(['pay']))[0]).toMatchObject({
+      level: 'blocks',
+      detail: expect.stringMatching(/Egress policies in pay deny it, but it worked before$/),
+    })
+    expect(dnsAnswered(denied, new Set(['shop']))[0]?.level).toBe('warns')
+    expect(dnsAnswered(denied, null)[0]?.level).toBe('warns')
+  })
+
+  test('is unknown if no pod could ask', () => {
+    expect(dnsAnswered([], null)[0]?.level).toBe('unknown')
+  })
+})
+
+describe('host ports', () => {
+  const direct = pair('node:s1', 'edge/probe', 8080)
+  const port = (outcome: AttemptClass, allowed = true) => ({
+    ...tried('node:s1', 'host-port:s2', allowed, [outcome]),
+    port: 9100,
+    pod: 'edge/probe',
+    direct,
+  })
+  const found = (outcome: AttemptClass, answers: boolean, allowed = true) =>
+    hostPortsLead({ hostPorts: [port(outcome, allowed)], direct: { [direct.id]: answers } }, () => null)[0]
+
+  test('block if they do not answer although the pod does', () => {
+    expect(found('ok', true)).toMatchObject({
+      level: 'fine',
+      detail: '1 of 1 host ports were tried from another node: all answer',
+    })
+    expect(found('timeout', true)).toMatchObject({
+      level: 'blocks',
+      detail: expect.stringMatching(/^1 of 1 host ports do not answer.*s2:9100 of edge\/probe \(timeout from s1\)/),
+    })
+  })
+
+  test('are unknown if the pod does not answer either, unless policies deny it', () => {
+    expect(found('timeout', false)?.level).toBe('unknown')
+    expect(found('timeout', false, false)?.level).toBe('fine')
+  })
+
+  test('are fine if there are none', () => {
+    expect(hostPortsLead({ hostPorts: [], direct: {} }, () => null)[0]?.level).toBe('fine')
+  })
+})
+
+describe('large packets', () => {
+  const path = (fromNode: string, toNode: string, ...results: LargeResult[]) => ({
+    fromNode,
+    toNode,
+    results: results.map((result) => ({ from: 'a/x', to: 'b/y', port: 80, result })),
+  })
+
+  test('block if no pair in a direction passes and one is stuck', () => {
+    expect(largePacketsCross([path('s1', 's2', 'unknown', 'passed'), path('s2', 's1', 'stuck', 'passed')])).toEqual([
+      expect.objectContaining({ level: 'fine', detail: '6000 bytes arrived in all 2 directions between nodes' }),
+    ])
+    expect(largePacketsCross([path('s1', 's2', 'passed'), path('s2', 's1', 'stuck', 'unknown')])[0]).toMatchObject({
+      level: 'blocks',
+      detail: expect.stringMatching(/^in 1 of 2 directions .*: s2 -> s1 \(a\/x -> b\/y:80\)/),
+    })
+  })
+
+  test('are unknown if no pair connects', () => {
+    expect(largePacketsCross([path('s1', 's2'), path('s2', 's1', 'unknown')])).toEqual([
+      expect.objectContaining({
+        level: 'unknown',
+        detail: expect.stringMatching(/^not known for 2 of 2 directions.*: s1 -> s2, s2 -> s1/),
+      }),
+    ])
+  })
+
+  test('are only a warning if other directions show that both nodes are fine', () => {
+    const paths = [path('s1', 's2', 'passed'), path('s2', 's1', 'passed'), path('s1', 's3', 'passed'), path('s3', 's1')]
+    expect(largePacketsCross([...paths, path('s3', 's2', 'passed')])).toMatchObject([
+      { level: 'unknown', atWorst: 'warns', detail: expect.stringMatching(/^not known for 1 of 5 .*: s3 -> s1$/) },
+    ])
+    expect(largePacketsCross(paths)[0]).not.toHaveProperty('atWorst')
+  })
+
+  test('are fine on a single node', () => {
+    expect(largePacketsCross([])[0]?.level).toBe('fine')
+  })
+
+  test('results are read by pair, and other lines are ignored', () => {
+    expect(parseLarge('a>b:1\tpassed\na>c:2\tstuck\na>d:3\tunknown\nbroken\na>e:4\thacked\n\n')).toEqual(
+      new Map([
+        ['a>b:1', 'passed'],
+        ['a>c:2', 'stuck'],
+        ['a>d:3', 'unknown'],
+      ]),
+    )
+  })
+})
