@@ -44,7 +44,14 @@ export default defineConfig({
       // Practice clusters: the short ones.
       { test: { ...realNodes, name: 'lab', include: files('lab'), globalSetup: 'test/machine-setup.ts' } },
       // Proves the imitation of K3s and the simulator against real programs, not the product.
-      { test: { ...realNodes, name: 'imitation', include: files('imitation'), globalSetup: 'test/machine-setup.ts' } },
+      {
+        test: {
+          ...realNodes,
+          name: 'imitation',
+          include: [...files('imitation'), 'standin/test/*.imitation.test.ts'],
+          globalSetup: 'test/machine-setup.ts',
+        },
+      },
       // Whole migrations, killed and rolled back at many points: an hour.
       { test: { ...realNodes, name: 'drill', include: files('drill') } },
       // A real K3s with a real Cilium: hours.

@@ -4,7 +4,7 @@ import { canRunNodes, installMissing } from '../src/lab/host.ts'
 
 /** Checks every shell script. The settings are in .shellcheckrc. */
 async function check(): Promise<number> {
-  const files = globSync('{src,test,packaging}/**/*.sh')
+  const files = globSync('{src,test,packaging,standin}/**/*.sh')
   // Two at a time, because shellcheck uses one core.
   const halves = [0, 1].map((half) => files.filter((_file, index) => index % 2 === half))
   return Math.max(...(await Promise.all(halves.map((half) => runInTerminal(['shellcheck', ...half])))))

@@ -48,7 +48,7 @@ export const exampleInventory = (): string => join(projectRoot(), 'inventory/exa
  * @throws InputError in an installed package, which does not contain the stand-in
  */
 export function standinK3s(): string {
-  const file = join(projectRoot(), 'test/standin/k3s.sh')
+  const file = join(projectRoot(), 'standin/k3s.sh')
   if (existsSync(file)) return readFileSync(file, 'utf8')
   throw onlyInClones()
 }

@@ -73,7 +73,7 @@ test('a real K3s needs a program file and a folder with archives', () => {
 
 test('nodes see the program at the paths that the stand-in uses', () => {
   const { binds } = application()
-  expect(standinK3s()).toContain('/usr/lib/migrate-lab/app/test/standin/k3s.ts')
+  expect(standinK3s()).toContain('/usr/lib/migrate-lab/app/standin/k3s.ts')
   expect(binds[0]).toEqual([join(import.meta.dirname, '../..'), '/usr/lib/migrate-lab/app'])
 })
 

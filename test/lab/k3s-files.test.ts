@@ -5,7 +5,7 @@ import { parse } from 'yaml'
 import { standinK3s } from '../../src/lab/application.ts'
 import { type K3sConfigPlace, k3sFiles } from '../../src/lab/k3s-files.ts'
 import { planNodes } from '../../src/lab/layout.ts'
-import { version } from '../standin/settings.ts'
+import { version } from '../../standin/settings.ts'
 
 const [s1, s2, a1] = planNodes(2, 1)
 

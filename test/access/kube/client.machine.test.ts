@@ -10,10 +10,10 @@ import { stringify } from 'yaml'
 import type { KubeApi } from '../../../src/access/kube/api.ts'
 import { openKube, readOnlyKube } from '../../../src/access/kube/client.ts'
 import type { Node } from '../../../src/access/ssh/node.ts'
-import { Evictions } from '../../standin/api/eviction.ts'
-import { handleApi } from '../../standin/api/handler.ts'
-import { operationsInMemory } from '../../standin/api/memory-etcd.ts'
-import { createAuthority, issue } from '../../standin/certificates.ts'
+import { Evictions } from '../../../standin/api/eviction.ts'
+import { handleApi } from '../../../standin/api/handler.ts'
+import { operationsInMemory } from '../../../standin/api/memory-etcd.ts'
+import { createAuthority, issue } from '../../../standin/certificates.ts'
 
 /** The client that operations use, over TLS, with the API of the stand-in cluster. */
 let server: Server

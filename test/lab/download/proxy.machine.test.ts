@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { getCACertificates, setDefaultCACertificates } from 'node:tls'
 import { expect, test, vi } from 'vitest'
 import { downloadK3s } from '../../../src/lab/download/download.ts'
-import { createAuthority, issue } from '../../standin/certificates.ts'
+import { createAuthority, issue } from '../../../standin/certificates.ts'
 import { anInternet, program, version } from './internet.ts'
 
 async function portOf(server: Server): Promise<number> {

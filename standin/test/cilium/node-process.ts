@@ -1,9 +1,9 @@
 /** One agent on one practice "node": run inside its network and mount namespaces, its API behind the IPC channel. */
 import { mkdir, rm, symlink } from 'node:fs/promises'
-import { agentConfig } from '../../standin/cilium/agent-config.ts'
-import { installCniBinaries, overrideSysctls } from '../../standin/cilium/install-node.ts'
-import { logger } from '../../standin/cilium/log.ts'
-import { runAgent } from '../../standin/cilium/run-agent.ts'
+import { agentConfig } from '../../cilium/agent-config.ts'
+import { installCniBinaries, overrideSysctls } from '../../cilium/install-node.ts'
+import { logger } from '../../cilium/log.ts'
+import { runAgent } from '../../cilium/run-agent.ts'
 import { RemoteApi } from './remote-api.ts'
 
 const [nodeName = '', nodeIp = '', config = '{}'] = process.argv.slice(2)

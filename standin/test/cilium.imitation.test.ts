@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { FakeApi } from '../standin/cilium/fake-api.ts'
-import { operatorConfig, runOperator } from '../standin/cilium/run-operator.ts'
-import type { ApiObject } from '../standin/context.ts'
-import { connect, eventually, Ground, must, PracticeNode } from './standin-cilium/practice-node.ts'
+import { FakeApi } from '../cilium/fake-api.ts'
+import { operatorConfig, runOperator } from '../cilium/run-operator.ts'
+import type { ApiObject } from '../context.ts'
+import { connect, eventually, Ground, must, PracticeNode } from './cilium/practice-node.ts'
 
 // Agents and an operator against each other, with real links and packets; only the API is a stand-in's stand-in.
 let ground: Ground

@@ -1,5 +1,5 @@
-import type { ApiObject } from '../../standin/context.ts'
-import { ScratchMachine } from '../../standin/node/scratch-machine.ts'
+import type { ApiObject } from '../../context.ts'
+import { ScratchMachine } from '../../node/scratch-machine.ts'
 
 export function pod(namespace: string, name: string, labels: Record<string, string>, spec: object = {}): ApiObject {
   return {

@@ -2,7 +2,7 @@ import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import type { ApiClient } from '../../standin/context.ts'
+import type { ApiClient } from '../../context.ts'
 import { serveApi } from './remote-api.ts'
 
 const execute = promisify(execFile)

@@ -1,5 +1,5 @@
 import type { ChildProcess } from 'node:child_process'
-import { type ApiClient, ApiError, type ApiObject, type Informer } from '../../standin/context.ts'
+import { type ApiClient, ApiError, type ApiObject, type Informer } from '../../context.ts'
 
 interface Request {
   id: number

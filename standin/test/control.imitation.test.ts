@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parseFault } from '../../src/lab/faults.ts'
 import { waitUntil } from '../../src/lab/host.ts'
 import { breakNode, type Lab, mendNode } from '../../src/lab/lab.ts'
-import { freshLab, takeDown } from './support/fresh-lab.ts'
+import { freshLab, takeDown } from '../../test/lab/support/fresh-lab.ts'
 
 /** The stand-in's control plane against what was measured on a real one: stops, quorum, cold starts, snapshots, joins. */
 
@@ -64,7 +64,7 @@ describe('a running cluster', () => {
     const kubeconfig = `${lab.stateDir}/test-kubeconfig.yaml`
     const text = await out('s1', 'cat /etc/rancher/k3s/k3s.yaml')
     writeFileSync(kubeconfig, text.replace('127.0.0.1', lab.nodes[0]?.address ?? ''), { mode: 0o600 })
-    const script = new URL('./standin-control/client.ts', import.meta.url).pathname
+    const script = new URL('./control/client.ts', import.meta.url).pathname
     const { code, stdout, stderr } = await lab.run([process.execPath, script, kubeconfig])
     expect([code, stderr]).toEqual([0, ''])
     expect(JSON.parse(stdout)).toEqual({

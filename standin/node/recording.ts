@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { parse } from 'yaml'
 import type { ApiObject } from '../context.ts'
 
-const folder = join(import.meta.dirname, '../../fixtures/k3s-1.21.3')
+const folder = join(import.meta.dirname, '../../test/fixtures/k3s-1.21.3')
 
 export function recording(path: string): string {
   return readFileSync(join(folder, path), 'utf8')

@@ -9,4 +9,4 @@ k3s:--version | k3s:-v)
 esac
 # It is started dozens of times a minute: compile it once.
 export NODE_COMPILE_CACHE=/var/cache/migrate-lab
-STANDIN_ARGV0=${0##*/} exec /usr/lib/migrate-lab/bin/node /usr/lib/migrate-lab/app/test/standin/k3s.ts "$@"
+STANDIN_ARGV0=${0##*/} exec /usr/lib/migrate-lab/bin/node /usr/lib/migrate-lab/app/standin/k3s.ts "$@"

@@ -5,7 +5,7 @@ import { parseConfig } from './config.ts'
 import { annotationsOf, labelsOf, newNode, nodeStatus, withCondition } from './node-object.ts'
 
 const recorded = parse(
-  readFileSync(new URL('../fixtures/k3s-1.21.3/A-running/kube/nodes.yaml', import.meta.url), 'utf8'),
+  readFileSync(new URL('../test/fixtures/k3s-1.21.3/A-running/kube/nodes.yaml', import.meta.url), 'utf8'),
 ).items[0]
 const args = [
   '--cluster-init',

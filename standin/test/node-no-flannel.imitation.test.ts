@@ -1,7 +1,7 @@
 /** The node's side of the stand-in against the kernel, in one scratch machine with an API of its own: flannel switched off. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { ScratchMachine } from '../standin/node/scratch-machine.ts'
-import { looksAt, pod, podFolder, startedMachine } from './standin-node/looks.ts'
+import type { ScratchMachine } from '../node/scratch-machine.ts'
+import { looksAt, pod, podFolder, startedMachine } from './node/looks.ts'
 
 let machine: ScratchMachine
 const { until, find, ready, sandboxes, connect, save } = looksAt(() => machine)

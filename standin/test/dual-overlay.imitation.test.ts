@@ -1,11 +1,11 @@
 /** flannel's pods and Cilium's side by side on one node, kube-router on, in one scratch machine with a second node drawn into it. */
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { ciliumCrds } from '../standin/cilium/crds.ts'
-import { identityLabels } from '../standin/cilium/identity.ts'
-import type { ApiObject } from '../standin/context.ts'
-import type { ScratchMachine } from '../standin/node/scratch-machine.ts'
-import { looksAt, pod, podFolder, startedMachine } from './standin-node/looks.ts'
+import { ciliumCrds } from '../cilium/crds.ts'
+import { identityLabels } from '../cilium/identity.ts'
+import type { ApiObject } from '../context.ts'
+import type { ScratchMachine } from '../node/scratch-machine.ts'
+import { looksAt, pod, podFolder, startedMachine } from './node/looks.ts'
 
 let machine: ScratchMachine
 const { until, find, ready, sandboxes, netnsOf, connect, save } = looksAt(() => machine)
@@ -49,7 +49,7 @@ async function drawOtherNode(): Promise<void> {
   ])
     await ip(`-n s2 ${command}`)
   await must('bridge', '-n', 's2', 'fdb', 'add', `${mac}`, 'dev', 'flannel.1', 'dst', '192.168.77.11')
-  const server = join(import.meta.dirname, '../standin/node/programs/serve.pl')
+  const server = join(import.meta.dirname, '../node/programs/serve.pl')
   await must('sh', '-c', `setsid ip netns exec s2 perl ${server} --name far --tcp 8080 >/dev/null 2>&1 &`)
 }
 

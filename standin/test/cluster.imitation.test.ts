@@ -2,7 +2,7 @@ import { afterAll, expect, test } from 'vitest'
 import { z } from 'zod'
 import { waitUntil } from '../../src/lab/host.ts'
 import { type Lab, list, power, up } from '../../src/lab/lab.ts'
-import { takeDown } from './support/fresh-lab.ts'
+import { takeDown } from '../../test/lab/support/fresh-lab.ts'
 
 const name = 'cluster'
 afterAll(() => takeDown(name))

@@ -1,8 +1,8 @@
 /** The node's side of the stand-in against the kernel, in one scratch machine with an API of its own: with flannel. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { ApiObject } from '../standin/context.ts'
-import type { ScratchMachine } from '../standin/node/scratch-machine.ts'
-import { looksAt, pod, podFolder, startedMachine } from './standin-node/looks.ts'
+import type { ApiObject } from '../context.ts'
+import type { ScratchMachine } from '../node/scratch-machine.ts'
+import { looksAt, pod, podFolder, startedMachine } from './node/looks.ts'
 
 let machine: ScratchMachine
 const { until, find, isReady, ready, sandboxes, netnsOf, connect, save } = looksAt(() => machine)
