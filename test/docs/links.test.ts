@@ -86,40 +86,23 @@ test('every page that code mentions exists, with the heading', () => {
   expect(dead).toEqual([])
 })
 
-/** Files of examples: a path, then the code. They are not in the repository. */
-const examplesIn = (markdown: string): { path: string; code: string }[] =>
-  [...markdown.matchAll(/`([\w./-]+\.ts)`:\n+```ts\n([\s\S]*?)\n```/g)].map(([, path = '', code = '']) => ({
-    path,
-    code,
-  }))
-
 test('every file that a page names exists', () => {
   const named = /(?<![\w./-])((?:src|runbooks|test|bench|inventory)\/[\w./-]*\.(?:ts|sh|ya?ml|json))\b/g
-  const dead = find('**/*.md').flatMap((file) => {
-    const examples = examplesIn(read(file)).map(({ path }) => path)
-    return matchesIn(read(file), named)
-      .filter(({ target }) => !examples.includes(target) && !existsSync(join(root, target)))
-      .map(({ line, target }) => `${file}:${line}: ${target}`)
-  })
+  const dead = find('**/*.md').flatMap((file) =>
+    matchesIn(read(file), named)
+      .filter(({ target }) => !existsSync(join(root, target)))
+      .map(({ line, target }) => `${file}:${line}: ${target}`),
+  )
   expect(dead).toEqual([])
 })
 
-test('examples import what exists', () => {
-  const examples = examplesIn(read('CONTRIBUTING.md'))
-  const missing = examples.flatMap(({ path, code }) =>
-    [...code.matchAll(/^import (?:type )?\{([^}]+)\} from '(\.[^']+)'/gm)].flatMap(([, names = '', from = '']) => {
-      const file = normalize(join(dirname(path), from))
-      const added = examples.filter((one) => one.path === file).map((one) => one.code)
-      const text = [existsSync(join(root, file)) ? read(file) : '', ...added].join('\n')
-      return names
-        .split(',')
-        .map((name) => name.trim().replace(/^type /, ''))
-        .filter((name) => name !== '' && !new RegExp(`^export .*\\b${name}\\b`, 'm').test(text))
-        .map((name) => `${path}: ${name} from ${file}`)
-    }),
+test('no page keeps a diary: none names a day', () => {
+  const month = 'January|February|March|April|May|June|July|August|September|October|November|December'
+  const day = new RegExp(`\\b(\\d\\d? (?:${month})|(?:${month}) \\d\\d?|20\\d\\d-\\d\\d-\\d\\d)\\b`, 'g')
+  const days = [...find('docs/**/*.md'), 'README.md', 'CONTRIBUTING.md', 'SECURITY.md'].flatMap((file) =>
+    matchesIn(withoutCode(read(file)), day).map(({ line, target }) => `${file}:${line}: ${target}`),
   )
-  expect(examples.length).toBeGreaterThan(3)
-  expect(missing).toEqual([])
+  expect(days).toEqual([])
 })
 
 test("headings get GitHub's anchors", () => {

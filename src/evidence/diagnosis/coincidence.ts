@@ -31,7 +31,7 @@ export function touches(spans: Spans, fromMs: number, untilMs = fromMs): boolean
   return first !== undefined && first[0] <= untilMs
 }
 
-/** Failures last as long as a sync of kube-router: 0.1 to 2.1 s with 61 policies (docs/facts/kube-router.md#sync). */
+/** Failures last as long as a sync of kube-router (docs/measurements.md#kube-router-and-new-pods). */
 const afterMs = 3_000
 /** The clocks of prober and sampler differ a little. */
 const slackMs = 500
