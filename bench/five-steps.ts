@@ -64,7 +64,7 @@ await onFreshLab({ servers: 3, agents: 0 }, async (lab) => {
     goBack = async () =>
       void (await onEveryNode(lab, 'rm /etc/rancher/k3s/config.yaml.d/cilium.yaml; systemctl restart k3s'))
     const { code, stdout, stderr } = await lab.run(argv, { env })
-    if (code !== 0) throw new Error(`${argv.join(' ')} ended with ${code}: ${stdout.slice(-2_000)}${stderr}`)
+    if (code !== 0) throw new Error(`${argv.join(' ')} exited with ${code}: ${stdout.slice(-2_000)}${stderr}`)
   }
   const migrate = async () => {
     goBack = async () => void (await mustMigrate(lab, 'rollback', '--yes'))

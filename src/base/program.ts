@@ -59,7 +59,7 @@ export async function mustRun(argv: Argv, options: ProgramOptions = {}): Promise
   const { code, stdout, stderr } = await run(argv, options)
   if (code === 0) return stdout
   const said = (stderr.trim() || stdout.trim()).split('\n').slice(-5).join('\n')
-  throw new FailedError(`${readableCommand(argv.slice(0, 6))} ended with ${code}: ${said || 'no message'}`)
+  throw new FailedError(`${readableCommand(argv.slice(0, 6))} exited with ${code}: ${said || 'no message'}`)
 }
 
 /** Runs a program in this terminal, and returns its exit code. Ctrl-C is the program's to answer. */

@@ -42,7 +42,7 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
       : []),
     ...(release.by === 'helm-chart-object'
       ? [
-          ...['', "K3s' helm controller keeps Cilium now. Before Flux, Argo CD or helm does, take it away from K3s."],
+          ...['', "K3s' helm controller keeps Cilium now. Before Flux, Argo CD or helm does, detach it from K3s."],
           ...['This does not touch Cilium:', ...releaseFromK3s.map((line) => `  ${line}`)],
         ]
       : []),

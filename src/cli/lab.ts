@@ -153,7 +153,7 @@ const scenarioTable = (): string => helpTable(Object.entries(scenarios).map(([na
 
 function faultTable(): string {
   const rows = [
-    ['power-off', 'a power cut: all processes end at once. /run, links and rules are lost, files stay'],
+    ['power-off', 'a power cut: all processes end at once. /run, interfaces and rules are lost, files stay'],
     ['power-on', 'power is back. K3s starts by itself'],
     ...Object.entries(faults).map(([name, fault]) => [
       fault.value === '' ? name : `${name}=${fault.value}`,

@@ -94,7 +94,7 @@ const node = z.strictObject({
     .refine(isHost, 'an IP address or a host name')
     .describe('Where SSH reaches the node: an IP address or a name, also one from your ssh configuration.')
     .meta({ examples: ['192.168.1.11'] }),
-  ssh: sshOverrides.optional().describe('SSH settings of this node. They win over the common ones.'),
+  ssh: sshOverrides.optional().describe('SSH settings of this node. They override the common ones.'),
 })
 
 /** helm takes the URL as an argument, which every user of this machine can read. */
@@ -139,15 +139,15 @@ const cilium = z.strictObject({
     .max(65_535)
     .optional()
     .describe(
-      "MTU of the network between the nodes. Default: the smallest MTU of the devices with the nodes' INTERNAL-IP.",
+      "MTU of the network between the nodes. Default: the smallest MTU of the interfaces with the nodes' INTERNAL-IP.",
     )
     .meta({ examples: [1450] }),
   devices: z
-    .array(z.string().regex(/^[A-Za-z0-9_.@:-]{1,15}\+?$/, 'a device name, or the beginning of one with "+"'))
+    .array(z.string().regex(/^[A-Za-z0-9_.@:-]{1,15}\+?$/, 'an interface name, or the beginning of one with "+"'))
     .min(1)
     .optional()
     .describe(
-      "Network devices that Cilium uses. `enp+` means all whose names begin with enp. Default: the devices with the nodes' INTERNAL-IP.",
+      "Network interfaces that Cilium uses. `enp+` means all whose names begin with enp. Default: the interfaces with the nodes' INTERNAL-IP.",
     )
     .meta({ examples: [['eth1']] }),
   chart: chart.default({ repo: 'https://helm.cilium.io' }),
@@ -177,7 +177,7 @@ const cilium = z.strictObject({
   values: z
     .record(z.string(), z.json())
     .default({})
-    .describe('More values for the Helm chart. They win over the values that the migration sets.')
+    .describe('More values for the Helm chart. They override the values that the migration sets.')
     .meta({ examples: [{ operator: { replicas: 1 } }] }),
 })
 

@@ -196,7 +196,7 @@ function lastLines(file: string): string {
 }
 
 /**
- * Switches a node off as a power failure does: all processes end at once; /run, links and rules are lost. Its files
+ * Switches a node off as a power failure does: all processes end at once; /run, interfaces and rules are lost. Its files
  * stay, and so do writes that were not synced, unlike on a real machine. Works on a node in any state.
  */
 export async function powerOff(lab: string, node: string): Promise<void> {

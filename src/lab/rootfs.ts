@@ -43,7 +43,7 @@ export async function ensureRootfs(say: (line: string) => void): Promise<string>
   if (code !== 0) {
     const tail = readFileSync(log, 'utf8').trim().split('\n').slice(-5).join('\n')
     throw new FailedError(`the root file system could not be built (exit code ${code}):\n${tail}`, {
-      next: `Check that this machine reaches ${mirror}. The whole log: ${log}`,
+      next: `Check that this machine reaches ${mirror}. The full log: ${log}`,
     })
   }
   return path

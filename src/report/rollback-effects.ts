@@ -123,7 +123,7 @@ function openSpan({ plan, state, undone }: Situation): RollbackEffects['open'] {
   if (enforcing === undefined) return null
   const isEnforced = tasksOf(state, enforcing).flatMap(notUndone).length > 0
   if (isEnforced && !named(undone, enforcing.stepId)) return null
-  // The last of these in a rollback makes kube-router's policies whole again.
+  // The last of these in a rollback makes kube-router enforce every policy again.
   const closing = doing(plan.steps, 'policies.way-back', 'pods.way-back', 'k3s.restart-way-back').find(
     ({ tasks }) => tasks.length > 0,
   )

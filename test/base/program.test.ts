@@ -32,7 +32,7 @@ test('a program may end without reading its input', async () => {
 
 test('a program that must succeed and does not: the error has its last words', async () => {
   expect(await mustRun(['echo', 'yes'])).toBe('yes\n')
-  await expect(mustRun(['sh', '-c', 'echo why >&2; exit 4'])).rejects.toThrow(/ended with 4: why/)
+  await expect(mustRun(['sh', '-c', 'echo why >&2; exit 4'])).rejects.toThrow(/exited with 4: why/)
 })
 
 test('in the background, outputs go to a file', async () => {

@@ -183,7 +183,7 @@ describe('a lab that is up', () => {
   })
 })
 
-test('a power failure loses /run, links and rules, and keeps files, keys and address', async () => {
+test('a power failure loses /run, interfaces and rules, and keeps files, keys and address', async () => {
   const mark = [
     'echo kept > /etc/kept; echo kept > /var/lib/rancher/kept; echo lost > /run/lost',
     'ip link add lost type bridge; ip route add 198.51.100.0/24 dev eth0; ip rule add from 198.51.100.1 lookup 7',

@@ -159,7 +159,7 @@ const plants: {
         'a2',
         'iptables -w 10 -t nat -D PREROUTING -p tcp --dport 9100 -j DNAT --to-destination 10.52.250.9:8080',
       ),
-    title: 'host ports lead to their pods',
+    title: 'host ports forward to their pods',
     detail: /^1 of 3 host ports do not answer.*a2:9100 of edge\/probe-/,
   },
   {

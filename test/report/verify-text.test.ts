@@ -24,7 +24,7 @@ const verified = (now: [id: string, text: string, allowed?: boolean][]): Verifie
     kind: 'verify',
     against: { baseline: '/tmp/before.json', fromMs: 0, untilMs: 120_000 },
     watched: { fromMs: 0, untilMs: 60_000, file: '/tmp/after.json' },
-    findings: [{ level: 'fine', title: 'host ports lead to their pods', detail: '3 of 3' }],
+    findings: [{ level: 'fine', title: 'host ports forward to their pods', detail: '3 of 3' }],
     evidence,
     compared: comparePeriods(before, after),
   }
@@ -52,7 +52,7 @@ test('lists what changed, with numbers, and counts the rest', () => {
     /edge\/cli -> shop\/web:8080 {2}54 of 240 bad in 18 bursts, longest 2 s, more clustered than by chance {2}0 of 240 bad/,
   )
   expect(under('Blocked in another way')).toMatch(/pay\/cli.*refused before, timeout now.*expected/)
-  expect(text.join('\n')).toMatch(/1 check passed\n +host ports lead to their pods/)
+  expect(text.join('\n')).toMatch(/1 check passed\n +host ports forward to their pods/)
   expect(text.at(-1)).toBe('Saved the measurements in /tmp/after.json')
   expect(text.join('\n')).not.toContain('Not comparable')
 })

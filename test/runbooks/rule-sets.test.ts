@@ -41,7 +41,7 @@ eachIsTold([
     "rules for flannel's link",
     on('s1', rules(filter('-A FORWARD -i cni0 -j ACCEPT\n'))),
     'warns',
-    /flannel's links, which will not apply to Cilium's pods: -A FORWARD -i cni0/,
+    /flannel's interfaces, which will not apply to Cilium's pods: -A FORWARD -i cni0/,
   ],
   ['rules for one node', on('s1', rules(filter('-A FORWARD -s 10.42.1.0/24 -j LOG\n'))), 'warns', /-s 10\.42\.1\.0/],
   [

@@ -192,7 +192,7 @@ async function handshake(endpoint: Endpoint, keys: KeyRing, channel: Duplex | un
     }
     const early = (connected || channel) && !timer.expired && /before handshake|ECONNRESET/.test(said)
     const Kind = early ? DroppedEarly : UnreachableError
-    const next = `${context.next}. If the node stays away, see docs/recovery.md#a-node-that-does-not-answer`
+    const next = `${context.next}. If the node stays down, see docs/recovery.md#a-node-that-does-not-answer`
     throw new Kind(`${endpoint.label}: no connection to ${where}: ${said}`, { ...context, next })
   } finally {
     timer.stop()

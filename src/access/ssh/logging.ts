@@ -113,7 +113,7 @@ function logOutcome(name: string, log: CommandLog, id: number, outcome: Outcome)
     outcome.kind === 'exited'
       ? `exit ${outcome.code}`
       : outcome.kind === 'signalled'
-        ? `ended by ${outcome.signal}`
+        ? `killed by ${outcome.signal}`
         : `outcome unknown: ${outcome.reason}`
   const parts = [`#${id} ${how} after ${outcome.durationMs} ms`]
   for (const stream of ['stdout', 'stderr'] as const) {

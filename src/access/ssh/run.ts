@@ -41,7 +41,7 @@ export function outcomeError(
       `${host}: it is not known whether this finished: ${shown}: ${outcome.reason}`,
       context,
     )
-  const how = outcome.kind === 'exited' ? `exit code ${outcome.code}` : `ended by ${outcome.signal}`
+  const how = outcome.kind === 'exited' ? `exit code ${outcome.code}` : `killed by ${outcome.signal}`
   const said = lastLines(maskKnownPatterns(outcome.stderr.trim() || outcome.stdout.trim()))
   const code = outcome.kind === 'exited' ? outcome.code : null
   return new CommandFailedError(

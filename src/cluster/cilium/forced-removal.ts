@@ -77,7 +77,7 @@ async function keepLogs(world: World, silent: readonly string[], task: TaskConte
 const powerCycleHint = (silent: readonly string[]): string =>
   silent.length === 0
     ? ''
-    : `. The API needs more than half of the servers. These nodes were silent when the plan was made: ${silent.join(', ')}. Switch one off and on again`
+    : `. The API needs more than half of the servers. These nodes were unreachable when the plan was made: ${silent.join(', ')}. Power-cycle one of them`
 
 /** Deletes Cilium's agents, and what would create them again, as soon as the API answers. */
 export const ciliumAgentsRemoved: Operation<Facts, World, { limitMinutes: number }, RemovalChange> = {
@@ -102,7 +102,7 @@ export const ciliumAgentsRemoved: Operation<Facts, World, { limitMinutes: number
       "also delete the agents' pods, Cilium's operator, and its taint on nodes without an agent",
       ...(silent.length === 0
         ? []
-        : [`these nodes are silent: ${silent.join(', ')}. You may have to switch them off and on`]),
+        : [`these nodes are unreachable: ${silent.join(', ')}. You may have to power-cycle them`]),
     ],
   }),
   async apply(world, _target, { limitMinutes, silent }, task) {

@@ -112,7 +112,7 @@ export function tunnelProblem(facts: Facts, tunnelPort: number, names = Object.k
   for (const node of Object.values(facts.nodes)) {
     if (!names.includes(node.name)) continue
     const link = node.network.links.find((candidate) => candidate.name === 'cilium_vxlan')
-    if (!link) return `${node.name}: the link cilium_vxlan does not exist`
+    if (!link) return `${node.name}: the interface cilium_vxlan does not exist`
     if (!link.up) return `${node.name}: cilium_vxlan is DOWN (does something else use UDP port ${tunnelPort}?)`
     if (link.vxlanPort !== null && link.vxlanPort !== tunnelPort)
       return `${node.name}: cilium_vxlan uses UDP port ${link.vxlanPort}, not ${tunnelPort}`
@@ -128,7 +128,7 @@ export function routingProblem(facts: Facts, mode: RoutingMode, tunnelPort: numb
   const nodes = Object.values(facts.nodes)
   if (mode === 'native') {
     const withTunnel = nodes.find(({ network }) => network.links.some(({ name }) => name === 'cilium_vxlan'))
-    if (withTunnel) return `${withTunnel.name}: the link cilium_vxlan still exists`
+    if (withTunnel) return `${withTunnel.name}: the interface cilium_vxlan still exists`
   }
   const link = mode === 'tunnel' ? tunnelProblem(facts, tunnelPort) : null
   return link ?? nodes.map((node) => routesProblem(facts, node, mode)).find((one) => one !== null) ?? null

@@ -120,7 +120,7 @@ function helm(world: World): ChartInstaller {
       const { code, stderr } = await run(['helm', ...args], options)
       if (code === 0) return
       signal.throwIfAborted()
-      throw new FailedError(`helm ended with ${code}: ${stderr.trim()}`, {
+      throw new FailedError(`helm exited with ${code}: ${stderr.trim()}`, {
         command: readableCommand(['helm', ...args]),
       })
     })

@@ -138,7 +138,7 @@ function releaseToTake(cluster: ClusterVersions): string {
 }
 
 function findings(facts: Facts, release: Release, among: readonly Fault[], fix: (take: string) => string): Finding[] {
-  const title = 'no known fault of this Cilium release touches the cluster'
+  const title = 'no known bug of this Cilium release affects the cluster'
   const found = among
     .filter((fault) => has(release.version, fault))
     .map(({ what, source, judge }) => {

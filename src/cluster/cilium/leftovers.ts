@@ -38,7 +38,7 @@ const removeEmptyTable = shellFile(import.meta.url, './remove-empty-table.sh')
  */
 async function cleanNode(world: World, target: string, kept: readonly string[], task: TaskContext): Promise<void> {
   // An agent that is still ending may create its links again: then this fails, and is done once more.
-  await waitFor(world, task, `Cilium's links on ${target} to stay away`, async () => {
+  await waitFor(world, task, `Cilium's interfaces on ${target} to stay deleted`, async () => {
     await mustRun(world.nodes.get(target), {
       ...script('cilium-leftovers', removeScript, [ciliumFiles.join(' '), ...kept]),
       mode: 'write',
@@ -113,7 +113,7 @@ export const ciliumAbsent: Operation<Facts, World, undefined, AbsentChange> = {
   // Links change whenever a pod does, and after a reboot there are none.
   fingerprint: () => 'what Cilium left',
   render: ({ links, paths, rules }) => ({
-    summary: `remove Cilium's programs, links (${links.length}) and files (${paths.length})${rules ? `; ${netfilterPurged.render(rules).summary}` : ''}`,
+    summary: `remove Cilium's BPF programs, interfaces (${links.length}) and files (${paths.length})${rules ? `; ${netfilterPurged.render(rules).summary}` : ''}`,
     diffs: rules ? (netfilterPurged.render(rules).diffs ?? []) : [],
     notes: [...links, ...paths],
   }),
@@ -135,7 +135,7 @@ export const ciliumWayBack = onRollback({
   note: (facts, target) => ({
     existed: Object.keys(facts.nodes[target]?.cni.files ?? {}).filter((path) => !/\s/.test(path)),
   }),
-  how: "under a guard, remove Cilium's links, rules, programs and files from the node, and restore the names of CNI configurations",
+  how: "under a guard, remove Cilium's interfaces, rules, BPF programs and files from the node, and restore the names of CNI configurations",
   run: (world, target, note, task) =>
     underGuard(world, [target], { agent: false, tables: [] }, task, async (own) => {
       const kept = note.existed.filter(

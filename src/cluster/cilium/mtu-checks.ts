@@ -11,7 +11,7 @@ const overheadBytes = 50
 const leastBytes = 1280
 
 /**
- * Whether the network devices and the MTU that Cilium will get fit the nodes. Left to itself, Cilium would use flannel.1's
+ * Whether the network interfaces and the MTU that Cilium will get fit the nodes. Left to itself, Cilium would use flannel.1's
  * smaller MTU and keep it (docs/facts/cilium.md#devices-and-mtu).
  */
 export function mtuFits(facts: Facts, inventory: Inventory): Finding[] {
@@ -22,19 +22,19 @@ function devicesFound(facts: Facts, { cilium: { devices } }: Inventory): Finding
   const matches = (wanted: string, link: string) =>
     wanted.endsWith('+') ? link.startsWith(wanted.slice(0, -1)) : link === wanted
   return Object.values(facts.nodes).map(({ name, address, network }) => {
-    const here = about('the network device for Cilium is known', name)
+    const here = about('the network interface for Cilium is known', name)
     const device = clusterDevice(facts, name)
     if (devices === undefined)
       return device === null
         ? here.blocks(
-            `no network device has the node's address ${address}`,
+            `no network interface has the node's address ${address}`,
             'set cilium.devices and cilium.mtu in the inventory',
           )
         : here.fine(device.name)
     return devices.some((wanted) => network.links.some((link) => matches(wanted, link.name)))
       ? here.fine(devices.join(', '))
       : here.blocks(
-          `the node has no network device named ${devices.join(' or ')}`,
+          `the node has no network interface named ${devices.join(' or ')}`,
           'correct cilium.devices in the inventory',
         )
   })
@@ -47,31 +47,31 @@ function mtuInRange(facts: Facts, { cilium }: Inventory): Finding {
     return device === null ? [] : [{ name, mtu: device.mtu }]
   })
   if (mtus.length === 0)
-    return here.unknown('the network devices between the nodes are not known', 'set cilium.mtu in the inventory')
+    return here.unknown('the network interfaces between the nodes are not known', 'set cilium.mtu in the inventory')
   const all = mtus.map(({ name, mtu }) => `${name} ${mtu}`).join(', ')
   const least = Math.min(...mtus.map(({ mtu }) => mtu))
   const mtu = cilium.mtu ?? least
   if (mtu > least)
     return here.blocks(
-      `cilium.mtu is ${mtu}, larger than the MTU of a node's network device (${all})`,
+      `cilium.mtu is ${mtu}, larger than the MTU of a node's network interface (${all})`,
       `set cilium.mtu to ${least} or less in the inventory`,
     )
   if (mtu < leastBytes)
     return here.blocks(
-      `a node's network device has an MTU below ${leastBytes} (${all}). Cilium was never tried with that`,
-      `raise it to ${leastBytes} or more where the device is configured, and restart K3s there`,
+      `a node's network interface has an MTU below ${leastBytes} (${all}). Cilium was never tried with that`,
+      `raise it to ${leastBytes} or more where the interface is configured, and restart K3s there`,
     )
   return new Set(mtus.map((one) => one.mtu)).size > 1
     ? here.warns(
-        `the nodes' network devices have different MTUs (${all}). Cilium will use ${mtu}`,
-        'if the nodes are in one network, give their devices the same MTU',
+        `the nodes' network interfaces have different MTUs (${all}). Cilium will use ${mtu}`,
+        'if the nodes are in one network, give their interfaces the same MTU',
       )
     : here.fine(`${mtu}, and ${mtu - overheadBytes} for pods inside the tunnel`)
 }
 
 /** Agents before 1.17 do not change the MTU of running pods (Cilium's pkg/mtu/endpoint_updater.go). */
 export function runningPodsFitTunnel(version: string | null): Finding {
-  const here = about("running pods' packets fit into the tunnel")
+  const here = about('the MTU of running pods fits the tunnel')
   return version !== null && semver.gte(version, '1.17.0')
     ? here.fine(`Cilium ${version} changes the MTU of running pods`)
     : here.warns(

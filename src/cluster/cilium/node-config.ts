@@ -40,7 +40,7 @@ async function set(
   task: TaskContext,
 ): Promise<void> {
   if (!there) return await kube.delete(kind, name, namespace)
-  await waitFor({ clock }, task, 'the kind CiliumNodeConfig', async () => {
+  await waitFor({ clock }, task, 'the CRD CiliumNodeConfig', async () => {
     if ((await kube.get(kind, name, namespace)) === null) await kube.create(object(chainingMode))
     return null
   })

@@ -17,7 +17,7 @@ import { ciliumAbsent } from './leftovers.ts'
 export const everyPodOnCilium = ({ cilium: { podCidr, tunnelPort } }: Inventory): Gate => ({
   kind: 'gate',
   id: 'pods-carried',
-  title: 'Every pod is on Cilium, every tunnel is up, the cluster is whole',
+  title: 'Every pod is on Cilium, every tunnel is up, the cluster is healthy',
   why: 'Checked for each pod: its sandbox, its address and its Cilium endpoint.',
   reads: ['kube', 'sandboxes', 'network', 'etcd'],
   check: (facts) => [...podsOnCilium(facts, podCidr, tunnelPort), ...clusterHealthy(facts)],
@@ -105,7 +105,7 @@ export function podsOnFlannel(facts: Facts): Finding[] {
         : tunnel.blocks('flannel.1 does not exist or is DOWN', "read K3s' log on the node: journalctl -u 'k3s*'"),
       problem === null ? pods.fine('yes') : pods.blocks(problem, seeEvents),
       left === null
-        ? leftovers.fine('no links, rules or files')
+        ? leftovers.fine('no interfaces, rules or files')
         : leftovers.blocks(`still to do: ${ciliumAbsent.render(left).summary}`, 'to see the details: migrate plan'),
     ]
   })

@@ -23,7 +23,7 @@ interface Problem {
 function problemOf(facts: Facts, nodes: readonly string[]): Problem | null {
   const silent = silentAgents(facts, nodes)
   if (silent.length > 0)
-    return { text: `Cilium's agent on ${firstFew(silent, 3)} does not tell its endpoints`, nodes: [] }
+    return { text: `Cilium's agent on ${firstFew(silent, 3)} does not list its endpoints`, nodes: [] }
   const endpoints = nodes.flatMap((node) =>
     (facts.nodes[node]?.endpoints ?? []).map((one) => ({
       ...one,

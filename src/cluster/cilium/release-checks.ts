@@ -25,7 +25,7 @@ export function installerReady(facts: Facts, install: InstalledBy): Finding[] {
 
 /** For the move: it sets all values of the release. */
 export function noOtherCilium(facts: Facts): Finding[] {
-  const here = about('there is no Cilium but that of migrate')
+  const here = about('no other Cilium is installed')
   return [
     facts.kube.cilium.chart === null || isInstalledByRun(facts)
       ? here.fine('yes')
@@ -83,7 +83,7 @@ export function agentsAdmitted({ kube }: Facts): Finding[] {
  * and the step would wait for them until its time is up.
  */
 function agentsUnderstood(version: string): Finding {
-  const here = about('migrate understands what the agents say')
+  const here = about('migrate can parse what the agents report')
   // It may come from the cluster, where it can be any text.
   const known = semver.coerce(version)
   if (known === null) return here.unknown(`"${version}" is no version of Cilium`, 'set the version of its release')
@@ -127,7 +127,7 @@ export function ciliumRemovable(facts: Facts, install: InstalledBy): Finding[] {
     return [
       ...installerReady(facts, install),
       here.warns(
-        "policies of Cilium's own kinds stay as objects, but nothing will enforce them",
+        "Cilium's own policies (CRDs) stay as objects, but nothing will enforce them",
         'list them: kubectl get ciliumnetworkpolicies,ciliumclusterwidenetworkpolicies -A. Write a NetworkPolicy for each one that you need',
       ),
     ]

@@ -66,7 +66,7 @@ export function routingInForce(
     problem === null ? about(title).fine(mode) : about(title).blocks(problem, fix)
   return [
     judge(
-      `every node has the links and routes of the mode ${mode}`,
+      `every node has the interfaces and routes of the mode ${mode}`,
       routingProblem(facts, mode, tunnelPort),
       readAgentLog,
     ),

@@ -74,7 +74,7 @@ export const isOwnKind = (kind: string): boolean => ownKinds.includes(kind)
 
 /** Waits until the API no longer serves these kinds. It goes on deleting them after it has answered. */
 export const kindsGone = (world: World, isGoing: (kind: string) => boolean, task: TaskContext): Promise<void> =>
-  waitFor(world, task, "Cilium's kinds to disappear", async () => {
+  waitFor(world, task, "Cilium's CRDs to disappear", async () => {
     const left = (await readKube(world)).cilium.kinds.filter(isGoing)
     return left.length > 0 ? `${left.join(', ')} still exist` : null
   })

@@ -43,14 +43,14 @@ export function mergeValues(base: Values, over: Values): Values {
 }
 
 /**
- * The network devices between the nodes, and their smallest MTU. Left to itself, Cilium would also use flannel.1 with its
+ * The network interfaces between the nodes, and their smallest MTU. Left to itself, Cilium would also use flannel.1 with its
  * smaller MTU (docs/facts/cilium.md#devices-and-mtu).
  */
 function uplinks(facts: Facts): { mtu: number; devices: string[] } {
   const found = Object.values(facts.nodes).map((node) => {
     const device = clusterDevice(facts, node.name)
     if (device === null)
-      throw new InputError(`${node.name}: no network device has the node's address ${node.address}`, {
+      throw new InputError(`${node.name}: no network interface has the node's address ${node.address}`, {
         host: node.name,
         next: 'set cilium.devices and cilium.mtu in the inventory',
       })

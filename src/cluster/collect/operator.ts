@@ -26,6 +26,6 @@ export async function readOperator(): Promise<OperatorFacts> {
   })
   const version = stdout.trim()
   if (code === 0 && version !== '') return { helm: { version, error: null } }
-  const error = code === 127 ? 'there is no helm on your PATH' : stderr.trim() || `helm version ended with ${code}`
+  const error = code === 127 ? 'there is no helm on your PATH' : stderr.trim() || `helm version exited with ${code}`
   return { helm: { version: null, error } }
 }

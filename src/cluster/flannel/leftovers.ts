@@ -24,7 +24,7 @@ const isFlannels = (path: string): boolean =>
   path.startsWith('/var/lib/cni/networks/cbr0/') ||
   path.startsWith('/var/lib/cni/results/cbr0-')
 
-/** Removes flannel's links and files from a node that no longer runs it. Routes, ARP and FDB entries go with the links. */
+/** Removes flannel's interfaces and files from a node that no longer runs it. Routes, ARP and FDB entries go with the links. */
 export const flannelAbsent: Operation<Facts, World, undefined, FlannelChange> = {
   name: 'flannel.absent',
   reads: ['network', 'cni'],
@@ -72,7 +72,7 @@ export const flannelAbsent: Operation<Facts, World, undefined, FlannelChange> = 
     const left = flannelAbsent.diff(await world.look(['network', 'cni'], [target]), target, undefined)
     if (left) throw new FailedError(`flannel has left ${[...left.links, ...left.paths].join(', ')}`, { host: target })
   },
-  undo: { notNeeded: 'K3s creates links and files again when the rollback starts it with flannel' },
+  undo: { notNeeded: 'K3s creates the interfaces and files again when the rollback starts it with flannel' },
 }
 
 /** Per node: whether every rule, ipset, link and file of kube-router, flannel and this program is gone. */
@@ -86,7 +86,7 @@ export function leftoversGone(facts: Facts): Finding[] {
     const rest = flannelAbsent.diff(facts, node.name, undefined)
     const toDo = [...rules, ...(rest ? [flannelAbsent.render(rest).summary] : [])]
     return toDo.length === 0
-      ? here.fine('no rules, links or files')
+      ? here.fine('no rules, interfaces or files')
       : here.blocks(`still to do: ${toDo.join('; ')}`, 'to see the details: migrate plan')
   })
 }

@@ -7,13 +7,13 @@ import { guardMs } from './under-guard.ts'
 
 const nodesTitle = 'every node answers'
 const apiTitle = 'the Kubernetes API answers'
-const hint = `A guard brings the node back within ${guardMs / 60_000} min if it was armed there. Otherwise switch the node off and on`
+const hint = `A guard brings the node back within ${guardMs / 60_000} min if it was armed there. Otherwise power-cycle the node`
 
 /** Warns about nodes and an API that do not answer. The run can begin without them, and waits for them later. */
 export function silentNodes({ silent = {}, kube }: Facts): Finding[] {
   const nodes = Object.entries(silent).map(([name, why]) =>
     about(nodesTitle, name).warns(
-      `the node is silent (${why}). Steps marked "${name}?" find out what to do there when it answers`,
+      `the node is unreachable (${why}). Steps marked "${name}?" find out what to do there when it answers`,
       hint,
     ),
   )

@@ -7,7 +7,7 @@ export interface Device {
 }
 
 /**
- * The network device through which the cluster's nodes reach each other: that with the address that Kubernetes has for the
+ * The network interface through which the cluster's nodes reach each other: that with the address that Kubernetes has for the
  * node. The inventory may name another, public one. null: not known.
  */
 export function clusterDevice({ nodes, kube }: Pick<Facts, 'nodes' | 'kube'>, node: string): Device | null {

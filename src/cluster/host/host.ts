@@ -17,7 +17,7 @@ export const hostSchema = z.object({
   epochMs: z.number(),
   clockOffsetMs: z.number(),
   disks: z.array(z.object({ path: z.string(), freeBytes: z.number(), totalBytes: z.number() })),
-  /** The network device with the inventory's address, or else that of the default route. Never flannel's or Cilium's. */
+  /** The network interface with the inventory's address, or else that of the default route. Never flannel's or Cilium's. */
   uplink: z.object({ name: z.string(), mtu: z.number(), address: z.string() }).nullable(),
   /** Whether these programs are on PATH, or come with K3s. */
   commands: z.record(z.string(), z.boolean()),

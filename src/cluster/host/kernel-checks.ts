@@ -37,7 +37,7 @@ export function kernelVersion(facts: Facts, { cilium }: Inventory): Finding[] {
   return onEachNode(facts, 'kernel', title, ({ arch }, here, { host }) => {
     if (!architectures.includes(arch))
       return here.blocks(
-        `the processor is ${arch}, and Cilium has images only for amd64 and arm64`,
+        `the CPU architecture is ${arch}, and Cilium has images only for amd64 and arm64`,
         'this node cannot run Cilium: replace it, or remove it from the cluster',
       )
     const running = semver.coerce(host.kernel)
@@ -185,7 +185,7 @@ export function rpFilter(facts: Facts): Finding[] {
             "set net.ipv4.conf.*.rp_filter to 0 in the system's own configuration",
           )
         : here.warns(
-            '/etc/sysctl.d is read-only, so Cilium cannot keep systemd from setting rp_filter on new devices',
+            '/etc/sysctl.d is read-only, so Cilium cannot keep systemd from setting rp_filter on new interfaces',
             'set net.ipv4.conf.*.rp_filter to 0 yourself, and sysctlfix.enabled to false under cilium.values in the inventory',
           )
     return here.fine(strict.length > 0 ? 'it is strict now, and Cilium turns it off' : 'it is not strict')
@@ -203,17 +203,17 @@ export function checksumOffload(facts: Facts): Finding[] {
           `${device} is a vmxnet3 card. Some versions write wrong checksums into VXLAN packets (cilium#21801)`,
           `if TCP hangs while ping works: ${commandOn(node, 'ethtool')} -K ${device} tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off`,
         )
-      : here.fine(driver === undefined ? 'the network device has no driver' : `the driver is ${driver}`)
+      : here.fine(driver === undefined ? 'the network interface has no driver' : `the driver is ${driver}`)
   })
   const tuned = onEachNode(
     facts,
     'upkeep',
-    "no setting applies only to flannel's network devices",
+    "no setting applies only to flannel's network interfaces",
     ({ flannelTuning }, here) =>
       flannelTuning.length === 0
         ? here.fine('no udev rule, network file or dispatcher script names flannel')
         : here.warns(
-            `${flannelTuning.join(', ')} names flannel. Its settings will not apply to Cilium's device cilium_vxlan`,
+            `${flannelTuning.join(', ')} names flannel. Its settings will not apply to Cilium's interface cilium_vxlan`,
             'if it works around a fault of the network card, do the same for cilium_vxlan',
           ),
   )

@@ -25,7 +25,7 @@ export const kernelSchema = z.object({
   sysctlWritable: z.boolean(),
   /** Whether the kernel describes its own types, in /sys/kernel/btf/vmlinux. Absent in facts of 0.1.0. */
   btf: z.boolean().exactOptional(),
-  /** The driver of each network device that has one. */
+  /** The driver of each network interface that has one. */
   drivers: z.record(z.string(), z.string()),
 })
 type KernelFacts = z.infer<typeof kernelSchema>

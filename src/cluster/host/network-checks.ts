@@ -197,7 +197,7 @@ export function portsOpen(facts: Facts): Finding[] {
 
 /** flannel can use another device than that of the node's address. Cilium's tunnel always goes to this address. */
 export function sameUplink(facts: Facts): Finding[] {
-  const title = 'pod traffic keeps its way between the nodes'
+  const title = 'pod traffic keeps its route between the nodes'
   const found = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
     const now = k3s.flags['flannel-iface']?.value
     const later = clusterDevice(facts, name)
@@ -207,7 +207,7 @@ export function sameUplink(facts: Facts): Finding[] {
       `give K3s the address of ${now} as node-ip first, or stay with flannel`,
     )
   })
-  return orFine(found, title, "flannel uses the device of each node's address")
+  return orFine(found, title, "flannel uses the interface of each node's address")
 }
 
 /**

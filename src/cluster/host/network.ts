@@ -33,7 +33,7 @@ declare module '../facts/facts.ts' {
 }
 
 /** As the kernel allows them. They become values of Cilium's chart. */
-const linkName = z.string().regex(/^[^\s/:\u0085]{1,15}$/, 'expected the name of a network link')
+const linkName = z.string().regex(/^[^\s/:\u0085]{1,15}$/, 'expected the name of a network interface')
 
 /** The output of `ip -j [-d] addr show`, as far as it is used. */
 export const addressesSchema = listOf(

@@ -10,7 +10,7 @@ export const upkeepSchema = z.object({
   aptInstalls: z.boolean().nullable(),
   /** systemd-networkd's ManageForeign* settings. An absent one is "yes": networkd.conf(5). */
   networkd: z.record(z.string(), z.string()),
-  /** Files that change flannel's network devices. Such changes do not apply to Cilium's. */
+  /** Files that change flannel's network interfaces. Such changes do not apply to Cilium's. */
   flannelTuning: z.array(z.string()),
 })
 type UpkeepFacts = z.infer<typeof upkeepSchema>

@@ -54,20 +54,20 @@ export function k3sRunning(facts: Facts): Finding[] {
 /** The move stops K3s, and pods must go on meanwhile (docs/facts/k3s.md#unit-file). */
 export function containersSurviveStop(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map(({ name, unit }) => {
-    const here = about('containers go on running when K3s stops', name)
+    const here = about('containers keep running when K3s stops', name)
     const { killMode, killers = [] } = unit
     if (killMode === undefined)
       return here.unsure(`the saved facts of ${name} lack KillMode of ${unit.name}`, readAgain)
     const dropIn = `/etc/systemd/system/${unit.name}.service.d/10-kill-mode.conf`
     if (killMode !== 'process')
       return here.blocks(
-        `${unit.name} on ${name} has KillMode=${killMode}: systemd would ${killMode === 'none' ? 'not stop K3s' : 'end every container with K3s'}`,
+        `${unit.name} on ${name} has KillMode=${killMode}: systemd would ${killMode === 'none' ? 'not stop K3s' : 'kill every container with K3s'}`,
         `write "[Service]" and "KillMode=process" on two lines into ${dropIn}, then: systemctl daemon-reload`,
       )
     return killers.length === 0
       ? here.fine('KillMode=process')
       : here.blocks(
-          `when ${unit.name} on ${name} stops, systemd runs ${killers.join(' and ')}, which ends every container`,
+          `when ${unit.name} on ${name} stops, systemd runs ${killers.join(' and ')}, which kills every container`,
           `remove ExecStop and ExecStopPost from the unit on ${name}, then: systemctl daemon-reload`,
         )
   })
@@ -98,7 +98,7 @@ export function dataDirDefault(facts: Facts): Finding[] {
       ? here.fine('yes')
       : here.blocks(
           `data-dir is ${dir.value} (${dir.from}), which is not supported`,
-          `stay with flannel. Or stop K3s on ${name}, move the folder to ${defaultDataDir}, leave a link in its place for the volumes that name it, remove the setting, and reboot`,
+          `stay with flannel. Or stop K3s on ${name}, move the folder to ${defaultDataDir}, leave a symlink in its place for the volumes that name it, remove the setting, and reboot`,
         )
   })
 }
@@ -173,8 +173,8 @@ export function kubeProxyMode(facts: Facts): Finding[] {
       )
     return network.links.some((link) => link.name === 'kube-ipvs0')
       ? here.blocks(
-          `${name} has the link kube-ipvs0, so kube-proxy uses IPVS, or did before`,
-          `reboot ${name}: its flags say iptables, and the link and the old rules do not come back`,
+          `${name} has the interface kube-ipvs0, so kube-proxy uses IPVS, or did before`,
+          `reboot ${name}: its flags say iptables, and the interface and the old rules do not come back`,
         )
       : here.fine('yes')
   })
@@ -182,13 +182,13 @@ export function kubeProxyMode(facts: Facts): Finding[] {
 
 /** Commands call `k3s` by its name. */
 export function k3sInPath(facts: Facts): Finding[] {
-  const title = 'k3s is found by its name'
+  const title = 'k3s is on the PATH'
   const found = Object.values(facts.nodes).flatMap(({ name, k3s: { notInPath } }) =>
     notInPath === undefined
       ? []
       : [
           about(title, name).blocks(
-            `${notInPath} is in no folder where commands are looked for`,
+            `${notInPath} is not on the PATH`,
             `on ${name}: ln -s ${notInPath} /usr/local/bin/k3s`,
           ),
         ],

@@ -169,8 +169,9 @@ function toVxlan(facts: Facts, backend: string | undefined, where = 'flannel-bac
 
 /** Why other backends of flannel are not supported (docs/facts/flannel.md#backends). */
 const unsupportedBackends: Readonly<Record<string, string>> = {
-  'wireguard-native': 'its links vanish when K3s stops, and pods on different nodes lose each other',
-  'host-gw': 'its routes have no link of their own, so they could not be found and removed',
+  'wireguard-native':
+    'its interfaces are deleted when K3s stops, and pods on different nodes can no longer reach each other',
+  'host-gw': 'its routes have no interface of their own, so they could not be found and removed',
   tailscale: 'its routes belong to Tailscale',
 }
 

@@ -61,7 +61,7 @@ export const k3sStopped: Operation<Facts, World, undefined, UnitChange> = {
   fingerprint: ({ unit }) => ({ unit }),
   render: ({ unit }) => ({
     summary: `systemctl stop ${unit}`,
-    notes: ['running pods go on, and still talk to each other'],
+    notes: ['pods keep running, and still talk to each other'],
   }),
   apply: (world, target, { unit }, task) => stop(world, target, unit, task),
   verify: (world, target, { unit }, task) => waitForStop(world, target, unit, task),
@@ -167,7 +167,7 @@ async function brokenMember(world: World): Promise<string | null> {
   const problem = isWorking ? datastoreProblem(facts) : null
   return (
     problem &&
-    `${problem}. Repair that server. If only Cilium keeps it away, stop K3s there, then repeat migrate rollback`
+    `${problem}. Repair that server. If it is down only because of Cilium, stop K3s there, then repeat migrate rollback`
   )
 }
 
@@ -243,7 +243,7 @@ export const k3sRestarted: Operation<Facts, World, { flannel: boolean }, Restart
   fingerprint: ({ unit, flannel }) => ({ unit, flannel }),
   render: ({ unit }) => ({
     summary: `systemctl restart ${unit}, once the datastore is healthy; then wait until the cluster is healthy`,
-    notes: ['running pods go on, and still talk to each other'],
+    notes: ['pods keep running, and still talk to each other'],
   }),
   apply: (world, target, { unit }, task) => restartAlone(world, target, unit, task),
   verify: waitForRestart,

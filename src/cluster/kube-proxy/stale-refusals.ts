@@ -49,7 +49,7 @@ const owner: Owner = { finders: () => [staleRefusals], ownsSet: () => false }
 /** Deletes them until there are none: kube-router may be writing just now. */
 const deleteRefusals = (world: World, target: string, task: TaskContext): Promise<void> =>
   waitFor(world, task, `${target} to serve every Service`, async () =>
-    (await purge(world, target, owner, task)) ? 'kube-router had written back refusals of Services' : null,
+    (await purge(world, target, owner, task)) ? 'kube-router had restored stale REJECT rules of Services' : null,
   )
 
 const refusalsGone: Operation<Facts, World, undefined, object> = {
@@ -66,7 +66,7 @@ const refusalsGone: Operation<Facts, World, undefined, object> = {
 
 const step = {
   kind: 'change',
-  why: 'While pods restart, kube-router can write back refusals of Services that have pods again.',
+  why: 'While pods restart, kube-router can restore stale REJECT rules of Services that have pods again.',
   targets: all,
   order: 'parallel',
   timeoutMs: minutes(2),

@@ -12,7 +12,7 @@ import { onRollback } from '../steps/on-rollback.ts'
 import { all, type Change, minutes } from '../steps/step.ts'
 import type { World } from '../steps/world.ts'
 
-/** A node's flannel.1 has the first address of its pod range. None while the API is away: the rollback must go on without it. */
+/** A node's flannel.1 has the first address of its pod range. None while the API is down: the rollback must go on without it. */
 const tunnelAddresses = ({ kube }: Facts): string[] => kube.nodes.flatMap(({ podCidr }) => podCidr?.split('/')[0] ?? [])
 
 async function admitNobody(world: World, target: string, task: TaskContext): Promise<void> {

@@ -11,14 +11,14 @@ import { about } from '../steps/finding.ts'
 import type { World } from '../steps/world.ts'
 
 /**
- * Removes kube-router's rules and sets where its controller was switched off earlier and left them (k3s#7244). K3s would not
+ * Removes kube-router's rules and ipsets where its controller was switched off earlier and left them (k3s#7244). K3s would not
  * write them again, so undo restores them from the run's backup, each in its old place.
  */
 export const frozenRulesPurged: Operation<Facts, World, undefined, PurgeChange> = {
   ...netfilterPurged,
   name: 'netfilter.frozen-rules-purged',
   diff: (facts, target) => netfilterPurged.diff(facts, target, { owner: 'kube-router' }),
-  undo: { how: "restore the rules and sets from the run's backup", run: restore },
+  undo: { how: "restore the rules and ipsets from the run's backup", run: restore },
 }
 
 /** Per node: whether nothing of kube-router is left, and nothing has written its rules again. */

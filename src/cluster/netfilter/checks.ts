@@ -26,7 +26,7 @@ const oldFlannelRule = /^-A (FORWARD|POSTROUTING) (! )?-[sd] \S+ ((! )?-d \S+ )?
 export const isForeign = ({ chain, text }: Rule): boolean =>
   !kubernetesChain.test(chain) && !kubernetesText.test(text) && !oldFlannelRule.test(text)
 
-/** Whether a rule names flannel's links, or a part of today's pod range that does not include Cilium's. */
+/** Whether a rule names flannel's interfaces, or a part of today's pod range that does not include Cilium's. */
 function namesFlannel(rule: Rule, clusterCidrs: readonly string[], podCidr: string): boolean {
   if (!isForeign(rule) || isKubernetesChain(targetOf(rule) ?? '')) return false
   const overlaps = (word: string) => clusterCidrs.some((cidr) => isInCidr(word, cidr) || isInCidr(cidr, word))
@@ -36,7 +36,7 @@ function namesFlannel(rule: Rule, clusterCidrs: readonly string[], podCidr: stri
 }
 
 /**
- * Rules that someone wrote for flannel's links or today's pod range have no effect on Cilium's. And if FORWARD drops by default, packets may depend on
+ * Rules that someone wrote for flannel's interfaces or today's pod range have no effect on Cilium's. And if FORWARD drops by default, packets may depend on
  * kube-router's ACCEPT rules, which are removed (k3s#7203).
  */
 export function foreignRules(facts: Facts, podCidr: string): Finding[] {
@@ -62,14 +62,14 @@ export function foreignRules(facts: Facts, podCidr: string): Finding[] {
             ? []
             : [
                 here.warns(
-                  `${ruleset} has rules for today's pod range ${ranges} or flannel's links, which will not apply to Cilium's pods: ${firstFew(named, 3)}`,
+                  `${ruleset} has rules for today's pod range ${ranges} or flannel's interfaces, which will not apply to Cilium's pods: ${firstFew(named, 3)}`,
                   `add the same rules for Cilium's pod range ${podCidr}`,
                 ),
               ]),
           ...(filterOf(parsed).some((table) => deniesOthers(table, 'FORWARD'))
             ? [
                 here.warns(
-                  `FORWARD drops by default in ${ruleset}. kube-router's ACCEPT rules will be removed, and Cilium adds its own only for its devices (k3s#7203)`,
+                  `FORWARD drops by default in ${ruleset}. kube-router's ACCEPT rules will be removed, and Cilium adds its own only for its interfaces (k3s#7203)`,
                   'if this node also forwards traffic that is not for pods, add rules that accept it',
                 ),
               ]
@@ -91,7 +91,7 @@ export function foreignRules(facts: Facts, podCidr: string): Finding[] {
 
 /**
  * iptables cannot print or restore rules that nft itself added to its tables: `ip saddr @blocked drop` would come back as
- * `drop`, for everyone. The guards and the way back restore these tables.
+ * `drop`, for everyone. The guards and the rollback restore these tables.
  */
 export function rulesOfIptablesOnly(facts: Facts): Finding[] {
   const title = "iptables' tables have only rules that iptables can restore"

@@ -35,7 +35,7 @@ export function budgetsAllow(facts: Facts): Finding[] {
     .map((budget) =>
       about(title).warns(
         `${podName(budget)} allows no disruption now (${budget.healthy} healthy, ${budget.wanted} wanted), but pods restart without regard to it`,
-        `${isOneNode(facts) ? '' : 'add a replica on another node first, or '}announce that these pods will be away for some seconds`,
+        `${isOneNode(facts) ? '' : 'add a replica on another node first, or '}announce that these pods will be down for a few seconds`,
       ),
     )
   return orFine(found, title, `${disruptionBudgets.length} budgets`)
@@ -45,7 +45,7 @@ const longGraceSeconds = 60
 
 /** Pods end as their owners wish, and some take their time: ingress controllers wait for open connections. */
 export function podsEndSoon(facts: Facts): Finding[] {
-  const title = `pods end within ${longGraceSeconds} s`
+  const title = `pods terminate within ${longGraceSeconds} s`
   const slow = facts.kube.pods.filter(
     ({ hostNetwork, phase, graceSeconds = 0 }) =>
       !hostNetwork && phase === 'Running' && graceSeconds > longGraceSeconds,
@@ -54,7 +54,7 @@ export function podsEndSoon(facts: Facts): Finding[] {
     ? [about(title).fine('their grace periods are shorter')]
     : [
         about(title).warns(
-          `each of these may take longer to end, and serves nobody new meanwhile: ${firstFew(slow.map((pod) => `${podName(pod)} (${pod.graceSeconds} s)`))}`,
+          `each of these may take longer to terminate, and takes no new connections meanwhile: ${firstFew(slow.map((pod) => `${podName(pod)} (${pod.graceSeconds} s)`))}`,
           'tell their users, or set a shorter terminationGracePeriodSeconds before',
         ),
       ]
@@ -93,7 +93,7 @@ export function podsStartAgain(facts: Facts): Finding[] {
           ),
         ]),
   ]
-  return orFine(found, title, 'no pod that would end for good has restartPolicy Never')
+  return orFine(found, title, 'no affected pod has restartPolicy Never')
 }
 
 /** Resources that are written while pods move: by the run, by Cilium or by controllers. */
@@ -153,7 +153,7 @@ export function webhooksReachable(facts: Facts): Finding[] {
     if (affected.length === 0 || (pods.length > 0 && pods.every((pod) => pod.hostNetwork))) return []
     return [
       about(title).warns(
-        `${webhook} ${pods.length === 0 ? 'has no running pod' : 'is away while its pods restart'}. Until it answers, the API refuses changes to ${firstFew(affected)}`,
+        `${webhook} ${pods.length === 0 ? 'has no running pod' : 'is down while its pods restart'}. Until it answers, the API refuses changes to ${firstFew(affected)}`,
         `${isOneNode(facts) ? '' : 'run two replicas on different nodes, or '}set its failurePolicy to Ignore during the move`,
       ),
     ]
@@ -248,7 +248,7 @@ export function nfsThroughServices(facts: Facts): Finding[] {
       ? about(title).fine('there are none')
       : about(title).warns(
           nfsHangs(claimsOf(nfs)),
-          'if an NFS server is a Service, update the kernels first: docs/facts/cilium.md says which have the correction',
+          'if an NFS server is a Service, update the kernels first: docs/facts/cilium.md says which have the fix',
         ),
   ]
 }
@@ -343,11 +343,11 @@ export function gitopsPaused(facts: Facts): Finding[] {
 
 /** NodeLocal DNSCache answers on a link of its own, on the node (docs/facts/cilium.md#nodelocal-dnscache). */
 export function dnsCaches(facts: Facts): Finding[] {
-  const title = 'pods ask the cluster DNS itself'
+  const title = 'pods query the cluster DNS directly'
   const caching = Object.values(facts.nodes).filter(({ network }) =>
     network.links.some((link) => link.name === 'nodelocaldns'),
   )
-  if (caching.length === 0) return [about(title).fine('no node has the link of a NodeLocal DNSCache')]
+  if (caching.length === 0) return [about(title).fine('no node has the interface of a NodeLocal DNSCache')]
   return [
     about(title).unsure(
       `NodeLocal DNSCache runs on ${firstFew(caching.map(({ name }) => name))}. The move was never tried with it`,

@@ -49,7 +49,7 @@ export async function withHostPortsFollowing(
         task,
       )
       if (isLast) return
-      if (Number.isFinite(untilMs)) task.say('waiting for host ports to lead to the new sandboxes')
+      if (Number.isFinite(untilMs)) task.say('waiting for host ports to forward to the new sandboxes')
       await world.clock.sleep(lookEveryMs, task.signal)
     }
   }

@@ -77,13 +77,13 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
 }
 
 /**
- * Through a NodePort, policies see the pod that connects, its node, or another node. Which one depends on routing and on who serves
+ * Through a NodePort, policies see the IP of the client pod, its node, or another node. Which one depends on routing and on who serves
  * Services (docs/facts/policies.md#nodeports).
  */
 export function nodePortsSame({ kube }: Facts): Finding[] {
   const title = 'policies see the same clients behind NodePorts'
   if (kube.cilium.config?.['kube-proxy-replacement'] === 'true')
-    return [about(title).fine('Cilium serves Services: policies see the pod that connects')]
+    return [about(title).fine('Cilium serves Services: policies see the IP of the client pod')]
   const asksWho = (pod: KubePod) =>
     policiesOf(kube.policies, pod, 'Ingress').some((policy) =>
       rulesOf(policy, 'Ingress').some(({ peers }) => peers.length > 0),
@@ -92,11 +92,11 @@ export function nodePortsSame({ kube }: Facts): Finding[] {
     (service) =>
       service.ports.some(({ nodePort }) => nodePort !== null) && podsBehind(kube.pods, service).some(asksWho),
   )
-  if (behind.length === 0) return [about(title).fine('behind no NodePort does a policy ask who connects')]
+  if (behind.length === 0) return [about(title).fine('no policy behind a NodePort filters by source')]
   return [
     about(title).warns(
       `pods that connect to the NodePorts of ${firstFew(behind.map(({ namespace, name }) => `${namespace}/${name}`))} may be refused or let in where they are not today`,
-      "let pods use the Service's own name instead: then policies always see who connects",
+      "let pods use the Service's own name instead: then policies always see the IP of the client",
     ),
   ]
 }
@@ -172,7 +172,7 @@ export function pingUnderPolicies(facts: Facts): Finding[] {
   return [
     here.warns(
       `policies restrict ingress to ${selected.length} pods in ${firstFew(namespaces)}. Denied connections are refused at once today and will time out under Cilium. Ping will be denied too`,
-      'let monitoring check a port instead of ping; shorten the time-outs of clients that expect a refusal',
+      'let monitoring check a port instead of ping; shorten the timeouts of clients that expect a refusal',
     ),
   ]
 }

@@ -39,7 +39,7 @@ export function connectivityKept(before: Facts | null, now: Facts, ifOpened: 'bl
             lost.map(({ pair }) => `${pair} (${after.get(pair)})`),
             10,
           )}`,
-          'look for policies whose ipBlock is meant for pods, nodes or the API (docs/facts/policies.md#ipblock), or go back: migrate rollback. If only one application is concerned and does not work itself: scale it to 0, then: migrate resume',
+          'look for policies whose ipBlock is meant for pods, nodes or the API (docs/facts/policies.md#ipblock), or roll back: migrate rollback. If only one application is concerned and does not work itself: scale it to 0, then: migrate resume',
         ),
   ]
   const names = (reason: WhyGone) => (why.get(reason) ?? []).map(({ pair }) => pair)
@@ -123,7 +123,7 @@ function openedPairs(before: Facts, now: Facts, opened: readonly Recorded[], ifO
     findings.push(
       here[ifOpened](
         `${forbidden.length} pairs connect now and did not before, although NetworkPolicies forbid them: ${firstFew(forbidden, 10)}`,
-        'policies may not be enforced yet (docs/facts/policies.md#old-entries-after-policies-are-switched-on). If this stays, go back: migrate rollback',
+        'policies may not be enforced yet (docs/facts/policies.md#old-entries-after-policies-are-switched-on). If this persists, roll back: migrate rollback',
       ),
     )
   if (unknown.length > 0)

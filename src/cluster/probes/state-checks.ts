@@ -63,7 +63,7 @@ export function hostPortsLead(
   { hostPorts, direct }: Pick<ProbedState, 'hostPorts' | 'direct'>,
   explain: (dead: ProbedState['hostPorts'][number]) => Cause | null,
 ): Finding[] {
-  const title = 'host ports lead to their pods'
+  const title = 'host ports forward to their pods'
   if (hostPorts.length === 0) return [about(title).fine('there is no host port that another node could try')]
   const answering = hostPorts.filter(({ direct: { id } }) => direct[id])
   const dead = answering.filter(({ outcomes }) => outcomes.at(-1) !== 'ok')

@@ -22,7 +22,7 @@ export type Explain = (lost: Way) => Cause | null
 const subjects: Record<Way['kind'], { title: string; look: string }> = {
   'pod-to-node': {
     title: 'pods reach the nodes',
-    look: "look at the node's firewall: it must admit the pods' range",
+    look: "look at the node's firewall: it must allow the pod range",
   },
   'node-to-pod': { title: 'nodes reach the pods', look: 'on the first node, look at the route: ip route get ADDRESS' },
   'host-port': { title: 'host ports answer', look: 'see whether its pod is ready: kubectl get pods -A -o wide' },
@@ -147,7 +147,7 @@ function compare(before: readonly Way[], now: readonly Way[], facts: Facts, expl
       ),
     ),
     ...when(gone, () =>
-      about('all ways that worked were tried again').warns(
+      about('all traffic paths that worked were tested again').warns(
         `${gone.length} were not, because a pod or an object is gone or not ready: ${listed(gone, () => 'not tried')}`,
         'make sure that this is intended',
       ),
@@ -169,13 +169,13 @@ function beyondLimits(now: Facts): Finding[] {
     ...(count('aggregated-api', 'api-server') < mostExtensions ? [] : [`at most ${mostExtensions} APIs are asked`]),
     ...(count('webhook', 'api-server') < mostExtensions ? [] : [`at most ${mostExtensions} webhooks are asked`]),
   ]
-  return limits.length === 0 ? [] : [about('every way was tried').unsure(limits.join('; '), tryYourself)]
+  return limits.length === 0 ? [] : [about('every traffic path was tested').unsure(limits.join('; '), tryYourself)]
 }
 
 /** Compares every way. If an earlier release recorded `before`, it says what can't be compared. */
 export function waysKept(before: Facts, now: Facts, explain: Explain): Finding[] {
   const all = (facts: Facts) => [...(facts.ways ?? []), ...waysFromOutside(facts)]
-  const unrecorded = about('every way into and out of the cluster was compared').unsure(
+  const unrecorded = about('every traffic path into and out of the cluster was compared').unsure(
     `an earlier release made the record. It lacks pods to nodes, ingresses, aggregated APIs, webhooks, and ports ${before.entrances ? 'from inside the cluster' : 'on nodes and load balancers'}`,
     'read what fails now, and try your applications',
   )

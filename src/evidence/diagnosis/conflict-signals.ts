@@ -40,7 +40,7 @@ const claims: Record<SignalName, string> = {
   syncAge: 'kube-proxy has written no rules for more than 60 s',
   pending: 'more and more endpoint changes wait, for over 2 min',
   lock: 'programs wait for the xtables lock more than once a minute',
-  conntrack: 'the connection table (conntrack) is more than 75 % full',
+  conntrack: 'the conntrack table is more than 75 % full',
   rules: 'there are more than 10,000 iptables rules',
   cniRestarts: 'a pod of the CNI was restarted',
   sandboxes: 'pods wait for a sandbox for more than 5 min',

@@ -29,7 +29,7 @@ export const flannelLeftovers: Rule = {
         figures: [
           { what: 'rules of flannel', value: sumOf(found), unit: 'rules' },
           {
-            what: "nodes where flannel's network link is still up",
+            what: "nodes where flannel's interface is still up",
             value: found.filter(({ node }) => hasLinkUp(node)).length,
             unit: 'count',
           },

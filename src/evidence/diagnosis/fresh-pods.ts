@@ -50,7 +50,7 @@ export const freshPods: Rule = {
       diagnosis: {
         rule: 'fresh-pods',
         title: 'kube-router refuses the first connections of new pods',
-        what: 'A new pod is not yet in the sets of addresses that policies allow. Until kube-router rewrites its rules, its connections are refused. Short Jobs and CronJobs may fail as a whole.',
+        what: 'A new pod is not yet in the sets of addresses that policies allow. Until kube-router rewrites its rules, its connections are refused. Short Jobs and CronJobs may fail entirely.',
         where: refused.map(({ pod }) => pod.pod).slice(0, 8),
         sinceMs: null,
         confidence,

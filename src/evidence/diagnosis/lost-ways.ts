@@ -65,7 +65,7 @@ const firewall: Finder = ({ kind, from, address }, now, before) => {
     name === 'ufw'
       ? `ufw allow from ${range}`
       : `firewall-cmd --permanent --zone=trusted --add-source=${range} && firewall-cmd --reload`
-  return { says: `${name} admits the pods' former range, and not their new one`, fix: `on these nodes: ${command}` }
+  return { says: `${name} allows the pods' former range, and not their new one`, fix: `on these nodes: ${command}` }
 }
 
 /** The pods that answer a way. Empty: a node does, or it is not known. */

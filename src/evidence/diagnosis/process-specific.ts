@@ -110,7 +110,7 @@ function netfilterPoint({ network }: Suspect): Point {
 
 function conntrackPoint({ node }: Suspect, { signals }: Evidence): Point {
   const conntrack = signals[node]?.conntrack ?? null
-  const claim = "the node's connection table (conntrack) has room"
+  const claim = "the node's conntrack table has room"
   if (conntrack === null) return point(claim, undefined, 'not read')
   return point(claim, conntrack.count < conntrackFull * conntrack.max, `${conntrack.count} of ${conntrack.max}`)
 }

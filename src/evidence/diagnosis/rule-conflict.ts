@@ -11,7 +11,7 @@ const titles: Record<Branch, string> = {
   'too-many-rules': 'kube-proxy is slow because there are too many iptables rules',
   'watch-failure': 'kube-proxy no longer writes its rules in time',
   cni: 'new pods do not get their network',
-  conntrack: 'the connection table (conntrack) is nearly full',
+  conntrack: 'the conntrack table is nearly full',
 }
 
 const explanations: Record<Branch, string> = {
@@ -54,7 +54,7 @@ function confidenceFor(has: (name: keyof Signals) => boolean): Diagnosis['confid
 
 function adviceFor(branch: Branch, { node, read }: NodeConflict, damaged: boolean): Advice[] {
   const cordon: Advice = {
-    text: `Keep new pods away from ${node} until this is fixed.`,
+    text: `Cordon ${node} until this is fixed.`,
     command: `kubectl cordon ${node}`,
     warning: 'pods that must move have one node less to go to',
   }

@@ -4,7 +4,7 @@ import { staleHostPortRules } from '../../cluster/netfilter/owners.ts'
 import { type Rule as IptablesRule, parse, wordsOf } from '../../cluster/netfilter/ruleset.ts'
 import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
 
-const title = 'host ports lead to deleted pods'
+const title = 'host ports forward to deleted pods'
 
 /** Names of CNI networks that use portmap: flannel's, and those in Cilium's configurations. */
 const networks = ['cbr0', 'portmap', 'cilium']

@@ -81,7 +81,7 @@ export const unmanagedPods: Rule = {
         advice: [
           {
             text: `Delete these pods. Their controllers create new ones, on the new network.${left.length > 3 ? ' The command deletes the first three.' : ''}`,
-            warning: 'each is away for a moment, and a pod without a controller does not come back',
+            warning: 'each is down for a moment, and a pod without a controller does not come back',
             command: left
               .slice(0, 3)
               .map(({ namespace, name }) => `kubectl -n ${namespace} delete pod ${name}`)

@@ -88,7 +88,7 @@ export const verified = (inventory: Inventory, ifOpened: Options['ifOpened']): G
   kind: 'gate',
   id: 'connectivity-kept',
   title: 'Verify: everything that worked before works now',
-  why: 'Every way into and out of the cluster is tried, as migrate verify does.',
+  why: 'Every traffic path into and out of the cluster is tested, as migrate verify does.',
   reads: verifiedFamilies,
   check(now, { before }) {
     if (before === undefined)

@@ -134,7 +134,7 @@ export function outageProbe(options: OutageProbeOptions) {
       await sendTargets(runId, pairs, facts, 'start')
     },
 
-    /** Tells the nodes where the pods are now. While the API is away nobody knows, and they go on as before. */
+    /** Tells the nodes where the pods are now. While the API is down nobody knows, and they go on as before. */
     async follow(runId: string, facts: Facts, moving?: string): Promise<void> {
       const pairs = await readPairs(pairsFile(runId))
       if (pairs === null || !facts.kube.reachable) return

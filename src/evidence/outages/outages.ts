@@ -10,7 +10,7 @@ const gapMs = 2_500
 export interface Outage {
   /** First attempt that failed. */
   startMs: number
-  /** First attempt that worked again, or when the source went away itself. null: none worked again. */
+  /** First attempt that worked again, or when the source itself went down. null: none worked again. */
   endMs: number | null
   /** From startMs to endMs, or to the last attempt. */
   lengthMs: number
@@ -81,7 +81,7 @@ function outagesIn(all: readonly Attempt[]): Outage[] {
   const outages: Outage[] = []
   let lastGood: Attempt | undefined
   let failed: Attempt[] = []
-  /** Since when the source has been away, if the pair has not failed again since. */
+  /** Since when the source has been down, if the pair has not failed again since. */
   let goneMs: number | null = null
   for (const attempt of all) {
     if (!isMeasured(attempt)) {

@@ -63,7 +63,7 @@ export const alerts: readonly Alert[] = [
     expr: 'time() - max by (instance, part) (max_over_time(cni_migrate_measured_timestamp_seconds[1d])) > 600',
     labels: warning,
     annotations: {
-      summary: 'Nothing is known of the {{ $labels.part }} on {{ $labels.instance }}',
+      summary: 'No data for the {{ $labels.part }} on {{ $labels.instance }}',
       description: `They were last measured {{ $value | humanizeDuration }} ago. Look at the pod: kubectl -n ${namespace} get pods -o wide`,
     },
   },

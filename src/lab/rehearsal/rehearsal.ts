@@ -34,7 +34,7 @@ export const rehearsalSchema = z.object({
   /** Version of the real K3s on the copy. null: an imitation. */
   k3s: z.string().nullable(),
   outline: outlineSchema,
-  /** In their order. After a failure only the way back is tried. */
+  /** In their order. After a failure only the rollback is tried. */
   stages: z.array(
     z.object({
       name: z.string(),

@@ -111,7 +111,7 @@ export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: 
       const hasRun = await reportOf(lab, interruptions)
       if (hasRun) {
         const back = await stage('rollback', () => migrate(lab, ['rollback', '--yes']))
-        if (back !== undefined) await stage('verify the way back', () => verify(lab))
+        if (back !== undefined) await stage('verify the rollback', () => verify(lab))
       }
     }
   }

@@ -55,7 +55,7 @@ describe('ciliumAdmitted', () => {
     await ciliumAdmitted.verify(api.world, 's1', {}, saying(said))
     expect(said).toEqual([
       expect.stringContaining('the agent is not ready yet'),
-      expect.stringContaining('s1: the link cilium_vxlan does not exist'),
+      expect.stringContaining('s1: the interface cilium_vxlan does not exist'),
     ])
   })
 

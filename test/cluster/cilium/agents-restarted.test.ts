@@ -63,7 +63,7 @@ describe('ciliumAgentsRestarted', () => {
     expect(said).toEqual([
       expect.stringContaining('4 of 4 old agents still run'),
       expect.stringContaining('3 of 4 agents are ready'),
-      expect.stringContaining('a1: the link cilium_vxlan still exists'),
+      expect.stringContaining('a1: the interface cilium_vxlan still exists'),
     ])
   })
 })

@@ -83,7 +83,7 @@ describe('ciliumAgentsRemoved', () => {
     ])
     expect(kept.get('cluster/objects/helmcharts/kube-system/cilium.json')).toContain('"chart":"cilium"')
     expect(said[0]).toBe(
-      'waiting for the API (at most 60 min): no server answers. The API needs more than half of the servers. These nodes were silent when the plan was made: s1. Switch one off and on again',
+      'waiting for the API (at most 60 min): no server answers. The API needs more than half of the servers. These nodes were unreachable when the plan was made: s1. Power-cycle one of them',
     )
   })
 

@@ -130,7 +130,7 @@ test('an error has helm’s message and command', async () => {
   await expect(
     installerOf(world(api.port).world, 'helm').apply({ version: '1.17.6', values, chart: repo }, task()),
   ).rejects.toMatchObject({
-    message: 'helm ended with 1: Error: UPGRADE FAILED: no space left',
+    message: 'helm exited with 1: Error: UPGRADE FAILED: no space left',
     context: { command: expect.stringMatching(/^helm upgrade --install cilium cilium --repo/) },
   })
 })
@@ -142,7 +142,7 @@ test('gets the secrets that the plan has only marks of, and does not quote them 
   expect(planned).not.toContain(clientSecret)
   await expect(
     installerOf(world(api.port).world, 'helm').apply({ version: '1.17.6', values: planned, chart: repo }, task()),
-  ).rejects.toThrow('helm ended with 1: Error: *** is not valid')
+  ).rejects.toThrow('helm exited with 1: Error: *** is not valid')
   expect(parse(recorded('stdin'))).toEqual({ azure: { clientSecret } })
 })
 

@@ -24,18 +24,18 @@ eachIsTold([
     /MTU below 1280/,
   ],
   [
-    'no network device matches cilium.devices',
+    'no network interface matches cilium.devices',
     cilium({ devices: ['enp+'] }),
     'blocks',
-    /no network device named enp\+/,
+    /no network interface named enp\+/,
   ],
   [
-    "no network device has the node's address",
+    "no network interface has the node's address",
     on('s1', (node) => {
       node.host.uplink = null
       node.network.links = []
     }),
     'blocks',
-    /no network device has the node's address/,
+    /no network interface has the node's address/,
   ],
 ])

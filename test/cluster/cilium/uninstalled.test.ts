@@ -42,7 +42,7 @@ describe('ciliumUninstalled', () => {
       { release: null },
       task,
     )
-    expect(said).toEqual(["waiting for Cilium's kinds to disappear: ciliumnodes.cilium.io still exist"])
+    expect(said).toEqual(["waiting for Cilium's CRDs to disappear: ciliumnodes.cilium.io still exist"])
   })
 })
 

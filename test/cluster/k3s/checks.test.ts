@@ -13,7 +13,7 @@ eachIsTold([
       node.unit.killMode = 'control-group'
     }),
     'blocks',
-    /end every container.*"KillMode=process" .*k3s\.service\.d/,
+    /kill every container.*"KillMode=process" .*k3s\.service\.d/,
   ],
   [
     'facts of an older version, without KillMode',

@@ -27,7 +27,7 @@ eachIsTold([
     'flannel with WireGuard',
     onServers(flag('flannel-backend', 'wireguard-native')),
     'blocks',
-    /its links vanish.*not encrypted/,
+    /its interfaces are deleted.*not encrypted/,
   ],
   [
     'Calico or kube-flannel instead',

@@ -85,7 +85,7 @@ describe('ways', () => {
     expect(found.map(({ detail }) => detail).join()).toMatch(/kubelet of s1.*an earlier release made the record/)
   })
 
-  test('are not fine while the API is away', () => {
+  test('are not fine while the API is down', () => {
     const away = changed(({ kube }) => Object.assign(kube, { reachable: false, pods: [], services: [] }))
     expect(verify(before, away).some(isBlocking)).toBe(true)
   })

@@ -19,7 +19,7 @@ export function migrate(
 export async function mustMigrate(lab: Lab, ...args: string[]): Promise<string> {
   const { code, stdout, stderr } = await migrate(lab, args)
   if (code === 0) return stdout
-  throw new Error(`migrate ${args.join(' ')} ended with ${code}:\n${lastLines(stdout)}\n${stderr}`)
+  throw new Error(`migrate ${args.join(' ')} exited with ${code}:\n${lastLines(stdout)}\n${stderr}`)
 }
 
 const lastLines = (text: string) => text.trimEnd().split('\n').slice(-25).join('\n')

@@ -97,7 +97,7 @@ interface ServiceSpec {
 const isServed = ({ node, sandbox }: End): boolean =>
   sandbox?.network === 'cilium' || node.ciliumServes || chainOf(tableOf(node, 'nat'), 'KUBE-SERVICES') !== undefined
 
-/** Backends of a Service; who serves it goes on with what it knew while the API is away. */
+/** Backends of a Service; who serves it goes on with what it knew while the API is down. */
 function backendsOf(state: ClusterState, isIt: (spec: ServiceSpec) => boolean): End[] {
   const service = Object.values(state.objects).find(({ kind, spec }) => kind === 'Service' && isIt(spec as ServiceSpec))
   if (!service) return []
