@@ -1,4 +1,5 @@
 import { clearLine, cursorTo } from 'node:readline'
+import { shorten } from './table.ts'
 
 /** The last line of a terminal, drawn again when its text changes. */
 export interface LiveLine {
@@ -14,7 +15,7 @@ export function liveLine(stream: NodeJS.WriteStream): LiveLine {
       shown = text
       cursorTo(stream, 0)
       // A wrapped line cannot be redrawn.
-      stream.write(text.slice(0, stream.columns - 1))
+      stream.write(shorten(text, stream.columns - 1))
       clearLine(stream, 1)
     },
     clear() {

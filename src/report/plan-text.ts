@@ -1,4 +1,5 @@
 import { createColors } from 'picocolors'
+import stringWidth from 'string-width'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import type { Plan, PlannedStep } from '../engine/model.ts'
@@ -18,7 +19,7 @@ import {
   undoText,
   unreadText,
 } from './plan-summary.ts'
-import { type Cell, shorten, table, wrap } from './table.ts'
+import { type Cell, padded, shorten, table, wrap } from './table.ts'
 
 export interface TextOptions {
   colour: boolean
@@ -132,7 +133,7 @@ function stepLines(plan: Plan, width: number, colours: Colours): string[] {
     on: shorten(visible(targetsOf(step)), 20),
     note: noteOf(step),
   }))
-  const widest = (of: (row: (typeof rows)[number]) => string) => Math.max(...rows.map((row) => of(row).length))
+  const widest = (of: (row: (typeof rows)[number]) => string) => Math.max(...rows.map((row) => stringWidth(of(row))))
   const [numbers, ids, ons, notes] = [
     widest((r) => r.number),
     widest((r) => r.id),
@@ -153,9 +154,9 @@ function stepLines(plan: Plan, width: number, colours: Colours): string[] {
     const [first = '', ...more] = titles === 0 ? ['', ...title] : title
     const cells = [
       number.padStart(numbers),
-      id.padEnd(ids),
-      ...(titles === 0 ? [] : [first.padEnd(titles)]),
-      on.padEnd(ons),
+      padded(id, ids),
+      ...(titles === 0 ? [] : [padded(first, titles)]),
+      padded(on, ons),
       note,
     ]
     const below = indent + ' '.repeat(titles === 0 ? 2 : ids + 2)

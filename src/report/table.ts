@@ -1,3 +1,6 @@
+import sliceAnsi from 'slice-ansi'
+import stringWidth from 'string-width'
+import wrapAnsi from 'wrap-ansi'
 import { asCalled } from '../base/called.ts'
 
 /** Plain text of one or more lines. Its style is applied after the layout, because colour codes have no width. */
@@ -6,36 +9,29 @@ export interface Cell {
   style?: (text: string) => string
 }
 
-/** Text in at most `width` characters. A longer one ends with an ellipsis. */
+/** Text in at most `width` columns. A longer one ends with an ellipsis. */
 export const shorten = (text: string, width: number): string =>
-  text.length <= width ? text : `${text.slice(0, Math.max(0, width - 1)).trimEnd()}…`
+  stringWidth(text) <= width ? text : `${sliceAnsi(text, 0, Math.max(0, width - 1)).trimEnd()}…`
 
-/** Wraps text at spaces into lines of at most `width` characters. A longer word is cut. */
-export function wrap(text: string, width: number): string[] {
-  return asCalled(text)
-    .split('\n')
-    .flatMap((line) => wrapLine(line, width))
-}
+/** Text with spaces after it, to fill `width` columns. */
+export const padded = (text: string, width: number): string => text + ' '.repeat(Math.max(0, width - stringWidth(text)))
 
-function wrapLine(text: string, width: number): string[] {
-  const lines: string[] = []
-  let line = ''
-  for (const word of text.split(' ').flatMap((part) => cut(part, width))) {
-    if (line !== '' && line.length + 1 + word.length > width) {
-      lines.push(line)
-      line = word
-    } else line = line === '' ? word : `${line} ${word}`
-  }
-  return [...lines, line]
-}
+/** Wraps text at spaces into lines of at most `width` columns. A longer word is cut. */
+export const wrap = (text: string, width: number): string[] =>
+  wrapAnsi(asCalled(text), Math.max(1, width), { hard: true }).split('\n')
 
-function cut(word: string, width: number): string[] {
-  if (word.length <= width) return [word]
-  return Array.from({ length: Math.ceil(word.length / width) }, (_, i) => word.slice(i * width, (i + 1) * width))
+/**
+ * Wraps text after `first`, and indents its further lines by `rest`. A word that is too long is left to the terminal, so that a name
+ * or a path can still be copied.
+ */
+export function paragraph(text: string, width: number, first = '', rest = ' '.repeat(stringWidth(first))): string[] {
+  const room = Math.max(1, width - Math.max(stringWidth(first), stringWidth(rest)))
+  const lines = wrapAnsi(asCalled(text), room).split('\n')
+  return lines.map((line, index) => `${index === 0 ? first : rest}${line}`)
 }
 
 /**
- * Aligned columns, two spaces apart, within `width` characters. If they are too wide, the cells of the widest columns
+ * Aligned columns, two spaces apart, within `width`. If they are too wide, the cells of the widest columns
  * are wrapped.
  * @param rows all of the same length; each line must be safe to print (visible.ts)
  */
@@ -46,7 +42,7 @@ export function table(rows: readonly (readonly (Cell | string)[])[], width: numb
       return { text: asCalled(text), ...style }
     }),
   )
-  const longest = (parts: string[]) => Math.max(...parts.map((part) => part.length))
+  const longest = (parts: string[]) => Math.max(...parts.map((part) => stringWidth(part)))
   const widths = narrow(
     columnWidths(cells, (text) => longest(text.split('\n'))),
     columnWidths(cells, (text) => Math.min(longest(text.split(/[ \n]/)), 40)),
@@ -59,7 +55,7 @@ export function table(rows: readonly (readonly (Cell | string)[])[], width: numb
       row
         .map((cell, column) => {
           const text = wrapped[column]?.[lineIndex] ?? ''
-          const padding = column === row.length - 1 ? '' : ' '.repeat((widths[column] ?? 0) - text.length)
+          const padding = padded(text, widths[column] ?? 0).slice(text.length)
           return `${text !== '' && cell.style ? cell.style(text) : text}${padding}`
         })
         .join('  ')

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { duration, timeLeft } from '../../src/base/duration.ts'
-import { table, wrap } from '../../src/report/table.ts'
+import { paragraph, shorten, table, wrap } from '../../src/report/table.ts'
 
 test('columns are aligned, and the widest give way', () => {
   expect(
@@ -35,6 +35,28 @@ test('wrapping loses no letter and keeps to the width', () => {
       expect(lines.every((line) => line.length <= width)).toBe(true)
     }),
   )
+})
+
+test('wide characters take two columns', () => {
+  expect(
+    table(
+      [
+        ['节点一', 'x'],
+        ['s1', 'y'],
+      ],
+      80,
+    ),
+  ).toEqual(['节点一  x', 's1      y'])
+  expect(wrap('节点一 节点二', 8)).toEqual(['节点一', '节点二'])
+  expect(shorten('节点一节点二', 7)).toBe('节点一…')
+})
+
+test('a paragraph hangs below its first line, and never cuts a name', () => {
+  expect(paragraph('see kube-system/coredns-fddcf74bb now', 20, '- ')).toEqual([
+    '- see',
+    '  kube-system/coredns-fddcf74bb',
+    '  now',
+  ])
 })
 
 test('a style is laid on after the widths were counted', () => {

@@ -15,7 +15,7 @@ test('on a narrow terminal it is still one line', () => {
   const stream = { columns: 40, write: (text: string) => said.push(text) > 0 } as unknown as NodeJS.WriteStream
   watchLine(stream, true, () => 0).show(progress)
   // What moves the cursor begins with an escape.
-  expect(said.filter((text) => !text.startsWith('\u001b'))).toEqual([watchText(progress).slice(0, 39)])
+  expect(said.filter((text) => !text.startsWith('\u001b'))).toEqual([`${watchText(progress).slice(0, 38)}…`])
 })
 
 test('without a terminal: one line per minute, and what a second Ctrl-C does', () => {
