@@ -1,5 +1,6 @@
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { switchesFlannelOff } from '../flannel/flags.ts'
 import { admittedLabel, hasLabels, labelsOf } from './labels.ts'
 import { type RoutingMode, sameValues } from './routing-values.ts'
 import { stageAnnotation } from './values.ts'
@@ -13,7 +14,7 @@ export const isMigrated = (facts: Facts): boolean =>
   facts.kube.cilium.chart !== null &&
   Object.values(facts.nodes)
     .filter(({ unit }) => unit.role === 'server')
-    .every(({ k3s }) => k3s.flags['flannel-backend']?.value === 'none')
+    .every(switchesFlannelOff)
 
 interface AgentValues {
   podAnnotations?: Record<string, unknown>

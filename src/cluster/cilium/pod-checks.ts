@@ -2,6 +2,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
+import { flannelVxlan } from '../flannel/names.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { nodePortsOf } from '../k3s/service-flags.ts'
 import { podsProblem, withoutEndpoint } from '../pods/to-cilium.ts'
@@ -96,13 +97,13 @@ export function podsOnFlannel(facts: Facts): Finding[] {
     const tunnel = about("flannel's tunnel is up", name)
     const pods = about('every pod is on flannel', name)
     const leftovers = about('nothing of Cilium is left', name)
-    const isUp = network.links.some((link) => link.name === 'flannel.1' && link.up)
+    const isUp = network.links.some((link) => link.name === flannelVxlan && link.up)
     const problem = podsOnFlannelProblem(facts, name, [])
     const left = ciliumAbsent.diff(facts, name, undefined)
     return [
       isUp
-        ? tunnel.fine('flannel.1')
-        : tunnel.blocks('flannel.1 does not exist or is DOWN', "read K3s' log on the node: journalctl -u 'k3s*'"),
+        ? tunnel.fine(flannelVxlan)
+        : tunnel.blocks(`${flannelVxlan} does not exist or is DOWN`, "read K3s' log on the node: journalctl -u 'k3s*'"),
       problem === null ? pods.fine('yes') : pods.blocks(problem, seeEvents),
       left === null
         ? leftovers.fine('no interfaces, rules or files')

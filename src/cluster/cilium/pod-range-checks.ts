@@ -3,6 +3,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { flannelBridge, flannelVxlan } from '../flannel/names.ts'
 import { about, orFine } from '../steps/finding.ts'
 import { nodeRangeBits } from './values.ts'
 
@@ -26,7 +27,9 @@ function overlaps({ name, k3s, network }: NodeFacts, podCidr: string): Finding[]
     ),
     ...network.routes
       // flannel's routes only follow from cluster-cidr.
-      .filter((route) => !/ dev (cilium_|lxc|cni0|flannel\.1)/.test(route))
+      .filter(
+        (route) => !['cilium_', 'lxc', flannelBridge, flannelVxlan].some((name) => route.includes(` dev ${name}`)),
+      )
       .map((route) => ({ cidr: destination(route) ?? '', what: `the route "${route}"` })),
   ]
   // A VPN's two routes /1 are a default route.
@@ -54,7 +57,7 @@ function overlap(a: string, b: string): boolean {
 
 function portTaken({ name, network }: NodeFacts, tunnelPort: number, beside: boolean): Finding[] {
   const hasPort = (link: string) => network.links.some((one) => one.name === link && one.vxlanPort === tunnelPort)
-  const isFlannels = hasPort('flannel.1')
+  const isFlannels = hasPort(flannelVxlan)
   if (hasPort('cilium_vxlan') || !network.udpPorts.includes(tunnelPort) || (isFlannels && !beside)) return []
   return [
     about(`UDP port ${tunnelPort} is free for Cilium's tunnel`, name).blocks(

@@ -1,4 +1,4 @@
-import type { Facts } from '../facts/facts.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { k3sFlags } from '../k3s/flags.ts'
 import { nodesOfRole } from '../steps/step.ts'
 
@@ -14,6 +14,9 @@ export interface FlannelSwitch {
 
 /** Both together: some releases do not start with only the first (k3s#9570). */
 export const withoutFlannel = { 'flannel-backend': 'none', 'disable-network-policy': 'true' }
+
+/** Whether a server's flags switch flannel off. Agents get that from the servers. */
+export const switchesFlannelOff = ({ k3s }: NodeFacts): boolean => k3s.flags['flannel-backend']?.value === 'none'
 
 export const flannelRuns = (facts: Facts): boolean =>
   nodesOfRole(facts, 'server').some((name) => k3sFlags.diff(facts, name, { flags: withoutFlannel }) !== null)

@@ -5,26 +5,15 @@ import type { Facts } from '../facts/facts.ts'
 import { netfilterPurged, purgeOf } from '../netfilter/purge.ts'
 import { about } from '../steps/finding.ts'
 import type { World } from '../steps/world.ts'
+import { isFlannelFile } from './files.ts'
+import { flannelInterfaces } from './names.ts'
 
 interface FlannelChange {
   links: string[]
   paths: string[]
 }
 
-const links = ['cni0', 'flannel.1', 'flannel-v6.1', 'flannel-wg', 'flannel-wg-v6']
-const agentDir = '/var/lib/rancher/k3s/agent/etc'
-
-/** Files of flannel and its plugins: leases, caches, configuration. They stay when flannel is off (docs/facts/flannel.md#files). */
-const isFlannels = (path: string): boolean =>
-  path === '/run/flannel/subnet.env' ||
-  path === `${agentDir}/cni/net.d/10-flannel.conflist` ||
-  path === `${agentDir}/cni/net.d/10-flannel.conflist.cilium_bak` ||
-  path === `${agentDir}/flannel/net-conf.json` ||
-  path.startsWith('/var/lib/cni/flannel/') ||
-  path.startsWith('/var/lib/cni/networks/cbr0/') ||
-  path.startsWith('/var/lib/cni/results/cbr0-')
-
-/** Removes flannel's interfaces and files from a node that no longer runs it. Routes, ARP and FDB entries go with the links. */
+/** Removes flannel's interfaces and files from a node that no longer runs it. Routes, ARP and FDB entries go with them. */
 export const flannelAbsent: Operation<Facts, World, undefined, FlannelChange> = {
   name: 'flannel.absent',
   reads: ['network', 'cni'],
@@ -32,9 +21,9 @@ export const flannelAbsent: Operation<Facts, World, undefined, FlannelChange> = 
     const node = facts.nodes[target]
     if (!node) return null
     const change = {
-      links: node.network.links.map((link) => link.name).filter((name) => links.includes(name)),
+      links: node.network.links.map((link) => link.name).filter((name) => flannelInterfaces.includes(name)),
       paths: Object.values(node.cni.files)
-        .filter((file) => file.type !== 'dir' && isFlannels(file.path))
+        .filter((file) => file.type !== 'dir' && isFlannelFile(file.path))
         .map((file) => file.path)
         .sort(),
     }

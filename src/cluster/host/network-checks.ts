@@ -2,6 +2,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
+import { flannelVxlan } from '../flannel/names.ts'
 import { type About, about, firstFew, onEachNode, orFine, readAgain } from '../steps/finding.ts'
 import { clusterDevice } from './cluster-device.ts'
 import type { FirewallFacts } from './firewall.ts'
@@ -170,7 +171,7 @@ function otherEvidence(
   facts: Facts,
 ): Finding | null {
   const carries = (link: string) => protocol === 'udp' && those.every(({ to }) => usesPort(facts, to, link, port))
-  if (carries('flannel.1')) return here.fine('flannel uses it today')
+  if (carries(flannelVxlan)) return here.fine('flannel uses it today')
   if (carries('cilium_vxlan')) return here.fine("Cilium's tunnel uses it already")
   if (protocol === 'icmp') return null
   const byRules = those.map(({ to, address }) => firewallVerdict(facts, to, address, port, protocol))

@@ -3,6 +3,7 @@ import { z } from 'zod'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import { isInstalledByRun } from '../cilium/health.ts'
 import type { Facts } from '../facts/facts.ts'
+import { flannelAnnotations } from '../flannel/names.ts'
 import { type About, about, orFine } from '../steps/finding.ts'
 import { effectiveFlags, isFromVariable } from './effective-flags.ts'
 import { runsFlannel } from './facts.ts'
@@ -240,7 +241,7 @@ function flannelOffByRun(facts: Facts, here: About): Finding[] {
 }
 
 /** Flannel writes it at each start (docs/facts/flannel.md#backends). */
-const backendAnnotation = 'flannel.alpha.coreos.com/backend-type'
+const backendAnnotation = `${flannelAnnotations}backend-type`
 
 /**
  * Every flag that is set was looked at by somebody: a check judges it, or it does not concern the CNI.

@@ -1,4 +1,5 @@
 import { isIPv4 } from 'node:net'
+import { flannelBridge, flannelVxlan } from '../flannel/names.ts'
 import type { RuleFinder } from './removal.ts'
 import { chainsOf, tablesOf } from './ruleset.ts'
 
@@ -22,7 +23,7 @@ export const admittingInput = (sources: readonly string[]): string =>
   [
     `*${table}`,
     `:${chain} - [0:0]`,
-    `-A FORWARD -i flannel.1 -o cni0 -j ${chain}`,
+    `-A FORWARD -i ${flannelVxlan} -o ${flannelBridge} -j ${chain}`,
     ...sources.filter(isIPv4).map((source) => `-A ${chain} -s ${source}/32 -j MARK --set-xmark 0x10000/0x10000`),
     'COMMIT',
     '',

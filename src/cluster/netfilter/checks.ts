@@ -1,6 +1,7 @@
 import type { Finding } from '../../engine/model.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
+import { flannelBridge, isFlannelTunnel } from '../flannel/names.ts'
 import { commandOn, installAdvice } from '../host/programs.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import { rulesetNames } from './facts.ts'
@@ -31,7 +32,10 @@ function namesFlannel(rule: Rule, clusterCidrs: readonly string[], podCidr: stri
   if (!isForeign(rule) || isKubernetesChain(targetOf(rule) ?? '')) return false
   const overlaps = (word: string) => clusterCidrs.some((cidr) => isInCidr(word, cidr) || isInCidr(cidr, word))
   return wordsOf(rule).some(
-    (word) => /^(cni0|flannel[.-]\S+)$/.test(word) || (overlaps(word) && !isInCidr(podCidr, word)),
+    (word) =>
+      word === flannelBridge ||
+      (isFlannelTunnel(word) && !word.includes(' ')) ||
+      (overlaps(word) && !isInCidr(podCidr, word)),
   )
 }
 

@@ -33,14 +33,6 @@ export function parseIpsets(text: string, what = 'ipset save'): IpSet[] {
 export const printIpsets = (sets: readonly IpSet[]): string =>
   sets.flatMap((set) => set.lines.map((line) => `${line}\n`)).join('')
 
-/** kube-router's ipsets, by their exact names: for IPv4 and IPv6, and temporary ones. docs/facts/kube-router.md#names */
-export const isKubeRouterSet = (set: IpSet): boolean =>
-  /^((inet6:)?KUBE-(SRC|DST)-|TMP-)[A-Z2-7]{16}$/.test(set.name) && ['hash:ip', 'hash:net'].includes(set.type)
-
-/** Cilium's ipsets, which have the nodes' addresses. docs/facts/cilium.md#what-an-uninstall-leaves */
-export const isCiliumSet = (set: IpSet): boolean =>
-  /^cilium_node_set_v[46](_tmp)?$/.test(set.name) && set.type.startsWith('hash:')
-
 /** The names in the order in which the sets can be destroyed: first sets of sets, because their members are in use. */
 export const destroyOrder = (sets: readonly IpSet[]): string[] =>
   [...sets].sort((a, b) => Number(b.type === 'list:set') - Number(a.type === 'list:set')).map((set) => set.name)

@@ -210,3 +210,8 @@ export function splitWords(text: string): string[] {
       : one,
   )
 }
+
+export const chainNames = (table: Table, isOwn: (name: string) => boolean): string[] =>
+  chainsOf(table)
+    .map(({ name }) => name)
+    .filter(isOwn)

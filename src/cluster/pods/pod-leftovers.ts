@@ -5,18 +5,15 @@
 
 import { mustRun, script } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
-import { shellFile } from '../../base/shell-file.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import type { CniFacts } from '../cni/facts.ts'
 import { ciliumNetworks } from '../cni/files.ts'
 import type { NodeFacts } from '../facts/facts.ts'
+import { containerOfFlannelFile, forgetContainers } from '../flannel/files.ts'
 import { goneHostPorts } from '../netfilter/owners.ts'
 import { purge } from '../netfilter/purge.ts'
 import type { World } from '../steps/world.ts'
 import type { SandboxesFacts } from './containerd.ts'
-
-/** Files of flannel's plugins that have the id of a container in their names. */
-const flannelFile = /^\/var\/lib\/cni\/(?:flannel\/|results\/cbr0-)([0-9a-f]{64})(?:-[A-Za-z0-9]+)?$/
 
 /**
  * Ids of containers that no longer exist, but have files of flannel's plugins.
@@ -26,7 +23,7 @@ const flannelFile = /^\/var\/lib\/cni\/(?:flannel\/|results\/cbr0-)([0-9a-f]{64}
 export function deletedContainers(before: CniFacts, sandboxes: SandboxesFacts): string[] {
   if (sandboxes === null) return []
   const running = new Set(sandboxes.filter((sandbox) => sandbox.ready).map((sandbox) => sandbox.id))
-  const ids = Object.keys(before.files).flatMap((path) => flannelFile.exec(path)?.[1] ?? [])
+  const ids = Object.keys(before.files).flatMap((path) => containerOfFlannelFile(path) ?? [])
   return [...new Set(ids)].filter((id) => !running.has(id)).sort()
 }
 
@@ -47,7 +44,6 @@ export async function readLeftovers(world: World, target: string): Promise<NodeF
   return node
 }
 
-const removeFlannelFiles = shellFile(import.meta.url, './forget-containers.sh')
 const removeCiliumResults = 'for network in "$@"; do rm -f -- /var/lib/cni/results/"$network"-*; done'
 
 /**
@@ -63,7 +59,7 @@ export async function removeLeftovers(
   await purge(world, target, goneHostPorts(before), task)
   const { sandboxes = null } = (await world.look(['sandboxes'], [target])).nodes[target] ?? {}
   for (const command of [
-    script('forget-containers', removeFlannelFiles, deletedContainers(before.cni, sandboxes)),
+    forgetContainers(deletedContainers(before.cni, sandboxes)),
     // Last, because `hasLeftovers` looks for these files: after an interruption the step is done again.
     script('forget-results', removeCiliumResults, ciliumNetworks),
   ])

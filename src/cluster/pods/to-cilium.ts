@@ -2,9 +2,11 @@
  * Moves a node's pods from flannel to Cilium, and back on rollback. The address of a pod shows its network, because
  * Cilium has a range of its own.
  */
+
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
+import { flannelLease } from '../flannel/files.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import type { World } from '../steps/world.ts'
 import type { Sandbox } from './containerd.ts'
@@ -38,7 +40,7 @@ function sandboxesOn(facts: Facts, target: string, network: Network, podCidr: st
 export function sandboxesToMove(facts: Facts, target: string, network: Network, podCidr: string): Sandbox[] {
   if (network === 'cilium') return sandboxesOn(facts, target, 'flannel', podCidr)
   const files = facts.nodes[target]?.cni.files ?? {}
-  const hasNoLease = ({ ip }: Sandbox) => ip !== null && files[`/var/lib/cni/networks/cbr0/${ip}`] === undefined
+  const hasNoLease = ({ ip }: Sandbox) => ip !== null && files[flannelLease(ip)] === undefined
   return [
     ...sandboxesOn(facts, target, 'cilium', podCidr),
     ...sandboxesOn(facts, target, 'flannel', podCidr).filter(hasNoLease),

@@ -1,5 +1,6 @@
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { flannelResult } from '../flannel/files.ts'
 import type { World } from '../steps/world.ts'
 import type { Sandbox } from './containerd.ts'
 import { hasLeftovers, readLeftovers, removeLeftovers, withoutLeftovers } from './pod-leftovers.ts'
@@ -21,7 +22,7 @@ import { type Pod, podName } from './turns.ts'
  * because Cilium may use the range that K3s gives to flannel.
  */
 const isOnFlannel = (facts: Facts, target: string, { id }: Sandbox): boolean =>
-  facts.nodes[target]?.cni.files[`/var/lib/cni/results/cbr0-${id}-eth0`] !== undefined
+  facts.nodes[target]?.cni.files[flannelResult(id)] !== undefined
 
 /** Ready sandboxes that are on another pod network than flannel's. */
 const sandboxesElsewhere = (facts: Facts, target: string): Sandbox[] =>

@@ -1,6 +1,7 @@
 import { isIPv4 } from 'node:net'
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Facts } from '../facts/facts.ts'
+import { flannelVxlan, flannelWireguard } from '../flannel/names.ts'
 import { decidersOf } from '../policies/compare.ts'
 import { ciliumOf, type Enforcer, kubeRouter } from '../policies/enforcers.ts'
 import { type End, judgeOf, policyVerdict, type Verdict } from '../policies/verdict.ts'
@@ -94,7 +95,7 @@ function destinationsOf(facts: Facts, to: string, port: number): Backend[] {
 export function nodeEnd(name: string, facts: Facts, as = name): End {
   const own = nodeAddress(name, facts)
   const ofLinks = (facts.nodes[name]?.network.links ?? [])
-    .filter((link) => link.up && ['flannel.1', 'flannel-wg', 'cilium_host'].includes(link.name))
+    .filter((link) => link.up && [flannelVxlan, flannelWireguard, 'cilium_host'].includes(link.name))
     .flatMap((link) => link.addresses.map((one) => one.split('/')[0] ?? ''))
     .filter((one) => isIPv4(one))
   return { kind: 'node', name: as, addresses: [...(own === null ? [] : [own]), ...ofLinks] }

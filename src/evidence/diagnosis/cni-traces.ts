@@ -1,13 +1,14 @@
 import { isInCidr } from '../../cluster/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../cluster/facts/facts.ts'
+import { switchesFlannelOff } from '../../cluster/flannel/flags.ts'
 import { type RulesetName, rulesetNames } from '../../cluster/netfilter/facts.ts'
 import type { RuleFinder } from '../../cluster/netfilter/removal.ts'
 import { parse, rulesOf, tablesOf, targetOf } from '../../cluster/netfilter/ruleset.ts'
 
 /** Agents get these flags from the servers. If servers differ, the feature is not off. */
-function everyServerHas({ nodes }: Facts, flag: string, value: string): boolean {
+function isOff({ nodes }: Facts, switchesOff: (server: NodeFacts) => boolean): boolean {
   const servers = Object.values(nodes).filter(({ unit }) => unit.role === 'server')
-  return servers.length > 0 && servers.every(({ k3s }) => k3s.flags[flag]?.value === value)
+  return servers.length > 0 && servers.every(switchesOff)
 }
 
 /** Whether a pod of a separate installation runs, beside what K3s brings. */
@@ -15,10 +16,10 @@ const runs = ({ kube }: Facts, name: RegExp): boolean =>
   kube.pods.some((pod) => pod.phase === 'Running' && name.test(pod.name))
 
 export const flannelIsOff = (facts: Facts): boolean =>
-  everyServerHas(facts, 'flannel-backend', 'none') && !runs(facts, /^kube-flannel-/)
+  isOff(facts, switchesFlannelOff) && !runs(facts, /^kube-flannel-/)
 
 export const policyControllerIsOff = (facts: Facts): boolean =>
-  everyServerHas(facts, 'disable-network-policy', 'true') && !runs(facts, /^kube-router-/)
+  isOff(facts, ({ k3s }) => k3s.flags['disable-network-policy']?.value === 'true') && !runs(facts, /^kube-router-/)
 
 export const ciliumIsOn = ({ kube }: Facts): boolean => kube.cilium.daemonSet !== null
 

@@ -1,11 +1,12 @@
 import type { NodeFacts } from '../../cluster/facts/facts.ts'
-import { flannelRules } from '../../cluster/netfilter/owners.ts'
+import { isFlannelTunnel } from '../../cluster/flannel/names.ts'
+import { flannelRules } from '../../cluster/flannel/rules.ts'
 import { clusterCidrs, flannelIsOff, nodesWithRules, rulesByNode, sumOf } from './cni-traces.ts'
 import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
 
 const title = "flannel is off, but its rules still rewrite pods' addresses"
 
-const hasLinkUp = ({ network }: NodeFacts) => network.links.some(({ name, up }) => /^flannel[.-]/.test(name) && up)
+const hasLinkUp = ({ network }: NodeFacts) => network.links.some(({ name, up }) => isFlannelTunnel(name) && up)
 
 /** docs/facts/flannel.md#rewritten-addresses */
 export const flannelLeftovers: Rule = {

@@ -1,6 +1,7 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { LabelSelector, PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
+import { isFlannelTunnel } from '../../cluster/flannel/names.ts'
 import { additionTo, manifestOf } from '../../cluster/policies/manifests.ts'
 import type { Policy } from '../../cluster/policies/verdict.ts'
 import { matches, policiesOf } from '../../cluster/policies/verdict.ts'
@@ -69,7 +70,7 @@ function addressesOf(facts: Facts, nodes: ReadonlySet<string>): string[] {
   const found = [...nodes].flatMap((name) => [
     facts.kube.nodes.find((node) => node.name === name)?.internalIp ?? '',
     ...(facts.nodes[name]?.network.links ?? [])
-      .filter((link) => /^flannel[.-]/.test(link.name))
+      .filter((link) => isFlannelTunnel(link.name))
       .flatMap((link) => link.addresses.map((address) => address.split('/')[0] ?? '')),
   ])
   return [...new Set(found)].filter((address) => address !== '' && !address.startsWith('fe80:')).sort()

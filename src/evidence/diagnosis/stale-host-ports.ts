@@ -1,4 +1,5 @@
 import type { Facts, NodeFacts } from '../../cluster/facts/facts.ts'
+import { flannelNetwork } from '../../cluster/flannel/names.ts'
 import { rulesetNames } from '../../cluster/netfilter/facts.ts'
 import { staleHostPortRules } from '../../cluster/netfilter/owners.ts'
 import { type Rule as IptablesRule, parse, wordsOf } from '../../cluster/netfilter/ruleset.ts'
@@ -7,7 +8,7 @@ import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
 const title = 'host ports forward to deleted pods'
 
 /** Names of CNI networks that use portmap: flannel's, and those in Cilium's configurations. */
-const networks = ['cbr0', 'portmap', 'cilium']
+const networks = [flannelNetwork, 'portmap', 'cilium']
 
 const portsOf = (rule: IptablesRule): number[] => {
   const words = wordsOf(rule)

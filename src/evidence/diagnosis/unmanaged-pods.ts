@@ -1,5 +1,6 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
+import { flannelBridge } from '../../cluster/flannel/names.ts'
 import { ciliumIsOn, clusterCidrs, flannelIsOff, hasOtherCni, isIn } from './cni-traces.ts'
 import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
 
@@ -43,7 +44,7 @@ export const unmanagedPods: Rule = {
     if (left.length === 0) return notFound
     const inOldRange = left.filter(({ ip }) => isIn(ip ?? '', clusterCidrs(facts)))
     const bridged = Object.values(facts.nodes).filter(({ network }) =>
-      network.links.some(({ kind, master }) => kind === 'veth' && master === 'cni0'),
+      network.links.some(({ kind, master }) => kind === 'veth' && master === flannelBridge),
     )
     const points = [
       point(

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
+import { isCiliumSet } from '../../../src/cluster/cilium/rules.ts'
+import { isKubeRouterSet } from '../../../src/cluster/kube-router/rules.ts'
 import {
   destroyOrder,
   destroyScript,
-  isCiliumSet,
-  isKubeRouterSet,
   parseIpsets,
   printIpsets,
   withoutSets,

@@ -2,13 +2,11 @@ import { spawnSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
 import { bytesOf, textOf } from '../../../src/access/ssh/text.ts'
 import { shellFile } from '../../../src/base/shell-file.ts'
-import { destroyOrder, destroyScript, isKubeRouterSet, parseIpsets } from '../../../src/cluster/netfilter/ipset.ts'
-import {
-  ciliumRules,
-  flannelRules,
-  kubeRouterRules,
-  staleHostPortRules,
-} from '../../../src/cluster/netfilter/owners.ts'
+import { ciliumRules } from '../../../src/cluster/cilium/rules.ts'
+import { flannelRules } from '../../../src/cluster/flannel/rules.ts'
+import { isKubeRouterSet, kubeRouterRules } from '../../../src/cluster/kube-router/rules.ts'
+import { destroyOrder, destroyScript, parseIpsets } from '../../../src/cluster/netfilter/ipset.ts'
+import { staleHostPortRules } from '../../../src/cluster/netfilter/owners.ts'
 import { applyRemoval, planRemoval, removalScript, returnScript } from '../../../src/cluster/netfilter/removal.ts'
 import { commentOf, normalise, parse, print, rulesOf, tablesOf } from '../../../src/cluster/netfilter/ruleset.ts'
 import { fixture, foreign, plant } from './fixtures.ts'

@@ -1,11 +1,9 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import {
-  ciliumRules,
-  flannelRules,
-  kubeRouterRules,
-  staleHostPortRules,
-} from '../../../src/cluster/netfilter/owners.ts'
+import { ciliumRules } from '../../../src/cluster/cilium/rules.ts'
+import { flannelRules } from '../../../src/cluster/flannel/rules.ts'
+import { kubeRouterRules } from '../../../src/cluster/kube-router/rules.ts'
+import { staleHostPortRules } from '../../../src/cluster/netfilter/owners.ts'
 import { applyRemoval, isNothing, planRemoval, removalScript } from '../../../src/cluster/netfilter/removal.ts'
 import { parse, print } from '../../../src/cluster/netfilter/ruleset.ts'
 import { fixture, foreign, plant, rulesFixtures } from './fixtures.ts'

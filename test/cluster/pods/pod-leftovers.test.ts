@@ -49,7 +49,7 @@ it('the script removes results, configurations and leases of deleted containers,
     'networks/cbr0/last_reserved_ip.0': '10.42.0.4',
   }
   for (const [path, text] of Object.entries(files)) writeFileSync(join(root, path), text)
-  const script = shellFile(import.meta.url, '../../../src/cluster/pods/forget-containers.sh').replace(
+  const script = shellFile(import.meta.url, '../../../src/cluster/flannel/forget-containers.sh').replace(
     '/var/lib/cni',
     root,
   )
