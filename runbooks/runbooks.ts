@@ -4,6 +4,7 @@ import { inventoryWithoutSecrets } from '../src/cluster/facts/secrets.ts'
 import type { World } from '../src/cluster/steps/world.ts'
 import type { Runbook } from '../src/engine/model.ts'
 import type { Inventory } from '../src/inventory/schema.ts'
+import { forEngine } from '../src/library/for-engine.ts'
 import { ciliumCrashloopRecovery } from './cilium-crashloop-recovery.ts'
 import { ciliumRevertToVxlan } from './cilium-revert-to-vxlan.ts'
 import { ciliumToFlannel } from './cilium-to-flannel.ts'
@@ -25,7 +26,7 @@ export const runbooks: ReadonlyMap<string, RunbookOf> = new Map<string, RunbookO
   ['routing-mode-change', routingModeChange],
   ['kube-proxy-replacement', kubeProxyReplacement],
   ['cilium-revert-to-vxlan', ciliumRevertToVxlan],
-  ['stuck-pods', stuckPods],
+  ['stuck-pods', (inventory) => forEngine(stuckPods, inventory)],
   ['cilium-crashloop-recovery', ciliumCrashloopRecovery],
 ])
 

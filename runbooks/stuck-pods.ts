@@ -6,54 +6,27 @@
  * It has few checks, because it is for clusters that are not whole, with any CNI.
  */
 
-import type { Facts } from '../src/cluster/facts/facts.ts'
-import { apiAnswers } from '../src/cluster/guard/checks.ts'
-import { inventoryComplete } from '../src/cluster/k3s/checks.ts'
-import { type Gate, type NoParams, noParams, phase, preflightGate } from '../src/cluster/steps/step.ts'
-import type { World } from '../src/cluster/steps/world.ts'
-import { stuckLeftAlone } from '../src/cluster/stuck/checks.ts'
+import { defineRunbook, phase } from '../src/library/authoring.ts'
 import {
   deleteBarePods,
   deletePods,
   finalizeNamespaces,
+  isAnythingStuck,
   nothingStuck,
   removeFinalizers,
   stopSandboxes,
-} from '../src/cluster/stuck/steps.ts'
-import { isAnythingStuck } from '../src/cluster/stuck/stuck.ts'
-import type { Runbook } from '../src/engine/model.ts'
-import type { Inventory } from '../src/inventory/schema.ts'
+  stuckPodsChecks,
+} from '../src/library/steps.ts'
 
-const checks = (inventory: Inventory): Gate[] => [
-  preflightGate('api-answers', 'The API answers', 'It says what is stuck.', ['kube'], apiAnswers),
-  preflightGate(
-    'inventory-complete',
-    'The inventory and the cluster agree',
-    "Pods on a node that the inventory lacks are not touched. Take a node that doesn't answer out of the inventory: every node in it must answer.",
-    ['kube', 'k3s'],
-    (facts) => inventoryComplete(facts, inventory, 'warns'),
-  ),
-  preflightGate(
-    'left-alone',
-    'What is stuck and stays untouched',
-    'Listed with the reason and with what helps instead.',
-    ['stuck', 'kube', 'sandboxes', 'containers'],
-    stuckLeftAlone,
-  ),
-]
-
-export function stuckPods(inventory: Inventory): Runbook<Facts, World, NoParams> {
-  return {
-    name: 'stuck-pods',
-    description: 'Free pods and namespaces that are stuck after an incident',
-    parseParams: noParams('stuck-pods'),
-    // An API that can't be read does not mean that nothing is stuck.
-    finished: (facts) => facts.kube.reachable && facts.stuck?.error === null && !isAnythingStuck(facts),
-    phases: () => [
-      phase('checks', 'Checks', checks(inventory)),
-      phase('pods', 'Pods', [stopSandboxes, deletePods, deleteBarePods]),
-      phase('namespaces', 'Namespaces', [removeFinalizers, finalizeNamespaces]),
-      phase('validate', 'Validate', [nothingStuck]),
-    ],
-  }
-}
+export const stuckPods = defineRunbook({
+  name: 'stuck-pods',
+  description: 'Free pods and namespaces that are stuck after an incident',
+  // An API that can't be read does not mean that nothing is stuck.
+  finished: ({ facts }) => facts.kube.reachable && facts.stuck?.error === null && !isAnythingStuck(facts),
+  phases: ({ inventory }) => [
+    phase('checks', 'Checks', stuckPodsChecks(inventory)),
+    phase('pods', 'Pods', [stopSandboxes, deletePods, deleteBarePods]),
+    phase('namespaces', 'Namespaces', [removeFinalizers, finalizeNamespaces]),
+    phase('validate', 'Validate', [nothingStuck]),
+  ],
+})

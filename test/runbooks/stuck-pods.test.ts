@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { stuckPods } from '../../runbooks/stuck-pods.ts'
+import { runbookOf } from '../../runbooks/runbooks.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
@@ -9,7 +9,7 @@ import { aNamespace, anObject, aPod, StuckApi, terminating } from '../support/st
 import { stuckFacts } from '../support/stuck-world.ts'
 
 const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
-const planned = (facts: Facts) => plan(stuckPods(someInventory), {}, facts, meta)
+const planned = (facts: Facts) => plan(runbookOf('stuck-pods', someInventory), {}, facts, meta)
 const deletionTimestamp = '2026-11-21T09:00:00Z'
 
 const incident = () =>

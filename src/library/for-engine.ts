@@ -1,0 +1,89 @@
+import type { Facts } from '../cluster/facts/facts.ts'
+import { inventoryWithoutSecrets } from '../cluster/facts/secrets.ts'
+import type { World } from '../cluster/steps/world.ts'
+import type * as engine from '../engine/model.ts'
+import type { Inventory } from '../inventory/schema.ts'
+import { seeManual } from './definition.ts'
+import { parseOptions } from './options.ts'
+import { calling, mistake } from './place.ts'
+import { type Insertion, partsOf, type Runbook, type RunbookContext, type RunbookParts, type Step } from './runbook.ts'
+
+export type EngineRunbook = engine.Runbook<Facts, World, unknown>
+type EngineStep = engine.Step<Facts, World>
+
+/** A runbook as the engine takes it. It never sees the secrets in `cilium.values`, so no plan can contain them. */
+export function forEngine(runbook: Runbook, whole: Inventory): EngineRunbook {
+  const parts = partsOf(runbook)
+  const { name, description, unsettled } = parts
+  const inventory = inventoryWithoutSecrets(whole)
+  return {
+    name,
+    description,
+    parseParams: (input) => parseOptions(name, parts.options, input),
+    finished: (facts, options) => calling(() => parts.finished?.({ inventory, facts, options }) === true),
+    phases: (options, facts) => calling(() => phasesOf(parts, { inventory, facts, options })),
+    ...(unsettled && { unsettled: (facts: Facts) => calling(() => unsettled({ inventory, facts })) }),
+  }
+}
+
+/** A step with the line of the runbook that put it there. */
+interface Listed {
+  step: EngineStep
+  place: string | undefined
+  /** The id of the step that it was inserted after. */
+  follows?: string
+}
+
+function phasesOf(parts: RunbookParts, context: RunbookContext): engine.Phase<Facts, World>[] {
+  const written = parts.phases(context)
+  const isPhase = (phase: unknown): boolean => {
+    const { id, title, steps } = Object(phase)
+    return typeof id === 'string' && typeof title === 'string' && Array.isArray(steps)
+  }
+  if (!Array.isArray(written as unknown) || !written.every(isPhase))
+    throw mistake(parts.place, 'defineRunbook: phases: expected a list of phase(id, title, [steps])', seeManual)
+  const lists = written.map(({ steps }) => listed(steps, context, parts.place))
+  for (const insertion of parts.insertions) insert(lists, insertion, context, parts.name)
+  refuseRepeated(lists.flat(), parts)
+  return written.map(({ id, title }, at) => ({ id, title, steps: (lists[at] ?? []).map(({ step }) => step) }))
+}
+
+function listed(step: Step, context: RunbookContext, place: string | undefined): Listed[] {
+  if (typeof step === 'function') return listed(step(context), context, place)
+  if (Array.isArray(step)) return step.flatMap((one) => listed(one, context, place))
+  if (['change', 'gate', 'record'].includes(Object(step).kind)) return [{ step: step as EngineStep, place }]
+  const found = typeof step === 'object' && step !== null ? 'another object' : String(step)
+  throw mistake(place, `expected a step, but found ${found}`, 'Make each step with step({ … }) or check({ … })')
+}
+
+function insert(lists: Listed[][], insertion: Insertion, context: RunbookContext, runbook: string): void {
+  const { side, stepId, place } = insertion
+  const isAnchor = ({ step }: Listed): boolean => step.id === stepId
+  const list = lists.find((one) => one.some(isAnchor))
+  if (list === undefined) {
+    const ids = lists.flat().map(({ step }) => step.id)
+    throw mistake(
+      place,
+      `${runbook} has no step "${stepId}" to insert ${side}`,
+      `Name one of its steps: ${ids.join(', ')}`,
+    )
+  }
+  const added = listed(insertion.steps, context, place)
+  if (side === 'before') list.splice(list.findIndex(isAnchor), 0, ...added)
+  else {
+    const last = list.findLastIndex((one) => isAnchor(one) || one.follows === stepId)
+    list.splice(last + 1, 0, ...added.map((one) => ({ ...one, follows: stepId })))
+  }
+}
+
+function refuseRepeated(steps: readonly Listed[], { name, place: defined }: RunbookParts): void {
+  for (const [id, same] of Map.groupBy(steps, ({ step }) => step.id)) {
+    if (same.length === 1) continue
+    const place = same.findLast((one) => one.place !== defined)?.place ?? defined
+    throw mistake(
+      place,
+      `${name} has two steps with the id "${id}"`,
+      'Give yours another id: the journal names steps by it',
+    )
+  }
+}
