@@ -1,0 +1,48 @@
+import { globSync, readdirSync, readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { brokenRules, floors } from './floors.ts'
+
+test('no import goes upwards', () => {
+  const files = globSync('{src,runbooks}/**/*.{ts,js,sh}')
+  expect(files).toContain('src/engine/model.ts')
+  expect(files.flatMap((file) => brokenRules(file, readFileSync(file, 'utf8')))).toEqual([])
+})
+
+test('src/ has at most 14 entries', () => {
+  expect(readdirSync('src').filter((name) => !name.startsWith('.')).length).toBeLessThanOrEqual(14)
+})
+
+test.each([
+  ['an import', "import { a } from '../../evidence/a.ts'"],
+  ['an import of a type', "import type { A } from '../../evidence/a.ts'"],
+  ['an export', "export * from '../../evidence/a.ts'"],
+  ['a late import', "await import('../../evidence/a.ts')"],
+  ['an added declaration', "declare module '../../evidence/a.ts' {}"],
+  ['a script for nodes', "shellFile(import.meta.url, '../../evidence/a.sh')"],
+  ['an included script', '. ../../evidence/a.sh'],
+  ['an included program', 'awk "$(cat ../../evidence/a.awk)"'],
+])('%s from a higher floor is found, and from a lower one it is allowed', (_what, line) => {
+  expect(brokenRules('src/cluster/pods/b.ts', `\n${line}\n`)).toEqual([
+    expect.stringMatching(/^src\/cluster\/pods\/b\.ts:2: src\/evidence\/a\.\w+ is on a higher floor$/),
+  ])
+  expect(brokenRules('src/report/html/b.ts', `\n${line}\n`)).toEqual([])
+})
+
+test('subjects may use each other', () => {
+  expect(brokenRules('src/cluster/pods/b.ts', "import '../k3s/a.ts'")).toEqual([])
+})
+
+test('the product uses nothing of the tests', () => {
+  expect(brokenRules('src/cli/b.ts', "import '../../test/a.ts'")).toEqual([
+    'src/cli/b.ts:1: test/a.ts is no part of the product',
+  ])
+})
+
+test('a new folder needs a floor', () => {
+  expect(brokenRules('src/utils/b.ts', '')).toEqual(['src/utils/b.ts is on no floor'])
+})
+
+test('the design page lists the floors in their order', () => {
+  const [, section] = /^## Folders$(.*?)^## /ms.exec(`${readFileSync('docs/design.md', 'utf8')}\n## `)
+  expect([...section.matchAll(/^\| `((?:src|runbooks)\/[^`]*)` \|/gm)].map(([, floor]) => floor)).toEqual(floors)
+})

@@ -1,0 +1,45 @@
+import { join } from 'node:path/posix'
+
+/** Top first. A file may use its own floor and those below it: docs/design.md#folders */
+export const floors = [
+  'src/cli/',
+  'src/index.ts',
+  'src/lab/',
+  'src/report/',
+  'src/run/',
+  'runbooks/',
+  'src/library/',
+  'src/evidence/',
+  'src/cluster/',
+  'src/inventory/',
+  'src/access/',
+  'src/engine/',
+  'src/base/',
+]
+
+/** What is installed beside the code, and imports nothing. */
+const data = ['package.json', 'docs/', 'inventory/', 'schema/']
+
+/**
+ * Relative paths in quotes, and those that a shell script includes. That is more than a tool for imports sees: also
+ * `declare module`, and the scripts that are read to be sent to nodes.
+ */
+const reference = /(?:['"]|^ *\. |\$\(cat )(\.\.?\/[\w./-]+\.\w+)/gm
+
+const floorOf = (path: string): number => floors.findIndex((floor) => path.startsWith(floor))
+
+function problemOf(file: string, used: string): string | null {
+  if (data.some((start) => used.startsWith(start))) return null
+  if (floorOf(used) < 0) return 'is no part of the product'
+  return floorOf(used) < floorOf(file) ? 'is on a higher floor' : null
+}
+
+/** One line for each use that breaks the rule. `file` is relative to the repository. */
+export function brokenRules(file: string, text: string): string[] {
+  if (floorOf(file) < 0) return [`${file} is on no floor`]
+  return [...text.matchAll(reference)].flatMap((match) => {
+    const used = join(file, '..', match[1])
+    const problem = problemOf(file, used)
+    return problem === null ? [] : `${file}:${text.slice(0, match.index).split('\n').length}: ${used} ${problem}`
+  })
+}
