@@ -1,9 +1,10 @@
 import { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
+import { Semaphore } from 'async-mutex'
 import type { Client, ClientChannel } from 'ssh2'
 import { FailedError, messageOf } from '../../base/errors.ts'
 import { UnreachableError } from './errors.ts'
-import { Limiter } from './limiter.ts'
+import { takePlace } from './limiter.ts'
 
 /** sshd allows ten, but frees a place only some time after a session was closed. docs/facts/ssh.md#limits-of-the-server */
 const sessionsAtOnce = 4
@@ -36,7 +37,7 @@ export class Connection {
   readonly label: string
   private readonly client: Client
   private readonly socket: Duplex
-  private readonly sessions = new Limiter(sessionsAtOnce)
+  private readonly sessions = new Semaphore(sessionsAtOnce)
   private reason: string | null = null
   private readonly onLost = new Set<(reason: string) => void>()
 
@@ -75,7 +76,7 @@ export class Connection {
    * @throws FailedError when the output is larger than allowed
    */
   async exec(line: string, stdin: Uint8Array | undefined, limits: ExecLimits): Promise<RawOutcome> {
-    const release = await this.sessions.take(leftMs(limits))
+    const release = await takePlace(this.sessions, leftMs(limits))
     if (!release) return neverSent('timed out while it waited for a free SSH session')
     try {
       const opened = await this.open(line, limits)

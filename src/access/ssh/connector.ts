@@ -1,5 +1,6 @@
 import net from 'node:net'
 import type { Duplex } from 'node:stream'
+import { Semaphore } from 'async-mutex'
 import { type Config, NodeSSH } from 'node-ssh'
 import type { AuthHandlerMiddleware, KexAlgorithm, ServerHostKeyAlgorithm } from 'ssh2'
 import { MigrateError } from '../../base/errors.ts'
@@ -8,7 +9,7 @@ import { Connection } from './connection.ts'
 import { type HostKeyError, UnreachableError } from './errors.ts'
 import { hostKeyAlgorithms, hostKeyProblem, readExpectedKeys } from './host-keys.ts'
 import { type KeyRing, noKey, offersFor, UnusableKeyError } from './identities.ts'
-import { Limiter } from './limiter.ts'
+import { takePlace } from './limiter.ts'
 import type { Endpoint } from './ssh-config.ts'
 
 /** sshd begins to drop connections when ten have not logged in yet. docs/facts/ssh.md#limits-of-the-server */
@@ -38,9 +39,9 @@ class DroppedEarly extends UnreachableError {}
 /** Opens connections, if necessary through jump hosts. Nodes behind the same jump host share the connection to it. */
 export class Connector {
   private readonly keys: KeyRing
-  private readonly handshakes = new Limiter(handshakesAtOnce)
+  private readonly handshakes = new Semaphore(handshakesAtOnce)
   /** ProxyCommands may all log in at one host. */
-  private readonly handshakesByProxy = new Limiter(handshakesAtOnceByProxy)
+  private readonly handshakesByProxy = new Semaphore(handshakesAtOnceByProxy)
   private readonly jumpHosts = new Map<string, Promise<Connection>>()
 
   constructor(keys: KeyRing) {
@@ -94,7 +95,7 @@ export class Connector {
   }
 
   private async openOnce(endpoint: Endpoint, via: Connection | null): Promise<Connection> {
-    const release = await (endpoint.proxyCommand ? this.handshakesByProxy : this.handshakes).take(120_000)
+    const release = await takePlace(endpoint.proxyCommand ? this.handshakesByProxy : this.handshakes, 120_000)
     if (!release) throw new UnreachableError(`${endpoint.label}: too many connections are being opened at once`)
     try {
       const sock = via ? await via.forward(endpoint.host, endpoint.port) : undefined
