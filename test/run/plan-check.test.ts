@@ -29,7 +29,11 @@ function read(change: (file: { plan: Plan; facts: Facts }) => void) {
   file.plan.factsDigest = digestOf(file.facts)
   return planAgain('plan.json', file, someInventory, '0.1.0')
 }
-const step = (of: Plan, id: string) => of.steps.find(({ stepId }) => stepId === id) ?? of.steps[0]
+function step(of: Plan, id: string) {
+  const found = of.steps.find(({ stepId }) => stepId === id)
+  if (found === undefined) throw new Error(`the plan has no step ${id}`)
+  return found
+}
 
 test('an unchanged file gives the same plan', () => {
   expect(read(() => {}).plan).toEqual(plan)
@@ -37,10 +41,10 @@ test('an unchanged file gives the same plan', () => {
 
 describe('a plan file that shows one thing and does another is refused', () => {
   test.each<[string, (file: { plan: Plan; facts: Facts }) => void]>([
-    ['without the snapshot', ({ plan }) => void plan.steps.splice(1, 1)],
+    ['without the snapshot', ({ plan }) => void plan.steps.splice(plan.steps.indexOf(step(plan, 'etcd-snapshot')), 1)],
     ['with steps in another order', ({ plan }) => void plan.steps.reverse()],
     ['without its findings', ({ plan }) => void plan.findings.splice(0)],
-    ['with a target that is not compared', ({ plan }) => Object.assign(step(plan, 'flags') ?? {}, { unread: ['s1'] })],
+    ['with a target that is not compared', ({ plan }) => Object.assign(step(plan, 'flags'), { unread: ['s1'] })],
     [
       'with another rendering',
       ({ plan }) =>

@@ -20,8 +20,6 @@ import type { TraceEntry } from './trace.ts'
 
 /** So much simulated time one piece of work may take; after that it is said never to end. */
 const longestMs = 6 * 3_600_000
-/** Longer than the next process needs to look at the node. */
-const lateMs = 2_000
 const connectionLost: Answer = {
   kind: 'outcome',
   outcome: { kind: 'unknown', reason: 'the connection was lost', stdout: '', stderr: '', durationMs: 1 },
@@ -44,8 +42,8 @@ export class Simulation {
   nextCommand: CommandFate['kind'] | null = null
   nextRequest: RequestFate | null = null
   cutShare = 0
-  /** Picks a command whose connection is lost as soon as it is sent. Its node carries it out `lateMs` later. */
-  isLate: (command: SentCommand) => boolean = () => false
+  /** Picks commands whose connection is lost as soon as they are sent. Their node runs them only with `carryOut`. */
+  isLate: (node: string, command: SentCommand) => boolean = () => false
   onSecondOperator: () => void = () => undefined
   #processes = 0
   readonly #waiting = new Map<number, (answer: Answer) => void>()
@@ -183,14 +181,18 @@ export class Simulation {
     const fate = this.#fateOf(command)
     const atMs = this.state.nowMs + between(this.state, 1, 3)
     const one = this.state.nodes[node]
-    if (this.isLate(command)) {
-      schedule(this.state, { kind: 'reply', reply, answer: connectionLost, atMs })
-      schedule(this.state, { kind: 'command', node, command, reply: 0, fate, atMs: atMs + lateMs })
-    } else if (one && isReached(one)) schedule(this.state, { kind: 'command', node, command, reply, fate, atMs })
+    if (this.isLate(node, command)) schedule(this.state, { kind: 'reply', reply, answer: connectionLost, atMs })
+    else if (one && isReached(one)) schedule(this.state, { kind: 'command', node, command, reply, fate, atMs })
     else {
       const answer: Answer = { kind: 'unreachable', reason: 'connect: no route to host' }
       schedule(this.state, { kind: 'reply', reply, answer, atMs: atMs + 3_000 })
     }
+  }
+
+  /** A node runs a command for which nobody waits any more. */
+  carryOut(node: string, command: SentCommand, afterMs: number): void {
+    const atMs = this.state.nowMs + afterMs
+    schedule(this.state, { kind: 'command', node, command, reply: 0, fate: { kind: 'arrives' }, atMs })
   }
 
   sendRequest(request: ApiRequest, reply: number): void {

@@ -14,7 +14,7 @@ test("K3s' helm controller is reminded of the HelmChart object when its Job has 
   let chart: KubeObject | null = {
     ...{ apiVersion: 'helm.cattle.io/v1', kind: 'HelmChart', metadata: { name: 'cilium' }, spec: { bootstrap: true } },
   }
-  let remindedMs: number | null = null
+  const remindedMs: number[] = []
   const deleted: string[] = []
   const kube: Partial<KubeApi> = {
     async get({ kind }, name) {
@@ -28,7 +28,7 @@ test("K3s' helm controller is reminded of the HelmChart object when its Job has 
     delete: async ({ kind }, name) => void deleted.push(`${kind} ${name}`),
     async patch() {
       if (chart === null) throw new Error('patched after it was gone')
-      remindedMs = clock.nowMs() - startedMs
+      remindedMs.push(clock.nowMs() - startedMs)
       const now = chart
       if (hasSucceeded()) chart = null
       return now
@@ -39,6 +39,8 @@ test("K3s' helm controller is reminded of the HelmChart object when its Job has 
   )
   expect(chart).toBeNull()
   expect(deleted).toEqual(['HelmChart cilium', 'Namespace cilium-secrets'])
-  expect(remindedMs).toBeGreaterThanOrEqual(20_000)
+  expect(remindedMs).toHaveLength(1)
+  // The controller needs 3 s to delete the object. A change in that time makes it uninstall again.
+  expect(remindedMs[0]).toBeGreaterThan(23_000)
   expect(clock.nowMs() - startedMs).toBeLessThan(30_000)
 })
