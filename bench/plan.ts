@@ -2,7 +2,7 @@
  * Measures how long the plan of a move takes, and how much memory, on clusters of 250, 500 and 1,000 nodes with 20 pods each
  * (docs/measurements.md). Run it with: npm run bench:plan. It exits with 1 when 1,000 nodes take more than 5 s or 300 MB.
  */
-import { flannelToCilium } from '../runbooks/k3s-flannel-to-cilium.ts'
+import { runbookOf } from '../runbooks/runbooks.ts'
 import { mustRun } from '../src/base/program.ts'
 import { plan } from '../src/engine/planner.ts'
 import { table } from '../src/report/table.ts'
@@ -17,7 +17,7 @@ async function planOne(nodeCount: number): Promise<string[]> {
   const meta = { id: 'p', createdAt: facts.readAt, toolVersion: '0', cluster: facts.cluster, inventoryDigest: 'd' }
   let changes = 0
   const seconds = await coreSeconds(() => {
-    const { steps } = plan(flannelToCilium(inventory), {}, facts, meta)
+    const { steps } = plan(runbookOf('k3s-flannel-to-cilium', inventory), {}, facts, meta)
     changes = steps.reduce((sum, { tasks }) => sum + tasks.length, 0)
   })
   const megabytes = process.resourceUsage().maxRSS / 1000

@@ -3,30 +3,23 @@
  * holds each of them, then does the least that helps. The steps are ordered by what they can cost: sandboxes, pods that are
  * recreated, pods that are not, finalizers, namespaces.
  *
- * It has few checks, because it is for clusters that are not whole, with any CNI.
+ * It has few checks, because it is for clusters that are not healthy, with any CNI.
  */
-
 import { defineRunbook, phase } from '../src/library/authoring.ts'
-import {
-  deleteBarePods,
-  deletePods,
-  finalizeNamespaces,
-  isAnythingStuck,
-  nothingStuck,
-  removeFinalizers,
-  stopSandboxes,
-  stuckPodsChecks,
-} from '../src/library/steps.ts'
+import { builtin, isNothingStuck } from '../src/library/steps.ts'
 
 export const stuckPods = defineRunbook({
   name: 'stuck-pods',
   description: 'Free pods and namespaces that are stuck after an incident',
-  // An API that can't be read does not mean that nothing is stuck.
-  finished: ({ facts }) => facts.kube.reachable && facts.stuck?.error === null && !isAnythingStuck(facts),
-  phases: ({ inventory }) => [
-    phase('checks', 'Checks', stuckPodsChecks(inventory)),
-    phase('pods', 'Pods', [stopSandboxes, deletePods, deleteBarePods]),
-    phase('namespaces', 'Namespaces', [removeFinalizers, finalizeNamespaces]),
-    phase('validate', 'Validate', [nothingStuck]),
+  phases: () => [
+    phase('checks', 'Checks', [
+      builtin('api-answers'),
+      builtin('inventory-complete', { goal: 'stuck' }),
+      builtin('left-alone'),
+    ]),
+    phase('pods', 'Pods', [builtin('stuck-sandboxes'), builtin('stuck-pods'), builtin('stuck-bare-pods')]),
+    phase('namespaces', 'Namespaces', [builtin('stuck-finalizers'), builtin('stuck-namespaces')]),
+    phase('validate', 'Validate', [builtin('still-stuck')]),
   ],
+  finished: isNothingStuck,
 })

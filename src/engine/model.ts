@@ -41,7 +41,7 @@ export interface TaskContext {
   signal: AbortSignal
   /** Milliseconds until the deadline. */
   remainingMs(): number
-  /** Shows one line under the running task ("etcd: 2 of 3 members vote"). It replaces the line before. */
+  /** Shows one line under the running task ("2 of 3 are ready"). It replaces the line before. */
   say(message: string): void
   /**
    * Records something the operator should know later, such as a guard that fired. In the journal when it resolves;
@@ -197,8 +197,8 @@ export interface ChangeStep<Facts, World> extends StepBase {
   /** Why it is safe to skip. Absent: it can't be skipped. */
   readonly skippable?: string
   readonly outage?: Outage
-  /** How many etcd members stay up while it runs, as the plan shows it. undefined: the cluster has no quorum to keep. */
-  membersUp?(facts: Facts, targets: readonly Target[]): string | undefined
+  /** How much stays up while it runs, as the plan shows it: "2 of 3". undefined: nothing to say. */
+  availability?(facts: Facts, targets: readonly Target[]): string | undefined
   /** What is different for good, and concerns the cluster's users. The plan says it first. */
   afterwards?(facts: Facts): string
   /** What is open to whom from this step on, until a later step says otherwise. */
@@ -290,6 +290,7 @@ export interface PlannedStep {
   undo?: UndoNote
   skippable?: string
   outage?: Outage
+  /** The step's `availability`. Plan files have it under this name. */
   membersUp?: string
   afterwards?: string
   exposure?: string

@@ -166,10 +166,10 @@ function describeEffects<Facts, World>(
   targets: readonly Target[],
 ): Partial<PlannedStep> {
   const { outage, exposure, pointOfNoReturn, takesMs, order } = step
-  const membersUp = step.membersUp?.(before, targets)
+  const availability = step.availability?.(before, targets)
   return {
     ...(outage === undefined ? {} : { outage: { ...outage } }),
-    ...(membersUp === undefined ? {} : { membersUp }),
+    ...(availability === undefined ? {} : { membersUp: availability }),
     ...(step.afterwards === undefined ? {} : { afterwards: step.afterwards(before) }),
     ...(exposure === undefined ? {} : { exposure }),
     ...(pointOfNoReturn === undefined ? {} : { pointOfNoReturn }),

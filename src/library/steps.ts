@@ -1,11 +1,7 @@
-/** `cni-migrate/steps`: the steps and checks that the built-in runbooks are made of. */
-export { stuckPodsChecks } from '../cluster/stuck/preflight-steps.ts'
-export {
-  deleteBarePods,
-  deletePods,
-  finalizeNamespaces,
-  nothingStuck,
-  removeFinalizers,
-  stopSandboxes,
-} from '../cluster/stuck/steps.ts'
-export { isAnythingStuck } from '../cluster/stuck/stuck.ts'
+/** `cni-migrate/steps`: what our own runbooks are made of (docs/steps.md). Every name here keeps working in every later release. */
+export { unsettled } from '../cluster/cilium/recovery-steps.ts'
+export { isRouted } from '../cluster/cilium/release-change.ts'
+export { waves } from '../cluster/cilium/wave-steps.ts'
+export { isKubeProxyReplaced } from '../cluster/kube-proxy/steps.ts'
+export { isNothingStuck } from '../cluster/stuck/steps.ts'
+export { builtin, isDone, onRollback } from './builtin.ts'

@@ -14,7 +14,7 @@ const params: Record<string, readonly unknown[]> = {
   'routing-mode-change': [{ to: 'native' }, { to: 'tunnel' }],
 }
 
-test.each([...runbooks.keys()])('the page of %s names every step', (name) => {
+test.each(Object.keys(runbooks))('the page of %s names every step', (name) => {
   const runbook = runbookOf(name, someInventory)
   const steps = (params[name] ?? [{}]).flatMap((one) =>
     runbook.phases(runbook.parseParams(one), someFacts()).flatMap((phase) => phase.steps.map(({ id }) => id)),

@@ -43,7 +43,7 @@ test('the plan has everything that the operator must know about a step', () => {
   const step = setStep('stop', 'service', 'stopped', {
     skippable: 'not today',
     outage: { what: 'all of it', expectedMs: 5000 },
-    membersUp: (_now, targets) => `2 of 3 while each of ${targets.join(', ')} is stopped`,
+    availability: (_now, targets) => `2 of 3 while each of ${targets.join(', ')} is stopped`,
   })
   expect(planOf([step]).steps[0]).toMatchObject({
     phaseId: 'one',

@@ -104,7 +104,7 @@ export async function parts(): Promise<string[]> {
     ...commandParts(await program(['lab', 'rehearse']), 'migrate'),
     ...Object.entries(exitCodes).map(([name, code]) => `exit ${code} ${name}`),
     ...keysOf(inventorySchema).map((key) => `inventory ${key}`),
-    ...[...runbooks.keys()].flatMap(stepParts),
+    ...Object.keys(runbooks).flatMap(stepParts),
     ...jsonSchemas().flatMap(([file, text]) =>
       schemaKeys(JSON.parse(text)).map((key) => `json ${file.replace('.json', '')} ${key}`),
     ),

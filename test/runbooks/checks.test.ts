@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { preflightChecks } from '../../runbooks/checks.ts'
+import { moveChecks } from '../../runbooks/shared.ts'
 import { clusterFamilies, nodeFamilies } from '../../src/cluster/collect/schema.ts'
-import { someInventory } from '../support/some-facts.ts'
+import { someFacts, someInventory } from '../support/some-facts.ts'
 import { found, on } from './spoiled.ts'
 
 test('a cluster as it should be: nothing is told', () => {
@@ -20,7 +20,9 @@ test('what was not read is never fine', () => {
 })
 
 test('what could not be told and would only warn does not stand in the way; every gate reads what it looks at', () => {
-  const gates = preflightChecks(someInventory, { besideFlannel: true })
+  const gates = moveChecks({ besideFlannel: true }).map((gate) =>
+    gate({ inventory: someInventory, facts: someFacts() }),
+  )
   expect(gates.map(({ id }) => id)).toHaveLength(13)
   const families: readonly string[] = [...nodeFamilies, ...clusterFamilies]
   for (const { reads } of gates) for (const family of reads) expect(families).toContain(family)

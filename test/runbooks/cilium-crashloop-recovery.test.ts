@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { ciliumCrashloopRecovery } from '../../runbooks/cilium-crashloop-recovery.ts'
+import { runbookOf } from '../../runbooks/runbooks.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
@@ -7,7 +7,7 @@ import { wholeText } from '../report/plan-fixture.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const meta = { id: 'p', createdAt: '2026-11-22T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
-const runbook = ciliumCrashloopRecovery(someInventory)
+const runbook = runbookOf('cilium-crashloop-recovery', someInventory)
 const planned = (facts: Facts) => plan(runbook, {}, facts, meta)
 const changesOf = (facts: Facts) =>
   planned(facts)

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { ciliumRevertToVxlan } from '../../runbooks/cilium-revert-to-vxlan.ts'
+import { runbookOf } from '../../runbooks/runbooks.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
@@ -8,7 +8,7 @@ import { route, routedFacts, someValues } from '../support/routed-facts.ts'
 import { someInventory } from '../support/some-facts.ts'
 
 const meta = { id: 'p', createdAt: '2026-11-22T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
-const planned = (facts: Facts) => plan(ciliumRevertToVxlan(someInventory), {}, facts, meta)
+const planned = (facts: Facts) => plan(runbookOf('cilium-revert-to-vxlan', someInventory), {}, facts, meta)
 const valuesIn = (facts: Facts) => {
   const task = planned(facts).steps.find(({ stepId }) => stepId === 'strategy')?.tasks[0]
   return parse(task?.rendering.diffs?.[0]?.after ?? 'null')

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
-import { ciliumToFlannel } from '../../runbooks/cilium-to-flannel.ts'
+import { runbookOf } from '../../runbooks/runbooks.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const meta = { id: 'p', createdAt: '2026-11-22T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
-const planned = (facts: Facts) => plan(ciliumToFlannel(someInventory), {}, facts, meta)
+const planned = (facts: Facts) => plan(runbookOf('cilium-to-flannel', someInventory), {}, facts, meta)
 const config = '/etc/rancher/k3s/config.yaml'
 const off = ['flannel-backend: none', 'disable-network-policy: true', 'disable-kube-proxy: true']
 

@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest'
-import { flannelToCiliumLive } from '../../runbooks/k3s-flannel-to-cilium-live.ts'
+import { runbookOf } from '../../runbooks/runbooks.ts'
 import type { PoliciesMeanwhile } from '../../src/cluster/cilium/values.ts'
 import { waves } from '../../src/cluster/cilium/wave-steps.ts'
 import { plan } from '../../src/engine/planner.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
-const runbook = flannelToCiliumLive(someInventory)
+const runbook = runbookOf('k3s-flannel-to-cilium-live', someInventory)
 const params: { policies: PoliciesMeanwhile } = { policies: 'open' }
 const meta = { id: 'p', createdAt: '2026-11-22T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
 const planned = (policies = params.policies) => plan(runbook, { policies }, someFacts(), meta)
@@ -164,6 +164,6 @@ describe('waves', () => {
     ],
     ['s1', 's1', 's1', [['s1']]],
   ])('%s', (nodes, lifeboat, canary, expected) => {
-    expect(waves(of(nodes, lifeboat, canary))).toEqual(expected)
+    expect(waves({ inventory: of(nodes, lifeboat, canary) }).map((wave) => wave.nodes)).toEqual(expected)
   })
 })

@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest'
-import { flannelToCilium } from '../../runbooks/k3s-flannel-to-cilium.ts'
+import { runbookOf } from '../../runbooks/runbooks.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import type { World } from '../../src/cluster/steps/world.ts'
 import { type ChangeStep, CLUSTER } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
-const runbook = flannelToCilium(someInventory)
+const runbook = runbookOf('k3s-flannel-to-cilium', someInventory)
 const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
 const planned = (order: 'staged' | 'seed') => plan(runbook, { order }, someFacts(), meta)
 
@@ -137,7 +137,7 @@ it('of a cluster of one node that one is the canary', () => {
   for (const name of ['s1', 's2', 'a1']) delete facts.nodes[name]
   facts.kube.nodes = facts.kube.nodes.filter(({ name }) => name === 's3')
   const alone = { ...someInventory, nodes: someInventory.nodes.filter(({ name }) => name === 's3'), canary: 's3' }
-  const { steps } = plan(flannelToCilium(alone), { order: 'staged' }, facts, meta)
+  const { steps } = plan(runbookOf('k3s-flannel-to-cilium', alone), { order: 'staged' }, facts, meta)
   const admitting = steps.filter(({ operation }) => operation === 'cilium.admitted')
   expect(admitting.flatMap(({ stepId, tasks }) => tasks.map(({ target }) => `${stepId} ${target}`))).toEqual([
     'canary s3',
@@ -158,7 +158,7 @@ it('is for cluster objects as for nodes', () => {
 
 it('where it is asked for, what policies would drop is logged before it is dropped', () => {
   const cilium = { ...someInventory.cilium, auditPolicies: true }
-  const { steps } = plan(flannelToCilium({ ...someInventory, cilium }), {}, someFacts(), meta)
+  const { steps } = plan(runbookOf('k3s-flannel-to-cilium', { ...someInventory, cilium }), {}, someFacts(), meta)
   const text = (id: string) => JSON.stringify(steps.find(({ stepId }) => stepId === id)?.tasks)
   expect(text('policies-audited')).toMatch(/policyEnforcementMode: default\\npolicyAuditMode: true/)
   expect(text('policies-on')).not.toMatch(/\+policyAuditMode/)

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { kubeProxyReplacement } from '../../runbooks/kube-proxy-replacement.ts'
+import { runbookOf } from '../../runbooks/runbooks.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
@@ -8,7 +8,7 @@ import { routedFacts, someValues } from '../support/routed-facts.ts'
 import { someInventory } from '../support/some-facts.ts'
 
 const meta = { id: 'p', createdAt: '2026-12-22T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
-const planned = (facts: Facts) => plan(kubeProxyReplacement(someInventory), {}, facts, meta)
+const planned = (facts: Facts) => plan(runbookOf('kube-proxy-replacement', someInventory), {}, facts, meta)
 
 const proxyRules = `*nat
 :PREROUTING ACCEPT [0:0]

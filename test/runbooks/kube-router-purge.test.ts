@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
-import { kubeRouterPurge } from '../../runbooks/kube-router-purge.ts'
+import { runbookOf } from '../../runbooks/runbooks.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
-const planned = (facts: Facts) => plan(kubeRouterPurge(someInventory), {}, facts, meta)
+const planned = (facts: Facts) => plan(runbookOf('kube-router-purge', someInventory), {}, facts, meta)
 
 /** Switched off on every server, restarted, and its rules left as they were. */
 function frozen(): Facts {

@@ -57,7 +57,7 @@ function linesWith(words: RegExp, plan: Plan): string[] {
 }
 
 test('every runbook is tried here', () => {
-  expect(new Set(ways.map(([name]) => name))).toEqual(new Set(runbooks.keys()))
+  expect(new Set(ways.map(([name]) => name))).toEqual(new Set(Object.keys(runbooks)))
 })
 
 describe.each(ways)('%s %j', (runbook, params, facts) => {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { routingModeChange } from '../../runbooks/routing-mode-change.ts'
+import { runbookOf } from '../../runbooks/runbooks.ts'
 import { InputError } from '../../src/base/errors.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import type { Json } from '../../src/engine/json.ts'
@@ -10,7 +10,8 @@ import { route, routedFacts, someValues } from '../support/routed-facts.ts'
 import { someInventory } from '../support/some-facts.ts'
 
 const meta = { id: 'p', createdAt: '2026-11-22T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
-const planned = (facts: Facts, params: Json) => plan(routingModeChange(someInventory), params, facts, meta)
+const planned = (facts: Facts, params: Json) =>
+  plan(runbookOf('routing-mode-change', someInventory), params, facts, meta)
 
 function withAddresses(facts: Facts): Facts {
   for (const node of Object.values(facts.nodes))

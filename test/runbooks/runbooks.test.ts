@@ -4,7 +4,7 @@ import { runbookNames } from '../../src/cli/runbook-options.ts'
 import { someInventory } from '../support/some-facts.ts'
 
 test('what can be asked for is what there is, by its own name', () => {
-  expect(runbookNames).toEqual([...runbooks.keys()])
+  expect(runbookNames).toEqual(Object.keys(runbooks))
   for (const name of runbookNames) expect(runbookOf(name, someInventory).name).toBe(name)
 })
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { preflightChecks } from '../../runbooks/checks.ts'
+import { moveChecks } from '../../runbooks/shared.ts'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
 import type { Facts, NodeFacts } from '../../src/cluster/facts/facts.ts'
 import type { Finding } from '../../src/engine/model.ts'
@@ -10,8 +10,8 @@ import { someFacts, someInventory } from '../support/some-facts.ts'
 export function found(spoil: (facts: Facts, inventory: Inventory) => void, order = 'staged'): Finding[] {
   const [facts, inventory] = [structuredClone(someFacts()), structuredClone(someInventory)]
   spoil(facts, inventory)
-  return preflightChecks(inventory, { besideFlannel: order === 'staged' })
-    .flatMap((gate) => gate.check(facts, {}, {}))
+  return moveChecks({ besideFlannel: order === 'staged' })
+    .flatMap((gate) => gate({ inventory, facts }).check(facts, {}, {}))
     .filter(({ level }) => level !== 'fine')
 }
 

@@ -1,7 +1,7 @@
 import { mustRun, script } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import { bind, type Operation, type TaskContext } from '../../engine/model.ts'
+import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { CniFacts } from '../cni/facts.ts'
 import { defaultConfDir } from '../cni/files.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -9,7 +9,6 @@ import { underGuard } from '../guard/under-guard.ts'
 import { owners } from '../netfilter/owners.ts'
 import { netfilterPurged, type PurgeChange, purge, purgedTables, purgeOf } from '../netfilter/purge.ts'
 import { onRollback } from '../steps/on-rollback.ts'
-import { all, type Change, minutes } from '../steps/step.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 
@@ -180,17 +179,4 @@ export const formerCniAbsent: Operation<Facts, World, undefined, { paths: string
     if (left) throw new FailedError(`these files still exist: ${left.paths.join(', ')}`, { host: target })
   },
   undo: { notNeeded: "Cilium's agents write these files again if they need them" },
-}
-
-/** Only after a move node by node, in which Cilium used K3s' own CNI directories. */
-export const removeFormerCni: Change = {
-  kind: 'change',
-  id: 'former-cni',
-  title: "Remove Cilium's files from K3s' former CNI directories",
-  why: 'If K3s runs flannel again one day, it would find them before its own.',
-  operation: bind(formerCniAbsent, () => undefined),
-  targets: all,
-  order: 'parallel',
-  risk: 'none',
-  timeoutMs: minutes(2),
 }

@@ -3,27 +3,14 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelVxlan } from '../flannel/names.ts'
-import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { nodePortsOf } from '../k3s/service-flags.ts'
 import { podsProblem, withoutEndpoint } from '../pods/to-cilium.ts'
 import { podsOnFlannelProblem } from '../pods/to-flannel.ts'
 import { podName } from '../pods/turns.ts'
 import { about, firstFew } from '../steps/finding.ts'
-import { type Gate, minutes } from '../steps/step.ts'
 import { readAgentLog } from './agent-checks.ts'
 import { routingProblem, tunnelProblem } from './health.ts'
 import { ciliumAbsent } from './leftovers.ts'
-
-/** The proof that the move is complete. */
-export const everyPodOnCilium = ({ cilium: { podCidr, tunnelPort } }: Inventory): Gate => ({
-  kind: 'gate',
-  id: 'pods-carried',
-  title: 'Every pod is on Cilium, every tunnel is up, the cluster is healthy',
-  why: 'Checked for each pod: its sandbox, its address and its Cilium endpoint.',
-  reads: ['kube', 'sandboxes', 'network', 'etcd'],
-  check: (facts) => [...podsOnCilium(facts, podCidr, tunnelPort), ...clusterHealthy(facts)],
-  timeoutMs: minutes(5),
-})
 
 /** Whether every pod of these nodes is on Cilium's network, and the nodes reach each other's pods. */
 export function podsOnCilium(

@@ -1,15 +1,11 @@
-/**
- * While the API is away, Cilium's agents wait longer and longer between their tries. They stay ready, but learn nothing for up to two
- * minutes after it is back. Pods that move meanwhile are lost behind their Services, DNS among them
- * (docs/facts/cilium.md#after-the-api-was-away). A new agent knows everything when it is ready.
- */
 import { bind, CLUSTER, type Operation, type TaskContext } from '../../engine/model.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelRuns } from '../flannel/flags.ts'
 import { underGuard } from '../guard/under-guard.ts'
+import { rollbackOnly, type StepTable } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
-import { type Change, minutes } from '../steps/step.ts'
+import { minutes } from '../steps/step.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { deleteAgents } from './agents-restarted.ts'
@@ -60,29 +56,14 @@ const agentsReconnected: Operation<Facts, World, undefined, { agents: Agents }> 
 }
 
 const step = {
-  kind: 'change',
-  why: 'They may not notice for two minutes that the API is back. Services and DNS would lead to old addresses.',
+  why: 'They may not notice for two minutes that the API is back. Services and DNS would point to old addresses.',
   targets: () => [CLUSTER],
   order: 'serial',
   timeoutMs: minutes(10),
   when: flannelRuns,
 } as const
 
-/** After the API is back, before the first pod moves. */
-export const reconnectAgents: Change = guardedAgents(
-  {
-    ...step,
-    id: 'cilium-reconnected',
-    title: "Restart Cilium's agents, with the same settings",
-    operation: bind(agentsReconnected, () => undefined),
-    risk: 'none for running pods; an agent that crashes could cut its node off',
-    takesMs: 40_000,
-  },
-  // On rollback, the steps that installed it come later.
-  () => 'left',
-)
-
-/** People roll back because Cilium fails. The way back must not depend on it. */
+/** People roll back because Cilium fails. The rollback must not depend on it. */
 const patienceMs = 120_000
 
 async function reconnectWhatWorks(world: World, task: TaskContext): Promise<void> {
@@ -113,20 +94,31 @@ async function reconnectWhatWorks(world: World, task: TaskContext): Promise<void
   await underGuard(world, world.nodes.names, { agent: true, tables: [] }, task, restart, false)
 }
 
-/** Its step comes right after the one that moves the pods back, so a rollback does this right before. */
-export const reconnectAgentsOnRollback: Change = {
-  ...step,
-  id: 'reconnect-way-back',
-  title: "On rollback: restart Cilium's agents that still carry pods",
-  operation: bind(
-    onRollback({
+export const reconnectSteps = {
+  /** After the API is back, before the first pod moves. */
+  'cilium-reconnected': guardedAgents(
+    {
+      ...step,
+      kind: 'change',
+      title: "Restart Cilium's agents, with the same settings",
+      operation: bind(agentsReconnected, () => undefined),
+      risk: 'none for running pods; an agent that crashes could cut its node off',
+      takesMs: 40_000,
+    },
+    // On rollback, the steps that installed it come later.
+    () => 'left',
+  ),
+
+  /** It stands right after pods-way-back, so a rollback does this right before. */
+  'reconnect-way-back': rollbackOnly({
+    ...step,
+    title: "restart Cilium's agents that still carry pods",
+    operation: onRollback({
       name: 'cilium.reconnect-way-back',
       reads: [],
       note: () => null,
       how: `restart the healthy agents that carry pods, under guards; wait at most ${patienceMs / 1000} s for them`,
       run: (world, _target, _note, task) => reconnectWhatWorks(world, task),
     }),
-    () => undefined,
-  ),
-  risk: 'none: nothing happens now',
-}
+  }),
+} satisfies StepTable

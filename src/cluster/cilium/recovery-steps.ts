@@ -1,101 +1,117 @@
-/** Steps out of an incident in which Cilium's agents crash and cut their nodes off. */
 import { bind, CLUSTER } from '../../engine/model.ts'
-import { nodesAnswer } from '../guard/checks.ts'
+import { lifeboatAnswers, nodesAnswer, silentNodes } from '../guard/checks.ts'
 import { formerGuardsEnded } from '../guard/former-guards.ts'
 import { k3sRunning } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { dnsReached } from '../probes/state-checks.ts'
+import { includeUnreachable, nodesFor, type StepContext, type StepTable, withOptions } from '../steps/declare.ts'
 import { about } from '../steps/finding.ts'
-import { all, type Change, type Gate, minutes } from '../steps/step.ts'
+import { minutes, preflightGate } from '../steps/step.ts'
+import { ciliumFails } from './agent-checks.ts'
 import { agentErrors } from './agent-logs.ts'
 import { ciliumAgentsRemoved, ciliumReleaseDeleted } from './forced-removal.ts'
 
 /** Long enough to walk to a power switch, or to be let into the server room. */
 const patienceMinutes = 60
 
-export const removeAgents: Change = {
-  kind: 'change',
-  id: 'cilium-agents',
-  title: "Remove Cilium's agents as soon as the API answers",
-  why: 'They would cut off every node that comes back.',
-  operation: bind(ciliumAgentsRemoved, () => ({ limitMinutes: patienceMinutes })),
-  targets: () => [CLUSTER],
-  order: 'serial',
-  risk: "pods on Cilium keep their network, but no new pod can start. It can't be rolled back from here on",
-  timeoutMs: minutes(patienceMinutes),
+/** Targets that did not answer. While Cilium's agents may still start somewhere, any node can change after it was read. */
+export function unsettled({ inventory, facts }: StepContext): string[] {
+  const unreachable = [...Object.keys(facts.silent ?? {}), ...(facts.kube.reachable ? [] : [CLUSTER])]
+  const isGone = ciliumAgentsRemoved.diff(facts, CLUSTER, { limitMinutes: patienceMinutes }) === null
+  return isGone ? unreachable : [...inventory.nodes.map(({ name }) => name), ...unreachable]
 }
 
-export const everyNodeAnswers: Gate = {
-  kind: 'gate',
-  id: 'nodes-back',
-  title: `Every node answers (waits up to ${patienceMinutes} min). Switch a silent node off and on`,
-  why: 'A node that still has Cilium would stay cut off.',
-  reads: ['unit'],
-  targets: 'answering',
-  check: nodesAnswer,
-  timeoutMs: minutes(patienceMinutes),
-}
+export const recoverySteps = {
+  'lifeboat-answers': ({ inventory }) =>
+    preflightGate({
+      title: 'A server answers to begin from, and Cilium is unhealthy',
+      why: 'Everything else that the incident broke does not block this run.',
+      reads: [],
+      check: (facts) => [
+        ...lifeboatAnswers(facts, inventory),
+        ...silentNodes(facts),
+        ...ciliumFails(facts),
+        ...k3sRunning(facts).map((one) => (one.level === 'blocks' ? { ...one, level: 'warns' as const } : one)),
+      ],
+    }),
 
-export const controlPlaneBack: Gate = {
-  kind: 'gate',
-  id: 'control-plane-back',
-  title: 'The control plane is healthy, and every node sends heartbeats',
-  why: 'The next steps change every node. Nodes need not be Ready.',
-  reads: ['unit', 'etcd', 'kube'],
-  check: (facts) => [...k3sRunning(facts), ...clusterHealthy(facts, false)],
-  timeoutMs: minutes(15),
-}
-
-export const deleteRelease: Change = {
-  kind: 'change',
-  id: 'cilium-release',
-  title: 'Delete what is left of Cilium in the API',
-  why: 'An upgrade, or a retry of a failed installation, would bring the agents back.',
-  operation: bind(ciliumReleaseDeleted, () => undefined),
-  targets: () => [CLUSTER],
-  order: 'serial',
-  risk: 'none: Cilium no longer runs',
-  timeoutMs: minutes(10),
-}
-
-export const endFormerGuards: Change = {
-  kind: 'change',
-  id: 'former-guards',
-  title: 'End guards that an earlier run left',
-  why: 'They would restore what is removed now, and keep the agents of a later run stopped.',
-  operation: bind(formerGuardsEnded, () => undefined),
-  targets: all,
-  order: 'parallel',
-  risk: 'none: Cilium is gone',
-  timeoutMs: minutes(5),
-}
-
-export const dnsAnswers: Gate = {
-  kind: 'gate',
-  id: 'dns-answers',
-  title: "The cluster's DNS answers pods",
-  why: 'Tried from inside pods.',
-  reads: ['kube', 'sandboxes', 'reachability'],
-  check: dnsReached,
-  timeoutMs: minutes(5),
-}
-
-export const whatNext: Gate = {
-  kind: 'gate',
-  id: 'what-next',
-  title: 'What to do next',
-  why: 'The cluster is back on flannel, but the cause of the crashes is still there.',
-  reads: [],
-  check: (_facts, _records, notes) => {
-    const errors = Object.entries(notes).flatMap(([key, message]) => (key.startsWith(agentErrors) ? [message] : []))
-    return [
-      about('why the agents crashed').warns(
-        errors.length > 0
-          ? errors.join('; ')
-          : 'no node had a log of them. Usually the agents could not reach the API at their configured address, or their tunnel port was in use',
-        'repair the cause first. migrate preflight shows what it finds. Then migrate plan leads to Cilium with a guard on every node',
-      ),
-    ]
+  'cilium-agents': {
+    kind: 'change',
+    title: "Remove Cilium's agents as soon as the API answers",
+    why: 'They would cut off every node that comes back.',
+    operation: bind(ciliumAgentsRemoved, () => ({ limitMinutes: patienceMinutes })),
+    targets: () => [CLUSTER],
+    order: 'serial',
+    risk: "pods on Cilium keep their network, but no new pod can start. It can't be rolled back from here on",
+    timeoutMs: minutes(patienceMinutes),
   },
-  timeoutMs: minutes(1),
-}
+
+  'nodes-back': {
+    kind: 'gate',
+    title: `Every node answers (waits up to ${patienceMinutes} min). Power-cycle a node that is unreachable`,
+    why: 'A node that still has Cilium would stay cut off.',
+    reads: ['unit'],
+    targets: 'answering',
+    check: nodesAnswer,
+    timeoutMs: minutes(patienceMinutes),
+  },
+
+  'control-plane-back': {
+    kind: 'gate',
+    title: 'The control plane is healthy, and every node sends heartbeats',
+    why: 'The next steps change every node. Nodes need not be Ready.',
+    reads: ['unit', 'etcd', 'kube'],
+    check: (facts) => [...k3sRunning(facts), ...clusterHealthy(facts, false)],
+    timeoutMs: minutes(15),
+  },
+
+  'cilium-release': {
+    kind: 'change',
+    title: 'Delete what is left of Cilium in the API',
+    why: 'An upgrade, or a retry of a failed installation, would bring the agents back.',
+    operation: bind(ciliumReleaseDeleted, () => undefined),
+    targets: () => [CLUSTER],
+    order: 'serial',
+    risk: 'none: Cilium no longer runs',
+    timeoutMs: minutes(10),
+  },
+
+  'former-guards': withOptions({ includeUnreachable }, (given) => ({
+    kind: 'change',
+    title: 'End guards that an earlier run left',
+    why: 'They would restore what is removed now, and keep the agents of a later run stopped.',
+    operation: bind(formerGuardsEnded, () => undefined),
+    targets: nodesFor(given),
+    order: 'parallel',
+    risk: 'none: Cilium is gone',
+    timeoutMs: minutes(5),
+  })),
+
+  'dns-answers': {
+    kind: 'gate',
+    title: "The cluster's DNS answers pods",
+    why: 'Tried from inside pods.',
+    reads: ['kube', 'sandboxes', 'reachability'],
+    check: dnsReached,
+    timeoutMs: minutes(5),
+  },
+
+  'what-next': {
+    kind: 'gate',
+    title: 'What to do next',
+    why: 'The cluster is back on flannel, but the cause of the crashes is still there.',
+    reads: [],
+    check: (_facts, _records, notes) => {
+      const errors = Object.entries(notes).flatMap(([key, message]) => (key.startsWith(agentErrors) ? [message] : []))
+      return [
+        about('why the agents crashed').warns(
+          errors.length > 0
+            ? errors.join('; ')
+            : 'no node had a log of them. Usually the agents could not reach the API at their configured address, or their tunnel port was in use',
+          'repair the cause first. migrate preflight shows what it finds. Then migrate plan leads to Cilium with a guard on every node',
+        ),
+      ]
+    },
+    timeoutMs: minutes(1),
+  },
+} satisfies StepTable

@@ -43,7 +43,7 @@ export const hasQuorum = (facts: Facts): boolean => hasEtcd(facts) && nodesOfRol
 export const stopsTheApi = (facts: Facts, servers: number): number =>
   hasEtcd(facts) ? Math.ceil(servers / 2) : servers
 
-/** For a step's `membersUp`: how many of etcd's members run meanwhile, where that matters. */
+/** For a step's `availability`: how many of etcd's members run meanwhile, where that matters. */
 export const membersUp =
   (text: (count: number) => string) =>
   (facts: Facts): string | undefined =>

@@ -1,7 +1,9 @@
 import { bind, type Operation } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
-import { type Change, type Gate, minutes, preflightGate } from '../steps/step.ts'
+import { backupTaken } from '../steps/backups.ts'
+import { includeUnreachable, nodesFor, type StepTable, withOptions } from '../steps/declare.ts'
+import { minutes, preflightGate } from '../steps/step.ts'
 import type { World } from '../steps/world.ts'
 import { databaseBackedUp } from './checks.ts'
 import { etcdSnapshot } from './etcd-snapshot.ts'
@@ -27,50 +29,58 @@ const ownBackup: Operation<Facts, World, string, { backup: string }> = {
 
 const only = (datastore: Datastore) => ({ when: (facts: Facts) => datastoreOf(facts) === datastore })
 
-/** The backup of the datastore. A plan has only the steps of its cluster's datastore. */
-export function backUpDatastore(inventory: Inventory): (Change | Gate)[] {
-  const onOneServer = {
+/** A plan has only the steps of its cluster's datastore. */
+const onOneServer = ({ lifeboat }: Inventory, datastore: Datastore) =>
+  ({
     kind: 'change',
     why: 'It is the last resort. It restores API objects, not the network of the nodes.',
-    targets: () => [inventory.lifeboat],
+    targets: () => [lifeboat],
     order: 'serial',
     risk: 'none: a large database takes a while',
     timeoutMs: minutes(15),
     takesMs: 10_000,
-  } as const
-  return [
-    {
-      ...onOneServer,
-      ...only('etcd'),
-      id: 'etcd-snapshot',
-      title: 'Take an etcd snapshot, check it, and copy it to this machine with the server token',
-      operation: bind(etcdSnapshot, () => ({ name: 'cni-migrate' })),
-    },
-    {
-      ...onOneServer,
-      ...only('sqlite'),
-      id: 'sqlite-backup',
-      title: "Copy SQLite's database to this machine with the server token, and check it",
-      operation: bind(sqliteBackup, () => undefined),
-    },
-    {
-      ...preflightGate(
-        'database-confirmed',
-        'You have backed up the external database',
-        'migrate cannot back it up.',
-        [],
-        () => databaseBackedUp(inventory),
-      ),
-      ...only('external'),
-    },
-    {
-      ...onOneServer,
-      ...only('external'),
-      id: 'database-backup',
-      title: 'Rely on your own backup of the external database, and copy the server token to this machine',
-      operation: bind(ownBackup, () => inventory.k3s.databaseBackup ?? 'not named'),
-      risk: 'your backup is not checked',
-      takesMs: 1_000,
-    },
-  ]
-}
+    ...only(datastore),
+  }) as const
+
+export const backupSteps = {
+  backup: withOptions({ includeUnreachable }, (given) => ({
+    kind: 'change',
+    title: 'Copy every file and rule set that will change to this machine',
+    why: 'A rollback needs these copies, so they are made before anything changes.',
+    operation: bind(backupTaken, () => undefined),
+    targets: nodesFor(given),
+    order: 'parallel',
+    risk: 'none: it only reads',
+    timeoutMs: minutes(5),
+  })),
+
+  'etcd-snapshot': ({ inventory }) => ({
+    ...onOneServer(inventory, 'etcd'),
+    title: 'Take an etcd snapshot, check it, and copy it to this machine with the server token',
+    operation: bind(etcdSnapshot, () => ({ name: 'cni-migrate' })),
+  }),
+
+  'sqlite-backup': ({ inventory }) => ({
+    ...onOneServer(inventory, 'sqlite'),
+    title: "Copy SQLite's database to this machine with the server token, and check it",
+    operation: bind(sqliteBackup, () => undefined),
+  }),
+
+  'database-confirmed': ({ inventory }) => ({
+    ...preflightGate({
+      title: 'You have backed up the external database',
+      why: 'migrate cannot back it up.',
+      reads: [],
+      check: () => databaseBackedUp(inventory),
+    }),
+    ...only('external'),
+  }),
+
+  'database-backup': ({ inventory }) => ({
+    ...onOneServer(inventory, 'external'),
+    title: 'Rely on your own backup of the external database, and copy the server token to this machine',
+    operation: bind(ownBackup, () => inventory.k3s.databaseBackup ?? 'not named'),
+    risk: 'your backup is not checked',
+    takesMs: 1_000,
+  }),
+} satisfies StepTable

@@ -1,12 +1,6 @@
-import {
-  type BoundOperation,
-  type ChangeStep,
-  CLUSTER,
-  type Target,
-  type TaskContext,
-  type Undo,
-} from '../../engine/model.ts'
+import { type BoundOperation, CLUSTER, type Target, type TaskContext, type Undo } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import type { ChangeBody } from '../steps/step.ts'
 import type { GuardScope, World } from '../steps/world.ts'
 import { armAll, guardMs, underGuard, whileRenewing } from './under-guard.ts'
 
@@ -32,12 +26,12 @@ const nodesOf = (world: World, target: Target): readonly string[] => (target ===
  * The step with a guard on every node that it could cut off. Guards are armed before the step is applied or undone, and
  * disarmed after it was verified. If `migrate` is killed in between, they fire by themselves.
  */
-export function guarded(step: ChangeStep<Facts, World>, guarding: Guarding): ChangeStep<Facts, World> {
+export function guarded<Step extends ChangeBody>(step: Step, guarding: Guarding): Step {
   const { operation } = step
   return {
     ...step,
     operation: { ...operation, ...guardedEffects(operation, guarding) },
-    guard: (facts, targets) => ({
+    guard: (facts: Facts, targets: readonly Target[]) => ({
       targets: targets.flatMap((target) => (target === CLUSTER ? Object.keys(facts.nodes) : [target])),
       timeMs: guardMs,
       does: guarding.does,

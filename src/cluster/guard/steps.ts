@@ -1,15 +1,15 @@
 import { purgedTables } from '../netfilter/purge.ts'
-import type { Change } from '../steps/step.ts'
+import type { ChangeBody } from '../steps/step.ts'
 import { guarded } from './guarded.ts'
 
-export const guardedRules = (step: Change): Change =>
+export const guardedRules = <Step extends ChangeBody>(step: Step): Step =>
   guarded(step, {
     scope: (change) => ({ agent: false, tables: purgedTables(change) }),
-    does: 'restores the tables that rules were removed from, with their sets, and its own links, addresses and routes',
+    does: 'restores the tables that rules were removed from, with their ipsets, and its own interfaces, addresses and routes',
   })
 
-export const guardedLinks = (step: Change): Change =>
+export const guardedLinks = <Step extends ChangeBody>(step: Step): Step =>
   guarded(step, {
     scope: () => ({ agent: false, tables: [] }),
-    does: 'restores its own links, addresses and routes',
+    does: 'restores its own interfaces, addresses and routes',
   })

@@ -2,13 +2,13 @@ import { bind } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { membersUp } from '../datastore/health.ts'
 import type { Facts } from '../facts/facts.ts'
-import { type Change, minutes, nodesOfRole } from '../steps/step.ts'
+import { policies, rollbackOnly, type StepContext, type StepTable, withOptions } from '../steps/declare.ts'
+import { type ChangeBody, minutes, nodesOfRole } from '../steps/step.ts'
 import { k3sFlags } from './flags.ts'
+import { withoutKubeProxy } from './service-flags.ts'
 import { k3sRestarted, k3sRestartedOnRollback } from './stop-start-restart.ts'
 
 interface Rolling {
-  /** The first part of the steps' ids. */
-  id: string
   /** Title of the step that sets the flags. */
   title: string
   flags: Readonly<Record<string, string>>
@@ -17,80 +17,119 @@ interface Rolling {
   /** An earlier step of this run edits the same files. */
   again?: true
   pointOfNoReturn?: string
-  /** What is open to whom from the first restart on. */
-  exposure?: string
 }
 
-/**
- * Sets flags on the servers, then restarts K3s on one node after the other. K3s accepts different flags on its servers
- * meanwhile (docs/facts/k3s.md#server-only-flags). An agent takes them from any server that answers, so agents come
- * last.
- */
-export function rollingFlags(
-  { lifeboat, nodes }: Inventory,
-  { id, title, flags, flannel, again, pointOfNoReturn, exposure }: Rolling,
-): Change[] {
-  const servers = (facts: Facts) => nodesOfRole(facts, 'server', lifeboat)
-  const agents = (facts: Facts) => nodesOfRole(facts, 'agent')
-  const isAlone = nodes.filter(({ role }) => role === 'server').length === 1
-  const one = {
-    // A second plan may find the flags set and in force: then no node is restarted.
-    when: (facts: Facts) => servers(facts).some((name) => k3sFlags.diff(facts, name, { flags }) !== null),
-    kind: 'change' as const,
-    order: 'serial' as const,
-    timeoutMs: minutes(10),
-  }
-  const back = (role: 'servers' | 'agents', targets: Change['targets']): Change => ({
-    ...one,
-    id: `${id}-${role}-back`,
-    title: `On rollback: restart K3s on the ${role === 'servers' && isAlone ? 'server' : role} with its former flags`,
-    why: 'K3s reads flags only when it starts.',
-    operation: bind(k3sRestartedOnRollback, () => undefined),
-    targets,
-    risk: 'none: nothing happens now',
-  })
-  const members = (role: 'servers' | 'agents') =>
-    membersUp((count) => (role === 'servers' ? `${count - 1} of ${count} while one restarts` : `${count} of ${count}`))
-  const restart = (role: 'servers' | 'agents', targets: Change['targets'], risk: string): Change => ({
-    ...one,
-    id: `${id}-${role}`,
-    title:
-      role === 'servers' && isAlone
-        ? 'Restart K3s on the server'
-        : `Restart K3s on the ${role}, one after the other${role === 'servers' ? ', the lifeboat last' : ''}`,
-    why: 'K3s reads flags only when it starts. Pods still talk to each other.',
-    operation: bind(k3sRestarted, () => ({ flannel })),
-    targets,
-    risk,
-    membersUp: members(role),
-    takesMs: 35_000,
-  })
-  return [
-    // Rollback goes through these in reverse: files, servers, agents.
-    back('agents', agents),
-    back('servers', servers),
-    {
-      kind: 'change',
-      id: `${id}-flags`,
-      title,
-      why: 'Flags go into a drop-in that wins; an argument is edited in the unit. Agents need no change.',
-      operation: bind(k3sFlags, () => ({ flags, ...(again ? { again } : {}) })),
-      targets: servers,
-      order: 'parallel',
-      risk: 'none until K3s restarts',
-      timeoutMs: minutes(2),
-      ...(pointOfNoReturn === undefined ? {} : { pointOfNoReturn }),
-    },
-    {
-      ...restart('servers', servers, 'a server may not come up again. The run then stops'),
-      outage: {
-        what: isAlone
-          ? 'the Kubernetes API, while the server restarts'
-          : 'some new connections to the API, while the server behind them restarts',
-        expectedMs: 20_000,
-      },
-      ...(exposure === undefined ? {} : { exposure }),
-    },
-    restart('agents', agents, 'no new pod starts on the node meanwhile'),
-  ]
+const policiesOff: Rolling = {
+  title: 'Switch the policy controller off in K3s',
+  flags: { 'disable-network-policy': 'true' },
+  flannel: true,
 }
+
+const flannelOff: Rolling = {
+  title: 'Switch flannel off in K3s',
+  flags: { 'flannel-backend': 'none' },
+  flannel: false,
+  again: true,
+  pointOfNoReturn:
+    'a rollback from here on also restarts K3s on every node, with flannel, before the first pod can move back. Meanwhile no server can join the cluster',
+}
+
+const kubeProxyOff: Rolling = { title: 'Switch kube-proxy off in K3s', flags: withoutKubeProxy, flannel: false }
+
+type Role = 'server' | 'agent'
+
+const isAlone = ({ nodes }: Inventory) => nodes.filter(({ role }) => role === 'server').length === 1
+
+const inTurn = ({ flags }: Rolling, role: Role, { lifeboat }: Inventory) =>
+  ({
+    why: 'K3s reads flags only when it starts.',
+    targets: (facts: Facts) => nodesOfRole(facts, role, lifeboat),
+    order: 'serial',
+    timeoutMs: minutes(10),
+    // A second plan may find the flags set and in force: then no node is restarted.
+    when: (facts: Facts) => nodesOfRole(facts, 'server').some((name) => k3sFlags.diff(facts, name, { flags }) !== null),
+  }) as const
+
+const restartOnRollback =
+  (rolling: Rolling, role: Role) =>
+  ({ inventory }: StepContext) =>
+    rollbackOnly({
+      ...inTurn(rolling, role, inventory),
+      title: `restart K3s on the ${role === 'server' && isAlone(inventory) ? role : `${role}s`} with its former flags`,
+      operation: k3sRestartedOnRollback,
+    })
+
+const setFlags =
+  ({ title, flags, again, pointOfNoReturn }: Rolling) =>
+  ({ inventory }: StepContext): ChangeBody => ({
+    kind: 'change',
+    title,
+    why: 'Flags go into a drop-in file, which takes precedence; an argument is edited in the unit. Agents need no change.',
+    operation: bind(k3sFlags, () => ({ flags, ...(again ? { again } : {}) })),
+    targets: (facts) => nodesOfRole(facts, 'server', inventory.lifeboat),
+    order: 'parallel',
+    risk: 'none until K3s restarts',
+    timeoutMs: minutes(2),
+    ...(pointOfNoReturn === undefined ? {} : { pointOfNoReturn }),
+  })
+
+const restart = (rolling: Rolling, role: Role, inventory: Inventory) =>
+  ({
+    ...inTurn(rolling, role, inventory),
+    kind: 'change',
+    why: 'K3s reads flags only when it starts. Pods still talk to each other.',
+    operation: bind(k3sRestarted, () => ({ flannel: rolling.flannel })),
+    takesMs: 35_000,
+  }) as const
+
+const restartServers =
+  (rolling: Rolling) =>
+  ({ inventory }: StepContext): ChangeBody => ({
+    ...restart(rolling, 'server', inventory),
+    title: isAlone(inventory)
+      ? 'Restart K3s on the server'
+      : 'Restart K3s on the servers, one after the other, the lifeboat last',
+    risk: 'a server may not come up again. The run then stops',
+    availability: membersUp((count) => `${count - 1} of ${count} while one restarts`),
+    outage: {
+      what: isAlone(inventory)
+        ? 'the Kubernetes API, while the server restarts'
+        : 'some new connections to the API, while the server behind them restarts',
+      expectedMs: 20_000,
+    },
+  })
+
+const restartAgents =
+  (rolling: Rolling) =>
+  ({ inventory }: StepContext): ChangeBody => ({
+    ...restart(rolling, 'agent', inventory),
+    title: 'Restart K3s on the agents, one after the other',
+    risk: 'no new pod starts on the node meanwhile',
+    availability: membersUp((count) => `${count} of ${count}`),
+  })
+
+const exposureIfClosed =
+  'no policy protects pods that start on a node before it moves. Pods of a node that is moving are open to each other for some seconds. The rules that kube-router left protect all other pods'
+
+export const rollingSteps = {
+  'policies-off-agents-back': restartOnRollback(policiesOff, 'agent'),
+  'policies-off-servers-back': restartOnRollback(policiesOff, 'server'),
+  'policies-off-flags': setFlags(policiesOff),
+  'policies-off-servers': withOptions({ policies }, (given) => ({
+    ...restartServers(policiesOff)(given),
+    ...(given.policies === 'closed' ? { exposure: exposureIfClosed } : {}),
+  })),
+  'policies-off-agents': restartAgents(policiesOff),
+
+  'flannel-off-agents-back': restartOnRollback(flannelOff, 'agent'),
+  'flannel-off-servers-back': restartOnRollback(flannelOff, 'server'),
+  'flannel-off-flags': setFlags(flannelOff),
+  'flannel-off-servers': restartServers(flannelOff),
+  'flannel-off-agents': restartAgents(flannelOff),
+
+  'kube-proxy-off-agents-back': restartOnRollback(kubeProxyOff, 'agent'),
+  'kube-proxy-off-servers-back': restartOnRollback(kubeProxyOff, 'server'),
+  'kube-proxy-off-flags': setFlags(kubeProxyOff),
+  'kube-proxy-off-servers': restartServers(kubeProxyOff),
+  'kube-proxy-off-agents': restartAgents(kubeProxyOff),
+} satisfies StepTable

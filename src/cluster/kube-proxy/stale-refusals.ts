@@ -2,16 +2,14 @@
  * kube-router can write back a rule with which kube-proxy refused a Service that had no pods yet. The node then refuses the Service
  * until kube-proxy writes its rules again, which can take an hour (docs/facts/kube-router.md#sync).
  */
-import { bind, type Operation, type TaskContext } from '../../engine/model.ts'
+import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { flannelRuns } from '../flannel/flags.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
 import type { Owner } from '../netfilter/owners.ts'
 import { purge } from '../netfilter/purge.ts'
 import type { RuleFinder } from '../netfilter/removal.ts'
 import { commentOf, parse, type Ruleset, rulesOf, tablesOf } from '../netfilter/ruleset.ts'
 import { onRollback } from '../steps/on-rollback.ts'
-import { all, type Change, minutes } from '../steps/step.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 
@@ -52,7 +50,7 @@ const deleteRefusals = (world: World, target: string, task: TaskContext): Promis
     (await purge(world, target, owner, task)) ? 'kube-router had restored stale REJECT rules of Services' : null,
   )
 
-const refusalsGone: Operation<Facts, World, undefined, object> = {
+export const refusalsGone: Operation<Facts, World, undefined, object> = {
   name: 'refusals.gone',
   reads: [],
   diff: () => ({}),
@@ -64,38 +62,10 @@ const refusalsGone: Operation<Facts, World, undefined, object> = {
   undo: { notNeeded: 'the rules were wrong' },
 }
 
-const step = {
-  kind: 'change',
-  why: 'While pods restart, kube-router can restore stale REJECT rules of Services that have pods again.',
-  targets: all,
-  order: 'parallel',
-  timeoutMs: minutes(2),
-} as const
-
-/** For a run that ends with kube-router. */
-export const serveServices: Change = {
-  ...step,
-  id: 'services-served',
-  title: 'Let every node serve all Services',
-  operation: bind(refusalsGone, () => undefined),
-  risk: 'none',
-}
-
-/** For a run that begins with kube-router. Its step comes early, so a rollback does this late. */
-export const serveServicesOnRollback: Change = {
-  ...step,
-  id: 'services-way-back',
-  title: 'On rollback: let every node serve all Services',
-  operation: bind(
-    onRollback({
-      name: 'services.way-back',
-      reads: [],
-      note: () => null,
-      how: 'delete rules that refuse a Service although it has pods',
-      run: (world, target, _note, task) => deleteRefusals(world, target, task),
-    }),
-    () => undefined,
-  ),
-  risk: 'none: nothing happens now',
-  when: flannelRuns,
-}
+export const refusalsGoneOnRollback = onRollback({
+  name: 'services.way-back',
+  reads: [],
+  note: () => null,
+  how: 'delete rules that refuse a Service although it has pods',
+  run: (world, target, _note, task) => deleteRefusals(world, target, task),
+})

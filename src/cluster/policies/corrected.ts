@@ -2,11 +2,9 @@ import { isDeepStrictEqual } from 'node:util'
 import { parse } from 'yaml'
 import { type PolicySpec, policySpecSchema } from '../../access/kube/policy-spec.ts'
 import { FailedError } from '../../base/errors.ts'
-import { bind, CLUSTER, type Operation } from '../../engine/model.ts'
+import type { Operation } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
-import { flannelRuns } from '../flannel/flags.ts'
-import { type Change, minutes } from '../steps/step.ts'
 import type { World } from '../steps/world.ts'
 import { comparePolicies } from './compare.ts'
 import { type Correction, correctionsOf } from './corrections.ts'
@@ -104,16 +102,3 @@ export const policiesCorrected: Operation<Facts, World, Inventory['cilium'], Cor
     },
   },
 }
-
-export const correctPolicies = ({ cilium }: Inventory): Change => ({
-  kind: 'change',
-  id: 'policies-corrected',
-  title: 'Correct NetworkPolicies that mean something else under Cilium',
-  why: 'Under kube-router nothing changes. Under Cilium they will mean what they mean today.',
-  operation: bind(policiesCorrected, () => cilium),
-  targets: () => [CLUSTER],
-  order: 'serial',
-  risk: 'a tool that deploys your policies can undo it: correct them there too',
-  timeoutMs: minutes(2),
-  when: flannelRuns,
-})

@@ -5,10 +5,9 @@ import { fetchFile, readFile } from '../../access/ssh/files.ts'
 import { bytesOf } from '../../access/ssh/text.ts'
 import { FailedError, InputError } from '../../base/errors.ts'
 import { makeFolder, writeDurably } from '../../engine/durable-file.ts'
-import { bind, type Operation, type Target } from '../../engine/model.ts'
+import type { Operation, Target } from '../../engine/model.ts'
 import { readOwnFile } from '../../engine/own-file.ts'
 import type { Facts } from '../facts/facts.ts'
-import { all, type Change, minutes } from './step.ts'
 import type { Backups, World } from './world.ts'
 
 /** Backups as files in a run's `backups` folder: folders 0700, files 0600, on disk before `put` resolves. */
@@ -53,7 +52,7 @@ interface BackupChange {
 }
 
 /** Copies every file and rule set of a node that later steps change or remove to the operator's machine. */
-const backupTaken: Operation<Facts, World, undefined, BackupChange> = {
+export const backupTaken: Operation<Facts, World, undefined, BackupChange> = {
   name: 'backup.taken',
   reads: ['k3s', 'cni', 'netfilter', 'network'],
   diff(facts, target) {
@@ -99,18 +98,6 @@ const backupTaken: Operation<Facts, World, undefined, BackupChange> = {
         throw new FailedError(`no backup of ${path} was written`, { host: target })
   },
   undo: { notNeeded: "the copies stay in the run's folder" },
-}
-
-export const backup: Change = {
-  kind: 'change',
-  id: 'backup',
-  title: 'Copy every file and rule set that will change to this machine',
-  why: 'A rollback needs these copies, so they are made before anything changes.',
-  operation: bind(backupTaken, () => undefined),
-  targets: all,
-  order: 'parallel',
-  risk: 'none: it only reads',
-  timeoutMs: minutes(5),
 }
 
 /** Saves an object of the API as it is now. It may contain secrets, so it goes into the backups only. */

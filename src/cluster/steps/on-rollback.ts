@@ -14,7 +14,7 @@ export function onRollback<Note extends Json>(part: {
   note(facts: Facts, target: Target): Note
   how: string
   run(world: World, target: Target, note: Note, task: TaskContext): Promise<void>
-}): Operation<Facts, World, undefined, { remember: Note }> {
+}): Operation<Facts, World, undefined, { remember: Note }> & { actsOnlyOnRollback: true } {
   return {
     name: part.name,
     reads: part.reads,

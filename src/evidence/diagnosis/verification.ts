@@ -1,4 +1,5 @@
 /** Whether the cluster works as before. `migrate verify` and the last gate of a run both ask this. */
+import { z } from 'zod'
 import { isMigrated } from '../../cluster/cilium/health.ts'
 import { podsOnCilium } from '../../cluster/cilium/pod-checks.ts'
 import { policyMapsFinding } from '../../cluster/cilium/policy-maps.ts'
@@ -8,8 +9,9 @@ import { connectivityKept } from '../../cluster/probes/connectivity.ts'
 import { nodeAddress } from '../../cluster/probes/pairs.ts'
 import { dnsAnswered, hostPortsLead, largePacketsCross, policiesEnforced } from '../../cluster/probes/state-checks.ts'
 import { waysKept } from '../../cluster/probes/ways-kept.ts'
+import { type StepTable, withOptions } from '../../cluster/steps/declare.ts'
 import { about } from '../../cluster/steps/finding.ts'
-import { type Gate, minutes } from '../../cluster/steps/step.ts'
+import { minutes } from '../../cluster/steps/step.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Series } from '../baseline/evidence.ts'
@@ -83,18 +85,25 @@ function forRun(findings: readonly Finding[], atStart: readonly Finding[]): Find
   })
 }
 
-/** The last gate of a run. It waits for what comes back slowly, such as metrics-server. */
-export const verified = (inventory: Inventory, ifOpened: Options['ifOpened']): Gate => ({
-  kind: 'gate',
-  id: 'connectivity-kept',
-  title: 'Verify: everything that worked before works now',
-  why: 'Every traffic path into and out of the cluster is tested, as migrate verify does.',
-  reads: verifiedFamilies,
-  check(now, { before }) {
-    if (before === undefined)
-      return [about('the cluster was recorded before').unknown('this run has no record', 'plan and run again')]
-    const atStart = before.probed ? stateOf(inventory, before, before, { ifOpened }) : []
-    return forRun(verification(inventory, before, now, { ifOpened }), atStart)
-  },
-  timeoutMs: minutes(5),
-})
+export const verificationSteps = {
+  /**
+   * The last gate of a run. It waits for what comes back slowly, such as metrics-server.
+   * `ifOpened`: what a connection counts as that was refused before and works now.
+   */
+  'connectivity-kept': withOptions(
+    { ifOpened: z.enum(['blocks', 'warns']).default('blocks') },
+    ({ inventory, ifOpened }) => ({
+      kind: 'gate',
+      title: 'Verify: everything that worked before works now',
+      why: 'Every traffic path into and out of the cluster is tested, as migrate verify does.',
+      reads: verifiedFamilies,
+      check(now, { before }) {
+        if (before === undefined)
+          return [about('the cluster was recorded before').unknown('this run has no record', 'plan and run again')]
+        const atStart = before.probed ? stateOf(inventory, before, before, { ifOpened }) : []
+        return forRun(verification(inventory, before, now, { ifOpened }), atStart)
+      },
+      timeoutMs: minutes(5),
+    }),
+  ),
+} satisfies StepTable

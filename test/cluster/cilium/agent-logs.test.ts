@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { endedOf, pod } from '../../../src/access/kube/objects.ts'
 import { failingAgents, lastErrors } from '../../../src/cluster/cilium/agent-logs.ts'
 import { ciliumAgentsRemoved } from '../../../src/cluster/cilium/forced-removal.ts'
-import { whatNext } from '../../../src/cluster/cilium/recovery-steps.ts'
+import { recoverySteps } from '../../../src/cluster/cilium/recovery-steps.ts'
 import { waitForAgents } from '../../../src/cluster/cilium/wait-for-agents.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import type { World } from '../../../src/cluster/steps/world.ts'
@@ -125,6 +125,6 @@ test('recovery keeps the logs before it deletes the agents, and says at the end 
   await ciliumAgentsRemoved.apply(world, CLUSTER, { limitMinutes: 1, silent: [] }, noting(notes))
   expect(did.slice(0, 2)).toEqual(['read log', 'delete'])
   expect([...kept.keys()]).toContain('s1/cilium-agent.log')
-  const [finding] = whatNext.check(someFacts(), {}, Object.fromEntries(notes))
+  const [finding] = recoverySteps['what-next'].check(someFacts(), {}, Object.fromEntries(notes))
   expect(finding?.detail).toContain('invalid tunnel protocol')
 })

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { enforcePolicies } from '../../../src/cluster/cilium/install-steps.ts'
+import { installSteps } from '../../../src/cluster/cilium/install-steps.ts'
 import { ciliumValues, valuesText } from '../../../src/cluster/cilium/values.ts'
 import { inventoryWithoutSecrets, valuesWithoutSecrets } from '../../../src/cluster/facts/secrets.ts'
 import { CLUSTER } from '../../../src/engine/model.ts'
@@ -32,8 +32,10 @@ const owns = [
   { defaultLBServiceIPAM: 'none', extraInitContainers: [mine], secretsNamespaceAnnotations: { a: 'b' } },
 ]
 
+const policiesOn = (own) => installSteps['policies-on'].body({ inventory: inventoryWith(own), policies: 'open' })
+
 test.each(owns)('a run of an older version goes on without drift: %j', (own) => {
-  const { operation } = enforcePolicies(inventoryWith(own))
+  const { operation } = policiesOn(own)
   const change = operation.diff(installed(former(own, 'beside')), CLUSTER)
   expect(operation.fingerprint(change)).toMatchObject({ version: '1.19.4' })
   const { before, after } = Object(operation.fingerprint(change))
@@ -41,7 +43,7 @@ test.each(owns)('a run of an older version goes on without drift: %j', (own) => 
 })
 
 test.each(owns)('a cluster that an older version moved needs no change: %j', (own) => {
-  expect(enforcePolicies(inventoryWith(own)).operation.diff(installed(former(own, 'enforcing')), CLUSTER)).toBeNull()
+  expect(policiesOn(own).operation.diff(installed(former(own, 'enforcing')), CLUSTER)).toBeNull()
 })
 
 test("a node that joins later gets portmap, after the inventory's own init containers", () => {

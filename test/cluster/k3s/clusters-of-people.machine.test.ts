@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest'
-import { flannelToCilium } from '../../../runbooks/k3s-flannel-to-cilium.ts'
+import { runbookOf } from '../../../runbooks/runbooks.ts'
 import { collect } from '../../../src/cluster/collect/collect.ts'
 import type { Facts, NodeFacts } from '../../../src/cluster/facts/facts.ts'
 import { withoutFlannel } from '../../../src/cluster/flannel/flags.ts'
@@ -184,7 +184,7 @@ async function planFor(cluster: Cluster) {
   facts.kube.pods = facts.kube.pods.filter(({ node }) => isThere({ name: node ?? '' }))
   const inventory = { ...someInventory, nodes: someInventory.nodes.filter(isThere), lifeboat: 's1' }
   const meta = { id: 'p', createdAt: facts.readAt, toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
-  return plan(flannelToCilium(inventory), {}, hasEtcd ? facts : onSqlite(facts), meta)
+  return plan(runbookOf('k3s-flannel-to-cilium', inventory), {}, hasEtcd ? facts : onSqlite(facts), meta)
 }
 
 const server = (flags: string): Cluster => ({ args: `server ${flags}`.trim() })

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { flannelToCilium } from '../../../runbooks/k3s-flannel-to-cilium.ts'
+import { runbookOf } from '../../../runbooks/runbooks.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { egressSelector, kubeProxyMode, localApi, onlyIpv4 } from '../../../src/cluster/k3s/checks.ts'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
@@ -102,7 +102,7 @@ test('a flag in JSON needs no edit: our drop-in wins', () => {
   const judged = (texts: Record<string, string>) => {
     const facts = someFacts()
     withFiles(texts)(facts)
-    const { findings } = plan(flannelToCilium(someInventory), {}, facts, meta)
+    const { findings } = plan(runbookOf('k3s-flannel-to-cilium', someInventory), {}, facts, meta)
     return findings.filter(({ level }) => level !== 'fine')
   }
   const rancher = { '50-rancher.yaml': JSON.stringify({ 'flannel-backend': 'vxlan' }, null, 2) }

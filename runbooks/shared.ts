@@ -1,0 +1,91 @@
+/** What several runbooks have in common. */
+import { phase, type RunbookContext } from '../src/library/authoring.ts'
+import { builtin, isDone, onRollback } from '../src/library/steps.ts'
+
+/** Only the steps of the cluster's datastore are planned. */
+export const datastoreBackup = [
+  builtin('etcd-snapshot'),
+  builtin('sqlite-backup'),
+  builtin('database-confirmed'),
+  builtin('database-backup'),
+]
+
+export const evidenceBefore = phase('evidence', 'Evidence before', [builtin('evidence-before')])
+export const safety = phase('safety', 'Safety', [builtin('backup'), datastoreBackup, builtin('measure')])
+export const quiet = phase('quiet', 'Quiet', [builtin('quiet')])
+
+/** The end of a run that began with `evidenceBefore` and `safety`. */
+export const verification = (options: { ifOpened: 'blocks' | 'warns' }) => [
+  builtin('measured'),
+  builtin('evidence-after'),
+  builtin('connectivity-kept', options),
+]
+
+// From flannel to Cilium
+
+export const moveChecks = ({ besideFlannel }: { besideFlannel: boolean }) => [
+  builtin('inventory-complete'),
+  builtin('cluster-whole'),
+  builtin('k3s-as-expected'),
+  builtin('api-found'),
+  builtin('rule-sets'),
+  builtin('ranges-free', { besideFlannel }),
+  builtin('installer-ready'),
+  builtin('hosts-fit'),
+  builtin('kernels-fit'),
+  builtin('network-open'),
+  builtin('nobody-interferes'),
+  builtin('pods-can-move'),
+  builtin('policies-same'),
+]
+
+export const quietBeforeMove = phase('quiet', 'Quiet', [
+  onRollback('services-way-back'),
+  builtin('quiet'),
+  builtin('policies-corrected'),
+])
+
+export const validateMove = phase('validate', 'Validate', [
+  builtin('pods-carried'),
+  builtin('leftovers-gone'),
+  builtin('unquiet'),
+  verification({ ifOpened: 'blocks' }),
+])
+
+/** Whether a cluster has moved, all at once or node by node. */
+export const isMoved = (context: RunbookContext): boolean =>
+  isDone(context, [
+    builtin('flags'),
+    builtin('policies-on'),
+    builtin('pods'),
+    builtin('kube-router-rules'),
+    builtin('flannel-rules'),
+    builtin('flannel-files'),
+    builtin('admission-ends'),
+  ])
+
+// From Cilium to flannel
+
+export const stopForFlannel = [
+  phase('stop', 'Stop K3s', [builtin('stop-agents', { flannel: 'on' }), builtin('stop-servers', { flannel: 'on' })]),
+  phase('flags', 'Flags', [builtin('flags', { flannel: 'on' })]),
+]
+
+export const startWithFlannel = phase('start', 'Start K3s', [
+  builtin('start-servers', { flannel: 'on' }),
+  builtin('servers-settled', { flannel: 'on' }),
+  builtin('start-agents', { flannel: 'on' }),
+  builtin('nodes-heard', { flannel: 'on' }),
+])
+
+// From one routing mode to another
+
+export const changeRouting = (values: 'native' | 'tunnel' | 'repaired') => [
+  phase('routing', 'Change the routing', [
+    onRollback('agents-way-back', { values }),
+    builtin('routing-values', { values }),
+    builtin('agents', { values }),
+    builtin('strategy', { values }),
+  ]),
+  phase('proof', 'Check the routing', [builtin('routing-in-force', { values })]),
+]

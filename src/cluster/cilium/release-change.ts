@@ -1,0 +1,63 @@
+/** The values that a release of Cilium has, and those that it shall have. */
+import { z } from 'zod'
+import { CLUSTER } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import type { StepContext } from '../steps/declare.ts'
+import { ciliumAgentsRestarted } from './agents-restarted.ts'
+import { plannedChart } from './installers.ts'
+import { configProblem, routingOf, sameValues, withRouting, withServices } from './routing-values.ts'
+import { servicesByCilium } from './values.ts'
+import type { ReleaseRef } from './values-set.ts'
+
+/** `repaired`: a tunnel, and Cilium replaces kube-proxy exactly when K3s runs without it. */
+export const routing = z.enum(['native', 'tunnel', 'repaired'])
+export type Routing = z.output<typeof routing>
+
+/** `services`: Cilium serves all Services. */
+export const values = z.enum([...routing.options, 'services'])
+type Values = z.output<typeof values>
+
+export interface ReleaseChange {
+  release: ReleaseRef
+  before: string
+  after: string
+}
+
+/** Agents do not have this flag: they take it from the servers. */
+const runsWithoutKubeProxy = (facts: Facts): boolean =>
+  Object.values(facts.nodes).some(({ k3s }) => k3s.flags['disable-kube-proxy']?.value === 'true')
+
+function changed(before: string, { inventory, facts }: StepContext, wanted: Values): string {
+  const { podCidr } = inventory.cilium
+  if (wanted === 'services') return withServices(before, servicesByCilium(facts))
+  if (wanted === 'repaired')
+    return withRouting(before, { mode: 'tunnel', podCidr, kubeProxyReplacement: runsWithoutKubeProxy(facts) })
+  return withRouting(before, { mode: wanted, podCidr })
+}
+
+export function releaseChange(context: StepContext, wanted: Values): ReleaseChange {
+  const { cilium } = context.inventory
+  const { chart } = context.facts.kube.cilium
+  const release = {
+    install: cilium.install,
+    chart: plannedChart(cilium.chart),
+    version: chart?.version ?? cilium.version,
+  }
+  const before = chart?.values ?? ''
+  return { release, before, after: changed(before, context, wanted) }
+}
+
+/** Whether the release and its ConfigMap have these values. */
+export function hasValues(context: StepContext, wanted: Values): boolean {
+  const { before, after } = releaseChange(context, wanted)
+  const { chart, config } = context.facts.kube.cilium
+  return chart !== null && sameValues(before, after) && configProblem(config, after) === null
+}
+
+/** Whether release, ConfigMap, agents and nodes are all in this mode. */
+export const isRouted = (context: StepContext, wanted: Routing): boolean =>
+  hasValues(context, wanted) &&
+  ciliumAgentsRestarted.diff(context.facts, CLUSTER, {
+    ...routingOf(releaseChange(context, wanted).after),
+    outdated: [],
+  }) === null

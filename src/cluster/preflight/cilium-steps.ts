@@ -1,0 +1,90 @@
+import { agentsEverywhere } from '../cilium/agent-checks.ts'
+import { imagesUsable } from '../cilium/images.ts'
+import { knownFaults, safeWithoutKubeProxy } from '../cilium/known-faults.ts'
+import { values } from '../cilium/release-change.ts'
+import {
+  agentsAdmitted,
+  ciliumRemovable,
+  installerReady,
+  kubernetesTested,
+  noOtherCilium,
+  releaseChangeable,
+} from '../cilium/release-checks.ts'
+import { routedByTunnel, routingValuesSafe } from '../cilium/routing-checks.ts'
+import { valuesSafe } from '../cilium/value-checks.ts'
+import { cniDirsAgree } from '../cni/checks.ts'
+import { apiWithoutServices, servicesSafe } from '../kube-proxy/checks.ts'
+import { webhooksReachable } from '../pods/checks.ts'
+import { type StepTable, withOptions } from '../steps/declare.ts'
+import { preflightGate } from '../steps/step.ts'
+import { apiPaths } from './goal.ts'
+
+export const ciliumChecks = {
+  'installer-ready': ({ inventory }) =>
+    preflightGate({
+      title: 'Cilium can be installed',
+      why: 'Better now than in the middle of the run.',
+      reads: ['kube', 'operator', 'k3s', 'host', 'images'],
+      check: (facts) => [
+        ...kubernetesTested(facts, inventory.cilium),
+        ...knownFaults(facts, inventory.cilium),
+        ...imagesUsable(facts, inventory.cilium),
+        ...noOtherCilium(facts),
+        ...installerReady(facts, inventory.cilium.install),
+        ...agentsAdmitted(facts),
+        ...valuesSafe(inventory),
+        ...routedByTunnel(facts, 'agents would be brought back to the tunnel one by one'),
+      ],
+    }),
+
+  'cilium-removable': ({ inventory }) =>
+    preflightGate({
+      title: 'Cilium can be uninstalled',
+      why: 'Only what installed Cilium can uninstall it.',
+      reads: ['kube', 'operator', 'k3s'],
+      check: (facts) => [
+        ...ciliumRemovable(facts, inventory.cilium.install),
+        ...routedByTunnel(facts, "the routes that it leaves to other nodes look like anyone else's"),
+      ],
+    }),
+
+  'cni-dirs': preflightGate({
+    title: 'K3s looks for CNI configurations in the same directory on every node',
+    why: "Cilium's chart has one directory for all nodes.",
+    reads: ['k3s'],
+    check: cniDirsAgree,
+  }),
+
+  'release-fits': withOptions({ values }, ({ inventory, values }) =>
+    values === 'services'
+      ? preflightGate({
+          title: "Cilium's release can be changed, and its agents need no kube-proxy",
+          why: 'An agent that finds no API never starts, and its node has no Services.',
+          reads: ['kube', 'operator', 'k3s', ...apiPaths(inventory)],
+          check: (facts) => [
+            ...releaseChangeable(facts, inventory.cilium),
+            ...agentsEverywhere(facts),
+            ...servicesSafe(facts),
+            ...safeWithoutKubeProxy(facts, inventory.cilium),
+            ...apiWithoutServices(facts, inventory),
+          ],
+        })
+      : preflightGate({
+          title: "Cilium's release can be changed, and its values fit the new mode",
+          why: 'With values that do not fit, no agent would start again on any node.',
+          reads: ['kube', 'operator', 'k3s'],
+          check: (facts) => [
+            ...releaseChangeable(facts, inventory.cilium),
+            ...agentsEverywhere(facts),
+            ...routingValuesSafe(facts, values === 'native' ? 'native' : 'tunnel'),
+          ],
+        }),
+  ),
+
+  'agents-can-start': preflightGate({
+    title: 'No webhook refuses new agents',
+    why: 'Agents are pods, and they are created while pods on different nodes do not reach each other.',
+    reads: ['obstacles', 'kube'],
+    check: webhooksReachable,
+  }),
+} satisfies StepTable

@@ -1,0 +1,194 @@
+import type { Inventory } from '../../inventory/schema.ts'
+import { datastoreReady, oneDatastore } from '../datastore/checks.ts'
+import { flannelOn, withoutFlannel } from '../flannel/flags.ts'
+import { filesLeftAlone, networkdKeepsRoutes, noAutomaticUpgrades } from '../host/host-checks.ts'
+import {
+  containerdOwn,
+  containersSurviveStop,
+  dataDirDefault,
+  egressSelector,
+  inventoryComplete,
+  k3sInPath,
+  k3sRunning,
+  k3sVersion,
+  kubeProxyMode,
+  localApi,
+  nodeIpSet,
+  onlyIpv4,
+  virtualAddresses,
+} from '../k3s/checks.ts'
+import { clusterHealthy } from '../k3s/cluster-health.ts'
+import {
+  agentFlags,
+  controllerOff,
+  flagsEditable,
+  flagsInForce,
+  flagsSupported,
+  flannelOverVxlan,
+  serverFlagsAgree,
+} from '../k3s/flag-checks.ts'
+import { withoutKubeProxy } from '../k3s/service-flags.ts'
+import { gitopsPaused } from '../pods/checks.ts'
+import { type StepTable, withOptions } from '../steps/declare.ts'
+import { type Gate, preflightGate } from '../steps/step.ts'
+import { apiPaths, type Goal, goal, goals, timed } from './goal.ts'
+
+const ifLeftOut: Record<Goal, string> = {
+  cilium: 'A node left out would keep flannel.',
+  flannel: 'A node left out would keep Cilium.',
+  routing: 'A node that the inventory lacks would stay in the old mode, cut off from the others.',
+  services: 'A node that the inventory lacks would lose its Services.',
+  purge: 'A node that the inventory lacks keeps its rules.',
+  recovery: 'A node that the inventory lacks keeps what Cilium left there.',
+  stuck:
+    "Pods on a node that the inventory lacks are not touched. Take a node that doesn't answer out of the inventory: every node in it must answer.",
+}
+
+const k3sFor = (inventory: Inventory) =>
+  ({
+    cilium: {
+      reads: ['unit', 'k3s', 'etcd', 'kube', 'network'],
+      check: (facts) => [
+        ...oneDatastore(facts),
+        ...dataDirDefault(facts),
+        ...containersSurviveStop(facts),
+        ...flagsSupported(facts, inventory.k3s.harmlessFlags),
+        ...flagsEditable(facts, () => withoutFlannel),
+        ...k3sInPath(facts),
+        ...flannelOverVxlan(facts),
+        ...onlyIpv4(facts),
+        ...kubeProxyMode(facts),
+        ...serverFlagsAgree(facts),
+        ...flagsInForce(facts),
+        ...agentFlags(facts),
+        ...containerdOwn(facts),
+        ...egressSelector(facts),
+        ...k3sVersion(facts),
+      ],
+    },
+    flannel: {
+      reads: ['unit', 'k3s', 'etcd', 'kube'],
+      check: (facts) => [
+        ...oneDatastore(facts),
+        ...dataDirDefault(facts),
+        ...containersSurviveStop(facts),
+        ...flagsEditable(facts, (server) => flannelOn.wanted(facts, server)),
+        ...serverFlagsAgree(facts),
+        ...flagsInForce(facts),
+        ...agentFlags(facts),
+        ...containerdOwn(facts),
+      ],
+    },
+    services: {
+      reads: ['unit', 'k3s', 'etcd', 'kube', 'network'],
+      check: (facts) => [
+        ...oneDatastore(facts),
+        ...dataDirDefault(facts),
+        ...containersSurviveStop(facts),
+        ...flagsSupported(facts, inventory.k3s.harmlessFlags),
+        ...flagsEditable(facts, () => withoutKubeProxy),
+        ...kubeProxyMode(facts),
+        ...serverFlagsAgree(facts),
+        ...flagsInForce(facts),
+        ...agentFlags(facts),
+      ],
+    },
+    recovery: {
+      reads: ['unit', 'k3s', 'etcd'],
+      check: (facts) => [
+        ...oneDatastore(facts),
+        ...dataDirDefault(facts),
+        ...serverFlagsAgree(facts),
+        ...agentFlags(facts),
+      ],
+    },
+  }) satisfies Partial<Record<Goal, Pick<Gate, 'reads' | 'check'>>>
+
+export const clusterChecks = {
+  'inventory-complete': withOptions({ goal }, ({ inventory, goal }) =>
+    timed(
+      goal,
+      preflightGate({
+        title: 'The inventory and the cluster agree',
+        why: ifLeftOut[goal],
+        reads: ['kube', 'k3s'],
+        check: (facts) => inventoryComplete(facts, inventory, goal === 'stuck' ? 'warns' : 'blocks'),
+      }),
+    ),
+  ),
+
+  'cluster-whole': withOptions({ goal }, ({ goal }) =>
+    preflightGate({
+      title: 'The cluster is healthy',
+      why: `Otherwise the ${goal === 'cilium' ? 'move' : 'change'} is blamed for what was broken before.`,
+      reads: goal === 'cilium' ? ['etcd', 'kube', 'unit'] : ['etcd', 'kube'],
+      check: (facts) => [
+        ...(goal === 'cilium' ? k3sRunning(facts) : []),
+        ...clusterHealthy(facts),
+        ...(goal === 'purge' ? [] : datastoreReady(facts)),
+      ],
+    }),
+  ),
+
+  /** In place of cluster-whole, where Cilium may be what is broken. */
+  'control-plane-whole': withOptions({ goal: goals.extract(['flannel', 'routing']) }, ({ goal }) =>
+    preflightGate({
+      title: 'The control plane is healthy, and every node sends heartbeats',
+      why:
+        goal === 'flannel'
+          ? 'Servers are stopped and started. Nodes need not be Ready: Cilium may be their problem.'
+          : 'Nothing else must work: this runbook repairs the rest.',
+      reads: ['etcd', 'kube'],
+      check: (facts) => [...clusterHealthy(facts, false), ...(goal === 'flannel' ? datastoreReady(facts) : [])],
+    }),
+  ),
+
+  'k3s-as-expected': withOptions(
+    { goal: goals.extract(['cilium', 'flannel', 'services', 'recovery']).default('cilium') },
+    ({ inventory, goal }) =>
+      timed(
+        goal,
+        preflightGate({
+          title: 'K3s is set up as this runbook expects',
+          why: 'For each flag, the run edits the file that takes precedence.',
+          ...k3sFor(inventory)[goal],
+        }),
+      ),
+  ),
+
+  'flags-known': preflightGate({
+    title: 'It is clear whether K3s runs kube-proxy',
+    why: 'Cilium replaces kube-proxy only if K3s runs without it.',
+    reads: ['k3s', 'kube'],
+    check: (facts) => [...serverFlagsAgree(facts), ...flagsInForce(facts)],
+  }),
+
+  'controller-off': preflightGate({
+    title: "Nothing writes kube-router's rules now",
+    why: 'Rules in use enforce policies, and must stay.',
+    reads: ['k3s', 'kube'],
+    check: (facts) => [...controllerOff(facts), ...flagsInForce(facts)],
+  }),
+
+  'api-found': ({ inventory }) =>
+    preflightGate({
+      title: 'Every node reaches the API and keeps its address',
+      why: 'Without the API no Cilium agent starts, and without an agent no pod.',
+      reads: ['k3s', 'kube', 'network', 'host', 'upkeep', ...apiPaths(inventory)],
+      check: (facts) => [...localApi(facts, inventory), ...nodeIpSet(facts), ...virtualAddresses(facts)],
+    }),
+
+  'nobody-interferes': withOptions({ goal }, ({ goal }) =>
+    preflightGate({
+      title: 'Nothing else changes the cluster meanwhile',
+      why: 'An upgrade or a GitOps tool in the middle of the run would undo or break it.',
+      reads: ['upkeep', 'host', 'kube', 'obstacles'],
+      check: (facts) => [
+        ...(goal === 'cilium' ? networkdKeepsRoutes(facts) : []),
+        ...noAutomaticUpgrades(facts),
+        ...filesLeftAlone(facts),
+        ...gitopsPaused(facts),
+      ],
+    }),
+  ),
+} satisfies StepTable

@@ -1,0 +1,119 @@
+import { mtuFits } from '../cilium/mtu-checks.ts'
+import { podsInRange, rangeLargeEnough, rangesFree } from '../cilium/pod-range-checks.ts'
+import { clocksAgree, diskSpaceFree, namesResolve } from '../host/host-checks.ts'
+import {
+  bpfMounted,
+  cgroupV2,
+  checksumOffload,
+  kernelHasBtf,
+  kernelOptions,
+  kernelVersion,
+  rpFilter,
+} from '../host/kernel-checks.ts'
+import { firewallOpen, oneSegment, portsOpen, sameUplink, tunnelStaysInTailscale } from '../host/network-checks.ts'
+import { programsInstalled } from '../host/programs.ts'
+import { firewalldLetsCiliumServe, localServices } from '../kube-proxy/checks.ts'
+import { foreignRules, nodesAcceptPods, oneIptablesBackend, rulesOfIptablesOnly } from '../netfilter/checks.ts'
+import { policiesEnforcedNow } from '../policies/checks.ts'
+import { besideFlannel, type StepTable, withOptions } from '../steps/declare.ts'
+import { preflightGate } from '../steps/step.ts'
+import { goal, goals, timed } from './goal.ts'
+
+export const nodeChecks = {
+  'rule-sets': withOptions({ goal }, ({ inventory, goal }) =>
+    timed(
+      goal,
+      preflightGate({
+        title: 'The rule sets are understood',
+        why: 'Rules that are not understood stay in force.',
+        reads: goal === 'cilium' ? ['netfilter', 'k3s', 'kube', 'host'] : ['netfilter', 'host'],
+        check: (facts) => [
+          ...rulesOfIptablesOnly(facts),
+          ...oneIptablesBackend(facts),
+          ...(goal === 'cilium'
+            ? [...policiesEnforcedNow(facts), ...foreignRules(facts, inventory.cilium.podCidr)]
+            : programsInstalled(facts)),
+        ],
+      }),
+    ),
+  ),
+
+  'ranges-free': withOptions({ besideFlannel }, ({ inventory, besideFlannel }) =>
+    preflightGate({
+      title: "Cilium's pod range and tunnel port are free, and the MTU fits",
+      why: "The range can't be changed later, and a port that is in use fails silently.",
+      reads: ['network', 'k3s', 'host', 'kube'],
+      check: (facts) => [
+        ...rangesFree(facts, inventory, besideFlannel),
+        ...rangeLargeEnough(facts, inventory),
+        ...localServices(facts),
+        ...mtuFits(facts, inventory),
+      ],
+    }),
+  ),
+
+  'hosts-fit': ({ inventory }) =>
+    preflightGate({
+      title: 'Disks, clocks, names and programs',
+      why: 'Better now than in the middle of the run.',
+      reads: ['host', 'etcd'],
+      check: (facts) => [
+        ...clocksAgree(facts),
+        ...diskSpaceFree(facts, inventory),
+        ...namesResolve(facts),
+        ...programsInstalled(facts, inventory.cilium),
+      ],
+    }),
+
+  'kernels-fit': withOptions(
+    { goal: goals.extract(['cilium', 'services']).default('cilium') },
+    ({ inventory, goal }) =>
+      goal === 'cilium'
+        ? preflightGate({
+            title: 'The kernels have what Cilium needs',
+            why: 'If an agent cannot load its programs, its node has no pods.',
+            reads: ['kernel', 'host', 'upkeep', 'network', 'kube'],
+            check: (facts) => [
+              ...kernelVersion(facts, inventory),
+              ...kernelOptions(facts),
+              ...kernelHasBtf(facts, inventory),
+              ...bpfMounted(facts),
+              ...cgroupV2(facts),
+              ...rpFilter(facts),
+              ...checksumOffload(facts),
+            ],
+          })
+        : preflightGate({
+            title: 'The nodes have what Cilium needs for Services',
+            why: 'Cilium translates addresses when a program connects.',
+            reads: ['kernel', 'host', 'firewall'],
+            check: (facts) => [
+              ...kernelVersion(facts, inventory),
+              ...cgroupV2(facts),
+              ...firewalldLetsCiliumServe(facts),
+            ],
+          }),
+  ),
+
+  'network-open': ({ inventory }) =>
+    preflightGate({
+      title: 'The network between the nodes carries what Cilium sends',
+      why: 'If a firewall drops a port, Cilium seems broken.',
+      reads: ['paths', 'firewall', 'netfilter', 'host', 'network', 'k3s'],
+      check: (facts) => [
+        ...sameUplink(facts),
+        ...tunnelStaysInTailscale(facts),
+        ...portsOpen(facts),
+        ...firewallOpen(facts, inventory),
+        ...nodesAcceptPods(facts, inventory.cilium.podCidr),
+      ],
+    }),
+
+  'network-fits': ({ inventory }) =>
+    preflightGate({
+      title: 'Every node reaches every other directly',
+      why: 'Without a tunnel, a route sends pod packets straight to the other node.',
+      reads: ['network', 'kube'],
+      check: (facts) => [...oneSegment(facts), ...podsInRange(facts, inventory.cilium.podCidr)],
+    }),
+} satisfies StepTable

@@ -1,0 +1,79 @@
+import { oldRangeUnused } from '../cilium/old-range.ts'
+import { hostPorts } from '../cilium/pod-checks.ts'
+import { cniFolderReady, noOtherPlugins } from '../cni/checks.ts'
+import { stickyServices } from '../kube-proxy/checks.ts'
+import {
+  budgetsAllow,
+  dnsCaches,
+  nfsThroughServices,
+  podsEndSoon,
+  podsStartAgain,
+  volumesSafe,
+  webhooksReachable,
+} from '../pods/checks.ts'
+import {
+  hostNetworkPeers,
+  nodePortsSame,
+  pingUnderPolicies,
+  policiesSame,
+  sctpGetsThrough,
+} from '../policies/checks.ts'
+import { type StepTable, withOptions } from '../steps/declare.ts'
+import { preflightGate } from '../steps/step.ts'
+import { goals } from './goal.ts'
+
+export const podChecks = {
+  'pods-can-move': withOptions(
+    { goal: goals.extract(['cilium', 'flannel']).default('cilium') },
+    ({ inventory, goal }) =>
+      preflightGate({
+        title: 'Pods can be recreated',
+        why: 'All pods of a node restart within seconds, in place.',
+        reads:
+          goal === 'cilium' ? ['obstacles', 'kube', 'host', 'cni', 'k3s', 'network'] : ['obstacles', 'kube', 'host'],
+        check: (facts) => [
+          ...(goal === 'cilium'
+            ? [...noOtherPlugins(facts), ...cniFolderReady(facts, inventory), ...hostPorts(facts, inventory)]
+            : []),
+          ...podsStartAgain(facts),
+          ...podsEndSoon(facts),
+          ...budgetsAllow(facts),
+          ...webhooksReachable(facts),
+          ...volumesSafe(facts, inventory),
+          ...(goal === 'cilium' ? [...dnsCaches(facts), ...oldRangeUnused(facts, inventory)] : []),
+        ],
+      }),
+  ),
+
+  'pods-unharmed': preflightGate({
+    title: 'Pods and their clients tolerate the change',
+    why: 'No pod restarts, but what kube-proxy remembers of clients is lost.',
+    reads: ['obstacles', 'kube'],
+    check: (facts) => [
+      ...webhooksReachable(facts),
+      ...nfsThroughServices(facts),
+      ...stickyServices(facts),
+      ...nodePortsSame(facts),
+    ],
+  }),
+
+  'policies-same': ({ inventory }) =>
+    preflightGate({
+      title: 'Policies will mean what they mean today',
+      why: 'Cilium reads address ranges differently, and drops what kube-router refuses.',
+      reads: ['kube'],
+      check: (facts) => [
+        ...policiesSame(facts, inventory),
+        ...hostNetworkPeers(facts),
+        ...sctpGetsThrough(facts, inventory),
+        ...pingUnderPolicies(facts),
+      ],
+    }),
+
+  'clients-known': preflightGate({
+    title: 'Policies see the same clients',
+    why: 'The source IP that a policy sees behind a NodePort depends on the routing.',
+    reads: ['kube'],
+    check: nodePortsSame,
+  }),
+} satisfies StepTable

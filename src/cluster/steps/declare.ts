@@ -1,0 +1,74 @@
+/**
+ * How our own steps are declared: in a table, under their id. A runbook names a step by that id too, so the id is its only
+ * name.
+ */
+import { z } from 'zod'
+import { bind, type Operation } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../facts/facts.ts'
+import type { Change, ChangeBody, GateBody, Recording } from './step.ts'
+import type { World } from './world.ts'
+
+export interface StepContext {
+  inventory: Inventory
+  /** As read for the plan. */
+  facts: Facts
+}
+
+export type StepBody = ChangeBody | GateBody | Omit<Recording, 'id'>
+
+export interface WithOptions<Shape extends z.ZodRawShape, Body> {
+  options: z.ZodObject<Shape, z.core.$strict>
+  body(given: StepContext & z.output<z.ZodObject<Shape>>): Body
+}
+
+export type Declaration =
+  | StepBody
+  | ((context: StepContext) => StepBody)
+  | { options: z.ZodType<object>; body(given: never): StepBody }
+
+export type StepTable = Readonly<Record<string, Declaration>>
+
+/** Options have a schema because Node runs a person's runbook without checking its types. */
+export const withOptions = <Shape extends z.ZodRawShape, Body extends StepBody>(
+  shape: Shape,
+  body: WithOptions<Shape, Body>['body'],
+): WithOptions<Shape, Body> => ({ options: z.strictObject(shape), body })
+
+export type RollbackBody = ChangeBody & { operation: { actsOnlyOnRollback: true } }
+
+/** A part of the rollback. It does nothing in the run, where it only marks its place. */
+export const rollbackOnly = <Note>({
+  title,
+  operation,
+  ...rest
+}: Pick<Change, 'title' | 'why' | 'targets' | 'order' | 'timeoutMs' | 'when'> & {
+  operation: Operation<Facts, World, undefined, Note> & { actsOnlyOnRollback: true }
+}): RollbackBody => ({
+  ...rest,
+  kind: 'change',
+  title: `On rollback: ${title}`,
+  operation: { ...bind(operation, () => undefined), actsOnlyOnRollback: true },
+  risk: 'none: nothing happens now',
+})
+
+/** Nodes that move together. A step of a wave has the wave's number at the end of its id. */
+export const wave = z.strictObject({ number: z.int().min(1), nodes: z.array(z.string()).readonly() })
+export type Wave = z.output<typeof wave>
+
+/** Whether NetworkPolicies are enforced while pods are on two networks. */
+export const policies = z.enum(['open', 'closed']).default('open')
+
+/** Whether flannel still carries the pods when Cilium starts. */
+export const besideFlannel = z.boolean().default(true)
+
+/** Also for nodes that did not answer when the plan was made. */
+export const includeUnreachable = z.boolean().default(false)
+
+/** The nodes that a step with these options is for. */
+export const nodesFor =
+  (given: { inventory: Inventory; wave?: Wave | undefined; includeUnreachable?: boolean }) =>
+  (facts: Facts): string[] => {
+    if (given.wave) return given.wave.nodes.filter((name) => facts.nodes[name] !== undefined)
+    return given.includeUnreachable ? given.inventory.nodes.map(({ name }) => name) : Object.keys(facts.nodes)
+  }

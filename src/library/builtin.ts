@@ -1,0 +1,118 @@
+/** Our own steps, by their ids. */
+import { z } from 'zod'
+import { admissionSteps } from '../cluster/cilium/admission-steps.ts'
+import { installSteps } from '../cluster/cilium/install-steps.ts'
+import { reconnectSteps } from '../cluster/cilium/reconnect-steps.ts'
+import { recoverySteps } from '../cluster/cilium/recovery-steps.ts'
+import { toFlannelSteps } from '../cluster/cilium/to-flannel-steps.ts'
+import { valuesSteps } from '../cluster/cilium/values-steps.ts'
+import { waveSteps } from '../cluster/cilium/wave-steps.ts'
+import { backupSteps } from '../cluster/datastore/steps.ts'
+import { flannelSteps } from '../cluster/flannel/steps.ts'
+import { rollingSteps } from '../cluster/k3s/rolling-steps.ts'
+import { k3sSteps } from '../cluster/k3s/steps.ts'
+import { kubeProxySteps } from '../cluster/kube-proxy/steps.ts'
+import { kubeRouterSteps } from '../cluster/kube-router/steps.ts'
+import { podSteps } from '../cluster/pods/steps.ts'
+import { policySteps } from '../cluster/policies/steps.ts'
+import { ciliumChecks } from '../cluster/preflight/cilium-steps.ts'
+import { clusterChecks } from '../cluster/preflight/cluster-steps.ts'
+import { nodeChecks } from '../cluster/preflight/node-steps.ts'
+import { podChecks } from '../cluster/preflight/pod-steps.ts'
+import type { Declaration, RollbackBody, StepBody, StepContext, StepTable, Wave } from '../cluster/steps/declare.ts'
+import { isDone as areDone, type Change, type Gate, type Recording } from '../cluster/steps/step.ts'
+import { stuckSteps } from '../cluster/stuck/steps.ts'
+import { verificationSteps } from '../evidence/diagnosis/verification.ts'
+import { outageSteps } from '../evidence/outages/steps.ts'
+import { parseDefinition } from './definition.ts'
+import { mistake, placeOf } from './place.ts'
+
+export const tables = [
+  clusterChecks,
+  nodeChecks,
+  ciliumChecks,
+  podChecks,
+  outageSteps,
+  backupSteps,
+  podSteps,
+  policySteps,
+  installSteps,
+  admissionSteps,
+  k3sSteps,
+  rollingSteps,
+  reconnectSteps,
+  waveSteps,
+  kubeRouterSteps,
+  flannelSteps,
+  verificationSteps,
+  valuesSteps,
+  kubeProxySteps,
+  toFlannelSteps,
+  recoverySteps,
+  stuckSteps,
+] as const
+
+const declarations = new Map(tables.flatMap((table: StepTable) => Object.entries(table)))
+
+type Table = (typeof tables)[number]
+type IdOf<One> = One extends unknown ? keyof One : never
+type Id = IdOf<Table>
+type Declared<Name extends Id> = Extract<Table, Record<Name, unknown>>[Name]
+
+type BodyOf<One> = One extends { body(given: never): infer Body } | ((context: never) => infer Body) ? Body : One
+type RollbackId = { [Name in Id]: BodyOf<Declared<Name>> extends RollbackBody ? Name : never }[Id]
+
+/** Options may be left out when all have a default. */
+type Options<Name extends Id> =
+  Declared<Name> extends { options: infer Schema extends z.ZodType }
+    ? object extends z.input<Schema>
+      ? [options?: z.input<Schema>]
+      : [options: z.input<Schema>]
+    : []
+
+/** It takes what it needs from the runbook's context. */
+export type BuiltinStep = (context: StepContext) => Change | Gate | Recording
+
+/**
+ * One of our steps or checks. docs/steps.md lists them.
+ * @throws InputError for an id or an option that does not exist
+ */
+export const builtin = <Name extends Exclude<Id, RollbackId>>(id: Name, ...[options]: Options<Name>): BuiltinStep =>
+  named('builtin', id, options)
+
+/**
+ * One of our steps that act only on rollback. A rollback goes from the bottom to the top, and runs it when it passes this place.
+ * @throws InputError for an id or an option that does not exist
+ */
+export const onRollback = <Name extends RollbackId>(id: Name, ...[options]: Options<Name>): BuiltinStep =>
+  named('onRollback', id, options)
+
+function named(caller: 'builtin' | 'onRollback', id: string, given: unknown): BuiltinStep {
+  const place = placeOf()
+  const declaration = declarations.get(id)
+  if (declaration === undefined)
+    throw mistake(place, `there is no built-in step "${id}"`, 'Take an id from docs/steps.md')
+  const schema: z.ZodType<{ wave?: Wave }> = 'options' in declaration ? declaration.options : z.strictObject({})
+  const options = parseDefinition(`${caller}('${id}')`, schema, given ?? {}, place)
+  return (context) => {
+    const body = bodyOf(declaration, context, options)
+    const isRollback = body.kind === 'change' && body.operation.actsOnlyOnRollback === true
+    const right = isRollback ? 'onRollback' : 'builtin'
+    if (caller !== right)
+      throw mistake(place, `${id} acts ${isRollback ? 'only on rollback' : 'in the run'}`, `Write ${right}('${id}')`)
+    return { ...body, id: options.wave ? `${id}-${options.wave.number}` : id }
+  }
+}
+
+function bodyOf(declaration: Declaration, { inventory, facts }: StepContext, options: object): StepBody {
+  if (typeof declaration === 'function') return declaration({ inventory, facts })
+  // `named` has parsed the options with this declaration's schema.
+  return 'options' in declaration ? declaration.body({ ...options, inventory, facts } as never) : declaration
+}
+
+/** Whether a plan would find nothing to change for any of these steps. */
+export const isDone = (context: StepContext, steps: readonly BuiltinStep[]): boolean =>
+  areDone(
+    context.facts,
+    steps.map((step) => step(context)).filter((step) => step.kind === 'change'),
+  )
