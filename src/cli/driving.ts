@@ -18,13 +18,12 @@ import type { Inventory } from '../inventory/schema.ts'
 import { waitingFile, waitsFor } from '../report/event-text.ts'
 import { jsonRenderer } from '../report/json-renderer.ts'
 import { liveRenderer } from '../report/live-renderer.ts'
-import { outageTable, podOutageTable } from '../report/outage-table.ts'
 import { failedBefore, interruptedBeforehand, stepOutages } from '../report/outages.ts'
 import { guidedOperator, unattendedOperator } from '../report/prompts.ts'
 import type { Renderer } from '../report/renderer.ts'
 import { plainRenderer } from '../report/renderer.ts'
 import { rollbackText } from '../report/rollback-text.ts'
-import { toDoText } from '../report/status-text.ts'
+import { runEndText } from '../report/run-end.ts'
 import { continuedPlan } from '../run/plan-check.ts'
 import type { CommonOptions } from './call.ts'
 import { baselineBefore, probeFolder, recordedFacts, savedEvidence } from './files.ts'
@@ -63,8 +62,7 @@ export async function drive<Result>(
     })
     const result = await work(opened.context)
     await renderer.close()
-    await showOutages(inventory, file.plan, run, json, terminal)
-    if (!json) process.stdout.write(toDoText(foldState(await readJournal(run.journal))))
+    await showEnd(inventory, file.plan, run, json, terminal)
     return result
   } finally {
     await renderer.close()
@@ -95,19 +93,19 @@ function rendererFor(json: boolean, terminal: Terminal): Renderer {
   return terminal.live ? liveRenderer(process.stdout, Date.now) : plainRenderer(write, Date.now)
 }
 
-/** Prints the expected and the measured outages, if there were any. */
-async function showOutages(inventory: Inventory, plan: Plan, run: RunFiles, json: boolean, { width }: Terminal) {
+/** Prints what was interrupted: a few lines for people, every outage for programs. */
+async function showEnd(inventory: Inventory, plan: Plan, run: RunFiles, json: boolean, { width }: Terminal) {
   const journal = await readJournal(run.journal)
   const baseline = baselineBefore(await savedEvidence(inventory), Date.parse(journal[0]?.time ?? ''))
   const before = await recordedFacts(run, foldState(journal), 'before')
   const beforehand = interruptedBeforehand(before, baseline?.evidence ?? null)
   const { attempts } = await readRecordedAttempts(probeFolder(run))
   const pairs = outagesOf(attempts, failedBefore(before))
+  if (!json) {
+    process.stdout.write(runEndText({ plan, journal, attempts, pairs, beforehand }, width))
+    return
+  }
   const outages = stepOutages(plan, journal, pairs, beforehand)
-  const pods = podOutages(pairs)
   if (outages.every(({ lasted, pairs }) => pairs === null && (lasted === null || lasted.length === 0))) return
-  const text = json
-    ? printedJson({ kind: 'outages', outages, pods }).trimEnd()
-    : [...outageTable(outages, width), ...podOutageTable(pods, width)].join('\n')
-  if (text !== '') process.stdout.write(`${text}\n`)
+  process.stdout.write(printedJson({ kind: 'outages', outages, pods: podOutages(pairs) }))
 }

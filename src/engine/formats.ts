@@ -27,6 +27,30 @@ export function refuseLaterFormat(kind: keyof typeof formats, what: string, cont
   if (typeof format === 'number' && format > formats[kind]) throw ofLaterRelease(`${what} (format ${format})`, release)
 }
 
+/** Files that people mistake for each other: keys that only one has, and what to do with it. */
+const kinds = {
+  plan: { keys: ['digest', 'plan'], is: 'a plan', use: 'To read it: migrate plan --show' },
+  facts: { keys: ['nodes', 'readAt'], is: 'a facts file', use: 'To plan from it: migrate plan --facts' },
+  baseline: { keys: ['clusterId', 'series'], is: 'a baseline', use: 'To compare with it: migrate verify --baseline' },
+} as const
+
+/**
+ * Call it before the schema: that would list the keys that are missing, and not say that this is the wrong file.
+ * @param next how to get the right one
+ * @throws InputError
+ */
+export function refuseOtherKind(kind: keyof typeof kinds, path: string, content: unknown, next: string): void {
+  const has = (key: string) => Object.hasOwn(Object(content), key)
+  const wanted = kinds[kind]
+  if (wanted.keys.some(has)) return
+  const other = Object.values(kinds).find(({ keys }) => keys.every(has))
+  if (other !== undefined)
+    throw new InputError(`${path} is ${other.is}, not ${wanted.is}`, { next: `${other.use} ${path}. ${next}` })
+  if (['steps', 'runbook'].every(has))
+    throw new InputError(`${path} is the output of migrate plan --json, not ${wanted.is}`, { next })
+  throw new InputError(`${path} is not ${wanted.is}: it has no key "${wanted.keys[0]}"`, { next })
+}
+
 /** A line of a journal in today's format. In format 1, a process did not say which format and release it wrote. */
 export function migratedRecord(line: unknown): unknown {
   const { kind, format } = Object(line) as { kind?: unknown; format?: unknown }

@@ -33,7 +33,7 @@ export async function runGate<Facts, World>(
     const remainingMs = deadlineMs - clock.nowMs()
     if (remainingMs <= 0) {
       const reopened = await reopenSteps(session, step.id)
-      await journal.append({ kind: 'stopped', reason: `blocked: ${planned.title}` })
+      await journal.append({ kind: 'stopped', reason: `blocked: the check "${planned.title}" failed` })
       throw blocked(session, planned, blockers, reopened)
     }
     context.emit({ kind: 'gate-waiting', stepId: step.id, remainingMs, findings })
@@ -61,7 +61,7 @@ async function check<Facts, World>(
     if (!(error instanceof MigrateError) || ends) throw error
     const { host } = error.context
     const target = host === undefined ? {} : { target: host }
-    return [{ level: 'unknown', title: 'facts could not be read', detail: messageOf(error), ...target }]
+    return [{ level: 'unknown', title: 'the facts can be read', detail: messageOf(error), ...target }]
   }
   const notes = Object.fromEntries(session.state().notes.map(({ key, message }) => [key, message]))
   return step.check(session.facts, records, notes)
@@ -76,12 +76,15 @@ async function loadRecords<Facts, World>(session: Session<Facts, World>): Promis
   return Object.fromEntries(loaded) as Record<string, Facts>
 }
 
-/** One line for each finding, for an error. What a finding quotes can't begin a line of its own. */
+/** Findings that failed, for an error. What a finding quotes can't begin a line of its own. */
 export const linesOf = (findings: readonly Finding[]): string[] =>
-  findings.map(({ title, target, detail, fix }) => {
-    const where = target === undefined ? '' : `${target}: `
-    return visible(`  ${where}${title}: ${detail}${fix === undefined ? '' : ` (${fix})`}`)
-  })
+  findings
+    .flatMap(({ title, target, detail, fix }) => [
+      `  Expected${target === undefined ? '' : ` on ${target}`}: ${title}`,
+      `    Found: ${detail}`,
+      ...(fix === undefined ? [] : [`    To do: ${fix}`]),
+    ])
+    .map(visible)
 
 /**
  * Reopens the steps that this gate or an earlier one checks again, on the targets where something is left to do. A target can have
@@ -129,7 +132,7 @@ function blocked<Facts, World>(
     reopened.length === 0
       ? []
       : ['migrate resume first runs these steps again:', ...reopened.map((title) => `  ${title}`)]
-  return new BlockedError([`${planned.title}: blocked`, ...linesOf(findings), ...again].join('\n'), {
+  return new BlockedError([`the check "${planned.title}" failed`, ...linesOf(findings), ...again].join('\n'), {
     step: planned.stepId,
     next: inOrder('Fix what is listed', waysOnText(state())),
   })

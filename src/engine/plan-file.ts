@@ -4,7 +4,7 @@ import { readSaved } from '../base/files/read.ts'
 import { textOf } from '../base/files/text.ts'
 import { parseJson, untilFirstIssue } from '../base/nesting.ts'
 import { writeDurably } from './durable-file.ts'
-import { isLaterRelease, ofLaterRelease, refuseLaterFormat } from './formats.ts'
+import { isLaterRelease, ofLaterRelease, refuseLaterFormat, refuseOtherKind } from './formats.ts'
 import { digestOf, sha256 } from './json.ts'
 import type { Plan } from './model.ts'
 import { refuseOthers } from './own-file.ts'
@@ -136,6 +136,7 @@ export function parsePlanFile(path: string, bytes: Uint8Array): PlanFile {
   }
   const written: { toolVersion?: unknown } = Object(Object(value).plan)
   refuseLaterFormat('plan', path, written)
+  refuseOtherKind('plan', path, value, again.next)
   const parsed = fileSchema.safeParse(value, untilFirstIssue)
   if (!parsed.success) {
     if (isLaterRelease(written.toolVersion)) throw ofLaterRelease(path, written.toolVersion)

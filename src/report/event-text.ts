@@ -10,18 +10,20 @@ import { summarise } from './plan-summary.ts'
 export const waitsFor = (findings: readonly Finding[]): string[] =>
   findings
     .filter(isBlocking)
-    .map(({ target, title, detail }) => visible(`${target === undefined ? '' : `${target}: `}${title}. ${detail}`))
+    .map(({ target, title, detail }) =>
+      visible(`${title}. Now${target === undefined ? '' : ` on ${target}`}: ${detail}`),
+    )
 
-/** File in the run's log folder with all that a gate waits for, when it is more than a line can show. */
+/** File in the run's log folder with all that a gate waits for, when it is more than the screen shows. */
 export const waitingFile = 'waiting.txt'
-const shownInLine = 2
+const shownWaits = 2
 
-/** The same in one line: the first two, and where the rest is. */
+/** The same for the screen: the first two, and where the rest is. */
 export function waitingFor(findings: readonly Finding[]): string {
   const lines = waitsFor(findings)
-  const more = lines.length - shownInLine
+  const more = lines.length - shownWaits
   const rest = more > 0 ? [`and ${more} more, listed in log/${waitingFile} of the run`] : []
-  return [...lines.slice(0, shownInLine), ...rest].join('; ')
+  return [...lines.slice(0, shownWaits).map((line) => `waiting until ${line}`), ...rest].join('\n')
 }
 
 /** What moved since the plan was made: `$.rules[3].chain: "A" -> "B"`. */
@@ -35,7 +37,7 @@ const notes: Partial<Record<EngineEvent['kind'], string>> = {
   'run-finished': 'the run is finished',
 }
 
-/** One event as a line of text, without indentation; null for events that only move a display. */
+/** One event as text, without indentation; null for events that only move a display. */
 export function eventText(event: EngineEvent): string | null {
   switch (event.kind) {
     case 'run-started': {
@@ -83,13 +85,14 @@ export function eventText(event: EngineEvent): string | null {
       const warned = warnings.map(
         ({ finding, targets }) => `warning: ${[targets.join(', '), finding.detail].filter(Boolean).join(': ')}`,
       )
-      return visible(['passed', ...warned].join('; '))
+      return ['passed', ...warned].map(visible).join('\n')
     }
     case 'recorded':
       return visible(`saved ${event.name} in ${event.file}`)
     case 'rollback-started': {
-      const kept = event.to === null ? 'everything' : `back to ${event.to}`
-      return visible(`rolling back ${kept}: ${event.steps.map(({ stepId }) => stepId).join(', ') || 'nothing to undo'}`)
+      const { length } = event.steps
+      const steps = length === 0 ? 'nothing to undo' : `${length} ${length === 1 ? 'step' : 'steps'}`
+      return visible(`rolling back ${event.to === null ? 'everything' : `to ${event.to}`}: ${steps}`)
     }
     case 'undo-started':
       return visible(

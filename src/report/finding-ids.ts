@@ -12,7 +12,7 @@ export const titlesById: Readonly<Record<string, readonly string[]>> = {
   'nodes-answer': ['every node answers'],
   'lifeboat-answers': ['the lifeboat answers', 'the server answers'],
   'api-answers': ['the Kubernetes API answers'],
-  'facts-read': ['facts could not be read'],
+  'facts-read': ['the facts can be read', 'facts could not be read'],
   'nodes-alive': ['every node is alive'],
   'control-plane-healthy': ['the API answers, and the control plane has its leaders', 'the control plane is healthy'],
   'datastore-healthy': ['every etcd member votes and is connected to the others', 'etcd is healthy'],

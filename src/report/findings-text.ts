@@ -1,7 +1,7 @@
 import { createColors } from 'picocolors'
 import { visible } from '../base/visible.ts'
 import { CLUSTER, type Finding, isBlocking, type Level } from '../engine/model.ts'
-import { type Cell, table, wrap } from './table.ts'
+import { paragraph, wrap } from './table.ts'
 
 interface FindingsOptions {
   colour: boolean
@@ -9,13 +9,15 @@ interface FindingsOptions {
   width: number
   /** Lists the checks that passed. Otherwise they are counted. */
   verbose: boolean
+  /** No run follows, so nothing is said about blocking one. */
+  afterRun?: true
 }
 
 /** In the order in which an operator must look at them. */
-const headings: readonly (readonly [Exclude<Level, 'fine'>, string])[] = [
-  ['blocks', 'Failed, and blocks a run'],
-  ['unknown', 'Not known'],
-  ['warns', 'Failed, but only a warning'],
+const headings: readonly (readonly [Exclude<Level, 'fine'>, before: string, after: string])[] = [
+  ['blocks', 'FAILED, and blocks a run', 'FAILED'],
+  ['unknown', 'Could not be checked', 'Could not be checked'],
+  ['warns', 'Warnings', 'Warnings'],
 ]
 
 /** Equal findings on several nodes, once with all their nodes. */
@@ -28,33 +30,37 @@ export function alike(findings: readonly Finding[]): { finding: Finding; targets
 }
 
 /** What blocks comes first, what passed comes last. Groups are separated by an empty line. */
-export function findingsText(findings: readonly Finding[], { colour, width, verbose }: FindingsOptions): string[] {
+export function findingsText(findings: readonly Finding[], options: FindingsOptions): string[] {
+  const { colour, width, verbose, afterRun } = options
   const colours = createColors(colour)
   const styles: Record<Level, (text: string) => string> = {
-    blocks: (text) => colours.bold(colours.red(text)),
+    blocks: colours.red,
     unknown: colours.magenta,
     warns: colours.yellow,
     fine: colours.green,
   }
-  const groups = headings.flatMap(([level, heading]) => {
+  const groups = headings.flatMap(([level, before, after]) => {
     const found = alike(findings.filter((finding) => finding.level === level))
     if (found.length === 0) return []
-    const rows = found.flatMap(({ finding, targets }): (Cell | string)[][] => [
-      [
-        { text: visible(targets.join(' ') || CLUSTER), style: colours.cyan },
-        { text: visible(finding.title), style: colours.bold },
-      ],
-      ['', visible(finding.detail) + (level === 'unknown' && !isBlocking(finding) ? ' (does not block)' : '')],
-      ...(finding.fix === undefined ? [] : [['', visible(`To do: ${finding.fix}`)]]),
-    ])
-    return [[styles[level](`${heading} (${found.length})`), ...table(rows, width - 2).map((line) => `  ${line}`)]]
+    // A title says what should be true. Without its label, it reads as good news.
+    const lines = found.flatMap(({ finding, targets }) => {
+      const remark =
+        level === 'unknown' && !afterRun ? ` (${isBlocking(finding) ? 'blocks' : 'does not block'} a run)` : ''
+      return [
+        ...paragraph(visible(targets.join(', ') || CLUSTER), width, '  ').map(colours.cyan),
+        ...paragraph(visible(finding.title), width, '    Expected: '),
+        ...paragraph(visible(finding.detail) + remark, width, '    Found:    ').map(styles[level]),
+        ...(finding.fix === undefined ? [] : paragraph(visible(finding.fix), width, '    To do:    ')),
+      ]
+    })
+    return [[colours.bold(styles[level](`${afterRun ? after : before} (${found.length})`)), ...lines]]
   })
   const passed = passedChecks(findings)
   if (passed.length > 0) {
     const head = styles.fine(`${passed.length} ${passed.length === 1 ? 'check' : 'checks'} passed`)
     groups.push(
       verbose
-        ? [head, ...wrap(passed.join(' · '), width - 2).map((line) => colours.dim(`  ${line}`))]
+        ? [head, ...passed.flatMap((title) => paragraph(title, width, '  ', '    ')).map(colours.dim)]
         : [`${head}${colours.dim(' (--verbose lists them)')}`],
     )
   }

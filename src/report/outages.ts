@@ -17,12 +17,29 @@ export interface StepOutage {
   expectedMs: number | null
   /** How long it lasted, by the journal. null: the announcement is about connections between pods. */
   lasted: readonly Interruption[] | null
-  /** How long each pair was interrupted, and whether it also failed before the run. null: not measured. */
-  pairs: readonly { pair: string; ms: number; beforehand: boolean }[] | null
+  /** null: not measured. */
+  pairs: readonly PairOutage[] | null
+}
+
+/** One interruption of one pair. */
+export interface PairOutage {
+  pair: string
+  ms: number
+  failedAttempts: number
+  /** The pair also failed before the run. */
+  beforehand: boolean
 }
 
 /** A pair whose destination is the Service of the Kubernetes API. */
 export const toTheApi = />service:default\/kubernetes:\d+$/
+
+/** While the API is down, only connections to its Service are expected to fail, and none between pods. */
+export const expectedOf = ({ lasted, expectedMs }: StepOutage, pair: string): number | null =>
+  lasted === null || toTheApi.test(pair) ? expectedMs : 0
+
+/** Whether a pair was interrupted for longer than announced. A single lost attempt says nothing about a length. */
+export const isOverdue = ({ ms, failedAttempts }: PairOutage, expectedMs: number | null): boolean =>
+  expectedMs !== null && ms > expectedMs && failedAttempts > 1
 
 /** The row of interruptions that began while this step was rolled back. */
 const undoing = (stepId: string) => `undoing ${stepId}`
@@ -46,15 +63,15 @@ export function stepOutages(
     return entry.kind === 'undo-intent' ? [{ name: undoing(entry.stepId), atMs: Date.parse(entry.time) }] : []
   })
   const nameAt = (atMs: number) => starts.findLast((start) => start.atMs <= atMs)?.name ?? null
-  const away = plan.steps.flatMap(({ stepId, outage }) =>
+  const apiDown = plan.steps.flatMap(({ stepId, outage }) =>
     outage?.lasts === undefined ? [] : interruptions(stepId, outage.lasts, journal).map((one) => ({ stepId, ...one })),
   )
-  const awayAt = (atMs: number) =>
-    away.find(({ startMs, endMs }) => startMs <= atMs && (endMs === null || atMs <= endMs))?.stepId ?? null
+  const apiDownAt = (atMs: number) =>
+    apiDown.find(({ startMs, endMs }) => startMs <= atMs && (endMs === null || atMs <= endMs))?.stepId ?? null
   const measured = pairs.flatMap(({ id, outages }) =>
-    outages.map(({ startMs, lengthMs }) => {
-      const name = (toTheApi.test(id) ? awayAt(startMs) : null) ?? nameAt(startMs)
-      return { name, pair: id, ms: lengthMs, beforehand: beforehand.includes(id) }
+    outages.map(({ startMs, lengthMs, failedAttempts }) => {
+      const name = (toTheApi.test(id) ? apiDownAt(startMs) : null) ?? nameAt(startMs)
+      return { name, pair: id, ms: lengthMs, failedAttempts, beforehand: beforehand.includes(id) }
     }),
   )
   const pairsOf = (name: string) =>

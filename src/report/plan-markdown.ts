@@ -57,10 +57,11 @@ export function planMarkdown(plan: Plan): string {
           alikeFindings(sortFindings(plan.findings)).map(({ finding, targets }) => [
             finding.level === 'fine' ? 'fine' : `**${finding.level}**`,
             plain(targets.join(' ')),
-            plain(`${finding.title}: ${finding.detail}`),
+            plain(finding.title),
+            plain(finding.detail),
             plain(finding.fix ?? ''),
           ]),
-          ['', 'On', 'Finding', 'To do'],
+          ['', 'On', 'Expected', 'Found', 'To do'],
         ),
     '## Steps',
     plan.steps.length === 0

@@ -20,17 +20,31 @@ export type Now = () => number
 /** A wait gets a line when it begins, then one each 15 s: enough to see progress, few enough to read the log. */
 const repeatMs = 15_000
 
+interface Wait {
+  text: string
+  /** While this stays the same, there is no news. */
+  gist: string
+  again: string
+}
+
+/** A finding that only grows older is no news: "its last heartbeat 30 s ago". */
+const ages = /\b\d+ s ago/g
+
 /** Plain lines with the time in UTC: for pipes, CI, NO_COLOR and logs. */
 export function plainRenderer(write: (text: string) => void, now: Now): Renderer {
   const headings = stepHeadings()
   const deadlines = new Map<string, { startedMs: number; timeoutMs: number }>()
-  const saidAtMs = new Map<string, number>()
+  const said = new Map<string, { atMs: number; gist: string }>()
 
-  const line = (text: string) => write(`${new Date(now()).toISOString().slice(11, 19)}  ${text}\n`)
-  const wait = (key: string, text: string, detail: string) => {
-    if (now() - (saidAtMs.get(key) ?? Number.NEGATIVE_INFINITY) < repeatMs) return
-    saidAtMs.set(key, now())
-    line(`  ${text} (${detail})`)
+  const line = (text: string, indent = '') => {
+    for (const part of text.split('\n')) write(`${new Date(now()).toISOString().slice(11, 19)}  ${indent}${part}\n`)
+  }
+  /** Says `text` when it is news, and otherwise only `again`. */
+  const wait = (key: string, { text, gist, again }: Wait, leftMs: number) => {
+    const last = said.get(key)
+    if (last !== undefined && now() - last.atMs < repeatMs) return
+    said.set(key, { atMs: now(), gist })
+    line(`${last?.gist === gist ? again : text} (${timeLeft(leftMs)})`, '  ')
   }
 
   const handle = (event: EngineEvent): void => {
@@ -38,17 +52,19 @@ export function plainRenderer(write: (text: string) => void, now: Now): Renderer
     if (heading !== null) line(visible(`[${heading.place}] ${heading.step.stepId}: ${heading.step.title}`))
     if (event.kind === 'task-started' || event.kind === 'undo-started') {
       deadlines.set(event.target, { startedMs: now(), timeoutMs: event.timeoutMs })
-      saidAtMs.delete(event.target)
+      said.delete(event.target)
     }
     if (event.kind === 'task-said') {
       const { startedMs, timeoutMs } = deadlines.get(event.target) ?? { startedMs: now(), timeoutMs: 0 }
-      wait(event.target, visible(`${event.target}: ${event.message}`), timeLeft(startedMs + timeoutMs - now()))
+      const text = visible(`${event.target}: ${event.message}`)
+      const again = event.message.startsWith('waiting') ? visible(`${event.target}: still waiting`) : text
+      wait(event.target, { text, gist: text, again }, startedMs + timeoutMs - now())
     } else if (event.kind === 'gate-waiting') {
-      const text = `waiting: ${waitingFor(event.findings)}`
-      wait(event.stepId, text, timeLeft(event.remainingMs))
+      const text = waitingFor(event.findings)
+      wait(event.stepId, { text, gist: text.replace(ages, ''), again: 'still waiting' }, event.remainingMs)
     } else {
       const text = eventText(event)
-      if (text !== null) line(isWithinStep(event) ? `  ${text}` : text)
+      if (text !== null) line(text, isWithinStep(event) ? '  ' : '')
     }
   }
   return { handle, pause: nothing, resume: nothing, close: nothing }

@@ -4,7 +4,7 @@ import { toDo } from '../engine/model.ts'
 import type { RunSummary } from '../engine/run-store.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
 import { reachableCheckpoints, toRollBack, waysOn } from '../engine/ways-on.ts'
-import { table, wrap } from './table.ts'
+import { paragraph, table, wrap } from './table.ts'
 
 /** The state of a run in a few words. */
 export function standing(state: RunState): string {
@@ -71,9 +71,8 @@ function lockText(lock: HeldLock | null): string[] {
 }
 
 /** What a finished run leaves the operator to do. Nothing after a rollback, which took the reason away. */
-export function toDoText({ notes, finished }: Pick<RunState, 'notes' | 'finished'>): string {
+export function toDoText({ notes, finished }: Pick<RunState, 'notes' | 'finished'>, width: number): string {
   const open = finished === 'done' ? notes.filter(({ key }) => key.startsWith(toDo)) : []
-  return open.length === 0
-    ? ''
-    : `\nLeft for you to do:\n${open.map(({ message }) => `  ${visible(message)}\n`).join('')}`
+  const lines = open.flatMap(({ message }) => paragraph(visible(message), width, '  ', '    '))
+  return open.length === 0 ? '' : `Left for you to do:\n${lines.join('\n')}\n`
 }

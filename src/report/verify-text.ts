@@ -7,14 +7,14 @@ import type { Proportion, Rate } from '../evidence/statistics/intervals.ts'
 import type { EvidenceComparison, EvidenceCounts } from './evidence-counts.ts'
 import { findingsText } from './findings-text.ts'
 import type { Verified } from './json-reports.ts'
-import { type Cell, table } from './table.ts'
+import { type Cell, paragraph, table } from './table.ts'
 
 /** What `migrate verify` prints. */
 export function verifyText(verified: Verified, options: { colour: boolean; width: number }): string[] {
   const { findings, evidence, compared, watched } = verified
-  const found = findingsText(findings, { ...options, verbose: true })
+  const found = findingsText(findings, { ...options, verbose: true, afterRun: true })
   return [
-    ...headOf(verified),
+    ...paragraph(headOf(verified), options.width),
     ...verifyTable(evidence, options.width),
     ...(compared === null ? [] : ['', ...periodsText(compared, options)]),
     ...(found.length === 0 ? [] : ['', ...found]),
@@ -22,12 +22,12 @@ export function verifyText(verified: Verified, options: { colour: boolean; width
   ]
 }
 
-function headOf({ against, watched }: Verified): string[] {
+function headOf({ against, watched }: Verified): string {
   if ('runId' in against)
-    return [`Compared with what run ${visible(against.runId)} recorded at ${visible(against.recordedAt)}.`]
+    return `Compared with what run ${visible(against.runId)} recorded at ${visible(against.recordedAt)}.`
   const seen = watched ? duration(watched.untilMs - watched.fromMs) : ''
   const before = duration(against.untilMs - against.fromMs)
-  return [`Watched for ${seen}. Compared with ${before} in ${visible(against.baseline)}.`]
+  return `Watched for ${seen}. Compared with ${before} in ${visible(against.baseline)}.`
 }
 
 /** Before and now, in numbers. Pairs are left out if none was tried. */
@@ -69,12 +69,14 @@ function periodsText(compared: PeriodsCompared, options: { colour: boolean; widt
   return [
     ...figures(compared, options),
     '',
-    count,
+    ...paragraph(count, options.width),
     ...section('Worse', of('worse'), options),
     ...section('Fixed', of('fixed'), options),
     ...section('Blocked in another way', of('changed-kind'), options),
     ...section('Not comparable', of('not-comparable'), options),
-    ...(notMeasured.length === 0 ? [] : ['', 'Not measured', ...notMeasured.map((one) => `  ${visible(one)}`)]),
+    ...(notMeasured.length === 0
+      ? []
+      : ['', 'Not measured', ...notMeasured.flatMap((one) => paragraph(visible(one), options.width, '  ', '    '))]),
   ]
 }
 

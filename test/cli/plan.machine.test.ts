@@ -112,7 +112,7 @@ describe('planning offline, from a facts file', () => {
     const saved = join(folder, 'blocked-plan.json')
     const planned = [main, 'plan', '-i', inventory, '--facts', file, '-o', saved]
     const ended = spawnSync(process.execPath, planned, { encoding: 'utf8' })
-    expect(ended.stdout).toMatch(/^Failed, and blocks a run \(1\)$/m)
+    expect(ended.stdout).toMatch(/^FAILED, and blocks a run \(1\)$/m)
     expect(ended.status).toBe(3)
 
     const stateDir = join(folder, 'blocked')

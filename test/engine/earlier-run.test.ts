@@ -45,7 +45,7 @@ describe('the runbook has gained', () => {
 
   test('a last gate: the run is not finished until it passes', async () => {
     const { machine, today } = await afterUpdate([...toySteps, gate('blocks')])
-    await expect(machine.resume(today)).rejects.toThrow('New: blocked')
+    await expect(machine.resume(today)).rejects.toThrow('the check "New" failed')
     expect(await machine.resume({ runbook: toyRunbook([...toySteps, gate('fine')]) })).toBe('finished')
   })
 

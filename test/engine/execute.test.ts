@@ -247,7 +247,7 @@ test('a gate that still blocks at its deadline stops the run with its findings; 
   const machine = withStep('as-before', { check: () => [shut] } as Partial<ToyStep>)
   await expect(machine.run()).rejects.toMatchObject({
     exitCode: 3,
-    message: expect.stringContaining('c: disk: 3 MiB left (make room)'),
+    message: expect.stringContaining('Expected on c: disk\n    Found: 3 MiB left\n    To do: make room'),
   })
   const again = machine.resume({
     emit: (event) => {

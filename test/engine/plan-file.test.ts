@@ -46,7 +46,7 @@ test('errors name the file and the key', async () => {
     [text.replace('"format": 1', '"format": 0'), /plan\.json: plan\.format: /],
     [text.replace('"cluster": "toy"', '"clutser": "toy"'), /plan\.json: plan/],
     ['{', /plan\.json is not a plan: /],
-    ['[]', /plan\.json: the file: /],
+    ['[]', /plan\.json is not a plan: it has no key "digest"/],
     [text.replace('leave me alone', 'leave me alone!'), /was changed after it was written/],
     [formatPlanFile({ ...content, facts: {} }), /plan\.factsDigest/],
   ]

@@ -68,7 +68,9 @@ test('with two of three servers cut off, a plan is made, and the run ends well o
 
   const plan = await mustMigrate(lab, 'plan', ...runbook)
   for (const node of cut)
-    expect(plan).toMatch(new RegExp(`^ +${node} +every node answers\\n +the node is unreachable \\(`, 'm'))
+    expect(plan).toMatch(
+      new RegExp(`^ +${node}\\n +Expected: every node answers\\n +Found: +the node is unreachable \\(`, 'm'),
+    )
   expect(await mustMigrate(lab, 'plan', ...runbook, '--diff')).toContain(
     'did not answer or was still changing when the plan was made',
   )

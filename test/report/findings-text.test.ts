@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { Finding } from '../../src/engine/model.ts'
-import { preflightText } from '../../src/report/findings-text.ts'
+import { findingsText, preflightText } from '../../src/report/findings-text.ts'
 import { preflightJson, preflightSchema } from '../../src/report/json-reports.ts'
 
 const findings: Finding[] = [
@@ -16,29 +16,39 @@ const text = (found: readonly Finding[], width = 60) => preflightText(found, { c
 
 test('what blocks comes first, what passed comes last, and equal findings are shown once', () => {
   expect(text(findings)).toEqual([
-    'Failed, and blocks a run (1)',
-    '  s1  the kernel fits',
-    '      it is \\x1b[2J4.4',
-    '      To do: update it',
+    'FAILED, and blocks a run (1)',
+    '  s1',
+    '    Expected: the kernel fits',
+    '    Found:    it is \\x1b[2J4.4',
+    '    To do:    update it',
     '',
-    'Not known (2)',
-    '  cluster  ping',
-    '           there is none (does not block)',
-    '           To do: try',
-    '  cluster  the tunnel',
-    '           nobody answered',
-    '           To do: try',
+    'Could not be checked (2)',
+    '  cluster',
+    '    Expected: ping',
+    '    Found:    there is none (does not block a run)',
+    '    To do:    try',
+    '  cluster',
+    '    Expected: the tunnel',
+    '    Found:    nobody answered (blocks a run)',
+    '    To do:    try',
     '',
-    'Failed, but only a warning (1)',
-    '  s1 s2  a timer',
-    '         apt is active',
-    '         To do: stop it',
+    'Warnings (1)',
+    '  s1, s2',
+    '    Expected: a timer',
+    '    Found:    apt is active',
+    '    To do:    stop it',
     '',
     '1 check passed',
     '  the clocks agree',
     '',
     'Blocked: 2 findings must be fixed before a run.',
   ])
+})
+
+test('after a run, nothing is said about blocking one', () => {
+  const lines = findingsText(findings, { colour: false, width: 80, verbose: true, afterRun: true })
+  expect(lines[0]).toBe('FAILED (1)')
+  expect(lines.join('\n')).not.toContain('block')
 })
 
 test('the last line says how it stands', () => {

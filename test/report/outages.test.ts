@@ -31,8 +31,8 @@ test('an outage belongs to the step in which it began. Pairs that also failed be
   const rows = stepOutages(planFixture, journal, pairs, ['a>b:80'])
   expect(rows.map(({ stepId, expectedMs, pairs }) => [stepId, expectedMs, pairs])).toEqual([
     ['stop-servers', 40_000, []],
-    ['set-flags', 0, [{ pair: 'a>c:80', ms: 1000, beforehand: false }]],
-    ['recreate-pods', 7000, [{ pair: 'a>b:80', ms: 5000, beforehand: true }]],
+    ['set-flags', 0, [{ pair: 'a>c:80', ms: 1000, failedAttempts: 2, beforehand: false }]],
+    ['recreate-pods', 7000, [{ pair: 'a>b:80', ms: 5000, failedAttempts: 10, beforehand: true }]],
   ])
 })
 
@@ -41,8 +41,8 @@ test('outages during a rollback come after the steps', () => {
   const back = [...journal.slice(0, 2), undoing('set-flags', 20), undoing('stop-servers', 25)]
   const rows = stepOutages(planFixture, back, pairs, []).filter((row) => row.pairs?.length)
   expect(rows.map(({ stepId, pairs: own }) => [stepId, own])).toEqual([
-    ['set-flags', [{ pair: 'a>b:80', ms: 1000, beforehand: false }]],
-    ['undoing set-flags', [{ pair: 'a>c:80', ms: 2000, beforehand: false }]],
+    ['set-flags', [{ pair: 'a>b:80', ms: 1000, failedAttempts: 2, beforehand: false }]],
+    ['undoing set-flags', [{ pair: 'a>c:80', ms: 2000, failedAttempts: 4, beforehand: false }]],
   ])
 })
 
@@ -75,8 +75,8 @@ test('failed connections to the API belong to the step that announced its outage
     ({ pairs: own }) => own?.length,
   )
   expect(rows.map(({ stepId, pairs: own }) => [stepId, own])).toEqual([
-    ['stop-servers', [{ pair: 'a>service:default/kubernetes:443', ms: 2000, beforehand: false }]],
-    ['set-flags', [{ pair: 'a>service:default/web:80', ms: 2000, beforehand: false }]],
+    ['stop-servers', [{ pair: 'a>service:default/kubernetes:443', ms: 2000, failedAttempts: 4, beforehand: false }]],
+    ['set-flags', [{ pair: 'a>service:default/web:80', ms: 2000, failedAttempts: 4, beforehand: false }]],
   ])
 })
 

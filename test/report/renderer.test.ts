@@ -5,7 +5,6 @@ import type { EngineEvent } from '../../src/engine/operator.ts'
 import { waitingFor } from '../../src/report/event-text.ts'
 import { eventLineSchema, jsonRenderer } from '../../src/report/json-renderer.ts'
 import { liveRenderer } from '../../src/report/live-renderer.ts'
-import { outageTable } from '../../src/report/outage-table.ts'
 import { plainRenderer } from '../../src/report/renderer.ts'
 import { planFixture } from './plan-fixture.ts'
 
@@ -66,7 +65,7 @@ test('plain: one timestamped line for each thing; a wait says for what and how l
   }
   await expect(text).toMatchFileSnapshot('golden/run-plain.txt')
   expect(text.split('\n').every((line) => line === '' || /^\d\d:\d\d:\d\d {2}/.test(line))).toBe(true)
-  expect(text.match(/waiting: /g)).toHaveLength(2)
+  expect(text.match(/waiting until |still waiting/g)).toEqual(['waiting until ', 'still waiting'])
   expect(text).not.toContain('\u001b')
 })
 
@@ -142,53 +141,30 @@ test('live: each step ends as a list of how its targets ended, and the cursor is
   expect(text.lastIndexOf('\u001b[?25h')).toBeGreaterThan(text.lastIndexOf('\u001b[?25l'))
 })
 
-test('the outage table: expected and measured outages, the longest pairs, what was not measured', () => {
-  const pairs = Array.from({ length: 7 }, (_, n) => ({
-    pair: `a/p${n} -> b/q`,
-    ms: 1000 * (n + 1),
-    beforehand: n === 5,
-  }))
-  expect(
-    outageTable(
-      [
-        {
-          ...{ stepId: 'stop-servers', what: 'control plane', expectedMs: 40_000, pairs: null },
-          lasted: [
-            { startMs: 1000, endMs: 22_000, wayBack: false },
-            { startMs: 90_000, endMs: 140_000, wayBack: true },
-          ],
-        },
-        { stepId: 'recreate-pods', what: 'pod to pod', expectedMs: 6000, lasted: null, pairs },
-        { stepId: 'purge', what: 'policies', expectedMs: 1000, lasted: null, pairs: [] },
-      ],
-      150,
-      2,
-    ),
-  ).toEqual([
-    'step           announced      expected  lasted                                            connections                       pair',
-    'stop-servers   control plane  40 s      21 s                                              not measured',
-    '                                        50 s (longer than expected), during the rollback',
-    'recreate-pods  pod to pod     6 s                                                         7 s (longer than expected)        a/p6 -> b/q',
-    '                                                                                          6 s (also failed before the run)  a/p5 -> b/q',
-    '                                                                                          and 5 with shorter outages',
-    'purge          policies       1 s                                                         none',
-  ])
-})
-
-test('the outage table: marks pods with unexpected outages', () => {
-  const lasted = [{ startMs: 0, endMs: null, wayBack: false }]
-  const pairs = [{ pair: 'a -> b', ms: 900, beforehand: false }]
-  expect(outageTable([{ stepId: 'stop', what: 'API', expectedMs: 60_000, lasted, pairs }], 120)[1]).toBe(
-    'stop  API        1 min     not ended  900 ms (longer than expected)  a -> b',
-  )
-})
-
 test('a long wait shows its first two reasons, and where the rest is', () => {
   const findings = ['a', 'b', 'c', 'd'].map((target) => ({
     ...{ level: 'blocks' as const, title: 'pod', detail: 'not ready', target },
   }))
-  expect(waitingFor(findings.slice(0, 2))).toBe('a: pod. not ready; b: pod. not ready')
-  expect(waitingFor(findings)).toBe(
-    'a: pod. not ready; b: pod. not ready; and 2 more, listed in log/waiting.txt of the run',
+  const shown = 'waiting until pod. Now on a: not ready\nwaiting until pod. Now on b: not ready'
+  expect(waitingFor(findings.slice(0, 2))).toBe(shown)
+  expect(waitingFor(findings)).toBe(`${shown}\nand 2 more, listed in log/waiting.txt of the run`)
+})
+
+test('plain: a gate repeats its finding only when there is news', () => {
+  let [text, ms] = ['', 0]
+  const renderer = plainRenderer(
+    (part) => (text += part),
+    () => ms,
   )
+  for (const detail of ['s1: last heartbeat 30 s ago', 's1: last heartbeat 50 s ago', 'a1 is not Ready']) {
+    const findings = [{ level: 'blocks' as const, title: 'every node is alive', detail }]
+    renderer.handle({ kind: 'gate-waiting', stepId: 'gate', remainingMs: 60_000 - ms, findings })
+    ms += 20_000
+  }
+  expect(text.split('\n')).toEqual([
+    '00:00:00    waiting until every node is alive. Now: s1: last heartbeat 30 s ago (at most 1 min more)',
+    '00:00:20    still waiting (at most 40 s more)',
+    '00:00:40    waiting until every node is alive. Now: a1 is not Ready (at most 20 s more)',
+    '',
+  ])
 })

@@ -57,6 +57,20 @@ test('a plan that would now do something else names its release and the command 
   expect(stderr).not.toMatch(/changed/)
 })
 
+test.each([
+  [['plan', '--facts'], 'plan.json', 'is a plan, not a facts file', 'migrate plan --show'],
+  [['plan', '--facts'], 'baseline.json', 'is a baseline, not a facts file', 'migrate verify --baseline'],
+  [['plan', '--show'], 'facts.json', 'is a facts file, not a plan', 'migrate plan --facts'],
+  [['run', '--yes'], 'facts.json', 'is a facts file, not a plan', 'migrate plan --facts'],
+  [['diagnose', '--baseline'], 'plan.json', 'is a plan, not a baseline', 'migrate plan --show'],
+])('%j with %s says what the file is, and which command takes it', async (command, name, what, use) => {
+  using sample = unpack('0.1.0-e328a44')
+  const file = sample.path(name)
+  const { code, stderr } = await sample.migrate(...command, file)
+  expect(stderr.trimEnd().split('\n')).toEqual([`error: ${file} ${what}`, expect.stringContaining(`${use} ${file}`)])
+  expect(code).toBe(2)
+})
+
 test('a journal of format 1 is read as written by 0.1.0', async () => {
   using sample = unpack('0.1.0-35bf5ba')
   const entries = await readJournal(journalFile(journalIn(sample.path('finished'))))

@@ -2,7 +2,7 @@ import { z } from 'zod'
 import { kubeSchema } from '../../access/kube/facts.ts'
 import { InputError } from '../../base/errors.ts'
 import { untilFirstIssue } from '../../base/nesting.ts'
-import { refuseLaterFormat } from '../../engine/formats.ts'
+import { refuseLaterFormat, refuseOtherKind } from '../../engine/formats.ts'
 import { cniSchema } from '../cni/facts.ts'
 import { etcdSchema } from '../datastore/facts.ts'
 import type { ClusterFamily, Facts, NodeFacts, NodeFamily } from '../facts/facts.ts'
@@ -91,6 +91,7 @@ export const factsSchema = z.object({
  */
 export function parseFacts(value: unknown, what: string, next: string): Facts {
   refuseLaterFormat('facts', what, value)
+  refuseOtherKind('facts', what, value, next)
   const parsed = factsSchema.safeParse(value, untilFirstIssue)
   if (parsed.success) return parsed.data
   const lines = parsed.error.issues.slice(0, 10).map((issue) => `${what}: ${issue.path.join('.')}: ${issue.message}`)

@@ -6,7 +6,7 @@ import { readSaved } from '../../base/files/read.ts'
 import { textOf } from '../../base/files/text.ts'
 import { parseJson, untilFirstIssue } from '../../base/nesting.ts'
 import { ignoreInGit, makeFolder, syncFolder, writeDurably } from '../../engine/durable-file.ts'
-import { refuseLaterFormat } from '../../engine/formats.ts'
+import { refuseLaterFormat, refuseOtherKind } from '../../engine/formats.ts'
 import { refuseOthers, refuseWritableByOthers } from '../../engine/own-file.ts'
 import { type Evidence, evidenceSchema } from './evidence.ts'
 
@@ -90,6 +90,7 @@ export async function readBaseline(path: string, cluster: string): Promise<Evide
     throw new InputError(`the baseline ${path} cannot be read: ${why}`, { next }, cause)
   }
   refuseLaterFormat('baseline', path, value)
+  refuseOtherKind('baseline', path, value, next)
   const result = evidenceSchema.safeParse(value, untilFirstIssue)
   if (!result.success) throw new InputError(`${path} is not a baseline:\n${z.prettifyError(result.error)}`, { next })
   if (result.data.cluster !== cluster)

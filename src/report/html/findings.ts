@@ -96,7 +96,7 @@ ${fine.length === 0 ? null : html`<details><summary>Passed: ${fine.length}</summ
 function checkTable(caption: string, findings: readonly Finding[]): Markup {
   return htmlTable(
     caption,
-    [{ title: 'Check' }, { title: 'Level' }, { title: 'On' }, { title: 'Found' }, { title: 'To do' }],
+    [{ title: 'Expected' }, { title: 'Level' }, { title: 'On' }, { title: 'Found' }, { title: 'To do' }],
     findings.map((finding) => [
       finding.title,
       isBlocking(finding) ? html`<strong class="bad">${finding.level}</strong>` : finding.level,

@@ -118,6 +118,6 @@ function controlPlane({ plan, journal, nowMs }: LiveRun): KeyFigure {
       : spans.length === 0
         ? 'not yet'
         : duration(totalMs),
-    note: `Announced: at most ${duration(announcedMs)}`,
+    note: `Announced: about ${duration(announcedMs)}`,
   }
 }

@@ -1,9 +1,7 @@
 import * as Plot from '@observablehq/plot'
 import { duration } from '../../base/duration.ts'
 import { type Outage, type PairOutages, podOutages, summarize } from '../../evidence/outages/outages.ts'
-import { expectedOf, remarksOn } from '../outage-table.ts'
-import type { StepOutage } from '../outages.ts'
-import { stepOutages } from '../outages.ts'
+import { expectedOf, isOverdue, type PairOutage, type StepOutage, stepOutages } from '../outages.ts'
 import { type RunStory, runStory } from '../run-story.ts'
 import { figure, isNarrow, type Picture, shortened, shownText } from './figure.ts'
 import { html, htmlTable, type Markup, notMeasured } from './html.ts'
@@ -41,14 +39,14 @@ function stepTable(steps: readonly StepOutage[]): Markup {
       expectedMs === null || expectedMs === 0 ? '' : duration(expectedMs),
       (lasted ?? []).map(({ startMs, endMs, wayBack }, index) => [
         index > 0 ? ', ' : '',
-        endMs === null ? html`<strong class="bad">not ended</strong>` : measured(endMs - startMs, expectedMs),
+        endMs === null ? html`<strong class="bad">not ended</strong>` : lastedCell(endMs - startMs, expectedMs),
         wayBack ? ' (during the rollback)' : '',
       ]),
       pairs === null
         ? 'not measured'
         : longest === undefined
           ? 'none'
-          : measured(longest.ms, expectedOf(step, longest.pair), longest.beforehand),
+          : pairCell(longest, expectedOf(step, longest.pair)),
       pairs === null ? '' : cut,
     ]
   })
@@ -66,10 +64,20 @@ function stepTable(steps: readonly StepOutage[]): Markup {
   )
 }
 
-/** `longer than expected` is written out, not only coloured. */
-function measured(ms: number, expectedMs: number | null, beforehand = false): Markup {
-  const text = [duration(ms), ...remarksOn(ms, expectedMs, beforehand)].join(', ')
-  return expectedMs === null || ms <= expectedMs ? html`${text}` : html`<strong class="bad">${text}</strong>`
+/** The remark is written out, not only coloured. */
+const overdue = (text: string, expectedMs: number | null): Markup =>
+  html`<strong class="bad">${text}, ${expectedMs === 0 ? 'not announced' : 'longer than expected'}</strong>`
+
+const lastedCell = (ms: number, expectedMs: number | null): Markup =>
+  expectedMs !== null && ms > expectedMs ? overdue(duration(ms), expectedMs) : html`${duration(ms)}`
+
+function pairCell(outage: PairOutage, expectedMs: number | null): Markup {
+  const text = [
+    duration(outage.ms),
+    ...(outage.failedAttempts === 1 ? ['one attempt'] : []),
+    ...(outage.beforehand ? ['also failed before the run'] : []),
+  ].join(', ')
+  return isOverdue(outage, expectedMs) ? overdue(text, expectedMs) : html`${text}`
 }
 
 function pairFigure(data: ReportData): Markup {

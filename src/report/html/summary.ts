@@ -72,7 +72,7 @@ function controlPlane({ plan, journal, pairs, beforehand }: ReportData): KeyFigu
   return {
     name,
     value: open ? 'not ended' : lasted.length === 0 ? 'never' : duration(total),
-    note: `${lasted.length > 1 ? `${lasted.length} times. ` : ''}Announced: at most ${duration(expectedMs)}`,
+    note: `${lasted.length > 1 ? `${lasted.length} times. ` : ''}Announced: about ${duration(expectedMs)}`,
   }
 }
 

@@ -240,8 +240,8 @@ it('for an argument, pre-flight warns and a finished run ends with the words for
   const note = async (key: string, message: string) =>
     void notes.push({ time: '', stepId: 'flags', target: 's1', key, message })
   await k3sFlags.verify(world, 's1', change, { note } as TaskContext)
-  expect(toDoText({ notes, finished: 'done' })).toMatch(
-    /^\nLeft for you to do:\n {2}s1: .*k3s\.service.*: --flannel-backend=none\n$/,
+  expect(toDoText({ notes, finished: 'done' }, 400)).toMatch(
+    /^Left for you to do:\n {2}s1: .*k3s\.service.*: --flannel-backend=none\n$/,
   )
-  expect(toDoText({ notes, finished: 'rolled-back' })).toBe('')
+  expect(toDoText({ notes, finished: 'rolled-back' }, 400)).toBe('')
 })

@@ -1,0 +1,158 @@
+import { duration } from '../base/duration.ts'
+import { visible } from '../base/visible.ts'
+import type { Attempt } from '../cluster/probes/attempts.ts'
+import type { Plan } from '../engine/model.ts'
+import type { JournalEntry } from '../engine/records.ts'
+import { foldState, type RunState } from '../engine/state.ts'
+import { waysOnText } from '../engine/ways-on.ts'
+import type { PairOutages } from '../evidence/outages/outages.ts'
+import { expectedOf, isOverdue, type StepOutage, stepOutages, toTheApi } from './outages.ts'
+import { toDoText } from './status-text.ts'
+import { paragraph, table } from './table.ts'
+
+export interface RunEnd {
+  plan: Plan
+  /** Up to the end of the run or the rollback. */
+  journal: readonly JournalEntry[]
+  attempts: readonly Attempt[]
+  pairs: readonly PairOutages[]
+  /** Pairs that also failed before the run. */
+  beforehand: readonly string[]
+}
+
+/** The last lines of a run or a rollback: what was interrupted, for how long, and what to do next. The report has the rest. */
+export function runEndText(end: RunEnd, width: number): string {
+  const state = foldState(end.journal)
+  const next = paragraph(nextCommands(state), width, 'Next: ').join('\n')
+  return `\n${interruptedLines(end, width).join('\n')}\n${toDoText(state, width)}${next}\n`
+}
+
+function nextCommands(state: RunState): string {
+  if (state.finished === null) return `the run is unfinished: ${waysOnText(state)}`
+  return state.records.has('before')
+    ? 'migrate verify (compares with before), migrate report (all details)'
+    : 'migrate report (all details)'
+}
+
+/** When what has just ended began. A rollback does not repeat the outages of its run. */
+function beginningOf(journal: readonly JournalEntry[]): number {
+  const isEnd = ({ kind }: JournalEntry) => kind === 'run-finished' || kind === 'rollback-finished'
+  const last = journal.findLastIndex(isEnd)
+  const own = journal.slice(journal.slice(0, Math.max(0, last)).findLastIndex(isEnd) + 1)
+  const isRollback = journal[last]?.kind === 'rollback-finished'
+  const first = isRollback ? own.find(({ kind }) => kind === 'rollback-started') : own[0]
+  return first === undefined ? 0 : Date.parse(first.time)
+}
+
+function interruptedLines({ plan, journal, attempts, pairs, beforehand }: RunEnd, width: number): string[] {
+  const sinceMs = beginningOf(journal)
+  const isOwn = ({ endMs }: { endMs: number | null }) => endMs === null || endMs >= sinceMs
+  const tried = new Set(attempts.filter(({ atMs }) => atMs >= sinceMs).map(({ id }) => id))
+  const probed = pairs
+    .filter(({ id, workedAtFirst }) => workedAtFirst && tried.has(id))
+    .map((pair) => ({ ...pair, outages: pair.outages.filter(isOwn) }))
+  const steps = stepOutages(plan, journal, probed, beforehand).map((step) => ({
+    ...step,
+    lasted: step.lasted?.filter(isOwn) ?? null,
+  }))
+  const api = apiRows(steps)
+  // The journal knows better how long the API was down than a few connections to it.
+  const connections = probed.filter(({ id }) => api.length === 0 || !toTheApi.test(id))
+  const rows = [...api, ...connectionRows(connections)]
+  if (rows.length === 0) {
+    if (probed.length === 0) return ['Interruptions were not measured.']
+    return [`Nothing was interrupted (${probed.length} ${probed.length === 1 ? 'connection' : 'connections'} probed).`]
+  }
+  return [
+    'Interrupted:',
+    ...table([...rows, ...(probed.length === 0 ? [['connections', 'not measured']] : [])], width - 2).map(
+      (line) => `  ${line}`,
+    ),
+    ...longestLines(connections, width),
+    ...overdueLines(steps, width),
+    ...failingLines(probed, beforehand, width),
+  ]
+}
+
+function apiRows(steps: readonly StepOutage[]): string[][] {
+  return steps.flatMap(({ lasted, expectedMs }) =>
+    (lasted ?? []).map(({ startMs, endMs, wayBack }) => {
+      if (endMs === null) return ['Kubernetes API', 'STILL DOWN']
+      const planned = wayBack || expectedMs === null ? '' : ` (planned: about ${duration(expectedMs)})`
+      return ['Kubernetes API', `down for ${duration(endMs - startMs)}${planned}`]
+    }),
+  )
+}
+
+/** By what stands before the colon of a pair's destination. Pods have nothing there. */
+const destinations: ReadonlyMap<string, string> = new Map([
+  ['service', 'Services'],
+  ['dns', 'DNS'],
+  ['ingress', 'ingresses'],
+  ['load-balancer', 'LoadBalancers'],
+  ['node-port', 'NodePorts'],
+  ['host-port', 'host ports'],
+  ['node', 'nodes'],
+  ['external', 'external hosts'],
+])
+
+function destinationOf({ id }: PairOutages): string {
+  if (toTheApi.test(id)) return 'Kubernetes API'
+  const kind = />([a-z-]+):/.exec(id)?.[1]
+  return kind === undefined ? 'pods' : (destinations.get(kind) ?? kind)
+}
+
+/** One row for each kind of destination, the longest outage first. */
+function connectionRows(pairs: readonly PairOutages[]): string[][] {
+  return [...Map.groupBy(pairs, destinationOf)]
+    .map(([name, all]) => {
+      const cut = all.filter(({ outages }) => outages.length > 0)
+      const longestMs = Math.max(...cut.flatMap(({ outages }) => outages.map(({ lengthMs }) => lengthMs)))
+      return { name, longestMs, cut: cut.length, all: all.length }
+    })
+    .filter(({ cut }) => cut > 0)
+    .toSorted((a, b) => b.longestMs - a.longestMs)
+    .map(({ name, longestMs, cut, all }) => [
+      name,
+      `up to ${duration(longestMs)} at a time, on ${cut} of ${all} probed connections`,
+    ])
+}
+
+function longestLines(pairs: readonly PairOutages[], width: number): string[] {
+  const [longest] = pairs
+    .flatMap(({ id, outages }) => outages.map(({ lengthMs }) => ({ id, lengthMs })))
+    .toSorted((a, b) => b.lengthMs - a.lengthMs)
+  if (longest === undefined) return []
+  const to = visible(longest.id.slice(longest.id.indexOf('>') + 1))
+  return paragraph(`Longest: ${duration(longest.lengthMs)} to ${to}`, width, '', '  ')
+}
+
+/** Names and steps that are listed. The others are counted. */
+const listed = 3
+
+function overdueLines(steps: readonly StepOutage[], width: number): string[] {
+  const overdue = steps
+    .flatMap((step) => {
+      const lengths = (step.pairs ?? [])
+        .filter((one) => !one.beforehand && isOverdue(one, expectedOf(step, one.pair)))
+        .map(({ ms }) => ms)
+      return lengths.length === 0 ? [] : [{ stepId: step.stepId, ms: Math.max(...lengths) }]
+    })
+    .toSorted((a, b) => b.ms - a.ms)
+    .map(({ stepId, ms }) => `${duration(ms)} in step ${visible(stepId)}`)
+  if (overdue.length === 0) return []
+  const rest = overdue.length > listed ? ` and ${overdue.length - listed} more` : ''
+  return paragraph(`More than the plan announced: ${overdue.slice(0, listed).join(', ')}${rest}`, width, '', '  ')
+}
+
+function failingLines(pairs: readonly PairOutages[], beforehand: readonly string[], width: number): string[] {
+  const failing = pairs.filter(({ outages }) => outages.at(-1)?.endMs === null)
+  if (failing.length === 0) return []
+  return [
+    `STILL FAILING at the end: ${failing.length} ${failing.length === 1 ? 'connection' : 'connections'}`,
+    ...failing.slice(0, listed).flatMap(({ id }) => {
+      const remark = beforehand.includes(id) ? ' (also failed before the run)' : ''
+      return paragraph(`${visible(id).replace('>', ' -> ')}${remark}`, width, '  ', '    ')
+    }),
+  ]
+}

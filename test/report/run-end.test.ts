@@ -1,0 +1,122 @@
+import { expect, test } from 'vitest'
+import type { Attempt } from '../../src/cluster/probes/attempts.ts'
+import type { JournalEntry, JournalRecord } from '../../src/engine/records.ts'
+import { outagesOf } from '../../src/evidence/outages/outages.ts'
+import { runEndText } from '../../src/report/run-end.ts'
+import { planFixture } from './plan-fixture.ts'
+
+const t0 = Date.UTC(2026, 10, 21, 22)
+const lasts = { targets: 1, until: 'healthy', wayBack: { from: 'start-servers', until: 'cluster-way-back' } }
+const plan = {
+  ...planFixture,
+  steps: planFixture.steps.map((step) =>
+    step.stepId === 'stop-servers' ? { ...step, outage: { what: 'the API', expectedMs: 90_000, lasts } } : step,
+  ),
+}
+
+type Story = [second: number, JournalRecord][]
+const begun: Story = [
+  [0, { kind: 'run-started', runId: 'r', planId: 'p', planDigest: 'd', runbook: 'b', params: {}, operator: 'o' }],
+  [1, { kind: 'recorded', stepId: 'record-before', name: 'before', file: 'records/before.json', sha256: 'd' }],
+]
+const apiStopped: Story = [
+  [5, { kind: 'step-started', stepId: 'stop-servers' }],
+  [5, { kind: 'intent', taskId: 't', stepId: 'stop-servers', target: 's1', change: {}, undo: { how: 'start it' } }],
+]
+const rest: Story = [
+  [10, { kind: 'step-started', stepId: 'set-flags' }],
+  [20, { kind: 'step-started', stepId: 'recreate-pods' }],
+  [30, { kind: 'run-finished' }],
+]
+const rollback = (to: string | null): Story => [
+  [40, { kind: 'rollback-started', to, operator: 'o' }],
+  [60, { kind: 'rollback-finished', to }],
+]
+
+/** Two attempts a second. They fail between `from` and `to`, in seconds. */
+const probed = (id: string, from = 0, to = 0, seconds = 30): Attempt[] =>
+  Array.from({ length: seconds * 2 }, (_, n) => ({
+    ...{ id, atMs: t0 + n * 500, durationMs: 5, said: null, firstByteMs: null },
+    outcome: n / 2 >= from && n / 2 < to ? 'timeout' : 'ok',
+  }))
+
+function end(story: Story, attempts: Attempt[], beforehand: string[] = []): string[] {
+  const journal = story.map(
+    ([second, record], seq): JournalEntry => ({
+      seq,
+      prev: '',
+      time: new Date(t0 + second * 1000).toISOString(),
+      ...record,
+    }),
+  )
+  return runEndText({ plan, journal, attempts, pairs: outagesOf(attempts), beforehand }, 80)
+    .trim()
+    .split('\n')
+}
+
+const next = 'Next: migrate verify (compares with before), migrate report (all details)'
+
+test('a run ends with what was interrupted, for how long, and what to do next', () => {
+  const healthy: Story = [[9, { kind: 'gate-passed', stepId: 'healthy', findings: [] }]]
+  const attempts = [
+    ...probed('a/x>shop/web:80', 21, 25),
+    ...probed('a/x>shop/db:5432'),
+    ...probed('a/x>dns:kube-system/kube-dns:53', 12, 14),
+    ...probed('a/x>service:default/kubernetes:443', 6, 9),
+  ]
+  expect(end([...begun, ...apiStopped, ...healthy, ...rest], attempts)).toEqual([
+    'Interrupted:',
+    '  Kubernetes API  down for 4 s (planned: about 1 min 30 s)',
+    '  pods            up to 4 s at a time, on 1 of 2 probed connections',
+    '  DNS             up to 2 s at a time, on 1 of 1 probed connections',
+    'Longest: 4 s to shop/web:80',
+    'More than the plan announced: 2 s in step set-flags',
+    next,
+  ])
+})
+
+test('a single lost attempt, or a pair that failed before the run, is shown but is not blamed on a step', () => {
+  const lines = end(
+    [...begun, ...rest],
+    [...probed('a/x>b/y:80', 12, 12.5), ...probed('a/x>b/z:80', 12, 15)],
+    ['a/x>b/z:80'],
+  )
+  expect(lines[1]).toContain('on 2 of 2 probed connections')
+  expect(lines.join()).not.toContain('announced')
+})
+
+test('when nothing was interrupted, one line says so, but only if it was measured', () => {
+  expect(end([...begun, ...rest], probed('a/x>b/y:80'))).toEqual([
+    'Nothing was interrupted (1 connection probed).',
+    next,
+  ])
+  expect(end([...begun, ...rest], [])[0]).toBe('Interruptions were not measured.')
+})
+
+test('a rollback does not repeat the outages of its run', () => {
+  const story = [...begun, ...rest, ...rollback(null)]
+  expect(end(story, probed('a/x>b/y:80', 21, 25, 60))[0]).toMatch(/^Nothing was interrupted/)
+  expect(end(story, probed('a/x>b/y:80', 41, 44, 60))).toContain('Longest: 3 s to b/y:80')
+  expect(end(story, probed('a/x>b/y:80', 21, 25, 30))[0], 'the probe had ended').toBe(
+    'Interruptions were not measured.',
+  )
+})
+
+test('a rollback to a checkpoint says that the API is still down, and how to go on', () => {
+  expect(end([...begun, ...apiStopped, ...rollback('stop-servers')], [])).toEqual([
+    'Interrupted:',
+    '  Kubernetes API  STILL DOWN',
+    '  connections     not measured',
+    'Next: the run is unfinished: migrate resume (or: migrate rollback)',
+  ])
+})
+
+test('what still fails is named, and long names stay in one piece within 80 columns', () => {
+  const [from, to] = [
+    'kube-system/svclb-shop-f8b4a961-5vdjk',
+    'kube-system/svclb-traefik-e21916a7-557qz-of-a-long-name:80',
+  ]
+  const lines = end([...begun, ...rest], probed(`${from}>${to}`, 21, 99))
+  expect(lines.slice(-4, -1)).toEqual(['STILL FAILING at the end: 1 connection', `  ${from} ->`, `    ${to}`])
+  expect(lines.filter((line) => line.length > 80)).toEqual([])
+})
