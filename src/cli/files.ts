@@ -43,7 +43,7 @@ export async function saveFacts(path: string, facts: Facts): Promise<void> {
 /** @throws InputError with the file, the key and what was expected */
 export async function loadFacts(path: string, inventory: Inventory): Promise<Facts> {
   // Not this path: it may be another file of the person's.
-  const next = 'Name a file that migrate plan --save-facts FILE has written, or save the facts again that way'
+  const next = 'To save facts: migrate plan --save-facts FILE'
   let value: unknown
   try {
     value = parseJson(textOf(readSaved(path), path))

@@ -59,7 +59,8 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
   const plan = planFrom(facts, inventory, flags)
   show(plan, flags, options)
   if (!json && flags.format === 'text' && plan.steps.some(mayChange)) {
-    for (const line of await notesOn(plan, facts, inventory)) process.stdout.write(`${line}\n`)
+    for (const note of await notesOn(plan, facts, inventory))
+      process.stdout.write(`${wrap(note, terminal.width).join('\n')}\n`)
   }
   if (output !== undefined) {
     await writeNamed(output, () => writePlanFile(output, { plan, facts }))

@@ -1,4 +1,5 @@
 import { createColors } from 'picocolors'
+import stringWidth from 'string-width'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
@@ -45,7 +46,7 @@ const orElse = (items: string[], none: string): string[] => (items.length === 0 
 const flags = ({ runbook, params }: PlanOutline): string =>
   [`--runbook ${runbook}`, ...Object.entries(params ?? {}).map(([key, value]) => `--${key} ${value}`)].join(' ')
 
-/** Several plans for one cluster, side by side. */
+/** Several plans for one cluster, side by side, or one below the other where they do not fit. */
 export function comparisonText(
   plans: readonly Plan[],
   { colour, width }: Pick<TextOptions, 'colour' | 'width'>,
@@ -86,5 +87,13 @@ export function comparisonText(
       }),
     ),
   ])
-  return `${table(cells, width).join('\n')}\n`
+  const beside = table(cells, width)
+  if (beside.every((line) => stringWidth(line) <= width)) return `${beside.join('\n')}\n`
+  const below = outlines.map((_, index) =>
+    table(
+      cells.map((row) => row.filter((_cell, column) => column === 0 || column === index + 1)),
+      width,
+    ).join('\n'),
+  )
+  return `${below.join('\n\n')}\n`
 }

@@ -19,7 +19,7 @@ import {
   undoText,
   unreadText,
 } from './plan-summary.ts'
-import { type Cell, padded, shorten, table, wrap } from './table.ts'
+import { type Cell, padded, paragraph, shorten, table, wrap } from './table.ts'
 
 export interface TextOptions {
   colour: boolean
@@ -203,9 +203,10 @@ export function stepText(plan: Plan, step: PlannedStep, options: DiffOptions): s
     ['guard', step.guard && guardText(step.guard)],
   ] as const
   const rows = about.flatMap(([name, text]) => (text === undefined ? [] : [[name, visible(text)]]))
-  const unread = step.unread === undefined ? [] : [`  ${visible(unreadText(step.unread))}`]
+  const unread =
+    step.unread === undefined ? [] : paragraph(visible(unreadText(step.unread)), options.width, '  ', '    ')
   return [
-    colours.bold(`${place}${visible(step.stepId)}: ${visible(step.title)}`),
+    colours.bold(paragraph(visible(`${place}${step.stepId}: ${step.title}`), options.width, '', '    ').join('\n')),
     ...table(rows, options.width - 2).map((line) => `  ${line}`),
     ...alike(step.tasks).flatMap((task) => taskText(task, options, colours)),
     ...unread,
@@ -219,7 +220,7 @@ function taskText(
 ): string[] {
   const { summary, diffs = [], notes = [] } = rendering
   const lines = [
-    `  ${colours.cyan(visible(targets.join(', ')))}: ${visible(summary)}`,
+    ...paragraph(`${colours.cyan(visible(targets.join(', ')))}: ${visible(summary)}`, options.width, '  ', '    '),
     ...notes.map((note) => `      ${visible(note)}`),
   ]
   for (const fileDiff of diffs) {

@@ -4,7 +4,7 @@ import { toDo } from '../engine/model.ts'
 import type { RunSummary } from '../engine/run-store.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
 import { reachableCheckpoints, toRollBack, waysOn } from '../engine/ways-on.ts'
-import { paragraph, table, wrap } from './table.ts'
+import { paragraph, table } from './table.ts'
 
 /** The state of a run in a few words. */
 export function standing(state: RunState): string {
@@ -35,39 +35,52 @@ const placesToGoBackTo = (state: RunState): string[] =>
 
 /** All runs of a cluster, newest first, the checkpoints for a rollback, and who holds the lock. */
 export function statusText(cluster: string, runs: readonly RunSummary[], lock: HeldLock | null, width: number): string {
-  if (runs.length === 0) {
-    const none = `${visible(cluster)} has no run yet. To see what a run would do: migrate plan`
-    return `${[none, ...lockText(lock)].join('\n')}\n`
-  }
-  const rows = runs.map(({ runId, state }) => [
-    visible(runId),
-    visible(state.startedAt ?? ''),
-    visible(standing(state)),
-    visible(state.checkpoints.at(-1) ?? 'none'),
-    waysOn(state).join(', ') || '-',
-  ])
-  const lines = table([['run', 'started', 'state', 'last checkpoint', 'what you can do'], ...rows], width)
+  const none = paragraph(`${visible(cluster)} has no run yet. To see what a run would do: migrate plan`, width)
   const newest = toRollBack(runs)
-  const checkpoints = newest === undefined ? [] : placesToGoBackTo(newest.state)
-  if (newest !== undefined && checkpoints.length > 0) {
-    lines.push('', `Checkpoints of ${visible(newest.runId)}. To go back to one: migrate rollback --to STEP`)
-    lines.push(...wrap(checkpoints.map(visible).join(', '), width - 2).map((line) => `  ${line}`))
-  }
-  if (newest !== undefined && newest.state.notes.length > 0) {
-    lines.push('', `Notes of ${visible(newest.runId)}:`)
-    lines.push(...newest.state.notes.map(({ time, message }) => `  ${visible(`${time} ${message}`)}`))
-  }
-  return `${[...lines, ...lockText(lock)].join('\n')}\n`
+  const parts = [
+    ...(runs.length === 0 ? [none] : runs.map((run) => runLines(run, width))),
+    ...(newest === undefined ? [] : [checkpointLines(newest, width), noteLines(newest, width)]),
+    lock === null ? [] : lockLines(lock, width),
+  ]
+  return `${parts
+    .filter((lines) => lines.length > 0)
+    .map((lines) => lines.join('\n'))
+    .join('\n\n')}\n`
 }
 
-function lockText(lock: HeldLock | null): string[] {
-  if (lock === null) return []
-  const { user, host, pid, since, runId, nonce } = lock.owner
-  const ended = lock.mayBeAlive ? '' : '. That process has ended'
+/** `2026-11-21 22:00:00 UTC` */
+const timeText = (iso: string): string => iso.replace(/^(.{10})T(.{8})(\.\d+)?Z$/, '$1 $2 UTC')
+
+function runLines({ runId, state }: RunSummary, width: number): string[] {
+  const rows = [
+    ['state', visible(standing(state))],
+    ['last checkpoint', visible(state.checkpoints.at(-1) ?? 'none')],
+    ['you can', waysOn(state).map(visible).join('\n')],
+  ].filter(([, text]) => text !== '')
+  const started = state.startedAt === null ? '' : `, started ${timeText(state.startedAt)}`
+  return [visible(`Run ${runId}${started}`), ...table(rows, width - 2).map((line) => `  ${line}`)]
+}
+
+function checkpointLines({ runId, state }: RunSummary, width: number): string[] {
+  const checkpoints = placesToGoBackTo(state)
+  if (checkpoints.length === 0) return []
   return [
-    '',
-    visible(`Locked by ${user}@${host} (process ${pid}) since ${since} for run ${runId} (nonce ${nonce})${ended}`),
+    ...paragraph(`Checkpoints of ${visible(runId)}, for migrate rollback --to STEP`, width),
+    ...paragraph(checkpoints.map(visible).join(', '), width, '  '),
   ]
+}
+
+function noteLines({ runId, state }: RunSummary, width: number): string[] {
+  const notes = state.notes.flatMap(({ time, message }) =>
+    paragraph(visible(`${timeText(time)} ${message}`), width, '  ', '    '),
+  )
+  return notes.length === 0 ? [] : [`Notes of ${visible(runId)}:`, ...notes]
+}
+
+function lockLines({ owner, mayBeAlive }: HeldLock, width: number): string[] {
+  const { user, host, pid, since, runId, nonce } = owner
+  const text = `Locked by ${user}@${host} (process ${pid}) since ${timeText(since)} for run ${runId} (nonce ${nonce})`
+  return paragraph(visible(`${text}${mayBeAlive ? '' : '. That process has ended'}`), width, '', '  ')
 }
 
 /** What a finished run leaves the operator to do. Nothing after a rollback, which took the reason away. */

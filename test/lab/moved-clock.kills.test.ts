@@ -39,7 +39,7 @@ test('with the clock an hour ahead and then an hour behind, the run ends well, a
   await movedBy(hourMs, 'resume', 'task.afterApply:flags')
   await movedBy(-hourMs, 'resume')
   expect(await mustMigrate(lab, 'plan')).toMatch(/Nothing to do/)
-  expect(await mustMigrate(lab, 'status')).toMatch(/ finished /)
+  expect(await mustMigrate(lab, 'status')).toMatch(/state +finished$/m)
   await movedBy(hourMs, 'rollback', 'task.afterUndo:policies-on')
   await movedBy(-hourMs, 'rollback')
   await expectState(lab, before)

@@ -58,6 +58,15 @@ test('plans side by side: outage, rollback, blockers and options', () => {
   )
 })
 
+test('plans that do not fit side by side stand one below the other', () => {
+  const plans = ['one', 'two', 'three'].map((name) => ({ ...plan([]), runbook: `k3s-flannel-to-cilium-${name}` }))
+  const lines = comparisonText(plans, { colour: false, width: 80 }).split('\n')
+  expect(lines.filter((line) => line.startsWith('options'))).toEqual(
+    plans.map(({ runbook }) => `options      --runbook ${runbook} --order staged`),
+  )
+  expect(lines.filter((line) => line.length > 80)).toEqual([])
+})
+
 test('the name of a plan cannot control the terminal', () => {
   expect(comparisonText([{ ...planFixture, runbook: 'a\u001b[2Jb' }], { colour: false, width: 120 })).not.toContain(
     '\u001b',

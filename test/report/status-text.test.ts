@@ -50,21 +50,29 @@ test('status: each run with its state, what you can do, the checkpoints, and who
     { runId: 'r2', dir: '/r2', state: half },
     { runId: 'r1', dir: '/r1', state: finished },
   ]
-  const text = statusText('home', runs, { owner: lock, mayBeAlive: true }, 160)
-  expect(text).toMatch(/r2 .*unfinished, 1 task with unknown result .*migrate resume, migrate rollback/)
-  expect(text).toMatch(/r1 .*finished/)
+  const text = statusText('home', runs, { owner: lock, mayBeAlive: true }, 80)
+  expect(text.split('\n').slice(0, 6)).toEqual([
+    'Run r2, started 2026-11-21 22:00:00 UTC',
+    '  state            unfinished, 1 task with unknown result (migrate resume checks',
+    '                   first): the connection to a1 was lost',
+    '  last checkpoint  check-backup',
+    '  you can          migrate resume',
+    '                   migrate rollback',
+  ])
+  expect(text).toMatch(/Run r1, .*\n +state +finished/)
+  expect(text.split('\n').filter((line) => line.length > 80)).toEqual([])
   expect(text, 'only those that lead to different places').toMatch(/--to STEP\n {2}backup\n/)
   expect(text).toContain('Locked by alice@laptop (process 7)')
-  expect(text).toContain('nonce n-1')
+  expect(text).toMatch(/nonce\s+n-1/)
 })
 
 test('status: the lock that a killed controlled test left, and how to release it', () => {
-  const text = statusText('home', [], { owner: { ...lock, runId: lockName }, mayBeAlive: false }, 160)
+  const text = statusText('home', [], { owner: { ...lock, runId: lockName }, mayBeAlive: false }, 200)
   expect(text).toContain('home has no run yet')
   expect(text).toMatch(/Locked by alice@laptop .*migrate diagnose --restore.*That process has ended/)
 })
 
 test('status: notes of the unfinished run', () => {
   const text = statusText('home', [{ runId: 'r2', dir: '/r2', state: noted }], null, 160)
-  expect(text).toContain('  2026-11-21T22:00:00.000Z a1: its guard fired \\x1b[2J\n')
+  expect(text).toContain('  2026-11-21 22:00:00 UTC a1: its guard fired \\x1b[2J\n')
 })
