@@ -119,7 +119,7 @@ describe('planning offline, from a facts file', () => {
     const run = [main, 'run', saved, '--yes', '-i', inventory, '--state-dir', stateDir]
     const refused = spawnSync(process.execPath, run, { encoding: 'utf8' })
     expect([refused.status, refused.stdout]).toEqual([3, ''])
-    expect(refused.stderr).toMatch(/is blocked\. Nothing was changed:\n {2}.*learner/)
+    expect(refused.stderr).toMatch(/is blocked\. Nothing was changed:\n {2}Expected.*\n +Found: .*learner/)
     expect(existsSync(stateDir)).toBe(false)
   })
 })

@@ -74,7 +74,7 @@ test('one server, a kubeconfig or the list of another program is enough for an i
 test('while K3s runs the policy controller, the run is refused and says what to do instead', async () => {
   const { code, stderr } = await migrate(lab, ['run', '--yes', ...runbook])
   expect(code).toBe(3)
-  expect(stderr).toMatch(/s1: kube-router's rules are unused: K3s runs its policy controller.*migrate plan/)
+  expect(stderr).toMatch(/s1: kube-router's rules are unused\n +Found: K3s runs its policy controller.*migrate plan/s)
 })
 
 test('removes the frozen rules, and changes nothing else', async () => {
