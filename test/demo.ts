@@ -183,7 +183,7 @@ no nodes, no K3s, no Cilium, no SSH. The program is the same, and its clock runs
 kills the run, then resumes it. At the end it compares the cluster with before, and removes it.
 It takes about four minutes. The first time, building the nodes' file system takes one more.
 Missing Debian packages are installed, and named first. These packages and /var/cache/cni-migrate-lab stay.
-K3s and Cilium are imitations: docs/practice-cluster.md#what-the-imitation-does-not-do`)
+K3s and Cilium are imitations: standin/README.md`)
   const before = traces()
   try {
     await demonstrate()

@@ -204,11 +204,11 @@ const watchCommand = (): Command =>
 /** Their options are much code, so it is loaded only when they are called. */
 const ofThisMachine = {
   rehearse: {
-    does: 'try the whole migration on a copy of your cluster, on this machine. Needs root and a clone',
+    does: 'try the whole migration on a copy of your cluster, on this machine. Needs Linux and root',
     load: async () => (await import('./rehearse.ts')).rehearseCommand(),
   },
   lab: {
-    does: 'make a practice cluster on this machine, to try everything safely. Needs root and a clone',
+    does: 'make a practice cluster on this machine, to try everything safely. Needs Linux and root',
     load: async () => (await import('./lab.ts')).labCommand(),
   },
 }

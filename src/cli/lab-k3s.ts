@@ -3,16 +3,18 @@ import type { KubeApi } from '../access/kube/api.ts'
 import { node } from '../access/kube/objects.ts'
 import { InputError } from '../base/errors.ts'
 import { loadInventory } from '../inventory/load.ts'
-import type { Inventory } from '../inventory/schema.ts'
-import { exampleInventory } from '../lab/application.ts'
+import type { CiliumSettings, Inventory } from '../inventory/schema.ts'
 import { readChart } from '../lab/download/chart.ts'
-import { downloadK3s } from '../lab/download/download.ts'
+import { downloadK3s, giveFiles } from '../lab/download/download.ts'
 import type { Progress } from '../lab/download/file.ts'
-import { checkRelease } from '../lab/download/k3s-release.ts'
+import { checkRelease, isRelease, isVersion } from '../lab/download/k3s-release.ts'
 import type { Mirrors } from '../lab/download/web.ts'
+import { hasKit, type LabK3s, projectKit, readKit } from '../lab/kit.ts'
 import type { LabOptions } from '../lab/lab.ts'
 import { places } from '../lab/layout.ts'
 import { checkRealK3s, type RealK3s } from '../lab/real-k3s.ts'
+import { labDatastores } from '../lab/shape.ts'
+import { defaultCilium } from '../lab/state.ts'
 import { liveLine } from '../report/live-line.ts'
 import { defaultInventory } from './call.ts'
 import { terminalOf } from './terminal.ts'
@@ -26,13 +28,26 @@ export interface K3sFlags {
   mirror?: Mirrors | undefined
 }
 
-export function withK3sOptions(command: Command): Command {
+type Defaults = Readonly<Record<'servers' | 'agents' | 'datastore' | 'iptables' | 'k3s', string>>
+
+/** The options that `lab up` and `rehearse` share. @param defaults as the help says them */
+export function withLabOptions(command: Command, defaults: Defaults): Command {
   return command
+    .option('--servers <n>', `number of servers (default: ${defaults.servers})`, count)
+    .option('--agents <n>', `number of agents (default: ${defaults.agents})`, count)
+    .addOption(
+      new Option('--datastore <kind>', `datastore of K3s (default: ${defaults.datastore})`).choices(labDatastores),
+    )
+    .addOption(
+      new Option('--iptables <backend>', `iptables backend of the nodes (default: ${defaults.iptables})`).choices([
+        'nft',
+        'legacy',
+      ]),
+    )
     .option(
       '--k3s <release>',
-      'download and run a real K3s: a version, a channel (stable, latest, v1.34), or "like": the version of your cluster. With --images, a file: the k3s program',
+      `K3s to download: a version, a channel (stable, latest, v1.34), or "like": the version of your cluster. With --images, a file: the k3s program. Or the folder of a kit (default: ${defaults.k3s})`,
     )
-    .option('-i, --inventory <file>', "your cluster's inventory: for --k3s like, and for Cilium's version and chart")
     .addOption(
       new Option('--mirror <host=url>', 'download from this URL in place of https://HOST. Can be repeated').argParser(
         addMirror,
@@ -40,6 +55,12 @@ export function withK3sOptions(command: Command): Command {
     )
     .option('--images <dir>', 'without a network: folder with image archives for K3s and Cilium')
     .option('--chart <file>', "without a network: Cilium's packed chart")
+}
+
+/** Digits only: `Number` would also accept "", "1e1" and "0x2". The lab checks how many are possible. */
+function count(text: string): number {
+  if (/^\d{1,4}$/.test(text)) return Number(text)
+  throw new InputError(`"${text}" is not a number of nodes`, { next: 'Use a number, such as: --servers 3' })
 }
 
 function addMirror(text: string, others: Mirrors = new Map()): Mirrors {
@@ -51,13 +72,13 @@ function addMirror(text: string, others: Mirrors = new Map()): Mirrors {
   return new Map([...others, [host, url]])
 }
 
-/** A K3s from files. undefined: no option names one. */
-export async function localK3s({
-  k3s,
-  images,
-  chart,
-}: Pick<K3sFlags, 'k3s' | 'images' | 'chart'>): Promise<RealK3s | undefined> {
-  if (k3s === undefined && images === undefined && chart === undefined) return undefined
+/** A K3s from files, or a kit. undefined: the options name none. */
+export async function localK3s({ k3s, images, chart }: K3sFlags): Promise<LabK3s | undefined> {
+  if (images === undefined && chart === undefined) {
+    // A folder that happens to be called "stable" is not run as root.
+    const isPath = k3s !== undefined && k3s !== 'like' && !isRelease(k3s)
+    return isPath && hasKit(k3s) ? readKit(k3s) : undefined
+  }
   if (k3s === undefined || images === undefined) {
     throw new InputError('--k3s FILE and --images must be used together, because the nodes reach no registry', {
       next: 'Add both: --k3s FILE --images DIR',
@@ -67,27 +88,38 @@ export async function localK3s({
   return chart === undefined ? real : { ...real, chart: await readChart(chart) }
 }
 
-/** undefined: the imitation. */
-export async function chosenK3s({ inventory, mirror, ...files }: K3sFlags): Promise<LabOptions['k3s']> {
-  if (files.images !== undefined || files.chart !== undefined) return await localK3s(files)
-  const { k3s } = files
-  if (k3s === undefined) {
-    if (inventory === undefined && mirror === undefined) return undefined
+/**
+ * For `lab up`. Without options it is the project's kit, where there is one.
+ * @returns a function for a K3s that must be downloaded
+ */
+export async function chosenK3s(flags: K3sFlags): Promise<NonNullable<LabOptions['k3s']>> {
+  const { k3s, inventory, mirror } = flags
+  const local = await localK3s(flags)
+  if (local !== undefined) return local
+  const kit = k3s === undefined ? projectKit() : undefined
+  if (kit !== undefined) {
+    if (inventory === undefined && mirror === undefined) return kit
     throw new InputError('-i and --mirror are only for a K3s that is downloaded', {
       next: 'Add --k3s like, or --k3s stable',
     })
   }
-  const isLike = k3s === 'like'
-  if (!isLike) checkRelease(k3s)
-  const settings = loadInventory(inventory ?? (isLike ? defaultInventory() : exampleInventory()), {
-    checkFiles: isLike,
-  })
-  return async () => {
-    const release = isLike ? await versionOfCluster(settings) : k3s
-    const wanted = { release, cilium: settings.cilium, mirrors: mirror ?? new Map() }
-    using progress = progressOn(process.stderr)
-    return await downloadK3s(wanted, `${places.cache}/downloads`, progress)
+  const release = k3s ?? (inventory === undefined ? 'stable' : 'like')
+  if (release === 'like') {
+    const cluster = loadInventory(inventory ?? defaultInventory(), { checkFiles: true })
+    return async () => await download(await versionOfCluster(cluster), cluster.cilium, mirror)
   }
+  checkRelease(release)
+  const cilium = inventory === undefined ? defaultCilium : loadInventory(inventory, { checkFiles: false }).cilium
+  return () => download(release, cilium, mirror)
+}
+
+export async function download(
+  release: string,
+  cilium: Pick<CiliumSettings, 'version' | 'chart'>,
+  mirrors: Mirrors = new Map(),
+): Promise<RealK3s> {
+  using progress = progressOn(process.stderr)
+  return await downloadK3s({ release, cilium, mirrors }, `${places.cache}/downloads`, progress)
 }
 
 async function versionOfCluster(inventory: Inventory): Promise<string> {
@@ -96,17 +128,28 @@ async function versionOfCluster(inventory: Inventory): Promise<string> {
   return await runningVersion(cluster.kube, inventory.cluster.name)
 }
 
+export async function runningVersion(kube: Pick<KubeApi, 'list'>, cluster: string): Promise<string> {
+  const nodes = await kube.list({ apiVersion: 'v1', kind: 'Node' })
+  return onlyVersion(
+    nodes.map((one) => node.parse(one).status.nodeInfo.kubeletVersion),
+    cluster,
+  )
+}
+
 /**
  * The version of K3s that all nodes of a cluster run.
  * @throws InputError when they run different ones, or one that K3s has not released
  */
-export async function runningVersion(kube: Pick<KubeApi, 'list'>, cluster: string): Promise<string> {
-  const nodes = await kube.list({ apiVersion: 'v1', kind: 'Node' })
-  const versions = new Set(nodes.map((one) => node.parse(one).status.nodeInfo.kubeletVersion))
-  const [version = '', ...others] = versions
-  if (others.length === 0) return checkRelease(version)
-  throw new InputError(`the nodes of ${cluster} run different versions of K3s: ${[...versions].join(', ')}`, {
-    next: 'Choose one of them: migrate lab up --k3s VERSION',
+export function onlyVersion(ofNodes: readonly string[], cluster: string): string {
+  const [version = '', ...others] = new Set(ofNodes)
+  if (others.length > 0) {
+    throw new InputError(`the nodes of ${cluster} run different versions of K3s: ${[version, ...others].join(', ')}`, {
+      next: 'Choose one of them: --k3s VERSION',
+    })
+  }
+  if (isVersion(version)) return version
+  throw new InputError(`${cluster} runs K3s ${version}, which is no release that can be downloaded`, {
+    next: `Name a release: --k3s VERSION. Or ${giveFiles}`,
   })
 }
 

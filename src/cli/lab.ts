@@ -18,8 +18,7 @@ import {
 } from '../lab/lab.ts'
 import { defaultLabName } from '../lab/layout.ts'
 import { scenarioNames, scenarios } from '../lab/scenarios/scenarios.ts'
-import { labDatastores } from '../lab/shape.ts'
-import { chosenK3s, type K3sFlags, withK3sOptions } from './lab-k3s.ts'
+import { chosenK3s, type K3sFlags, withLabOptions } from './lab-k3s.ts'
 import { helpTable } from './options.ts'
 
 const printLine = (line: string) => process.stderr.write(`${line}\n`)
@@ -32,32 +31,27 @@ export function labCommand(): Command {
 
   const upCommand = lab
     .command('up')
-    .description('make a lab: nodes, K3s and pods. K3s is imitated, unless --k3s is given')
+    .description('make a lab: nodes, K3s and pods')
     .addOption(nameOption())
-    .option('--servers <n>', 'number of servers (default: 3; with --datastore sqlite: 1)', count)
-    .option('--agents <n>', "number of agents (default: the scenario's, mostly 1)", count)
-    .addOption(
-      new Option('--datastore <kind>', 'sqlite needs --k3s (default: sqlite for one real server, else etcd)').choices(
-        labDatastores,
-      ),
-    )
     .addOption(
       new Option('--scenario <name>', 'what runs there and what is wrong with it')
         .choices(scenarioNames)
         .default('healthy'),
     )
-    .addOption(
-      new Option('--iptables <backend>', "iptables backend of the nodes (default: the scenario's, mostly nft)").choices(
-        ['nft', 'legacy'],
-      ),
-    )
-  withK3sOptions(upCommand)
+  withLabOptions(upCommand, {
+    servers: '3; with --datastore sqlite: 1',
+    agents: "the scenario's, mostly 1",
+    datastore: 'sqlite for one server of a release, else etcd',
+    iptables: "the scenario's, mostly nft",
+    k3s: 'stable; with -i: like; in a clone: its kit',
+  })
+    .option('-i, --inventory <file>', "your cluster's inventory: for --k3s like, and for Cilium's version and chart")
     .addOption(jsonOption())
     .addHelpText('after', `\nScenarios:\n${scenarioTable()}`)
     .action(async ({ k3s, images, chart, mirror, json, ...rest }: UpFlags, self: Command) => {
       const { inventory } = self.optsWithGlobals<K3sFlags>()
-      const real = await chosenK3s({ k3s, images, chart, mirror, inventory })
-      const made = await up({ ...rest, ...(real === undefined ? {} : { k3s: real }), say: printLine })
+      const chosen = await chosenK3s({ k3s, images, chart, mirror, inventory })
+      const made = await up({ ...rest, k3s: chosen, say: printLine })
       process.stdout.write(json ? toJson(describe(made)) : nextSteps(made, scenarios[rest.scenario].summary))
     })
 
@@ -119,14 +113,6 @@ export function labCommand(): Command {
 type UpFlags = Required<Pick<LabOptions, 'name' | 'scenario'>> &
   Pick<LabOptions, 'servers' | 'agents' | 'datastore' | 'iptables'> &
   K3sFlags & { json?: true }
-
-/** Digits only: `Number` would also accept "", "1e1" and "0x2". The lab checks how many are possible. */
-function count(text: string): number {
-  if (/^\d{1,4}$/.test(text)) return Number(text)
-  throw new InputError(`"${text}" is not a number of nodes`, {
-    next: 'Use a number, such as: migrate lab up --servers 3',
-  })
-}
 
 async function breakOrMend(lab: string, node: string, what: string | undefined, mend?: FaultName): Promise<string> {
   if ((what === undefined) === (mend === undefined)) {

@@ -1,49 +1,78 @@
 import { Command } from 'commander'
-import { exitCodes, InputError } from '../base/errors.ts'
+import { exitCodes, InputError, MigrateError } from '../base/errors.ts'
 import { printedJson, visible } from '../base/visible.ts'
+import type { Facts } from '../cluster/facts/facts.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { checkRelease } from '../lab/download/k3s-release.ts'
 import { requireRoot } from '../lab/host.ts'
+import { abilitiesOf, type LabK3s, projectKit, releaseAbilities } from '../lab/kit.ts'
+import { stepToKill } from '../lab/rehearsal/kill.ts'
 import { rehearsalText } from '../lab/rehearsal/page.ts'
 import { hasPassed } from '../lab/rehearsal/rehearsal.ts'
-import { labName, rehearse } from '../lab/rehearsal/rehearse.ts'
+import { rehearse } from '../lab/rehearsal/rehearse.ts'
+import { twinOf } from '../lab/rehearsal/twin.ts'
+import type { Shape } from '../lab/shape.ts'
+import { checkNameIsFree } from '../lab/state.ts'
 import { commonOptions, inventoryOf } from './call.ts'
 import { loadFacts } from './files.ts'
-import { localK3s } from './lab-k3s.ts'
+import { download, type K3sFlags, localK3s, onlyVersion, withLabOptions } from './lab-k3s.ts'
 import { withCommonOptions, withExamples } from './options.ts'
 import { paramsOf, type RunbookFlags, withRunbookOptions } from './runbook-options.ts'
 
-interface RehearseFlags extends RunbookFlags {
+interface RehearseFlags extends RunbookFlags, K3sFlags, Shape {
+  name: string
   facts?: string
-  k3s?: string
-  images?: string
   keep?: true
 }
+
+const say = (line: string) => process.stderr.write(`${visible(line)}\n`)
 
 export function rehearseCommand(): Command {
   const command = withRunbookOptions(withCommonOptions(new Command('rehearse')))
     .option('--facts <file>', 'copy the cluster from saved facts, without contacting it')
-    .option('--k3s <file>', 'use this k3s program instead of the imitation. Needs --images')
-    .option('--images <dir>', 'folder with image archives for K3s and Cilium')
+    .option('--name <lab>', 'name of the copy', 'rehearsal')
+  withLabOptions(command, {
+    servers: 'as your cluster, up to 3',
+    agents: 'as your cluster, up to 4 nodes in all',
+    datastore: 'as your cluster',
+    iptables: 'as your cluster',
+    k3s: 'like',
+  })
     .option('--keep', 'keep the copy, to look at it. After a failure it is always kept')
     .hook('preAction', requireRoot)
     .action(async (flags: RehearseFlags, self: Command) => {
       const options = commonOptions(self)
       const { json, terminal } = options
       const inventory = inventoryOf(options, flags.facts === undefined)
-      const chart = flags.k3s === undefined ? undefined : packedChart(inventory)
-      const k3s = await localK3s({ ...flags, chart })
+      checkNameIsFree(flags.name)
+      const needsChart = flags.k3s !== undefined && flags.images !== undefined
+      const local = await localK3s({
+        ...flags,
+        chart: flags.chart ?? (needsChart ? packedChart(inventory) : undefined),
+      })
+      if (local === undefined && flags.k3s !== undefined && flags.k3s !== 'like') checkRelease(flags.k3s)
       const { planFrom, readFacts } = await import('./planning.ts')
       const facts =
         flags.facts === undefined
           ? await readFacts(inventory, terminal, flags)
           : await loadFacts(flags.facts, inventory)
+      const plan = planFrom(facts, inventory, flags)
+      // What can't be rehearsed is refused before hundreds of MB are downloaded.
+      twinOf(facts, local === undefined ? releaseAbilities : abilitiesOf(local), [], flags)
+      if (stepToKill(plan) === undefined) {
+        throw new InputError(
+          `${plan.runbook} would change nothing on ${facts.cluster}, so there is nothing to rehearse`,
+          {
+            next: 'To see why, give the same runbook to: migrate plan',
+          },
+        )
+      }
+      const k3s = local ?? (await downloadedK3s(flags, facts, inventory))
       const params = Object.entries(paramsOf(flags)).flatMap(([name, value]) => [`--${name}`, value])
       const { rehearsal, path } = await rehearse({
-        ...{ facts, inventory, plan: planFrom(facts, inventory, flags) },
+        ...{ facts, inventory, plan, k3s, say, name: flags.name, shape: flags },
         runbookArguments: ['--runbook', flags.runbook, ...params],
-        ...(k3s === undefined ? {} : { k3s }),
         keep: flags.keep === true,
-        say: (line) => process.stderr.write(`${visible(line)}\n`),
       })
       const passed = hasPassed(rehearsal)
       if (!passed) process.exitCode = exitCodes.failed
@@ -51,26 +80,44 @@ export function rehearseCommand(): Command {
         process.stdout.write(printedJson(rehearsal))
         return
       }
-      const kept = passed && flags.keep !== true ? [] : ['', ...keptText]
+      const kept = passed && flags.keep !== true ? [] : ['', ...keptText(flags.name)]
       const lines = [...rehearsalText(rehearsal, terminal.width), '', `Saved in ${path}.json`, ...kept]
       process.stdout.write(`${lines.join('\n')}\n`)
     })
   return withExamples(command, {
-    'migrate rehearse': 'read your cluster, copy it, and rehearse the default runbook',
-    'migrate rehearse --facts facts.json --k3s k3s --images images':
-      'with a real K3s, from facts of: migrate plan --save-facts facts.json',
+    'migrate rehearse': 'copy your cluster, with its version of K3s, and rehearse the migration',
+    'migrate rehearse --facts facts.json': 'the same, from: migrate plan --save-facts facts.json',
+    'migrate rehearse --k3s k3s --images images --chart cilium.tgz': 'without a download',
   })
+}
+
+/** When no option chose a K3s and the cluster's own can't be had, a project with a kit rehearses with that. */
+async function downloadedK3s({ k3s, mirror }: K3sFlags, facts: Facts, { cilium }: Inventory): Promise<LabK3s> {
+  const versions = Object.values(facts.nodes).map((node) => node.k3s.version)
+  try {
+    return await download(
+      k3s === undefined || k3s === 'like' ? onlyVersion(versions, facts.cluster) : k3s,
+      cilium,
+      mirror,
+    )
+  } catch (error) {
+    const kit = k3s === undefined && mirror === undefined ? projectKit() : undefined
+    if (kit === undefined || !(error instanceof MigrateError)) throw error
+    say(`warning: ${error.message}`)
+    say(`The copy runs ${kit.summary} instead. For a real K3s: ${error.context.next}`)
+    return kit
+  }
 }
 
 /** The nodes of the copy reach no repository. */
 function packedChart({ cilium, file }: Inventory): string {
   if ('path' in cilium.chart) return cilium.chart.path
   throw new InputError(`${file}: with --k3s, cilium.chart must be a file: the nodes of the copy reach no repository`, {
-    next: `helm pull cilium --version ${cilium.version} --repo ${cilium.chart.repo}; then, in the inventory: cilium.chart: {path: FILE}`,
+    next: `helm pull cilium --version ${cilium.version} --repo ${cilium.chart.repo}; then add: --chart FILE`,
   })
 }
 
-const keptText = [
+const keptText = (labName: string) => [
   'The copy is still there:',
   `  migrate lab shell --name ${labName}    look at it`,
   `  migrate lab down --name ${labName}     remove it`,

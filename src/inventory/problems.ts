@@ -16,7 +16,7 @@ export const inYaml = (value: unknown): string =>
   stringify(value, { collectionStyle: 'flow', flowCollectionPadding: false, lineWidth: 0 }).trim()
 
 /** `nodes[1].ssh.port`. Keys that are not plain words are quoted. */
-function pathName(path: Path): string {
+export function pathName(path: Path): string {
   return path
     .map((part, index) => {
       if (typeof part === 'number') return `[${part}]`
@@ -84,7 +84,7 @@ function found(value: unknown): string {
 const typeNames: Readonly<Record<string, string>> = {
   string: 'text',
   number: 'a number',
-  int: 'an integer',
+  int: 'a whole number',
   boolean: 'true or false',
   array: 'a list',
   object: 'a map (key: value)',

@@ -11,8 +11,8 @@ import type { Scenario, Workload } from './scenarios/scenario.ts'
 interface Cluster {
   lab: string
   nodes: readonly PlannedNode[]
-  /** Whether the nodes run a real K3s. */
-  real: boolean
+  /** Whether the nodes have only the images of archives. */
+  fromArchives: boolean
   /** The packaged components of K3s that are not disabled. */
   running: readonly Component[]
   say: (line: string) => void
@@ -68,10 +68,10 @@ export async function startCluster(cluster: Cluster): Promise<void> {
 
 /** Applies the scenario's workload, waits until its pods are ready or have succeeded, and then applies its trouble. */
 export async function applyWorkload(cluster: Cluster, scenario: Scenario): Promise<void> {
-  const { lab, nodes, real, say } = cluster
+  const { lab, nodes, fromArchives, say } = cluster
   const server = nodes[0]?.name ?? ''
   const names = nodes.map((node) => node.name)
-  const workload = scenario.workload(names, imagesOf(real ? await busyboxOn(lab, server) : undefined))
+  const workload = scenario.workload(names, imagesOf(fromArchives ? await busyboxOn(lab, server) : undefined))
   say(`applying the workload: ${summary(workload)}`)
   await apply(lab, server, workload.objects)
   await waitForComponents(cluster)

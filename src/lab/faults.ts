@@ -2,7 +2,7 @@ import { InputError } from '../base/errors.ts'
 
 /**
  * Faults for `migrate lab break`, besides power-off. A fault is a file in /var/lib/migrate-lab/faults on the node,
- * which the stand-in reads.
+ * which a kit's K3s reads.
  */
 export const faults = {
   'reject-gap': {

@@ -36,7 +36,7 @@ export const canRunNodes = (): boolean => process.platform === 'linux' && proces
 export function requireRoot(): void {
   if (!canRunNodes()) {
     throw new InputError('the practice cluster consists of Linux containers, so it needs Linux and root', {
-      next: 'Run it as root on Debian or Ubuntu: sudo npm run migrate -- lab up',
+      next: 'Run it as root on Debian or Ubuntu. With sudo, put this before the command: sudo env "PATH=$PATH"',
     })
   }
 }

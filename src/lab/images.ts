@@ -1,12 +1,10 @@
-/**
- * What a container runs. For containers with ports the stand-in ignores `command`, and runs a small server of its own.
- */
+/** What a container runs. */
 export interface Program {
   image: string
   command?: string[]
 }
 
-/** The images of the workload. `dns` is absent with a real K3s, which has its own. */
+/** The images of the workload. `dns` is absent where K3s deploys its own. */
 export interface Images {
   server: Program
   /** Listens on these TCP ports. */
@@ -15,7 +13,7 @@ export interface Images {
   dns?: Program
 }
 
-/** @param busybox the name of its image on the nodes of a real K3s; absent for the stand-in */
+/** @param busybox the name of its image in the nodes' archives. Absent: a kit, which has every image */
 export function imagesOf(busybox?: string): Images {
   if (busybox === undefined) {
     const server = { image: 'docker.io/library/nginx:1.27.5-alpine' }

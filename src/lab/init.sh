@@ -1,6 +1,6 @@
 #!/bin/sh
-# First program of a practice node, before systemd. It makes the container enough of a machine for a real K3s
-# (containerd, kubelet, BPF), and for the stand-in. Each line was found by trying: without it something fails later.
+# First program of a practice node, before systemd. It makes the container enough of a machine for K3s
+# (containerd, kubelet, BPF). Each line was found by trying: without it something fails later.
 set -eu
 mount --make-rprivate /
 # A writable sysfs of this network namespace. It takes over the cgroups of the one that nspawn made.

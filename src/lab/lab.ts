@@ -1,16 +1,15 @@
-import { randomBytes } from 'node:crypto'
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, rmdirSync, rmSync, writeFileSync } from 'node:fs'
 import { FailedError, InputError } from '../base/errors.ts'
-import { type Ended, mustRun, type ProgramOptions, run, runInTerminal } from '../base/program.ts'
-import { commandLine, quote } from '../base/quote.ts'
-import { application, standinK3s } from './application.ts'
+import { type Ended, type ProgramOptions, run, runInTerminal } from '../base/program.ts'
 import { contentsOf } from './archives.ts'
+import { bootMachines, machineOf } from './boot.ts'
 import { removeCgroups } from './cgroups.ts'
 import { applyWorkload, startCluster, waitForKubeRouter } from './cluster.ts'
-import { type Component, chooseComponents, components } from './components.ts'
+import { type Component, chooseComponents } from './components.ts'
 import type { Fault, FaultName } from './faults.ts'
 import { prepareHost } from './host.ts'
-import { type K3sConfigPlace, k3sFiles } from './k3s-files.ts'
+import type { K3sConfigPlace } from './k3s-files.ts'
+import { type Abilities, abilitiesOf, archivesOf, isKit, type LabK3s, projectKit } from './kit.ts'
 import {
   checkLabName,
   defaultLabName,
@@ -21,33 +20,23 @@ import {
   places,
   planNodes,
 } from './layout.ts'
-import { createNetwork, removeNetwork } from './links.ts'
-import {
-  createMachine,
-  execIn,
-  hiddenPrograms,
-  hostKeysOf,
-  leaderOf,
-  type Machine,
-  type OwnFile,
-  powerOff,
-  powerOn,
-} from './node.ts'
-import { copyRealK3s, hasSysResource, type RealK3s } from './real-k3s.ts'
+import { removeNetwork } from './links.ts'
+import { execIn, leaderOf, powerOff, powerOn } from './node.ts'
+import type { RealK3s } from './real-k3s.ts'
 import { ensureRootfs } from './rootfs.ts'
 import type { Scenario } from './scenarios/scenario.ts'
 import { type ScenarioName, scenarios } from './scenarios/scenarios.ts'
 import { type LabDatastore, serversAndDatastore } from './shape.ts'
-import { checkLabExists, type LabState, labNames, readState, writeInventory, writeState } from './state.ts'
+import { checkLabExists, checkNameIsFree, type LabState, labNames, readState, writeState } from './state.ts'
 
 export interface LabOptions {
   /** Default `lab`. */
   name?: string
   /** Default 3; with SQLite 1. */
   servers?: number
-  /** Default: sqlite for one real server, else etcd. */
+  /** Default: sqlite for one server, where its K3s has that; else etcd. */
   datastore?: LabDatastore
-  /** Packaged components that a real K3s must not run. */
+  /** Packaged components that K3s must not run. */
   disabled?: readonly Component[]
   /** Default `healthy`. */
   scenario?: ScenarioName
@@ -58,21 +47,12 @@ export interface LabOptions {
   /** The backend of `iptables` on the nodes. Default: the scenario's, or nft. */
   iptables?: 'nft' | 'legacy'
   k3sConfig?: K3sConfigPlace
-  /** A real K3s with its images, instead of the stand-in. A function is called when the other options are checked. */
-  k3s?: RealK3s | (() => Promise<RealK3s>)
+  /** Default: the project's kit. A function is called when the other options are checked. */
+  k3s?: LabK3s | (() => Promise<RealK3s>)
   /** false: K3s is installed, but not started. Default true. */
   cluster?: boolean
   /** Gets one line for each thing that is started, installed or waited for. */
   say?: (line: string) => void
-}
-
-/** What the nodes get. */
-interface Installed extends Pick<LabOptions, 'k3sConfig'> {
-  k3s: RealK3s | undefined
-  datastore: LabDatastore
-  running: readonly Component[]
-  /** Digests of the images in the archives. */
-  digests: readonly string[]
 }
 
 interface LabNode extends PlannedNode {
@@ -102,20 +82,19 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
   const name = checkLabName(options.name ?? defaultLabName)
   const scenarioName = options.twin === undefined ? (options.scenario ?? 'healthy') : 'twin'
   const scenario: Scenario = options.twin ?? scenarios[options.scenario ?? 'healthy']
-  const { servers, datastore } = serversAndDatastore(options, options.k3s !== undefined)
+  const chosen = options.k3s ?? projectKit()
+  if (chosen === undefined) throw new InputError('a lab needs a K3s', { next: 'migrate lab up --k3s stable' })
+  const { servers, datastore } = serversAndDatastore(options, abilitiesOf(chosen))
   const nodes = planNodes(servers, options.agents ?? scenario.agents ?? 1)
-  checkScenario(scenarioName, scenario, nodes.length, options)
+  checkScenario(scenarioName, scenario, nodes.length, options, abilitiesOf(chosen))
   const say = options.say ?? (() => {})
-  if (existsSync(labDir(name))) {
-    throw new InputError(`lab "${name}" already exists`, {
-      next: `Remove it: migrate lab down --name ${name}. Or use another --name.`,
-    })
-  }
-  const k3s = typeof options.k3s === 'function' ? await options.k3s() : options.k3s
+  checkNameIsFree(name)
+  const k3s = typeof chosen === 'function' ? await chosen() : chosen
   await prepareHost(say)
-  const { names, digests } = await contentsOf(k3s?.archives ?? [], say)
+  const { names, digests } = await contentsOf(archivesOf(k3s), say)
   const { running, lacking } = chooseComponents(names, options.disabled)
-  if (k3s !== undefined) {
+  if (isKit(k3s)) say(`the nodes run ${k3s.summary}. For a release of K3s: --k3s stable`)
+  else {
     say(`K3s gets the datastore ${datastore}, and ${running.join(', ') || 'no packaged component but CoreDNS'}`)
     for (const { component, images } of lacking) say(`${component} is disabled: no archive has ${images.join(' or ')}`)
   }
@@ -131,15 +110,16 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
     scenario: scenarioName,
     complete: false,
     nodes,
+    ...(isKit(k3s) ? { kit: { shares: k3s.shares, faults: k3s.faults } } : {}),
   }
   writeState(state)
   try {
     await bootMachines(state, scenario, { ...options, k3s, datastore, running, digests }, say)
     if (options.cluster !== false) {
-      const cluster = { lab: name, nodes, real: k3s !== undefined, running, say }
+      const cluster = { lab: name, nodes, fromArchives: !isKit(k3s), running, say }
       await startCluster(cluster)
       await applyWorkload(cluster, scenario)
-      if (cluster.real && scenario.withoutKubeRouter !== true) await waitForKubeRouter(cluster)
+      if (!isKit(k3s) && scenario.withoutKubeRouter !== true) await waitForKubeRouter(cluster)
       for (const node of nodes) if (scenario.fault !== undefined) breakNode(name, node.name, scenario.fault)
     }
   } catch (error) {
@@ -153,112 +133,16 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
 }
 
 /** @throws InputError for options that the scenario does not work with */
-function checkScenario(name: string, scenario: Scenario, nodeCount: number, options: LabOptions): void {
-  const { minNodes, iptables, real } = scenario
+function checkScenario(name: string, scenario: Scenario, nodeCount: number, options: LabOptions, k3s: Abilities): void {
+  const { minNodes, iptables } = scenario
   if (nodeCount < minNodes) throw new InputError(`scenario "${name}" needs at least ${minNodes} nodes`)
   if (iptables !== undefined && options.iptables !== undefined && options.iptables !== iptables)
     throw new InputError(`scenario "${name}" needs iptables-${iptables}`, { next: 'Run it without --iptables.' })
-  if (options.k3s !== undefined && real !== true)
-    throw new InputError(`scenario "${name}" works only with the stand-in for K3s`, { next: 'Run it without --k3s.' })
-}
-
-async function bootMachines(
-  state: LabState,
-  scenario: Scenario,
-  options: Installed,
-  say: (line: string) => void,
-): Promise<void> {
-  const { name, nodes } = state
-  const dir = labDir(name)
-  say(`creating ${nodes.map((node) => node.name).join(', ')} and the network between them`)
-  const identityFile = `${dir}/id_ed25519`
-  await mustRun(['ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-C', `lab ${name}`, '-f', identityFile])
-  const authorizedKey = readFileSync(`${identityFile}.pub`, 'utf8')
-  const sudoPassword = randomBytes(12).toString('base64url')
-  writeFileSync(`${dir}/operatorpw.password`, `${sudoPassword}\n`, { mode: 0o600 })
-  const token = randomBytes(16).toString('hex')
-  if (options.k3s !== undefined && !hasSysResource())
-    say('this machine lacks CAP_SYS_RESOURCE: containerd and Cilium get settings that do without it')
-  writeMigrate(dir)
-  await createNetwork(name)
-  const since = performance.now()
-  await Promise.all(
-    nodes.map(async (node) => {
-      const machine = machineOf(state, node)
-      const files = [...k3sOf(options, scenario, nodes, node, token), ...(scenario.files ?? [])]
-      await createMachine(machine, nodes, authorizedKey, files)
-      if (options.k3s !== undefined) copyRealK3s(options.k3s, machine)
-      await powerOn(machine)
-      await finishMachine(state, node.name, sudoPassword, options.k3s !== undefined)
-    }),
-  )
-  say(`all nodes answer SSH after ${((performance.now() - since) / 1000).toFixed(1)} s`)
-  const knownHosts = nodes.flatMap((node) => hostKeysOf(machineOf(state, node)))
-  writeFileSync(`${dir}/known_hosts`, `${knownHosts.join('\n')}\n`, { mode: 0o600 })
-  writeInventory(dir, name, nodes, options.k3s?.chart, hasSysResource(), options.digests)
-}
-
-/** Puts this program on the operator's PATH as `migrate`. */
-function writeMigrate(dir: string): void {
-  mkdirSync(`${dir}/bin`)
-  // A drill starts it hundreds of times, so its compiled code is kept.
-  const program = commandLine([process.execPath, application().commandLine])
-  const text = `#!/bin/sh\nexport NODE_COMPILE_CACHE=${quote(`${dir}/compiled`)}\nexec ${program} "$@"\n`
-  writeFileSync(`${dir}/bin/migrate`, text, { mode: 0o755 })
-}
-
-const machineOf = (state: LabState, node: PlannedNode): Machine => ({
-  lab: state.name,
-  name: node.name,
-  address: node.address,
-  rootfs: state.rootfs,
-})
-
-function k3sOf(
-  options: Installed,
-  scenario: Scenario,
-  nodes: readonly PlannedNode[],
-  node: PlannedNode,
-  token: string,
-): OwnFile[] {
-  const off = components.filter((component) => !options.running.includes(component))
-  const files = k3sFiles({
-    node,
-    firstServer: nodes[0]?.address ?? node.address,
-    token,
-    datastore: options.datastore,
-    place: options.k3sConfig ?? 'default',
-    // The stand-in has no components of its own, so the workload contains CoreDNS.
-    disable: options.k3s === undefined ? [...off, 'coredns'] : off,
-    ...(scenario.k3sFlags === undefined ? {} : { own: scenario.k3sFlags(node.name) }),
-  })
-  if (options.k3s !== undefined) return files
-  return [...files, { path: '/usr/local/bin/k3s', content: standinK3s(), mode: 0o755 }]
-}
-
-/** Settings that are easier to make with the node's own programs than in its files. */
-async function finishMachine(state: LabState, node: string, sudoPassword: string, real: boolean): Promise<void> {
-  const inside = async (argv: [string, ...string[]], stdin = '', why = '') => {
-    const { code, stderr } = await execIn(state.name, node, argv, { stdin })
-    if (code !== 0)
-      throw new FailedError(`${node}: ${argv.join(' ')} failed with exit code ${code}: ${stderr.trim()}${why}`)
+  if (options.twin === undefined && !k3s.scenarios.includes(name)) {
+    throw new InputError(`scenario "${name}" needs programs that ${k3s.summary} does not have`, {
+      next: `Use a clone of the project, without --k3s. Or use --scenario ${k3s.scenarios.join(', ')}.`,
+    })
   }
-  await inside(['chpasswd'], `operatorpw:${sudoPassword}\n`)
-  await inside(['ln', '-s', 'k3s', '/usr/local/bin/kubectl'])
-  await inside(['ln', '-s', 'k3s', '/usr/local/bin/crictl'])
-  await inside(['ln', '-s', 'k3s', '/usr/local/bin/ctr'])
-  if (real) {
-    // K3s brings its own, so few hosts have these. The stand-in needs them.
-    await inside(['mkdir', hiddenPrograms])
-    await inside(['mv', '/usr/sbin/ipset', '/usr/sbin/conntrack', hiddenPrograms])
-  }
-  if (state.iptables === 'legacy') {
-    for (const family of ['iptables', 'ip6tables']) {
-      await inside(['update-alternatives', '--quiet', '--set', family, `/usr/sbin/${family}-legacy`])
-    }
-  }
-  const hint = `\nThis Node.js (${process.execPath}) needs libraries that Debian does not have by default. Use the Node.js that npm ci installs.`
-  await inside(['/usr/lib/migrate-lab/bin/node', '--version'], '', hint)
 }
 
 /** @throws InputError when there is no such lab, FailedError when its creation stopped too early */
@@ -363,9 +247,14 @@ function faultsOf(name: string, node: string): string[] {
   return existsSync(faultsDir(name, node)) ? readdirSync(faultsDir(name, node)) : []
 }
 
-/** Gives a node a fault. If the node is on, it takes effect at once. */
+/** Gives a node a fault. If the node is on, it takes effect at once. @throws InputError when its K3s lacks it */
 export function breakNode(name: string, node: string, fault: Fault): void {
   const lab = stateOf(name)
+  if (!lab.kit?.faults.includes(fault.name)) {
+    throw new InputError(`the K3s of lab "${name}" has no fault "${fault.name}"`, {
+      next: `Use one of: ${['power-off', 'power-on', ...(lab.kit?.faults ?? [])].join(', ')}`,
+    })
+  }
   writeFileSync(`${faultsDir(name, nodeOf(lab, node).name)}/${fault.name}`, fault.value)
 }
 

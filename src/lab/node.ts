@@ -14,7 +14,6 @@ import { dirname } from 'node:path'
 import { FailedError } from '../base/errors.ts'
 import { type Ended, type ProgramOptions, run, startInBackground } from '../base/program.ts'
 import { shellFile } from '../base/shell-file.ts'
-import { application } from './application.ts'
 import { createCgroups, removeCgroups } from './cgroups.ts'
 import { waitUntil } from './host.ts'
 import { cgroupOf, namespaceOf, nodeDir } from './layout.ts'
@@ -30,6 +29,8 @@ export interface Machine {
   address: string
   /** Folder of the root file system that all nodes share. */
   rootfs: string
+  /** What it can read of this machine: [path here, path in the node]. */
+  binds: readonly (readonly [string, string])[]
 }
 
 /** A file of one node, written before its first boot. Without `uid` its owner is root. */
@@ -141,7 +142,7 @@ export async function powerOn(machine: Machine): Promise<void> {
     // containerd uses overlays, and an overlay cannot be inside another one.
     `--bind=${dir}/rancher:/var/lib/rancher`,
     `--bind=${dir}/faults:/var/lib/migrate-lab/faults`,
-    ...application().binds.map(([from, to]) => `--bind-ro=${from}:${to}`),
+    ...machine.binds.map(([from, to]) => `--bind-ro=${from}:${to}`),
   ]
   const nspawn = [
     ...['systemd-nspawn', '--quiet', '--register=no', '--keep-unit', '--private-users=no', '--capability=all'],

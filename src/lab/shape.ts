@@ -3,22 +3,28 @@ import { InputError } from '../base/errors.ts'
 export const labDatastores = ['sqlite', 'etcd'] as const
 export type LabDatastore = (typeof labDatastores)[number]
 
-interface Asked {
+/** The machines of a lab, as far as they were asked for. */
+export interface Shape {
   servers?: number | undefined
+  agents?: number | undefined
   datastore?: LabDatastore | undefined
+  /** The backend of `iptables` on the nodes. */
+  iptables?: 'nft' | 'legacy' | undefined
 }
 
 /**
- * Fills in what was not asked for. One real server has SQLite, as K3s' installer leaves it.
- * @param real whether the lab runs a real K3s
- * @throws InputError for SQLite where there can be none
+ * Fills in what was not asked for. One server has SQLite, as K3s' installer leaves it.
+ * @throws InputError for a datastore that this K3s, or so many servers, can't have
  */
-export function serversAndDatastore(asked: Asked, real: boolean): { servers: number; datastore: LabDatastore } {
+export function serversAndDatastore(
+  asked: Shape,
+  k3s: { summary: string; datastores: readonly LabDatastore[] },
+): { servers: number; datastore: LabDatastore } {
   const servers = asked.servers ?? (asked.datastore === 'sqlite' ? 1 : 3)
-  const datastore = asked.datastore ?? (real && servers === 1 ? 'sqlite' : 'etcd')
-  if (datastore === 'sqlite' && !real) {
-    throw new InputError('--datastore sqlite needs a real K3s: the imitation has only etcd', {
-      next: 'Add --k3s stable, or leave out --datastore.',
+  const datastore = asked.datastore ?? (servers === 1 && k3s.datastores.includes('sqlite') ? 'sqlite' : 'etcd')
+  if (!k3s.datastores.includes(datastore)) {
+    throw new InputError(`--datastore ${datastore}: ${k3s.summary} has only ${k3s.datastores.join(', ')}`, {
+      next: 'Use --k3s stable, or leave out --datastore.',
     })
   }
   if (datastore === 'sqlite' && servers > 1) {

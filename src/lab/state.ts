@@ -2,6 +2,8 @@ import { copyFileSync, existsSync, readdirSync, readFileSync, renameSync, writeF
 import { stringify } from 'yaml'
 import { z } from 'zod'
 import { FailedError, InputError } from '../base/errors.ts'
+import { bestRelease } from '../cluster/cilium/releases.ts'
+import type { CiliumSettings } from '../inventory/schema.ts'
 import type { Chart } from './download/chart.ts'
 import { checkLabName, labDir, type PlannedNode, places } from './layout.ts'
 import { scenarioNames } from './scenarios/scenarios.ts'
@@ -16,6 +18,8 @@ const stateSchema = z.strictObject({
   /** Whether `up` has succeeded. */
   complete: z.boolean(),
   nodes: z.array(z.strictObject({ name: z.string(), role: z.enum(['server', 'agent']), address: z.string() })),
+  /** Of the kit that the nodes run. Absent: they run a release of K3s. */
+  kit: z.strictObject({ shares: z.string(), faults: z.array(z.string()) }).optional(),
 })
 export type LabState = z.infer<typeof stateSchema>
 
@@ -50,6 +54,14 @@ export function checkLabExists(lab: string): void {
   })
 }
 
+/** @throws InputError when it is no name of a lab, or such a lab exists */
+export function checkNameIsFree(lab: string): void {
+  if (!existsSync(labDir(checkLabName(lab)))) return
+  throw new InputError(`lab "${lab}" already exists`, {
+    next: `Remove it: migrate lab down --name ${lab}. Or use another --name.`,
+  })
+}
+
 export function labNames(): string[] {
   if (!existsSync(places.state)) return []
   return readdirSync(places.state, { withFileTypes: true })
@@ -57,11 +69,21 @@ export function labNames(): string[] {
     .map((entry) => entry.name)
 }
 
-/** The version that the stand-in for Cilium reports. */
-const standinVersion = '1.17.6'
+/** The Cilium of a lab for which no inventory and no chart is named. */
+export const defaultCilium: Pick<CiliumSettings, 'version' | 'chart'> = {
+  version: bestRelease({ kubernetes: null, kernels: [] }),
+  chart: { repo: 'https://helm.cilium.io' },
+}
 
-/** Cilium as the inventory names it: its chart lies in the lab's folder, because the nodes reach no repository. */
-function ciliumFrom(dir: string, chart: Chart, sysResource: boolean, imported: readonly string[]) {
+interface Nodes {
+  /** Whether their containers can have CAP_SYS_RESOURCE. */
+  sysResource: boolean
+  /** Digests of the images that they have. */
+  imported: readonly string[]
+}
+
+/** Cilium as the inventory names it. Copies its chart into the lab's folder, because the nodes reach no repository. */
+export function ciliumFrom(dir: string, chart: Chart, { sysResource, imported }: Nodes) {
   const { path, version, capabilities: wanted, digests } = chart
   const file = `cilium-${version}.tgz`
   copyFileSync(path, `${dir}/${file}`)
@@ -78,25 +100,18 @@ function ciliumFrom(dir: string, chart: Chart, sysResource: boolean, imported: r
   return { version, chart: { path: file }, values }
 }
 
-/**
- * Writes inventory.yaml into the lab's folder. Paths in it are relative to that folder.
- * @param chart absent: the stand-in's Cilium
- * @param sysResource whether containers can have CAP_SYS_RESOURCE
- * @param imported digests of the images that the nodes have
- */
+/** Writes inventory.yaml into the lab's folder. Paths in it are relative to that folder. */
 export function writeInventory(
   dir: string,
   lab: string,
   nodes: readonly PlannedNode[],
-  chart?: Chart,
-  sysResource = true,
-  imported: readonly string[] = [],
+  cilium: { version: string },
 ): void {
   const inventory = {
     cluster: { name: lab },
     ssh: { user: 'root', identityFile: 'id_ed25519', knownHostsFile: 'known_hosts' },
     nodes: nodes.map(({ name, role, address }) => ({ name, role, address })),
-    cilium: chart === undefined ? { version: standinVersion } : ciliumFrom(dir, chart, sysResource, imported),
+    cilium,
   }
   const head =
     '# The practice cluster. Its nodes can be reached only with `migrate lab shell` and `migrate lab exec -- CMD`.\n'

@@ -1,9 +1,11 @@
 import { expect, test } from 'vitest'
 import { InputError } from '../../src/base/errors.ts'
 import { chooseComponents, components, signsOfServing } from '../../src/lab/components.ts'
+import { releaseAbilities } from '../../src/lab/kit.ts'
 import { serversAndDatastore } from '../../src/lab/shape.ts'
 import { longestGapMs } from './support/default-k3s/gaps.ts'
 import { airgapImages } from './support/default-k3s/images.ts'
+import { standin } from './support/standin.ts'
 
 test.each([
   [{}, true, 3, 'etcd'],
@@ -12,12 +14,12 @@ test.each([
   [{ datastore: 'sqlite' }, true, 1, 'sqlite'],
   [{ servers: 1 }, false, 1, 'etcd'],
 ] as const)('%j, real: %s, gives %i servers with %s', (asked, real, servers, datastore) => {
-  expect(serversAndDatastore(asked, real)).toEqual({ servers, datastore })
+  expect(serversAndDatastore(asked, real ? releaseAbilities : standin)).toEqual({ servers, datastore })
 })
 
 test('SQLite needs a real K3s and one server', () => {
-  expect(() => serversAndDatastore({ datastore: 'sqlite' }, false)).toThrow('the imitation has only etcd')
-  const three = () => serversAndDatastore({ servers: 3, datastore: 'sqlite' }, true)
+  expect(() => serversAndDatastore({ datastore: 'sqlite' }, standin)).toThrow('has only etcd')
+  const three = () => serversAndDatastore({ servers: 3, datastore: 'sqlite' }, releaseAbilities)
   expect(three).toThrow(InputError)
   expect(three).toThrow('has one server, not 3')
 })

@@ -8,12 +8,12 @@ import { labCommand } from '../../src/cli/lab.ts'
 import { sha256 } from '../../src/engine/json.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
 import { inventorySchema } from '../../src/inventory/schema.ts'
-import { application, standinK3s } from '../../src/lab/application.ts'
 import { parseFault } from '../../src/lab/faults.ts'
+import { projectKit, readKit } from '../../src/lab/kit.ts'
 import { find } from '../../src/lab/lab.ts'
 import { planNodes } from '../../src/lab/layout.ts'
 import { checkRealK3s } from '../../src/lab/real-k3s.ts'
-import { writeInventory } from '../../src/lab/state.ts'
+import { ciliumFrom, defaultCilium, writeInventory } from '../../src/lab/state.ts'
 
 const scratch = () => mkdtempSync(join(tmpdir(), 'lab-inputs-'))
 
@@ -21,7 +21,7 @@ const digests = { agent: 'sha256:a', operator: 'sha256:b' }
 
 test('the inventory of a lab is valid', () => {
   const dir = scratch()
-  writeInventory(dir, 'lab', planNodes(3, 1))
+  writeInventory(dir, 'lab', planNodes(3, 1), defaultCilium)
   const inventory = inventorySchema.parse(parse(readFileSync(join(dir, 'inventory.yaml'), 'utf8')))
   expect(inventory.nodes.map((node) => node.role)).toEqual(['server', 'server', 'server', 'agent'])
   expect(inventory.ssh.knownHostsFile).toBe('known_hosts')
@@ -33,14 +33,8 @@ test('the inventory of a lab with a real Cilium names a copy of its chart', () =
   writeFileSync(path, 'a chart')
   const capabilities = { ciliumAgent: ['NET_ADMIN', 'SYS_RESOURCE'] }
   const written = (sysResource: boolean, imported: string[] = []) => {
-    writeInventory(
-      dir,
-      'lab',
-      planNodes(1, 0),
-      { path, version: '1.18.6', capabilities, digests },
-      sysResource,
-      imported,
-    )
+    const chart = { path, version: '1.18.6', capabilities, digests }
+    writeInventory(dir, 'lab', planNodes(1, 0), ciliumFrom(dir, chart, { sysResource, imported }))
     return loadInventory(join(dir, 'inventory.yaml'), { checkFiles: false }).cilium
   }
   const cilium = written(true)
@@ -71,10 +65,20 @@ test('a real K3s needs a program file and a folder with archives', () => {
   expect(checkRealK3s(binary, dir)).toEqual({ binary, archives: [archive] })
 })
 
-test('nodes see the program at the paths that the stand-in uses', () => {
-  const { binds } = application()
-  expect(standinK3s()).toContain('/usr/lib/migrate-lab/app/standin/k3s.ts')
-  expect(binds[0]).toEqual([join(import.meta.dirname, '../..'), '/usr/lib/migrate-lab/app'])
+test('a clone has a kit, which shares the clone with the nodes', () => {
+  expect(projectKit()?.shares).toBe(join(import.meta.dirname, '../..'))
+})
+
+test('a wrong kit.json is named with its key', () => {
+  const dir = scratch()
+  const { folder: _, ...kit } = projectKit() ?? {}
+  const read = (text: string) => () => {
+    writeFileSync(join(dir, 'kit.json'), text)
+    readKit(dir)
+  }
+  expect(read('{')).toThrow(InputError)
+  expect(read(JSON.stringify({ ...kit, datastores: ['mysql'] }))).toThrow(/kit\.json: .*datastores/s)
+  expect(read(JSON.stringify({ ...kit, program: 'none' }))).toThrow(/kit\.json: program: .*none does not exist/)
 })
 
 test('an unknown lab is an input error with its name', () => {

@@ -1,11 +1,8 @@
-import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { standinK3s } from '../../src/lab/application.ts'
 import { type K3sConfigPlace, k3sFiles } from '../../src/lab/k3s-files.ts'
 import { planNodes } from '../../src/lab/layout.ts'
-import { version } from '../../standin/settings.ts'
 
 const [s1, s2, a1] = planNodes(2, 1)
 
@@ -113,14 +110,4 @@ describe('where flags are', () => {
       expect(file.content.includes('secret')).toBe(path.endsWith('.env'))
     }
   })
-})
-
-test('the stand-in for K3s knows by which name it was started', () => {
-  expect(standinK3s()).toMatch(/^STANDIN_ARGV0=\$\{0##\*\/\} exec \S+ \S+\/k3s\.ts "\$@"$/m)
-})
-
-test('the stand-in for K3s prints its version without starting Node.js', () => {
-  const run = (name: string) => spawnSync('sh', ['-c', standinK3s(), name, '--version'], { encoding: 'utf8' })
-  expect(run('/usr/local/bin/k3s').stdout).toBe(`k3s version ${version} (practice)\ngo version go1.24.12\n`)
-  expect(run('/usr/local/bin/crictl').status).not.toBe(0)
 })

@@ -143,7 +143,7 @@ describe('a lab that is up', () => {
     ['kernel log', 'test -c /dev/kmsg'],
     ['cgroups can be made', 'cd /sys/fs/cgroup; test -d pids && cd pids; mkdir try && rmdir try'],
     [
-      'the program is bound read-only',
+      'the kit is bound read-only',
       'test -e /usr/lib/migrate-lab/app/package.json && ! touch /usr/lib/migrate-lab/app/x',
     ],
     ['its Node runs', '/usr/lib/migrate-lab/bin/node --version'],

@@ -24,7 +24,7 @@ export const nodeChecks = {
     timed(
       goal,
       preflightGate({
-        title: 'The firewall rules are understood',
+        title: 'The rule sets are understood',
         why: 'Rules that are not understood stay in force.',
         reads: goal === 'cilium' ? ['netfilter', 'k3s', 'kube', 'host'] : ['netfilter', 'host'],
         check: (facts) => [

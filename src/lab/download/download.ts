@@ -1,4 +1,4 @@
-import { InputError } from '../../base/errors.ts'
+import { InputError, MigrateError } from '../../base/errors.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { RealK3s } from '../real-k3s.ts'
 import { downloadChart, readChart } from './chart.ts'
@@ -16,15 +16,27 @@ interface Wanted {
 
 const architectures: Partial<Record<NodeJS.Architecture, Architecture>> = { x64: 'amd64', arm64: 'arm64' }
 
+/** What a lab can be given where nothing can be downloaded. */
+export const giveFiles = 'give files: --k3s FILE --images DIR --chart FILE'
+
 /**
  * Downloads a release of K3s, Cilium's chart, and the images of both. Files that are in the folder are not downloaded again.
  * @throws InputError when there is no such release or chart, FailedError when a download fails
  */
-export async function downloadK3s(
-  { release, cilium, mirrors }: Wanted,
-  folder: string,
-  progress: Progress,
-): Promise<RealK3s> {
+export async function downloadK3s(wanted: Wanted, folder: string, progress: Progress): Promise<RealK3s> {
+  try {
+    return await downloadAll(wanted, folder, progress)
+  } catch (error) {
+    if (error instanceof MigrateError) {
+      const { next } = error.context
+      error.message = `K3s ${wanted.release} with Cilium ${wanted.cilium.version} was not downloaded: ${error.message}`
+      error.context.next = next === undefined ? `Instead, ${giveFiles}` : `${next} Or ${giveFiles}`
+    }
+    throw error
+  }
+}
+
+async function downloadAll({ release, cilium, mirrors }: Wanted, folder: string, progress: Progress): Promise<RealK3s> {
   const architecture = architectures[process.arch]
   if (architecture === undefined) throw new InputError(`K3s is not downloaded for ${process.arch}`)
   await using web = openWeb(mirrors)

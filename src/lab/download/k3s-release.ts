@@ -11,22 +11,25 @@ const releases = 'https://github.com/k3s-io/k3s/releases/download'
 const versionForm = /^v\d+\.\d+\.\d+(-rc\d+)?\+k3s\d+$/
 const channelForm = /^(stable|latest|testing|v\d+\.\d+)$/
 
-const next = 'All releases: https://github.com/k3s-io/k3s/releases'
+const next = 'Give --k3s a release from https://github.com/k3s-io/k3s/releases.'
+
+export const isVersion = (text: string): boolean => versionForm.test(text)
+export const isRelease = (text: string): boolean => isVersion(text) || channelForm.test(text)
 
 /** @throws InputError unless the text is a version or a channel of K3s */
 export function checkRelease(text: string): string {
-  if (versionForm.test(text) || channelForm.test(text)) return text
+  if (isRelease(text)) return text
   throw new InputError(`--k3s ${text}: expected a version such as v1.34.4+k3s1, or a channel: stable, latest, v1.34`, {
-    next: 'For a file, add the folder of its images: migrate lab up --k3s FILE --images DIR',
+    next: 'For a file, add the folder of its images: --k3s FILE --images DIR',
   })
 }
 
 /** The version that a channel has now. A version is its own answer. */
 export async function versionOf(web: Web, release: string): Promise<string> {
-  if (versionForm.test(release)) return release
+  if (isVersion(release)) return release
   const target = await web.redirectOf(`${channels}/${release}`)
   const found = target?.split('/').at(-1)?.replace(/%2B/i, '+') ?? ''
-  if (versionForm.test(found)) return found
+  if (isVersion(found)) return found
   throw new InputError(`K3s has no release channel ${release}`, { next })
 }
 

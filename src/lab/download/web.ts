@@ -25,8 +25,7 @@ export interface Web extends AsyncDisposable {
 /** No connection, a broken one, or a server in trouble. */
 export class TransientError extends FailedError {}
 
-const next =
-  'Check the network, and the proxy in HTTPS_PROXY. Without a network: migrate lab up --k3s FILE --images DIR'
+const next = 'Check the network and HTTPS_PROXY, or add --mirror HOST=URL.'
 
 export function openWeb(mirrors: Mirrors): Web {
   const timeouts = { connect: { timeout: 20_000 }, headersTimeout: 60_000, bodyTimeout: 60_000 }

@@ -12,24 +12,23 @@ const ofTheLab = new Set([
 
 /** These need something that a lab does not have: another database, a bucket, a VPN, another runtime. */
 const needsMore = /^(datastore-|etcd-s3|vpn-auth|container-runtime-endpoint$|docker$|snapshotter$|private-registry$)/
-/** The stand-in's CoreDNS has its address in the default range. */
-const realOnly = new Set(['service-cidr', 'cluster-dns', 'cluster-domain'])
 
 /** Files of the original are not in the lab, and masked secrets are no values. */
 const isUsable = (value: string) => !value.includes('***') && !/(^|=)\//.test(value)
 
 /**
  * The flags of a node that a copy can have, at the places where they are.
+ * @param fixed names of flags that the copy's K3s does not take
  * @returns left: names of the others
  */
-export function k3sFlagsOf({ k3s, unit }: NodeFacts, real: boolean): { own: OwnFlags; left: string[] } {
+export function k3sFlagsOf({ k3s, unit }: NodeFacts, fixed: readonly string[]): { own: OwnFlags; left: string[] } {
   const left: string[] = []
   const usable = (settings: readonly Setting[]) =>
     settings.filter(([key, value]) => {
       const name = key.replace(/\+$/, '')
       if (ofTheLab.has(name)) return false
       const texts = typeof value === 'object' ? value : [String(value)]
-      const isCopied = !needsMore.test(name) && (real || !realOnly.has(name)) && texts.every(isUsable)
+      const isCopied = !needsMore.test(name) && !fixed.includes(name) && texts.every(isUsable)
       if (!isCopied) left.push(name)
       return isCopied
     })

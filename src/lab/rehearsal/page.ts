@@ -4,6 +4,8 @@ import { firstFew } from '../../cluster/steps/finding.ts'
 import { table, wrap } from '../../report/table.ts'
 import { hasPassed, type Rehearsal } from './rehearsal.ts'
 
+const withK3s = (version: string | null) => (version === null ? 'without a real K3s' : `with K3s ${visible(version)}`)
+
 /** What `migrate rehearse` prints at its end: the result first, then what was measured, then what is not proved. */
 export function rehearsalText(rehearsal: Rehearsal, width: number): string[] {
   const { stages, interruptions, policies, findings, notProved, k3s } = rehearsal
@@ -17,9 +19,12 @@ export function rehearsalText(rehearsal: Rehearsal, width: number): string[] {
     String(pairs),
   ])
   return [
-    failed === undefined
-      ? `The copy was moved, killed, resumed and rolled back in ${duration(rehearsal.tookMs)}, with ${k3s === null ? 'an imitation of K3s' : `K3s ${visible(k3s)}`}.`
-      : `The rehearsal failed: ${visible(failed.name)}.`,
+    ...wrap(
+      failed === undefined
+        ? `The copy was moved, killed, resumed and rolled back in ${duration(rehearsal.tookMs)}, ${withK3s(k3s)}.`
+        : `The rehearsal failed: ${visible(failed.name)}.`,
+      width,
+    ),
     ...section(
       'Stages',
       table(
@@ -59,5 +64,5 @@ export function rehearsedLine(rehearsal: Rehearsal | null, changed: readonly str
   const when = rehearsal.startedAt.slice(0, 16).replace('T', ' ')
   const end = hasPassed(rehearsal) ? 'passed' : 'failed'
   const since = changed.length === 0 ? '' : `. Changed since: ${changed.join(', ')}`
-  return `Rehearsed on a copy at ${when} UTC: ${end}${since}`
+  return `Rehearsed on a copy at ${when} UTC: ${end}${rehearsal.k3s === null ? `, ${withK3s(null)}` : ''}${since}`
 }

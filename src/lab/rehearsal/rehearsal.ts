@@ -31,7 +31,7 @@ export const rehearsalSchema = z.object({
   cluster: z.string(),
   startedAt: z.string(),
   tookMs: milliseconds,
-  /** Version of the real K3s on the copy. null: an imitation. */
+  /** The release of K3s on the copy. null: it ran a kit, which `notProved` names. */
   k3s: z.string().nullable(),
   outline: outlineSchema,
   /** In their order. After a failure only the rollback is tried. */

@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parse, stringify } from 'yaml'
 import { duration } from '../../base/duration.ts'
-import { exitCodes, MigrateError } from '../../base/errors.ts'
+import { exitCodes, FailedError, MigrateError } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
 import { mergeValues } from '../../cluster/cilium/values.ts'
 import { parseFacts } from '../../cluster/collect/schema.ts'
@@ -22,12 +22,12 @@ import { type Verified, verifiedSchema } from '../../report/json-reports.ts'
 import { failedBefore, stepOutages } from '../../report/outages.ts'
 import { mayChange } from '../../report/plan-summary.ts'
 import { contentsOf } from '../archives.ts'
+import { abilitiesOf, archivesOf, isKit, type LabK3s } from '../kit.ts'
 import { down, type Lab, up } from '../lab.ts'
-import type { RealK3s } from '../real-k3s.ts'
+import type { Shape } from '../shape.ts'
+import { stepToKill } from './kill.ts'
 import { outlineOf, type Rehearsal, saveRehearsal } from './rehearsal.ts'
 import { twinOf } from './twin.ts'
-
-export const labName = 'rehearsal'
 
 export interface RehearsalOptions {
   /** What is known of the cluster, and the plan that is made from it. */
@@ -36,18 +36,14 @@ export interface RehearsalOptions {
   inventory: Inventory
   /** The options of `migrate plan` that chose the runbook. */
   runbookArguments: readonly string[]
-  /** Absent: K3s and Cilium are imitated. */
-  k3s?: RealK3s
+  /** Of the lab. */
+  name: string
+  k3s: LabK3s
+  /** What must be otherwise than in the cluster. */
+  shape: Shape
   /** Keeps the lab, to look at it. It also stays after a failure. */
   keep: boolean
   say: (line: string) => void
-}
-
-/** A run is killed without warning here, in the middle of its changes, to show that it can be resumed. */
-function killedAt(plan: Plan): string | null {
-  const changing = plan.steps.filter(({ kind, tasks }) => kind === 'change' && tasks.length > 0)
-  const middle = changing[Math.floor(changing.length / 2)]
-  return middle === undefined ? null : `task.afterApply:${middle.stepId}`
 }
 
 /**
@@ -56,11 +52,11 @@ function killedAt(plan: Plan): string | null {
  * @returns what happened, and the path of its files without their endings
  */
 export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: Rehearsal; path: string }> {
-  const { facts, plan, inventory, k3s, say } = options
+  const { facts, plan, inventory, name, k3s, say } = options
   const started = new Date()
-  const twin = twinOf(facts, k3s !== undefined, (await contentsOf(k3s?.archives ?? [], say)).names)
+  const twin = twinOf(facts, abilitiesOf(k3s), (await contentsOf(archivesOf(k3s), say)).names, options.shape)
   const stages: Rehearsal['stages'] = []
-  const notProved = [...(k3s === undefined ? ['K3s and Cilium are imitated'] : []), ...twin.differences]
+  const notProved = [...twin.differences]
   const interruptions: Rehearsal['interruptions'] = []
   const findings: Rehearsal['findings'] = []
 
@@ -83,20 +79,21 @@ export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: 
   }
 
   const { scenario, differences: _, ...shape } = twin
-  const lab = await stage('copy the cluster', () =>
-    up({ name: labName, ...shape, twin: scenario, ...(k3s === undefined ? {} : { k3s }), say }),
-  )
+  const lab = await stage('copy the cluster', () => up({ name, ...shape, twin: scenario, k3s, say }))
   let version: string | null = null
   if (lab !== undefined) {
-    if (k3s !== undefined) version = (await lab.exec('s1', ['k3s', '--version'])).stdout.split(' ')[2] ?? null
+    if (!isKit(k3s)) version = (await lab.exec('s1', ['k3s', '--version'])).stdout.split(' ')[2] ?? null
     writeInventory(lab, inventory)
     const planFile = join(lab.stateDir, 'plan.json')
     const own = await stage('plan', async () => {
       await migrate(lab, ['plan', ...options.runbookArguments, '-o', planFile], [exitCodes.done, exitCodes.blocked])
       const made = (await readPlanFile(planFile)).plan
       const blocking = made.findings.filter(isBlocking)
-      if (blocking.length === 0) return made
-      throw new MigrateError(blocking.map(({ title, detail }) => `${title}: ${detail}`).join('\n'), exitCodes.blocked)
+      if (blocking.length > 0)
+        throw new MigrateError(blocking.map(({ title, detail }) => `${title}: ${detail}`).join('\n'), exitCodes.blocked)
+      const killedIn = stepToKill(made)?.stepId
+      if (killedIn === undefined) throw new FailedError('the runbook has nothing to change on the copy')
+      return { steps: made.steps, killedIn }
     })
     if (own !== undefined) {
       const missing = plan.steps
@@ -106,12 +103,14 @@ export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: 
         notProved.push(
           `steps that had nothing to change on the copy: ${missing.map(({ stepId }) => stepId).join(', ')}`,
         )
-      const moved = await move(lab, planFile, own, stage)
-      if (moved) findings.push(...notFine((await stage('verify', () => verify(lab))) ?? null))
+      const moved = await move(lab, planFile, own.killedIn, stage)
+      const canVerify = own.steps.some(({ kind }) => kind === 'record')
+      if (!canVerify) notProved.push('the copy was not compared with before: the runbook records nothing')
+      if (moved && canVerify) findings.push(...notFine((await stage('verify', () => verify(lab))) ?? null))
       const hasRun = await reportOf(lab, interruptions)
       if (hasRun) {
         const back = await stage('rollback', () => migrate(lab, ['rollback', '--yes']))
-        if (back !== undefined) await stage('verify the rollback', () => verify(lab))
+        if (back !== undefined && canVerify) await stage('verify the rollback', () => verify(lab))
       }
     }
   }
@@ -127,12 +126,29 @@ export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: 
     interruptions,
     policies: policiesThatDiffer(facts, inventory),
     findings,
-    notProved,
+    notProved: [...otherVersions(options, version), ...notProved],
   }
   const path = await saveRehearsal(inventory.stateDir, rehearsal)
   if (lab !== undefined && interruptions.length > 0) await migrate(lab, ['report', '-o', `${path}.html`])
-  if (!options.keep && stages.every(({ problem }) => problem === null)) await down(labName)
+  if (!options.keep && stages.every(({ problem }) => problem === null)) await down(name)
   return { rehearsal, path }
+}
+
+/** @param version of the K3s on the copy */
+function otherVersions({ k3s, facts, inventory: { cilium } }: RehearsalOptions, version: string | null): string[] {
+  if (isKit(k3s)) return [`the copy ran ${k3s.summary}`]
+  const others = new Set(
+    Object.values(facts.nodes)
+      .map((node) => node.k3s.version)
+      .filter((one) => one !== version),
+  )
+  const chart = k3s.chart?.version ?? cilium.version
+  return [
+    ...(version === null || others.size === 0
+      ? []
+      : [`the cluster runs K3s ${[...others].join(', ')}, the copy ${version}`]),
+    ...(chart === cilium.version ? [] : [`the inventory names Cilium ${cilium.version}, the copy got ${chart}`]),
+  ]
 }
 
 /** Nothing for runbooks that leave the enforcer of policies as it is. */
@@ -147,13 +163,12 @@ const policiesThatDiffer = (facts: Facts, { cilium }: Inventory): Rehearsal['pol
 type Stage = <T>(name: string, work: () => Promise<T>) => Promise<T | undefined>
 
 /** @returns whether the copy was moved */
-async function move(lab: Lab, planFile: string, plan: Plan, stage: Stage): Promise<boolean> {
-  const place = killedAt(plan)
-  if (place === null) return false
-  const killed = await stage(`run, killed in step ${place.split(':')[1]}`, async () => {
+async function move(lab: Lab, planFile: string, killedIn: string, stage: Stage): Promise<boolean> {
+  const killed = await stage(`run, killed in step ${killedIn}`, async () => {
     const { code, stderr } = await lab.run(['migrate', 'run', planFile, '--yes', '-i', lab.inventoryFile], {
-      env: { MIGRATE_FAULT_POINT: place },
+      env: { MIGRATE_FAULT_POINT: `task.afterApply:${killedIn}` },
     })
+    if (code === exitCodes.done) throw new FailedError(`the run was not killed: ${killedIn} had nothing left to change`)
     if (code !== 128 + 9) throw new MigrateError(lastLines(stderr), exitCodes.failed)
     return true
   })

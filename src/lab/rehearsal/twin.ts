@@ -1,9 +1,11 @@
+import { InputError } from '../../base/errors.ts'
 import { datastoreOf } from '../../cluster/datastore/kind.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { type Component, chooseComponents, components } from '../components.ts'
+import type { Abilities } from '../kit.ts'
 import { type PlannedNode, planNodes } from '../layout.ts'
 import type { Scenario } from '../scenarios/scenario.ts'
-import { type LabDatastore, serversAndDatastore } from '../shape.ts'
+import { type LabDatastore, type Shape, serversAndDatastore } from '../shape.ts'
 import { addressesOf } from './addresses.ts'
 import { firewallOf } from './firewall.ts'
 import { disabledOn, k3sFlagsOf } from './k3s-flags.ts'
@@ -29,14 +31,20 @@ const mostServers = 3
 /**
  * Plans a lab from the facts of a cluster: nodes and their roles, K3s' flags where they are, other programs' firewall
  * rules, and every workload with its labels, ports, Services and NetworkPolicies.
- * @param real whether the lab runs a real K3s. The stand-in always has the default range for Services
- * @param images names of the images that a real K3s gets
+ * @param images names of the images that the nodes get
+ * @param asked what must be otherwise than in the cluster
+ * @throws InputError for a cluster or a shape that can't be copied
  */
-export function twinOf(facts: Facts, real: boolean, images: readonly string[] = []): Twin {
+export function twinOf(facts: Facts, k3s: Abilities, images: readonly string[] = [], asked: Shape = {}): Twin {
   const ofRole = (role: string) => Object.values(facts.nodes).filter(({ unit }) => unit.role === role)
   const [servers, agents] = [ofRole('server'), ofRole('agent')]
-  const serverCount = Math.min(servers.length, mostServers)
-  const agentCount = Math.min(agents.length, mostNodes - serverCount)
+  if (servers.some(({ k3s }) => k3s.flags['flannel-backend']?.value === 'none')) {
+    throw new InputError(`${facts.cluster} runs without flannel, and only a cluster on flannel can be copied`, {
+      next: 'Try the runbook on a practice cluster that you have moved to Cilium: migrate lab up',
+    })
+  }
+  const serverCount = countOf('servers', servers, asked.servers, asked.datastore === 'sqlite' ? 1 : mostServers)
+  const agentCount = countOf('agents', agents, asked.agents, Math.max(0, mostNodes - serverCount))
   const nodes = planNodes(serverCount, agentCount)
   const copied = [...servers.slice(0, serverCount), ...agents.slice(0, agentCount)]
   const pairs = nodes.flatMap((node, at) => {
@@ -44,7 +52,7 @@ export function twinOf(facts: Facts, real: boolean, images: readonly string[] = 
     return original === undefined ? [] : [{ node, original }]
   })
   const addresses = addressesOf(facts, pairs)
-  const flags = new Map(pairs.map(({ node, original }) => [node.name, k3sFlagsOf(original, real)]))
+  const flags = new Map(pairs.map(({ node, original }) => [node.name, k3sFlagsOf(original, k3s.fixedFlags)]))
   const firewall = firewallOf(copied[0], addresses)
   const isSet = (flag: string) => servers.some(({ k3s }) => k3s.flags[flag]?.value === 'true')
   const off = servers.flatMap(disabledOn)
@@ -54,10 +62,13 @@ export function twinOf(facts: Facts, real: boolean, images: readonly string[] = 
   const { running, lacking } = chooseComponents(images, disabled)
   const workload = workloadOf(facts.kube, addresses, running)
   const original = datastoreOf(facts)
-  const asked = { servers: serverCount, datastore: original === 'etcd' ? original : undefined }
-  const { datastore } = serversAndDatastore(asked, real)
+  const wanted = asked.datastore ?? (original === 'etcd' ? original : undefined)
+  const { datastore } = serversAndDatastore({ servers: serverCount, datastore: wanted }, k3s)
+  const backend = copied[0]?.netfilter.defaultBackend ?? 'nft'
+  const iptables = asked.iptables ?? backend
   const differences = [
     ...(datastore === original ? [] : [`the cluster's datastore is ${original}, the copy's is ${datastore}`]),
+    ...(iptables === backend ? [] : [`the cluster has iptables-${backend}, the copy has iptables-${iptables}`]),
     ...sizeDifference(servers.length, agents.length, nodes),
     ...listed(
       'flags of K3s that are not copied',
@@ -73,14 +84,21 @@ export function twinOf(facts: Facts, real: boolean, images: readonly string[] = 
   const scenario: Scenario = {
     summary: `a copy of ${facts.cluster}`,
     minNodes: 1,
-    real: true,
     files: firewall.files,
     withoutKubeRouter: isSet('disable-network-policy'),
     k3sFlags: (node) => flags.get(node)?.own ?? { execStart: [], config: [], dropIns: {} },
     workload: (names, images) => workload.of(names.length, images),
   }
-  const iptables = copied[0]?.netfilter.defaultBackend ?? 'nft'
   return { servers: serverCount, agents: agentCount, datastore, iptables, disabled, scenario, differences }
+}
+
+/** Each node of the copy has an original. */
+function countOf(role: string, originals: readonly unknown[], asked: number | undefined, most: number): number {
+  if (asked === undefined) return Math.min(originals.length, most)
+  if (asked <= originals.length) return asked
+  throw new InputError(`--${role} ${asked}: the cluster has only ${originals.length}`, {
+    next: `Use at most --${role} ${originals.length}, or leave it out.`,
+  })
 }
 
 function sizeDifference(servers: number, agents: number, nodes: readonly PlannedNode[]): string[] {

@@ -57,6 +57,5 @@ export const ringPods = (nodeCount: number, images: Images): number =>
 export const healthy: Scenario = {
   summary: 'nothing is wrong',
   minNodes: 1,
-  real: true,
   workload: (nodes, images) => ({ objects: ringWorkload(images), pods: ringPods(nodes.length, images) }),
 }

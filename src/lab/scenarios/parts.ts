@@ -44,7 +44,7 @@ const ports = [tcp(8123, 'http'), tcp(18_554, 'rtsp')]
 
 /**
  * A container that uses the network as Home Assistant does: it listens, joins the multicast groups of mDNS and SSDP,
- * and opens a new connection to each target four times a second. Its program is part of the stand-in.
+ * and opens a new connection to each target four times a second. A kit brings its program.
  * @param targets `host:port`, see `named`
  */
 export const homeAssistant = (targets: readonly string[]): Container => ({

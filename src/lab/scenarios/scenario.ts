@@ -14,8 +14,6 @@ export interface Scenario {
   agents?: number
   /** Default nft. */
   iptables?: 'legacy'
-  /** It also works with a real K3s, because it needs no program of the stand-in. */
-  real?: true
   /** Files that every node gets before its first boot. */
   files?: readonly OwnFile[]
   /** Flags of K3s on this node, besides those of every lab. */

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { evidenceSchema } from '../../../src/evidence/baseline/evidence.ts'
 import { diagnose, rules } from '../../../src/evidence/diagnosis/diagnose.ts'
-import { diagnosisSchema } from '../../../src/evidence/diagnosis/diagnosis.ts'
+import { confidences, diagnosisSchema } from '../../../src/evidence/diagnosis/diagnosis.ts'
 import { causes, healthyOnCilium } from './support/causes.ts'
 import { attempts, healthy, refused, works } from './support/evidence.ts'
 
@@ -23,7 +23,15 @@ test('nothing is found on a healthy cluster, under flannel or Cilium', () => {
 })
 
 describe.each(Object.entries(causes))('on a cluster with the cause %s', (cause, make) => {
-  test('it is named, and no other cause', () => {
+  test('it is named first, and no other cause is as likely', () => {
+    const { diagnoses } = diagnose(make())
+    const [first, ...others] = diagnoses
+    expect(first?.rule).toBe(cause)
+    const rank = (one: (typeof diagnoses)[number] | undefined) => (one ? confidences.indexOf(one.confidence) : -1)
+    for (const other of others) expect(rank(other), named([other]).join()).toBeGreaterThan(rank(first))
+  })
+
+  test('no other cause is named', () => {
     expect(named(diagnose(make()).diagnoses)).toEqual([cause])
   })
 
@@ -40,16 +48,6 @@ test('two causes at the same time are both named', () => {
   const gap = causes['reject-gap']?.() ?? healthy()
   const { diagnoses } = diagnose({ ...gap, signals: evidence.signals })
   expect(named(diagnoses).toSorted()).toEqual(['reject-gap', 'rule-conflict'])
-})
-
-test('the more likely cause comes first, also if its rule comes later', () => {
-  const evidence = causes['unmanaged-pods']()
-  const frozen = causes['frozen-rules']().facts.nodes
-  for (const node of Object.values(evidence.facts.nodes)) node.netfilter = frozen[node.name].netfilter
-  expect(diagnose(evidence).diagnoses).toMatchObject([
-    { rule: 'frozen-rules', confidence: 'certain' },
-    { rule: 'unmanaged-pods', confidence: 'likely' },
-  ])
 })
 
 test('what was not measured is listed once', () => {

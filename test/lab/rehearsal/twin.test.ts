@@ -2,9 +2,11 @@ import { expect, test } from 'vitest'
 import type { KubePod } from '../../../src/access/kube/facts.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { imagesOf } from '../../../src/lab/images.ts'
+import { releaseAbilities } from '../../../src/lab/kit.ts'
 import { twinOf } from '../../../src/lab/rehearsal/twin.ts'
 import { someFacts, someNode } from '../../support/some-facts.ts'
 import { airgapImages } from '../support/default-k3s/images.ts'
+import { standin } from '../support/standin.ts'
 
 const facts = () => {
   const made = someFacts()
@@ -17,8 +19,8 @@ const pod = (name: string, owner: string, more: Partial<KubePod> = {}): KubePod 
   if (first === undefined) throw new Error('no pod')
   return { ...first, name, owner, ...more }
 }
-const objectsOf = (cluster: ReturnType<typeof facts>, real = false) => {
-  const twin = twinOf(cluster, real)
+const objectsOf = (cluster: ReturnType<typeof facts>) => {
+  const twin = twinOf(cluster, standin)
   const names = ['s1', 's2', 's3', 'a1'].slice(0, twin.servers + twin.agents)
   return { twin, workload: twin.scenario.workload(names, imagesOf()) }
 }
@@ -26,10 +28,10 @@ const objectsOf = (cluster: ReturnType<typeof facts>, real = false) => {
 test('a lab has at most four nodes, three of them servers', () => {
   const many = facts()
   for (const nth of [2, 3, 4]) many.nodes[`a${nth}`] = { ...someNode(`a${nth}`, nth + 2, 'agent') }
-  const { servers, agents, differences } = twinOf(many, false)
+  const { servers, agents, differences } = twinOf(many, standin)
   expect({ servers, agents }).toEqual({ servers: 3, agents: 1 })
   expect(differences).toContain('the cluster has 3 servers and 4 agents, the copy has 3 and 1')
-  expect(twinOf(facts(), false).differences.join()).not.toContain('the copy has')
+  expect(twinOf(facts(), standin).differences.join()).not.toContain('the copy has')
 })
 
 test("flags of K3s are copied to the places where they are, without the lab's own and secrets", () => {
@@ -43,7 +45,7 @@ test("flags of K3s are copied to the places where they are, without the lab's ow
     text: 'token: "***"\nnode-ip: 10.1.2.11\nwrite-kubeconfig-mode: "0644"\nkubelet-arg: [config=/etc/kubelet.yaml]\n',
   }
   s1.k3s.files['/etc/rancher/k3s/config.yaml.d/net.yaml'] = { ...file, text: 'disable-network-policy: false\n' }
-  const { scenario, differences } = twinOf(cluster, false)
+  const { scenario, differences } = twinOf(cluster, standin)
   expect(scenario.k3sFlags?.('s1')).toEqual({
     execStart: [['flannel-backend', 'vxlan']],
     config: [['write-kubeconfig-mode', '0644']],
@@ -97,13 +99,13 @@ test("other programs' firewall rules are copied, Kubernetes' are not", () => {
 -A office -m set --match-set blocked src -j DROP
 COMMIT
 `
-  const { scenario, differences } = twinOf(cluster, false)
+  const { scenario, differences } = twinOf(cluster, standin)
   const rules = String(scenario.files?.find(({ path }) => path.endsWith('.rules'))?.content)
   expect(rules).toContain(':INPUT DROP [0:0]\n')
   expect(rules).toContain('-A INPUT -s 192.168.77.12/32 -i eth0 -j office\n-A office -j ACCEPT\nCOMMIT')
   expect(rules).not.toContain('KUBE-')
   expect(differences).toContain('firewall rules that use ipsets are not copied (1)')
-  expect(twinOf(facts(), false).scenario.files).toEqual([])
+  expect(twinOf(facts(), standin).scenario.files).toEqual([])
 })
 
 test('packaged components that a server disables, wherever, are disabled on the copy', () => {
@@ -115,7 +117,7 @@ test('packaged components that a server disables, wherever, are disabled on the 
   s1.k3s.files['/etc/rancher/k3s/config.yaml.d/b.yaml'] = { ...file, text: 'disable+: local-storage\n' }
   s1.k3s.files['/etc/rancher/k3s/config.yaml.d/a.yaml'] = { ...file, text: 'disable: [traefik]\n' }
   s1.k3s.files['/etc/rancher/k3s/config.yaml'] = { ...file, text: 'disable: [metrics-server]\n' }
-  const { disabled, differences } = twinOf(cluster, true)
+  const { disabled, differences } = twinOf(cluster, releaseAbilities)
   expect(disabled).toEqual(['traefik', 'servicelb', 'local-storage'])
   expect(differences).toContain('packaged components of K3s that the copy does not run: metrics-server')
 })
@@ -134,7 +136,7 @@ test('components that the copy runs get no placeholders, and LoadBalancers stay 
     { ...balancer, namespace: 'shop', name: 'shop' },
   ]
   const copied = (images: readonly string[]) =>
-    twinOf(cluster, true, images)
+    twinOf(cluster, releaseAbilities, images)
       .scenario.workload(['s1'], imagesOf('busybox:1'))
       .objects.filter(({ kind }) => ['Deployment', 'DaemonSet', 'Service'].includes(kind))
       .map(({ kind, metadata, spec }) => `${spec?.type ?? kind} ${metadata.name}`)
@@ -148,7 +150,7 @@ test('the copy has the datastore of the cluster, or says that it has another', (
   if (!s1?.etcd) throw new Error('no s1')
   cluster.nodes = { s1 }
   const copied = (real: boolean) => {
-    const { datastore, differences } = twinOf(cluster, real)
+    const { datastore, differences } = twinOf(cluster, real ? releaseAbilities : standin)
     return [datastore, ...differences.filter((line) => line.includes("cluster's datastore"))]
   }
   expect(copied(true)).toEqual(['etcd'])
@@ -157,4 +159,21 @@ test('the copy has the datastore of the cluster, or says that it has another', (
   expect(copied(false)).toEqual(['etcd', "the cluster's datastore is sqlite, the copy's is etcd"])
   s1.k3s.flags['datastore-endpoint'] = { value: '***', from: '/etc/rancher/k3s/config.yaml' }
   expect(copied(true)).toEqual(['sqlite', "the cluster's datastore is external, the copy's is sqlite"])
+})
+
+test('options make the copy smaller or other, and it says so; it has no node that the cluster lacks', () => {
+  const twin = twinOf(facts(), releaseAbilities, [], { datastore: 'sqlite', agents: 0, iptables: 'legacy' })
+  expect(twin).toMatchObject({ servers: 1, agents: 0, datastore: 'sqlite', iptables: 'legacy' })
+  expect(twin.differences.slice(0, 3)).toEqual([
+    "the cluster's datastore is etcd, the copy's is sqlite",
+    'the cluster has iptables-nft, the copy has iptables-legacy',
+    'the cluster has 3 servers and 1 agents, the copy has 1 and 0',
+  ])
+  expect(() => twinOf(facts(), releaseAbilities, [], { agents: 2 })).toThrow('--agents 2: the cluster has only 1')
+})
+
+test('a cluster without flannel is refused, because its copy would have no network', () => {
+  const cluster = facts()
+  if (cluster.nodes.s1) cluster.nodes.s1.k3s.flags['flannel-backend'] = { value: 'none', from: 'ExecStart' }
+  expect(() => twinOf(cluster, releaseAbilities)).toThrow('runs without flannel')
 })

@@ -105,5 +105,5 @@ test('options that do not fit the scenario are refused before anything is create
   await expect(up({ name: 'refused', scenario: 'home', servers: 1 })).rejects.toThrow('needs at least 3 nodes')
   await expect(up({ name: 'refused', scenario: 'rule-conflict', iptables: 'nft' })).rejects.toThrow(InputError)
   const k3s = { binary: '/bin/sh', archives: [] }
-  await expect(up({ name: 'refused', scenario: 'tarpit', k3s })).rejects.toThrow(/only with the stand-in/)
+  await expect(up({ name: 'refused', scenario: 'tarpit', k3s })).rejects.toThrow(/that a release of K3s does not have/)
 })

@@ -1,5 +1,6 @@
 import { chosenK3s } from '../../../src/cli/lab-k3s.ts'
 import { components } from '../../../src/lab/components.ts'
+import { isKit } from '../../../src/lab/kit.ts'
 import { down, type Lab, type LabOptions, list, up } from '../../../src/lab/lab.ts'
 import type { RealK3s } from '../../../src/lab/real-k3s.ts'
 import { quietCronJob, servicesServed } from './workload.ts'
@@ -9,14 +10,14 @@ export async function takeDown(name: string): Promise<void> {
   if (list().some((one) => one.name === name)) await down(name)
 }
 
-function namedK3s(): Promise<LabOptions['k3s']> {
+function namedK3s() {
   const { REAL_K3S, REAL_IMAGES, REAL_CHART, REAL_INVENTORY } = process.env
   return chosenK3s({ k3s: REAL_K3S, images: REAL_IMAGES, chart: REAL_CHART, inventory: REAL_INVENTORY })
 }
 
 export async function realK3s(): Promise<RealK3s> {
   const k3s = await namedK3s()
-  if (k3s === undefined) throw new Error('REAL_K3S is not set')
+  if (isKit(k3s)) throw new Error('REAL_K3S is not set')
   return typeof k3s === 'function' ? await k3s() : k3s
 }
 
@@ -24,7 +25,7 @@ export async function realK3s(): Promise<RealK3s> {
 export async function freshLab(options: LabOptions & { name: string }): Promise<Lab> {
   await takeDown(options.name)
   const k3s = await namedK3s()
-  return await up(k3s === undefined ? options : { ...options, k3s })
+  return await up(isKit(k3s) ? options : { ...options, k3s })
 }
 
 /** So that the whole of it can be compared: no pods of a CronJob come and go, and no metrics or helm Jobs of K3s' components. */

@@ -1,0 +1,135 @@
+import { randomBytes } from 'node:crypto'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { FailedError } from '../base/errors.ts'
+import { mustRun } from '../base/program.ts'
+import { commandLine, quote } from '../base/quote.ts'
+import { bindsOf, nodeOnNodes, ownCommand } from './application.ts'
+import { type Component, components } from './components.ts'
+import { type K3sConfigPlace, k3sFiles } from './k3s-files.ts'
+import { isKit, type LabK3s } from './kit.ts'
+import { labDir, type PlannedNode } from './layout.ts'
+import { createNetwork } from './links.ts'
+import { createMachine, execIn, hiddenPrograms, hostKeysOf, type Machine, type OwnFile, powerOn } from './node.ts'
+import { copyRealK3s, hasSysResource } from './real-k3s.ts'
+import type { Scenario } from './scenarios/scenario.ts'
+import type { LabDatastore } from './shape.ts'
+import { ciliumFrom, defaultCilium, type LabState, writeInventory } from './state.ts'
+
+/** What the nodes get. */
+interface Installed {
+  k3s: LabK3s
+  k3sConfig?: K3sConfigPlace
+  datastore: LabDatastore
+  running: readonly Component[]
+  /** Digests of the images in the archives. */
+  digests: readonly string[]
+}
+
+/** Makes the nodes and their network, with K3s installed but not started, and the files of the operator's side. */
+export async function bootMachines(
+  state: LabState,
+  scenario: Scenario,
+  options: Installed,
+  say: (line: string) => void,
+): Promise<void> {
+  const { name, nodes } = state
+  const { k3s } = options
+  const dir = labDir(name)
+  say(`creating ${nodes.map((node) => node.name).join(', ')} and the network between them`)
+  const identityFile = `${dir}/id_ed25519`
+  await mustRun(['ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-C', `lab ${name}`, '-f', identityFile])
+  const authorizedKey = readFileSync(`${identityFile}.pub`, 'utf8')
+  const sudoPassword = randomBytes(12).toString('base64url')
+  writeFileSync(`${dir}/operatorpw.password`, `${sudoPassword}\n`, { mode: 0o600 })
+  const token = randomBytes(16).toString('hex')
+  if (!isKit(k3s) && !hasSysResource())
+    say('this machine lacks CAP_SYS_RESOURCE: containerd and Cilium get settings that do without it')
+  writeMigrate(dir)
+  await createNetwork(name)
+  const since = performance.now()
+  await Promise.all(
+    nodes.map(async (node) => {
+      const machine = machineOf(state, node)
+      const files = [...k3sOf(options, scenario, nodes, node, token), ...(scenario.files ?? [])]
+      await createMachine(machine, nodes, authorizedKey, files)
+      if (!isKit(k3s)) copyRealK3s(k3s, machine)
+      await powerOn(machine)
+      await finishMachine(state, node.name, sudoPassword)
+    }),
+  )
+  say(`all nodes answer SSH after ${((performance.now() - since) / 1000).toFixed(1)} s`)
+  const knownHosts = nodes.flatMap((node) => hostKeysOf(machineOf(state, node)))
+  writeFileSync(`${dir}/known_hosts`, `${knownHosts.join('\n')}\n`, { mode: 0o600 })
+  writeInventory(dir, name, nodes, ciliumOf(dir, options))
+}
+
+function ciliumOf(dir: string, { k3s, digests }: Installed): { version: string } {
+  if (isKit(k3s)) return { version: k3s.cilium }
+  if (k3s.chart === undefined) return { version: defaultCilium.version }
+  return ciliumFrom(dir, k3s.chart, { sysResource: hasSysResource(), imported: digests })
+}
+
+/** Puts this program on the operator's PATH as `migrate`. */
+function writeMigrate(dir: string): void {
+  mkdirSync(`${dir}/bin`)
+  // A drill starts it hundreds of times, so its compiled code is kept.
+  const program = commandLine(ownCommand())
+  const text = `#!/bin/sh\nexport NODE_COMPILE_CACHE=${quote(`${dir}/compiled`)}\nexec ${program} "$@"\n`
+  writeFileSync(`${dir}/bin/migrate`, text, { mode: 0o755 })
+}
+
+export const machineOf = (state: LabState, node: PlannedNode): Machine => ({
+  lab: state.name,
+  name: node.name,
+  address: node.address,
+  rootfs: state.rootfs,
+  binds: bindsOf(state.kit?.shares),
+})
+
+function k3sOf(
+  options: Installed,
+  scenario: Scenario,
+  nodes: readonly PlannedNode[],
+  node: PlannedNode,
+  token: string,
+): OwnFile[] {
+  const off = components.filter((component) => !options.running.includes(component))
+  const files = k3sFiles({
+    node,
+    firstServer: nodes[0]?.address ?? node.address,
+    token,
+    datastore: options.datastore,
+    place: options.k3sConfig ?? 'default',
+    // With a kit, CoreDNS is part of the workload.
+    disable: isKit(options.k3s) ? [...off, 'coredns'] : off,
+    ...(scenario.k3sFlags === undefined ? {} : { own: scenario.k3sFlags(node.name) }),
+  })
+  if (!isKit(options.k3s)) return files
+  return [...files, { path: '/usr/local/bin/k3s', content: readFileSync(options.k3s.program), mode: 0o755 }]
+}
+
+/** Settings that are easier to make with the node's own programs than in its files. */
+async function finishMachine(state: LabState, node: string, sudoPassword: string): Promise<void> {
+  const inside = async (argv: [string, ...string[]], stdin = '', why = '') => {
+    const { code, stderr } = await execIn(state.name, node, argv, { stdin })
+    if (code !== 0)
+      throw new FailedError(`${node}: ${argv.join(' ')} failed with exit code ${code}: ${stderr.trim()}${why}`)
+  }
+  await inside(['chpasswd'], `operatorpw:${sudoPassword}\n`)
+  await inside(['ln', '-s', 'k3s', '/usr/local/bin/kubectl'])
+  await inside(['ln', '-s', 'k3s', '/usr/local/bin/crictl'])
+  await inside(['ln', '-s', 'k3s', '/usr/local/bin/ctr'])
+  if (state.kit === undefined) {
+    // A release of K3s brings its own, so few hosts have these.
+    await inside(['mkdir', hiddenPrograms])
+    await inside(['mv', '/usr/sbin/ipset', '/usr/sbin/conntrack', hiddenPrograms])
+  }
+  if (state.iptables === 'legacy') {
+    for (const family of ['iptables', 'ip6tables']) {
+      await inside(['update-alternatives', '--quiet', '--set', family, `/usr/sbin/${family}-legacy`])
+    }
+  }
+  if (state.kit === undefined) return
+  const hint = `\nThis Node.js (${process.execPath}) needs libraries that Debian does not have by default. Use the Node.js that npm ci installs.`
+  await inside([nodeOnNodes, '--version'], '', hint)
+}

@@ -1,0 +1,28 @@
+import { expect, test } from 'vitest'
+import { runbookOf } from '../../../runbooks/runbooks.ts'
+import type { Plan } from '../../../src/engine/model.ts'
+import { plan } from '../../../src/engine/planner.ts'
+import { stepToKill } from '../../../src/lab/rehearsal/kill.ts'
+import { someFacts, someInventory } from '../../support/some-facts.ts'
+
+const meta = { id: 'p', createdAt: '', toolVersion: '1', cluster: 'lab', inventoryDigest: 'i' }
+const planOf = (runbook: string, params = {}) => plan(runbookOf(runbook, someInventory), params, someFacts(), meta)
+const only = (made: Plan, ...ids: string[]) => ({
+  ...made,
+  steps: made.steps.filter(({ stepId }) => ids.includes(stepId)),
+})
+
+test.each([
+  ['k3s-flannel-to-cilium', {}, 'pods'],
+  ['k3s-flannel-to-cilium', { order: 'seed' }, 'pods'],
+  ['k3s-flannel-to-cilium-live', { policies: 'open' }, 'flannel-off-servers'],
+])('%s %j is killed in its last step with an outage', (runbook, params, stepId) => {
+  expect(stepToKill(planOf(runbook, params))?.stepId).toBe(stepId)
+})
+
+test('a plan without an outage is killed in a change, never where it saves or measures', () => {
+  const made = planOf('k3s-flannel-to-cilium')
+  const looking = ['backup', 'etcd-snapshot', 'measure', 'measured']
+  expect(stepToKill(only(made, ...looking, 'flags'))?.stepId).toBe('flags')
+  expect(stepToKill(only(made, ...looking))).toBeUndefined()
+})
