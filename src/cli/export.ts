@@ -1,3 +1,4 @@
+import { refuseValuesOfTrial } from '../cluster/cilium/trial.ts'
 import { join } from 'node:path'
 import type { Command } from 'commander'
 import { readChart } from '../access/kube/read.ts'
@@ -18,6 +19,7 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
   const release = await readChart(cluster.kube)
   if (release === null)
     throw new InputError('the cluster has no release of Cilium', { next: 'To see what a move would do: migrate plan' })
+  refuseValuesOfTrial(release.values)
   const { chart } = inventory.cilium
   const repo = 'repo' in chart ? chart.repo : 'https://helm.cilium.io'
   const files = exportedRelease(release, repo)

@@ -29,6 +29,9 @@ function isNetworkV4(text: string): boolean {
   return ipaddr.IPv4.networkAddressFromCIDR(text).toString() === text.split('/')[0]
 }
 
+/** Whether pods keep their addresses. Then `podCidr` is no network: `ciliumPodRange` gives the one that pods have. */
+export const keepsRange = ({ podCidr }: { podCidr: string }): boolean => podCidr === 'keep'
+
 function isHostPort(text: string): boolean {
   const match = /^(?:\[([0-9a-fA-F:]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(text)
   const port = Number(match?.[3])
@@ -121,10 +124,10 @@ const cilium = z.strictObject({
     .meta({ examples: ['1.18.6'] }),
   podCidr: z
     .string()
-    .refine(isNetworkV4, 'an IPv4 network without host bits')
+    .refine((podCidr) => keepsRange({ podCidr }) || isNetworkV4(podCidr), 'keep, or an IPv4 network without host bits')
     .default('10.52.0.0/16')
     .describe(
-      "Cilium's own range for pods, IPv4, with a /24 for each node. It must not overlap K3s' cluster-cidr (10.42.0.0/16) and service-cidr (10.43.0.0/16), or a network of the nodes. You can't change it later.",
+      "`keep`: Cilium takes over K3s' pod range, and running pods move with their addresses. Or a new range for pods, which restarts every pod: IPv4, with a /24 for each node. A new range must not overlap K3s' cluster-cidr (10.42.0.0/16) and service-cidr (10.43.0.0/16), or a network of the nodes. You can't change it later.",
     )
     .meta({ examples: ['10.60.0.0/16'] }),
   tunnelPort: port

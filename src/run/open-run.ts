@@ -1,3 +1,4 @@
+import { isInTrial } from '../cluster/cilium/trial.ts'
 import { runbookOf } from '../../runbooks/runbooks.ts'
 import type { KubeApi } from '../access/kube/api.ts'
 import { leaseLock } from '../access/kube/lease-lock.ts'
@@ -43,7 +44,7 @@ export function clusterReader(
     paths: (facts) => readPaths(nodes, facts, inventory.cilium),
     entrances: (facts) => readEntrances(facts, connect),
     ways: (facts) => readWays(nodes, kube, facts),
-    probed: async (facts) => (isMigrated(facts) ? await probeState(nodes, kube, facts) : null),
+    probed: async (facts) => (isMigrated(facts) || isInTrial(facts) ? await probeState(nodes, kube, facts) : null),
   })
 }
 

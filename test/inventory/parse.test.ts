@@ -103,7 +103,7 @@ const corpus: Record<string, [text: string, errors: string[]]> = {
   'pod range with host bits': [
     good.replace('1.18.6', '1.18.6, podCidr: 10.52.1.0/16'),
     [
-      'i.yaml:6:36 cilium.podCidr: found "10.52.1.0/16"; expected an IPv4 network without host bits, such as 10.60.0.0/16',
+      'i.yaml:6:36 cilium.podCidr: found "10.52.1.0/16"; expected keep, or an IPv4 network without host bits, such as 10.60.0.0/16',
     ],
   ],
   'value that ssh would read as an option': [

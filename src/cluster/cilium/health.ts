@@ -24,7 +24,7 @@ interface AgentValues {
 const agentValues = (values: string): AgentValues => (parseYaml(values) as AgentValues | null) ?? {}
 
 /** The stage of the migration that values belong to. Agents with another annotation still run with older values. */
-const stageOf = (values: string): unknown => agentValues(values).podAnnotations?.[stageAnnotation]
+export const stageOf = (values: string): unknown => agentValues(values).podAnnotations?.[stageAnnotation]
 
 /** Whether a run of migrate wrote the values of the installed Cilium. */
 export const isInstalledByRun = ({ kube: { cilium } }: Facts): boolean =>

@@ -1,20 +1,19 @@
 /** Pods get addresses from a new range. What names the old one, such as a list of trusted proxies, stops matching them. */
+
 import type { Finding } from '../../engine/model.ts'
-import type { Inventory } from '../../inventory/schema.ts'
+import { type Inventory, keepsRange } from '../../inventory/schema.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { mostSearched, rangesIn } from '../pods/range-holders.ts'
 import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
-
-function oldRange({ nodes }: Facts): string {
-  const server = Object.values(nodes).find(({ unit }) => unit.role === 'server')
-  return server?.k3s.flags['cluster-cidr']?.value.split(',')[0] ?? '10.42.0.0/16'
-}
+import { k3sPodRange } from './kept-range.ts'
 
 /** For the head of a plan. */
 export const rangeChange = (facts: Facts, { cilium }: Inventory): string =>
-  `pods get addresses from ${cilium.podCidr}, no longer from ${oldRange(facts)}`
+  keepsRange(cilium)
+    ? `pods keep their addresses, from ${k3sPodRange(facts)}`
+    : `pods get addresses from ${cilium.podCidr}, no longer from ${k3sPodRange(facts)}`
 
 /** K3s adds its own cluster-cidr to NO_PROXY, so a proxy matters even if no file names the old range. */
 function proxyFiles({ nodes }: Facts, podCidr: string): string[] {
@@ -31,11 +30,11 @@ function proxyFiles({ nodes }: Facts, podCidr: string): string[] {
 
 /** Names what holds the old range and not the new one. It shows no value. */
 export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
-  if (!Object.values(facts.nodes).some(runsFlannel)) return []
+  if (keepsRange(inventory.cilium) || !Object.values(facts.nodes).some(runsFlannel)) return []
   const title = 'no setting depends on the old pod range'
   const here = about(title)
   const { podCidr } = inventory.cilium
-  const old = oldRange(facts)
+  const old = k3sPodRange(facts)
   const change = rangeChange(facts, inventory)
   const files = proxyFiles(facts, podCidr)
   const search = facts.obstacles?.rangeHolders

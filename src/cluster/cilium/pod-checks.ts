@@ -1,6 +1,5 @@
 import type { Finding } from '../../engine/model.ts'
-import type { Inventory } from '../../inventory/schema.ts'
-import { isInCidr } from '../facts/cidr.ts'
+import { type Inventory, keepsRange } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelVxlan } from '../flannel/names.ts'
 import { nodePortsOf } from '../k3s/service-flags.ts'
@@ -10,6 +9,7 @@ import { podName } from '../pods/turns.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { readAgentLog } from './agent-checks.ts'
 import { routingProblem, tunnelProblem } from './health.ts'
+import { networkOf } from './kept-range.ts'
 import { ciliumAbsent } from './leftovers.ts'
 
 /** Whether every pod of these nodes is on Cilium's network, and the nodes reach each other's pods. */
@@ -67,12 +67,16 @@ export function noPodOnCilium({ nodes }: Facts, podCidr: string): Finding[] {
       ),
     ]
   const running = Object.values(nodes).flatMap(({ sandboxes }) => (sandboxes ?? []).filter(({ ready }) => ready))
-  const moved = running.filter(({ netns, ip }) => netns !== null && isInCidr(ip, podCidr))
+  const moved = Object.values(nodes).flatMap((node) =>
+    (node.sandboxes ?? []).filter(
+      (one) => one.ready && one.netns !== null && networkOf(node, one, podCidr) === 'cilium',
+    ),
+  )
   return [
     moved.length === 0
       ? here.fine(`0 of ${running.length}`)
       : here.blocks(
-          `these pods already have addresses from ${podCidr}: ${firstFew(moved.map(podName))}`,
+          `these pods already have ${keepsRange({ podCidr }) ? 'interfaces of Cilium' : `addresses from ${podCidr}`}: ${firstFew(moved.map(podName))}`,
           "K3s uses a CNI configuration of Cilium. Look for it on the pods' nodes in /var/lib/rancher/k3s/agent/etc/cni/net.d",
         ),
   ]

@@ -1,10 +1,11 @@
 import ipaddr from 'ipaddr.js'
 import type { Finding } from '../../engine/model.ts'
-import type { Inventory } from '../../inventory/schema.ts'
+import { type Inventory, keepsRange } from '../../inventory/schema.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { flannelBridge, flannelVxlan } from '../flannel/names.ts'
 import { about, orFine } from '../steps/finding.ts'
+import { ciliumPodRange, installedPool, isOnK3sRange, k3sPodRange } from './kept-range.ts'
 import { nodeRangeBits } from './values.ts'
 
 /**
@@ -13,11 +14,34 @@ import { nodeRangeBits } from './values.ts'
  */
 export function rangesFree(facts: Facts, inventory: Inventory, beside: boolean): Finding[] {
   const { podCidr, tunnelPort } = inventory.cilium
+  const isKept = keepsRange(inventory.cilium)
   const found = Object.values(facts.nodes).flatMap((node) => [
-    ...overlaps(node, podCidr),
-    ...portTaken(node, tunnelPort, beside),
+    ...(isKept ? [] : overlaps(node, podCidr)),
+    ...portTaken(node, inventory.cilium, beside),
   ])
-  return orFine(found, 'pod range and tunnel port are free', `${podCidr}, UDP ${tunnelPort}`)
+  const range = isKept ? `pods keep ${k3sPodRange(facts)}` : podCidr
+  return orFine(
+    [...otherRangeInstalled(facts, isKept), ...found],
+    'pod range and tunnel port are free',
+    `${range}, UDP ${tunnelPort}`,
+  )
+}
+
+const sameRangeTitle = "cilium.podCidr is Cilium's pod range"
+
+/** A move would write its own IPAM mode into the release, and cut off every pod. */
+function otherRangeInstalled(facts: Facts, isKept: boolean): Finding[] {
+  const here = about(sameRangeTitle)
+  const pool = installedPool(facts)
+  if (isKept && pool !== undefined)
+    return [
+      here.blocks(`Cilium runs with a range of its own, ${pool}`, `set cilium.podCidr in the inventory to ${pool}`),
+    ]
+  if (!isKept && isOnK3sRange(facts))
+    return [
+      here.blocks(`Cilium runs on K3s' range, ${k3sPodRange(facts)}`, 'set cilium.podCidr in the inventory to keep'),
+    ]
+  return []
 }
 
 function overlaps({ name, k3s, network }: NodeFacts, podCidr: string): Finding[] {
@@ -55,20 +79,22 @@ function overlap(a: string, b: string): boolean {
   return left[0].kind() === right[0].kind() && left[0].match(right[0], Math.min(left[1], right[1]))
 }
 
-function portTaken({ name, network }: NodeFacts, tunnelPort: number, beside: boolean): Finding[] {
+function portTaken({ name, network }: NodeFacts, cilium: Inventory['cilium'], beside: boolean): Finding[] {
+  const { tunnelPort } = cilium
   const hasPort = (link: string) => network.links.some((one) => one.name === link && one.vxlanPort === tunnelPort)
   const isFlannels = hasPort(flannelVxlan)
   if (hasPort('cilium_vxlan') || !network.udpPorts.includes(tunnelPort) || (isFlannels && !beside)) return []
   return [
     about(`UDP port ${tunnelPort} is free for Cilium's tunnel`, name).blocks(
       `${isFlannels ? 'flannel' : 'another program'} uses this port. Cilium's tunnel would stay down without an error`,
-      `set another cilium.tunnelPort in the inventory${isFlannels ? ', or use --order seed' : ''}`,
+      `set another cilium.tunnelPort in the inventory${isFlannels && !keepsRange(cilium) ? ', or use --order seed' : ''}`,
     ),
   ]
 }
 
 /** Whether the pod range has room for every node. It can't be changed later (docs/facts/cilium.md#pod-range). */
 export function rangeLargeEnough(facts: Facts, { cilium: { podCidr } }: Inventory): Finding[] {
+  if (keepsRange({ podCidr })) return []
   const here = about("Cilium's pod range has room for every node")
   const bits = Number(podCidr.split('/')[1])
   const nodeBits = nodeRangeBits(facts)
@@ -91,17 +117,17 @@ export function rangeLargeEnough(facts: Facts, { cilium: { podCidr } }: Inventor
  * Whether the inventory's pod range contains the ranges that Cilium has given to the nodes. With native routing, packets
  * to pods outside it would leave with the node's address as their source.
  */
-export function podsInRange(facts: Facts, podCidr: string): Finding[] {
-  const title = "cilium.podCidr is Cilium's pod range"
+export function podsInRange(facts: Facts, setting: string): Finding[] {
+  const podCidr = ciliumPodRange(facts, setting)
   const found = facts.kube.cilium.nodes.flatMap(({ name, podCidrs }) =>
     podCidrs
       .filter((range) => !isInCidr(range.split('/')[0] ?? null, podCidr))
       .map((range) =>
-        about(title, name).blocks(
+        about(sameRangeTitle, name).blocks(
           `the node's pod range ${range} is outside ${podCidr}`,
-          "set cilium.podCidr in the inventory to the range in Cilium's release",
+          `set cilium.podCidr in the inventory to ${isOnK3sRange(facts) ? 'keep' : "the range in Cilium's release"}`,
         ),
       ),
   )
-  return orFine(found, title, podCidr)
+  return orFine(found, sameRangeTitle, podCidr)
 }

@@ -1,4 +1,6 @@
 /** The values that a release of Cilium has, and those that it shall have. */
+import { ciliumPodRange } from './kept-range.ts'
+import { keepsRange } from '../../inventory/schema.ts'
 import { z } from 'zod'
 import { CLUSTER } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -28,11 +30,11 @@ const runsWithoutKubeProxy = (facts: Facts): boolean =>
   Object.values(facts.nodes).some(({ k3s }) => k3s.flags['disable-kube-proxy']?.value === 'true')
 
 function changed(before: string, { inventory, facts }: StepContext, wanted: Values): string {
-  const { podCidr } = inventory.cilium
+  const range = { podCidr: ciliumPodRange(facts, inventory.cilium.podCidr), isKept: keepsRange(inventory.cilium) }
   if (wanted === 'services') return withServices(before, servicesByCilium(facts))
   if (wanted === 'repaired')
-    return withRouting(before, { mode: 'tunnel', podCidr, kubeProxyReplacement: runsWithoutKubeProxy(facts) })
-  return withRouting(before, { mode: wanted, podCidr })
+    return withRouting(before, { mode: 'tunnel', ...range, kubeProxyReplacement: runsWithoutKubeProxy(facts) })
+  return withRouting(before, { mode: wanted, ...range })
 }
 
 export function releaseChange(context: StepContext, wanted: Values): ReleaseChange {

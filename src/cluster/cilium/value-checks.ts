@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import type { Finding } from '../../engine/model.ts'
-import type { Inventory } from '../../inventory/schema.ts'
+import { type Inventory, keepsRange } from '../../inventory/schema.ts'
 import { about, orFine } from '../steps/finding.ts'
 
 /** A value of the chart that does harm: its path, when it does, and what happens then. */
@@ -70,14 +70,26 @@ const dangerous: readonly Danger[] = [
   ],
 ]
 
+/** While pods keep their addresses, flannel and Cilium share one range. */
+const dangerousInPlace: readonly Danger[] = [
+  [
+    'ipv4NativeRoutingCIDR',
+    'blocks',
+    always,
+    "the runbook sets it, so that Cilium does not masquerade flannel's packets",
+  ],
+  ['endpointHealthChecking.enabled', 'blocks', Boolean, 'each agent would take an address that a pod may have'],
+]
+
 /** Whether the inventory's chart values leave alone what the runbook relies on. */
-export function valuesSafe({ cilium: { values }, nodes }: Inventory): Finding[] {
+export function valuesSafe({ cilium, nodes }: Inventory): Finding[] {
+  const { values } = cilium
   const title = 'cilium.values do not break the migration'
   const isTooMany = (replicas: unknown) => Number(replicas) > nodes.length
   const replicas: Danger = ['operator.replicas', 'warns', isTooMany, 'two replicas never run on one node']
   const found = dangersIn(
     values,
-    [...dangerous, replicas],
+    [...dangerous, ...(keepsRange(cilium) ? dangerousInPlace : []), replicas],
     title,
     (path) => `remove ${path} from cilium.values in the inventory`,
   )

@@ -19,11 +19,13 @@ const results = `/var/lib/cni/results/${flannelNetwork}-`
 export const isFlannelFile = (path: string): boolean =>
   configuration.includes(path) || [leases, delegates, results].some((start) => path.startsWith(start))
 
+export const isResultFile = (path: string): boolean => path.startsWith(results)
+
 /** The file that reserves a pod's address. */
 export const flannelLease = (ip: string): string => `${leases}${ip}`
 
-/** The file in which containerd keeps what flannel answered for a sandbox. */
-export const flannelResult = (sandbox: string): string => `${results}${sandbox}-eth0`
+/** The file in which flannel's plugin keeps what it told the bridge plugin for a sandbox. */
+export const flannelDelegate = (sandbox: string): string => `${delegates}${sandbox}`
 
 const containerFile = new RegExp(`^(?:${delegates}|${results})([0-9a-f]{64})(?:-[A-Za-z0-9]+)?$`)
 

@@ -1,3 +1,4 @@
+import { ciliumHasFlannelsName, isOnK3sRange } from '../cilium/kept-range.ts'
 import { mustRemove, mustRun } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { Finding, Operation } from '../../engine/model.ts'
@@ -5,7 +6,7 @@ import type { Facts } from '../facts/facts.ts'
 import { netfilterPurged, purgeOf } from '../netfilter/purge.ts'
 import { about } from '../steps/finding.ts'
 import type { World } from '../steps/world.ts'
-import { isFlannelFile } from './files.ts'
+import { isFlannelFile, isResultFile } from './files.ts'
 import { flannelInterfaces } from './names.ts'
 
 interface FlannelChange {
@@ -20,10 +21,12 @@ export const flannelAbsent: Operation<Facts, World, undefined, FlannelChange> = 
   diff(facts, target) {
     const node = facts.nodes[target]
     if (!node) return null
+    // A Cilium that kept the pod range writes results under flannel's name, and containerd needs them to stop its pods.
+    const keepsResults = ciliumHasFlannelsName(node) || isOnK3sRange(facts)
     const change = {
       links: node.network.links.map((link) => link.name).filter((name) => flannelInterfaces.includes(name)),
       paths: Object.values(node.cni.files)
-        .filter((file) => file.type !== 'dir' && isFlannelFile(file.path))
+        .filter((file) => file.type !== 'dir' && isFlannelFile(file.path) && !(keepsResults && isResultFile(file.path)))
         .map((file) => file.path)
         .sort(),
     }

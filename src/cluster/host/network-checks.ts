@@ -1,5 +1,6 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
+import { ciliumPodRange, k3sPodRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelVxlan } from '../flannel/names.ts'
@@ -84,41 +85,39 @@ export function firewallVerdict(
 /** A firewall may allow flannel's pod range, as K3s' documentation says, and not Cilium's. Ports between nodes: see portsOpen. */
 export function firewallOpen(facts: Facts, { cilium }: Inventory): Finding[] {
   const title = "the firewall allows Cilium's pods"
+  const podCidr = ciliumPodRange(facts, cilium.podCidr)
   return onEachNode(facts, 'firewall', title, ({ ufw, firewalld, silent }, here, { name }) => {
     if (silent.length > 0)
       return here.unknown(
         `${silent.join(' and ')} is active, but did not list its rules`,
-        `make sure that its rules allow ${cilium.podCidr}`,
+        `make sure that its rules allow ${podCidr}`,
       )
     const active = [...(ufw ? ['ufw'] : []), ...(firewalld ? ['firewalld'] : [])]
     if (active.length === 0) return here.fine('neither ufw nor firewalld is active')
-    const cluster = clusterCidr(facts).split(',')[0] ?? ''
+    const cluster = k3sPodRange(facts)
     const allows = (cidr: string) =>
       (ufw === null || byUfw(ufw, cidr, 10250, 'tcp') === 'open') &&
       (firewalld === null || byFirewalld(firewalld, cidr, undefined, 10250, 'tcp') === 'open')
     const command =
       ufw === null
-        ? `firewall-cmd --permanent --zone=trusted --add-source=${cilium.podCidr} && firewall-cmd --reload`
-        : `ufw allow from ${cilium.podCidr}`
+        ? `firewall-cmd --permanent --zone=trusted --add-source=${podCidr} && firewall-cmd --reload`
+        : `ufw allow from ${podCidr}`
     const reload = about('no firewall is reloaded during the run', name).warns(
       `${active.join(' and ')} is active. A reload deletes or reorders the rules of Cilium and kube-proxy`,
       'change its rules before the run, and leave it alone until the run is done',
     )
-    if (allows(cilium.podCidr)) return [here.fine(`${active.join(' and ')} allows ${cilium.podCidr}`), reload]
+    if (allows(podCidr)) return [here.fine(`${active.join(' and ')} allows ${podCidr}`), reload]
     return [
       allows(cluster)
-        ? here.blocks(`${active.join(' and ')} allows ${cluster}, but not ${cilium.podCidr}`, command)
+        ? here.blocks(`${active.join(' and ')} allows ${cluster}, but not ${podCidr}`, command)
         : here.warns(
-            `${active.join(' and ')} has no rule that allows ${cilium.podCidr}. Pods may not reach the API and the kubelet of their node`,
+            `${active.join(' and ')} has no rule that allows ${podCidr}. Pods may not reach the API and the kubelet of their node`,
             command,
           ),
       reload,
     ]
   })
 }
-
-const clusterCidr = (facts: Facts): string =>
-  Object.values(facts.nodes).find((node) => node.unit.role === 'server')?.k3s.flags['cluster-cidr']?.value ?? ''
 
 type Path = NonNullable<Facts['paths']>[number]
 

@@ -1,4 +1,6 @@
 import type { Finding } from '../../engine/model.ts'
+import { keepsRange } from '../../inventory/schema.ts'
+import { ciliumPodRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelBridge, isFlannelTunnel } from '../flannel/names.ts'
@@ -47,6 +49,8 @@ export function foreignRules(facts: Facts, podCidr: string): Finding[] {
   const server = Object.values(facts.nodes).find((node) => node.unit.role === 'server')
   const clusterCidrs = (server?.k3s.flags['cluster-cidr']?.value ?? '').split(',').filter((cidr) => cidr !== '')
   const ranges = clusterCidrs.join(' and ')
+  const isKept = keepsRange({ podCidr })
+  const goesAway = isKept ? 'cni0 or flannel.1' : ranges
   const title = 'other firewall rules do not depend on flannel or kube-router'
   const found = Object.values(facts.nodes).flatMap((node) => {
     const { name, netfilter } = node
@@ -59,15 +63,17 @@ export function foreignRules(facts: Facts, podCidr: string): Finding[] {
         const parsed = parse(text, `${name}: ${ruleset}`)
         const named = tablesOf(parsed)
           .flatMap(rulesOf)
-          .filter((rule) => namesFlannel(rule, clusterCidrs, podCidr))
+          .filter((rule) => namesFlannel(rule, isKept ? [] : clusterCidrs, podCidr))
           .map((rule) => rule.text)
         return [
           ...(named.length === 0
             ? []
             : [
                 here.warns(
-                  `${ruleset} has rules for today's pod range ${ranges} or flannel's interfaces, which will not apply to Cilium's pods: ${firstFew(named, 3)}`,
-                  `add the same rules for Cilium's pod range ${podCidr}`,
+                  `${ruleset} has rules for ${isKept ? '' : `today's pod range ${ranges} or `}flannel's interfaces, which will not apply to Cilium's pods: ${firstFew(named, 3)}`,
+                  isKept
+                    ? `add the same rules for the pod range ${ranges}, or for Cilium's interfaces: lxc+, cilium_host and cilium_vxlan`
+                    : `add the same rules for Cilium's pod range ${podCidr}`,
                 ),
               ]),
           ...(filterOf(parsed).some((table) => deniesOthers(table, 'FORWARD'))
@@ -85,12 +91,12 @@ export function foreignRules(facts: Facts, podCidr: string): Finding[] {
         : [
             here.unsure(
               `migrate does not read these nftables tables: ${firstFew(native)}`,
-              `look at them with "${commandOn(node, 'nft')} list ruleset". They must not depend on ${ranges}, or drop forwarded packets`,
+              `look at them with "${commandOn(node, 'nft')} list ruleset". They must not depend on ${goesAway}, or drop forwarded packets`,
             ),
           ]),
     ]
   })
-  return orFine(found, title, `no other rule names ${ranges}, and FORWARD accepts by default`)
+  return orFine(found, title, `no other rule names ${goesAway}, and FORWARD accepts by default`)
 }
 
 /**
@@ -115,8 +121,10 @@ export function rulesOfIptablesOnly(facts: Facts): Finding[] {
 /**
  * Pods reach the API and the kubelet of their node through INPUT. Today, rules of kube-router or for flannel may accept them.
  * ufw and firewalld are judged by their own settings.
+ * @param setting `cilium.podCidr` of the inventory
  */
-export function nodesAcceptPods(facts: Facts, podCidr: string): Finding[] {
+export function nodesAcceptPods(facts: Facts, setting: string): Finding[] {
+  const podCidr = ciliumPodRange(facts, setting)
   const title = "the nodes' own rules accept packets of Cilium's pods"
   const found = Object.values(facts.nodes).flatMap((node) => {
     const { name, netfilter, firewall } = node

@@ -1,3 +1,4 @@
+import { ciliumLink } from '../cilium/kept-range.ts'
 import { ciliumRules, isCiliumSet } from '../cilium/rules.ts'
 import { ciliumNetworks } from '../cni/files.ts'
 import type { NodeFacts } from '../facts/facts.ts'
@@ -33,7 +34,7 @@ export const owners: Readonly<Record<OwnerName, Owner>> = {
   flannel: {
     finders: (node) => [
       flannelRules(node.k3s.flags['cluster-cidr']?.value ?? '10.42.0.0/16'),
-      staleHostPortRules(goneSandboxes(node)),
+      staleHostPortRules(goneFromFlannel(node)),
     ],
     ownsSet: noSet,
   },
@@ -60,6 +61,15 @@ function goneSandboxes({ sandboxes }: NodeFacts): ((id: string) => boolean) | nu
   if (sandboxes === null) return null
   const ready = new Set(sandboxes.filter((sandbox) => sandbox.ready).map((sandbox) => sandbox.id))
   return (id) => !ready.has(id)
+}
+
+/**
+ * A Cilium that kept the pod range also names its rules cbr0. A pod that is starting has them before its sandbox is ready,
+ * but after its interface exists. Rules are read before interfaces, so no such rule counts as stale.
+ */
+function goneFromFlannel(node: NodeFacts): ((id: string) => boolean) | null {
+  const isGone = goneSandboxes(node)
+  return isGone && ((id) => isGone(id) && ciliumLink(node, id) === undefined)
 }
 
 const hostPortChain = /^CNI-DN-[0-9a-f]{21}$/

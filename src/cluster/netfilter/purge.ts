@@ -154,7 +154,7 @@ async function destroySets(
 }
 
 async function factsOf(world: World, target: string): Promise<NodeFacts> {
-  const node = (await world.look(['netfilter', 'sandboxes'], [target])).nodes[target]
+  const node = (await world.look(['netfilter', 'network', 'sandboxes'], [target])).nodes[target]
   if (!node) throw new FailedError(`${target}: its rules were not read`, { host: target })
   return node
 }
@@ -181,7 +181,7 @@ export async function purge(
  */
 export const netfilterPurged: Operation<Facts, World, { owner: OwnerName }, PurgeChange> = {
   name: 'netfilter.purged',
-  reads: ['netfilter', 'sandboxes', 'k3s'],
+  reads: ['netfilter', 'network', 'sandboxes', 'k3s'],
   diff(facts, target, wanted) {
     const node = facts.nodes[target]
     return node ? purgeOf(node, wanted.owner) : null

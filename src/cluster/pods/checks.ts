@@ -123,7 +123,12 @@ const written = new Set([
  * A webhook with failurePolicy "Fail" refuses requests while its own pods restart. Under Cilium a NetworkPolicy can
  * also shut out the API servers: their addresses no longer match its ranges.
  */
-export function webhooksReachable(facts: Facts): Finding[] {
+export const webhooksReachable = (facts: Facts): Finding[] => webhookFindings(facts, true)
+
+/** The same for a move in which no pod restarts. */
+export const webhooksStayReachable = (facts: Facts): Finding[] => webhookFindings(facts, false)
+
+function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
   const title = 'the API servers reach the admission webhooks'
   if (facts.obstacles === undefined) return [notSaved(title, 'webhooks')]
   const { webhooks, unread } = facts.obstacles
@@ -150,7 +155,7 @@ export function webhooksReachable(facts: Facts): Finding[] {
     // It guards Longhorn's own objects and volumes, which `volumesSafe` speaks of.
     if (service.name === 'longhorn-admission-webhook') return []
     const affected = resources.filter((resource) => written.has(resource))
-    if (affected.length === 0 || (pods.length > 0 && pods.every((pod) => pod.hostNetwork))) return []
+    if (affected.length === 0 || (pods.length > 0 && (!podsRestart || pods.every((pod) => pod.hostNetwork)))) return []
     return [
       about(title).warns(
         `${webhook} ${pods.length === 0 ? 'has no running pod' : 'is down while its pods restart'}. Until it answers, the API refuses changes to ${firstFew(affected)}`,
@@ -163,7 +168,7 @@ export function webhooksReachable(facts: Facts): Finding[] {
     title,
     webhooks.length === 0
       ? 'no webhook has failurePolicy "Fail"'
-      : `${webhooks.length} webhooks have failurePolicy "Fail", none for resources that the move changes`,
+      : `${webhooks.length} webhooks have failurePolicy "Fail", ${podsRestart ? 'none for resources that the move changes' : 'and their pods keep running'}`,
   )
 }
 

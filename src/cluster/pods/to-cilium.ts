@@ -1,9 +1,10 @@
 /**
- * Moves a node's pods from flannel to Cilium, and back on rollback. The address of a pod shows its network, because
- * Cilium has a range of its own.
+ * Moves a node's pods from flannel to Cilium by restarting them, and back on rollback. For that, Cilium needs a range of
+ * its own.
  */
 
 import type { Operation, TaskContext } from '../../engine/model.ts'
+import { networkOf } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelLease } from '../flannel/files.ts'
@@ -27,10 +28,12 @@ import { type Pod, podName } from './turns.ts'
 
 type Network = 'cilium' | 'flannel'
 
-/** Ready sandboxes with an address on this network. Pods with hostNetwork have no network namespace, and never move. */
+/** Ready sandboxes on this network. Pods with hostNetwork have no network namespace, and never move. */
 function sandboxesOn(facts: Facts, target: string, network: Network, podCidr: string): Sandbox[] {
-  const onPodNetwork = (facts.nodes[target]?.sandboxes ?? []).filter((one) => one.ready && one.netns !== null)
-  return onPodNetwork.filter((one) => isInCidr(one.ip, podCidr) === (network === 'cilium'))
+  const node = facts.nodes[target]
+  return (
+    node?.sandboxes?.filter((one) => one.ready && one.netns !== null && networkOf(node, one, podCidr) === network) ?? []
+  )
 }
 
 /**

@@ -1,6 +1,6 @@
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
-import { flannelResult } from '../flannel/files.ts'
+import { flannelDelegate } from '../flannel/files.ts'
 import type { World } from '../steps/world.ts'
 import type { Sandbox } from './containerd.ts'
 import { hasLeftovers, readLeftovers, removeLeftovers, withoutLeftovers } from './pod-leftovers.ts'
@@ -18,11 +18,11 @@ import {
 import { type Pod, podName } from './turns.ts'
 
 /**
- * Flannel's plugin writes a file for each sandbox on its network. The address of a pod would prove nothing here,
- * because Cilium may use the range that K3s gives to flannel.
+ * Flannel's plugin writes a file for each sandbox on its network. A pod's address and containerd's result would prove
+ * nothing here: Cilium may use flannel's range, and the name of its network.
  */
 const isOnFlannel = (facts: Facts, target: string, { id }: Sandbox): boolean =>
-  facts.nodes[target]?.cni.files[flannelResult(id)] !== undefined
+  facts.nodes[target]?.cni.files[flannelDelegate(id)] !== undefined
 
 /** Ready sandboxes that are on another pod network than flannel's. */
 const sandboxesElsewhere = (facts: Facts, target: string): Sandbox[] =>

@@ -1,4 +1,6 @@
 import semver from 'semver'
+import { keepsRange } from '../../inventory/schema.ts'
+import { isOnK3sRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 
@@ -51,20 +53,20 @@ export function ciliumWith({ version, podCidr, values }: CiliumSettings): Enforc
     inRange(what, address, cidr) {
       if (what === 'other') return isInCidr(address, cidr)
       if (!inCluster[what] || (worldOnly && /\/0$/.test(cidr))) return false
-      // After the move, pods have addresses from Cilium's range.
-      return isInCidr(what === 'pod' ? podCidr : address, cidr)
+      // After the move, pods have addresses from Cilium's range, unless they keep theirs.
+      return isInCidr(what === 'pod' && !keepsRange({ podCidr }) ? podCidr : address, cidr)
     },
     seesLabel: labelFilter(typeof values.labels === 'string' ? values.labels : ''),
   }
 }
 
 /** Cilium as it runs, by its ConfigMap. Without one: with its default settings. */
-export function ciliumOf({ kube: { cilium: found } }: Facts): Enforcer {
-  const { config, chart } = found
+export function ciliumOf(facts: Facts): Enforcer {
+  const { config, chart } = facts.kube.cilium
   if (config === null) return cilium
   return ciliumWith({
     version: semver.valid(chart?.version ?? null) ?? '1.18.0',
-    podCidr: config['cluster-pool-ipv4-cidr'] ?? '10.52.0.0/16',
+    podCidr: isOnK3sRange(facts) ? 'keep' : (config['cluster-pool-ipv4-cidr'] ?? '10.52.0.0/16'),
     values: {
       policyCIDRMatchMode: (config['policy-cidr-match-mode'] ?? '').split(/[ ,]+/),
       labels: config.labels,

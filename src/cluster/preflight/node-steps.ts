@@ -1,3 +1,4 @@
+import { keepsRange } from '../../inventory/schema.ts'
 import { mtuFits } from '../cilium/mtu-checks.ts'
 import { podsInRange, rangeLargeEnough, rangesFree } from '../cilium/pod-range-checks.ts'
 import { clocksAgree, diskSpaceFree, namesResolve } from '../host/host-checks.ts'
@@ -46,7 +47,7 @@ export const nodeChecks = {
       check: (facts) => [
         ...rangesFree(facts, inventory, besideFlannel),
         ...rangeLargeEnough(facts, inventory),
-        ...localServices(facts),
+        ...(keepsRange(inventory.cilium) ? [] : localServices(facts)),
         ...mtuFits(facts, inventory),
       ],
     }),

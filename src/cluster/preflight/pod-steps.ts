@@ -1,14 +1,12 @@
+import { keepsRange } from '../../inventory/schema.ts'
+import { podsCanRestart, podsKeepRunning } from '../pods/move-checks.ts'
 import { oldRangeUnused } from '../cilium/old-range.ts'
 import { hostPorts } from '../cilium/pod-checks.ts'
 import { cniFolderReady, noOtherPlugins } from '../cni/checks.ts'
 import { stickyServices } from '../kube-proxy/checks.ts'
 import {
-  budgetsAllow,
   dnsCaches,
   nfsThroughServices,
-  podsEndSoon,
-  podsStartAgain,
-  volumesSafe,
   webhooksReachable,
 } from '../pods/checks.ts'
 import {
@@ -25,24 +23,22 @@ import { goals } from './goal.ts'
 export const podChecks = {
   'pods-can-move': withOptions(
     { goal: goals.extract(['cilium', 'flannel']).default('cilium') },
-    ({ inventory, goal }) =>
-      preflightGate({
-        title: 'Pods can be recreated',
-        why: 'All pods of a node restart within seconds, in place.',
+    ({ inventory, goal }) => {
+      const podsRestart = goal === 'flannel' || !keepsRange(inventory.cilium)
+      return preflightGate({
+        title: podsRestart ? 'Pods can be recreated' : 'Pods can move while they run',
+        why: podsRestart ? 'All pods of a node restart within seconds, in place.' : 'Cilium must give them all that they have today.',
         reads:
           goal === 'cilium' ? ['obstacles', 'kube', 'host', 'cni', 'k3s', 'network'] : ['obstacles', 'kube', 'host'],
         check: (facts) => [
           ...(goal === 'cilium'
             ? [...noOtherPlugins(facts), ...cniFolderReady(facts, inventory), ...hostPorts(facts, inventory)]
             : []),
-          ...podsStartAgain(facts),
-          ...podsEndSoon(facts),
-          ...budgetsAllow(facts),
-          ...webhooksReachable(facts),
-          ...volumesSafe(facts, inventory),
+          ...(podsRestart ? podsCanRestart : podsKeepRunning)(facts, inventory),
           ...(goal === 'cilium' ? [...dnsCaches(facts), ...oldRangeUnused(facts, inventory)] : []),
         ],
-      }),
+      })
+    },
   ),
 
   'pods-unharmed': preflightGate({

@@ -1,4 +1,5 @@
 /** Whether the cluster works as before. `migrate verify` and the last gate of a run both ask this. */
+import { everyPodHasEndpoint, isInTrial, trialFinding } from '../../cluster/cilium/trial.ts'
 import { z } from 'zod'
 import { isMigrated } from '../../cluster/cilium/health.ts'
 import { podsOnCilium } from '../../cluster/cilium/pod-checks.ts'
@@ -30,12 +31,13 @@ interface Options {
   watched?: readonly Series[]
 }
 
-/** What must hold on every migrated cluster, whatever was before. */
+/** What must hold on every cluster whose pods are on Cilium, whatever was before. */
 function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, watched }: Options): Finding[] {
-  if (!isMigrated(now)) return []
+  const isTrial = isInTrial(now)
+  if (!isTrial && !isMigrated(now)) return []
   const listed = [
     ...podsOnCilium(now, cilium.podCidr, cilium.tunnelPort),
-    ...leftoversGone(now),
+    ...(isTrial ? [trialFinding, ...everyPodHasEndpoint(now)] : leftoversGone(now)),
     policyMapsFinding(now),
   ]
   const { probed } = now
