@@ -110,6 +110,9 @@ export const titlesById: Readonly<Record<string, readonly string[]>> = {
   'values-without-kube-proxy': ["the release's values work without kube-proxy"],
   'pod-mtu': ['the MTU of running pods fits the tunnel', "running pods' packets fit into the tunnel"],
   'pods-on-cilium': ['every pod is on Cilium'],
+  'pod-endpoints': ['every pod has its Cilium endpoint'],
+  'in-trial': ['the cluster is in the trial'],
+  'no-move-in-place': ['no move in place is under way'],
   'no-pod-on-cilium': ['no pod is on Cilium yet'],
   'ranges-free': [
     'pod range and tunnel port are free',

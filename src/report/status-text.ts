@@ -1,4 +1,5 @@
 import { visible } from '../base/visible.ts'
+import { afterTrial, trialFinding } from '../cluster/cilium/trial.ts'
 import type { LockOwner } from '../engine/lock.ts'
 import { toDo } from '../engine/model.ts'
 import type { RunSummary } from '../engine/run-store.ts'
@@ -6,10 +7,18 @@ import { notUndone, type RunState } from '../engine/state.ts'
 import { reachableCheckpoints, toRollBack, waysOn } from '../engine/ways-on.ts'
 import { paragraph, table } from './table.ts'
 
+/** Whether a move in place has switched, and its commit has not begun. */
+function restsInTrial({ direction, finished, checkpoints, steps }: RunState): boolean {
+  const later = [...steps].slice([...steps.keys()].indexOf('trial') + 1)
+  const hasGoneOn = later.some(([, { tasks }]) => [...tasks.values()].some((task) => notUndone(task).length > 0))
+  return finished === null && direction !== 'rollback' && checkpoints.includes('trial') && !hasGoneOn
+}
+
 /** The state of a run in a few words. */
 export function standing(state: RunState): string {
   if (state.finished === 'done') return 'finished'
   if (state.finished === 'rolled-back') return 'rolled back'
+  if (restsInTrial(state)) return `in the trial: ${trialFinding.detail}`
   const inDoubt = [...state.steps.values()].flatMap(({ tasks }) =>
     [...tasks.values()].filter(({ status }) => status === 'in-doubt' || status === 'undo-in-doubt'),
   )
@@ -55,7 +64,7 @@ function runLines({ runId, state }: RunSummary, width: number): string[] {
   const rows = [
     ['state', visible(standing(state))],
     ['last checkpoint', visible(state.checkpoints.at(-1) ?? 'none')],
-    ['you can', waysOn(state).map(visible).join('\n')],
+    ['you can', (restsInTrial(state) ? afterTrial : waysOn(state)).map(visible).join('\n')],
   ].filter(([, text]) => text !== '')
   const started = state.startedAt === null ? '' : `, started ${timeText(state.startedAt)}`
   return [visible(`Run ${runId}${started}`), ...table(rows, width - 2).map((line) => `  ${line}`)]

@@ -1,6 +1,7 @@
 import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
+import { afterTrial, trialFinding } from '../cluster/cilium/trial.ts'
 import { level, type PairCompared, type PairSide } from '../evidence/baseline/compare-pairs.ts'
 import type { Change, Compared, PeriodsCompared } from '../evidence/baseline/compare-periods.ts'
 import type { Proportion, Rate } from '../evidence/statistics/intervals.ts'
@@ -12,6 +13,7 @@ import { type Cell, paragraph, table } from './table.ts'
 /** What `migrate verify` prints. */
 export function verifyText(verified: Verified, options: { colour: boolean; width: number }): string[] {
   const { findings, evidence, compared, watched } = verified
+  const isTrial = findings.some(({ title }) => title === trialFinding.title)
   const found = findingsText(findings, { ...options, verbose: true, afterRun: true })
   return [
     ...paragraph(headOf(verified), options.width),
@@ -19,6 +21,7 @@ export function verifyText(verified: Verified, options: { colour: boolean; width
     ...(compared === null ? [] : ['', ...periodsText(compared, options)]),
     ...(found.length === 0 ? [] : ['', ...found]),
     ...(watched === null ? [] : ['', `Saved the measurements in ${visible(watched.file)}`]),
+    ...(isTrial ? ['', ...paragraph(`This is the trial: ${trialFinding.detail}.`, options.width), ...afterTrial] : []),
   ]
 }
 

@@ -76,3 +76,14 @@ test('status: notes of the unfinished run', () => {
   const text = statusText('home', [{ runId: 'r2', dir: '/r2', state: noted }], null, 160)
   expect(text).toContain('  2026-11-21 22:00:00 UTC a1: its guard fired \\x1b[2J\n')
 })
+
+test('a move in place is in the trial until its commit changes something', () => {
+  const text = (...later: JournalRecord[]) => {
+    const state = stateOf([begun, { kind: 'checkpoint', stepId: 'trial' }, ...later])
+    return statusText('home', [{ runId: 'r2', dir: '/runs/r2', state }], null, 80)
+  }
+  expect(text()).toMatch(/in the trial: Cilium carries.*migrate resume +commits.*migrate rollback +goes back/s)
+  expect(text({ kind: 'intent', taskId: 't0', stepId: 'flags', target: 's1', change: {}, undo })).toContain(
+    'unfinished',
+  )
+})

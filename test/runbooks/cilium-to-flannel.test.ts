@@ -100,7 +100,7 @@ test('where flannel runs and nothing of Cilium is left there is nothing to do', 
   const facts = someFacts()
   for (const { cni, sandboxes } of Object.values(facts.nodes))
     for (const { id } of sandboxes ?? []) {
-      const path = `/var/lib/cni/results/cbr0-${id}-eth0`
+      const path = `/var/lib/cni/flannel/${id}`
       cni.files[path] = { path, type: 'file', sizeBytes: 900, mode: 0o600, text: null, sha256: null }
     }
   expect(planned(facts).steps).toEqual([])

@@ -30,7 +30,15 @@ export function trialFacts(): Facts {
       kind: 'vxlan',
       vxlanPort: 8473,
     })
-    node.handover = { keeperRuns: true, network: 'cilium', decision: 'cilium', committed: false, adoptsPods: true, bridged: [], tunnels: {} }
+    node.handover = {
+      keeperRuns: true,
+      network: 'cilium',
+      decision: 'cilium',
+      committed: false,
+      adoptsPods: true,
+      bridged: [],
+      tunnels: {},
+    }
     node.endpoints = [{ id: 1, pod: `shop/web-${index}`, ready: true, opened: [], shut: [] }]
     addFile(node, `/var/lib/cni/results/cbr0-${index}a-eth0`)
   }

@@ -2,12 +2,13 @@
  * With `cilium.podCidr: keep`, Cilium takes over K3s' pod range and the name of flannel's CNI network. Then neither an
  * address nor the name cbr0 tells whose a pod, a file or a rule is.
  */
-import { flannelBridge, flannelNetwork } from '../flannel/names.ts'
+
 import { parseYaml } from '../../base/yaml-text.ts'
 import { sha256 } from '../../engine/json.ts'
 import { keepsRange } from '../../inventory/schema.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { flannelBridge, flannelNetwork } from '../flannel/names.ts'
 import type { Sandbox } from '../pods/containerd.ts'
 
 /** K3s' cluster-cidr; of two, the first. Only servers have the flag. */

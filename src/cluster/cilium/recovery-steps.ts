@@ -10,6 +10,7 @@ import { minutes, preflightGate } from '../steps/step.ts'
 import { ciliumFails } from './agent-checks.ts'
 import { agentErrors } from './agent-logs.ts'
 import { ciliumAgentsRemoved, ciliumReleaseDeleted } from './forced-removal.ts'
+import { noMoveInPlace } from './trial.ts'
 
 /** Long enough to walk to a power switch, or to be let into the server room. */
 const patienceMinutes = 60
@@ -31,6 +32,7 @@ export const recoverySteps = {
         ...lifeboatAnswers(facts, inventory),
         ...silentNodes(facts),
         ...ciliumFails(facts),
+        ...noMoveInPlace(facts),
         ...k3sRunning(facts).map((one) => (one.level === 'blocks' ? { ...one, level: 'warns' as const } : one)),
       ],
     }),

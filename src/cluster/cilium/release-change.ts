@@ -1,12 +1,13 @@
 /** The values that a release of Cilium has, and those that it shall have. */
-import { ciliumPodRange } from './kept-range.ts'
-import { keepsRange } from '../../inventory/schema.ts'
+
 import { z } from 'zod'
 import { CLUSTER } from '../../engine/model.ts'
+import { keepsRange } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { StepContext } from '../steps/declare.ts'
 import { ciliumAgentsRestarted } from './agents-restarted.ts'
 import { plannedChart } from './installers.ts'
+import { ciliumPodRange } from './kept-range.ts'
 import { configProblem, routingOf, sameValues, withRouting, withServices } from './routing-values.ts'
 import { servicesByCilium } from './values.ts'
 import type { ReleaseRef } from './values-set.ts'

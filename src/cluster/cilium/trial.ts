@@ -16,7 +16,7 @@ export const trialFinding: Finding = about('the cluster is in the trial').fine(
   'Cilium carries the pods; flannel and kube-router stand by',
 )
 
-export const afterTrial = ['To commit: migrate resume', 'To go back to flannel: migrate rollback']
+export const afterTrial = ['migrate resume     commits', 'migrate rollback   goes back to flannel']
 
 /** By what the agents say. The API lists an endpoint for a while after an agent has lost it. */
 export function everyPodHasEndpoint({ kube, nodes }: Facts): Finding[] {

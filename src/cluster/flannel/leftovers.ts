@@ -1,7 +1,7 @@
-import { ciliumHasFlannelsName, isOnK3sRange } from '../cilium/kept-range.ts'
 import { mustRemove, mustRun } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { Finding, Operation } from '../../engine/model.ts'
+import { ciliumHasFlannelsName, isOnK3sRange } from '../cilium/kept-range.ts'
 import type { Facts } from '../facts/facts.ts'
 import { netfilterPurged, purgeOf } from '../netfilter/purge.ts'
 import { about } from '../steps/finding.ts'

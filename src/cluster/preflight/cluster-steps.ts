@@ -1,4 +1,5 @@
 import type { Inventory } from '../../inventory/schema.ts'
+import { noMoveInPlace } from '../cilium/trial.ts'
 import { datastoreReady, oneDatastore } from '../datastore/checks.ts'
 import { flannelOn, withoutFlannel } from '../flannel/flags.ts'
 import { filesLeftAlone, networkdKeepsRoutes, noAutomaticUpgrades } from '../host/host-checks.ts'
@@ -112,7 +113,10 @@ export const clusterChecks = {
         title: 'The inventory and the cluster agree',
         why: ifLeftOut[goal],
         reads: ['kube', 'k3s'],
-        check: (facts) => inventoryComplete(facts, inventory, goal === 'stuck' ? 'warns' : 'blocks'),
+        check: (facts) => [
+          ...inventoryComplete(facts, inventory, goal === 'stuck' ? 'warns' : 'blocks'),
+          ...(goal === 'cilium' || goal === 'stuck' ? [] : noMoveInPlace(facts)),
+        ],
       }),
     ),
   ),

@@ -1,14 +1,10 @@
 import { keepsRange } from '../../inventory/schema.ts'
-import { podsCanRestart, podsKeepRunning } from '../pods/move-checks.ts'
 import { oldRangeUnused } from '../cilium/old-range.ts'
 import { hostPorts } from '../cilium/pod-checks.ts'
 import { cniFolderReady, noOtherPlugins } from '../cni/checks.ts'
 import { stickyServices } from '../kube-proxy/checks.ts'
-import {
-  dnsCaches,
-  nfsThroughServices,
-  webhooksReachable,
-} from '../pods/checks.ts'
+import { dnsCaches, nfsThroughServices, webhooksReachable } from '../pods/checks.ts'
+import { podsCanRestart, podsKeepRunning } from '../pods/move-checks.ts'
 import {
   hostNetworkPeers,
   nodePortsSame,
@@ -27,7 +23,9 @@ export const podChecks = {
       const podsRestart = goal === 'flannel' || !keepsRange(inventory.cilium)
       return preflightGate({
         title: podsRestart ? 'Pods can be recreated' : 'Pods can move while they run',
-        why: podsRestart ? 'All pods of a node restart within seconds, in place.' : 'Cilium must give them all that they have today.',
+        why: podsRestart
+          ? 'All pods of a node restart within seconds, in place.'
+          : 'Cilium must give them all that they have today.',
         reads:
           goal === 'cilium' ? ['obstacles', 'kube', 'host', 'cni', 'k3s', 'network'] : ['obstacles', 'kube', 'host'],
         check: (facts) => [

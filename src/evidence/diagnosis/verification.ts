@@ -1,9 +1,10 @@
 /** Whether the cluster works as before. `migrate verify` and the last gate of a run both ask this. */
-import { everyPodHasEndpoint, isInTrial, trialFinding } from '../../cluster/cilium/trial.ts'
+
 import { z } from 'zod'
 import { isMigrated } from '../../cluster/cilium/health.ts'
 import { podsOnCilium } from '../../cluster/cilium/pod-checks.ts'
 import { policyMapsFinding } from '../../cluster/cilium/policy-maps.ts'
+import { everyPodHasEndpoint, isInTrial, trialFinding } from '../../cluster/cilium/trial.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { leftoversGone } from '../../cluster/flannel/leftovers.ts'
 import { connectivityKept } from '../../cluster/probes/connectivity.ts'
