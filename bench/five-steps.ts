@@ -68,7 +68,7 @@ await onFreshLab({ servers: 3, agents: 0 }, async (lab) => {
   }
   const migrate = async () => {
     goBack = async () => void (await mustMigrate(lab, 'rollback', '--yes'))
-    await migrateUntil(lab, 'step.afterCheckpoint:start-servers', 'run', '--order', 'seed', '--yes')
+    await migrateUntil(lab, 'step.afterCheckpoint:start-servers', 'run', '--order', 'flannel-first', '--yes')
     return fiveStepsMs(lab)
   }
   const script = way(['sh', `${byHand}/five-steps.sh`, config, ...addresses])

@@ -5,7 +5,7 @@ import { helpTable } from './options.ts'
 export interface RunbookFlags {
   runbook: string
   /** Only for k3s-flannel-to-cilium. */
-  order?: 'staged' | 'seed'
+  order?: 'staged' | 'flannel-first'
   /** Only for k3s-flannel-to-cilium-live. */
   policies?: PoliciesMeanwhile
   /** Only for routing-mode-change. */
@@ -30,18 +30,23 @@ const runbooks: Readonly<Record<string, string>> = {
 
 export const runbookNames = Object.keys(runbooks)
 
+function orderOption(): Option {
+  const option = new Option(
+    '--order <order>',
+    'for k3s-flannel-to-cilium. staged (default): Cilium first starts beside flannel. flannel-first: for clusters without a free tunnel port or pod range',
+  ).choices(['staged', 'flannel-first'])
+  const choose = option.parseArg
+  // The name of flannel-first before 0.3.0 still works, unlisted.
+  return option.argParser((word, previous) => (word === 'seed' ? word : choose?.(word, previous)))
+}
+
 export function withRunbookOptions(command: Command): Command {
   return command
     .addHelpText('after', () => `\nRunbooks:\n${helpTable(Object.entries(runbooks))}`)
     .addOption(
       new Option('--runbook <name>', 'what to do: see below').choices(runbookNames).default('k3s-flannel-to-cilium'),
     )
-    .addOption(
-      new Option(
-        '--order <order>',
-        'for k3s-flannel-to-cilium. staged (default): Cilium first starts beside flannel. seed: for clusters without a free tunnel port or pod range',
-      ).choices(['staged', 'seed']),
-    )
+    .addOption(orderOption())
     .addOption(
       new Option(
         '--policies <state>',

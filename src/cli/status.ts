@@ -4,6 +4,7 @@ import { printedJson } from '../base/visible.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
 import { waysOn } from '../engine/ways-on.ts'
 import { journalLine } from '../report/journal-text.ts'
+import { isShown } from '../report/run-story.ts'
 import { standing, statusText } from '../report/status-text.ts'
 import { commonOptions, inventoryOf } from './call.ts'
 import { growing, heldLock } from './following.ts'
@@ -53,7 +54,10 @@ async function followNewest(store: RunStore): Promise<void> {
   process.stderr.write(`Run ${newest.runId}. To stop following it: Ctrl-C. The run goes on\n`)
   let told = 0
   for await (const entries of growing(store, run)) {
-    const lines = entries.slice(told).flatMap((entry) => journalLine(plan, entry) ?? [])
+    const lines = entries
+      .slice(told)
+      .filter(isShown(plan))
+      .flatMap((entry) => journalLine(plan, entry) ?? [])
     told = entries.length
     if (lines.length > 0) process.stdout.write(`${lines.join('\n')}\n`)
   }

@@ -31,7 +31,8 @@ export async function runChangeStep<Facts, World>(
   const open = targetsOf(planned).filter((target) => taskOf(session, step.id, target)?.status !== 'done')
   const isUnfinished = open.some((target) => hasBegun(taskOf(session, step.id, target)))
   const mayChange = [...planned.tasks.map(({ target }) => target), ...(planned.unread ?? [])]
-  if (isUnfinished || mayChange.some((target) => open.includes(target))) {
+  const hasWork = isUnfinished || mayChange.some((target) => open.includes(target))
+  if (hasWork && !step.operation.actsOnlyOnRollback) {
     const answer = await ask(session, planned)
     if (answer === 'rollback') return 'rollback'
     if (answer === 'stop') await stopRun(session, `stopped before: ${planned.title}`, step.id)

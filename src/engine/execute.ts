@@ -3,7 +3,7 @@ import { toolVersion } from '../base/version.ts'
 import { runChangeStep } from './change-step.ts'
 import { faultPoint } from './fault-point.ts'
 import { runGate } from './gate-step.ts'
-import type { PlannedStep, RecordStep } from './model.ts'
+import type { PlannedStep, RecordStep, Step } from './model.ts'
 import { undoSteps } from './rollback.ts'
 import { lostStep, type RunContext, type Session, stopRun, withSession } from './session.ts'
 import { notUndone } from './state.ts'
@@ -48,7 +48,10 @@ async function runSteps<Facts, World>(session: Session<Facts, World>): Promise<R
     if (state.checkpoints.includes(planned.stepId) && state.steps.get(planned.stepId)?.status !== 'started') continue
     // The run was past this place before the runbook gained the step.
     if (planned.gained && index < reached) continue
-    if (context.interrupts.stop.aborted) await stopRun(session, `stopped before: ${planned.title}`, planned.stepId)
+    if (context.interrupts.stop.aborted) {
+      const next = steps.slice(index).find(({ stepId }) => !actsOnlyOnRollback(session.steps.get(stepId))) ?? planned
+      await stopRun(session, `stopped before: ${next.title}`, next.stepId)
+    }
     if (planned.phaseId !== phaseId) {
       await journal.append({ kind: 'phase-started', phaseId: planned.phaseId })
       phaseId = planned.phaseId
@@ -66,6 +69,9 @@ async function runSteps<Facts, World>(session: Session<Facts, World>): Promise<R
   context.emit({ kind: 'run-finished' })
   return 'finished'
 }
+
+const actsOnlyOnRollback = <Facts, World>(step: Step<Facts, World> | undefined): boolean =>
+  step?.kind === 'change' && step.operation.actsOnlyOnRollback === true
 
 async function runStep<Facts, World>(
   session: Session<Facts, World>,

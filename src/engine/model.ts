@@ -83,7 +83,7 @@ export interface Operation<Facts, World, Wanted, Change> {
    * before anything is touched.
    */
   readonly undoUses?: z.ZodType
-  /** `apply` does nothing. So its step may join a run that was planned without it. */
+  /** `apply` does nothing. So nobody is asked about its step, and it may join a run that was planned without it. */
   readonly actsOnlyOnRollback?: true
 }
 

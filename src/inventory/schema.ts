@@ -133,7 +133,7 @@ const cilium = z.strictObject({
   tunnelPort: port
     .default(8473)
     .describe(
-      "UDP port of Cilium's VXLAN tunnel. Open it between the nodes. flannel uses 8472; with that port only `--order seed` works.",
+      "UDP port of Cilium's VXLAN tunnel. Open it between the nodes. flannel uses 8472; with that port only `--order flannel-first` works.",
     )
     .meta({ examples: [8474] }),
   mtu: z

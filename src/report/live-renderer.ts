@@ -39,6 +39,7 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now): Renderer {
   const handle = (event: EngineEvent): void => {
     const text = eventText(event) ?? ''
     const heading = headings(event)
+    if (heading === 'hidden') return
     if (heading !== null) {
       const { place, step, targets } = heading
       open(visible(`[${place}] ${step.title}`), targets.length > 0 ? targets : [step.kind], step.order !== 'serial')

@@ -10,6 +10,8 @@ import {
   listedSteps,
   mayChange,
   paramsText,
+  rollbackOnlySteps,
+  rollbackTitle,
   sortFindings,
   stepNumber,
   summarise,
@@ -78,9 +80,29 @@ export function planMarkdown(plan: Plan): string {
           ]),
           ['', 'Phase', 'Step', 'On', ...(hasEtcd ? ['etcd members up'] : []), 'Expected outage', 'Rollback'],
         ),
+    ...rollbackSection(plan),
     ...(effective.length === 0 ? [] : ['## Every change', ...effective.map((step) => stepMarkdown(plan, step))]),
   ]
   return `${parts.filter((part) => part !== '').join('\n\n')}\n`
+}
+
+function rollbackSection(plan: Plan): string[] {
+  const steps = rollbackOnlySteps(plan)
+  if (steps.length === 0) return []
+  return [
+    '## Only on rollback',
+    'A rollback undoes the steps from last to first. Between them it does the following, if the run came that far.',
+    rows(
+      steps.map((step) => [
+        String(stepNumber(plan, step.stepId) + 1),
+        code(step.stepId),
+        plain(rollbackTitle(step)),
+        plain(targetsOf(step)),
+        rollback(step),
+      ]),
+      ['After undoing step', 'Id', 'What', 'On', 'How'],
+    ),
+  ]
 }
 
 function rollback(step: PlannedStep): string {

@@ -1,5 +1,6 @@
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
+import { isRollbackNote } from '../cluster/steps/on-rollback.ts'
 import {
   CLUSTER,
   type Finding,
@@ -39,8 +40,9 @@ export interface PlanSummary {
 export const usualStepMs = 2_000
 
 export function summarise(plan: Plan): PlanSummary {
+  const changing = plan.steps.filter(mayChange)
   const targets = new Set(
-    plan.steps.flatMap(({ tasks, unread = [] }) => [...tasks.map(({ target }) => target), ...unread]),
+    changing.flatMap(({ tasks, unread = [] }) => [...tasks.map(({ target }) => target), ...unread]),
   )
   const outages = new Map<string, number>()
   for (const { outage } of plan.steps.filter(isEffective)) {
@@ -49,7 +51,7 @@ export function summarise(plan: Plan): PlanSummary {
   return {
     phases: new Set(listedSteps(plan).map((step) => step.phaseId)).size,
     steps: listedSteps(plan).length,
-    changes: plan.steps.reduce((sum, step) => sum + step.tasks.length, 0),
+    changes: changing.reduce((sum, step) => sum + step.tasks.length, 0),
     nodes: [...targets].filter((target) => target !== CLUSTER),
     changesCluster: targets.has(CLUSTER),
     afterwards: plan.steps.flatMap(({ afterwards }) => afterwards ?? []),
@@ -86,8 +88,20 @@ function openSpans(steps: readonly PlannedStep[]): PlanSummary['open'] {
   })
 }
 
-/** Whether a step changes something, or may: some targets are read only later. */
-export const mayChange = ({ tasks, unread = [] }: PlannedStep): boolean => tasks.length + unread.length > 0
+/** Whether a step only marks the place for a part of the rollback. It is not listed, numbered or counted. */
+export const isRollbackOnly = ({ tasks }: PlannedStep): boolean => tasks.some(({ change }) => isRollbackNote(change))
+
+/** These steps in the order in which a rollback comes to them. */
+export const rollbackOnlySteps = (plan: Plan): PlannedStep[] => plan.steps.filter(isRollbackOnly).toReversed()
+
+export const rollbackOnlyIds = (plan: Plan): Set<string> => new Set(rollbackOnlySteps(plan).map(({ stepId }) => stepId))
+
+/** For where it is clear that a rollback is meant. */
+export const rollbackTitle = ({ title }: Pick<PlannedStep, 'title'>): string => title.replace(/^On rollback: /, '')
+
+/** Whether a step changes something in the run, or may: some targets are read only later. */
+export const mayChange = (step: PlannedStep): boolean =>
+  step.tasks.length + (step.unread?.length ?? 0) > 0 && !isRollbackOnly(step)
 
 /** A change step without changes does nothing, so it interrupts nothing. */
 export const isEffective = (step: PlannedStep): boolean => step.kind !== 'change' || mayChange(step)

@@ -13,6 +13,8 @@ import {
   listedSteps,
   paramsText,
   placeText,
+  rollbackOnlySteps,
+  rollbackTitle,
   shortDigest,
   summarise,
   targetsOf,
@@ -53,6 +55,7 @@ export function planText(plan: Plan, options: TextOptions & { verbose: boolean }
                 ...wrap(verdict(plan.findings), options.width).map(colours.bold),
               ],
           stepLines(plan, options.width, colours),
+          rollbackLines(plan, options.width, colours),
         ]
   return `${parts
     .filter((part) => part.length > 0)
@@ -165,6 +168,13 @@ function stepLines(plan: Plan, width: number, colours: Colours): string[] {
     return [...(isNew ? [colours.cyan(visible(step.phaseTitle))] : []), ...lines]
   })
   return [colours.bold('Steps'), ...lines]
+}
+
+/** What a rollback does besides undoing the steps. */
+function rollbackLines(plan: Plan, width: number, colours: Colours): string[] {
+  const rows = rollbackOnlySteps(plan).map((step) => [visible(step.stepId), visible(rollbackTitle(step))])
+  if (rows.length === 0) return []
+  return [colours.bold('Only on rollback, in this order'), ...table(rows, width - 2).map((line) => `  ${line}`)]
 }
 
 /** What makes a step special: an outage, no rollback. */

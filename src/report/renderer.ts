@@ -49,6 +49,7 @@ export function plainRenderer(write: (text: string) => void, now: Now): Renderer
 
   const handle = (event: EngineEvent): void => {
     const heading = headings(event)
+    if (heading === 'hidden') return
     if (heading !== null) line(visible(`[${heading.place}] ${heading.step.stepId}: ${heading.step.title}`))
     if (event.kind === 'task-started' || event.kind === 'undo-started') {
       deadlines.set(event.target, { startedMs: now(), timeoutMs: event.timeoutMs })

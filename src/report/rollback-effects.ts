@@ -26,7 +26,7 @@ interface Situation {
   undone: readonly Undone[]
 }
 
-/** Measured: docs/facts/measurements.md. */
+/** Measured: docs/measurements.md#what-a-plan-announces */
 const measuredMs = { apiAway: 90_000, podAway: 20_000, noPodNetwork: 180_000 }
 
 export function rollbackEffects(plan: Plan, state: RunState, steps: readonly RollbackStep[]): RollbackEffects {

@@ -1,5 +1,6 @@
 import type { Plan } from '../engine/model.ts'
 import type { JournalEntry } from '../engine/records.ts'
+import { rollbackOnlyIds } from './plan-summary.ts'
 
 /** How a task or its rollback ended on one target. */
 export type TaskEnd = 'done' | 'failed' | 'in-doubt' | 'undone' | 'undo-failed' | 'running'
@@ -48,15 +49,23 @@ export interface RunStory {
 export function runStory(plan: Plan, journal: readonly JournalEntry[], nowMs: number | null = null): RunStory {
   const at = (entry: JournalEntry | undefined) => (entry === undefined ? 0 : Date.parse(entry.time))
   const untilMs = nowMs ?? at(journal.at(-1))
+  const shown = journal.filter(isShown(plan))
   const story = {
     fromMs: at(journal[0]),
     untilMs,
-    tasks: taskTries(journal, untilMs),
-    steps: stepTries(plan, journal),
+    tasks: taskTries(shown, untilMs),
+    steps: stepTries(plan, shown),
     pauses: pausesOf(journal),
   }
   if (nowMs !== null) markRunning(story)
   return story
+}
+
+/** On the way forward, a step that acts only on rollback does nothing that people need to see. */
+export function isShown(plan: Plan): (entry: JournalEntry) => boolean {
+  const rollbackOnly = rollbackOnlyIds(plan)
+  const forward = ['step-started', 'intent', 'done', 'checkpoint']
+  return (entry) => !(forward.includes(entry.kind) && 'stepId' in entry && rollbackOnly.has(entry.stepId ?? ''))
 }
 
 /** What the present command has begun and not ended goes on. Before it, a task that did not end has an unknown result. */

@@ -1,5 +1,6 @@
 import { visible } from '../base/visible.ts'
 import { afterTrial, trialFinding } from '../cluster/cilium/trial.ts'
+import { isRollbackNote } from '../cluster/steps/on-rollback.ts'
 import type { LockOwner } from '../engine/lock.ts'
 import { toDo } from '../engine/model.ts'
 import type { RunSummary } from '../engine/run-store.ts'
@@ -39,7 +40,16 @@ export interface HeldLock {
 /** A step that changed nothing leads back to the same place as the one before it. A run has dozens of them. */
 const placesToGoBackTo = (state: RunState): string[] =>
   reachableCheckpoints(state).filter((stepId) =>
-    [...(state.steps.get(stepId)?.tasks.values() ?? [])].some((task) => notUndone(task).length > 0),
+    [...(state.steps.get(stepId)?.tasks.values() ?? [])]
+      .flatMap(notUndone)
+      .some(({ change }) => !isRollbackNote(change)),
+  )
+
+/** Of a step that people know from the plan's list. */
+const lastCheckpoint = ({ checkpoints, steps }: RunState): string | undefined =>
+  checkpoints.findLast(
+    (stepId) =>
+      ![...(steps.get(stepId)?.tasks.values() ?? [])].some(({ intents }) => isRollbackNote(intents[0]?.change)),
   )
 
 /** All runs of a cluster, newest first, the checkpoints for a rollback, and who holds the lock. */
@@ -63,7 +73,7 @@ const timeText = (iso: string): string => iso.replace(/^(.{10})T(.{8})(\.\d+)?Z$
 function runLines({ runId, state }: RunSummary, width: number): string[] {
   const rows = [
     ['state', visible(standing(state))],
-    ['last checkpoint', visible(state.checkpoints.at(-1) ?? 'none')],
+    ['last checkpoint', visible(lastCheckpoint(state) ?? 'none')],
     ['you can', (restsInTrial(state) ? afterTrial : waysOn(state)).map(visible).join('\n')],
   ].filter(([, text]) => text !== '')
   const started = state.startedAt === null ? '' : `, started ${timeText(state.startedAt)}`

@@ -2,6 +2,8 @@ import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { runbookOf, runbooks } from '../../runbooks/runbooks.ts'
+import { tables } from '../../src/library/builtin.ts'
+import * as exported from '../../src/library/steps.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const page = (name: string) =>
@@ -9,7 +11,7 @@ const page = (name: string) =>
 
 /** Runbooks with parameters, each way once. */
 const params: Record<string, readonly unknown[]> = {
-  'k3s-flannel-to-cilium': [{ order: 'staged' }, { order: 'seed' }],
+  'k3s-flannel-to-cilium': [{ order: 'staged' }, { order: 'flannel-first' }],
   'k3s-flannel-to-cilium-live': [{ policies: 'open' }, { policies: 'closed' }],
   'routing-mode-change': [{ to: 'native' }, { to: 'tunnel' }],
 }
@@ -20,9 +22,18 @@ test.each(Object.keys(runbooks))('the page of %s names every step', (name) => {
     runbook.phases(runbook.parseParams(one), someFacts()).flatMap((phase) => phase.steps.map(({ id }) => id)),
   )
   const text = page(name)
-  // Steps of a wave are named once, as "pods-N". Steps that act on rollback only are named together.
-  const missing = steps
-    .map((id) => id.replace(/-\d+$/, '-N'))
-    .filter((id) => !/way-back|-back$/.test(id) && !text.includes(`\`${id}\``))
+  // Steps of a wave are named once, as "pods-N".
+  const missing = steps.map((id) => id.replace(/-\d+$/, '-N')).filter((id) => !text.includes(`\`${id}\``))
   expect([...new Set(missing)]).toEqual([])
+})
+
+test('docs/steps.md has every export, and every built-in step with its options', () => {
+  const text = page('../steps')
+  for (const name of Object.keys(exported)) expect(text).toContain(`| \`${name}(`)
+  const rows = [...text.slice(text.indexOf('## Steps')).matchAll(/^\| `([\w-]+?)(?:-N)?` \|.*\|(.*)\|$/gm)]
+  expect(Object.fromEntries(rows.map(([, id, options]) => [id, options.match(/\w+/g) ?? []]))).toEqual(
+    Object.fromEntries(
+      tables.flatMap(Object.entries).map(([id, { options }]) => [id, Object.keys(options?.shape ?? {})]),
+    ),
+  )
 })

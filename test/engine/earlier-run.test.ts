@@ -35,6 +35,15 @@ const onRollback = (undone: string[]): ToyStep =>
     },
   })
 
+test('nobody is asked about a step that acts only on rollback, and a rollback runs it', async () => {
+  const undone: string[] = []
+  const machine = new ToyMachine(toyRunbook(behind('stop', onRollback(undone))))
+  machine.operator.answers.set('new', 'stop')
+  expect(await machine.run()).toBe('finished')
+  await machine.rollback()
+  expect(undone.toSorted()).toEqual(['a', 'b', 'c'])
+})
+
 describe('the runbook has gained', () => {
   test('a change: the run does without it, and says so', async () => {
     const { machine, today, ids } = await afterUpdate(behind('count', setStep('new', 'other', 'x')))

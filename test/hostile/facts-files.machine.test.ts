@@ -35,7 +35,7 @@ const moves = fc.tuple(
   mutated(factsWithRules()),
   fc.constantFrom<RunbookFlags>(
     { runbook: 'k3s-flannel-to-cilium', order: 'staged' },
-    { runbook: 'k3s-flannel-to-cilium', order: 'seed' },
+    { runbook: 'k3s-flannel-to-cilium', order: 'flannel-first' },
     { runbook: 'kube-router-purge' },
   ),
 )

@@ -9,6 +9,8 @@ import { exitCodes, InputError } from '../../src/base/errors.ts'
 import { program } from '../../src/cli/program.ts'
 import { planSchema } from '../../src/engine/plan-file.ts'
 import { inventorySchema } from '../../src/inventory/schema.ts'
+import { tables } from '../../src/library/builtin.ts'
+import * as steps from '../../src/library/steps.ts'
 import { titlesById } from '../../src/report/finding-ids.ts'
 import { eventKinds, eventLineSchema } from '../../src/report/json-renderer.ts'
 import { jsonSchemas } from '../../src/report/write-json-schemas.ts'
@@ -19,10 +21,24 @@ const root = fileURLToPath(new URL('../..', import.meta.url))
 const heldFile = new URL('./held.txt', import.meta.url)
 export const held = (): string[] => readFileSync(heldFile, 'utf8').split('\n').filter(Boolean)
 
+/** Former words, which the help no longer shows. */
+const unlistedChoices = { '--order': ['seed'] }
+
+function isTaken(word: string, parse?: (word: string) => unknown): boolean {
+  try {
+    parse?.(word)
+    return true
+  } catch {
+    return false
+  }
+}
+
 function commandParts(command: Command, name: string): string[] {
-  const options = command.options.flatMap(({ short, long, argChoices = [] }) => [
+  const options = command.options.flatMap(({ short, long, argChoices = [], parseArg }) => [
     ...[short, long].flatMap((flag) => flag ?? []),
-    ...argChoices.map((choice) => `${long} ${choice}`),
+    ...[...argChoices, ...(unlistedChoices[long] ?? []).filter((word) => isTaken(word, parseArg))].map(
+      (choice) => `${long} ${choice}`,
+    ),
   ])
   return [
     `command ${name}`,
@@ -55,7 +71,7 @@ function valueKeys(value: unknown, path = ''): string[] {
 }
 
 const allParams = [
-  ...[{}, { order: 'seed' }, { policies: 'open' }, { policies: 'closed' }],
+  ...[{}, { order: 'seed' }, { order: 'flannel-first' }, { policies: 'open' }, { policies: 'closed' }],
   ...[{ to: 'native' }, { to: 'tunnel' }],
 ]
 
@@ -74,6 +90,14 @@ function stepParts(name: string): string[] {
     }
   })
 }
+
+const builtinParts = (): string[] =>
+  tables
+    .flatMap(Object.entries)
+    .flatMap(([id, { options }]) => [
+      `builtin ${id}`,
+      ...(options ? keysOf(options) : []).map((key) => `builtin ${id} ${key}`),
+    ])
 
 /** Short answers have no schema, and most need a cluster. Their keys stand in one line of the source. */
 function shortAnswers(): string[] {
@@ -105,6 +129,8 @@ export async function parts(): Promise<string[]> {
     ...Object.entries(exitCodes).map(([name, code]) => `exit ${code} ${name}`),
     ...keysOf(inventorySchema).map((key) => `inventory ${key}`),
     ...Object.keys(runbooks).flatMap(stepParts),
+    ...Object.keys(steps).map((name) => `export cni-migrate/steps ${name}`),
+    ...builtinParts(),
     ...jsonSchemas().flatMap(([file, text]) =>
       schemaKeys(JSON.parse(text)).map((key) => `json ${file.replace('.json', '')} ${key}`),
     ),

@@ -10,7 +10,7 @@ import { quietCronJob } from './support/workload.ts'
 
 // The other order, on the port that flannel leaves to it, the other iptables, the flags in the other place, policies audited first.
 const name = 'e2el'
-const order = ['--order', 'seed']
+const order = ['--order', 'flannel-first']
 let lab: Lab
 let planFile: string
 let planted: Record<string, string[]>
@@ -32,7 +32,7 @@ beforeAll(async () => {
 })
 afterAll(() => takeDown(name))
 
-test('the order "seed" on iptables-legacy, with the flags in ExecStart, changes nothing else and ends the move', async () => {
+test('the order flannel-first on iptables-legacy, with the flags in ExecStart, changes nothing else and ends the move', async () => {
   await mustMigrate(lab, 'run', planFile, '--yes')
   await expectPlanted(lab, planted)
   const measured = summarize(outagesOf(attemptsOfNewestRun(lab)))

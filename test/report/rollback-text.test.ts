@@ -94,8 +94,8 @@ describe('all at once', () => {
     )
   })
 
-  test('--order seed takes Cilium away before the pods move', () => {
-    const seed = planOf('k3s-flannel-to-cilium', { order: 'seed' })
+  test('--order flannel-first takes Cilium away before the pods move', () => {
+    const seed = planOf('k3s-flannel-to-cilium', { order: 'flannel-first' })
     const cutOff = expect.stringContaining('3 min: every connection of pods')
     expect(effects(seed)).toEqual([api, cutOff, open('from policies-on to pods-way-back')])
     expect(effects(seed, { to: 'nodes-heard' })[0]).toContain('no pod can start, until you resume')

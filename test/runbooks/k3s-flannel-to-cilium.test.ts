@@ -8,10 +8,10 @@ import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const runbook = runbookOf('k3s-flannel-to-cilium', someInventory)
 const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
-const planned = (order: 'staged' | 'seed') => plan(runbook, { order }, someFacts(), meta)
+const planned = (order: 'staged' | 'flannel-first') => plan(runbook, { order }, someFacts(), meta)
 
 /** The facts after every change of the runbook, as predicted. */
-function predicted(order: 'staged' | 'seed'): Facts {
+function predicted(order: 'staged' | 'flannel-first'): Facts {
   let facts = someFacts()
   for (const step of runbook.phases({ order }, facts).flatMap((phase) => phase.steps)) {
     if (step.kind !== 'change') continue
@@ -23,7 +23,7 @@ function predicted(order: 'staged' | 'seed'): Facts {
   return facts
 }
 
-describe.each(['staged', 'seed'] as const)('%s', (order) => {
+describe.each(['staged', 'flannel-first'] as const)('%s', (order) => {
   const steps = () => planned(order).steps
   const at = (id: string) => steps().findIndex((step) => step.stepId === id)
 
@@ -86,7 +86,7 @@ it('going back, pods are moved only after K3s runs with flannel, and Cilium goes
 })
 
 it('seed, going back: the tunnel is gone before flannel starts', () => {
-  const back = planned('seed')
+  const back = planned('flannel-first')
     .steps.map((step) => step.stepId)
     .toReversed()
   expect(back.indexOf('cilium-carrying')).toBeLessThan(back.indexOf('cilium-way-back'))
@@ -94,14 +94,14 @@ it('seed, going back: the tunnel is gone before flannel starts', () => {
 })
 
 describe('guards', () => {
-  const guardedIn = (order: 'staged' | 'seed') =>
+  const guardedIn = (order: 'staged' | 'flannel-first') =>
     planned(order).steps.flatMap(({ stepId, guard }) => (guard === undefined ? [] : [stepId]))
 
   it('stand wherever agents of Cilium start, and rules or links are removed', () => {
     const removals = ['kube-router-rules', 'flannel-rules', 'flannel-files']
     const others = ['cilium-on-the-rest', 'cilium-on-the-lifeboat']
     expect(guardedIn('staged')).toEqual(['cilium-beside', ...others, 'cilium-reconnected', ...removals, 'policies-on'])
-    expect(guardedIn('seed')).toEqual([...removals, 'cilium-carrying', ...others, 'policies-on'])
+    expect(guardedIn('flannel-first')).toEqual([...removals, 'cilium-carrying', ...others, 'policies-on'])
   })
 
   it('stand on every node that the step can reach, and on no other', () => {
@@ -115,7 +115,7 @@ describe('guards', () => {
 
 it.each([
   'staged',
-  'seed',
+  'flannel-first',
 ] as const)('%s: Cilium comes to the canary, then to the rest, to the lifeboat last', (order) => {
   const { steps } = planned(order)
   const admitting = steps.filter(({ operation }) => operation === 'cilium.admitted')

@@ -15,7 +15,7 @@ const screen = { colour: false, width: 200, verbose: true, maxDiffLines: Number.
 
 const ways: [string, object, () => Facts][] = [
   ['k3s-flannel-to-cilium', { order: 'staged' }, someFacts],
-  ['k3s-flannel-to-cilium', { order: 'seed' }, someFacts],
+  ['k3s-flannel-to-cilium', { order: 'flannel-first' }, someFacts],
   ['k3s-flannel-to-cilium-live', { policies: 'open' }, someFacts],
   ['k3s-flannel-to-cilium-live', { policies: 'closed' }, someFacts],
   ['kube-router-purge', {}, someFacts],
@@ -83,7 +83,7 @@ describe.each(ways)('%s %j', (runbook, params, facts) => {
 
 test.each([
   [['s1'], 'staged', ['cilium-carries-nothing']],
-  [['s1'], 'seed', ['canary-healthy']],
+  [['s1'], 'flannel-first', ['canary-healthy']],
   [['s1', 'a1'], 'staged', ['canary-healthy', 'cilium-carries-nothing']],
   [['s1', 's2', 'a1'], 'staged', ['canary-healthy', 'rest-healthy', 'cilium-carries-nothing']],
 ])('%j, %s: no gate repeats the one before it', (names, order, gates) => {

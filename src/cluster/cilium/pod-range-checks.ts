@@ -87,7 +87,7 @@ function portTaken({ name, network }: NodeFacts, cilium: Inventory['cilium'], be
   return [
     about(`UDP port ${tunnelPort} is free for Cilium's tunnel`, name).blocks(
       `${isFlannels ? 'flannel' : 'another program'} uses this port. Cilium's tunnel would stay down without an error`,
-      `set another cilium.tunnelPort in the inventory${isFlannels && !keepsRange(cilium) ? ', or use --order seed' : ''}`,
+      `set another cilium.tunnelPort in the inventory${isFlannels && !keepsRange(cilium) ? ', or use --order flannel-first' : ''}`,
     ),
   ]
 }

@@ -28,3 +28,6 @@ export function onRollback<Note extends Json>(part: {
     undo: { how: part.how, run: (world, target, change, task) => part.run(world, target, change.remember, task) },
   }
 }
+
+/** Whether a change in a plan or a journal is of such an operation. Every release has stored them in this form. */
+export const isRollbackNote = (change: unknown): boolean => Object.keys(Object(change)).join() === 'remember'

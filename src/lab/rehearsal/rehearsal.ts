@@ -6,7 +6,7 @@ import type { Facts } from '../../cluster/facts/facts.ts'
 import { ignoreInGit, makeFolder, writeDurably } from '../../engine/durable-file.ts'
 import { digestOf } from '../../engine/json.ts'
 import type { Plan } from '../../engine/model.ts'
-import { mayChange } from '../../report/plan-summary.ts'
+import { isRollbackOnly, mayChange } from '../../report/plan-summary.ts'
 
 /** What a rehearsal was made for, to notice later that the cluster or the plan has changed since. */
 const outlineSchema = z.object({
@@ -78,7 +78,7 @@ export const outlineOf = (plan: Plan, facts: Facts): Outline => ({
   runbook: plan.runbook,
   paramsDigest: digestOf(plan.params),
   inventoryDigest: plan.inventoryDigest,
-  steps: plan.steps.filter(mayChange).map(({ stepId }) => stepId),
+  steps: plan.steps.filter((step) => mayChange(step) || isRollbackOnly(step)).map(({ stepId }) => stepId),
   nodes: Object.keys(facts.nodes).sort(),
   k3s: [...new Set(Object.values(facts.nodes).map(({ k3s }) => k3s.version))].sort(),
   policies: Object.fromEntries(

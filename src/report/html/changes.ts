@@ -2,7 +2,15 @@ import type { FileDiff, PlannedStep } from '../../engine/model.ts'
 import type { RunState } from '../../engine/state.ts'
 import { foldState } from '../../engine/state.ts'
 import { unifiedDiff } from '../file-diff.ts'
-import { alike, mayChange, stepNumber, undoText, unreadText } from '../plan-summary.ts'
+import {
+  alike,
+  mayChange,
+  rollbackOnlySteps,
+  rollbackTitle,
+  stepNumber,
+  undoText,
+  unreadText,
+} from '../plan-summary.ts'
 import { html, type Markup } from './html.ts'
 import type { ReportData } from './report-data.ts'
 
@@ -13,7 +21,14 @@ export function changeSection({ plan, journal }: ReportData): Markup {
   return html`<section id="changes"><h2>Changes</h2>
 <p class="quiet">Changes as planned. Secrets are masked. Folded parts are not printed: open them first.</p>
 ${steps.map((step) => stepMarkup(step, stepNumber(plan, step.stepId), state))}
+${rollbackMarkup(rollbackOnlySteps(plan))}
 </section>`
+}
+
+function rollbackMarkup(steps: readonly PlannedStep[]): Markup | null {
+  if (steps.length === 0) return null
+  return html`<h3>Only on rollback, in this order</h3>
+<ul>${steps.map((step) => html`<li>${rollbackTitle(step)}${step.undo === undefined ? null : html`<span class="quiet"> · ${undoText(step.undo)}</span>`}</li>`)}</ul>`
 }
 
 function stepMarkup(step: PlannedStep, number: number, state: RunState): Markup {

@@ -3,8 +3,8 @@ import { foldState, type RunState } from '../../engine/state.ts'
 import { waysOnText } from '../../engine/ways-on.ts'
 import { journalLine } from '../journal-text.ts'
 import { interruptions } from '../outages.ts'
-import { isEffective, listedSteps, stepNumber, summarise } from '../plan-summary.ts'
-import { activeMs, runStory } from '../run-story.ts'
+import { isEffective, listedSteps, rollbackOnlyIds, rollbackTitle, stepNumber, summarise } from '../plan-summary.ts'
+import { activeMs, isShown, runStory } from '../run-story.ts'
 import { frame } from './frame.ts'
 import { html, Markup, notMeasured } from './html.ts'
 import type { RunData } from './report-data.ts'
@@ -69,13 +69,15 @@ ${timelineFigure(run, nowMs)}
 }
 
 function lastStep({ plan, journal }: LiveRun): KeyFigure {
-  const last = journal.findLast((entry) => entry.kind === 'step-started' || entry.kind === 'undo-intent')
+  const last = journal
+    .filter(isShown(plan))
+    .findLast((entry) => entry.kind === 'step-started' || entry.kind === 'undo-intent')
   const stepId = last !== undefined && 'stepId' in last ? last.stepId : ''
   const title = plan.steps.find((step) => step.stepId === stepId)?.title ?? ''
   return {
     name: 'Step',
     value: `${stepNumber(plan, stepId)} of ${listedSteps(plan).length}`,
-    note: last?.kind === 'undo-intent' ? `Undoing: ${title}` : title,
+    note: last?.kind === 'undo-intent' ? `Undoing: ${rollbackTitle({ title })}` : title,
   }
 }
 
@@ -89,7 +91,10 @@ function time({ plan, journal, nowMs }: LiveRun): KeyFigure {
 }
 
 function changes({ plan }: LiveRun, state: RunState): KeyFigure {
-  const statuses = [...state.steps.values()].flatMap(({ tasks }) => [...tasks.values()].map(({ status }) => status))
+  const rollbackOnly = rollbackOnlyIds(plan)
+  const statuses = [...state.steps.values()]
+    .filter(({ stepId }) => !rollbackOnly.has(stepId))
+    .flatMap(({ tasks }) => [...tasks.values()].map(({ status }) => status))
   const failed = statuses.filter((status) => status === 'failed' || status === 'undo-failed').length
   return {
     name: 'Changes in force',

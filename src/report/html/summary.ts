@@ -51,7 +51,7 @@ function took({ plan, journal }: ReportData): KeyFigure {
   const activeForMs = activeMs(story)
   const pausedMs = story.untilMs - story.fromMs - activeForMs
   const paused = pausedMs === 0 ? '' : `. Paused for ${duration(pausedMs)} more`
-  const done = journal.filter(({ kind }) => kind === 'done').length
+  const done = story.tasks.filter(({ end }) => end === 'done').length
   return {
     name: 'Took',
     value: duration(activeForMs),

@@ -2,7 +2,7 @@ import { duration } from '../../base/duration.ts'
 import { CLUSTER, type Plan } from '../../engine/model.ts'
 import type { JournalEntry } from '../../engine/records.ts'
 import { stepOutages } from '../outages.ts'
-import { isEffective, stepNumber } from '../plan-summary.ts'
+import { isEffective, rollbackTitle, stepNumber } from '../plan-summary.ts'
 import { activeMs, type RunStory, runStory, type TaskEnd, whyEnded } from '../run-story.ts'
 import { figure } from './figure.ts'
 import { html, htmlTable, type Markup } from './html.ts'
@@ -123,7 +123,7 @@ function stepTable(plan: Plan, story: RunStory): Markup {
       const step = stepOf.get(task.stepId)
       return {
         startMs: task.startMs,
-        cells: [step?.number ?? '', `Rollback: ${step?.title ?? task.stepId}`, task.target],
+        cells: [step?.number ?? '', `Rollback: ${step ? rollbackTitle(step) : task.stepId}`, task.target],
         endMs: task.endMs,
         end: ends[task.end].name,
       }

@@ -59,7 +59,7 @@ test.each([
 
 test.each([
   ['k3s-flannel-to-cilium', { order: 'staged' }],
-  ['k3s-flannel-to-cilium', { order: 'seed' }],
+  ['k3s-flannel-to-cilium', { order: 'flannel-first' }],
   ['k3s-flannel-to-cilium-live', { policies: 'open' }],
 ])('a plan of %s %j names both ranges first', (name, params) => {
   const about = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '1', cluster: 'lab', inventoryDigest: 'x' }

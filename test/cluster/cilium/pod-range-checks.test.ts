@@ -30,8 +30,8 @@ eachIsTold([
   ],
 ])
 
-test("allows flannel's port with --order seed, because flannel is gone before Cilium starts", () => {
-  expect(found(cilium({ tunnelPort: 8472 }), 'seed')).toEqual([])
+test("allows flannel's port with --order flannel-first, because flannel is gone before Cilium starts", () => {
+  expect(found(cilium({ tunnelPort: 8472 }), 'flannel-first')).toEqual([])
 })
 
 test("podsInRange blocks when the inventory's pod range is not Cilium's", () => {
