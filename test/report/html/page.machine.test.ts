@@ -41,7 +41,7 @@ test('fetches nothing and runs nothing: the page forbids everything but its own 
 test('the key figures of a recorded run', () => {
   expect(textOf(recordedRun, '.outcome')).toBe('Finished')
   expect(textOf(recordedRun, '.key')).toMatch(/Took 1 min 35 s 37 steps, 58 changes done\. Paused for 3\.8 s more/)
-  expect(textOf(recordedRun, '.key')).toMatch(/Kubernetes API down 4\.4 s Announced: at most 1 min/)
+  expect(textOf(recordedRun, '.key')).toMatch(/Kubernetes API down 4\.4 s Announced: about 1 min/)
   expect(textOf(recordedRun, '.key')).toMatch(
     /Longest interruption of a connection 5\.5 s 16 of 18 pairs were interrupted\. All work again/,
   )
