@@ -82,7 +82,7 @@ test('with two of three servers cut off, a plan is made, and the run ends well o
   }
   const { code, stdout, stderr } = await running
   expect(code, `${stdout.slice(-4_000)}\n${stderr}`).toBe(0)
-  expect(stdout).toContain('Switch a silent node off and on')
+  expect(stdout).toContain('Power-cycle a node that is unreachable')
 
   const found = await listPlanted(lab)
   for (const { name: node } of lab.nodes) if (!cut.includes(node)) expect(found[node], node).toEqual(planted[node])
