@@ -10,11 +10,11 @@ import { join } from 'node:path'
 import { openNodes } from '../src/access/ssh/nodes.ts'
 import { createRedactor } from '../src/access/ssh/secrets.ts'
 import { mustRun } from '../src/base/program.ts'
-import { systemClock } from '../src/cli/session.ts'
 import { collect } from '../src/cluster/collect/collect.ts'
 import { nodeFamilies } from '../src/cluster/collect/schema.ts'
 import type { InventoryNode } from '../src/inventory/schema.ts'
 import { installMissing } from '../src/lab/host.ts'
+import { systemClock } from '../src/run/connections.ts'
 import { sideBySide } from './support/side-by-side.ts'
 
 /** In a process of its own, as pssh is. */

@@ -5,12 +5,12 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { systemClock } from '../src/cli/session.ts'
 import { openJournal } from '../src/engine/journal.ts'
 import { sha256 } from '../src/engine/json.ts'
 import type { JournalRecord } from '../src/engine/records.ts'
 import { openRunStore } from '../src/engine/run-store.ts'
 import { followState } from '../src/engine/state.ts'
+import { systemClock } from '../src/run/connections.ts'
 import { coreSeconds } from './support/core-seconds.ts'
 
 const mostSeconds = 0.3

@@ -2,10 +2,11 @@
  * Measures how long the plan of a move takes, and how much memory, on clusters of 250, 500 and 1,000 nodes with 20 pods each
  * (docs/measurements.md). Run it with: npm run bench:plan. It exits with 1 when 1,000 nodes take more than 5 s or 300 MB.
  */
-import { runbookOf } from '../runbooks/runbooks.ts'
+
 import { mustRun } from '../src/base/program.ts'
 import { plan } from '../src/engine/planner.ts'
 import { table } from '../src/report/table.ts'
+import { runbookOf } from '../src/run/chosen-runbook.ts'
 import { coreSeconds } from './support/core-seconds.ts'
 import { largeCluster } from './support/large-cluster.ts'
 

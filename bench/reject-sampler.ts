@@ -6,9 +6,9 @@
  */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
-import { systemClock } from '../src/cli/session.ts'
 import { sampleRejects } from '../src/evidence/baseline/reject-sampler.ts'
 import { table } from '../src/report/table.ts'
+import { systemClock } from '../src/run/connections.ts'
 import { filterTable, setsOfTable } from './support/kube-router-rules.ts'
 import { nodeIn, openNamespace, within } from './support/namespace.ts'
 

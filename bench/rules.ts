@@ -2,13 +2,14 @@
  * Measures how long `migrate` takes to remove 20,000 rules of kube-router from a node, beside one iptables-restore
  * (docs/measurements.md). Runs in its own network namespace, with both backends of iptables. Run it as root: npm run bench:rules
  */
-import { systemClock } from '../src/cli/session.ts'
+
 import { collect } from '../src/cluster/collect/collect.ts'
 import type { Facts } from '../src/cluster/facts/facts.ts'
 import { netfilterPurged } from '../src/cluster/netfilter/purge.ts'
 import { removalScript } from '../src/cluster/netfilter/removal.ts'
 import type { World } from '../src/cluster/steps/world.ts'
 import type { TaskContext } from '../src/engine/model.ts'
+import { systemClock } from '../src/run/connections.ts'
 import { someFacts } from '../test/support/some-facts.ts'
 import { filterTable, setsOfTable } from './support/kube-router-rules.ts'
 import { nodeIn, openNamespace, within } from './support/namespace.ts'

@@ -1,7 +1,3 @@
-import { InputError } from '../src/base/errors.ts'
-import type { Inventory } from '../src/inventory/schema.ts'
-import { type EngineRunbook, forEngine } from '../src/library/for-engine.ts'
-import type { Runbook } from '../src/library/runbook.ts'
 import { ciliumCrashloopRecovery } from './cilium-crashloop-recovery.ts'
 import { ciliumRevertToVxlan } from './cilium-revert-to-vxlan.ts'
 import { ciliumToFlannel } from './cilium-to-flannel.ts'
@@ -23,13 +19,4 @@ export const runbooks = {
   'cilium-revert-to-vxlan': ciliumRevertToVxlan,
   'stuck-pods': stuckPods,
   'cilium-crashloop-recovery': ciliumCrashloopRecovery,
-}
-
-/** @throws InputError when there is none of that name: a plan may be of another version */
-export function runbookOf(name: string, inventory: Inventory): EngineRunbook {
-  const runbook = Object.values(runbooks).find((one) => one.name === name)
-  if (runbook !== undefined) return forEngine(runbook as Runbook, inventory)
-  throw new InputError(`there is no runbook "${name}"; expected one of ${Object.keys(runbooks).join(', ')}`, {
-    next: 'A plan of another version of migrate is carried on with that version.',
-  })
 }

@@ -1,2 +1,6 @@
 /** `cni-migrate` as a library: docs/library.md. Every name here keeps working in every later release. */
+export { runbooks } from '../runbooks/runbooks.ts'
+export { exitCodes, MigrateError } from './base/errors.ts'
 export * from './library/authoring.ts'
+export { type Cluster, openCluster, type RunResult, type SavedPlan } from './program/cluster.ts'
+export type { RunEvent } from './report/json-renderer.ts'

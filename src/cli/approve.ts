@@ -4,11 +4,15 @@ import { printedJson } from '../base/visible.ts'
 import { StoppedError } from '../engine/operator.ts'
 import { planText } from '../report/plan-text.ts'
 import { approve, approversOf, defaultKey } from '../run/approvals.ts'
+import { readPlan } from '../run/planning.ts'
 import { commonOptions, inventoryOf, requireAnswers } from './call.ts'
-import { readPlan } from './planning.ts'
 import { promptAsk } from './terminal.ts'
 
-export async function approvePlan(path: string, flags: { key?: string; yes?: true }, self: Command): Promise<void> {
+export async function approvePlan(
+  path: string,
+  flags: { key?: string; runbook?: string; yes?: true },
+  self: Command,
+): Promise<void> {
   const options = commonOptions(self)
   requireAnswers(flags, options, `approve ${path}`)
   const { json, terminal } = options
@@ -19,7 +23,7 @@ export async function approvePlan(path: string, flags: { key?: string; yes?: tru
       next: 'Name who may approve in the inventory: approvals.keys (docs/inventory.md)',
     })
   }
-  const { plan } = await readPlan(path, inventory)
+  const { plan } = await readPlan(path, inventory, flags.runbook)
   if (!json)
     process.stdout.write(
       `${planText(plan, { ...terminal, verbose: false })}\nEvery change as a diff: migrate plan --show ${path} --diff\n`,

@@ -4,16 +4,17 @@ import { FailedError } from '../base/errors.ts'
 import { openBaselines } from '../evidence/baseline/baselines.ts'
 import { evidenceText } from '../report/evidence-text.ts'
 import { baselineJson } from '../report/json-reports.ts'
+import { noteLeftByTests } from '../run/connections.ts'
 import { commonOptions, inventoryOf } from './call.ts'
 import type { WatchFlags } from './options.ts'
-import { noteLeftByTests } from './session.ts'
+import { printNote } from './terminal.ts'
 import { watch } from './watching.ts'
 
 export async function baseline(flags: WatchFlags, self: Command): Promise<void> {
   const options = commonOptions(self)
   const inventory = inventoryOf(options, true)
   const { evidence, early } = await watch(inventory, options, flags)
-  noteLeftByTests(evidence.facts)
+  noteLeftByTests(evidence.facts, printNote)
   if (evidence.series.every(({ attempts }) => attempts.length === 0)) {
     throw new FailedError('no connection was tried, so no baseline was saved', {
       next: early ? 'Run migrate baseline again, and let it watch for longer.' : evidence.notMeasured.join('; '),

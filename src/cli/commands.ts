@@ -4,7 +4,7 @@
  */
 import { Argument, Command, InvalidArgumentError, Option } from 'commander'
 import { durationOption, withCommonOptions, withDriveOptions, withExamples, withWatchOptions } from './options.ts'
-import { choicesOfPlan, withRunbookOptions } from './runbook-options.ts'
+import { builtInOptionKeys, withRunbookFile, withRunbookOptions } from './runbook-options.ts'
 
 function initCommand(): Command {
   const command = withCommonOptions(new Command('init'))
@@ -80,13 +80,13 @@ function planCommand(): Command {
     .option('--verbose', 'list the checks that passed')
     .addOption(
       new Option('--compare', 'show the ways to move this cluster side by side, instead of one plan').conflicts([
-        ...choicesOfPlan,
-        ...['output', 'format', 'diff'],
+        ...builtInOptionKeys,
+        ...['runbook', 'output', 'format', 'diff'],
       ]),
     )
     .addOption(
       new Option('--show <file>', 'show a saved plan, exactly as a run would do it').conflicts([
-        ...choicesOfPlan,
+        ...builtInOptionKeys,
         ...['output', 'compare', 'facts', 'saveFacts'],
       ]),
     )
@@ -105,7 +105,10 @@ function planCommand(): Command {
 }
 
 function approveCommand(): Command {
-  const command = withCommonOptions(new Command('approve'))
+  const command = withRunbookFile(
+    withCommonOptions(new Command('approve')),
+    'the runbook file that the plan was made with',
+  )
     .description('sign a plan with your SSH key, if the inventory demands approvals')
     .argument('<plan>', 'file written by `migrate plan -o`')
     .option('--key <file>', 'your SSH key: a private key, or a public one whose private half is in your agent')
@@ -116,11 +119,15 @@ function approveCommand(): Command {
   })
 }
 
+const until = 'stop at the checkpoint after this step, with exit code 4'
+const correctedFile = "a corrected runbook file, instead of the run's copy of it"
+
 function runCommand(): Command {
   const command = withRunbookOptions(withCommonOptions(new Command('run')))
     .description('run a plan. Asks before each step, unless --yes is given')
     .addArgument(new Argument('[plan]', 'file written by `migrate plan -o`. Without it, the plan is made now'))
     .option('--verbose', 'list the checks that passed')
+    .option('--until <step>', until)
     .action(async (file, flags, self) => (await import('./run.ts')).run(file, flags, self))
   return withExamples(withDriveOptions(command, 'ask nothing. Any difference from the plan stops the run'), {
     'migrate run': 'make a plan and run it, step by step',
@@ -129,14 +136,15 @@ function runCommand(): Command {
 }
 
 function resumeCommand(): Command {
-  const command = withCommonOptions(new Command('resume'))
+  const command = withRunbookFile(withCommonOptions(new Command('resume')), correctedFile)
     .description('go on with a run or a rollback that has stopped')
+    .option('--until <step>', until)
     .action(async (flags, self) => (await import('./resume.ts')).resumeRun(flags, self))
   return withDriveOptions(command, 'ask nothing. Any difference from the plan stops the run')
 }
 
 function rollbackCommand(): Command {
-  const command = withCommonOptions(new Command('rollback'))
+  const command = withRunbookFile(withCommonOptions(new Command('rollback')), correctedFile)
     .description('undo what the last run changed: everything, or back to a checkpoint')
     .option('--to <step>', 'undo only the steps after this checkpoint. migrate status lists the checkpoints')
     .action(async (flags, self) => (await import('./rollback.ts')).rollBack(flags, self))

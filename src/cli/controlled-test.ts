@@ -6,9 +6,10 @@ import { diagnose } from '../evidence/diagnosis/diagnose.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { controlledTestJson, controlledTestText, stageText } from '../report/controlled-test-report.ts'
 import { diagnosisText } from '../report/diagnosis-text.ts'
+import { type Connections, locksForTest, systemClock } from '../run/connections.ts'
 import type { CommonOptions } from './call.ts'
 import type { WatchFlags } from './options.ts'
-import { type Cluster, locksForTest, openForTest, systemClock } from './session.ts'
+import { openForTest } from './session.ts'
 import { watch } from './watching.ts'
 
 /** Resumes the CronJobs that a killed test left suspended. */
@@ -24,7 +25,7 @@ export async function resumeCronJobs(inventory: Inventory, { json, terminal }: C
   }
 }
 
-const serversOf = (inventory: Inventory, { nodes }: Cluster) =>
+const serversOf = (inventory: Inventory, { nodes }: Connections) =>
   inventory.nodes.filter(({ role }) => role === 'server').map(({ name }) => nodes.get(name))
 
 /** Watches, suspends the CronJobs, watches again, and prints the comparison. */

@@ -7,9 +7,10 @@ import { diagnose } from '../evidence/diagnosis/diagnose.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { diagnosisText } from '../report/diagnosis-text.ts'
 import { diagnosisJson } from '../report/json-reports.ts'
+import { noteLeftByTests } from '../run/connections.ts'
 import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
 import type { WatchFlags } from './options.ts'
-import { noteLeftByTests } from './session.ts'
+import { printNote } from './terminal.ts'
 import { watch } from './watching.ts'
 
 interface DiagnoseFlags extends WatchFlags {
@@ -54,6 +55,6 @@ function refuseMixed({ baseline, suspendCronjobs, restore }: DiagnoseFlags): voi
 async function evidenceFor(inventory: Inventory, options: CommonOptions, flags: DiagnoseFlags): Promise<Evidence> {
   if (flags.baseline !== undefined) return readBaseline(flags.baseline, inventory.cluster.name)
   const { evidence } = await watch(inventory, options, flags)
-  noteLeftByTests(evidence.facts)
+  noteLeftByTests(evidence.facts, printNote)
   return evidence
 }

@@ -1,16 +1,12 @@
-import { setMaxListeners } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { printedJson } from '../base/visible.ts'
-import type { Facts } from '../cluster/facts/facts.ts'
-import type { World } from '../cluster/steps/world.ts'
+import type { RunEnd } from '../engine/execute.ts'
 import { readJournal } from '../engine/journal.ts'
 import type { Finding, Plan } from '../engine/model.ts'
 import { processInterrupts } from '../engine/operator.ts'
-import type { PlanFile } from '../engine/plan-file.ts'
 import { rollbackSteps } from '../engine/rollback.ts'
 import type { RunFiles } from '../engine/run-store.ts'
-import type { RunContext } from '../engine/session.ts'
 import { foldState } from '../engine/state.ts'
 import { readRecordedAttempts } from '../evidence/outages/outage-probe.ts'
 import { outagesOf, podOutages } from '../evidence/outages/outages.ts'
@@ -24,34 +20,25 @@ import type { Renderer } from '../report/renderer.ts'
 import { plainRenderer } from '../report/renderer.ts'
 import { rollbackText } from '../report/rollback-text.ts'
 import { runEndText } from '../report/run-end.ts'
-import { continuedPlan } from '../run/plan-check.ts'
+import { carryOut, type Job } from '../run/jobs.ts'
+import { probeFolder } from '../run/probe-folder.ts'
 import type { CommonOptions } from './call.ts'
-import { baselineBefore, probeFolder, recordedFacts, savedEvidence } from './files.ts'
+import { baselineBefore, recordedFacts, savedEvidence } from './files.ts'
 import type { DriveFlags } from './options.ts'
-import { connectRun } from './session.ts'
-import { promptAsk, type Terminal } from './terminal.ts'
+import { personAt, promptAsk, type Terminal } from './terminal.ts'
 
-/**
- * Opens a run and shows its progress while `work` runs. Ctrl-C stops it. Everything is closed at the end, also after an
- * error.
- */
-export async function drive<Result>(
-  inventory: Inventory,
+/** Carries out a job, and shows its progress. Ctrl-C stops it. */
+export async function drive(
+  job: Job,
   { json, terminal }: CommonOptions,
   { yes, breakLock }: DriveFlags,
-  run: RunFiles,
-  file: PlanFile,
-  work: (context: RunContext<Facts, World>) => Promise<Result>,
-): Promise<Result> {
+): Promise<RunEnd> {
+  const { inventory, run, file } = job
   using interrupts = processInterrupts(process)
-  // Every running task listens to these, and Node warns from eleven listeners on.
-  setMaxListeners(0, interrupts.stop, interrupts.abort)
   const renderer = rendererFor(json, terminal)
   try {
-    const operator = yes
-      ? unattendedOperator
-      : guided(run, continuedPlan(file, inventory), renderer, interrupts.stop, terminal)
-    await using opened = await connectRun(inventory, terminal, run, file, {
+    const operator = yes ? unattendedOperator : guided(run, job.plan, renderer, interrupts.stop, terminal)
+    const result = await carryOut(job, personAt(terminal), {
       emit(event) {
         if (event.kind === 'gate-waiting') keepWaits(run, event.findings)
         renderer.handle(event)
@@ -60,7 +47,6 @@ export async function drive<Result>(
       interrupts,
       ...(breakLock === undefined ? {} : { breakNonce: breakLock }),
     })
-    const result = await work(opened.context)
     await renderer.close()
     await showEnd(inventory, file.plan, run, json, terminal)
     return result

@@ -98,6 +98,3 @@ export async function recordedFacts(run: RunFiles, state: RunState, name: string
 function noteSkipped(file: string, why: string): void {
   process.stderr.write(`note: ${visible(file)} is skipped: ${why}\n`)
 }
-
-/** Where a run saves what its probe measured. */
-export const probeFolder = (run: RunFiles): string => join(run.dir, 'probe')

@@ -1,10 +1,9 @@
 import { watch } from 'node:fs'
 import { readJournal } from '../engine/journal.ts'
-import { localLock, mayBeAlive, thisProcess } from '../engine/lock.ts'
 import type { JournalEntry } from '../engine/records.ts'
 import type { RunFiles, RunStore } from '../engine/run-store.ts'
 import { isEnd } from '../report/journal-text.ts'
-import type { HeldLock } from '../report/status-text.ts'
+import { heldLock } from '../run/locks.ts'
 
 /** A killed command writes no end. */
 const lookEveryMs = 5_000
@@ -44,10 +43,4 @@ export function hasEnded(journal: readonly JournalEntry[]): boolean {
 export async function isDriven(store: RunStore, runId: string): Promise<boolean> {
   const lock = await heldLock(store)
   return lock?.owner.runId === runId && lock.mayBeAlive
-}
-
-/** The cluster's lock on this machine. null: no run holds it. */
-export async function heldLock({ lockFile }: RunStore): Promise<HeldLock | null> {
-  const owner = await localLock(lockFile).inspect()
-  return owner && { owner, mayBeAlive: mayBeAlive(owner, await thisProcess()) }
 }

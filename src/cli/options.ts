@@ -29,6 +29,7 @@ export const helpTable = (rows: readonly (readonly string[])[]): string =>
 export interface DriveFlags {
   yes?: true
   breakLock?: string
+  runbook?: string
 }
 
 export function withDriveOptions(command: Command, yes: string): Command {

@@ -1,9 +1,12 @@
+import { join } from 'node:path'
 import type { Command } from 'commander'
 import { exitCodes, InputError } from '../base/errors.ts'
-import { printedJson, visible } from '../base/visible.ts'
+import { readableCommand } from '../base/quote.ts'
+import { printedJson } from '../base/visible.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import type { Plan, PlannedStep } from '../engine/model.ts'
-import { writePlanFile } from '../engine/plan-file.ts'
+import { readPlanFile, writePlanFile } from '../engine/plan-file.ts'
+import { isRunbookFile } from '../inventory/runbook-name.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { rehearsedLine } from '../lab/rehearsal/page.ts'
 import { changedSince, outlineOf as outlineOfNow, rehearsalOf } from '../lab/rehearsal/rehearsal.ts'
@@ -14,11 +17,13 @@ import { isBlocked, mayChange } from '../report/plan-summary.ts'
 import { changesText, digestsText, planText } from '../report/plan-text.ts'
 import { policiesLine } from '../report/policies-text.ts'
 import { wrap } from '../report/table.ts'
+import { OtherReleaseError } from '../run/plan-check.ts'
+import { choose, planFrom, readFacts, readPlan } from '../run/planning.ts'
 import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
 import { loadFacts, refuseToReplace, saveFacts, writeNamed } from './files.ts'
-import { planFrom, policiesAfter, readFacts, readPlanToShow } from './planning.ts'
-import { type RunbookFlags, waysToMove } from './runbook-options.ts'
-import type { Terminal } from './terminal.ts'
+import { policiesAfter } from './policies-after.ts'
+import { optionsOf, type RunbookFlags } from './runbook-options.ts'
+import { personAt, printNote, type Terminal } from './terminal.ts'
 
 interface PlanFlags extends RunbookFlags {
   output?: string
@@ -33,6 +38,13 @@ interface PlanFlags extends RunbookFlags {
 }
 type Format = 'text' | 'markdown' | 'json'
 
+/** The ways from flannel to Cilium that `--compare` shows. */
+const waysToMove = [
+  ['k3s-flannel-to-cilium', { order: 'staged' }],
+  ['k3s-flannel-to-cilium-live', { policies: 'open' }],
+  ['k3s-flannel-to-cilium-live', { policies: 'closed' }],
+] as const
+
 /** Longer diffs are cut on a screen. A pipe or file gets all lines. */
 const screenDiffLines = 24
 
@@ -40,23 +52,23 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
   const options = commonOptions(self)
   const { json, terminal } = options
   const inventory = inventoryOf(options, flags.facts === undefined && flags.show === undefined)
-  if (flags.show !== undefined) {
-    const { plan, cannotRun } = await readPlanToShow(flags.show, inventory)
-    show(plan, flags, options)
-    if (cannotRun) process.stderr.write(`note: ${visible(`${cannotRun.message}. ${cannotRun.context.next}`)}\n`)
-    return
-  }
-  for (const written of [flags.output, flags.saveFacts]) refuseToReplace(written, [inventory.file, flags.facts])
+  if (flags.show !== undefined) return await showSaved(flags.show, inventory, flags, options)
+  const choice = await choose(inventory, flags.compare ? waysToMove[0][0] : flags.runbook, optionsOf(self))
+  const { file, texts = {} } = choice.own ?? {}
+  const sources = Object.keys(texts).map((path) => join(file ?? '', '..', path))
+  for (const written of [flags.output, flags.saveFacts])
+    refuseToReplace(written, [inventory.file, flags.facts, ...sources])
   const saved = flags.facts === undefined ? null : await loadFacts(flags.facts, inventory)
-  const facts = saved ?? (await readFacts(inventory, terminal, flags))
+  const facts = saved ?? (await readFacts(inventory, personAt(terminal), choice))
   const { saveFacts: factsFile, output } = flags
   if (factsFile !== undefined) await writeNamed(factsFile, () => saveFacts(factsFile, facts))
   if (flags.compare === true) {
-    const plans = waysToMove.map((way) => planFrom(facts, inventory, way))
+    const choices = await Promise.all(waysToMove.map(([name, given]) => choose(inventory, name, given)))
+    const plans = choices.map((way) => planFrom(facts, inventory, way))
     process.stdout.write(json ? printedJson(plans.map(outlineOf), 2) : comparisonText(plans, terminal))
     return
   }
-  const plan = planFrom(facts, inventory, flags)
+  const plan = planFrom(facts, inventory, choice)
   show(plan, flags, options)
   if (!json && flags.format === 'text' && plan.steps.some(mayChange)) {
     for (const note of await notesOn(plan, facts, inventory))
@@ -64,7 +76,22 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
   }
   if (output !== undefined) {
     await writeNamed(output, () => writePlanFile(output, { plan, facts }))
-    process.stderr.write(`Saved the plan in ${output}. To run it: migrate run ${output}\n`)
+    process.stderr.write(`Saved the plan in ${output}. To run it: migrate run ${output}${namedAgain(flags)}\n`)
+  }
+}
+
+/** A saved plan does not load its runbook file by itself. */
+const namedAgain = ({ runbook }: PlanFlags): string =>
+  runbook !== undefined && isRunbookFile(runbook) ? ` --runbook ${readableCommand([runbook])}` : ''
+
+/** A plan of another release is shown as it was written, with why it can't be run. */
+async function showSaved(path: string, inventory: Inventory, flags: PlanFlags, options: CommonOptions): Promise<void> {
+  try {
+    show((await readPlan(path, inventory, flags.runbook)).plan, flags, options)
+  } catch (error) {
+    if (!(error instanceof OtherReleaseError)) throw error
+    show((await readPlanFile(path)).plan, flags, options)
+    printNote(`${error.message}. ${error.context.next}`)
   }
 }
 

@@ -5,11 +5,13 @@ import { comparePolicies } from '../cluster/policies/compare.ts'
 import { type Correction, correctionsOf } from '../cluster/policies/corrections.ts'
 import { ciliumWith } from '../cluster/policies/enforcers.ts'
 import { makeFolder, writeDurably } from '../engine/durable-file.ts'
+import { defaultRunbook } from '../inventory/runbook-name.ts'
 import { unifiedDiff } from '../report/file-diff.ts'
 import { policiesJson, policiesText } from '../report/policies-text.ts'
+import { choose, readFacts } from '../run/planning.ts'
 import { commonOptions, inventoryOf } from './call.ts'
 import { loadFacts, writeNamed } from './files.ts'
-import { readFacts } from './planning.ts'
+import { personAt } from './terminal.ts'
 
 interface PoliciesFlags {
   facts?: string
@@ -22,7 +24,7 @@ export async function policies({ facts: file, output }: PoliciesFlags, self: Com
   const inventory = inventoryOf(options, file === undefined)
   const facts =
     file === undefined
-      ? await readFacts(inventory, terminal, { runbook: 'k3s-flannel-to-cilium' })
+      ? await readFacts(inventory, personAt(terminal), await choose(inventory, defaultRunbook, {}))
       : await loadFacts(file, inventory)
   const later = ciliumWith(inventory.cilium)
   const comparison = comparePolicies(facts, later)

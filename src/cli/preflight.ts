@@ -4,15 +4,17 @@ import { printedJson } from '../base/visible.ts'
 import { preflightText } from '../report/findings-text.ts'
 import { preflightJson } from '../report/json-reports.ts'
 import { isBlocked } from '../report/plan-summary.ts'
+import { choose, planNow } from '../run/planning.ts'
 import { commonOptions, inventoryOf } from './call.ts'
-import { planNow } from './planning.ts'
-import type { RunbookFlags } from './runbook-options.ts'
+import { optionsOf, type RunbookFlags } from './runbook-options.ts'
+import { personAt } from './terminal.ts'
 
 export async function preflight(flags: RunbookFlags & { verbose?: true }, command: Command): Promise<void> {
   const options = commonOptions(command)
   const { json, terminal } = options
   const inventory = inventoryOf(options, true)
-  const { findings } = (await planNow(inventory, terminal, flags)).plan
+  const choice = await choose(inventory, flags.runbook, optionsOf(command))
+  const { findings } = (await planNow(inventory, personAt(terminal), choice)).plan
   if (json) process.stdout.write(printedJson(preflightJson(inventory.cluster.name, findings)))
   else {
     const lines = preflightText(findings, { ...terminal, verbose: flags.verbose === true })

@@ -4,6 +4,7 @@ import { exitCodes } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
 import { commandsFor } from './commands.ts'
 import { withCommonOptions } from './options.ts'
+import { addRunbookOptions } from './runbook-options.ts'
 
 /** The whole command line. @param args what was typed */
 export async function program(args: readonly string[]): Promise<Command> {
@@ -33,7 +34,10 @@ Exit codes:
   4  stopped. To go on: migrate resume
   5  verify found the cluster worse than before`,
     )
-  for (const command of await commandsFor(args)) root.addCommand(command)
+  for (const command of await commandsFor(args)) {
+    await addRunbookOptions(command, args)
+    root.addCommand(command)
+  }
   const completes = 'print what your shell needs to complete commands and options'
   if (args[0] === 'completion' || args[0] === 'complete')
     await (await import('./completion.ts')).addCompletion(root, completes)

@@ -17,7 +17,8 @@ import { commonOptions, inventoryOf } from './call.ts'
 import { loadFacts } from './files.ts'
 import { download, type K3sFlags, localK3s, onlyVersion, withLabOptions } from './lab-k3s.ts'
 import { withCommonOptions, withExamples } from './options.ts'
-import { paramsOf, type RunbookFlags, withRunbookOptions } from './runbook-options.ts'
+import { argumentsOf, optionsOf, type RunbookFlags, withRunbookOptions } from './runbook-options.ts'
+import { personAt } from './terminal.ts'
 
 interface RehearseFlags extends RunbookFlags, K3sFlags, Shape {
   name: string
@@ -51,12 +52,13 @@ export function rehearseCommand(): Command {
         chart: flags.chart ?? (needsChart ? packedChart(inventory) : undefined),
       })
       if (local === undefined && flags.k3s !== undefined && flags.k3s !== 'like') checkRelease(flags.k3s)
-      const { planFrom, readFacts } = await import('./planning.ts')
+      const { choose, planFrom, readFacts } = await import('../run/planning.ts')
+      const choice = await choose(inventory, flags.runbook, optionsOf(self))
       const facts =
         flags.facts === undefined
-          ? await readFacts(inventory, terminal, flags)
+          ? await readFacts(inventory, personAt(terminal), choice)
           : await loadFacts(flags.facts, inventory)
-      const plan = planFrom(facts, inventory, flags)
+      const plan = planFrom(facts, inventory, choice)
       // What can't be rehearsed is refused before hundreds of MB are downloaded.
       twinOf(facts, local === undefined ? releaseAbilities : abilitiesOf(local), [], flags)
       if (stepToKill(plan) === undefined) {
@@ -68,10 +70,9 @@ export function rehearseCommand(): Command {
         )
       }
       const k3s = local ?? (await downloadedK3s(flags, facts, inventory))
-      const params = Object.entries(paramsOf(flags)).flatMap(([name, value]) => [`--${name}`, value])
       const { rehearsal, path } = await rehearse({
         ...{ facts, inventory, plan, k3s, say, name: flags.name, shape: flags },
-        runbookArguments: ['--runbook', flags.runbook, ...params],
+        runbookArguments: ['--runbook', choice.own?.file ?? choice.runbook.name, ...argumentsOf(self)],
         keep: flags.keep === true,
       })
       const passed = hasPassed(rehearsal)

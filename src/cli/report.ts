@@ -16,9 +16,10 @@ import { outagesOf } from '../evidence/outages/outages.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { ReportData } from '../report/html/report-data.ts'
 import { failedBefore, interruptedBeforehand } from '../report/outages.ts'
+import { probeFolder } from '../run/probe-folder.ts'
 import { commonOptions, inventoryOf } from './call.ts'
-import { baselineBefore, probeFolder, recordedFacts, savedEvidence, writeNamed } from './files.ts'
-import { policiesAfter } from './planning.ts'
+import { baselineBefore, recordedFacts, savedEvidence, writeNamed } from './files.ts'
+import { policiesAfter } from './policies-after.ts'
 
 interface Flags {
   run?: string

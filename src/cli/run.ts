@@ -1,18 +1,20 @@
+import { isDeepStrictEqual } from 'node:util'
 import type { Command } from 'commander'
-import { BlockedError, exitCodes, InputError } from '../base/errors.ts'
+import { exitCodes, InputError } from '../base/errors.ts'
 import { printedJson } from '../base/visible.ts'
-import { execute } from '../engine/execute.ts'
-import { linesOf } from '../engine/gate-step.ts'
-import { isBlocking, type Plan } from '../engine/model.ts'
-import { openRunStore } from '../engine/run-store.ts'
+import type { Inventory } from '../inventory/schema.ts'
 import { planText } from '../report/plan-text.ts'
+import { runbookOfPlan } from '../run/chosen-runbook.ts'
+import { admit, refuseUnsaved, runJob, storeOf } from '../run/jobs.ts'
+import { choose, type Planned, planNow, readPlan } from '../run/planning.ts'
 import { commonOptions, inventoryOf, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
 import type { DriveFlags } from './options.ts'
-import { planNow, readPlan, timeId } from './planning.ts'
-import type { RunbookFlags } from './runbook-options.ts'
+import { optionsOf } from './runbook-options.ts'
+import { personAt } from './terminal.ts'
 
-interface RunFlags extends DriveFlags, RunbookFlags {
+interface RunFlags extends DriveFlags {
+  until?: string
   verbose?: true
 }
 
@@ -22,39 +24,33 @@ export async function run(planPath: string | undefined, flags: RunFlags, self: C
   const { json, terminal } = options
   const { verbose = false } = flags
   const inventory = inventoryOf(options, true)
-  if (inventory.approvals !== undefined && planPath === undefined) {
-    throw new InputError(`${inventory.file} demands approved plans. Nothing was changed`, {
-      next: 'Save a plan: migrate plan -o plan.json. Then, for each approval: migrate approve plan.json',
-    })
-  }
-  const file = planPath === undefined ? await planNow(inventory, terminal, flags) : await readPlan(planPath, inventory)
+  refuseUnsaved(inventory, planPath)
+  const planned =
+    planPath === undefined
+      ? await planNow(inventory, personAt(terminal), await choose(inventory, flags.runbook, optionsOf(self)))
+      : await readPlan(planPath, inventory, flags.runbook)
+  refuseOtherOptions(planned, inventory, optionsOf(self))
+  const { plan, facts } = planned
 
-  refuseBlocked(file.plan)
-  if (inventory.approvals !== undefined && planPath !== undefined) {
-    const { requireApprovals } = await import('../run/approvals.ts')
-    const approvers = await requireApprovals(planPath, file.plan, inventory.approvals)
-    if (!json) process.stdout.write(`Approved by ${approvers.join(', ')}\n`)
-  }
-
-  const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
-  const saved = await store.savePlan(file)
-  if (json) process.stdout.write(printedJson({ kind: 'planned', planId: file.plan.id, file: saved }))
+  const approvers = await admit(inventory, plan, planPath, flags.until)
+  if (approvers.length > 0 && !json) process.stdout.write(`Approved by ${approvers.join(', ')}\n`)
+  const saved = await (await storeOf(inventory)).savePlan({ plan, facts })
+  if (json) process.stdout.write(printedJson({ kind: 'planned', planId: plan.id, file: saved }))
   else
     process.stdout.write(
-      `${planText(file.plan, { ...terminal, verbose })}\nSaved the plan, with every change, in ${saved}\n`,
+      `${planText(plan, { ...terminal, verbose })}\nSaved the plan, with every change, in ${saved}\n`,
     )
-  if (file.plan.steps.length === 0) return
-  const run = await store.createRun(timeId(new Date()), file)
-  const end = await drive(inventory, options, flags, run, file, (context) => execute(context))
+  if (plan.steps.length === 0) return
+  const end = await drive(await runJob(inventory, planned, flags.until), options, flags)
   // The cluster works, but it was not migrated. A script must not go on.
   if (end === 'rolled-back') process.exitCode = exitCodes.failed
 }
 
-/** Refuses before anything is locked or written. The run's own checks would find the same later. */
-function refuseBlocked({ id, findings }: Plan): void {
-  const blocking = findings.filter(isBlocking)
-  if (blocking.length === 0) return
-  throw new BlockedError(`plan ${id} is blocked. Nothing was changed:\n${linesOf(blocking).join('\n')}`, {
-    next: 'Fix these findings, then check again: migrate preflight',
+/** What runs is the plan. Who types other options expects something else. */
+function refuseOtherOptions({ plan, own }: Planned, inventory: Inventory, given: object): void {
+  const { parseParams } = runbookOfPlan(plan, inventory, own)
+  if (isDeepStrictEqual(parseParams({ ...Object(plan.params), ...given }), parseParams(plan.params))) return
+  throw new InputError(`plan ${plan.id} was made with other options. Nothing was changed`, {
+    next: "Leave out the runbook's options: the plan has them. Or make a new plan with yours",
   })
 }

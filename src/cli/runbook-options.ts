@@ -1,76 +1,131 @@
-import { type Command, Option } from 'commander'
-import type { PoliciesMeanwhile } from '../cluster/cilium/values.ts'
+import { parseArgs } from 'node:util'
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import { InputError } from '../base/errors.ts'
+import { defaultRunbook, isRunbookFile } from '../inventory/runbook-name.ts'
+import type { OptionSpec } from './option-specs.ts'
 import { helpTable } from './options.ts'
+import builtIn from './runbooks.json' with { type: 'json' }
 
 export interface RunbookFlags {
-  runbook: string
-  /** Only for k3s-flannel-to-cilium. */
-  order?: 'staged' | 'flannel-first'
-  /** Only for k3s-flannel-to-cilium-live. */
-  policies?: PoliciesMeanwhile
-  /** Only for routing-mode-change. */
-  to?: 'native' | 'tunnel'
+  /** A built-in runbook or a file. Absent: the inventory's, or the default. */
+  runbook?: string
 }
 
-/** Options that choose what is planned. */
-export const choicesOfPlan = ['runbook', 'order', 'policies', 'to']
+const runbookNames = builtIn.map(({ name }) => name)
 
-/** The runbooks of runbooks/runbooks.ts, which is slow to load. A test compares the names. */
-const runbooks: Readonly<Record<string, string>> = {
-  'k3s-flannel-to-cilium': 'move to Cilium, the whole cluster at once',
-  'k3s-flannel-to-cilium-live': 'move to Cilium node by node, while the cluster stays available',
-  'kube-router-purge': 'remove the rules that a switched-off kube-router left',
-  'cilium-to-flannel': 'move back to flannel when migrate rollback is not possible',
-  'routing-mode-change': 'switch Cilium between tunnel and native routing',
-  'kube-proxy-replacement': 'let Cilium serve Services, and switch kube-proxy off',
-  'cilium-revert-to-vxlan': 'repair a cluster whose nodes route in different ways',
-  'stuck-pods': 'free pods and other objects that hang after an incident',
-  'cilium-crashloop-recovery': 'repair Cilium agents that crash and cut nodes off',
-}
+/** The options of all built-in runbooks. Several may share one. */
+const builtInSpecs: OptionSpec[] = [
+  ...Map.groupBy(
+    builtIn.flatMap(({ name, options }) => options.map((spec: OptionSpec) => ({ name, spec }))),
+    ({ spec }) => spec.key,
+  ).values(),
+].flatMap((same) =>
+  same.slice(0, 1).map(({ spec }) => ({
+    ...spec,
+    choices: [...new Set(same.flatMap((one) => one.spec.choices))],
+    description: same.map((one) => `for ${one.name}: ${one.spec.description}`).join('. '),
+  })),
+)
 
-export const runbookNames = Object.keys(runbooks)
+export const builtInOptionKeys = builtInSpecs.map(({ key }) => key)
 
-function orderOption(): Option {
-  const option = new Option(
-    '--order <order>',
-    'for k3s-flannel-to-cilium. staged (default): Cilium first starts beside flannel. flannel-first: for clusters without a free tunnel port or pod range',
-  ).choices(['staged', 'flannel-first'])
-  const choose = option.parseArg
-  // The name of flannel-first before 0.3.0 still works, unlisted.
-  return option.argParser((word, previous) => (word === 'seed' ? word : choose?.(word, previous)))
-}
+/** The commands that plan, with the options of their runbook. */
+const specsOf = new WeakMap<Command, readonly OptionSpec[]>()
 
+/** The runbook's own options follow in addRunbookOptions. */
 export function withRunbookOptions(command: Command): Command {
+  specsOf.set(command, [])
+  const does = `what to do: a runbook from below, or your own file, such as ./ours.ts (default: the inventory's, else ${defaultRunbook})`
+  const option = new Option('--runbook <name>', does).argParser((name) => {
+    if (isRunbookFile(name) || runbookNames.includes(name)) return name
+    throw new InvalidArgumentError(`Allowed choices are ${runbookNames.join(', ')}, or a file such as ./ours.ts.`)
+  })
   return command
-    .addHelpText('after', () => `\nRunbooks:\n${helpTable(Object.entries(runbooks))}`)
-    .addOption(
-      new Option('--runbook <name>', 'what to do: see below').choices(runbookNames).default('k3s-flannel-to-cilium'),
+    .addHelpText(
+      'after',
+      () => `\nRunbooks:\n${helpTable(builtIn.map(({ name, description }) => [name, description]))}`,
     )
-    .addOption(orderOption())
-    .addOption(
-      new Option(
-        '--policies <state>',
-        'for k3s-flannel-to-cilium-live: NetworkPolicies while the nodes move. open: not enforced. closed: a pod that a policy selects reaches only pods on its own network',
-      ).choices(['open', 'closed']),
-    )
-    .addOption(
-      new Option('--to <mode>', 'for routing-mode-change: how packets of pods reach other nodes').choices([
-        'native',
-        'tunnel',
-      ]),
-    )
+    .addOption(Object.assign(option, { argChoices: runbookNames }))
 }
 
-/** The ways from flannel to Cilium that `--compare` shows. */
-export const waysToMove: readonly RunbookFlags[] = [
-  { runbook: 'k3s-flannel-to-cilium', order: 'staged' },
-  { runbook: 'k3s-flannel-to-cilium-live', policies: 'open' },
-  { runbook: 'k3s-flannel-to-cilium-live', policies: 'closed' },
-]
+/** For commands that work on a plan or a run. */
+export const withRunbookFile = (command: Command, does: string): Command => command.option('--runbook <file>', does)
 
-/** The parameters that were given. The runbook refuses those that it does not have. */
-export const paramsOf = ({ order, policies, to }: RunbookFlags): Omit<Partial<RunbookFlags>, 'runbook'> => ({
-  ...(order === undefined ? {} : { order }),
-  ...(policies === undefined ? {} : { policies }),
-  ...(to === undefined ? {} : { to }),
-})
+/** Gives a command that plans the options of the runbook file that was named, or else those of the built-in runbooks. */
+export async function addRunbookOptions(command: Command, args: readonly string[]): Promise<void> {
+  if (!specsOf.has(command)) return
+  // Completion must not run a file whose name is still being typed.
+  const isCalled = args.includes(command.name()) && args[0] !== 'complete'
+  const file = isCalled ? await namedFile(command, args) : undefined
+  const specs = file === undefined ? builtInSpecs : await specsOfFile(file)
+  for (const spec of specs) {
+    if (spec.flag === '--help' || command.options.some((taken) => taken.attributeName() === spec.key)) {
+      throw new InputError(`${file}: its option ${spec.key} is also an option of migrate ${command.name()}`, {
+        next: 'Give it another name in the runbook',
+      })
+    }
+    for (const option of optionsFor(spec)) command.addOption(option)
+  }
+  specsOf.set(command, specs)
+}
+
+async function namedFile(command: Command, args: readonly string[]): Promise<string | undefined> {
+  const options = { runbook: { type: 'string' }, inventory: { type: 'string', short: 'i' } } as const
+  const { values } = parseArgs({ args: [...args], options, strict: false })
+  const isOfRunbook = (name: string): boolean =>
+    name.length > 1 && name !== 'help' && !command.options.some(({ long }) => long === `--${name}`)
+  // The inventory is slow to load, and matters only for options that the command itself lacks.
+  const name = values.runbook ?? (Object.keys(values).some(isOfRunbook) ? await runbookIn(values.inventory) : undefined)
+  return typeof name === 'string' && isRunbookFile(name) ? name : undefined
+}
+
+async function runbookIn(inventory: string | boolean | undefined): Promise<string | undefined> {
+  const [{ loadInventory }, { defaultInventory }] = await Promise.all([
+    import('../inventory/load.ts'),
+    import('./call.ts'),
+  ])
+  try {
+    return loadInventory(typeof inventory === 'string' ? inventory : defaultInventory(), { checkFiles: false }).runbook
+  } catch (error) {
+    // The command reports it, unless an option is wrong too.
+    if (error instanceof InputError) return undefined
+    throw error
+  }
+}
+
+async function specsOfFile(file: string): Promise<OptionSpec[]> {
+  const { loadRunbookFile } = await import('../run/runbook-file.ts')
+  const { optionSpecsOf } = await import('./option-specs.ts')
+  return optionSpecsOf((await loadRunbookFile(file)).runbook)
+}
+
+function optionsFor({ key, flag, type, isList, choices, description }: OptionSpec): Option[] {
+  // Commander would make its own name of the flag.
+  const named = (option: Option, negate = false): Option => Object.assign(option, { negate, attributeName: () => key })
+  if (type === 'boolean' && !isList)
+    return [named(new Option(flag, description)), named(new Option(`--no-${flag.slice(2)}`).hideHelp(), true)]
+  const isNumber = (text: string): boolean => ['number', 'integer'].includes(type) && /^-?[\d.]+$/.test(text)
+  const option = new Option(`${flag} <value>`, description).argParser((text, earlier: unknown) => {
+    const value = isNumber(text) ? Number(text) : text
+    return isList ? [...((earlier as unknown[] | undefined) ?? []), value] : value
+  })
+  return [named(choices.length === 0 ? option : Object.assign(option, { argChoices: choices }))]
+}
+
+const given = (command: Command): [OptionSpec, unknown][] =>
+  (specsOf.get(command) ?? []).flatMap((spec): [OptionSpec, unknown][] => {
+    const value: unknown = command.getOptionValue(spec.key)
+    return value === undefined ? [] : [[spec, value]]
+  })
+
+/** The runbook's options that were given. The runbook refuses those that it does not have. */
+export const optionsOf = (command: Command): object =>
+  Object.fromEntries(given(command).map(([{ key }, value]) => [key, value]))
+
+/** The same, as they were typed. */
+export const argumentsOf = (command: Command): string[] =>
+  given(command).flatMap(([{ flag }, value]) =>
+    typeof value === 'boolean'
+      ? [value ? flag : `--no-${flag.slice(2)}`]
+      : [value].flat().flatMap((one) => [flag, String(one)]),
+  )

@@ -2,12 +2,13 @@ import type { Command } from 'commander'
 import { InputError } from '../base/errors.ts'
 import { printedJson } from '../base/visible.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
-import { waysOn } from '../engine/ways-on.ts'
+import { statusOf } from '../program/status.ts'
 import { journalLine } from '../report/journal-text.ts'
 import { isShown } from '../report/run-story.ts'
-import { standing, statusText } from '../report/status-text.ts'
+import { statusText } from '../report/status-text.ts'
+import { heldLock } from '../run/locks.ts'
 import { commonOptions, inventoryOf } from './call.ts'
-import { growing, heldLock } from './following.ts'
+import { growing } from './following.ts'
 
 export async function status({ follow }: { follow?: true }, command: Command): Promise<void> {
   const options = commonOptions(command)
@@ -23,26 +24,7 @@ export async function status({ follow }: { follow?: true }, command: Command): P
     process.stdout.write(statusText(inventory.cluster.name, runs, lock, terminal.width))
     return
   }
-  const summaries = runs.map(({ runId, dir, state }) => {
-    const { planId, startedAt, changedAt, checkpoints, notes, direction, finished, stopped } = state
-    return {
-      runId,
-      dir,
-      planId,
-      startedAt,
-      changedAt,
-      checkpoints,
-      notes,
-      direction,
-      finished,
-      stopped,
-      next: waysOn(state).map((command) => command.replace('migrate ', '')),
-      stands: standing(state),
-    }
-  })
-  process.stdout.write(
-    printedJson({ kind: 'status', cluster: inventory.cluster.name, lock: lock?.owner ?? null, runs: summaries }),
-  )
+  process.stdout.write(printedJson(statusOf(inventory.cluster.name, runs, lock?.owner ?? null)))
 }
 
 /** Prints what the newest run does, from its start, until its command ends. */

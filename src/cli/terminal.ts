@@ -4,6 +4,7 @@ import type { Secrets } from '../access/ssh/secrets.ts'
 import { InputError } from '../base/errors.ts'
 import { visible } from '../base/visible.ts'
 import type { Ask } from '../report/prompts.ts'
+import type { Person } from '../run/connections.ts'
 
 /** What the terminal can do. */
 export interface Terminal {
@@ -89,3 +90,9 @@ export function promptSecrets(terminal: Terminal): Secrets {
     },
   }
 }
+
+export function printNote(message: string): void {
+  process.stderr.write(`note: ${visible(message)}\n`)
+}
+
+export const personAt = (terminal: Terminal): Person => ({ secrets: promptSecrets(terminal), note: printNote })

@@ -5,9 +5,10 @@ import type { Evidence, Series } from '../evidence/baseline/evidence.ts'
 import { gather } from '../evidence/baseline/gather.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { watchLine } from '../report/watch-line.ts'
+import { systemClock } from '../run/connections.ts'
 import type { CommonOptions } from './call.ts'
 import type { WatchFlags } from './options.ts'
-import { openForProbing, systemClock } from './session.ts'
+import { openForProbing } from './session.ts'
 
 /**
  * Watches the cluster and shows the progress. Ctrl-C ends it early and keeps what was measured. A second Ctrl-C ends it

@@ -13,26 +13,27 @@ export type RunEnd = 'finished' | 'rolled-back'
 
 /**
  * Starts the run, or continues it where its journal ends. Does nothing when the run has ended.
+ * @param until id of the step at whose checkpoint it stops
  * @throws BlockedError a check or drift stops the run, or another operator holds the lock (exit 3)
  * @throws StoppedError the operator stopped it; `migrate resume` continues (exit 4)
  * @throws FailedError a task failed, or the journal can't be written (exit 1)
  * @throws InputError plan, journal and runbook do not belong together (exit 2)
  */
-export async function execute<Facts, World>(context: RunContext<Facts, World>): Promise<RunEnd> {
-  return await withSession(context, runSteps)
+export async function execute<Facts, World>(context: RunContext<Facts, World>, until?: string): Promise<RunEnd> {
+  return await withSession(context, (session) => runSteps(session, until))
 }
 
 /** Continues the run or its rollback, whichever was interrupted. Throws as execute. */
-export async function resume<Facts, World>(context: RunContext<Facts, World>): Promise<RunEnd> {
+export async function resume<Facts, World>(context: RunContext<Facts, World>, until?: string): Promise<RunEnd> {
   return await withSession(context, async (session) => {
     const { direction, rollbackTo } = session.state()
-    if (direction === 'forward') return await runSteps(session)
+    if (direction === 'forward') return await runSteps(session, until)
     await undoSteps(session, rollbackTo)
     return 'rolled-back'
   })
 }
 
-async function runSteps<Facts, World>(session: Session<Facts, World>): Promise<RunEnd> {
+async function runSteps<Facts, World>(session: Session<Facts, World>, until: string | undefined): Promise<RunEnd> {
   const { context, journal } = session
   const state = session.state()
   if (state.direction === 'rollback') {
@@ -42,8 +43,9 @@ async function runSteps<Facts, World>(session: Session<Facts, World>): Promise<R
   if (state.finished !== null) return state.finished === 'done' ? 'finished' : 'rolled-back'
   const { steps } = context.plan
   const reached = steps.findLastIndex(({ stepId }) => (state.steps.get(stepId)?.status ?? 'undone') !== 'undone')
+  const wanted = until === undefined ? steps : steps.slice(0, steps.findIndex(({ stepId }) => stepId === until) + 1)
   let phaseId: string | null = null
-  for (const [index, planned] of steps.entries()) {
+  for (const [index, planned] of wanted.entries()) {
     // A step that was reopened has a checkpoint, and has still to end.
     if (state.checkpoints.includes(planned.stepId) && state.steps.get(planned.stepId)?.status !== 'started') continue
     // The run was past this place before the runbook gained the step.
@@ -65,6 +67,7 @@ async function runSteps<Facts, World>(session: Session<Facts, World>): Promise<R
     context.emit({ kind: 'checkpoint', stepId: planned.stepId })
     faultPoint('step.afterCheckpoint', planned.stepId)
   }
+  if (until !== undefined) await stopRun(session, `stopped at the checkpoint ${until}, as asked`, until)
   await journal.append({ kind: 'run-finished' })
   context.emit({ kind: 'run-finished' })
   return 'finished'

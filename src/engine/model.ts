@@ -91,8 +91,10 @@ export type Undo<World, Change> =
   | {
       /** How it is undone, for the plan. */
       readonly how: string
-      /** Must be safe on a change that was only half made, and when run twice. Verifies its own effect. */
+      /** Must be safe on a change that was only half made, and when run twice. Verifies its own effect, or has `verify`. */
       run(world: World, target: Target, change: Change, task: TaskContext): Promise<void>
+      /** Called once all changes of the step on this target are undone. A resumed step may have made several. */
+      verify?(world: World, target: Target, change: Change, task: TaskContext): Promise<void>
     }
   /** Why nothing needs to be done: it is kept on purpose, or the undo of another step restores it. */
   | { readonly notNeeded: string }
@@ -194,6 +196,11 @@ export interface ChangeStep<Facts, World> extends StepBase {
   readonly takesMs?: number
   /** Whether the plan has this step, by the facts at the start of planning. Absent: always. */
   when?(initial: Facts): boolean
+  /**
+   * `predict` of the steps before it does not cover what it reads. So after any change, a target that needs nothing now may need
+   * something then: the plan lists it as unread.
+   */
+  readonly unpredictable?: true
   /** Why it is safe to skip. Absent: it can't be skipped. */
   readonly skippable?: string
   readonly outage?: Outage
@@ -310,6 +317,13 @@ export interface PlannedStep {
   gained?: true
 }
 
+/** A file of a person's runbook. */
+export interface SourceFile {
+  /** Relative to the runbook's folder. */
+  path: string
+  sha256: string
+}
+
 /** What a plan file holds, and what `run` executes. */
 export interface Plan {
   format: 1
@@ -318,6 +332,8 @@ export interface Plan {
   toolVersion: string
   cluster: string
   runbook: string
+  /** The runbook's file, then what it imports locally. Absent for a built-in runbook. */
+  source?: SourceFile[]
   params: Json
   inventoryDigest: string
   factsDigest: string

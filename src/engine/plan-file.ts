@@ -72,6 +72,10 @@ export const planSchema: z.ZodType<Plan> = z.strictObject({
   toolVersion: z.string(),
   cluster: z.string(),
   runbook: z.string(),
+  source: z
+    .array(z.strictObject({ path: z.string(), sha256: digest }))
+    .min(1)
+    .exactOptional(),
   params: parsedJson,
   inventoryDigest: z.string(),
   factsDigest: digest,

@@ -15,7 +15,7 @@ import {
 } from './model.ts'
 
 /** The parts of a plan that do not follow from its runbook, parameters and facts. */
-type PlanMeta = Pick<Plan, 'id' | 'createdAt' | 'toolVersion' | 'cluster' | 'inventoryDigest'>
+type PlanMeta = Pick<Plan, 'id' | 'createdAt' | 'toolVersion' | 'cluster' | 'inventoryDigest' | 'source'>
 
 /**
  * Goes through the runbook with `diff` and `predict`: each step is planned with the facts that the steps before it will
@@ -40,7 +40,8 @@ export function plan<Facts extends object, World, Params>(
       for (const step of phase.steps) {
         if (step.when !== undefined && !step.when(facts)) continue
         if (step.kind === 'gate' && step.preflight === true) findings.push(...step.check(facts, {}, {}))
-        const { planned, after } = planStep(phase, step, predicted, unsettled)
+        const isUnknown = step.kind === 'change' && step.unpredictable && steps.some(({ tasks }) => tasks.length > 0)
+        const { planned, after } = planStep(phase, step, predicted, isUnknown ? step.targets(predicted) : unsettled)
         steps.push(planned)
         predicted = after
       }
@@ -53,6 +54,7 @@ export function plan<Facts extends object, World, Params>(
     toolVersion: meta.toolVersion,
     cluster: meta.cluster,
     runbook: runbook.name,
+    ...(meta.source === undefined ? {} : { source: meta.source }),
     params: parsed as Json,
     inventoryDigest: meta.inventoryDigest,
     factsDigest: digestOf(facts),

@@ -128,7 +128,7 @@ async function undoStep<Facts, World>(
   const undoTarget = async (own: readonly IntentState[]): Promise<TaskTrouble[]> => {
     for (const intent of own) {
       if (stop.aborted) return []
-      const trouble = await undoIntent(session, intent)
+      const trouble = await undoIntent(session, intent, intent === own.at(-1))
       if (trouble !== null) return [{ target: intent.target, trouble }]
     }
     return []
@@ -142,8 +142,15 @@ async function undoStep<Facts, World>(
   else for (const own of byTarget) await endIfNeeded(await undoTarget(own))
 }
 
-/** Undoes the change that the journal holds. Returns what went wrong, after it was written to the journal. */
-async function undoIntent<Facts, World>(session: Session<Facts, World>, intent: IntentState): Promise<Trouble | null> {
+/**
+ * Undoes the change that the journal holds. Returns what went wrong, after it was written to the journal.
+ * @param isLast no other change of its step is left on its target
+ */
+async function undoIntent<Facts, World>(
+  session: Session<Facts, World>,
+  intent: IntentState,
+  isLast: boolean,
+): Promise<Trouble | null> {
   const { context, journal } = session
   const { stepId, target, change, seq } = intent
   const { operation, timeoutMs } = changeStep(session, stepId)
@@ -158,6 +165,7 @@ async function undoIntent<Facts, World>(session: Session<Facts, World>, intent: 
   const trouble = await runTask(session, { stepId, target, timeoutMs }, async (task) => {
     faultPoint('task.beforeUndo', stepId)
     if ('run' in undo) await undo.run(context.world, target, change, task)
+    if ('run' in undo && isLast) await undo.verify?.(context.world, target, change, task)
     faultPoint('task.afterUndo', stepId)
   })
   if (trouble === null) {

@@ -11,6 +11,7 @@ import { imagesOfChart } from './chart-images.ts'
 import { inventoryDigests } from './digest.ts'
 import { type ExtraRule, parseInventory } from './parse.ts'
 import type { Path, Problem } from './problems.ts'
+import { isRunbookFile } from './runbook-name.ts'
 import type { ChartSource, Inventory, InventoryFile, InventoryNode } from './schema.ts'
 
 interface LoadOptions {
@@ -38,6 +39,7 @@ export function loadInventory(file: string, options: LoadOptions): Inventory {
   const chart = 'path' in parsed.cilium.chart ? packedChart(absolute(parsed.cilium.chart.path)) : parsed.cilium.chart
 
   const lifeboat = lifeboatOf(parsed)
+  const { runbook } = parsed
   return {
     file: path,
     digests: inventoryDigests(textOf(bytes, file), 'path' in chart ? chart.sha256 : null),
@@ -49,6 +51,7 @@ export function loadInventory(file: string, options: LoadOptions): Inventory {
     k3s: parsed.k3s,
     probes: parsed.probes,
     ...(parsed.approvals === undefined ? {} : { approvals: parsed.approvals }),
+    ...(runbook === undefined ? {} : { runbook: isRunbookFile(runbook) ? absolute(runbook) : runbook }),
     stateDir: options.stateDir === undefined ? absolute(parsed.stateDir ?? '.migrate') : resolve(options.stateDir),
   }
 }

@@ -272,6 +272,12 @@ export const inventorySchema = z.strictObject({
     .describe(
       '`migrate run` then runs only plan files that enough of these people have signed with `migrate approve`. Default: no approval is needed.',
     ),
+  runbook: text
+    .optional()
+    .describe(
+      'What is planned without --runbook: a built-in runbook, or a file of your own. Default: k3s-flannel-to-cilium.',
+    )
+    .meta({ examples: ['./ours.ts'] }),
   stateDir: text
     .optional()
     .describe('Folder for plans, runs and backups. Default: .migrate beside the inventory.')
@@ -311,6 +317,8 @@ export interface Inventory {
   probes: { externalTargets: readonly string[] }
   /** Absent: no approval is needed. */
   approvals?: Approvals
+  /** A built-in runbook's name, or the absolute path of a file. */
+  runbook?: string
   /** Absolute path. The files of a run are in `<stateDir>/<cluster>/`. */
   stateDir: string
 }

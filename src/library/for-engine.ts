@@ -3,6 +3,7 @@ import { inventoryWithoutSecrets } from '../cluster/facts/secrets.ts'
 import type { World } from '../cluster/steps/world.ts'
 import type * as engine from '../engine/model.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { type Asking, isAsking } from './answers.ts'
 import { seeManual } from './definition.ts'
 import { parseOptions } from './options.ts'
 import { calling, mistake } from './place.ts'
@@ -25,6 +26,10 @@ export function forEngine(runbook: Runbook, whole: Inventory): EngineRunbook {
     ...(unsettled && { unsettled: (facts: Facts) => calling(() => unsettled({ inventory, facts })) }),
   }
 }
+
+/** The steps that were made with `step` and `check`. */
+export const askingSteps = (runbook: EngineRunbook, options: unknown, facts: Facts): Asking[] =>
+  runbook.phases(options, facts).flatMap(({ steps }) => steps.filter(isAsking))
 
 /** A step with the line of the runbook that put it there. */
 interface Listed {
@@ -51,7 +56,8 @@ function phasesOf(parts: RunbookParts, context: RunbookContext): engine.Phase<Fa
 function listed(step: Step, context: RunbookContext, place: string | undefined): Listed[] {
   if (typeof step === 'function') return listed(step(context), context, place)
   if (Array.isArray(step)) return step.flatMap((one) => listed(one, context, place))
-  if (['change', 'gate', 'record'].includes(Object(step).kind)) return [{ step: step as EngineStep, place }]
+  if (['change', 'gate', 'record'].includes(Object(step).kind))
+    return [{ step: step as EngineStep, place: isAsking(step) ? (step.place ?? place) : place }]
   const found = typeof step === 'object' && step !== null ? 'another object' : String(step)
   throw mistake(place, `expected a step, but found ${found}`, 'Make each step with step({ … }) or check({ … })')
 }

@@ -91,13 +91,25 @@ function lean(event: EngineEvent): object {
   }
 }
 
+type Bodies = typeof bodies
+
+/** What happens in a run, as one line of `--json`. Later releases may add kinds and keys. */
+export type RunEvent = {
+  [Kind in keyof Bodies]: { time: string; kind: Kind } & z.output<z.ZodObject<Bodies[Kind]>>
+}[keyof Bodies]
+
+const lineOf = (event: EngineEvent, nowMs: number): string =>
+  printedJson({ time: new Date(nowMs).toISOString(), ...lean(event) })
+
+export const eventLine = (event: EngineEvent, nowMs: number): RunEvent => JSON.parse(lineOf(event, nowMs))
+
 /** One event per line. Each is checked against its schema before it is written. */
 export function jsonRenderer(write: (text: string) => void, now: Now): Renderer {
   const nothing = async (): Promise<void> => {}
   return {
     handle(event) {
       // Parsed again, so the check sees exactly what is written.
-      const line = printedJson({ time: new Date(now()).toISOString(), ...lean(event) })
+      const line = lineOf(event, now())
       eventLineSchema(event.kind).parse(JSON.parse(line))
       write(line)
     },

@@ -119,7 +119,7 @@ export const placeText = (plan: Plan, stepId: string): string =>
 
 /** For targets whose changes were not known when the plan was made. */
 export const unreadText = (unread: readonly Target[]): string =>
-  `${unread.join(', ')}: did not answer or was still changing when the plan was made. Read before the step, then changed in the same way`
+  `${unread.join(', ')}: not yet known: it did not answer, or may change before this step. Read then, and changed if needed`
 
 /** How a step is rolled back, or why this is not needed or impossible. */
 export function undoText(undo: UndoNote): string {

@@ -195,7 +195,7 @@ export function changesText(plan: Plan, steps: readonly PlannedStep[], options: 
 /** Identifies the plan, to compare two. */
 export const digestsText = (plan: Plan): string =>
   visible(
-    `made ${plan.createdAt} by migrate ${plan.toolVersion} · digests: changes ${shortDigest(plan.changesDigest)}, facts ${shortDigest(plan.factsDigest)}, inventory ${shortDigest(plan.inventoryDigest)}`,
+    `made ${plan.createdAt} by migrate ${plan.toolVersion} · digests: changes ${shortDigest(plan.changesDigest)}, facts ${shortDigest(plan.factsDigest)}, inventory ${shortDigest(plan.inventoryDigest)}${(plan.source ?? []).map(({ path, sha256 }) => `, ${path} ${shortDigest(sha256)}`).join('')}`,
   )
 
 /** One step with all its changes: with --diff, and on request before the step runs. */

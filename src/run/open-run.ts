@@ -1,4 +1,3 @@
-import { runbookOf } from '../../runbooks/runbooks.ts'
 import type { KubeApi } from '../access/kube/api.ts'
 import { leaseLock } from '../access/kube/lease-lock.ts'
 import type { Nodes } from '../access/ssh/node.ts'
@@ -21,6 +20,10 @@ import type { LockOptions, LockPlace } from '../engine/lock.ts'
 import type { Clock, FactsReader, Plan } from '../engine/model.ts'
 import type { RunContext } from '../engine/session.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { withAnswers } from '../library/answers.ts'
+import { askingSteps } from '../library/for-engine.ts'
+import { runbookOfPlan } from './chosen-runbook.ts'
+import type { RunbookFile } from './runbook-file.ts'
 
 /** A cluster's nodes and API: real ones, or those of a simulation. */
 export interface ClusterAccess {
@@ -83,6 +86,8 @@ interface RunParts
   extends ClusterAccess,
     Pick<Context, 'runId' | 'initialFacts' | 'journal' | 'records' | 'reader' | 'operator' | 'interrupts' | 'emit'> {
   plan: Plan
+  /** The plan's runbook file, if it has one. */
+  own?: RunbookFile | undefined
   backups: World['backups']
   probe: OutageProbe
   locks: Omit<LockOptions, 'places'> & { local: LockPlace }
@@ -112,8 +117,10 @@ function withFreshSandboxes(probe: OutageProbe, look: World['look'], planned: Fa
 
 /** Everything that the engine needs for one run. */
 export function openRun(parts: RunParts): Context {
-  const { inventory, nodes, kube, clock, reader, backups, locks, probe, ...rest } = parts
-  const runbook = runbookOf(parts.plan.runbook, inventory)
+  const { inventory, nodes, kube, clock, backups, locks, probe, own, ...rest } = parts
+  const runbook = runbookOfPlan(parts.plan, inventory, own)
+  const asking = askingSteps(runbook, runbook.parseParams(parts.plan.params), parts.initialFacts)
+  const reader = withAnswers(parts.reader, parts, asking)
   // A look at some families returns the others as last read.
   let known = parts.initialFacts
   const look: World['look'] = async (families, names) => {

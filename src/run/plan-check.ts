@@ -1,4 +1,3 @@
-import { runbookOf } from '../../runbooks/runbooks.ts'
 import { InputError, messageOf } from '../base/errors.ts'
 import { parseFacts } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
@@ -9,6 +8,8 @@ import type { Plan } from '../engine/model.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
 import { plan as makePlan } from '../engine/planner.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { runbookOfPlan, unnamedFile } from './chosen-runbook.ts'
+import type { RunbookFile } from './runbook-file.ts'
 
 export const inventoryDigest = (inventory: Inventory): string => inventory.digests[0]
 
@@ -33,6 +34,7 @@ export function refuseOtherInventory(plan: Plan, inventory: Inventory): void {
  * A plan is an approval: what runs is what was read. A file from someone else could show one thing and do another, with
  * digests that match. So the plan is made again from the file's own facts, and a file that shows anything else is refused.
  * @param path for messages
+ * @param own the runbook file that the person named, whose digests are the plan's
  * @throws OtherReleaseError when another release made it, and this one would plan something else
  * @throws InputError also when the plan is for another inventory
  */
@@ -41,6 +43,7 @@ export function planAgain(
   { plan, facts }: PlanFile,
   inventory: Inventory,
   toolVersion: string,
+  own?: RunbookFile,
 ): { plan: Plan; facts: Facts } {
   refuseOtherInventory(plan, inventory)
   const next = `Make a new plan: ${planCommand(plan, path)}`
@@ -50,10 +53,11 @@ export function planAgain(
       { next: inventory.approvals === undefined ? next : `${next}. The new plan needs new approvals` },
     )
   if (isLaterRelease(plan.toolVersion)) throw otherRelease()
+  if (plan.source !== undefined && own === undefined) throw unnamedFile(plan)
   const known = parseFacts(facts, path, next)
   let again: Plan
   try {
-    again = makePlan(runbookOf(plan.runbook, inventory), plan.params, known, plan)
+    again = makePlan(runbookOfPlan(plan, inventory, own), plan.params, known, plan)
   } catch (error) {
     if (plan.toolVersion !== toolVersion) throw otherRelease()
     if (error instanceof InputError) throw error
@@ -75,7 +79,8 @@ export function planAgain(
 export class OtherReleaseError extends InputError {}
 
 /** The command that plans the same again. The file may be from anybody, so only plain words of it get into a command. */
-function planCommand({ runbook, params }: Plan, path: string): string {
+function planCommand({ runbook, params, source }: Plan, path: string): string {
+  if (source !== undefined) return `migrate plan --runbook FILE -o ${path}, with the options that you gave before`
   const isWord = (text: unknown): boolean => typeof text === 'string' && /^[a-z0-9-]+$/.test(text)
   const options = Object.entries({ runbook, ...Object(params) })
     .filter(([name, value]) => isWord(name) && isWord(value))
@@ -85,10 +90,10 @@ function planCommand({ runbook, params }: Plan, path: string): string {
 }
 
 /** The plan of a run as this release carries it on, to show what a rollback will do. */
-export function continuedPlan({ plan, facts }: PlanFile, inventory: Inventory): Plan {
+export function continuedPlan({ plan, facts }: PlanFile, inventory: Inventory, own?: RunbookFile): Plan {
   if (!isEarlierRelease(plan.toolVersion)) return plan
   refuseOtherInventory(plan, inventory)
-  const runbook = runbookOf(plan.runbook, inventory)
+  const runbook = runbookOfPlan(plan, inventory, own)
   const known = parseFacts(facts, `the facts of plan ${plan.id}`, `Use migrate ${plan.toolVersion}, which made it`)
   return continued(plan, runbook.phases(runbook.parseParams(plan.params), known), known).plan
 }

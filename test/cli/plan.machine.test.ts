@@ -60,11 +60,11 @@ describe('planning offline, from a facts file', () => {
     expect(JSON.parse(blocked.stdout)).toMatchObject({ runbook: 'kube-router-purge', params: {} })
     const { status, stderr } = spawnSync(process.execPath, [...purge, '--order', 'seed'], { encoding: 'utf8' })
     expect(status).toBe(2)
-    expect(stderr).toContain('This runbook takes no parameters: remove --order, --policies and --to.')
+    expect(stderr).toContain('kube-router-purge does not take --order')
     const change = [main, 'plan', '-i', lab, '--facts', facts, '--runbook', 'routing-mode-change']
     const modeless = spawnSync(process.execPath, change, { encoding: 'utf8' })
     expect(modeless.status).toBe(2)
-    expect(modeless.stderr).toContain('The only parameter is --to native or --to tunnel')
+    expect(modeless.stderr).toContain('routing-mode-change needs a valid --to')
     const native = spawnSync(process.execPath, [...change, '--to', 'native', '--json'], { encoding: 'utf8' })
     expect(JSON.parse(native.stdout)).toMatchObject({ runbook: 'routing-mode-change', params: { to: 'native' } })
   })

@@ -1,9 +1,10 @@
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
-import { runbookOf, runbooks } from '../../runbooks/runbooks.ts'
+import { runbooks } from '../../runbooks/runbooks.ts'
 import { tables } from '../../src/library/builtin.ts'
 import * as exported from '../../src/library/steps.ts'
+import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const page = (name: string) =>

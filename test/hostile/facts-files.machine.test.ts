@@ -4,9 +4,8 @@ import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterAll, expect } from 'vitest'
 import { loadFacts } from '../../src/cli/files.ts'
-import { planFrom } from '../../src/cli/planning.ts'
-import type { RunbookFlags } from '../../src/cli/runbook-options.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
+import { choose, planFrom } from '../../src/run/planning.ts'
 import { fixture } from '../cluster/netfilter/fixtures.ts'
 import { wholeText } from '../report/plan-fixture.ts'
 import { routedFacts } from '../support/routed-facts.ts'
@@ -33,7 +32,7 @@ function factsWithRules(): Facts {
 
 const moves = fc.tuple(
   mutated(factsWithRules()),
-  fc.constantFrom<RunbookFlags>(
+  fc.constantFrom(
     { runbook: 'k3s-flannel-to-cilium', order: 'staged' },
     { runbook: 'k3s-flannel-to-cilium', order: 'flannel-first' },
     { runbook: 'kube-router-purge' },
@@ -42,7 +41,7 @@ const moves = fc.tuple(
 /** A Cilium that is there, with values and a ConfigMap of somebody's. */
 const changes = fc.tuple(
   mutated(routedFacts('tunnel')),
-  fc.constantFrom<RunbookFlags>(
+  fc.constantFrom(
     { runbook: 'routing-mode-change', to: 'native' },
     { runbook: 'routing-mode-change', to: 'tunnel' },
     { runbook: 'cilium-revert-to-vxlan' },
@@ -53,9 +52,10 @@ const changes = fc.tuple(
 hostile(
   'facts files: contents',
   fc.oneof({ weight: 3, arbitrary: moves }, { weight: 1, arbitrary: changes }),
-  async ([value, flags]) => {
+  async ([value, { runbook, ...options }]) => {
     writeFileSync(file, withNesting(JSON.stringify(value)))
-    const plan = await cameOf(async () => planFrom(await loadFacts(file, someInventory), someInventory, flags))
+    const choice = await choose(someInventory, runbook, options)
+    const plan = await cameOf(async () => planFrom(await loadFacts(file, someInventory), someInventory, choice))
     if (plan === null) return
     expectPrintable(wholeText(plan))
     // Nothing but what is kube-router's is named to iptables: a line of data never becomes a line of a script.

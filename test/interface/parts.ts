@@ -1,19 +1,22 @@
 /** Everything that people's scripts and stored runs depend on, one line for each part. As a program: adds new parts to held.txt. */
+
 import { globSync, readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import type { Command } from 'commander'
 import { z } from 'zod'
 import manifest from '../../package.json' with { type: 'json' }
-import { runbookOf, runbooks } from '../../runbooks/runbooks.ts'
+import { runbooks } from '../../runbooks/runbooks.ts'
 import { exitCodes, InputError } from '../../src/base/errors.ts'
 import { program } from '../../src/cli/program.ts'
 import { planSchema } from '../../src/engine/plan-file.ts'
+import * as library from '../../src/index.ts'
 import { inventorySchema } from '../../src/inventory/schema.ts'
 import { tables } from '../../src/library/builtin.ts'
 import * as steps from '../../src/library/steps.ts'
 import { titlesById } from '../../src/report/finding-ids.ts'
 import { eventKinds, eventLineSchema } from '../../src/report/json-renderer.ts'
 import { jsonSchemas } from '../../src/report/write-json-schemas.ts'
+import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { unpack } from '../stored/samples.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
@@ -122,10 +125,34 @@ async function printedParts(): Promise<string[]> {
   return parts
 }
 
+/** Types exist only in the source. */
+function exportParts(entry: string, file: string, values: object): string[] {
+  const source = readFileSync(`${root}/${file}`, 'utf8')
+  const others = [...source.matchAll(/^export \* from '\.\/(.*)'/gm)].map(([, path]) =>
+    readFileSync(`${root}/src/${path}`, 'utf8'),
+  )
+  const lists = [...[source, ...others].join('').matchAll(/^export (type )?\{([^}]*)\}/gm)]
+  const types = lists.flatMap(([, isType, names]) =>
+    names.split(',').flatMap((name) => (isType ? name.trim() || [] : (/type (\w+)/.exec(name)?.[1] ?? []))),
+  )
+  return [
+    ...Object.keys(values).map((name) => `export ${entry} ${name}`),
+    ...types.map((name) => `export ${entry} type ${name}`),
+  ]
+}
+
+export const libraryParts = (): string[] => [
+  ...Object.keys(manifest.exports).map((entry) => `entry ${entry}`),
+  ...exportParts('cni-migrate', 'src/index.ts', library),
+  ...Object.keys(library.openCluster('inventory.yaml')).map((method) => `export cni-migrate Cluster.${method}`),
+  ...Object.keys(library.runbooks['stuck-pods']).map((key) => `export cni-migrate Runbook.${key}`),
+]
+
 export async function parts(): Promise<string[]> {
   return [
     ...Object.keys(manifest.bin).map((name) => `program ${name}`),
     ...commandParts(await program(['lab', 'rehearse']), 'migrate'),
+    ...libraryParts(),
     ...Object.entries(exitCodes).map(([name, code]) => `exit ${code} ${name}`),
     ...keysOf(inventorySchema).map((key) => `inventory ${key}`),
     ...Object.keys(runbooks).flatMap(stepParts),

@@ -71,9 +71,7 @@ test('with two of three servers cut off, a plan is made, and the run ends well o
     expect(plan).toMatch(
       new RegExp(`^ +${node}\\n +Expected: every node answers\\n +Found: +the node is unreachable \\(`, 'm'),
     )
-  expect(await mustMigrate(lab, 'plan', ...runbook, '--diff')).toContain(
-    'did not answer or was still changing when the plan was made',
-  )
+  expect(await mustMigrate(lab, 'plan', ...runbook, '--diff')).toContain('not yet known: it did not answer')
 
   const running = migrate(lab, ['run', '--yes', ...runbook])
   for (const node of cut) {

@@ -1,14 +1,14 @@
 /** The two ways in which npm installs, each outside the clone, against a practice cluster. A git address gives the last commit. */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { mustRun } from '../../src/base/program.ts'
 import { toolVersion } from '../../src/base/version.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { type ClusterState, expectState, settledState } from './support/cluster-state.ts'
 import { quietLab, takeDown } from './support/fresh-lab.ts'
+import { npm, PATH } from './support/npm.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 const folder = mkdtempSync(join(tmpdir(), 'installed-'))
@@ -24,14 +24,6 @@ afterAll(async () => {
   await takeDown(name)
   rmSync(folder, { recursive: true })
 })
-
-/** Of the clone only its Node: a missing dependency must not be found there. */
-const PATH = [
-  dirname(process.execPath),
-  ...(process.env.PATH ?? '').split(':').filter((one) => !one.includes('node_modules')),
-].join(':')
-const npm = (cwd: string, ...args: string[]) =>
-  mustRun(['npm', ...args, '--no-audit', '--no-fund', '--prefer-offline'], { cwd, env: { PATH } })
 
 const ways: Record<string, (dir: string) => Promise<string>> = {
   async git(dir) {

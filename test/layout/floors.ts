@@ -4,6 +4,7 @@ import { join } from 'node:path/posix'
 export const floors = [
   'src/cli/',
   'src/index.ts',
+  'src/program/',
   'src/lab/',
   'src/report/',
   'src/run/',

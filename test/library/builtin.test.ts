@@ -1,11 +1,11 @@
 import { globSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
-import { runbookOf } from '../../runbooks/runbooks.ts'
 import { InputError } from '../../src/base/errors.ts'
 import { plan } from '../../src/engine/planner.ts'
 import { tables } from '../../src/library/builtin.ts'
 import { builtin, isDone, onRollback } from '../../src/library/steps.ts'
+import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const context = { inventory: someInventory, facts: someFacts() }

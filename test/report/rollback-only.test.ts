@@ -1,11 +1,11 @@
 /** What acts only on rollback is no numbered step, also in what earlier releases stored. */
 import { describe, expect, test } from 'vitest'
-import { runbookOf } from '../../runbooks/runbooks.ts'
 import { plan as makePlan } from '../../src/engine/planner.ts'
 import { planMarkdown } from '../../src/report/plan-markdown.ts'
 import { listedSteps, rollbackOnlySteps, summarise } from '../../src/report/plan-summary.ts'
 import { planText } from '../../src/report/plan-text.ts'
 import { plainRenderer } from '../../src/report/renderer.ts'
+import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { releases, unpack } from '../stored/samples.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 

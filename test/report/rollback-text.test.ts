@@ -1,11 +1,11 @@
 import { describe, expect, test } from 'vitest'
-import { runbookOf } from '../../runbooks/runbooks.ts'
 import type { Plan } from '../../src/engine/model.ts'
 import { plan as makePlan } from '../../src/engine/planner.ts'
 import type { JournalRecord } from '../../src/engine/records.ts'
 import { rollbackSteps } from '../../src/engine/rollback.ts'
 import { foldState } from '../../src/engine/state.ts'
 import { rollbackText } from '../../src/report/rollback-text.ts'
+import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { routedFacts } from '../support/routed-facts.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 

@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest'
-import { runbookOf } from '../../runbooks/runbooks.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { digestOf } from '../../src/engine/json.ts'
 import type { Plan } from '../../src/engine/model.ts'
 import { plan as makePlan } from '../../src/engine/planner.ts'
+import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { inventoryDigest, planAgain } from '../../src/run/plan-check.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { runbookOf } from '../../runbooks/runbooks.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
+import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { wholeText } from '../report/plan-fixture.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
@@ -60,7 +60,7 @@ test('the plan can be read: who is silent and why, what is looked at then, and h
   )
   expect(text).toContain('power-cycle the node')
   expect(text).toMatch(/cilium-leftovers +Remove Cilium's .* and files +s1\? s2\? s3\? a1\? /)
-  expect(text).toContain('s1, s2, s3, a1: did not answer or was still changing when the plan was made')
+  expect(text).toContain('s1, s2, s3, a1: not yet known: it did not answer')
   expect(text).toContain('try every 2 s for at most 60 min')
 })
 

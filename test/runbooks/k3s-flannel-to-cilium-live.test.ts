@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
-import { runbookOf } from '../../runbooks/runbooks.ts'
 import type { PoliciesMeanwhile } from '../../src/cluster/cilium/values.ts'
 import { waves } from '../../src/cluster/cilium/wave-steps.ts'
 import { plan } from '../../src/engine/planner.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
+import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const runbook = runbookOf('k3s-flannel-to-cilium-live', someInventory)

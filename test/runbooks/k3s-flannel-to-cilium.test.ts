@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
-import { runbookOf } from '../../runbooks/runbooks.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import type { World } from '../../src/cluster/steps/world.ts'
 import { type ChangeStep, CLUSTER } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
+import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const runbook = runbookOf('k3s-flannel-to-cilium', someInventory)

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { runbookOf } from '../../runbooks/runbooks.ts'
 import { InputError } from '../../src/base/errors.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import type { Json } from '../../src/engine/json.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
+import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { route, routedFacts, someValues } from '../support/routed-facts.ts'
 import { someInventory } from '../support/some-facts.ts'
 

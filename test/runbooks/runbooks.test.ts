@@ -1,11 +1,13 @@
 import { expect, test } from 'vitest'
-import { runbookOf, runbooks } from '../../runbooks/runbooks.ts'
-import { runbookNames } from '../../src/cli/runbook-options.ts'
+import { runbooks } from '../../runbooks/runbooks.ts'
+import written from '../../src/cli/runbooks.json' with { type: 'json' }
+import { describedRunbooks } from '../../src/cli/write-runbooks.ts'
+import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { someInventory } from '../support/some-facts.ts'
 
 test('what can be asked for is what there is, by its own name', () => {
-  expect(runbookNames).toEqual(Object.keys(runbooks))
-  for (const name of runbookNames) expect(runbookOf(name, someInventory).name).toBe(name)
+  expect(written, 'run: npm run schema').toEqual(describedRunbooks())
+  for (const name of Object.keys(runbooks)) expect(runbookOf(name, someInventory).name).toBe(name)
 })
 
 test('a plan of a runbook that this version has not', () => {

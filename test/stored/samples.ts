@@ -29,7 +29,7 @@ export function unpack(release: string) {
 }
 
 /** In this process: starting one for each command would take a minute. */
-async function typed(args: string[]) {
+export async function typed(args: string[]) {
   const printed = { stdout: '', stderr: '' }
   const writes = { stdout: process.stdout.write, stderr: process.stderr.write }
   for (const name of ['stdout', 'stderr'] as const) {

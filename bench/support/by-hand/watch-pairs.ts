@@ -3,12 +3,13 @@
  * moves the cluster by hand. Prints a line when it has begun. Arguments: the inventory, a folder for the results.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { openForProbing, systemClock } from '../../../src/cli/session.ts'
+import { openForProbing } from '../../../src/cli/session.ts'
 import { terminalOf } from '../../../src/cli/terminal.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { podName } from '../../../src/cluster/probes/pairs.ts'
 import { outageProbe } from '../../../src/evidence/outages/outage-probe.ts'
 import { loadInventory } from '../../../src/inventory/load.ts'
+import { systemClock } from '../../../src/run/connections.ts'
 
 const [inventoryFile = '', folder = ''] = process.argv.slice(2)
 const run = 'by-hand'

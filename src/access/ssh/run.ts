@@ -86,7 +86,7 @@ export function scriptWithInput(
 export function describeCommand(command: Pick<Command, 'argv' | 'stdin'>): string {
   const [shell, option, text, ...rest] = command.argv
   if ((shell === 'sh' || shell === 'bash') && option === '-s') {
-    const name = /^# (.+)\n/.exec(String(command.stdin).slice(0, 100))?.[1] ?? 'script'
+    const name = /^# (.+)\n/.exec(String(command.stdin).slice(0, 1000))?.[1] ?? 'script'
     return maskKnownPatterns(`[${name}] ${readableCommand(rest)}`.trimEnd())
   }
   if ((shell === 'sh' || shell === 'bash') && option === '-c' && text?.includes('\n'))

@@ -50,19 +50,29 @@ export interface Redactor {
   mask(text: string): string
 }
 
+/** What runbooks have called a secret. Every redactor masks it. */
+const declared = new Set<string>()
+
+const formsOf = (secret: string): string[] => [
+  secret,
+  Buffer.from(secret).toString('base64'),
+  JSON.stringify(secret).slice(1, -1),
+  secret.replaceAll("'", `'\\''`),
+]
+
+export function declareSecret(secret: string): void {
+  for (const form of formsOf(secret)) declared.add(form)
+}
+
 export function createRedactor(): Redactor {
   const secrets = new Set<string>()
   return {
     add(secret) {
-      if (secret === '') return
-      secrets.add(secret)
-      secrets.add(Buffer.from(secret).toString('base64'))
-      secrets.add(JSON.stringify(secret).slice(1, -1))
-      secrets.add(secret.replaceAll("'", `'\\''`))
+      if (secret !== '') for (const form of formsOf(secret)) secrets.add(form)
     },
     mask(text) {
       // The longest first: a short secret may be part of a long one, and would leave the rest of it readable.
-      const known = [...secrets].sort((a, b) => b.length - a.length)
+      const known = [...secrets, ...declared].sort((a, b) => b.length - a.length)
       return maskKnownPatterns(known.reduce((masked, secret) => masked.replaceAll(secret, mask), text))
     },
   }

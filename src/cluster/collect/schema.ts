@@ -3,6 +3,7 @@ import { kubeSchema } from '../../access/kube/facts.ts'
 import { InputError } from '../../base/errors.ts'
 import { untilFirstIssue } from '../../base/nesting.ts'
 import { refuseLaterFormat, refuseOtherKind } from '../../engine/formats.ts'
+import { parsedJson } from '../../engine/records.ts'
 import { cniSchema } from '../cni/facts.ts'
 import { etcdSchema } from '../datastore/facts.ts'
 import type { ClusterFamily, Facts, NodeFacts, NodeFamily } from '../facts/facts.ts'
@@ -70,6 +71,8 @@ export const factsSchema = z.object({
   nodes: z.record(z.string(), nodeFactsSchema),
   /** Nodes that did not answer, with the reason, in a run that can go on without them. */
   silent: z.record(z.string(), z.string()).exactOptional(),
+  answers: z.record(z.string(), z.record(z.string(), parsedJson)).exactOptional(),
+  answersFor: z.string().exactOptional(),
   kube: kubeSchema,
   /** null until it is read. */
   reachability: reachabilitySchema.nullable(),

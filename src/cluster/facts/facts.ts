@@ -1,4 +1,5 @@
 import type { KubeFacts } from '../../access/kube/facts.ts'
+import type { Json } from '../../engine/json.ts'
 
 /**
  * One node's facts, by family. Each subject adds its own families with `declare module`: see src/cluster/k3s/facts.ts. A family that is
@@ -19,10 +20,17 @@ export interface Facts {
   kube: KubeFacts
   /** Nodes that did not answer, with the reason, in a run that can go on without them. They have no facts. */
   silent?: Record<string, string>
+  /** What the steps and checks of a person's runbook have read, by step and target. */
+  answers?: Record<string, Record<string, Json>>
+  /** Digest of the runbook and the options that `answers` were first read for. */
+  answersFor?: string
 }
 
 /** The names of the families that are read on each node. */
 export type NodeFamily = Exclude<keyof NodeFacts, 'name' | 'address'>
 /** The names of the families that are read once for the whole cluster. */
-export type ClusterFamily = Exclude<keyof Facts, 'format' | 'cluster' | 'readAt' | 'nodes' | 'silent'>
+export type ClusterFamily = Exclude<
+  keyof Facts,
+  'format' | 'cluster' | 'readAt' | 'nodes' | 'silent' | 'answers' | 'answersFor'
+>
 export type FamilyName = NodeFamily | ClusterFamily

@@ -103,7 +103,7 @@ export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: 
         notProved.push(
           `steps that had nothing to change on the copy: ${missing.map(({ stepId }) => stepId).join(', ')}`,
         )
-      const moved = await move(lab, planFile, own.killedIn, stage)
+      const moved = await move(lab, [planFile, ...options.runbookArguments], own.killedIn, stage)
       const canVerify = own.steps.some(({ kind }) => kind === 'record')
       if (!canVerify) notProved.push('the copy was not compared with before: the runbook records nothing')
       if (moved && canVerify) findings.push(...notFine((await stage('verify', () => verify(lab))) ?? null))
@@ -163,9 +163,9 @@ const policiesThatDiffer = (facts: Facts, { cilium }: Inventory): Rehearsal['pol
 type Stage = <T>(name: string, work: () => Promise<T>) => Promise<T | undefined>
 
 /** @returns whether the copy was moved */
-async function move(lab: Lab, planFile: string, killedIn: string, stage: Stage): Promise<boolean> {
+async function move(lab: Lab, runArguments: readonly string[], killedIn: string, stage: Stage): Promise<boolean> {
   const killed = await stage(`run, killed in step ${killedIn}`, async () => {
-    const { code, stderr } = await lab.run(['migrate', 'run', planFile, '--yes', '-i', lab.inventoryFile], {
+    const { code, stderr } = await lab.run(['migrate', 'run', ...runArguments, '--yes', '-i', lab.inventoryFile], {
       env: { MIGRATE_FAULT_POINT: `task.afterApply:${killedIn}` },
     })
     if (code === exitCodes.done) throw new FailedError(`the run was not killed: ${killedIn} had nothing left to change`)

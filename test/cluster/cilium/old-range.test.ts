@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { runbookOf } from '../../../runbooks/runbooks.ts'
 import type { KubeApi } from '../../../src/access/kube/api.ts'
 import { KubeError } from '../../../src/access/kube/errors.ts'
 import { oldRangeUnused } from '../../../src/cluster/cilium/old-range.ts'
 import { readRangeHolders } from '../../../src/cluster/pods/range-holders.ts'
 import { plan } from '../../../src/engine/planner.ts'
 import { planText } from '../../../src/report/plan-text.ts'
+import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 async function findings(kinds: Record<string, object[] | Error>) {

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { runbookOf } from '../../../runbooks/runbooks.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { clusterProblem } from '../../../src/cluster/k3s/cluster-health.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { plan } from '../../../src/engine/planner.ts'
 import type { Inventory } from '../../../src/inventory/schema.ts'
+import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 import { onSqlite } from '../../support/sqlite.ts'
 

@@ -1,5 +1,4 @@
 import { expect, test, vi } from 'vitest'
-import { runbookOf } from '../../../runbooks/runbooks.ts'
 import { collect } from '../../../src/cluster/collect/collect.ts'
 import type { Facts, NodeFacts } from '../../../src/cluster/facts/facts.ts'
 import { withoutFlannel } from '../../../src/cluster/flannel/flags.ts'
@@ -8,6 +7,7 @@ import { flagsEditable, flagsSupported, flannelOverVxlan } from '../../../src/cl
 import { k3sFlags } from '../../../src/cluster/k3s/flags.ts'
 import { type Finding, isBlocking } from '../../../src/engine/model.ts'
 import { plan } from '../../../src/engine/planner.ts'
+import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 import { onSqlite } from '../../support/sqlite.ts'
 import { machine, noMachine } from '../collect/machine.ts'

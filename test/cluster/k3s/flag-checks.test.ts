@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest'
-import { runbookOf } from '../../../runbooks/runbooks.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { egressSelector, kubeProxyMode, localApi, onlyIpv4 } from '../../../src/cluster/k3s/checks.ts'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
@@ -11,6 +10,7 @@ import {
   serverFlagsAgree,
 } from '../../../src/cluster/k3s/flag-checks.ts'
 import { plan } from '../../../src/engine/planner.ts'
+import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { both, eachIsTold, flag, on, onServers } from '../../runbooks/spoiled.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 

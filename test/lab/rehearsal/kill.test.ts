@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { runbookOf } from '../../../runbooks/runbooks.ts'
 import type { Plan } from '../../../src/engine/model.ts'
 import { plan } from '../../../src/engine/planner.ts'
 import { stepToKill } from '../../../src/lab/rehearsal/kill.ts'
+import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 const meta = { id: 'p', createdAt: '', toolVersion: '1', cluster: 'lab', inventoryDigest: 'i' }

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import { runbookOf } from '../../../runbooks/runbooks.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { plan as makePlan } from '../../../src/engine/planner.ts'
 import { rehearsalText, rehearsedLine } from '../../../src/lab/rehearsal/page.ts'
 import { changedSince, outlineOf, type Rehearsal } from '../../../src/lab/rehearsal/rehearsal.ts'
+import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 const outline = (facts = someFacts()) => {

@@ -7,13 +7,13 @@ import { openKube } from '../../../src/access/kube/client.ts'
 import { readKube } from '../../../src/access/kube/read.ts'
 import { openNodes } from '../../../src/access/ssh/nodes.ts'
 import { createRedactor } from '../../../src/access/ssh/secrets.ts'
-import { systemClock } from '../../../src/cli/session.ts'
 import { collect } from '../../../src/cluster/collect/collect.ts'
 import { watchChurn } from '../../../src/evidence/baseline/churn.ts'
 import { watchSignals } from '../../../src/evidence/baseline/node-signals.ts'
 import { watchPodNetworks } from '../../../src/evidence/baseline/pod-networks.ts'
 import { sampleRejects } from '../../../src/evidence/baseline/reject-sampler.ts'
 import { loadInventory } from '../../../src/inventory/load.ts'
+import { systemClock } from '../../../src/run/connections.ts'
 
 const [inventoryFile = '', seconds = '', nodeName = '', namespace = '', app = '', seenFile = ''] = process.argv.slice(2)
 const tell = (line: string) => appendFileSync(seenFile, `${line}\n`)

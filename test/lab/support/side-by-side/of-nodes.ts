@@ -1,9 +1,10 @@
 /** Run on the operator's side of a lab with the path of its inventory: tells the story of its nodes, as JSON. */
 
-import { connectRun } from '../../../../src/cli/session.ts'
+import { personAt } from '../../../../src/cli/terminal.ts'
 import { readPlanFile } from '../../../../src/engine/plan-file.ts'
 import { openRunStore } from '../../../../src/engine/run-store.ts'
 import { loadInventory } from '../../../../src/inventory/load.ts'
+import { connectRun } from '../../../../src/run/connections.ts'
 import { tellStory } from './story.ts'
 
 const [inventoryFile = '', planFile = ''] = process.argv.slice(2)
@@ -12,10 +13,8 @@ const file = await readPlanFile(planFile)
 const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
 const run = await store.createRun('side-by-side', file)
 await using opened = await connectRun(
-  inventory,
-  { interactive: false, live: false, colour: false, width: 120 },
-  run,
-  file,
+  { inventory, run, file },
+  personAt({ interactive: false, live: false, colour: false, width: 120 }),
   {
     emit: () => undefined,
     operator: { confirm: async () => 'stop', drift: async () => 'stop' },

@@ -1,0 +1,158 @@
+/** What a program drives a cluster with. It prints nothing, asks nobody, and handles no signal of the process. */
+import { resolve } from 'node:path'
+import { InputError, messageOf } from '../base/errors.ts'
+import { isBlocking, type Plan, type PlannedStep } from '../engine/model.ts'
+import { type EngineEvent, type StepAnswer, StoppedError } from '../engine/operator.ts'
+import { loadInventory } from '../inventory/load.ts'
+import type { Inventory } from '../inventory/schema.ts'
+import { eventLine, type RunEvent } from '../report/json-renderer.ts'
+import type { Person } from '../run/connections.ts'
+import { admit, carryOut, type Job, resumeJob, rollbackJob, runJob, storeOf } from '../run/jobs.ts'
+import { heldLock } from '../run/locks.ts'
+import { choose, planNow, readPlan } from '../run/planning.ts'
+import { type Status, statusOf } from './status.ts'
+
+export interface ClusterOptions {
+  /** Folder for plans and runs. Default: the inventory's. */
+  stateDir?: string
+  /** Answers with a key's passphrase or a sudo password. Without it, needing one is an error. */
+  askSecret?(prompt: string): Promise<string>
+  /** Gets what the command line prints as `note:`. */
+  onNote?(message: string): void
+}
+
+export interface PlanOptions {
+  /** A built-in runbook's name, or a file. Default: the inventory's, or else `k3s-flannel-to-cilium`. */
+  runbook?: string
+  /** The runbook's options, by the keys of its schema. */
+  options?: Readonly<Record<string, unknown>>
+}
+
+export interface SavedPlan {
+  /** For `run`, and for `migrate approve`. */
+  file: string
+  /** As `migrate plan --json` prints it. */
+  plan: Plan
+  /** A finding stops the run before it begins. */
+  isBlocked: boolean
+}
+
+interface DriveOptions {
+  /** `run`: the file that the plan was made with. `resume`, `rollback`: a corrected file, instead of the run's copy. */
+  runbook?: string
+  /** Gets the lines of `--json`. The run does not wait for it, and goes on when it throws. */
+  onEvent?(event: RunEvent): void
+  /** Like the first Ctrl-C: running tasks finish, and no other begins. */
+  stop?: AbortSignal
+  /** Like the second: the call ends at once, and running tasks are in doubt. */
+  abort?: AbortSignal
+  /** The nonce of a lock to take over. */
+  breakLock?: string
+}
+
+export interface RunOptions extends DriveOptions {
+  /** Stops at the checkpoint after the step with this id. */
+  until?: string
+  /** Asked before each step that changes something. Default: `go`. */
+  confirm?(step: PlannedStep): StepAnswer | Promise<StepAnswer>
+}
+
+export interface RollbackOptions extends DriveOptions {
+  /** Undoes only the steps after the one with this id. */
+  to?: string
+}
+
+export type RunResult =
+  /** `stopped`: by `until`, `confirm`, `stop` or `abort`. It can be resumed or rolled back. */
+  | { end: 'finished' | 'stopped' | 'rolled-back'; runId: string }
+  /** The plan has no steps. */
+  | { end: 'nothing-to-do'; runId: null }
+
+/** Each method does what the command of its name does. It rejects with a MigrateError that has the command's exit code. */
+export interface Cluster {
+  /** Reads the cluster, changes nothing on it, and saves the plan in the state folder. */
+  plan(options?: PlanOptions): Promise<SavedPlan>
+  /** Any difference from the plan blocks the run. */
+  run(planFile: string, options?: RunOptions): Promise<RunResult>
+  resume(options?: RunOptions): Promise<RunResult>
+  rollback(options?: RollbackOptions): Promise<RunResult>
+  /** Contacts no node. */
+  status(): Promise<Status>
+}
+
+/** The cluster of this inventory. Each call reads the inventory, connects, and closes its connections: there is nothing to close. */
+export function openCluster(inventoryFile: string, settings: ClusterOptions = {}): Cluster {
+  const file = resolve(inventoryFile)
+  const folder = settings.stateDir === undefined ? {} : { stateDir: resolve(settings.stateDir) }
+  const read = (checkFiles = true): Inventory => loadInventory(file, { checkFiles, ...folder })
+  const person: Person = { secrets: { ask: settings.askSecret ?? nobodyToAsk }, note: settings.onNote ?? (() => {}) }
+  return {
+    async plan({ runbook, options = {} } = {}) {
+      const inventory = read()
+      const { plan, facts } = await planNow(inventory, person, await choose(inventory, runbook, options))
+      const saved = await (await storeOf(inventory)).savePlan({ plan, facts })
+      return { file: saved, plan, isBlocked: plan.findings.some(isBlocking) }
+    },
+    async run(planFile, options = {}) {
+      const inventory = read()
+      const planned = await readPlan(planFile, inventory, options.runbook)
+      await admit(inventory, planned.plan, planFile, options.until)
+      if (planned.plan.steps.length === 0) return { end: 'nothing-to-do', runId: null }
+      return await drive(await runJob(inventory, planned, options.until), person, options)
+    },
+    resume: async (options = {}) => await drive(await resumeJob(read(), person, options), person, options),
+    rollback: async (options = {}) => await drive(await rollbackJob(read(), person, options), person, options),
+    async status() {
+      const inventory = read(false)
+      const store = await storeOf(inventory)
+      return statusOf(inventory.cluster.name, await store.runs(), (await heldLock(store))?.owner ?? null)
+    },
+  }
+}
+
+async function nobodyToAsk(prompt: string): Promise<string> {
+  throw new InputError(`${prompt} is needed`, {
+    next: 'Give openCluster the option askSecret. Or load the key into an SSH agent, and let sudo work without a password',
+  })
+}
+
+async function drive(job: Job, person: Person, options: RunOptions): Promise<RunResult> {
+  const { runId } = job.run
+  const { onEvent, confirm = () => 'go', breakLock } = options
+  const anyOf = (...signals: (AbortSignal | undefined)[]) => AbortSignal.any(signals.flatMap((one) => one ?? []))
+  const interrupts = { stop: anyOf(options.stop, options.abort), abort: anyOf(options.abort) }
+  const tell = async (event: EngineEvent): Promise<void> => await onEvent?.(eventLine(event, Date.now()))
+  try {
+    const end = await carryOut(job, person, {
+      emit: (event) => void tell(event).catch((error) => person.note(`onEvent threw: ${messageOf(error)}`)),
+      operator: {
+        confirm: (step) => answerOf(() => confirm(structuredClone(step)), interrupts.stop),
+        drift: async () => 'stop',
+      },
+      interrupts,
+      ...(breakLock === undefined ? {} : { breakNonce: breakLock }),
+    })
+    return { end, runId }
+  } catch (error) {
+    if (error instanceof StoppedError) return { end: 'stopped', runId }
+    throw error
+  }
+}
+
+/** A stop ends the wait for an answer. The engine would take any word that it does not know for `go`. */
+async function answerOf(ask: () => unknown, stop: AbortSignal): Promise<StepAnswer> {
+  if (stop.aborted) return 'stop'
+  const stopped = Promise.withResolvers<StepAnswer>()
+  const onStop = (): void => stopped.resolve('stop')
+  stop.addEventListener('abort', onStop)
+  try {
+    const answer = await Promise.race([ask(), stopped.promise])
+    const known = (['go', 'skip', 'stop', 'rollback'] as const).find((word) => word === answer)
+    if (known !== undefined) return known
+    throw new InputError(`confirm answered ${String(answer)}`, {
+      next: "Let it answer 'go', 'skip', 'stop' or 'rollback', then resume",
+    })
+  } finally {
+    stop.removeEventListener('abort', onStop)
+  }
+}

@@ -1,0 +1,41 @@
+import type { LockOwner } from '../engine/lock.ts'
+import type { RunSummary } from '../engine/run-store.ts'
+import type { RunState } from '../engine/state.ts'
+import { waysOn } from '../engine/ways-on.ts'
+import { standing } from '../report/status-text.ts'
+
+/** What `migrate status --json` prints. */
+export interface Status {
+  kind: 'status'
+  cluster: string
+  lock: LockOwner | null
+  /** The newest first. */
+  runs: RunStatus[]
+}
+
+interface RunStatus
+  extends Pick<
+    RunState,
+    'planId' | 'startedAt' | 'changedAt' | 'checkpoints' | 'notes' | 'direction' | 'finished' | 'stopped'
+  > {
+  runId: string
+  dir: string
+  /** `resume`, `rollback`, or `rollback --to STEP`. */
+  next: string[]
+  /** Where the run stands, for people. */
+  stands: string
+}
+
+export const statusOf = (cluster: string, runs: readonly RunSummary[], lock: LockOwner | null): Status => ({
+  kind: 'status',
+  cluster,
+  lock,
+  runs: runs.map(({ runId, dir, state }) => {
+    const { planId, startedAt, changedAt, checkpoints, notes, direction, finished, stopped } = state
+    return {
+      ...{ runId, dir, planId, startedAt, changedAt, checkpoints, notes, direction, finished, stopped },
+      next: waysOn(state).map((command) => command.replace('migrate ', '')),
+      stands: standing(state),
+    }
+  }),
+})

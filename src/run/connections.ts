@@ -1,0 +1,177 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { KubeApi } from '../access/kube/api.ts'
+import { openKube, readOnlyKube } from '../access/kube/client.ts'
+import { CommandLog } from '../access/ssh/logging.ts'
+import type { Nodes } from '../access/ssh/node.ts'
+import { openNodes } from '../access/ssh/nodes.ts'
+import { createRedactor, type Secrets } from '../access/ssh/secrets.ts'
+import { connectTcp } from '../access/tcp.ts'
+import { readOperator } from '../cluster/collect/operator.ts'
+import { parseFacts } from '../cluster/collect/schema.ts'
+import type { Facts } from '../cluster/facts/facts.ts'
+import { fileBackups } from '../cluster/steps/backups.ts'
+import type { World } from '../cluster/steps/world.ts'
+import type { LockOptions } from '../engine/lock.ts'
+import type { Clock, FactsReader } from '../engine/model.ts'
+import type { Emit, Interrupts, Operator } from '../engine/operator.ts'
+import type { PlanFile } from '../engine/plan-file.ts'
+import { openRunStore, type RunFiles } from '../engine/run-store.ts'
+import type { RunContext } from '../engine/session.ts'
+import { outageProbe } from '../evidence/outages/outage-probe.ts'
+import type { Inventory } from '../inventory/schema.ts'
+import { lockOptions, useLocks } from './locks.ts'
+import { clusterReader, lockPlaces, openRun } from './open-run.ts'
+import { refuseOtherInventory } from './plan-check.ts'
+import { probeFolder } from './probe-folder.ts'
+import type { RunbookFile } from './runbook-file.ts'
+
+/** The person or program outside. */
+export interface Person {
+  secrets: Secrets
+  /** Gets what is worth knowing, and no error. It may quote a node. */
+  note(message: string): void
+}
+
+/** Connections to a cluster. Each is made when it is first used. */
+export interface Connections extends AsyncDisposable {
+  readonly nodes: Nodes
+  readonly kube: KubeApi
+  readonly reader: FactsReader<Facts>
+}
+
+export const systemClock: Clock = {
+  nowMs: () => Date.now(),
+  sleep: (ms, signal) => sleep(ms, undefined, signal === undefined ? {} : { signal }),
+}
+
+/** @param purpose `read` refuses every command and API request that would change something. `probe` refuses only the latter */
+export function connect(
+  inventory: Inventory,
+  { secrets, note }: Person,
+  purpose: 'read' | 'probe' | 'change',
+  run: RunFiles | null = null,
+): Connections {
+  const redactor = createRedactor()
+  const nodes = openNodes(inventory, {
+    secrets,
+    redactor,
+    mode: purpose === 'read' ? 'read' : 'write',
+    ...(run === null ? {} : { log: new CommandLog(run.logDir, redactor) }),
+    note,
+  })
+  // The lifeboat first: it is changed last.
+  const names = inventory.nodes.filter(({ role }) => role === 'server').map(({ name }) => name)
+  const { lifeboat } = inventory
+  const servers = [lifeboat, ...names.filter((name) => name !== lifeboat)].map((name) => nodes.get(name))
+  const api = openKube(servers)
+  const kube = purpose === 'change' ? api : readOnlyKube(api)
+  const reader = clusterReader(
+    { inventory, nodes, kube, clock: systemClock },
+    connectTcp,
+    inventory.cilium.install === 'helm' ? readOperator : undefined,
+  )
+  return {
+    nodes,
+    kube,
+    reader: purpose === 'probe' ? reader : notingTests(reader, note),
+    async [Symbol.asyncDispose]() {
+      await kube.close()
+      await nodes.close()
+    },
+  }
+}
+
+/** Reports, once, what a killed controlled test left suspended. */
+function notingTests(reader: FactsReader<Facts>, note: Person['note']): FactsReader<Facts> {
+  let hasNoted = false
+  return {
+    problem: reader.problem,
+    async read(families, targets, previous) {
+      const facts = await reader.read(families, targets, previous)
+      if (!hasNoted) hasNoted = noteLeftByTests(facts, note)
+      return facts
+    },
+  }
+}
+
+/** Names the CronJobs that a controlled test has suspended. @returns whether there are any */
+export function noteLeftByTests({ kube }: Facts, note: Person['note']): boolean {
+  const left = kube.cronJobs.filter(({ byTest }) => byTest).map(({ namespace, name }) => `${namespace}/${name}`)
+  if (left.length === 0) return false
+  note(
+    `a controlled test suspended these CronJobs: ${left.join(', ')}. If no test is running, resume them: migrate diagnose --restore`,
+  )
+  return true
+}
+
+/** The locks of a controlled test: the same as those of a run, so the two exclude each other. */
+export async function locksForTest(inventory: Inventory, cluster: Connections, name: string): Promise<LockOptions> {
+  const { local, ...options } = await lockOptions(inventory, name)
+  return { ...options, places: lockPlaces({ inventory, ...cluster }, local, false) }
+}
+
+/** How the person or program outside takes part in a run. */
+export interface Driving {
+  emit: Emit
+  operator: Operator
+  interrupts: Interrupts
+  /** `--break-lock` */
+  breakNonce?: string
+}
+
+interface ConnectedRun extends AsyncDisposable {
+  readonly context: RunContext<Facts, World>
+}
+
+/**
+ * Opens a run with real connections and files.
+ * @throws InputError when the plan was made for another cluster or inventory
+ */
+export async function connectRun(
+  {
+    inventory,
+    run,
+    file: { plan, facts },
+    own,
+  }: { inventory: Inventory; run: RunFiles; file: PlanFile; own?: RunbookFile | undefined },
+  person: Person,
+  { breakNonce, ...driving }: Driving,
+): Promise<ConnectedRun> {
+  refuseOtherInventory(plan, inventory)
+  const fix = 'Use the version of migrate that made the plan, or make a new plan: migrate plan'
+  const initialFacts = parseFacts(facts, `the facts of plan ${plan.id}`, fix)
+  const locks = await lockOptions(inventory, run.runId)
+  const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
+  const cluster = connect(inventory, person, 'change', run)
+  const { nodes, kube, reader } = cluster
+  const context = openRun({
+    ...driving,
+    inventory,
+    plan,
+    own,
+    initialFacts,
+    nodes,
+    kube,
+    reader,
+    clock: systemClock,
+    runId: run.runId,
+    journal: run.journal,
+    records: run.records,
+    backups: fileBackups(run.backupsDir),
+    probe: outageProbe({
+      nodes,
+      clock: systemClock,
+      folder: () => probeFolder(run),
+      externalTargets: inventory.probes.externalTargets,
+    }),
+    locks: { ...locks, ...(breakNonce === undefined ? {} : { breakNonce }) },
+  })
+  const used = useLocks(store, locks.owner.nonce)
+  return {
+    context,
+    async [Symbol.asyncDispose]() {
+      await using _last = used
+      await cluster[Symbol.asyncDispose]()
+    },
+  }
+}

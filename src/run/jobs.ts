@@ -1,0 +1,152 @@
+/**
+ * Run, resume and roll back, for the command line and the library alike. Each is first made into a job, which touches no node and
+ * can be shown. Then the job is carried out.
+ */
+import { setMaxListeners } from 'node:events'
+import { BlockedError, InputError } from '../base/errors.ts'
+import type { Facts } from '../cluster/facts/facts.ts'
+import type { World } from '../cluster/steps/world.ts'
+import { execute, type RunEnd, resume } from '../engine/execute.ts'
+import { linesOf } from '../engine/gate-step.ts'
+import { isBlocking, type Plan } from '../engine/model.ts'
+import type { PlanFile } from '../engine/plan-file.ts'
+import { type RollbackStep, rollback, rollbackSteps } from '../engine/rollback.ts'
+import { openRunStore, type RunFiles, type RunStore } from '../engine/run-store.ts'
+import type { RunContext } from '../engine/session.ts'
+import type { RunState } from '../engine/state.ts'
+import { toRollBack } from '../engine/ways-on.ts'
+import type { Inventory } from '../inventory/schema.ts'
+import { fileOfRun, keepCopy } from './chosen-runbook.ts'
+import { connectRun, type Driving, type Person } from './connections.ts'
+import { continuedPlan } from './plan-check.ts'
+import { type Planned, timeId } from './planning.ts'
+import { refuseNewNodes, removesCilium } from './rollback-check.ts'
+import type { RunbookFile } from './runbook-file.ts'
+
+export interface Job {
+  inventory: Inventory
+  run: RunFiles
+  file: PlanFile
+  own: RunbookFile | undefined
+  /** As this release carries it on. */
+  plan: Plan
+  work(context: RunContext<Facts, World>): Promise<RunEnd>
+}
+
+export const storeOf = ({ stateDir, cluster }: Inventory): Promise<RunStore> => openRunStore(stateDir, cluster.name)
+
+/**
+ * Refuses before anything is locked or written. The run's own checks would find the same later.
+ * @param path of the plan's file, beside which its approvals are
+ * @returns who has approved it
+ */
+export async function admit(
+  inventory: Inventory,
+  plan: Plan,
+  path: string | undefined,
+  until: string | undefined,
+): Promise<string[]> {
+  if (plan.steps.length > 0) refuseUnknownStep(plan, until)
+  const blocking = plan.findings.filter(isBlocking)
+  if (blocking.length > 0) {
+    throw new BlockedError(`plan ${plan.id} is blocked. Nothing was changed:\n${linesOf(blocking).join('\n')}`, {
+      next: 'Fix these findings, then check again: migrate preflight',
+    })
+  }
+  refuseUnsaved(inventory, path)
+  if (inventory.approvals === undefined || path === undefined) return []
+  const { requireApprovals } = await import('./approvals.ts')
+  return await requireApprovals(path, plan, inventory.approvals)
+}
+
+/** @throws InputError when the inventory demands approvals, and the plan has no file that could be approved */
+export function refuseUnsaved({ approvals, file }: Inventory, path: string | undefined): void {
+  if (approvals === undefined || path !== undefined) return
+  throw new InputError(`${file} demands approved plans. Nothing was changed`, {
+    next: 'Save a plan: migrate plan -o plan.json. Then, for each approval: migrate approve plan.json',
+  })
+}
+
+function refuseUnknownStep({ steps }: Plan, until: string | undefined): void {
+  const ids = steps.map(({ stepId }) => stepId)
+  if (until === undefined || ids.includes(until)) return
+  throw new InputError(`--until ${until}: the plan has no step with this id. Nothing was changed`, {
+    next: `Name one of its steps: ${ids.join(', ')}`,
+  })
+}
+
+/** Creates the run's folder. @param planned has been admitted */
+export async function runJob(inventory: Inventory, { own, ...file }: Planned, until: string | undefined): Promise<Job> {
+  const run = await (await storeOf(inventory)).createRun(timeId(new Date()), file)
+  if (own !== undefined) await keepCopy(run, own)
+  const plan = continuedPlan(file, inventory, own)
+  return { inventory, run, file, own, plan, work: (context) => execute(context, until) }
+}
+
+/** @param options.runbook a corrected runbook file */
+export async function resumeJob(
+  inventory: Inventory,
+  { note }: Person,
+  { runbook, until }: { runbook?: string | undefined; until?: string | undefined },
+): Promise<Job> {
+  const store = await storeOf(inventory)
+  const unfinished = await store.newestUnfinished()
+  if (unfinished === null) {
+    throw new InputError(`${inventory.cluster.name} has no unfinished run in ${store.root}`, {
+      next: 'To see all runs: migrate status. To start one: migrate run',
+    })
+  }
+  const isForward = unfinished.state.direction === 'forward'
+  if (until !== undefined && !isForward)
+    throw new InputError(`run ${unfinished.runId} is being rolled back`, { next: 'Leave out --until' })
+  if (runbook !== undefined && isForward && inventory.approvals !== undefined) {
+    throw new InputError(`${inventory.file} demands approved plans, so a run goes on only with the approved runbook`, {
+      next: 'Leave out --runbook. Or roll back, and have a new plan approved: migrate rollback',
+    })
+  }
+  const job = await reopen(inventory, await store.openRun(unfinished.runId), runbook, note)
+  refuseUnknownStep(job.plan, until)
+  return { ...job, work: (context) => resume(context, until) }
+}
+
+/** @param options.to the step whose checkpoint is kept */
+export async function rollbackJob(
+  inventory: Inventory,
+  { note }: Person,
+  { runbook, to }: { runbook?: string | undefined; to?: string | undefined },
+): Promise<Job & { state: RunState; steps: readonly RollbackStep[] }> {
+  const store = await storeOf(inventory)
+  const newest = toRollBack(await store.runs())
+  if (newest === undefined) {
+    throw new InputError(`${inventory.cluster.name} has no run in ${store.root} that can be rolled back`, {
+      next: 'To see all runs: migrate status',
+    })
+  }
+  const job = await reopen(inventory, await store.openRun(newest.runId), runbook, note)
+  const steps = rollbackSteps(job.plan, newest.state, to ?? null)
+  const work: Job['work'] = async (context) => {
+    if (removesCilium(job.file.plan, steps)) refuseNewNodes(await context.world.look(['kube']), inventory.nodes)
+    await rollback(context, to ?? null)
+    return 'rolled-back'
+  }
+  return { ...job, state: newest.state, steps, work }
+}
+
+async function reopen(
+  inventory: Inventory,
+  run: RunFiles,
+  named: string | undefined,
+  note: Person['note'],
+): Promise<Omit<Job, 'work'>> {
+  const file = await run.plan()
+  const own = await fileOfRun(run, file.plan, named, note)
+  return { inventory, run, file, own, plan: continuedPlan(file, inventory, own) }
+}
+
+/** Connects, works, and closes everything, also after an error. Throws as the engine's `execute`. */
+export async function carryOut(job: Job, person: Person, driving: Driving): Promise<RunEnd> {
+  // Every running task listens to these, and Node warns from eleven listeners on.
+  setMaxListeners(0, driving.interrupts.stop, driving.interrupts.abort)
+  await using opened = await connectRun(job, person, driving)
+  return await job.work(opened.context)
+}

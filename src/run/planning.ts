@@ -1,0 +1,120 @@
+import { randomBytes } from 'node:crypto'
+import { isDeepStrictEqual } from 'node:util'
+import { createRedactor } from '../access/ssh/secrets.ts'
+import { InputError } from '../base/errors.ts'
+import { toolVersion } from '../base/version.ts'
+import type { Facts } from '../cluster/facts/facts.ts'
+import { digestOf } from '../engine/json.ts'
+import type { Plan } from '../engine/model.ts'
+import { type PlanFile, readPlanFile } from '../engine/plan-file.ts'
+import { plan as makePlan } from '../engine/planner.ts'
+import type { Inventory } from '../inventory/schema.ts'
+import { familyOf, readAgain, withAnswers } from '../library/answers.ts'
+import { askingSteps } from '../library/for-engine.ts'
+import { flagOf } from '../library/options.ts'
+import { type Chosen, chooseRunbook, fileOfPlan } from './chosen-runbook.ts'
+import type { Person } from './connections.ts'
+import { inventoryDigest, planAgain } from './plan-check.ts'
+import { type RunbookFile, sourceOf } from './runbook-file.ts'
+
+/** A runbook, and its options with their defaults. */
+export interface Choice extends Chosen {
+  options: unknown
+}
+
+/** A plan that is known to follow from its facts and its runbook. */
+export interface Planned extends PlanFile {
+  facts: Facts
+  own?: RunbookFile | undefined
+}
+
+/**
+ * @param named a built-in runbook or a file. Without it: the inventory's, or the default
+ * @throws InputError for a wrong runbook or wrong options, before the cluster is read
+ */
+export async function choose(inventory: Inventory, named: string | undefined, given: object): Promise<Choice> {
+  const chosen = await chooseRunbook(named, inventory)
+  const { name, parseParams } = chosen.runbook
+  const options: unknown = JSON.parse(JSON.stringify(parseParams(given)))
+  // Every later command gets the options from the plan, and checks them again.
+  if (!isDeepStrictEqual(JSON.parse(JSON.stringify(parseParams(options))), options))
+    throw new InputError(`${name}: its options change when they are checked twice`, {
+      next: 'Remove the transform from their schema',
+    })
+  for (const [key, value] of Object.entries(Object(options))) {
+    const typed = [value]
+      .flat()
+      .flatMap((one) => (typeof one === 'string' ? `${flagOf(key)} ${one}` : []))
+      .join(' ')
+    if (createRedactor().mask(typed) === typed) continue
+    throw new InputError(`${flagOf(key)}'s value looks like a secret, and plans and journals keep all options`, {
+      next: 'Let the runbook read it from a variable: secret(process.env.NAME)',
+    })
+  }
+  return { ...chosen, options }
+}
+
+/** What a step reads depends on its code and on the options. */
+const askerOf = ({ runbook, own, options }: Choice): string =>
+  digestOf({ name: runbook.name, source: own === undefined ? null : sourceOf(own), options })
+
+const askedWhenPlanning = ({ runbook, options }: Choice, facts: Facts) =>
+  runbook.finished(facts, options) ? [] : askingSteps(runbook, options, facts).filter((step) => step.question.isPlanned)
+
+/** Reads the facts that this runbook is planned from. Some runbooks are made for nodes that do not answer. */
+export async function readFacts(inventory: Inventory, person: Person, choice: Choice): Promise<Facts> {
+  const { connect, systemClock } = await import('./connections.ts')
+  const { readForPlan } = await import('./open-run.ts')
+  await using cluster = connect(inventory, person, 'read')
+  const required = choice.runbook.unsettled === undefined ? 'all' : 'answering'
+  const facts = await readForPlan(cluster.reader, required)
+  const steps = askedWhenPlanning(choice, facts)
+  if (steps.length === 0) return facts
+  const reader = withAnswers(cluster.reader, { ...cluster, inventory, clock: systemClock }, steps)
+  const families = steps.map(({ id }) => familyOf(id))
+  return { ...(await reader.read(families, required, facts)), answersFor: askerOf(choice) }
+}
+
+/** Makes a plan from facts, without the cluster. */
+export function planFrom(facts: Facts, inventory: Inventory, choice: Choice): Plan {
+  const [asking] = facts.answersFor === askerOf(choice) ? [] : askedWhenPlanning(choice, facts)
+  if (asking !== undefined) {
+    throw new InputError(
+      `these facts were not saved with this runbook and these options, so they lack what the step ${asking.id} reads`,
+      {
+        next: `${readAgain}. Add --save-facts FILE to keep them`,
+      },
+    )
+  }
+  const now = new Date()
+  return makePlan(choice.runbook, choice.options, facts, {
+    id: timeId(now),
+    createdAt: now.toISOString(),
+    toolVersion: toolVersion(),
+    cluster: inventory.cluster.name,
+    inventoryDigest: inventoryDigest(inventory),
+    ...(choice.own === undefined ? {} : { source: sourceOf(choice.own) }),
+  })
+}
+
+export async function planNow(inventory: Inventory, person: Person, choice: Choice): Promise<Planned> {
+  const facts = await readFacts(inventory, person, choice)
+  return { plan: planFrom(facts, inventory, choice), facts, own: choice.own }
+}
+
+/**
+ * Reads a plan file, to show, approve or run it.
+ * @param named the runbook file that the person named, if any
+ * @throws InputError when it does not show exactly what it would do
+ */
+export async function readPlan(path: string, inventory: Inventory, named: string | undefined): Promise<Planned> {
+  const file = await readPlanFile(path)
+  const own = await fileOfPlan(path, file.plan, named, inventory)
+  return { ...planAgain(path, file, inventory, toolVersion(), own), own }
+}
+
+/** `20261121-220003-4f3a`: sorts by time, and differs within one second. */
+export function timeId(time: Date): string {
+  const [date = '', clock = ''] = time.toISOString().slice(0, 19).replaceAll(/[-:]/g, '').split('T')
+  return `${date}-${clock}-${randomBytes(2).toString('hex')}`
+}
