@@ -13,7 +13,7 @@ import { evidenceBefore, isMoved, moveChecks, quietBeforeMove, safety, validateM
 const policiesOn = phase('policies', 'Policies on', [
   builtin('policies-audited'),
   builtin('policies-on'),
-  builtin('admission-ends'),
+  builtin('admission-ends'), // remove the labels that allowed Cilium node by node
 ])
 
 const staged = [
@@ -22,17 +22,17 @@ const staged = [
   safety,
   quietBeforeMove,
   phase('stage', 'Stage Cilium beside flannel', [
-    builtin('images'),
+    builtin('images'), // pull Cilium's images
     onRollback('cilium-way-back'),
-    builtin('canary'),
-    builtin('cilium-beside'),
+    builtin('canary'), // allow Cilium on one node
+    builtin('cilium-beside'), // install it, with no pod on it
     builtin('canary-healthy'),
     builtin('cilium-on-the-rest'),
     builtin('rest-healthy'),
     builtin('cilium-on-the-lifeboat'),
     builtin('cilium-carries-nothing'),
     builtin('cni-portmap'),
-    builtin('cni-seed'),
+    builtin('cni-seed'), // write its CNI configuration where K3s without flannel looks
   ]),
   phase('stop', 'Stop K3s', [
     onRollback('policies-way-back'),
@@ -47,8 +47,8 @@ const staged = [
     builtin('start-servers'),
     builtin('servers-settled'),
     builtin('start-agents'),
-    builtin('nodes-heard'),
-    builtin('cilium-reconnected'),
+    builtin('nodes-heard'), // wait for every node's heartbeat
+    builtin('cilium-reconnected'), // restart its agents, which lost the API
   ]),
   phase('pods', 'Move the pods', [onRollback('mixed-way-back'), builtin('kube-router-rules'), builtin('pods')]),
   phase('clean', 'Clean', [builtin('flannel-rules'), builtin('flannel-files')]),

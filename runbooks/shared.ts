@@ -11,7 +11,9 @@ export const datastoreBackup = [
 ]
 
 export const evidenceBefore = phase('evidence', 'Evidence before', [builtin('evidence-before')])
+/** Backups, and probes that measure every outage from here on. */
 export const safety = phase('safety', 'Safety', [builtin('backup'), datastoreBackup, builtin('measure')])
+/** CronJobs and Flux are suspended until `unquiet`. */
 export const quiet = phase('quiet', 'Quiet', [builtin('quiet')])
 
 /** The end of a run that began with `evidenceBefore` and `safety`. */

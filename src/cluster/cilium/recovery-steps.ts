@@ -63,7 +63,7 @@ export const recoverySteps = {
     title: 'The control plane is healthy, and every node sends heartbeats',
     why: 'The next steps change every node. Nodes need not be Ready.',
     reads: ['unit', 'etcd', 'kube'],
-    check: (facts) => [...k3sRunning(facts), ...clusterHealthy(facts, false)],
+    check: (facts) => [...k3sRunning(facts), ...clusterHealthy(facts, { nodesReady: false })],
     timeoutMs: minutes(15),
   },
 

@@ -80,7 +80,7 @@ export function controlPlaneHealthy(facts: Facts): Finding[] {
 }
 
 /** @param nodesReady false while the nodes have no CNI configuration */
-export const clusterHealthy = (facts: Facts, nodesReady = true): Finding[] => [
+export const clusterHealthy = (facts: Facts, { nodesReady = true } = {}): Finding[] => [
   ...controlPlaneHealthy(facts),
   // Without the API, nothing is known of heartbeats, and the control plane's finding blocks.
   ...(facts.kube.reachable

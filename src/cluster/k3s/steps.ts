@@ -150,7 +150,7 @@ export const k3sSteps = {
     why: 'After a restart "Ready" may be stale. Leases and heartbeats are not.',
     reads: ['etcd', 'kube', 'k3s'],
     // A node that was switched off and on meanwhile may have started when only some of the flags were set.
-    check: (facts) => [...clusterHealthy(facts, ready), ...flagsInForce(facts)],
+    check: (facts) => [...clusterHealthy(facts, { nodesReady: ready }), ...flagsInForce(facts)],
     timeoutMs: minutes(5),
     when,
   })),

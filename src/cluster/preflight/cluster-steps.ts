@@ -143,7 +143,10 @@ export const clusterChecks = {
           ? 'Servers are stopped and started. Nodes need not be Ready: Cilium may be their problem.'
           : 'Nothing else must work: this runbook repairs the rest.',
       reads: ['etcd', 'kube'],
-      check: (facts) => [...clusterHealthy(facts, false), ...(goal === 'flannel' ? datastoreReady(facts) : [])],
+      check: (facts) => [
+        ...clusterHealthy(facts, { nodesReady: false }),
+        ...(goal === 'flannel' ? datastoreReady(facts) : []),
+      ],
     }),
   ),
 
