@@ -39,7 +39,7 @@ export const undoSchema: z.ZodType<UndoNote> = z.union([
 export const changeSchema: z.ZodType<unknown> = parsedJson
 
 /** Every kind of record in a journal. The state of a run follows from these records alone (state.ts). */
-export const recordSchema = z.discriminatedUnion('kind', [
+const recordSchema = z.discriminatedUnion('kind', [
   z.strictObject({
     kind: z.literal('run-started'),
     runId: z.string(),

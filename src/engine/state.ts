@@ -44,7 +44,7 @@ interface StepState {
 }
 
 /** What a task recorded with TaskContext.note. */
-export interface Note {
+interface Note {
   /** ISO time. */
   time: string
   stepId: string

@@ -16,7 +16,7 @@ export const inYaml = (value: unknown): string =>
   stringify(value, { collectionStyle: 'flow', flowCollectionPadding: false, lineWidth: 0 }).trim()
 
 /** `nodes[1].ssh.port`. Keys that are not plain words are quoted. */
-export function pathName(path: Path): string {
+function pathName(path: Path): string {
   return path
     .map((part, index) => {
       if (typeof part === 'number') return `[${part}]`

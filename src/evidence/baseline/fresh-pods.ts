@@ -112,7 +112,7 @@ export async function watchFreshPods(
   return { freshPods, problem: problems.size === 0 ? null : [...problems].join('; ') }
 }
 
-export function parseFresh(text: string, clockOffsetMs: number): FreshPod['attempts'] {
+function parseFresh(text: string, clockOffsetMs: number): FreshPod['attempts'] {
   return text.split('\n').flatMap((line): FreshPod['attempts'] => {
     const [, at, duration, how] = /^(\d{13}) (\d{1,6}) ([a-z]+)$/.exec(line) ?? []
     const outcome = attemptClasses.find((one) => one === how)

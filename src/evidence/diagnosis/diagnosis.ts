@@ -2,7 +2,7 @@ import { z } from 'zod'
 import type { Evidence } from '../baseline/evidence.ts'
 
 /** A number that a finding rests on. */
-export const figureSchema = z.object({
+const figureSchema = z.object({
   what: z.string(),
   value: z.number(),
   unit: z.enum(['ms', '%', '/s', '/min', '/h', 'packets', 'count', 'rules']),

@@ -54,7 +54,7 @@ export interface FakeSshd {
   stop(): Promise<void>
 }
 
-export const userKey = keyPair()
+const userKey = keyPair()
 
 /** An SSH server in this process. It runs commands in a real sh, or fails as the test wants. */
 export async function fakeSshd(options: FakeOptions = {}): Promise<FakeSshd> {
@@ -162,7 +162,7 @@ export function runInShell(command: string, channel: ServerChannel, env: NodeJS.
   })
 }
 
-export function endpointOf(server: FakeSshd, changes: Partial<Endpoint> = {}): Endpoint {
+function endpointOf(server: FakeSshd, changes: Partial<Endpoint> = {}): Endpoint {
   return {
     label: 'n1',
     host: '127.0.0.1',

@@ -113,7 +113,9 @@ describe('ciliumAgentsRemoved', () => {
     const { world } = anApi(0, byName(object('DaemonSet', 'cilium')))
     const over = new AbortController()
     const task = { ...noting(new Map(), over.signal), say: () => over.abort() }
-    await expect(ciliumAgentsRemoved.verify(world, 'cluster', { limitMinutes: 1, silent: [] }, task)).rejects.toThrow()
+    await expect(ciliumAgentsRemoved.verify(world, 'cluster', { limitMinutes: 1, silent: [] }, task)).rejects.toThrow(
+      'something has created them again',
+    )
   })
 })
 

@@ -86,7 +86,7 @@ test('counts the time since the first guard was armed, if arming all takes long'
     if (node === 'b') await guards.clock.sleep(50_000)
     return await arm(node, ...more)
   }
-  let letGoMs = 0
+  let letGoMs = Number.POSITIVE_INFINITY
   const lost = under(async ({ signal }) => {
     signal.addEventListener('abort', () => {
       letGoMs = guards.clock.nowMs()
@@ -122,7 +122,7 @@ test('a clock that is set back does not hide that a node is lost', async () => {
   let backMs = 0
   const clock = { nowMs: () => guards.clock.nowMs() - backMs, sleep: guards.clock.sleep.bind(guards.clock) }
   const armedMs = guards.clock.nowMs()
-  let letGoMs = 0
+  let letGoMs = Number.POSITIVE_INFINITY
   const task = noting(notes)
   const lost = underGuard({ guards, clock }, nodes, scope, task, async ({ signal }) => {
     signal.addEventListener('abort', () => {

@@ -3,7 +3,7 @@ import type { SeriesAttempt } from '../../../src/evidence/baseline/patterns.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 /** Two attempts a second: `.` connects, `x` is refused, `t` times out, `l` connects late, `n` could not be made. */
-export const attemptsOf = (text: string): SeriesAttempt[] =>
+const attemptsOf = (text: string): SeriesAttempt[] =>
   [...text].map((one, at): SeriesAttempt => {
     const atMs = at * 500
     if (one === 'x') return [atMs, 2, 'refused', null]

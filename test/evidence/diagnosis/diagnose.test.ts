@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { evidenceSchema } from '../../../src/evidence/baseline/evidence.ts'
 import { diagnose, rules } from '../../../src/evidence/diagnosis/diagnose.ts'
-import { confidences, diagnosisSchema } from '../../../src/evidence/diagnosis/diagnosis.ts'
+import { diagnosisSchema } from '../../../src/evidence/diagnosis/diagnosis.ts'
 import { causes, healthyOnCilium } from './support/causes.ts'
 import { attempts, healthy, refused, works } from './support/evidence.ts'
 
@@ -23,15 +23,7 @@ test('nothing is found on a healthy cluster, under flannel or Cilium', () => {
 })
 
 describe.each(Object.entries(causes))('on a cluster with the cause %s', (cause, make) => {
-  test('it is named first, and no other cause is as likely', () => {
-    const { diagnoses } = diagnose(make())
-    const [first, ...others] = diagnoses
-    expect(first?.rule).toBe(cause)
-    const rank = (one: (typeof diagnoses)[number] | undefined) => (one ? confidences.indexOf(one.confidence) : -1)
-    for (const other of others) expect(rank(other), named([other]).join()).toBeGreaterThan(rank(first))
-  })
-
-  test('no other cause is named', () => {
+  test('it is named, and no other cause', () => {
     expect(named(diagnose(make()).diagnoses)).toEqual([cause])
   })
 
