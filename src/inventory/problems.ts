@@ -84,7 +84,7 @@ function found(value: unknown): string {
 const typeNames: Readonly<Record<string, string>> = {
   string: 'text',
   number: 'a number',
-  int: 'a whole number',
+  int: 'an integer',
   boolean: 'true or false',
   array: 'a list',
   object: 'a map (key: value)',

@@ -35,7 +35,7 @@ export function planNodes(servers: number, agents: number): PlannedNode[] {
 
 function checkCount(what: string, count: number, least: number, most: number): void {
   if (!Number.isInteger(count) || count < least || count > most) {
-    throw new InputError(`${what}: expected a whole number from ${least} to ${most}, got ${count}`)
+    throw new InputError(`${what}: expected an integer from ${least} to ${most}, got ${count}`)
   }
 }
 

@@ -84,7 +84,7 @@ export const titlesById: Readonly<Record<string, readonly string[]>> = {
   'cilium-agents': ['every node has a Cilium agent'],
   'cilium-healthy': ['Cilium is healthy where it runs'],
   'cilium-broken': ['Cilium does not work'],
-  'cilium-crash-cause': ['why the agents crashed'],
+  'cilium-crash-cause': ['the cause of the crashes is fixed', 'why the agents crashed'],
   'cilium-device': ['the network interface for Cilium is known', 'the network device for Cilium is known'],
   'cilium-mtu': ["Cilium's MTU fits the network between the nodes"],
   'cilium-tunnel': ["Cilium's tunnel is up on every node"],

@@ -15,7 +15,7 @@ const say = (text: string) => process.stdout.write(`${text}\n`)
 function count(text: string | undefined, otherwise: number): number {
   if (text === undefined) return otherwise
   if (/^\d{1,9}$/.test(text)) return Number(text)
-  throw new InputError(`"${text}": expected a whole number`)
+  throw new InputError(`"${text}": expected an integer`)
 }
 
 const prepared = new Map<number, Promise<Prepared>>()

@@ -45,7 +45,7 @@ const onOneServer = ({ lifeboat }: Inventory, datastore: Datastore) =>
 export const backupSteps = {
   backup: withOptions({ includeUnreachable }, (given) => ({
     kind: 'change',
-    title: 'Copy every file and rule set that will change to this machine',
+    title: 'Copy every file and firewall rule that will change to this machine',
     why: 'A rollback needs these copies, so they are made before anything changes.',
     operation: bind(backupTaken, () => undefined),
     targets: nodesFor(given),

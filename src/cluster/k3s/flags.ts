@@ -128,7 +128,7 @@ export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
   },
   undoUses: z.object({ files: z.array(z.object({ path: pathSchema })) }),
   undo: {
-    how: 'put the former files back from the backup; remove the ones that were added. What others changed in them since stays',
+    how: 'restore the previous files from the backup; remove the ones that were added. What others changed in them since stays',
     async run(world, target, change, task) {
       const node = world.nodes.get(target)
       for (const file of change.files) {
@@ -182,7 +182,7 @@ async function keepingLaterChanges(
   const kept = merged !== false && merged.trim() !== ''
   await task.note(
     `changed since ${target} ${file.path}`,
-    `${target}: ${file.path} was changed after the run. ${kept ? 'Only what the run wrote was taken back' : 'The former file is back'}. The changed one is in the run's folder, under backups/${target}`,
+    `${target}: ${file.path} was changed after the run. ${kept ? 'Only what the run wrote was reverted' : 'The previous file is restored'}. The changed one is in the run's folder, under backups/${target}`,
   )
   return kept ? bytesOf(merged) : null
 }

@@ -25,7 +25,7 @@ export const nodeChecks = {
     timed(
       goal,
       preflightGate({
-        title: 'The rule sets are understood',
+        title: 'The firewall rules are understood',
         why: 'Rules that are not understood stay in force.',
         reads: goal === 'cilium' ? ['netfilter', 'k3s', 'kube', 'host'] : ['netfilter', 'host'],
         check: (facts) => [

@@ -71,7 +71,7 @@ export const backupTaken: Operation<Facts, World, undefined, BackupChange> = {
   fingerprint: (change) =>
     Object.fromEntries(Object.entries(change.files).filter(([path]) => /^\/etc\/(?!cni\/)/.test(path))),
   render: (change) => ({
-    summary: `copy ${Object.keys(change.files).length} files and all rule sets to the run's folder`,
+    summary: `copy ${Object.keys(change.files).length} files and all firewall rules to the run's folder`,
     notes: Object.keys(change.files).filter((path) => path.startsWith('/etc/')),
   }),
   async apply(world, target, change) {
@@ -82,7 +82,7 @@ export const backupTaken: Operation<Facts, World, undefined, BackupChange> = {
     }
     const facts = await world.look(['netfilter', 'network'], [target])
     const now = facts.nodes[target]
-    if (!now) throw new FailedError(`the rule sets of ${target} could not be read`, { host: target })
+    if (!now) throw new FailedError(`the firewall rules of ${target} could not be read`, { host: target })
     const texts: Record<string, string> = {
       ...Object.fromEntries(
         Object.entries(now.netfilter.rulesets).map(([name, text]) => [`${name}.rules`, text ?? '']),

@@ -20,7 +20,7 @@ const recorded = ['kube', 'sandboxes', 'reachability', 'entrances', 'netfilter',
 export const outageSteps = {
   'evidence-before': {
     kind: 'record',
-    title: 'Record connectivity, REJECT counters and all rule sets',
+    title: 'Record connectivity, REJECT counters and all firewall rules',
     why: 'The end of the run is compared with it.',
     reads: [...recorded, 'endpoints', 'ways', 'probed'],
     saveAs: 'before',
