@@ -112,7 +112,7 @@ describe('ciliumAgentsRemoved', () => {
   test('fails to verify if something creates the DaemonSet again', async () => {
     const { world } = anApi(0, byName(object('DaemonSet', 'cilium')))
     const over = new AbortController()
-    const task = { ...noting(new Map(), over.signal), say: () => over.abort() }
+    const task = { ...noting(new Map(), over.signal), say: (line: string) => over.abort(new Error(line)) }
     await expect(ciliumAgentsRemoved.verify(world, 'cluster', { limitMinutes: 1, silent: [] }, task)).rejects.toThrow(
       'something has created them again',
     )
