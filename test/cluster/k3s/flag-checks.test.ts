@@ -1,14 +1,10 @@
 import { expect, test } from 'vitest'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import { flannelOverVxlan } from '../../../src/cluster/flannel/checks.ts'
 import { egressSelector, kubeProxyMode, localApi, onlyIpv4 } from '../../../src/cluster/k3s/checks.ts'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
-import {
-  controllerOff,
-  flagsInForce,
-  flagsSupported,
-  flannelOverVxlan,
-  serverFlagsAgree,
-} from '../../../src/cluster/k3s/flag-checks.ts'
+import { flagsInForce, flagsSupported, serverFlagsAgree } from '../../../src/cluster/k3s/flag-checks.ts'
+import { controllerOff } from '../../../src/cluster/kube-router/checks.ts'
 import { plan } from '../../../src/engine/planner.ts'
 import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { both, eachIsTold, flag, on, onServers } from '../../runbooks/spoiled.ts'
