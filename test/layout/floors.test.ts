@@ -38,6 +38,11 @@ test('the product uses nothing of the tests', () => {
   ])
 })
 
+test('a runbook uses the public library alone', () => {
+  const text = "import '../src/library/steps.ts'\nimport './shared.ts'\nimport '../src/engine/model.ts'"
+  expect(brokenRules('runbooks/b.ts', text)).toEqual(['runbooks/b.ts:3: src/engine/model.ts is not the public library'])
+})
+
 test('a new folder needs a floor', () => {
   expect(brokenRules('src/utils/b.ts', '')).toEqual(['src/utils/b.ts is on no floor'])
 })

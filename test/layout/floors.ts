@@ -21,6 +21,9 @@ export const floors = [
 /** What is installed beside the code, and imports nothing. */
 const data = ['package.json', 'docs/', 'inventory/', 'schema/']
 
+/** All that our runbooks may use, besides each other: what `cni-migrate` and `cni-migrate/steps` give to everyone. */
+const publicLibrary = ['src/library/authoring.ts', 'src/library/steps.ts']
+
 /**
  * Relative paths in quotes, and those that a shell script includes. That is more than a tool for imports sees: also
  * `declare module`, and the scripts that are read to be sent to nodes.
@@ -30,6 +33,8 @@ const reference = /(?:['"]|^ *\. |\$\(cat )(\.\.?\/[\w./-]+\.\w+)/gm
 const floorOf = (path: string): number => floors.findIndex((floor) => path.startsWith(floor))
 
 function problemOf(file: string, used: string): string | null {
+  if (file.startsWith('runbooks/') && file !== 'runbooks/runbooks.ts')
+    return used.startsWith('runbooks/') || publicLibrary.includes(used) ? null : 'is not the public library'
   if (data.some((start) => used.startsWith(start))) return null
   if (floorOf(used) < 0) return 'is no part of the product'
   return floorOf(used) < floorOf(file) ? 'is on a higher floor' : null
