@@ -5,13 +5,14 @@ import { plan } from '../../src/engine/planner.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
+import { placeOf } from './place.ts'
 
 const runbook = runbookOf('k3s-flannel-to-cilium-live', someInventory)
 const params: { policies: PoliciesMeanwhile } = { policies: 'open' }
 const meta = { id: 'p', createdAt: '2026-11-22T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
 const planned = (policies = params.policies) => plan(runbook, { policies }, someFacts(), meta)
 const ids = () => planned().steps.map(({ stepId }) => stepId)
-const before = (first: string, then: string) => expect(ids().indexOf(first)).toBeLessThan(ids().indexOf(then))
+const before = (first: string, then: string) => expect(placeOf(ids(), first)).toBeLessThan(placeOf(ids(), then))
 
 it('finds nothing that blocks on a whole cluster', () => {
   expect(planned().findings.filter((finding) => finding.level !== 'fine')).toEqual([])
@@ -68,7 +69,7 @@ it('flannel goes only when no pod is left on it, and the point of no return is n
 it('going back, flags are back before K3s is restarted, servers before agents', () => {
   for (const id of ['policies-off', 'flannel-off']) {
     const back = ids().toReversed()
-    const at = (step: string) => back.indexOf(`${id}-${step}`)
+    const at = (step: string) => placeOf(back, `${id}-${step}`)
     expect(at('flags')).toBeLessThan(at('servers-back'))
     expect(at('servers-back')).toBeLessThan(at('agents-back'))
   }
@@ -76,7 +77,7 @@ it('going back, flags are back before K3s is restarted, servers before agents', 
 
 it('going back, a node is flannel’s again before its pods are moved', () => {
   const back = ids().toReversed()
-  expect(back.indexOf('on-cilium-2')).toBeLessThan(back.indexOf('pods-way-back-2'))
+  expect(placeOf(back, 'on-cilium-2')).toBeLessThan(placeOf(back, 'pods-way-back-2'))
 })
 
 it('who was cordoned before stays so', () => {
@@ -103,10 +104,14 @@ it('says from which step on what stands open', () => {
 
 describe('policies closed', () => {
   const { steps } = planned('closed')
-  const at = (id: string) => steps.findIndex(({ stepId }) => stepId === id)
+  const at = (id: string) =>
+    placeOf(
+      steps.map(({ stepId }) => stepId),
+      id,
+    )
 
   it('kube-router’s rules stay on a node until its pods are Cilium’s', () => {
-    expect(at('kube-router-rules')).toBe(-1)
+    expect(steps.map(({ stepId }) => stepId)).not.toContain('kube-router-rules')
     for (const wave of [1, 2, 3, 4]) {
       expect(at(`pods-${wave}`)).toBeLessThan(at(`kube-router-rules-${wave}`))
       expect(at(`kube-router-rules-${wave}`)).toBeLessThan(at(`moved-${wave}`))

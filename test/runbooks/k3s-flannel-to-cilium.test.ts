@@ -5,6 +5,7 @@ import { type ChangeStep, CLUSTER } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
+import { placeOf } from './place.ts'
 
 const runbook = runbookOf('k3s-flannel-to-cilium', someInventory)
 const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
@@ -25,7 +26,11 @@ function predicted(order: 'staged' | 'flannel-first'): Facts {
 
 describe.each(['staged', 'flannel-first'] as const)('%s', (order) => {
   const steps = () => planned(order).steps
-  const at = (id: string) => steps().findIndex((step) => step.stepId === id)
+  const at = (id: string) =>
+    placeOf(
+      steps().map(({ stepId }) => stepId),
+      id,
+    )
 
   it('finds nothing that blocks on a whole cluster', () => {
     expect(planned(order).findings.filter((finding) => finding.level !== 'fine')).toEqual([])
@@ -72,25 +77,25 @@ describe.each(['staged', 'flannel-first'] as const)('%s', (order) => {
 
 it('staged: nothing is stopped before Cilium was healthy beside flannel, and flannel goes only after the pods', () => {
   const ids = planned('staged').steps.map((step) => step.stepId)
-  expect(ids.indexOf('cilium-carries-nothing')).toBeLessThan(ids.indexOf('stop-agents'))
-  expect(ids.indexOf('pods')).toBeLessThan(ids.indexOf('flannel-files'))
+  expect(placeOf(ids, 'cilium-carries-nothing')).toBeLessThan(placeOf(ids, 'stop-agents'))
+  expect(placeOf(ids, 'pods')).toBeLessThan(placeOf(ids, 'flannel-files'))
 })
 
 it('going back, pods are moved only after K3s runs with flannel, and Cilium goes only after them', () => {
   const ids = planned('staged').steps.map((step) => step.stepId)
   const back = ids.toReversed()
-  expect(back.indexOf('stop-servers')).toBeLessThan(back.indexOf('cluster-way-back'))
-  expect(back.indexOf('cluster-way-back')).toBeLessThan(back.indexOf('pods-way-back'))
-  expect(back.indexOf('pods-way-back')).toBeLessThan(back.indexOf('cilium-beside'))
-  expect(back.indexOf('cilium-beside')).toBeLessThan(back.indexOf('cilium-way-back'))
+  expect(placeOf(back, 'stop-servers')).toBeLessThan(placeOf(back, 'cluster-way-back'))
+  expect(placeOf(back, 'cluster-way-back')).toBeLessThan(placeOf(back, 'pods-way-back'))
+  expect(placeOf(back, 'pods-way-back')).toBeLessThan(placeOf(back, 'cilium-beside'))
+  expect(placeOf(back, 'cilium-beside')).toBeLessThan(placeOf(back, 'cilium-way-back'))
 })
 
 it('seed, going back: the tunnel is gone before flannel starts', () => {
   const back = planned('flannel-first')
     .steps.map((step) => step.stepId)
     .toReversed()
-  expect(back.indexOf('cilium-carrying')).toBeLessThan(back.indexOf('cilium-way-back'))
-  expect(back.indexOf('cilium-way-back')).toBeLessThan(back.indexOf('stop-servers'))
+  expect(placeOf(back, 'cilium-carrying')).toBeLessThan(placeOf(back, 'cilium-way-back'))
+  expect(placeOf(back, 'cilium-way-back')).toBeLessThan(placeOf(back, 'stop-servers'))
 })
 
 describe('guards', () => {
@@ -163,6 +168,6 @@ it('where it is asked for, what policies would drop is logged before it is dropp
   expect(text('policies-audited')).toMatch(/policyEnforcementMode: default\\npolicyAuditMode: true/)
   expect(text('policies-on')).not.toMatch(/\+policyAuditMode/)
   const ids = steps.map(({ stepId }) => stepId)
-  expect(ids.indexOf('policies-on') - ids.indexOf('policies-audited')).toBe(1)
+  expect(placeOf(ids, 'policies-on') - placeOf(ids, 'policies-audited')).toBe(1)
   expect(planned('staged').steps.some(({ stepId }) => stepId === 'policies-audited')).toBe(false)
 })

@@ -42,6 +42,16 @@ test('two causes at the same time are both named', () => {
   expect(named(diagnoses).toSorted()).toEqual(['reject-gap', 'rule-conflict'])
 })
 
+test('the more likely cause comes first, also if its rule comes later', () => {
+  const evidence = causes['unmanaged-pods']()
+  const frozen = causes['frozen-rules']().facts.nodes
+  for (const node of Object.values(evidence.facts.nodes)) node.netfilter = frozen[node.name].netfilter
+  expect(diagnose(evidence).diagnoses).toMatchObject([
+    { rule: 'frozen-rules', confidence: 'certain' },
+    { rule: 'unmanaged-pods', confidence: 'likely' },
+  ])
+})
+
 test('what was not measured is listed once', () => {
   const evidence = { ...healthy(), notMeasured: ['pods of s3: no answer', 'pods of s3: no answer'] }
   expect(diagnose(evidence).notMeasured).toEqual(['pods of s3: no answer'])
