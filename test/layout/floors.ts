@@ -21,6 +21,9 @@ export const floors = [
 /** What is installed beside the code, and imports nothing. */
 const data = ['package.json', 'docs/', 'inventory/', 'schema/']
 
+/** Any floor may start the program as another process, as a lab does. That loads none of its code here. */
+const executable = 'src/cli/main.js'
+
 /** All that our runbooks may use, besides each other: what `cni-migrate` and `cni-migrate/steps` give to everyone. */
 const publicLibrary = ['src/library/authoring.ts', 'src/library/steps.ts']
 
@@ -33,9 +36,9 @@ const reference = /(?:['"]|^ *\. |\$\(cat )(\.\.?\/[\w./-]+\.\w+)/gm
 const floorOf = (path: string): number => floors.findIndex((floor) => path.startsWith(floor))
 
 function problemOf(file: string, used: string): string | null {
-  if (file.startsWith('runbooks/') && file !== 'runbooks/runbooks.ts')
+  if (file.startsWith('runbooks/'))
     return used.startsWith('runbooks/') || publicLibrary.includes(used) ? null : 'is not the public library'
-  if (data.some((start) => used.startsWith(start))) return null
+  if (used === executable || data.some((start) => used.startsWith(start))) return null
   if (floorOf(used) < 0) return 'is no part of the product'
   return floorOf(used) < floorOf(file) ? 'is on a higher floor' : null
 }
