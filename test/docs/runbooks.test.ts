@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { runbooks } from '../../runbooks/runbooks.ts'
+import { duration } from '../../src/base/duration.ts'
 import { tables } from '../../src/library/builtin.ts'
 import * as exported from '../../src/library/steps.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
@@ -17,11 +18,30 @@ const params: Record<string, readonly unknown[]> = {
   'routing-mode-change': [{ to: 'native' }, { to: 'tunnel' }],
 }
 
-test.each(Object.keys(runbooks))('the page of %s names every step', (name) => {
+function stepsOf(name: string) {
   const runbook = runbookOf(name, someInventory)
-  const steps = (params[name] ?? [{}]).flatMap((one) =>
-    runbook.phases(runbook.parseParams(one), someFacts()).flatMap((phase) => phase.steps.map(({ id }) => id)),
+  return (params[name] ?? [{}]).map((one) =>
+    runbook.phases(runbook.parseParams(one), someFacts()).flatMap((phase) => phase.steps),
   )
+}
+
+test.each(Object.keys(runbooks))('the measurements list each outage that %s announces', (name) => {
+  const rows = page('../measurements').split('\n')
+  const missing = stepsOf(name).flatMap((steps) =>
+    steps.flatMap((step) => {
+      if (!('outage' in step) || step.outage === undefined) return []
+      const id = step.id.replace(/-\d+$/, '-N')
+      const waves = steps.filter((one) => one.id.startsWith('on-cilium-')).length
+      const { expectedMs } = step.outage
+      const time = id === 'on-cilium-N' ? `${duration(expectedMs / waves)} for each wave` : duration(expectedMs)
+      return rows.some((row) => row.includes(`\`${id}\``) && row.endsWith(`| ${time} |`)) ? [] : `${id}: ${time}`
+    }),
+  )
+  expect(missing).toEqual([])
+})
+
+test.each(Object.keys(runbooks))('the page of %s names every step', (name) => {
+  const steps = stepsOf(name).flatMap((steps) => steps.map(({ id }) => id))
   const text = page(name)
   // Steps of a wave are named once, as "pods-N".
   const missing = steps.map((id) => id.replace(/-\d+$/, '-N')).filter((id) => !text.includes(`\`${id}\``))
