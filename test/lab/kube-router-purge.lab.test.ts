@@ -1,7 +1,7 @@
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { stringify } from 'yaml'
+import { parse, stringify } from 'yaml'
 import type { Lab } from '../../src/lab/lab.ts'
 import { type ClusterState, expectState, settledState } from './support/cluster-state.ts'
 import { quietLab, takeDown } from './support/fresh-lab.ts'
@@ -55,12 +55,17 @@ test('one server, a kubeconfig or the list of another program is enough for an i
   const address = lab.nodes[0]?.address ?? ''
   const files = await sources(address)
   for (const [file, text] of Object.entries(files)) writeFileSync(join(lab.stateDir, file), text)
+  const tried = new Set<string>()
   for (const [index, from] of [address, ...Object.keys(files).map((file) => join(lab.stateDir, file))].entries()) {
-    const inventory = join(lab.stateDir, `from-${index}/inventory.yaml`)
+    const inventory = join(lab.stateDir, `from-${index}/home/inventory.yaml`)
     expect(await asOwner(['init', from, '-i', inventory]), from).toMatchObject({
       code: 0,
       stdout: expect.stringMatching(/s1 .*ssh works.*a1 .*ssh works.*Wrote/s),
     })
+    // What follows depends on the inventory, so once is enough for sources that give the same one.
+    const content = JSON.stringify(parse(readFileSync(inventory, 'utf8')))
+    if (tried.has(content)) continue
+    tried.add(content)
     expect(await asOwner(['init', from, '-i', inventory]), from).toMatchObject({
       code: 0,
       stdout: expect.stringContaining('It was not changed'),

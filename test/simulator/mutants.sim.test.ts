@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { prepareScenario, runSeed, scenarios } from './campaign.ts'
+import { prepareScenario, runSeed, scenarios, scheduleOf } from './campaign.ts'
 import { mutants } from './mutants.ts'
 import type { Alter } from './play.ts'
 
@@ -8,9 +8,17 @@ const seedsEnough = 50
 const [staged] = scenarios
 const prepared = prepareScenario(staged)
 
+/** A seed misses what a mutant does before its first moment. So the one that begins earliest goes first. */
+async function seedsInOrder(): Promise<Set<number>> {
+  const { moments } = await prepared
+  const seeds = Array.from({ length: seedsEnough }, (_, at) => at + 1)
+  const [earliest = 1] = seeds.toSorted((a, b) => scheduleOf(a, moments).moment - scheduleOf(b, moments).moment)
+  return new Set([earliest, ...seeds])
+}
+
 /** The first seed that notices, with what it says; null: none does. */
 async function firstCaught(alter: Alter): Promise<{ seed: number; how: string } | null> {
-  for (let seed = 1; seed <= seedsEnough; seed++) {
+  for (const seed of await seedsInOrder()) {
     const how = await runSeed(await prepared, seed, undefined, alter).then(
       ({ broken }) => broken[0],
       (error: unknown) => String(error),
