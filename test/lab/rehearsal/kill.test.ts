@@ -20,9 +20,9 @@ test.each([
   expect(stepToKill(planOf(runbook, params))?.stepId).toBe(stepId)
 })
 
-test('a plan without an outage is killed in a change, never where it saves or measures', () => {
+test('a plan without an outage is killed in a change, never where it only saves, measures or prepares a rollback', () => {
   const made = planOf('k3s-flannel-to-cilium')
-  const looking = ['backup', 'etcd-snapshot', 'measure', 'measured']
+  const looking = ['backup', 'etcd-snapshot', 'measure', 'pods-way-back', 'measured']
   expect(stepToKill(only(made, ...looking, 'flags'))?.stepId).toBe('flags')
   expect(stepToKill(only(made, ...looking))).toBeUndefined()
 })
