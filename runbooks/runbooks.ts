@@ -2,6 +2,7 @@ import { ciliumCrashloopRecovery } from './cilium-crashloop-recovery.ts'
 import { ciliumRevertToVxlan } from './cilium-revert-to-vxlan.ts'
 import { ciliumToFlannel } from './cilium-to-flannel.ts'
 import { flannelToCilium } from './k3s-flannel-to-cilium.ts'
+import { flannelToCiliumInPlace } from './k3s-flannel-to-cilium-in-place.ts'
 import { flannelToCiliumLive } from './k3s-flannel-to-cilium-live.ts'
 import { kubeProxyReplacement } from './kube-proxy-replacement.ts'
 import { kubeRouterPurge } from './kube-router-purge.ts'
@@ -10,6 +11,7 @@ import { stuckPods } from './stuck-pods.ts'
 
 /** Every built-in runbook, by the name that plans and `--runbook` say. */
 export const runbooks = {
+  'k3s-flannel-to-cilium-in-place': flannelToCiliumInPlace,
   'k3s-flannel-to-cilium': flannelToCilium,
   'k3s-flannel-to-cilium-live': flannelToCiliumLive,
   'kube-router-purge': kubeRouterPurge,

@@ -1,4 +1,5 @@
 /** Our own steps, by their ids. */
+
 import { z } from 'zod'
 import { admissionSteps } from '../cluster/cilium/admission-steps.ts'
 import { installSteps } from '../cluster/cilium/install-steps.ts'
@@ -9,6 +10,7 @@ import { valuesSteps } from '../cluster/cilium/values-steps.ts'
 import { waveSteps } from '../cluster/cilium/wave-steps.ts'
 import { backupSteps } from '../cluster/datastore/steps.ts'
 import { flannelSteps } from '../cluster/flannel/steps.ts'
+import { handoverSteps } from '../cluster/handover/steps.ts'
 import { rollingSteps } from '../cluster/k3s/rolling-steps.ts'
 import { k3sSteps } from '../cluster/k3s/steps.ts'
 import { kubeProxySteps } from '../cluster/kube-proxy/steps.ts'
@@ -42,6 +44,7 @@ export const tables = [
   rollingSteps,
   reconnectSteps,
   waveSteps,
+  handoverSteps,
   kubeRouterSteps,
   flannelSteps,
   verificationSteps,

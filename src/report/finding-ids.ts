@@ -135,6 +135,15 @@ export const titlesById: Readonly<Record<string, readonly string[]>> = {
   'external-addresses': ['pods reach the external addresses of Services'],
   'kube-proxy-gone': ["no node has kube-proxy's rules"],
 
+  // Moving running pods
+  'handover-release': ['moving running pods is proved with this Cilium'],
+  'handover-settings': ['the settings of Cilium fit a move in place'],
+  'handover-node': ['the node can hand its pods over'],
+  'handover-pods': ['every pod can be handed over while it runs'],
+  'handover-endpoints': ['every pod has a ready endpoint'],
+  'handover-policy-maps': ['the policy maps in the kernel say what the NetworkPolicies say'],
+  'handover-tunnel': ["Cilium's tunnel carries large packets"],
+  'handover-switched': ['every node is switched to Cilium'],
   // Pods and policies
   'disruption-budgets': ['PodDisruptionBudgets allow a restart of their pods'],
   'grace-periods': ['pods terminate within * s', 'pods end within * s'],

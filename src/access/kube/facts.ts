@@ -68,6 +68,8 @@ export const kubeSchema = z.object({
           }),
         )
         .exactOptional(),
+      /** What it has beyond a plain veth, such as a bandwidth limit. Absent: nothing, or facts of an older version. */
+      ownNetwork: z.string().exactOptional(),
       /** Why a container does not run yet. */
       waiting: z.string().nullable(),
       /** Of all its containers. */

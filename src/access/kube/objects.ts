@@ -88,6 +88,7 @@ export const pod = z.object({
     nodeName: z.string().optional(),
     hostNetwork: z.boolean().nullish(),
     restartPolicy: z.string().nullish(),
+    runtimeClassName: z.string().nullish(),
     terminationGracePeriodSeconds: z.number().nullish(),
     containers,
   }),
@@ -241,10 +242,21 @@ export function nodeFacts(
   }
 }
 
+/** Runtimes of K3s that give a pod the node's kernel. */
+const plainRuntime = /^(runc|crun|nvidia.*)$/
+
+function ownNetworkOf({ metadata: { annotations }, spec: { runtimeClassName } }: Pod): string | undefined {
+  if ('k8s.v1.cni.cncf.io/networks' in annotations) return 'a second interface'
+  if (Object.keys(annotations).some((key) => /^kubernetes\.io\/(in|e)gress-bandwidth$/.test(key)))
+    return 'a bandwidth limit'
+  return runtimeClassName && !plainRuntime.test(runtimeClassName) ? `the runtime ${runtimeClassName}` : undefined
+}
+
 export function podFacts(one: Pod): KubeFacts['pods'][number] {
   const all = one.spec.containers.flatMap((container) => container.ports)
   const ports = all.filter((port) => (port.protocol ?? 'TCP') === 'TCP')
   const owner = one.metadata.ownerReferences[0]
+  const ownNetwork = ownNetworkOf(one)
   return {
     namespace: one.metadata.namespace,
     name: one.metadata.name,
@@ -266,6 +278,7 @@ export function podFacts(one: Pod): KubeFacts['pods'][number] {
       protocol: port.protocol ?? 'TCP',
       hostPort: port.hostPort || null,
     })),
+    ...(ownNetwork === undefined ? {} : { ownNetwork }),
     waiting: waitingOf(one),
     restarts: restartsOf(one),
     startedMs: startedMs(one),

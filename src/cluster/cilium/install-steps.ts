@@ -3,7 +3,7 @@
 import { z } from 'zod'
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { canaryText, hasCanary } from '../../inventory/roles.ts'
-import type { Inventory } from '../../inventory/schema.ts'
+import { type Inventory, keepsRange } from '../../inventory/schema.ts'
 import { cniPortmap, cniSeeded } from '../cni/files.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelRuns } from '../flannel/flags.ts'
@@ -84,7 +84,11 @@ export const installSteps = {
         ...onCluster,
         title: `Install Cilium beside flannel on ${canaryText(inventory)}, without any pod on it`,
         why: 'If Cilium cannot start, it shows here, while everything still runs.',
-        operation: ciliumAt(inventory, nodeByNode ? 'node-by-node' : 'beside', policies),
+        operation: ciliumAt(
+          inventory,
+          keepsRange(inventory.cilium) ? 'trial' : nodeByNode ? 'node-by-node' : 'beside',
+          policies,
+        ),
         afterwards: (facts) => rangeChange(facts, inventory),
         risk: 'an agent that crashes could cut its node off',
         timeoutMs: minutes(10),
@@ -183,6 +187,17 @@ export const installSteps = {
     }),
   ),
 
+  /** After a move in place, in which policies were enforced from the start. */
+  'cilium-alone': ({ inventory }) =>
+    guardedAgents({
+      ...onCluster,
+      title: 'Give Cilium its final values, without what it needed beside flannel',
+      why: 'It is then as if the cluster had been built with it, also for nodes that join later.',
+      operation: ciliumAt(inventory, 'enforcing'),
+      risk: 'its agents restart one after the other. Their pods stay connected, and policies stay enforced',
+      ...agentsInTurn(inventory),
+    }),
+
   /** Only after a move node by node, in which Cilium used K3s' own CNI directories. */
   'former-cni': {
     kind: 'change',
@@ -204,7 +219,7 @@ export const installSteps = {
     kind: 'gate',
     title: 'Every pod is on Cilium, every tunnel is up, the cluster is healthy',
     why: 'Checked for each pod: its sandbox, its address and its Cilium endpoint.',
-    reads: ['kube', 'sandboxes', 'network', 'etcd'],
+    reads: ['kube', 'sandboxes', 'network', 'etcd', 'handover'],
     check: (facts) => [...podsOnCilium(facts, podCidr, tunnelPort), ...clusterHealthy(facts)],
     timeoutMs: minutes(5),
   }),

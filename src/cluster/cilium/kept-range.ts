@@ -50,9 +50,6 @@ export function ciliumLink({ network }: NodeFacts, sandboxId: string): Link | un
   return network.links.find(({ name }) => name === wanted)
 }
 
-/** What a node says of a move in place. Nothing, if none is under way. */
-export const moveOn = (node: NodeFacts & { handover?: { network: string | null } | null }) => node.handover ?? null
-
 /**
  * The network of a sandbox that has a network namespace. With `keep` this needs the facts `network` and `handover`.
  * @param podCidr `cilium.podCidr` of the inventory
@@ -62,7 +59,7 @@ export function networkOf(node: NodeFacts, { id, ip }: Sandbox, podCidr: string)
   if (!keepsRange({ podCidr })) return isInCidr(ip, podCidr) ? 'cilium' : 'flannel'
   const link = ciliumLink(node, id)
   // Until the commit it is also a port of flannel's bridge, and the node's switch decides.
-  if (link) return link.master === null || moveOn(node)?.network === 'cilium' ? 'cilium' : 'flannel'
+  if (link) return link.master === null || node.handover?.network === 'cilium' ? 'cilium' : 'flannel'
   return node.network.links.some(isFlannelsVeth) ? 'flannel' : null
 }
 

@@ -6,11 +6,10 @@ import { podName } from '../pods/turns.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { readAgentLog } from './agent-checks.ts'
 import { isMigrated, stageOf } from './health.ts'
-import { moveOn } from './kept-range.ts'
 
 /** One node is enough: the others are then found to have pods on flannel. */
 export const isInTrial = (facts: Facts): boolean =>
-  !isMigrated(facts) && Object.values(facts.nodes).some((node) => moveOn(node)?.network === 'cilium')
+  !isMigrated(facts) && Object.values(facts.nodes).some((node) => node.handover?.network === 'cilium')
 
 export const trialFinding: Finding = about('the cluster is in the trial').fine(
   'Cilium carries the pods; flannel and kube-router stand by',
@@ -41,7 +40,7 @@ const endTheMove = 'finish it with migrate resume, or go back to flannel with mi
 
 /** For the other runbooks: they know nothing of what a move in place keeps on the nodes. */
 export function noMoveInPlace({ nodes }: Facts): Finding[] {
-  const moving = Object.values(nodes).filter((node) => moveOn(node) !== null)
+  const moving = Object.values(nodes).filter((node) => node.handover)
   if (moving.length === 0) return []
   return [
     about('no move in place is under way').blocks(

@@ -1,9 +1,12 @@
 import { InputError } from '../../base/errors.ts'
 import { parseYaml, yamlText } from '../../base/yaml-text.ts'
-import type { Inventory } from '../../inventory/schema.ts'
+import { type Inventory, keepsRange } from '../../inventory/schema.ts'
+import { conflistText } from '../cni/files.ts'
 import type { Facts } from '../facts/facts.ts'
+import { flannelNetwork } from '../flannel/names.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { defaultNodePorts, kubeProxyRuns, nodePortsOf } from '../k3s/service-flags.ts'
+import { k3sPodRange } from './kept-range.ts'
 import { admittedLabel } from './labels.ts'
 import type { ServiceValues } from './routing-values.ts'
 import { safeguards, withPortmapLink } from './safeguards.ts'
@@ -12,11 +15,12 @@ import { safeguards, withPortmapLink } from './safeguards.ts'
  * The stages of the migration, each with its own chart values.
  * - beside: agents run next to flannel, and no pod uses them.
  * - node-by-node: the same, and pods join on nodes that get a label. Uses the CNI directories that K3s uses with flannel.
+ * - trial: with `podCidr: keep`. Agents enforce policies on pods that flannel made, and flannel stands by.
  * - carrying: agents write the CNI configuration where containerd looks without flannel. Policies are not enforced yet.
  * - auditing: what policies forbid is logged and allowed.
  * - enforcing: the final state.
  */
-export type CiliumStage = 'beside' | 'node-by-node' | 'carrying' | 'auditing' | 'enforcing'
+export type CiliumStage = 'beside' | 'node-by-node' | 'trial' | 'carrying' | 'auditing' | 'enforcing'
 
 /**
  * While nodes move one by one. open: nothing enforces policies. closed: kube-router's rules guard the pods on flannel, and
@@ -112,6 +116,40 @@ export function servicesByCilium(facts: Facts): ServiceValues {
   }
 }
 
+/** The MTU of the interfaces that Cilium's tunnel goes through. */
+export const tunnelMtu = ({ cilium }: Inventory, facts: Facts): number => cilium.mtu ?? uplinks(facts).mtu
+
+/**
+ * portmap finds a pod's rules by the name of its network. With another name, those of pods that flannel started would stay
+ * for ever. The chart takes a configuration only from a ConfigMap, and its own will do.
+ */
+const underFlannelsName = {
+  cni: { configMap: 'cilium-config' },
+  extraConfig: { 'cni-config': conflistText(true, flannelNetwork) },
+}
+
+/** docs/facts/handover.md#values has the reason for each. */
+const besideRunningPods = (facts: Facts): Values => ({
+  ipv4NativeRoutingCIDR: k3sPodRange(facts),
+  endpointHealthChecking: { enabled: false },
+  enableIdentityMark: false,
+  bpf: { enableTCX: false },
+  extraConfig: { 'bpf-filter-priority': '2' },
+  apiRateLimit: JSON.stringify(
+    Object.fromEntries(
+      ['endpoint-create', 'endpoint-get', 'endpoint-delete'].map((call) => [
+        call,
+        'rate-limit:100/s,rate-burst:100,parallel-requests:8,max-wait-duration:60s,auto-adjust:false',
+      ]),
+    ),
+  ),
+})
+
+function onK3sRange(values: Values, facts: Facts, stage: CiliumStage): Values {
+  const kept = mergeValues({ ...values, ipam: { mode: 'kubernetes' } }, underFlannelsName)
+  return stage === 'trial' ? mergeValues(kept, besideRunningPods(facts)) : kept
+}
+
 /** Chart values for a stage, merged with the inventory's `cilium.values`, which win (docs/facts/cilium.md#values). */
 export function ciliumValues(
   inventory: Inventory,
@@ -120,54 +158,54 @@ export function ciliumValues(
   policies: PoliciesMeanwhile = 'open',
 ): Values {
   const detected = uplinks(facts)
-  const writesConf = stage === 'carrying' || stage === 'auditing' || stage === 'enforcing'
-  const appliesPolicies = stage === 'auditing' || stage === 'enforcing'
+  const writesConf = stage !== 'beside' && stage !== 'node-by-node'
+  const appliesPolicies = stage === 'trial' || stage === 'auditing' || stage === 'enforcing'
   const { cilium } = inventory
   // Without kube-proxy nothing else would serve Services, whatever the inventory says.
   const replacesKubeProxy = cilium.kubeProxyReplacement || !kubeProxyRuns(facts)
-  const values = mergeValues(
-    {
-      // K3s serves the API here on every node (docs/facts/cilium.md#api-address).
-      k8sServiceHost: '127.0.0.1',
-      k8sServicePort: 6444,
-      ...(replacesKubeProxy ? servicesByCilium(facts) : { kubeProxyReplacement: false }),
-      routingMode: 'tunnel',
-      tunnelProtocol: 'vxlan',
-      tunnelPort: cilium.tunnelPort,
-      ipam: {
-        mode: 'cluster-pool',
-        operator: { clusterPoolIPv4PodCIDRList: [cilium.podCidr], clusterPoolIPv4MaskSize: nodeRangeBits(facts) },
-      },
-      cni: {
-        customConf: !writesConf,
-        exclusive: writesConf,
-        uninstall: false,
-        ...(stage === 'node-by-node' ? k3sCniDirs(facts) : {}),
-        ...(usesPortmap(facts, inventory) ? { chainingMode: 'portmap' } : {}),
-      },
-      policyEnforcementMode: appliesPolicies || policies === 'closed' ? 'default' : 'never',
-      ...(stage === 'auditing' ? { policyAuditMode: true } : {}),
-      bpf: { hostLegacyRouting: true },
-      devices: cilium.devices ?? detected.devices,
-      MTU: cilium.mtu ?? detected.mtu,
-      operator: {
-        // Two replicas never run on one node (docs/facts/cilium.md#operator).
-        replicas: Math.min(2, inventory.nodes.length),
-        unmanagedPodWatcher: { restart: stage === 'enforcing' },
-        tolerations: [{ operator: 'Exists' }],
-      },
-      envoy: { enabled: false },
-      hubble: { enabled: cilium.hubble },
-      updateStrategy: { type: 'RollingUpdate', rollingUpdate: { maxUnavailable: 1 } },
-      podAnnotations: { [stageAnnotation]: stage },
-      // Until Cilium is healthy everywhere, a crash then affects few nodes, and the lifeboat last.
-      ...(stage === 'enforcing' ? {} : { nodeSelector: admittedLabel }),
-      ...safeguards(facts, cilium),
+  const own: Values = {
+    // K3s serves the API here on every node (docs/facts/cilium.md#api-address).
+    k8sServiceHost: '127.0.0.1',
+    k8sServicePort: 6444,
+    ...(replacesKubeProxy ? servicesByCilium(facts) : { kubeProxyReplacement: false }),
+    routingMode: 'tunnel',
+    tunnelProtocol: 'vxlan',
+    tunnelPort: cilium.tunnelPort,
+    ipam: {
+      mode: 'cluster-pool',
+      operator: { clusterPoolIPv4PodCIDRList: [cilium.podCidr], clusterPoolIPv4MaskSize: nodeRangeBits(facts) },
     },
-    cilium.values,
-  )
-  // Only the last stage puts an agent on a node that joins.
-  return stage === 'enforcing' && usesPortmap(facts, inventory) ? withPortmapLink(values, cilium) : values
+    cni: {
+      customConf: !writesConf,
+      exclusive: writesConf,
+      uninstall: false,
+      ...(stage === 'node-by-node' ? k3sCniDirs(facts) : {}),
+      ...(usesPortmap(facts, inventory) ? { chainingMode: 'portmap' } : {}),
+    },
+    policyEnforcementMode: appliesPolicies || policies === 'closed' ? 'default' : 'never',
+    ...(stage === 'auditing' ? { policyAuditMode: true } : {}),
+    bpf: { hostLegacyRouting: true },
+    devices: cilium.devices ?? detected.devices,
+    MTU: tunnelMtu(inventory, facts),
+    operator: {
+      // Two replicas never run on one node (docs/facts/cilium.md#operator).
+      replicas: Math.min(2, inventory.nodes.length),
+      unmanagedPodWatcher: { restart: stage === 'enforcing' },
+      tolerations: [{ operator: 'Exists' }],
+    },
+    envoy: { enabled: false },
+    hubble: { enabled: cilium.hubble },
+    updateStrategy: { type: 'RollingUpdate', rollingUpdate: { maxUnavailable: 1 } },
+    podAnnotations: { [stageAnnotation]: stage },
+    // Until Cilium is healthy everywhere, a crash then affects few nodes, and the lifeboat last.
+    ...(stage === 'enforcing' ? {} : { nodeSelector: admittedLabel }),
+    ...safeguards(facts, cilium),
+  }
+  const values = mergeValues(keepsRange(cilium) ? onK3sRange(own, facts, stage) : own, cilium.values)
+  // Only the last stage puts an agent on a node that joins. The trial has no other step that brings the plugin.
+  return (stage === 'enforcing' || stage === 'trial') && usesPortmap(facts, inventory)
+    ? withPortmapLink(values, cilium)
+    : values
 }
 
 /** The values as YAML. */

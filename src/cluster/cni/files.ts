@@ -23,11 +23,11 @@ interface SeedChange {
 export const ciliumNetworks = ['portmap', 'cilium'] as const
 
 /** As Cilium's agent (1.16 to 1.19) writes it, so that the agent has nothing to change. */
-export const conflistText = (portmap: boolean): string =>
+export const conflistText = (portmap: boolean, name = portmap ? 'portmap' : 'cilium'): string =>
   `${JSON.stringify(
     {
       cniVersion: '0.3.1',
-      name: portmap ? 'portmap' : 'cilium',
+      name,
       plugins: [
         { type: 'cilium-cni', 'enable-debug': false, 'log-file': '/var/run/cilium/cilium-cni.log' },
         ...(portmap ? [{ type: 'portmap', capabilities: { portMappings: true } }] : []),

@@ -10,6 +10,7 @@ import type { NodeFacts, NodeFamily } from '../facts/facts.ts'
 import type { About, Family } from '../facts/family.ts'
 import { parseSections, type Sections } from '../facts/sections.ts'
 import { guardsFamily } from '../guard/facts.ts'
+import { handoverFamily } from '../handover/facts.ts'
 import { firewallFamily } from '../host/firewall.ts'
 import { clockOffsetIn, hostFamily } from '../host/host.ts'
 import { kernelFamily } from '../host/kernel.ts'
@@ -38,6 +39,7 @@ const families: { readonly [F in NodeFamily]: Family<Required<NodeFacts>[F]> } =
   containers: containersFamily,
   guards: guardsFamily,
   endpoints: endpointsFamily,
+  handover: handoverFamily,
 }
 
 /** Nodes with 20,000 firewall rules answer with 8 MiB. */

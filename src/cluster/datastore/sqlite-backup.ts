@@ -12,30 +12,33 @@ const database = '/var/lib/rancher/k3s/server/db/state.db'
 const copies = '/var/lib/rancher/k3s/server/db/cni-migrate-copy'
 const copyScript = shellFile(import.meta.url, './copy-sqlite.sh')
 
+type Backup = { atCommit?: true }
+const folderOf = ({ atCommit }: Backup): string => (atCommit ? 'snapshot-at-commit' : 'snapshot')
+
 /** Copies SQLite's database to this machine while K3s runs, with the server token. */
-export const sqliteBackup: Operation<Facts, World, undefined, Record<never, never>> = {
+export const sqliteBackup: Operation<Facts, World, Backup, Backup> = {
   name: 'sqlite.backup',
   reads: [],
-  diff: () => ({}),
+  diff: (_facts, _target, backup) => ({ ...backup }),
   predict: (facts) => facts,
   fingerprint: () => database,
   render: () => ({
     summary: `copy ${database} while K3s runs`,
     notes: ['check the copy, and keep it and the server token in the folder of the run on this machine'],
   }),
-  async apply(world, target, _change, task) {
+  async apply(world, target, change, task) {
     const node = world.nodes.get(target)
     const folder = await copyOnServer(world, target, task)
     for (const name of ['state.db', 'state.db-wal']) {
       task.say(`copying ${name} to this machine`)
-      await world.backups.fetch(target, `snapshot/${name}`, node, `${folder}/${name}`)
+      await world.backups.fetch(target, `${folderOf(change)}/${name}`, node, `${folder}/${name}`)
     }
     await removeCopies(world, target)
     await copyToken(world, target)
   },
-  async verify(world, target, _change, task) {
+  async verify(world, target, change, task) {
     task.say('checking the copy')
-    const problem = await checkSqliteFile(world.backups.pathOf(target, 'snapshot/state.db'))
+    const problem = await checkSqliteFile(world.backups.pathOf(target, `${folderOf(change)}/state.db`))
     if (problem !== null)
       throw new FailedError(`the copy of ${database} is no backup: ${problem}`, {
         host: target,

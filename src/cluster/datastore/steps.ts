@@ -63,7 +63,20 @@ export const backupSteps = {
   'sqlite-backup': ({ inventory }) => ({
     ...onOneServer(inventory, 'sqlite'),
     title: "Copy SQLite's database to this machine with the server token, and check it",
-    operation: bind(sqliteBackup, () => undefined),
+    operation: bind(sqliteBackup, () => ({})),
+  }),
+
+  /** The first backup may be days old by the end of a trial. It is kept. */
+  'fresh-etcd-snapshot': ({ inventory }) => ({
+    ...onOneServer(inventory, 'etcd'),
+    title: 'Take a fresh etcd snapshot, check it, and copy it to this machine',
+    operation: bind(etcdSnapshot, () => ({ name: 'cni-migrate-commit' })),
+  }),
+
+  'fresh-sqlite-backup': ({ inventory }) => ({
+    ...onOneServer(inventory, 'sqlite'),
+    title: "Copy SQLite's database to this machine again, and check it",
+    operation: bind(sqliteBackup, () => ({ atCommit: true as const })),
   }),
 
   'database-confirmed': ({ inventory }) => ({

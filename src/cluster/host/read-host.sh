@@ -6,13 +6,13 @@
 installed() { for program in "$@"; do if has "$program"; then echo "$program yes"; else echo "$program no"; fi; done; }
 # Those that advice may name, where only K3s has them.
 only_of_k3s() {
-  for program in conntrack ethtool ipset iptables-legacy iptables-legacy-save iptables-nft iptables-nft-save nft; do
+  for program in conntrack ethtool ipset iptables-legacy iptables-legacy-save iptables-nft iptables-nft-save nft tc; do
     case $(command -v "$program") in "$bundled"/*) echo "$program $(command -v "$program")" ;; esac
   done
 }
 # Programs that the migration uses on a node, or that change what it does there. Those of K3s count too.
 programs() {
-  installed awk base64 bash bpftool conntrack curl ip ip6tables ipset iptables iptables-legacy-save iptables-nft-save \
+  installed awk base64 bash bpftool conntrack curl flock ip ip6tables ipset iptables iptables-legacy-save iptables-nft-save \
     journalctl nft nsenter openssl sh sha256sum ss systemctl systemd-run tar tc timeout
 }
 # Only where images and backups go. The root file system may be read-only, and full by design.

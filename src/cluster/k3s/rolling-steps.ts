@@ -2,6 +2,7 @@ import { bind } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { membersUp } from '../datastore/health.ts'
 import type { Facts } from '../facts/facts.ts'
+import { withoutFlannel } from '../flannel/flags.ts'
 import { policies, rollbackOnly, type StepContext, type StepTable, withOptions } from '../steps/declare.ts'
 import { type ChangeBody, minutes, nodesOfRole } from '../steps/step.ts'
 import { k3sFlags } from './flags.ts'
@@ -32,6 +33,12 @@ const flannelOff: Rolling = {
   again: true,
   pointOfNoReturn:
     'a rollback from here on also restarts K3s on every node, with flannel, before the first pod can move back. Meanwhile no server can join the cluster',
+}
+
+const commit: Rolling = {
+  title: 'Switch flannel and the policy controller off in K3s',
+  flags: withoutFlannel,
+  flannel: false,
 }
 
 const kubeProxyOff: Rolling = { title: 'Switch kube-proxy off in K3s', flags: withoutKubeProxy, flannel: false }
@@ -126,6 +133,12 @@ export const rollingSteps = {
   'flannel-off-flags': setFlags(flannelOff),
   'flannel-off-servers': restartServers(flannelOff),
   'flannel-off-agents': restartAgents(flannelOff),
+
+  'commit-agents-back': restartOnRollback(commit, 'agent'),
+  'commit-servers-back': restartOnRollback(commit, 'server'),
+  'commit-flags': setFlags(commit),
+  'commit-servers': restartServers(commit),
+  'commit-agents': restartAgents(commit),
 
   'kube-proxy-off-agents-back': restartOnRollback(kubeProxyOff, 'agent'),
   'kube-proxy-off-servers-back': restartOnRollback(kubeProxyOff, 'server'),

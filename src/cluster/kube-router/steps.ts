@@ -1,4 +1,5 @@
 import { bind } from '../../engine/model.ts'
+import { keepsRange } from '../../inventory/schema.ts'
 import { flannelRuns } from '../flannel/flags.ts'
 import { guardedRules } from '../guard/steps.ts'
 import { netfilterPurged } from '../netfilter/purge.ts'
@@ -21,13 +22,19 @@ const inWave = {
   risk: 'on rollback, pods of these nodes are open from their return to flannel until the policy controller runs again',
 }
 
+const inPlace = {
+  title: everywhere.title,
+  why: 'Nothing updates them any more, and Cilium enforces the policies.',
+  risk: 'none',
+}
+
 const onEveryNode = { targets: all, order: 'parallel', timeoutMs: minutes(2), when: flannelRuns } as const
 
 export const kubeRouterSteps = {
   'kube-router-rules': withOptions({ wave: wave.optional() }, (given) =>
     guardedRules({
       kind: 'change',
-      ...(given.wave ? inWave : everywhere),
+      ...(keepsRange(given.inventory.cilium) ? inPlace : given.wave ? inWave : everywhere),
       operation: bind(netfilterPurged, () => ({ owner: 'kube-router' as const })),
       targets: nodesFor(given),
       order: 'parallel',

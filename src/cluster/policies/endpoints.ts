@@ -6,6 +6,10 @@ import { parseSectionJson } from '../facts/sections.ts'
 
 const entrySchema = z.object({ direction: z.enum(['ingress', 'egress']), identity: z.number() })
 
+/** An entry of a policy map. `protocol` is TCP, UDP, SCTP or ANY. */
+const allowanceSchema = entrySchema.extend({ protocol: z.string(), firstPort: z.number(), lastPort: z.number() })
+export type Allowance = z.infer<typeof allowanceSchema>
+
 const endpointSchema = z.object({
   id: z.number(),
   /** `namespace/name`. null: not a pod, such as the node itself. */
@@ -16,6 +20,9 @@ const endpointSchema = z.object({
   opened: z.array(entrySchema),
   /** Peers that policies allow on every port, and the kernel does not. */
   shut: z.array(entrySchema),
+  /** Both absent until it has an identity, and in facts of an older version. */
+  identity: z.number().exactOptional(),
+  allows: z.array(allowanceSchema).exactOptional(),
 })
 
 /** Cilium's endpoints on a node. null: no agent runs there, or its answer is not understood. */
@@ -38,6 +45,7 @@ const endpointList = listOf(
     id: z.number(),
     status: z.object({
       state: z.string(),
+      identity: z.object({ id: z.number() }).nullish(),
       'external-identifiers': z.object({ 'pod-name': z.string().nullish() }).nullish(),
       policy: z
         .object({
@@ -52,11 +60,11 @@ const endpointList = listOf(
 
 /**
  * `cilium-dbg bpf policy get --all -n`: for each endpoint its id, and a table of policy, direction, identity and port.
- * @returns by endpoint, the peers that are allowed on every port
+ * @returns by endpoint, what is allowed
  */
-function allowedByKernel(text: string): Map<number, Entry[]> {
-  const maps = new Map<number, Entry[]>()
-  let entries: Entry[] = []
+function allowedByKernel(text: string): Map<number, Allowance[]> {
+  const maps = new Map<number, Allowance[]>()
+  let entries: Allowance[] = []
   for (const line of text.split('\n')) {
     const [, id] = /^Endpoint ID: (\d+)$/.exec(line) ?? []
     if (id !== undefined) {
@@ -64,10 +72,20 @@ function allowedByKernel(text: string): Map<number, Entry[]> {
       maps.set(Number(id), entries)
     }
     const [, policy, direction, identity, port] = /^(Allow|Deny) +(Ingress|Egress) +(\d+) +(\S+) /.exec(line) ?? []
-    if (policy === 'Allow' && port === 'ANY')
-      entries.push({ direction: direction === 'Ingress' ? 'ingress' : 'egress', identity: Number(identity) })
+    if (policy === 'Allow' && port !== undefined)
+      entries.push({
+        direction: direction === 'Ingress' ? 'ingress' : 'egress',
+        identity: Number(identity),
+        ...portsOf(port),
+      })
   }
   return maps
+}
+
+/** `ANY`, `TCP`, `80/TCP` or `8000-8015/TCP` */
+function portsOf(text: string): Omit<Allowance, keyof Entry> {
+  const [, first, last = first, protocol = text] = /^(?:(\d+)(?:-(\d+))?|ANY)\/(\w+)$/.exec(text) ?? []
+  return { protocol, firstPort: Number(first ?? 0), lastPort: Number(last ?? 0) || 65_535 }
 }
 
 function without(entries: readonly Entry[], others: readonly Entry[]): Entry[] {
@@ -90,7 +108,10 @@ export const endpointsFamily: Family<EndpointsFacts> = {
       const ofPolicy = (['ingress', 'egress'] as const).flatMap((direction) =>
         (realized?.[`allowed-${direction}-identities`] ?? []).map((identity) => ({ direction, identity })),
       )
-      const ofKernel = allowed.get(id) ?? []
+      const allows = allowed.get(id) ?? []
+      const ofKernel = allows
+        .filter(({ protocol, firstPort }) => protocol === 'ANY' && firstPort === 0)
+        .map(({ direction, identity }) => ({ direction, identity }))
       return {
         id,
         // Cilium's own have the name `/`.
@@ -98,6 +119,7 @@ export const endpointsFamily: Family<EndpointsFacts> = {
         ready: status.state === 'ready',
         opened: without(ofKernel, ofPolicy),
         shut: without(ofPolicy, ofKernel),
+        ...(status.identity && { identity: status.identity.id, allows }),
       }
     })
   },

@@ -13,7 +13,7 @@ import { dnsAnswered, hostPortsLead, largePacketsCross, policiesEnforced } from 
 import { waysKept } from '../../cluster/probes/ways-kept.ts'
 import { type StepTable, withOptions } from '../../cluster/steps/declare.ts'
 import { about } from '../../cluster/steps/finding.ts'
-import { minutes } from '../../cluster/steps/step.ts'
+import { type GateBody, minutes } from '../../cluster/steps/step.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Series } from '../baseline/evidence.ts'
@@ -21,7 +21,7 @@ import { causesIn } from './lost-ways.ts'
 
 /** What `verification` needs of the cluster as it is now. */
 export const verifiedFamilies = [
-  ...(['kube', 'k3s', 'sandboxes', 'netfilter', 'network', 'cni', 'endpoints', 'firewall'] as const),
+  ...(['kube', 'k3s', 'sandboxes', 'netfilter', 'network', 'cni', 'endpoints', 'firewall', 'handover'] as const),
   ...(['reachability', 'entrances', 'ways', 'probed'] as const),
 ]
 
@@ -88,25 +88,31 @@ function forRun(findings: readonly Finding[], atStart: readonly Finding[]): Find
   })
 }
 
+/** It waits for what comes back slowly, such as metrics-server. */
+const verified = (inventory: Inventory, ifOpened: Options['ifOpened']): GateBody => ({
+  kind: 'gate',
+  title: 'Verify: everything that worked before works now',
+  why: 'Every traffic path into and out of the cluster is tested, as migrate verify does.',
+  reads: verifiedFamilies,
+  check(now, { before }) {
+    if (before === undefined)
+      return [about('the cluster was recorded before').unknown('this run has no record', 'plan and run again')]
+    const atStart = before.probed ? stateOf(inventory, before, before, { ifOpened }) : []
+    return forRun(verification(inventory, before, now, { ifOpened }), atStart)
+  },
+  timeoutMs: minutes(5),
+})
+
 export const verificationSteps = {
-  /**
-   * The last gate of a run. It waits for what comes back slowly, such as metrics-server.
-   * `ifOpened`: what a connection counts as that was refused before and works now.
-   */
+  /** The last gate of a run. `ifOpened`: what a connection counts as that was refused before and works now. */
   'connectivity-kept': withOptions(
     { ifOpened: z.enum(['blocks', 'warns']).default('blocks') },
-    ({ inventory, ifOpened }) => ({
-      kind: 'gate',
-      title: 'Verify: everything that worked before works now',
-      why: 'Every traffic path into and out of the cluster is tested, as migrate verify does.',
-      reads: verifiedFamilies,
-      check(now, { before }) {
-        if (before === undefined)
-          return [about('the cluster was recorded before').unknown('this run has no record', 'plan and run again')]
-        const atStart = before.probed ? stateOf(inventory, before, before, { ifOpened }) : []
-        return forRun(verification(inventory, before, now, { ifOpened }), atStart)
-      },
-      timeoutMs: minutes(5),
-    }),
+    ({ inventory, ifOpened }) => verified(inventory, ifOpened),
   ),
+
+  trial: ({ inventory }) => ({
+    ...verified(inventory, 'blocks'),
+    title: 'Verify on Cilium, while flannel stands by',
+    why: 'Stop here to try it for as long as you like: migrate run --until trial',
+  }),
 } satisfies StepTable

@@ -15,6 +15,14 @@ const measure: ChangeBody = {
   skippable: 'nothing depends on it, but the outage is then not measured',
 }
 
+const measured: ChangeBody = {
+  ...measure,
+  title: 'Stop probing and keep the results',
+  why: 'They show the measured outage beside the expected one.',
+  operation: bind(measuring, () => ({ running: false })),
+  risk: 'none',
+}
+
 const recorded = ['kube', 'sandboxes', 'reachability', 'entrances', 'netfilter', 'network', 'cni']
 
 export const outageSteps = {
@@ -26,15 +34,16 @@ export const outageSteps = {
     saveAs: 'before',
   },
 
-  measure: measure,
+  measure,
+  measured,
 
-  measured: {
-    ...measure,
-    title: 'Stop probing and keep the results',
-    why: 'They show the measured outage beside the expected one.',
-    operation: bind(measuring, () => ({ running: false })),
-    risk: 'none',
+  /** A trial may last for days. Its rollback must switch back first, so it is not measured. */
+  'switch-measured': {
+    ...measured,
+    operation: { ...measured.operation, undo: { notNeeded: 'the results are kept' } },
   },
+
+  'measure-commit': measure,
 
   'evidence-after': {
     kind: 'record',

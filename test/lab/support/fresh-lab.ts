@@ -1,3 +1,6 @@
+import { readFileSync, writeFileSync } from 'node:fs'
+import semver from 'semver'
+import { parseDocument } from 'yaml'
 import { chosenK3s } from '../../../src/cli/lab-k3s.ts'
 import { components } from '../../../src/lab/components.ts'
 import { isKit } from '../../../src/lab/kit.ts'
@@ -25,7 +28,17 @@ export async function realK3s(): Promise<RealK3s> {
 export async function freshLab(options: LabOptions & { name: string }): Promise<Lab> {
   await takeDown(options.name)
   const k3s = await namedK3s()
-  return await up(isKit(k3s) ? options : { ...options, k3s })
+  const lab = await up(isKit(k3s) ? options : { ...options, k3s })
+  if (options.twin === undefined) avoidIpBlockFault(lab)
+  return lab
+}
+
+/** The usual workload has policies with an ipBlock, for which pre-flight refuses these releases (CVE-2026-56743). */
+function avoidIpBlockFault({ inventoryFile }: Lab): void {
+  const inventory = parseDocument(readFileSync(inventoryFile, 'utf8'))
+  if (!semver.satisfies(String(inventory.getIn(['cilium', 'version'])), '1.19.0 - 1.19.4')) return
+  inventory.setIn(['cilium', 'values', 'clustermesh', 'policyDefaultLocalCluster'], false)
+  writeFileSync(inventoryFile, inventory.toString())
 }
 
 /** So that the whole of it can be compared: no pods of a CronJob come and go, and no metrics or helm Jobs of K3s' components. */

@@ -35,6 +35,7 @@ const sectionsOf: Readonly<Record<NodeFamily, SectionsOf>> = {
   containers: containerSections,
   guards: guardSections,
   endpoints: endpointSections,
+  handover: () => [],
 }
 
 const known = new Map<string, readonly NodeFamily[]>()

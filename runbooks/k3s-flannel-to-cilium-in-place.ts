@@ -1,0 +1,73 @@
+/**
+ * Moves running pods from flannel and kube-router to Cilium. No pod restarts, no address changes, and policies are enforced
+ * in every moment. Up to `trial`, K3s is not touched and a rollback switches back in seconds.
+ *
+ * From top to bottom, the list is the run. From bottom to top, it is the rollback, which also runs each `onRollback` that it passes.
+ */
+import { defineRunbook, phase } from '../src/library/authoring.ts'
+import { builtin, isDone, onRollback } from '../src/library/steps.ts'
+import { evidenceBefore, moveChecks, safety, verification } from './shared.ts'
+
+export const flannelToCiliumInPlace = defineRunbook({
+  name: 'k3s-flannel-to-cilium-in-place',
+  description: 'Move running pods from flannel and kube-router to Cilium, with their addresses and connections',
+  phases: () => [
+    phase('checks', 'Checks', [moveChecks({ besideFlannel: true }), builtin('handover-fits')]),
+    evidenceBefore,
+    safety,
+    phase('prepare', 'Prepare', [
+      builtin('policies-corrected'),
+      builtin('images'),
+      builtin('decision'),
+      builtin('keeper'),
+      onRollback('cilium-way-back'),
+      builtin('canary'),
+      builtin('cilium-beside'),
+      builtin('canary-healthy'),
+      builtin('cilium-on-the-rest'),
+      builtin('rest-healthy'),
+      builtin('cilium-on-the-lifeboat'),
+      builtin('adopt'),
+    ]),
+    phase('prove', 'Prove', [builtin('proved')]),
+    phase('switch', 'Switch', [builtin('switch'), builtin('switch-measured')]),
+    phase('trial', 'Trial', [builtin('trial')]),
+    phase('commit', 'Commit', [
+      builtin('trial-holds'),
+      builtin('commit'),
+      builtin('fresh-etcd-snapshot'),
+      builtin('fresh-sqlite-backup'),
+      builtin('measure-commit'),
+      onRollback('commit-agents-back'),
+      onRollback('commit-servers-back'),
+      builtin('commit-flags'),
+      builtin('commit-servers'),
+      builtin('commit-agents'),
+    ]),
+    phase('clean', 'Clean', [
+      builtin('kube-router-rules'),
+      // Before its rules: they let the pods' packets through for as long as these come from its bridge.
+      builtin('flannel-files'),
+      builtin('flannel-rules'),
+      builtin('cilium-alone'),
+      builtin('keeper-gone'),
+      builtin('decision-gone'),
+      builtin('admission-ends'),
+    ]),
+    phase('validate', 'Validate', [
+      builtin('pods-carried'),
+      builtin('leftovers-gone'),
+      verification({ ifOpened: 'blocks' }),
+    ]),
+  ],
+  finished: (context) =>
+    isDone(context, [
+      builtin('commit-flags'),
+      builtin('kube-router-rules'),
+      builtin('flannel-files'),
+      builtin('flannel-rules'),
+      builtin('cilium-alone'),
+      builtin('keeper-gone'),
+      builtin('admission-ends'),
+    ]),
+})

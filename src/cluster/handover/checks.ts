@@ -1,0 +1,92 @@
+/** Whether running pods can be handed over. Pure. */
+import semver from 'semver'
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../facts/facts.ts'
+import { installAdvice } from '../host/programs.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import { layoutOf } from './layout.ts'
+
+/** The agent's API is stable. Its tc priority and the layout of its connection table are not promised to be. */
+const provedReleases = '1.19.x'
+
+const orRestart = 'Or let pods restart: set cilium.podCidr to a free range, such as 10.52.0.0/16'
+
+export function releaseProved({ cilium }: Inventory): Finding {
+  const here = about('moving running pods is proved with this Cilium')
+  return semver.satisfies(cilium.version, provedReleases)
+    ? here.fine(cilium.version)
+    : here.blocks(
+        `it is proved with ${provedReleases}, not with ${cilium.version}`,
+        `set cilium.version to a release of 1.19, and upgrade after the move. ${orRestart}`,
+      )
+}
+
+/** Values that `trialValues` sets, and values that change how Cilium attaches to a pod. */
+const ownValues = ['enableIdentityMark', 'apiRateLimit', 'endpointRoutes', 'bandwidthManager', 'encryption']
+
+export function settingsFit({ cilium }: Inventory): Finding {
+  const here = about('the settings of Cilium fit a move in place')
+  const bpf = Object(cilium.values.bpf)
+  const unfit = [
+    ...(cilium.kubeProxyReplacement ? ['cilium.kubeProxyReplacement'] : []),
+    ...(cilium.auditPolicies ? ['cilium.auditPolicies'] : []),
+    ...ownValues.filter((key) => key in cilium.values).map((key) => `cilium.values.${key}`),
+    ...['enableTCX', 'datapathMode', 'masquerade'].filter((key) => key in bpf).map((key) => `cilium.values.bpf.${key}`),
+  ]
+  return unfit.length === 0
+    ? here.fine('kube-proxy stays, and policies are enforced from the start')
+    : here.blocks(
+        `flannel can't stand by beside ${unfit.join(', ')}`,
+        `take that out of the inventory, and switch it on after the move (for kube-proxy: --runbook kube-proxy-replacement). ${orRestart}`,
+      )
+}
+
+const packages = { curl: 'curl', flock: 'util-linux', tc: 'iproute2' }
+
+export function nodesFit(facts: Facts, cluster: string, uplinkMtu: number): Finding[] {
+  return Object.values(facts.nodes).map((node) => {
+    const here = about('the node can hand its pods over', node.name)
+    const { commands, bundled = {} } = node.host
+    // K3s' tc is BusyBox's, which attaches no program.
+    const missing = Object.entries(packages).filter(
+      ([name]) => commands[name] === false || (name === 'tc' && bundled.tc),
+    )
+    if (missing.length > 0)
+      return here.blocks(
+        `it lacks ${missing.map(([name]) => name).join(', ')}`,
+        `${installAdvice(
+          node,
+          missing.map(([, name]) => name),
+        )}. ${orRestart}`,
+      )
+    if (node.handover)
+      return here.blocks(
+        'another run has begun to move its pods',
+        'finish that run with migrate resume or migrate rollback, on the machine that has its folder',
+      )
+    const layout = layoutOf(facts, node.name, cluster, uplinkMtu)
+    return layout === null
+      ? here.blocks(
+          'Kubernetes has given it no IPv4 pod range',
+          `look at spec.podCIDR: kubectl get node ${node.name} -o yaml`,
+        )
+      : here.fine(`${layout.own} stays its range`)
+  })
+}
+
+export function podsAdoptable({ kube }: Facts): Finding {
+  const here = about('every pod can be handed over while it runs')
+  const running = kube.pods.filter(
+    ({ hostNetwork, phase }) => !hostNetwork && phase !== 'Succeeded' && phase !== 'Failed',
+  )
+  const unusual = running.flatMap(({ namespace, name, ownNetwork }) =>
+    ownNetwork === undefined ? [] : [`${namespace}/${name} (${ownNetwork})`],
+  )
+  return unusual.length === 0
+    ? here.fine(`${running.length} pods`)
+    : here.blocks(
+        `these pods have more than flannel's plain interface: ${firstFew(unusual, 10)}`,
+        `scale them to 0 until the move has finished. ${orRestart}`,
+      )
+}

@@ -1,0 +1,60 @@
+/** Which network carries the pods: one ConfigMap, which the keeper of every node reads. */
+import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
+import type { Operation } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import type { World } from '../steps/world.ts'
+import type { Network } from './facts.ts'
+
+const metadata = { name: 'cni-migrate-handover', namespace: 'kube-system' }
+const configMap = { apiVersion: 'v1', kind: 'ConfigMap' }
+const rbac = 'rbac.authorization.k8s.io'
+
+const objects = (network: Network): KubeObject[] => [
+  { ...configMap, metadata, data: { network } },
+  {
+    ...{ apiVersion: `${rbac}/v1`, kind: 'Role', metadata },
+    rules: [{ apiGroups: [''], resources: ['configmaps'], resourceNames: [metadata.name], verbs: ['get'] }],
+  },
+  {
+    ...{ apiVersion: `${rbac}/v1`, kind: 'RoleBinding', metadata },
+    roleRef: { apiGroup: rbac, kind: 'Role', name: metadata.name },
+    subjects: [{ apiGroup: rbac, kind: 'Group', name: 'system:nodes' }],
+  },
+]
+
+/** Also creates what is missing, as after a restore of the datastore. */
+export async function decide(kube: KubeApi, network: Network): Promise<void> {
+  await Promise.all(
+    objects(network).map(async (object) => {
+      if ((await kube.get(object, metadata.name, metadata.namespace)) === null) await kube.create(object)
+      else if (object.kind === configMap.kind)
+        await kube.patch(configMap, metadata.name, metadata.namespace, { data: { network } })
+    }),
+  )
+}
+
+async function removeDecision(kube: KubeApi): Promise<void> {
+  await Promise.all(objects('flannel').map((object) => kube.delete(object, metadata.name, metadata.namespace)))
+}
+
+const named = `the ConfigMap ${metadata.namespace}/${metadata.name}`
+const always = { reads: [], diff: () => ({}), predict: (facts: Facts) => facts, fingerprint: () => metadata.name }
+
+/** The API's answers to `apply` are its proof. The next step proves that the nodes can read it. */
+export const decisionMade: Operation<Facts, World, undefined, Record<never, never>> = {
+  ...always,
+  name: 'handover.decision',
+  render: () => ({ summary: `create ${named} with network: flannel, and a Role that lets nodes read it` }),
+  apply: ({ kube }) => decide(kube, 'flannel'),
+  verify: async () => {},
+  undo: { how: `delete ${named} and its Role`, run: ({ kube }) => removeDecision(kube) },
+}
+
+export const decisionGone: Operation<Facts, World, undefined, Record<never, never>> = {
+  ...always,
+  name: 'handover.decision-gone',
+  render: () => ({ summary: `delete ${named} and its Role` }),
+  apply: ({ kube }) => removeDecision(kube),
+  verify: async () => {},
+  undo: { how: `create ${named} again, with network: cilium`, run: ({ kube }) => decide(kube, 'cilium') },
+}

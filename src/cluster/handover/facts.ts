@@ -1,0 +1,67 @@
+import { z } from 'zod'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Facts } from '../facts/facts.ts'
+import type { Family } from '../facts/family.ts'
+
+export const networks = ['flannel', 'cilium'] as const
+export type Network = (typeof networks)[number]
+
+/** A node's part in moving running pods (docs/facts/handover.md). null: no run is doing that. */
+export const handoverSchema = z
+  .object({
+    keeperRuns: z.boolean(),
+    /** What carries the pods. null: the node has just booted, or is switching. */
+    network: z.enum(networks).nullable(),
+    /** What the cluster has decided, as far as the node knows. */
+    decision: z.enum(networks).nullable(),
+    committed: z.boolean(),
+    /** Whether pods that start get a Cilium endpoint. */
+    adoptsPods: z.boolean(),
+    /** The ports of flannel's bridge. */
+    bridged: z.array(z.string()),
+    /** By another node's router address: whether a large packet arrives through Cilium's tunnel. Only before the switch. */
+    tunnels: z.record(z.string(), z.enum(['passed', 'stuck', 'unknown'])),
+  })
+  .nullable()
+export type Handover = NonNullable<z.infer<typeof handoverSchema>>
+
+declare module '../facts/facts.ts' {
+  interface NodeFacts {
+    /** Absent in facts of an older version. */
+    handover?: Handover | null
+  }
+}
+
+export const handoverFamily: Family<Handover | null> = {
+  script: shellFile(import.meta.url, './read-handover.sh'),
+  parse(sections) {
+    if (sections.get('handover.state') === null) return null
+    const lines = sections.text('handover.state').split('\n').filter(Boolean)
+    if (lines.length === 0) return null
+    const all = (key: string) => lines.map((line) => line.split(' ')).filter(([first]) => first === key)
+    const word = (key: string) => all(key)[0]?.[1]
+    const network = (key: string) => networks.find((one) => one === word(key)) ?? null
+    return handoverSchema.parse({
+      keeperRuns: word('keeper') === 'active',
+      network: network('network'),
+      decision: network('decision'),
+      committed: all('committed').length > 0,
+      adoptsPods: all('plugin').length > 0,
+      bridged: all('bridged').map(([, link]) => link),
+      tunnels: Object.fromEntries(all('tunnel').map(([, peer, result]) => [peer, result])),
+    })
+  },
+}
+
+export const handoverOf = (facts: Facts, node: string): Handover | null => facts.nodes[node]?.handover ?? null
+
+export function withHandover(facts: Facts, name: string, handover: Handover | null): Facts {
+  const node = facts.nodes[name]
+  return node ? { ...facts, nodes: { ...facts.nodes, [name]: { ...node, handover } } } : facts
+}
+
+/** For `predict`. A node without a handover stays as it is. */
+export function withChangedHandover(facts: Facts, name: string, changed: Partial<Handover>): Facts {
+  const handover = handoverOf(facts, name)
+  return handover ? withHandover(facts, name, { ...handover, ...changed }) : facts
+}

@@ -1,0 +1,123 @@
+# Works out how open TCP connections survive a switch. Reads lines that begin with their kind:
+#   slot, service  cilium-dbg bpf lb list --frontends, and then the same without the option
+#   cilium         cilium-dbg bpf ct list global
+#   tracked        conntrack -L
+# Writes into the folder `out`: for-cilium (commands of bpftool), before-switch and at-switch (commands of conntrack).
+# An end is ADDRESS:PORT. A connection is its client and server, and the two as the server sees them: peer and backend.
+
+function host(end) { sub(/:.*/, "", end); return end }
+function port(end) { sub(/.*:/, "", end); return end }
+function number(address,   part) { split(address, part, "."); return ((part[1] * 256 + part[2]) * 256 + part[3]) * 256 + part[4] }
+function within(end, cidr,   part, size) {
+  split(cidr, part, "/")
+  size = 2 ^ (32 - part[2])
+  return int(number(host(end)) / size) == int(number(part[1]) / size)
+}
+# The first two addresses of a node's range are its own.
+function is_node(end) { return within(end, range) && number(host(end)) <= number(router) }
+function is_pod(end) { return within(end, range) && !is_node(end) }
+function value(word) { sub(/^[^=]*=/, "", word); return word }
+
+function dotted(end,   text) { text = host(end); gsub(/\./, " ", text); return text }
+function big(n) { return int(n / 256) " " n % 256 }
+function little(n, count,   text) {
+  for (text = ""; count > 0; count--) { text = text " " n % 256; n = int(n / 256) }
+  return text
+}
+# struct ipv4_ct_tuple and struct ct_entry of Cilium 1.19 (bpf/lib/conntrack.h). It lasts 8000 s, as Cilium's own do.
+function tell_cilium(first, second, kind, service, backend) {
+  print "map update pinned /sys/fs/bpf/tc/globals/cilium_ct4_global key " dotted(first) " " dotted(second) " " \
+    big(port(second)) " " big(port(first)) " 6 " kind " value" little(0, 8) little(backend, 8) little(0, 16) \
+    little(now + 8000, 4) " 16 0 " big(service) " 0 0 26 26" little(0, 12) > (out "/for-cilium")
+}
+
+function insertion(client, server, peer, backend, mark) {
+  return "-I -p tcp -s " host(client) " --sport " port(client) " -d " host(server) " --dport " port(server) \
+    (peer == client ? "" : " --src-nat " peer) (backend == server ? "" : " --dst-nat " backend) \
+    " --state ESTABLISHED -u SEEN_REPLY,ASSURED -t 86400 -m " (mark + 0)
+}
+# conntrack reads its whole table for each deletion, so one deletion serves many entries.
+function replace(file, which, entry) {
+  if (!((file, which) in deleted)) { deleted[file, which] = 1; deletions[file] = deletions[file] "-D -p tcp " which "\n" }
+  insertions[file, ++count[file]] = entry
+}
+function of_pods(server) { return "--state ESTABLISHED -s " range " -d " host(server) " --dport " port(server) }
+# The Service through which Cilium sent a client to this backend. Without one: the backend.
+function front_of(client, backend) {
+  return (client, backend) in carried && (client, carried[client, backend]) in fronts ? fronts[client, carried[client, backend]] : backend
+}
+function write(file,   i) {
+  if (count[file] == 0) return
+  printf "%s", deletions[file] > (out "/" file)
+  for (i = 1; i <= count[file]; i++) print insertions[file, i] > (out "/" file)
+}
+
+# slot 10.43.0.10:53/TCP (1)  BACKEND_ID …
+$1 == "slot" { slots[$2, $3] = $4 }
+# service 10.43.0.10:53/TCP (1)  10.42.0.5:53/TCP (SERVICE_ID) (1)
+$1 == "service" && $2 ~ /\/TCP$/ && $3 != "(0)" && ($2, $3) in slots {
+  id = slots[$2, $3]
+  sub(/\/.*/, "", $2); sub(/\/.*/, "", $4); gsub(/[()]/, "", $5)
+  services[$2] = $5
+  backends[$4] = id
+}
+
+# cilium OUT 10.42.0.7:40000 -> 10.42.1.5:80 expires=… RxFlagsSeen=0x1a … [ SeenNonSyn ] RevNAT=7 …
+$1 == "cilium" && !/Closing/ {
+  for (i = 6; i <= NF; i++) if ($i ~ /^RevNAT=/) id = value($i)
+  if ($2 == "SVC") fronts[$3, id] = $5
+  # Only with packets in both directions: a policy may have dropped the first one.
+  else if (!/FlagsSeen=0x00/ && ($2 == "OUT" || !(($3, $5) in carried))) carried[$3, $5] = id
+}
+
+# tracked tcp 6 86399 ESTABLISHED src= dst= sport= dport= src= dst= sport= dport= [ASSURED] mark=0 use=1
+$1 == "tracked" {
+  fields = mark = 0
+  for (i = 6; i <= NF; i++) {
+    if ($i ~ /^(src|dst|sport|dport)=/) field[++fields] = value($i)
+    if ($i ~ /^mark=/) mark = value($i)
+  }
+  client = field[1] ":" field[3]; server = field[2] ":" field[4]
+  backend = field[5] ":" field[7]; peer = field[6] ":" field[8]
+  known[client, server] = known[peer, backend] = 1
+  if ($5 != "ESTABLISHED" || !/ASSURED/ || /zone/) next
+
+  # The kernel drops a masqueraded entry when its route takes another interface. One that was inserted stays.
+  if (peer != client && within(backend, cluster)) {
+    which = "--state ESTABLISHED --src-nat " host(peer) (is_node(peer) ? "" : " -r " host(backend))
+    replace("before-switch", which, insertion(client, server, peer, backend, mark))
+  }
+
+  # Cilium translates a Service's address before conntrack sees it. It still sees packets to a backend that is no pod.
+  leaves = is_pod(client) && !within(backend, cluster)
+  if (to == "cilium") {
+    is_served = is_pod(client) && (server in services) && (backend in backends) && host(backend) != host(client)
+    if (is_served) tell_cilium(server, client, 4, services[server], backends[backend])
+    if (is_pod(client)) tell_cilium(client, is_served ? backend : server, 0, is_served ? services[server] : 0, 0)
+    if (is_pod(backend)) tell_cilium(peer, backend, 1, 0, 0)
+    # Only after the switch: until then the pod must get its answers from the Service's address.
+    if (is_served && leaves)
+      replace("at-switch", of_pods(server) " -r " host(backend), insertion(client, backend, peer, backend, mark))
+  } else if (leaves) {
+    leaving[client, server] = insertion(client, front_of(client, server), peer, backend, mark)
+    if (front_of(client, server) != server) is_backend[server] = 1
+  }
+}
+
+END {
+  for (pair in leaving) {
+    split(pair, ends, SUBSEP)
+    if (ends[2] in is_backend) replace("before-switch", of_pods(ends[2]), leaving[pair])
+  }
+  # Those through a Service first: Cilium may know a connection in both directions, and only one can be inserted.
+  for (pass = 1; pass <= 2; pass++) for (pair in carried) {
+    split(pair, ends, SUBSEP)
+    client = ends[1]; backend = ends[2]; server = front_of(client, backend)
+    if ((pass == 1) == (server == backend) || !within(client, cluster) || !within(backend, cluster)) continue
+    if (pair in known || (backend, client) in known || (client, server) in known) continue
+    known[pair] = 1
+    insertions["before-switch", ++count["before-switch"]] = insertion(client, server, client, backend, 0)
+  }
+  write("before-switch")
+  write("at-switch")
+}

@@ -1,0 +1,63 @@
+# shellcheck shell=sh
+# Tells the network that takes over of the open TCP connections. Functions only.
+# Without that, it picks a new backend for a Service, and takes an answer for a new connection that a policy forbids.
+# The switch goes on if this fails: then only such connections are reset.
+# shellcheck disable=SC2154 # state.sh, path.sh and main.sh set the variables
+
+in_agent() {
+  pid=$(grep -lsx cilium-agent /proc/[0-9]*/comm | cut -d/ -f3 | head -n 1)
+  [ -n "$pid" ] && timeout 5 nsenter --target "$pid" --mount --pid "$@"
+}
+# K3s' own, because hosts have none or one that reads no file.
+tracker() { timeout 5 "$bundled/conntrack" "$@" 2>/dev/null; }
+# It stops at the first entry that exists already. One by one is slower, and goes on.
+track() {
+  [ ! -s "$live/$1" ] || tracker --load-file "$live/$1" >/dev/null ||
+    grep ^-I "$live/$1" | timeout 2 xargs -r -L 1 "$bundled/conntrack" >/dev/null 2>&1
+  rm -f "$live/$1"
+}
+
+# An entry is replaced by deleting and inserting it. A packet in between would be answered with a reset: drop it instead.
+shield() {
+  iptables -w 2 -t mangle "$1" PREROUTING -p tcp ! --syn -m conntrack --ctstate NEW,INVALID -m comment --comment cni-migrate -j DROP
+}
+begin_tracking() {
+  if [ ! -e "$live/shielded" ] && grep -qs ^-D "$live/before-switch" "$live/at-switch"; then : > "$live/shielded" && shield -I; fi
+  track before-switch
+}
+end_tracking() {
+  track at-switch
+  [ ! -e "$live/shielded" ] || { shield -D; rm "$live/shielded"; }
+}
+list_tracked() { tracker -L -p tcp | sed 's/^/tracked /'; }
+
+# The slow part of a switch to Cilium, done ahead of it.
+read_services() {
+  in_agent cilium-dbg bpf lb list --frontends | sed 's/^/slot /' > "$live/slots" &
+  in_agent cilium-dbg bpf lb list | sed 's/^/service /' > "$live/services"
+  wait
+}
+
+# plan_connections NETWORK: writes the files for-cilium, before-switch and at-switch.
+plan_connections() {
+  rm -f "$live/for-cilium" "$live/before-switch" "$live/at-switch"
+  read_uptime
+  awk -v to="$1" -v out="$live" -v range="$range" -v cluster="$cluster_range" -v router="$router" \
+    -v now=$((now_ms / 1000)) "$(cat ./connections.awk)"
+}
+
+list_for_cilium() { cat "$live/slots" "$live/services" 2>/dev/null; list_tracked; }
+list_for_flannel() { in_agent cilium-dbg bpf ct list global | sed -n 's/^TCP /cilium /p'; list_tracked; }
+
+connections_to_cilium() {
+  list_for_cilium | plan_connections cilium
+  [ ! -s "$live/for-cilium" ] || in_agent bpftool batch file - < "$live/for-cilium" >/dev/null
+  begin_tracking
+}
+
+connections_to_flannel() {
+  # conntrack has not seen the packets in between, and would call the next ones invalid.
+  echo 1 > /proc/sys/net/netfilter/nf_conntrack_tcp_be_liberal
+  list_for_flannel | plan_connections flannel
+  begin_tracking
+}

@@ -1,0 +1,67 @@
+# shellcheck shell=sh
+# Puts the keeper and the CNI plugin on the node, and takes them off. Functions only.
+# shellcheck disable=SC2154 # state.sh and main.sh set the variables
+
+units=/etc/systemd/system
+put() { printf '%s\n' "$2" > "$1.new" && chmod "${3:-600}" "$1.new" && sync -d -- "$1.new" && mv "$1.new" "$1"; }
+
+# stand_by NETWORK SETTINGS ROUTES_OF_FLANNEL ROUTES_OF_CILIUM PEERS. The program is in the folder already.
+# With cilium, this is the rollback of a run that had finished.
+stand_by() {
+  put "$folder/routes-flannel" "$3" && put "$folder/routes-cilium" "$4" && put "$folder/peers" "$5" &&
+    put "$folder/decision" "$1" && { [ "$1" = flannel ] || put "$folder/committed" ''; } &&
+    put "$folder/settings" "$2" && read_settings || return
+  put "$units/$unit" "[Unit]
+Description=cni-migrate: keeps this node on the pod network that the cluster has chosen
+RequiresMountsFor=$folder
+Before=k3s.service k3s-agent.service
+[Service]
+ExecStartPre=/bin/sh $folder/program boot
+ExecStart=/bin/sh $folder/program keep
+Restart=always
+RestartSec=1" 644 && ln -sf "$units/$unit" "$units/multi-user.target.wants/$unit" &&
+    sync -d -- "$folder" "$units" "$units/multi-user.target.wants" && systemctl restart "$unit" && route_by "$1"
+}
+
+# stand_down NETWORK PLUGIN_FOLDER ROUTES: ROUTES take the place of ours.
+stand_down() {
+  systemctl stop "$unit" 2>/dev/null
+  rm -f "$conflist" "$2/cni-migrate" "$units/multi-user.target.wants/$unit" "$units/$unit"
+  if [ "$1" = flannel ]; then
+    ip link delete cilium_host 2>/dev/null
+    [ ! -e "$folder/settings" ] || echo "$3" | ip -batch - || return
+  fi
+  ip route flush table all proto 197
+  ping_rule delete 2>/dev/null
+  while host_mark -D 2>/dev/null; do :; done
+  rm -rf "$folder" "$live"
+}
+
+# install_plugin PLUGIN_FOLDER CONFIGURATION: containerd takes the first configuration by name, and notices a new one.
+install_plugin() { put "$1/cni-migrate" "$(cat "$folder/program")" 700 && put "$conflist" "$2"; }
+
+release_pods() {
+  [ -e "$folder/settings" ] || return 0
+  [ "$(line_of "$live/network")" = flannel ] || { echo 'Cilium still carries the pods of this node' >&2; return 1; }
+  rm -f "$conflist"
+  exec 8>"$live/starting" && flock 8
+  each_pod release
+}
+
+commit() {
+  for file in /etc/cni/net.d/05-cilium.conflist /opt/cni/bin/cilium-cni /opt/cni/bin/loopback /opt/cni/bin/portmap; do
+    [ -e "$file" ] || { echo "$file is missing: without flannel, no pod could start" >&2; return 1; }
+  done
+  [ "$(line_of "$live/network")" = cilium ] || { echo 'flannel carries the pods of this node' >&2; return 1; }
+  put "$folder/committed" '' && sync -d -- "$folder" || return
+  # The node's own connections to pods of other nodes have the address of flannel.1. It stays for them, until the next boot.
+  ! tracker -L -p tcp --state ESTABLISHED -s "${range%/*}" | grep -q . || ip address replace "${range%/*}/32" dev lo
+}
+
+uncommit() {
+  [ -e "$folder/committed" ] || return 0
+  [ -e /sys/class/net/flannel.1 ] || { echo 'flannel.1 does not exist yet' >&2; return 1; }
+  make_bridge && locked sync_leases && each_pod join_bridge || return
+  ip address delete "${range%/*}/32" dev lo 2>/dev/null
+  rm "$folder/committed" && sync -d -- "$folder"
+}

@@ -1,0 +1,43 @@
+# shellcheck shell=sh
+# All that a node does in a handover. Changes the node. migrate sends it with a command, as in the list at the end.
+# A copy on the node is the keeper, which systemd runs, and the CNI plugin, which containerd runs.
+# Every command is safe to repeat.
+
+# containerd puts K3s' programs first, and their tc may be BusyBox's.
+PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:$PATH
+. ../../../access/ssh/path.sh
+. ./state.sh
+. ./routes.sh
+. ./pods.sh
+. ./connections.sh
+. ./switch.sh
+. ./plugin.sh
+. ./install.sh
+set -u
+umask 077
+mkdir -p "$live"
+# shellcheck disable=SC2034 # the other files use them
+read_settings() { read -r router range mtu cluster_range < "$folder/settings"; }
+[ ! -e "$folder/settings" ] || read_settings
+[ -z "${CNI_COMMAND-}" ] || { plugin; exit; }
+
+command=$1
+shift
+case $command in
+  stand-by) stand_by "$@" ;;
+  stand-down) stand_down "$@" ;;
+  boot) make_router && mark_host && { [ -e "$folder/committed" ] || make_bridge; } && { locked converge || :; } ;;
+  keep) keep ;;
+  ask) ask_cluster && line_of "$folder/decision" ;;
+  plug-in) install_plugin "$@" ;;
+  adopt) each_pod adopt_running ;;
+  release) release_pods ;;
+  get-ready) mark_host && each_pod adopt_running && read_services ;;
+  # Takes as long as what comes before a switch, and prints the uptime.
+  clock) "list_for_$1" >/dev/null; read_uptime; echo "$now_ms" ;;
+  propose) locked propose "$@" ;;
+  renew) locked renew "$@" ;;
+  commit) commit ;;
+  uncommit) uncommit ;;
+  *) echo "unknown command: $command" >&2; exit 2 ;;
+esac

@@ -1,0 +1,160 @@
+# shellcheck shell=sh
+# Gives a running pod a Cilium endpoint on the veth that flannel made, and takes it back. Functions only.
+# Nothing changes inside the pod. A tc filter in front of Cilium's program, the bypass, keeps its packets on the bridge.
+# shellcheck disable=SC2154 # state.sh and main.sh set the variables
+
+results=/var/lib/cni/results
+leases=/var/lib/cni/networks/cbr0
+# Cilium's filter has priority 2 meanwhile. The program is one instruction: accept.
+bypass='ingress protocol all pref 1 handle 0xc1 bpf'
+accept='direct-action bytecode "1,6 0 0 0"'
+
+# agent METHOD PATH [BODY]: prints the answer, and then its status on a line of its own. 000: the agent is down.
+agent() {
+  curl -q -s --noproxy '*' --max-time 90 --unix-socket /run/cilium/cilium.sock -w '\n%{http_code}' \
+    -H 'Content-Type: application/json' -X "$1" ${3:+--data "$3"} "http://localhost/v1$2"
+}
+endpoint_of() { echo "/endpoint/cni-attachment-id:$1:eth0"; }
+# As Cilium's plugin names it. Cilium's iptables rules go by this name.
+lxc_of() { printf 'lxc%.12s' "$(printf %s "$1:eth0" | sha256sum)"; }
+
+# Prints `ID NETNS ADDRESS NAMESPACE NAME UID` of each pod, from what containerd remembers of its network.
+list_pods() {
+  find "$results" -name 'cbr0-*-eth0' -exec awk "$(cat ./list-pods.awk)" {} + | while read -r id netns rest; do
+    [ ! -e "$netns" ] || echo "$id $netns $rest"
+  done
+}
+
+# Waits up to a second until those who watch interfaces have read their news. If flannel's socket overflows, K3s crashes
+# (flannel#2549). It holds the changes of about ten interfaces.
+let_watchers_read() {
+  for _ in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20; do
+    awk '$2 == 0 && $4 == "00000001" && $5 > 0 { exit 1 }' /proc/net/netlink && return
+    sleep 0.05
+  done
+}
+
+# Kernels before 6.2 rename only an interface that is down. That takes a millisecond.
+rename_link() {
+  [ "$1" = "$2" ] || ip link set "$1" name "$2" 2>/dev/null ||
+    printf 'link set %s down\nlink set %s name %s\nlink set %s up\n' "$1" "$1" "$2" "$2" | ip -batch -
+}
+
+# adopt ID NETNS ADDRESS NAMESPACE NAME UID WAITS
+# WAITS is false for a pod that runs: when a build that was waited for fails, the agent sets the interface down.
+adopt() {
+  lxc=$(lxc_of "$1")
+  known=$(agent GET "$(endpoint_of "$1")")
+  case $known in
+    *200) return 0 ;;
+    *404) ;;
+    *) echo "Cilium's agent does not answer" >&2; return 1 ;;
+  esac
+  inside=$(nsenter --net="$2" ip -o link show eth0) || return
+  index=${inside#*@if} mac=${inside#*link/ether }
+  index=${index%%:*} mac=${mac%% *}
+  link=$(ip -o link show | sed -n "s/^$index: \([^:@]*\).*/\1/p")
+  # The pod has this MAC address in its ARP cache. The kernel drops frames for another one, once they skip the bridge.
+  gateway=$(line_of /sys/class/net/cni0/address)
+  let_watchers_read
+  if [ "$link" != "$lxc" ]; then
+    # The alias is for the rollback.
+    ip link set "$link" alias "$link $(line_of "/sys/class/net/$link/address")" && rename_link "$link" "$lxc" || return
+  fi
+  ip link set "$lxc" address "$gateway" || return
+  echo 0 > "/proc/sys/net/ipv4/conf/$lxc/rp_filter"
+  printf 'qdisc replace dev %s clsact\nfilter replace dev %s %s %s\n' "$lxc" "$lxc" "$bypass" "$accept" | tc -batch - || return
+  # An earlier attempt may have got this far. If another pod has the address, the agent refuses the endpoint.
+  said=$(agent POST "/ipam/$3?owner=$4/$5&pool=default")
+  case $said in *200 | *'already allocated'*) ;; *) echo "the agent does not reserve $3: $said" >&2; return 1 ;; esac
+  said=$(agent PUT /endpoint/cilium-local:0 "{
+    \"container-id\": \"$1\", \"container-interface-name\": \"eth0\", \"container-netns-path\": \"$2\", \"mac\": \"$mac\",
+    \"interface-name\": \"$lxc\", \"interface-index\": $index, \"host-mac\": \"$gateway\",
+    \"addressing\": {\"ipv4\": \"$3\", \"ipv4-pool-name\": \"default\"},
+    \"k8s-namespace\": \"$4\", \"k8s-pod-name\": \"$5\", \"k8s-uid\": \"$6\",
+    \"state\": \"waiting-for-identity\", \"sync-build-endpoint\": $7, \"datapath-configuration\": {}}")
+  case $said in *201) return 0 ;; esac
+  # The agent keeps an address that an endpoint has.
+  agent DELETE "/ipam/$3?pool=default" >/dev/null
+  echo "the agent refuses the endpoint: $said" >&2
+  return 1
+}
+
+# Frees the address too. An agent that is down forgets the endpoint when it starts and misses the interface.
+forget_endpoint() { agent DELETE "$(endpoint_of "$1")" >/dev/null || :; }
+
+has_program() {
+  tc filter show dev "$(lxc_of "$1")" ingress | grep -q cil_from_cont || { echo 'the agent has not loaded its program yet' >&2; return 1; }
+}
+
+# While flannel carries the pods, nothing that the agent does may cut one off.
+keep_links_up() {
+  for path in /sys/class/net/lxc????????????; do
+    read -r flags < "$path/flags" && [ $((flags & 1)) = 0 ] && ip link set "${path##*/}" up
+  done 2>/dev/null
+}
+
+# A pod that ends meanwhile is no failure.
+adopt_running() {
+  why=$(adopt "$@" false 2>&1 && has_program "$1" 2>&1)
+  adopted=$?
+  if [ ! -e "$results/cbr0-$1-eth0" ] || ! nsenter --net="$2" ip link show eth0 >/dev/null 2>&1; then forget_endpoint "$1"
+  elif [ $adopted != 0 ]; then echo "$4/$5: $why" | tr '\n' ' ' && echo
+  fi
+}
+
+# each_pod FUNCTION: four pods at a time, as many as the agent builds. Fails if the function prints something.
+each_pod() {
+  pods=$(list_pods)
+  said=$(
+    for part in 0 1 2 3; do
+      # shellcheck disable=SC2086 # $pod is several words
+      echo "$pods" | awk -v part=$part 'NF && NR % 4 == part' | while read -r pod; do "$1" $pod </dev/null; done &
+    done
+    wait
+  )
+  [ -z "$said" ] || { echo "$said" >&2; return 1; }
+}
+
+# Cilium's filter and the bypass go at once, with their queue.
+release() {
+  lxc=$(lxc_of "$1")
+  [ -e "/sys/class/net/$lxc" ] || return 0
+  tc qdisc delete dev "$lxc" clsact 2>/dev/null
+  let_watchers_read
+  # A pod that Cilium's plugin started has no alias.
+  read -r name mac < "/sys/class/net/$lxc/ifalias" || name=$(printf 'veth%.8s' "$1") mac=
+  {
+    line_of /proc/sys/net/ipv4/conf/default/rp_filter > "/proc/sys/net/ipv4/conf/$lxc/rp_filter" &&
+      { [ -z "$mac" ] || ip link set "$lxc" address "$mac"; } &&
+      nsenter --net="$2" ip neigh flush dev eth0 &&
+      rename_link "$lxc" "$name" && ip link set "$name" alias '' up
+  } >/dev/null 2>&1 || [ ! -e "/sys/class/net/$lxc" ] || echo "$4/$5: $lxc can't be given back to flannel"
+  # Last: the agent sets the interface down, if it finds it by its name.
+  [ -e "/sys/class/net/$lxc" ] || forget_endpoint "$1"
+}
+
+# After the commit the bridge was deleted, and Cilium's plugin has started pods without it.
+join_bridge() {
+  lxc=$(lxc_of "$1")
+  [ ! -e "/sys/class/net/$lxc/master" ] || return 0
+  let_watchers_read
+  printf 'link set %s master cni0\nlink set %s type bridge_slave hairpin on\n' "$lxc" "$lxc" | ip -batch - 2>/dev/null ||
+    [ ! -e "/sys/class/net/$lxc" ] || echo "$4/$5: $lxc can't join cni0"
+}
+
+# Tells flannel's IPAM of the pods that started and ended while Cilium's gave out the addresses.
+sync_leases() {
+  mkdir -p "$leases" /var/lib/cni/flannel
+  for lease in "$leases"/[0-9]*; do
+    id=$(line_of "$lease" | tr -d '\r')
+    [ -e "$results/cbr0-$id-eth0" ] || [ -e "$live/started/$id" ] || rm -f "$lease"
+  done
+  list_pods | while read -r id _ address _; do
+    grep -qs "^$id" "$leases/$address" || printf '%s\r\neth0' "$id" > "$leases/$address"
+    # With it, flannel's plugin frees the address when the pod ends.
+    [ -e "/var/lib/cni/flannel/$id" ] ||
+      printf '{"cniVersion":"1.0.0","name":"cbr0","type":"bridge","ipam":{"type":"host-local","ranges":[[{"subnet":"%s"}]]}}' \
+        "$range" > "/var/lib/cni/flannel/$id"
+  done
+}

@@ -1,0 +1,17 @@
+# shellcheck shell=sh
+# Where a node keeps the state of its handover. Definitions only; changes nothing.
+#   $folder/settings   one line: router address, the node's pod range, MTU of pods, the cluster's pod range
+#   $folder/decision   what the cluster's ConfigMap said last: flannel or cilium
+#   $folder/committed  exists once flannel may be gone: the node stays on Cilium
+#   $live/proposal     a network, and the uptime until which it overrules the decision
+#   $live/network      the network that carries the pods now
+# shellcheck disable=SC2034 # the other files use them
+
+folder=/var/lib/cni-migrate/handover
+live=/run/cni-migrate-handover
+unit=cni-migrate-handover.service
+conflist=/var/lib/rancher/k3s/agent/etc/cni/net.d/00-cni-migrate.conflist
+# Prints a file's first line, or nothing.
+line_of() { first=; [ ! -f "$1" ] || read -r first < "$1"; echo "$first"; }
+# Prints the interfaces that match a pattern below /sys/class/net.
+interfaces() { for path in /sys/class/net/$1; do [ ! -e "$path" ] || echo "${path##*/}"; done; }

@@ -1,0 +1,84 @@
+/** Compares the policy maps in the kernel with what the NetworkPolicies say, before any packet depends on them. Pure. */
+import type { KubePod } from '../../access/kube/facts.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import type { Allowance } from '../policies/endpoints.ts'
+import { ciliumOf } from '../policies/enforcers.ts'
+import { type Direction, type Flow, type Judge, judgeOf, rulesOf } from '../policies/verdict.ts'
+import { about, firstFew } from '../steps/finding.ts'
+
+interface Known {
+  pod: KubePod
+  identity: number
+  allows: readonly Allowance[]
+}
+
+/** Every map is compared for at most so many peers, so that the time grows with the pods, not with their square. */
+const mostPeers = 100
+/** Stands for all ports that no policy names. */
+const otherPort = 1
+
+function knownPods({ nodes, kube }: Facts): Known[] {
+  const pods = new Map(kube.pods.map((pod) => [`${pod.namespace}/${pod.name}`, pod]))
+  return Object.values(nodes)
+    .flatMap(({ endpoints }) => endpoints ?? [])
+    .flatMap(({ pod: name, identity, allows }) => {
+      const pod = pods.get(name ?? '')
+      return pod && identity !== undefined && allows ? [{ pod, identity, allows }] : []
+    })
+}
+
+const oneOfEach = (known: readonly Known[], key: (one: Known) => unknown): Known[] => [
+  ...new Map(known.map((one) => [key(one), one])).values(),
+]
+
+function differences(judge: Judge, own: Known, direction: Direction, peers: readonly Known[]) {
+  const policies = judge.selecting(own.pod, direction)
+  const named = policies.flatMap((policy) => rulesOf(policy, direction).flatMap(({ ports }) => ports))
+  // For egress, Cilium looks a port's name up in the whole cluster.
+  if (direction === 'Egress' && named.some(({ port }) => typeof port === 'string')) return []
+  const numbers = [...named.flatMap(({ port, endPort }) => [port, endPort]), ...own.pod.ports, otherPort]
+  const ports = [...new Set(numbers.filter((port) => typeof port === 'number'))]
+  const entries = own.allows.filter((entry) => entry.direction === direction.toLowerCase())
+  return peers.flatMap((peer) => {
+    const [from, to] = direction === 'Ingress' ? [peer.pod, own.pod] : [own.pod, peer.pod]
+    const ofPeer = entries.filter(({ identity }) => identity === 0 || identity === peer.identity)
+    return ports.flatMap((port) =>
+      (['TCP', 'UDP'] as const).map((protocol) => {
+        const flow: Flow = { from: { kind: 'pod', pod: from }, to: { kind: 'pod', pod: to }, port, protocol }
+        const byPolicies = policies.length === 0 || policies.some((policy) => judge.admits(policy, direction, flow))
+        const byKernel = ofPeer.some(
+          ({ protocol: its, firstPort, lastPort }) =>
+            (its === 'ANY' || its === protocol) && firstPort <= port && port <= lastPort,
+        )
+        if (byPolicies === byKernel) return null
+        const pair = `${from.namespace}/${from.name} > ${to.namespace}/${to.name}:${port}/${protocol}`
+        return `${pair} would be ${byKernel ? 'allowed' : 'dropped'} (${direction.toLowerCase()})`
+      }),
+    )
+  })
+}
+
+export function policyMapsAgree(facts: Facts): Finding {
+  const here = about('the policy maps in the kernel say what the NetworkPolicies say')
+  const unread = Object.values(facts.nodes).filter(({ endpoints }) => endpoints == null)
+  if (unread.length > 0)
+    return here.unknown(
+      `Cilium's agent on ${firstFew(unread.map(({ name }) => name))} does not list its endpoints`,
+      'read its log: kubectl -n kube-system logs -l k8s-app=cilium',
+    )
+  const known = knownPods(facts)
+  const judge = judgeOf(facts.kube, ciliumOf(facts))
+  const peers = oneOfEach(known, ({ identity }) => identity).slice(0, mostPeers)
+  const maps = oneOfEach(known, ({ identity, allows }) => JSON.stringify([identity, allows]))
+  const compared = maps.flatMap((own) =>
+    (['Ingress', 'Egress'] as const).flatMap((direction) => differences(judge, own, direction, peers)),
+  )
+  const wrong = compared.filter((one) => one !== null)
+  return wrong.length === 0
+    ? here.fine(`${known.length} pods; ${compared.length} combinations of pod, peer and port`)
+    : here.blocks(
+        `${wrong.length} of ${compared.length} combinations differ: ${firstFew(wrong, 3)}`,
+        'flannel still carries every packet. Compare with migrate policies, or roll back: migrate rollback',
+      )
+}

@@ -1,0 +1,55 @@
+/** What must hold before the switch, and before the commit. Pure. */
+import type { Finding } from '../../engine/model.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import { notAdopted } from './adopted.ts'
+import { notSwitched } from './switched.ts'
+
+const readKeeperLog = 'on that node: journalctl -u cni-migrate-handover'
+
+export function endpointsReady(facts: Facts): Finding[] {
+  return Object.values(facts.nodes).map(({ name, endpoints, handover }) => {
+    const here = about('every pod has a ready endpoint', name)
+    if (!handover?.keeperRuns) return here.blocks('cni-migrate-handover.service does not run', readKeeperLog)
+    const ofPods = (endpoints ?? []).filter(({ pod }) => pod !== null)
+    const unready = ofPods.flatMap(({ pod, ready }) => (ready || pod === null ? [] : [pod]))
+    const missing = notAdopted(facts, name)
+    if (unready.length > 0)
+      return here.blocks(`not ready: ${firstFew(unready)}`, "read the log of Cilium's agent there")
+    return missing.length === 0
+      ? here.fine(`${ofPods.length} pods`)
+      : here.warns(`${missing.length} pods started while the agent was down`, 'nothing: the switch adopts them first')
+  })
+}
+
+export function tunnelsCarry(facts: Facts, tunnelPort: number): Finding[] {
+  const judge = ({ name, handover }: NodeFacts): Finding => {
+    const here = about("Cilium's tunnel carries large packets", name)
+    const peers = (wanted: string) =>
+      Object.entries(handover?.tunnels ?? {}).flatMap(([peer, result]) => (result === wanted ? [peer] : []))
+    const [passed, stuck, unknown] = [peers('passed'), peers('stuck'), peers('unknown')]
+    if (stuck.length > 0)
+      return here.blocks(
+        `a ping of a pod's MTU does not reach ${firstFew(stuck)}, and a small one through flannel does`,
+        `open UDP ${tunnelPort} between the nodes, or roll back and set a lower cilium.mtu`,
+      )
+    return unknown.length > 0 || passed.length === 0
+      ? here.unsure(
+          'the other nodes answer no ping, through flannel either',
+          'nothing: large packets between pods are tried right after the switch',
+        )
+      : here.fine(`to ${passed.length} nodes`)
+  }
+  return Object.keys(facts.nodes).length < 2 ? [] : Object.values(facts.nodes).map(judge)
+}
+
+export function allOnCilium(facts: Facts): Finding {
+  const here = about('every node is switched to Cilium')
+  const left = notSwitched(facts)
+  return left.length === 0
+    ? here.fine(`${Object.keys(facts.nodes).length} nodes`)
+    : here.blocks(
+        `flannel carries the pods of ${firstFew(left)}`,
+        'switch again: migrate rollback --to proved, then migrate resume',
+      )
+}

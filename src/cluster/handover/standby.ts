@@ -1,0 +1,88 @@
+/** The keeper of a node: a systemd service that holds the routes, and switches back when nobody confirms a switch. */
+import { mustRun, scriptWithInput } from '../../access/ssh/run.ts'
+import { FailedError } from '../../base/errors.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Operation, TaskContext } from '../../engine/model.ts'
+import { routingProblem } from '../cilium/health.ts'
+import type { Facts } from '../facts/facts.ts'
+import { waitFor } from '../steps/wait-for.ts'
+import type { World } from '../steps/world.ts'
+import { adoptingConflist } from './adopted.ts'
+import { handoverOf, type Network, withHandover } from './facts.ts'
+import { flannelRoutes, type Layout, layoutSchema, pinnedRoutes, routerOf, standByArguments } from './layout.ts'
+import { program, tell } from './program.ts'
+
+const putProgram = shellFile(import.meta.url, './put-program.sh')
+const timeoutMs = 60_000
+
+async function standBy(world: World, target: string, layout: Layout, network: Network): Promise<void> {
+  const command = scriptWithInput('put-program', putProgram, [], `#!/bin/sh\n${program}\n`)
+  await mustRun(world.nodes.get(target), { ...command, mode: 'write', timeoutMs })
+  await tell(world, target, ['stand-by', network, ...standByArguments(layout)], timeoutMs)
+}
+
+async function standDown(world: World, target: string, layout: Layout, network: Network): Promise<void> {
+  await tell(world, target, ['stand-down', network, layout.pluginFolder, flannelRoutes(layout)], timeoutMs)
+  await mustBeGone(world, target)
+}
+
+async function mustBeGone(world: World, target: string): Promise<void> {
+  if (handoverOf(await world.look(['handover'], [target]), target) !== null)
+    throw new FailedError(`${target} still has the keeper's files`, { host: target })
+}
+
+/** A node that can't read the decision would go back to flannel while the others stay on Cilium. */
+const readsDecision = (world: World, target: string, task: TaskContext): Promise<void> =>
+  waitFor(world, task, `${target} to read the ConfigMap cni-migrate-handover`, async () => {
+    await tell(world, target, ['ask'], timeoutMs)
+    return null
+  })
+
+const fingerprint = ({ own, others, mtu }: Layout) => ({ own, others: [...others], mtu })
+
+export const standingBy: Operation<Facts, World, Layout | null, Layout> = {
+  name: 'handover.standing-by',
+  reads: ['handover', 'kube'],
+  diff: (facts, target, layout) => (handoverOf(facts, target)?.keeperRuns ? null : layout),
+  predict: (facts, target) =>
+    withHandover(facts, target, {
+      ...{ keeperRuns: true, network: 'flannel', decision: 'flannel' },
+      ...{ committed: false, adoptsPods: false, bridged: [], tunnels: {} },
+    }),
+  fingerprint,
+  render: (layout) => ({
+    summary: `start cni-migrate-handover.service; pin flannel's routes; give Cilium's router ${routerOf(layout.own)}`,
+    diffs: [{ subject: 'routes', before: null, after: `${pinnedRoutes(layout, 'flannel')}\n` }],
+  }),
+  apply: (world, target, layout) => standBy(world, target, layout, 'flannel'),
+  verify: (world, target, _layout, task) => readsDecision(world, target, task),
+  undoUses: layoutSchema,
+  undo: {
+    how: "restore flannel's own routes, and remove the service, its files and the pinned routes",
+    run: (world, target, layout) => standDown(world, target, layout, 'flannel'),
+  },
+}
+
+export const stoodDown: Operation<Facts, World, Layout | null, Layout> = {
+  name: 'handover.stood-down',
+  reads: ['handover', 'kube'],
+  diff: (facts, target, layout) => (handoverOf(facts, target) === null ? null : layout),
+  predict: (facts, target) => withHandover(facts, target, null),
+  fingerprint,
+  render: () => ({ summary: 'remove cni-migrate-handover.service, its CNI plugin, its files and the pinned routes' }),
+  async apply(world, target, layout, task) {
+    await waitFor(world, task, "Cilium's own routes", async () =>
+      routingProblem(await world.look(['network']), 'tunnel', world.inventory.cilium.tunnelPort),
+    )
+    await standDown(world, target, layout, 'cilium')
+  },
+  verify: mustBeGone,
+  undoUses: layoutSchema,
+  undo: {
+    how: 'install the service and its CNI plugin again, and pin the routes to Cilium',
+    async run(world, target, layout) {
+      await standBy(world, target, layout, 'cilium')
+      await tell(world, target, ['plug-in', layout.pluginFolder, adoptingConflist], timeoutMs)
+    },
+  },
+}

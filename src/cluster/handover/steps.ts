@@ -1,0 +1,144 @@
+/** Running pods go from flannel to Cilium, with their interfaces and addresses (docs/facts/handover.md). */
+import { bind, CLUSTER } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import { agentsHealthy } from '../cilium/agent-checks.ts'
+import { k3sPodRange } from '../cilium/kept-range.ts'
+import { tunnelMtu } from '../cilium/values.ts'
+import type { Facts } from '../facts/facts.ts'
+import { inventoryComplete } from '../k3s/checks.ts'
+import { clusterHealthy } from '../k3s/cluster-health.ts'
+import type { StepTable } from '../steps/declare.ts'
+import { all, minutes, preflightGate } from '../steps/step.ts'
+import { podsAdopted } from './adopted.ts'
+import { nodesFit, podsAdoptable, releaseProved, settingsFit } from './checks.ts'
+import { committed } from './committed.ts'
+import { decisionGone, decisionMade } from './decision.ts'
+import { layoutOf } from './layout.ts'
+import { policyMapsAgree } from './policy-proof.ts'
+import { allOnCilium, endpointsReady, tunnelsCarry } from './proof.ts'
+import { standingBy, stoodDown } from './standby.ts'
+import { holdMs } from './switch-together.ts'
+import { switched } from './switched.ts'
+
+const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial' } as const
+const onEveryNode = { kind: 'change', targets: all, order: 'parallel' } as const
+
+const layout = (inventory: Inventory) => (facts: Facts, node: string) =>
+  layoutOf(facts, node, k3sPodRange(facts), tunnelMtu(inventory, facts))
+
+export const handoverSteps = {
+  'handover-fits': ({ inventory }) =>
+    preflightGate({
+      title: 'Running pods can be handed over to Cilium',
+      why: 'No pod is restarted, so each must work with the interface that it has.',
+      reads: ['kube', 'host', 'k3s', 'network', 'handover'],
+      check: (facts) => [
+        releaseProved(inventory),
+        settingsFit(inventory),
+        ...nodesFit(facts, k3sPodRange(facts), tunnelMtu(inventory, facts)),
+        podsAdoptable(facts),
+      ],
+    }),
+
+  decision: {
+    ...onCluster,
+    title: 'Record in the cluster that flannel carries the pods',
+    why: 'Every node follows this one record, also when this machine is gone.',
+    operation: bind(decisionMade, () => undefined),
+    risk: 'none',
+    timeoutMs: minutes(1),
+  },
+
+  keeper: ({ inventory }) => ({
+    ...onEveryNode,
+    title: "Start a service on each node that keeps the pods' routes on flannel",
+    why: "Cilium's agent writes routes for the same addresses. The service also switches back when a switch is not confirmed.",
+    operation: bind(standingBy, layout(inventory)),
+    risk: 'none: the routes lead where they did',
+    timeoutMs: minutes(2),
+  }),
+
+  adopt: {
+    ...onEveryNode,
+    title: 'Give every running pod a Cilium endpoint',
+    why: 'Cilium then knows each pod and its policies. flannel still carries every packet.',
+    operation: bind(podsAdopted, () => undefined),
+    risk: "with Linux before 6.2, each pod's interface is down for a millisecond",
+    timeoutMs: minutes(10),
+    takesMs: 10_000,
+  },
+
+  proved: ({ inventory }) => ({
+    kind: 'gate',
+    title: 'Cilium is ready to carry every pod',
+    why: 'Endpoints, policy maps and tunnels are checked before a packet depends on them.',
+    reads: ['kube', 'network', 'endpoints', 'handover'],
+    check: (facts) => [
+      ...agentsHealthy(facts, inventory.cilium.tunnelPort),
+      ...endpointsReady(facts),
+      policyMapsAgree(facts),
+      ...tunnelsCarry(facts, inventory.cilium.tunnelPort),
+    ],
+    timeoutMs: minutes(5),
+  }),
+
+  switch: {
+    ...onCluster,
+    title: 'Switch all nodes to Cilium at the same moment',
+    why: 'flannel and kube-router stand by, and K3s is not touched. A rollback switches back in seconds.',
+    operation: bind(switched, () => undefined),
+    risk: 'open TCP connections are handed over. Two kinds may be reset: one through a Service or NodePort that was opened in the second before the switch, and one of a pod to itself through a Service',
+    afterwards: () =>
+      'pods keep running, with their addresses. A denied connection times out instead of being refused. Multicast and broadcast between pods of a node stop',
+    guard: (facts) => ({
+      targets: all(facts),
+      timeMs: holdMs,
+      does: 'switches back to flannel, unless all nodes have switched and the probes pass',
+    }),
+    timeoutMs: minutes(5),
+    takesMs: 5_000,
+  },
+
+  'trial-holds': ({ inventory }) => ({
+    kind: 'gate',
+    title: 'The cluster is still on Cilium, and healthy',
+    why: 'The trial may have lasted for days.',
+    reads: ['kube', 'k3s', 'etcd', 'network', 'handover'],
+    check: (facts) => [
+      ...inventoryComplete(facts, inventory),
+      ...clusterHealthy(facts),
+      ...agentsHealthy(facts, inventory.cilium.tunnelPort),
+      allOnCilium(facts),
+    ],
+    timeoutMs: minutes(5),
+  }),
+
+  commit: {
+    ...onEveryNode,
+    title: 'End the trial: the nodes stay on Cilium',
+    why: 'The next steps take flannel away. To go on trying, stop here.',
+    operation: bind(committed, () => undefined),
+    risk: 'none',
+    pointOfNoReturn:
+      'a rollback from here on takes minutes, and restarts K3s on every node with flannel. It still restarts no pod',
+    timeoutMs: minutes(10),
+  },
+
+  'keeper-gone': ({ inventory }) => ({
+    ...onEveryNode,
+    title: 'Remove the service that kept the routes, and its files',
+    why: "Cilium's own routes lead to the same place.",
+    operation: bind(stoodDown, layout(inventory)),
+    risk: 'none',
+    timeoutMs: minutes(2),
+  }),
+
+  'decision-gone': {
+    ...onCluster,
+    title: 'Remove the record of which network carries the pods',
+    why: 'No node reads it any more.',
+    operation: bind(decisionGone, () => undefined),
+    risk: 'none',
+    timeoutMs: minutes(1),
+  },
+} satisfies StepTable

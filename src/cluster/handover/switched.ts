@@ -1,0 +1,71 @@
+import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
+import { isBlocking, type Operation, type TaskContext } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { connectivityKept } from '../probes/connectivity.ts'
+import { waitFor } from '../steps/wait-for.ts'
+import type { World } from '../steps/world.ts'
+import { adoptAll } from './adopted.ts'
+import { handoverOf, withChangedHandover } from './facts.ts'
+import { holdMs, switchToCilium, switchToFlannel } from './switch-together.ts'
+
+/** The nodes that are not on Cilium, or would not stay there. */
+export const notSwitched = (facts: Facts): string[] =>
+  Object.keys(facts.nodes).filter((name) => {
+    const handover = handoverOf(facts, name)
+    return handover?.network !== 'cilium' || handover.decision !== 'cilium'
+  })
+
+const probed = ['kube', 'sandboxes', 'reachability'] as const
+
+/** A pair must fail twice: one attempt can meet a pod that is ending. */
+async function pairsKept(world: World, before: Facts, task: TaskContext): Promise<void> {
+  task.say('all nodes are on Cilium; trying the pairs of pods before that is confirmed')
+  const blocker = async () => connectivityKept(before, await world.look(probed)).find(isBlocking)
+  const found = (await blocker()) && (await blocker())
+  if (found) throw new FailedError(found.detail)
+}
+
+async function switchOrGoBack(world: World, task: TaskContext): Promise<void> {
+  const before = await world.look(probed)
+  await waitFor(world, task, 'every node to be ready for the switch', async () => {
+    const waiting = await Promise.all(world.nodes.names.map((node) => adoptAll(world, node, 'get-ready', task)))
+    return waiting.find((one) => one !== null) ?? null
+  })
+  try {
+    await switchToCilium(world, task, (own) => pairsKept(world, before, own))
+  } catch (error) {
+    if (!(error instanceof MigrateError) || task.signal.aborted) throw error
+    task.say(`switching back to flannel: ${error.message}`)
+    const outcome = await switchToFlannel(world, task).then(() => 'All nodes are back on flannel', messageOf)
+    throw new FailedError(`${error.message}. The switch was not confirmed. ${outcome}`, error.context, error)
+  }
+}
+
+/** Cilium carries the pods of all nodes. flannel and kube-router go on running. */
+export const switched: Operation<Facts, World, undefined, Record<never, never>> = {
+  name: 'handover.switched',
+  reads: ['handover'],
+  diff: (facts) => (notSwitched(facts).length === 0 ? null : {}),
+  predict: (facts) =>
+    Object.keys(facts.nodes).reduce(
+      (sofar, name) => withChangedHandover(sofar, name, { network: 'cilium', decision: 'cilium' }),
+      facts,
+    ),
+  fingerprint: () => 'cilium',
+  render: () => ({
+    summary: "on all nodes at one moment: hand the open TCP connections to Cilium, and let it carry the pods' packets",
+    notes: [
+      'then try pairs of pods, and write network: cilium to the ConfigMap',
+      `without that, each node switches back by itself within ${holdMs / 1000} s`,
+    ],
+  }),
+  apply: (world, _target, _change, task) => switchOrGoBack(world, task),
+  async verify(world) {
+    const left = notSwitched(await world.look(['handover']))
+    if (left.length > 0) throw new FailedError(`not on Cilium: ${left.join(', ')}`)
+  },
+  undo: {
+    how: 'switch all nodes back to flannel at one moment. Until its next boot, a node keeps nf_conntrack_tcp_be_liberal=1',
+    run: (world, _target, _change, task) => switchToFlannel(world, task),
+  },
+}
