@@ -42,7 +42,7 @@ type Link = NodeFacts['network']['links'][number]
 
 /** flannel's ends of veth pairs keep their names when their bridge is deleted. */
 const isFlannelsVeth = ({ kind, name, master }: Link): boolean =>
-  kind === 'veth' && (master === flannelBridge || (master === null && name.startsWith('veth')))
+  kind === 'veth' && name.startsWith('veth') && (master === flannelBridge || master === null)
 
 /** A sandbox's interface on its node, if Cilium has made or adopted it. */
 export function ciliumLink({ network }: NodeFacts, sandboxId: string): Link | undefined {

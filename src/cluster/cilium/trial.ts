@@ -2,10 +2,12 @@
 import { InputError } from '../../base/errors.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import type { Sandbox } from '../pods/containerd.ts'
 import { podName } from '../pods/turns.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { readAgentLog } from './agent-checks.ts'
 import { isMigrated, stageOf } from './health.ts'
+import { ciliumLinkOf } from './kept-range.ts'
 
 /** One node is enough: the others are then found to have pods on flannel. */
 export const isInTrial = (facts: Facts): boolean =>
@@ -19,12 +21,13 @@ export const afterTrial = ['migrate resume     commits', 'migrate rollback   goe
 
 /** By what the agents say. The API lists an endpoint for a while after an agent has lost it. */
 export function everyPodHasEndpoint({ kube, nodes }: Facts): Finding[] {
-  return Object.values(nodes).map(({ name, endpoints, sandboxes }) => {
+  return Object.values(nodes).map(({ name, endpoints, sandboxes, handover }) => {
     const here = about('every pod has its Cilium endpoint', name)
     if (!endpoints) return here.unknown('the agent did not list its endpoints', readAgentLog)
     const known = new Set(endpoints.map(({ pod }) => pod))
-    // Both, because pods start and end while the cluster is read.
-    const running = new Set(sandboxes?.filter(({ ready }) => ready).map(podName))
+    // Pods end while the cluster is read. The ports of the bridge are read last.
+    const isThere = ({ id }: Sandbox) => handover?.bridged.some((link) => link === ciliumLinkOf(id) || !link.startsWith('lxc'))
+    const running = new Set(sandboxes?.filter((one) => one.ready && isThere(one)).map(podName))
     const pods = kube.pods.filter((pod) => pod.node === name && pod.ready && !pod.hostNetwork).map(podName)
     const without = pods.filter((pod) => running.has(pod) && !known.has(pod))
     return without.length === 0

@@ -17,12 +17,21 @@ mark_host() { host_mark -C 2>/dev/null || host_mark -A; }
 ping_rule() { ip rule "$1" priority 197 iif lo ipproto 1 lookup 197; }
 
 # Left alone, the agent takes a random address of the node's range, which a pod may have. It keeps one in scope link.
+# Once Cilium has carried pods, it remembers the address in the API.
 make_router() {
+  if [ "$(line_of "$folder/decision")" = cilium ]; then scope=global; else scope=link; fi
   [ -e /sys/class/net/cilium_host ] || ip link add cilium_host type veth peer name cilium_net || return
-  ip address show dev cilium_host | grep -qF "inet $router/32" || ip address add "$router/32" dev cilium_host scope link || return
+  ip address show dev cilium_host | grep -qF "inet $router/32" || ip address add "$router/32" dev cilium_host scope $scope || return
   # Fails when it exists.
   ping_rule add 2>/dev/null
   ip link set cilium_net up && ip link set cilium_host up
+}
+
+# As Cilium has it by itself: masquerading takes no address in scope link. An interface without any address loses its routes.
+make_router_global() {
+  ip address show dev cilium_host scope global | grep -qF "inet $router/32" ||
+    printf 'address %s dev cilium_host\n' "replace ${range%/*}/32" "delete $router/32" "add $router/32" "delete ${range%/*}/32" |
+    ip -force -batch -
 }
 
 # flannel's plugin makes the bridge only for a new pod. A fixed MAC address does not change with the ports.
