@@ -8,3 +8,4 @@ nodes:
   - { name: a1, role: agent, address: 192.168.1.21 }
 cilium:
   version: 1.19.10
+  podCidr: keep

@@ -1,18 +1,23 @@
 /**
- * `npm run demo`: makes a practice cluster, moves it to Cilium with a kill half-way, compares it with before, and removes it.
+ * `npm run demo`: makes a practice cluster, moves it to Cilium, compares it with before, and removes it. On a real K3s the
+ * running pods move; on the imitation they restart, and the run is killed half-way. Arguments choose the K3s as for `lab up`.
  * Exits with 0 only if every part succeeded and nothing of the lab is left on this machine. Without root it is simulated.
  */
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { parseDocument } from 'yaml'
 import { z } from 'zod'
 import { duration } from '../src/base/duration.ts'
-import { FailedError, InputError, MigrateError } from '../src/base/errors.ts'
+import { exitCodes, FailedError, InputError, MigrateError } from '../src/base/errors.ts'
 import { runInTerminal } from '../src/base/program.ts'
 import { failureOf, failureText } from '../src/cli/failure.ts'
+import { download } from '../src/cli/lab-k3s.ts'
 import { application } from '../src/lab/application.ts'
 import { canRunNodes } from '../src/lab/host.ts'
 import { find, type Lab, list, runFromOperator } from '../src/lab/lab.ts'
 import { cgroupOf, labDir } from '../src/lab/layout.ts'
 import { childrenOf, processAt } from '../src/lab/processes.ts'
+import { defaultCilium } from '../src/lab/state.ts'
 import { table } from '../src/report/table.ts'
 import { demonstrateSimulated } from './simulator/demo.ts'
 
@@ -57,8 +62,22 @@ function onOperatorsSide(lab: Lab, argv: readonly [string, ...string[]], wanted 
 }
 
 const podList = z.object({
-  items: z.array(z.object({ status: z.object({ phase: z.string(), podIP: z.string().optional() }) })),
+  items: z.array(
+    z.object({
+      status: z.object({
+        phase: z.string(),
+        podIP: z.string().optional(),
+        containerStatuses: z.array(z.object({ containerID: z.string().optional() })).default([]),
+      }),
+    }),
+  ),
 })
+
+async function runningPods(lab: Lab) {
+  const { stdout } = await lab.exec(lab.nodes[0]?.name ?? '', ['k3s', 'kubectl', 'get', 'pods', '-A', '-o', 'json'])
+  // A job's pod that is over keeps its address.
+  return podList.parse(JSON.parse(stdout)).items.filter(({ status }) => status.phase === 'Running')
+}
 
 /** Counted by looking into every node, past the program that is being shown. */
 async function measureCluster(lab: Lab): Promise<[string, number][]> {
@@ -73,11 +92,7 @@ async function measureCluster(lab: Lab): Promise<[string, number][]> {
     ),
   )
   const sum = (index: number) => perNode.reduce((total, counts) => total + (counts[index] ?? Number.NaN), 0)
-  const first = lab.nodes[0]?.name ?? ''
-  const { stdout } = await lab.exec(first, ['k3s', 'kubectl', 'get', 'pods', '-A', '-o', 'json'])
-  // A job's pod that is over keeps its address.
-  const running = podList.parse(JSON.parse(stdout)).items.filter(({ status }) => status.phase === 'Running')
-  const addresses = running.map(({ status }) => status.podIP ?? '')
+  const addresses = (await runningPods(lab)).map(({ status }) => status.podIP ?? '')
   const within = (range: string) => addresses.filter((address) => address.startsWith(range)).length
   return [
     ['pods with an address of flannel (10.42.0.0/16)', within('10.42.')],
@@ -88,6 +103,64 @@ async function measureCluster(lab: Lab): Promise<[string, number][]> {
     ["kube-router's ipsets", sum(3)],
     ["flannel's rules", sum(4)],
   ]
+}
+
+async function compare(lab: Lab, before: [string, number][]): Promise<void> {
+  await part('before and after', async () => {
+    await onOperatorsSide(lab, ['migrate', 'verify'])
+    const after = new Map(await measureCluster(lab))
+    const rows = before.map(([what, count]) => [what, String(count), String(after.get(what))])
+    say(`\n${table([['counted on the nodes themselves', 'before', 'after'], ...rows], 100).join('\n')}`)
+  })
+  await part('plan again: nothing is left to do', async () => {
+    const { code, stdout, stderr } = await lab.run(['migrate', 'plan', '-i', lab.inventoryFile])
+    say(`$ migrate plan -i ${lab.inventoryFile}\n${(stdout + stderr).trim()}`)
+    if (code !== 0 || !stdout.includes('Nothing to do')) throw new FailedError('a second plan still has changes')
+  })
+}
+
+/** A container that restarts gets another id. */
+const containersOf = async (lab: Lab): Promise<string[]> =>
+  (await runningPods(lab)).flatMap(({ status }) =>
+    status.containerStatuses.map(({ containerID }) => `${status.podIP} ${containerID}`),
+  )
+
+async function demonstrateInPlace(k3s: readonly string[]): Promise<void> {
+  await part('a practice cluster with a real K3s: 1 server, 1 agent', () =>
+    here('lab', 'up', '--name', name, '--servers', '1', '--agents', '1', ...k3s),
+  )
+  const lab = find(name)
+  const inventory = parseDocument(readFileSync(lab.inventoryFile, 'utf8'))
+  inventory.setIn(['cilium', 'podCidr'], 'keep')
+  writeFileSync(lab.inventoryFile, String(inventory))
+  const planFile = `${lab.stateDir}/demo.plan.json`
+  await part('the plan, with cilium.podCidr: keep', () => onOperatorsSide(lab, ['migrate', 'plan', '-o', planFile]))
+  const before = (await measureCluster(lab)).filter(([what]) => !what.startsWith('pods'))
+  const containers = await containersOf(lab)
+  await part('the switch, and the trial', async () => {
+    await onOperatorsSide(lab, ['migrate', 'run', '--yes', '--until', 'trial', planFile], exitCodes.stopped)
+    await onOperatorsSide(lab, ['migrate', 'verify'])
+  })
+  await part('the commit', () => onOperatorsSide(lab, ['migrate', 'resume', '--yes']))
+  await compare(lab, before)
+  const after = new Set(await containersOf(lab))
+  say(
+    `\n${containers.filter((one) => after.has(one)).length} of ${containers.length} containers still run, with their addresses.`,
+  )
+}
+
+/** Options of `lab up` for a real K3s. null: the imitation. */
+async function realK3s(given: readonly string[]): Promise<readonly string[] | null> {
+  if (given.length > 0) return given.includes('standin') ? null : given
+  const release = 'v1.34'
+  try {
+    await download(release, defaultCilium)
+    return ['--k3s', release]
+  } catch (error) {
+    if (!(error instanceof MigrateError)) throw error
+    say(`No real K3s: ${error.message}\n`)
+    return null
+  }
 }
 
 async function demonstrate(): Promise<void> {
@@ -109,17 +182,7 @@ async function demonstrate(): Promise<void> {
     await onOperatorsSide(lab, ['migrate', 'status'])
   })
   await part('resume', () => onOperatorsSide(lab, ['migrate', 'resume', '--yes']))
-  await part('before and after', async () => {
-    await onOperatorsSide(lab, ['migrate', 'verify'])
-    const after = new Map(await measureCluster(lab))
-    const rows = before.map(([what, count]) => [what, String(count), String(after.get(what))])
-    say(`\n${table([['counted on the nodes themselves', 'before', 'after'], ...rows], 100).join('\n')}`)
-  })
-  await part('plan again: nothing is left to do', async () => {
-    const { code, stdout, stderr } = await lab.run(['migrate', 'plan', '-i', lab.inventoryFile])
-    say(`$ migrate plan -i ${lab.inventoryFile}\n${(stdout + stderr).trim()}`)
-    if (code !== 0 || !stdout.includes('Nothing to do')) throw new FailedError('a second plan still has changes')
-  })
+  await compare(lab, before)
 }
 
 /** What a lab is made of, as this machine shows it: network namespaces, mounts, processes with their cgroup. */
@@ -179,21 +242,27 @@ no nodes, no K3s, no Cilium, no SSH. The program is the same, and its clock runs
       next: `npm run -s migrate -- lab down --name ${name}`,
     })
   }
-  say(`The demo makes a practice cluster of four containers on this machine and moves it from flannel to Cilium. Half-way it
+  say('Missing Debian packages are installed, and named first. These packages and /var/cache/cni-migrate-lab stay.')
+  const k3s = await realK3s(process.argv.slice(2))
+  say(
+    k3s === null
+      ? `The demo makes a practice cluster of four containers on this machine and moves it from flannel to Cilium. Half-way it
 kills the run, then resumes it. At the end it compares the cluster with before, and removes it.
 It takes about four minutes. The first time, building the nodes' file system takes one more.
-Missing Debian packages are installed, and named first. These packages and /var/cache/cni-migrate-lab stay.
-K3s and Cilium are imitations: standin/README.md`)
+K3s and Cilium are imitations: standin/README.md`
+      : `The demo makes a practice cluster of two containers on this machine and moves its running pods from flannel to Cilium.
+It stops in the trial, then commits. At the end it compares the cluster with before, and removes it.`,
+  )
   const before = traces()
   try {
-    await demonstrate()
+    await (k3s === null ? demonstrate() : demonstrateInPlace(k3s))
   } finally {
     await cleanUp(before)
     const total = parts.reduce((sum, { tookMs }) => sum + tookMs, 0)
     const rows = [...parts, { title: 'all', tookMs: total }].map(({ title, tookMs }) => [title, duration(tookMs)])
     say(`\n${table([['part', 'took'], ...rows], 100).join('\n')}`)
   }
-  say('\nDone: migrated, killed, resumed, verified, removed.')
+  say(`\nDone: ${k3s === null ? 'migrated, killed, resumed' : 'switched, tried, committed'}, verified, removed.`)
 }
 
 // Ctrl-C reaches the command in hand as well, which ends as it would by itself; a lone SIGTERM is passed on to it.

@@ -4,7 +4,7 @@ import type { Command } from 'commander'
 import { mustRun } from '../access/ssh/run.ts'
 import { exitCodes, MigrateError } from '../base/errors.ts'
 import { printedJson, visible, visibleLines } from '../base/visible.ts'
-import { bestRelease } from '../cluster/cilium/releases.ts'
+import { ciliumForCluster } from '../cluster/cilium/releases.ts'
 import { findCluster } from '../inventory/init/cluster.ts'
 import { draftInventory, inventoryText } from '../inventory/init/draft.ts'
 import { readSource } from '../inventory/init/source.ts'
@@ -25,7 +25,8 @@ export async function init(from: string, _flags: object, self: Command): Promise
   for (const host of hosts) if (host.note !== undefined) note(host.note)
 
   const isNew = !existsSync(inventoryFile)
-  if (isNew) write(inventoryFile, inventoryText(draftInventory(clusterName(inventoryFile), nodes, hosts, bestRelease)))
+  if (isNew)
+    write(inventoryFile, inventoryText(draftInventory(clusterName(inventoryFile), nodes, hosts, ciliumForCluster)))
   const inventory = inventoryOf(options, true)
   const absent = nodes.filter(({ name }) => !inventory.nodes.some((node) => node.name === name))
   const tried = await tryAll(inventory, terminal)

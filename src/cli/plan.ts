@@ -19,6 +19,7 @@ import { policiesLine } from '../report/policies-text.ts'
 import { wrap } from '../report/table.ts'
 import { OtherReleaseError } from '../run/plan-check.ts'
 import { choose, planFrom, readFacts, readPlan } from '../run/planning.ts'
+import { defaultRunbookOf, restartsPods, waysToMove } from '../run/ways-to-move.ts'
 import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
 import { loadFacts, refuseToReplace, saveFacts, writeNamed } from './files.ts'
 import { policiesAfter } from './policies-after.ts'
@@ -38,13 +39,6 @@ interface PlanFlags extends RunbookFlags {
 }
 type Format = 'text' | 'markdown' | 'json'
 
-/** The ways from flannel to Cilium that `--compare` shows. */
-const waysToMove = [
-  ['k3s-flannel-to-cilium', { order: 'staged' }],
-  ['k3s-flannel-to-cilium-live', { policies: 'open' }],
-  ['k3s-flannel-to-cilium-live', { policies: 'closed' }],
-] as const
-
 /** Longer diffs are cut on a screen. A pipe or file gets all lines. */
 const screenDiffLines = 24
 
@@ -53,7 +47,7 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
   const { json, terminal } = options
   const inventory = inventoryOf(options, flags.facts === undefined && flags.show === undefined)
   if (flags.show !== undefined) return await showSaved(flags.show, inventory, flags, options)
-  const choice = await choose(inventory, flags.compare ? waysToMove[0][0] : flags.runbook, optionsOf(self))
+  const choice = await choose(inventory, flags.compare ? defaultRunbookOf(inventory) : flags.runbook, optionsOf(self))
   const { file, texts = {} } = choice.own ?? {}
   const sources = Object.keys(texts).map((path) => join(file ?? '', '..', path))
   for (const written of [flags.output, flags.saveFacts])
@@ -63,9 +57,13 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
   const { saveFacts: factsFile, output } = flags
   if (factsFile !== undefined) await writeNamed(factsFile, () => saveFacts(factsFile, facts))
   if (flags.compare === true) {
-    const choices = await Promise.all(waysToMove.map(([name, given]) => choose(inventory, name, given)))
-    const plans = choices.map((way) => planFrom(facts, inventory, way))
-    process.stdout.write(json ? printedJson(plans.map(outlineOf), 2) : comparisonText(plans, terminal))
+    const ways = waysToMove(inventory)
+    const plans = await Promise.all(
+      ways.map(async (way) => planFrom(facts, way.inventory, await choose(way.inventory, way.runbook, way.options))),
+    )
+    const podCidrs = ways.map((way) => way.inventory.cilium.podCidr)
+    const outlines = plans.map((one, at) => ({ ...outlineOf(one), podCidr: podCidrs[at] }))
+    process.stdout.write(json ? printedJson(outlines, 2) : comparisonText(plans, podCidrs, terminal))
     return
   }
   const plan = planFrom(facts, inventory, choice)
@@ -95,7 +93,9 @@ async function showSaved(path: string, inventory: Inventory, flags: PlanFlags, o
   }
 }
 
-/** What else is known about this move: its policies, and its last rehearsal. */
+const betterWay = 'Better: with cilium.podCidr: keep, no pod restarts. See migrate plan --compare'
+
+/** What else is known about this move: its policies, its last rehearsal, and whether pods must restart. */
 async function notesOn(plan: Plan, facts: Facts, inventory: Inventory): Promise<string[]> {
   const rehearsal = await rehearsalOf(inventory.stateDir, plan)
   // An earlier release knew the same inventory by another digest.
@@ -103,8 +103,13 @@ async function notesOn(plan: Plan, facts: Facts, inventory: Inventory): Promise<
     inventory.digests.find((one) => one === rehearsal?.outline.inventoryDigest) ?? plan.inventoryDigest
   const changed =
     rehearsal === null ? [] : changedSince(rehearsal.outline, outlineOfNow({ ...plan, inventoryDigest }, facts))
+  const canKeep = restartsPods(plan.runbook) && facts.kube.cilium.chart === null
   const policies = facts.kube.policies.length > 0 ? policiesAfter(plan, facts, inventory) : null
-  return [...(policies === null ? [] : [policiesLine(policies)]), rehearsedLine(rehearsal, changed)]
+  return [
+    ...(policies === null ? [] : [policiesLine(policies)]),
+    rehearsedLine(rehearsal, changed),
+    ...(canKeep ? [betterWay] : []),
+  ]
 }
 
 /** Prints the plan. The exit code says whether it is blocked. */

@@ -5,10 +5,10 @@ import { comparePolicies } from '../cluster/policies/compare.ts'
 import { type Correction, correctionsOf } from '../cluster/policies/corrections.ts'
 import { ciliumWith } from '../cluster/policies/enforcers.ts'
 import { makeFolder, writeDurably } from '../engine/durable-file.ts'
-import { defaultRunbook } from '../inventory/runbook-name.ts'
 import { unifiedDiff } from '../report/file-diff.ts'
 import { policiesJson, policiesText } from '../report/policies-text.ts'
 import { choose, readFacts } from '../run/planning.ts'
+import { defaultRunbookOf } from '../run/ways-to-move.ts'
 import { commonOptions, inventoryOf } from './call.ts'
 import { loadFacts, writeNamed } from './files.ts'
 import { personAt } from './terminal.ts'
@@ -24,7 +24,7 @@ export async function policies({ facts: file, output }: PoliciesFlags, self: Com
   const inventory = inventoryOf(options, file === undefined)
   const facts =
     file === undefined
-      ? await readFacts(inventory, personAt(terminal), await choose(inventory, defaultRunbook, {}))
+      ? await readFacts(inventory, personAt(terminal), await choose(inventory, defaultRunbookOf(inventory), {}))
       : await loadFacts(file, inventory)
   const later = ciliumWith(inventory.cilium)
   const comparison = comparePolicies(facts, later)

@@ -2,10 +2,10 @@ import { Command } from 'commander'
 import { exitCodes, InputError, MigrateError } from '../base/errors.ts'
 import { printedJson, visible } from '../base/visible.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
-import type { Inventory } from '../inventory/schema.ts'
+import { type Inventory, keepsRange } from '../inventory/schema.ts'
 import { checkRelease } from '../lab/download/k3s-release.ts'
 import { requireRoot } from '../lab/host.ts'
-import { abilitiesOf, type LabK3s, projectKit, releaseAbilities } from '../lab/kit.ts'
+import { abilitiesOf, isKit, type LabK3s, projectKit, releaseAbilities } from '../lab/kit.ts'
 import { stepToKill } from '../lab/rehearsal/kill.ts'
 import { rehearsalText } from '../lab/rehearsal/page.ts'
 import { hasPassed } from '../lab/rehearsal/rehearsal.ts'
@@ -70,6 +70,14 @@ export function rehearseCommand(): Command {
         )
       }
       const k3s = local ?? (await downloadedK3s(flags, facts, inventory))
+      if (isKit(k3s) && keepsRange(inventory.cilium)) {
+        throw new InputError(
+          'with cilium.podCidr: keep, a rehearsal needs a real K3s and Cilium: the imitation moves no running pods',
+          {
+            next: 'Add --k3s like. Without a network: --k3s FILE --images DIR --chart FILE',
+          },
+        )
+      }
       const { rehearsal, path } = await rehearse({
         ...{ facts, inventory, plan, k3s, say, name: flags.name, shape: flags },
         runbookArguments: ['--runbook', choice.own?.file ?? choice.runbook.name, ...argumentsOf(self)],

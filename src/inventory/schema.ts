@@ -29,6 +29,9 @@ function isNetworkV4(text: string): boolean {
   return ipaddr.IPv4.networkAddressFromCIDR(text).toString() === text.split('/')[0]
 }
 
+/** Of inventories that name no range. It can't become `keep`: that would change what they mean. */
+export const defaultPodCidr = '10.52.0.0/16'
+
 /** Whether pods keep their addresses. Then `podCidr` is no network: `ciliumPodRange` gives the one that pods have. */
 export const keepsRange = ({ podCidr }: { podCidr: string }): boolean => podCidr === 'keep'
 
@@ -125,7 +128,7 @@ const cilium = z.strictObject({
   podCidr: z
     .string()
     .refine((podCidr) => keepsRange({ podCidr }) || isNetworkV4(podCidr), 'keep, or an IPv4 network without host bits')
-    .default('10.52.0.0/16')
+    .default(defaultPodCidr)
     .describe(
       "`keep`: Cilium takes over K3s' pod range, and running pods move with their addresses. Or a new range for pods, which restarts every pod: IPv4, with a /24 for each node. A new range must not overlap K3s' cluster-cidr (10.42.0.0/16) and service-cidr (10.43.0.0/16), or a network of the nodes. You can't change it later.",
     )

@@ -46,9 +46,13 @@ const orElse = (items: string[], none: string): string[] => (items.length === 0 
 const flags = ({ runbook, params }: PlanOutline): string =>
   [`--runbook ${runbook}`, ...Object.entries(params ?? {}).map(([key, value]) => `--${key} ${value}`)].join(' ')
 
-/** Several plans for one cluster, side by side, or one below the other where they do not fit. */
+/**
+ * Several plans for one cluster, side by side, or one below the other where they do not fit.
+ * @param podCidrs for each plan, the `cilium.podCidr` that it needs
+ */
 export function comparisonText(
   plans: readonly Plan[],
+  podCidrs: readonly string[],
   { colour, width }: Pick<TextOptions, 'colour' | 'width'>,
 ): string {
   const { bold } = createColors(colour)
@@ -77,6 +81,7 @@ export function comparisonText(
     ['takes', ({ estimatedMs }) => [estimateText(estimatedMs)]],
     ['blocked by', ({ blockers }) => [blockers === 0 ? 'nothing' : `${blockers} findings: migrate preflight`]],
     ['options', (outline) => [flags(outline)]],
+    ['inventory', (outline) => [`cilium.podCidr: ${podCidrs[outlines.indexOf(outline)]}`]],
   ]
   const cells = rows.map(([name, text], index) => [
     { text: name, style: bold },

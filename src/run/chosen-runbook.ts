@@ -11,7 +11,7 @@ import { digestOf } from '../engine/json.ts'
 import type { Plan, SourceFile } from '../engine/model.ts'
 import { refuseOthers } from '../engine/own-file.ts'
 import type { RunFiles } from '../engine/run-store.ts'
-import { defaultRunbook, isRunbookFile } from '../inventory/runbook-name.ts'
+import { isRunbookFile } from '../inventory/runbook-name.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { type EngineRunbook, forEngine } from '../library/for-engine.ts'
 import type { Runbook } from '../library/runbook.ts'
@@ -23,6 +23,7 @@ import {
   type RunbookTexts,
   sourceOf,
 } from './runbook-file.ts'
+import { defaultRunbookOf, refuseOtherRange } from './ways-to-move.ts'
 
 /**
  * A built-in runbook.
@@ -45,7 +46,8 @@ export interface Chosen {
 
 /** @param named a built-in runbook or a file. Without it: the inventory's, or the default */
 export async function chooseRunbook(named: string | undefined, inventory: Inventory): Promise<Chosen> {
-  const name = named ?? inventory.runbook ?? defaultRunbook
+  const name = named ?? inventory.runbook ?? defaultRunbookOf(inventory)
+  refuseOtherRange(name, inventory)
   if (!isRunbookFile(name)) return { runbook: runbookOf(name, inventory) }
   const own = await loadRunbookFile(name)
   return { runbook: forEngine(own.runbook, inventory), own }

@@ -12,7 +12,7 @@ afterEach(async () => {
 
 /** @param terminateAt text in the output at which it is sent SIGTERM */
 function demonstrate(terminateAt?: string): Promise<{ code: number | null; output: string }> {
-  const child = spawn(process.execPath, [program], { stdio: ['ignore', 'pipe', 'pipe'] })
+  const child = spawn(process.execPath, [program, '--k3s', 'standin'], { stdio: ['ignore', 'pipe', 'pipe'] })
   let output = ''
   let asked = false
   for (const stream of [child.stdout, child.stderr]) {

@@ -46,21 +46,22 @@ test('plans side by side: outage, rollback, blockers and options', () => {
     params: {},
     findings: [{ level: 'blocks', title: 'a member is down', detail: 's1' }],
   }
-  const lines = comparisonText([one, other], { colour: false, width: 120 }).split('\n')
+  const lines = comparisonText([one, other], ['keep', '10.52.0.0/16'], { colour: false, width: 120 }).split('\n')
   const row = (name: string) => lines.find((line) => line.startsWith(name)) ?? ''
   expect(lines[0]).toMatch(/^ +way staged +other$/)
   expect(row('interrupted')).toMatch(/the API: 1 min +none/)
   expect(row('rollback')).toMatch(/possible from every step +impossible from burn on/)
   expect(row('blocked by')).toMatch(/nothing +1 findings: migrate preflight/)
+  expect(row('inventory')).toMatch(/cilium.podCidr: keep +cilium.podCidr: 10.52.0.0\/16/)
   expect(row('options')).toMatch(/--runbook way --order staged +--runbook other/)
-  expect(comparisonText([{ ...other, steps: other.steps.slice(0, 1) }], { colour: false, width: 120 })).toMatch(
-    /rollback +possible from every step\n +from turn on: it takes a restart\n/,
-  )
+  expect(
+    comparisonText([{ ...other, steps: other.steps.slice(0, 1) }], ['keep'], { colour: false, width: 120 }),
+  ).toMatch(/rollback +possible from every step\n +from turn on: it takes a restart\n/)
 })
 
 test('plans that do not fit side by side stand one below the other', () => {
   const plans = ['one', 'two', 'three'].map((name) => ({ ...plan([]), runbook: `k3s-flannel-to-cilium-${name}` }))
-  const lines = comparisonText(plans, { colour: false, width: 80 }).split('\n')
+  const lines = comparisonText(plans, ['keep', 'keep', 'keep'], { colour: false, width: 80 }).split('\n')
   expect(lines.filter((line) => line.startsWith('options'))).toEqual(
     plans.map(({ runbook }) => `options      --runbook ${runbook} --order staged`),
   )
@@ -68,7 +69,7 @@ test('plans that do not fit side by side stand one below the other', () => {
 })
 
 test('the name of a plan cannot control the terminal', () => {
-  expect(comparisonText([{ ...planFixture, runbook: 'a\u001b[2Jb' }], { colour: false, width: 120 })).not.toContain(
-    '\u001b',
-  )
+  expect(
+    comparisonText([{ ...planFixture, runbook: 'a\u001b[2Jb' }], ['keep'], { colour: false, width: 120 }),
+  ).not.toContain('\u001b')
 })

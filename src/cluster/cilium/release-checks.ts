@@ -1,6 +1,6 @@
 import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
-import type { CiliumSettings } from '../../inventory/schema.ts'
+import { type CiliumSettings, keepsRange } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { about, readAgain } from '../steps/finding.ts'
 import { isInstalledByRun } from './health.ts'
@@ -142,7 +142,8 @@ export function ciliumRemovable(facts: Facts, install: InstalledBy): Finding[] {
 }
 
 /** A warning at most: Cilium relies on stable APIs, and the practice cluster shows whether this pair works. */
-export function kubernetesTested(facts: Facts, { version }: CiliumSettings): Finding[] {
+export function kubernetesTested(facts: Facts, cilium: CiliumSettings): Finding[] {
+  const { version } = cilium
   const { kube } = facts
   const here = about(`Cilium ${version} is tested with this Kubernetes`)
   const kubernetes = semver.coerce(kube.version)
@@ -158,6 +159,7 @@ export function kubernetesTested(facts: Facts, { version }: CiliumSettings): Fin
   const best = bestRelease(versionsOf(facts))
   const [from, to] = testedKubernetes(best) ?? tested
   const fits = kubernetes.minor >= from && kubernetes.minor <= to
-  const other = fits ? `set cilium.version in the inventory to ${best}, or ${tryIt}` : tryIt
+  // Running pods move with one series only.
+  const other = fits && !keepsRange(cilium) ? `set cilium.version in the inventory to ${best}, or ${tryIt}` : tryIt
   return [here.warns(`Cilium tests this release with ${range}, and the cluster runs ${kube.version}`, other)]
 }

@@ -38,12 +38,27 @@ export const versionsOf = ({ kube, nodes }: Facts): ClusterVersions => ({
   kernels: Object.values(nodes).map(({ host }) => host.kernel),
 })
 
+/** By how many minor versions this Kubernetes is outside those that Cilium tests the series with. */
+function distanceOf({ kubernetes: [first, last] }: Series, kubernetes: string | null): number {
+  const minor = semver.coerce(kubernetes)?.minor
+  return minor === undefined ? 0 : Math.max(first - minor, minor - last, 0)
+}
+
+const runsOn = ({ newest }: Series, kernels: readonly string[]): boolean =>
+  kernels.every((kernel) => isKernelEnough(kernel, newest))
+
 /** Of the releases that run on every kernel, the one that Cilium tests with this Kubernetes, or with the nearest. */
 export function bestRelease({ kubernetes, kernels }: ClusterVersions): string {
-  const minor = semver.coerce(kubernetes)?.minor
-  const distance = ({ kubernetes: [first, last] }: Series) =>
-    minor === undefined ? 0 : Math.max(first - minor, minor - last, 0)
-  const running = series.filter(({ newest }) => kernels.every((kernel) => isKernelEnough(kernel, newest)))
-  const [best = preferred] = running.toSorted((a, b) => distance(a) - distance(b))
+  const running = series.filter((one) => runsOn(one, kernels))
+  const [best = preferred] = running.toSorted((a, b) => distanceOf(a, kubernetes) - distanceOf(b, kubernetes))
   return best.newest
 }
+
+/**
+ * Cilium for a new inventory. Running pods move only with the preferred series, so it is worth a Kubernetes next to those
+ * that Cilium tests. Other clusters get their best release, and the default range.
+ */
+export const ciliumForCluster = (cluster: ClusterVersions): { version: string; podCidr?: 'keep' } =>
+  runsOn(preferred, cluster.kernels) && distanceOf(preferred, cluster.kubernetes) <= 1
+    ? { version: preferred.newest, podCidr: 'keep' }
+    : { version: bestRelease(cluster) }

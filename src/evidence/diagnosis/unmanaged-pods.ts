@@ -1,4 +1,5 @@
 import type { KubePod } from '../../access/kube/facts.ts'
+import { ciliumLink } from '../../cluster/cilium/kept-range.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { flannelBridge } from '../../cluster/flannel/names.ts'
 import { ciliumIsOn, clusterCidrs, flannelIsOff, hasOtherCni, isIn } from './cni-traces.ts'
@@ -10,11 +11,13 @@ const title = 'pods still use the network of the old CNI'
 const settledMs = 60_000
 
 /** Whether Cilium made the pod's network. */
-function isManaged({ kube }: Facts, pod: KubePod): boolean {
+function isManaged({ kube, nodes }: Facts, pod: KubePod): boolean {
   const ip = pod.ip ?? ''
   const { endpoints, nodes: ciliumNodes } = kube.cilium
   if (endpoints.some(({ namespace, name, ip: own }) => namespace === pod.namespace && name === pod.name && own === ip))
     return true
+  const node = nodes[pod.node ?? '']
+  if (node?.sandboxes?.some(({ id, uid, ready }) => ready && uid === pod.uid && ciliumLink(node, id))) return true
   // If Cilium has its own range, an address in it is enough.
   const ofNodes = kube.nodes.flatMap(({ podCidr }) => podCidr ?? [])
   const ofCilium = ciliumNodes.flatMap(({ podCidrs }) => podCidrs).filter((cidr) => !ofNodes.includes(cidr))

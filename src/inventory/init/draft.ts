@@ -52,13 +52,13 @@ const commonOf = (all: readonly Ssh[]): Ssh =>
 /**
  * An inventory of these nodes. A node that no host matches is reached as the others are, at its internal address.
  * @param hosts how people reach them; others may be among them
- * @param ciliumFor chooses the version of Cilium
+ * @param ciliumFor chooses the version of Cilium, and its pod range
  */
 export function draftInventory(
   clusterName: string,
   nodes: readonly ClusterNode[],
   hosts: readonly Host[],
-  ciliumFor: (cluster: { kubernetes: string | null; kernels: readonly string[] }) => string,
+  ciliumFor: (cluster: { kubernetes: string | null; kernels: readonly string[] }) => Draft['cilium'],
 ): Draft {
   const serversFirst = nodes.toSorted(
     (a, b) => b.role.localeCompare(a.role) || a.name.localeCompare(b.name, 'en', { numeric: true }),
@@ -78,7 +78,7 @@ export function draftInventory(
         ...(Object.keys(own).length === 0 ? {} : { ssh: own }),
       }
     }),
-    cilium: { version: ciliumFor({ kubernetes, kernels }) },
+    cilium: ciliumFor({ kubernetes, kernels }),
   }
 }
 

@@ -10,6 +10,7 @@ import { foreignRules, nodesAcceptPods } from '../../../src/cluster/netfilter/ch
 import { purgeOf } from '../../../src/cluster/netfilter/purge.ts'
 import { podsCanRestart, podsKeepRunning } from '../../../src/cluster/pods/move-checks.ts'
 import { ciliumOf, ciliumWith } from '../../../src/cluster/policies/enforcers.ts'
+import { unmanagedPods } from '../../../src/evidence/diagnosis/unmanaged-pods.ts'
 import { parseInventory } from '../../../src/inventory/parse.ts'
 import { addFile, keepInventory, keptFacts, trialFacts, veth } from '../../support/kept-facts.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
@@ -81,6 +82,13 @@ describe('pods on a kept range', () => {
     facts.nodes.s1.sandboxes.push({ ...facts.nodes.s1.sandboxes[0], id: 'new', name: 'new' })
     facts.nodes.s1.network.links.push(veth('veth0a1b2c3', 'docker0'))
     expect(problems(podsOnCilium(facts, 'keep', 8473))).toEqual([])
+  })
+
+  test('diagnose knows them by their interfaces where the API lists no endpoints', () => {
+    const facts = keptFacts()
+    facts.kube.cilium.endpoints = []
+    facts.nodes.s2.network.links = []
+    expect(unmanagedPods.judge({ facts }).diagnosis.where).toEqual(['shop/web-1 (s2)'])
   })
 
   test('match the ipBlocks that they matched, where Cilium matches pods by address', () => {

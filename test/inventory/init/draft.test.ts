@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { node as kubeNode } from '../../../src/access/kube/objects.ts'
-import { bestRelease } from '../../../src/cluster/cilium/releases.ts'
+import { ciliumForCluster } from '../../../src/cluster/cilium/releases.ts'
 import { type ClusterNode, clusterNode, draftInventory, inventoryText } from '../../../src/inventory/init/draft.ts'
 import { parseInventory } from '../../../src/inventory/parse.ts'
 
@@ -13,7 +13,7 @@ const nodes: ClusterNode[] = parse(example).nodes.map(
   }),
 )
 
-const draftOf = (nodes, hosts) => draftInventory('home', nodes, hosts, bestRelease)
+const draftOf = (nodes, hosts) => draftInventory('home', nodes, hosts, ciliumForCluster)
 
 test("a cluster that ssh reaches without settings: the example's text", () => {
   const text = inventoryText(draftOf(nodes.toReversed(), []))
@@ -48,4 +48,13 @@ test('a node as the API shows it', () => {
   ).items
   const [first] = items.map((item: unknown) => clusterNode(kubeNode.parse(item)))
   expect(first).toMatchObject({ name: 'k1', role: 'server', addresses: [expect.stringMatching(/^[\d.]+$/), 'k1'] })
+})
+
+test.each([
+  ['v1.34.10+k3s1', '6.1.0', { version: '1.19.10', podCidr: 'keep' }],
+  ['v1.36.1+k3s1', '6.1.0', { version: '1.19.10', podCidr: 'keep' }],
+  ['v1.30.4+k3s1', '6.1.0', { version: '1.17.18' }],
+  ['v1.32.9+k3s1', '5.4.0', { version: '1.17.18' }],
+])('pods keep their addresses only with Cilium 1.19: %s on Linux %s', (kubernetes, kernel, cilium) => {
+  expect(draftOf([{ ...nodes[0], kubernetes, kernel }], []).cilium).toEqual(cilium)
 })

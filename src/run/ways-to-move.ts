@@ -1,0 +1,48 @@
+/** The ways from flannel to Cilium. `cilium.podCidr` says whether running pods move, or restart into a new range. */
+import { InputError } from '../base/errors.ts'
+import { inPlaceRunbook, restartingRunbook } from '../inventory/runbook-name.ts'
+import { defaultPodCidr, type Inventory, keepsRange } from '../inventory/schema.ts'
+
+const liveRunbook = 'k3s-flannel-to-cilium-live'
+
+export const restartsPods = (runbook: string): boolean => runbook === restartingRunbook || runbook === liveRunbook
+
+/** The move that an inventory asks for. */
+export const defaultRunbookOf = ({ cilium }: Inventory): string =>
+  keepsRange(cilium) ? inPlaceRunbook : restartingRunbook
+
+/** @throws InputError when the runbook needs another kind of pod range than the inventory has */
+export function refuseOtherRange(runbook: string, { cilium, file }: Inventory): void {
+  if (keepsRange(cilium) && restartsPods(runbook)) {
+    throw new InputError(`${runbook} restarts pods into a new range, but ${file} has cilium.podCidr: keep`, {
+      next: `Write a free range there, such as cilium.podCidr: ${defaultPodCidr}. Or restart no pod: --runbook ${inPlaceRunbook}`,
+    })
+  }
+  if (!keepsRange(cilium) && runbook === inPlaceRunbook) {
+    throw new InputError(
+      `${runbook} keeps the pods' addresses, but ${file} gives Cilium the new range ${cilium.podCidr}`,
+      {
+        next: 'Write cilium.podCidr: keep there',
+      },
+    )
+  }
+}
+
+interface WayToMove {
+  runbook: string
+  options: object
+  /** With the pod range that this way needs. */
+  inventory: Inventory
+}
+
+/** What `plan --compare` shows, the best way first. */
+export function waysToMove(inventory: Inventory): WayToMove[] {
+  const withRange = (podCidr: string): Inventory => ({ ...inventory, cilium: { ...inventory.cilium, podCidr } })
+  const ownRange = keepsRange(inventory.cilium) ? withRange(defaultPodCidr) : inventory
+  return [
+    { runbook: inPlaceRunbook, options: {}, inventory: withRange('keep') },
+    { runbook: restartingRunbook, options: { order: 'staged' }, inventory: ownRange },
+    { runbook: liveRunbook, options: { policies: 'open' }, inventory: ownRange },
+    { runbook: liveRunbook, options: { policies: 'closed' }, inventory: ownRange },
+  ]
+}
