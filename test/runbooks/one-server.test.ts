@@ -15,6 +15,7 @@ const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', clu
 const screen = { colour: false, width: 200, verbose: true, maxDiffLines: Number.POSITIVE_INFINITY }
 
 const ways: [string, object, () => Facts][] = [
+  ['k3s-flannel-to-cilium-in-place', {}, someFacts],
   ['k3s-flannel-to-cilium', { order: 'staged' }, someFacts],
   ['k3s-flannel-to-cilium', { order: 'flannel-first' }, someFacts],
   ['k3s-flannel-to-cilium-live', { policies: 'open' }, someFacts],
@@ -45,7 +46,8 @@ function planOf(names: string[], runbook: string, params: object, facts: Facts):
   kube.pods = kube.pods.filter(({ node }) => names.includes(node ?? ''))
   kube.cilium.agents = kube.cilium.agents.filter(({ node }) => names.includes(node))
   const nodes = someInventory.nodes.filter(isThere)
-  const inventory = { ...someInventory, nodes, lifeboat: 's1', canary: names.at(-1) ?? '' }
+  const cilium = { ...someInventory.cilium, ...(runbook.endsWith('in-place') && { podCidr: 'keep' }) }
+  const inventory = { ...someInventory, cilium, nodes, lifeboat: 's1', canary: names.at(-1) ?? '' }
   return makePlan(runbookOf(runbook, inventory), params, facts, meta)
 }
 
