@@ -36,7 +36,7 @@ export function trialFacts(): Facts {
       decision: 'cilium',
       committed: false,
       adoptsPods: true,
-      bridged: [],
+      bridged: [ciliumLinkOf(`${index}a`)],
       tunnels: {},
     }
     node.endpoints = [{ id: 1, pod: `shop/web-${index}`, ready: true, opened: [], shut: [] }]

@@ -26,7 +26,8 @@ export function everyPodHasEndpoint({ kube, nodes }: Facts): Finding[] {
     if (!endpoints) return here.unknown('the agent did not list its endpoints', readAgentLog)
     const known = new Set(endpoints.map(({ pod }) => pod))
     // Pods end while the cluster is read. The ports of the bridge are read last.
-    const isThere = ({ id }: Sandbox) => handover?.bridged.some((link) => link === ciliumLinkOf(id) || !link.startsWith('lxc'))
+    const isThere = ({ id }: Sandbox) =>
+      handover?.bridged.some((link) => link === ciliumLinkOf(id) || !link.startsWith('lxc'))
     const running = new Set(sandboxes?.filter((one) => one.ready && isThere(one)).map(podName))
     const pods = kube.pods.filter((pod) => pod.node === name && pod.ready && !pod.hostNetwork).map(podName)
     const without = pods.filter((pod) => running.has(pod) && !known.has(pod))

@@ -54,7 +54,7 @@ function halvesOf(cidr: string): string[] {
 
 function nextHop({ own, mtu }: Layout, network: Network, to: string): string {
   if (network === 'cilium') return `dev cilium_host src ${routerOf(own)}${to === own ? '' : ` mtu ${mtu}`}`
-  return to === own ? `dev cni0 scope link src ${routerOf(own)}` : `via ${addressAt(to, 0)} dev flannel.1 onlink`
+  return to === own ? `dev cni0 src ${routerOf(own)}` : `via ${addressAt(to, 0)} dev flannel.1 onlink`
 }
 
 /** For `ip -batch`. node/install.sh removes them by their protocol number. */

@@ -89,7 +89,7 @@ function forRun(findings: readonly Finding[], atStart: readonly Finding[]): Find
 }
 
 /** It waits for what comes back slowly, such as metrics-server. */
-const verified = (inventory: Inventory, ifOpened: Options['ifOpened']): GateBody => ({
+export const verified = (inventory: Inventory, ifOpened: Options['ifOpened']): GateBody => ({
   kind: 'gate',
   title: 'Verify: everything that worked before works now',
   why: 'Every traffic path into and out of the cluster is tested, as migrate verify does.',
