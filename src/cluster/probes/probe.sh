@@ -13,12 +13,13 @@
 #   the results reach 64 MiB or FOLDER/end exists, after the attempts that have begun. SCRATCH may be left behind if this is
 #   killed during attempts.
 #
-# Each namespace gets one bash a round, each attempt a fork: no program is started for an attempt, except for DNS. No
-# namespace is kept open longer than an attempt, because a deleted pod's must be able to go.
+# Starting processes is what costs CPU. So each namespace has one bash that stays, with workers that it forks when none is
+# idle: an attempt starts no process, except for DNS. It leaves a deleted pod's namespace at the next round, which must be
+# able to go.
 
 set -u
 . ../../access/ssh/path.sh
-export LC_ALL=C mode=$1 timeout_ms=$2 scratch
+export LC_ALL=C mode=$1 timeout_ms=$2 scratch interval=${5:-0}
 command -v nsenter >/dev/null || { echo 'nsenter is missing' >&2; exit 3; }
 
 printf -v seconds '%d.%03d' $((timeout_ms / 1000)) $((timeout_ms % 1000))
@@ -26,7 +27,7 @@ export seconds
 
 . ./now.sh
 
-# One attempt. Prints what bash says about a failed connection, then END, the time and the result.
+# One attempt. $4: a file of its own. Prints what bash says about a failed connection, then END, the time and the result.
 attempt() {
   local reply line last=
   if [ "${3%%:*}" = dns ]; then
@@ -45,14 +46,16 @@ attempt() {
       *'\x0a'*) printf "$line" | dd bs=512 count=1 iflag=fullblock status=none >&3 ;;
       *) printf "$line" >&3 ;;
     esac
-    # The id, then the flags: the last digit is RCODE.
-    reply=$(timeout "$seconds" dd bs=512 count=1 status=none <&3 | od -An -v -tx1 -N4 | tr -d ' \n')
+    # Bash would read one byte, and the rest of the datagram would be lost.
+    timeout "$seconds" dd bs=512 count=1 status=none <&3 >"$4"
     now
-    case $reply in
-      5a17[89a-f]??0) echo "END $at ok" ;;
-      '') echo "END $at failed" ;;
-      *) echo "END $at dns-failed" ;;
-    esac
+    # The id, then two bytes of flags that end with RCODE. A last byte of 0 ends the text, and counts as 0.
+    IFS= read -r -d '' -n 4 reply <"$4"
+    printf -v line %d "'${reply:2:1}"
+    printf -v last %d "'${reply:3:1}"
+    if [ -z "$reply" ]; then echo "END $at failed"
+    elif [ "${reply:0:2}" = $'\x5a\x17' ] && ((line & 128 && !(last & 15))); then echo "END $at ok"
+    else echo "END $at dns-failed"; fi
     return
   fi
   if ! exec 3<>"/dev/tcp/$1/$2"; then now; echo "END $at failed"; return; fi
@@ -85,74 +88,142 @@ attempt() {
   echo "END $at ok"
 }
 
-# All attempts of one namespace, inside it. stdin: the targets.
-in_namespace() {
-  local id address port kind n=0 at left class reason text end said first line
-  local -a ids pids starts
-  # An attempt that ends writes its number here. So nothing has to be polled.
-  exec 8<> <(:)
+# Makes the attempts that it reads. $1: its number. It writes that to the pipe 8 after each, so nothing has to be polled.
+worker() {
+  local address port kind
+  while read -r address port kind; do
+    attempt "$address" "$port" "$kind" "$scratch/$tag.$1.reply" </dev/null >>"$scratch/$tag.$1" 2>&1
+    exec 3>&-
+    echo "$1" >&8
+  done
+}
+
+# Gives each target of $1 to a worker.
+begin_attempts() {
+  local id address port kind n pipe
   while IFS=$'\t' read -r id _ address port kind; do
     [ -n "$id" ] || continue
+    n=
+    for n in "${!idle[@]}"; do break; done
+    if [ -z "$n" ]; then
+      n=$((workers += 1))
+      exec {pipe}> >(worker "$n")
+      pids[n]=$! pipes[n]=$pipe
+    fi
+    unset "idle[n]"
+    : >"$scratch/$tag.$n"
     now
     ids[n]=$id starts[n]=$at
-    : >"$scratch/$tag.$n"
-    (attempt "$address" "$port" "$kind" </dev/null >>"$scratch/$tag.$n" 2>&1; echo "$n" >&8) &
-    pids[n]=$!
-    n=$((n + 1))
-  done
-  left=$n
-  while [ "$left" -gt 0 ]; do
+    echo "$address $port $kind" >&"${pipes[n]}"
+  done <<<"$1"
+}
+
+# Prints the result of worker $1, if it has one. With $2, its time is up: then no result is a time-out, and it is killed.
+end_attempt() {
+  local n=$1 text reason='' end='' class='' said='' first='' pipe
+  while IFS= read -r text; do
+    case $text in
+      END\ *) text=${text#END } && end=${text% *} class=${text#* } ;;
+      FIRST\ *) first=$((${text#FIRST } - starts[n])) ;;
+      SAID\ *) said=${text#SAID } ;;
+      *) reason+=$text ;;
+    esac
+  done <"$scratch/$tag.$n" || exit 0
+  if [ $# -gt 1 ]; then
+    pipe=${pipes[n]}
+    kill -KILL "${pids[n]}"
+    exec {pipe}>&-
+    unset "pids[n]" "pipes[n]"
+    killed+=("$scratch/$tag.$n" "$scratch/$tag.$n.reply")
+  elif [ -n "$end" ]; then idle[n]=1
+  else return; fi
+  if [ -z "$end" ]; then
     now
-    # They began one after the other, so the oldest that is left times out first.
-    for n in "${!ids[@]}"; do break; done
-    line=$((starts[n] + timeout_ms - at))
-    if [ "$line" -gt 0 ]; then
-      printf -v line '%d.%03d' $((line / 1000)) $((line % 1000))
-      read -r -t "$line" -u 8 n || continue
-      [ -n "${ids[n]:-}" ] || continue
-      wait "${pids[n]}"
-    else
-      kill -KILL "${pids[n]}"
-      wait "${pids[n]}"
+    end=$at class=timeout first=''
+  elif [ "$class" = failed ]; then
+    case $reason in
+      *refused*) class=refused ;;
+      *'No route to host'* | *unreachable*) class=unreachable ;;
+      '' | *'timed out'*) class=timeout ;;
+      *reset*) class=reset ;;
+      *'not known'* | *resolution*) class=dns-failed ;;
+      *) class=other ;;
+    esac
+  fi
+  [ -z "$said" ] || said=$(printf %s "$said" | base64 -w0)
+  printf '%s\t%s\t%s\t%s\t%s\t%s\n' "${ids[n]}" "${starts[n]}" "$((end - starts[n]))" "$class" "$said" "$first"
+  unset "ids[n]" "starts[n]"
+}
+
+# Sets `groups` to the targets in $1, by their namespace.
+group() {
+  local line netns
+  groups=()
+  while IFS= read -r line; do
+    netns=${line#*$'\t'}
+    netns=${netns%%$'\t'*}
+    [ -z "$netns" ] || groups[$netns]+=$line$'\n'
+  done <<<"$1"
+}
+
+# Reads the file of targets into `groups`, if it has changed.
+follow_targets() {
+  local text
+  IFS= read -r -d '' text <targets
+  [ "$text" = "$known" ] || group "$text"
+  known=$text
+}
+
+# Sets `next` to the start of the next round. A node that is too slow skips rounds. Otherwise they would pile up.
+plan_round() {
+  now
+  next=$((next + interval))
+  [ "$next" -gt "$at" ] || next=$((at + 20))
+}
+
+# All attempts of one namespace, inside it: one round, or in a loop until it has no targets. $1: its path. stdin: the targets.
+in_namespace() {
+  local at next n until pause workers=0 known=''
+  local -a ids=() starts=() idle=() pids=() pipes=() killed=()
+  local -A groups=()
+  exec 8<> <(:)
+  IFS= read -r -d '' n
+  now
+  next=$at
+  begin_attempts "$n"
+  if [ "$mode" = loop ]; then plan_round; else next=''; fi
+  while [ -n "$next" ] || [ "${#ids[@]}" -gt 0 ]; do
+    now
+    until=$next
+    for n in "${!starts[@]}"; do
+      pause=$((starts[n] + timeout_ms))
+      if [ "$pause" -le "$at" ]; then end_attempt "$n" late
+      elif [ "$pause" -lt "${until:-$((pause + 1))}" ]; then until=$pause; fi
+    done
+    if [ "${#killed[@]}" -gt 100 ]; then rm -f "${killed[@]}" && killed=(); fi
+    if [ -n "$next" ] && [ "$next" -le "$at" ]; then
+      follow_targets
+      if [ -e end ] || [ ! -d "$scratch" ] || [ -z "${groups[$1]:-}" ]; then next=''
+      elif [ "$1" != - ] && [ ! "$1" -ef /proc/self/ns/net ]; then next=''
+      else begin_attempts "${groups[$1]}"; plan_round; fi
+    elif [ -n "$until" ]; then
+      printf -v pause '%d.%03d' $(((until - at) / 1000)) $(((until - at) % 1000))
+      if read -r -t "$pause" -u 8 n && [ -n "$n" ] && [ -n "${ids[n]:-}" ]; then end_attempt "$n"; fi
     fi
-    reason='' end='' class='' said='' first=''
-    while IFS= read -r text; do
-      case $text in
-        END\ *) read -r _ end class <<<"$text" ;;
-        FIRST\ *) first=$((${text#FIRST } - starts[n])) ;;
-        SAID\ *) said=${text#SAID } ;;
-        *) reason+=$text ;;
-      esac
-    done <"$scratch/$tag.$n"
-    if [ -z "$end" ]; then
-      now
-      end=$at class=timeout first=''
-    elif [ "$class" = failed ]; then
-      case $reason in
-        *refused*) class=refused ;;
-        *'No route to host'* | *unreachable*) class=unreachable ;;
-        '' | *'timed out'*) class=timeout ;;
-        *reset*) class=reset ;;
-        *'not known'* | *resolution*) class=dns-failed ;;
-        *) class=other ;;
-      esac
-    fi
-    [ -z "$said" ] || said=$(printf %s "$said" | base64 -w0)
-    printf '%s\t%s\t%s\t%s\t%s\t%s\n' "${ids[n]}" "${starts[n]}" "$((end - starts[n]))" "$class" "$said" "$first"
-    unset "ids[n]"
-    left=$((left - 1))
   done
+  kill -KILL "${pids[@]}"
   rm -f "$scratch/$tag."*
   return 0
 }
-export -f now now_ms attempt in_namespace
+export -f now now_ms attempt worker begin_attempts end_attempt group follow_targets plan_round in_namespace
 
 # All attempts of one namespace, from outside. $1: its path, or `-`. $2: the targets.
 enter() {
   local id
   if [ "$1" = - ]; then
-    in_namespace <<<"$2"
-  elif ! nsenter --net="$1" -- bash -c in_namespace <<<"$2"; then
+    set +u
+    in_namespace - <<<"$2"
+  elif ! nsenter --net="$1" -- bash -c 'in_namespace "$1"' connect-probe "$1" <<<"$2"; then
     now
     while IFS=$'\t' read -r id _; do
       [ -z "$id" ] || printf '%s\t%s\t0\tno-netns\t\t\n' "$id" "$at"
@@ -160,52 +231,43 @@ enter() {
   fi 2>/dev/null
 }
 
-# One attempt for every target. $1 names the round; stdin: the targets.
-round() {
-  local line netns number=0
-  local -A groups=()
-  while IFS= read -r line; do
-    netns=${line#*$'\t'}
-    netns=${netns%%$'\t'*}
-    [ -z "$netns" ] || groups[$netns]+=$line$'\n'
-  done
+# Enters each namespace of `groups` in which nothing runs.
+enter_all() {
+  local netns
   for netns in "${!groups[@]}"; do
-    number=$((number + 1))
-    export tag=$1.$number
+    if [ -n "${entered[$netns]:-}" ] && kill -0 "${entered[$netns]}" 2>/dev/null; then continue; fi
+    export tag=$((tag + 1))
     enter "$netns" "${groups[$netns]}" &
+    entered[$netns]=$!
   done
-  wait
 }
 
 # shellcheck disable=SC2174 # /run is there
-if [ "$mode" = loop ]; then scratch=$4 interval=$5 && mkdir -p -m 700 "$scratch"; else scratch=$(mktemp -d /run/cni-migrate-probe.XXXXXX); fi || exit 4
+if [ "$mode" = loop ]; then scratch=$4 && mkdir -p -m 700 "$scratch"; else scratch=$(mktemp -d /run/cni-migrate-probe.XXXXXX); fi || exit 4
 trap 'rm -rf "$scratch"' EXIT
 trap 'exit 0' TERM INT
 # Nothing is ever written to this pipe: reading it with a timeout waits without starting a program.
 exec 9<> <(:)
+declare -A groups=() entered=()
+tag=0 known=''
 
 if [ "$mode" = once ]; then
-  round 0
+  IFS= read -r -d '' known
+  group "$known"
+  enter_all
+  wait
   exit 0
 fi
 
 cd "$3" || exit 5
-# The most rounds that run at the same time when every attempt times out.
-slots=$((timeout_ms / interval + 2))
 now
 next=$at count=0
-declare -a rounds
 while [ ! -e end ]; do
-  # A node that is too slow skips rounds. Otherwise they would pile up.
-  if [ "$count" -lt "$slots" ] || ! kill -0 "${rounds[count % slots]}" 2>/dev/null; then
-    round "$count" <targets >>results &
-    rounds[count % slots]=$!
-    count=$((count + 1))
-  fi
+  follow_targets
+  enter_all >>results
+  count=$((count + 1))
   if [ $((count % 100)) -eq 0 ] && [ "$(stat -c %s results)" -gt 67108864 ]; then exit 0; fi
-  now
-  next=$((next + interval))
-  [ "$next" -gt "$at" ] || next=$((at + 20))
+  plan_round
   printf -v pause '%d.%03d' $(((next - at) / 1000)) $(((next - at) % 1000))
   read -r -t "$pause" -u 9
 done

@@ -194,4 +194,34 @@ describe('loop', () => {
     expect(results().broken).toBe(0)
     expect(scratch()).toEqual(before)
   })
+
+  test('goes on while attempts time out, leaves a namespace that is deleted, and ends with the last attempt', async () => {
+    const pod = spawn('unshare', ['--net', 'sh', '-c', 'echo ready; exec sleep 60'], { stdio: 'pipe' })
+    await new Promise((resolve) => pod.stdout.once('data', resolve))
+    const lines = [
+      `mute\t-\t127.0.0.1\t${mutePort}\thttp`,
+      `dns\t-\t127.0.0.1\t${dnsPort}\tdns:web.shop.svc.cluster.local`,
+      `pod\t/proc/${pod.pid}/ns/net\t127.0.0.1\t1\ttcp`,
+    ]
+    writeFileSync(join(folder, 'targets'), `${lines.join('\n')}\n`)
+    writeFileSync(join(folder, 'results'), '')
+    const startsOf = (id: string, outcome: string) =>
+      parseAttempts(readFileSync(join(folder, 'results'), 'utf8')).attempts.flatMap((one) =>
+        one.id === id && one.outcome === outcome ? [one.atMs] : [],
+      )
+    const child = bash(['loop', '2000', folder, join(folder, 'scratch'), '200'])
+    const ended = new Promise((resolve) => child.on('close', resolve))
+    try {
+      await expect.poll(() => startsOf('pod', 'unreachable').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(3)
+      pod.kill()
+      await expect.poll(() => startsOf('pod', 'no-netns').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(2)
+    } finally {
+      pod.kill()
+      writeFileSync(join(folder, 'end'), '')
+      await ended
+    }
+    const [first = 0, second = Number.POSITIVE_INFINITY] = startsOf('mute', 'timeout')
+    expect(second - first).toBeLessThan(2000)
+    expect(startsOf('mute', 'timeout')).toHaveLength(startsOf('dns', 'ok').length)
+  })
 })
