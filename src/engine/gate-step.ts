@@ -2,12 +2,10 @@ import { BlockedError, InputError, MigrateError, messageOf } from '../base/error
 import { visible } from '../base/visible.ts'
 import { JournalFailure } from './journal.ts'
 import { type ChangeStep, type Finding, type GateStep, isBlocking, type PlannedStep, type Target } from './model.ts'
+import { pauses } from './pause.ts'
 import { type Session, stopRun } from './session.ts'
 import { inOrder } from './task.ts'
 import { waysOnText } from './ways-on.ts'
-
-/** Pause between two checks. Reading the facts takes its own time. */
-const pollMs = 1000
 
 /**
  * Checks until nothing blocks.
@@ -22,6 +20,7 @@ export async function runGate<Facts, World>(
   const { clock, interrupts } = context
   const deadlineMs = clock.nowMs() + step.timeoutMs
   const records = await loadRecords(session)
+  const pauseMs = pauses(clock)
   for (;;) {
     const findings = await check(session, step, records)
     const blockers = findings.filter(isBlocking)
@@ -39,7 +38,7 @@ export async function runGate<Facts, World>(
     context.emit({ kind: 'gate-waiting', stepId: step.id, remainingMs, findings })
     if (!interrupts.stop.aborted) {
       // No task is running, so the first Ctrl-C ends the wait at once.
-      await clock.sleep(Math.min(pollMs, remainingMs), interrupts.stop).catch((error: unknown) => {
+      await clock.sleep(Math.min(pauseMs(), remainingMs), interrupts.stop).catch((error: unknown) => {
         if (!interrupts.stop.aborted) throw error
       })
     }

@@ -1,6 +1,7 @@
 import { BlockedError, FailedError, MigrateError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import type { TaskContext } from '../../engine/model.ts'
+import { pauses } from '../../engine/pause.ts'
 import type { World } from './world.ts'
 
 /** Ends a wait at once: more time would not help. */
@@ -11,14 +12,16 @@ export class HopelessError extends FailedError {}
  * task's time is up. A MigrateError that it throws means "not yet": the API and the nodes come and go while K3s
  * restarts. Only a HopelessError and a BlockedError end the wait.
  * @param what what is waited for, as in "waiting for WHAT"
+ * @param everyMs a fixed pause between looks. Without it, the pause grows to a second
  */
 export async function waitFor(
   world: Pick<World, 'clock'>,
   task: TaskContext,
   what: string,
   problem: () => Promise<string | null>,
-  everyMs = 1_000,
+  everyMs?: number,
 ): Promise<void> {
+  const pauseMs = pauses(world.clock)
   let last = 'not checked yet'
   while (!task.signal.aborted) {
     try {
@@ -33,7 +36,7 @@ export async function waitFor(
       last = error.message
     }
     task.say(`waiting for ${what}: ${last}`)
-    await world.clock.sleep(everyMs, task.signal)
+    await world.clock.sleep(everyMs ?? pauseMs(), task.signal)
   }
   throw new FailedError(`gave up waiting for ${what}: ${last}`)
 }
