@@ -43,7 +43,7 @@ export const conflistText = (portmap: boolean, name = portmap ? 'portmap' : 'cil
  */
 export const cniSeeded: Operation<Facts, World, SeedWanted, SeedChange> = {
   name: 'cni.seeded',
-  reads: ['cni', 'k3s'],
+  reads: ['cni'],
   diff(facts, target, wanted) {
     const node = facts.nodes[target]
     if (!node) return null

@@ -17,9 +17,10 @@ cni_describe() {
     said=$(stat -c "%A %a %s" -- "$path") && printf "%.1s %s\0%s\0" "$(echo "$said" | tr - f)" "${said#* }" "$path"
   done' sh {} +; fi
 }
+# Not of the plugins: they are hundreds of megabytes.
 cni_digest() {
-  if sha256sum -z /dev/null >/dev/null 2>&1; then find "$1" -type f -exec sha256sum -z -- {} +
-  else find "$1" -type f -exec sh -c 'for file do sum=$(sha256sum <"$file") && printf "%.64s  %s\0" "$sum" "$file"; done' sh {} +; fi
+  if sha256sum -z /dev/null >/dev/null 2>&1; then find "$1" -type f -size -65537c -exec sha256sum -z -- {} +
+  else find "$1" -type f -size -65537c -exec sh -c 'for file do sum=$(sha256sum <"$file") && printf "%.64s  %s\0" "$sum" "$file"; done' sh {} +; fi
 }
 cni_list() {
   cni_places cni_describe

@@ -16,7 +16,7 @@ emit() {
   shift
   said=$( { { "$@" 2>&3; echo "@$?" >&3; } | base64 >&4; } 3>&1 )
   printf '@= %s\n' "${said##*@}"
-  printf '%s' "${said%@*}" | head -c 400 | base64
+  [ -z "${said%@*}" ] || printf '%s' "${said%@*}" | head -c 400 | base64
   echo @.
 }
 unit_states() { for unit in "$@"; do echo "$unit $(systemctl is-active "$unit" 2>/dev/null)"; done; }

@@ -1,49 +1,63 @@
 # shellcheck shell=sh
 # Runs after facts/prelude.sh, before the scripts that use one of its variables. Changes nothing.
-# Sets k3s_unit, k3s_role, k3s_exec (masked), k3s_program, k3s_config and k3s_data. K3s' unit is recognised by its command:
-# its name may be another. k3s_other: a unit that starts K3s through another program, such as a shell.
+# Sets k3s_unit, k3s_role, k3s_show and k3s_exec (both masked), k3s_program, k3s_config and k3s_data. K3s' unit is recognised
+# by its command: its name may be another. k3s_other: a unit that starts K3s through another program, such as a shell.
+# It runs before most steps and in every wait for K3s, so the usual node starts few programs here.
+# shellcheck disable=SC2034 # the variables are for the scripts that follow
 
-exec_of() { systemctl show -p ExecStart "$1" 2>/dev/null | mask; }
-role_in() { sed -nE 's/^ExecStart=.*argv\[\]=[^ ]* (server|agent)( .*)? ; ignore_errors=.*/\1/p'; }
-flag_in() { sed -nE "s/.* --?($1)[= ]([^ ;]+) .*/\\2/p"; }
-k3s_unit='' k3s_role='' k3s_exec='' k3s_other=''
-for unit in $(systemctl list-unit-files --no-legend --type=service 'k3s*' 2>/dev/null | awk '{print $1}'); do
-  exec=$(exec_of "$unit")
-  role=$(printf '%s\n' "$exec" | role_in)
-  if [ -z "$role" ]; then
-    # shellcheck disable=SC2034 # k3s_other is for the scripts that follow
-    case $exec in *k3s*server* | *k3s*agent*) k3s_other=$unit ;; esac
+newline='
+'
+# Sets `value` to the first line of $2 that begins with `$1=`, without that.
+property() {
+  case $newline$2 in *"$newline$1="*) value=$newline$2 && value=${value#*"$newline$1="} ;; *) value='' ;; esac
+  value=${value%%"$newline"*}
+}
+k3s_unit='' k3s_role='' k3s_other='' k3s_env=''
+for unit in $(systemctl list-unit-files --no-legend --type=service 'k3s*' 2>/dev/null); do
+  case $unit in *.service) ;; *) continue ;; esac
+  shown=$(systemctl show "$unit" -p ActiveState -p SubState -p Result -p UnitFileState -p FragmentPath -p DropInPaths \
+    -p MainPID -p Environment -p EnvironmentFiles -p ExecStart -p KillMode -p ExecStop -p ExecStopPost 2>/dev/null)
+  property ExecStart "$shown"
+  role=${value#*'argv[]='} && role=${role#* } && role=${role%% *}
+  if [ "$role" != server ] && [ "$role" != agent ]; then
+    case $value in *k3s*server* | *k3s*agent*) k3s_other=$unit ;; esac
     continue
   fi
-  # shellcheck disable=SC2034 # k3s_role is for the scripts that follow
-  if [ -z "$k3s_unit" ] || systemctl is-active --quiet "$unit"; then
-    k3s_unit=$unit k3s_role=$role k3s_exec=$exec
-  fi
+  property ActiveState "$shown"
+  if [ -z "$k3s_unit" ] || [ "$value" = active ]; then k3s_unit=$unit k3s_role=$role k3s_env=$shown; fi
 done
-show_k3s() {
-  [ -z "$k3s_unit" ] || systemctl show "$k3s_unit" -p ActiveState -p SubState -p Result -p UnitFileState -p FragmentPath \
-    -p DropInPaths -p MainPID -p Environment -p EnvironmentFiles -p ExecStart -p KillMode \
-    -p ExecStop -p ExecStopPost | mask
-}
-# shellcheck disable=SC2034 # for the scripts that follow
-k3s_program=$(printf '%s\n' "$k3s_exec" | sed -nE 's/^ExecStart=\{ path=([^ ]*) ;.*/\1/p')
-k3s_env=$([ -z "$k3s_unit" ] || systemctl show "$k3s_unit" -p Environment -p EnvironmentFiles 2>/dev/null)
-# The values of a variable of K3s' unit, the last one last.
-variable() {
-  printf '%s\n' "$k3s_env" | sed -nE "s/^Environment=(.* )?\"?$1=([^ \"]*).*/\\2/p"
-  printf '%s\n' "$k3s_env" | sed -nE 's/^EnvironmentFiles=(.*) \(ignore_errors=.*/\1/p' | while read -r file; do
-    sed -nE "s/^(export )?$1=[\"']?([^\"']*)[\"']?[ \t]*\$/\\2/p" "$file" 2>/dev/null
-  done
-}
-# The variable wins over the flag.
-k3s_config=$(variable K3S_CONFIG_FILE | tail -n 1)
-[ -n "$k3s_config" ] || k3s_config=$(printf '%s\n' "$k3s_exec" | flag_in 'config|c')
-k3s_config=${k3s_config:-/etc/rancher/k3s/config.yaml}
+k3s_show=$(printf '%s\n' "$k3s_env" | mask)
+property ExecStart "$k3s_show"
+k3s_exec=$value
+k3s_program=${value#'{ path='} && k3s_program=${k3s_program%% *}
+flag_in() { sed -nE "s/.* --?($1)[= ]([^ ;]+) .*/\\2/p"; }
 # The value of a flag, from the unit or else from the configuration. $1: its name. $2: its short name, if it has one.
 setting() {
   printf '%s\n' "$k3s_exec" | flag_in "$1${2:+|$2}" | grep . || cat "$k3s_config" "$k3s_config.d"/*.y*ml 2>/dev/null |
     sed -nE "s/^[\"']?$1[\"']?:[ \t]*[\"']?([^\"' #]+).*/\\1/p" | tr -d '\r' | tail -n 1
 }
-k3s_data=$(setting data-dir d)
-[ -n "$k3s_data" ] || k3s_data=$(variable K3S_DATA_DIR | tail -n 1)
-k3s_data=${k3s_data:-/var/lib/rancher/k3s}
+# Runs a command with the unit's files of variables as further arguments.
+with_env_files() {
+  rest=$newline$k3s_env
+  while property EnvironmentFiles "$rest" && [ -n "$value" ]; do
+    set -- "$@" "${value% (ignore_errors=*}"
+    rest=${rest#*"${newline}EnvironmentFiles="}
+  done
+  "$@"
+}
+# The values of a variable of K3s' unit, the last one last.
+variable() {
+  printf '%s\n' "$k3s_env" | sed -nE "s/^Environment=(.* )?\"?$1=([^ \"]*).*/\\2/p"
+  with_env_files sed -nE "s/^(export )?$1=[\"']?([^\"']*)[\"']?[ \t]*\$/\\2/p" /dev/null 2>/dev/null
+}
+k3s_config=/etc/rancher/k3s/config.yaml k3s_data=/var/lib/rancher/k3s
+if printf '%s\n' "$k3s_env" | with_env_files grep -qsE 'K3S_(CONFIG_FILE|DATA_DIR)|data-dir| --?(config|c|d)[= ]' - \
+  "$k3s_config" "$k3s_config.d"/*.y*ml; then
+  # The variable wins over the flag.
+  value=$(variable K3S_CONFIG_FILE | tail -n 1)
+  [ -n "$value" ] || value=$(printf '%s\n' "$k3s_exec" | flag_in 'config|c')
+  k3s_config=${value:-$k3s_config}
+  value=$(setting data-dir d)
+  [ -n "$value" ] || value=$(variable K3S_DATA_DIR | tail -n 1)
+  k3s_data=${value:-$k3s_data}
+fi

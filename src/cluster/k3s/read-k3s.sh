@@ -1,13 +1,13 @@
 # shellcheck shell=sh
 # Facts "k3s": version, files, and settings of containerd. Secrets are masked before anything is sent.
 # Runs after facts/prelude.sh. Changes nothing.
-# shellcheck disable=SC2154 # find-k3s.sh sets k3s_unit, k3s_other, k3s_program, k3s_config and k3s_data; path.sh sets bundled
+# shellcheck disable=SC2154 # find-k3s.sh sets k3s_unit, k3s_other, k3s_show, k3s_program, k3s_config and k3s_data; path.sh sets bundled
 
 masked_files() {
   for path in "$@"; do
     [ -f "$path" ] || continue
-    printf '%s\0%s %s\0' "$path" "$(stat -L -c '%a %u %g' -- "$path")" "$(sha256sum <"$path" | cut -d' ' -f1)"
-    mask <"$path" | base64 | tr -d '\n'
+    printf '%s\0%s %.64s\0' "$path" "$(stat -L -c '%a %u %g' -- "$path")" "$(sha256sum <"$path")"
+    mask <"$path" | base64
     printf '\0'
   done
 }
@@ -21,7 +21,7 @@ read_only() {
   for path in "$@"; do
     place=$path
     while [ ! -e "$place" ]; do place=$(dirname "$place"); done
-    { [ -w "$place" ] && [ -w "$(dirname "$place")" ]; } || printf '%s\n' "$path"
+    { [ -w "$place" ] && [ -w "${place%/*}/" ]; } || printf '%s\n' "$path"
   done
 }
 configs() {
@@ -36,7 +36,6 @@ cni_templates() {
     printf '%s\n' "$path"
   done
 }
-k3s_show=$(show_k3s)
 emit k3s.unit printf %s "$k3s_unit"
 emit k3s.other printf %s "$k3s_other"
 emit k3s.show printf '%s\n' "$k3s_show"

@@ -181,7 +181,8 @@ export async function purge(
  */
 export const netfilterPurged: Operation<Facts, World, { owner: OwnerName }, PurgeChange> = {
   name: 'netfilter.purged',
-  reads: ['netfilter', 'network', 'sandboxes', 'k3s'],
+  // Of K3s' flags only the pod range counts, and a cluster can't change it.
+  reads: ['netfilter', 'network', 'sandboxes'],
   diff(facts, target, wanted) {
     const node = facts.nodes[target]
     return node ? purgeOf(node, wanted.owner) : null

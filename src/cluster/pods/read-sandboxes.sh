@@ -7,8 +7,9 @@ sandboxes_code=$?
 list_sandboxes() { printf '%s' "$sandboxes_said"; return $sandboxes_code; }
 inspect_sandboxes() {
   [ $sandboxes_code = 0 ] || return 1
-  # Not from the JSON: it has the pods' annotations, which may be named id too.
-  ids=$(timeout 20 k3s crictl pods -q 2>/dev/null)
+  # Each start of crictl takes a tenth of a second or more. By the depth: the pods' annotations may be named id too.
+  ids=$(list_sandboxes | sed -nE 's/^ {6}"id": +"([0-9a-f]+)",?$/\1/p')
+  [ -n "$ids" ] || ids=$(timeout 20 k3s crictl pods -q 2>/dev/null)
   [ -n "$ids" ] || return 0
   # If one is gone by now, the whole command fails: then ask one by one.
   # shellcheck disable=SC2086 # $ids are several

@@ -98,7 +98,7 @@ const server = {
   programs: {
     systemctl: `case "$*" in
   list-unit-files*) echo 'k3s-killer.service enabled enabled'; echo 'k3s.service enabled enabled' ;;
-  'show -p ExecStart k3s-killer.service') echo 'ExecStart={ path=/x ; argv[]=/x server ; ignore_errors=no ; }' ;;
+  'show k3s-killer.service'*) echo 'ExecStart={ path=/x ; argv[]=/x server ; ignore_errors=no ; }' ;;
   show*k3s.service*) cat <<'END'
 ${show}
 END
