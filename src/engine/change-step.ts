@@ -89,8 +89,11 @@ async function runSerial<Facts, World>(
   step: ChangeStep<Facts, World>,
   open: readonly Target[],
 ): Promise<void> {
+  // Its order is for the rollback. Now no task changes what the next one reads.
+  const readsOnce = step.operation.actsOnlyOnRollback === true
+  if (readsOnce && open.length > 0) await readFacts(session, step, open)
   for (const target of open) {
-    await readFacts(session, step, [target])
+    if (!readsOnce) await readFacts(session, step, [target])
     const job = await findJob(session, planned, step, target)
     await stopIfAsked(session, planned)
     if (job === null) continue
