@@ -6,7 +6,7 @@ import type { Family } from '../facts/family.ts'
 import { k3sUnitSchema } from '../facts/names.ts'
 import { splitWords } from '../netfilter/ruleset.ts'
 
-/** K3s' systemd unit. It is a separate family, because it is read every second while K3s stops and starts. */
+/** K3s' systemd unit. It is a separate family, because it is read again and again while K3s stops and starts. */
 export const unitSchema = z.object({
   /** `k3s`, `k3s-agent`, or a name that INSTALL_K3S_NAME gave it. */
   name: k3sUnitSchema,
