@@ -113,7 +113,7 @@ export async function switchToCilium(
     await renewAll()
     await confirm(world, names, 'cilium', own)
   })
-  await task.note('switched', `the slowest node switched in ${Math.max(...switched.map(({ tookMs }) => tookMs))} ms`)
+  await task.note(`switched at ${world.clock.nowMs()}`, `the slowest node switched in ${Math.max(...switched.map(({ tookMs }) => tookMs))} ms`)
 }
 
 /**

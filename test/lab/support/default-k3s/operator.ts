@@ -38,13 +38,14 @@ export async function operatorOf(lab: Lab) {
     home,
     ciliumVersion: String(cilium.version),
     migrate,
+    ends,
     must: (...args: string[]) => ends(0, args),
     killedAt: (point: string, ...args: string[]) => ends(128 + 9, args, point),
     /** Then chooses the Cilium whose chart and images the lab has. */
-    async init(): Promise<void> {
+    async init(settings = {}): Promise<void> {
       await ends(0, ['init', lab.nodes[0]?.address ?? ''])
       const inventory = parseDocument(readFileSync(inventoryFile, 'utf8'))
-      inventory.set('cilium', { ...cilium, chart: { path: join(lab.stateDir, cilium.chart.path) } })
+      inventory.set('cilium', { ...cilium, ...settings, chart: { path: join(lab.stateDir, cilium.chart.path) } })
       writeFileSync(inventoryFile, inventory.toString())
     },
     hasInventory: () => existsSync(inventoryFile),

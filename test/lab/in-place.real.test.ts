@@ -1,0 +1,167 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { type Figures, isProven } from '../../bench/in-place/figures.ts'
+import { observe } from '../../bench/in-place/observe.ts'
+import { show } from '../../bench/in-place/show.ts'
+import { addWorkload, fillNode, sidesOf } from '../../bench/in-place/workload.ts'
+import { exitCodes } from '../../src/base/errors.ts'
+import { mustRun } from '../../src/base/program.ts'
+import { waitUntil } from '../../src/lab/host.ts'
+import { find, type Lab, list, power } from '../../src/lab/lab.ts'
+import { namespaceOf } from '../../src/lab/layout.ts'
+import { frontDoors } from './support/default-k3s/front-door.ts'
+import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
+import { kubectl } from './support/default-k3s/ways.ts'
+import { freshLab, takeDown } from './support/fresh-lab.ts'
+import { onNode } from './support/lab-access.ts'
+
+// Running pods move, while the probe of bench/in-place judges. One cluster for all tests; each first brings it to where it
+// starts, so `-t` can choose any. REAL_LAB names a lab that stays afterwards. REAL_SERVERS=3 takes three servers with etcd.
+const { REAL_LAB, REAL_SERVERS = '1' } = process.env
+const name = REAL_LAB ?? 'real-in-place'
+let lab: Lab
+let operator: Operator
+
+beforeAll(async () => {
+  const servers = Number(REAL_SERVERS)
+  const isThere = REAL_LAB !== undefined && list().some((one) => one.name === name && one.complete)
+  lab = isThere
+    ? find(name)
+    : await freshLab({ name, servers, agents: servers === 1 ? 1 : 0, twin: await frontDoors(), say: console.log })
+  await addWorkload(lab)
+  operator = await operatorOf(lab)
+  if (!operator.hasInventory()) await operator.init({ podCidr: 'keep' })
+})
+afterAll(() => (REAL_LAB === undefined ? takeDown(name) : undefined))
+
+const get = (what: string) => kubectl(lab, `-n kube-system get ${what} --ignore-not-found`)
+const decision = () => get("configmap cni-migrate-handover -o 'jsonpath={.data.network}'")
+const until = (command: 'run' | 'resume', step: string) =>
+  operator.ends(exitCodes.stopped, [command, '--until', step, '--yes'])
+const networkOn = async (node: string) => (await onNode(lab, node, 'cat /run/cni-migrate-handover/network')).trim()
+
+async function startAt(place: 'flannel' | 'proved' | 'trial'): Promise<void> {
+  const now = await decision()
+  const hasMoved = now === '' && (await get('daemonset cilium')) !== ''
+  if (hasMoved || (place === 'flannel' && now !== '')) await operator.must('rollback', '--yes')
+  if (place === 'flannel') return
+  if (now === '') await until('run', place)
+  else if (place === 'proved' && now === 'cilium') await operator.must('rollback', '--to', 'proved', '--yes')
+  else if (place === 'trial' && now === 'flannel') await until('resume', 'trial')
+}
+
+async function observed(what: string, work: () => Promise<unknown>): Promise<Figures> {
+  const figures = await observe(lab, work)
+  console.log(`${what}\n${show(figures)}`)
+  expect.soft(figures.forbidden.filter(({ gotThrough }) => gotThrough > 0)).toEqual([])
+  expect.soft(figures.pods.givenTwice).toEqual([])
+  return figures
+}
+
+/** Cilium carries no multicast. Busy cores delay every path, also the control path, which no move touches. */
+async function expectUnnoticed(what: string, work: () => Promise<unknown>): Promise<void> {
+  const { paths, held, newcomers, pods } = await observed(what, work)
+  const controlMs = paths.find((path) => path.name.startsWith('control'))?.longestGap.ms ?? 0
+  const slow = paths.filter((path) => !path.name.startsWith('multicast') && path.longestGap.ms > 500 + controlMs)
+  expect.soft(slow).toEqual([])
+  expect.soft(held.flatMap(({ lost }) => lost)).toEqual([])
+  expect.soft(newcomers.filter((pod) => !isProven(pod))).toEqual([])
+  expect.soft([...pods.restarted, ...pods.replaced, ...pods.addressChanged]).toEqual([])
+}
+
+/** Everything of the handover and of Cilium that a node could have kept. */
+const traces = (node: string) =>
+  onNode(
+    lab,
+    node,
+    `{ ip -o link; ip rule; ip route show table all; iptables-save; ls /run /etc/systemd/system /var/lib/rancher/k3s/data/cni \
+      /var/lib/rancher/k3s/agent/etc/cni/net.d; } | grep -E 'lxc|cilium|CILIUM|(proto|lookup) 197|cni-migrate' || :`,
+  )
+
+test('a whole move goes unnoticed, and so does its rollback from the end', async () => {
+  await startAt('flannel')
+  await expectUnnoticed('The move', () => operator.must('run', '--yes'))
+  expect(await onNode(lab, 's1', 'ip -brief link')).not.toMatch(/^(flannel\.1|cni0)/m)
+  await expectUnnoticed('The rollback from the end', () => operator.must('rollback', '--yes'))
+  for (const { name } of lab.nodes) expect(await traces(name)).toBe('')
+})
+
+test('in the trial, K3s and the agents restart, and a switch back goes unnoticed', async () => {
+  await startAt('trial')
+  await expectUnnoticed('Restarts in the trial', async () => {
+    await onNode(lab, sidesOf(lab).here.name, "systemctl restart $(systemctl is-enabled --quiet k3s && echo k3s || echo k3s-agent)")
+    await kubectl(lab, '-n kube-system rollout restart daemonset cilium')
+    await kubectl(lab, '-n kube-system rollout status daemonset cilium --timeout=300s')
+  })
+  await expectUnnoticed('The switch back', () => operator.must('rollback', '--to', 'proved', '--yes'))
+  expect(await networkOn('s1')).toBe('flannel')
+})
+
+test('a node that is cut off at the switch takes all nodes back to flannel', async () => {
+  await startAt('proved')
+  const lost = sidesOf(lab).here.name
+  const plug = (state: string) => mustRun(['ip', '-n', namespaceOf(name, 'bridge'), 'link', 'set', lost, state])
+  const isOn = (network: string, node: string, timeoutMs: number) =>
+    waitUntil({ waitingFor: () => `${node} to be on ${network}`, timeoutMs, everyMs: 50 }, async () =>
+      (await networkOn(node)) === network ? true : undefined,
+    )
+  await observed('A node is cut off at the switch', async () => {
+    const resumed = operator.migrate(['resume', '--until', 'trial', '--yes'])
+    await isOn('cilium', lost, 300_000)
+    await plug('down')
+    try {
+      await Promise.all(lab.nodes.map((node) => isOn('flannel', node.name, 15_000)))
+    } finally {
+      await plug('up')
+    }
+    const { code, said } = await resumed
+    expect(code, said).toBe(exitCodes.failed)
+    expect(said).toMatch(/The switch was not confirmed/)
+    await until('resume', 'trial')
+  })
+})
+
+test('a node that loses its power in the trial comes back on Cilium, and its pods survive the rollback', async () => {
+  await startAt('trial')
+  const lost = sidesOf(lab).here.name
+  await power(name, lost, 'off')
+  await power(name, lost, 'on')
+  await waitUntil({ waitingFor: () => `pods on ${lost}`, timeoutMs: 300_000, everyMs: 2_000 }, async () =>
+    Number(await onNode(lab, lost, 'ip -o link | grep -c lxc || :')) > 15 ? true : undefined,
+  )
+  await kubectl(lab, '-n in-place wait --for=condition=Available deployments --all --timeout=300s')
+  expect(await networkOn(lost)).toBe('cilium')
+  await expectUnnoticed('The rollback from the trial', () => operator.must('rollback', '--yes'))
+  for (const { name } of lab.nodes) expect(await traces(name)).toBe('')
+})
+
+test('killed in each step of the handover, and of its rollback, it goes on', async () => {
+  await startAt('flannel')
+  const steps = ['keeper', 'adopt', 'switch', 'commit', 'commit-flags', 'cilium-alone', 'keeper-gone', 'decision-gone']
+  await expectUnnoticed('The move, killed in each step', async () => {
+    await operator.killedAt('task.afterApply:decision', 'run', '--yes')
+    for (const step of steps) await operator.killedAt(`task.afterApply:${step}`, 'resume', '--yes')
+    await operator.must('resume', '--yes')
+  })
+  await expectUnnoticed('The rollback, killed in each step', async () => {
+    for (const step of [...steps.toReversed(), 'decision'])
+      await operator.killedAt(`task.afterUndo:${step}`, 'rollback', '--yes')
+    await operator.must('rollback', '--yes')
+  })
+})
+
+test('a node with 110 pods switches, and says how long it took', async () => {
+  await startAt('proved')
+  await fillNode(lab, sidesOf(lab).here.name)
+  try {
+    await observed('The switch of a full node', () => until('resume', 'switch'))
+    const journal = join(operator.newestRun() ?? '', 'journal.jsonl')
+    const times = [...readFileSync(journal, 'utf8').matchAll(/switched in (\d+) ms/g)]
+    console.log(times.at(-1)?.[0])
+    expect(times).not.toEqual([])
+    await observed('The switch back of a full node', () => operator.must('rollback', '--to', 'proved', '--yes'))
+  } finally {
+    await kubectl(lab, '-n in-place delete deployment fill')
+  }
+})
