@@ -36,7 +36,8 @@ done
 # A pod's link always stays, with what is attached to it. No node is reached through it; a pod that loses it has no
 # network until the pod is recreated; and an agent that starts again recognises it.
 if [ -e holds-agent ]; then
-  if ! grep -qx cilium_host links; then
+  # A move in place makes cilium_host before any agent runs.
+  if ! grep -qx cilium_host links || ! grep -qs '^:CILIUM_' saved-*; then
     for link in $(list_links | not_in links); do
       if is_ciliums "$link" && ! is_pods "$link" && is_there "$link"; then try "delete $link" ip link delete dev "$link"; fi
     done

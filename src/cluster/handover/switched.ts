@@ -1,7 +1,8 @@
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
-import { isBlocking, type Operation, type TaskContext } from '../../engine/model.ts'
+import { type Operation, type TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { connectivityKept } from '../probes/connectivity.ts'
+import { waysKept } from '../probes/ways-kept.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { adoptAll } from './adopted.ts'
@@ -15,12 +16,15 @@ export const notSwitched = (facts: Facts): string[] =>
     return handover?.network !== 'cilium' || handover.decision !== 'cilium'
   })
 
-const probed = ['kube', 'sandboxes', 'reachability'] as const
+const probed = ['kube', 'sandboxes', 'reachability', 'entrances', 'ways'] as const
 
-/** A pair must fail twice: one attempt can meet a pod that is ending. */
-async function pairsKept(world: World, before: Facts, task: TaskContext): Promise<void> {
-  task.say('all nodes are on Cilium; trying the pairs of pods before that is confirmed')
-  const blocker = async () => connectivityKept(before, await world.look(probed)).find(isBlocking)
+/** A path must fail twice: one attempt can meet a pod that is ending. */
+async function pathsKept(world: World, before: Facts, task: TaskContext): Promise<void> {
+  task.say('all nodes are on Cilium; trying the traffic paths before that is confirmed')
+  const blocker = async () => {
+    const now = await world.look(probed)
+    return [...connectivityKept(before, now), ...waysKept(before, now, () => null)].find(({ level }) => level === 'blocks')
+  }
   const found = (await blocker()) && (await blocker())
   if (found) throw new FailedError(found.detail)
 }
@@ -32,7 +36,7 @@ async function switchOrGoBack(world: World, task: TaskContext): Promise<void> {
     return waiting.find((one) => one !== null) ?? null
   })
   try {
-    await switchToCilium(world, task, (own) => pairsKept(world, before, own))
+    await switchToCilium(world, task, (own) => pathsKept(world, before, own))
   } catch (error) {
     if (!(error instanceof MigrateError) || task.signal.aborted) throw error
     task.say(`switching back to flannel: ${error.message}`)
@@ -55,7 +59,7 @@ export const switched: Operation<Facts, World, undefined, Record<never, never>> 
   render: () => ({
     summary: "on all nodes at one moment: hand the open TCP connections to Cilium, and let it carry the pods' packets",
     notes: [
-      'then try pairs of pods, and write network: cilium to the ConfigMap',
+      'then try pairs of pods and the paths into the cluster, and write network: cilium to the ConfigMap',
       `without that, each node switches back by itself within ${holdMs / 1000} s`,
     ],
   }),
