@@ -7,3 +7,4 @@ nodes:
   - { name: a1, role: agent, address: 192.168.77.21 }
 cilium:
   version: 1.19.10
+  podCidr: keep

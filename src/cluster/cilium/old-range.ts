@@ -12,7 +12,7 @@ import { k3sPodRange } from './kept-range.ts'
 /** For the head of a plan. */
 export const rangeChange = (facts: Facts, { cilium }: Inventory): string =>
   keepsRange(cilium)
-    ? `pods keep their addresses, from ${k3sPodRange(facts)}`
+    ? `pods keep running, with their addresses from ${k3sPodRange(facts)}`
     : `pods get addresses from ${cilium.podCidr}, no longer from ${k3sPodRange(facts)}`
 
 /** K3s adds its own cluster-cidr to NO_PROXY, so a proxy matters even if no file names the old range. */

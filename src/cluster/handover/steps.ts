@@ -87,9 +87,13 @@ export const handoverSteps = {
     title: 'Switch all nodes to Cilium at the same moment',
     why: 'flannel and kube-router stand by, and K3s is not touched. A rollback switches back in seconds.',
     operation: bind(switched, () => undefined),
-    risk: 'open TCP connections are handed over. Two kinds may be reset: one through a Service or NodePort that was opened in the second before the switch, and one of a pod to itself through a Service',
+    risk: 'if Cilium drops what flannel carried, that lasts until the probes have found it',
+    outage: {
+      what: 'packets between nodes. Open TCP connections survive, but for two kinds: one through a Service or NodePort that is less than a second old, and one of a pod to itself through a Service',
+      expectedMs: 500,
+    },
     afterwards: () =>
-      'pods keep running, with their addresses. A denied connection times out instead of being refused. Multicast and broadcast between pods of a node stop',
+      'denied connections time out instead of being refused; no multicast or broadcast between pods',
     guard: (facts) => ({
       targets: all(facts),
       timeMs: holdMs,
@@ -119,8 +123,7 @@ export const handoverSteps = {
     why: 'The next steps take flannel away. To go on trying, stop here.',
     operation: bind(committed, () => undefined),
     risk: 'none',
-    pointOfNoReturn:
-      'a rollback from here on takes minutes, and restarts K3s on every node with flannel. It still restarts no pod',
+    pointOfNoReturn: 'a rollback takes minutes and restarts K3s on every node, but no pod',
     timeoutMs: minutes(10),
   },
 
