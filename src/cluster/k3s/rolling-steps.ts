@@ -138,7 +138,11 @@ export const rollingSteps = {
   'commit-servers-back': restartOnRollback(commit, 'server'),
   'commit-flags': setFlags(commit),
   'commit-servers': restartServers(commit),
-  'commit-agents': restartAgents(commit),
+  'commit-agents': (context) => ({
+    ...restartAgents(commit)(context),
+    // docs/facts/k3s.md#ready-is-stale-after-a-restart
+    outage: { what: 'a Service whose pods have a readiness probe, when K3s restarts on their node', expectedMs: 10_000 },
+  }),
 
   'kube-proxy-off-agents-back': restartOnRollback(kubeProxyOff, 'agent'),
   'kube-proxy-off-servers-back': restartOnRollback(kubeProxyOff, 'server'),
