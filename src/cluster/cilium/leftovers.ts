@@ -52,6 +52,21 @@ async function cleanNode(world: World, target: string, kept: readonly string[], 
   })
 }
 
+/** Longer than a sync of kube-router with thousands of rules. */
+const quietMs = 3_000
+
+/** kube-router writes back the whole filter table that it read before: with Cilium's rules, if they went in between. */
+async function keepRulesRemoved(world: World, target: string, task: TaskContext): Promise<void> {
+  let removedMs = world.clock.nowMs()
+  await waitFor(world, task, `Cilium's rules on ${target} to stay removed`, async () => {
+    const isLast = world.clock.nowMs() - removedMs >= quietMs
+    const node = (await world.look(['netfilter'], [target])).nodes[target]
+    if (await purge(world, target, owners.cilium, task, node)) removedMs = world.clock.nowMs()
+    else if (isLast || !node || purgeOf(node, 'kube-router') === null) return null
+    return 'a sync of kube-router may write them back'
+  })
+}
+
 interface AbsentChange {
   links: string[]
   paths: string[]
@@ -141,6 +156,7 @@ export const ciliumWayBack = onRollback({
         (path) => /^\/(etc|opt)\//.test(path) || path.endsWith('.cilium_bak') || path.endsWith('/cilium-cni'),
       )
       await cleanNode(world, target, kept, own)
+      await keepRulesRemoved(world, target, own)
     }),
 })
 
