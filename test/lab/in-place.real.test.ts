@@ -90,7 +90,11 @@ test('a whole move goes unnoticed, and so does its rollback from the end', async
 test('in the trial, K3s and the agents restart, and a switch back goes unnoticed', async () => {
   await startAt('trial')
   await expectUnnoticed('Restarts in the trial', async () => {
-    await onNode(lab, sidesOf(lab).here.name, "systemctl restart $(systemctl is-enabled --quiet k3s && echo k3s || echo k3s-agent)")
+    await onNode(
+      lab,
+      sidesOf(lab).here.name,
+      'systemctl restart $(systemctl is-enabled --quiet k3s && echo k3s || echo k3s-agent)',
+    )
     await kubectl(lab, '-n kube-system rollout restart daemonset cilium')
     await kubectl(lab, '-n kube-system rollout status daemonset cilium --timeout=300s')
   })

@@ -92,8 +92,7 @@ export const handoverSteps = {
       what: 'packets between nodes. Open TCP connections survive, but for two kinds: one through a Service or NodePort that is less than a second old, and one of a pod to itself through a Service',
       expectedMs: 500,
     },
-    afterwards: () =>
-      'denied connections time out instead of being refused; no multicast or broadcast between pods',
+    afterwards: () => 'denied connections time out instead of being refused; no multicast or broadcast between pods',
     guard: (facts) => ({
       targets: all(facts),
       timeMs: holdMs,

@@ -113,7 +113,10 @@ export async function switchToCilium(
     await renewAll()
     await confirm(world, names, 'cilium', own)
   })
-  await task.note(`switched at ${world.clock.nowMs()}`, `the slowest node switched in ${Math.max(...switched.map(({ tookMs }) => tookMs))} ms`)
+  await task.note(
+    `switched at ${world.clock.nowMs()}`,
+    `the slowest node switched in ${Math.max(...switched.map(({ tookMs }) => tookMs))} ms`,
+  )
 }
 
 /**

@@ -1,5 +1,5 @@
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
-import { type Operation, type TaskContext } from '../../engine/model.ts'
+import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { connectivityKept } from '../probes/connectivity.ts'
 import { waysKept } from '../probes/ways-kept.ts'
@@ -23,7 +23,9 @@ async function pathsKept(world: World, before: Facts, task: TaskContext): Promis
   task.say('all nodes are on Cilium; trying the traffic paths before that is confirmed')
   const blocker = async () => {
     const now = await world.look(probed)
-    return [...connectivityKept(before, now), ...waysKept(before, now, () => null)].find(({ level }) => level === 'blocks')
+    return [...connectivityKept(before, now), ...waysKept(before, now, () => null)].find(
+      ({ level }) => level === 'blocks',
+    )
   }
   const found = (await blocker()) && (await blocker())
   if (found) throw new FailedError(found.detail)

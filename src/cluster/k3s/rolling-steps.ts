@@ -141,7 +141,10 @@ export const rollingSteps = {
   'commit-agents': (context) => ({
     ...restartAgents(commit)(context),
     // docs/facts/k3s.md#ready-is-stale-after-a-restart
-    outage: { what: 'a Service whose pods have a readiness probe, when K3s restarts on their node', expectedMs: 10_000 },
+    outage: {
+      what: 'a Service whose pods have a readiness probe, when K3s restarts on their node',
+      expectedMs: 10_000,
+    },
   }),
 
   'kube-proxy-off-agents-back': restartOnRollback(kubeProxyOff, 'agent'),
