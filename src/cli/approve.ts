@@ -6,6 +6,7 @@ import { planText } from '../report/plan-text.ts'
 import { approve, approversOf, defaultKey } from '../run/approvals.ts'
 import { readPlan } from '../run/planning.ts'
 import { commonOptions, inventoryOf, requireAnswers } from './call.ts'
+import { namedAgain } from './runbook-options.ts'
 import { promptAsk } from './terminal.ts'
 
 export async function approvePlan(
@@ -26,7 +27,7 @@ export async function approvePlan(
   const { plan } = await readPlan(path, inventory, flags.runbook)
   if (!json)
     process.stdout.write(
-      `${planText(plan, { ...terminal, verbose: false })}\nEvery change as a diff: migrate plan --show ${path} --diff\n`,
+      `${planText(plan, { ...terminal, verbose: false })}\nEvery change as a diff: migrate plan --show ${path}${namedAgain(flags)} --diff\n`,
     )
   if (!flags.yes) await confirm()
   const name = await approve(path, plan, approvals, flags.key ?? defaultKey())

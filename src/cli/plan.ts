@@ -1,12 +1,10 @@
 import { join } from 'node:path'
 import type { Command } from 'commander'
 import { exitCodes, InputError } from '../base/errors.ts'
-import { readableCommand } from '../base/quote.ts'
 import { printedJson } from '../base/visible.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import type { Plan, PlannedStep } from '../engine/model.ts'
 import { readPlanFile, writePlanFile } from '../engine/plan-file.ts'
-import { isRunbookFile } from '../inventory/runbook-name.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { rehearsedLine } from '../lab/rehearsal/page.ts'
 import { changedSince, outlineOf as outlineOfNow, rehearsalOf } from '../lab/rehearsal/rehearsal.ts'
@@ -23,7 +21,7 @@ import { defaultRunbookOf, restartsPods, waysToMove } from '../run/ways-to-move.
 import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
 import { loadFacts, refuseToReplace, saveFacts, writeNamed } from './files.ts'
 import { policiesAfter } from './policies-after.ts'
-import { optionsOf, type RunbookFlags } from './runbook-options.ts'
+import { namedAgain, optionsOf, type RunbookFlags } from './runbook-options.ts'
 import { personAt, printNote, type Terminal } from './terminal.ts'
 
 interface PlanFlags extends RunbookFlags {
@@ -77,10 +75,6 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
     process.stderr.write(`Saved the plan in ${output}. To run it: migrate run ${output}${namedAgain(flags)}\n`)
   }
 }
-
-/** A saved plan does not load its runbook file by itself. */
-const namedAgain = ({ runbook }: PlanFlags): string =>
-  runbook !== undefined && isRunbookFile(runbook) ? ` --runbook ${readableCommand([runbook])}` : ''
 
 /** A plan of another release is shown as it was written, with why it can't be run. */
 async function showSaved(path: string, inventory: Inventory, flags: PlanFlags, options: CommonOptions): Promise<void> {

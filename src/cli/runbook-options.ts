@@ -1,6 +1,7 @@
 import { parseArgs } from 'node:util'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { InputError } from '../base/errors.ts'
+import { readableCommand } from '../base/quote.ts'
 import { inPlaceRunbook, isRunbookFile, restartingRunbook } from '../inventory/runbook-name.ts'
 import type { OptionSpec } from './option-specs.ts'
 import { helpTable } from './options.ts'
@@ -129,3 +130,7 @@ export const argumentsOf = (command: Command): string[] =>
       ? [value ? flag : `--no-${flag.slice(2)}`]
       : [value].flat().flatMap((one) => [flag, String(one)]),
   )
+
+/** For the next command with a saved plan, which does not load its runbook file by itself. */
+export const namedAgain = ({ runbook }: RunbookFlags): string =>
+  runbook !== undefined && isRunbookFile(runbook) ? ` --runbook ${readableCommand([runbook])}` : ''

@@ -132,10 +132,10 @@ export async function fileOfRun(
     return own
   }
   const copy = readCopy(run, plan)
-  if (isUnchanged(copy)) return await loadRunbookFile(copy.file)
-  note(
-    `${copy.file} or one of its imports has changed or is gone. Run ${run.runId} goes on with its copy of them. To use a corrected file instead, add --runbook FILE`,
-  )
+  if (!isUnchanged(copy))
+    note(
+      `${copy.file} or one of its imports has changed or is gone. Run ${run.runId} goes on with its copy of them. To use a corrected file instead, add --runbook FILE`,
+    )
   return await loadRunbookTexts(copy)
 }
 

@@ -7,6 +7,7 @@ import { realpathSync } from 'node:fs'
 import nodeModule, { type LoadHookSync, type ResolveHookSync } from 'node:module'
 import { basename, dirname, relative, resolve } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
+import { isDeepStrictEqual } from 'node:util'
 import { constants, runInThisContext } from 'node:vm'
 import { runbooks } from '../../runbooks/runbooks.ts'
 import { createRedactor } from '../access/ssh/secrets.ts'
@@ -48,9 +49,6 @@ export function isUnchanged({ file, texts }: RunbookTexts): boolean {
   }
 }
 
-/** Node.js never forgets a module, and one program may plan for hundreds of clusters. */
-const loaded = new Map<string, RunbookFile>()
-
 /** @throws InputError with file and line, when the runbook is wrong or others can change it */
 export async function loadRunbookFile(path: string): Promise<RunbookFile> {
   let file: string
@@ -60,31 +58,35 @@ export async function loadRunbookFile(path: string): Promise<RunbookFile> {
     const next = 'Name an existing file with --runbook FILE, or with the key runbook in the inventory'
     throw new InputError(`the runbook ${path} cannot be read: ${messageOf(cause)}`, { next }, cause)
   }
-  return await inTurn(async () => {
-    const known = loaded.get(file)
-    const found = known !== undefined && isUnchanged(known) ? known : await load(file, readText)
-    loaded.set(file, found)
-    return found
-  })
+  return await loadOnce(file, isUnchanged, readText)
 }
 
 /** Loads a runbook from a copy of its texts. Its files may have changed, or be gone. */
 export const loadRunbookTexts = ({ file, texts }: RunbookTexts): Promise<RunbookFile> =>
-  inTurn(() =>
-    load(file, (path) => {
+  loadOnce(
+    file,
+    (known) => isDeepStrictEqual(known.texts, texts),
+    (path) => {
       const text = texts[relative(dirname(file), path)]
       if (text === undefined) throw new Error('the copy lacks it')
       return text
-    }),
+    },
   )
 
 const readText = (path: string): string => textOf(readWritten(path, refuseOthers), path)
 
+/** Node.js never forgets a module, and one program may plan for hundreds of clusters. */
+const loaded = new Map<string, RunbookFile>()
+/** Hooks belong to the whole process, so one file is loaded at a time. */
 let turn: Promise<unknown> = Promise.resolve()
 
-/** Hooks belong to the whole process, so one file is loaded at a time. */
-function inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
-  const result = turn.then(work)
+function loadOnce(file: string, fits: (known: RunbookFile) => boolean, read: Loading['read']): Promise<RunbookFile> {
+  const result = turn.then(async () => {
+    const known = loaded.get(file)
+    const found = known !== undefined && fits(known) ? known : await load(file, read)
+    loaded.set(file, found)
+    return found
+  })
   turn = result.catch(() => undefined)
   return result
 }

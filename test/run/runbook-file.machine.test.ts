@@ -1,9 +1,11 @@
 /** Runbook files in a folder without node_modules. No node is contacted: the facts are saved, or the file is refused before. */
+
 import { chmodSync, cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { openCluster } from '../../src/index.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
 import { fileOfRun } from '../../src/run/chosen-runbook.ts'
 import { runJob } from '../../src/run/jobs.ts'
@@ -21,7 +23,12 @@ function put(name: string, text: string) {
 }
 beforeEach(() => {
   folder = mkdtempSync(join(tmpdir(), 'runbook-file-'))
-  put('inventory.yaml', readFileSync(join(root, 'inventory/lab.yaml'), 'utf8'))
+  const { nodes } = someFacts()
+  const listed = Object.values(nodes).map(({ name, address, unit }) => ({ name, address, role: unit.role }))
+  const settings = ['cluster: { name: lab }', `nodes: ${JSON.stringify(listed)}`, 'cilium: { version: 1.17.6 }']
+  // Even a command that should have been refused stays on this machine.
+  put('ssh_config', 'HostName 127.0.0.1\nPort 1\n')
+  put('inventory.yaml', [...settings, 'ssh: { configFile: ssh_config }'].join('\n'))
   put('facts.json', JSON.stringify({ ...someFacts(), cluster: 'lab' }))
   put('title.ts', "export const title: string = 'It is up'")
 })
@@ -138,6 +145,16 @@ describe('a saved plan', () => {
     expect((await show('--runbook', ours())).stderr).toContain('was not made with the runbook')
   })
 
+  test('is not run with other options, or up to a step that it lacks', async () => {
+    await plan('-o', path('plan.json'))
+    const run = (...args: string[]) => migrate('run', path('plan.json'), '--yes', ...args)
+    expect((await run('--order', 'seed')).stderr).toContain('was made with other options')
+    expect((await run('--until', 'flag')).stderr).toContain('--until flag: the plan has no step with this id')
+    const refused = openCluster(path('inventory.yaml')).run(path('plan.json'), { until: 'flag' })
+    await expect(refused).rejects.toMatchObject({ exitCode: 2, context: { next: expect.stringContaining('flags') } })
+    expect((await openCluster(path('inventory.yaml')).status()).runs).toEqual([])
+  })
+
   test('is never written over the runbook', async () => {
     expect((await plan('--runbook', ours(), '-o', path('title.ts'))).stderr).toContain('a file that this command reads')
   })
@@ -155,8 +172,11 @@ describe('a run', () => {
     const { reopen, notes } = await begun()
     const { texts } = await reopen()
     expect(notes).toEqual([])
+    // Replaces what this process has loaded.
+    await plan('--runbook', ours('export default base'))
     ours('throw new Error()')
     expect((await reopen()).texts).toEqual(texts)
+    await plan('--runbook', ours('export default base'))
     for (const name of ['ours.ts', 'title.ts']) rmSync(path(name))
     expect((await reopen()).texts).toEqual(texts)
     expect(notes[1]).toContain('goes on with its copy')
