@@ -1,5 +1,5 @@
-// The default migration, for a cluster with Longhorn. Longhorn's volumes are reached over the pod network, so what uses them
-// is stopped before the network changes, and started when Cilium carries all pods.
+// The migration that restarts pods, for a cluster with Longhorn. Its volumes are reached over the pod network, so what uses
+// them is stopped before the network changes, and started when Cilium carries all pods.
 //
 //   migrate run --runbook ./longhorn.ts --app-url http://home.example.org:8123/
 import { setTimeout } from 'node:timers/promises'

@@ -22,7 +22,7 @@ export interface ClusterOptions {
 }
 
 export interface PlanOptions {
-  /** A built-in runbook's name, or a file. Default: the inventory's, or else `k3s-flannel-to-cilium`. */
+  /** A built-in runbook's name, or a file. Default: the inventory's, or else the move that fits `cilium.podCidr`. */
   runbook?: string
   /** The runbook's options, by the keys of its schema. */
   options?: Readonly<Record<string, unknown>>

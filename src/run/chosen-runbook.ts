@@ -50,6 +50,8 @@ export async function chooseRunbook(named: string | undefined, inventory: Invent
   refuseOtherRange(name, inventory)
   if (!isRunbookFile(name)) return { runbook: runbookOf(name, inventory) }
   const own = await loadRunbookFile(name)
+  // With inserted steps, a built-in runbook keeps its name and its needs.
+  refuseOtherRange(own.runbook.name, inventory)
   return { runbook: forEngine(own.runbook, inventory), own }
 }
 

@@ -30,6 +30,7 @@ afterAll(async () => {
   rmSync(folder, { recursive: true })
 })
 
+const sources = () => readdirSync(examples).filter((file) => file.endsWith('.ts'))
 const environment = () => ({ PATH, MIGRATE_INVENTORY: lab.inventoryFile })
 async function migrate(expected: number, args: string, env = {}) {
   const argv = [join(project, 'node_modules/.bin/migrate'), ...args.split(' ')] as const
@@ -46,7 +47,7 @@ const keepalives = () =>
 test('the examples fit the types of the package', async () => {
   cpSync(examples, join(project, 'examples'), { recursive: true })
   writeFileSync(join(project, 'examples/package.json'), '{ "type": "module" }')
-  const files = readdirSync(examples).map((file) => `examples/${file}`)
+  const files = sources().map((file) => `examples/${file}`)
   const options = `--noEmit --strict --skipLibCheck --module nodenext --allowImportingTsExtensions --types node --typeRoots ${root}node_modules/@types`
   const checked = await run([join(root, 'node_modules/.bin/tsc'), ...options.split(' '), ...files], { cwd: project })
   expect(checked).toMatchObject({ code: 0, stdout: '' })
@@ -121,7 +122,7 @@ test('a step in the default migration is killed, resumed and rolled back; a chan
   await endApplication()
   expect(Number((await application).stdout)).toBe(1)
 
-  for (const file of readdirSync(examples)) rmSync(join(mine, file))
+  for (const file of sources()) rmSync(join(mine, file))
   await migrate(0, 'rollback --yes --to longhorn-down')
   expect(await replicas()).toBe(0)
   await migrate(0, 'rollback --yes')

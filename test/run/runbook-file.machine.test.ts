@@ -56,6 +56,11 @@ test('steps are inserted where they were asked for, in the order written, and th
   expect(source.map((one) => one.path)).toEqual(['ours.ts', 'title.ts'])
 })
 
+test('a built-in runbook with inserted steps still refuses a pod range that does not fit it', async () => {
+  const kept = { ...inventory(), cilium: { ...inventory().cilium, podCidr: 'keep' } }
+  await expect(choose(kept, ours(), {})).rejects.toThrow('restarts pods into a new range')
+})
+
 describe('options come from the schema', () => {
   const withOptions = (shape: string) => ours(`export default base.withOptions(z.object({ ${shape} }))`)
 
