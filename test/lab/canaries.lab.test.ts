@@ -21,7 +21,8 @@ let canaries: Record<string, string[]>
 let answers: Answers
 
 beforeAll(async () => {
-  lab = await freshLab({ name, servers: 3, agents: 1 })
+  // A secret takes the same paths on every server. The demo's test moves three of them.
+  lab = await freshLab({ name, servers: 1, agents: 1 })
   // The operator: a user whose sudo wants a password, with a key that wants a passphrase.
   const key = join(lab.stateDir, 'canary_key')
   copyFileSync(join(lab.stateDir, 'id_ed25519'), key)
