@@ -16,7 +16,7 @@ Or use --runbook k3s-flannel-to-cilium`
 
 export const flannelToCiliumLive = defineRunbook({
   name: 'k3s-flannel-to-cilium-live',
-  description: 'Move the cluster from flannel and kube-router to Cilium node by node, without an outage',
+  description: 'Move the cluster from flannel and kube-router to Cilium node by node; each pod restarts',
   options: z.object({
     policies: z
       .enum(['open', 'closed'], { error: choose })

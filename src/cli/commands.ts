@@ -99,7 +99,7 @@ function planCommand(): Command {
     .action(async (flags, self) => (await import('./plan.ts')).plan(flags, self))
   return withExamples(command, {
     'migrate plan -o plan.json': 'make a plan and save it. Read it, then run it: migrate run plan.json',
-    'migrate plan --diff flags': 'show every change of the step "flags"',
+    'migrate plan --diff cilium-beside': 'show every change of the step "cilium-beside"',
     'migrate plan --show plan.json --diff': 'read a plan that someone gave you, with every change',
   })
 }
@@ -150,7 +150,7 @@ function rollbackCommand(): Command {
     .action(async (flags, self) => (await import('./rollback.ts')).rollBack(flags, self))
   return withExamples(withDriveOptions(command, 'do not ask before it begins'), {
     'migrate rollback': 'show what will be undone, ask, then undo everything',
-    'migrate rollback --to flags': 'undo only what was done after the step "flags"',
+    'migrate rollback --to canary': 'undo only what was done after the step "canary"',
   })
 }
 

@@ -117,14 +117,14 @@ const chart = z
     '{repo: URL} or {path: FILE}',
   )
   .describe('Where the Helm chart comes from: `{repo: URL}`, or `{path: FILE}` for a packed chart (.tgz).')
-  .meta({ examples: [{ path: './cilium-1.18.6.tgz' }] })
+  .meta({ examples: [{ path: './cilium-1.19.10.tgz' }] })
 
 const cilium = z.strictObject({
   version: z
     .string()
     .refine((v) => semver.valid(v) === v, 'a full version without "v"')
     .describe('Version of Cilium to install: all three numbers, without "v".')
-    .meta({ examples: ['1.18.6'] }),
+    .meta({ examples: ['1.19.10'] }),
   podCidr: z
     .string()
     .refine((podCidr) => keepsRange({ podCidr }) || isNetworkV4(podCidr), 'keep, or an IPv4 network without host bits')
@@ -172,7 +172,7 @@ const cilium = z.strictObject({
     .boolean()
     .default(false)
     .describe(
-      'Adds a step in which Cilium only logs what NetworkPolicies would drop, before the step that drops it. Read the log in each agent with `hubble observe --verdict AUDIT` (needs `hubble: true`). Has no effect with `--policies closed`.',
+      'Adds a step in which Cilium only logs what NetworkPolicies would drop, before the step that drops it. Read the log in each agent with `hubble observe --verdict AUDIT` (needs `hubble: true`). Has no effect with `--policies closed`, and does not go with `podCidr: keep`.',
     ),
   correctPolicies: z
     .boolean()
@@ -278,7 +278,7 @@ export const inventorySchema = z.strictObject({
   runbook: text
     .optional()
     .describe(
-      'What is planned without --runbook: a built-in runbook, or a file of your own. Default: k3s-flannel-to-cilium.',
+      'What is planned without --runbook: a built-in runbook, or a file of your own. Default: the move that `cilium.podCidr` chooses.',
     )
     .meta({ examples: ['./ours.ts'] }),
   stateDir: text

@@ -239,7 +239,11 @@ test('a gate waits until nothing blocks, and shows what it waits for and how muc
   })
   expect(await machine.run()).toBe('finished')
   const waits = machine.events.filter((event) => event.kind === 'gate-waiting')
-  expect(waits.map(({ remainingMs }) => remainingMs)).toEqual([30_000, 29_000, 28_000, 27_000, 26_000, 25_000])
+  const left = waits.map(({ remainingMs }) => remainingMs)
+  // It looks often at first, and at least once a second.
+  expect(left.slice(0, 3)).toEqual([30_000, 29_900, 29_800])
+  expect(left.at(-1)).toBeGreaterThanOrEqual(25_000)
+  expect(left.at(-1)).toBeLessThan(26_000)
 })
 
 test('a gate that still blocks at its deadline stops the run with its findings; Ctrl-C ends the wait at once', async () => {

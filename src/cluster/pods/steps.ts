@@ -47,7 +47,7 @@ type Networks = z.output<typeof networks>
 
 const toCilium = ({ cilium: { podCidr } }: Inventory, networks: Networks) => ({
   ...inPlace,
-  title: 'Recreate every pod in place, node by node, DNS first',
+  title: 'Recreate every pod, node by node, DNS first',
   operation: bind(networks === 'connected' ? podsRecreated : podsRecreatedApart, () => ({ podCidr })),
   risk: `${inPlace.risk}. The network of the nodes themselves does not change`,
   takesMs: 7_000,
@@ -57,7 +57,7 @@ const toCilium = ({ cilium: { podCidr } }: Inventory, networks: Networks) => ({
 
 const inWave = ({ nodes, number }: Wave, networks: Networks) =>
   ({
-    title: 'Recreate every pod of the wave in place, DNS first',
+    title: 'Recreate every pod of the wave, DNS first',
     why: `${inPlace.why} To honour PodDisruptionBudgets, first run in another terminal: kubectl drain --ignore-daemonsets ${nodes.join(' ')}. Pods that stay are recreated.`,
     // Nodes that move together could restart all replicas of a workload at once. With the networks apart they must: a pod may be
     // ready only when it reaches pods of the other nodes again.
@@ -68,7 +68,7 @@ const inWave = ({ nodes, number }: Wave, networks: Networks) =>
 
 const toFlannel = {
   ...inPlace,
-  title: 'Recreate every pod in place on flannel, node by node, DNS first',
+  title: 'Recreate every pod on flannel, node by node, DNS first',
   operation: bind(podsOnFlannel, () => undefined),
 }
 

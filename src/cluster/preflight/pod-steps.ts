@@ -24,7 +24,7 @@ export const podChecks = {
       return preflightGate({
         title: podsRestart ? 'Pods can be recreated' : 'Pods can move while they run',
         why: podsRestart
-          ? 'All pods of a node restart within seconds, in place.'
+          ? 'All pods of a node restart within seconds.'
           : 'Cilium must give them all that they have today.',
         reads:
           goal === 'cilium' ? ['obstacles', 'kube', 'host', 'cni', 'k3s', 'network'] : ['obstacles', 'kube', 'host'],

@@ -79,7 +79,7 @@ function storyText({ story, targets, away }: Timeline): string {
   const failed = count('failed') + count('undo-failed')
   const killed = story.pauses.filter(({ reason }) => reason === null).length
   return [
-    `${story.tasks.length - count('undone') - count('undo-failed')} changes on ${placesText(targets)} in ${duration(activeMs(story))}.`,
+    `${count('done')} changes on ${placesText(targets)} in ${duration(activeMs(story))}.`,
     failed > 0 ? `${failed} failed.` : 'None failed.',
     count('undone') > 0 ? `${count('undone')} were rolled back.` : '',
     killed > 0 ? `migrate was killed ${times(killed)}, and the run was resumed.` : '',

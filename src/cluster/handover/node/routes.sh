@@ -19,9 +19,9 @@ ping_rule() { ip rule "$1" priority 197 iif lo ipproto 1 lookup 197; }
 # Left alone, the agent takes a random address of the node's range, which a pod may have. It keeps one in scope link.
 # Once Cilium has carried pods, it remembers the address in the API.
 make_router() {
-  if [ "$(line_of "$folder/decision")" = cilium ]; then scope=global; else scope=link; fi
+  if [ "$(line_of "$folder/decision")" = cilium ]; then scope='global'; else scope='link'; fi
   [ -e /sys/class/net/cilium_host ] || ip link add cilium_host type veth peer name cilium_net || return
-  ip address show dev cilium_host | grep -qF "inet $router/32" || ip address add "$router/32" dev cilium_host scope $scope || return
+  ip address show dev cilium_host | grep -qF "inet $router/32" || ip address add "$router/32" dev cilium_host scope "$scope" || return
   # Fails when it exists.
   ping_rule add 2>/dev/null
   ip link set cilium_net up && ip link set cilium_host up
