@@ -1,13 +1,12 @@
 /** Running pods go from flannel to Cilium, with their interfaces and addresses (docs/facts/handover.md). */
 import { bind, CLUSTER } from '../../engine/model.ts'
-import type { Inventory } from '../../inventory/schema.ts'
 import { agentsHealthy } from '../cilium/agent-checks.ts'
 import { k3sPodRange } from '../cilium/kept-range.ts'
 import { tunnelMtu } from '../cilium/values.ts'
 import type { Facts } from '../facts/facts.ts'
 import { inventoryComplete } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
-import type { StepTable } from '../steps/declare.ts'
+import type { StepContext, StepTable } from '../steps/declare.ts'
 import { all, minutes, preflightGate } from '../steps/step.ts'
 import { podsAdopted } from './adopted.ts'
 import { nodesFit, podsAdoptable, releaseProved, settingsFit } from './checks.ts'
@@ -23,8 +22,11 @@ import { switched } from './switched.ts'
 const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial' } as const
 const onEveryNode = { kind: 'change', targets: all, order: 'parallel' } as const
 
-const layout = (inventory: Inventory) => (facts: Facts, node: string) =>
-  layoutOf(facts, node, k3sPodRange(facts), tunnelMtu(inventory, facts))
+/** The plugin's folder is that of the plan: after the commit, K3s names another. */
+const layout =
+  ({ inventory, facts: planned }: StepContext) =>
+  (facts: Facts, node: string) =>
+    layoutOf({ ...facts, nodes: planned.nodes }, node, k3sPodRange(facts), tunnelMtu(inventory, facts))
 
 export const handoverSteps = {
   'handover-fits': ({ inventory }) =>
@@ -49,11 +51,11 @@ export const handoverSteps = {
     timeoutMs: minutes(1),
   },
 
-  keeper: ({ inventory }) => ({
+  keeper: (context) => ({
     ...onEveryNode,
     title: "Start a service on each node that keeps the pods' routes on flannel",
     why: "Cilium's agent writes routes for the same addresses. The service also switches back when a switch is not confirmed.",
-    operation: bind(standingBy, layout(inventory)),
+    operation: bind(standingBy, layout(context)),
     risk: 'none: the routes lead where they did',
     timeoutMs: minutes(2),
   }),
@@ -126,11 +128,11 @@ export const handoverSteps = {
     timeoutMs: minutes(10),
   },
 
-  'keeper-gone': ({ inventory }) => ({
+  'keeper-gone': (context) => ({
     ...onEveryNode,
     title: 'Remove the service that kept the routes, and its files',
     why: "Cilium's own routes lead to the same place.",
-    operation: bind(stoodDown, layout(inventory)),
+    operation: bind(stoodDown, layout(context)),
     risk: 'none',
     timeoutMs: minutes(2),
   }),
