@@ -37,9 +37,10 @@ function differences(judge: Judge, own: Known, direction: Direction, peers: read
   const named = policies.flatMap((policy) => rulesOf(policy, direction).flatMap(({ ports }) => ports))
   // For egress, Cilium looks a port's name up in the whole cluster.
   if (direction === 'Egress' && named.some(({ port }) => typeof port === 'string')) return []
-  const numbers = [...named.flatMap(({ port, endPort }) => [port, endPort]), ...own.pod.ports, otherPort]
-  const ports = [...new Set(numbers.filter((port) => typeof port === 'number'))]
   const entries = own.allows.filter((entry) => entry.direction === direction.toLowerCase())
+  const ofMap = entries.flatMap(({ firstPort, lastPort }) => (firstPort === 0 ? [] : [firstPort, lastPort]))
+  const numbers = [...named.flatMap(({ port, endPort }) => [port, endPort]), ...ofMap, ...own.pod.ports, otherPort]
+  const ports = [...new Set(numbers.filter((port) => typeof port === 'number'))]
   return peers.flatMap((peer) => {
     const [from, to] = direction === 'Ingress' ? [peer.pod, own.pod] : [own.pod, peer.pod]
     const ofPeer = entries.filter(({ identity }) => identity === 0 || identity === peer.identity)
