@@ -10,7 +10,8 @@ function port(end) { sub(/.*:/, "", end); return end }
 function number(address,   part) { split(address, part, "."); return ((part[1] * 256 + part[2]) * 256 + part[3]) * 256 + part[4] }
 function within(end, cidr,   part, size) {
   split(cidr, part, "/")
-  size = 2 ^ (32 - part[2])
+  # BusyBox's awk may have no powers.
+  for (size = 1; part[2]++ < 32;) size *= 2
   return int(number(host(end)) / size) == int(number(part[1]) / size)
 }
 # The first two addresses of a node's range are its own.
