@@ -6,6 +6,7 @@ import { rollbackSteps } from '../../src/engine/rollback.ts'
 import { foldState } from '../../src/engine/state.ts'
 import { rollbackText } from '../../src/report/rollback-text.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
+import { keepInventory } from '../support/kept-facts.ts'
 import { routedFacts } from '../support/routed-facts.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
@@ -138,4 +139,22 @@ test('a rollback that will be refused announces no outage', () => {
   const plan = planOf('cilium-to-flannel', {}, routedFacts('tunnel'))
   expect(preview(plan)).toContain('impossible')
   expect(effects(plan)).toEqual([])
+})
+
+describe('in place', () => {
+  const plan = makePlan(runbookOf('k3s-flannel-to-cilium-in-place', keepInventory), {}, someFacts(), meta)
+
+  test('from the trial, no pod restarts, the API stays and policies hold', () => {
+    for (const to of [{}, { to: 'proved' }])
+      expect(effects(plan, { through: 'trial', ...to }).filter((line) => !/packets between nodes/.test(line))).toEqual(
+        [],
+      )
+  })
+
+  test('from the end, only what a restart of K3s interrupts', () => {
+    expect(effects(plan).filter((line) => !/packets between nodes/.test(line))).toEqual([
+      expect.stringMatching(/^interrupted {2}20 s: some new connections to the API/),
+      expect.stringMatching(/when K3s restarts on their node$/),
+    ])
+  })
 })
