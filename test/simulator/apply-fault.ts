@@ -1,4 +1,4 @@
-import { due } from './cluster/evolve.ts'
+import { due } from './cluster/schedule.ts'
 import type { Fault } from './faults.ts'
 import { losePower } from './operator/disk.ts'
 import type { OperatorProcess } from './operator/process.ts'

@@ -12,8 +12,8 @@ import { Simulation } from './simulation.ts'
 
 /** One kind of cluster with one order of steps: planned once, and run many times. */
 export interface Scenario extends Shape {
-  /** Of the cut-over; live and live-closed: node by node, with policies open or closed meanwhile. */
-  order: 'staged' | 'seed' | 'live' | 'live-closed'
+  /** Of the cut-over; live and live-closed: node by node, with policies open or closed meanwhile; in-place: pods keep running. */
+  order: 'staged' | 'seed' | 'live' | 'live-closed' | 'in-place'
   /** 8472 is flannel's: only the seed's order can use it. */
   tunnelPort: 8472 | 8473
 }
@@ -39,8 +39,9 @@ function inventoryOf(scenario: Scenario): Inventory {
     lifeboat: `s${scenario.servers}`,
     canary: scenario.agents > 0 ? 'a1' : 's1',
     cilium: {
-      version: '1.17.6',
-      podCidr: '10.52.0.0/16',
+      ...(scenario.order === 'in-place'
+        ? { version: '1.19.10', podCidr: 'keep' }
+        : { version: '1.17.6', podCidr: '10.52.0.0/16' }),
       tunnelPort: scenario.tunnelPort,
       chart: { repo: 'https://helm.cilium.io' },
       install: 'helm-chart-object',
@@ -84,6 +85,7 @@ export async function planNow(
 }
 
 function runbookFor({ order }: Scenario): [string, Json] {
+  if (order === 'in-place') return ['k3s-flannel-to-cilium-in-place', {}]
   if (order === 'staged' || order === 'seed') return ['k3s-flannel-to-cilium', { order }]
   return ['k3s-flannel-to-cilium-live', { policies: order === 'live' ? 'open' : 'closed' }]
 }
@@ -92,6 +94,7 @@ function runbookFor({ order }: Scenario): [string, Json] {
 export async function prepare(scenario: Scenario): Promise<Base> {
   const inventory = inventoryOf(scenario)
   const simulation = new Simulation(makeCluster(scenario, 1))
+  if (scenario.order === 'in-place') simulation.watch()
   const { plan, facts } = await planNow(simulation, inventory, ...runbookFor(scenario))
   const blockers = plan.findings.filter(isBlocking)
   if (blockers.length > 0)

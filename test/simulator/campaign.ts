@@ -15,6 +15,15 @@ export const scenarios: readonly [Scenario, ...Scenario[]] = [
   { servers: 3, agents: 1, hostPort: false, flags: 'nowhere', order: 'live', tunnelPort: 8473 },
 ]
 
+export const inPlace: Scenario = {
+  servers: 3,
+  agents: 1,
+  hostPort: true,
+  flags: 'mixed',
+  order: 'in-place',
+  tunnelPort: 8473,
+}
+
 /** A scenario that was planned, and where it ends when nobody disturbs it. */
 export interface Prepared {
   base: Base

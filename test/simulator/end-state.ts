@@ -21,8 +21,9 @@ function alike(line: string, names: ReadonlyMap<string, string>): string {
     .replace(/\b10\.[45]2\.\d+\.\d+\b/g, (address) => names.get(address) ?? address)
 }
 
-/** Kept on purpose, of the moment, or in memory only. */
-const isPassing = (path: string) => /\/server\/db\/snapshots(\/|$)|^\/run\/cilium|^\/run(\/[^/.]+)?$/.test(path)
+/** Kept on purpose, of the moment, in memory only, or made again with the next pod. */
+const isPassing = (path: string) =>
+  /\/cbr0\/(lock|last_reserved_ip\.0)$|\/server\/db\/snapshots(\/|$)|^\/run\/cilium|^\/run(\/[^/.]+)?$/.test(path)
 
 const contentOf = (path: string, text: string) => (path.startsWith('/var/lib/cni/') ? 'X' : sha256(text).slice(0, 12))
 
@@ -48,6 +49,7 @@ function nodeLines(node: NodeState, names: ReadonlyMap<string, string>): EndStat
       `flannel ${node.runs?.flannel} policies ${node.runs?.policies} kube-proxy ${node.runs?.proxy} or Cilium ${node.ciliumServes}`,
       ...node.units,
       `labels ${JSON.stringify(node.labels)} ${node.unschedulable}${node.ciliumIsUp ? ' CiliumIsUp' : ''}`,
+      `handover ${node.handover?.network} ${node.handover?.decision} ${node.handover?.committed}`,
       `guard ${node.guard?.state} agent held ${node.agentHeld}`,
     ],
     images: [...node.images].sort(),

@@ -1,11 +1,12 @@
 /**
  * `npm run simulate -- --seeds 10000 [--from 1]`: so many simulated runs with faults, each carried on to its end and rolled
- * back. `--seed N [--faults INSTANT:KIND:CHANCE,...]` replays one. Exit 1 when a promise was broken.
+ * back. `--seed N [--faults INSTANT:KIND:CHANCE,...]` replays one. `--in-place`: the move in place instead of the
+ * others. Exit 1 when a promise was broken.
  */
 import { parseArgs } from 'node:util'
 import { InputError } from '../../src/base/errors.ts'
 import { table } from '../../src/report/table.ts'
-import { type Prepared, prepareScenario, runSeed, type SeedResult, scenarios } from './campaign.ts'
+import { inPlace, type Prepared, prepareScenario, runSeed, type SeedResult, scenarios } from './campaign.ts'
 import { faultKinds, formatFaults, parseFaults } from './faults.ts'
 import { unaltered } from './play.ts'
 import { shrink } from './shrink.ts'
@@ -21,8 +22,8 @@ function count(text: string | undefined, otherwise: number): number {
 const prepared = new Map<number, Promise<Prepared>>()
 /** A seed says its scenario by its remainder. */
 function scenarioOf(seed: number): Promise<Prepared> {
-  const at = seed % scenarios.length
-  const scenario = scenarios[at] ?? scenarios[0]
+  const at = values['in-place'] ? 0 : seed % scenarios.length
+  const scenario = values['in-place'] ? inPlace : (scenarios[at] ?? scenarios[0])
   const known = prepared.get(at) ?? prepareScenario(scenario)
   prepared.set(at, known)
   return known
@@ -30,7 +31,8 @@ function scenarioOf(seed: number): Promise<Prepared> {
 
 async function tellBroken({ seed, faults, broken }: SeedResult): Promise<void> {
   const few = await shrink(await scenarioOf(seed), seed, faults, unaltered)
-  say(`\nseed ${seed} broke a promise; again: npm run simulate -- --seed ${seed} --faults ${formatFaults(few)}`)
+  const again = `${values['in-place'] ? '--in-place ' : ''}--seed ${seed} --faults ${formatFaults(few)}`
+  say(`\nseed ${seed} broke a promise; again: npm run simulate -- ${again}`)
   for (const sentence of broken) say(`  ${sentence}`)
 }
 
@@ -70,6 +72,7 @@ const { values } = parseArgs({
     from: { type: 'string' },
     seed: { type: 'string' },
     faults: { type: 'string' },
+    'in-place': { type: 'boolean' },
   },
 })
 if (values.seed === undefined) {

@@ -11,7 +11,7 @@ import type { Alter } from './play.ts'
 type Context = RunContext<Facts, World>
 type Operation = BoundOperation<Facts, World>
 
-function withSteps(context: Context, change: (step: Step<Facts, World>) => Step<Facts, World>): Context {
+export function withSteps(context: Context, change: (step: Step<Facts, World>) => Step<Facts, World>): Context {
   const { runbook } = context
   return {
     ...context,
@@ -24,7 +24,7 @@ function withSteps(context: Context, change: (step: Step<Facts, World>) => Step<
 }
 
 /** The same context with the operations of that name changed. */
-const withOperation = (context: Context, name: string, change: (operation: Operation) => Operation): Context =>
+export const withOperation = (context: Context, name: string, change: (operation: Operation) => Operation): Context =>
   withSteps(context, (step) =>
     step.kind === 'change' && (name === '*' || step.operation.name === name)
       ? { ...step, operation: change(step.operation) }
@@ -36,7 +36,7 @@ const withoutApply = (operation: Operation): Operation => ({
   apply: async () => {},
   verify: async () => {},
 })
-const withoutUndo = (operation: Operation): Operation => ({
+export const withoutUndo = (operation: Operation): Operation => ({
   ...operation,
   undo: { how: 'nothing', run: async () => {} },
 })

@@ -39,21 +39,27 @@ function refuseRuledOut({ run: { plan } }: Base, state: RunState, next: string):
   }
 }
 
-/** One process that runs, resumes or rolls back, from its start to its end. What is no MigrateError is a defect and is thrown. */
+/**
+ * One process that runs, resumes or rolls back, from its start to its end. What is no MigrateError is a defect and is thrown.
+ * @param checkpoint where it stops, in either direction
+ */
 export async function play(
   simulation: Simulation,
   base: Base,
   what: 'forward' | 'back',
   drift: 'accept' | 'stop',
   alter: Alter,
+  checkpoint?: string,
 ): Promise<End> {
   const { disk } = simulation
   const work = async (context: Context): Promise<'finished' | 'rolled-back'> => {
     if (what === 'forward') {
       const { direction, runId } = await runState(simulation)
-      return runId === null || direction === 'forward' ? await execute(context) : await resume(context)
+      return runId === null || direction === 'forward'
+        ? await execute(context, checkpoint)
+        : await resume(context, checkpoint)
     }
-    await rollback(context, null)
+    await rollback(context, checkpoint ?? null)
     return 'rolled-back'
   }
   try {

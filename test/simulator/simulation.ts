@@ -1,6 +1,7 @@
 import { useFaultHook } from '../../src/engine/fault-point.ts'
 import { applyFault } from './apply-fault.ts'
-import { powerOff, schedule, votingMembers } from './cluster/evolve.ts'
+import { powerOff } from './cluster/evolve.ts'
+import { schedule, votingMembers } from './cluster/schedule.ts'
 import {
   type Answer,
   type ApiRequest,
@@ -16,6 +17,7 @@ import { foreignChanged } from './foreign.ts'
 import { type Disk, emptyDisk } from './operator/disk.ts'
 import { currentProcess, OperatorProcess } from './operator/process.ts'
 import { between } from './random.ts'
+import { sight } from './sighting.ts'
 import type { TraceEntry } from './trace.ts'
 
 /** So much simulated time one piece of work may take; after that it is said never to end. */
@@ -45,6 +47,10 @@ export class Simulation {
   /** Picks commands whose connection is lost as soon as they are sent. Their node runs them only with `carryOut`. */
   isLate: (node: string, command: SentCommand) => boolean = () => false
   onSecondOperator: () => void = () => undefined
+  /** At each instant of the first operator. `point`: the name of the engine's fault point, if it is one. */
+  onInstant: (process: OperatorProcess, point?: string) => void = () => undefined
+  /** The last sighting, as a text. null: nobody watches. */
+  #seen: string | null = null
   #processes = 0
   readonly #waiting = new Map<number, (answer: Answer) => void>()
 
@@ -61,7 +67,16 @@ export class Simulation {
     copy.instants = this.instants
     copy.faults = this.faults
     copy.#processes = this.#processes
+    copy.#seen = this.#seen
     return copy
+  }
+
+  /** From now on the trace has every change of the pods, their policies and the paths between them. */
+  watch(): void {
+    const sighting = sight(this.state)
+    const text = JSON.stringify(sighting)
+    if (text !== this.#seen) this.trace.push({ kind: 'seen', atMs: this.state.nowMs, ...sighting })
+    this.#seen = text
   }
 
   /** A process of an operator's side, from its beginning to its end or death. @returns 'killed', or what the work came to */
@@ -87,7 +102,7 @@ export class Simulation {
 
   /** Lets the world go on until the work is done. Time passes only when nothing else can happen. */
   async drive<T>(work: () => Promise<T>): Promise<T> {
-    using _hook = useFaultHook(() => currentProcess.getStore()?.instant())
+    using _hook = useFaultHook((point) => currentProcess.getStore()?.instant(point))
     const endMs = this.state.nowMs + longestMs
     let isOver = false
     const working = work().finally(() => {
@@ -138,6 +153,7 @@ export class Simulation {
       const what = startOf(event.command.argv.join(' '), 80)
       this.trace.push({ kind: 'wrote', node: event.node, what, foreign, voting: { before, after: voting() } })
     }
+    if (this.#seen !== null && (isWrite || event.kind === 'due')) this.watch()
     if (result === null || result === 'world') return
     const waiting = this.#waiting.get(result.reply)
     this.#waiting.delete(result.reply)
@@ -145,9 +161,10 @@ export class Simulation {
   }
 
   /** What goes wrong does so for the first operator: whoever comes besides has no trouble of their own. */
-  instantOf(process: OperatorProcess): void {
+  instantOf(process: OperatorProcess, point?: string): void {
     if (process.operator !== 'alice') return
     this.instants += 1
+    this.onInstant(process, point)
     for (const fault of this.faults) if (fault.at === this.instants) applyFault(this, process, fault)
   }
 

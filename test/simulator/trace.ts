@@ -1,5 +1,6 @@
 import type { JournalEntry } from '../../src/engine/records.ts'
 import type { FaultKind } from './faults.ts'
+import type { Sighting } from './sighting.ts'
 
 /** What happened, in order: what the promises are judged by. */
 export type TraceEntry =
@@ -13,6 +14,8 @@ export type TraceEntry =
   | { kind: 'sent'; process: number; to: string; what: string; words: readonly string[] }
   /** A command that writes was carried out. `foreign`: what of somebody else's is not as it was; null: all is. */
   | { kind: 'wrote'; node: string; what: string; foreign: string | null; voting: { before: string[]; after: string[] } }
+  /** In a simulation that is watched: whenever it is another than before. */
+  | ({ kind: 'seen'; atMs: number } & Sighting)
   | { kind: 'lock'; process: number; place: string; event: 'taken' | 'released' }
 
 /** What the first operator's processes did and what the world did; the second has a journal of its own. */

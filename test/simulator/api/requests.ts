@@ -1,6 +1,6 @@
 import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { ciliumKinds } from '../cluster/cilium.ts'
-import { due } from '../cluster/evolve.ts'
+import { due } from '../cluster/schedule.ts'
 import type { Answer, ApiRequest, ClusterState } from '../cluster/state.ts'
 import { rawAnswer } from './raw.ts'
 import { objectsOf } from './views.ts'

@@ -1,14 +1,18 @@
 import { gzipSync } from 'node:zlib'
 import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { parseYaml } from '../../../src/base/yaml-text.ts'
-import { addRoute, defaultConfDir, putFile, putLink, removeLink } from './k3s.ts'
+import { defaultConfDir, putFile, putLink, removeLink } from './k3s.ts'
 import { ensureRule, freshChain, tableOf } from './netfilter.ts'
+import { replaceRoute } from './routes.ts'
 import type { AgentSettings, ClusterState, NodeState } from './state.ts'
 
 export function agentSettings(values: string): AgentSettings {
   const read = parseYaml(values) as {
     podAnnotations: Record<string, string>
     cni: { customConf: boolean; exclusive: boolean; chainingMode?: string; confPath?: string; binPath?: string }
+    ipam?: { mode?: string }
+    extraConfig?: { 'cni-config'?: string }
+    extraInitContainers?: { name: string }[]
     policyEnforcementMode: string
     policyAuditMode?: boolean
     nodeSelector?: Record<string, string>
@@ -23,6 +27,9 @@ export function agentSettings(values: string): AgentSettings {
     customConf: read.cni.customConf,
     exclusive: read.cni.exclusive,
     portmap: read.cni.chainingMode === 'portmap',
+    keepsRange: read.ipam?.mode === 'kubernetes',
+    conflist: read.extraConfig?.['cni-config'] ?? null,
+    linksPortmap: read.extraInitContainers?.some(({ name }) => name === 'link-k3s-portmap') ?? false,
     enforces: read.policyEnforcementMode === 'default' && read.policyAuditMode !== true,
     nodeSelector,
     confDir,
@@ -166,7 +173,7 @@ const conflist = (portmap: boolean) =>
  * (docs/facts/cilium.md#what-an-uninstall-leaves).
  */
 export function startAgent(state: ClusterState, node: NodeState, settings: AgentSettings, routing: RoutingNow): void {
-  const range = `10.52.${node.index}`
+  const range = `10.${settings.keepsRange ? 42 : 52}.${node.index}`
   // A port that somebody holds leaves the link DOWN, in silence (docs/facts/cilium.md#tunnel-port).
   const taken = node.links.some(
     (link) => link.name !== 'cilium_vxlan' && link.up && link.vxlanPort === routing.tunnelPort,
@@ -185,11 +192,13 @@ export function startAgent(state: ClusterState, node: NodeState, settings: Agent
     })
   putLink(node, { name: 'lxc_health', kind: 'veth', up: true, mtu: 1500, addresses: [] })
   for (const route of [`${range}.0/24 via ${range}.1 dev cilium_host`, `${range}.1 dev cilium_host scope link`])
-    if (!node.routes.includes(route)) node.routes.push(route)
+    replaceRoute(node, route)
   const rule = '9:\tfrom all fwmark 0x200/0xf00 lookup 2004'
   if (!node.rules.includes(rule)) node.rules.push(rule)
   for (const binary of ['cilium-cni', 'loopback'])
     if (!node.files[`${settings.binDir}/${binary}`]) putFile(node, `${settings.binDir}/${binary}`, binary, 0o755)
+  if (settings.linksPortmap && !node.files[`${settings.binDir}/portmap`])
+    putFile(node, `${settings.binDir}/portmap`, 'the plugin portmap', 0o755)
   putFile(node, '/etc/sysctl.d/99-zzz-override_cilium.conf', 'net.ipv4.conf.lxc*.rp_filter = 0\n')
   putFile(node, '/run/cilium/cilium.pid', '1\n')
   for (const [table, builtin, chain] of feeders) {
@@ -198,7 +207,7 @@ export function startAgent(state: ClusterState, node: NodeState, settings: Agent
   }
   if (!settings.customConf) {
     const own = `${settings.confDir}/05-cilium.conflist`
-    if (!node.files[own]) putFile(node, own, conflist(settings.portmap), 0o600)
+    if (!node.files[own]) putFile(node, own, settings.conflist ?? conflist(settings.portmap), 0o600)
     if (settings.exclusive) putOthersAside(node, settings.confDir)
   }
   state.cilium.ranges[node.name] = `${range}.0/24`
@@ -220,12 +229,10 @@ export function syncRoutes(state: ClusterState): void {
     const node = state.nodes[name]
     if (!node || !agent.ready) continue
     for (const other of Object.values(state.nodes)) {
-      if (other === node || state.cilium.ranges[other.name] === undefined) continue
-      if (wayTo(node, other) === (agent.native ? 'native' : 'tunnel')) continue
-      const range = rangeOf(other)
-      node.routes = node.routes.filter((route) => !route.startsWith(`${range} `))
-      const way = agent.native ? `${other.address} dev eth0` : `10.52.${node.index}.1 dev cilium_host`
-      addRoute(node, `${range} via ${way}`)
+      const range = state.cilium.ranges[other.name]
+      if (other === node || range === undefined) continue
+      const way = agent.native ? `${other.address} dev eth0` : `${range.slice(0, 5)}.${node.index}.1 dev cilium_host`
+      replaceRoute(node, `${range} via ${way}`)
     }
   }
 }

@@ -1,4 +1,3 @@
-import { between } from '../random.ts'
 import {
   agentSettings,
   ciliumKinds,
@@ -15,59 +14,24 @@ import {
   syncRoutes,
 } from './cilium.ts'
 import { fireGuard, mendCut, rebootGuard } from './guard.ts'
+import { switchNow } from './handover.ts'
 import { becomeActive, execWords, networkInForce, portIsTaken, removeLink, serverSettings, unitFile } from './k3s.ts'
+import { keep, startKeeper } from './keeper.ts'
 import { collectDead, makeSandbox, sandboxOf, stopSandbox } from './pods.ts'
+import { apiServers, due, electionMs, hasQuorum, memberVotes } from './schedule.ts'
 import {
   type ClusterState,
+  hasEndpoint,
   isReached,
   kubeletLives,
   type NodeState,
   type PodState,
   podKey,
-  type WorldEvent,
 } from './state.ts'
 
-const electionMs = 1_500
 /** By hand. */
 const switchedOffMs = 5_000
 const heartbeatEveryMs = 10_000
-
-type NewEvent = WorldEvent extends infer Event ? (Event extends WorldEvent ? Omit<Event, 'id'> : never) : never
-
-export function schedule(state: ClusterState, event: NewEvent): void {
-  state.lastId += 1
-  const whole = { ...event, id: state.lastId } as WorldEvent
-  let at = state.events.length
-  while (at > 0 && (state.events[at - 1]?.atMs ?? 0) > whole.atMs) at -= 1
-  state.events.splice(at, 0, whole)
-}
-
-/** Has something happen after a while, unless it is on its way already. */
-export function due(state: ClusterState, key: string, fromMs: number, toMs = fromMs): void {
-  if (state.pending[key]) return
-  state.pending[key] = true
-  schedule(state, { kind: 'due', key, atMs: state.nowMs + Math.round(between(state, fromMs, toMs) * state.pace) })
-}
-
-export const servers = (state: ClusterState): NodeState[] =>
-  Object.values(state.nodes).filter((node) => node.role === 'server')
-
-/** Its etcd process runs and is connected. */
-export const memberVotes = (state: ClusterState, node: NodeState): boolean =>
-  isReached(node) &&
-  node.etcdSinceMs !== null &&
-  state.nowMs - node.etcdSinceMs >= electionMs &&
-  state.nowMs >= node.etcdLagsUntilMs
-
-export const votingMembers = (state: ClusterState): NodeState[] =>
-  servers(state).filter((node) => memberVotes(state, node))
-
-export const hasQuorum = (state: ClusterState): boolean =>
-  votingMembers(state).length > Math.floor(servers(state).length / 2)
-
-/** Servers whose API answers: active, and etcd has a quorum that they are part of. */
-export const apiServers = (state: ClusterState): NodeState[] =>
-  hasQuorum(state) ? votingMembers(state).filter((node) => node.unit.phase === 'active') : []
 
 /** Moves the time on. Living kubelets and controllers renew their leases as it passes. */
 export function advanceTo(state: ClusterState, atMs: number): void {
@@ -203,7 +167,10 @@ function ofNode(state: ClusterState, what: string, node: NodeState): void {
   if (what === 'power-switch') powerOff(state, node, switchedOffMs)
   if (what === 'clock-set') node.clockSkewMs = 0
   if (what === 'disk-freed') node.diskFull = false
+  if (what === 'plugged-in') mendCut(state, node)
   if (!node.powered) return
+  if (what === 'keeper') keep(state, node)
+  if (what === 'switch' && node.handover) switchNow(state, node, node.handover)
   if (what === 'guard') watchGuard(state, node)
   if (what === 'etcd' && unit.phase === 'starting') node.etcdSinceMs = state.nowMs
   if (what === 'restart' && unit.phase === 'auto-restart') start(state, node)
@@ -257,7 +224,7 @@ function runAgent(state: ClusterState, node: NodeState): void {
   if (!state.cilium.withoutOperator) node.ciliumIsUp = true
   syncRoutes(state)
   for (const sandbox of node.sandboxes)
-    if (sandbox.ready && sandbox.network === 'cilium') state.cilium.endpoints[sandbox.pod] = sandbox.ip ?? ''
+    if (sandbox.ready && hasEndpoint(sandbox)) state.cilium.endpoints[sandbox.pod] = sandbox.ip ?? ''
 }
 
 /** It was renewed since: its time is not over yet. */
@@ -310,6 +277,12 @@ function ofPod(state: ClusterState, what: string, pod: PodState): void {
   if (what === 'ready' && sandbox) pod.ready = true
 }
 
+/** Somebody pulls the node's cable, and plugs it in again. */
+export function cutOff(state: ClusterState, node: NodeState, forMs: number): void {
+  node.cutOffs.push({ fromMs: state.nowMs, toMs: null })
+  due(state, `plugged-in:${node.name}`, forMs / state.pace)
+}
+
 /** The power fails: what lies in memory is gone, what lies on disk stays. */
 export function powerOff(state: ClusterState, node: NodeState, forMs: number): void {
   if (!node.powered) return
@@ -325,6 +298,7 @@ export function powerOff(state: ClusterState, node: NodeState, forMs: number): v
   node.tables = structuredClone(ofBoot?.tables ?? [])
   node.ipsets = structuredClone(ofBoot?.ipsets ?? [])
   node.units = []
+  if (node.handover) node.handover = { ...node.handover, network: null, proposal: null, switches: [] }
   rebootGuard(node, state.nowMs + forMs)
   for (const sandbox of node.sandboxes) {
     sandbox.ready = false
@@ -339,6 +313,8 @@ export function powerOff(state: ClusterState, node: NodeState, forMs: number): v
 function powerOn(state: ClusterState, node: NodeState): void {
   node.powered = true
   node.boots += 1
+  node.bootedMs = state.nowMs
+  startKeeper(state, node)
   node.unit.words = execWords(node.files[unitFile(node)]?.text ?? '')
   start(state, node)
 }

@@ -1,9 +1,12 @@
 import { parseYaml } from '../../../src/base/yaml-text.ts'
 import { chainOf, ensureRule, freshChain, tableOf } from './netfilter.ts'
+import { replaceRoute } from './routes.ts'
 import type { ClusterState, FileState, Link, NodeState, Runs } from './state.ts'
 
 export const configFile = '/etc/rancher/k3s/config.yaml'
 export const agentConfDir = '/var/lib/rancher/k3s/agent/etc/cni/net.d'
+/** Of a move in place: its plugin calls flannel's. */
+export const adoptingConflist = `${agentConfDir}/00-cni-migrate.conflist`
 export const defaultConfDir = '/etc/cni/net.d'
 export const containerdConfig = '/var/lib/rancher/k3s/agent/etc/containerd/config.toml'
 export const bundledBinDir = '/var/lib/rancher/k3s/data/cni'
@@ -64,6 +67,7 @@ export function putLink(node: NodeState, link: Link): void {
 
 export function removeLink(node: NodeState, name: string): void {
   node.links = node.links.filter((link) => link.name !== name)
+  for (const link of node.links) if (link.master === name) delete link.master
   node.routes = node.routes.filter((route) => !` ${route} `.includes(` dev ${name} `))
 }
 
@@ -105,7 +109,7 @@ export function becomeActive(state: ClusterState, node: NodeState, runs: Runs): 
     addresses: [`${range}.0/32`],
   })
   for (const other of Object.values(state.nodes))
-    if (other !== node) addRoute(node, `10.42.${other.index}.0/24 via 10.42.${other.index}.0 dev flannel.1 onlink`)
+    if (other !== node) replaceRoute(node, `10.42.${other.index}.0/24 via 10.42.${other.index}.0 dev flannel.1 onlink`)
   putFile(node, `${agentConfDir}/10-flannel.conflist`, '{"name":"cbr0","plugins":[{"type":"flannel"}]}\n')
   putFile(node, '/var/lib/rancher/k3s/agent/etc/flannel/net-conf.json', `{"Network":"${clusterCidr}"}\n`)
   putFile(node, '/run/flannel/subnet.env', `FLANNEL_NETWORK=${clusterCidr}\nFLANNEL_SUBNET=${range}.1/24\n`)
@@ -122,10 +126,6 @@ export function becomeActive(state: ClusterState, node: NodeState, runs: Runs): 
   )
   ensureRule(filter, 'FORWARD', `${forward} -j FLANNEL-FWD`, 'last')
   ensureRule(nat, 'POSTROUTING', `${masq} -j FLANNEL-POSTRTG`, 'last')
-}
-
-export function addRoute(node: NodeState, route: string): void {
-  if (!node.routes.includes(route)) node.routes.push(route)
 }
 
 /** kube-proxy's: some that stand for all. */
@@ -150,6 +150,6 @@ export function networkInForce(node: NodeState): 'flannel' | 'cilium' | null {
     .sort()
   const first = confs[0]
   if (first === undefined) return null
-  if (first.endsWith('/10-flannel.conflist')) return 'flannel'
+  if (first === adoptingConflist || first.endsWith('/10-flannel.conflist')) return 'flannel'
   return first.endsWith('/05-cilium.conflist') ? 'cilium' : null
 }

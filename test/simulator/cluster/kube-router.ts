@@ -1,7 +1,7 @@
 import type { KubeObject } from '../../../src/access/kube/api.ts'
 import type { PolicySpec } from '../../../src/access/kube/policy-spec.ts'
 import { chainOf, ensureRule, freshChain, tableOf } from './netfilter.ts'
-import { type ClusterState, kubeletLives, type NodeState, podKey } from './state.ts'
+import { type ClusterState, isOfK3sRange, kubeletLives, type NodeState, podKey } from './state.ts'
 
 const builtins = ['INPUT', 'FORWARD', 'OUTPUT'] as const
 const explicitAccept =
@@ -40,7 +40,7 @@ export function syncPolicies(state: ClusterState, node: NodeState): void {
   const name = (kind: string, what: string) => `${kind}-${named(`${what} ${node.kubeRouter.generation}`)}`
   const filter = tableOf(node, 'filter')
   filter.chains = filter.chains.filter((chain) => !ownChain.test(chain.name))
-  const local = node.sandboxes.filter((one) => one.ready && one.network === 'flannel')
+  const local = node.sandboxes.filter((one) => one.ready && isOfK3sRange(one.ip))
   for (const builtin of builtins) {
     freshChain(filter, `KUBE-ROUTER-${builtin}`).rules.push(explicitAccept)
     ensureRule(

@@ -14,6 +14,8 @@ export interface Shape {
   flags: 'nowhere' | 'config' | 'unit' | 'mixed'
 }
 
+const beginMs = Date.parse('2026-01-01T20:00:00Z')
+
 export const tokenText = 'K10c0ffee::server:s3cret-token'
 export const nodeNames = ({ servers, agents }: Pick<Shape, 'servers' | 'agents'>): string[] => [
   ...Array.from({ length: servers }, (_, at) => `s${at + 1}`),
@@ -71,6 +73,7 @@ function makeNode(name: string, index: number, role: NodeState['role'], flags: S
       agentCuts: false,
       cutOffs: [],
       boots: 1,
+      bootedMs: beginMs - (index + 1) * 3_600_000,
       clockSkewMs: 0,
       diskFull: false,
     },
@@ -118,7 +121,7 @@ function makeNode(name: string, index: number, role: NodeState['role'], flags: S
   return node
 }
 
-const pod = (namespace: string, name: string, node: string, labels: Record<string, string>): PodState => ({
+export const pod = (namespace: string, name: string, node: string, labels: Record<string, string>): PodState => ({
   ...{ namespace, name, node, labels, owner: `ReplicaSet/${name.replace(/-[^-]*$/, '')}`, hostNetwork: false },
   ports: [{ name: 'main', containerPort: 80, protocol: 'TCP' }],
   status: { ip: null, ready: false },
@@ -204,7 +207,7 @@ export function makeCluster(shape: Shape, seed: number): ClusterState {
   const state: ClusterState = {
     ...{
       random: seed,
-      nowMs: Date.parse('2026-01-01T20:00:00Z'),
+      nowMs: beginMs,
       pace: 0.25,
       lastId: 0,
       events: [],

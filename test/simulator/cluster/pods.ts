@@ -1,19 +1,23 @@
-import { confDirOf, networkInForce, putFile, putLink, removeLink } from './k3s.ts'
+import { adopt, leases, lxcOf, makeBridge, runningSandboxes, syncLeases } from './handover.ts'
+import { adoptingConflist, confDirOf, networkInForce, putFile, putLink, removeLink } from './k3s.ts'
 import { chainOf, ensureRule, freshChain, tableOf } from './netfilter.ts'
-import { type ClusterState, hexId, type NodeState, type PodState, podKey, type Sandbox } from './state.ts'
+import {
+  type ClusterState,
+  hexId,
+  isOfK3sRange,
+  linkOf,
+  type NodeState,
+  type PodState,
+  podKey,
+  type Sandbox,
+} from './state.ts'
 
 /** Names of the networks as their configurations say them: what plugins file their results under. */
-const networkName = (node: NodeState, network: Sandbox['network']): string => {
-  if (network === 'flannel') return 'cbr0'
+const networkName = (node: NodeState): string => {
+  if (networkInForce(node) === 'flannel') return 'cbr0'
   const text = node.files[`${confDirOf(node)}/05-cilium.conflist`]?.text ?? ''
-  return /"name":\s*"portmap"/.test(text) ? 'portmap' : 'cilium'
+  return /"name":\s*"(portmap|cbr0)"/.exec(text)?.[1] ?? 'cilium'
 }
-
-const shortId = (sandbox: Sandbox) => sandbox.id.slice(-12)
-
-/** The node's end of a sandbox's link. */
-export const linkOf = (sandbox: Sandbox): string =>
-  sandbox.network === 'flannel' ? `veth${shortId(sandbox).slice(4)}` : `lxc${shortId(sandbox)}`
 
 function mapHostPort(node: NodeState, pod: PodState, sandbox: Sandbox): void {
   const port = pod.ports.find(({ hostPort }) => hostPort !== undefined)
@@ -42,13 +46,46 @@ function mapHostPort(node: NodeState, pod: PodState, sandbox: Sandbox): void {
 }
 
 const hostPortRule = (node: NodeState, sandbox: Sandbox, chain: string, port: number) =>
-  `-p tcp -m comment --comment "dnat name: \\"${networkName(node, sandbox.network)}\\" id: \\"${sandbox.id}\\"" -m multiport --dports ${port} -j ${chain}`
+  `-p tcp -m comment --comment "dnat name: \\"${networkName(node)}\\" id: \\"${sandbox.id}\\"" -m multiport --dports ${port} -j ${chain}`
+
+/** The next address of the node's part of K3s' range that its IPAM thinks is free. */
+function freeAddress({ index }: NodeState, from: number, isTaken: (address: string) => boolean): string {
+  for (let count = from; ; count++) {
+    const address = `10.42.${index}.${2 + (count % 250)}`
+    if (!isTaken(address)) return address
+  }
+}
+
+/** In a move in place each IPAM takes the lowest address, so that one which misses a pod gives its address out again. */
+function joinFlannel(node: NodeState, sandbox: Sandbox): void {
+  const from = node.handover ? 0 : node.nextAddress.flannel++
+  sandbox.ip = freeAddress(node, from, (address) => `${leases}/${address}` in node.files)
+  makeBridge(node)
+  putLink(node, { name: linkOf(sandbox), kind: 'veth', up: true, mtu: 1450, master: 'cni0', addresses: [] })
+  putFile(node, `${leases}/${sandbox.ip}`, `${sandbox.id}\r\neth0`)
+  putFile(node, `/var/lib/cni/flannel/${sandbox.id}`, '{}')
+  for (const own of ['last_reserved_ip.0', 'lock']) putFile(node, `${leases}/${own}`, '')
+}
+
+function joinCilium(state: ClusterState, node: NodeState, sandbox: Sandbox): void {
+  if (state.cilium.release?.settings.keepsRange) {
+    const known = runningSandboxes(node).filter(({ lxc }) => lxc !== undefined)
+    sandbox.ip = freeAddress(node, 0, (address) => known.some(({ ip }) => ip === address))
+    sandbox.lxc = lxcOf(sandbox)
+  } else sandbox.ip = `10.52.${node.index}.${10 + (node.nextAddress.cilium++ % 240)}`
+  putLink(node, { name: linkOf(sandbox), kind: 'veth', up: true, mtu: 1500, addresses: [] })
+  if (state.cilium.kinds.length > 0) state.cilium.endpoints[sandbox.pod] = sandbox.ip
+}
+
+/** The plugin of a move in place gives a new pod its endpoint. */
+const isPluggedIn = (node: NodeState): boolean => networkInForce(node) === 'flannel' && adoptingConflist in node.files
 
 /** A new sandbox on the network that is in force. False: there is none yet, or its agent does not run. */
 export function makeSandbox(state: ClusterState, node: NodeState, pod: PodState): boolean {
   const network = pod.hostNetwork ? 'host' : networkInForce(node)
   if (network === null) return false
-  if (network === 'cilium' && !state.cilium.agents[node.name]?.ready) return false
+  const handover = network === 'flannel' && isPluggedIn(node) ? node.handover : undefined
+  if ((handover?.network ?? network) === 'cilium' && !state.cilium.agents[node.name]?.ready) return false
   state.lastId += 1
   const sandbox: Sandbox = {
     id: hexId(state.lastId),
@@ -62,29 +99,13 @@ export function makeSandbox(state: ClusterState, node: NodeState, pod: PodState)
   }
   if (network === 'flannel') {
     if (!node.links.some((link) => link.name === 'flannel.1')) return false
-    sandbox.ip = `10.42.${node.index}.${2 + (node.nextAddress.flannel++ % 250)}`
-    putLink(node, { name: 'cni0', kind: 'bridge', up: true, mtu: 1450, addresses: [`10.42.${node.index}.1/24`] })
-    const route = `10.42.${node.index}.0/24 dev cni0 proto kernel scope link src 10.42.${node.index}.1`
-    if (!node.routes.includes(route)) node.routes.push(route)
-    putLink(node, {
-      name: linkOf(sandbox),
-      kind: 'veth',
-      up: true,
-      mtu: 1450,
-      master: 'cni0',
-      addresses: [],
-    })
-    putFile(node, `/var/lib/cni/networks/cbr0/${sandbox.ip}`, `${sandbox.id}\r\neth0`)
-    putFile(node, `/var/lib/cni/flannel/${sandbox.id}`, '{}')
-    for (const own of ['last_reserved_ip.0', 'lock']) putFile(node, `/var/lib/cni/networks/cbr0/${own}`, '')
+    if (handover?.committed) syncLeases(node)
+    joinFlannel(node, sandbox)
+    if (handover && adopt(state, node, sandbox) === null) sandbox.network = handover.network ?? network
   }
-  if (network === 'cilium') {
-    sandbox.ip = `10.52.${node.index}.${10 + (node.nextAddress.cilium++ % 240)}`
-    putLink(node, { name: linkOf(sandbox), kind: 'veth', up: true, mtu: 1500, addresses: [] })
-    if (state.cilium.kinds.length > 0) state.cilium.endpoints[podKey(pod)] = sandbox.ip
-  }
+  if (network === 'cilium') joinCilium(state, node, sandbox)
   if (network !== 'host') {
-    putFile(node, `/var/lib/cni/results/${networkName(node, network)}-${sandbox.id}-eth0`, '{}')
+    putFile(node, `/var/lib/cni/results/${networkName(node)}-${sandbox.id}-eth0`, '{}')
     mapHostPort(node, pod, sandbox)
   }
   node.sandboxes.push(sandbox)
@@ -99,8 +120,8 @@ export function stopSandbox(state: ClusterState, node: NodeState, sandbox: Sandb
   for (const pod of state.pods) if (podKey(pod) === sandbox.pod) pod.ready = false
   removeLink(node, linkOf(sandbox))
   // Another network's plugin does not tell Cilium's agent.
-  if (networkInForce(node) === 'cilium' && state.cilium.endpoints[sandbox.pod] === sandbox.ip)
-    delete state.cilium.endpoints[sandbox.pod]
+  const isTold = networkInForce(node) === 'cilium' || isPluggedIn(node)
+  if (isTold && state.cilium.endpoints[sandbox.pod] === sandbox.ip) delete state.cilium.endpoints[sandbox.pod]
   node.kubeRouter.dirty = true
   tearDown(node, sandbox)
 }
@@ -111,10 +132,15 @@ export function stopSandbox(state: ClusterState, node: NodeState, sandbox: Sandb
  */
 export function tearDown(node: NodeState, sandbox: Sandbox): void {
   sandbox.tornDown = true
-  if (networkInForce(node) !== sandbox.network) return
-  delete node.files[`/var/lib/cni/networks/cbr0/${sandbox.ip}`]
-  delete node.files[`/var/lib/cni/flannel/${sandbox.id}`]
-  delete node.files[`/var/lib/cni/results/${networkName(node, sandbox.network)}-${sandbox.id}-eth0`]
+  const inForce = networkInForce(node)
+  if (inForce === null || sandbox.network === 'host') return
+  const name = networkName(node)
+  if (inForce !== sandbox.network && !(name === 'cbr0' && isOfK3sRange(sandbox.ip))) return
+  if (inForce === 'flannel') {
+    if (node.files[`${leases}/${sandbox.ip}`]?.text.startsWith(sandbox.id)) delete node.files[`${leases}/${sandbox.ip}`]
+    delete node.files[`/var/lib/cni/flannel/${sandbox.id}`]
+  }
+  delete node.files[`/var/lib/cni/results/${name}-${sandbox.id}-eth0`]
   const nat = tableOf(node, 'nat')
   const entries = chainOf(nat, 'CNI-HOSTPORT-DNAT')
   const own = `CNI-DN-${sandbox.id.slice(-21)}`

@@ -2,18 +2,21 @@ import type { PolicySpec } from '../../../src/access/kube/policy-spec.ts'
 import { wayTo } from './cilium.ts'
 import { enforcesFor, policiesOf, selects } from './kube-router.ts'
 import { chainOf, tableOf } from './netfilter.ts'
-import { linkOf, sandboxOf } from './pods.ts'
+import { sandboxOf } from './pods.ts'
+import { routedBy } from './routes.ts'
 import {
   type ClusterState,
+  isOfK3sRange,
   isReached,
   kubeletLives,
+  linkOf,
   type NodeState,
   type PodState,
   podKey,
   type Sandbox,
 } from './state.ts'
 
-interface End {
+export interface End {
   node: NodeState
   /** null: the node itself. */
   pod: PodState | null
@@ -32,22 +35,32 @@ const crosses = (from: End, to: End): boolean => {
   return of !== null && into !== null && of !== into
 }
 
-/** Whether packets get from one end to the other, policies aside. A pod keeps the network its sandbox was made with. */
-function isConnected(from: End, to: End): boolean {
+/** Both networks can carry K3s' range. Each node must send a pod's packets by the one that the pod is on. */
+const isRouted = (end: End, other: End): boolean => {
+  const address = end.sandbox?.ip ?? null
+  return !isOfK3sRange(address) || [end, other].every(({ node }) => routedBy(node, address) === networkOf(end))
+}
+
+/** Whether packets get from one end to the other, policies aside. */
+export function isConnected(from: End, to: End): boolean {
   const has = (node: NodeState, name: string) => node.links.some((link) => link.name === name && link.up)
   const local = { flannel: 'cni0', cilium: 'cilium_host' }
-  const isWired = (end: End) => {
-    const network = networkOf(end)
+  const isWired = ({ node, sandbox }: End) => {
+    if (sandbox === null || sandbox.network === 'host') return true
+    const own = linkOf(sandbox)
+    const link = node.links.find(({ name, up }) => name === own && up)
     return (
-      end.sandbox === null || network === null || (has(end.node, local[network]) && has(end.node, linkOf(end.sandbox)))
+      has(node, local[sandbox.network]) &&
+      (sandbox.network === 'flannel' ? link?.master === 'cni0' : link !== undefined)
     )
   }
   const through = networkOf(to) ?? networkOf(from)
   if (through === null) return true
   const tunnel = through === 'flannel' ? 'flannel.1' : 'cilium_vxlan'
-  if (![from, to].every(isWired)) return false
+  if (![from, to].every(isWired) || !isRouted(from, to) || !isRouted(to, from)) return false
   const isTunnelled = has(from.node, tunnel) && has(to.node, tunnel)
-  if (from.node === to.node || through === 'flannel') return from.node === to.node || isTunnelled
+  const hasOwnRange = [from, to].some((end) => networkOf(end) === through && !isOfK3sRange(end.sandbox?.ip ?? null))
+  if (from.node === to.node || !hasOwnRange) return from.node === to.node || isTunnelled
   // There and back: between a node that tunnels and one that routes natively one of the two is lost (cilium#9680).
   const ways = [wayTo(from.node, to.node), wayTo(to.node, from.node)]
   return ways.every((way) => way === 'native' || (way === 'tunnel' && isTunnelled))
@@ -71,7 +84,7 @@ function admits(state: ClusterState, from: End, to: End, pod: PodState): boolean
   )
 }
 
-const isEnforced = (state: ClusterState, to: End): boolean =>
+export const isEnforced = (state: ClusterState, to: End): boolean =>
   to.sandbox?.network === 'flannel'
     ? enforcesFor(to.node, to.sandbox.ip ?? '')
     : (state.cilium.enforcing[to.node.name] ?? false) &&

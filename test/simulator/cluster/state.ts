@@ -130,12 +130,17 @@ export interface Runs {
   args: string[]
 }
 
+export type Network = 'flannel' | 'cilium'
+
 export interface Sandbox {
   id: string
   pod: string
   ready: boolean
   createdMs: number
-  network: 'host' | 'flannel' | 'cilium'
+  /** What carries its packets. */
+  network: 'host' | Network
+  /** The name of its interface, while it has an endpoint of a Cilium on K3s' range. */
+  lxc?: string
   ip: string | null
   /** When it stopped being ready, and whether the plugins were told. */
   stoppedMs: number | null
@@ -153,6 +158,22 @@ export interface GuardOfNode {
   did: string[]
 }
 
+/** A node's part in a move in place (src/cluster/handover/node/state.sh). Its keeper runs while the node does. */
+export interface HandoverState {
+  router: string
+  /** The routers of other nodes. */
+  peers: string[]
+  /** For `ip -batch`. */
+  routes: Record<Network, string>
+  decision: Network
+  committed: boolean
+  /** This and what follows is gone after a power-off. */
+  network: Network | null
+  proposal: { network: Network; untilMs: number } | null
+  /** Those that wait for their moment, soonest first. */
+  switches: { network: Network; atMs: number }[]
+}
+
 export interface NodeState {
   name: string
   role: 'server' | 'agent'
@@ -165,6 +186,7 @@ export interface NodeState {
   /** When an agent did so, and until when. */
   cutOffs: { fromMs: number; toMs: number | null }[]
   boots: number
+  bootedMs: number
   clockSkewMs: number
   diskFull: boolean
   /** Until then its etcd member has no connection to its peers. */
@@ -202,6 +224,7 @@ export interface NodeState {
   guard: GuardOfNode | null
   /** A guard that fired keeps Cilium's agent from starting. */
   agentHeld: boolean
+  handover?: HandoverState
 }
 
 export interface PodState {
@@ -229,6 +252,12 @@ export interface AgentSettings {
   customConf: boolean
   exclusive: boolean
   portmap: boolean
+  /** Pods get addresses of K3s' range. */
+  keepsRange: boolean
+  /** The CNI configuration, if the values have one. */
+  conflist: string | null
+  /** An init container links K3s' portmap plugin. */
+  linksPortmap: boolean
   enforces: boolean
   confDir: string
   binDir: string
@@ -282,5 +311,13 @@ export const isReached = (node: NodeState): boolean => node.powered && node.cutO
 export const kubeletLives = (node: NodeState): boolean => node.powered && node.unit.phase === 'active'
 
 export const hexId = (number: number): string => (number * 0x9e3779b1).toString(16).padStart(64, '0')
+
+/** The node's end of a sandbox's link. */
+export const linkOf = ({ lxc, network, id }: Sandbox): string =>
+  lxc ?? (network === 'flannel' ? `veth${id.slice(-8)}` : `lxc${id.slice(-12)}`)
+
+export const hasEndpoint = ({ lxc, network }: Sandbox): boolean => lxc !== undefined || network === 'cilium'
+
+export const isOfK3sRange = (address: string | null): address is string => address?.startsWith('10.42.') === true
 
 export const podKey = (pod: { namespace: string; name: string }): string => `${pod.namespace}/${pod.name}`

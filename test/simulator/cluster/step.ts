@@ -1,7 +1,8 @@
 import { serve } from '../api/requests.ts'
 import { runCommand } from '../node/run-command.ts'
 import { between } from '../random.ts'
-import { advanceTo, apiServers, happen, reconcile, schedule } from './evolve.ts'
+import { advanceTo, happen, reconcile } from './evolve.ts'
+import { apiServers, schedule } from './schedule.ts'
 import {
   type Answer,
   type ClusterState,

@@ -1,6 +1,6 @@
 import { sha256 } from '../../../src/engine/json.ts'
-import { apiServers } from '../cluster/evolve.ts'
 import { configFile, containerdConfig, unitFile } from '../cluster/k3s.ts'
+import { apiServers } from '../cluster/schedule.ts'
 import { kubeletLives, type NodeState } from '../cluster/state.ts'
 import type { SectionsOf } from './facts.ts'
 

@@ -1,5 +1,8 @@
-import { hasQuorum, memberVotes, votingMembers } from '../cluster/evolve.ts'
-import { kubeletLives } from '../cluster/state.ts'
+import { isDeepStrictEqual } from 'node:util'
+import type { PolicySpec } from '../../../src/access/kube/policy-spec.ts'
+import { policiesOf, selects } from '../cluster/kube-router.ts'
+import { hasQuorum, memberVotes, votingMembers } from '../cluster/schedule.ts'
+import { type ClusterState, hasEndpoint, kubeletLives, type PodState, podKey } from '../cluster/state.ts'
 import type { SectionsOf } from './facts.ts'
 
 const snapshotFolder = '/var/lib/rancher/k3s/server/db/snapshots/'
@@ -84,22 +87,46 @@ export const imagesSections: SectionsOf = (_state, node) => [
   ],
 ]
 
+/** One for each namespace and set of labels. */
+const identityOf = ({ pods }: ClusterState, { namespace, labels }: PodState): number =>
+  1_000 + pods.findIndex((one) => one.namespace === namespace && isDeepStrictEqual(one.labels, labels))
+
+/** The identities that may connect to a pod, as cluster/reach.ts reads policies. 0 is everybody. */
+function admitted(state: ClusterState, pod: PodState): number[] {
+  const own = policiesOf(state).filter((policy) => selects(policy, pod))
+  if (own.length === 0) return [0]
+  const hasRule = own.some(({ spec }) => (spec as PolicySpec).ingress.length > 0)
+  const peers = hasRule ? state.pods.filter(({ namespace }) => namespace === pod.namespace) : []
+  return [...new Set(peers.map((peer) => identityOf(state, peer)))]
+}
+
+const allow = (direction: string, identity: number) =>
+  `Allow    ${direction}     ${identity}     ANY     NONE     disabled    0    0    0\n`
+
 /** Cilium's endpoints of the pods that run. Those that are still open to everybody have an entry for it. */
 export const endpointSections: SectionsOf = (state, node) => {
   const agent = state.cilium.agents[node.name]
   if (!kubeletLives(node) || !agent?.ready) return []
-  const pods = node.sandboxes.filter(({ ready, network }) => ready && network === 'cilium').map(({ pod }) => pod)
   const opened = state.cilium.opened[node.name] ?? []
-  const maps = pods.map((pod, id) => {
-    const entry = opened.includes(pod) ? 'Allow    Ingress     0     ANY     NONE     disabled    0    0    0\n' : ''
-    return `Endpoint ID: ${id + 1}\nPath: /sys/fs/bpf/tc/globals/cilium_policy_0000${id}\n\n${entry}\n`
-  })
-  const list = pods.map((pod, id) => ({
-    id: id + 1,
-    status: { state: 'ready', 'external-identifiers': { 'pod-name': pod }, policy: { realized: {} } },
-  }))
+  const endpoints = node.sandboxes
+    .filter((sandbox) => sandbox.ready && hasEndpoint(sandbox))
+    .flatMap((sandbox) => state.pods.filter((pod) => podKey(pod) === sandbox.pod))
+    .map((pod, at) => {
+      const ingress = state.cilium.enforcing[node.name] ? admitted(state, pod) : [0]
+      const inKernel = new Set(opened.includes(podKey(pod)) ? [0, ...ingress] : ingress)
+      const status = {
+        ...{
+          state: 'ready',
+          identity: { id: identityOf(state, pod) },
+          'external-identifiers': { 'pod-name': podKey(pod) },
+        },
+        policy: { realized: { 'allowed-ingress-identities': ingress, 'allowed-egress-identities': [0] } },
+      }
+      const entries = [...[...inKernel].map((identity) => allow('Ingress', identity)), allow('Egress', 0)]
+      return { id: at + 1, status, map: `Endpoint ID: ${at + 1}\n\n${entries.join('')}\n` }
+    })
   return [
-    ['endpoints.maps', maps.join('') || 'no maps found\n'],
-    ['endpoints.list', JSON.stringify(list)],
+    ['endpoints.maps', endpoints.map(({ map }) => map).join('') || 'no maps found\n'],
+    ['endpoints.list', JSON.stringify(endpoints.map(({ id, status }) => ({ id, status })))],
   ]
 }

@@ -11,6 +11,7 @@ import {
   imagesSections,
   sandboxSections,
 } from './facts-of-runtime.ts'
+import { handoverSections } from './handover.ts'
 import { framed, type SectionText } from './sections.ts'
 
 export type SectionsOf = (
@@ -35,7 +36,7 @@ const sectionsOf: Readonly<Record<NodeFamily, SectionsOf>> = {
   containers: containerSections,
   guards: guardSections,
   endpoints: endpointSections,
-  handover: () => [],
+  handover: handoverSections,
 }
 
 const known = new Map<string, readonly NodeFamily[]>()

@@ -1,4 +1,4 @@
-import { due } from '../cluster/evolve.ts'
+import { due } from '../cluster/schedule.ts'
 import type { GuardOfNode, NodeState } from '../cluster/state.ts'
 import { failed, type Handler, noSpace, said } from './answer.ts'
 import { mkdirs, removeEmpty, removeTree } from './files.ts'

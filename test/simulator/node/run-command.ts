@@ -3,6 +3,7 @@ import type { Ended, Handler } from './answer.ts'
 import { factScripts } from './facts.ts'
 import { filePrograms, fileScripts } from './files.ts'
 import { guardScripts } from './guard.ts'
+import { handoverScripts } from './handover.ts'
 import { lockScripts } from './locks.ts'
 import { probeScripts } from './probe.ts'
 import { changeScripts, programs } from './programs.ts'
@@ -13,6 +14,7 @@ const scripts: Readonly<Record<string, Handler>> = {
   ...fileScripts,
   ...lockScripts,
   ...guardScripts,
+  ...handoverScripts,
   ...probeScripts,
   ...changeScripts,
 }

@@ -46,9 +46,9 @@ export class OperatorProcess {
   }
 
   /** One instant of this process: what is to go wrong now goes wrong. @throws Killed */
-  instant(): void {
+  instant(point?: string): void {
     if (this.dead) throw new Killed()
-    this.simulation.instantOf(this)
+    this.simulation.instantOf(this, point)
     if (this.dead) throw new Killed()
   }
 

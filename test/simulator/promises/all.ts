@@ -3,6 +3,7 @@ import { guardsKept } from './guards-kept.ts'
 import { lifeboatLast } from './lifeboat-last.ts'
 import { nothingUnread } from './nothing-unread.ts'
 import { oneOperator } from './one-operator.ts'
+import { podsUndisturbed } from './pods-undisturbed.ts'
 import type { EnginePromise, Evidence } from './promise.ts'
 import { quorumKept } from './quorum-kept.ts'
 import { safetyFirst } from './safety-first.ts'
@@ -23,6 +24,7 @@ const promises: readonly EnginePromise[] = [
   secretsKept,
   oneOperator,
   nothingUnread,
+  podsUndisturbed,
 ]
 
 export const brokenPromises = (evidence: Evidence): string[] =>

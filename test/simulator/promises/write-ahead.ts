@@ -6,7 +6,7 @@ const isProbing = (what: string) => what.startsWith('[follow-targets]')
 
 /** What a task does while it is verified, also when it was found done after a resume: under the intent that it has. */
 const isVerifying = (what: string) =>
-  /^\[((arm|renew|disarm|forget)-guard|release-agent|apply-policies-again)\]/.test(what)
+  /^\[((arm|renew|disarm|forget)-guard|release-agent|apply-policies-again)\]|^\[handover\] (ask|adopt)$/.test(what)
 
 /** P2. What writes goes to a target, or is of a step for the cluster, of which this process has an intent on the disk. */
 export const writeAhead: EnginePromise = {

@@ -1,0 +1,48 @@
+/** cni-migrate-handover.service: src/cluster/handover/node/switch.sh. Its seconds don't depend on the world's pace. */
+import { converge, makeBridge, markHost } from './handover.ts'
+import { putLink } from './k3s.ts'
+import { apiServers, schedule } from './schedule.ts'
+import { type ClusterState, type HandoverState, isReached, kubeletLives, type NodeState } from './state.ts'
+
+const everyMs = 1_000
+const name = 'kube-system/cni-migrate-handover'
+
+/** Reads the decision as the kubelet, through the node's own K3s. False: it can't. */
+export function askCluster(state: ClusterState, node: NodeState, handover: HandoverState): boolean {
+  const mayRead = state.objects[`Role ${name}`] !== undefined && state.objects[`RoleBinding ${name}`] !== undefined
+  if (!mayRead || !kubeletLives(node) || !isReached(node) || apiServers(state).length === 0) return false
+  const { network } = Object(state.objects[`ConfigMap ${name}`]?.data)
+  if (network !== 'flannel' && network !== 'cilium') return false
+  handover.decision = network
+  return true
+}
+
+export const wakeForSwitch = (state: ClusterState, node: NodeState, atMs: number): void =>
+  schedule(state, { kind: 'due', key: `switch:${node.name}`, atMs })
+
+/** One round of the keeper. */
+export function keep(state: ClusterState, node: NodeState): void {
+  const { handover } = node
+  if (!handover || !node.powered) return
+  if (!handover.committed) askCluster(state, node, handover)
+  const atMs = converge(state, node, handover)
+  if (atMs !== null) wakeForSwitch(state, node, atMs)
+  if (handover.network === 'cilium') markHost(node)
+  const key = `keeper:${node.name}`
+  if (state.pending[key]) return
+  state.pending[key] = true
+  schedule(state, { kind: 'due', key, atMs: state.nowMs + everyMs })
+}
+
+/** At a boot this comes before K3s. */
+export function startKeeper(state: ClusterState, node: NodeState): void {
+  const { handover } = node
+  if (!handover) return
+  if (!node.links.some((link) => link.name === 'cilium_host')) {
+    putLink(node, { name: 'cilium_net', kind: 'veth', up: true, mtu: 1500, addresses: [] })
+    putLink(node, { name: 'cilium_host', kind: 'veth', up: true, mtu: 1500, addresses: [`${handover.router}/32`] })
+  }
+  markHost(node)
+  if (!handover.committed) makeBridge(node)
+  keep(state, node)
+}
