@@ -10,7 +10,7 @@ import { type ClusterState, type NodeState, podKey } from './cluster/state.ts'
 /** A cluster as it may be compared: sections of sorted lines, without what is named or numbered anew each time. */
 export type EndState = Record<string, string[]>
 
-/** Addresses by whose they are, ids and generated names by their kind. */
+/** Addresses by whose they are, ids and generated names by their kind. A pod's MTU is that of the plugin that started it. */
 function alike(line: string, names: ReadonlyMap<string, string>): string {
   return line
     .replace(/\b(KUBE-(?:POD-FW|NWPLCY|DST))-[A-Z2-7]{16}\b/g, '$1-X')
@@ -18,6 +18,7 @@ function alike(line: string, names: ReadonlyMap<string, string>): string {
     .replace(/\b[0-9a-f]{64}\b/g, 'ID')
     .replace(/\bveth[0-9a-f]{8}\b/g, 'vethX')
     .replace(/\blxc[0-9a-f]{12}\b/g, 'lxcX')
+    .replace(/^((?:veth|lxc)X veth \w+) \d+/, '$1')
     .replace(/\b10\.[45]2\.\d+\.\d+\b/g, (address) => names.get(address) ?? address)
 }
 

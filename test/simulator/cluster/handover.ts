@@ -49,7 +49,11 @@ export function release(state: ClusterState, node: NodeState, sandbox: Sandbox):
 
 /** flannel's IPAM learns of the pods that started and ended without it. */
 export function syncLeases(node: NodeState): void {
-  for (const path of Object.keys(node.files)) if (path.startsWith(`${leases}/10.`)) delete node.files[path]
+  for (const [path, { text }] of Object.entries(node.files)) {
+    if (!path.startsWith(`${leases}/10.`)) continue
+    delete node.files[path]
+    delete node.files[`/var/lib/cni/flannel/${text.split('\r')[0]}`]
+  }
   for (const { id, ip } of runningSandboxes(node)) {
     putFile(node, `${leases}/${ip}`, `${id}\r\neth0`)
     putFile(node, `/var/lib/cni/flannel/${id}`, '{}')

@@ -148,7 +148,7 @@ sync_leases() {
   mkdir -p "$leases" /var/lib/cni/flannel
   for lease in "$leases"/[0-9]*; do
     id=$(line_of "$lease" | tr -d '\r')
-    [ -e "$results/cbr0-$id-eth0" ] || [ -e "$live/started/$id" ] || rm -f "$lease"
+    [ -e "$results/cbr0-$id-eth0" ] || [ -e "$live/started/$id" ] || rm -f "$lease" ${id:+"/var/lib/cni/flannel/$id"}
   done
   list_pods | while read -r id _ address _; do
     grep -qs "^$id" "$leases/$address" || printf '%s\r\neth0' "$id" > "$leases/$address"
