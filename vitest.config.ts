@@ -17,6 +17,8 @@ export default defineConfig({
           testTimeout: 30_000,
           // Pure logic leaves nothing behind that a fresh process would clean: one process for all halves the time.
           isolate: false,
+          // Node loads the modules itself, which is faster than Vite.
+          experimental: { viteModuleRunner: false, nodeLoader: false },
         },
       },
       // Starts programs, servers, units or namespaces of this machine; feeds hostile input; or takes over a second.

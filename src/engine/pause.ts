@@ -1,16 +1,10 @@
-const shortestMs = 100
+const [shortestMs, longestMs] = [100, 1_000]
 
 /**
- * Gives the pause before each next look of a wait that begins now. A short wait ends soon after its cause, and a long one
- * costs the cluster little: the pause is a fifth of the time waited, and no shorter than the look before it took.
+ * Gives the pause before each next look of a wait that begins now: as long as the wait so far. So a short wait ends soon after
+ * its cause, and a long one costs the cluster little.
  */
-export function pauses(clock: { nowMs(): number }, longestMs = 1_000): () => number {
+export function pauses(clock: { nowMs(): number }): () => number {
   const beganMs = clock.nowMs()
-  let lookedMs = beganMs
-  return () => {
-    const nowMs = clock.nowMs()
-    const pauseMs = Math.min(longestMs, Math.ceil(Math.max(shortestMs, (nowMs - beganMs) / 5, nowMs - lookedMs)))
-    lookedMs = nowMs + pauseMs
-    return pauseMs
-  }
+  return () => Math.min(longestMs, Math.max(shortestMs, Math.ceil(clock.nowMs() - beganMs)))
 }

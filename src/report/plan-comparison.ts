@@ -79,7 +79,12 @@ export function comparisonText(
     ],
     ['rollback', rollback],
     ['takes', ({ estimatedMs }) => [estimateText(estimatedMs)]],
-    ['blocked by', ({ blockers }) => [blockers === 0 ? 'nothing' : `${blockers} findings: migrate preflight`]],
+    [
+      'blocked by',
+      ({ blockers }) => [
+        blockers === 0 ? 'nothing' : `${blockers} ${blockers === 1 ? 'finding' : 'findings'}: migrate preflight`,
+      ],
+    ],
     ['options', (outline) => [flags(outline)]],
     ['inventory', (outline) => [`cilium.podCidr: ${podCidrs[outlines.indexOf(outline)]}`]],
   ]

@@ -47,7 +47,7 @@ const hostile = file('hostile.yaml', 'cluster: {name: "\\e[2J\\a"}\n')
 const wrong: [args: string[], said: string][] = [
   [['plan', '--bogus'], "unknown option '--bogus'"],
   [['nonsense'], "unknown command 'nonsense'"],
-  [['plan', '--runbook', 'sideways'], 'Allowed choices are k3s-flannel-to-cilium, k3s-flannel-to-cilium-live'],
+  [['plan', '--runbook', 'sideways'], 'Allowed choices are k3s-flannel-to-cilium-in-place, k3s-flannel-to-cilium,'],
   [['plan', '--format', 'pdf'], 'Allowed choices are text, markdown, json'],
   [['run', 'a.json', 'b.json'], 'too many arguments'],
   [['status', '-i', at('none.yaml')], 'none.yaml cannot be read: no such file'],

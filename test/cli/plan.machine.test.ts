@@ -76,9 +76,9 @@ describe('planning offline, from a facts file', () => {
     expect(stderr).toMatch(/lab\.yaml: with --k3s, cilium\.chart must be a file.*next: helm pull cilium --version/s)
   })
 
-  test('--compare puts the ways side by side, and takes nothing that chooses one', () => {
+  test('--compare shows every way, the one in place first, and takes nothing that chooses one', () => {
     expect(plan('--compare')).toMatch(
-      /^ +k3s-flannel-to-cilium staged +k3s-flannel-to-cilium-live open +k3s-flannel-to-cilium-live closed$/m,
+      /^ +k3s-flannel-to-cilium-in-place$.* k3s-flannel-to-cilium staged$.*-live open$.*-live closed$/ms,
     )
     expect(JSON.parse(plan('--compare', '--json'))).toMatchObject([
       {
@@ -88,6 +88,7 @@ describe('planning offline, from a facts file', () => {
       },
       { params: { policies: 'open' }, pointsOfNoReturn: [{ from: 'flannel-off-flags' }] },
       { params: { policies: 'closed' }, open: [{ from: 'policies-off-servers', to: 'policies-on' }] },
+      { runbook: 'k3s-flannel-to-cilium-in-place', open: [], pointsOfNoReturn: [{ from: 'commit' }] },
     ])
     const both = [main, 'plan', '-i', lab, '--facts', facts, '--compare', '--order', 'seed', '-o', 'x']
     const { status, stderr } = spawnSync(process.execPath, both, { encoding: 'utf8' })

@@ -51,7 +51,7 @@ test('plans side by side: outage, rollback, blockers and options', () => {
   expect(lines[0]).toMatch(/^ +way staged +other$/)
   expect(row('interrupted')).toMatch(/the API: 1 min +none/)
   expect(row('rollback')).toMatch(/possible from every step +impossible from burn on/)
-  expect(row('blocked by')).toMatch(/nothing +1 findings: migrate preflight/)
+  expect(row('blocked by')).toMatch(/nothing +1 finding: migrate preflight/)
   expect(row('inventory')).toMatch(/cilium.podCidr: keep +cilium.podCidr: 10.52.0.0\/16/)
   expect(row('options')).toMatch(/--runbook way --order staged +--runbook other/)
   expect(

@@ -64,6 +64,7 @@ ip rule del priority 0`,
 cat > /mnt/bin/tc <<'END'
 #!/bin/sh
 case "$*" in
+  'qdisc show') echo 'qdisc clsact ffff: dev eth0 parent ffff:fff1 ' ;;
   "filter show dev eth0 ingress") printf '%s\\n' ${lines.map(quoted).join(' ')} ;;
   "filter delete "*) echo "$*" >> /mnt/said ;;
 esac

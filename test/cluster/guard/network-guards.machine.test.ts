@@ -295,6 +295,7 @@ diff /mnt/before /mnt/after`,
 cat > /mnt/bin/tc <<'END'
 #!/bin/sh
 case "$*" in
+  'qdisc show') echo 'qdisc clsact ffff: dev eth0 parent ffff:fff1 ' ;;
   "filter show dev eth0 ingress") cat /mnt/filters 2>/dev/null ;;
   "filter delete "*) echo "$*" >> /mnt/deleted ;;
 esac

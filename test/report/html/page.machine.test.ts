@@ -47,7 +47,7 @@ test('the key figures of a recorded run', () => {
   )
   expect(textOf(recordedRun, '.key')).toMatch(/Pairs that still connect 33 of 33 0 lost, 0 new, of 60 tried/)
   expect(textOf(recordedRun, '#story figcaption')).toMatch(
-    /59 changes on 4 nodes and in the API.*killed once, and the run was resumed/,
+    /58 changes on 4 nodes and in the API.*killed once, and the run was resumed/,
   )
   expect(textOf(recordedRun, '#connectivity figcaption')).toMatch(/Refused at once before, and timing out now: 10/)
   expect(textOf(recordedRun, '#findings')).toMatch(/Checks of the run: 36 fine/)
