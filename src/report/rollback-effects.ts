@@ -38,7 +38,8 @@ export function rollbackEffects(plan: Plan, state: RunState, steps: readonly Rol
   if (undone.some(({ undo }) => undo !== undefined && 'impossible' in undo))
     return { outages: [], lasting: [], open: null }
   const now = { plan, state, undone }
-  const all = [...apiOutages(now), ...podOutages(now), ...agentOutages(now)]
+  const switchBack = doing(undone, 'handover.switched').flatMap(({ outage }) => outage ?? [])
+  const all = [...apiOutages(now), ...switchBack, ...podOutages(now), ...agentOutages(now)]
   const outages = [...Map.groupBy(all, ({ what }) => what)].map(([what, alike]) => ({
     what,
     expectedMs: alike.reduce((sum, { expectedMs }) => sum + expectedMs, 0),

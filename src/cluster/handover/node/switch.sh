@@ -74,6 +74,7 @@ ask_cluster() {
 propose() {
   read_uptime
   [ "$1" = flannel ] || [ $((now_ms - $2)) -lt 2000 ] || { echo 'the order to switch came too late' >&2; return 1; }
+  [ $(($2 - now_ms)) -lt 15000 ] || { echo 'the order to switch is for a moment too far ahead' >&2; return 1; }
   save "$live/proposal" "$1 $(($2 + $3))"
   # Without the API, a node that was told to go back stays there.
   [ "$1" = cilium ] || decide flannel
