@@ -66,7 +66,10 @@ function controlPlane({ plan, journal, pairs, beforehand }: ReportData): KeyFigu
   const announced = stepOutages(plan, journal, pairs, beforehand).filter(({ lasted }) => lasted !== null)
   const lasted = announced.flatMap((outage) => outage.lasted ?? [])
   const expectedMs = announced.reduce((sum, outage) => sum + (outage.expectedMs ?? 0), 0)
-  if (announced.length === 0) return missing(name, 'no step interrupts it')
+  if (announced.length === 0) {
+    const restartsK3s = plan.steps.some(({ operation }) => operation === 'k3s.restarted')
+    return missing(name, restartsK3s ? 'servers restart one by one: see Interruptions' : 'no step interrupts it')
+  }
   const open = lasted.some(({ endMs }) => endMs === null)
   const total = lasted.reduce((sum, { startMs, endMs }) => sum + ((endMs ?? startMs) - startMs), 0)
   return {
