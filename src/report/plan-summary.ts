@@ -91,7 +91,7 @@ function openSpans(steps: readonly PlannedStep[]): PlanSummary['open'] {
 /** Whether a step only marks the place for a part of the rollback. It is not listed, numbered or counted. */
 export const isRollbackOnly = ({ tasks }: PlannedStep): boolean => tasks.some(({ change }) => isRollbackNote(change))
 
-/** These steps in the order in which a rollback comes to them. */
+/** The steps that act only on rollback, in the order of the rollback. */
 export const rollbackOnlySteps = (plan: Plan): PlannedStep[] => plan.steps.filter(isRollbackOnly).toReversed()
 
 export const rollbackOnlyIds = (plan: Plan): Set<string> => new Set(rollbackOnlySteps(plan).map(({ stepId }) => stepId))

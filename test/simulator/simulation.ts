@@ -206,7 +206,7 @@ export class Simulation {
     }
   }
 
-  /** A node runs a command for which nobody waits any more. */
+  /** A node runs a command whose connection is lost. */
   carryOut(node: string, command: SentCommand, afterMs: number): void {
     const atMs = this.state.nowMs + afterMs
     schedule(this.state, { kind: 'command', node, command, reply: 0, fate: { kind: 'arrives' }, atMs })

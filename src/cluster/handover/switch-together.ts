@@ -1,6 +1,6 @@
 /**
  * Switches all nodes at one moment. A node holds a switch only for as long as this machine renews it. After that it follows
- * the ConfigMap, which is the same for all. So nodes differ for `holdMs` at most, whatever becomes of this machine.
+ * the ConfigMap, which is the same for all. So nodes differ for little more than `holdMs`, whatever becomes of this machine.
  */
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'

@@ -62,7 +62,7 @@ export const switched: Operation<Facts, World, undefined, Record<never, never>> 
     summary: "on all nodes at one moment: hand the open TCP connections to Cilium, and let it carry the pods' packets",
     notes: [
       'then try pairs of pods and the paths into the cluster, and write network: cilium to the ConfigMap',
-      `without that, each node switches back by itself within ${holdMs / 1000} s`,
+      `without that, each node switches back by itself after about ${holdMs / 1000} s`,
     ],
   }),
   apply: (world, _target, _change, task) => switchOrGoBack(world, task),

@@ -73,7 +73,7 @@ export function switchNow({ nowMs }: ClusterState, node: NodeState, handover: Ha
 /** A keeper sleeps through the last part of a proposal, so that all nodes end it at one moment. */
 const lastPartMs = 1_500
 
-/** Holds the node on the network that it is to be on. @returns when it will switch; null: no switch is ahead */
+/** Keeps the node on its proposed or decided network. @returns when it will switch; null: no switch is ahead */
 export function converge(state: ClusterState, node: NodeState, handover: HandoverState): number | null {
   // Whoever waits for the moment of a switch holds the lock.
   if (handover.switches.length > 0) return null
