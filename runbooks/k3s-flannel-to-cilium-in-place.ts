@@ -38,11 +38,13 @@ export const flannelToCiliumInPlace = defineRunbook({
       builtin('fresh-etcd-snapshot'),
       builtin('fresh-sqlite-backup'),
       builtin('measure-commit'),
+      builtin('services-kept'),
       onRollback('commit-agents-back'),
       onRollback('commit-servers-back'),
       builtin('commit-flags'),
       builtin('commit-servers'),
       builtin('commit-agents'),
+      builtin('services-released'),
     ]),
     phase('clean', 'Clean', [
       builtin('kube-router-rules'),

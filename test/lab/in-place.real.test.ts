@@ -70,6 +70,15 @@ async function expectUnnoticed(what: string, work: () => Promise<unknown>): Prom
   expect.soft([...pods.restarted, ...pods.replaced, ...pods.addressChanged]).toEqual([])
 }
 
+/** The node that a test takes away. Of three, it is the one without the probe's pods, so that those show what the others do. */
+const victim = () => lab.nodes[1]?.name ?? ''
+
+async function expectOthersConnected(what: string, work: () => Promise<unknown>): Promise<void> {
+  const { paths } = await observed(what, work)
+  if (victim() === sidesOf(lab).here.name) return
+  expect(paths.find((path) => path.name === 'pod to pod, other node')?.longestGap.ms).toBeLessThan(15_000)
+}
+
 /** Everything of the handover and of Cilium that a node could have kept. */
 const traces = (node: string) =>
   onNode(
@@ -85,6 +94,7 @@ test('a whole move goes unnoticed, and so does its rollback from the end', async
   expect(await onNode(lab, 's1', 'ip -brief link')).not.toMatch(/^(flannel\.1|cni0)/m)
   await expectUnnoticed('The rollback from the end', () => operator.must('rollback', '--yes'))
   for (const { name } of lab.nodes) expect(await traces(name)).toBe('')
+  expect(await kubectl(lab, 'get services -A -o json')).not.toMatch(/publishNotReadyAddresses|cni-migrate/)
 })
 
 test('in the trial, K3s and the agents restart, and a switch back goes unnoticed', async () => {
@@ -104,13 +114,13 @@ test('in the trial, K3s and the agents restart, and a switch back goes unnoticed
 
 test('a node that is cut off at the switch takes all nodes back to flannel', async () => {
   await startAt('proved')
-  const lost = sidesOf(lab).here.name
+  const lost = victim()
   const plug = (state: string) => mustRun(['ip', '-n', namespaceOf(name, 'bridge'), 'link', 'set', lost, state])
   const isOn = (network: string, node: string, timeoutMs: number) =>
     waitUntil({ waitingFor: () => `${node} to be on ${network}`, timeoutMs, everyMs: 50 }, async () =>
       (await networkOn(node)) === network ? true : undefined,
     )
-  await observed('A node is cut off at the switch', async () => {
+  await expectOthersConnected('A node is cut off at the switch', async () => {
     const resumed = operator.migrate(['resume', '--until', 'trial', '--yes'])
     await isOn('cilium', lost, 300_000)
     await plug('down')
@@ -128,13 +138,16 @@ test('a node that is cut off at the switch takes all nodes back to flannel', asy
 
 test('a node that loses its power in the trial comes back on Cilium, and its pods survive the rollback', async () => {
   await startAt('trial')
-  const lost = sidesOf(lab).here.name
-  await power(name, lost, 'off')
-  await power(name, lost, 'on')
-  await waitUntil({ waitingFor: () => `pods on ${lost}`, timeoutMs: 300_000, everyMs: 2_000 }, async () =>
-    Number(await onNode(lab, lost, 'ip -o link | grep -c lxc || :')) > 15 ? true : undefined,
-  )
-  await kubectl(lab, '-n in-place wait --for=condition=Available deployments --all --timeout=300s')
+  const lost = victim()
+  await expectOthersConnected('A node loses its power', async () => {
+    await power(name, lost, 'off')
+    await power(name, lost, 'on')
+    await waitUntil({ waitingFor: () => `pods on ${lost}`, timeoutMs: 300_000, everyMs: 2_000 }, async () =>
+      Number(await onNode(lab, lost, 'ip -o link | grep -c lxc || :')) > 5 ? true : undefined,
+    )
+    await kubectl(lab, '-n in-place wait --for=condition=Available deployments --all --timeout=300s')
+    await until('resume', 'trial-holds')
+  })
   expect(await networkOn(lost)).toBe('cilium')
   await expectUnnoticed('The rollback from the trial', () => operator.must('rollback', '--yes'))
   for (const { name } of lab.nodes) expect(await traces(name)).toBe('')
@@ -142,7 +155,18 @@ test('a node that loses its power in the trial comes back on Cilium, and its pod
 
 test('killed in each step of the handover, and of its rollback, it goes on', async () => {
   await startAt('flannel')
-  const steps = ['keeper', 'adopt', 'switch', 'commit', 'commit-flags', 'cilium-alone', 'keeper-gone', 'decision-gone']
+  const steps = [
+    'keeper',
+    'adopt',
+    'switch',
+    'commit',
+    'services-kept',
+    'commit-flags',
+    'services-released',
+    'cilium-alone',
+    'keeper-gone',
+    'decision-gone',
+  ]
   await expectUnnoticed('The move, killed in each step', async () => {
     await operator.killedAt('task.afterApply:decision', 'run', '--yes')
     for (const step of steps) await operator.killedAt(`task.afterApply:${step}`, 'resume', '--yes')

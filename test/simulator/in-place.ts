@@ -14,7 +14,17 @@ import { longestApartMs } from './promises/pods-undisturbed.ts'
 import type { Simulation } from './simulation.ts'
 
 /** The steps that only this runbook has, and that change something. */
-export const ownSteps = ['decision', 'keeper', 'adopt', 'switch', 'commit', 'keeper-gone', 'decision-gone']
+export const ownSteps = [
+  'decision',
+  'keeper',
+  'adopt',
+  'switch',
+  'commit',
+  'services-kept',
+  'services-released',
+  'keeper-gone',
+  'decision-gone',
+]
 
 /** Time enough for every node to follow the decision. */
 export const settle = (simulation: Simulation): Promise<void> => simulation.idle(longestApartMs + 3_000)

@@ -5,6 +5,8 @@ import { policySpecSchema } from './policy-spec.ts'
 export const suspendedAnnotation = 'cni-migrate.io/suspended'
 /** The annotation's value when a controlled test suspended the object. Only the end of the test resumes it. */
 export const suspendedByTest = 'controlled-test'
+/** Marks a Service on which a run has set publishNotReadyAddresses. */
+export const publishedAnnotation = 'cni-migrate.io/publishes-unready'
 
 const labels = z.record(z.string(), z.string())
 
@@ -70,6 +72,8 @@ export const kubeSchema = z.object({
         .exactOptional(),
       /** What it has beyond a plain veth, such as a bandwidth limit. Absent: nothing, or facts of an older version. */
       ownNetwork: z.string().exactOptional(),
+      /** A container has a readiness or startup probe. Absent: none, or facts of an older version. */
+      probed: z.literal(true).exactOptional(),
       /** Why a container does not run yet. */
       waiting: z.string().nullable(),
       /** Of all its containers. */
@@ -101,6 +105,8 @@ export const kubeSchema = z.object({
       sticky: z.boolean().exactOptional(),
       /** From outside, only nodes with a pod of it answer (externalTrafficPolicy: Local). Absent in facts of an older version. */
       localOnly: z.boolean().exactOptional(),
+      /** Who set publishNotReadyAddresses. Absent: nobody, or facts of an older version. */
+      publishesUnready: z.enum(['ours', 'theirs']).exactOptional(),
     }),
   ),
   /** `ours`: has suspendedAnnotation, because migrate suspended it. */

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { listOf } from '../../base/nesting.ts'
 import { reportedIp } from '../reported-ip.ts'
-import type { KubeFacts } from './facts.ts'
+import { type KubeFacts, publishedAnnotation } from './facts.ts'
 import { policySpecSchema } from './policy-spec.ts'
 
 /**
@@ -43,6 +43,8 @@ const containerStatuses = list(
 )
 const containers = list(
   z.object({
+    readinessProbe: z.object({}).nullish(),
+    startupProbe: z.object({}).nullish(),
     ports: list(
       z.object({
         name: z.string().nullish(),
@@ -112,6 +114,7 @@ export const service = z.object({
     externalIPs: list(z.string()),
     sessionAffinity: z.string().nullish(),
     externalTrafficPolicy: z.string().nullish(),
+    publishNotReadyAddresses: z.boolean().nullish(),
     ports: list(
       z.object({
         protocol: z.string().nullish(),
@@ -279,13 +282,14 @@ export function podFacts(one: Pod): KubeFacts['pods'][number] {
       hostPort: port.hostPort || null,
     })),
     ...(ownNetwork === undefined ? {} : { ownNetwork }),
+    ...(one.spec.containers.some((each) => each.readinessProbe || each.startupProbe) && { probed: true }),
     waiting: waitingOf(one),
     restarts: restartsOf(one),
     startedMs: startedMs(one),
   }
 }
 
-export function serviceFacts({ metadata: { namespace, name }, spec, status }: z.infer<typeof service>) {
+export function serviceFacts({ metadata: { namespace, name, annotations }, spec, status }: z.infer<typeof service>) {
   const balanced = status?.loadBalancer?.ingress ?? []
   const addresses = [...new Set([...spec.externalIPs, ...balanced.flatMap(({ ip }) => reportedIp(ip) ?? [])])]
   return {
@@ -304,6 +308,9 @@ export function serviceFacts({ metadata: { namespace, name }, spec, status }: z.
     ...(addresses.length > 0 && { addresses }),
     sticky: spec.sessionAffinity === 'ClientIP',
     localOnly: spec.externalTrafficPolicy === 'Local',
+    ...(spec.publishNotReadyAddresses && {
+      publishesUnready: publishedAnnotation in annotations ? ('ours' as const) : ('theirs' as const),
+    }),
   }
 }
 

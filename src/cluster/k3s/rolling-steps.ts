@@ -1,4 +1,4 @@
-import { bind } from '../../engine/model.ts'
+import { bind, CLUSTER } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { membersUp } from '../datastore/health.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -7,6 +7,7 @@ import { policies, rollbackOnly, type StepContext, type StepTable, withOptions }
 import { type ChangeBody, minutes, nodesOfRole } from '../steps/step.ts'
 import { k3sFlags } from './flags.ts'
 import { withoutKubeProxy } from './service-flags.ts'
+import { servicesKept, servicesReleased } from './services-kept.ts'
 import { k3sRestarted, k3sRestartedOnRollback } from './stop-start-restart.ts'
 
 interface Rolling {
@@ -118,7 +119,25 @@ const restartAgents =
 const exposureIfClosed =
   'no policy protects pods that start on a node before it moves. Pods of a node that is moving are open to each other for some seconds. The rules that kube-router left protect all other pods'
 
+const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial', timeoutMs: minutes(3) } as const
+
 export const rollingSteps = {
+  'services-kept': {
+    ...onCluster,
+    title: 'Let Services keep their pods while K3s restarts',
+    why: 'A restarted kubelet reports pods as not ready until it has probed them. A Service with no pod on another node would refuse its clients.',
+    operation: bind(servicesKept, () => undefined),
+    risk: 'meanwhile these Services also send clients to a pod that starts, ends or fails',
+  },
+  'services-released': {
+    ...onCluster,
+    title: 'Let Services drop pods that are not ready again',
+    why: 'All kubelets have restarted.',
+    operation: bind(servicesReleased, () => undefined),
+    risk: 'none',
+    takesMs: 10_000,
+  },
+
   'policies-off-agents-back': restartOnRollback(policiesOff, 'agent'),
   'policies-off-servers-back': restartOnRollback(policiesOff, 'server'),
   'policies-off-flags': setFlags(policiesOff),
@@ -138,14 +157,7 @@ export const rollingSteps = {
   'commit-servers-back': restartOnRollback(commit, 'server'),
   'commit-flags': setFlags(commit),
   'commit-servers': restartServers(commit),
-  'commit-agents': (context) => ({
-    ...restartAgents(commit)(context),
-    // docs/facts/k3s.md#ready-is-stale-after-a-restart
-    outage: {
-      what: 'a Service whose pods have a readiness probe, when K3s restarts on their node',
-      expectedMs: 10_000,
-    },
-  }),
+  'commit-agents': restartAgents(commit),
 
   'kube-proxy-off-agents-back': restartOnRollback(kubeProxyOff, 'agent'),
   'kube-proxy-off-servers-back': restartOnRollback(kubeProxyOff, 'server'),

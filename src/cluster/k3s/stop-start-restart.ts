@@ -11,6 +11,7 @@ import type { World } from '../steps/world.ts'
 import { clusterProblem, leaseRenewedMs } from './cluster-health.ts'
 import { runsFlannel, withFlannel } from './facts.ts'
 import { flagsInForce } from './flag-checks.ts'
+import { losesBackends } from './services-kept.ts'
 import { isActive, isStopped, withUnitState } from './unit.ts'
 
 async function stop(world: World, target: string, unit: string, task: TaskContext): Promise<void> {
@@ -179,13 +180,10 @@ interface RestartChange {
   flannel: boolean
 }
 
-/** Why the restart of a node is not complete, or null. */
-function restartProblem(facts: Facts, target: string, { unit, mainPid, flannel }: RestartChange): string | null {
+/** Why the restarted K3s does not run with the wanted flags, or null. */
+function flagProblem(facts: Facts, target: string, { flannel }: RestartChange): string | null {
   const node = facts.nodes[target]
   if (!node) return `${target} does not answer`
-  const { activeState, subState } = node.unit
-  if (activeState !== 'active') return `${unit} is ${activeState} (${subState})`
-  if (node.unit.mainPid === mainPid) return `the old process of ${unit} still runs`
   const flags = flagsInForce(facts).find((finding) => finding.target === target && finding.level === 'blocks')
   return flannelProblem(node, flannel) ?? flags?.detail ?? null
 }
@@ -202,33 +200,46 @@ async function restartAlone(world: World, target: string, unit: string, task: Ta
 }
 
 async function waitForRestart(world: World, target: string, change: RestartChange, task: TaskContext): Promise<void> {
+  const leases = newLeases(target)
   await waitFor(world, task, `${change.unit} on ${target}, and a healthy cluster`, async () => {
+    // The API and the node are busy starting, so they are asked only once the unit is active.
+    const node = (await world.look(['unit'], [target])).nodes[target]
+    if (!node) return `${target} does not answer`
+    if (node.unit.mainPid === change.mainPid) return `the old process of ${change.unit} still runs`
+    leases.oldProcessEnded(world.clock.nowMs() + node.host.clockOffsetMs)
+    if (!isActive(node.unit)) return `${change.unit} is ${node.unit.activeState} (${node.unit.subState})`
     const facts = await world.look(['unit', 'etcd', 'kube', 'k3s'])
-    return restartProblem(facts, target, change) ?? clusterProblem(facts, world.clock.nowMs())
+    const unreported = leases.problem(facts)
+    return flagProblem(facts, target, change) ?? clusterProblem(facts, world.clock.nowMs()) ?? unreported
   })
-  await waitForNewLeases(world, target, task)
 }
 
 /**
  * When K3s is active, its leases still look fresh, but they are the old process's. Soon after its first heartbeat, the new kubelet
  * reports pods as not ready for a moment. A node whose K3s stops just then refuses their Services until it is back. So this waits for
- * the second heartbeat, and for the controller that updates Services (docs/facts/k3s.md#ready-is-stale-after-a-restart).
+ * the second heartbeat where a Service would notice, and for the controller that updates Services
+ * (docs/facts/k3s.md#ready-is-stale-after-a-restart).
  */
-async function waitForNewLeases(world: World, target: string, task: TaskContext): Promise<void> {
-  // The first time in each may be the old process's.
+function newLeases(target: string) {
+  // The first renewal may be the old process's, and may have the time of another server.
   const [heartbeats, renewals] = [new Set<number>(), new Set<number>()]
-  const problem = async () => {
-    const facts = await world.look(['kube'])
-    const { kube } = facts
-    const heartbeatMs = kube.nodes.find(({ name }) => name === target)?.heartbeatMs
-    const renewMs = leaseRenewedMs(kube, 'kube-controller-manager')
-    if (!heartbeatMs) return kube.error ?? 'the API has no lease of it'
-    heartbeats.add(heartbeatMs)
-    if (renewMs) renewals.add(renewMs)
-    if (heartbeats.size < 3) return `${heartbeats.size - 1} of 2 heartbeats since the restart`
-    return hasControllerLeases(facts) && renewals.size < 2 ? 'no server runs the controller manager yet' : null
+  let sinceMs = Number.POSITIVE_INFINITY
+  return {
+    /** @param nodeTimeMs by the node's clock */
+    oldProcessEnded(nodeTimeMs: number): void {
+      sinceMs = Math.min(sinceMs, nodeTimeMs)
+    },
+    problem(facts: Facts): string | null {
+      const { kube } = facts
+      const heartbeatMs = kube.nodes.find(({ name }) => name === target)?.heartbeatMs
+      const renewMs = leaseRenewedMs(kube, 'kube-controller-manager')
+      if (heartbeatMs && heartbeatMs > sinceMs) heartbeats.add(heartbeatMs)
+      if (renewMs) renewals.add(renewMs)
+      const needed = losesBackends(kube, target) ? 2 : 1
+      if (heartbeats.size < needed) return `${heartbeats.size} of ${needed} heartbeats since the restart`
+      return hasControllerLeases(facts) && renewals.size < 2 ? 'no server runs the controller manager yet' : null
+    },
   }
-  await waitFor(world, task, `${target} to report its pods`, problem, 2_000)
 }
 
 /** Always a change, because on an agent nothing shows whether K3s was restarted since the flags changed. */

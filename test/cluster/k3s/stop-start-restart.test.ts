@@ -87,11 +87,18 @@ test('no server is restarted before every etcd member votes and is connected to 
   expect(shown).toEqual([expect.stringContaining('etcd on s3 is connected to 1 of 2 peers')])
 })
 
-test('a restart is complete when a new process runs with the right flags, the cluster is healthy, and leases are new', async () => {
+test.each([
+  { when: 'no Service would notice', probed: false, heartbeats: ['0 of 1', '0 of 1'] },
+  { when: 'a Service has a pod with a probe there', probed: true, heartbeats: ['0 of 2', '0 of 2', '1 of 2'] },
+])('a restart is complete with a new process, its flags, a healthy cluster and new leases: $when', async (given) => {
   const { api, world, shown, task, s2, etcd, change } = onS2()
+  const labels = { app: 'web' }
+  Object.assign(api.facts.kube, {
+    pods: [{ namespace: 'shop', node: 's2', labels, probed: given.probed }],
+    services: [{ namespace: 'shop', selector: labels }],
+  })
   const heartbeat = (name: string) => () => Object.assign(api.node(name), { heartbeatMs: world.clock.nowMs() })
-  const looks = [
-    () => {},
+  const events = [
     () => Object.assign(s2.unit, { mainPid: 0, activeState: 'activating', subState: 'start' }),
     () => {
       Object.assign(s2.unit, { mainPid: 900, activeState: 'active', subState: 'running' })
@@ -102,26 +109,25 @@ test('a restart is complete when a new process runs with the right flags, the cl
       etcd.isLearner = true
     },
     () => Object.assign(etcd, { isLearner: false }),
-    () => {},
     heartbeat('s1'),
-    heartbeat('s2'),
-    heartbeat('s2'),
+    ...given.heartbeats.slice(1).map(() => heartbeat('s2')),
     () => {
       for (const lease of api.facts.kube.leases) lease.renewMs = world.clock.nowMs()
     },
   ]
-  api.onLook = () => looks.shift()?.()
+  let happened = 0
+  api.onLook = () => happened < shown.length && events[happened++]?.()
   await k3sRestarted.verify(world, 's2', change, task)
-  expect(shown).toEqual([
-    expect.stringContaining('the old process of k3s still runs'),
-    expect.stringContaining('k3s is activating (start)'),
-    expect.stringContaining('it still runs without flannel'),
-    expect.stringContaining('etcd on s3 is a learner'),
-    expect.stringContaining('0 of 2 heartbeats'),
-    expect.stringContaining('0 of 2 heartbeats'),
-    expect.stringContaining('1 of 2 heartbeats'),
-    expect.stringContaining('no server runs the controller manager yet'),
-  ])
+  expect(shown).toEqual(
+    [
+      'the old process of k3s still runs',
+      'k3s is activating (start)',
+      'it still runs without flannel',
+      'etcd on s3 is a learner',
+      ...given.heartbeats,
+      'no server runs the controller manager yet',
+    ].map((words) => expect.stringContaining(words)),
+  )
 })
 
 test('the step for the rollback changes nothing, and remembers whether K3s ran flannel', () => {

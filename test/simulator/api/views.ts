@@ -53,7 +53,7 @@ function podObject(pod: PodState): KubeObject {
     spec: {
       nodeName: pod.node,
       hostNetwork: pod.hostNetwork,
-      containers: [{ ports: pod.ports }],
+      containers: [{ ports: pod.ports, readinessProbe: {} }],
     },
     status: {
       phase: 'Running',

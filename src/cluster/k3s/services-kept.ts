@@ -1,0 +1,100 @@
+/**
+ * A restarted kubelet reports pods with a probe as not ready until it has probed them (docs/facts/k3s.md#ready-is-stale-after-a-restart).
+ * A Service whose pods are all on that node would refuse every client. So it publishes them regardless, while K3s restarts.
+ */
+import type { KubeApi } from '../../access/kube/api.ts'
+import { KubeError } from '../../access/kube/errors.ts'
+import { type KubeFacts, type KubePod, publishedAnnotation } from '../../access/kube/facts.ts'
+import { podsBehind } from '../../access/kube/services.ts'
+import type { Operation, TaskContext } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { waitFor } from '../steps/wait-for.ts'
+import { readKube, type World } from '../steps/world.ts'
+
+type Service = KubeFacts['services'][number]
+
+const titleOf = ({ namespace, name }: Service): string => `${namespace}/${name}`
+const runningPods = ({ pods }: KubeFacts, service: Service): KubePod[] =>
+  podsBehind(pods, service).filter(({ phase }) => phase === 'Running')
+
+/** Not those with a pod that is truly not ready: it must get no clients. */
+export const servicesAtRisk = (kube: KubeFacts): Service[] =>
+  kube.services.filter((service) => {
+    if (service.publishesUnready !== undefined) return false
+    const pods = runningPods(kube, service)
+    const isOnOneNode = new Set(pods.map(({ node }) => node)).size === 1
+    return isOnOneNode && pods.every(({ ready, probed }) => ready && probed)
+  })
+
+const keptByUs = ({ services }: KubeFacts): Service[] => services.filter((one) => one.publishesUnready === 'ours')
+
+/** Whether a restart of this node's kubelet takes pods out of a Service for a moment. */
+export const losesBackends = (kube: KubeFacts, node: string): boolean => {
+  const probed = kube.pods.filter((pod) => pod.node === node && pod.probed)
+  return kube.services.some((one) => one.publishesUnready === undefined && podsBehind(probed, one).length > 0)
+}
+
+/** The field and our mark go in one request. A Service that was deleted meanwhile is skipped. */
+async function publish(kube: KubeApi, services: readonly Service[], isPublished: boolean): Promise<void> {
+  const patch = {
+    metadata: { annotations: { [publishedAnnotation]: isPublished ? 'true' : null } },
+    spec: { publishNotReadyAddresses: isPublished || null },
+  }
+  for (const { namespace, name } of services)
+    try {
+      await kube.patch({ apiVersion: 'v1', kind: 'Service' }, name, namespace, patch)
+    } catch (error) {
+      if (!(error instanceof KubeError && error.status === 404)) throw error
+    }
+}
+
+const keep = async (world: World): Promise<void> => publish(world.kube, servicesAtRisk(await readKube(world)), true)
+
+/** A pod that is not ready by then has a reason of its own. */
+const patienceMs = 60_000
+
+/** A kubelet has reported its pods once by its next heartbeat, however recently it started. */
+async function release(world: World, task: TaskContext): Promise<void> {
+  const first = await readKube(world)
+  const untilMs = world.clock.nowMs() + patienceMs
+  const heartbeatMs = ({ nodes }: KubeFacts, node: string | null) =>
+    nodes.find(({ name }) => name === node)?.heartbeatMs
+  await waitFor(world, task, "the Services' pods to be ready again", async () => {
+    const kube = await readKube(world)
+    const unsettled = keptByUs(kube)
+      .flatMap((service) => runningPods(kube, service))
+      .find(({ ready, node }) => !ready || heartbeatMs(kube, node) === heartbeatMs(first, node))
+    if (unsettled !== undefined && world.clock.nowMs() < untilMs)
+      return `${unsettled.node} has not reported ${unsettled.namespace}/${unsettled.name} as ready`
+    await publish(world.kube, keptByUs(kube), false)
+    return null
+  })
+}
+
+/** Always a change: which Services need it is known only then. The API's answers are the proof. */
+const always = {
+  reads: ['kube'],
+  predict: (facts: Facts) => facts,
+  fingerprint: () => null,
+  verify: async () => {},
+} as const
+const keeping = 'set publishNotReadyAddresses on Services whose pods have probes, are ready, and are all on one node'
+const releasing = 'remove publishNotReadyAddresses where migrate set it, once the pods are ready'
+
+export const servicesKept: Operation<Facts, World, undefined, { services: string[] }> = {
+  ...always,
+  name: 'kube.services-kept',
+  diff: ({ kube }) => ({ services: servicesAtRisk(kube).map(titleOf) }),
+  render: ({ services }) => ({ summary: keeping, notes: services }),
+  apply: keep,
+  undo: { how: releasing, run: (world, _target, _change, task) => release(world, task) },
+}
+
+export const servicesReleased: Operation<Facts, World, undefined, Record<never, never>> = {
+  ...always,
+  name: 'kube.services-released',
+  diff: () => ({}),
+  render: () => ({ summary: releasing }),
+  apply: (world, _target, _change, task) => release(world, task),
+  undo: { how: keeping, run: keep },
+}
