@@ -9,7 +9,7 @@ const metadata = { name: 'cni-migrate-handover', namespace: 'kube-system' }
 const configMap = { apiVersion: 'v1', kind: 'ConfigMap' }
 const rbac = 'rbac.authorization.k8s.io'
 
-const objects = (network: Network): KubeObject[] => [
+export const decisionObjects = (network: Network): KubeObject[] => [
   { ...configMap, metadata, data: { network } },
   {
     ...{ apiVersion: `${rbac}/v1`, kind: 'Role', metadata },
@@ -25,7 +25,7 @@ const objects = (network: Network): KubeObject[] => [
 /** Also creates what is missing, as after a restore of the datastore. */
 export async function decide(kube: KubeApi, network: Network): Promise<void> {
   await Promise.all(
-    objects(network).map(async (object) => {
+    decisionObjects(network).map(async (object) => {
       if ((await kube.get(object, metadata.name, metadata.namespace)) === null) await kube.create(object)
       else if (object.kind === configMap.kind)
         await kube.patch(configMap, metadata.name, metadata.namespace, { data: { network } })
@@ -34,7 +34,7 @@ export async function decide(kube: KubeApi, network: Network): Promise<void> {
 }
 
 async function removeDecision(kube: KubeApi): Promise<void> {
-  await Promise.all(objects('flannel').map((object) => kube.delete(object, metadata.name, metadata.namespace)))
+  await Promise.all(decisionObjects('flannel').map((object) => kube.delete(object, metadata.name, metadata.namespace)))
 }
 
 const named = `the ConfigMap ${metadata.namespace}/${metadata.name}`

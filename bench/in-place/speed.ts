@@ -1,0 +1,80 @@
+/**
+ * Measures a move in place beside the same changes in a script (docs/measurements.md), on a real practice cluster of a server and an
+ * agent that is on flannel. `migrate` goes first and rolls back; the script leaves the cluster on Cilium, with no way back.
+ * Run it as root: npm run bench:in-place -- LAB
+ */
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { z } from 'zod'
+import { commandLine } from '../../src/base/quote.ts'
+import { helmChartObject } from '../../src/cluster/cilium/installers.ts'
+import { adoptingConflist } from '../../src/cluster/handover/adopted.ts'
+import { decisionObjects } from '../../src/cluster/handover/decision.ts'
+import { layoutSchema, standByArguments } from '../../src/cluster/handover/layout.ts'
+import { program } from '../../src/cluster/handover/program.ts'
+import { readPlanFile } from '../../src/engine/plan-file.ts'
+import { loadInventory } from '../../src/inventory/load.ts'
+import { find } from '../../src/lab/lab.ts'
+import { operatorOf } from '../../test/lab/support/default-k3s/operator.ts'
+import { say, sshConfig } from '../support/bench-lab.ts'
+import { sideBySide } from '../support/side-by-side.ts'
+import { observe } from './observe.ts'
+import { show } from './show.ts'
+import { addWorkload } from './workload.ts'
+
+const lab = find(process.argv[2])
+await addWorkload(lab)
+const operator = await operatorOf(lab)
+if (!operator.hasInventory()) await operator.init({ podCidr: 'keep' })
+const folder = join(lab.stateDir, 'by-hand')
+
+/** What a person would have written beforehand. It comes from a plan, so that both ways install the same. */
+async function writeFiles(): Promise<void> {
+  mkdirSync(folder, { recursive: true })
+  const write = (name: string, text: string) => writeFileSync(join(folder, name), text)
+  await operator.must('plan', '-o', join(folder, 'plan.json'))
+  const { plan } = await readPlanFile(join(folder, 'plan.json'))
+  const tasksOf = (id: string) => plan.steps.find(({ stepId }) => stepId === id)?.tasks ?? []
+  const valuesOf = (id: string) =>
+    z.object({ after: z.object({ values: z.string() }) }).parse(tasksOf(id)[0]?.change).after.values
+  const tell = (...words: string[]) => commandLine(['sh', '/var/lib/cni-migrate/handover/program', ...words])
+  write('program', `#!/bin/sh\n${program}\n`)
+  for (const { target, change } of tasksOf('keeper')) {
+    const layout = layoutSchema.parse(change)
+    const address = lab.nodes.find(({ name }) => name === target)?.address
+    write(`stand-by-${address}`, tell('stand-by', 'flannel', ...standByArguments(layout)))
+    write('plug-in', tell('plug-in', layout.pluginFolder, adoptingConflist))
+  }
+  write('decision.json', JSON.stringify({ apiVersion: 'v1', kind: 'List', items: decisionObjects('flannel') }))
+  const { chart } = loadInventory(join(operator.home, 'inventory.yaml'), { checkFiles: true }).cilium
+  const chartContent = readFileSync('path' in chart ? chart.path : '', 'base64')
+  write('chart.json', JSON.stringify(helmChartObject({ chartContent }, valuesOf('cilium-beside'))))
+  write('values.json', JSON.stringify({ spec: { valuesContent: valuesOf('cilium-alone') } }))
+}
+
+/** Both ways work under the same probe, and with a new pod every five seconds. */
+async function observedMs(what: string, work: () => Promise<unknown>): Promise<number> {
+  const figures = await observe(lab, work)
+  say(`${what}\n${show(figures)}`)
+  return figures.tookMs
+}
+
+async function script(): Promise<void> {
+  const file = join(import.meta.dirname, '../support/by-hand/in-place.sh')
+  const addresses = lab.nodes.map(({ address }) => address)
+  const { code, stdout, stderr } = await lab.run(['sh', file, sshConfig(lab), folder, ...addresses])
+  say(stdout)
+  if (code !== 0) throw new Error(`${file} exited with ${code}: ${stderr}`)
+}
+
+async function backToFlannel(): Promise<void> {
+  await observedMs('the rollback', () => operator.must('rollback', '--yes'))
+  await writeFiles()
+}
+
+await sideBySide(
+  'a move in place',
+  { name: 'migrate', run: () => observedMs('migrate', () => operator.must('run', '--yes')) },
+  [{ name: 'script', prepare: backToFlannel, run: () => observedMs('the script', script), most: 1.5 }],
+  { times: 1 },
+)
