@@ -10,8 +10,9 @@ import { formerDigests, type Written } from './former-digests.ts'
  * that a colleague with other keys can run the plan.
  * @param text of an inventory that has been checked
  * @param chartSha256 of the file that `cilium.chart.path` names
+ * @param wanted the values of the file that `cilium.valuesFile` names. They count, and its name and form do not
  */
-export function inventoryDigests(text: string, chartSha256: string | null): [string, ...string[]] {
+export function inventoryDigests(text: string, chartSha256: string | null, wanted?: Json): [string, ...string[]] {
   const document = parseDocument(text, { merge: true, stringKeys: true, uniqueKeys: false })
   const former = formerDigests(document.toJS({ maxAliasCount: -1 }) as Written, chartSha256)
   visit(document, {
@@ -27,7 +28,12 @@ export function inventoryDigests(text: string, chartSha256: string | null): [str
   const digest = digestOf({
     ...{ cluster, lifeboat, canary, probes },
     nodes: nodes.map(({ name, role, address }) => ({ name, role, address })),
-    cilium: { ...cilium, chart, values: cilium.values && blurred(cilium.values) },
+    cilium: {
+      ...cilium,
+      chart,
+      values: cilium.values && blurred(cilium.values),
+      valuesFile: wanted && blurred(wanted),
+    },
   })
   return [digest, ...former]
 }

@@ -13,6 +13,7 @@ import { type ExtraRule, parseInventory } from './parse.ts'
 import type { Path, Problem } from './problems.ts'
 import { isRunbookFile } from './runbook-name.ts'
 import type { ChartSource, Inventory, InventoryFile, InventoryNode } from './schema.ts'
+import { parseValuesFile } from './values-file/parse.ts'
 
 interface LoadOptions {
   /**
@@ -32,22 +33,26 @@ export function loadInventory(file: string, options: LoadOptions): Inventory {
   const absolute = (name: string) => resolvePath(dirname(path), name)
   const missing: ExtraRule = (inventory) => [
     ...unexpandedStateDir(inventory, absolute),
+    ...unreadableValuesFile(inventory, absolute),
     ...(options.checkFiles ? unreadableFiles(inventory, absolute) : []),
   ]
   const bytes = readBytes(path, file)
   const parsed = parseInventory(bytes, file, missing)
   const chart = 'path' in parsed.cilium.chart ? packedChart(absolute(parsed.cilium.chart.path)) : parsed.cilium.chart
+  const { valuesFile, ...cilium } = parsed.cilium
+  const wanted =
+    valuesFile === undefined ? undefined : parseValuesFile(readWritten(absolute(valuesFile), refuseOthers), valuesFile)
 
   const lifeboat = lifeboatOf(parsed)
   const { runbook } = parsed
   return {
     file: path,
-    digests: inventoryDigests(textOf(bytes, file), 'path' in chart ? chart.sha256 : null),
+    digests: inventoryDigests(textOf(bytes, file), 'path' in chart ? chart.sha256 : null, wanted?.values),
     cluster: parsed.cluster,
     nodes: parsed.nodes.map((node) => resolveNode(parsed, node, dirname(path))),
     lifeboat,
     canary: canaryOf(parsed, lifeboat),
-    cilium: { ...parsed.cilium, chart },
+    cilium: { ...cilium, chart, ...(wanted && { wanted }) },
     k3s: parsed.k3s,
     probes: parsed.probes,
     ...(parsed.approvals === undefined ? {} : { approvals: parsed.approvals }),
@@ -150,16 +155,26 @@ function unreadableFiles(inventory: InventoryFile, absolute: (name: string) => s
   if ('path' in inventory.cilium.chart)
     named.push({ path: ['cilium', 'chart', 'path'], file: inventory.cilium.chart.path })
 
-  return named.flatMap(({ path, file }): Problem[] => {
-    try {
-      accessSync(absolute(file), constants.R_OK)
-      // ssh runs commands that its configuration names.
-      refuseOthers(absolute(file), statSync(absolute(file)))
-      return []
-    } catch (error) {
-      if (error instanceof InputError) return [{ path, text: [error.message, error.context.next].join('. ') }]
-      if (isForShell(file)) return [{ path, text: notExpanded }]
-      return [{ path, text: `${absolute(file)} cannot be read: ${reason(error)}` }]
-    }
-  })
+  return named.flatMap(({ path, file }) => unreadable(path, file, absolute))
+}
+
+/** No plan can be made without it, not even from saved facts. */
+function unreadableValuesFile({ cilium }: InventoryFile, absolute: (name: string) => string): Problem[] {
+  if (cilium.valuesFile === undefined) return []
+  const [path, file] = [['cilium', 'valuesFile'], absolute(cilium.valuesFile)]
+  const problems = unreadable(path, cilium.valuesFile, absolute)
+  return problems.length > 0 || statSync(file).isFile() ? problems : [{ path, text: `${file} is not a file` }]
+}
+
+function unreadable(path: Path, file: string, absolute: (name: string) => string): Problem[] {
+  try {
+    accessSync(absolute(file), constants.R_OK)
+    // ssh runs commands that its configuration names.
+    refuseOthers(absolute(file), statSync(absolute(file)))
+    return []
+  } catch (error) {
+    if (error instanceof InputError) return [{ path, text: [error.message, error.context.next].join('. ') }]
+    if (isForShell(file)) return [{ path, text: notExpanded }]
+    return [{ path, text: `${absolute(file)} cannot be read: ${reason(error)}` }]
+  }
 }

@@ -16,7 +16,7 @@ export const inYaml = (value: unknown): string =>
   stringify(value, { collectionStyle: 'flow', flowCollectionPadding: false, lineWidth: 0 }).trim()
 
 /** `nodes[1].ssh.port`. Keys that are not plain words are quoted. */
-function pathName(path: Path): string {
+export function pathName(path: Path): string {
   return path
     .map((part, index) => {
       if (typeof part === 'number') return `[${part}]`
@@ -26,7 +26,7 @@ function pathName(path: Path): string {
 }
 
 /** Offset of a path's key or value in the text. When it is missing: of the nearest part around it. */
-function offsetOf(document: Document, path: Path, wantKey: boolean): number {
+export function offsetOf(document: Document, path: Path, wantKey: boolean): number {
   for (let length = path.length; length > 0; length--) {
     const parent: unknown = length === 1 ? document.contents : document.getIn(path.slice(0, length - 1), true)
     const part = path[length - 1]
@@ -64,7 +64,7 @@ export function describe(file: string, lines: LineCounter, document: Document, p
 }
 
 /** The value at a path, or undefined. */
-function valueAt(value: unknown, path: Path): unknown {
+export function valueAt(value: unknown, path: Path): unknown {
   return path.reduce<unknown>(
     (current, part) => (typeof current === 'object' && current !== null ? Reflect.get(current, part) : undefined),
     value,

@@ -3,6 +3,7 @@ import semver from 'semver'
 import { z } from 'zod'
 import type { SshHost } from '../access/ssh/settings.ts'
 import type { ChartImages } from './chart-images.ts'
+import type { Wanted } from './values-file/wanted.ts'
 
 const label = /^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/
 const nodeName = /^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$/
@@ -185,6 +186,12 @@ const cilium = z.strictObject({
     .default({})
     .describe('More values for the Helm chart. They override the values that the migration sets.')
     .meta({ examples: [{ operator: { replicas: 1 } }] }),
+  valuesFile: text
+    .exactOptional()
+    .describe(
+      'The Cilium that you want at the end: a file with values of its chart, or with a Flux HelmRelease, an Argo CD Application or a K3s HelmChart. Default: none.',
+    )
+    .meta({ examples: ['./cilium-values.yaml'] }),
 })
 
 const approvals = z.strictObject({
@@ -301,7 +308,10 @@ export type ChartSource = { repo: string } | { path: string; sha256: string | nu
 /** Who must approve a plan before it may run. */
 export type Approvals = z.infer<typeof approvals>
 
-export type CiliumSettings = Omit<InventoryFile['cilium'], 'chart'> & { chart: ChartSource }
+export type CiliumSettings = Omit<InventoryFile['cilium'], 'chart' | 'valuesFile'> & {
+  chart: ChartSource
+  wanted?: Wanted
+}
 
 /** The inventory with defaults, absolute paths and merged SSH settings. */
 export interface Inventory {

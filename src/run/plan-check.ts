@@ -25,7 +25,9 @@ export function refuseOtherInventory(plan: Plan, inventory: Inventory): void {
     )
   }
   if (!inventory.digests.includes(plan.inventoryDigest)) {
-    const what = 'path' in inventory.cilium.chart ? `${inventory.file} or its chart file` : inventory.file
+    const { chart, wanted } = inventory.cilium
+    const files = [inventory.file, 'path' in chart && 'its chart file', wanted && `its values file ${wanted.file}`]
+    const what = files.filter(Boolean).join(' or ')
     throw new InputError(`the inventory ${what} has changed since plan ${plan.id} was made`, next)
   }
 }

@@ -27,6 +27,14 @@ export function mistakes(lines: readonly string[], next: string): InputError {
  * @throws InputError past a limit, or with `file:line:column` of each mistake. No value is quoted: it may be a secret
  */
 export function parseYamlFile(text: string, file: string, next = `Fix ${file}`): YamlFile {
+  return parseDocuments(text, file, next, 'one')[0]
+}
+
+/** The same for a file that may have several documents. */
+export const parseYamlFiles = (text: string, file: string, next: string): YamlFile[] =>
+  parseDocuments(text, file, next, 'several')
+
+function parseDocuments(text: string, file: string, next: string, count: 'one' | 'several'): [YamlFile, ...YamlFile[]] {
   refusePast(limits.yamlLines, lineAt(text, text.length - 1), file)
   const lines = new LineCounter()
   const where = (offset: number) => {
@@ -35,9 +43,9 @@ export function parseYamlFile(text: string, file: string, next = `Fix ${file}`):
   }
   const found: string[] = []
   const wrong = (offset: number, what: string) => void found.push(`${where(offset)} ${what}`)
-  const valueAs = (asHelm: boolean) => {
+  const valueAs = ({ contents }: Document, asHelm: boolean) => {
     const twice = (offset: number, key: string) => wrong(offset, `${shorten(key)}: this key appears twice; remove one`)
-    const value = found.length === 0 && yamlValue(document.contents, { asHelm, where, wrong, twice })
+    const value = found.length === 0 && yamlValue(contents, { asHelm, where, wrong, twice })
     if (found.length > 0) throw mistakes(found, next)
     return value
   }
@@ -52,10 +60,18 @@ export function parseYamlFile(text: string, file: string, next = `Fix ${file}`):
   const tab = document.errors.find(({ code }) => code === 'TAB_AS_INDENT')
   for (const error of tab === undefined ? document.errors : [tab]) wrong(error.pos[0], advice(error, text))
   // A `---` at the end begins a document with nothing in it.
-  const second = others.find(({ contents }) => contents !== null && contents.range[0] !== contents.range[1])
-  if (second !== undefined) wrong(second.range[0], 'a second YAML document begins here; expected one in a file')
+  const further = others.filter(({ contents }) => contents !== null && contents.range[0] !== contents.range[1])
+  if (further[0] !== undefined && count === 'one')
+    wrong(further[0].range[0], 'a second YAML document begins here; expected one in a file')
+  else refusePast(limits.yamlDocuments, further.length + 1, file)
   for (const { errors } of others) for (const error of errors) wrong(error.pos[0], advice(error, text))
-  return { value: valueAs(false), helmValue: () => valueAs(true), document, lines }
+  const read = (one: Document) => ({
+    value: valueAs(one, false),
+    helmValue: () => valueAs(one, true),
+    document: one,
+    lines,
+  })
+  return [read(document), ...further.map(read)]
 }
 
 function tokensOf(text: string, lines: LineCounter, where: (offset: number) => string): CST.Token[] {

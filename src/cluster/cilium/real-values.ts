@@ -5,7 +5,7 @@ import { readChart } from '../../access/kube/read.ts'
 import { parseJson } from '../../base/nesting.ts'
 import { parseYaml, rewritten, yamlText } from '../../base/yaml-text.ts'
 import { CLUSTER } from '../../engine/model.ts'
-import { parsedYaml, withSecrets } from '../facts/secrets.ts'
+import { parsedYaml, secretSources, withSecrets } from '../facts/secrets.ts'
 import type { World } from '../steps/world.ts'
 
 const backup = 'cilium-values.json'
@@ -33,7 +33,7 @@ export async function keepValues({ kube, backups }: Pick<World, 'kube' | 'backup
  */
 export async function realValues(world: World, values: string): Promise<string> {
   const kept = await keepValues(world)
-  const real = withSecrets(values, [world.inventory.cilium.values, ...kept, ...kept.map(asFormerlyRead)])
+  const real = withSecrets(values, [...secretSources(world.inventory), ...kept, ...kept.map(asFormerlyRead)])
   const wanted = parseYaml(real) ?? {}
   const [present] = kept
   const says = (text: string) => {

@@ -139,8 +139,15 @@ export const settingsWithoutSecrets = <T>(settings: T): T =>
 /** The inventory as plans are made from it. */
 export function inventoryWithoutSecrets(inventory: Inventory): Inventory {
   const { cilium } = inventory
-  return { ...inventory, cilium: { ...cilium, values: settingsWithoutSecrets(cilium.values) } }
+  const wanted = cilium.wanted && { ...cilium.wanted, values: settingsWithoutSecrets(cilium.wanted.values) }
+  return {
+    ...inventory,
+    cilium: { ...cilium, values: settingsWithoutSecrets(cilium.values), ...(wanted && { wanted }) },
+  }
 }
+
+/** Where the inventory has the secrets that `inventoryWithoutSecrets` took out. */
+export const secretSources = ({ cilium }: Inventory): object[] => [cilium.values, cilium.wanted?.values ?? {}]
 
 /** More takes seconds to parse. Values for Cilium have a few KB. */
 const maxYamlLength = 100_000

@@ -1,0 +1,173 @@
+import { isMap, isScalar, isSeq, type LineCounter } from 'yaml'
+import { InputError } from '../../base/errors.ts'
+import { textOf } from '../../base/files/text.ts'
+import { mistakes, parseYamlFile, parseYamlFiles, shorten, type YamlFile } from '../../base/files/yaml.ts'
+import type { Json } from '../../engine/json.ts'
+import { describe, offsetOf, type Path, valueAt } from '../problems.ts'
+import { type Holder, holdersOfCilium } from './holders.ts'
+import { hiddenTemplateLine, placeholdersIn, templateLine } from './placeholders.ts'
+import { isValues, merged, placeOf, type Wanted } from './wanted.ts'
+
+type Layer = Pick<Wanted, 'values' | 'lines'>
+
+/** One document of the file, with what helm reads in it. */
+interface Source {
+  file: string
+  yaml: YamlFile
+  value: unknown
+}
+
+const nextFor = (file: string) => `Fix ${file}, or name another file as cilium.valuesFile. See docs/values.md`
+const sourceOf = (file: string, yaml: YamlFile): Source => ({ file, yaml, value: yaml.helmValue() })
+const lineIn = ({ yaml }: Source, path: Path): number =>
+  yaml.lines.linePos(
+    path.length === 0 ? (yaml.document.contents?.range?.[0] ?? 0) : offsetOf(yaml.document, path, true),
+  ).line || 1
+const wrong = ({ file, yaml }: Source, path: Path, text: string): InputError =>
+  mistakes(describe(file, yaml.lines, yaml.document, [{ path, text, key: true }]), nextFor(file))
+
+/**
+ * Finds the values of Cilium's chart in a file as people keep it.
+ * @throws InputError with file and line. No value is quoted: it may be a secret
+ */
+export function parseValuesFile(bytes: Uint8Array, file: string): Wanted {
+  const text = textOf(bytes, file)
+  const template = (line: number) =>
+    mistakes([`${file}:${line} this is a template, not YAML`], 'Render it, and name the result as cilium.valuesFile')
+  const hidden = hiddenTemplateLine(text)
+  if (hidden !== undefined) throw template(hidden)
+  let found: Omit<Wanted, 'file'>
+  try {
+    const sources = parseYamlFiles(text, file, nextFor(file)).map((yaml) => sourceOf(file, yaml))
+    found = chosen(file, sources)
+  } catch (error) {
+    const isBroken = error instanceof InputError && /not valid YAML|is no key/.test(error.message)
+    const line = isBroken ? templateLine(text) : undefined
+    throw line === undefined ? error : template(line)
+  }
+  const wanted = { file, ...found }
+  const open = [...placeholdersIn(wanted.values), ...nonJson(wanted.values)]
+  if (open.length === 0) return wanted
+  throw mistakes(
+    open.map(([path, what]) => `${placeOf(wanted, path)} ${shorten(path)}: ${what}`),
+    `migrate fills nothing in. Fix ${file}, or name a copy with the real values as cilium.valuesFile`,
+  )
+}
+
+const nonJson = (value: Json, path = ''): [string, string][] => {
+  if (typeof value === 'number' && !Number.isFinite(value)) return [[path.slice(1), 'helm takes no .inf and no .nan']]
+  if (typeof value !== 'object' || value === null) return []
+  return Object.entries(value).flatMap(([key, one]) => nonJson(one, `${path}.${key}`))
+}
+
+const isObject = (value: unknown): boolean => isValues(value) && ('kind' in value || 'apiVersion' in value)
+
+/** Of all documents, the one with Cilium's values. */
+function chosen(file: string, sources: readonly Source[]): Omit<Wanted, 'file'> {
+  const written = sources.filter(({ value }) => value !== null)
+  const candidates = written.flatMap((source): { source: Source; holder?: Holder }[] =>
+    isObject(source.value) ? holdersOfCilium(source.value).map((holder) => ({ source, holder })) : [{ source }],
+  )
+  const [first, second] = candidates
+  if (first === undefined) {
+    const what =
+      written[0] === undefined
+        ? '1 the file is empty'
+        : `${lineIn(written[0], [])} no object in this file installs the chart cilium`
+    const expected = "Cilium's values, or its HelmRelease, Application or HelmChart"
+    throw mistakes([`${file}:${what}; expected ${expected}`], nextFor(file))
+  }
+  if (second !== undefined) {
+    const [one, other] = [first, second].map(({ source, holder }) => lineIn(source, holder?.names[0] ?? []))
+    throw mistakes([`${file}:${other} values for Cilium again, after line ${one}; merge them into one`], nextFor(file))
+  }
+  const { source, holder } = first
+  if (holder !== undefined) return held(source, holder)
+  if (valueAt(source.value, ['cluster', 'name']) !== undefined && Array.isArray(valueAt(source.value, ['nodes'])))
+    throw wrong(source, ['nodes'], "this file is an inventory; expected Cilium's values")
+  return { ...unwrapped(layerAt(source, [])), release: {} }
+}
+
+function held(source: Source, holder: Holder): Omit<Wanted, 'file'> {
+  const at = (path: Path) => valueAt(source.value, path) ?? undefined
+  const outside = holder.elsewhere.find((path) => Object.keys(at(path) ?? {}).length > 0)
+  if (outside !== undefined) {
+    const text = 'these values are in another file or object; name that file, with any values from here merged into it'
+    throw wrong(source, outside, text)
+  }
+  const layers = [
+    ...holder.values.filter((path) => at(path) !== undefined).map((path) => layerAt(source, path)),
+    ...(holder.set === undefined ? [] : setLayers(source, holder.set)),
+  ]
+  const stated = (key: string, paths: readonly (Path | undefined)[]) => {
+    const path = paths.find((one) => one !== undefined && at(one) !== undefined)
+    if (path === undefined) return {}
+    // 1.20 is a number for YAML.
+    const node = source.yaml.document.getIn(path, true)
+    const text = (isScalar(node) ? node.source : undefined) ?? String(at(path))
+    return { [key]: { text: shorten(text), line: lineIn(source, path) } }
+  }
+  return {
+    ...unwrapped({
+      values: layers.map(({ values }) => values).reduce(merged, {}),
+      lines: Object.fromEntries(layers.flatMap(({ lines }) => Object.entries(lines))),
+    }),
+    release: {
+      ...stated('version', [holder.version]),
+      ...stated('name', [holder.releaseName]),
+      ...stated('namespace', holder.namespace),
+    },
+  }
+}
+
+/** An umbrella chart has the values of the charts in it under their names. Cilium's own chart has no key `cilium`. */
+function unwrapped({ values, lines }: Layer): Layer {
+  if (!isValues(values.cilium)) return { values, lines }
+  const own = Object.entries(lines).filter(([path]) => path.startsWith('cilium.'))
+  return { values: values.cilium, lines: Object.fromEntries(own.map(([path, line]) => [path.slice(7), line])) }
+}
+
+/** The values at a path: a map, or a text with one. */
+function layerAt(source: Source, path: Path): Layer {
+  const { file, yaml } = source
+  const value = valueAt(source.value, path)
+  const node = path.length === 0 ? yaml.document.contents : yaml.document.getIn(path, true)
+  if (isValues(value)) return { values: value, lines: Object.fromEntries(linesIn(node, yaml.lines)) }
+  if (typeof value !== 'string' || path.length === 0)
+    throw wrong(source, path, "expected a map (key: value) with Cilium's values")
+  // With blank lines before it, the text's lines have the numbers that they have in the file.
+  const line = lineIn(source, path)
+  const inner = sourceOf(file, parseYamlFile('\n'.repeat(line) + value, file, nextFor(file)))
+  if (inner.value === null) return { values: {}, lines: {} }
+  const layer = layerAt(inner, [])
+  if (isScalar(node) && /^BLOCK/.test(node.type ?? '')) return layer
+  return { ...layer, lines: Object.fromEntries(Object.keys(layer.lines).map((key) => [key, line])) }
+}
+
+function linesIn(node: unknown, lines: LineCounter, above = ''): [string, number][] {
+  const entry = (name: unknown, at: unknown, value: unknown): [string, number][] => [
+    [`${above}${name}`, lines.linePos(Object(at).range?.[0] ?? 0).line],
+    ...linesIn(value, lines, `${above}${name}.`),
+  ]
+  if (isSeq(node)) return node.items.flatMap((item, index) => entry(index, item, item))
+  return isMap(node) ? node.items.flatMap(({ key, value }) => (isScalar(key) ? entry(key.source, key, value) : [])) : []
+}
+
+/** One layer for each `name=value`, typed as `helm --set` does. */
+function setLayers(source: Source, path: Path): Layer[] {
+  const given = valueAt(source.value, path)
+  const entries = Array.isArray(given)
+    ? given.map((one, index) => ({ ...Object(one), place: [...path, index] }))
+    : Object.entries(isValues(given) ? given : {}).map(([name, value]) => ({ name, value, place: [...path, name] }))
+  return entries.map(({ name, value, forceString, place }) => {
+    const isPlain = /^[\w-]+(\.[\w-]+){0,20}$/.test(name ?? '') && Object(value) !== value && !/^\{[^{]/.test(value)
+    if (!isPlain) throw wrong(source, place, 'only plain keys with plain values are read here; move it to the values')
+    const isTyped = forceString !== true && /^(true|false|null|0|-?[1-9]\d{0,14})$/.test(value)
+    const keys = String(name).split('.')
+    const line = lineIn(source, place)
+    return {
+      values: keys.reduceRight((inner, key) => ({ [key]: inner }), isTyped ? JSON.parse(value) : String(value ?? '')),
+      lines: Object.fromEntries(keys.map((_, at) => [keys.slice(0, at + 1).join('.'), line])),
+    }
+  })
+}
