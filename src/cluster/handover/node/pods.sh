@@ -40,6 +40,28 @@ rename_link() {
     printf 'link set %s down\nlink set %s name %s\nlink set %s up\n' "$1" "$1" "$2" "$2" | ip -batch -
 }
 
+# find_link NETNS: sets `link` and `index` of the node's end of a pod's veth, and the pod's `mac`.
+# An agent that starts deletes every veth whose indexes mirror those of an lxc interface. On a node that is a container, that can
+# be the node's own eth0. So such a pod's end gets another index first.
+find_link() {
+  inside=$(nsenter --net="$1" ip -o link show eth0) || return
+  index=${inside#*@if} mac=${inside#*link/ether }
+  index=${index%%:*} mac=${mac%% *}
+  links=$(ip -o link show)
+  link=$(echo "$links" | sed -n "s/^$index: \([^:@]*\).*/\1/p")
+  ! echo "$links" | grep -q "^${inside%%:*}: [^:]*@if$index:" || { renumber "$link" "$index" "$1" && find_link "$1"; }
+}
+
+# renumber LINK INDEX NETNS: gives a port of the bridge another index. A visit to another namespace does that, if its own is taken
+# when it returns. The pod is without a link for some milliseconds.
+renumber() {
+  ip link set "$1" netns "$3" || return
+  ip link add cni-migrate index "$2" type bridge
+  nsenter --net="$3" ip link set "$1" netns $$
+  printf 'link set %s master cni0 up\nlink set %s type bridge_slave hairpin on\n' "$1" "$1" | ip -batch -
+  ip link delete cni-migrate
+}
+
 # adopt ID NETNS ADDRESS NAMESPACE NAME UID WAITS
 # WAITS is false for a pod that runs: when a build that was waited for fails, the agent sets the interface down.
 adopt() {
@@ -50,10 +72,7 @@ adopt() {
     *404) ;;
     *) echo "Cilium's agent does not answer" >&2; return 1 ;;
   esac
-  inside=$(nsenter --net="$2" ip -o link show eth0) || return
-  index=${inside#*@if} mac=${inside#*link/ether }
-  index=${index%%:*} mac=${mac%% *}
-  link=$(ip -o link show | sed -n "s/^$index: \([^:@]*\).*/\1/p")
+  find_link "$2" || return
   # The pod has this MAC address in its ARP cache. The kernel drops frames for another one, once they skip the bridge.
   gateway=$(line_of /sys/class/net/cni0/address)
   let_watchers_read
