@@ -8,7 +8,7 @@ import { inOrder } from './task.ts'
 import { waysOnText } from './ways-on.ts'
 
 /**
- * Checks until nothing blocks.
+ * Checks until nothing blocks. Pre-flight gates in a row judge one reading, as they do in a plan, until one of them has to wait.
  * @throws BlockedError with what still blocks after `timeoutMs`
  */
 export async function runGate<Facts, World>(
@@ -21,12 +21,17 @@ export async function runGate<Facts, World>(
   const deadlineMs = clock.nowMs() + step.timeoutMs
   const records = await loadRecords(session)
   const pauseMs = pauses(clock)
-  for (;;) {
-    const findings = await check(session, step, records)
+  const isRead = session.readFor.includes(step.id)
+  const following = gatesAfter(session, step)
+  const together = [...new Set([step, ...following].flatMap(({ reads }) => reads))]
+  for (let isFirst = true; ; isFirst = false) {
+    const unread = isFirst && isRead ? null : await read(session, step, isFirst ? together : step.reads)
+    const findings = unread === null ? step.check(session.facts, records, notesOf(session)) : [unread]
     const blockers = findings.filter(isBlocking)
     if (blockers.length === 0) {
       await journal.append({ kind: 'gate-passed', stepId: step.id, findings: [...findings] })
       context.emit({ kind: 'gate-passed', stepId: step.id, findings })
+      session.readFor = isFirst ? following.map(({ id }) => id) : []
       return
     }
     const remainingMs = deadlineMs - clock.nowMs()
@@ -46,24 +51,39 @@ export async function runGate<Facts, World>(
   }
 }
 
-/** Facts that can't be read are an unknown finding: the gate waits for them too. */
-async function check<Facts, World>(
+/** The pre-flight gates that follow this one without another step between, and ask the same targets. */
+function gatesAfter<Facts, World>({ context, steps }: Session<Facts, World>, gate: GateStep<Facts>): GateStep<Facts>[] {
+  if (gate.preflight !== true) return []
+  const ids = context.plan.steps.map(({ stepId }) => stepId)
+  const gates: GateStep<Facts>[] = []
+  for (const id of ids.slice(ids.indexOf(gate.id) + 1)) {
+    const step = steps.get(id)
+    if (step?.kind !== 'gate' || step.preflight !== true || step.targets !== gate.targets) break
+    gates.push(step)
+  }
+  return gates
+}
+
+const notesOf = <Facts, World>({ state }: Session<Facts, World>): Record<string, string> =>
+  Object.fromEntries(state().notes.map(({ key, message }) => [key, message]))
+
+/** Facts that can't be read are an unknown finding: the gate waits for them too. null: they were read. */
+async function read<Facts, World>(
   session: Session<Facts, World>,
   step: GateStep<Facts>,
-  records: Readonly<Record<string, Facts>>,
-): Promise<readonly Finding[]> {
+  families: readonly string[],
+): Promise<Finding | null> {
   try {
-    session.facts = await session.context.reader.read(step.reads, step.targets ?? 'all', session.facts)
+    session.facts = await session.context.reader.read(families, step.targets ?? 'all', session.facts)
+    return null
   } catch (error) {
     // Waiting would hide a bug, and does not help where a person must act.
     const ends = [BlockedError, InputError, JournalFailure].some((kind) => error instanceof kind)
     if (!(error instanceof MigrateError) || ends) throw error
     const { host } = error.context
     const target = host === undefined ? {} : { target: host }
-    return [{ level: 'unknown', title: 'the facts can be read', detail: messageOf(error), ...target }]
+    return { level: 'unknown', title: 'the facts can be read', detail: messageOf(error), ...target }
   }
-  const notes = Object.fromEntries(session.state().notes.map(({ key, message }) => [key, message]))
-  return step.check(session.facts, records, notes)
 }
 
 async function loadRecords<Facts, World>(session: Session<Facts, World>): Promise<Record<string, Facts>> {

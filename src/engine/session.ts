@@ -48,6 +48,8 @@ export interface Session<Facts, World> {
   readonly steps: ReadonlyMap<string, Step<Facts, World>>
   /** The latest facts: read, or predicted from changes that were made. */
   facts: Facts
+  /** The gates that come next, if `facts` were read for them too. */
+  readFor: readonly string[]
   state(): RunState
 }
 
@@ -125,7 +127,7 @@ async function openSession<Facts, World>(
   }
   await recordLocks(context, journal, locks)
   const facts = factsSoFar(context, steps, before)
-  return { context: { ...context, plan: carriedOn }, journal, locks, steps, facts, state }
+  return { context: { ...context, plan: carriedOn }, journal, locks, steps, facts, readFor: [], state }
 }
 
 function checkIdentity<Facts, World>(

@@ -120,3 +120,29 @@ test('a repeated step that is killed is finished by the next resume', async () =
     'not first blocked by the gate',
   ).toHaveLength(1)
 })
+
+/** Runs gates that each read a family of their own name, and gives the families of each reading. */
+async function readingsOf(gates: Record<string, { preflight?: false; blocksTimes?: number }>) {
+  const steps = Object.entries(gates).map(([id, { preflight = true, blocksTimes = 0 }]): ToyStep => {
+    // The plan checks first.
+    let left = blocksTimes + 1
+    const check = (): Finding[] => (preflight && left-- > 0 ? [{ level: 'blocks', title: id, detail: '' }] : [])
+    return { kind: 'gate', id, title: id, why: 'because', reads: [id], timeoutMs: 60_000, preflight, check }
+  })
+  const machine = new ToyMachine(toyRunbook(steps))
+  const readings: string[] = []
+  const read = async (families: readonly string[]) => {
+    readings.push(families.join(''))
+    return machine.initial
+  }
+  await machine.run({ reader: { ...machine.context().reader, read } })
+  return readings
+}
+
+test('pre-flight gates in a row judge one reading, which is made during the run', async () => {
+  expect(await readingsOf({ a: {}, b: {}, c: {}, d: { preflight: false }, e: {} })).toEqual(['abc', 'd', 'e'])
+})
+
+test('after a gate has waited, the next ones do not judge what was read before', async () => {
+  expect(await readingsOf({ a: {}, b: { blocksTimes: 2 }, c: {}, d: {} })).toEqual(['abcd', 'b', 'b', 'cd'])
+})
