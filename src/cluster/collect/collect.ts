@@ -19,7 +19,7 @@ import { upkeepFamily } from '../host/upkeep.ts'
 import { k3sFamily } from '../k3s/facts.ts'
 import { unitFamily } from '../k3s/unit.ts'
 import { netfilterFamily } from '../netfilter/facts.ts'
-import { containersFamily, imagesFamily, sandboxesFamily } from '../pods/containerd.ts'
+import { containersFamily, imagesFamily, knownSandboxes, sandboxesFamily } from '../pods/containerd.ts'
 import { endpointsFamily } from '../policies/endpoints.ts'
 import { nodeFactsSchema } from './schema.ts'
 
@@ -75,7 +75,7 @@ function parseFamily(name: NodeFamily, sections: Sections, about: About): unknow
   }
 }
 
-interface CollectOptions {
+interface CollectOptions extends Pick<About, 'sandboxes'> {
   /** The node's address in the inventory. */
   address: string
   /** The names of all nodes. Each is resolved on this node. */
@@ -93,14 +93,16 @@ export async function collect<F extends NodeFamily>(
   wanted: readonly F[],
   options: CollectOptions,
 ): Promise<Pick<Required<NodeFacts>, F> & { clockOffsetMs: number }> {
-  const sentMs = options.clock.nowMs()
+  const { address, sandboxes, clock } = options
+  const known = wanted.some((name) => name === 'sandboxes') ? knownSandboxes(sandboxes) : []
+  const sentMs = clock.nowMs()
   const { stdout } = await mustRun(node, {
-    ...script('facts', collectScript(wanted), options.nodeNames),
+    ...script('facts', collectScript(wanted), [...known, ...options.nodeNames]),
     mode: 'read',
     timeoutMs: options.timeoutMs ?? 120_000,
     maxOutputBytes,
   })
-  const about = { node: node.name, address: options.address, sentMs, answeredMs: options.clock.nowMs() }
+  const about = { node: node.name, address, sandboxes, sentMs, answeredMs: clock.nowMs() }
   let sections: Sections
   try {
     sections = parseSections(stdout)

@@ -61,12 +61,14 @@ const isNoAnswer = (error: unknown): error is Error =>
  */
 export function factsReader(sources: FactsSources): FactsReader<Facts> {
   const nodeNames = sources.inventory.nodes.map((node) => node.name)
+  const lastSandboxes = new Map<string, NodeFacts['sandboxes']>()
   const readNode = async (name: string, families: readonly NodeFamily[], before: NodeFacts | undefined) => {
     const address = sources.inventory.nodes.find((node) => node.name === name)?.address ?? name
     const wanted = before ? families : nodeFamilies
     if (wanted.length === 0 && before) return before
-    const options = { address, nodeNames, clock: sources.clock }
+    const options = { address, nodeNames, clock: sources.clock, sandboxes: lastSandboxes.get(name) }
     const { clockOffsetMs, ...read } = await collect(sources.nodes.get(name), wanted, options)
+    if (read.sandboxes) lastSandboxes.set(name, read.sandboxes)
     const node = { ...before, ...factsWithoutSecrets(read), name, address } as NodeFacts
     // The earlier offset may be from another machine: a plan is made here and run there.
     return { ...node, host: { ...node.host, clockOffsetMs } }

@@ -1,3 +1,4 @@
+import type { NodeFacts } from './facts.ts'
 import type { Sections } from './sections.ts'
 
 /** What a parser may need besides the node's answer. */
@@ -8,6 +9,8 @@ export interface About {
   /** This machine's clock when the command was sent and when its answer had arrived. */
   readonly sentMs: number
   readonly answeredMs: number
+  /** What this process has last read there. Never a prediction, and never from a file. */
+  readonly sandboxes?: NodeFacts['sandboxes'] | undefined
 }
 
 /** One family of a node's facts: the script that reads it, and the parser of the script's answer. */

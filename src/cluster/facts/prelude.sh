@@ -5,11 +5,14 @@
 # has PROGRAM           whether the node has this program
 # unit_states UNIT...   prints each systemd unit and its state: `ufw inactive`
 # mask                  copies stdin without the values of secrets
+# known                 what need not be read again: the first argument, if it begins with a comma
+# shellcheck disable=SC2034 # known is for the scripts that follow
 
 . ../../access/ssh/path.sh
 has() { command -v "$1" >/dev/null 2>&1; }
 for tool in awk base64 head sed sort stat; do has "$tool" || { echo "$tool is missing" >&2; exit 1; }; done
 has timeout || timeout() { shift; "$@"; }
+case ${1-} in ,*) known=$1 && shift ;; *) known='' ;; esac
 exec 4>&1
 emit() {
   printf '@@ %s\n' "$1"

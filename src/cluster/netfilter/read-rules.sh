@@ -4,11 +4,12 @@
 # Runs after facts/prelude.sh. Changes nothing.
 
 . ./programs.sh
+list_tables() { printf '%s\n' "$nft_tables"; return "$nft_code"; }
 # Rules of nft's own in the tables of iptables: `ip filter insert rule ... drop`. iptables-save prints them without their
 # conditions, or not at all. Every rule of iptables has a counter, and none looks into sets of nft. Only the bytecode tells
 # nft's `tcp dport { 22, 80 }` from `-m multiport --dports 22,80`: nft prints both alike.
 native_rules() {
-  nft list tables | sed -nE 's/^table (ip6? (filter|nat|mangle|raw|security))$/\1/p' | while read -r family table; do
+  list_tables | sed -nE 's/^table (ip6? (filter|nat|mangle|raw|security))$/\1/p' | while read -r family table; do
     { timeout 20 nft -a --debug=netlink list table "$family" "$table" || echo unread; } | awk -v table="$family $table" '
       $0 == "unread" { print table ": nft could not list this table" }
       /^ip6? / { handle = $4; next }
@@ -35,6 +36,8 @@ done
 ! has iptables || emit netfilter.version iptables --version
 if ipset=$(ipset_program); then emit netfilter.ipsets "$ipset" save; fi
 if has nft; then
-  emit netfilter.tables nft list tables
+  nft_tables=$(nft list tables 2>/dev/null)
+  nft_code=$?
+  emit netfilter.tables list_tables
   emit netfilter.native native_rules
 fi

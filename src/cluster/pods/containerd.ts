@@ -82,34 +82,49 @@ const jsonValues = (name: string, text: string): unknown[] =>
   // Within a value, a line break never stands between two brackets like these.
   [parseSectionJson(name, `[${text.replace(/([}\]])\n(?=[{[])/g, '$1,')}]`)].flat(2)
 
+/** Its network does not change again while its state stays: it has got its address, or given it back. */
+const isSettled = ({ id, ready, netns, ip }: Sandbox): boolean =>
+  /^[0-9a-f]{12}/.test(id) && (ready ? netns === null || (netns !== '' && ip !== null) : ip === null)
+
+/** So many fit into one argument many times over. */
+const mostKnown = 1_000
+
+/** The argument that spares read-sandboxes.sh the sandboxes that were read before. */
+export function knownSandboxes(before: SandboxesFacts | undefined): string[] {
+  const known = (before ?? []).filter(isSettled).slice(0, mostKnown)
+  return known.length === 0 ? [] : [known.map(({ id, ready }) => `,${id.slice(0, 12)}${ready ? '+' : '-'}`).join('')]
+}
+
+function networkOf({ status, info }: z.infer<typeof inspectpOutput>): Pick<Sandbox, 'netns' | 'ip'> {
+  const namespaces = info?.runtimeSpec?.linux?.namespaces ?? []
+  const onHost = status.linux?.namespaces?.options.network === 'NODE'
+  return {
+    netns: onHost ? null : (namespaces.find((one) => one.type === 'network')?.path ?? ''),
+    ip: reportedIp(status.network?.ip),
+  }
+}
+
 export const sandboxesFamily: Family<SandboxesFacts> = {
   script: shellFile(import.meta.url, './read-sandboxes.sh'),
-  parse(sections) {
+  parse(sections, about) {
     const text = sections.optional('sandboxes.list')
     const details = sections.optional('sandboxes.inspect')
     if (text === null || details === null) return null
     const byId = new Map(
       jsonValues('sandboxes.inspect', details).map((value) => {
         const one = inspectpOutput.parse(value)
-        return [one.status.id, one] as const
+        return [one.status.id, networkOf(one)] as const
       }),
     )
+    const known = new Map(about.sandboxes?.filter(isSettled).map((one) => [one.id, one]))
     return (podsOutput.parse(parseSectionJson('sandboxes.list', text)).items ?? []).flatMap((item) => {
-      const detail = byId.get(item.id)
+      const ready = item.state === 'SANDBOX_READY'
+      const before = known.get(item.id)
+      const network = byId.get(item.id) ?? (before?.ready === ready ? before : undefined)
       // It ended between the two commands.
-      if (!detail) return []
-      const namespaces = detail.info?.runtimeSpec?.linux?.namespaces ?? []
-      const onHost = detail.status.linux?.namespaces?.options.network === 'NODE'
-      return [
-        {
-          id: item.id,
-          ...item.metadata,
-          ready: item.state === 'SANDBOX_READY',
-          createdMs: Number(BigInt(item.createdAt) / 1_000_000n),
-          netns: onHost ? null : (namespaces.find((one) => one.type === 'network')?.path ?? ''),
-          ip: reportedIp(detail.status.network?.ip),
-        },
-      ]
+      if (!network) return []
+      const createdMs = Number(BigInt(item.createdAt) / 1_000_000n)
+      return [{ id: item.id, ...item.metadata, ready, createdMs, netns: network.netns, ip: network.ip }]
     })
   },
 }

@@ -1,19 +1,40 @@
 # shellcheck shell=sh
-# Facts "sandboxes": all pod sandboxes of the node, and the network namespace of each.
+# Facts "sandboxes": all pod sandboxes of the node, and the network namespace of each that `known` does not name.
 # Runs after facts/prelude.sh. Changes nothing.
+# crictl is dear: each start, and each sandbox that it inspects (docs/facts/k3s.md#crictl).
+# shellcheck disable=SC2154 # prelude.sh sets known
 
 sandboxes_said=$(timeout 20 k3s crictl pods -o json 2>/dev/null)
 sandboxes_code=$?
 list_sandboxes() { printf '%s' "$sandboxes_said"; return $sandboxes_code; }
+# By the depth: the pods' annotations may be named id too. `none`: the list was understood, and all of it is known.
+unknown_sandboxes() {
+  list_sandboxes | awk -F '"' -v known="$known" '
+    /^      "id": +"[0-9a-f]+",?$/ { id = $4 }
+    /^      "state": +"/ && id != "" {
+      if (index(known, "," substr(id, 1, 12) ($4 == "SANDBOX_READY" ? "+" : "-"))) skipped++
+      else { print id; printed++ }
+      id = ""
+    }
+    END { if (skipped && !printed) print "none" }'
+}
 inspect_sandboxes() {
   [ $sandboxes_code = 0 ] || return 1
-  # Each start of crictl takes a tenth of a second or more. By the depth: the pods' annotations may be named id too.
-  ids=$(list_sandboxes | sed -nE 's/^ {6}"id": +"([0-9a-f]+)",?$/\1/p')
-  [ -n "$ids" ] || ids=$(timeout 20 k3s crictl pods -q 2>/dev/null)
-  [ -n "$ids" ] || return 0
-  # If one is gone by now, the whole command fails: then ask one by one.
+  ids=$(unknown_sandboxes)
+  [ "$ids" != none ] || return 0
+  [ -n "$ids" ] || ids=$(timeout 20 k3s crictl pods -q 2>/dev/null) || return 1
+  # If one is gone by now, the whole command fails: then ask for those that are left.
   # shellcheck disable=SC2086 # $ids are several
-  timeout 30 k3s crictl inspectp -o json $ids || for id in $ids; do timeout 10 k3s crictl inspectp -o json "$id"; done
+  until [ -z "$ids" ] || timeout 30 k3s crictl inspectp -o json $ids; do
+    left=$(timeout 20 k3s crictl pods -q 2>/dev/null) || return 1
+    left=$(printf '%s\n' "$ids" | grep -xF -e "$left")
+    if [ "$left" = "$ids" ]; then
+      # None is gone, so containerd can't describe one of them.
+      for id in $ids; do timeout 10 k3s crictl inspectp -o json "$id"; done
+      break
+    fi
+    ids=$left
+  done
   return 0
 }
 emit sandboxes.list list_sandboxes

@@ -59,7 +59,8 @@ function familiesOf(text: string): readonly NodeFamily[] {
 export const factScripts: Readonly<Record<string, Handler>> = {
   facts: (state, node, { args, text }) => {
     const now = `${Math.round(state.nowMs + node.clockSkewMs)}000000\n`
-    const families = familiesOf(text).flatMap((family) => sectionsOf[family](state, node, args))
+    const nodeNames = args.filter((arg) => !arg.startsWith(','))
+    const families = familiesOf(text).flatMap((family) => sectionsOf[family](state, node, nodeNames))
     return said(framed([['begin', now], ...families, ['end', now]]), 20)
   },
 }
