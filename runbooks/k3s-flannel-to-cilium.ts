@@ -16,7 +16,7 @@ const policiesOn = phase('policies', 'Policies on', [
   builtin('admission-ends'), // remove the labels that allowed Cilium node by node
 ])
 
-const staged = [
+export const staged = [
   phase('checks', 'Checks', moveChecks({ besideFlannel: true })),
   evidenceBefore,
   safety,

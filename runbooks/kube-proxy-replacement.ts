@@ -4,7 +4,7 @@
  */
 import { defineRunbook, phase } from '../src/library/authoring.ts'
 import { builtin, isKubeProxyReplaced, onRollback, waves } from '../src/library/steps.ts'
-import { evidenceBefore, quiet, safety } from './shared.ts'
+import { evidenceBefore, kubeProxyGone, quiet, restartWithoutKubeProxy, safety } from './shared.ts'
 
 const goal = 'services'
 const values = 'services'
@@ -33,13 +33,8 @@ export const kubeProxyReplacement = defineRunbook({
       ]),
     ),
     phase('kube-proxy-off', 'kube-proxy off', [
-      onRollback('kube-proxy-off-agents-back'),
-      onRollback('kube-proxy-off-servers-back'),
-      builtin('kube-proxy-off-flags'),
-      builtin('kube-proxy-off-servers'),
-      builtin('kube-proxy-off-agents'),
-      builtin('kube-proxy-rules'),
-      builtin('kube-proxy-gone'),
+      restartWithoutKubeProxy({ again: false }),
+      kubeProxyGone,
       builtin('strategy', { values }),
     ]),
     phase('validate', 'Validate', [

@@ -8,12 +8,14 @@ import { kubeProxyReplacement } from './kube-proxy-replacement.ts'
 import { kubeRouterPurge } from './kube-router-purge.ts'
 import { routingModeChange } from './routing-mode-change.ts'
 import { stuckPods } from './stuck-pods.ts'
+import { yourCilium } from './your-cilium.ts'
 
 /** Every built-in runbook, by the name that plans and `--runbook` say. */
 export const runbooks = {
   'k3s-flannel-to-cilium-in-place': flannelToCiliumInPlace,
   'k3s-flannel-to-cilium': flannelToCilium,
   'k3s-flannel-to-cilium-live': flannelToCiliumLive,
+  'your-cilium': yourCilium,
   'kube-router-purge': kubeRouterPurge,
   'cilium-to-flannel': ciliumToFlannel,
   'routing-mode-change': routingModeChange,

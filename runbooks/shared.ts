@@ -80,6 +80,19 @@ export const startWithFlannel = phase('start', 'Start K3s', [
   builtin('nodes-heard', { flannel: 'on' }),
 ])
 
+// From kube-proxy to Cilium
+
+/** `again`: an earlier step of the run has edited K3s' flags. */
+export const restartWithoutKubeProxy = ({ again }: { again: boolean }) => [
+  onRollback('kube-proxy-off-agents-back'),
+  onRollback('kube-proxy-off-servers-back'),
+  builtin('kube-proxy-off-flags', { again }),
+  builtin('kube-proxy-off-servers'),
+  builtin('kube-proxy-off-agents'),
+]
+
+export const kubeProxyGone = [builtin('kube-proxy-rules'), builtin('kube-proxy-gone')]
+
 // From one routing mode to another
 
 export const changeRouting = (values: 'native' | 'tunnel' | 'repaired') => [

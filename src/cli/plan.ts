@@ -17,7 +17,7 @@ import { policiesLine } from '../report/policies-text.ts'
 import { wrap } from '../report/table.ts'
 import { OtherReleaseError } from '../run/plan-check.ts'
 import { choose, planFrom, readFacts, readPlan } from '../run/planning.ts'
-import { defaultRunbookOf, restartsPods, waysToMove } from '../run/ways-to-move.ts'
+import { moveOf, restartsPods, waysToMove } from '../run/ways-to-move.ts'
 import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
 import { loadFacts, refuseToReplace, saveFacts, writeNamed } from './files.ts'
 import { policiesAfter } from './policies-after.ts'
@@ -45,7 +45,7 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
   const { json, terminal } = options
   const inventory = inventoryOf(options, flags.facts === undefined && flags.show === undefined)
   if (flags.show !== undefined) return await showSaved(flags.show, inventory, flags, options)
-  const choice = await choose(inventory, flags.compare ? defaultRunbookOf(inventory) : flags.runbook, optionsOf(self))
+  const choice = await choose(inventory, flags.compare ? moveOf(inventory) : flags.runbook, optionsOf(self))
   const { file, texts = {} } = choice.own ?? {}
   const sources = Object.keys(texts).map((path) => join(file ?? '', '..', path))
   for (const written of [flags.output, flags.saveFacts])

@@ -8,7 +8,7 @@ import { makeFolder, writeDurably } from '../engine/durable-file.ts'
 import { unifiedDiff } from '../report/file-diff.ts'
 import { policiesJson, policiesText } from '../report/policies-text.ts'
 import { choose, readFacts } from '../run/planning.ts'
-import { defaultRunbookOf } from '../run/ways-to-move.ts'
+import { moveOf } from '../run/ways-to-move.ts'
 import { commonOptions, inventoryOf } from './call.ts'
 import { loadFacts, writeNamed } from './files.ts'
 import { personAt } from './terminal.ts'
@@ -24,7 +24,7 @@ export async function policies({ facts: file, output }: PoliciesFlags, self: Com
   const inventory = inventoryOf(options, file === undefined)
   const facts =
     file === undefined
-      ? await readFacts(inventory, personAt(terminal), await choose(inventory, defaultRunbookOf(inventory), {}))
+      ? await readFacts(inventory, personAt(terminal), await choose(inventory, moveOf(inventory), {}))
       : await loadFacts(file, inventory)
   const later = ciliumWith(inventory.cilium)
   const comparison = comparePolicies(facts, later)

@@ -2,7 +2,7 @@ import { parseArgs } from 'node:util'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { InputError } from '../base/errors.ts'
 import { readableCommand } from '../base/quote.ts'
-import { inPlaceRunbook, isRunbookFile, restartingRunbook } from '../inventory/runbook-name.ts'
+import { inPlaceRunbook, isRunbookFile, restartingRunbook, valuesRunbook } from '../inventory/runbook-name.ts'
 import type { OptionSpec } from './option-specs.ts'
 import { helpTable } from './options.ts'
 import builtIn from './runbooks.json' with { type: 'json' }
@@ -36,7 +36,7 @@ const specsOf = new WeakMap<Command, readonly OptionSpec[]>()
 /** The runbook's own options follow in addRunbookOptions. */
 export function withRunbookOptions(command: Command): Command {
   specsOf.set(command, [])
-  const does = `what to do: a runbook from below, or your own file, such as ./ours.ts (default: the inventory's, else ${inPlaceRunbook} with cilium.podCidr: keep, else ${restartingRunbook})`
+  const does = `what to do: a runbook from below, or your own file, such as ./ours.ts (default: the inventory's, else ${valuesRunbook} with cilium.valuesFile, else ${inPlaceRunbook} with cilium.podCidr: keep, else ${restartingRunbook})`
   const option = new Option('--runbook <name>', does).argParser((name) => {
     if (isRunbookFile(name) || runbookNames.includes(name)) return name
     throw new InvalidArgumentError(`Allowed choices are ${runbookNames.join(', ')}, or a file such as ./ours.ts.`)

@@ -285,7 +285,7 @@ export const inventorySchema = z.strictObject({
   runbook: text
     .optional()
     .describe(
-      'What is planned without --runbook: a built-in runbook, or a file of your own. Default: the move that `cilium.podCidr` chooses.',
+      'What is planned without --runbook: a built-in runbook, or a file of your own. Default: your-cilium with `cilium.valuesFile`, else the move that `cilium.podCidr` chooses.',
     )
     .meta({ examples: ['./ours.ts'] }),
   stateDir: text

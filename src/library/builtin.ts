@@ -21,6 +21,7 @@ import { ciliumChecks } from '../cluster/preflight/cilium-steps.ts'
 import { clusterChecks } from '../cluster/preflight/cluster-steps.ts'
 import { nodeChecks } from '../cluster/preflight/node-steps.ts'
 import { podChecks } from '../cluster/preflight/pod-steps.ts'
+import { stageSteps } from '../cluster/stages/steps.ts'
 import type { Declaration, RollbackBody, StepBody, StepContext, StepTable, Wave } from '../cluster/steps/declare.ts'
 import { isDone as areDone, type Change, type Gate, type Recording } from '../cluster/steps/step.ts'
 import { stuckSteps } from '../cluster/stuck/steps.ts'
@@ -50,6 +51,7 @@ export const tables = [
   verificationSteps,
   valuesSteps,
   kubeProxySteps,
+  stageSteps,
   toFlannelSteps,
   recoverySteps,
   stuckSteps,
@@ -95,7 +97,8 @@ function named(caller: 'builtin' | 'onRollback', id: string, given: unknown): Bu
   const declaration = declarations.get(id)
   if (declaration === undefined)
     throw mistake(place, `there is no built-in step "${id}"`, 'Take an id from docs/steps.md')
-  const schema: z.ZodType<{ wave?: Wave }> = 'options' in declaration ? declaration.options : z.strictObject({})
+  const schema: z.ZodType<{ wave?: Wave; stage?: { id: string } }> =
+    'options' in declaration ? declaration.options : z.strictObject({})
   const options = parseDefinition(`${caller}('${id}')`, schema, given ?? {}, place)
   return (context) => {
     const body = bodyOf(declaration, context, options)
@@ -103,7 +106,8 @@ function named(caller: 'builtin' | 'onRollback', id: string, given: unknown): Bu
     const right = isRollback ? 'onRollback' : 'builtin'
     if (caller !== right)
       throw mistake(place, `${id} acts ${isRollback ? 'only on rollback' : 'in the run'}`, `Write ${right}('${id}')`)
-    return { ...body, id: options.wave ? `${id}-${options.wave.number}` : id }
+    const own = options.stage ? id.replace(/^stage/, options.stage.id) : id
+    return { ...body, id: options.wave ? `${own}-${options.wave.number}` : own }
   }
 }
 

@@ -38,6 +38,7 @@ export const titlesById: Readonly<Record<string, readonly string[]>> = {
   'api-address': ['every node reaches the API at *:*'],
   'api-load-balancer': ['no load balancer or virtual address is affected'],
   'ipv4-only': ['pods and Services have only IPv4 addresses'],
+  'api-virtual-address': ["the API's virtual address keeps working"],
   'kube-proxy-mode': ['kube-proxy uses iptables'],
   'flannel-vxlan': ['flannel uses VXLAN'],
 
@@ -107,6 +108,9 @@ export const titlesById: Readonly<Record<string, readonly string[]>> = {
   'values-safe': ['cilium.values do not break the migration'],
   'values-writable': ["the values of Cilium's release can be changed"],
   'values-routing': ["the release's values work with *"],
+  'values-reachable': ['a running cluster can arrive at your values'],
+  'stages-proved': ['every stage is proved on a real cluster'],
+  'chart-pods-ready': ["every pod of Cilium's chart is ready"],
   'values-without-kube-proxy': ["the release's values work without kube-proxy"],
   'pod-mtu': ['the MTU of running pods fits the tunnel', "running pods' packets fit into the tunnel"],
   'pods-on-cilium': ['every pod is on Cilium'],

@@ -1,6 +1,6 @@
 /** The ways from flannel to Cilium. `cilium.podCidr` says whether running pods move, or restart into a new range. */
 import { InputError } from '../base/errors.ts'
-import { inPlaceRunbook, restartingRunbook } from '../inventory/runbook-name.ts'
+import { inPlaceRunbook, restartingRunbook, valuesRunbook } from '../inventory/runbook-name.ts'
 import { defaultPodCidr, type Inventory, keepsRange } from '../inventory/schema.ts'
 
 const liveRunbook = 'k3s-flannel-to-cilium-live'
@@ -8,11 +8,18 @@ const liveRunbook = 'k3s-flannel-to-cilium-live'
 export const restartsPods = (runbook: string): boolean => runbook === restartingRunbook || runbook === liveRunbook
 
 /** The move that an inventory asks for. */
-export const defaultRunbookOf = ({ cilium }: Inventory): string =>
-  keepsRange(cilium) ? inPlaceRunbook : restartingRunbook
+export const moveOf = ({ cilium }: Inventory): string => (keepsRange(cilium) ? inPlaceRunbook : restartingRunbook)
 
-/** @throws InputError when the runbook needs another kind of pod range than the inventory has */
+export const defaultRunbookOf = (inventory: Inventory): string =>
+  inventory.cilium.wanted === undefined ? moveOf(inventory) : valuesRunbook
+
+/** @throws InputError when the runbook needs another kind of pod range than the inventory has, or a values file */
 export function refuseOtherRange(runbook: string, { cilium, file }: Inventory): void {
+  if (runbook === valuesRunbook && cilium.wanted === undefined) {
+    throw new InputError(`${runbook} leads to the values of a file, but ${file} names none`, {
+      next: 'Write cilium.valuesFile there',
+    })
+  }
   if (keepsRange(cilium) && restartsPods(runbook)) {
     throw new InputError(`${runbook} restarts pods into a new range, but ${file} has cilium.podCidr: keep`, {
       next: `Write a free range there, such as cilium.podCidr: ${defaultPodCidr}. Or restart no pod: --runbook ${inPlaceRunbook}`,

@@ -18,7 +18,25 @@ const params: Record<string, readonly unknown[]> = {
   'routing-mode-change': [{ to: 'native' }, { to: 'tunnel' }],
 }
 
+/** Of your-cilium, only the stages: the move has a page of its own. */
+function stepsOfStages() {
+  const values = {
+    kubeProxyReplacement: true,
+    bpf: { masquerade: true },
+    routingMode: 'native',
+    autoDirectNodeRoutes: true,
+    loadBalancer: { mode: 'dsr' },
+  }
+  const wanted = { file: 'values.yaml', values, lines: {}, release: {} }
+  const runbook = runbookOf('your-cilium', { ...someInventory, cilium: { ...someInventory.cilium, wanted } })
+  const phases = runbook.phases({}, someFacts())
+  return phases
+    .slice(phases.findIndex(({ id }) => id === 'move'))
+    .flatMap((phase) => phase.steps.map((step) => ({ ...step, id: step.id.replace(`${phase.id}-`, 'STAGE-') })))
+}
+
 function stepsOf(name: string) {
+  if (name === 'your-cilium') return [stepsOfStages()]
   const runbook = runbookOf(name, someInventory)
   return (params[name] ?? [{}]).map((one) =>
     runbook.phases(runbook.parseParams(one), someFacts()).flatMap((phase) => phase.steps),

@@ -20,6 +20,7 @@ const ways: [string, object, () => Facts][] = [
   ['k3s-flannel-to-cilium', { order: 'flannel-first' }, someFacts],
   ['k3s-flannel-to-cilium-live', { policies: 'open' }, someFacts],
   ['k3s-flannel-to-cilium-live', { policies: 'closed' }, someFacts],
+  ['your-cilium', {}, someFacts],
   ['kube-router-purge', {}, someFacts],
   ['stuck-pods', {}, someFacts],
   ['cilium-to-flannel', {}, () => withoutFlannel(routedFacts('tunnel'))],

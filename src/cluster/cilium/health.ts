@@ -127,7 +127,8 @@ export function tunnelProblem(facts: Facts, tunnelPort: number, names = Object.k
  */
 export function routingProblem(facts: Facts, mode: RoutingMode, tunnelPort: number): string | null {
   const nodes = Object.values(facts.nodes)
-  if (mode === 'native') {
+  // An egress gateway keeps the tunnel, also with native routing.
+  if (mode === 'native' && facts.kube.cilium.config?.['enable-egress-gateway'] !== 'true') {
     const withTunnel = nodes.find(({ network }) => network.links.some(({ name }) => name === 'cilium_vxlan'))
     if (withTunnel) return `${withTunnel.name}: the interface cilium_vxlan still exists`
   }

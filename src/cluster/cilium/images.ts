@@ -4,9 +4,10 @@ import { type ImageValues, imageValuesSchema } from '../../inventory/chart-image
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { hasImage } from '../pods/images-present.ts'
+import { ownValuesOfMove } from '../stages/from-the-start.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 
-type Settings = Pick<CiliumSettings, 'version' | 'values' | 'chart'>
+type Settings = Pick<CiliumSettings, 'version' | 'values' | 'chart' | 'wanted'>
 
 interface Image {
   /** With its digest, if the chart uses one and it is known. */
@@ -16,8 +17,8 @@ interface Image {
   isDigestUnknown: boolean
 }
 
-function imagesOf({ version, values, chart }: Settings): [agent: Image, operator: Image] {
-  const own = imageValuesSchema.safeParse(values).data
+function imagesOf({ version, chart, ...cilium }: Settings): [agent: Image, operator: Image] {
+  const own = imageValuesSchema.safeParse(ownValuesOfMove(cilium)).data
   const packed = 'path' in chart ? chart.images : undefined
   const image = (given: ImageValues, repository: string, digest: string | null | undefined, ending = ''): Image => {
     if (given.override) return { name: given.override, byTag: given.override, isDigestUnknown: false }

@@ -1,10 +1,11 @@
 /** Releases of Cilium with faults that matter to a move: docs/facts/versions.md#known-faults */
 import semver from 'semver'
 import { parseYaml } from '../../base/yaml-text.ts'
-import type { Finding } from '../../engine/model.ts'
+import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
+import { ownValuesOfMove } from '../stages/from-the-start.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import { bestRelease, type ClusterVersions, versionsOf } from './releases.ts'
 import { valueAt } from './value-checks.ts'
@@ -68,7 +69,7 @@ const nodesCutOff: Fault = {
             here: 'No Service has such an address now. The first one would cut pods off from the nodes',
           }
         : { level: 'fine', here: 'No Service has such an address' }
-    if (replacesKubeProxy)
+    if (replacesKubeProxy && isOpen)
       return { level: 'blocks', here: `Without kube-proxy, ${services} can cut off the nodes themselves, also SSH` }
     return isOpen
       ? { level: 'blocks', here: `With ${services}, no pod reaches a node unless defaultLBServiceIPAM is none` }
@@ -153,7 +154,7 @@ function findings(facts: Facts, release: Release, among: readonly Fault[], fix: 
 
 /** Each known fault of the release that the move installs, and what it means here. */
 export function knownFaults(facts: Facts, cilium: CiliumSettings): Finding[] {
-  const values = { ...protectingValues(facts, cilium), ...cilium.values }
+  const values = { ...protectingValues(facts, cilium), ...ownValuesOfMove(cilium) }
   const replacesKubeProxy = cilium.kubeProxyReplacement || !kubeProxyRuns(facts)
   return findings(
     facts,
@@ -176,6 +177,14 @@ const upgrade = (take: string): string => `upgrade Cilium to ${take}: docs/after
 export function safeWithoutKubeProxy(facts: Facts, cilium: CiliumSettings): Finding[] {
   const release = installedRelease(facts, cilium)
   return release === null ? [] : findings(facts, { ...release, replacesKubeProxy: true }, [nodesCutOff], upgrade)
+}
+
+/** With the values that a run ends with. */
+export function faultsAtEnd(facts: Facts, cilium: CiliumSettings, values: unknown): Finding[] {
+  const version = facts.kube.cilium.chart?.version ?? cilium.version
+  const replacesKubeProxy = String(valueAt(values, 'kubeProxyReplacement')) === 'true'
+  const fix = (take: string) => `write defaultLBServiceIPAM: none in your values, or take Cilium ${take}`
+  return findings(facts, { version, values, replacesKubeProxy }, [nodesCutOff], fix).filter(isBlocking)
 }
 
 /** The cause and its fix, if pods do not reach the nodes and the installed Cilium is known to do that; otherwise null. */

@@ -37,12 +37,21 @@ export function podsOnCilium(
 const seeEvents = "read the pods' events: kubectl get events -A --field-selector involvedObject.kind=Pod"
 
 function nodesConnected(facts: Facts, tunnelPort: number): Finding {
-  if (facts.kube.cilium.config?.['routing-mode'] === 'native') {
+  const { config } = facts.kube.cilium
+  if (config?.['routing-mode'] === 'native') {
     const here = about("every node has routes to the other nodes' pods")
+    if (config['auto-direct-node-routes'] === 'false')
+      return here.unsure('Cilium writes none, so they were not compared', 'see whether pods on different nodes connect')
     const problem = routingProblem(facts, 'native', tunnelPort)
     return problem === null ? here.fine('native routing') : here.blocks(problem, readAgentLog)
   }
   const here = about("Cilium's tunnel is up on every node")
+  if (config?.['tunnel-protocol'] === 'geneve') {
+    const down = Object.values(facts.nodes).find(
+      ({ network }) => !network.links.some(({ name, up }) => name === 'cilium_geneve' && up),
+    )
+    return down ? here.blocks(`${down.name}: cilium_geneve is missing or DOWN`, readAgentLog) : here.fine('Geneve')
+  }
   const problem = tunnelProblem(facts, tunnelPort)
   return problem === null
     ? here.fine(`UDP ${tunnelPort}`)

@@ -38,16 +38,16 @@ function changed(before: string, { inventory, facts }: StepContext, wanted: Valu
   return withRouting(before, { mode: wanted, ...range })
 }
 
+/** With the version that is installed. */
+export const releaseOf = ({ inventory: { cilium }, facts }: StepContext): ReleaseRef => ({
+  install: cilium.install,
+  chart: plannedChart(cilium.chart),
+  version: facts.kube.cilium.chart?.version ?? cilium.version,
+})
+
 export function releaseChange(context: StepContext, wanted: Values): ReleaseChange {
-  const { cilium } = context.inventory
-  const { chart } = context.facts.kube.cilium
-  const release = {
-    install: cilium.install,
-    chart: plannedChart(cilium.chart),
-    version: chart?.version ?? cilium.version,
-  }
-  const before = chart?.values ?? ''
-  return { release, before, after: changed(before, context, wanted) }
+  const before = context.facts.kube.cilium.chart?.values ?? ''
+  return { release: releaseOf(context), before, after: changed(before, context, wanted) }
 }
 
 /** Whether the release and its ConfigMap have these values. */

@@ -49,7 +49,7 @@ export function routingValuesSafe(facts: Facts, mode: RoutingMode): Finding[] {
 }
 
 /** Always a warning: a node cannot see what the network between the nodes drops. */
-function podAddressesAllowed(): Finding {
+export function podAddressesAllowed(): Finding {
   return about('the network between the nodes accepts pod addresses').warns(
     'with native routing, packets between nodes carry pod addresses, not node addresses. Clouds drop such packets by default, and firewalls may drop them too',
     'in a cloud, switch off the source/destination check of these machines. Allow the pod range in firewalls. If pods lose connections afterwards: migrate rollback',

@@ -13,6 +13,7 @@ const valuesSchema = z.looseObject({
   ipv4NativeRoutingCIDR: z.string().nullish(),
   kubeProxyReplacement: z.union([z.boolean(), z.string()]).nullish(),
   tunnelPort: z.coerce.number().nullish(),
+  annotations: z.looseObject({}).nullish(),
   nodePort: z.looseObject({}).nullish(),
   socketLB: z.looseObject({}).nullish(),
   updateStrategy: z.looseObject({ type: z.string().nullish() }).nullish(),
@@ -83,6 +84,12 @@ export function withServices(values: string, { socketLB, nodePort, ...rest }: Se
 export const withoutRollout = (values: string): string =>
   edited(values, { updateStrategy: { ...read(values).updateStrategy, type: 'OnDelete' } })
 
+const heldFor = 'cni-migrate.io/held-for'
+
+/** As withoutRollout, with an annotation of the DaemonSet by which helm's record of these values is told from the one before. */
+export const heldBack = (values: string, what: string): string =>
+  edited(withoutRollout(values), { annotations: { ...read(values).annotations, [heldFor]: what } })
+
 /** Changes these keys. `undefined` removes a key. */
 function edited(values: string, edits: Readonly<Record<string, unknown>>): string {
   read(values)
@@ -116,8 +123,10 @@ export function routingConfig(values: string): Record<string, string | null> {
 }
 
 /** Whether both set up the same routing and the same update strategy. */
-export const sameRouting = (a: string, b: string): boolean =>
-  isDeepStrictEqual([routingOf(a), routingConfig(a)], [routingOf(b), routingConfig(b)])
+export function sameRouting(a: string, b: string): boolean {
+  const essence = (values: string) => [routingOf(values), routingConfig(values), read(values).annotations?.[heldFor]]
+  return isDeepStrictEqual(essence(a), essence(b))
+}
 
 /** How the ConfigMap differs from the values, or null. Someone changed it, or helm has not written it yet. */
 export function configProblem(config: Readonly<Record<string, string>> | null, values: string): string | null {

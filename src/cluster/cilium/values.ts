@@ -6,6 +6,7 @@ import type { Facts } from '../facts/facts.ts'
 import { flannelNetwork } from '../flannel/names.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { defaultNodePorts, kubeProxyRuns, nodePortsOf } from '../k3s/service-flags.ts'
+import { ownValuesOfMove } from '../stages/from-the-start.ts'
 import { k3sPodRange } from './kept-range.ts'
 import { admittedLabel } from './labels.ts'
 import type { ServiceValues } from './routing-values.ts'
@@ -201,7 +202,7 @@ export function ciliumValues(
     ...(stage === 'enforcing' ? {} : { nodeSelector: admittedLabel }),
     ...safeguards(facts, cilium),
   }
-  const values = mergeValues(keepsRange(cilium) ? onK3sRange(own, facts, stage) : own, cilium.values)
+  const values = mergeValues(keepsRange(cilium) ? onK3sRange(own, facts, stage) : own, ownValuesOfMove(cilium))
   // Only the last stage puts an agent on a node that joins. The trial has no other step that brings the plugin.
   return (stage === 'enforcing' || stage === 'trial') && usesPortmap(facts, inventory)
     ? withPortmapLink(values, cilium)

@@ -1,3 +1,4 @@
+import { z } from 'zod'
 import { bind, CLUSTER } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { membersUp } from '../datastore/health.ts'
@@ -6,7 +7,7 @@ import { withoutFlannel } from '../flannel/flags.ts'
 import { policies, rollbackOnly, type StepContext, type StepTable, withOptions } from '../steps/declare.ts'
 import { type ChangeBody, minutes, nodesOfRole } from '../steps/step.ts'
 import { k3sFlags } from './flags.ts'
-import { withoutKubeProxy } from './service-flags.ts'
+import { kubeProxyRuns, withoutKubeProxy } from './service-flags.ts'
 import { servicesKept, servicesReleased } from './services-kept.ts'
 import { k3sRestarted, k3sRestartedOnRollback } from './stop-start-restart.ts'
 
@@ -121,22 +122,26 @@ const exposureIfClosed =
 
 const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial', timeoutMs: minutes(3) } as const
 
+const keepServices: ChangeBody = {
+  ...onCluster,
+  title: 'Let Services keep their pods while K3s restarts',
+  why: 'A restarted kubelet reports pods as not ready until it has probed them. A Service with no pod on another node would refuse its clients.',
+  operation: bind(servicesKept, () => undefined),
+  risk: 'meanwhile these Services also send clients to a pod that starts, ends or fails',
+}
+
+const releaseServices: ChangeBody = {
+  ...onCluster,
+  title: 'Let Services drop pods that are not ready again',
+  why: 'All kubelets have restarted.',
+  operation: bind(servicesReleased, () => undefined),
+  risk: 'none',
+  takesMs: 10_000,
+}
+
 export const rollingSteps = {
-  'services-kept': {
-    ...onCluster,
-    title: 'Let Services keep their pods while K3s restarts',
-    why: 'A restarted kubelet reports pods as not ready until it has probed them. A Service with no pod on another node would refuse its clients.',
-    operation: bind(servicesKept, () => undefined),
-    risk: 'meanwhile these Services also send clients to a pod that starts, ends or fails',
-  },
-  'services-released': {
-    ...onCluster,
-    title: 'Let Services drop pods that are not ready again',
-    why: 'All kubelets have restarted.',
-    operation: bind(servicesReleased, () => undefined),
-    risk: 'none',
-    takesMs: 10_000,
-  },
+  'services-kept': keepServices,
+  'services-released': releaseServices,
 
   'policies-off-agents-back': restartOnRollback(policiesOff, 'agent'),
   'policies-off-servers-back': restartOnRollback(policiesOff, 'server'),
@@ -159,9 +164,14 @@ export const rollingSteps = {
   'commit-servers': restartServers(commit),
   'commit-agents': restartAgents(commit),
 
+  'kube-proxy-off-kept': { ...keepServices, when: kubeProxyRuns },
+  'kube-proxy-off-released': { ...releaseServices, when: kubeProxyRuns },
   'kube-proxy-off-agents-back': restartOnRollback(kubeProxyOff, 'agent'),
   'kube-proxy-off-servers-back': restartOnRollback(kubeProxyOff, 'server'),
-  'kube-proxy-off-flags': setFlags(kubeProxyOff),
+  /** `again`: an earlier step of the run has edited the same files. */
+  'kube-proxy-off-flags': withOptions({ again: z.boolean().default(false) }, (given) =>
+    setFlags({ ...kubeProxyOff, ...(given.again && { again: true }) })(given),
+  ),
   'kube-proxy-off-servers': restartServers(kubeProxyOff),
   'kube-proxy-off-agents': restartAgents(kubeProxyOff),
 } satisfies StepTable

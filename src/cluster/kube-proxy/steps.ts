@@ -22,7 +22,7 @@ import {
   withOptions,
 } from '../steps/declare.ts'
 import { about } from '../steps/finding.ts'
-import { all, type ChangeBody, isDone, minutes } from '../steps/step.ts'
+import { all, type ChangeBody, type GateBody, isDone, minutes } from '../steps/step.ts'
 import { refusalsGone, refusalsGoneOnRollback } from './stale-refusals.ts'
 
 /** From here on nothing reads these rules. */
@@ -59,6 +59,17 @@ const tried = {
   timeoutMs: minutes(2),
 } as const
 
+export const servedAsBefore: GateBody = {
+  ...tried,
+  title: 'Services answer as before, from pods and from outside',
+  reads: ['kube', 'sandboxes', 'reachability', 'entrances', 'etcd'],
+  check: (facts, records) => [
+    ...clusterHealthy(facts),
+    ...connectivityKept(records.before ?? null, facts, 'warns'),
+    ...entrancesKept(records.before ?? null, facts),
+  ],
+}
+
 export const kubeProxySteps = {
   services: withOptions({ wave }, (given) => {
     const names = given.wave.nodes.join(', ')
@@ -77,16 +88,7 @@ export const kubeProxySteps = {
     })
   }),
 
-  served: withOptions({ wave }, () => ({
-    ...tried,
-    title: 'Services answer as before, from pods and from outside',
-    reads: ['kube', 'sandboxes', 'reachability', 'entrances', 'etcd'],
-    check: (facts, records) => [
-      ...clusterHealthy(facts),
-      ...connectivityKept(records.before ?? null, facts, 'warns'),
-      ...entrancesKept(records.before ?? null, facts),
-    ],
-  })),
+  served: withOptions({ wave }, () => servedAsBefore),
 
   'kube-proxy-rules': kubeProxyRules,
 

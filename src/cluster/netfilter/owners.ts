@@ -14,7 +14,7 @@ import type { RuleFinder } from './removal.ts'
 import { chainNames, commentOf, parse, type Rule, rulesOf, type Table, tablesOf, targetOf, wordsOf } from './ruleset.ts'
 
 /** `cni-migrate`: what migrate itself adds for the time of a run. */
-export type OwnerName = 'kube-router' | 'kube-proxy' | 'flannel' | 'cilium' | 'cni-migrate'
+export type OwnerName = 'kube-router' | 'kube-proxy' | 'flannel' | 'cilium' | 'portmap' | 'cni-migrate'
 
 /** Someone whose rules and ipsets can be removed. */
 export interface Owner {
@@ -30,6 +30,7 @@ export const owners: Readonly<Record<OwnerName, Owner>> = {
   // In iptables mode it has no sets.
   'kube-proxy': { finders: () => [kubeProxyRules], ownsSet: noSet },
   cilium: { finders: () => [ciliumRules], ownsSet: isCiliumSet },
+  portmap: { finders: () => [staleHostPortRules(() => true, [flannelNetwork, ...ciliumNetworks])], ownsSet: noSet },
   'cni-migrate': { finders: () => [egressChainRules], ownsSet: noSet },
   flannel: {
     finders: (node) => [

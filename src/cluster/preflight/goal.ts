@@ -1,5 +1,6 @@
 import { z } from 'zod'
-import { apiAddress, type Inventory, isLoopback } from '../../inventory/schema.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import { apisToTry } from '../probes/node-paths.ts'
 import type { GateBody } from '../steps/step.ts'
 
 /** What a run is for. A check looks only at what that needs, so that nothing else stands in its way. */
@@ -12,4 +13,4 @@ export const timed = (goal: Goal, gate: GateBody): GateBody =>
   goal === 'recovery' ? { ...gate, preflight: false } : gate
 
 /** What `localApi` reads: every node tries an API address that is not on loopback, which takes a while. */
-export const apiPaths = ({ cilium }: Inventory): string[] => (isLoopback(apiAddress(cilium).host) ? [] : ['paths'])
+export const apiPaths = ({ cilium }: Inventory): string[] => (apisToTry(cilium).length === 0 ? [] : ['paths'])

@@ -1,5 +1,6 @@
 import type { Connect } from '../../access/tcp.ts'
 import type { Facts } from '../facts/facts.ts'
+import { virtualApiAddresses } from '../k3s/virtual-address.ts'
 import { pickVaried } from './choose-pairs.ts'
 import type { EntrancesFacts, Way } from './facts.ts'
 import { nodeAddress, podName } from './pairs.ts'
@@ -26,7 +27,7 @@ function entranceAt({ kube }: Facts, kind: Kind, what: string, address: string, 
   return { kind, what, address, port, node, to: `${kind}:${kind === 'load-balancer' ? address : node}` }
 }
 
-/** Where clients outside the cluster connect over TCP: NodePorts on every node, host ports, external and load balancer addresses. */
+/** Where clients outside the cluster connect over TCP: NodePorts on every node, host ports, external and load balancer addresses, and the API's virtual one. */
 export function entrancesOf(facts: Facts): Entrance[] {
   const nodes = facts.kube.nodes.flatMap(({ name }) => nodeAddress(name, facts) ?? [])
   const of = (kind: Kind, owner: Parameters<typeof podName>[0], address: string, port: number) =>
@@ -45,7 +46,10 @@ export function entrancesOf(facts: Facts): Entrance[] {
     const address = pod.hostNetwork || hasEnded ? null : nodeAddress(pod.node ?? '', facts)
     return address === null ? [] : pod.hostPorts.map((port) => of('host-port', pod, address, port))
   })
-  return [...ofServices, ...ofPods]
+  const ofApi = virtualApiAddresses(facts).map(({ address }) =>
+    entranceAt(facts, 'load-balancer', 'virtual address of the API', address, 6443),
+  )
+  return [...ofServices, ...ofPods, ...ofApi]
 }
 
 /** All of them, or on a large cluster some of each kind, port and address. */

@@ -64,14 +64,20 @@ const addressOf = (facts: Facts, name: string): string =>
   facts.nodes[name]?.host.uplink?.address ||
   (facts.nodes[name]?.address ?? name)
 
+/** The API's addresses during the move and with the values file, unless they are on loopback. */
+export function apisToTry(cilium: Inventory['cilium']): { host: string; port: number }[] {
+  const atEnd = { ...cilium, values: { ...cilium.wanted?.values, ...cilium.values } as typeof cilium.values }
+  const byName = new Map([cilium, atEnd].map(apiAddress).map((one) => [`${one.host}:${one.port}`, one]))
+  return [...byName.values()].filter(({ host }) => !isLoopback(host))
+}
+
 /** Which ports each node tries on which others. If the inventory sets an address for the API, every node tries that too. */
 export function choosePaths(facts: Facts, cilium: Inventory['cilium']): Target[] {
   const names = Object.keys(facts.nodes)
   const isServer = (name: string) => facts.nodes[name]?.unit.role === 'server'
   const isEtcd = hasEtcd(facts)
-  const { host, port } = apiAddress(cilium)
-  const api: Target[] =
-    isLoopback(host) || !ipaddr.isValid(host)
+  const api = apisToTry(cilium).flatMap(({ host, port }): Target[] =>
+    !ipaddr.isValid(host)
       ? []
       : names.map((from) => ({
           protocol: 'tcp',
@@ -81,7 +87,8 @@ export function choosePaths(facts: Facts, cilium: Inventory['cilium']): Target[]
           from,
           to: host,
           address: host,
-        }))
+        })),
+  )
   const between = names.flatMap((from) =>
     peersOf(names, from).flatMap((to) => {
       const address = addressOf(facts, to)

@@ -7,10 +7,13 @@ import { policyMapsFinding } from '../../cluster/cilium/policy-maps.ts'
 import { everyPodHasEndpoint, isInTrial, trialFinding } from '../../cluster/cilium/trial.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { leftoversGone } from '../../cluster/flannel/leftovers.ts'
+import { virtualAddressKept } from '../../cluster/k3s/virtual-address.ts'
 import { connectivityKept } from '../../cluster/probes/connectivity.ts'
 import { nodeAddress } from '../../cluster/probes/pairs.ts'
 import { dnsAnswered, hostPortsLead, largePacketsCross, policiesEnforced } from '../../cluster/probes/state-checks.ts'
 import { waysKept } from '../../cluster/probes/ways-kept.ts'
+import { chartPodsReady } from '../../cluster/stages/checks.ts'
+import { stage } from '../../cluster/stages/steps.ts'
 import { type StepTable, withOptions } from '../../cluster/steps/declare.ts'
 import { about } from '../../cluster/steps/finding.ts'
 import { type GateBody, minutes } from '../../cluster/steps/step.ts'
@@ -71,6 +74,7 @@ export function verification(inventory: Inventory, before: Facts, now: Facts, op
   return [
     ...waysKept(before, now, causesIn(inventory.cilium, before, now)),
     ...(options.watched ? [] : connectivityKept(before, now, options.ifOpened)),
+    ...virtualAddressKept(before, now),
     ...stateOf(inventory, before, now, options),
   ]
 }
@@ -114,5 +118,15 @@ export const verificationSteps = {
     ...verified(inventory, 'blocks'),
     title: 'Verify on Cilium, while flannel stands by',
     why: 'Stop here to try it for as long as you like: migrate run --until trial',
+  }),
+
+  /** The last step of a stage. It has the stage's id. */
+  stage: withOptions({ stage }, ({ inventory }): GateBody => {
+    const gate = verified(inventory, 'blocks')
+    return {
+      ...gate,
+      why: 'Every traffic path is tested, as migrate verify does. You can stop here, or roll back to here.',
+      check: (now, ...rest) => [...gate.check(now, ...rest), chartPodsReady(now)],
+    }
   }),
 } satisfies StepTable

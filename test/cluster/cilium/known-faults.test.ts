@@ -35,7 +35,10 @@ test.each(['1.18.12', '1.19.5'])('%s needs neither', (version) => {
   expect(notFine(withLoadBalancer(), { version })).toEqual([])
 })
 
-test.each([{ kubeProxyReplacement: true }, { values: { defaultLBServiceIPAM: 'lbipam' } }])('refused: %j', (more) => {
+test.each([
+  { kubeProxyReplacement: true, values: { defaultLBServiceIPAM: 'lbipam' } },
+  { values: { defaultLBServiceIPAM: 'lbipam' } },
+])('refused: %j', (more) => {
   expect(notFine(withLoadBalancer(), more)).toMatchObject([{ level: 'blocks' }])
 })
 
@@ -49,9 +52,10 @@ test('of an installed release: the cause of unreachable nodes, and no replacemen
   const facts = withLoadBalancer()
   facts.kube.cilium.chart = { by: 'helm-chart-object', version: null, values: '{}' }
   expect(whyNodesCutOff(facts, cilium())?.detail).toContain('no pod reaches a node')
+  expect(safeWithoutKubeProxy(facts, cilium())).toMatchObject([{ level: 'blocks' }])
   facts.kube.cilium.chart.values = 'defaultLBServiceIPAM: none'
   expect(whyNodesCutOff(facts, cilium())).toBeNull()
-  expect(safeWithoutKubeProxy(facts, cilium())).toMatchObject([{ level: 'blocks' }])
+  expect(safeWithoutKubeProxy(facts, cilium())).toMatchObject([{ level: 'warns' }])
   facts.kube.cilium.chart.version = '1.19.5'
   expect(safeWithoutKubeProxy(facts, cilium())).toMatchObject([{ level: 'fine' }])
 })

@@ -1,0 +1,65 @@
+/** A virtual address for the API, which kube-vip or keepalived puts on one of the servers. */
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { clusterDevice } from '../host/cluster-device.ts'
+import { about } from '../steps/finding.ts'
+
+/**
+ * Further IPv4 addresses on the interface between the servers that no Service has. kube-vip's is a /32; another one counts if
+ * K3s is told of it, as `tls-san` or as the server to join.
+ */
+export function virtualApiAddresses(facts: Facts): { address: string; holder: string }[] {
+  const { nodes, services } = facts.kube
+  const told = nodes.flatMap(({ annotations }) =>
+    [
+      ...`${annotations['k3s.io/node-args']}${annotations['k3s.io/node-env']}`.matchAll(
+        /(?:tls-san|-server|K3S_URL)"[,:]"([^"]*)/g,
+      ),
+    ].flatMap(([, value = '']) => value.split(/[^\d.]+/)),
+  )
+  const others = [...nodes.map(({ internalIp }) => internalIp), ...services.flatMap(({ addresses = [] }) => addresses)]
+  return Object.values(facts.nodes)
+    .filter(({ unit }) => unit.role === 'server')
+    .flatMap(({ name: holder, network }) =>
+      (network.links.find(({ name }) => name === clusterDevice(facts, holder)?.name)?.addresses ?? []).flatMap(
+        (one) => {
+          const [address = '', bits] = one.split('/')
+          const isVirtual =
+            !address.includes(':') && !others.includes(address) && (bits === '32' || told.includes(address))
+          return isVirtual ? [{ address, holder }] : []
+        },
+      ),
+    )
+}
+
+const title = "the API's virtual address keeps working"
+
+/** @param restarts ids of the steps that restart K3s on the servers */
+export function virtualAddressMoves(facts: Facts, restarts: readonly string[]): Finding[] {
+  const isAlone = Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server').length === 1
+  return virtualApiAddresses(facts).map(({ address, holder }) =>
+    restarts.length === 0
+      ? about(title).fine(`${address} stays on ${holder}: K3s does not restart. Every stage tries it`)
+      : about(title).warns(
+          `${address} is on ${holder}. It ${isAlone ? 'does not answer' : 'may move to another server'} while K3s restarts there, in ${restarts.join(' and ')}. Every stage tries it`,
+          'expect open connections to it, such as those of kubectl, to end then',
+        ),
+  )
+}
+
+/** Whether each one is still on exactly one server. Whether it answers is tried with the other ways in. */
+export function virtualAddressKept(before: Facts, now: Facts): Finding[] {
+  return [...new Set(virtualApiAddresses(before).map(({ address }) => address))].map((address) => {
+    const holders = Object.values(now.nodes)
+      .filter(({ network }) =>
+        network.links.some(({ addresses }) => addresses.some((one) => one.startsWith(`${address}/`))),
+      )
+      .map(({ name }) => name)
+    return holders.length === 1
+      ? about(title).fine(`${address} is on ${holders[0]}`)
+      : about(title).blocks(
+          `${address} is on ${holders.join(' and ') || 'no node'}`,
+          'read the log of kube-vip or keepalived. Or: migrate rollback',
+        )
+  })
+}

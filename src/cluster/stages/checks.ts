@@ -1,0 +1,152 @@
+/** Whether the stages lead to the person's values on this cluster. Pure. */
+import { isDeepStrictEqual } from 'node:util'
+import type { Finding } from '../../engine/model.ts'
+import { keepsRange } from '../../inventory/schema.ts'
+import { placeOf } from '../../inventory/values-file/wanted.ts'
+import { isMigrated } from '../cilium/health.ts'
+import { ciliumPodRange } from '../cilium/kept-range.ts'
+import { alwaysDangerous, dangersIn, valueAt } from '../cilium/value-checks.ts'
+import type { Facts } from '../facts/facts.ts'
+import { localApi } from '../k3s/checks.ts'
+import { kubeProxyRuns } from '../k3s/service-flags.ts'
+import type { StepContext } from '../steps/declare.ts'
+import { about, firstFew, orFine } from '../steps/finding.ts'
+import { isNative, ownValues, valuesAtEnd, valuesAtStart } from './ends.ts'
+import { differences, isOn } from './paths.ts'
+import { inForce } from './settings.ts'
+import type { Stage } from './stages.ts'
+
+/** `values.yaml:12`, or the inventory if the key is there. */
+function whereIs({ inventory: { cilium } }: StepContext, path: string): string {
+  const isInFile = cilium.wanted !== undefined && valueAt(cilium.values, path) === undefined
+  return isInFile && cilium.wanted ? placeOf(cilium.wanted, path) : 'cilium.values in the inventory'
+}
+
+/** What a cluster with running pods can't change, and what no stage may switch on. */
+export function valuesReachable(context: StepContext): Finding[] {
+  const title = 'a running cluster can arrive at your values'
+  const { inventory, facts } = context
+  const [own, start, end] = [ownValues(context), valuesAtStart(context), valuesAtEnd(context)]
+  const blocks = (path: string, why: string, fix: string) => [
+    about(title).blocks(`${whereIs(context, path)}: ${path} is ${JSON.stringify(valueAt(own, path))}. ${why}`, fix),
+  ]
+  const changes = (path: string) =>
+    valueAt(own, path) !== undefined && !isDeepStrictEqual(inForce(start, path), inForce(end, path))
+  const write = (path: string) => `write ${path}: ${JSON.stringify(inForce(start, path))} there`
+  const orMove = (podCidr: string) =>
+    isMigrated(facts) ? '' : `. Or set cilium.podCidr in the inventory to ${podCidr}`
+
+  const [list, mask] = ['ipam.operator.clusterPoolIPv4PodCIDRList', 'ipam.operator.clusterPoolIPv4MaskSize']
+  const range = ciliumPodRange(facts, inventory.cilium.podCidr)
+  const pools = [valueAt(end, list) ?? range].flat()
+  const usesPool = inForce(start, 'ipam.mode') === 'cluster-pool'
+  const addresses = () => {
+    const other = keepsRange(inventory.cilium) ? 'a free range, which restarts every pod' : 'keep'
+    if (changes('ipam.mode'))
+      return blocks(
+        'ipam.mode',
+        'Running pods keep their addresses only if it stays',
+        write('ipam.mode') + orMove(other),
+      )
+    if (!pools.includes(range))
+      return blocks(
+        list,
+        `The pods have addresses of ${range}`,
+        `write [${range}] there${orMove(`${pools[0]}, which restarts every pod`)}`,
+      )
+    return usesPool && changes(mask) ? blocks(mask, 'Each node has its part of the range already', write(mask)) : []
+  }
+
+  const port = Number(start.tunnelPort ?? 8472)
+  const hasVxlan = (values: typeof start) => !isNative(values) && inForce(values, 'tunnelProtocol') === 'vxlan'
+  return orFine(
+    [
+      ...addresses(),
+      ...(changes('bpf.datapathMode')
+        ? blocks('bpf.datapathMode', 'Running pods keep the kind of interface that they have', 'remove the line')
+        : []),
+      ...['cluster.name', 'cluster.id'].flatMap((path) =>
+        changes(path)
+          ? blocks(
+              path,
+              'A change gives every pod another identity, and policies drop its packets meanwhile',
+              write(path),
+            )
+          : [],
+      ),
+      ...(valueAt(own, 'kubeProxyReplacement') !== undefined &&
+      !isOn(own, 'kubeProxyReplacement') &&
+      !kubeProxyRuns(facts)
+        ? blocks(
+            'kubeProxyReplacement',
+            'K3s runs without kube-proxy, so nothing would serve Services',
+            'write true there',
+          )
+        : []),
+      ...(hasVxlan(start) && hasVxlan(end) && Number(end.tunnelPort || 8472) !== port
+        ? blocks(
+            'tunnelPort',
+            `The tunnel runs on port ${port}, and nodes with different ports don't reach each other`,
+            'remove the line',
+          )
+        : []),
+      ...(hasVxlan(start) && port !== inventory.cilium.tunnelPort
+        ? [
+            about(title).blocks(
+              `Cilium's tunnel runs on port ${port}`,
+              `set cilium.tunnelPort in the inventory to ${port}`,
+            ),
+          ]
+        : []),
+      ...dangersIn(own, alwaysDangerous, title, (path) => `remove ${path} from ${whereIs(context, path)}`),
+    ],
+    title,
+    'yes',
+  )
+}
+
+/** Whether every node reaches the API at the address that Cilium has at the end. */
+export function apiAtEnd(context: StepContext, now: Facts): Finding[] {
+  const { inventory } = context
+  const { k8sServiceHost, k8sServicePort } = valuesAtEnd(context)
+  if (typeof k8sServiceHost !== 'string' || k8sServiceHost === '') return []
+  const values = { k8sServiceHost, k8sServicePort: Number(k8sServicePort) }
+  const fix = `in ${whereIs(context, 'k8sServiceHost')}, write k8sServiceHost: 127.0.0.1 and k8sServicePort: 6444`
+  if (!k8sServicePort)
+    return [about("Cilium's agents find the API without kube-proxy").blocks('k8sServicePort is missing', fix)]
+  return localApi(now, { ...inventory, cilium: { ...inventory.cilium, values } }).map((finding) =>
+    finding.level === 'blocks' ? { ...finding, fix } : finding,
+  )
+}
+
+/** One warning for each stage that was never seen on a real cluster. */
+export function stagesProved(stages: readonly Stage[]): Finding[] {
+  const title = 'every stage is proved on a real cluster'
+  const found = stages.flatMap(({ id, isProved, before, values }, at) => {
+    if (isProved) return []
+    const earlier = stages[at - 1]?.id
+    return about(title).warns(
+      `the stage ${id} is not proved. It changes ${firstFew(differences(before, values), 12)}. It runs under guards, and verify follows`,
+      `afterwards, try what you need of it. To go back: migrate rollback${earlier === undefined ? '' : ` --to ${earlier}`}`,
+    )
+  })
+  return orFine(found, title, stages.map(({ id }) => id).join(', '))
+}
+
+/** Also Hubble's relay and UI, and Envoy. They carry no packet of a pod, so no probe would miss them. */
+export function chartPodsReady({ kube }: Facts): Finding {
+  const here = about("every pod of Cilium's chart is ready")
+  const pods = kube.pods.filter(
+    ({ namespace, labels, owner }) =>
+      namespace === 'kube-system' && labels['app.kubernetes.io/part-of'] === 'cilium' && !owner?.startsWith('Job/'),
+  )
+  // A replica too many of the operator waits for a node for ever.
+  const isSpare = ({ labels, node }: (typeof pods)[number]) => labels['io.cilium/app'] === 'operator' && node === null
+  const unready = pods.filter((pod) => !pod.ready && !isSpare(pod))
+  return unready.length === 0
+    ? here.fine('yes')
+    : here.blocks(
+        `not ready: ${firstFew(unready.map(({ name, waiting }) => (waiting === null ? name : `${name} (${waiting})`)))}`,
+        `read its events: kubectl -n kube-system describe pod ${unready[0]?.name}`,
+      )
+}

@@ -1,0 +1,13 @@
+import type { CiliumSettings } from '../../inventory/schema.ts'
+import { merged, type Values } from '../../inventory/values-file/wanted.ts'
+import { taken } from './paths.ts'
+
+/** Without them the agents may not start, or a later change would give every pod another identity. */
+const paths = [
+  ...['image', 'operator.image', 'imagePullSecrets', 'securityContext', 'cgroup'],
+  ...['cluster', 'clustermesh.policyDefaultLocalCluster'],
+]
+
+/** The person's values that the move installs already: `cilium.values`, and a few of the values file. */
+export const ownValuesOfMove = ({ wanted, values }: Pick<CiliumSettings, 'wanted' | 'values'>): Values =>
+  wanted === undefined ? values : merged(taken({}, wanted.values, paths) as Values, values)

@@ -1,0 +1,27 @@
+/** Without kube-proxy, Cilium serves host ports itself, and the portmap plugin goes (docs/facts/stages.md#host-ports). */
+import { z } from 'zod'
+import { mustRun, script } from '../../access/ssh/run.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import { valueAt } from '../cilium/value-checks.ts'
+import { flannelNetwork } from '../flannel/names.ts'
+import { onRollback } from '../steps/on-rollback.ts'
+import type { Values } from './paths.ts'
+
+const againScript = shellFile(import.meta.url, './portmap-again.sh')
+
+export const hasPortmap = (values: Values): boolean => valueAt(values, 'cni.chainingMode') === 'portmap'
+
+/** @param values those with portmap */
+export const portmapWayBack = (values: Values) => ({
+  ...onRollback({
+    name: 'stage.portmap-way-back',
+    reads: [],
+    note: () => ({ network: valueAt(values, 'extraConfig.cni-config') === undefined ? 'portmap' : flannelNetwork }),
+    how: "write portmap's rules for every running pod with a host port, also for pods that started meanwhile",
+    async run(world, target, { network }) {
+      const command = script('portmap-again', againScript, [network])
+      await mustRun(world.nodes.get(target), { ...command, mode: 'write', timeoutMs: 120_000 })
+    },
+  }),
+  undoUses: z.object({ remember: z.object({ network: z.enum(['portmap', flannelNetwork]) }) }),
+})

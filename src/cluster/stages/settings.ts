@@ -1,0 +1,69 @@
+/** Which changes of values leave the way of packets as it is. Every other change is a stage of its own, or not proved. */
+import { isDeepStrictEqual } from 'node:util'
+import { valueAt } from '../cilium/value-checks.ts'
+import { differences, isOn, isUnder, type Values } from './paths.ts'
+
+/** How the chart's pods are run and watched, and what the move sets and Cilium then finds by itself. */
+const harmless = [
+  ...['image', 'imagePullSecrets', 'resources', 'initResources', 'priorityClassName', 'tolerations', 'securityContext'],
+  ...['annotations', 'podAnnotations', 'podLabels', 'commonLabels', 'updateStrategy', 'rollOutCiliumPods'],
+  ...['operator', 'prometheus', 'dashboards', 'debug', 'k8sClientRateLimit', 'secretsNamespaceAnnotations'],
+  ...['k8sServiceHost', 'k8sServicePort', 'cni.exclusive', 'cni.uninstall'],
+]
+
+/** The move sets these for a time. Without them, Cilium does the same by itself. */
+const ofTheMove = [
+  'devices',
+  'MTU',
+  'cni.chainingMode',
+  'cni.configMap',
+  'extraConfig.cni-config',
+  'extraInitContainers',
+]
+
+/** The chart's defaults, from 1.16 to 1.20, of keys that the move sets or that people write out. */
+const defaults: Values = {
+  'bpf.datapathMode': 'veth',
+  'bpf.hostLegacyRouting': false,
+  'bpf.masquerade': false,
+  'cni.customConf': false,
+  'envoy.enabled': true,
+  'hubble.enabled': true,
+  'ipam.mode': 'cluster-pool',
+  'ipam.operator.clusterPoolIPv4MaskSize': 24,
+  'ipv4.enabled': true,
+  'loadBalancer.mode': 'snat',
+  autoDirectNodeRoutes: false,
+  enableIPv4Masquerade: true,
+  kubeProxyReplacement: false,
+  l7Proxy: true,
+  policyEnforcementMode: 'default',
+  routingMode: 'tunnel',
+  tunnelProtocol: 'vxlan',
+}
+
+export const inForce = (values: Values, path: string): unknown => valueAt(values, path) ?? defaults[path]
+
+/** Whether a value does nothing on either side. */
+function isIdle(path: string, now: Values, end: Values): boolean {
+  const both = (isSo: (values: Values) => boolean) => isSo(now) && isSo(end)
+  if (both((values) => isDeepStrictEqual(valueAt(values, path) ?? {}, {}))) return true
+  if (path === 'bpf.hostLegacyRouting') return both((values) => !isOn(values, 'bpf.masquerade'))
+  if (path === 'tunnelPort')
+    return both((values) => values.routingMode === 'native' && !isOn(values, 'egressGateway.enabled'))
+  if (isUnder(path, ['ipam.operator'])) return both((values) => valueAt(values, 'ipam.mode') === 'kubernetes')
+  // A feature that is off, and its settings. Features that are on by default are in `defaults`.
+  const feature = `${path.split('.')[0]}.enabled`
+  const isOff = (values: Values) => inForce(values, feature) === false || inForce(values, feature) === undefined
+  return both(isOff) && [now, end].some((values) => valueAt(values, feature) === false)
+}
+
+/** The paths at which `now` can become `end` without a change for any packet. */
+export const settingsBetween = (now: Values, end: Values): string[] =>
+  differences(now, end).filter(
+    (path) =>
+      isUnder(path, harmless) ||
+      (isUnder(path, ofTheMove) && valueAt(end, path) === undefined) ||
+      isDeepStrictEqual(inForce(now, path), inForce(end, path)) ||
+      isIdle(path, now, end),
+  )

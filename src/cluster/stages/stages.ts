@@ -1,0 +1,184 @@
+/** The way from the cluster as it is to the person's values. Pure. docs/facts/stages.md has the reasons for the order. */
+import { isDeepStrictEqual } from 'node:util'
+import semver from 'semver'
+import type { Outage } from '../../engine/model.ts'
+import { isMigrated } from '../cilium/health.ts'
+import { valueAt } from '../cilium/value-checks.ts'
+import { mergeValues } from '../cilium/values.ts'
+import { kubeProxyRuns } from '../k3s/service-flags.ts'
+import type { StepContext } from '../steps/declare.ts'
+import { isNative, valuesAtEnd, valuesAtStart } from './ends.ts'
+import { differences, isOn, taken, type Values, withValue } from './paths.ts'
+import { inForce, settingsBetween } from './settings.ts'
+
+export interface Stage {
+  /** Also the id of its last step, which `--until` and `rollback --to` take. */
+  id: string
+  title: string
+  /** All values of the chart before the stage. */
+  before: Values
+  /** All values of the chart when the stage is done. */
+  values: Values
+  /** Whether it was seen on a real cluster, with this series of Cilium. */
+  isProved: boolean
+  /** Nodes with and without it do not reach each other's pods, so all agents restart at once. */
+  isAtOnce?: true
+  /** What it interrupts when the agents restart. */
+  outage?: Outage
+}
+
+interface Way extends StepContext {
+  start: Values
+  /** After the stages before this one. */
+  now: Values
+  end: Values
+}
+
+/** null: the stage is not needed. */
+type Next = (way: Way) => Omit<Stage, 'before'> | null
+
+const provedReleases = '1.19.x'
+
+const servesServices = (values: Values) => isOn(values, 'kubeProxyReplacement')
+const masquerades = (values: Values) => servesServices(values) && isOn(values, 'bpf.masquerade')
+const routesInBpf = (values: Values) => masquerades(values) && !isOn(values, 'bpf.hostLegacyRouting')
+const routesDirectly = (values: Values) => isNative(values) && isOn(values, 'autoDirectNodeRoutes')
+const returnsDirectly = (values: Values) => ['dsr', 'hybrid'].includes(String(valueAt(values, 'loadBalancer.mode')))
+const tunnelOf = (values: Values) => (isNative(values) ? null : inForce(values, 'tunnelProtocol'))
+
+const podsApart: Outage = { what: 'pods on different nodes', expectedMs: 30_000 }
+
+const services: Next = ({ now, end, facts }) => {
+  if (!servesServices(end) || (servesServices(now) && !kubeProxyRuns(facts))) return null
+  // Without kube-proxy, NodePorts answer only on Cilium's devices.
+  const wanted = taken(now, end, ['kubeProxyReplacement', 'nodePort.range', 'devices'])
+  return {
+    id: 'services',
+    title: 'Cilium serves Services, and kube-proxy goes',
+    values: servesServices(now)
+      ? wanted
+      : mergeValues(
+          { k8sServiceHost: '127.0.0.1', k8sServicePort: 6444, socketLB: { hostNamespaceOnly: true } },
+          wanted,
+        ),
+    isProved: true,
+    outage: {
+      what: 'open connections from outside the cluster to Services and host ports. They end',
+      expectedMs: 1_000,
+    },
+  }
+}
+
+const settings: Next = ({ now, end }) => {
+  const paths = settingsBetween(now, end)
+  const isAtConnect =
+    servesServices(now) && isOn(now, 'socketLB.hostNamespaceOnly') && !isOn(end, 'socketLB.hostNamespaceOnly')
+  if (paths.length === 0 && !isAtConnect) return null
+  return {
+    id: 'settings',
+    title: 'Your settings, in place of those of the move',
+    values: taken(now, end, isAtConnect ? [...paths, 'socketLB.hostNamespaceOnly'] : paths),
+    isProved: true,
+    ...(isAtConnect && { outage: { what: 'open connections of pods to Services. They end', expectedMs: 1_000 } }),
+  }
+}
+
+const masquerading: Next = ({ now, end }) => {
+  const isNew = (has: (values: Values) => boolean) => has(end) && !has(now)
+  if (!isNew(masquerades) && !isNew(routesInBpf)) return null
+  return {
+    id: 'masquerading',
+    title: routesInBpf(end) ? 'eBPF masquerading and host routing' : 'eBPF masquerading',
+    values: taken(now, end, ['bpf.masquerade', 'bpf.hostLegacyRouting']),
+    isProved: routesInBpf(end),
+    outage: { what: 'open connections of pods to nodes and to the outside. They end', expectedMs: 1_000 },
+  }
+}
+
+/** With it, an agent that routes natively keeps its tunnel, and accepts what other nodes still send through it. */
+const keepsTunnel = 'egressGateway.enabled'
+
+const nativeRouting: Next = ({ now, end }) => {
+  if (isNative(now) || !routesDirectly(end)) return null
+  const paths = ['routingMode', 'autoDirectNodeRoutes', 'ipv4NativeRoutingCIDR', 'directRoutingSkipUnreachable']
+  const stage = { id: 'native-routing', title: 'Native routing', values: taken(now, end, paths) }
+  const canKeepTunnel =
+    routesInBpf(now) && !isOn(now, 'ciliumEndpointSlice.enabled') && (now.identityAllocationMode ?? 'crd') === 'crd'
+  return canKeepTunnel
+    ? { ...stage, values: withValue(stage.values, keepsTunnel, true), isProved: true }
+    : { ...stage, isProved: false, isAtOnce: true, outage: podsApart }
+}
+
+const tunnelOff: Next = ({ start, now, end }) => {
+  const isOurs = isOn(now, keepsTunnel) && !(isOn(start, keepsTunnel) && isOn(end, keepsTunnel))
+  if (!isNative(now) || !isNative(end) || !isOurs) return null
+  const values = taken(withValue(now, keepsTunnel, undefined), end, ['tunnelPort', 'tunnelProtocol'])
+  return { id: 'tunnel-off', title: 'The tunnel goes', values, isProved: true }
+}
+
+const needsDsr = ({ now, end }: Way) =>
+  isNative(now) && servesServices(now) && returnsDirectly(end) && !returnsDirectly(now)
+const isDsrProved = (end: Values) => (valueAt(end, 'loadBalancer.dsrDispatch') ?? 'opt') === 'opt'
+/** With it, an agent answers what another node forwards with DSR, and does not yet forward so itself. */
+const understandsDsr = 'bpf.lbModeAnnotation'
+
+const dsrReady: Next = (way) => {
+  if (!needsDsr(way) || isOn(way.now, understandsDsr)) return null
+  const values = withValue(taken(way.now, way.end, ['loadBalancer.dsrDispatch']), understandsDsr, true)
+  return { id: 'dsr-ready', title: 'Every node understands DSR', values, isProved: isDsrProved(way.end) }
+}
+
+const dsr: Next = (way) =>
+  needsDsr(way)
+    ? {
+        id: 'dsr',
+        title: 'Direct server return (DSR)',
+        values: taken(way.now, way.end, ['loadBalancer.mode', 'loadBalancer.dsrDispatch', understandsDsr]),
+        isProved: isDsrProved(way.end),
+        outage: {
+          what: 'open connections from outside the cluster to a pod on another node. They end',
+          expectedMs: 1_000,
+        },
+      }
+    : null
+
+const hubble: Next = ({ now, end }) =>
+  isDeepStrictEqual(now.hubble, end.hubble)
+    ? null
+    : { id: 'hubble', title: 'Hubble', values: taken(now, end, ['hubble']), isProved: !isOn(end, 'hubble.ui.enabled') }
+
+/** In this order. What none of them covers comes last. */
+const order: readonly Next[] = [services, settings, masquerading, nativeRouting, tunnelOff, dsrReady, dsr, hubble]
+
+function rest(now: Values, end: Values): Stage {
+  const stage = { id: 'unproved', title: 'The rest of your values', before: now, values: end, isProved: false }
+  const isApart = tunnelOf(now) !== tunnelOf(end) || isOn(now, 'encryption.enabled') !== isOn(end, 'encryption.enabled')
+  return isApart ? { ...stage, isAtOnce: true, outage: podsApart } : stage
+}
+
+/**
+ * The stages that are left, in their order. Where flannel still runs, the first is `move`. The last has `valuesAtEnd`.
+ * Empty: the cluster has the person's values.
+ */
+export function stagesOf(context: StepContext): Stage[] {
+  const [start, end] = [valuesAtStart(context), valuesAtEnd(context)]
+  const stages: Stage[] = []
+  const now = () => stages.at(-1)?.values ?? start
+  for (const next of order) {
+    const stage = next({ ...context, start, now: now(), end })
+    if (stage !== null) stages.push({ ...stage, before: now() })
+  }
+  const last = stages.at(-1)
+  // What the stages before have made idle, such as the port of a tunnel that is gone, needs no restart of its own.
+  if (last && settingsBetween(last.values, end).length === differences(last.values, end).length) last.values = end
+  else if (differences(now(), end).length > 0) stages.push(rest(now(), end))
+
+  const version = context.facts.kube.cilium.chart?.version ?? context.inventory.cilium.version
+  const isTried = semver.satisfies(semver.coerce(version) ?? '', provedReleases)
+  return [
+    ...(isMigrated(context.facts)
+      ? []
+      : [{ id: 'move', title: 'From flannel to Cilium', before: {}, values: start, isProved: true }]),
+    ...stages.map((stage) => ({ ...stage, isProved: stage.isProved && isTried })),
+  ]
+}

@@ -1,0 +1,145 @@
+import { expect, test } from 'vitest'
+import { stringify } from 'yaml'
+import type { Facts } from '../../src/cluster/facts/facts.ts'
+import { virtualAddressKept } from '../../src/cluster/k3s/virtual-address.ts'
+import { entrancesOf } from '../../src/cluster/probes/entrances.ts'
+import { valuesReachable } from '../../src/cluster/stages/checks.ts'
+import { k3sValues } from '../../src/cluster/stages/ends.ts'
+import { stagesOf } from '../../src/cluster/stages/stages.ts'
+import { isBlocking } from '../../src/engine/model.ts'
+import { plan } from '../../src/engine/planner.ts'
+import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
+import { runbookOf } from '../../src/run/chosen-runbook.ts'
+import { defaultRunbookOf } from '../../src/run/ways-to-move.ts'
+import { routedFacts } from '../support/routed-facts.ts'
+import { someFacts, someInventory } from '../support/some-facts.ts'
+
+const usual = {
+  kubeProxyReplacement: true,
+  bpf: { masquerade: true },
+  routingMode: 'native',
+  autoDirectNodeRoutes: true,
+  ipv4NativeRoutingCIDR: '10.42.0.0/16',
+  hubble: { relay: { enabled: true } },
+  envoy: { enabled: false },
+}
+
+function wanting(values: object, facts = someFacts(), cilium = {}) {
+  const wanted = parseValuesFile(Buffer.from(stringify(values)), 'values.yaml')
+  const settings = { ...someInventory.cilium, version: '1.19.10', podCidr: 'keep', wanted, ...cilium }
+  return { facts, inventory: { ...someInventory, cilium: settings } }
+}
+
+/** A cluster on Cilium with these values. */
+function having(values: { kubeProxyReplacement?: unknown }): Facts {
+  const facts = routedFacts('tunnel')
+  facts.kube.cilium.chart = { by: 'helm-chart-object', version: '1.19.10', values: stringify(values) }
+  for (const { k3s } of Object.values(facts.nodes)) {
+    const set = (flag: string, value: string) => Object.assign(k3s.flags, { [flag]: { value, from: '/config.yaml' } })
+    set('flannel-backend', 'none')
+    set('disable-network-policy', 'true')
+    if (values.kubeProxyReplacement) set('disable-kube-proxy', 'true')
+  }
+  return facts
+}
+
+const idsOf = (context: ReturnType<typeof wanting>) =>
+  stagesOf(context).map(({ id, isProved, isAtOnce }) => `${id}${isProved ? '' : '?'}${isAtOnce ? ' at once' : ''}`)
+const meta = { id: 'p', createdAt: '2026-12-22T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
+const planned = ({ inventory, facts }: ReturnType<typeof wanting>) =>
+  plan(runbookOf(defaultRunbookOf(inventory), inventory), {}, facts, meta)
+
+test.each([
+  [usual, 'services settings masquerading native-routing tunnel-off hubble'],
+  [{ envoy: { enabled: false }, hubble: { enabled: false } }, 'settings'],
+  [
+    { ...usual, loadBalancer: { mode: 'dsr' } },
+    'services settings masquerading native-routing tunnel-off dsr-ready dsr hubble',
+  ],
+  [{ ...usual, bpf: {} }, 'services settings native-routing? at once hubble'],
+  [{ kubeProxyReplacement: true, bgpControlPlane: { enabled: true } }, 'services settings hubble unproved?'],
+  [{ encryption: { enabled: true, type: 'wireguard' } }, 'settings hubble unproved? at once'],
+])('only the stages that %j needs', (values, ids) => {
+  expect(idsOf(wanting(values)).join(' ')).toBe(`move ${ids}`)
+})
+
+test("the last stage has the person's values and those for K3s, and nothing of the move", () => {
+  const context = wanting(usual)
+  const added = { k8sServiceHost: '127.0.0.1', k8sServicePort: 6444, ipam: { mode: 'kubernetes' } }
+  expect(stagesOf(context).at(-1)?.values).toEqual({ ...usual, ...added })
+  expect(k3sValues(context).map(({ path }) => path)).toEqual(['k8sServiceHost', 'k8sServicePort', 'ipam.mode'])
+})
+
+test('beside kube-proxy, portmap stays under the name that running pods have', () => {
+  expect(k3sValues(wanting({ hubble: { enabled: false } })).map(({ path }) => path)).toEqual([
+    ...[
+      'ipam.mode',
+      'tunnelPort',
+      'cni.chainingMode',
+      'cni.configMap',
+      'extraConfig.cni-config',
+      'extraInitContainers',
+    ],
+  ])
+})
+
+test('what is not proved is in no stage before the last; images and the name of the cluster are in all', () => {
+  const early = { cluster: { name: 'home' }, image: { repository: 'mirror.example.org/cilium' } }
+  const stages = stagesOf(wanting({ ...usual, ...early, gatewayAPI: { enabled: true }, noSuchKey: 1 }))
+  expect(stages.filter(({ values }) => 'gatewayAPI' in values || 'noSuchKey' in values)).toEqual([stages.at(-1)])
+  for (const { values } of stages) expect(values).toMatchObject(early)
+})
+
+test('from the end of each stage, a new plan has the stages that are left', () => {
+  const wanted = { ...usual, loadBalancer: { mode: 'dsr' } }
+  const stages = stagesOf(wanting(wanted))
+  for (const [at, { values }] of stages.entries()) {
+    const left = stagesOf(wanting(wanted, having(values)))
+    expect(left).toEqual(stages.slice(at + 1))
+  }
+  expect(planned(wanting(wanted, having(stages.at(-1)?.values ?? {}))).steps).toEqual([])
+})
+
+test('with another series of Cilium, no stage is called proved', () => {
+  const context = wanting(usual, someFacts(), { version: '1.18.14', podCidr: '10.52.0.0/16' })
+  expect(idsOf(context).filter((id) => !id.endsWith('?'))).toEqual(['move'])
+  expect(planned(context).findings.map(({ detail }) => detail)).toContainEqual(
+    expect.stringMatching(/^the stage masquerading is not proved. It changes bpf.hostLegacyRouting, bpf.masquerade/),
+  )
+})
+
+test.each([
+  [{ ipam: { mode: 'cluster-pool' } }, 'values.yaml:2: ipam.mode is "cluster-pool"'],
+  [{ ipam: { operator: { clusterPoolIPv4PodCIDRList: ['10.69.0.0/16'] } } }, 'values.yaml:3: ipam.operator.cluster'],
+  [{ bpf: { datapathMode: 'netkit' } }, 'values.yaml:2: bpf.datapathMode is "netkit"'],
+  [{ tunnelPort: 8472 }, 'values.yaml:1: tunnelPort is 8472'],
+  [{ cleanState: true }, 'cleanState is true'],
+])('%j is refused with its line', (values, begins) => {
+  const blockers = valuesReachable(wanting(values)).filter(isBlocking)
+  expect(blockers.map(({ detail }) => detail.slice(0, begins.length))).toEqual([begins])
+})
+
+test('every stage ends with a verify of its name, and the plan lists the values for K3s', () => {
+  const { steps } = planned(wanting(usual))
+  const ends = [...Map.groupBy(steps, ({ phaseId }) => phaseId)].filter(([id, own]) => own.at(-1)?.stepId === id)
+  expect(ends.map(([id]) => id).join(' ')).toContain(
+    'move quiet services settings masquerading native-routing tunnel-off hubble',
+  )
+  expect(steps.filter(({ undo }) => undo && 'impossible' in undo)).toEqual([])
+  expect(steps.findLast(({ afterwards }) => afterwards)?.afterwards).toMatch(
+    /k8sServicePort: 6444 .*ipam.mode: kubernetes/,
+  )
+})
+
+test("the API's virtual address is tried, the plan says when it moves, and its loss blocks", () => {
+  const facts = someFacts()
+  facts.nodes.s2?.network.links.find(({ name }) => name === 'eth0')?.addresses.push('192.168.77.5/32')
+  expect(entrancesOf(facts)).toContainEqual(expect.objectContaining({ address: '192.168.77.5', port: 6443 }))
+  expect(planned(wanting(usual, facts)).findings.map(({ detail }) => detail)).toContainEqual(
+    expect.stringMatching(/^192.168.77.5 is on s2. It may move .* in the move and the step kube-proxy-off-servers/),
+  )
+  expect([facts, someFacts()].flatMap((now) => virtualAddressKept(facts, now)).map(({ level }) => level)).toEqual([
+    'fine',
+    'blocks',
+  ])
+})
