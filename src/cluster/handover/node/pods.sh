@@ -59,7 +59,8 @@ renumber() {
   ip link add cni-migrate index "$2" type bridge
   nsenter --net="$3" ip link set "$1" netns $$
   printf 'link set %s master cni0 up\nlink set %s type bridge_slave hairpin on\n' "$1" "$1" | ip -batch -
-  ip link delete cni-migrate
+  joined=$?
+  ip link delete cni-migrate && return $joined
 }
 
 # adopt ID NETNS ADDRESS NAMESPACE NAME UID WAITS
