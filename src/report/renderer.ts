@@ -33,18 +33,18 @@ const ages = /\b\d+ s ago/g
 /** Plain lines with the time in UTC: for pipes, CI, NO_COLOR and logs. */
 export function plainRenderer(write: (text: string) => void, now: Now): Renderer {
   const headings = stepHeadings()
-  const deadlines = new Map<string, { startedMs: number; timeoutMs: number }>()
+  const deadlines = new Map<string, number>()
   const said = new Map<string, { atMs: number; gist: string }>()
 
   const line = (text: string, indent = '') => {
     for (const part of text.split('\n')) write(`${new Date(now()).toISOString().slice(11, 19)}  ${indent}${part}\n`)
   }
   /** Says `text` when it is news, and otherwise only `again`. */
-  const wait = (key: string, { text, gist, again }: Wait, leftMs: number) => {
+  const wait = (key: string, { text, gist, again }: Wait, leftMs: number | undefined) => {
     const last = said.get(key)
     if (last !== undefined && now() - last.atMs < repeatMs) return
     said.set(key, { atMs: now(), gist })
-    line(`${last?.gist === gist ? again : text} (${timeLeft(leftMs)})`, '  ')
+    line(`${last?.gist === gist ? again : text}${leftMs === undefined ? '' : ` (${timeLeft(leftMs)})`}`, '  ')
   }
 
   const handle = (event: EngineEvent): void => {
@@ -52,14 +52,16 @@ export function plainRenderer(write: (text: string) => void, now: Now): Renderer
     if (heading === 'hidden') return
     if (heading !== null) line(visible(`[${heading.place}] ${heading.step.stepId}: ${heading.step.title}`))
     if (event.kind === 'task-started' || event.kind === 'undo-started') {
-      deadlines.set(event.target, { startedMs: now(), timeoutMs: event.timeoutMs })
+      deadlines.set(event.target, now() + event.timeoutMs)
       said.delete(event.target)
     }
+    // No event tells the limit of a task that is only checked again.
+    if (event.kind === 'task-in-doubt') deadlines.delete(event.target)
     if (event.kind === 'task-said') {
-      const { startedMs, timeoutMs } = deadlines.get(event.target) ?? { startedMs: now(), timeoutMs: 0 }
+      const deadlineMs = deadlines.get(event.target)
       const text = visible(`${event.target}: ${event.message}`)
       const again = event.message.startsWith('waiting') ? visible(`${event.target}: still waiting`) : text
-      wait(event.target, { text, gist: text, again }, startedMs + timeoutMs - now())
+      wait(event.target, { text, gist: text, again }, deadlineMs === undefined ? undefined : deadlineMs - now())
     } else if (event.kind === 'gate-waiting') {
       const text = waitingFor(event.findings)
       wait(event.stepId, { text, gist: text.replace(ages, ''), again: 'still waiting' }, event.remainingMs)
