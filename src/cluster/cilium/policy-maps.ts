@@ -21,6 +21,16 @@ interface Problem {
   nodes: readonly string[]
 }
 
+const startingMs = 30_000
+
+/** Also a pod that the API did not list: it has just ended, or started since. */
+function isStarting({ kube, nodes, readAt }: Facts, node: string, name: string | null): boolean {
+  if (name === null) return false
+  const startedMs = kube.pods.find((pod) => `${pod.namespace}/${pod.name}` === name)?.startedMs
+  const nodeTimeMs = Date.parse(readAt) + (nodes[node]?.host.clockOffsetMs ?? 0)
+  return startedMs == null || nodeTimeMs - startedMs < startingMs
+}
+
 function problemOf(facts: Facts, nodes: readonly string[]): Problem | null {
   const silent = silentAgents(facts, nodes)
   if (silent.length > 0)
@@ -37,11 +47,13 @@ function problemOf(facts: Facts, nodes: readonly string[]): Problem | null {
       which.map(({ name }) => name),
       3,
     )
-  const unready = endpoints.filter(({ ready }) => !ready)
+  // An endpoint that is being made lets nothing in. In a cluster where pods keep starting, there always is one.
+  const settled = (which: typeof endpoints) => which.filter(({ pod, node }) => !isStarting(facts, node, pod))
+  const unready = settled(endpoints.filter(({ ready }) => !ready))
   if (unready.length > 0) return { text: `not applied yet to ${named(unready)}`, nodes: [] }
   const [opened, shut] = [
     endpoints.filter((one) => one.opened.length > 0),
-    endpoints.filter((one) => one.shut.length > 0),
+    settled(endpoints.filter((one) => one.shut.length > 0)),
   ]
   const wrong = [...opened, ...shut]
   if (wrong.length === 0) return null

@@ -66,6 +66,7 @@ function openCluster() {
   const { s1 } = facts.nodes
   if (!s1) throw new Error('no node s1')
   const agent = { name: 'cilium-a', startedMs: 0, waiting: null, restarts: 0, annotations: {} }
+  Object.assign(facts.kube, { pods: [{ namespace: 'shop', name: 'web', startedMs: 0 }] })
   facts.kube.cilium.agents = ['s1', 's2'].map((node) => ({ ...agent, node, ready: node === 's1' }))
   s1.endpoints = [{ id: 7, pod: 'shop/web', ready: true, opened: [{ direction: 'ingress', identity: 0 }], shut: [] }]
   return { facts, s1 }
@@ -112,4 +113,20 @@ test('verify blocks for an open pod, and does not know about a silent agent', ()
   expect(policyMapsFinding(facts).level).toBe('unknown')
   s1.endpoints = []
   expect(policyMapsFinding(facts).level).toBe('fine')
+})
+
+test.each([
+  { ageMs: 60_000, fault: { ready: false }, level: 'blocks' },
+  { ageMs: 60_000, fault: { shut: [{ direction: 'egress', identity: 0 }] }, level: 'blocks' },
+  { ageMs: 2_000, fault: { ready: false, shut: [{ direction: 'egress', identity: 0 }] }, level: 'fine' },
+  { ageMs: 2_000, fault: { opened: [{ direction: 'ingress', identity: 0 }] }, level: 'blocks' },
+])('a pod that is starting may be shut, and never open: $fault after $ageMs ms', ({ ageMs, fault, level }) => {
+  const facts = someFacts()
+  const startedMs = Date.parse(facts.readAt) - ageMs
+  Object.assign(facts.kube, { pods: [{ namespace: 'shop', name: 'web', startedMs }] })
+  Object.assign(facts.kube.cilium, { agents: [{ node: 's1' }] })
+  Object.assign(facts.nodes.s1, {
+    endpoints: [{ id: 7, pod: 'shop/web', ready: true, opened: [], shut: [], ...fault }],
+  })
+  expect(policyMapsFinding(facts).level).toBe(level)
 })
