@@ -5,7 +5,7 @@ Each line of input says all that is wanted now: {"places": {NAME: NAMESPACE_FILE
 Each line of output is {"attempts": [[ID, START_MS, ANSWER_MS or null]], "lost": [[ID, AT_MS, WHY]], "cpuMs": N}.
 When the input ends, it waits for the answers that are due, and exits.
 """
-import ctypes, errno, json, os, resource, select, socket, struct, sys, time
+import ctypes, errno, itertools, json, os, random, resource, select, socket, struct, sys, time
 
 PORT, BOUND_PORT, GROUP_PORT = map(int, sys.argv[1:4])
 GROUP = sys.argv[4]
@@ -23,6 +23,9 @@ libc = ctypes.CDLL(None, use_errno=True)
 poller = select.epoll()
 handlers, places, paths = {}, {}, {}
 attempts, lost = [], []
+# Below the kernel's own choices. Cilium resets a connection when another one reaches the same pod from the same source port, with
+# or without a move (docs/facts/cilium.md#services-of-pods).
+held_ports = itertools.count(random.randrange(10_000, 25_000))
 began = time.time() - time.monotonic()
 
 
@@ -206,6 +209,8 @@ class Held(Path):
         if self.sock is None and not self.has_answered:
             self.sock = self.socket(socket.SOCK_STREAM)
             self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            self.sock.bind(('', next(held_ports)))
             self.sock.connect_ex(self.target)
             watch(self.sock, self.read, ONCE_IN)
         elif self.sock is not None:
