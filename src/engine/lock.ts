@@ -56,7 +56,7 @@ export interface LockPlace {
 }
 
 export interface LockOptions {
-  /** They are locked in this order. */
+  /** They are locked in this order, up to the first that has a target and answers. Then all others at once. */
   places: readonly LockPlace[]
   owner: LockOwner
   /** `--break-lock NONCE` */
@@ -91,7 +91,7 @@ export interface HeldLocks {
 }
 
 /**
- * Locks all places or none. The order matters: two operators who start at once meet at the first place. A lock that an
+ * Locks all places or none. The order matters: two operators who start at once meet at the first node. A lock that an
  * earlier process of the same run left is taken over. It stays even when another place refuses: that run is unfinished.
  * @throws BlockedError: someone else holds a lock. It says who, since when, for which run, and how to break the lock
  * @throws FailedError: a place that must answer did not
@@ -99,14 +99,18 @@ export interface HeldLocks {
 export async function takeLocks(options: LockOptions): Promise<HeldLocks> {
   const { places, owner } = options
   const taken: LockPlace[] = []
+  const ordered = (some: readonly LockPlace[]) => places.filter((place) => some.includes(place))
   const brokenRuns = new Set<string>()
   /** Not released after an error: this run is unfinished and keeps its cluster locked. */
   const takenOver = new Set<LockPlace>()
   let unasked: LockPlace[] = []
   let tookOver: LockOwner | null = null
   let broke: LockOwner | null = null
-  const release = async (places: readonly LockPlace[]): Promise<void> => {
-    for (const place of places.toReversed()) await place.release(owner.nonce)
+  const release = async (some: readonly LockPlace[]): Promise<void> => {
+    const held = ordered(some)
+    const upToFirstNode = held.findIndex(isNode) + 1 || held.length
+    await atOnce(held.slice(upToFirstNode), (place) => place.release(owner.nonce))
+    for (const place of held.slice(0, upToFirstNode).toReversed()) await place.release(owner.nonce)
     faultPoint('lock.released', owner.runId)
   }
   const take = async (place: LockPlace, mayBeUnreachable: boolean): Promise<void> => {
@@ -137,12 +141,19 @@ export async function takeLocks(options: LockOptions): Promise<HeldLocks> {
     faultPoint('lock.taken', place.name)
   }
   try {
-    for (const place of places) await take(place, place.mayBeUnreachable ?? false)
+    const takeAtStart = (place: LockPlace) => take(place, place.mayBeUnreachable ?? false)
+    const later: LockPlace[] = []
+    // A lock that is broken at one place decides about the places after it.
+    for (const place of places) {
+      if (options.breakNonce === undefined && taken.some(isNode)) later.push(place)
+      else await takeAtStart(place)
+    }
+    await atOnce(later, takeAtStart)
   } catch (error) {
     await release(taken.filter((place) => !takenOver.has(place)))
     throw error
   }
-  const names = (list: readonly LockPlace[]) => list.map((place) => place.name)
+  const names = (list: readonly LockPlace[]) => ordered(list).map((place) => place.name)
   return {
     nonce: owner.nonce,
     places: names(taken),
@@ -163,6 +174,14 @@ export async function takeLocks(options: LockOptions): Promise<HeldLocks> {
       await release(taken)
     },
   }
+}
+
+const isNode = ({ target }: LockPlace): boolean => target !== undefined
+
+/** Waits for all places, so that none is locked after an error. Throws the error of the first one. */
+async function atOnce(places: readonly LockPlace[], work: (place: LockPlace) => Promise<void>): Promise<void> {
+  const failed = (await Promise.allSettled(places.map(work))).find(({ status }) => status === 'rejected')
+  if (failed?.status === 'rejected') throw failed.reason
 }
 
 /**

@@ -63,8 +63,8 @@ export function readForPlan(reader: FactsReader<Facts>, required: 'all' | 'answe
 }
 
 /**
- * Where a cluster is locked: on this machine, on each node, and in the API. Nodes are locked in the inventory's order,
- * so two operators who start at the same time meet at the first one.
+ * Where a cluster is locked: on this machine, on each node, and in the API. The inventory's first node is locked
+ * before the others, so two operators who start at the same time meet there.
  * @param mayBeSilent whether nodes may be unreachable when the run begins. The lifeboat never may: every run locks it.
  */
 export function lockPlaces(

@@ -194,3 +194,42 @@ test('a node that did not answer is locked before it is changed; a lock of a bro
   await held.release()
   expect([local.holder, late.holder]).toEqual([null, null])
 })
+
+/** Locks of nodes that answer after a moment, and say who was asked meanwhile. */
+function slowNodes(names: readonly string[]) {
+  const calls: string[] = []
+  const places = names.map((name) => {
+    const place = Object.assign(new MemoryLock(name), { target: name })
+    const acquire = place.acquire.bind(place)
+    place.acquire = async (who) => {
+      calls.push(`ask ${name}`)
+      await new Promise(setImmediate)
+      calls.push(`answer ${name}`)
+      return await acquire(who)
+    }
+    return place
+  })
+  return { calls, places }
+}
+
+test('after the first node, all others are locked at once', async () => {
+  const { calls, places } = slowNodes(['a', 'b', 'c'])
+  const held = await takeLocks({ places, owner: owner(), ...alive })
+  expect(calls).toEqual(['ask a', 'answer a', 'ask b', 'ask c', 'answer b', 'answer c'])
+  await held.release()
+  expect(places.map(({ holder }) => holder)).toEqual([null, null, null])
+})
+
+test('of two operators who start at once, one gets every node', async () => {
+  const { places } = slowNodes(['a', 'b', 'c'])
+  const both = ['r1', 'r2'].map((runId) => takeLocks({ places, owner: owner({ nonce: runId, runId }), ...alive }))
+  expect((await Promise.allSettled(both)).map(({ status }) => status)).toEqual(['fulfilled', 'rejected'])
+  expect(places.map(({ holder }) => holder?.nonce)).toEqual(['r1', 'r1', 'r1'])
+})
+
+test('a node that refuses leaves none of those locked that were asked with it', async () => {
+  const { places } = slowNodes(['a', 'b', 'c'])
+  await places[1]?.acquire(owner({ nonce: 'theirs', runId: 'r2' }))
+  await expect(takeLocks({ places, owner: owner(), ...alive })).rejects.toThrow(/^b: locked by/)
+  expect(places.map(({ holder }) => holder?.nonce)).toEqual([undefined, 'theirs', undefined])
+})
