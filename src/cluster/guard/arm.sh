@@ -19,8 +19,10 @@ if [ -e "$folder/armed" ]; then
     exit 0
   fi
 fi
-systemctl stop "$unit.timer" 2>/dev/null || :
-systemctl reset-failed "$unit.timer" "$unit.service" 2>/dev/null || :
+if [ -e "$folder" ] || [ -e "/run/systemd/transient/$unit.timer" ] || [ -e "/run/systemd/transient/$unit.service" ]; then
+  systemctl stop "$unit.timer" 2>/dev/null || :
+  systemctl reset-failed "$unit.timer" "$unit.service" 2>/dev/null || :
+fi
 remove_boot_unit "$unit"
 rm -rf -- "$folder"
 mkdir -p "$folder"

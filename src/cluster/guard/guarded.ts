@@ -2,7 +2,7 @@ import { type BoundOperation, CLUSTER, type Target, type TaskContext, type Undo 
 import type { Facts } from '../facts/facts.ts'
 import type { ChangeBody } from '../steps/step.ts'
 import type { GuardScope, World } from '../steps/world.ts'
-import { armAll, guardMs, underGuard, whileRenewing } from './under-guard.ts'
+import { armAll, guardMs, renewEveryMs, underGuard, untilDisarmed, whileRenewing } from './under-guard.ts'
 
 interface Guarding {
   scope(change: unknown): GuardScope
@@ -43,16 +43,24 @@ function guardedEffects(
   { apply, verify, undo }: BoundOperation<Facts, World>,
   { scope, agentInUndo = () => 'needed' }: Guarding,
 ): Pick<BoundOperation<Facts, World>, 'apply' | 'verify' | 'undo'> {
+  const armedMs = new WeakMap<TaskContext, number>()
   return {
     async apply(world, target, change, task) {
       const nodes = nodesOf(world, target)
       const sentMs = await armAll(world, nodes, scope(change), task, true)
+      armedMs.set(task, sentMs)
       await whileRenewing(world, nodes, task, sentMs, (own) => apply(world, target, change, own))
     },
     // After a resume, a step that was already applied is only verified. Its guards are armed here then.
     async verify(world, target, change, task) {
+      const nodes = nodesOf(world, target)
       const work = (own: TaskContext) => verify(world, target, change, own)
-      await underGuard(world, nodesOf(world, target), scope(change), task, work)
+      const sentMs = armedMs.get(task) ?? Number.NEGATIVE_INFINITY
+      armedMs.delete(task)
+      const ageMs = world.clock.nowMs() - sentMs
+      // Guards that are not yet due for a renewal need not be armed again.
+      if (ageMs >= 0 && ageMs < renewEveryMs) await untilDisarmed(world, nodes, task, sentMs, work)
+      else await underGuard(world, nodes, scope(change), task, work)
     },
     undo: guardedUndo(undo, { scope, agentInUndo }),
   }

@@ -9,20 +9,20 @@ set -eu
 if [ "$1" = agent ]; then
   : > holds-agent
   printf '%s\n' "$(cat ./hold-agent.sh)" > at-boot
+  # By these, restore.sh tells what the agent has added.
+  list_links > links
+  for family in -4 -6; do list_rules "$family" > "rules$family" || :; done
+  list_filters > filters
+  list_xdp > xdp
+  list_pins > pins
 fi
 shift
 for table do printf '%s\n' "$table"; done > tables
-list_links > links
 list_up > up
 list_addresses > addresses
-for family in -4 -6; do
-  list_routes "$family" > "routes$family" || :
-  list_rules "$family" > "rules$family" || :
-done
-list_filters > filters
-list_xdp > xdp
-list_pins > pins
+for family in -4 -6; do list_routes "$family" > "routes$family" || :; done
 for name in ip-nft ip-legacy ip6-nft ip6-legacy; do
+  case " $* " in *" $name "*) ;; *) [ -e holds-agent ] || continue ;; esac
   program=$(xtables_saver "$name" 2>/dev/null) || continue
   "$program" > "saved-$name" || rm -f "saved-$name"
 done

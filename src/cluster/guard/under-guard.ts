@@ -4,7 +4,7 @@ import type { TaskContext } from '../../engine/model.ts'
 import type { GuardScope, GuardState, World } from '../steps/world.ts'
 import { GuardFiredError } from './network-guards.ts'
 
-const renewEveryMs = 10_000
+export const renewEveryMs = 10_000
 /** After this long without an answer from a node, the step is given up. */
 const patienceMs = 60_000
 /** The last try before that gets this long, even when the time seems to be over: this machine may have slept. */
@@ -30,7 +30,17 @@ export async function underGuard(
   work: (task: TaskContext) => Promise<void>,
   release = true,
 ): Promise<void> {
-  const sentMs = await armAll(world, nodes, scope, task, release)
+  await untilDisarmed(world, nodes, task, await armAll(world, nodes, scope, task, release), work)
+}
+
+/** Does `work` under guards that were armed at `sentMs`, and disarms them. */
+export async function untilDisarmed(
+  world: Guarded,
+  nodes: readonly string[],
+  task: TaskContext,
+  sentMs: number,
+  work: (task: TaskContext) => Promise<void>,
+): Promise<void> {
   await whileRenewing(world, nodes, task, sentMs, work)
   await Promise.all(nodes.map((node) => disarm(world, node, task)))
 }

@@ -55,6 +55,19 @@ test('guards a step on the cluster on every node, from apply until it is verifie
   expect(guardedNow()).toBe('')
 })
 
+test.each([
+  { applyMs: 0, armed: 1 },
+  { applyMs: 70_000, armed: 2 },
+])('after $applyMs ms of work, the guard is armed $armed times before it is disarmed', async ({ applyMs, armed }) => {
+  const slow = { ...operation, apply: () => guards.clock.sleep(applyMs) }
+  const { operation: own } = step({ operation: bind(slow, () => undefined) })
+  const task = noting(new Map())
+  await own.apply(world, 's2', { before: null }, task)
+  await own.verify(world, 's2', { before: null }, task)
+  expect(guards.acts().filter((act) => act === 'arm s2')).toHaveLength(armed)
+  expect([done, guardedNow()]).toEqual([['verify under s2'], ''])
+})
+
 test('guards a step on a node there only', async () => {
   await step().operation.apply(world, 's2', { before: null }, noting(new Map()))
   expect(done).toEqual(['apply under s2'])
