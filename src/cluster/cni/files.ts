@@ -103,7 +103,7 @@ interface CopyChange {
  */
 export const cniPortmap: Operation<Facts, World, { needed: boolean }, CopyChange> = {
   name: 'cni.portmap',
-  reads: ['cni', 'k3s'],
+  reads: ['cni', 'cni-dirs'],
   diff(facts, target, { needed }) {
     const node = facts.nodes[target]
     return !needed || !node || node.cni.files[portmapPath]

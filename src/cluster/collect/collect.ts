@@ -5,9 +5,9 @@ import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Clock } from '../../engine/model.ts'
 import { cniFamily } from '../cni/facts.ts'
-import { etcdFamily } from '../datastore/facts.ts'
-import type { NodeFacts, NodeFamily } from '../facts/facts.ts'
-import type { About, Family } from '../facts/family.ts'
+import { etcdFamily, etcdHealthPart } from '../datastore/facts.ts'
+import type { NodeFacts, NodeFamily, NodePart } from '../facts/facts.ts'
+import type { About, Family, Part } from '../facts/family.ts'
 import { parseSections, type Sections } from '../facts/sections.ts'
 import { guardsFamily } from '../guard/facts.ts'
 import { handoverFamily } from '../handover/facts.ts'
@@ -16,9 +16,9 @@ import { clockOffsetIn, hostFamily } from '../host/host.ts'
 import { kernelFamily } from '../host/kernel.ts'
 import { networkFamily } from '../host/network.ts'
 import { upkeepFamily } from '../host/upkeep.ts'
-import { k3sFamily } from '../k3s/facts.ts'
+import { cniDirsPart, k3sFamily } from '../k3s/facts.ts'
 import { unitFamily } from '../k3s/unit.ts'
-import { netfilterFamily } from '../netfilter/facts.ts'
+import { iptablesPart, netfilterFamily } from '../netfilter/facts.ts'
 import { containersFamily, imagesFamily, knownSandboxes, sandboxesFamily } from '../pods/containerd.ts'
 import { endpointsFamily } from '../policies/endpoints.ts'
 import { nodeFactsSchema } from './schema.ts'
@@ -42,15 +42,23 @@ const families: { readonly [F in NodeFamily]: Family<Required<NodeFacts>[F]> } =
   handover: handoverFamily,
 }
 
+const parts: Readonly<Record<NodePart, Part<NodeFamily>>> = {
+  iptables: iptablesPart,
+  'etcd-health': etcdHealthPart,
+  'cni-dirs': cniDirsPart,
+}
+
+export const isNodePart = (name: string): name is NodePart => Object.hasOwn(parts, name)
+
 /** Nodes with 20,000 firewall rules answer with 8 MiB. */
 const maxOutputBytes = 32 * 1024 ** 2
 
 const prelude = shellFile(import.meta.url, '../facts/prelude.sh')
 const findK3s = shellFile(import.meta.url, '../k3s/find-k3s.sh')
 
-/** The script that reads these families. */
-export function collectScript(wanted: readonly NodeFamily[]): string {
-  const scripts = wanted.map((name) => families[name].script)
+/** The script that reads these families and parts. */
+export function collectScript(wanted: readonly (NodeFamily | NodePart)[]): string {
+  const scripts = wanted.map((name) => (isNodePart(name) ? parts[name] : families[name]).script)
   // Finding K3s takes longer than reading a small family, and a run reads those again and again.
   const first = scripts.some((text) => /\$\{?k3s_/.test(text)) ? [prelude, findK3s] : [prelude]
   return [...first, ...scripts, 'emit end date +%s%N', 'echo @end'].join('\n').replace(/\n{2,}/g, '\n')
@@ -66,9 +74,9 @@ function describe(error: unknown): string {
 }
 
 /** An error gets the names of the node and the family. */
-function parseFamily(name: NodeFamily, sections: Sections, about: About): unknown {
+function checked(name: NodeFamily, about: About, parse: () => unknown): [NodeFamily, unknown] {
   try {
-    return nodeFactsSchema.shape[name].parse(families[name].parse(sections, about))
+    return [name, nodeFactsSchema.shape[name].parse(parse())]
   } catch (error) {
     const context = { host: about.node, ...(error instanceof MigrateError ? error.context : {}) }
     throw new FailedError(`${about.node}: facts of ${name}: ${describe(error)}`, context, error)
@@ -82,6 +90,8 @@ interface CollectOptions extends Pick<About, 'sandboxes'> {
   nodeNames: readonly string[]
   clock: Clock
   timeoutMs?: number
+  /** Parts to read too, and the facts that they bring up to date. */
+  update?: { parts: readonly NodePart[]; of: NodeFacts } | undefined
 }
 
 /**
@@ -93,11 +103,12 @@ export async function collect<F extends NodeFamily>(
   wanted: readonly F[],
   options: CollectOptions,
 ): Promise<Pick<Required<NodeFacts>, F> & { clockOffsetMs: number }> {
-  const { address, sandboxes, clock } = options
+  const { address, sandboxes, clock, update } = options
+  const partly = update?.parts.filter((name) => !wanted.some((whole) => whole === parts[name].family)) ?? []
   const known = wanted.some((name) => name === 'sandboxes') ? knownSandboxes(sandboxes) : []
   const sentMs = clock.nowMs()
   const { stdout } = await mustRun(node, {
-    ...script('facts', collectScript(wanted), [...known, ...options.nodeNames]),
+    ...script('facts', collectScript([...partly, ...wanted]), [...known, ...options.nodeNames]),
     mode: 'read',
     timeoutMs: options.timeoutMs ?? 120_000,
     maxOutputBytes,
@@ -109,6 +120,11 @@ export async function collect<F extends NodeFamily>(
   } catch (error) {
     throw new FailedError(`${node.name}: facts: ${describe(error)}`, { host: node.name }, error)
   }
-  const read = Object.fromEntries(wanted.map((name) => [name, parseFamily(name, sections, about)]))
+  const updated = ({ family, update: ofPart }: Part<NodeFamily>) =>
+    checked(family, about, () => ofPart(update?.of[family], sections))
+  const read = Object.fromEntries([
+    ...partly.map((name) => updated(parts[name])),
+    ...wanted.map((name) => checked(name, about, () => families[name].parse(sections, about))),
+  ])
   return { ...(read as Pick<Required<NodeFacts>, F>), clockOffsetMs: clockOffsetIn(sections, about) }
 }

@@ -5,12 +5,12 @@ import type { Nodes } from '../../access/ssh/node.ts'
 import { FailedError, InputError, messageOf } from '../../base/errors.ts'
 import type { Clock, FactsReader, ReadTargets } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import type { Facts, NodeFacts, NodeFamily } from '../facts/facts.ts'
+import type { Facts, NodeFacts, NodeFamily, NodePart } from '../facts/facts.ts'
 import { factsWithoutSecrets } from '../facts/secrets.ts'
 import { readObstacles } from '../pods/obstacles.ts'
 import type { EntrancesFacts, PathsFacts, ProbedState, ReachabilityFacts, Way } from '../probes/facts.ts'
 import { readStuck } from '../stuck/read.ts'
-import { collect } from './collect.ts'
+import { collect, isNodePart } from './collect.ts'
 import type { OperatorFacts } from './operator.ts'
 import { nodeFamilies } from './schema.ts'
 
@@ -62,11 +62,16 @@ const isNoAnswer = (error: unknown): error is Error =>
 export function factsReader(sources: FactsSources): FactsReader<Facts> {
   const nodeNames = sources.inventory.nodes.map((node) => node.name)
   const lastSandboxes = new Map<string, NodeFacts['sandboxes']>()
-  const readNode = async (name: string, families: readonly NodeFamily[], before: NodeFacts | undefined) => {
+  const readNode = async (
+    name: string,
+    families: readonly (NodeFamily | NodePart)[],
+    before: NodeFacts | undefined,
+  ) => {
     const address = sources.inventory.nodes.find((node) => node.name === name)?.address ?? name
-    const wanted = before ? families : nodeFamilies
-    if (wanted.length === 0 && before) return before
-    const options = { address, nodeNames, clock: sources.clock, sandboxes: lastSandboxes.get(name) }
+    if (families.length === 0 && before) return before
+    const wanted = before ? families.filter(isNodeFamily) : nodeFamilies
+    const update = before && { parts: families.filter(isNodePart), of: before }
+    const options = { address, nodeNames, clock: sources.clock, sandboxes: lastSandboxes.get(name), update }
     const { clockOffsetMs, ...read } = await collect(sources.nodes.get(name), wanted, options)
     if (read.sandboxes) lastSandboxes.set(name, read.sandboxes)
     const node = { ...before, ...factsWithoutSecrets(read), name, address } as NodeFacts
@@ -83,7 +88,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
       return null
     },
     async read(families: readonly string[], targets: ReadTargets, previous: Facts | null) {
-      const ofNodes = families.filter(isNodeFamily)
+      const ofNodes = families.filter((name) => isNodeFamily(name) || isNodePart(name))
       const asked = typeof targets === 'string' ? nodeNames : targets.filter((target) => nodeNames.includes(target))
       const isWanted = (name: string) => {
         if (previous?.silent?.[name] !== undefined) return ofNodes.length > 0 && asked.includes(name)

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Family } from '../facts/family.ts'
+import type { Family, Part } from '../facts/family.ts'
 import { pathSchema } from '../facts/names.ts'
 import type { Sections } from '../facts/sections.ts'
 
@@ -108,4 +108,10 @@ export const etcdFamily: Family<EtcdFacts> = {
         .map(snapshotOf),
     }
   },
+}
+
+export const etcdHealthPart: Part<'etcd'> = {
+  family: 'etcd',
+  script: shellFile(import.meta.url, './read-etcd-health.sh'),
+  update: (before, sections) => before && { ...before, ...health(sections) },
 }

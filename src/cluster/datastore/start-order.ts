@@ -30,13 +30,13 @@ export async function etcdRuns(world: World, servers: readonly string[], task: T
   const untilMs = world.clock.nowMs() + longestMs
   while (!(await isRunning(world, servers)) && world.clock.nowMs() < untilMs) {
     task.say(`waiting for etcd on ${servers.join(', ')}, so that they do not wait for each other`)
-    await world.clock.sleep(250, task.signal)
+    await world.clock.sleep(200, task.signal)
   }
 }
 
 async function isRunning(world: World, servers: readonly string[]): Promise<boolean> {
   try {
-    const { nodes } = await world.look(['etcd'], servers)
+    const { nodes } = await world.look(['etcd-health'], servers)
     return servers.every((name) => typeof nodes[name]?.etcd?.hasLeader === 'boolean')
   } catch (error) {
     if (error instanceof MigrateError) return false

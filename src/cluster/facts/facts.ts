@@ -33,4 +33,6 @@ export type ClusterFamily = Exclude<
   keyof Facts,
   'format' | 'cluster' | 'readAt' | 'nodes' | 'silent' | 'answers' | 'answersFor'
 >
-export type FamilyName = NodeFamily | ClusterFamily
+/** The names of parts of a node's families: of `netfilter`, `etcd` and `k3s`. */
+export type NodePart = 'iptables' | 'etcd-health' | 'cni-dirs'
+export type FamilyName = NodeFamily | NodePart | ClusterFamily

@@ -1,4 +1,4 @@
-import type { NodeFacts } from './facts.ts'
+import type { NodeFacts, NodeFamily } from './facts.ts'
 import type { Sections } from './sections.ts'
 
 /** What a parser may need besides the node's answer. */
@@ -22,6 +22,14 @@ export interface Family<F> {
   readonly script: string
   /** Pure. It may throw any error: the caller adds the names of node and family. */
   parse(sections: Sections, about: About): F
+}
+
+/** What changes of a family while a step runs, where the rest is dear to read. The rest stays as it was last read. */
+export interface Part<F extends NodeFamily> {
+  readonly family: F
+  /** As a family's. */
+  readonly script: string
+  update(before: NodeFacts[F], sections: Sections): NodeFacts[F]
 }
 
 /**

@@ -4,7 +4,7 @@ import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { defaultBinDir, defaultConfDir } from '../cni/files.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
-import type { Family } from '../facts/family.ts'
+import type { Family, Part } from '../facts/family.ts'
 import { pathSchema } from '../facts/names.ts'
 import type { Sections } from '../facts/sections.ts'
 import { splitWords } from '../netfilter/ruleset.ts'
@@ -97,7 +97,8 @@ function variables(show: string, files: Record<string, TextFile>, fragmentPath: 
 }
 
 /** Without flannel K3s writes no CNI section, and containerd uses its defaults (docs/facts/k3s.md#cni-directories). */
-function cniDirs(section: string): K3sFacts['cni'] {
+function cniDirs(sections: Sections): K3sFacts['cni'] {
+  const section = sections.optional('k3s.cni') ?? ''
   const value = (key: string) =>
     new RegExp(`^[ \\t]*${key}[ \\t]*=[ \\t]*(?:\\[\\s*)?["']([^"']*)["']`, 'm').exec(section)?.[1]
   return {
@@ -144,12 +145,18 @@ export const k3sFamily: Family<K3sFacts> = {
       config,
       readOnly,
       ...(program === '' ? {} : { notInPath: program }),
-      cni: cniDirs(sections.optional('k3s.cni') ?? ''),
+      cni: cniDirs(sections),
       containerdTemplate: (sections.optional('k3s.template') ?? '').trim() !== '',
       templateKeepsCni: sections.optional('k3s.cnitemplate') === '',
       localApi: sections.get('k3s.localapi')?.code === 0,
     }
   },
+}
+
+export const cniDirsPart: Part<'k3s'> = {
+  family: 'k3s',
+  script: shellFile(import.meta.url, './read-cni-dirs.sh'),
+  update: (before, sections) => ({ ...before, cni: cniDirs(sections) }),
 }
 
 /** Where containerd looks while K3s runs flannel. */

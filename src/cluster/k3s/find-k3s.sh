@@ -1,7 +1,8 @@
 # shellcheck shell=sh
 # Runs after facts/prelude.sh, before the scripts that use one of its variables. Changes nothing.
-# Sets k3s_unit, k3s_role, k3s_show and k3s_exec (both masked), k3s_program, k3s_config and k3s_data. K3s' unit is recognised
-# by its command: its name may be another. k3s_other: a unit that starts K3s through another program, such as a shell.
+# Sets k3s_unit, k3s_role, k3s_pid, k3s_program, k3s_config and k3s_data. K3s' unit is recognised by its command: its name
+# may be another. k3s_other: a unit that starts K3s through another program, such as a shell.
+# k3s_show prints the unit's properties, masked. k3s_env and k3s_exec are not masked: never print them.
 # It runs before most steps and in every wait for K3s, so the usual node starts few programs here.
 # shellcheck disable=SC2034 # the variables are for the scripts that follow
 
@@ -13,21 +14,30 @@ property() {
   value=${value%%"$newline"*}
 }
 k3s_unit='' k3s_role='' k3s_other='' k3s_env=''
-for unit in $(systemctl list-unit-files --no-legend --type=service 'k3s*' 2>/dev/null); do
-  case $unit in *.service) ;; *) continue ;; esac
-  shown=$(systemctl show "$unit" -p ActiveState -p SubState -p Result -p UnitFileState -p FragmentPath -p DropInPaths \
+look_at_unit() {
+  shown=$(systemctl show "$1" -p ActiveState -p SubState -p Result -p UnitFileState -p FragmentPath -p DropInPaths \
     -p MainPID -p Environment -p EnvironmentFiles -p ExecStart -p KillMode -p ExecStop -p ExecStopPost 2>/dev/null)
   property ExecStart "$shown"
   role=${value#*'argv[]='} && role=${role#* } && role=${role%% *}
   if [ "$role" != server ] && [ "$role" != agent ]; then
-    case $value in *k3s*server* | *k3s*agent*) k3s_other=$unit ;; esac
-    continue
+    case $value in *k3s*server* | *k3s*agent*) k3s_other=$1 ;; esac
+    return
   fi
   property ActiveState "$shown"
-  if [ -z "$k3s_unit" ] || [ "$value" = active ]; then k3s_unit=$unit k3s_role=$role k3s_env=$shown; fi
+  if [ -z "$k3s_unit" ] || [ "$value" = active ]; then k3s_unit=$1 k3s_role=$role k3s_env=$shown; fi
+}
+# The usual folders first: to list unit files, systemd reads all of them.
+for unit in /etc/systemd/system/k3s*.service /run/systemd/system/k3s*.service /usr/local/lib/systemd/system/k3s*.service \
+  /usr/lib/systemd/system/k3s*.service; do
+  [ ! -e "$unit" ] || look_at_unit "${unit##*/}"
 done
-k3s_show=$(printf '%s\n' "$k3s_env" | mask)
-property ExecStart "$k3s_show"
+[ -n "$k3s_unit" ] || for unit in $(systemctl list-unit-files --no-legend --type=service 'k3s*' 2>/dev/null); do
+  case $unit in *.service) look_at_unit "$unit" ;; esac
+done
+k3s_show() { printf '%s\n' "$k3s_env" | mask; }
+property MainPID "$k3s_env"
+k3s_pid=$value
+property ExecStart "$k3s_env"
 k3s_exec=$value
 k3s_program=${value#'{ path='} && k3s_program=${k3s_program%% *}
 flag_in() { sed -nE "s/.* --?($1)[= ]([^ ;]+) .*/\\2/p"; }

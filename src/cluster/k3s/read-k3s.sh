@@ -1,7 +1,7 @@
 # shellcheck shell=sh
 # Facts "k3s": version, files, and settings of containerd. Secrets are masked before anything is sent.
 # Runs after facts/prelude.sh. Changes nothing.
-# shellcheck disable=SC2154 # find-k3s.sh sets k3s_unit, k3s_other, k3s_show, k3s_program, k3s_config and k3s_data; path.sh sets bundled
+# shellcheck disable=SC2154 # find-k3s.sh sets k3s_unit, k3s_other, k3s_env, k3s_program, k3s_config and k3s_data; path.sh sets bundled
 
 masked_files() {
   for path in "$@"; do
@@ -38,9 +38,9 @@ cni_templates() {
 }
 emit k3s.unit printf %s "$k3s_unit"
 emit k3s.other printf %s "$k3s_other"
-emit k3s.show printf '%s\n' "$k3s_show"
+emit k3s.show k3s_show
 if [ -n "$k3s_unit" ]; then
-  k3s_files=$(printf '%s\n' "$k3s_show" |
+  k3s_files=$(printf '%s\n' "$k3s_env" |
     sed -nE 's/^(FragmentPath|DropInPaths)=(.*)/\2/p; s/^EnvironmentFiles=(.*) \(ignore_errors=.*/\1/p'; configs)
   # shellcheck disable=SC2086 # several files
   emit k3s.files masked_files $k3s_files
@@ -49,8 +49,7 @@ if [ -n "$k3s_unit" ]; then
   emit k3s.config printf %s "$k3s_config"
   if has k3s && [ "$(command -v k3s)" != "$bundled/k3s" ]; then k3s_program=k3s; else emit k3s.program printf %s "$k3s_program"; fi
   emit k3s.version timeout 20 "$k3s_program" --version
-  # Only this section: another may have a registry's password.
-  emit k3s.cni awk '/^[ \t]*\[/ { on = /cni\]/ } on' "$k3s_data/agent/etc/containerd/config.toml"
+. ./read-cni-dirs.sh
   emit k3s.template find "$k3s_data/agent/etc/containerd" -name 'config*.toml.tmpl'
   emit k3s.cnitemplate cni_templates
   emit k3s.localapi local_api

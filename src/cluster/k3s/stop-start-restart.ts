@@ -78,6 +78,19 @@ export const k3sStopped: Operation<Facts, World, undefined, UnitChange> = {
   },
 }
 
+/** From then on, the wait for a start also says how far etcd is. */
+const slowStartMs = 5_000
+
+function startProblem(facts: Facts, target: string, withEtcd: boolean): string | null {
+  const node = facts.nodes[target]
+  if (!node) return `${target} does not answer`
+  const { activeState, subState, result } = node.unit
+  if (activeState === 'active') return null
+  const leader = node.etcd?.hasLeader ? 'a leader' : 'no leader yet'
+  const etcd = withEtcd && node.etcd && hasQuorum(facts) ? `, etcd has ${leader}` : ''
+  return `it is ${activeState} (${subState}${result === 'success' ? '' : `, last result: ${result}`})${etcd}`
+}
+
 interface StartChange extends UnitChange {
   /** Whether K3s must run flannel. Absent in journals of an older version, which means no. */
   flannel?: boolean
@@ -91,7 +104,7 @@ interface StartChange extends UnitChange {
  */
 export const k3sStarted: Operation<Facts, World, { flannel: boolean }, StartChange> = {
   name: 'k3s.started',
-  reads: ['unit', 'k3s'],
+  reads: ['unit', 'cni-dirs'],
   diff(facts, target, { flannel }) {
     const node = facts.nodes[target]
     if (!node || (isActive(node.unit) && runsFlannel(node) === flannel)) return null
@@ -109,18 +122,16 @@ export const k3sStarted: Operation<Facts, World, { flannel: boolean }, StartChan
     await restart(world, target, unit)
   },
   async verify(world, target, { unit, flannel = false }, task) {
+    const beganMs = world.clock.nowMs()
     await waitFor(world, task, `${unit} to be active`, async () => {
-      const facts = await world.look(['unit', 'etcd'], [target])
+      const isSlow = world.clock.nowMs() - beganMs >= slowStartMs
+      return startProblem(await world.look(isSlow ? ['unit', 'etcd-health'] : ['unit'], [target]), target, isSlow)
+    })
+    // A wait of its own, with short pauses again: K3s configures containerd at about the same time.
+    await waitFor(world, task, `${unit} to be active`, async () => {
+      const facts = await world.look(['unit', 'cni-dirs'], [target])
       const node = facts.nodes[target]
-      if (!node) return `${target} does not answer`
-      const { activeState, subState, result } = node.unit
-      if (activeState === 'active') {
-        const started = (await world.look(['k3s'], [target])).nodes[target]
-        return started ? flannelProblem(started, flannel) : null
-      }
-      const etcd =
-        node.etcd && hasQuorum(facts) ? `, etcd has ${node.etcd.hasLeader ? 'a leader' : 'no leader yet'}` : ''
-      return `it is ${activeState} (${subState}${result === 'success' ? '' : `, last result: ${result}`})${etcd}`
+      return startProblem(facts, target, false) ?? (node ? flannelProblem(node, flannel) : null)
     })
   },
   undoUses: unitUsed,

@@ -2,7 +2,8 @@ import { bind } from '../../engine/model.ts'
 import { keepsRange } from '../../inventory/schema.ts'
 import { flannelRuns } from '../flannel/flags.ts'
 import { guardedRules } from '../guard/steps.ts'
-import { netfilterPurged } from '../netfilter/purge.ts'
+import { owners } from '../netfilter/owners.ts'
+import { netfilterPurged, readsOf } from '../netfilter/purge.ts'
 import { nodesFor, rollbackOnly, type StepTable, wave, withOptions } from '../steps/declare.ts'
 import { all, minutes } from '../steps/step.ts'
 import { ciliumPodsAdmittedOnRollback, nobodyAdmittedOnRollback } from './admitted.ts'
@@ -35,7 +36,9 @@ export const kubeRouterSteps = {
     guardedRules({
       kind: 'change',
       ...(keepsRange(given.inventory.cilium) ? inPlace : given.wave ? inWave : everywhere),
-      operation: bind(netfilterPurged, () => ({ owner: 'kube-router' as const })),
+      operation: bind({ ...netfilterPurged, reads: readsOf(owners['kube-router']) }, () => ({
+        owner: 'kube-router' as const,
+      })),
       targets: nodesFor(given),
       order: 'parallel',
       checkedAgainBy: 'leftovers-gone',

@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Family } from '../facts/family.ts'
+import type { Family, Part } from '../facts/family.ts'
+import type { Sections } from '../facts/sections.ts'
 import { isEmpty, normalise, parse, print, type Ruleset, rulesOf, tablesOf, targetOf } from './ruleset.ts'
 
 /** The four rule sets that a node can have at the same time. */
@@ -46,35 +47,48 @@ const unreadable = /^# Table `(filter|nat|mangle|raw|security)' is incompatible/
 
 const textOf = (ruleset: Ruleset): string | null => (isEmpty(ruleset) ? null : print(normalise(ruleset)))
 
+function iptablesOf(sections: Sections): Pick<NetfilterFacts, 'rulesets' | 'ipsets' | 'rejected'> {
+  let rejected = 0
+  const one = (name: RulesetName) => {
+    if (!sections.get(`netfilter.${name}`)) return null
+    const ruleset = parse(sections.text(`netfilter.${name}`), name)
+    rejected += rejectedPackets(ruleset)
+    return textOf(ruleset)
+  }
+  const rulesets = {
+    'ip-nft': one('ip-nft'),
+    'ip-legacy': one('ip-legacy'),
+    'ip6-nft': one('ip6-nft'),
+    'ip6-legacy': one('ip6-legacy'),
+  }
+  return { rulesets, ipsets: sections.get('netfilter.ipsets') ? sections.text('netfilter.ipsets') : '', rejected }
+}
+
+const unreadableTables = (sections: Sections): string[] =>
+  rulesetNames.flatMap((name) =>
+    [...(sections.optional(`netfilter.${name}`) ?? '').matchAll(unreadable)].map(
+      ([, table]) => `${name.replace('-nft', '')} ${table}: iptables cannot read this table`,
+    ),
+  )
+
 export const netfilterFamily: Family<NetfilterFacts> = {
   script: shellFile(import.meta.url, './read-rules.sh'),
   parse(sections) {
     const version = sections.optional('netfilter.version')
     const tables = (sections.optional('netfilter.tables') ?? '').split('\n').map((line) => line.replace(/^table /, ''))
-    let rejected = 0
-    const nativeRules = (sections.optional('netfilter.native') ?? '').split('\n').filter((line) => line !== '')
-    const one = (name: RulesetName) => {
-      if (!sections.get(`netfilter.${name}`)) return null
-      const text = sections.text(`netfilter.${name}`)
-      for (const [, table] of text.matchAll(unreadable))
-        nativeRules.push(`${name.replace('-nft', '')} ${table}: iptables cannot read this table`)
-      const ruleset = parse(text, name)
-      rejected += rejectedPackets(ruleset)
-      return textOf(ruleset)
-    }
-    const rulesets = {
-      'ip-nft': one('ip-nft'),
-      'ip-legacy': one('ip-legacy'),
-      'ip6-nft': one('ip6-nft'),
-      'ip6-legacy': one('ip6-legacy'),
-    }
+    const native = (sections.optional('netfilter.native') ?? '').split('\n').filter((line) => line !== '')
     return {
-      rulesets,
+      ...iptablesOf(sections),
       defaultBackend: version === null ? null : version.includes('nf_tables') ? 'nft' : 'legacy',
-      ipsets: sections.get('netfilter.ipsets') ? sections.text('netfilter.ipsets') : '',
-      rejected,
       nftTables: tables.filter((line) => line !== '' && !compatible.test(line)),
-      nativeRules,
+      nativeRules: [...native, ...unreadableTables(sections)],
     }
   },
+}
+
+/** Rules and ipsets. To find what nft itself has added takes longer than to read them all. */
+export const iptablesPart: Part<'netfilter'> = {
+  family: 'netfilter',
+  script: shellFile(import.meta.url, './read-iptables.sh'),
+  update: (before, sections) => ({ ...before, ...iptablesOf(sections) }),
 }

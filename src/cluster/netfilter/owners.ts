@@ -20,6 +20,8 @@ export type OwnerName = 'kube-router' | 'kube-proxy' | 'flannel' | 'cilium' | 'p
 export interface Owner {
   finders(node: NodeFacts): RuleFinder[]
   ownsSet(set: IpSet): boolean
+  /** Its rules are told by the node's sandboxes and interfaces too. */
+  dependsOnPods?: true
 }
 
 const noSet = (): boolean => false
@@ -38,6 +40,7 @@ export const owners: Readonly<Record<OwnerName, Owner>> = {
       staleHostPortRules(goneFromFlannel(node)),
     ],
     ownsSet: noSet,
+    dependsOnPods: true,
   },
 }
 
@@ -54,6 +57,7 @@ export function goneHostPorts(before: NodeFacts): Owner {
       return [staleHostPortRules(isGone && ((id) => known.has(id) && isGone(id)), [flannelNetwork, ...ciliumNetworks])]
     },
     ownsSet: noSet,
+    dependsOnPods: true,
   }
 }
 

@@ -28,11 +28,12 @@ xtables_of_k3s() { command -v "$bundled/aux/${1%-*}tables-${1#*-}-$2"; }
 # Otherwise the host's is better: it knows the extensions that were installed there.
 xtables_saver() {
   hosts=$(xtables_of_host "$1" save) || { xtables_of_k3s "$1" save; return; }
-  if [ "${1#*-}" = nft ] && [ "$(version_of "$hosts")" -lt 1008008 ] && xtables_of_k3s "$1" save; then return; fi
-  echo "$hosts"
+  if [ "${1#*-}" = nft ] && xtables_of_k3s "$1" save >/dev/null && [ "$(version_of "$hosts")" -lt 1008008 ]; then xtables_of_k3s "$1" save
+  else echo "$hosts"; fi
 }
 # kube-router makes its sets with K3s' ipset, and an older one may refuse to list them.
 ipset_program() {
   hosts=$(of_host ipset) || { command -v ipset; return; }
-  if [ "$(version_of "$bundled/ipset")" -gt "$(version_of "$hosts")" ]; then echo "$bundled/ipset"; else echo "$hosts"; fi
+  if [ -e "$bundled/ipset" ] && [ "$(version_of "$bundled/ipset")" -gt "$(version_of "$hosts")" ]; then echo "$bundled/ipset"
+  else echo "$hosts"; fi
 }

@@ -5,7 +5,7 @@ import { mustRun, scriptWithInput } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
+import type { Facts, FamilyName, NodeFacts } from '../facts/facts.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { type RulesetName, rulesetNames } from './facts.ts'
@@ -114,7 +114,7 @@ async function remove(world: World, target: string, owned: Owned, owner: Owner, 
       break
     } catch (error) {
       if (!(error instanceof CommandFailedError) || task.signal.aborted) throw error
-      const now = ownedBy(await factsOf(world, target), owner)
+      const now = ownedBy(await factsOf(world, target, owner), owner)
       if (isDeepStrictEqual(now?.rulesets, wanted.rulesets)) throw error
       task.say('the rules have changed in the meantime; trying again')
       wanted = now
@@ -145,7 +145,7 @@ async function destroySets(
       } catch (error) {
         if (!(error instanceof CommandFailedError)) throw error
         // ipset ends at the first set that it can't destroy. Those before it are gone.
-        left = ownedBy(await factsOf(world, target), owner)?.ipsets ?? []
+        left = ownedBy(await factsOf(world, target, owner), owner)?.ipsets ?? []
         return left.length === 0 ? null : error.message
       }
     },
@@ -153,8 +153,13 @@ async function destroySets(
   )
 }
 
-async function factsOf(world: World, target: string): Promise<NodeFacts> {
-  const node = (await world.look(['netfilter', 'network', 'sandboxes'], [target])).nodes[target]
+const withPods = ['iptables', 'network', 'sandboxes'] as const
+
+/** What must be read to know an owner's rules. */
+export const readsOf = ({ dependsOnPods }: Owner): readonly FamilyName[] => (dependsOnPods ? withPods : ['iptables'])
+
+async function factsOf(world: World, target: string, owner: Owner): Promise<NodeFacts> {
+  const node = (await world.look(readsOf(owner), [target])).nodes[target]
   if (!node) throw new FailedError(`${target}: its rules were not read`, { host: target })
   return node
 }
@@ -170,7 +175,7 @@ export async function purge(
   task: TaskContext,
   now?: NodeFacts,
 ): Promise<boolean> {
-  const owned = ownedBy(now ?? (await factsOf(world, target)), owner)
+  const owned = ownedBy(now ?? (await factsOf(world, target, owner)), owner)
   if (owned) await remove(world, target, owned, owner, task)
   return owned !== null
 }
@@ -182,7 +187,7 @@ export async function purge(
 export const netfilterPurged: Operation<Facts, World, { owner: OwnerName }, PurgeChange> = {
   name: 'netfilter.purged',
   // Of K3s' flags only the pod range counts, and a cluster can't change it.
-  reads: ['netfilter', 'network', 'sandboxes'],
+  reads: withPods,
   diff(facts, target, wanted) {
     const node = facts.nodes[target]
     return node ? purgeOf(node, wanted.owner) : null
@@ -204,7 +209,7 @@ export const netfilterPurged: Operation<Facts, World, { owner: OwnerName }, Purg
   }),
   apply: (world, target, change, task) => remove(world, target, change, owners[change.owner], task),
   async verify(world, target, change) {
-    const left = purgeOf(await factsOf(world, target), change.owner)
+    const left = purgeOf(await factsOf(world, target, owners[change.owner]), change.owner)
     if (left)
       throw new FailedError(`${target} still has rules of ${change.owner}, or has them again: ${listed(left)}`, {
         host: target,

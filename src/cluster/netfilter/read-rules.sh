@@ -1,9 +1,8 @@
 # shellcheck shell=sh
-# Facts "netfilter": all rule sets, ipsets and nft tables of the node, whichever of them it uses. K3s, the programs that
-# come with it and the node's own may not use the same one.
+# Facts "netfilter": all rule sets, ipsets and nft tables of the node.
 # Runs after facts/prelude.sh. Changes nothing.
 
-. ./programs.sh
+. ./read-iptables.sh
 list_tables() { printf '%s\n' "$nft_tables"; return "$nft_code"; }
 # Rules of nft's own in the tables of iptables: `ip filter insert rule ... drop`. iptables-save prints them without their
 # conditions, or not at all. Every rule of iptables has a counter, and none looks into sets of nft. Only the bytecode tells
@@ -23,18 +22,7 @@ native_rules() {
       }'
   done
 }
-for name in ip-nft ip-legacy ip6-nft ip6-legacy; do
-  if saver=$(xtables_saver "$name"); then
-    # The legacy program creates the tables that it reads. If the kernel lists none, there is nothing to read.
-    case $name in
-      ip-legacy) [ -n "$(cat /proc/net/ip_tables_names 2>/dev/null)" ] || continue ;;
-      ip6-legacy) [ -n "$(cat /proc/net/ip6_tables_names 2>/dev/null)" ] || continue ;;
-    esac
-    emit "netfilter.$name" "$saver" -c
-  fi
-done
 ! has iptables || emit netfilter.version iptables --version
-if ipset=$(ipset_program); then emit netfilter.ipsets "$ipset" save; fi
 if has nft; then
   nft_tables=$(nft list tables 2>/dev/null)
   nft_code=$?

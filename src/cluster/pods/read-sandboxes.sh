@@ -2,9 +2,10 @@
 # Facts "sandboxes": all pod sandboxes of the node, and the network namespace of each that `known` does not name.
 # Runs after facts/prelude.sh. Changes nothing.
 # crictl is dear: each start, and each sandbox that it inspects (docs/facts/k3s.md#crictl).
-# shellcheck disable=SC2154 # prelude.sh sets known
+# shellcheck disable=SC2154 # prelude.sh sets known, find-k3s.sh k3s_pid
 
-sandboxes_said=$(timeout 20 k3s crictl pods -o json 2>/dev/null)
+# containerd ends with K3s.
+sandboxes_said=$([ "$k3s_pid" != 0 ] && timeout 20 k3s crictl pods -o json 2>/dev/null)
 sandboxes_code=$?
 list_sandboxes() { printf '%s' "$sandboxes_said"; return $sandboxes_code; }
 # By the depth: the pods' annotations may be named id too. `none`: the list was understood, and all of it is known.

@@ -3,6 +3,7 @@ import { describe, expect, test, vi } from 'vitest'
 import type { Node } from '../../../src/access/ssh/node.ts'
 import { collect, collectScript } from '../../../src/cluster/collect/collect.ts'
 import { nodeFamilies } from '../../../src/cluster/collect/schema.ts'
+import type { NodeFacts } from '../../../src/cluster/facts/facts.ts'
 import { machine, noMachine } from './machine.ts'
 
 // Each fake node starts dozens of processes, and this machine may be busy.
@@ -138,6 +139,22 @@ chmod 644 ${unit}; ln -s /opt/cni/bin/portmap /opt/cni/bin/link`,
 }
 
 describe.skipIf(noMachine !== undefined)('a server', () => {
+  test('a part brings up to date what a step changes, and keeps the rest of its family', async () => {
+    const node = machine('k1', server)
+    const { netfilter, k3s, etcd } = await collect(node, ['netfilter', 'k3s', 'etcd'], options)
+    const earlier = {
+      netfilter: { ...netfilter, ipsets: '', nftTables: ['inet earlier'] },
+      k3s: { ...k3s, cni: { confDir: '/earlier', binDir: '/earlier' }, version: 'earlier' },
+      etcd: { ...etcd, hasLeader: null, memberName: 'earlier' },
+    } as NodeFacts
+    const update = { parts: ['iptables', 'cni-dirs', 'etcd-health'] as const, of: earlier }
+    expect(await collect(node, [], { ...options, update })).toMatchObject({
+      netfilter: { rulesets: netfilter.rulesets, ipsets: expect.stringContaining('mine'), nftTables: ['inet earlier'] },
+      k3s: { cni: k3s.cni, version: 'earlier' },
+      etcd: { hasLeader: true, memberName: 'earlier' },
+    })
+  })
+
   test('all families are read in one round trip, without any secret', async () => {
     const log: string[] = []
     const facts = await collect(machine('k1', { ...server, log }), nodeFamilies, options)
