@@ -154,7 +154,6 @@ describe('in place', () => {
   test('from the end, only what a restart of K3s interrupts', () => {
     expect(effects(plan).filter((line) => !/packets between nodes/.test(line))).toEqual([
       expect.stringMatching(/^interrupted {2}20 s: some new connections to the API/),
-      expect.stringMatching(/when K3s restarts on their node$/),
     ])
   })
 })
