@@ -41,7 +41,7 @@ const web = (...more: Port[]): Container[] => [server('web', httpd, [tcp(8080), 
 const echoPort = { port: ports.echo, targetPort: ports.echo }
 export const isNewcomer = (appName: string): boolean => appName.startsWith('newcomer-')
 
-function pods(lab: Lab): Manifest[] {
+function pods(lab: Lab, count: number): Manifest[] {
   const { here, there } = sidesOf(lab)
   const on = (node: string, name: string, containers = web()) => deployment(named(name), containers, { nodes: [node] })
   const readinessProbe = { tcpSocket: { port: 8080 }, periodSeconds: 1, timeoutSeconds: 2, failureThreshold: 1 }
@@ -56,7 +56,7 @@ function pods(lab: Lab): Manifest[] {
       deployment({ ...named(`newcomer-${name}`), replicas: 2, labels: { role: 'newcomer' } }, web(), { nodes: [name] }),
     ),
   ]
-  const left = size.pods - cast.reduce((sum, { spec }) => sum + Number(spec?.replicas), 0)
+  const left = count - cast.reduce((sum, { spec }) => sum + Number(spec?.replicas), 0)
   const fillers = Array.from({ length: size.fillerApps }, (_, at) =>
     deployment({ ...named(`app-${at}`), replicas: Math.max(0, Math.ceil((left - at) / size.fillerApps)) }, web()),
   )
@@ -115,9 +115,9 @@ async function applyAndWait(lab: Lab, objects: readonly Manifest[]): Promise<voi
   })
 }
 
-/** 40 pods and 60 policies. Resolves when the pods are ready. Safe to repeat. */
-export const addWorkload = (lab: Lab): Promise<void> =>
-  applyAndWait(lab, [namespace(space), ...policies(), ...services(), ...pods(lab)])
+/** 40 pods, or `count` but at least 16, and 60 policies. Resolves when the pods are ready. Safe to repeat. */
+export const addWorkload = (lab: Lab, count = size.pods): Promise<void> =>
+  applyAndWait(lab, [namespace(space), ...policies(), ...services(), ...pods(lab, count)])
 
 /** Adds pause containers until the node has 110 pods, the kubelet's limit. The probe sends from each of them. */
 export async function fillNode(lab: Lab, node: string): Promise<void> {

@@ -4,7 +4,7 @@ import { parse, stringify } from 'yaml'
 import { duration } from '../../base/duration.ts'
 import { exitCodes, FailedError, MigrateError } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
-import { mergeValues } from '../../cluster/cilium/values.ts'
+import { mergeValues, valuesText } from '../../cluster/cilium/values.ts'
 import { parseFacts } from '../../cluster/collect/schema.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { whyDifferent } from '../../cluster/policies/checks.ts'
@@ -226,5 +226,8 @@ function writeInventory(lab: Lab, { cilium, k3s }: Inventory): void {
   const { podCidr, tunnelPort, kubeProxyReplacement, hubble, auditPolicies, correctPolicies } = cilium
   const values = mergeValues(cilium.values, own.cilium.values ?? {})
   const settings = { podCidr, tunnelPort, kubeProxyReplacement, hubble, auditPolicies, correctPolicies, values }
-  writeFileSync(lab.inventoryFile, stringify({ ...own, k3s, cilium: { ...own.cilium, ...settings } }), { mode: 0o600 })
+  const valuesFile = cilium.wanted && join(lab.stateDir, 'values.yaml')
+  if (valuesFile) writeFileSync(valuesFile, valuesText(cilium.wanted?.values ?? {}), { mode: 0o600 })
+  const whole = { ...own, k3s, cilium: { ...own.cilium, ...settings, valuesFile } }
+  writeFileSync(lab.inventoryFile, stringify(whole), { mode: 0o600 })
 }

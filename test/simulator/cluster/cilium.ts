@@ -8,29 +8,29 @@ import type { AgentSettings, ClusterState, NodeState } from './state.ts'
 
 export function agentSettings(values: string): AgentSettings {
   const read = parseYaml(values) as {
-    podAnnotations: Record<string, string>
-    cni: { customConf: boolean; exclusive: boolean; chainingMode?: string; confPath?: string; binPath?: string }
+    podAnnotations?: Record<string, string>
+    cni?: { customConf?: boolean; exclusive?: boolean; chainingMode?: string; confPath?: string; binPath?: string }
     ipam?: { mode?: string }
     extraConfig?: { 'cni-config'?: string }
     extraInitContainers?: { name: string }[]
-    policyEnforcementMode: string
+    policyEnforcementMode?: string
     policyAuditMode?: boolean
     nodeSelector?: Record<string, string>
-    updateStrategy: { type: string }
+    updateStrategy?: { type: string }
   }
-  const { podAnnotations, nodeSelector = {} } = read
-  const { confPath: confDir = defaultConfDir, binPath: binDir = '/opt/cni/bin' } = read.cni
+  const { podAnnotations = {}, nodeSelector = {}, cni = {}, policyEnforcementMode = 'default' } = read
+  const { confPath: confDir = defaultConfDir, binPath: binDir = '/opt/cni/bin' } = cni
   return {
     stage: podAnnotations['cni-migrate.io/stage'] ?? '',
     template: JSON.stringify([podAnnotations, nodeSelector, confDir, binDir]),
-    strategy: read.updateStrategy.type,
-    customConf: read.cni.customConf,
-    exclusive: read.cni.exclusive,
-    portmap: read.cni.chainingMode === 'portmap',
+    strategy: read.updateStrategy?.type ?? 'RollingUpdate',
+    customConf: cni.customConf ?? false,
+    exclusive: cni.exclusive ?? true,
+    portmap: cni.chainingMode === 'portmap',
     keepsRange: read.ipam?.mode === 'kubernetes',
     conflist: read.extraConfig?.['cni-config'] ?? null,
     linksPortmap: read.extraInitContainers?.some(({ name }) => name === 'link-k3s-portmap') ?? false,
-    enforces: read.policyEnforcementMode === 'default' && read.policyAuditMode !== true,
+    enforces: policyEnforcementMode === 'default' && read.policyAuditMode !== true,
     nodeSelector,
     confDir,
     binDir,
@@ -84,14 +84,20 @@ export const configKey = 'ConfigMap kube-system/cilium-config'
 
 /** cilium-config as the chart makes it, as far as routing goes. */
 export function configOf(values: string): KubeObject {
-  const { routingMode, tunnelPort, autoDirectNodeRoutes, ipv4NativeRoutingCIDR, kubeProxyReplacement } = parseYaml(
-    values,
-  ) as {
-    routingMode: string
-    tunnelPort: number
+  const {
+    routingMode = 'tunnel',
+    tunnelPort = 8472,
+    autoDirectNodeRoutes,
+    ipv4NativeRoutingCIDR,
+    kubeProxyReplacement = false,
+    egressGateway,
+  } = parseYaml(values) as {
+    routingMode?: string
+    tunnelPort?: number
+    egressGateway?: { enabled?: boolean }
     autoDirectNodeRoutes?: boolean
     ipv4NativeRoutingCIDR?: string
-    kubeProxyReplacement: boolean
+    kubeProxyReplacement?: boolean
   }
   return {
     apiVersion: 'v1',
@@ -102,7 +108,8 @@ export function configOf(values: string): KubeObject {
       ...(ipv4NativeRoutingCIDR === undefined ? {} : { 'ipv4-native-routing-cidr': ipv4NativeRoutingCIDR }),
       'kube-proxy-replacement': `${kubeProxyReplacement}`,
       'routing-mode': routingMode,
-      ...(routingMode === 'native' ? {} : { 'tunnel-port': `${tunnelPort}` }),
+      ...(egressGateway?.enabled && { 'enable-egress-gateway': 'true' }),
+      ...(routingMode === 'native' && !egressGateway?.enabled ? {} : { 'tunnel-port': `${tunnelPort}` }),
     },
   }
 }
@@ -116,11 +123,13 @@ export function routingNow(state: ClusterState): RoutingNow | null {
   const native = data['routing-mode'] === 'native'
   const tunnelPort = Number(data['tunnel-port'] ?? 8472)
   const serves = data['kube-proxy-replacement'] === 'true'
-  return !native && data['auto-direct-node-routes'] === 'true' ? null : { native, tunnelPort, serves }
+  const hasTunnel = !native || data['enable-egress-gateway'] === 'true'
+  return !native && data['auto-direct-node-routes'] === 'true' ? null : { native, hasTunnel, tunnelPort, serves }
 }
 
 interface RoutingNow {
   native: boolean
+  hasTunnel: boolean
   tunnelPort: number
   serves: boolean
 }
@@ -180,7 +189,7 @@ export function startAgent(state: ClusterState, node: NodeState, settings: Agent
   )
   putLink(node, { name: 'cilium_net', kind: 'veth', up: true, mtu: 1500, addresses: [] })
   putLink(node, { name: 'cilium_host', kind: 'veth', up: true, mtu: 1500, addresses: [`${range}.1/32`] })
-  if (routing.native) removeLink(node, 'cilium_vxlan')
+  if (!routing.hasTunnel) removeLink(node, 'cilium_vxlan')
   else
     putLink(node, {
       name: 'cilium_vxlan',
@@ -207,20 +216,20 @@ export function startAgent(state: ClusterState, node: NodeState, settings: Agent
   }
   if (!settings.customConf) {
     const own = `${settings.confDir}/05-cilium.conflist`
-    if (!node.files[own]) putFile(node, own, settings.conflist ?? conflist(settings.portmap), 0o600)
+    const text = settings.conflist ?? conflist(settings.portmap)
+    const isSame = node.files[own]?.text.includes('portmap') === settings.portmap
+    if (!isSame) putFile(node, own, text, 0o600)
     if (settings.exclusive) putOthersAside(node, settings.confDir)
   }
   state.cilium.ranges[node.name] = `${range}.0/24`
   node.ciliumServes = routing.serves
 }
 
-const rangeOf = (node: NodeState): string => `10.52.${node.index}.0/24`
-
 /** How a node's packets get to the pods of another: by the tunnel, to the other itself, or not at all. */
-export function wayTo(from: NodeState, to: NodeState): 'tunnel' | 'native' | null {
-  const route = from.routes.find((one) => one.startsWith(`${rangeOf(to)} `))
+export function wayTo(from: NodeState, to: NodeState, second: 42 | 52): 'tunnel' | 'native' | null {
+  const route = from.routes.find((one) => one.startsWith(`10.${second}.${to.index}.0/24 `))
   if (route === undefined) return null
-  return route.endsWith(' dev cilium_host') ? 'tunnel' : 'native'
+  return route.endsWith(' dev eth0') ? 'native' : 'tunnel'
 }
 
 /** Agents that run have routes to every range that a node has by now. */

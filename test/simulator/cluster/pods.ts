@@ -48,6 +48,18 @@ function mapHostPort(node: NodeState, pod: PodState, sandbox: Sandbox): void {
 const hostPortRule = (node: NodeState, sandbox: Sandbox, chain: string, port: number) =>
   `-p tcp -m comment --comment "dnat name: \\"${networkName(node)}\\" id: \\"${sandbox.id}\\"" -m multiport --dports ${port} -j ${chain}`
 
+/** The script portmap-again. */
+export function mapHostPortsAgain(state: ClusterState, node: NodeState, network: string): void {
+  const result = (name: string, { id }: Sandbox) => `/var/lib/cni/results/${name}-${id}-eth0`
+  const running = node.sandboxes.filter((one) => one.ready && one.network !== 'host')
+  for (const path of Object.keys(node.files)) if (path.startsWith('/var/lib/cni/results/')) delete node.files[path]
+  for (const sandbox of running) {
+    putFile(node, result(network, sandbox), '{}')
+    const pod = state.pods.find((one) => podKey(one) === sandbox.pod)
+    if (pod) mapHostPort(node, pod, sandbox)
+  }
+}
+
 /** The next address of the node's part of K3s' range that its IPAM thinks is free. */
 function freeAddress({ index }: NodeState, from: number, isTaken: (address: string) => boolean): string {
   for (let count = from; ; count++) {
@@ -106,7 +118,7 @@ export function makeSandbox(state: ClusterState, node: NodeState, pod: PodState)
   if (network === 'cilium') joinCilium(state, node, sandbox)
   if (network !== 'host') {
     putFile(node, `/var/lib/cni/results/${networkName(node)}-${sandbox.id}-eth0`, '{}')
-    mapHostPort(node, pod, sandbox)
+    if (networkName(node) !== 'cilium') mapHostPort(node, pod, sandbox)
   }
   node.sandboxes.push(sandbox)
   node.kubeRouter.dirty = true

@@ -60,9 +60,11 @@ export function isConnected(from: End, to: End): boolean {
   if (![from, to].every(isWired) || !isRouted(from, to) || !isRouted(to, from)) return false
   const isTunnelled = has(from.node, tunnel) && has(to.node, tunnel)
   const hasOwnRange = [from, to].some((end) => networkOf(end) === through && !isOfK3sRange(end.sandbox?.ip ?? null))
-  if (from.node === to.node || !hasOwnRange) return from.node === to.node || isTunnelled
+  if (from.node === to.node || through === 'flannel') return from.node === to.node || isTunnelled
   // There and back: between a node that tunnels and one that routes natively one of the two is lost (cilium#9680).
-  const ways = [wayTo(from.node, to.node), wayTo(to.node, from.node)]
+  const second = hasOwnRange ? 52 : 42
+  const ways = [wayTo(from.node, to.node, second), wayTo(to.node, from.node, second)]
+  if (!hasOwnRange && !ways.includes('native')) return isTunnelled
   return ways.every((way) => way === 'native' || (way === 'tunnel' && isTunnelled))
 }
 

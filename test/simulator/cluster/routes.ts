@@ -33,5 +33,5 @@ export function routedBy({ routes }: NodeState, address: string): Network | null
   const to = (destination: string) => routes.find((one) => one.startsWith(destination))
   const route = to(`${range}.${half}/25 `) ?? to(`${range}.0/24 `)
   if (route === undefined) return null
-  return route.includes(' dev cilium_host') ? 'cilium' : 'flannel'
+  return / dev (cilium_host|eth0)/.test(route) ? 'cilium' : 'flannel'
 }

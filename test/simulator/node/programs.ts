@@ -3,7 +3,7 @@ import { end, start } from '../cluster/evolve.ts'
 import { execWords, removeLink, unitFile } from '../cluster/k3s.ts'
 import { syncPolicies } from '../cluster/kube-router.ts'
 import { destroySets, restoreTables } from '../cluster/netfilter.ts'
-import { stopSandbox } from '../cluster/pods.ts'
+import { mapHostPortsAgain, stopSandbox } from '../cluster/pods.ts'
 import { due, hasQuorum } from '../cluster/schedule.ts'
 import { type ClusterState, kubeletLives, type NodeState } from '../cluster/state.ts'
 import { type Ended, failed, type Handler, noSpace, said } from './answer.ts'
@@ -160,6 +160,10 @@ export const changeScripts: Readonly<Record<string, Handler>> = {
   'ipset-restore': ipsetRestore,
   'iptables-add': iptablesRestore,
   'iptables-remove': iptablesRestore,
+  'portmap-again': (state, node, { args: [network = ''] }) => {
+    mapHostPortsAgain(state, node, network)
+    return said('')
+  },
   'forget-results': forgetResults,
   'forget-containers': forgetContainers,
   'give-cni-back': giveCniBack,
