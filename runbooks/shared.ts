@@ -33,6 +33,7 @@ export const moveChecks = ({ besideFlannel }: { besideFlannel: boolean }) => [
   builtin('rule-sets'),
   builtin('ranges-free', { besideFlannel }),
   builtin('installer-ready'),
+  builtin('values-fit'),
   builtin('hosts-fit'),
   builtin('kernels-fit'),
   builtin('network-open'),

@@ -2,7 +2,7 @@
  * From the cluster as it is to the Cilium of the person's values file: the move, unless Cilium runs already, and then the stages
  * that these values need. Each stage ends with a full verify, whose step has the stage's id: a place to stop, or to roll back to.
  */
-import { defineRunbook, phase, type RunbookContext } from '../src/library/authoring.ts'
+import { defineRunbook, phase, type RunbookContext, type Step } from '../src/library/authoring.ts'
 import { builtin, onRollback, type Stage, stagesOf, wavesOf } from '../src/library/steps.ts'
 import { staged } from './k3s-flannel-to-cilium.ts'
 import { inPlace } from './k3s-flannel-to-cilium-in-place.ts'
@@ -17,10 +17,14 @@ const withCilium = [
     builtin('k3s-as-expected', { goal }),
     builtin('nobody-interferes', { goal }),
     builtin('agents-can-start'),
+    builtin('values-fit'),
   ]),
   evidenceBefore,
   safety,
 ]
+
+/** At the end of these phases, with or without the move. */
+const added: Record<string, Step> = { checks: builtin('stages-fit'), safety: builtin('stage-images') }
 
 function phaseOf(stage: Stage, context: RunbookContext, hasMoved: boolean) {
   const title = `Stage ${stage.id}: ${stage.title}${stage.isProved ? '' : ' (not proved)'}`
@@ -61,7 +65,7 @@ export const yourCilium = defineRunbook({
     const before = moves ? move.filter(({ id }) => id !== 'validate') : withCilium
     const isQuiet = before.some(({ id }) => id === 'quiet')
     return [
-      ...before.map((one) => (one.id === 'checks' ? { ...one, steps: [...one.steps, builtin('stages-fit')] } : one)),
+      ...before.map((one) => ({ ...one, steps: [...one.steps, added[one.id] ?? []] })),
       ...stages.flatMap((stage, at) => [
         // Flux would undo the values.
         ...(!isQuiet && at === (moves ? 1 : 0) ? [quiet] : []),

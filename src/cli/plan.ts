@@ -5,6 +5,7 @@ import { printedJson } from '../base/visible.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import type { Plan, PlannedStep } from '../engine/model.ts'
 import { readPlanFile, writePlanFile } from '../engine/plan-file.ts'
+import { valuesFileOf } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { rehearsedLine } from '../lab/rehearsal/page.ts'
 import { changedSince, outlineOf as outlineOfNow, rehearsalOf } from '../lab/rehearsal/rehearsal.ts'
@@ -16,7 +17,7 @@ import { changesText, digestsText, planText } from '../report/plan-text.ts'
 import { policiesLine } from '../report/policies-text.ts'
 import { wrap } from '../report/table.ts'
 import { OtherReleaseError } from '../run/plan-check.ts'
-import { choose, planFrom, readFacts, readPlan } from '../run/planning.ts'
+import { choose, planFrom, readFacts, readPlan, withChart } from '../run/planning.ts'
 import { moveOf, restartsPods, waysToMove } from '../run/ways-to-move.ts'
 import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
 import { loadFacts, refuseToReplace, saveFacts, writeNamed } from './files.ts'
@@ -49,9 +50,9 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
   const { file, texts = {} } = choice.own ?? {}
   const sources = Object.keys(texts).map((path) => join(file ?? '', '..', path))
   for (const written of [flags.output, flags.saveFacts])
-    refuseToReplace(written, [inventory.file, flags.facts, ...sources])
+    refuseToReplace(written, [inventory.file, valuesFileOf(inventory), flags.facts, ...sources])
   const saved = flags.facts === undefined ? null : await loadFacts(flags.facts, inventory)
-  const facts = saved ?? (await readFacts(inventory, personAt(terminal), choice))
+  const facts = await (saved ? withChart(saved, inventory, choice) : readFacts(inventory, personAt(terminal), choice))
   const { saveFacts: factsFile, output } = flags
   if (factsFile !== undefined) await writeNamed(factsFile, () => saveFacts(factsFile, facts))
   if (flags.compare === true) {

@@ -21,16 +21,20 @@ export const imageValuesSchema = z.object({
 })
 export type ChartImages = z.infer<typeof imageValuesSchema>
 
-/** Cilium's values.yaml has about 200 kB. */
-const mostBytes = 1024 ** 2
+/** Cilium's values.yaml has about 200 kB, and its files with the dashboards under 1 MB. */
+const mostBytes = 2 * 1024 ** 2
+
+/** The text of a file in a packed chart, or of all files of a folder. undefined: it can't be read. */
+export function inPackedChart(packed: Uint8Array, path: string): string | undefined {
+  const options = { input: packed, encoding: 'utf8', maxBuffer: mostBytes, timeout: 10_000 } as const
+  const { status, stdout } = spawnSync('tar', ['-xzOf', '-', `cilium/${path}`], options)
+  return status === 0 ? stdout : undefined
+}
 
 /** From the defaults of a packed chart. undefined: they can't be read. What is wrong with the chart is helm's to say. */
 export function imagesOfChart(packed: Uint8Array): ChartImages | undefined {
-  const options = { input: packed, encoding: 'utf8', maxBuffer: mostBytes, timeout: 10_000 } as const
-  const { status, stdout } = spawnSync('tar', ['-xzOf', '-', 'cilium/values.yaml'], options)
-  if (status !== 0) return undefined
   try {
-    return imageValuesSchema.parse(parseDocument(stdout).toJS())
+    return imageValuesSchema.parse(parseDocument(inPackedChart(packed, 'values.yaml') ?? '').toJS())
   } catch {
     return undefined
   }

@@ -61,6 +61,10 @@ export function loadInventory(file: string, options: LoadOptions): Inventory {
   }
 }
 
+/** The absolute path of the values file. */
+export const valuesFileOf = ({ file, cilium }: Inventory): string | undefined =>
+  cilium.wanted && resolvePath(dirname(file), cilium.wanted.file)
+
 function packedChart(path: string): ChartSource {
   try {
     const packed = readFileSync(path)

@@ -1,6 +1,7 @@
 /** Our own steps, by their ids. */
 
 import { z } from 'zod'
+import { chartSteps } from '../cluster/chart/steps.ts'
 import { admissionSteps } from '../cluster/cilium/admission-steps.ts'
 import { installSteps } from '../cluster/cilium/install-steps.ts'
 import { reconnectSteps } from '../cluster/cilium/reconnect-steps.ts'
@@ -34,6 +35,7 @@ export const tables = [
   clusterChecks,
   nodeChecks,
   ciliumChecks,
+  chartSteps,
   podChecks,
   outageSteps,
   backupSteps,

@@ -13,7 +13,7 @@ import { familyOf, readAgain, withAnswers } from '../library/answers.ts'
 import { askingSteps } from '../library/for-engine.ts'
 import { flagOf } from '../library/options.ts'
 import { type Chosen, chooseRunbook, fileOfPlan } from './chosen-runbook.ts'
-import type { Person } from './connections.ts'
+import type { Connections, Person } from './connections.ts'
 import { inventoryDigest, planAgain } from './plan-check.ts'
 import { type RunbookFile, sourceOf } from './runbook-file.ts'
 
@@ -61,18 +61,35 @@ const askerOf = ({ runbook, own, options }: Choice): string =>
 const askedWhenPlanning = ({ runbook, options }: Choice, facts: Facts) =>
   runbook.finished(facts, options) ? [] : askingSteps(runbook, options, facts).filter((step) => step.question.isPlanned)
 
+/**
+ * The facts, with what helm says about the values of this plan, if its runbook checks them.
+ * @param cluster absent for saved facts: then only helm and the chart on this machine are used
+ */
+export async function withChart(
+  facts: Facts,
+  inventory: Inventory,
+  choice: Choice,
+  cluster?: Connections,
+): Promise<Facts> {
+  const { runbook, options } = choice
+  const steps = runbook.finished(facts, options) ? [] : runbook.phases(options, facts).flatMap((phase) => phase.steps)
+  if (!steps.some(({ id, when }) => id === 'values-fit' && when?.(facts))) return facts
+  const { withRenderings } = await import('../cluster/chart/render.ts')
+  return await withRenderings(facts, inventory, cluster)
+}
+
 /** Reads the facts that this runbook is planned from. Some runbooks are made for nodes that do not answer. */
 export async function readFacts(inventory: Inventory, person: Person, choice: Choice): Promise<Facts> {
   const { connect, systemClock } = await import('./connections.ts')
   const { readForPlan } = await import('./open-run.ts')
   await using cluster = connect(inventory, person, 'read')
   const required = choice.runbook.unsettled === undefined ? 'all' : 'answering'
-  const facts = await readForPlan(cluster.reader, required)
+  const facts = await withChart(await readForPlan(cluster.reader, required), inventory, choice, cluster)
   const steps = askedWhenPlanning(choice, facts)
   if (steps.length === 0) return facts
   const reader = withAnswers(cluster.reader, { ...cluster, inventory, clock: systemClock }, steps)
   const families = steps.map(({ id }) => familyOf(id))
-  return { ...(await reader.read(families, required, facts)), answersFor: askerOf(choice) }
+  return { ...facts, ...(await reader.read(families, required, facts)), answersFor: askerOf(choice) }
 }
 
 /** Makes a plan from facts, without the cluster. */

@@ -27,6 +27,7 @@ const k3s = 'apiVersion: helm.cattle.io/v1\nkind: HelmChart\nmetadata: {name: ci
 test.each([
   ['plain values', plain],
   ['an umbrella chart', `other: {a: 1}\ncilium:\n${indented(2)}`],
+  ["Ansible's variables", `cilium_version: 1.19.4\ncilium_values:\n${indented(2)}`],
   ['a HelmRelease', flux],
   [
     'several documents',

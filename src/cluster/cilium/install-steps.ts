@@ -4,6 +4,7 @@ import { z } from 'zod'
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { canaryText, hasCanary } from '../../inventory/roles.ts'
 import { type Inventory, keepsRange } from '../../inventory/schema.ts'
+import { imagesToPull } from '../chart/value-sets.ts'
 import { cniPortmap, cniSeeded } from '../cni/files.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelRuns } from '../flannel/flags.ts'
@@ -12,7 +13,6 @@ import { imagesPresent } from '../pods/images-present.ts'
 import { policies, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
 import { all, minutes } from '../steps/step.ts'
 import { guardedAgents } from './guarded-steps.ts'
-import { ciliumImages } from './images.ts'
 import { ciliumInstalled } from './installed.ts'
 import { plannedChart } from './installers.ts'
 import { ciliumWayBack, formerCniAbsent } from './leftovers.ts'
@@ -54,11 +54,11 @@ const nodeConfig = (inventory: Inventory, { there }: { there: boolean }) => ({
 })
 
 export const installSteps = {
-  images: ({ inventory: { cilium } }) => ({
+  images: (context) => ({
     ...onEveryNode,
     title: "Pull Cilium's images on every node",
     why: 'During the outage nothing can be pulled.',
-    operation: bind(imagesPresent, () => ciliumImages(cilium)),
+    operation: bind(imagesPresent, () => imagesToPull(context, 'move')),
     risk: 'disk space and bandwidth',
     timeoutMs: minutes(15),
     takesMs: 60_000,

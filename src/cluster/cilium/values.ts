@@ -195,7 +195,8 @@ export function ciliumValues(
       tolerations: [{ operator: 'Exists' }],
     },
     envoy: { enabled: false },
-    hubble: { enabled: cilium.hubble },
+    // The chart has Hubble on, so people's values ask only for its relay.
+    hubble: { enabled: cilium.hubble || Object(Object(cilium.values.hubble).relay).enabled === true },
     updateStrategy: { type: 'RollingUpdate', rollingUpdate: { maxUnavailable: 1 } },
     podAnnotations: { [stageAnnotation]: stage },
     // Until Cilium is healthy everywhere, a crash then affects few nodes, and the lifeboat last.

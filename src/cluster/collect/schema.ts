@@ -4,6 +4,7 @@ import { InputError } from '../../base/errors.ts'
 import { untilFirstIssue } from '../../base/nesting.ts'
 import { refuseLaterFormat, refuseOtherKind } from '../../engine/formats.ts'
 import { parsedJson } from '../../engine/records.ts'
+import { chartSchema } from '../chart/facts.ts'
 import { cniSchema } from '../cni/facts.ts'
 import { etcdSchema } from '../datastore/facts.ts'
 import type { ClusterFamily, Facts, NodeFacts, NodeFamily } from '../facts/facts.ts'
@@ -87,6 +88,7 @@ export const factsSchema = z.object({
   ways: z.array(waySchema).exactOptional(),
   probed: probedSchema.nullable().exactOptional(),
   stuck: stuckSchema.exactOptional(),
+  chart: chartSchema.exactOptional(),
 }) satisfies z.ZodType<Facts>
 
 /**

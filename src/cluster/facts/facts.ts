@@ -31,7 +31,7 @@ export type NodeFamily = Exclude<keyof NodeFacts, 'name' | 'address'>
 /** The names of the families that are read once for the whole cluster. */
 export type ClusterFamily = Exclude<
   keyof Facts,
-  'format' | 'cluster' | 'readAt' | 'nodes' | 'silent' | 'answers' | 'answersFor'
+  'format' | 'cluster' | 'readAt' | 'nodes' | 'silent' | 'answers' | 'answersFor' | 'chart'
 >
 /** The names of parts of a node's families: of `netfilter`, `etcd` and `k3s`. */
 export type NodePart = 'iptables' | 'etcd-health' | 'cni-dirs'

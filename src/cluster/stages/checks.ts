@@ -17,7 +17,7 @@ import { inForce } from './settings.ts'
 import type { Stage } from './stages.ts'
 
 /** `values.yaml:12`, or the inventory if the key is there. */
-function whereIs({ inventory: { cilium } }: StepContext, path: string): string {
+export function whereIs({ inventory: { cilium } }: StepContext, path: string): string {
   const isInFile = cilium.wanted !== undefined && valueAt(cilium.values, path) === undefined
   return isInFile && cilium.wanted ? placeOf(cilium.wanted, path) : 'cilium.values in the inventory'
 }
@@ -114,9 +114,10 @@ export function apiAtEnd(context: StepContext, now: Facts): Finding[] {
   const fix = `in ${whereIs(context, 'k8sServiceHost')}, write k8sServiceHost: 127.0.0.1 and k8sServicePort: 6444`
   if (!k8sServicePort)
     return [about("Cilium's agents find the API without kube-proxy").blocks('k8sServicePort is missing', fix)]
-  return localApi(now, { ...inventory, cilium: { ...inventory.cilium, values } }).map((finding) =>
-    finding.level === 'blocks' ? { ...finding, fix } : finding,
-  )
+  return localApi(now, { ...inventory, cilium: { ...inventory.cilium, values } }).map((finding) => {
+    if (finding.level === 'unknown') return { ...finding, fix: `${finding.fix}. Or, ${fix}` }
+    return finding.level === 'blocks' ? { ...finding, fix } : finding
+  })
 }
 
 /** One warning for each stage that was never seen on a real cluster. */

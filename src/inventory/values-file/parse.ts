@@ -120,11 +120,13 @@ function held(source: Source, holder: Holder): Omit<Wanted, 'file'> {
   }
 }
 
-/** An umbrella chart has the values of the charts in it under their names. Cilium's own chart has no key `cilium`. */
+/** An umbrella chart has them under `cilium`, Ansible's variables under `cilium_values`. Cilium's chart has no such key. */
 function unwrapped({ values, lines }: Layer): Layer {
-  if (!isValues(values.cilium)) return { values, lines }
-  const own = Object.entries(lines).filter(([path]) => path.startsWith('cilium.'))
-  return { values: values.cilium, lines: Object.fromEntries(own.map(([path, line]) => [path.slice(7), line])) }
+  const key = Object.keys(values).find((one) => /^cilium(_(helm_)?values)?$/.test(one) && isValues(values[one]))
+  const inner = key === undefined ? undefined : values[key]
+  if (!isValues(inner)) return { values, lines }
+  const own = Object.entries(lines).filter(([path]) => path.startsWith(`${key}.`))
+  return { values: inner, lines: Object.fromEntries(own.map(([path, line]) => [path.replace(`${key}.`, ''), line])) }
 }
 
 /** The values at a path: a map, or a text with one. */

@@ -1,0 +1,107 @@
+/** Values that these nodes' kernels or network can't carry. */
+import semver from 'semver'
+import { ciliumPodRange } from '../cilium/kept-range.ts'
+import { valueAt } from '../cilium/value-checks.ts'
+import { isInCidr } from '../facts/cidr.ts'
+import type { NodeFacts } from '../facts/facts.ts'
+import { clusterDevice } from '../host/cluster-device.ts'
+import { isOn, type Values } from '../stages/paths.ts'
+import type { StepContext } from '../steps/declare.ts'
+import { firstFew } from '../steps/finding.ts'
+import { type Problem, usesBbr } from './agent-rules.ts'
+
+/** Cilium's Documentation/operations/performance/tuning.rst and system_requirements.rst. */
+const kernels: readonly [path: string, kernel: string, isUsed: (values: Values) => boolean][] = [
+  [
+    'encryption.type',
+    '5.6',
+    (values) => isOn(values, 'encryption.enabled') && valueAt(values, 'encryption.type') === 'wireguard',
+  ],
+  ['bandwidthManager.bbr', '5.18', usesBbr],
+  ['enableIPv6BIGTCP', '5.19', (values) => isOn(values, 'enableIPv6BIGTCP')],
+  ['enableIPv4BIGTCP', '6.3', (values) => isOn(values, 'enableIPv4BIGTCP')],
+  ['bpf.datapathMode', '6.8', (values) => /^netkit/.test(String(valueAt(values, 'bpf.datapathMode')))],
+]
+
+/** Drivers of small machines that are not among those with XDP in Cilium's Documentation/reference-guides/bpf/progtypes.rst. */
+const withoutXdp = /^(e1000e?|r8169|r8152|bcmgenet|macb|lan78xx|smsc95xx|tg3)$/
+
+/** `eth+` is every name that begins with eth. The first pattern that matches decides, and `!` excludes (Cilium's tables/device.go). */
+function isChosen(name: string, patterns: readonly string[]): boolean {
+  const matches = (pattern: string) =>
+    pattern.endsWith('+') ? name.startsWith(pattern.slice(0, -1)) : name === pattern
+  const first = patterns.find((pattern) => matches(pattern.replace(/^!/, '')))
+  return first?.startsWith('!') === false
+}
+
+export function nodeProblems({ facts, inventory }: StepContext, values: Values): Problem[] {
+  const nodes = Object.values(facts.nodes)
+  const deviceOf = ({ name }: NodeFacts) => clusterDevice(facts, name)
+  const problems: Problem[] = []
+  const add = (level: Problem['level'], path: string, what: string, instead: string) =>
+    problems.push({ level, path, what, instead })
+  /** The nodes of which `told` has something to tell, with that. */
+  const those = (told: (node: NodeFacts) => string | false | null | undefined) =>
+    firstFew(nodes.flatMap((node) => (told(node) ? `${node.name} (${told(node)})` : [])))
+
+  for (const [path, kernel, isUsed] of kernels) {
+    const older =
+      isUsed(values) &&
+      those(({ host }) => semver.satisfies(semver.coerce(host.kernel) ?? '', `<${kernel}`) && host.kernel)
+    // Distributions bring WireGuard to older kernels.
+    const level = path === 'encryption.type' ? 'warns' : 'blocks'
+    if (older)
+      add(level, path, `needs Linux ${kernel}, which is newer than on ${older}`, `update the kernel, or remove ${path}`)
+  }
+
+  const patterns = [values.devices ?? []]
+    .flat()
+    .flatMap((one) => String(one).split(/[\s,]+/))
+    .filter(Boolean)
+  const leftOut = those((node) => !isChosen(deviceOf(node)?.name ?? '', patterns) && deviceOf(node)?.name)
+  if (leftOut && patterns.length > 0 && !isOn(values, 'forceDeviceDetection')) {
+    const hasNone = nodes.some(({ network }) => !network.links.some(({ name }) => isChosen(name, patterns)))
+    const what = `leaves out the interface with the node's address on ${leftOut}`
+    add(hasNone ? 'blocks' : 'warns', 'devices', what, 'remove devices: Cilium finds them. Or add these interfaces')
+  }
+
+  const smaller = those((node) => (deviceOf(node)?.mtu ?? Number.NaN) < Number(values.MTU) && `${deviceOf(node)?.mtu}`)
+  if (smaller) add('blocks', 'MTU', `is larger than that of the network on ${smaller}`, 'remove MTU: Cilium finds it')
+
+  const slow = those((node) => withoutXdp.exec(node.kernel?.drivers[deviceOf(node)?.name ?? ''] ?? '')?.[0])
+  if (valueAt(values, 'loadBalancer.acceleration') === 'native' && slow) {
+    const what = `needs a driver with XDP, and Cilium does not list the one of ${slow}`
+    add('warns', 'loadBalancer.acceleration', what, 'write loadBalancer.acceleration: best-effort')
+  }
+
+  // pkg/option/config.go. migrate moves no dual-stack cluster.
+  if (isOn(values, 'ipv6.enabled') && valueAt(values, 'ipam.mode') === 'kubernetes' && !hasIpv6Range(nodes))
+    add(
+      'blocks',
+      'ipv6.enabled',
+      'makes the agent wait for an IPv6 pod range, which K3s gives no node',
+      'remove ipv6.enabled',
+    )
+
+  const range = ciliumPodRange(facts, inventory.cilium.podCidr)
+  const native = values.ipv4NativeRoutingCIDR
+  if (values.routingMode === 'native' && typeof native === 'string' && native !== '' && !isInCidr(range, native)) {
+    const what = `does not contain the pods' range ${range}. Packets between pods would be masqueraded, and policies would drop them`
+    add('blocks', 'ipv4NativeRoutingCIDR', what, `write ipv4NativeRoutingCIDR: ${range}`)
+  }
+  if (values.routingMode === 'native' && !isOn(values, 'autoDirectNodeRoutes') && nodes.length > 1) {
+    const what =
+      "is native, and Cilium writes no routes between the nodes. Pods reach other nodes only if your router has the routes to every node's range"
+    add('warns', 'routingMode', what, 'write autoDirectNodeRoutes: true, if all nodes are in one network')
+  }
+
+  // K3s tells containerd of its own folders only while flannel runs (docs/facts/k3s.md#cni-directories).
+  for (const path of ['cni.confPath', 'cni.binPath']) {
+    if (!/\/rancher\/k3s\//.test(String(valueAt(values, path)))) continue
+    add('blocks', path, 'is a folder of K3s, where containerd does not look without flannel', `remove ${path}`)
+  }
+  return problems
+}
+
+const hasIpv6Range = (nodes: readonly NodeFacts[]): boolean =>
+  nodes.some(({ k3s }) => String(k3s.flags['cluster-cidr']?.value).includes(':'))

@@ -1,0 +1,58 @@
+/** Every set of values that the chart gets on the way, and what helm said about it. Pure. */
+import { digestOf } from '../../engine/json.ts'
+import { type CiliumSettings, keepsRange } from '../../inventory/schema.ts'
+import { isMigrated } from '../cilium/health.ts'
+import { ciliumImages } from '../cilium/images.ts'
+import { plannedChart } from '../cilium/installers.ts'
+import { type CiliumStage, ciliumValues } from '../cilium/values.ts'
+import type { Values } from '../stages/paths.ts'
+import { stagesOf } from '../stages/stages.ts'
+import type { StepContext } from '../steps/declare.ts'
+import type { Rendering } from './facts.ts'
+
+export interface ValueSet {
+  /** The id of its stage. The move has several sets. */
+  stage: string
+  /** Without secrets. */
+  values: Values
+  version: string
+  /** Its key among the renderings. */
+  digest: string
+  /** undefined: helm was not asked. */
+  rendering: Rendering | undefined
+}
+
+export const hasOwnValues = ({ wanted, values }: CiliumSettings): boolean =>
+  wanted !== undefined || Object.keys(values).length > 0
+
+const stagesOfMove = (cilium: CiliumSettings): CiliumStage[] =>
+  keepsRange(cilium)
+    ? ['trial', 'enforcing']
+    : ['beside', 'node-by-node', 'carrying', ...(cilium.auditPolicies ? (['auditing'] as const) : []), 'enforcing']
+
+/** In the order of the run. */
+export function valueSets(context: StepContext): ValueSet[] {
+  const { inventory, facts } = context
+  const { cilium } = inventory
+  const isMoved = cilium.wanted !== undefined && isMigrated(facts)
+  const version = (isMoved && facts.kube.cilium.chart?.version) || cilium.version
+  const ofMove = (isMoved ? [] : stagesOfMove(cilium)).map((stage) => ({
+    id: 'move',
+    values: ciliumValues(inventory, facts, stage),
+  }))
+  const later = cilium.wanted === undefined ? [] : stagesOf(context).filter(({ id }) => id !== 'move')
+  return [...ofMove, ...later].map(({ id, values }) => {
+    const digest = digestOf({ values, version, chart: plannedChart(cilium.chart) })
+    return { stage: id, values, version, digest, rendering: facts.chart?.renderings[digest] }
+  })
+}
+
+/** The images in the manifests of the move, or of the stages after it. Without manifests: those of agent and operator. */
+export function imagesToPull(context: StepContext, of: 'move' | 'stages'): string[] {
+  const sets = context.facts.chart === undefined ? [] : valueSets(context)
+  const images = sets.flatMap(({ stage, rendering }) =>
+    (stage === 'move') === (of === 'move') ? (rendering?.images ?? []) : [],
+  )
+  if (images.length > 0 || of === 'stages') return [...new Set(images)]
+  return ciliumImages(context.inventory.cilium)
+}

@@ -1,0 +1,9 @@
+image: { repository: quay.io/cilium/cilium }
+hubble:
+  enabled: true
+  relay: { enabled: false }
+cgroup:
+  autoMount: { enabled: true }
+nodeSelector: { kubernetes.io/os: linux }
+monitor: false
+password: ''
