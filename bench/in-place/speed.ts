@@ -38,7 +38,7 @@ async function writeFiles(): Promise<void> {
   const valuesOf = (id: string) =>
     z.object({ after: z.object({ values: z.string() }) }).parse(tasksOf(id)[0]?.change).after.values
   const tell = (...words: string[]) => commandLine(['sh', '/var/lib/cni-migrate/handover/program', ...words])
-  write('program', `#!/bin/sh\n${program}\n`)
+  write('program.sh', `#!/bin/sh\n${program}\n`)
   for (const { target, change } of tasksOf('keeper')) {
     const layout = layoutSchema.parse(change)
     const address = lab.nodes.find(({ name }) => name === target)?.address

@@ -19,12 +19,12 @@ agents_ready() {
   again kubectl wait daemonset cilium --for "'jsonpath={.status.observedGeneration}=$1'" --timeout 10m
   kubectl rollout status daemonset cilium --timeout 10m >/dev/null
 }
-back_up() { on "$server" 'tar -C /var/lib/rancher/k3s/server -cf - db token' >backup.tar; }
+back_up() { on "$server" 'cd /var/lib/rancher/k3s/server && cat db/state.db db/state.db-wal token' >backup; }
 
 now prepare
 back_up
 kubectl create -f - <decision.json
-keeper() { on "$1" "mkdir -p ${program%/*} && cat >$program" <program && on "$1" <"stand-by-$1"; }
+keeper() { on "$1" "mkdir -p ${program%/*} && cat >$program" <program.sh && on "$1" <"stand-by-$1"; }
 both keeper
 kubectl label node a1 cni-migrate.io/cilium=admitted
 kubectl create -f - <chart.json
@@ -41,7 +41,7 @@ both run "sh $program propose cilium \$((\$(cut -d' ' -f1 /proc/uptime | tr -d .
 kubectl patch configmap cni-migrate-handover -p "'{\"data\":{\"network\":\"cilium\"}}'"
 
 now commit
-both run "sh $program commit"
+again both run "sh $program commit"
 back_up
 on "$server" 'mkdir -p /etc/rancher/k3s/config.yaml.d
 printf "flannel-backend: none\ndisable-network-policy: true\n" >/etc/rancher/k3s/config.yaml.d/cilium.yaml
@@ -52,7 +52,7 @@ on "$agent" systemctl restart k3s-agent
 now clean
 both run 'ip link delete flannel.1; ip link delete cni0
 iptables-save | grep -Ev "KUBE-ROUTER|KUBE-NWPLCY|KUBE-POD-FW|FLANNEL" | iptables-restore'
-kubectl patch helmchart cilium --type merge --patch-file /dev/stdin <values.json
+on "$server" 'k3s kubectl -n kube-system patch helmchart cilium --type merge -p "$(cat)"' <values.json
 agents_ready 2
 both run "sh $program stand-down cilium /var/lib/rancher/k3s/data/cni ''"
 kubectl delete configmap,role,rolebinding cni-migrate-handover
