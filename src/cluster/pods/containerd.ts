@@ -47,8 +47,8 @@ const podsOutput = z.object({
       id: z.string(),
       metadata: z.object({ name: z.string(), namespace: z.string(), uid: z.string() }),
       state: z.string(),
-      /** Nanoseconds since 1970. */
-      createdAt: z.string().regex(/^\d+$/),
+      /** Nanoseconds since 1970. Negative while containerd still makes the sandbox. */
+      createdAt: z.string().regex(/^-?\d+$/),
     }),
   ).nullish(),
 })
@@ -121,8 +121,8 @@ export const sandboxesFamily: Family<SandboxesFacts> = {
       const ready = item.state === 'SANDBOX_READY'
       const before = known.get(item.id)
       const network = byId.get(item.id) ?? (before?.ready === ready ? before : undefined)
-      // It ended between the two commands.
-      if (!network) return []
+      // It ended between the two commands, or has not begun.
+      if (!network || item.createdAt.startsWith('-')) return []
       const createdMs = Number(BigInt(item.createdAt) / 1_000_000n)
       return [{ id: item.id, ...item.metadata, ready, createdMs, netns: network.netns, ip: network.ip }]
     })
