@@ -70,6 +70,13 @@ export function planAgain(
   const [first] = different
   if (first === undefined) return { plan: again, facts: known }
   if (plan.toolVersion !== toolVersion) throw otherRelease()
+  // The digest covers the values, and findings also name the file and its lines.
+  const { wanted } = inventory.cilium
+  if (wanted !== undefined && different.every((one) => one.path.startsWith('$.findings'))) {
+    throw new InputError(`the findings in ${path} are not those that ${wanted.file} gives now`, {
+      next: `Its name, lines or version have changed, or the plan's file has. ${next}`,
+    })
+  }
   const places = different.length === 1 ? 'one place' : `${different.length} places`
   throw new InputError(
     `${path} does not show what it would do. It differs in ${places} from the plan that its facts lead to. The first is ${first.path.replace('$', 'plan')}: ${short(first.before)} instead of ${short(first.now)}`,

@@ -76,6 +76,8 @@ function adviceFor(words: string, path: string | undefined, own: Values): string
   if (/^Service Monitor/.test(words)) return withoutMonitors(own)
   const [, needed] = /requires \.Values\.([\w.]+)=true$/.exec(words) ?? []
   if (needed !== undefined) return `write ${needed}: true`
+  if (path !== undefined && valueAt(own, path) === null)
+    return `remove ${path}: a key without a value deletes the chart's defaults below it`
   return `change ${path ?? 'your values'} as the chart says`
 }
 

@@ -31,7 +31,8 @@ const containerRuntime = remove('containerRuntime', '1.16', 'Cilium needs to kno
 export const retiredKeys: readonly Retired[] = [
   {
     path: 'ipam.operator.clusterPoolIPv4PodCIDR',
-    since: '1.14',
+    // Up to then the chart refuses it, and names the new key.
+    since: '1.19',
     instead: () => 'remove ipam.operator.clusterPoolIPv4PodCIDR. The range is now a list, clusterPoolIPv4PodCIDRList',
   },
   refused({

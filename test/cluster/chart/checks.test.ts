@@ -5,6 +5,8 @@ import { valueSets } from '../../../src/cluster/chart/value-sets.ts'
 import type { StepContext } from '../../../src/cluster/steps/declare.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { findingId } from '../../../src/report/finding-ids.ts'
+import { planAgain } from '../../../src/run/plan-check.ts'
+import { choose, planFrom } from '../../../src/run/planning.ts'
 import { someFacts } from '../../support/some-facts.ts'
 import { contextWith } from './context.ts'
 
@@ -119,6 +121,13 @@ test('a file of which the chart reads nothing blocks', () => {
   expect(problems(answered(contextWith('releases: []'), { unread }))).toEqual([
     expect.stringMatching(/^blocks .*none of/),
   ])
+})
+
+test('a saved plan whose findings name lines that have moved says so', async () => {
+  const { inventory, facts } = contextWith('externalIPs: {enabled: true}')
+  const plan = planFrom(facts, inventory, await choose(inventory, undefined, {}))
+  const moved = contextWith('# a comment\nexternalIPs: {enabled: true}').inventory
+  expect(() => planAgain('p.json', { plan, facts }, moved, plan.toolVersion)).toThrow('not those that v.yaml gives now')
 })
 
 test('a kind needs its CRD', () => {

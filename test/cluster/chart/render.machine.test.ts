@@ -54,6 +54,7 @@ describe.skipIf(helm === null)('with helm', () => {
       'nodeSelector: {disk: ssd}\ncgroup: {automount: {enabled: true}}',
       /^v.yaml:2: .* => rename cgroup.automount to cgroup.autoMount/,
     ],
+    ['monitor: false\ncgroup:\n', /^v.yaml:2: the chart says: .*nil pointer.* => remove cgroup: /],
     ['monitor: true', /^the cluster's APIs were not read. Your values need ServiceMonitor/],
   ])('%j', async (text, finding) => {
     vi.stubEnv('PATH', withHelm)
