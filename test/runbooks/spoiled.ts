@@ -6,12 +6,14 @@ import type { Finding } from '../../src/engine/model.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
-/** What all gates find that is not fine, when the cluster is as it should be but for this. */
+/** What all gates find that is not fine, when the cluster is as it should be but for this. Without the one that needs helm's answer. */
 export function found(spoil: (facts: Facts, inventory: Inventory) => void, order = 'staged'): Finding[] {
   const [facts, inventory] = [structuredClone(someFacts()), structuredClone(someInventory)]
   spoil(facts, inventory)
   return moveChecks({ besideFlannel: order === 'staged' })
-    .flatMap((gate) => gate({ inventory, facts }).check(facts, {}, {}))
+    .map((gate) => gate({ inventory, facts }))
+    .filter(({ id }) => id !== 'values-fit')
+    .flatMap((gate) => gate.check(facts, {}, {}))
     .filter(({ level }) => level !== 'fine')
 }
 
