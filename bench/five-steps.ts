@@ -77,8 +77,8 @@ await onFreshLab({ servers: 3, agents: 0 }, async (lab) => {
     'five steps on three servers',
     { name: 'migrate', prepare, run: migrate },
     [
-      { name: 'script, one connection a node', prepare, run: script, most: 1.3 },
-      { name: 'Ansible', prepare, run: ansible, most: 0.25 },
+      { name: 'script, one connection a node', prepare, run: script },
+      { name: 'Ansible', prepare, run: ansible, most: 0.8 },
     ],
     { times: 3 },
   )

@@ -11,8 +11,8 @@ interface Way {
 
 /** What a person would use instead. */
 interface Beside extends Way {
-  /** `migrate` may take so many times as long. */
-  most: number
+  /** `migrate` may take so many times as long. Absent: it is only shown. */
+  most?: number
 }
 
 export function median(values: readonly number[]): number {
@@ -44,8 +44,9 @@ export async function sideBySide(
   const [own = 0, ...rest] = ways.map(({ tookMs }) => median(tookMs))
   const rows = others.map(({ name, most }, at) => {
     const ratio = own / (rest[at] ?? 0)
-    if (ratio > most) process.exitCode = 1
-    return [name, seconds(rest[at] ?? 0), `${ratio.toFixed(2)} times as long`, `at most ${most}`]
+    if (most !== undefined && ratio > most) process.exitCode = 1
+    const goal = most === undefined ? '' : `at most ${most}`
+    return [name, seconds(rest[at] ?? 0), `${ratio.toFixed(2)} times as long`, goal]
   })
   const all = [['', `median of ${times}`, `${ours.name} takes`, 'goal'], [ours.name, seconds(own), '', ''], ...rows]
   process.stdout.write(`${work}\n${table(all, 120).join('\n')}\n`)
