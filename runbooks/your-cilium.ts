@@ -2,6 +2,7 @@
  * From the cluster as it is to the Cilium of the person's values file: the move, unless Cilium runs already, and then the stages
  * that these values need. Each stage ends with a full verify, whose step has the stage's id: a place to stop, or to roll back to.
  */
+import { isDeepStrictEqual } from 'node:util'
 import { defineRunbook, phase, type RunbookContext, type Step } from '../src/library/authoring.ts'
 import { builtin, onRollback, type Stage, stagesOf, wavesOf } from '../src/library/steps.ts'
 import { staged } from './k3s-flannel-to-cilium.ts'
@@ -24,12 +25,39 @@ const withCilium = [
 ]
 
 /** At the end of these phases, with or without the move. */
-const added: Record<string, Step> = { checks: builtin('stages-fit'), safety: builtin('stage-images') }
+const added: Record<string, Step[]> = { checks: [builtin('stages-fit'), builtin('addresses-can-move')], safety: [builtin('stage-images')] }
+
+/** Cilium announces while MetalLB still gives the addresses, so that neither has to start while nobody announces. */
+const fromMetalLb = [
+  builtin('addresses-marked'),
+  builtin('addresses-ready'),
+  builtin('addresses-announced'),
+  builtin('metallb-off'),
+  builtin('addresses-claimed'),
+  builtin('address-pools'),
+]
+
+/** Cilium announces last: until it has its pool, the Services have the addresses of the nodes. */
+const fromServiceLb = [
+  builtin('addresses-ready'),
+  builtin('servicelb-off-kept'),
+  onRollback('servicelb-off-servers-back'),
+  builtin('servicelb-off-flags'),
+  builtin('servicelb-off-servers'),
+  builtin('servicelb-off-released'),
+  builtin('addresses-marked'),
+  builtin('addresses-claimed'),
+  builtin('address-pools'),
+  builtin('addresses-announced'),
+]
 
 function phaseOf(stage: Stage, context: RunbookContext, hasMoved: boolean) {
   const title = `Stage ${stage.id}: ${stage.title}${stage.isProved ? '' : ' (not proved)'}`
   if (stage.id === 'move')
     return phase('move', title, [builtin('pods-carried'), builtin('leftovers-gone'), builtin('stage', { stage })])
+  const addresses = stage.takesOver ? { MetalLB: fromMetalLb, ServiceLB: fromServiceLb }[stage.takesOver] : []
+  if (stage.id === 'addresses' && isDeepStrictEqual(stage.before, stage.values))
+    return phase(stage.id, title, [addresses, builtin('stage', { stage })])
   const waves = wavesOf(context, stage)
   return phase(stage.id, title, [
     onRollback('stage-portmap-back', { stage }),
@@ -51,6 +79,7 @@ function phaseOf(stage: Stage, context: RunbookContext, hasMoved: boolean) {
       : [],
     builtin('stage-portmap', { stage }),
     builtin('stage-strategy', { stage }),
+    addresses,
     builtin('stage', { stage }),
   ])
 }

@@ -2,6 +2,7 @@ import ipaddr from 'ipaddr.js'
 import semver from 'semver'
 import { z } from 'zod'
 import type { SshHost } from '../access/ssh/settings.ts'
+import { parseAddressRange } from '../base/address-range.ts'
 import type { ChartImages } from './chart-images.ts'
 import type { Wanted } from './values-file/wanted.ts'
 
@@ -192,6 +193,14 @@ const cilium = z.strictObject({
       'The Cilium that you want at the end: a file with values of its chart, or with a Flux HelmRelease, an Argo CD Application or a K3s HelmChart. Default: none.',
     )
     .meta({ examples: ['./cilium-values.yaml'] }),
+  loadBalancerPool: z
+    .string()
+    .refine((range) => parseAddressRange(range) !== null, 'FIRST-LAST or a network: IPv4, at most a /16')
+    .exactOptional()
+    .describe(
+      "Free addresses in the nodes' network, for Services of type LoadBalancer. ServiceLB is switched off, and each Service gets a new address. Only with `l2announcements` in `valuesFile`, and without MetalLB. Default: none, and ServiceLB stays.",
+    )
+    .meta({ examples: ['192.168.1.240-192.168.1.250'] }),
 })
 
 const approvals = z.strictObject({

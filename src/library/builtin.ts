@@ -16,6 +16,7 @@ import { rollingSteps } from '../cluster/k3s/rolling-steps.ts'
 import { k3sSteps } from '../cluster/k3s/steps.ts'
 import { kubeProxySteps } from '../cluster/kube-proxy/steps.ts'
 import { kubeRouterSteps } from '../cluster/kube-router/steps.ts'
+import { loadBalancerSteps } from '../cluster/load-balancer/steps.ts'
 import { podSteps } from '../cluster/pods/steps.ts'
 import { policySteps } from '../cluster/policies/steps.ts'
 import { ciliumChecks } from '../cluster/preflight/cilium-steps.ts'
@@ -53,6 +54,7 @@ export const tables = [
   verificationSteps,
   valuesSteps,
   kubeProxySteps,
+  loadBalancerSteps,
   stageSteps,
   toFlannelSteps,
   recoverySteps,

@@ -57,7 +57,7 @@ export function clusterReader(
  */
 export function readForPlan(reader: FactsReader<Facts>, required: 'all' | 'answering'): Promise<Facts> {
   const tried = ['reachability', 'entrances', 'ways', 'probed']
-  const leftOut = required === 'all' ? tried : [...tried, 'paths', 'obstacles', 'stuck']
+  const leftOut = required === 'all' ? tried : [...tried, 'paths', 'obstacles', 'stuck', 'balancers']
   const families = [...nodeFamilies, ...clusterFamilies].filter((family) => !leftOut.includes(family))
   return reader.read(families, required, null)
 }

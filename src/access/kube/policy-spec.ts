@@ -1,13 +1,13 @@
 import { z } from 'zod'
 
 /** The API leaves out empty lists. */
-const list = <T extends z.ZodType>(item: T) =>
+export const list = <T extends z.ZodType>(item: T) =>
   z
     .array(item)
     .nullish()
     .transform((value) => value ?? [])
 
-const selectorSchema = z.object({
+export const selectorSchema = z.object({
   matchLabels: z
     .record(z.string(), z.string())
     .nullish()

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import type { KubeApi } from '../../access/kube/api.ts'
+import type { KindRef, KubeApi } from '../../access/kube/api.ts'
 
 const namespace = 'kube-system'
 const configMap = { apiVersion: 'v1', kind: 'ConfigMap' }
@@ -12,13 +12,16 @@ const managedSchema = z.object({ managedFields: z.array(z.looseObject({ manager:
  * Helm 4 does not change a field that somebody else has changed: "Apply failed with 1 conflict". People change cilium-config by hand in
  * every emergency. Without its other owners, helm may change it again (docs/facts/k3s.md#helmchart-objects).
  */
-export async function returnConfigToHelm(kube: KubeApi): Promise<void> {
-  const config = await kube.get(configMap, 'cilium-config', namespace)
-  if (config === null) return
-  const { managedFields } = managedSchema.parse(config.metadata)
+export const returnConfigToHelm = (kube: KubeApi): Promise<void> => returnToHelm(kube, configMap, 'cilium-config')
+
+/** Makes helm the only owner of an object of the release. */
+export async function returnToHelm(kube: KubeApi, kind: KindRef, name: string): Promise<void> {
+  const object = await kube.get(kind, name, namespace)
+  if (object === null) return
+  const { managedFields } = managedSchema.parse(object.metadata)
   const own = managedFields.filter(({ manager }) => manager === 'helm')
   if (own.length === 0 || own.length === managedFields.length) return
-  await kube.patch(configMap, 'cilium-config', namespace, { metadata: { managedFields: own } })
+  await kube.patch(kind, name, namespace, { metadata: { managedFields: own } })
 }
 
 /**

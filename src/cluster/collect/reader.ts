@@ -7,6 +7,7 @@ import type { Clock, FactsReader, ReadTargets } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts, NodeFamily, NodePart } from '../facts/facts.ts'
 import { factsWithoutSecrets } from '../facts/secrets.ts'
+import { readBalancers } from '../load-balancer/read.ts'
 import { readObstacles } from '../pods/obstacles.ts'
 import type { EntrancesFacts, PathsFacts, ProbedState, ReachabilityFacts, Way } from '../probes/facts.ts'
 import { readStuck } from '../stuck/read.ts'
@@ -57,7 +58,7 @@ const isNoAnswer = (error: unknown): error is Error =>
 /**
  * Reads facts from nodes and the API, all at the same time. A node without facts is read completely, whatever was asked for. A
  * node that did not answer before is read only when it is asked for. Slow families, or those that only pre-flight needs, are read
- * only when they are asked for: reachability, paths, entrances, ways, probed, obstacles, stuck.
+ * only when they are asked for: reachability, paths, entrances, ways, probed, obstacles, stuck, balancers.
  */
 export function factsReader(sources: FactsSources): FactsReader<Facts> {
   const nodeNames = sources.inventory.nodes.map((node) => node.name)
@@ -80,11 +81,13 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
   }
 
   return {
-    problem({ kube, stuck }, families) {
+    problem({ kube, stuck, balancers }, families) {
       if (families.includes('kube') && !kube.reachable)
         return `the Kubernetes API does not answer: ${kube.error ?? 'no reason given'}`
       if (families.includes('stuck') && stuck?.error)
         return `stuck objects cannot be read from the Kubernetes API: ${stuck.error}`
+      if (families.includes('balancers') && balancers?.error)
+        return `the load balancers cannot be read from the Kubernetes API: ${balancers.error}`
       return null
     },
     async read(families: readonly string[], targets: ReadTargets, previous: Facts | null) {
@@ -105,12 +108,13 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
       }
       const kubeWanted = families.includes('kube') || previous === null
       const operatorWanted = families.includes('operator') || previous === null
-      const [read, kube, operator, obstacles, stuck] = await Promise.all([
+      const [read, kube, operator, obstacles, stuck, balancers] = await Promise.all([
         waitForAll(names.map(readOne)),
         previous && !kubeWanted ? previous.kube : readKube(sources.kube).then(factsWithoutSecrets),
         operatorWanted ? sources.operator?.() : previous.operator,
         families.includes('obstacles') ? readObstacles(sources.kube).then(factsWithoutSecrets) : previous?.obstacles,
         families.includes('stuck') ? readStuck(sources.kube).then(factsWithoutSecrets) : previous?.stuck,
+        families.includes('balancers') ? readBalancers(sources.kube).then(factsWithoutSecrets) : previous?.balancers,
       ])
       const nodes = { ...previous?.nodes }
       const silent = { ...previous?.silent }
@@ -134,6 +138,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         ...(operator === undefined ? {} : { operator }),
         ...(obstacles === undefined ? {} : { obstacles }),
         ...(stuck === undefined ? {} : { stuck }),
+        ...(balancers === undefined ? {} : { balancers }),
         ...(previous?.paths === undefined ? {} : { paths: previous.paths }),
         ...(previous?.entrances === undefined ? {} : { entrances: previous.entrances }),
       }

@@ -17,6 +17,7 @@ import { networkSchema } from '../host/network.ts'
 import { upkeepSchema } from '../host/upkeep.ts'
 import { k3sSchema } from '../k3s/facts.ts'
 import { unitSchema } from '../k3s/unit.ts'
+import { balancersSchema } from '../load-balancer/facts.ts'
 import { netfilterSchema } from '../netfilter/facts.ts'
 import { containersSchema, imagesSchema, sandboxesSchema } from '../pods/containerd.ts'
 import { obstaclesSchema } from '../pods/obstacles.ts'
@@ -64,6 +65,7 @@ export const clusterFamilies = [
   'ways',
   'probed',
   'stuck',
+  'balancers',
 ] as const satisfies readonly ClusterFamily[]
 
 /** Everything known about a cluster at one time, as `migrate plan --facts FILE` reads it. */
@@ -89,6 +91,7 @@ export const factsSchema = z.object({
   probed: probedSchema.nullable().exactOptional(),
   stuck: stuckSchema.exactOptional(),
   chart: chartSchema.exactOptional(),
+  balancers: balancersSchema.exactOptional(),
 }) satisfies z.ZodType<Facts>
 
 /**

@@ -68,6 +68,11 @@ export function effectiveFlags(sources: FlagSources): Flags {
     if (found && !isNone) flags[name] = found
     else if (preset !== null) flags[name] = { value: preset, from: 'default' }
   }
+  // Of this list only one entry matters. It has the key with which a drop-in adds it.
+  const serviceLb = given
+    .get('disable')
+    ?.find(({ value }) => value.split(',').some((one) => one.trim() === 'servicelb'))
+  if (serviceLb && sources.role === 'server') flags['disable+'] = { value: 'servicelb', from: serviceLb.from }
   const others = [...given].flatMap(([name, values]) => {
     const last = values.at(-1)
     const isSet = last !== undefined && (takesValue(name) || truth(last.value) === 'true')

@@ -81,11 +81,11 @@ export function editUnit(text: string, { key, value }: FlagEdit, path: string): 
  */
 export function editDropIn(text: string, edits: readonly FlagEdit[]): string {
   const start = text === '' ? '# Written by cni-migrate. Its rollback deletes this file.\n' : text
-  return edits.reduce(
-    (now, edit) =>
-      new RegExp(`^${edit.key}:`, 'm').test(now)
-        ? editYaml(now, edit, dropInPath())
-        : `${now}${now.endsWith('\n') ? '' : '\n'}${edit.key}: ${edit.value}\n`,
-    start,
-  )
+  return edits.reduce((now, edit) => {
+    const line = `${edit.key}: ${edit.value}`
+    const adds = edit.key.endsWith('+')
+    if (adds && now.split('\n').includes(line)) return now
+    const isSet = !adds && new RegExp(`^${edit.key}:`, 'm').test(now)
+    return isSet ? editYaml(now, edit, dropInPath()) : `${now}${now.endsWith('\n') ? '' : '\n'}${line}\n`
+  }, start)
 }

@@ -7,7 +7,7 @@ import { withoutFlannel } from '../flannel/flags.ts'
 import { policies, rollbackOnly, type StepContext, type StepTable, withOptions } from '../steps/declare.ts'
 import { type ChangeBody, minutes, nodesOfRole } from '../steps/step.ts'
 import { k3sFlags } from './flags.ts'
-import { kubeProxyRuns, withoutKubeProxy } from './service-flags.ts'
+import { kubeProxyRuns, serviceLbRuns, withoutKubeProxy, withoutServiceLb } from './service-flags.ts'
 import { servicesKept, servicesReleased } from './services-kept.ts'
 import { k3sRestarted, k3sRestartedOnRollback } from './stop-start-restart.ts'
 
@@ -44,6 +44,13 @@ const commit: Rolling = {
 }
 
 const kubeProxyOff: Rolling = { title: 'Switch kube-proxy off in K3s', flags: withoutKubeProxy, flannel: false }
+
+const serviceLbOff: Rolling = {
+  title: 'Switch ServiceLB off in K3s',
+  flags: withoutServiceLb,
+  flannel: false,
+  again: true,
+}
 
 type Role = 'server' | 'agent'
 
@@ -174,4 +181,10 @@ export const rollingSteps = {
   ),
   'kube-proxy-off-servers': restartServers(kubeProxyOff),
   'kube-proxy-off-agents': restartAgents(kubeProxyOff),
+
+  'servicelb-off-kept': { ...keepServices, when: serviceLbRuns },
+  'servicelb-off-released': { ...releaseServices, when: serviceLbRuns },
+  'servicelb-off-servers-back': restartOnRollback(serviceLbOff, 'server'),
+  'servicelb-off-flags': setFlags(serviceLbOff),
+  'servicelb-off-servers': restartServers(serviceLbOff),
 } satisfies StepTable

@@ -5,12 +5,18 @@ import { k3sFlags } from './flags.ts'
 /** kube-proxy runs inside K3s on every node. Agents take this flag from the servers. */
 export const withoutKubeProxy = { 'disable-kube-proxy': 'true' }
 
-/** Whether any server still has kube-proxy, by its flags. */
-export function kubeProxyRuns(facts: Facts): boolean {
+/** With the plus, what else is disabled stays so. */
+export const withoutServiceLb = { 'disable+': 'servicelb' }
+
+function someServerLacks(facts: Facts, flags: Readonly<Record<string, string>>): boolean {
   const servers = nodesOfRole(facts, 'server')
-  const isOff = (name: string) => k3sFlags.diff(facts, name, { flags: withoutKubeProxy }) === null
-  return servers.length === 0 || !servers.every(isOff)
+  return servers.length === 0 || servers.some((name) => k3sFlags.diff(facts, name, { flags }) !== null)
 }
+
+/** Whether any server still has kube-proxy, by its flags. */
+export const kubeProxyRuns = (facts: Facts): boolean => someServerLacks(facts, withoutKubeProxy)
+
+export const serviceLbRuns = (facts: Facts): boolean => someServerLacks(facts, withoutServiceLb)
 
 /** Kubernetes' default. */
 export const defaultNodePorts = '30000-32767'

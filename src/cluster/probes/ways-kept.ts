@@ -2,6 +2,7 @@
 
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { serviceLbRuns } from '../k3s/service-flags.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { mostExtensions } from './api-extensions.ts'
 import { entrancesOf, mostEntrances, outside, waysFromOutside } from './entrances.ts'
@@ -71,12 +72,16 @@ const works = (now: Way, before: Way): boolean =>
   now.outcome === 'ok' && !(now.kind === 'ingress' && now.status === 404 && before.status !== 404)
 
 /** A load balancer withdraws an address when its pods fail. That is no Service that its owner removed. */
-function isWithdrawn({ kind, what, address, port }: Way, { kube }: Facts): boolean {
+function isWithdrawn({ kind, what, address, port }: Way, facts: Facts): boolean {
+  const { kube } = facts
   const service = kube.services.find((one) => what.endsWith(` of ${podName(one)}`))
   if (kind !== 'load-balancer' || service?.type !== 'LoadBalancer') return false
   const { addresses = [], ports, localOnly } = service
   if (addresses.includes(address ?? '') || !ports.some((one) => one.port === port)) return false
-  return addresses.length === 0 || (!localOnly && kube.nodes.some(({ internalIp }) => internalIp === address))
+  const isOfNode = (one: string | null) => kube.nodes.some(({ internalIp }) => internalIp === one)
+  // The Service has moved from ServiceLB to a pool.
+  const hasMoved = !serviceLbRuns(facts) && !addresses.some(isOfNode)
+  return addresses.length === 0 || (!localOnly && isOfNode(address) && !hasMoved)
 }
 
 function lostFindings(lost: readonly Way[], explain: Explain): Finding[] {

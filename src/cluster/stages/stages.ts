@@ -6,6 +6,7 @@ import { isMigrated } from '../cilium/health.ts'
 import { valueAt } from '../cilium/value-checks.ts'
 import { mergeValues } from '../cilium/values.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
+import { addressesToMove } from '../load-balancer/way.ts'
 import type { StepContext } from '../steps/declare.ts'
 import { isNative, valuesAtEnd, valuesAtStart } from './ends.ts'
 import { differences, isOn, taken, type Values, withValue } from './paths.ts'
@@ -25,6 +26,8 @@ export interface Stage {
   isAtOnce?: true
   /** What it interrupts when the agents restart. */
   outage?: Outage
+  /** Whose LoadBalancer addresses Cilium takes over, once it has the values. */
+  takesOver?: 'MetalLB' | 'ServiceLB'
 }
 
 interface Way extends StepContext {
@@ -147,8 +150,34 @@ const hubble: Next = ({ now, end }) =>
     ? null
     : { id: 'hubble', title: 'Hubble', values: taken(now, end, ['hubble']), isProved: !isOn(end, 'hubble.ui.enabled') }
 
+/** After the others, because an agent that restarts stops announcing. */
+const addresses: Next = (way) => {
+  if (!servesServices(way.now) || !isOn(way.end, 'l2announcements.enabled')) return null
+  const values = taken(way.now, way.end, ['l2announcements', 'defaultLBServiceIPAM', 'enableLBIPAM'])
+  const from = addressesToMove(way)
+  const isUnread = Boolean(way.facts.balancers?.error)
+  if (from === null && !isUnread && isDeepStrictEqual(values, way.now)) return null
+  return {
+    id: 'addresses',
+    title: from === null ? 'L2 announcements' : `LoadBalancer addresses, from ${from} to Cilium`,
+    values,
+    isProved: false,
+    ...(from !== null && { takesOver: from }),
+  }
+}
+
 /** In this order. What none of them covers comes last. */
-const order: readonly Next[] = [services, settings, masquerading, nativeRouting, tunnelOff, dsrReady, dsr, hubble]
+const order: readonly Next[] = [
+  services,
+  settings,
+  masquerading,
+  nativeRouting,
+  tunnelOff,
+  dsrReady,
+  dsr,
+  hubble,
+  addresses,
+]
 
 function rest(now: Values, end: Values): Stage {
   const stage = { id: 'unproved', title: 'The rest of your values', before: now, values: end, isProved: false }

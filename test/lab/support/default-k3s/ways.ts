@@ -1,10 +1,8 @@
-import { spawn } from 'node:child_process'
-import { createInterface } from 'node:readline'
-import { fileURLToPath } from 'node:url'
 import { waitUntil } from '../../../../src/lab/host.ts'
 import type { Lab } from '../../../../src/lab/lab.ts'
 import type { PlannedNode } from '../../../../src/lab/layout.ts'
 import { onNode, serverOf } from '../lab-access.ts'
+import { urlGapsDuring } from '../outside-client.ts'
 import { apiGroup, ports } from './front-door.ts'
 
 export const kubectl = (lab: Lab, words: string): Promise<string> => onNode(lab, serverOf(lab), `k3s kubectl ${words}`)
@@ -21,17 +19,11 @@ const doorsOf = (nodes: readonly PlannedNode[]) =>
 /** The longest time for which each door did not answer a client outside, while `work` went on. */
 export async function gapsDuring(lab: Lab, work: () => Promise<unknown>): Promise<Record<string, number>> {
   const doors = doorsOf(lab.nodes)
-  const client = [process.execPath, fileURLToPath(new URL('./client.ts', import.meta.url))]
-  const inside = [`--net=/run/netns/${lab.operatorNamespace}`, '--', ...client, ...doors.map(({ url }) => url)]
-  const child = spawn('nsenter', inside, { stdio: ['pipe', 'pipe', 'inherit'] })
-  const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]()
-  if ((await lines.next()).done) throw new Error('the client outside did not start')
-  try {
-    await work()
-  } finally {
-    child.stdin.end()
-  }
-  const gapsMs: number[] = JSON.parse((await lines.next()).value ?? '')
+  const gapsMs = await urlGapsDuring(
+    lab,
+    doors.map(({ url }) => url),
+    work,
+  )
   return Object.fromEntries(doors.map(({ name }, at) => [name, gapsMs[at] ?? Number.POSITIVE_INFINITY]))
 }
 

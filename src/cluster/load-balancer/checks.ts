@@ -1,0 +1,210 @@
+import { CLUSTER, type Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import { isInCidr } from '../facts/cidr.ts'
+import type { Facts } from '../facts/facts.ts'
+import { serviceLbRuns } from '../k3s/service-flags.ts'
+import { matches } from '../policies/verdict.ts'
+import { ownValues } from '../stages/ends.ts'
+import { isOn } from '../stages/paths.ts'
+import { about, firstFew, readAgain } from '../steps/finding.ts'
+import type { Balancers } from './facts.ts'
+import { ifAny, kept, movable, readyPodsOf } from './findings.ts'
+import { metalLbStaysOff } from './keepers.ts'
+import { type Layout, policiesFor } from './layout.ts'
+import { servicesMarked } from './marked.ts'
+import { differences, metalLbAddressesKept, metalLbMovable, unproved } from './metallb-checks.ts'
+import { titleOf } from './names.ts'
+import { poolFits } from './pool-checks.ts'
+import { addressesToMove, layoutOf } from './way.ts'
+
+const reached = about('clients reach the node that announces an address')
+
+/** @param devices Cilium's, as its values or its ConfigMap have them */
+function announcersFit(facts: Facts, layout: Layout, devices: readonly string[]): Finding[] {
+  const isDevice = (name: string) =>
+    devices.some((one) => (one.endsWith('+') ? name.startsWith(one.slice(0, -1)) : one === name))
+  const found = layout.placed.flatMap((one): Finding[] => {
+    const policies = policiesFor(one, layout.policies)
+    const [address = ''] = one.addresses
+    const what = `${titleOf(one.service)} (${address})`
+    const nodes = facts.kube.nodes.filter(({ labels }) => policies.some((policy) => matches(policy.nodes, labels)))
+    if (policies.length === 0) return []
+    if (nodes.length === 0)
+      return [reached.blocks(`no node may announce ${what}`, 'correct the nodeSelectors of its L2Advertisement')]
+    const interfaces = nodes
+      .flatMap(({ name }) => facts.nodes[name]?.network.links ?? [])
+      .filter(({ addresses }) => addresses.some((network) => isInCidr(address, network)))
+      .map(({ name }) => name)
+    const foreign = [...new Set(interfaces)].filter((name) => !isDevice(name))
+    const isLocal = facts.kube.services.some(
+      (service) => titleOf(service) === titleOf(one.service) && service.localOnly,
+    )
+    const withoutPod = isLocal
+      ? nodes.filter(({ name }) => !readyPodsOf(facts, one).some(({ node }) => node === name))
+      : []
+    return [
+      ...ifAny(foreign, (listed) =>
+        reached.blocks(
+          `${what} is in the network of ${listed}, which Cilium does not use`,
+          `add ${listed} to devices in your values, or to cilium.devices in the inventory`,
+        ),
+      ),
+      ...(interfaces.length > 0
+        ? []
+        : [
+            reached.warns(
+              `${what} is in no network of the nodes`,
+              'make sure that your router asks for it with ARP on their network',
+            ),
+          ]),
+      ...ifAny(
+        withoutPod.map(({ name }) => name),
+        (listed) =>
+          reached.blocks(
+            `${what} has externalTrafficPolicy: Local. Cilium may announce it from ${listed}, where it has no ready pod, and clients would be dropped`,
+            'set externalTrafficPolicy: Cluster, or run a pod of it on every node that may announce',
+          ),
+      ),
+      ...(isLocal && withoutPod.length === 0
+        ? [
+            reached.warns(
+              `${what} has externalTrafficPolicy: Local. Its address stays on a node while the pod there restarts`,
+              'set externalTrafficPolicy: Cluster if that matters',
+            ),
+          ]
+        : []),
+    ]
+  })
+  return found.length > 0 ? found : [reached.fine('each address is in the network of an interface that Cilium uses')]
+}
+
+function nobodyElse({ pools, policies }: Balancers): Finding[] {
+  const others = [...pools, ...policies].filter(({ ours }) => !ours).map(({ name }) => name)
+  return ifAny(others, (listed) =>
+    movable.blocks(
+      `Cilium has pools or announcement policies already, which would act beside the present load balancer: ${listed}`,
+      'delete them, and apply them again after the run',
+    ),
+  )
+}
+
+/** Of Cilium: as the person's values will set them, or as they are. */
+interface Settings {
+  isIpamOn: boolean
+  devices: readonly string[]
+}
+
+const namesIn = (value: unknown): string[] =>
+  String(value ?? '')
+    .split(/[\s,]+/)
+    .filter(Boolean)
+
+export const wantsAnnouncements = (inventory: Inventory): boolean =>
+  isOn(ownValues({ inventory }), 'l2announcements.enabled')
+
+/** Without the setting, Cilium takes every interface with an address. */
+const allDevices = '+'
+
+function wantedSettings(inventory: Inventory): Settings {
+  const { enableLBIPAM, defaultLBServiceIPAM, devices } = ownValues({ inventory })
+  return {
+    isIpamOn: enableLBIPAM !== false && (defaultLBServiceIPAM ?? 'lbipam') === 'lbipam',
+    devices: namesIn((devices ?? inventory.cilium.devices) || allDevices),
+  }
+}
+
+function presentSettings({ kube }: Facts): Settings {
+  const config = kube.cilium.config ?? {}
+  return {
+    isIpamOn: config['enable-lb-ipam'] !== 'false' && (config['default-lb-service-ipam'] ?? 'lbipam') === 'lbipam',
+    devices: namesIn(config.devices || allDevices),
+  }
+}
+
+/** What can change between the plan and the move. */
+function nothingInTheWay(
+  facts: Facts,
+  balancers: Balancers,
+  layout: Layout,
+  { isIpamOn, devices }: Settings,
+): Finding[] {
+  return [
+    ...(isIpamOn
+      ? []
+      : [
+          movable.blocks(
+            'with these values Cilium gives Services no address',
+            'remove enableLBIPAM and defaultLBServiceIPAM from your values',
+          ),
+        ]),
+    ...nobodyElse(balancers),
+    ...(layout.from === 'MetalLB' ? metalLbAddressesKept(layout) : []),
+    ...announcersFit(facts, layout, devices),
+  ]
+}
+
+function nothingMoves(facts: Facts, { pools }: Balancers): Finding {
+  if (pools.length > 0 && !serviceLbRuns(facts)) return movable.fine('it has its pools already')
+  const stays = serviceLbRuns(facts)
+    ? ' ServiceLB stays. Create no pool beside it: both would write the address of every Service'
+    : ''
+  return movable.warns(
+    `no address moves: there is no MetalLB, and the inventory names no pool.${stays}`,
+    'to let Cilium give the addresses, set cilium.loadBalancerPool in the inventory',
+  )
+}
+
+/** Whether the addresses can move to Cilium, and what is different afterwards. */
+export function addressesCanMove(facts: Facts, inventory: Inventory): Finding[] {
+  const { balancers } = facts
+  if (!wantsAnnouncements(inventory))
+    return [
+      movable.blocks(
+        'the inventory names a pool, but nobody would announce its addresses',
+        'write l2announcements.enabled: true in your values, or remove cilium.loadBalancerPool',
+      ),
+    ]
+  if (balancers === undefined) return [movable.unknown('the saved facts lack the load balancers', readAgain)]
+  if (balancers.error !== null)
+    return [movable.unknown(`they could not be read: ${balancers.error}`, 'correct that, and plan again')]
+  const layout = addressesToMove({ facts, inventory }) === null ? null : layoutOf(facts, inventory)
+  if (layout === null) return [nothingMoves(facts, balancers)]
+  const { metalLb } = balancers
+  return [
+    ...(metalLb === null
+      ? poolFits(facts, layout, inventory)
+      : [
+          ...metalLbMovable(facts, metalLb, layout, inventory),
+          ...differences(metalLb, layout),
+          ...unproved(facts, metalLb, layout),
+          ...metalLbStaysOff(facts, metalLb.keepers),
+        ]),
+    ...nothingInTheWay(facts, balancers, layout, wantedSettings(inventory)),
+  ]
+}
+
+/** Just before the move, with the values that Cilium has now. The plan has shown the warnings. */
+export function readyForAddresses(facts: Facts, inventory: Inventory): Finding[] {
+  const here = about('Cilium is ready for the addresses')
+  const layout = layoutOf(facts, inventory)
+  if (facts.balancers === undefined || layout === null)
+    return [here.blocks('MetalLB is gone since the plan', 'migrate rollback, then plan again')]
+  return [
+    ...nothingInTheWay(facts, facts.balancers, layout, presentSettings(facts)).filter(({ level }) => level !== 'warns'),
+    facts.kube.cilium.config?.['enable-l2-announcements'] === 'true'
+      ? here.fine('its L2 announcements are on')
+      : here.blocks('its L2 announcements are off', 'set l2announcements.enabled: true in its values'),
+  ]
+}
+
+/** When nobody gives addresses any more, and before Cilium does. */
+export function servicesReady(facts: Facts, inventory: Inventory): Finding[] {
+  const layout = layoutOf(facts, inventory)
+  const unmarked = servicesMarked.diff(facts, CLUSTER, layout)?.markings.map(titleOf) ?? []
+  return [
+    ...(layout?.from === 'MetalLB' ? metalLbAddressesKept(layout).filter(({ level }) => level !== 'warns') : []),
+    ...(unmarked.length === 0
+      ? [kept.fine('each has the labels and annotations that Cilium needs')]
+      : [kept.blocks(`these are new, or have lost their marks: ${firstFew(unmarked)}`, 'migrate resume writes them')]),
+  ]
+}

@@ -1,0 +1,94 @@
+/** Programs that installed MetalLB, and would switch it on again. */
+import type { KubeObject } from '../../access/kube/api.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { about, orFine } from '../steps/finding.ts'
+import type { Keeper } from './facts.ts'
+import { titleOf } from './names.ts'
+
+function keeperOf({ metadata }: KubeObject): Keeper | null {
+  const all = { ...metadata.labels, ...metadata.annotations }
+  const keeper = (kind: Keeper['kind'], name?: string, namespace = '') => (name ? { kind, namespace, name } : null)
+  const by = (kind: Keeper['kind'], prefix: string) => keeper(kind, all[`${prefix}name`], all[`${prefix}namespace`])
+  const owners = (metadata as { ownerReferences?: { kind?: string; name?: string }[] }).ownerReferences
+  // Argo CD before 3.0 marks with the label that Helm's charts have too. It leaves no annotation of Helm.
+  const application = all['argocd.argoproj.io/tracking-id']?.split(':')[0] ?? all['argocd.argoproj.io/instance']
+  return (
+    keeper('MetalLB', owners?.find(({ kind }) => kind === 'MetalLB')?.name, metadata.namespace) ??
+    by('HelmRelease', 'helm.toolkit.fluxcd.io/') ??
+    by('Kustomization', 'kustomize.toolkit.fluxcd.io/') ??
+    keeper('Application', application) ??
+    by('Addon', 'objectset.rio.cattle.io/owner-') ??
+    by('Helm', 'meta.helm.sh/release-') ??
+    keeper('Application', all['app.kubernetes.io/instance'])
+  )
+}
+
+export function keepersOf(objects: readonly KubeObject[]): Keeper[] {
+  const found = objects.flatMap((object) => keeperOf(object) ?? [])
+  return [...new Map(found.map((one) => [`${one.kind} ${titleOf(one)}`, one])).values()]
+}
+
+const afterwards = 'After the run, once you need no rollback'
+
+/** What to do so that MetalLB stays off for good. */
+export function removalOf({ kind, namespace, name }: Keeper): string {
+  const removals: Record<Keeper['kind'], string> = {
+    Kustomization: `remove MetalLB's objects from Git, then: flux resume kustomization ${name} -n ${namespace}`,
+    HelmRelease: `remove the HelmRelease ${namespace}/${name} from Git, then: helm uninstall it, because Flux leaves a suspended release installed`,
+    Application: `remove MetalLB's objects from the Git source of the Application ${name}, then sync it with pruning`,
+    Addon: `remove MetalLB's objects from ${name} in /var/lib/rancher/k3s/server/manifests on the servers`,
+    Helm: `delete the HelmChart ${name} if K3s has one, else: helm uninstall ${name} -n ${namespace}`,
+    MetalLB: "uninstall MetalLB's operator",
+  }
+  return removals[kind]
+}
+
+const title = 'nothing switches MetalLB on again'
+
+function judged({ kube, obstacles }: Facts, keeper: Keeper): Finding[] {
+  const { kind, namespace, name } = keeper
+  const here = about(title)
+  const later = `${afterwards}: ${removalOf(keeper)}`
+  const twice = 'would switch MetalLB on again, and every address would be announced twice'
+  if (kind === 'MetalLB')
+    return [here.blocks(`MetalLB's operator ${twice}`, `delete its Deployment, and keep the MetalLB object ${name}`)]
+  if (kind === 'Kustomization' || kind === 'HelmRelease') {
+    const object = kube.flux.find((one) => one.kind === kind && titleOf(one) === titleOf(keeper))
+    const what = `Flux's ${kind} ${titleOf(keeper)}`
+    if (object === undefined) return []
+    // At its end, a run resumes what it has suspended itself.
+    if (object.suspended && !object.ours) return [here.warns(`${what} is suspended. Once resumed, it ${twice}`, later)]
+    return [
+      here.blocks(
+        `${what} ${twice}`,
+        `before the run: flux suspend ${kind.toLowerCase()} ${name} -n ${namespace}. ${later}`,
+      ),
+    ]
+  }
+  if (kind === 'Application') {
+    // An Application outside Argo CD's own namespace is tracked as NAMESPACE_NAME.
+    const syncing = obstacles?.argo.find((one) => [one.name, `${one.namespace}_${one.name}`].includes(name))
+    const what = `Argo CD's Application ${name}`
+    if (obstacles === undefined || obstacles.unread.Application !== undefined)
+      return [here.unknown(`whether ${what} syncs by itself was not read`, 'plan again when Applications can be read')]
+    return [
+      syncing === undefined
+        ? here.warns(`if you sync ${what} or apply its manifests, that ${twice}`, later)
+        : here.blocks(
+            `${what} syncs by itself. It ${twice}`,
+            `before the run: remove syncPolicy.automated from it, in Git if it comes from there. ${later}`,
+          ),
+    ]
+  }
+  const what =
+    kind === 'Helm' ? `an upgrade of the Helm release ${titleOf(keeper)}` : `K3s, when it applies its manifest ${name},`
+  return [here.warns(`${what} can switch MetalLB on again`, later)]
+}
+
+export const metalLbStaysOff = (facts: Facts, keepers: readonly Keeper[]): Finding[] =>
+  orFine(
+    keepers.flatMap((keeper) => judged(facts, keeper)),
+    title,
+    'no object of it names Flux, Argo CD, Helm or a manifest of K3s',
+  )

@@ -1,0 +1,194 @@
+import { parseAddressRange } from '../../base/address-range.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../facts/facts.ts'
+import { about } from '../steps/finding.ts'
+import type { MetalLb } from './facts.ts'
+import { classless, ifAny, isInPools, kept, movable, readyPodsOf, titles } from './findings.ts'
+import { type Layout, policiesFor } from './layout.ts'
+import { marks } from './names.ts'
+
+const alike = about('new Services get addresses as before')
+/** With the defaults of 10 requests a second, and 2 s between two looks at a lease. */
+const mostServices = 15
+
+const stay = 'or remove l2announcements from your values, and MetalLB stays'
+
+export function metalLbMovable(facts: Facts, metalLb: MetalLb, layout: Layout, { cilium }: Inventory): Finding[] {
+  const { namespace, advertisements, announced } = metalLb
+  const when = (isSo: boolean, detail: string, fix: string) => (isSo ? [movable.blocks(detail, fix)] : [])
+  const shouldAnnounce = layout.placed.some(
+    (one) => policiesFor(one, layout.policies).length > 0 && readyPodsOf(facts, one).length > 0,
+  )
+  const ofClass = layout.placed.filter(({ service }) => service.class !== null && service.class === metalLb.class)
+  return [
+    ...when(
+      metalLb.hasPeers,
+      'MetalLB has BGP peers, and only its layer 2 mode can move',
+      `delete its BGPPeers if you don't need them, ${stay}`,
+    ),
+    ...when(
+      layout.pools.length === 0 || layout.policies.length === 0,
+      `MetalLB has no IPv4 IPAddressPool with an L2Advertisement in ${namespace}`,
+      `create them, uninstall MetalLB, ${stay}`,
+    ),
+    ...when(
+      metalLb.controller === null,
+      `no Deployment in ${namespace} runs MetalLB's controller`,
+      `install it there, ${stay}`,
+    ),
+    ...when(
+      shouldAnnounce && announced.length === 0 && !advertisements.some(({ isOff }) => isOff),
+      'MetalLB does not say what it announces, so a run could not see it stop',
+      'upgrade MetalLB to 0.14.7 or later. Then this lists its Services: kubectl get servicel2statuses -A',
+    ),
+    ...when(
+      facts.kube.pods.some(({ labels }) => 'svccontroller.k3s.cattle.io/svcname' in labels),
+      'ServiceLB runs beside MetalLB, and would overwrite the addresses that Cilium gives',
+      'add servicelb to "disable" in the configuration of every server, and restart K3s there',
+    ),
+    ...when(
+      cilium.loadBalancerPool !== undefined,
+      "the pools come from MetalLB's, so the inventory's is not used",
+      'remove cilium.loadBalancerPool from the inventory',
+    ),
+    ...ifAny(titles(ofClass), (listed) =>
+      movable.blocks(
+        `these have MetalLB's loadBalancerClass, which can't be changed and which Cilium does not serve: ${listed}`,
+        `create them again without a class, and run MetalLB without --lb-class; ${stay}`,
+      ),
+    ),
+    ...ifAny(
+      layout.placed.flatMap((one) =>
+        one.marks.pool !== undefined && one.marks.pool.length > 63 ? one.marks.pool : [],
+      ),
+      (listed) =>
+        movable.blocks(
+          `the name of the pool ${listed} does not fit into a label`,
+          'give it a name of at most 63 characters',
+        ),
+    ),
+  ]
+}
+
+export function metalLbAddressesKept(layout: Layout): Finding[] {
+  const services = classless(layout)
+  const outside = services.filter(({ addresses }) => addresses.some((address) => !isInPools(address, layout)))
+  const asksOther = services.filter(({ service: { specAddress, marks: has }, addresses, marks: needed }) =>
+    [specAddress, needed.ips ?? has.ips].some(
+      (asked) => asked && addresses.length > 0 && asked !== addresses.join(','),
+    ),
+  )
+  const blockers = [
+    ...ifAny(titles(outside), (listed) =>
+      kept.blocks(
+        `Cilium would take their addresses, which are in no IPv4 pool of MetalLB: ${listed}`,
+        `give them an address of a pool, ${stay}`,
+      ),
+    ),
+    ...ifAny(titles(asksOther), (listed) =>
+      kept.blocks(
+        `these ask Cilium for another address than they have: ${listed}`,
+        `correct or remove their spec.loadBalancerIP and ${marks.ips.key}`,
+      ),
+    ),
+  ]
+  const pending = services.filter(({ addresses }) => addresses.length === 0)
+  return [
+    ...(blockers.length > 0
+      ? blockers
+      : [kept.fine(`${services.length - pending.length} Services keep their addresses`)]),
+    ...ifAny(titles(pending), (listed) =>
+      kept.warns(
+        `these have no address, and Cilium may give them any free one: ${listed}`,
+        `to choose one, annotate them with ${marks.ips.key}`,
+      ),
+    ),
+  ]
+}
+
+/** What Cilium's pools and policies can't say. */
+export function differences({ pools }: MetalLb, layout: Layout): Finding[] {
+  const named = (isSo: (pool: MetalLb['pools'][number]) => boolean) => pools.filter(isSo).map(({ name }) => name)
+  const selectors = [
+    ...layout.pools.map(({ selector }) => selector),
+    ...layout.policies.map(({ services }) => services),
+  ]
+  const byLabel = selectors.flatMap(({ matchExpressions }) =>
+    matchExpressions.flatMap(({ key, values }) => (key === marks.pool.key ? values : [])),
+  )
+  const open = named(({ name }) => !byLabel.includes(name))
+  const asking = layout.placed.filter(
+    ({ service }) => service.asksForAddress || service.asksForPool || service.sharedAs !== null,
+  )
+  return [
+    ...ifAny([...new Set(byLabel)], (listed) =>
+      alike.warns(
+        `Cilium knows the Services of these pools only by a label: ${listed}`,
+        `give new ones the label ${marks.pool.key}=POOL`,
+      ),
+    ),
+    ...ifAny(titles(asking), (listed) =>
+      alike.warns(
+        `Cilium does not read MetalLB's annotations, so the run adds Cilium's to ${listed}`,
+        'after the run, add them to the manifests too: it lists them',
+      ),
+    ),
+    ...ifAny(titles(classless(layout).filter((one) => one.marks.announce !== undefined)), (listed) =>
+      alike.warns(
+        `a shared address is announced for only one of its Services, and not for ${listed}`,
+        `if you delete that one, remove the label ${marks.announce.key} from another`,
+      ),
+    ),
+    ...ifAny(open.length > 1 ? named(({ name, priority }) => priority > 0 && open.includes(name)) : [], (listed) =>
+      alike.warns(
+        `Cilium has no priorities, which these pools have: ${listed}`,
+        `where the pool matters, annotate the Service with ${marks.ips.key}`,
+      ),
+    ),
+    ...ifAny(
+      named(({ namespaceSelectors }) => namespaceSelectors.length > 0),
+      (listed) =>
+        alike.warns(
+          `Cilium can't select namespaces by label, so these pools serve only today's namespaces: ${listed}`,
+          "add new namespaces to the pool's serviceSelector",
+        ),
+    ),
+    ...ifAny(
+      pools.flatMap(({ addresses }) => addresses.filter((text) => parseAddressRange(text) === null)),
+      (listed) =>
+        alike.warns(
+          `only IPv4 ranges up to a /16 move, and not ${listed}`,
+          "add them to Cilium's pools after the run, if you need them",
+        ),
+    ),
+  ]
+}
+
+/** What this MetalLB has, and no real cluster has shown: docs/load-balancer.md#not-proved */
+export function unproved({ kube }: Facts, { keepers, pools, advertisements }: MetalLb, { placed }: Layout): Finding[] {
+  const has = {
+    'Flux, Argo CD or Helm': keepers.length > 0,
+    'pools for some Services': pools.some((pool) => pool.namespaceSelectors.length + pool.serviceSelectors.length > 0),
+    'advertisements for some Services': advertisements.some(({ serviceSelectors }) => serviceSelectors.length > 0),
+    'externalTrafficPolicy: Local': kube.services.some(({ type, localOnly }) => type === 'LoadBalancer' && localOnly),
+    'other classes': placed.some(({ service }) => service.class !== null),
+  }
+  const found = Object.entries(has).flatMap(([what, isSo]) => (isSo ? what : []))
+  return [
+    ...ifAny(found, (listed) =>
+      movable.warns(
+        `not proved on a real cluster: the move from MetalLB with ${listed}`,
+        'afterwards, try each address from where your clients are',
+      ),
+    ),
+    ...(placed.length <= mostServices
+      ? []
+      : [
+          movable.warns(
+            `not proved on a real cluster: ${placed.length} Services. Each agent asks the API for the lease of each one every 2 s`,
+            `set k8sClientRateLimit.qps to at least ${placed.length} in your values`,
+          ),
+        ]),
+  ]
+}

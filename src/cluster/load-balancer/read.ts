@@ -1,0 +1,179 @@
+import { z } from 'zod'
+import type { KindRef, KubeApi, KubeObject } from '../../access/kube/api.ts'
+import { KubeError } from '../../access/kube/errors.ts'
+import { list, selectorSchema } from '../../access/kube/policy-spec.ts'
+import { FailedError } from '../../base/errors.ts'
+import type { Advertisement, BalancedService, Balancers, MetalLb, MetalLbPool } from './facts.ts'
+import { keepersOf } from './keepers.ts'
+import { ciliumOperator, cleanupFinalizer, kinds, markNames, marks, titleOf, writtenAnnotation } from './names.ts'
+import { formerOf, isOff } from './switched.ts'
+
+const text = z.string().nullish()
+const texts = list(z.string())
+const selectors = list(selectorSchema)
+
+const serviceSchema = z.object({
+  spec: z.object({ type: text, loadBalancerClass: text, loadBalancerIP: text }),
+  status: z.object({ loadBalancer: z.object({ ingress: list(z.object({ ip: text })) }).nullish() }).nullish(),
+})
+
+const podTemplate = z.object({ spec: z.object({ containers: list(z.object({ image: text, args: texts })) }) })
+const workloadSchema = z.object({ spec: z.object({ template: podTemplate.nullish() }).nullish() })
+
+const poolSchema = z.object({
+  spec: z.object({
+    addresses: texts,
+    autoAssign: z.boolean().default(true),
+    avoidBuggyIPs: z.boolean().default(false),
+    serviceAllocation: z
+      .object({
+        priority: z.number().default(0),
+        namespaces: texts,
+        namespaceSelectors: selectors,
+        serviceSelectors: selectors,
+      })
+      .prefault({}),
+  }),
+})
+
+const advertisementSchema = z.object({
+  spec: z
+    .object({
+      ipAddressPools: texts,
+      ipAddressPoolSelectors: selectors,
+      nodeSelectors: selectors,
+      serviceSelectors: selectors,
+      interfaces: texts,
+    })
+    .prefault({}),
+})
+
+const announcedSchema = z.object({ status: z.object({ serviceNamespace: text, serviceName: text }).nullish() })
+
+function parsed<Schema extends z.ZodType>(
+  schema: Schema,
+  { kind, metadata }: KubeObject,
+  value: unknown,
+): z.infer<Schema> {
+  const result = schema.safeParse(value)
+  if (result.success) return result.data
+  throw new FailedError(`${kind} ${metadata.name} has an unknown format`)
+}
+
+/** A kind that the cluster does not have is empty. */
+async function listed(api: KubeApi, kind: KindRef, namespace?: string): Promise<KubeObject[]> {
+  try {
+    return await api.list(kind, namespace === undefined ? {} : { namespace })
+  } catch (error) {
+    if (error instanceof KubeError && error.status === 404) return []
+    throw error
+  }
+}
+
+export async function readServices(api: KubeApi): Promise<BalancedService[]> {
+  return (await api.list(kinds.service)).flatMap((object) => {
+    const { spec, status } = parsed(serviceSchema, object, object)
+    if (spec.type !== 'LoadBalancer') return []
+    const { namespace = '', name, labels = {}, annotations = {}, finalizers = [] } = object.metadata
+    const asked = (key: string) => annotations[`metallb.io/${key}`] ?? annotations[`metallb.universe.tf/${key}`]
+    const written = markNames.map((mark) => [mark, { labels, annotations }[marks[mark].place][marks[mark].key]])
+    return {
+      ...{ namespace, name, labels },
+      class: spec.loadBalancerClass ?? null,
+      addresses: (status?.loadBalancer?.ingress ?? []).flatMap(({ ip }) => ip || []),
+      specAddress: spec.loadBalancerIP || null,
+      asksForAddress: Boolean(asked('loadBalancerIPs')),
+      asksForPool: Boolean(asked('address-pool')),
+      sharedAs: asked('allow-shared-ip') || null,
+      marks: Object.fromEntries(written.filter(([, value]) => value !== undefined)),
+      hasCleanupFinalizer: finalizers.includes(cleanupFinalizer),
+    }
+  })
+}
+
+/** The Services that MetalLB's speakers announce now, as `namespace/name`. */
+export async function readAnnounced(api: KubeApi): Promise<string[]> {
+  const titles = (await listed(api, kinds.announced)).map((object) => {
+    const { status } = parsed(announcedSchema, object, object)
+    // A speaker creates the object first, and fills it in a moment later.
+    return titleOf({ namespace: status?.serviceNamespace ?? '', name: status?.serviceName ?? object.metadata.name })
+  })
+  return [...new Set(titles)].sort()
+}
+
+/** The container of one of MetalLB's programs. Names and labels differ between its manifests and charts. */
+function containerOf(object: KubeObject, program: 'speaker' | 'controller') {
+  const containers = parsed(workloadSchema, object, object).spec?.template?.spec.containers ?? []
+  return containers.find(({ image }) => new RegExp(`metallb[-/]${program}([:@]|$)`).test(image ?? ''))
+}
+
+function poolOf(object: KubeObject): MetalLbPool {
+  const { serviceAllocation, ...spec } = parsed(poolSchema, object, object).spec
+  return { name: object.metadata.name, labels: object.metadata.labels ?? {}, ...spec, ...serviceAllocation }
+}
+
+function advertisementOf(object: KubeObject): Advertisement {
+  const { spec } = parsed(advertisementSchema, object, object)
+  return {
+    name: object.metadata.name,
+    isOff: isOff(object),
+    pools: spec.ipAddressPools,
+    poolSelectors: spec.ipAddressPoolSelectors,
+    nodeSelectors: isOff(object) ? parsed(selectors, object, formerOf(object)) : spec.nodeSelectors,
+    serviceSelectors: spec.serviceSelectors,
+    interfaces: spec.interfaces,
+  }
+}
+
+async function readMetalLb(api: KubeApi): Promise<MetalLb | null> {
+  const [speaker, second] = (await api.list(kinds.daemonSet)).filter((one) => containerOf(one, 'speaker'))
+  if (speaker === undefined) return null
+  if (second !== undefined)
+    throw new FailedError(`two DaemonSets run MetalLB's speaker: ${speaker.metadata.name} and ${second.metadata.name}`)
+  const { namespace = '' } = speaker.metadata
+  const [deployments, pools, advertisements, peers, announced] = await Promise.all([
+    listed(api, kinds.deployment, namespace),
+    listed(api, kinds.addressPool, namespace),
+    listed(api, kinds.advertisement, namespace),
+    listed(api, kinds.peer, namespace),
+    readAnnounced(api),
+  ])
+  const controller = deployments.find((one) => containerOf(one, 'controller'))
+  const args = containerOf(speaker, 'speaker')?.args.join(' ') ?? ''
+  const stateOf = (object: KubeObject) => ({ name: object.metadata.name, isOff: isOff(object) })
+  return {
+    namespace,
+    speaker: stateOf(speaker),
+    controller: controller === undefined ? null : stateOf(controller),
+    class: /-lb-class[= ](\S+)/.exec(args)?.[1] ?? null,
+    ignoresExclusion: /-ignore-exclude-lb(=true)?( |$)/.test(args),
+    hasPeers: peers.length > 0,
+    pools: pools.map(poolOf),
+    advertisements: advertisements.map(advertisementOf),
+    announced,
+    keepers: keepersOf([speaker, ...(controller ? [controller] : []), ...pools, ...advertisements]),
+  }
+}
+
+const whoseAre = (objects: readonly KubeObject[]) =>
+  objects.map(({ metadata }) => ({
+    name: metadata.name,
+    ours: metadata.annotations?.[writtenAnnotation] !== undefined,
+  }))
+
+export async function readBalancers(api: KubeApi): Promise<Balancers> {
+  try {
+    const [services, metalLb, pools, policies, deployments] = await Promise.all([
+      readServices(api),
+      readMetalLb(api),
+      listed(api, kinds.pool).then((found) => (found.length > 0 ? found : listed(api, kinds.alphaPool))),
+      listed(api, kinds.policy),
+      listed(api, kinds.deployment, ciliumOperator.namespace),
+    ])
+    const isOperatorOff = deployments.some((one) => one.metadata.name === ciliumOperator.name && isOff(one))
+    return { error: null, services, metalLb, pools: whoseAre(pools), policies: whoseAre(policies), isOperatorOff }
+  } catch (error) {
+    if (!(error instanceof FailedError)) throw error
+    return { error: error.message, services: [], metalLb: null, pools: [], policies: [], isOperatorOff: false }
+  }
+}

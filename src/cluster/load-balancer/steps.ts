@@ -1,0 +1,95 @@
+/** LoadBalancer addresses move to Cilium: from MetalLB, or from ServiceLB to a pool. Cilium serves all Services by then. */
+import { bind, CLUSTER } from '../../engine/model.ts'
+import type { StepContext, StepTable } from '../steps/declare.ts'
+import { minutes, preflightGate } from '../steps/step.ts'
+import { addressesAnnounced } from './announced.ts'
+import { addressesCanMove, readyForAddresses, servicesReady, wantsAnnouncements } from './checks.ts'
+import { servicesMarked } from './marked.ts'
+import { metalLbOff } from './metallb-off.ts'
+import { poolsCreated } from './pools.ts'
+import { layoutOf } from './way.ts'
+
+const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial', timeoutMs: minutes(5) } as const
+
+const hasMetalLb = ({ facts }: StepContext): boolean => Boolean(facts.balancers?.metalLb)
+
+export const loadBalancerSteps = {
+  'addresses-can-move': ({ inventory }) => ({
+    ...preflightGate({
+      title: 'LoadBalancer addresses can move to Cilium',
+      why: 'Cilium takes every Service without a class as soon as it has a pool.',
+      reads: ['balancers', 'kube', 'obstacles', 'k3s', 'network'],
+      check: (facts) => addressesCanMove(facts, inventory),
+    }),
+    when: () => wantsAnnouncements(inventory) || inventory.cilium.loadBalancerPool !== undefined,
+  }),
+
+  'addresses-marked': ({ inventory }) => ({
+    ...onCluster,
+    title: 'Write on the Services what Cilium must know of them',
+    why: 'Cilium has its own annotations for an address and for sharing it, and selects Services by label.',
+    operation: bind(servicesMarked, (facts) => layoutOf(facts, inventory)),
+    risk: 'none: nothing reads them yet',
+    checkedAgainBy: 'addresses-claimed',
+  }),
+
+  'addresses-ready': ({ inventory }) => ({
+    kind: 'gate',
+    title: 'Cilium is ready for the addresses',
+    why: 'Services may have changed since the plan, and Cilium has other values now.',
+    reads: ['balancers', 'kube', 'network'],
+    check: (facts) => readyForAddresses(facts, inventory),
+    timeoutMs: minutes(1),
+  }),
+
+  'addresses-announced': (context) => ({
+    ...onCluster,
+    title: hasMetalLb(context)
+      ? 'Let Cilium announce the addresses instead of MetalLB'
+      : 'Let Cilium announce the addresses',
+    why: 'One node answers ARP for each address, and never two.',
+    operation: bind(addressesAnnounced, (facts) => layoutOf(facts, context.inventory)),
+    risk: hasMetalLb(context)
+      ? 'if Cilium does not announce, MetalLB does again after some seconds. If migrate is killed between the two, nobody does until you resume'
+      : 'another machine may have one of the addresses',
+    ...(hasMetalLb(context) && {
+      outage: { what: 'LoadBalancer addresses, for clients that must ask with ARP', expectedMs: 2_000 },
+    }),
+  }),
+
+  'metallb-off': {
+    ...onCluster,
+    title: 'Switch MetalLB off',
+    why: 'Only one program may give addresses to Services. Its objects stay for a rollback.',
+    operation: bind(metalLbOff, () => undefined),
+    risk: 'a new Service gets no address until the next step',
+    afterwards: () =>
+      'Cilium gives and announces the LoadBalancer addresses. MetalLB is switched off, and still installed',
+  },
+
+  'addresses-claimed': ({ inventory }) => ({
+    kind: 'gate',
+    title: 'Every Service can have its address from Cilium',
+    why: 'One may have been created meanwhile.',
+    reads: ['balancers', 'kube'],
+    check: (facts) => servicesReady(facts, inventory),
+    timeoutMs: 10_000,
+  }),
+
+  'address-pools': (context) => ({
+    ...onCluster,
+    title: "Create Cilium's address pools",
+    why: "Cilium's operator is stopped meanwhile, so that it sees all pools at once.",
+    operation: bind(poolsCreated, (facts) => ({
+      layout: layoutOf(facts, context.inventory),
+      version: context.facts.kube.cilium.chart?.version ?? context.inventory.cilium.version,
+    })),
+    risk: "if migrate is killed, Cilium's operator stays off until you resume. Pods run and start without it",
+    takesMs: 30_000,
+    ...(!hasMetalLb(context) && {
+      outage: { what: 'LoadBalancer Services, until clients use the new addresses', expectedMs: 30_000 },
+      afterwards: () =>
+        `LoadBalancer Services have new addresses from ${context.inventory.cilium.loadBalancerPool}. ServiceLB is off`,
+    }),
+  }),
+} satisfies StepTable

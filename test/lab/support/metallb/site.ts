@@ -1,0 +1,68 @@
+import { readFileSync } from 'node:fs'
+import { waitUntil } from '../../../../src/lab/host.ts'
+import type { Lab } from '../../../../src/lab/lab.ts'
+import { deployment, namespace, server, service, tcp } from '../../../../src/lab/scenarios/manifests.ts'
+import type { Scenario } from '../../../../src/lab/scenarios/scenario.ts'
+import { addressPool, advertisement, metalLbNamespace } from '../../../support/metallb-objects.ts'
+import { kubectl } from '../default-k3s/ways.ts'
+import { serverOf } from '../lab-access.ts'
+
+const shop = { namespace: 'web', name: 'shop' }
+
+export const oneShop: Scenario = {
+  summary: 'a web server for LoadBalancer Services',
+  minNodes: 2,
+  workload: (_nodes, { server: { image } }) => {
+    const command = ['sh', '-c', 'mkdir -p /www; echo shop > /www/index.html; exec httpd -f -p 8080 -h /www']
+    return { pods: 1, objects: [namespace('web'), deployment(shop, [server('shop', { image, command }, [tcp(8080)])])] }
+  },
+}
+
+const sharing = { 'metallb.io/allow-shared-ip': 'mail', 'metallb.io/loadBalancerIPs': '192.168.77.203' }
+
+/** `plain` has not the first address of its pool, which is the one that Cilium would choose. */
+export const doors = [
+  {
+    name: 'plain',
+    address: '192.168.77.245',
+    port: 80,
+    annotations: { 'metallb.io/loadBalancerIPs': '192.168.77.245' },
+  },
+  { name: 'shared-a', address: '192.168.77.203', port: 81, annotations: sharing },
+  { name: 'shared-b', address: '192.168.77.203', port: 82, annotations: sharing },
+]
+
+export const addressesOf = async (lab: Lab): Promise<string[]> =>
+  (await kubectl(lab, "-n web get services -o 'jsonpath={.items[*].status.loadBalancer.ingress[*].ip}'"))
+    .trim()
+    .split(' ')
+
+/** Tries until the API takes it: MetalLB's webhook answers some time after its start. */
+async function apply(lab: Lab, stdin: string): Promise<void> {
+  let refusal = ''
+  await waitUntil({ waitingFor: () => refusal, timeoutMs: 300_000, everyMs: 2_000 }, async () => {
+    const { code, stderr } = await lab.exec(serverOf(lab), ['k3s', 'kubectl', 'apply', '-f', '-'], { stdin })
+    refusal = stderr
+    return code === 0 ? true : undefined
+  })
+}
+
+/** MetalLB with two pools, one of them only on request, and three Services at two addresses. */
+export async function installMetalLb(lab: Lab, manifest: string): Promise<void> {
+  await apply(lab, readFileSync(manifest, 'utf8'))
+  await kubectl(lab, `-n ${metalLbNamespace} rollout status daemonset speaker --timeout=300s`)
+  const services = doors.map(({ name, port, annotations }) => {
+    const made = service(shop, [{ port, targetPort: 8080 }])
+    return { ...made, metadata: { ...shop, name, annotations }, spec: { ...made.spec, type: 'LoadBalancer' } }
+  })
+  const pools = [
+    addressPool('lan', '192.168.77.240-192.168.77.250'),
+    addressPool('reserved', '192.168.77.200/29', { autoAssign: false }),
+  ]
+  await apply(
+    lab,
+    JSON.stringify({ apiVersion: 'v1', kind: 'List', items: [...pools, advertisement('all'), ...services] }),
+  )
+  await kubectl(lab, "-n web wait services --all --for='jsonpath={.status.loadBalancer.ingress}' --timeout=120s")
+  await kubectl(lab, '-n web annotate service plain metallb.io/loadBalancerIPs-')
+}
