@@ -25,7 +25,10 @@ const withCilium = [
 ]
 
 /** At the end of these phases, with or without the move. */
-const added: Record<string, Step[]> = { checks: [builtin('stages-fit'), builtin('addresses-can-move')], safety: [builtin('stage-images')] }
+const added: Record<string, Step[]> = {
+  checks: [builtin('stages-fit'), builtin('addresses-can-move')],
+  safety: [builtin('stage-images')],
+}
 
 /** Cilium announces while MetalLB still gives the addresses, so that neither has to start while nobody announces. */
 const fromMetalLb = [

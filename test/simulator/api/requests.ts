@@ -1,5 +1,6 @@
 import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { ciliumKinds } from '../cluster/cilium.ts'
+import { balancerKinds, controllerRuns } from '../cluster/load-balancer.ts'
 import { due } from '../cluster/schedule.ts'
 import type { Answer, ApiRequest, ClusterState } from '../cluster/state.ts'
 import { rawAnswer } from './raw.ts'
@@ -26,6 +27,7 @@ const served = new Set([
   ...['ServiceAccount', 'Role', 'RoleBinding', 'ClusterRole', 'ClusterRoleBinding'],
   ...['Lease', 'DaemonSet', 'Deployment', 'HelmChart', 'CustomResourceDefinition', 'PodDisruptionBudget'],
   ...['ValidatingWebhookConfiguration', 'MutatingWebhookConfiguration'],
+  ...balancerKinds,
 ])
 const isServed = (state: ClusterState, kind: string): boolean =>
   served.has(kind) || state.cilium.kinds.some((one) => ciliumKinds[one] === kind)
@@ -127,6 +129,7 @@ export function serve(state: ClusterState, request: ApiRequest): Answer {
     }
     case 'patch': {
       if (request.kind === 'Node') return patchNode(state, request.name, request.patch)
+      if (request.kind === 'L2Advertisement' && !controllerRuns(state)) return kubeError(500, 'failed calling webhook')
       const key = keyOf(request.kind, request.name, request.namespace)
       const before = state.objects[key]
       if (!before) return kubeError(404, `${request.kind} ${request.name} not found`)

@@ -170,9 +170,12 @@ export function objectsOf(state: ClusterState, kind: string): KubeObject[] {
     case 'Lease':
       return [...stored, ...leases(state)]
     case 'DaemonSet':
-      return daemonSets(state)
+      return [...daemonSets(state), ...stored]
     case 'Deployment':
-      return deployments(state)
+      return [
+        ...deployments(state).filter(({ metadata }) => !stored.some((one) => one.metadata.name === metadata.name)),
+        ...stored,
+      ]
     case 'CustomResourceDefinition':
       return definitions(state)
     case 'CiliumNode':

@@ -91,10 +91,12 @@ export function configOf(values: string): KubeObject {
     ipv4NativeRoutingCIDR,
     kubeProxyReplacement = false,
     egressGateway,
+    l2announcements,
   } = parseYaml(values) as {
     routingMode?: string
     tunnelPort?: number
     egressGateway?: { enabled?: boolean }
+    l2announcements?: { enabled?: boolean }
     autoDirectNodeRoutes?: boolean
     ipv4NativeRoutingCIDR?: string
     kubeProxyReplacement?: boolean
@@ -108,6 +110,7 @@ export function configOf(values: string): KubeObject {
       ...(ipv4NativeRoutingCIDR === undefined ? {} : { 'ipv4-native-routing-cidr': ipv4NativeRoutingCIDR }),
       'kube-proxy-replacement': `${kubeProxyReplacement}`,
       'routing-mode': routingMode,
+      ...(l2announcements?.enabled && { 'enable-l2-announcements': 'true' }),
       ...(egressGateway?.enabled && { 'enable-egress-gateway': 'true' }),
       ...(routingMode === 'native' && !egressGateway?.enabled ? {} : { 'tunnel-port': `${tunnelPort}` }),
     },

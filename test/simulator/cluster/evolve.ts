@@ -17,6 +17,7 @@ import { fireGuard, mendCut, rebootGuard } from './guard.ts'
 import { switchNow } from './handover.ts'
 import { becomeActive, execWords, networkInForce, portIsTaken, removeLink, serverSettings, unitFile } from './k3s.ts'
 import { keep, startKeeper } from './keeper.ts'
+import { balancerActs, reconcileBalancers } from './load-balancer.ts'
 import { collectDead, makeSandbox, sandboxOf, stopSandbox } from './pods.ts'
 import { apiServers, due, electionMs, hasQuorum, memberVotes } from './schedule.ts'
 import {
@@ -50,6 +51,7 @@ export function reconcile(state: ClusterState): void {
   if (!isApiUp) state.control.led = false
   else if (!state.control.led) due(state, 'lead', 3_000, 15_000)
   if (state.control.led) reconcileChart(state)
+  reconcileBalancers(state)
   for (const node of Object.values(state.nodes))
     if (kubeletLives(node)) reconcileNode(state, node, isApiUp && isReached(node))
 }
@@ -122,7 +124,8 @@ export function happen(state: ClusterState, key: string): void {
   const [what, of] = at < 0 ? [key, ''] : [key.slice(0, at), key.slice(at + 1)]
   const node = state.nodes[of]
   const pod = node ? undefined : podOf(state, of)
-  if (node) ofNode(state, what, node)
+  if (what === 'balancer') balancerActs(state, of)
+  else if (node) ofNode(state, what, node)
   else if (pod) ofPod(state, what, pod)
   else if (what === 'lead' && apiServers(state).length > 0) {
     state.control = { led: true, renewedMs: state.nowMs }

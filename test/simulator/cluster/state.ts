@@ -7,6 +7,8 @@ import type { RandomState } from '../random.ts'
  * The smallest model that is true where the engine's promises live; what it is checked against: test/lab/simulator.test.ts.
  */
 export interface ClusterState extends RandomState {
+  /** Who has answered ARP for the LoadBalancer addresses, in turn. Absent without MetalLB. */
+  announced?: { by: string; sinceMs: number }[]
   nowMs: number
   /** How long the world takes for what it does, 1 as measured: what is waited for is looked at, which costs. */
   pace: number

@@ -55,14 +55,13 @@ export async function installMetalLb(lab: Lab, manifest: string): Promise<void> 
     const made = service(shop, [{ port, targetPort: 8080 }])
     return { ...made, metadata: { ...shop, name, annotations }, spec: { ...made.spec, type: 'LoadBalancer' } }
   })
+  const nodeSelectors = [{ matchLabels: { 'kubernetes.io/os': 'linux' } }]
+  const announcing = advertisement('all', { nodeSelectors, interfaces: ['eth0'] })
   const pools = [
-    addressPool('lan', '192.168.77.240-192.168.77.250'),
+    addressPool('lan', '192.168.77.240-192.168.77.250', { serviceAllocation: { namespaces: ['web'] } }),
     addressPool('reserved', '192.168.77.200/29', { autoAssign: false }),
   ]
-  await apply(
-    lab,
-    JSON.stringify({ apiVersion: 'v1', kind: 'List', items: [...pools, advertisement('all'), ...services] }),
-  )
+  await apply(lab, JSON.stringify({ apiVersion: 'v1', kind: 'List', items: [...pools, announcing, ...services] }))
   await kubectl(lab, "-n web wait services --all --for='jsonpath={.status.loadBalancer.ingress}' --timeout=120s")
   await kubectl(lab, '-n web annotate service plain metallb.io/loadBalancerIPs-')
 }
