@@ -3,7 +3,7 @@
  * stopped, and may work on several runs at once. So this file says which locks are really in use.
  */
 import { randomUUID } from 'node:crypto'
-import { appendFile, readFile } from 'node:fs/promises'
+import { appendFile, readdir, readFile } from 'node:fs/promises'
 import { userInfo } from 'node:os'
 import { join } from 'node:path'
 import { type LockOptions, type LockOwner, type LockPlace, localLock, mayBeAlive, thisProcess } from '../engine/lock.ts'
@@ -33,7 +33,9 @@ export async function lockOptions(
   runId: string,
 ): Promise<Omit<LockOptions, 'places'> & { local: LockPlace }> {
   const store = await openRunStore(stateDir, name)
-  const ended = (await store.runs()).filter(({ state }) => state.finished !== null)
+  const unfinished = (await store.runs()).filter(({ state }) => state.finished === null).map((run) => run.runId)
+  // Also a run that died between its locks and its first record: it has changed nothing, and nobody can resume it.
+  const ended = (await readdir(join(store.root, 'runs'))).filter((id) => id !== runId && !unfinished.includes(id))
   return {
     local: localLock(store.lockFile),
     owner: {
@@ -44,7 +46,7 @@ export async function lockOptions(
       ...(await thisProcess()),
       since: new Date().toISOString(),
     },
-    endedRuns: new Set(ended.map((run) => run.runId)),
+    endedRuns: new Set(ended),
     mayBeAlive: await aliveTest(store),
   }
 }
