@@ -1,11 +1,9 @@
 import type { Command } from 'commander'
 import { exitCodes, FailedError, InputError } from '../base/errors.ts'
 import { printedJson } from '../base/visible.ts'
-import { parseFacts } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { about } from '../cluster/steps/finding.ts'
 import { type FactsReader, type Finding, isBlocking } from '../engine/model.ts'
-import { openRunStore, type RunStore } from '../engine/run-store.ts'
 import { openBaselines, readBaseline } from '../evidence/baseline/baselines.ts'
 import { comparePeriods, isWorse } from '../evidence/baseline/compare-periods.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
@@ -15,13 +13,12 @@ import { compareEvidence } from '../report/evidence-counts.ts'
 import { withFindingIds } from '../report/finding-ids.ts'
 import type { Verified } from '../report/json-reports.ts'
 import { verifyText } from '../report/verify-text.ts'
+import { verifyRun } from '../run/verify.ts'
 import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
 import type { WatchFlags } from './options.ts'
 import { openForReading } from './session.ts'
+import { personAt } from './terminal.ts'
 import { watch } from './watching.ts'
-
-/** The name under which a run saves its facts before its first change. */
-const recordName = 'before'
 
 interface Flags extends WatchFlags {
   baseline?: string
@@ -81,36 +78,16 @@ async function againstBaseline(
   }
 }
 
-/** Tries each pair once and compares with what the run recorded before its first change. */
 async function againstRun(inventory: Inventory, { terminal }: CommonOptions): Promise<Verified> {
-  const { runId, facts: before } = await recordOf(await openRunStore(inventory.stateDir, inventory.cluster.name))
-  await using cluster = openForReading(inventory, terminal)
-  const now = await cluster.reader.read(verifiedFamilies, 'all', null)
+  const { runId, before, now, findings } = await verifyRun(inventory, personAt(terminal))
   return {
     kind: 'verify',
     against: { runId, recordedAt: before.readAt },
     watched: null,
-    findings: verification(inventory, before, now, { ifOpened: 'blocks' }),
+    findings,
     evidence: compareEvidence(before, now),
     compared: null,
   }
-}
-
-async function recordOf(store: RunStore): Promise<{ runId: string; facts: Facts }> {
-  for (const { runId, state } of await store.runs()) {
-    const record = state.records.get(recordName)
-    if (record === undefined) continue
-    const { records } = await store.openRun(runId)
-    const value = await records.load(record.file, record.sha256)
-    const next = 'Use the version of migrate that made the run.'
-    return { runId, facts: parseFacts(value, `what run ${runId} recorded (${record.file})`, next) }
-  }
-  throw new InputError(
-    `there is nothing to compare with: no baseline, and no run in ${store.root} that recorded the cluster`,
-    {
-      next: 'Before a migration, make a baseline: migrate baseline',
-    },
-  )
 }
 
 /** A node that does not answer is a finding, not an error: an error would discard the comparison, which took minutes. */

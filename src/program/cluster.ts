@@ -1,15 +1,18 @@
 /** What a program drives a cluster with. It prints nothing, asks nobody, and handles no signal of the process. */
-import { resolve } from 'node:path'
+import { join, resolve } from 'node:path'
 import { InputError, messageOf } from '../base/errors.ts'
-import { isBlocking, type Plan, type PlannedStep } from '../engine/model.ts'
+import { type Finding, isBlocking, type Plan, type PlannedStep } from '../engine/model.ts'
 import { type EngineEvent, type StepAnswer, StoppedError } from '../engine/operator.ts'
 import { loadInventory } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { eventLine, type RunEvent } from '../report/json-renderer.ts'
-import type { Person } from '../run/connections.ts'
+import { connect, type Person } from '../run/connections.ts'
 import { admit, carryOut, type Job, resumeJob, rollbackJob, runJob, storeOf } from '../run/jobs.ts'
 import { heldLock } from '../run/locks.ts'
 import { choose, planNow, readPlan } from '../run/planning.ts'
+import { verifyRun } from '../run/verify.ts'
+import { driftOf, outlineOf } from './compare.ts'
+import { isConnectionError } from './errors.ts'
 import { type Status, statusOf } from './status.ts'
 
 export interface ClusterOptions {
@@ -35,6 +38,10 @@ export interface SavedPlan {
   plan: Plan
   /** A finding stops the run before it begins. */
   isBlocked: boolean
+  /** These findings. */
+  blockers: Finding[]
+  /** What it does, without the names, addresses and counts of this cluster. Equal for plans that do the same. */
+  outline: string[]
 }
 
 interface DriveOptions {
@@ -78,6 +85,14 @@ export interface Cluster {
   rollback(options?: RollbackOptions): Promise<RunResult>
   /** Contacts no node. */
   status(): Promise<Status>
+  /** Checks the inventory, and contacts no node. `dir` has the cluster's plans and runs. */
+  describe(): { name: string; dir: string }
+  /** Reads the cluster, and changes nothing. One line for each difference from the plan, and for each check that blocks now. */
+  drift(planFile: string, options?: Pick<DriveOptions, 'runbook'>): Promise<string[]>
+  /** Compares with what the newest run recorded. `blockers`: what is worse than before, or can't be read. */
+  verify(): Promise<{ findings: Finding[]; blockers: Finding[] }>
+  /** The names of the nodes that do not answer over SSH. */
+  unreachable(): Promise<string[]>
 }
 
 /** The cluster of this inventory. Each call reads the inventory, connects, and closes its connections: there is nothing to close. */
@@ -91,7 +106,8 @@ export function openCluster(inventoryFile: string, settings: ClusterOptions = {}
       const inventory = read()
       const { plan, facts } = await planNow(inventory, person, await choose(inventory, runbook, options))
       const saved = await (await storeOf(inventory)).savePlan({ plan, facts })
-      return { file: saved, plan, isBlocked: plan.findings.some(isBlocking) }
+      const blockers = plan.findings.filter(isBlocking)
+      return { file: saved, plan, isBlocked: blockers.length > 0, blockers, outline: outlineOf(plan, inventory) }
     },
     async run(planFile, options = {}) {
       const inventory = read()
@@ -106,6 +122,30 @@ export function openCluster(inventoryFile: string, settings: ClusterOptions = {}
       const inventory = read(false)
       const store = await storeOf(inventory)
       return statusOf(inventory.cluster.name, await store.runs(), (await heldLock(store))?.owner ?? null)
+    },
+    describe() {
+      const { cluster, stateDir } = read(false)
+      return { name: cluster.name, dir: join(stateDir, cluster.name) }
+    },
+    async drift(planFile, { runbook } = {}) {
+      const inventory = read()
+      const { plan, own } = await readPlan(planFile, inventory, runbook)
+      const choice = await choose(inventory, own?.file ?? plan.runbook, Object(plan.params))
+      return driftOf(plan, (await planNow(inventory, person, choice)).plan)
+    },
+    async verify() {
+      const { findings } = await verifyRun(read(), person)
+      return { findings, blockers: findings.filter(isBlocking) }
+    },
+    async unreachable() {
+      await using cluster = connect(read(), person, 'read')
+      const { nodes } = cluster
+      const tried = await Promise.allSettled(
+        nodes.names.map((name) => nodes.get(name).run({ argv: ['true'], mode: 'read', timeoutMs: 15_000 })),
+      )
+      const isSilent = (one: (typeof tried)[number]): boolean =>
+        one.status === 'rejected' ? isConnectionError(one.reason) : one.value.kind === 'unknown'
+      return tried.flatMap((one, index) => (isSilent(one) ? (nodes.names[index] ?? []) : []))
     },
   }
 }

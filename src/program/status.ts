@@ -1,6 +1,6 @@
 import type { LockOwner } from '../engine/lock.ts'
 import type { RunSummary } from '../engine/run-store.ts'
-import type { RunState } from '../engine/state.ts'
+import { hasNoChanges, type RunState } from '../engine/state.ts'
 import { waysOn } from '../engine/ways-on.ts'
 import { standing } from '../report/status-text.ts'
 
@@ -20,6 +20,8 @@ interface RunStatus
   > {
   runId: string
   dir: string
+  /** A change of this run is in force, or may be. */
+  hasChanges: boolean
   /** `resume`, `rollback`, or `rollback --to STEP`. */
   next: string[]
   /** Where the run stands, for people. */
@@ -34,6 +36,7 @@ export const statusOf = (cluster: string, runs: readonly RunSummary[], lock: Loc
     const { planId, startedAt, changedAt, checkpoints, notes, direction, finished, stopped } = state
     return {
       ...{ runId, dir, planId, startedAt, changedAt, checkpoints, notes, direction, finished, stopped },
+      hasChanges: !hasNoChanges(state),
       next: waysOn(state).map((command) => command.replace('migrate ', '')),
       stands: standing(state),
     }

@@ -1,0 +1,39 @@
+import { InputError } from '../base/errors.ts'
+import { parseFacts } from '../cluster/collect/schema.ts'
+import type { Facts } from '../cluster/facts/facts.ts'
+import type { Finding } from '../engine/model.ts'
+import { openRunStore, type RunStore } from '../engine/run-store.ts'
+import { verification, verifiedFamilies } from '../evidence/diagnosis/verification.ts'
+import type { Inventory } from '../inventory/schema.ts'
+import { connect, type Person } from './connections.ts'
+
+/** The name under which a run saves its facts before its first change. */
+const recordName = 'before'
+
+/** Tries each pair once and compares with what the run recorded before its first change. */
+export async function verifyRun(
+  inventory: Inventory,
+  person: Person,
+): Promise<{ runId: string; before: Facts; now: Facts; findings: Finding[] }> {
+  const { runId, facts: before } = await recordOf(await openRunStore(inventory.stateDir, inventory.cluster.name))
+  await using cluster = connect(inventory, person, 'read')
+  const now = await cluster.reader.read(verifiedFamilies, 'all', null)
+  return { runId, before, now, findings: verification(inventory, before, now, { ifOpened: 'blocks' }) }
+}
+
+async function recordOf(store: RunStore): Promise<{ runId: string; facts: Facts }> {
+  for (const { runId, state } of await store.runs()) {
+    const record = state.records.get(recordName)
+    if (record === undefined) continue
+    const { records } = await store.openRun(runId)
+    const value = await records.load(record.file, record.sha256)
+    const next = 'Use the version of migrate that made the run.'
+    return { runId, facts: parseFacts(value, `what run ${runId} recorded (${record.file})`, next) }
+  }
+  throw new InputError(
+    `there is nothing to compare with: no baseline, and no run in ${store.root} that recorded the cluster`,
+    {
+      next: 'Before a migration, make a baseline: migrate baseline',
+    },
+  )
+}
