@@ -37,8 +37,8 @@ export async function buildExecutable(folder: string): Promise<string> {
       entryPoints: [join(root, 'packaging/main.ts')],
       outfile: join(work, 'main.cjs'),
       ...{ bundle: true, minify: true, keepNames: true, platform: 'node', format: 'cjs', target: 'node24' },
-      // ssh2 does without its native parts.
-      external: ['cpu-features', '*.node'],
+      // ssh2 and pg do without their native parts, and DBOS without its telemetry.
+      external: ['cpu-features', '*.node', 'pg-native', '@opentelemetry/*', 'winston*', '@dbos-inc/dbos-enterprise'],
       // What stands beside a clone's files does not stand beside this one.
       define: { 'import.meta.url': 'undefined' },
       logLevel: 'warning',

@@ -49,7 +49,7 @@ const leaves = (command: Command): readonly Command[] =>
   command.commands.length === 0 ? [command] : command.commands.flatMap(leaves)
 
 export async function manPage(date: string): Promise<string> {
-  const root = await program(['lab', 'rehearse'])
+  const root = await program(['fleet', 'lab', 'rehearse'])
   const common = root.createHelp().visibleOptions(root)
   const known = common.map(({ flags }) => flags)
   const page = [

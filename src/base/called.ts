@@ -4,7 +4,7 @@ import { basename } from 'node:path'
 export const calledAs = basename(process.argv[1] ?? '').startsWith('cni-migrate') ? 'cni-migrate' : 'migrate'
 
 const commands =
-  'approve|baseline|completion|diagnose|export|init|lab|plan|policies|preflight|rehearse|report|resume|rollback|run|status|verify|watch'
+  'approve|baseline|completion|diagnose|export|fleet|init|lab|plan|policies|preflight|rehearse|report|resume|rollback|run|status|verify|watch'
 /** Only before a command: a pod may be called migrate. */
 const typed = new RegExp(`(?<![\\w./:-])migrate(?= (?:--help|(?:${commands})\\b))`, 'g')
 

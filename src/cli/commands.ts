@@ -210,7 +210,11 @@ const watchCommand = (): Command =>
   )
 
 /** Their options are much code, so it is loaded only when they are called. */
-const ofThisMachine = {
+const loadedLate = {
+  fleet: {
+    does: 'move many clusters in waves. Needs PostgreSQL',
+    load: async () => (await import('./fleet.ts')).fleetCommand(),
+  },
   rehearse: {
     does: 'try the whole migration on a copy of your cluster, on this machine. Needs Linux and root',
     load: async () => (await import('./rehearse.ts')).rehearseCommand(),
@@ -240,7 +244,7 @@ export async function commandsFor(args: readonly string[]): Promise<Command[]> {
     exportCommand(),
     watchCommand(),
     ...(await Promise.all(
-      Object.entries(ofThisMachine).map(async ([name, { does, load }]) =>
+      Object.entries(loadedLate).map(async ([name, { does, load }]) =>
         (args.includes(name) || args[0] === 'complete' ? await load() : new Command(name)).description(does),
       ),
     )),

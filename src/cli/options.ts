@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { duration } from '../base/duration.ts'
+import { duration, parseDuration } from '../base/duration.ts'
 import { table } from '../report/table.ts'
 
 /** Adds the common options. They can stand before or after the command's name. */
@@ -36,15 +36,6 @@ export function withDriveOptions(command: Command, yes: string): Command {
   return command
     .option('--yes', yes)
     .option('--break-lock <nonce>', 'take over the lock of a run that will never go on. The lock error shows the nonce')
-}
-
-const unitsMs: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 }
-
-/** `500ms`, `90s`, `10m`, `1h` or `1.5h` in milliseconds. null for anything else. */
-export function parseDuration(text: string): number | null {
-  const [, number, unit = ''] = /^(\d{1,9}(?:\.\d{1,3})?)(ms|s|m|h)$/.exec(text) ?? []
-  const unitMs = unitsMs[unit]
-  return number === undefined || unitMs === undefined ? null : Math.round(Number(number) * unitMs)
 }
 
 /** An option for a length of time within limits. Its value is in milliseconds. */

@@ -1,7 +1,8 @@
 import { Command } from 'commander'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { durationOption, parseDuration } from '../../src/cli/options.ts'
+import { parseDuration } from '../../src/base/duration.ts'
+import { durationOption } from '../../src/cli/options.ts'
 
 test.each([
   ['90s', 90_000],

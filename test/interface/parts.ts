@@ -151,7 +151,7 @@ export const libraryParts = (): string[] => [
 export async function parts(): Promise<string[]> {
   return [
     ...Object.keys(manifest.bin).map((name) => `program ${name}`),
-    ...commandParts(await program(['lab', 'rehearse']), 'migrate'),
+    ...commandParts(await program(['fleet', 'lab', 'rehearse']), 'migrate'),
     ...libraryParts(),
     ...Object.entries(exitCodes).map(([name, code]) => `exit ${code} ${name}`),
     ...keysOf(inventorySchema).map((key) => `inventory ${key}`),

@@ -43,6 +43,11 @@ test('a runbook uses the public library alone', () => {
   expect(brokenRules('runbooks/b.ts', text)).toEqual(['runbooks/b.ts:3: src/engine/model.ts is not the public library'])
 })
 
+test('the fleet uses the public library alone', () => {
+  const text = "import '../index.ts'\nimport '../report/html/html.ts'\nimport '../run/jobs.ts'"
+  expect(brokenRules('src/fleet/b.ts', text)).toEqual(['src/fleet/b.ts:3: src/run/jobs.ts is not the public library'])
+})
+
 test('a new folder needs a floor', () => {
   expect(brokenRules('src/utils/b.ts', '')).toEqual(['src/utils/b.ts is on no floor'])
 })

@@ -3,6 +3,7 @@ import { join } from 'node:path/posix'
 /** Top first. A file may use its own floor and those below it: docs/design.md#folders */
 export const floors = [
   'src/cli/',
+  'src/fleet/',
   'src/index.ts',
   'src/program/',
   'src/lab/',
@@ -27,6 +28,13 @@ const executable = 'src/cli/main.js'
 /** All that our runbooks may use, besides each other: what `cni-migrate` and `cni-migrate/steps` give to everyone. */
 const publicLibrary = ['src/library/authoring.ts', 'src/library/steps.ts']
 
+/** The fleet reaches clusters through the library alone. Beside it: how people's files are read, and how texts and pages look. */
+const forFleet = [
+  ...['src/fleet/', 'src/index.ts'],
+  ...['src/base/files/', 'src/base/duration.ts', 'src/inventory/problems.ts', 'src/engine/own-file.ts'],
+  ...['src/base/visible.ts', 'src/report/table.ts', 'src/report/html/frame.ts', 'src/report/html/html.ts'],
+]
+
 /**
  * Relative paths in quotes, and those that a shell script includes. That is more than a tool for imports sees: also
  * `declare module`, and the scripts that are read to be sent to nodes.
@@ -38,6 +46,8 @@ const floorOf = (path: string): number => floors.findIndex((floor) => path.start
 function problemOf(file: string, used: string): string | null {
   if (file.startsWith('runbooks/'))
     return used.startsWith('runbooks/') || publicLibrary.includes(used) ? null : 'is not the public library'
+  if (file.startsWith('src/fleet/'))
+    return forFleet.some((start) => used.startsWith(start)) ? null : 'is not the public library'
   if (used === executable || data.some((start) => used.startsWith(start))) return null
   if (floorOf(used) < 0) return 'is no part of the product'
   return floorOf(used) < floorOf(file) ? 'is on a higher floor' : null

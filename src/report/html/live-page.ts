@@ -39,7 +39,7 @@ source.addEventListener('end', () => source.close())
 /** @param sections of liveSections */
 export const livePage = (run: Pick<RunData, 'plan' | 'runId'>, sections: string): string =>
   frame(
-    run,
+    `${run.plan.cluster}: run ${run.runId}`,
     html`<p class="lost missing" hidden><strong>This page is no longer renewed.</strong> To follow the run again: <code>migrate report --live</code></p>
 <main>${new Markup(sections)}</main>`,
     script,

@@ -25,7 +25,7 @@ const contents = [
 /** A single file without scripts, fonts or pictures from elsewhere. */
 export function reportPage(data: ReportData): string {
   return frame(
-    data,
+    `${data.plan.cluster}: run ${data.runId}`,
     html`${summary(data)}
 <nav aria-label="Contents"><ol>${contents.map(([id, title]) => html`<li><a href="#${id}">${title}</a></li>`)}</ol></nav>
 <main>

@@ -1,0 +1,78 @@
+/** The commands of `migrate fleet`. Only their actions load DBOS and the database's client. */
+import { Command, InvalidArgumentError, Option } from 'commander'
+import { withExamples } from './options.ts'
+
+type Actions = typeof import('./fleet-actions.ts')
+
+function label(text: string, before: Readonly<Record<string, string>> = {}): Record<string, string> {
+  const [, key, value] = /^([^=]+)=(.+)$/.exec(text) ?? []
+  if (key === undefined || value === undefined)
+    throw new InvalidArgumentError('expected KEY=VALUE, such as region=north')
+  if (Object.hasOwn(before, key)) throw new InvalidArgumentError(`a cluster has only one ${key}`)
+  return { ...before, [key]: value }
+}
+
+const numberUpTo = (most: number) => (text: string) => {
+  if (/^[1-9]\d*$/.test(text) && Number(text) <= most) return Number(text)
+  throw new InvalidArgumentError(`expected a number from 1 to ${most}`)
+}
+
+function subcommand(name: keyof Actions, does: string): Command {
+  return new Command(name)
+    .description(does)
+    .option('-f, --fleet <file>', 'the fleet file', 'fleet.yaml')
+    .option('--json', 'print JSON, for programs')
+    .action(async (...given: unknown[]) => (await import('./fleet-actions.ts'))[name](given.at(-1) as Command))
+}
+
+const withLabels = (command: Command): Command =>
+  command.addOption(
+    new Option('--label <key=value>', 'only clusters with this label. Can be repeated').argParser(label),
+  )
+
+const withChoice = (command: Command, clusters: string): Command =>
+  withLabels(command)
+    .argument('[cluster...]', clusters)
+    .addOption(new Option('--wave <number>', 'only clusters of this wave').argParser(numberUpTo(1_000_000)))
+
+const noWait = 'give the order and end, instead of following it'
+
+export function fleetCommand(): Command {
+  const commands = [
+    subcommand('worker', 'do the work of the fleet on this machine, until Ctrl-C')
+      .option('--name <name>', "the same at each start, and no other worker's (default: the host's name)")
+      .addOption(new Option('--concurrency <number>', 'clusters at a time').argParser(numberUpTo(1000)).default(16))
+      .option('--state-dir <folder>', "folder for plans and runs (default: each inventory's stateDir)"),
+    withChoice(
+      subcommand('plan', 'plan the clusters, and group the plans that do the same. Changes no cluster'),
+      'only these',
+    ).option('--show [group]', 'show the plans that were made, or every line of one group'),
+    withLabels(subcommand('approve', 'approve the plans of a group'))
+      .argument('<group>', 'its id, from migrate fleet plan')
+      .option('--yes', 'do not ask'),
+    subcommand('run', 'move the approved clusters in waves, one canary first').option('--no-wait', noWait),
+    subcommand('pause', 'begin nothing more. Runs under way stop where nothing is down'),
+    withChoice(subcommand('resume', 'go on after a pause or a stop'), 'held clusters to try again')
+      .option('--all', 'try all held clusters again')
+      .option('--no-wait', noWait),
+    withChoice(subcommand('rollback', 'pause the fleet, and undo its runs on these clusters'), 'which')
+      .option('--all', 'every cluster that the fleet has changed')
+      .option('--yes', 'do not ask')
+      .option('--no-wait', noWait),
+    withChoice(subcommand('status', 'show where the fleet stands. Contacts no node'), 'only these')
+      .option('--all', 'list every cluster and every decision')
+      .option('--html <file>', 'also write a page. It opens offline'),
+    subcommand('takeover', 'give the work of a worker that is gone for good to another')
+      .argument('<worker>', 'the one that is gone')
+      .requiredOption('--to <worker>', 'the one that takes over. It needs the run folders')
+      .option('--break-locks', 'you have made sure that the worker runs no longer: break its locks'),
+  ]
+  const fleet = new Command('fleet')
+  for (const command of commands) fleet.addCommand(command)
+  return withExamples(fleet, {
+    'migrate fleet worker': 'in a terminal of its own, or as a service',
+    'migrate fleet plan': 'plan all clusters of fleet.yaml, and show the groups',
+    'migrate fleet approve GROUP': 'one approval for all clusters of a group',
+    'migrate fleet run': 'move them in waves',
+  })
+}

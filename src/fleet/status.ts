@@ -1,0 +1,149 @@
+/** The fleet as `status --json` prints it. Text and page show nothing else. */
+import type { Database, Tables } from './database.ts'
+import { type Control, isUp, type Member, type State, states, type Worker } from './model.ts'
+import { type Choice, chosen } from './orders.ts'
+import { hoursText, untilOpenMs } from './windows.ts'
+
+export interface ClusterStatus
+  extends Pick<
+    Member,
+    'name' | 'inventory' | 'labels' | 'state' | 'cause' | 'reason' | 'worker' | 'wave' | 'approval' | 'run'
+  > {
+  group: string | null
+  planId: string | null
+  /** What it does, or waits for. */
+  doing: string | null
+}
+
+export interface Group {
+  id: string
+  clusters: string[]
+  /** How many of them wait for an approval. */
+  unapproved: number
+  outline: string[]
+  /** Lines that it has and the largest group has not, and the reverse. */
+  only: string[]
+  without: string[]
+  warnings: Alike[]
+}
+
+export interface Alike {
+  text: string
+  clusters: string[]
+}
+
+export interface FleetStatus extends Pick<Control, 'state' | 'reason' | 'wave'> {
+  kind: 'fleet-status'
+  fleet: string
+  at: string
+  counts: Partial<Record<State, number>>
+  workers: { name: string; host: string; isUp: boolean; seenAt: string | null; heir: string | null; jobs: number }[]
+  /** The largest first. */
+  groups: Group[]
+  /** `plans`: the plan's id for each cluster that it was about. */
+  decisions: { at: string; by: string; what: string; plans: Record<string, string | null> }[]
+  clusters: ClusterStatus[]
+}
+
+const iso = (ms: number): string => new Date(ms).toISOString()
+
+/** Clusters that say the same, the most frequent text first. */
+export const alike = (said: readonly (readonly [cluster: string, text: string])[]): Alike[] =>
+  [...Map.groupBy(said, ([, text]) => text)]
+    .map(([text, pairs]) => ({ text, clusters: pairs.map(([name]) => name) }))
+    .sort((a, b) => b.clusters.length - a.clusters.length)
+
+function groupsOf(members: readonly Member[], outlines: ReadonlyMap<string, string[]>): Group[] {
+  const sorted = [...Map.groupBy(members, ({ plan }) => plan?.group)]
+    .flatMap(([id, own]) => (id === undefined ? [] : { id, own, outline: outlines.get(id) ?? [] }))
+    .sort((a, b) => b.own.length - a.own.length)
+  const usual = new Set(sorted[0]?.outline)
+  return sorted.map(({ id, own, outline }) => ({
+    ...{ id, clusters: own.map(({ name }) => name), unapproved: own.filter(({ state }) => state === 'planned').length },
+    outline,
+    only: outline.filter((line) => !usual.has(line)),
+    without: [...usual].filter((line) => !outline.includes(line)),
+    warnings: alike(own.flatMap(({ name, plan }) => (plan?.warnings ?? []).map((text) => [name, text] as const))),
+  }))
+}
+
+function doing(member: Member, worker: Worker | undefined, control: Control): string | null {
+  const { name, state, action, hours, wantsRollback, wave, arrivedMs, verifiedMs } = member
+  if (action !== null && (worker === undefined || !isUp(worker, control.nowMs))) return `waits for ${member.worker}`
+  if (action !== null) return worker?.steps[name] === undefined ? action : `${action}: ${worker.steps[name]}`
+  if (wantsRollback) return 'waits for its rollback'
+  if (control.state !== 'running') return null
+  const forMs = state === 'trial' ? control.settings.trialMs : state === 'moved' ? control.settings.verifyForMs : 0
+  const endMs = (arrivedMs ?? 0) + forMs
+  if (wave === control.wave && forMs > 0 && (verifiedMs ?? 0) < endMs)
+    return `is verified until ${timeText(iso(endMs))}`
+  const isClosed = ['approved', 'stopped', 'trial'].includes(state) && untilOpenMs(hours, control.nowMs) > 0
+  return isClosed && hours !== null ? `waits for its window: ${hoursText(hours)}` : null
+}
+
+export const timeText = (time: string): string => `${time.slice(0, 19).replace('T', ' ')} UTC`
+
+const countsOf = (rows: readonly { state: State; count: number }[]): FleetStatus['counts'] =>
+  Object.fromEntries(
+    states.flatMap((state) => rows.filter((row) => row.state === state).map(({ count }) => [state, count])),
+  )
+
+export const countStates = (members: readonly { state: State }[]): FleetStatus['counts'] =>
+  countsOf([...Map.groupBy(members, ({ state }) => state)].map(([state, own]) => ({ state, count: own.length })))
+
+export const readStatus = (database: Database, choice: Choice): Promise<FleetStatus> =>
+  database.transaction(async (tables) => {
+    await tables.rows('set transaction isolation level repeatable read')
+    const control = await tables.control()
+    const members = await chosen(tables, choice)
+    const workers = await tables.workers()
+    const outlines = await tables.rows<{ id: string; outline: string[] }>('select * from fleet.groups')
+    type Kept = Omit<FleetStatus['decisions'][number], 'at'> & { at: Date }
+    const decisions = await tables.rows<Kept>('select at, by, what, plans from fleet.decisions order by id')
+    const { state, reason, wave } = control
+    return {
+      ...{ kind: 'fleet-status' as const, fleet: control.name, at: iso(control.nowMs), state, reason, wave },
+      counts: countStates(members),
+      workers: workers.map((one) => ({
+        ...{ name: one.name, host: one.processes.at(-1)?.host ?? '', isUp: isUp(one, control.nowMs), heir: one.heir },
+        seenAt: one.seenMs === null ? null : iso(one.seenMs),
+        jobs: members.filter(({ worker, job }) => job !== null && worker === one.name).length,
+      })),
+      groups: groupsOf(members, new Map(outlines.map(({ id, outline }) => [id, outline]))),
+      decisions: decisions.map((decision) => ({ ...decision, at: decision.at.toISOString() })),
+      clusters: members.map((member) => {
+        const { name, inventory, labels, state, cause, reason, worker, wave, approval, run, plan } = member
+        const own = workers.find((one) => one.name === worker)
+        return {
+          ...{ name, inventory, labels, state, cause, reason, worker, wave, approval, run },
+          ...{ group: plan?.group ?? null, planId: plan?.id ?? null, doing: doing(member, own, control) },
+        }
+      }),
+    }
+  })
+
+export interface Progress extends Pick<Control, 'state' | 'wave'> {
+  /** Of the present wave. */
+  counts: FleetStatus['counts']
+  plans: number
+  /** Jobs but plans, and rollbacks that wait for one. */
+  busy: number
+  /** Workers that have jobs and are not up. */
+  missing: string[]
+}
+
+/** Cheap enough to ask every second. */
+export async function readProgress(tables: Tables): Promise<Progress> {
+  const { state, wave, nowMs } = await tables.control()
+  const counted = 'select state, count(*)::int from fleet.clusters where wave = $1 group by state'
+  const jobs = await tables.rows<{ worker: string; isPlan: boolean; count: number }>(
+    `select worker, coalesce(action = 'plan', false) as "isPlan", count(*)::int from fleet.clusters
+     where job is not null or "wantsRollback" group by 1, 2`,
+  )
+  const sum = (isPlan: boolean): number => jobs.reduce((all, job) => all + (job.isPlan === isPlan ? job.count : 0), 0)
+  const down = (await tables.workers()).filter((worker) => !isUp(worker, nowMs)).map(({ name }) => name)
+  return {
+    ...{ state, wave, counts: countsOf(await tables.rows(counted, wave)), plans: sum(true), busy: sum(false) },
+    missing: down.filter((name) => jobs.some(({ worker }) => worker === name)),
+  }
+}

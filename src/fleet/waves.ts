@@ -1,0 +1,64 @@
+/** What a wave does next, and when the fleet stops. Pure. */
+import { type Action, type Control, isFailure, type Member, type Settings } from './model.ts'
+import { untilOpenMs } from './windows.ts'
+
+export type InWave = Pick<Member, 'name' | 'state' | 'hours' | 'arrivedMs' | 'verifiedMs'>
+export type Next = { jobs: [name: string, action: Action][] } | { waitMs: number } | 'done'
+
+const longestGapMs = 600_000
+
+/**
+ * When each of these clusters is to be verified again. The time counts from the last arrival, so that the whole wave has
+ * had all of it. Empty: it has.
+ */
+function verifications(arrived: readonly InWave[], forMs: number): { name: string; atMs: number }[] {
+  if (forMs === 0) return []
+  const endMs = Math.max(...arrived.map(({ arrivedMs }) => arrivedMs ?? 0)) + forMs
+  const gapMs = Math.min(forMs / 3, longestGapMs)
+  return arrived.flatMap(({ name, verifiedMs }) =>
+    (verifiedMs ?? 0) < endMs ? { name, atMs: Math.min((verifiedMs ?? 0) + gapMs, endMs) } : [],
+  )
+}
+
+/** @param members of one wave, with no job under way */
+export function nextInWave(members: readonly InWave[], settings: Settings, nowMs: number): Next {
+  const all = (state: Member['state']): InWave[] => members.filter((member) => member.state === state)
+  const inWindow = (list: InWave[], action: Action) =>
+    list.map(({ name, hours }) => ({ name, action, atMs: nowMs + untilOpenMs(hours, nowMs) }))
+  const verified = (list: InWave[], forMs: number) =>
+    verifications(list, forMs).map((one) => ({ ...one, action: 'verify' as const }))
+  // One that has missed its window is not waited for: a later wave takes it.
+  const moves = [
+    ...inWindow(all('approved'), 'move').filter(({ atMs }) => atMs <= nowMs),
+    ...inWindow(all('stopped'), 'move'),
+  ]
+  const stages = [
+    moves,
+    verified(all('trial'), settings.trialMs),
+    inWindow(all('trial'), 'commit'),
+    verified(all('moved'), settings.verifyForMs),
+  ]
+  const stage = stages.find((tasks) => tasks.length > 0)
+  if (stage === undefined) return 'done'
+  const due = stage.filter(({ atMs }) => atMs <= nowMs)
+  if (due.length > 0) return { jobs: due.map(({ name, action }) => [name, action]) }
+  return { waitMs: Math.min(...stage.map(({ atMs }) => atMs)) - nowMs }
+}
+
+/** Twice what the wave before has moved. So a canary that was held back is followed by another canary. */
+export const nextWaveSize = ({ waveSize, settings }: Control, moved: number): number =>
+  Math.min(settings.largestWave, Math.max(waveSize, 2 * moved))
+
+/**
+ * Why the fleet stops after this cluster was held. null: it goes on.
+ * @param failures of the wave, with this one
+ */
+export function stopReason(
+  { name, cause }: Pick<Member, 'name' | 'cause'>,
+  { wave, failures, settings }: Pick<Control, 'wave' | 'failures' | 'settings'>,
+  members: number,
+): string | null {
+  if (cause === 'lost-node') return `${name} has lost a node`
+  if (!isFailure(cause) || failures * 100 < settings.failuresPercent * members) return null
+  return `${failures} of ${members} in wave ${wave} failed, and the limit is ${settings.failuresPercent}%`
+}
