@@ -41,7 +41,6 @@ export const inPlace = [
     builtin('commit-flags'),
     builtin('commit-servers'),
     builtin('commit-agents'),
-    builtin('services-released'),
   ]),
   phase('clean', 'Clean', [
     builtin('kube-router-rules'),
@@ -49,6 +48,7 @@ export const inPlace = [
     builtin('flannel-files'),
     builtin('flannel-rules'),
     builtin('cilium-alone'),
+    builtin('services-released'),
     builtin('keeper-gone'),
     builtin('decision-gone'),
     builtin('admission-ends'),

@@ -18,7 +18,8 @@ const podSchema = z
     status: z.object({
       phase: z.string(),
       podIP: z.string().optional(),
-      containerStatuses: z.array(z.object({ restartCount: z.number(), ready: z.boolean() })).default([]),
+      containerStatuses: z.array(z.object({ restartCount: z.number() })).default([]),
+      conditions: z.array(z.object({ type: z.string(), status: z.string() })).default([]),
     }),
   })
   .transform(({ metadata, spec, status }) => ({
@@ -31,7 +32,7 @@ const podSchema = z
     address: status.podIP,
     isRunning: status.phase === 'Running',
     isEnding: metadata.deletionTimestamp !== undefined || ['Succeeded', 'Failed'].includes(status.phase),
-    isReady: status.containerStatuses.length > 0 && status.containerStatuses.every(({ ready }) => ready),
+    isReady: status.conditions.some((one) => one.type === 'Ready' && one.status === 'True'),
     restarts: status.containerStatuses.reduce((sum, { restartCount }) => sum + restartCount, 0),
   }))
 export type Pod = z.infer<typeof podSchema>

@@ -162,8 +162,8 @@ test('killed in each step of the handover, and of its rollback, it goes on', asy
     'commit',
     'services-kept',
     'commit-flags',
-    'services-released',
     'cilium-alone',
+    'services-released',
     'keeper-gone',
     'decision-gone',
   ]

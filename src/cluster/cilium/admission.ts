@@ -5,7 +5,7 @@ import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { agentProblem, tunnelProblem } from './health.ts'
 import { admittedLabel, hasLabels, type Labels, labelRemoval, labelsOf, withLabels } from './labels.ts'
-import { waitForAgents } from './wait-for-agents.ts'
+import { mapsToSettle, waitForAgents } from './wait-for-agents.ts'
 
 const node = { apiVersion: 'v1', kind: 'Node' }
 const label = Object.entries(admittedLabel).map(([key, value]) => `${key}=${value}`)
@@ -32,7 +32,7 @@ export const ciliumAdmitted: Operation<Facts, World, undefined, Record<never, ne
     if (values === undefined) return
     // Only this node's agent: others may be kept stopped until later.
     const problem = (facts: Facts) => agentProblem(facts, target, values)
-    await waitForAgents(world, task, `Cilium on ${target}`, ['kube'], problem, [target])
+    await waitForAgents(world, task, `Cilium on ${target}`, ['kube'], problem, mapsToSettle(world, [target]))
     await waitFor(world, task, `Cilium's tunnel on ${target}`, async () =>
       tunnelProblem(await world.look(['network'], [target]), world.inventory.cilium.tunnelPort, [target]),
     )

@@ -10,7 +10,7 @@ import { ciliumProblem, nodesOfAgents, tunnelProblem } from './health.ts'
 import { type ChartRelease, chartText, type InstalledBy, installerOf } from './installers.ts'
 import { withoutSafeguards } from './safeguards.ts'
 import { isOwnKind, kindsGone, uninstallRelease } from './uninstalled.ts'
-import { waitForAgents } from './wait-for-agents.ts'
+import { mapsToSettle, waitForAgents } from './wait-for-agents.ts'
 
 interface CiliumWanted extends ChartRelease {
   install: InstalledBy
@@ -76,7 +76,8 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
   }),
   apply: (world, _target, change, task) => installerOf(world, change.after.install).apply(change.after, task),
   async verify(world, _target, change, task) {
-    await waitForAgents(world, task, 'Cilium', ['kube'], (facts) => ciliumProblem(facts, change.after.values))
+    const problem = (facts: Facts) => ciliumProblem(facts, change.after.values)
+    await waitForAgents(world, task, 'Cilium', ['kube'], problem, mapsToSettle(world))
     await waitFor(world, task, "Cilium's tunnel", async () => {
       const facts = await world.look(['network', 'kube'])
       return tunnelProblem(facts, change.after.tunnelPort, nodesOfAgents(facts, change.after.values))

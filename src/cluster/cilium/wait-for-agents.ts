@@ -1,6 +1,7 @@
 import { MigrateError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import type { TaskContext } from '../../engine/model.ts'
+import { keepsRange } from '../../inventory/schema.ts'
 import type { Facts, FamilyName } from '../facts/facts.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
@@ -10,7 +11,7 @@ import { settlePolicyMaps } from './policy-maps.ts'
 
 /**
  * As waitFor, reading these families each time. Ends early when an agent can't start, with the reason and the last lines
- * of its log. Then waits until the kernel has the policies of the agents on `nodes`: see policy-maps.ts.
+ * of its log. Then waits until the kernel has the policies of the agents on `nodes`, or of all: see policy-maps.ts.
  */
 export async function waitForAgents(
   world: World,
@@ -29,8 +30,15 @@ export async function waitForAgents(
     if (agent) throw await cannotStart(world, agent)
     return found
   })
-  await settlePolicyMaps(world, task, nodes)
+  if (nodes?.length !== 0) await settlePolicyMaps(world, task, nodes)
 }
+
+/**
+ * The `nodes` of waitForAgents while Cilium is installed. None where the range is kept: policies are never off there, and `proved`
+ * and the last verification read the maps.
+ */
+export const mapsToSettle = ({ inventory }: World, nodes?: readonly string[]): readonly string[] | undefined =>
+  keepsRange(inventory.cilium) ? [] : nodes
 
 async function cannotStart(
   world: World,

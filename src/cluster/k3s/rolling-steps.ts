@@ -148,7 +148,12 @@ const releaseServices: ChangeBody = {
 
 export const rollingSteps = {
   'services-kept': keepServices,
-  'services-released': releaseServices,
+  /** After Cilium's agents have restarted, which every kubelet has reported. */
+  'services-released': {
+    ...releaseServices,
+    operation: bind(servicesReleased, () => ({ isLate: true as const })),
+    takesMs: 1_000,
+  },
 
   'policies-off-agents-back': restartOnRollback(policiesOff, 'agent'),
   'policies-off-servers-back': restartOnRollback(policiesOff, 'server'),

@@ -1,6 +1,7 @@
 /**
- * A restarted kubelet reports pods with a probe as not ready until it has probed them (docs/facts/k3s.md#ready-is-stale-after-a-restart).
- * A Service whose pods are all on that node would refuse every client. So it publishes them regardless, while K3s restarts.
+ * A restarted kubelet reports pods with a probe as not ready until it has probed them. If it is slow to start, all pods of its node
+ * count as not ready (docs/facts/k3s.md#ready-is-stale-after-a-restart). A Service whose pods are all on that node would refuse every
+ * client. So it publishes them regardless, while K3s restarts.
  */
 import type { KubeApi } from '../../access/kube/api.ts'
 import { KubeError } from '../../access/kube/errors.ts'
@@ -23,7 +24,7 @@ export const servicesAtRisk = (kube: KubeFacts): Service[] =>
     if (service.publishesUnready !== undefined) return false
     const pods = runningPods(kube, service)
     const isOnOneNode = new Set(pods.map(({ node }) => node)).size === 1
-    return isOnOneNode && pods.every(({ ready, probed }) => ready && probed)
+    return isOnOneNode && pods.every(({ ready }) => ready)
   })
 
 const keptByUs = ({ services }: KubeFacts): Service[] => services.filter((one) => one.publishesUnready === 'ours')
@@ -53,9 +54,11 @@ const keep = async (world: World): Promise<void> => publish(world.kube, services
 /** A pod that is not ready by then has a reason of its own. */
 const patienceMs = 60_000
 
-/** A kubelet has reported its pods once by its next heartbeat, however recently it started. */
-async function release(world: World, task: TaskContext): Promise<void> {
-  const first = await readKube(world)
+/** `isLate`: the kubelets have reported pods since they started. Otherwise they have by their next heartbeat. */
+type Release = { isLate?: true }
+
+async function release(world: World, { isLate }: Release, task: TaskContext): Promise<void> {
+  const first = isLate ? undefined : await readKube(world)
   const untilMs = world.clock.nowMs() + patienceMs
   const heartbeatMs = ({ nodes }: KubeFacts, node: string | null) =>
     nodes.find(({ name }) => name === node)?.heartbeatMs
@@ -63,7 +66,7 @@ async function release(world: World, task: TaskContext): Promise<void> {
     const kube = await readKube(world)
     const unsettled = keptByUs(kube)
       .flatMap((service) => runningPods(kube, service))
-      .find(({ ready, node }) => !ready || heartbeatMs(kube, node) === heartbeatMs(first, node))
+      .find(({ ready, node }) => !ready || (first && heartbeatMs(kube, node) === heartbeatMs(first, node)))
     if (unsettled !== undefined && world.clock.nowMs() < untilMs)
       return `${unsettled.node} has not reported ${unsettled.namespace}/${unsettled.name} as ready`
     await publish(world.kube, keptByUs(kube), false)
@@ -78,7 +81,7 @@ const always = {
   fingerprint: () => null,
   verify: async () => {},
 } as const
-const keeping = 'set publishNotReadyAddresses on Services whose pods have probes, are ready, and are all on one node'
+const keeping = 'set publishNotReadyAddresses on Services whose pods are ready, and all on one node'
 const releasing = 'remove publishNotReadyAddresses where migrate set it, once the pods are ready'
 
 export const servicesKept: Operation<Facts, World, undefined, { services: string[] }> = {
@@ -87,14 +90,14 @@ export const servicesKept: Operation<Facts, World, undefined, { services: string
   diff: ({ kube }) => ({ services: servicesAtRisk(kube).map(titleOf) }),
   render: ({ services }) => ({ summary: keeping, notes: services }),
   apply: keep,
-  undo: { how: releasing, run: (world, _target, _change, task) => release(world, task) },
+  undo: { how: releasing, run: (world, _target, _change, task) => release(world, {}, task) },
 }
 
-export const servicesReleased: Operation<Facts, World, undefined, Record<never, never>> = {
+export const servicesReleased: Operation<Facts, World, Release | undefined, Release> = {
   ...always,
   name: 'kube.services-released',
-  diff: () => ({}),
+  diff: (_facts, _target, wanted) => ({ ...wanted }),
   render: () => ({ summary: releasing }),
-  apply: (world, _target, _change, task) => release(world, task),
+  apply: (world, _target, change, task) => release(world, change, task),
   undo: { how: keeping, run: keep },
 }

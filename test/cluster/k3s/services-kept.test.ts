@@ -23,7 +23,7 @@ test.each([
   ['all its pods are on one node', [pod(), pod()], {}, true],
   ['another node serves it meanwhile', [pod(), pod({ node: 's2' })], {}, false],
   ['a pod is truly not ready', [pod(), pod({ ready: false })], {}, false],
-  ['its pods have no probe', [pod({ probed: undefined })], {}, false],
+  ['its pods have no probe, but their node may be late', [pod({ probed: undefined })], {}, true],
   ['it has no pod', [], {}, false],
   ['its owner publishes them anyway', [pod()], { publishesUnready: 'theirs' }, false],
 ])('a Service is kept or not: %s', async (_when, pods, service, isKept) => {

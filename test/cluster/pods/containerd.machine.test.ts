@@ -11,6 +11,7 @@ interface Pod {
   digit: string
   ip: string
   ready?: boolean
+  createdAt?: string
   /** `gone`: it ends right after the first list. `broken`: it stays listed, and can't be inspected. */
   fate?: 'gone' | 'broken'
 }
@@ -25,7 +26,7 @@ async function read(pods: Pod[], before?: SandboxesFacts) {
   writeFileSync(`${folder}/asked`, '')
   const items = pods.map((pod) => ({
     annotations: { id: 'f'.repeat(64), state: 'SANDBOX_READY' },
-    createdAt: '1000000',
+    createdAt: pod.createdAt ?? '1000000',
     id: id(pod),
     metadata: { name: `pod-${pod.digit}`, namespace: 'data', uid: pod.digit },
     state: pod.ready === false ? 'SANDBOX_NOTREADY' : 'SANDBOX_READY',
@@ -59,6 +60,10 @@ describe.skipIf(noMachine !== undefined)('sandboxes', () => {
 
   test('one that containerd cannot describe does not hide the others', async () => {
     expect((await read([one, { ...two, fate: 'broken' }, three])).ips).toEqual([one.ip, three.ip])
+  })
+
+  test('one that containerd is still making is left out', async () => {
+    expect((await read([one, { ...two, createdAt: '-6795364578871345152' }])).ips).toEqual([one.ip])
   })
 
   test('those that were read before are not inspected again', async () => {
