@@ -1,6 +1,6 @@
 /**
  * Measures a fleet of simulated clusters on two workers: planning time, a worker's memory, the load on the database, and what
- * the fleet adds to the clusters' own time (docs/measurements.md). Run it with: npm run bench:fleet [-- CLUSTERS...]
+ * the fleet adds to the clusters' own time. Run it with: npm run bench:fleet [-- CLUSTERS...]
  */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -26,6 +26,8 @@ const style = `
 ${states.map((state) => `.is-${state} { fill: var(--${colours[state]}); background: var(--${colours[state]}); }`).join('\n')}
 .bar { display: block; width: 100%; height: 1.25rem; margin: 1.5rem 0 0.5rem; }
 td .bar { height: 0.75rem; margin: 0.25rem 0; }
+#waves th { min-width: 0; width: 3.5rem; }
+#waves td:last-child { width: 60%; }
 .outcome.long { border-radius: 0.5rem; }
 .next code { white-space: nowrap; }
 .filter { display: flex; flex-wrap: wrap; gap: 0.5rem 1rem; align-items: end; margin-bottom: 0.75rem; }
@@ -45,7 +47,7 @@ input, select, button { font: 1rem system-ui, sans-serif; padding: 0.35rem 0.6re
   #clusters td:empty { display: none; }
   #clusters td[title]::before { content: attr(title) ' '; }
   #waves :is(th, td) { min-width: 0; }
-  #waves td:last-child { min-width: 6rem; }
+  #waves td:last-child { min-width: 0; width: 25%; }
 }
 `
 

@@ -44,7 +44,7 @@ class Running implements Host {
   readonly options: WorkerOptions
   readonly process = { host: hostname(), pid: process.pid, id: randomUUID() }
   readonly steps = new Map<string, string>()
-  readonly workflows = new Set<string>()
+  readonly workflows: Host['workflows'] = new Set()
   readonly dead = new AbortController()
   workers: Worker[] = []
   /** Why another process has its work now. */
@@ -177,7 +177,8 @@ class Running implements Host {
    */
   async recoverStranded(): Promise<void> {
     const pending = await listed({ executorId: this.options.name, status: 'PENDING' })
-    const idle = pending.filter(({ workflowID }) => !this.workflows.has(workflowID) && !this.isEnding)
+    const running = new Set([...this.workflows].map(({ id }) => id))
+    const idle = pending.filter(({ workflowID }) => !running.has(workflowID) && !this.isEnding)
     for (const { workflowID, queueName = rolloutQueue } of idle)
       if (this.#stranded.includes(workflowID)) await DBOS.resumeWorkflow(workflowID, { queueName })
     this.#stranded = idle.map(({ workflowID }) => workflowID)

@@ -11,8 +11,8 @@ import { NotYet, type Ticket } from './work.ts'
 /** The worker that runs them. */
 export interface Host {
   database: Database
-  /** The ids of those that run in this process. */
-  workflows: Set<string>
+  /** Those that run in this process. One that DBOS has fenced off may share its id with its successor. */
+  workflows: Set<{ id: string | undefined }>
   /** Gets the fleet's row each time that it was read. */
   see(control: Control): void
   complain(error: unknown): void
@@ -64,9 +64,9 @@ export function registerWorkflows(host: Host): void {
 
   function register<Input>(name: string, body: (input: Input) => Promise<void>): (input: Input) => Promise<void> {
     const listed = async (input: Input): Promise<void> => {
-      const id = DBOS.workflowID ?? ''
-      host.workflows.add(id)
-      await body(input).finally(() => host.workflows.delete(id))
+      const execution = { id: DBOS.workflowID }
+      host.workflows.add(execution)
+      await body(input).finally(() => host.workflows.delete(execution))
     }
     return DBOS.registerWorkflow(listed, { name })
   }
