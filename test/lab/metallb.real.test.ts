@@ -9,7 +9,7 @@ import { longestGapMs } from './support/default-k3s/gaps.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
 import { realK3s, takeDown } from './support/fresh-lab.ts'
-import { addressesOf, doors, installMetalLb, oneShop } from './support/metallb/site.ts'
+import { addressesOf, doors, installMetalLb, startWithCilium, withoutNetwork } from './support/metallb/site.ts'
 import { seenFromOutside, urlGapsDuring } from './support/outside-client.ts'
 
 // REAL_METALLB is MetalLB's metallb-native.yaml, REAL_METALLB_IMAGES the archives of its two images, with colons between.
@@ -21,11 +21,14 @@ const addresses = doors.map(({ address }) => address)
 let lab: Lab
 let operator: Operator
 
-function want(values: object): void {
+/** Those of a Cilium that has replaced kube-proxy. */
+function valuesBefore(): object {
   const own = parse(readFileSync(lab.inventoryFile, 'utf8')).cilium.values
-  const base = { ipam: { mode: 'kubernetes' }, kubeProxyReplacement: true, operator: { ...own.operator, replicas: 1 } }
-  const small = { hubble: { enabled: false }, envoy: { enabled: false }, l7Proxy: false }
-  writeFileSync(join(operator.home, 'values.yaml'), stringify({ ...own, ...base, ...small, ...values }))
+  return {
+    ...{ ...own, operator: { ...own.operator, replicas: 1 }, ipam: { mode: 'kubernetes' }, tunnelPort: 8473 },
+    ...{ kubeProxyReplacement: true, k8sServiceHost: '127.0.0.1', k8sServicePort: 6444 },
+    ...{ hubble: { enabled: false }, envoy: { enabled: false }, l7Proxy: false },
+  }
 }
 
 /** What a client on the same network sees: with HTTP as any does, and with ARP as one does that knows no MAC address. */
@@ -73,17 +76,18 @@ describe.skipIf(REAL_METALLB === undefined)('from MetalLB to Cilium', () => {
       await takeDown(name)
       const k3s = await realK3s()
       const archives = [...k3s.archives, ...REAL_METALLB_IMAGES.split(':')]
-      lab = await up({ name, servers: 1, agents: 1, disabled: components, twin: oneShop, k3s: { ...k3s, archives } })
+      const shape = { servers: 1, agents: 1, disabled: components, twin: withoutNetwork, cluster: false }
+      lab = await up({ name, ...shape, k3s: { ...k3s, archives } })
+      await startWithCilium(lab, valuesBefore())
     }
     operator = await operatorOf(lab)
     if (!operator.hasInventory()) {
       await installMetalLb(lab, REAL_METALLB ?? '')
       await operator.init({ podCidr: 'keep', valuesFile: 'values.yaml' })
     }
-    want({})
-    await operator.must('run', '--yes')
+    const values = { ...valuesBefore(), l2announcements: { enabled: true } }
+    writeFileSync(join(operator.home, 'values.yaml'), stringify(values))
     before = await settings()
-    want({ l2announcements: { enabled: true } })
   })
   afterAll(() => (REAL_LAB === undefined ? takeDown(name) : undefined))
 

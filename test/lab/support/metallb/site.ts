@@ -1,21 +1,37 @@
 import { readFileSync } from 'node:fs'
+import { applyWorkload } from '../../../../src/lab/cluster.ts'
 import { waitUntil } from '../../../../src/lab/host.ts'
 import type { Lab } from '../../../../src/lab/lab.ts'
 import { deployment, namespace, server, service, tcp } from '../../../../src/lab/scenarios/manifests.ts'
 import type { Scenario } from '../../../../src/lab/scenarios/scenario.ts'
 import { addressPool, advertisement, metalLbNamespace } from '../../../support/metallb-objects.ts'
+import { ciliumByHand } from '../cilium-by-hand.ts'
 import { kubectl } from '../default-k3s/ways.ts'
-import { serverOf } from '../lab-access.ts'
+import { onNode, serverOf } from '../lab-access.ts'
 
 const shop = { namespace: 'web', name: 'shop' }
 
-export const oneShop: Scenario = {
-  summary: 'a web server for LoadBalancer Services',
+export const withoutNetwork: Scenario = {
+  summary: 'a K3s without flannel, kube-router and kube-proxy',
   minNodes: 2,
+  k3sFlags(node) {
+    const config = [['flannel-backend', 'none'], ['disable-network-policy', true], ['disable-kube-proxy', true]] as const
+    return { execStart: [], config: node === 's1' ? config : [], dropIns: {} }
+  },
   workload: (_nodes, { server: { image } }) => {
     const command = ['sh', '-c', 'mkdir -p /www; echo shop > /www/index.html; exec httpd -f -p 8080 -h /www']
     return { pods: 1, objects: [namespace('web'), deployment(shop, [server('shop', { image, command }, [tcp(8080)])])] }
   },
+}
+
+/** Starts the K3s of a lab that has `withoutNetwork`. Its nodes are not ready before Cilium runs. */
+export async function startWithCilium(lab: Lab, values: object): Promise<void> {
+  await onNode(lab, 's1', 'systemctl start --no-block k3s')
+  await onNode(lab, 'a1', 'systemctl start --no-block k3s-agent')
+  await apply(lab, JSON.stringify(ciliumByHand(lab, values)), 'create')
+  await kubectl(lab, 'wait --for=create node/s1 node/a1 --timeout=600s')
+  await kubectl(lab, 'wait --for=condition=Ready nodes --all --timeout=900s')
+  await applyWorkload({ lab: lab.name, nodes: lab.nodes, fromArchives: true, running: [], say: console.log }, withoutNetwork)
 }
 
 const sharing = { 'metallb.io/allow-shared-ip': 'mail', 'metallb.io/loadBalancerIPs': '192.168.77.203' }
@@ -37,11 +53,11 @@ export const addressesOf = async (lab: Lab): Promise<string[]> =>
     .trim()
     .split(' ')
 
-/** Tries until the API takes it: MetalLB's webhook answers some time after its start. */
-async function apply(lab: Lab, stdin: string): Promise<void> {
+/** Tries until the API takes it: K3s and MetalLB's webhook answer some time after their start. */
+async function apply(lab: Lab, stdin: string, verb = 'apply'): Promise<void> {
   let refusal = ''
   await waitUntil({ waitingFor: () => refusal, timeoutMs: 300_000, everyMs: 2_000 }, async () => {
-    const { code, stderr } = await lab.exec(serverOf(lab), ['k3s', 'kubectl', 'apply', '-f', '-'], { stdin })
+    const { code, stderr } = await lab.exec(serverOf(lab), ['k3s', 'kubectl', verb, '-f', '-'], { stdin })
     refusal = stderr
     return code === 0 ? true : undefined
   })
