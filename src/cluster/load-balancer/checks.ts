@@ -12,7 +12,7 @@ import { ifAny, kept, movable, readyPodsOf } from './findings.ts'
 import { metalLbStaysOff } from './keepers.ts'
 import { type Layout, policiesFor } from './layout.ts'
 import { servicesMarked } from './marked.ts'
-import { differences, metalLbAddressesKept, metalLbMovable, unproved } from './metallb-checks.ts'
+import { differences, metalLbAddressesKept, metalLbMovable } from './metallb-checks.ts'
 import { titleOf } from './names.ts'
 import { poolFits } from './pool-checks.ts'
 import { addressesToMove, layoutOf } from './way.ts'
@@ -143,6 +143,19 @@ function nothingInTheWay(
   ]
 }
 
+/** With the defaults of 10 requests a second, and 2 s between two looks at a lease. */
+const mostServices = 15
+
+function leasesRenewed({ placed }: Layout, inventory: Inventory): Finding[] {
+  if (placed.length <= mostServices || ownValues({ inventory }).k8sClientRateLimit !== undefined) return []
+  return [
+    movable.warns(
+      `every agent asks the API for the leases of ${placed.length} Services every 2 s, and may lose one to its rate limit`,
+      `write k8sClientRateLimit: {qps: ${placed.length}, burst: ${2 * placed.length}} in your values`,
+    ),
+  ]
+}
+
 function nothingMoves(facts: Facts, { pools }: Balancers): Finding {
   if (pools.length > 0 && !serviceLbRuns(facts)) return movable.fine('it has its pools already')
   const stays = serviceLbRuns(facts)
@@ -176,10 +189,10 @@ export function addressesCanMove(facts: Facts, inventory: Inventory): Finding[] 
       : [
           ...metalLbMovable(facts, metalLb, layout, inventory),
           ...differences(metalLb, layout),
-          ...unproved(facts, metalLb, layout),
           ...metalLbStaysOff(facts, metalLb.keepers),
         ]),
     ...nothingInTheWay(facts, balancers, layout, wantedSettings(inventory)),
+    ...leasesRenewed(layout, inventory),
   ]
 }
 

@@ -9,9 +9,6 @@ import { type Layout, policiesFor } from './layout.ts'
 import { marks } from './names.ts'
 
 const alike = about('new Services get addresses as before')
-/** With the defaults of 10 requests a second, and 2 s between two looks at a lease. */
-const mostServices = 15
-
 const stay = 'or remove l2announcements from your values, and MetalLB stays'
 
 export function metalLbMovable(facts: Facts, metalLb: MetalLb, layout: Layout, { cilium }: Inventory): Finding[] {
@@ -162,33 +159,5 @@ export function differences({ pools }: MetalLb, layout: Layout): Finding[] {
           "add them to Cilium's pools after the run, if you need them",
         ),
     ),
-  ]
-}
-
-/** What this MetalLB has, and no real cluster has shown: docs/load-balancer.md#not-proved */
-export function unproved({ kube }: Facts, { keepers, pools, advertisements }: MetalLb, { placed }: Layout): Finding[] {
-  const has = {
-    'Flux, Argo CD or Helm': keepers.length > 0,
-    'pools for some Services': pools.some((pool) => pool.namespaceSelectors.length + pool.serviceSelectors.length > 0),
-    'advertisements for some Services': advertisements.some(({ serviceSelectors }) => serviceSelectors.length > 0),
-    'externalTrafficPolicy: Local': kube.services.some(({ type, localOnly }) => type === 'LoadBalancer' && localOnly),
-    'other classes': placed.some(({ service }) => service.class !== null),
-  }
-  const found = Object.entries(has).flatMap(([what, isSo]) => (isSo ? what : []))
-  return [
-    ...ifAny(found, (listed) =>
-      movable.warns(
-        `not proved on a real cluster: the move from MetalLB with ${listed}`,
-        'afterwards, try each address from where your clients are',
-      ),
-    ),
-    ...(placed.length <= mostServices
-      ? []
-      : [
-          movable.warns(
-            `not proved on a real cluster: ${placed.length} Services. Each agent asks the API for the lease of each one every 2 s`,
-            `set k8sClientRateLimit.qps to at least ${placed.length} in your values`,
-          ),
-        ]),
   ]
 }

@@ -182,3 +182,9 @@ test.each([
   [{ loadBalancerPool: '192.168.77.0/24' }, /addresses that nodes have: 192.168.77.11/],
   [{ loadBalancerPool: '192.168.77.240/29', version: '1.19.4' }, /take Cilium 1.19.5/],
 ])('the pool of %o blocks', async (cilium, text) => expect(blockers(await factsWith(...atNodes), cilium)).toMatch(text))
+
+test('many Services need a higher rate limit', async () => {
+  const facts = await factsWith(...usual, ...Array.from({ length: 16 }, (_, at) => balanced(`shop/s${at}`, null)))
+  expect(warnings(facts)).toMatch(/k8sClientRateLimit: \{qps: 16/)
+  expect(warnings(facts, { wanted: { values: { k8sClientRateLimit: { qps: 50 } } } })).not.toMatch(/k8sClientRateLimit/)
+})

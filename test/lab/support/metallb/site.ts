@@ -15,7 +15,11 @@ export const withoutNetwork: Scenario = {
   summary: 'a K3s without flannel, kube-router and kube-proxy',
   minNodes: 2,
   k3sFlags(node) {
-    const config = [['flannel-backend', 'none'], ['disable-network-policy', true], ['disable-kube-proxy', true]] as const
+    const config = [
+      ['flannel-backend', 'none'],
+      ['disable-network-policy', true],
+      ['disable-kube-proxy', true],
+    ] as const
     return { execStart: [], config: node === 's1' ? config : [], dropIns: {} }
   },
   workload: (_nodes, { server: { image } }) => {
@@ -31,7 +35,10 @@ export async function startWithCilium(lab: Lab, values: object): Promise<void> {
   await apply(lab, JSON.stringify(ciliumByHand(lab, values)), 'create')
   await kubectl(lab, 'wait --for=create node/s1 node/a1 --timeout=600s')
   await kubectl(lab, 'wait --for=condition=Ready nodes --all --timeout=900s')
-  await applyWorkload({ lab: lab.name, nodes: lab.nodes, fromArchives: true, running: [], say: console.log }, withoutNetwork)
+  await applyWorkload(
+    { lab: lab.name, nodes: lab.nodes, fromArchives: true, running: [], say: console.log },
+    withoutNetwork,
+  )
 }
 
 const sharing = { 'metallb.io/allow-shared-ip': 'mail', 'metallb.io/loadBalancerIPs': '192.168.77.203' }
