@@ -62,9 +62,13 @@ function phaseOf(stage: Stage, context: RunbookContext, hasMoved: boolean) {
   if (stage.id === 'addresses' && isDeepStrictEqual(stage.before, stage.values))
     return phase(stage.id, title, [addresses, builtin('stage', { stage })])
   const waves = wavesOf(context, stage)
+  const only = (id: string, ...steps: Step[]) => (stage.id === id ? steps : [])
   return phase(stage.id, title, [
+    only('masquerading', builtin('stage-rule-added', { stage })),
+    only('native-routing', onRollback('stage-routes-gone', { stage })),
     onRollback('stage-portmap-back', { stage }),
     onRollback('stage-agents-back', { stage }),
+    only('native-routing', onRollback('stage-routes-copied', { stage })),
     builtin('stage-values', { stage }),
     builtin('stage-operator', { stage }),
     waves.map((wave) => [
@@ -72,14 +76,14 @@ function phaseOf(stage: Stage, context: RunbookContext, hasMoved: boolean) {
       // After the last wave, verify follows. But kube-proxy goes only if Cilium serves on every node.
       wave !== waves.at(-1) || stage.id === 'services' ? builtin('stage-served', { stage, wave }) : [],
     ]),
-    stage.id === 'services'
-      ? [
-          builtin('kube-proxy-off-kept'),
-          restartWithoutKubeProxy({ again: hasMoved }),
-          builtin('kube-proxy-off-released'),
-          kubeProxyGone,
-        ]
-      : [],
+    only(
+      'services',
+      builtin('kube-proxy-off-kept'),
+      restartWithoutKubeProxy({ again: hasMoved }),
+      builtin('kube-proxy-off-released'),
+      kubeProxyGone,
+    ),
+    only('masquerading', builtin('stage-rule-gone', { stage })),
     builtin('stage-portmap', { stage }),
     builtin('stage-strategy', { stage }),
     addresses,

@@ -20,7 +20,7 @@ import { onNode } from './support/lab-access.ts'
 const { REAL_LAB, REAL_PODS = '40' } = process.env
 const name = REAL_LAB ?? 'real-your-cilium'
 const virtualAddress = '192.168.77.5'
-const stages = ['services', 'settings', 'masquerading', 'native-routing', 'tunnel-off', 'hubble']
+const stages = ['services', 'settings', 'masquerading', 'host-routing', 'native-routing', 'tunnel-off', 'hubble']
 let lab: Lab
 let operator: Operator
 let wanted: object
@@ -89,7 +89,7 @@ async function expectArrived(): Promise<void> {
     expect(status).toMatch(line)
   for (const node of lab.nodes)
     expect(await onNode(lab, node.name, 'ip -o link; iptables-save')).not.toMatch(
-      /flannel|cilium_vxlan|KUBE-SERVICES|CNI-DN/,
+      /flannel|cilium_vxlan|KUBE-SERVICES|CNI-DN|cni-migrate/,
     )
 }
 
@@ -161,12 +161,14 @@ test('from the end it rolls back to flannel, also a pod with a host port that st
   await addWorkload(lab, Number(REAL_PODS))
   await expectNoPathLost('The rollback from the end', () => operator.must('rollback', '--yes'))
   for (const node of lab.nodes)
-    expect(await onNode(lab, node.name, 'ip -o link; iptables-save')).not.toMatch(/lxc|cilium/i)
+    expect(await onNode(lab, node.name, 'ip -o link; ip rule; iptables-save')).not.toMatch(
+      /lxc|cilium|lookup 198|cni-migrate/i,
+    )
 })
 
 test('killed once in each stage, it resumes', async () => {
   await startAt('flannel')
-  const steps = ['agents-1', 'portmap', 'values', 'agents-1', 'operator', 'strategy']
+  const steps = ['agents-1', 'portmap', 'rule-added', 'values', 'agents-1', 'operator', 'strategy']
   await expectNoPathLost('The run, killed in each stage', async () => {
     await operator.killedAt('task.afterApply:commit', 'run', '--yes')
     for (const [at, stage] of stages.entries())

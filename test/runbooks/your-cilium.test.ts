@@ -44,21 +44,21 @@ function having(values: { kubeProxyReplacement?: unknown }): Facts {
 }
 
 const idsOf = (context: ReturnType<typeof wanting>) =>
-  stagesOf(context).map(({ id, isProved, isAtOnce }) => `${id}${isProved ? '' : '?'}${isAtOnce ? ' at once' : ''}`)
+  stagesOf(context).map(({ id, isAtOnce }) => `${id}${isAtOnce ? ' at once' : ''}`)
 const meta = { id: 'p', createdAt: '2026-12-22T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
 const planned = ({ inventory, facts }: ReturnType<typeof wanting>) =>
   plan(runbookOf(defaultRunbookOf(inventory), inventory), {}, facts, meta)
 
 test.each([
-  [usual, 'services settings masquerading native-routing tunnel-off hubble'],
+  [usual, 'services settings masquerading host-routing native-routing tunnel-off hubble'],
   [{ envoy: { enabled: false }, hubble: { enabled: false } }, 'settings'],
   [
     { ...usual, loadBalancer: { mode: 'dsr' } },
-    'services settings masquerading native-routing tunnel-off dsr-ready dsr hubble',
+    'services settings masquerading host-routing native-routing tunnel-off dsr-ready dsr hubble',
   ],
-  [{ ...usual, bpf: {} }, 'services settings native-routing? at once hubble'],
-  [{ kubeProxyReplacement: true, bgpControlPlane: { enabled: true } }, 'services settings hubble unproved?'],
-  [{ encryption: { enabled: true, type: 'wireguard' } }, 'settings hubble unproved? at once'],
+  [{ ...usual, bpf: {} }, 'services settings native-routing at once hubble'],
+  [{ kubeProxyReplacement: true, bgpControlPlane: { enabled: true } }, 'services settings hubble unproved'],
+  [{ encryption: { enabled: true, type: 'wireguard' } }, 'settings hubble unproved at once'],
 ])('only the stages that %j needs', (values, ids) => {
   expect(idsOf(wanting(values)).join(' ')).toBe(`move ${ids}`)
 })
@@ -102,9 +102,9 @@ test('from the end of each stage, a new plan has the stages that are left', () =
 
 test('with another series of Cilium, no stage is called proved', () => {
   const context = wanting(usual, someFacts(), { version: '1.18.14', podCidr: '10.52.0.0/16' })
-  expect(idsOf(context).filter((id) => !id.endsWith('?'))).toEqual(['move'])
+  expect(stagesOf(context).filter(({ isProved }) => isProved)).toMatchObject([{ id: 'move' }])
   expect(planned(context).findings.map(({ detail }) => detail)).toContainEqual(
-    expect.stringMatching(/^the stage masquerading is not proved. It changes bpf.hostLegacyRouting, bpf.masquerade/),
+    expect.stringMatching(/^the stage masquerading is not proved. It changes bpf.masquerade/),
   )
 })
 
@@ -123,7 +123,7 @@ test('every stage ends with a verify of its name, and the plan lists the values 
   const { steps } = planned(wanting(usual))
   const ends = [...Map.groupBy(steps, ({ phaseId }) => phaseId)].filter(([id, own]) => own.at(-1)?.stepId === id)
   expect(ends.map(([id]) => id).join(' ')).toContain(
-    'move quiet services settings masquerading native-routing tunnel-off hubble',
+    'move quiet services settings masquerading host-routing native-routing tunnel-off hubble',
   )
   expect(steps.filter(({ undo }) => undo && 'impossible' in undo)).toEqual([])
   expect(steps.findLast(({ afterwards }) => afterwards)?.afterwards).toMatch(

@@ -40,7 +40,8 @@ interface Way extends StepContext {
 /** null: the stage is not needed. */
 type Next = (way: Way) => Omit<Stage, 'before'> | null
 
-const provedReleases = '1.19.x'
+/** What was seen on a real cluster. `isProved` of a stage below says whether it has the form that was tried. */
+const proved: { releases: string; stages: readonly string[] } = { releases: '1.19.x', stages: [] }
 
 const servesServices = (values: Values) => isOn(values, 'kubeProxyReplacement')
 const masquerades = (values: Values) => servesServices(values) && isOn(values, 'bpf.masquerade')
@@ -73,7 +74,9 @@ const services: Next = ({ now, end, facts }) => {
 }
 
 const settings: Next = ({ now, end }) => {
-  const paths = settingsBetween(now, end)
+  // Before any node routes natively, so that none masquerades packets between pods.
+  const range = !isNative(now) && routesDirectly(end) ? ['ipv4NativeRoutingCIDR'] : []
+  const paths = [...settingsBetween(now, end), ...differences(now, end).filter((path) => range.includes(path))]
   const isAtConnect =
     servesServices(now) && isOn(now, 'socketLB.hostNamespaceOnly') && !isOn(end, 'socketLB.hostNamespaceOnly')
   if (paths.length === 0 && !isAtConnect) return null
@@ -81,22 +84,27 @@ const settings: Next = ({ now, end }) => {
     id: 'settings',
     title: 'Your settings, in place of those of the move',
     values: taken(now, end, isAtConnect ? [...paths, 'socketLB.hostNamespaceOnly'] : paths),
-    isProved: true,
+    isProved: !isAtConnect,
     ...(isAtConnect && { outage: { what: 'open connections of pods to Services. They end', expectedMs: 1_000 } }),
   }
 }
 
 const masquerading: Next = ({ now, end }) => {
-  const isNew = (has: (values: Values) => boolean) => has(end) && !has(now)
-  if (!isNew(masquerades) && !isNew(routesInBpf)) return null
-  return {
-    id: 'masquerading',
-    title: routesInBpf(end) ? 'eBPF masquerading and host routing' : 'eBPF masquerading',
-    values: taken(now, end, ['bpf.masquerade', 'bpf.hostLegacyRouting']),
-    isProved: routesInBpf(end),
-    outage: { what: 'open connections of pods to nodes and to the outside. They end', expectedMs: 1_000 },
-  }
+  if (masquerades(now) || !masquerades(end)) return null
+  const values = mergeValues(now, { bpf: { masquerade: valueAt(end, 'bpf.masquerade'), hostLegacyRouting: true } })
+  return { id: 'masquerading', title: 'eBPF masquerading', values, isProved: true }
 }
+
+const hostRouting: Next = ({ now, end }) =>
+  routesInBpf(now) || !routesInBpf(end)
+    ? null
+    : {
+        id: 'host-routing',
+        title: 'eBPF host routing',
+        values: taken(now, end, ['bpf.hostLegacyRouting']),
+        isProved: true,
+        outage: { what: 'open connections of pods to nodes and to the outside. They end', expectedMs: 1_000 },
+      }
 
 /** With it, an agent that routes natively keeps its tunnel, and accepts what other nodes still send through it. */
 const keepsTunnel = 'egressGateway.enabled'
@@ -171,6 +179,7 @@ const order: readonly Next[] = [
   services,
   settings,
   masquerading,
+  hostRouting,
   nativeRouting,
   tunnelOff,
   dsrReady,
@@ -203,11 +212,11 @@ export function stagesOf(context: StepContext): Stage[] {
   else if (differences(now(), end).length > 0) stages.push(rest(now(), end))
 
   const version = context.facts.kube.cilium.chart?.version ?? context.inventory.cilium.version
-  const isTried = semver.satisfies(semver.coerce(version) ?? '', provedReleases)
+  const isTried = semver.satisfies(semver.coerce(version) ?? '', proved.releases)
   return [
     ...(isMigrated(context.facts)
       ? []
       : [{ id: 'move', title: 'From flannel to Cilium', before: {}, values: start, isProved: true }]),
-    ...stages.map((stage) => ({ ...stage, isProved: stage.isProved && isTried })),
+    ...stages.map((stage) => ({ ...stage, isProved: stage.isProved && isTried && proved.stages.includes(stage.id) })),
   ]
 }

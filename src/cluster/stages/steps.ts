@@ -5,6 +5,7 @@ import { inYaml } from '../../inventory/problems.ts'
 import { agentsEverywhere } from '../cilium/agent-checks.ts'
 import { guardedAgents } from '../cilium/guarded-steps.ts'
 import { isMigrated } from '../cilium/health.ts'
+import { ciliumPodRange } from '../cilium/kept-range.ts'
 import { faultsAtEnd } from '../cilium/known-faults.ts'
 import { hostPorts } from '../cilium/pod-checks.ts'
 import { podsInRange } from '../cilium/pod-range-checks.ts'
@@ -41,6 +42,8 @@ import { agentRestarted, operatorRestarted, stageWayBack } from './agents.ts'
 import { apiAtEnd, stagesProved, valuesReachable } from './checks.ts'
 import { k3sValues, valuesAtEnd } from './ends.ts'
 import { hasPortmap, portmapWayBack } from './host-ports.ts'
+import { masqueradeMeanwhile, routesMeanwhile } from './meanwhile.ts'
+import { inForce } from './settings.ts'
 import { type Stage, stagesOf } from './stages.ts'
 
 /** One of `stagesOf`. Its id takes the place of `stage` in a step's id. */
@@ -52,6 +55,31 @@ export const wavesOf = (context: StepContext, { isAtOnce }: Stage): Wave[] =>
 
 const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial' } as const
 const dropsPortmap = ({ before, values }: Stage) => hasPortmap(before) && !hasPortmap(values)
+
+type Given = StepContext & { stage: Stage }
+
+function masqueradeRule({ inventory, facts, stage }: Given, isThere: boolean) {
+  const pods = ciliumPodRange(facts, inventory.cilium.podCidr)
+  const notTo = String(stage.values.ipv4NativeRoutingCIDR || pods)
+  return {
+    kind: 'change',
+    operation: bind(masqueradeMeanwhile, () => ({ isThere, pods, notTo })),
+    targets: all,
+    order: 'parallel',
+    risk: 'none',
+    timeoutMs: minutes(1),
+    when: () => inForce(stage.values, 'enableIPv4Masquerade') !== false,
+  } as const
+}
+
+const routesCopy = ({ stage }: Given, what: 'add' | 'delete') =>
+  ({
+    operation: routesMeanwhile(what),
+    targets: all,
+    order: 'parallel',
+    timeoutMs: minutes(1),
+    when: () => !stage.isAtOnce,
+  }) as const
 
 /** What the plan says first of the last stage. */
 function addedValues(context: StepContext): string {
@@ -197,6 +225,34 @@ export const stageSteps = {
   ),
 
   'stage-served': withOptions({ stage, wave }, () => servedAsBefore),
+
+  'stage-rule-added': withOptions({ stage }, (given) => ({
+    ...masqueradeRule(given, true),
+    title: "Add a rule that masquerades the pods' packets meanwhile",
+    why: 'An agent removes its own rule seconds before its programs masquerade.',
+  })),
+
+  'stage-rule-gone': withOptions({ stage }, (given) => ({
+    ...masqueradeRule(given, false),
+    title: 'Delete the rule that masqueraded meanwhile',
+    why: "Cilium's programs masquerade on every node now.",
+  })),
+
+  'stage-routes-copied': withOptions({ stage }, (given) =>
+    rollbackOnly({
+      ...routesCopy(given, 'add'),
+      title: "keep the routes to other nodes' pods while the agents restart",
+      why: 'An agent routes into its tunnel seconds before its programs carry such packets.',
+    }),
+  ),
+
+  'stage-routes-gone': withOptions({ stage }, (given) =>
+    rollbackOnly({
+      ...routesCopy(given, 'delete'),
+      title: 'delete the copy of the routes',
+      why: 'Every node uses its tunnel again.',
+    }),
+  ),
 
   'stage-portmap': withOptions({ stage }, (given) =>
     guardedRules({

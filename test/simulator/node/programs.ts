@@ -164,6 +164,8 @@ export const changeScripts: Readonly<Record<string, Handler>> = {
     mapHostPortsAgain(state, node, network)
     return said('')
   },
+  // Simulated agents change rules, routes and programs in one moment, so nothing has to stand in.
+  meanwhile: () => said(''),
   'forget-results': forgetResults,
   'forget-containers': forgetContainers,
   'give-cni-back': giveCniBack,

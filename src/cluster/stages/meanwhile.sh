@@ -1,0 +1,33 @@
+# shellcheck shell=sh
+# An agent that starts changes rules and routes first, and its programs seconds later. These stand in meanwhile.
+# Changes the node. Safe to repeat. See docs/facts/stages.md#while-an-agent-starts.
+# meanwhile.sh masquerade add|delete PODS NOT_TO
+# meanwhile.sh routes add|delete
+
+. ../../access/ssh/path.sh
+set -eu
+
+case "$1 $2" in
+  masquerade*)
+    pods=$3 not_to=$4
+    rule() { iptables -w 10 -t nat "$1" POSTROUTING -s "$pods" ! -d "$not_to" ! -o cilium_+ -m comment --comment cni-migrate -j MASQUERADE; }
+    # 1: there is no such rule.
+    rule -C 2>/dev/null && found=0 || found=$?
+    case "$2 $found" in
+      'add 1') rule -A ;;
+      'delete 0') rule -D ;;
+      *' 0' | *' 1') ;;
+      *) rule -C ;;
+    esac
+    ;;
+  'routes add')
+    # The kernel's own routes have no gateway, so these are Cilium's.
+    ip -4 route show proto kernel | awk '$2 == "via" && $5 !~ /^cilium_/ { print "route replace", $1, $2, $3, $4, $5, "table 198" }' | ip -batch -
+    ip -4 rule show | grep -q '^198:.*lookup 198' || ip -4 rule add priority 198 lookup 198
+    ;;
+  'routes delete')
+    ! ip -4 rule show | grep -q '^198:.*lookup 198' || ip -4 rule delete priority 198 lookup 198
+    # Fails if the table never had a route.
+    ip -4 route flush table 198 2>/dev/null || :
+    ;;
+esac
