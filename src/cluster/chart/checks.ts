@@ -74,8 +74,9 @@ function adviceFor(words: string, path: string | undefined, own: Values): string
   if (/^ConfigMap \S+ not found/.test(words))
     return 'write k8sServiceHost: 127.0.0.1 and k8sServicePort: 6444, where K3s serves the API on every node'
   if (/^Service Monitor/.test(words)) return withoutMonitors(own)
-  const [, needed] = /requires \.Values\.([\w.]+)=true$/.exec(words) ?? []
-  if (needed !== undefined) return `write ${needed}: true`
+  const required = / requires (.*)/.exec(words)?.[1]?.match(/(?<=\.Values\.)[\w.]+(?==true)/g) ?? []
+  const needed = required.filter((one) => !isOn(own, one))
+  if (needed.length > 0) return `write ${needed.map((one) => `${one}: true`).join(' and ')}`
   if (path !== undefined && valueAt(own, path) === null)
     return `remove ${path}: a key without a value deletes the chart's defaults below it`
   return `change ${path ?? 'your values'} as the chart says`

@@ -116,6 +116,13 @@ test("a removed key that the chart refuses has one finding: the chart's words, w
   ])
 })
 
+test('of the values that a refusal requires, the advice names those that are missing', () => {
+  const refusal = 'SPIRE requires .Values.a.enabled=true and .Values.a.spire=true'
+  expect(problems(answered(contextWith('a: {spire: true}'), { refusal }))).toEqual([
+    expect.stringMatching(/ => write a.enabled: true$/),
+  ])
+})
+
 test('a file of which the chart reads nothing blocks', () => {
   const unread = [{ path: 'releases', meant: null }]
   expect(problems(answered(contextWith('releases: []'), { unread }))).toEqual([
