@@ -4,7 +4,7 @@ import type { Finding } from '../../engine/model.ts'
 import { keepsRange } from '../../inventory/schema.ts'
 import { placeOf } from '../../inventory/values-file/wanted.ts'
 import { isMigrated } from '../cilium/health.ts'
-import { ciliumPodRange } from '../cilium/kept-range.ts'
+import { ciliumPodRange, k3sPodRange } from '../cilium/kept-range.ts'
 import { alwaysDangerous, dangersIn, valueAt } from '../cilium/value-checks.ts'
 import type { Facts } from '../facts/facts.ts'
 import { localApi } from '../k3s/checks.ts'
@@ -52,7 +52,7 @@ export function valuesReachable(context: StepContext): Finding[] {
       return blocks(
         list,
         `The pods have addresses of ${range}`,
-        `write [${range}] there${orMove(`${pools[0]}, which restarts every pod`)}`,
+        `write [${range}] there${orMove(pools.includes(k3sPodRange(facts)) ? 'keep, and write ipam.mode: kubernetes' : `${pools[0]}, which restarts every pod`)}`,
       )
     return usesPool && changes(mask) ? blocks(mask, 'Each node has its part of the range already', write(mask)) : []
   }

@@ -1,0 +1,72 @@
+import { spawnSync } from 'node:child_process'
+import { expect, test } from 'vitest'
+import { quote } from '../../../src/base/quote.ts'
+import { shellFile } from '../../../src/base/shell-file.ts'
+
+const canRun =
+  process.getuid?.() === 0 && spawnSync('sh', ['-c', 'PATH=$PATH:/usr/sbin command -v iptables']).status === 0
+if (!canRun) console.warn('test/cluster/stages/scripts.machine.test.ts is skipped: needs root and iptables')
+
+/** In namespaces of its own, with the script as the function `script`. */
+function withScript(name: string, lines: string): string[] {
+  const text = shellFile(import.meta.url, `../../../src/cluster/stages/${name}`)
+  const input = `set -e; PATH=$PATH:/usr/sbin\nscript() { sh -c ${quote(text)} script "$@"; }\n${lines}`
+  const { status, stdout, stderr } = spawnSync('unshare', ['--net', '--mount', 'sh', '-s'], { input, encoding: 'utf8' })
+  expect(status, stderr).toBe(0)
+  return stdout.trim().split(/ *\n/)
+}
+
+test.skipIf(!canRun)('the rule is added once and deleted once, however often that is asked', () => {
+  const counts = withScript(
+    'meanwhile.sh',
+    `for what in delete add add delete delete; do
+      script masquerade $what 10.42.0.0/16 10.42.0.0/16
+      iptables -t nat -S POSTROUTING | grep -c MASQUERADE || :
+    done`,
+  )
+  expect(counts).toEqual(['0', '1', '1', '0', '0'])
+})
+
+test.skipIf(!canRun)('the copy of the direct routes counts until it is deleted', () => {
+  const ways = withScript(
+    'meanwhile.sh',
+    `for link in eth0 cilium_host; do ip link add $link up type veth peer name $link- && ip link set $link- up; done
+    ip address add 192.168.77.11/24 dev eth0
+    ip route add 10.42.1.0/24 via 192.168.77.21 proto kernel
+    way() { ip route get 10.42.1.5 | grep -o 'dev [^ ]*'; }
+    script routes delete; script routes add
+    ip route replace 10.42.1.0/24 dev cilium_host proto kernel
+    script routes add; way
+    script routes delete; way
+    ip rule | grep -c 198 || :`,
+  )
+  expect(ways).toEqual(['dev eth0', 'dev cilium_host', '0'])
+})
+
+test.skipIf(!canRun)("portmap gets each running pod's own ports, whatever its annotations say", () => {
+  const port = { HostPort: 80, ContainerPort: 8080, Protocol: 'tcp', HostIP: '' }
+  const annotations = { portMappings: '"portMappings":[{"HostPort":22}]', address: '10.9.9.9/32', result: '"result":{' }
+  const cached = (file: string, sandbox: string, portMappings: object[] | null) => {
+    const result = { interfaces: [{ name: 'eth0', sandbox }], ips: [{ address: '10.42.0.7/32' }] }
+    const text = JSON.stringify({ capabilityArgs: { annotations, portMappings }, result })
+    return `printf %s ${quote(text)} > /var/lib/cni/results/${file}-eth0`
+  }
+  const [id, config = '', ...files] = withScript(
+    'portmap-again.sh',
+    `for folder in /var/lib /opt; do mount -t tmpfs none $folder; done
+    mkdir -p /var/lib/cni/results /opt/cni/bin
+    printf '#!/bin/sh\\n{ echo $CNI_CONTAINERID; cat; echo; } >> /opt/calls\\n' > /opt/cni/bin/portmap
+    chmod +x /opt/cni/bin/portmap
+    ${cached('cilium-aa', '/opt', [port])}
+    ${cached('cbr0-bb', '/opt', null)}
+    ${cached('cbr0-cc', '/ended', [port])}
+    script cbr0
+    cat /opt/calls; ls /var/lib/cni/results`,
+  )
+  expect([id, files]).toEqual(['aa', ['cbr0-aa-eth0', 'cbr0-bb-eth0']])
+  expect(JSON.parse(config)).toMatchObject({
+    name: 'cbr0',
+    runtimeConfig: { portMappings: [port] },
+    prevResult: { ips: [{ address: '10.42.0.7/32' }] },
+  })
+})
