@@ -14,6 +14,8 @@ export const holdMs = 10_000
 const renewEveryMs = 2_000
 /** A node that takes longer to answer counts as lost. */
 const answerMs = 5_000
+/** For a node that has just failed: the others wait for it. */
+const secondChanceMs = 1_000
 
 type Switching = Pick<World, 'nodes' | 'kube' | 'clock'>
 
@@ -31,9 +33,9 @@ async function tellSoon(world: Switching, node: string, command: string[], withi
 }
 
 /** `offsetMs`: the node's uptime less this machine's time. The nodes' wall clocks need not agree. */
-async function clockOf(world: Switching, node: string, network: Network) {
+async function clockOf(world: Switching, node: string, network: Network, withinMs = answerMs) {
   const sentMs = world.clock.nowMs()
-  const said = await tellSoon(world, node, ['clock', network])
+  const said = await tellSoon(world, node, ['clock', network], withinMs)
   if (!/^\d{1,13}$/.test(said)) throw new FailedError(`${node} did not tell its uptime`, { host: node })
   const nowMs = world.clock.nowMs()
   return { node, offsetMs: Number(said) - nowMs, tookMs: nowMs - sentMs }
@@ -121,9 +123,10 @@ export async function switchToCilium(
 
 /**
  * Switches the nodes that answer, without waiting for the others or for the API.
+ * @param suspect the node on which the switch to Cilium failed
  * @throws FailedError with the nodes that did not answer. They follow when they read the decision
  */
-export async function switchToFlannel(world: Switching, task: TaskContext): Promise<void> {
+export async function switchToFlannel(world: Switching, task: TaskContext, suspect?: string): Promise<void> {
   const failures: string[] = []
   const answered = async <Answer>(promises: Promise<Answer>[]): Promise<Answer[]> =>
     (await Promise.allSettled(promises)).flatMap((one) => {
@@ -132,7 +135,9 @@ export async function switchToFlannel(world: Switching, task: TaskContext): Prom
       failures.push(messageOf(one.reason))
       return []
     })
-  const clocks = await answered(world.nodes.names.map((node) => clockOf(world, node, 'flannel')))
+  const clocks = await answered(
+    world.nodes.names.map((node) => clockOf(world, node, 'flannel', node === suspect ? secondChanceMs : answerMs)),
+  )
   const nodes = (await answered(propose(world, clocks, 'flannel'))).map(({ node }) => node)
   const renewAll = () => Promise.allSettled(nodes.map((node) => renew(world, node, 'flannel')))
   await meanwhile(world, task, renewAll, (own) => confirm(world, nodes, 'flannel', own))

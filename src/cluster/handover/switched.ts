@@ -42,7 +42,10 @@ async function switchOrGoBack(world: World, task: TaskContext): Promise<void> {
   } catch (error) {
     if (!(error instanceof MigrateError) || task.signal.aborted) throw error
     task.say(`switching back to flannel: ${error.message}`)
-    const outcome = await switchToFlannel(world, task).then(() => 'All nodes are back on flannel', messageOf)
+    const outcome = await switchToFlannel(world, task, error.context.host).then(
+      () => 'All nodes are back on flannel',
+      messageOf,
+    )
     throw new FailedError(`${error.message}. The switch was not confirmed. ${outcome}`, error.context, error)
   }
 }
