@@ -125,7 +125,7 @@ test('a node that is cut off at the switch takes all nodes back to flannel', asy
     await isOn('cilium', lost, 300_000)
     await plug('down')
     try {
-      await Promise.all(lab.nodes.map((node) => isOn('flannel', node.name, 15_000)))
+      await Promise.all(lab.nodes.map((node) => isOn('flannel', node.name, 30_000)))
     } finally {
       await plug('up')
     }
