@@ -82,7 +82,9 @@ test('a move in place is in the trial until its commit changes something', () =>
     const state = stateOf([begun, { kind: 'checkpoint', stepId: 'trial' }, ...later])
     return statusText('home', [{ runId: 'r2', dir: '/runs/r2', state }], null, 80)
   }
-  expect(text()).toMatch(/in the trial: Cilium carries.*migrate resume +commits.*migrate rollback +goes back/s)
+  expect(text()).toMatch(
+    /in the trial: Cilium carries.*migrate resume +commits.*migrate rollback --to proved +switches back/s,
+  )
   expect(text({ kind: 'intent', taskId: 't0', stepId: 'flags', target: 's1', change: {}, undo })).toContain(
     'unfinished',
   )

@@ -17,7 +17,11 @@ export const trialFinding: Finding = about('the cluster is in the trial').fine(
   'Cilium carries the pods; flannel and kube-router stand by',
 )
 
-export const afterTrial = ['migrate resume     commits', 'migrate rollback   goes back to flannel']
+export const afterTrial = [
+  'migrate resume                 commits',
+  'migrate rollback --to proved   switches back to flannel in seconds',
+  'migrate rollback               does that, and then removes Cilium',
+]
 
 /** By what the agents say. The API lists an endpoint for a while after an agent has lost it. */
 export function everyPodHasEndpoint({ kube, nodes }: Facts): Finding[] {

@@ -28,10 +28,11 @@ describe('verify in the trial', () => {
       const evidence = compareEvidence(someFacts(), now)
       return verifyText({ against, watched: null, compared: null, findings, evidence }, { colour: false, width: 80 })
     }
-    expect(shown(trialFacts()).slice(-3)).toEqual([
+    expect(shown(trialFacts()).slice(-4)).toEqual([
       'This is the trial: Cilium carries the pods; flannel and kube-router stand by.',
-      'migrate resume     commits',
-      'migrate rollback   goes back to flannel',
+      'migrate resume                 commits',
+      'migrate rollback --to proved   switches back to flannel in seconds',
+      'migrate rollback               does that, and then removes Cilium',
     ])
     expect(shown(keptFacts()).join()).not.toContain('trial')
   })

@@ -17,7 +17,18 @@ join_network() {
   [ "$1" = adopted ] && { to_cilium "$(lxc_of "$CNI_CONTAINERID")"; return 0; }
 }
 
+# As Cilium's own plugin does. After a boot, pods that failed at once would take the CPU that the agent needs to start.
+wait_for_agent() {
+  for _ in $(seq 30); do
+    [ "$(line_of "$live/network")" = cilium ] || return 0
+    [ ! -S /run/cilium/cilium.sock ] || case $(agent GET "$(endpoint_of "$CNI_CONTAINERID")") in *200 | *404) return 0 ;; esac
+    sleep 1
+  done
+  return 1
+}
+
 add_pod() {
+  wait_for_agent || refuse "Cilium's agent does not answer"
   # The rollback waits for pods that are starting.
   exec 8>"$live/starting" && flock -s 8
   mkdir -p "$live/started" && : > "$live/started/$CNI_CONTAINERID"
