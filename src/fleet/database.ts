@@ -80,21 +80,23 @@ const assignments = (changes: object): string =>
     .map((key, at) => `"${key}" = $${at + 1}`)
     .join(', ')
 
-/** While PostgreSQL restarts, its socket file or its container's name is gone. DBOS would end a workflow for that, and waits when it is refused. */
-const refusedIfMissing = (): Socket =>
-  new Socket().on('error', (error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT' || error.code === 'ENOTFOUND') error.code = 'ECONNREFUSED'
-  })
+/**
+ * DBOS waits for the database after some errors of a socket, and ends the workflow after others. A restart has those too:
+ * EPIPE, a socket file that is gone, a container's name that is gone. The message keeps what it was.
+ */
+function asReset(error: NodeJS.ErrnoException): void {
+  if (error.syscall !== undefined) error.code = 'ECONNRESET'
+}
 
 export function poolOf(connectionString: string, limits: pg.PoolConfig): pg.Pool {
   const pool = new pg.Pool({
-    ...{ connectionString, stream: refusedIfMissing, connectionTimeoutMillis: 30_000, ...limits },
+    ...{ connectionString, stream: () => new Socket().on('error', asReset), connectionTimeoutMillis: 30_000, ...limits },
     ...{ keepAlive: true, keepAliveInitialDelayMillis: 10_000 },
     // A worker that freezes in a transaction must not keep the others from its rows.
     idle_in_transaction_session_timeout: 30_000,
   })
   // Without listeners, a connection that is lost between two queries ends the process. The next query reports it.
-  return pool.on('error', () => {}).on('connect', (client) => client.on('error', () => {}))
+  return pool.on('error', () => {}).on('connect', (client) => client.on('error', asReset))
 }
 
 export class Database extends Tables implements AsyncDisposable {

@@ -178,9 +178,11 @@ export async function abandon(tables: Tables, jobs: readonly Job[]): Promise<voi
     'job = any($1)',
     jobs.map(({ id }) => id),
   )
-  const reason = "its workflow ended without a result. The worker's output may say why"
+  const reason = 'its workflow ended without a result, and its run may have begun. To go on: migrate fleet resume --all'
   const names = left.map(({ name }) => name)
   await tables.setMembers(names, { ...noJob, state: 'held', cause: 'failed', reason, wantsRollback: false })
-  if (left.some(({ action }) => action !== 'plan'))
-    await tables.setControl({ state: 'stopped', reason: `the workflow of ${names[0]} ended without a result` })
+  if (left.every(({ action }) => action === 'plan')) return
+  const why = `the workflow of ${names[0]} ended without a result`
+  await tables.setControl({ state: 'stopped', reason: why })
+  await tables.keep('the fleet', `stopped: ${why}`, left)
 }

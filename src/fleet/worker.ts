@@ -182,6 +182,12 @@ class Running implements Host {
     for (const { workflowID, queueName = rolloutQueue } of idle)
       if (this.#stranded.includes(workflowID)) await DBOS.resumeWorkflow(workflowID, { queueName })
     this.#stranded = idle.map(({ workflowID }) => workflowID)
+    // A rollout that ended in an error would leave the fleet running with nobody at work. One too many does no harm.
+    const { state, turn } = await this.database.control()
+    if (state !== 'running') return
+    const rollouts = await listed({ workflowName: 'rollout', status: ['ENQUEUED', 'PENDING'] })
+    const another = { workflowName: 'rollout', queueName: rolloutQueue, appVersion: application.version }
+    if (rollouts.length === 0) await DBOS.enqueueWorkflowWithOptions(another, turn)
   }
 }
 

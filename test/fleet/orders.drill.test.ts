@@ -138,14 +138,17 @@ test('a run goes on to its end while the database is gone', async () => {
   expect((await expectTruth(fleet)).counts).toEqual({ moved: 2 })
 })
 
-test('a workflow that the database gave to a worker, and the worker never got, is run', async () => {
+test.each([
+  ['was given to a worker that never got it', 'PENDING'],
+  ['has ended in an error', 'ERROR'],
+])('the fleet goes on when its rollout %s', async (_what, status) => {
   await using fleet = await simulatedFleet(shops(1), atOnce)
   const { child } = await fleet.worker('w1')
   await planAndApprove(fleet)
   child.kill('SIGSTOP')
   await fleet.fleet('run', '--no-wait')
-  const taken = `update dbos.workflow_status set status = 'PENDING', executor_id = 'w1' where status = 'ENQUEUED'`
-  expect(await fleet.database.rows(`${taken} returning name`)).toEqual([{ name: 'rollout' }])
+  const taken = `update dbos.workflow_status set status = $1, executor_id = 'w1' where status = 'ENQUEUED'`
+  expect(await fleet.database.rows(`${taken} returning name`, status)).toEqual([{ name: 'rollout' }])
   child.kill('SIGCONT')
   await atRest(fleet)
   expect(await statesOf(fleet)).toEqual(['moved'])
