@@ -69,7 +69,7 @@ async function confirm(self: Command, question: string): Promise<void> {
 
 /** Prints a line when something has changed. The workers do the work, so nothing is lost when this ends. */
 async function follow(database: Database, planning?: { hasEnded(): Promise<boolean> }): Promise<void> {
-  printNote('the workers go on after Ctrl-C. To stop the fleet: migrate fleet pause')
+  printNote(`the workers go on after Ctrl-C${planning ? '' : '. To stop the fleet: migrate fleet pause'}`)
   let [last, lastMs] = ['', 0]
   for (;;) {
     let line: string
@@ -80,7 +80,7 @@ async function follow(database: Database, planning?: { hasEnded(): Promise<boole
     } catch (error) {
       line = `waiting for the database: ${problemOf(error)}`
     }
-    if (line !== last && Date.now() - lastMs >= 2000) {
+    if (line !== last && Date.now() - lastMs >= (planning ? 10_000 : 2000)) {
       process.stderr.write(timed(line))
       ;[last, lastMs] = [line, Date.now()]
     }
@@ -117,7 +117,8 @@ export async function worker(self: Command): Promise<void> {
     process.stderr.write(failureText(failure))
     process.exit(failure.exitCode)
   })
-  process.exit(exitCodes.done)
+  // After the command has returned: main.js takes an earlier exit for one that hung.
+  setImmediate(() => process.exit())
 }
 
 export async function plan(self: Command): Promise<void> {

@@ -14,7 +14,7 @@ const shops = Array.from({ length: 24 }, (_, index) => ({
 const say = (text: string): void => console.log(`\n# ${text}`)
 
 process.on('SIGINT', () => process.exit(130))
-say('Starting PostgreSQL and two workers, for 24 simulated shops with a short runbook.')
+say('Starting PostgreSQL and two workers, for 24 simulated shops.')
 await using fleet = await simulatedFleet(shops, {
   waves: { largest: 8, trial: '1s', verifyFor: '1s' },
   reconnectFor: '5s',
@@ -35,7 +35,7 @@ await type(0, 'plan')
 for (const { id } of (await fleet.status()).groups) await type(0, 'approve', id, '--yes')
 say(`After the approval, someone edits the K3s settings of ${shopName(19)}.`)
 drift(fleet.inventoryOf(shopName(19)))
-say(`${shopName(4)} will lose its connection for a moment. ${shopName(11)} will lose a node, which stops the fleet.`)
+say(`${shopName(4)} will lose its connection for a moment, and ${shopName(11)} a node.`)
 await type(1, 'run')
 say('That shop needs a visit. The others go on.')
 await type(3, 'resume')
