@@ -127,8 +127,9 @@ export function tunnelProblem(facts: Facts, tunnelPort: number, names = Object.k
  */
 export function routingProblem(facts: Facts, mode: RoutingMode, tunnelPort: number): string | null {
   const nodes = Object.values(facts.nodes)
-  // An egress gateway keeps the tunnel, also with native routing.
-  if (mode === 'native' && facts.kube.cilium.config?.['enable-egress-gateway'] !== 'true') {
+  // An egress gateway keeps the tunnel, also with native routing. Older releases have the second key.
+  const keys = ['enable-egress-gateway', 'enable-ipv4-egress-gateway']
+  if (mode === 'native' && !keys.some((key) => facts.kube.cilium.config?.[key] === 'true')) {
     const withTunnel = nodes.find(({ network }) => network.links.some(({ name }) => name === 'cilium_vxlan'))
     if (withTunnel) return `${withTunnel.name}: the interface cilium_vxlan still exists`
   }

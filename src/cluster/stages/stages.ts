@@ -114,7 +114,10 @@ const nativeRouting: Next = ({ now, end }) => {
   const paths = ['routingMode', 'autoDirectNodeRoutes', 'ipv4NativeRoutingCIDR', 'directRoutingSkipUnreachable']
   const stage = { id: 'native-routing', title: 'Native routing', values: taken(now, end, paths) }
   const canKeepTunnel =
-    routesInBpf(now) && !isOn(now, 'ciliumEndpointSlice.enabled') && (now.identityAllocationMode ?? 'crd') === 'crd'
+    routesInBpf(now) &&
+    now.enableIPv4Masquerade !== false &&
+    !isOn(now, 'ciliumEndpointSlice.enabled') &&
+    (now.identityAllocationMode ?? 'crd') === 'crd'
   return canKeepTunnel
     ? { ...stage, values: withValue(stage.values, keepsTunnel, true), isProved: true }
     : { ...stage, isProved: false, isAtOnce: true, outage: podsApart }
