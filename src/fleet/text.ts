@@ -39,8 +39,8 @@ export function workerText({ isUp, heir, seenAt }: FleetStatus['workers'][number
   return isUp ? 'up' : seenAt === null ? 'down' : `not seen since ${timeText(seenAt)}`
 }
 
-export const detailText = ({ doing, cause, reason, run }: ClusterStatus): string =>
-  doing ?? (reason === null ? (run?.stands ?? '') : cause === null ? reason : `${cause}: ${reason}`)
+export const detailText = ({ state, doing, cause, reason, run }: ClusterStatus): string =>
+  doing ?? (cause === null ? (reason ?? (state === 'stopped' ? (run?.stands ?? '') : '')) : `${cause}: ${reason}`)
 
 /** What a person can do now: why, and the command. */
 export function nextSteps({ state, counts, workers, groups, clusters }: FleetStatus): [string, string][] {
@@ -175,6 +175,6 @@ export function progressText({ state, wave, counts, plans, busy, missing }: Prog
   if (isPlanning) return `planning: ${clustersText(plans)} left${waits}`
   if (state !== 'running') return `${state}: ${clustersText(busy)} still under way${waits}`
   const inWave = countsText(counts)
-  const idle = busy === 0 ? '. Waiting for a window or the next verification' : ''
+  const idle = busy === 0 ? '. Waits to verify, or for a window' : ''
   return `${inWave === '' ? 'before the next wave' : `wave ${wave}: ${inWave}`}${waits}${idle}`
 }

@@ -1,8 +1,10 @@
 /** `npm run demo:fleet`: 24 simulated shops move as a fleet. The commands, the workers and PostgreSQL are the real ones. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { copyFileSync, mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { type Shop, shopName, simulatedFleet } from './support/fleet.ts'
+import { mainFile, type Shop, shopName, simulatedFleet } from './support/fleet.ts'
 import { drift } from './support/history.ts'
 
 const regions = ['north', 'south', 'west']
@@ -23,10 +25,8 @@ await Promise.all(['w1', 'w2'].map((name) => fleet.worker(name)))
 
 async function type(expected: number, ...args: string[]): Promise<void> {
   console.log(`\n$ migrate fleet ${args.join(' ')}`)
-  const { child, ended } = fleet.start('fleet', ...args)
-  child.stdout?.pipe(process.stdout)
-  child.stderr?.pipe(process.stderr)
-  const code = await ended
+  const options = { cwd: fleet.folder, env: { ...process.env, MIGRATE_DATABASE_URL: '' }, stdio: 'inherit' } as const
+  const [code] = await once(spawn(process.execPath, [mainFile, 'fleet', ...args], options), 'exit')
   if (code !== expected) throw new Error(`it ended with exit code ${code}, not ${expected}`)
 }
 
