@@ -86,7 +86,7 @@ export const withoutRollout = (values: string): string =>
 
 const heldFor = 'cni-migrate.io/held-for'
 
-/** As withoutRollout, with an annotation of the DaemonSet by which helm's record of these values is told from the one before. */
+/** As withoutRollout, plus an annotation of the DaemonSet. It makes helm's new record differ from the last one. */
 export const heldBack = (values: string, what: string): string =>
   edited(withoutRollout(values), { annotations: { ...read(values).annotations, [heldFor]: what } })
 

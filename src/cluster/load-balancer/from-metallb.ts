@@ -63,7 +63,7 @@ function advertises({ pools, poolSelectors }: Advertisement, { name, labels }: M
 
 /**
  * MetalLB advertises pools, and Cilium announces Services. Advertisements that differ only in their pools become one policy. If
- * that leaves pools out, their Services are told apart by the label.
+ * that leaves pools out, the label marks their Services.
  */
 function policiesOf(
   facts: Facts,

@@ -20,7 +20,7 @@ export type OwnerName = 'kube-router' | 'kube-proxy' | 'flannel' | 'cilium' | 'p
 export interface Owner {
   finders(node: NodeFacts): RuleFinder[]
   ownsSet(set: IpSet): boolean
-  /** Its rules are told by the node's sandboxes and interfaces too. */
+  /** To find its rules, the node's sandboxes and interfaces are needed too. */
   dependsOnPods?: true
 }
 
