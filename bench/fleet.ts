@@ -7,8 +7,8 @@ import { join } from 'node:path'
 import { type SimulatedFleet, shopName, simulatedFleet } from '../test/fleet/support/fleet.ts'
 import { historyOf } from '../test/fleet/support/history.ts'
 
-/** A real move takes minutes, which makes the fleet's share smaller. */
-const changeMs = 30_000
+/** Less than any real move that was measured. The fleet's cost for a wave is fixed, so a longer move makes its share smaller. */
+const changeMs = 120_000
 const largest = 500
 
 /** With its children that have ended. */
