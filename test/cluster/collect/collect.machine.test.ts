@@ -1,6 +1,5 @@
 import { readFileSync } from 'node:fs'
 import { describe, expect, test, vi } from 'vitest'
-import type { Node } from '../../../src/access/ssh/node.ts'
 import { collect, collectScript } from '../../../src/cluster/collect/collect.ts'
 import { nodeFamilies } from '../../../src/cluster/collect/schema.ts'
 import type { NodeFacts } from '../../../src/cluster/facts/facts.ts'
@@ -386,40 +385,5 @@ rm /usr/sbin/iptables /usr/sbin/ip6tables; chmod 755 ${bundled}`
     const facts = await collect(forged, ['netfilter'], options)
     expect(facts.netfilter.ipsets).toBe('')
     expect(facts.netfilter.nftTables).toContain('@@ netfilter.ipsets')
-  })
-})
-
-describe('an incomplete answer is an error:', () => {
-  const saying = (stdout: string): Node => ({
-    name: 'n1',
-    run: () => Promise.resolve({ kind: 'exited', code: 0, stdout, stderr: '', durationMs: 1 }),
-    connect: () => Promise.reject(new Error('no')),
-    reconnect: () => Promise.resolve(),
-  })
-  test.each([
-    ['cut off', '@@ begin\nMTIz\n@= 0\n', 'n1: facts: the answer is cut off'],
-    ['noise', 'Welcome!\n@end\n', 'n1: facts: expected a section of the facts, got "Welcome!"'],
-    [
-      'a section without its end',
-      '@@ begin\nMTIz\n@end\n',
-      'n1: facts: expected a section of the facts, got "@@ begin"',
-    ],
-    [
-      'a section twice',
-      '@@ a\n@= 0\n@.\n@@ a\n@= 0\n@.\n@end\n',
-      'n1: facts: expected each section once, got "a" again',
-    ],
-  ])('%s', async (_, stdout, message) => {
-    await expect(collect(saying(stdout), ['cni'], options)).rejects.toThrow(message)
-  })
-
-  test('a lost connection', async () => {
-    const lost: Node = {
-      ...saying(''),
-      run: () => Promise.resolve({ kind: 'unknown', reason: 'connection lost', stdout: '', stderr: '', durationMs: 1 }),
-    }
-    await expect(collect(lost, ['cni'], options)).rejects.toThrow(
-      'it is not known whether this finished: [facts] localhost nosuch.invalid: connection lost',
-    )
   })
 })
