@@ -5,6 +5,12 @@ import { z } from 'zod'
 import type { Lab } from '../../src/lab/lab.ts'
 import { nodeDir } from '../../src/lab/layout.ts'
 
+const ended = z.object({ reason: z.string().default(''), exitCode: z.number(), message: z.string().default('') })
+const container = z.object({
+  restartCount: z.number(),
+  lastState: z.object({ terminated: ended.optional() }).optional(),
+})
+
 const podSchema = z
   .object({
     metadata: z.object({
@@ -18,7 +24,7 @@ const podSchema = z
     status: z.object({
       phase: z.string(),
       podIP: z.string().optional(),
-      containerStatuses: z.array(z.object({ restartCount: z.number() })).default([]),
+      containerStatuses: z.array(container).default([]),
       conditions: z.array(z.object({ type: z.string(), status: z.string() })).default([]),
     }),
   })
@@ -34,6 +40,7 @@ const podSchema = z
     isEnding: metadata.deletionTimestamp !== undefined || ['Succeeded', 'Failed'].includes(status.phase),
     isReady: status.conditions.some((one) => one.type === 'Ready' && one.status === 'True'),
     restarts: status.containerStatuses.reduce((sum, { restartCount }) => sum + restartCount, 0),
+    lastEnd: status.containerStatuses.find(({ lastState }) => lastState?.terminated)?.lastState?.terminated,
   }))
 export type Pod = z.infer<typeof podSchema>
 

@@ -132,6 +132,7 @@ export function podLedger() {
       const note = (kind: keyof typeof found, what: string) =>
         found[kind].set(what, found[kind].get(what) ?? iso(Date.now()))
       const nameOf = ({ namespace, name }: Pod) => `${namespace}/${name}`
+      const whyEnded = ({ lastEnd }: Pod) => (lastEnd ? `: ${Object.values(lastEnd).join(' ')}` : '')
       const living = new Map(pods.filter((pod) => !pod.isOnHostNetwork && !pod.isEnding).map((pod) => [pod.uid, pod]))
       for (const [uid, before] of known) {
         const now = living.get(uid)
@@ -140,7 +141,7 @@ export function podLedger() {
           known.delete(uid)
           continue
         }
-        if (now.restarts > before.restarts) note('restarted', nameOf(now))
+        if (now.restarts > before.restarts) note('restarted', nameOf(now) + whyEnded(now))
         if (before.isReady && !now.isReady) note('turnedUnready', nameOf(now))
         if (before.address && now.address && now.address !== before.address)
           note('addressChanged', `${nameOf(now)}: ${before.address} to ${now.address}`)
