@@ -89,12 +89,19 @@ const setFlags =
     ...(pointOfNoReturn === undefined ? {} : { pointOfNoReturn }),
   })
 
+const lastToRestart = (facts: Facts, { lifeboat }: Inventory) =>
+  [...nodesOfRole(facts, 'server', lifeboat), ...nodesOfRole(facts, 'agent', lifeboat)].at(-1)
+
 const restart = (rolling: Rolling, role: Role, inventory: Inventory) =>
   ({
     ...inTurn(rolling, role, inventory),
     kind: 'change',
     why: 'K3s reads flags only when it starts. Pods still talk to each other.',
-    operation: bind(k3sRestarted, () => ({ flannel: rolling.flannel })),
+    operation: bind(k3sRestarted, (facts: Facts, target) => ({
+      flannel: rolling.flannel,
+      // After the other restarts, Cilium may serve Services, and its agents may restart at once.
+      ...(rolling === commit && target === lastToRestart(facts, inventory) && { isLast: true as const }),
+    })),
     takesMs: 35_000,
   }) as const
 

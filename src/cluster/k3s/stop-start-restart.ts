@@ -189,6 +189,8 @@ interface RestartChange {
   mainPid: number
   /** Whether K3s must run flannel afterwards. */
   flannel: boolean
+  /** No other K3s stops soon after this one. */
+  isLast?: true
 }
 
 /** Why the restarted K3s does not run with the wanted flags, or null. */
@@ -211,7 +213,7 @@ async function restartAlone(world: World, target: string, unit: string, task: Ta
 }
 
 async function waitForRestart(world: World, target: string, change: RestartChange, task: TaskContext): Promise<void> {
-  const leases = newLeases(target)
+  const leases = newLeases(target, change)
   await waitFor(world, task, `${change.unit} on ${target}, and a healthy cluster`, async () => {
     // The API and the node are busy starting, so they are asked only once the unit is active.
     const node = (await world.look(['unit'], [target])).nodes[target]
@@ -231,7 +233,7 @@ async function waitForRestart(world: World, target: string, change: RestartChang
  * the second heartbeat where a Service would notice, and for the controller that updates Services
  * (docs/facts/k3s.md#ready-is-stale-after-a-restart).
  */
-function newLeases(target: string) {
+function newLeases(target: string, { isLast }: RestartChange) {
   // The first renewal may be the old process's, and may have the time of another server.
   const [heartbeats, renewals] = [new Set<number>(), new Set<number>()]
   let sinceMs = Number.POSITIVE_INFINITY
@@ -246,7 +248,7 @@ function newLeases(target: string) {
       const renewMs = leaseRenewedMs(kube, 'kube-controller-manager')
       if (heartbeatMs && heartbeatMs > sinceMs) heartbeats.add(heartbeatMs)
       if (renewMs) renewals.add(renewMs)
-      const needed = losesBackends(kube, target) ? 2 : 1
+      const needed = !isLast && losesBackends(kube, target) ? 2 : 1
       if (heartbeats.size < needed) return `${heartbeats.size} of ${needed} heartbeats since the restart`
       return hasControllerLeases(facts) && renewals.size < 2 ? 'no server runs the controller manager yet' : null
     },
@@ -254,12 +256,12 @@ function newLeases(target: string) {
 }
 
 /** Always a change, because on an agent nothing shows whether K3s was restarted since the flags changed. */
-export const k3sRestarted: Operation<Facts, World, { flannel: boolean }, RestartChange> = {
+export const k3sRestarted: Operation<Facts, World, Pick<RestartChange, 'flannel' | 'isLast'>, RestartChange> = {
   name: 'k3s.restarted',
   reads: ['unit'],
-  diff(facts, target, { flannel }) {
+  diff(facts, target, wanted) {
     const unit = facts.nodes[target]?.unit
-    return unit ? { unit: unit.name, mainPid: unit.mainPid, flannel } : null
+    return unit ? { unit: unit.name, mainPid: unit.mainPid, ...wanted } : null
   },
   predict: (facts, target, { flannel }) => withFlannel(facts, target, flannel),
   fingerprint: ({ unit, flannel }) => ({ unit, flannel }),

@@ -90,6 +90,7 @@ test('no server is restarted before every etcd member votes and is connected to 
 test.each([
   { when: 'no Service would notice', probed: false, heartbeats: ['0 of 1', '0 of 1'] },
   { when: 'a Service has a pod with a probe there', probed: true, heartbeats: ['0 of 2', '0 of 2', '1 of 2'] },
+  { when: 'no K3s stops after it', probed: true, isLast: true, heartbeats: ['0 of 1', '0 of 1'] },
 ])('a restart is complete with a new process, its flags, a healthy cluster and new leases: $when', async (given) => {
   const { api, world, shown, task, s2, etcd, change } = onS2()
   const labels = { app: 'web' }
@@ -117,7 +118,7 @@ test.each([
   ]
   let happened = 0
   api.onLook = () => happened < shown.length && events[happened++]?.()
-  await k3sRestarted.verify(world, 's2', change, task)
+  await k3sRestarted.verify(world, 's2', { ...change, isLast: given.isLast }, task)
   expect(shown).toEqual(
     [
       'the old process of k3s still runs',
