@@ -67,7 +67,11 @@ async function runSteps<Facts, World>(session: Session<Facts, World>, until: str
     context.emit({ kind: 'checkpoint', stepId: planned.stepId })
     faultPoint('step.afterCheckpoint', planned.stepId)
   }
-  if (until !== undefined) await stopRun(session, `stopped at the checkpoint ${until}, as asked`, until)
+  if (until !== undefined) {
+    const step = session.steps.get(until)
+    const next = step?.kind === 'gate' ? step.waysOn : undefined
+    await stopRun(session, `stopped at the checkpoint ${until}, as asked`, until, next)
+  }
   await journal.append({ kind: 'run-finished' })
   context.emit({ kind: 'run-finished' })
   return 'finished'

@@ -7,6 +7,7 @@ import type { RunState } from '../engine/state.ts'
 import { roughly, undoText } from './plan-summary.ts'
 import type { TextOptions } from './plan-text.ts'
 import { type RollbackEffects, rollbackEffects } from './rollback-effects.ts'
+import { restsInTrial } from './status-text.ts'
 import { table, wrap } from './table.ts'
 
 interface Rollback {
@@ -38,8 +39,12 @@ export function rollbackText({ runId, plan, state, steps, to }: Rollback, { colo
     '',
     colours.bold('It undoes these steps, in this order:'),
     ...undone,
+    ...(to === null && restsInTrial(state) ? ['', ...wrap(fromTrial, width)] : []),
   ].join('\n')}\n`
 }
+
+const fromTrial =
+  'flannel carries the pods again after a few seconds. Then Cilium is removed. To keep it ready: migrate rollback --to proved'
 
 const afterwards = 'until you resume the run or roll back further'
 

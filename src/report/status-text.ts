@@ -9,7 +9,7 @@ import { reachableCheckpoints, toRollBack, waysOn } from '../engine/ways-on.ts'
 import { paragraph, table } from './table.ts'
 
 /** Whether a move in place has switched, and its commit has not begun. */
-function restsInTrial({ direction, finished, checkpoints, steps }: RunState): boolean {
+export function restsInTrial({ direction, finished, checkpoints, steps }: RunState): boolean {
   const later = [...steps].slice([...steps.keys()].indexOf('trial') + 1)
   const hasGoneOn = later.some(([, { tasks }]) => [...tasks.values()].some((task) => notUndone(task).length > 0))
   return finished === null && direction !== 'rollback' && checkpoints.includes('trial') && !hasGoneOn
