@@ -34,6 +34,8 @@ export interface FactsSources {
   clock: Clock
 }
 
+const probes = ['reachability', 'paths', 'entrances', 'ways', 'probed'] as const
+
 const isNodeFamily = (name: string): name is NodeFamily => nodeFamilies.some((family) => family === name)
 
 /** Waits for all, and throws one error with every reason. A reason that all nodes share is listed once. */
@@ -142,14 +144,11 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         ...(previous?.paths === undefined ? {} : { paths: previous.paths }),
         ...(previous?.entrances === undefined ? {} : { entrances: previous.entrances }),
       }
-      return {
-        ...facts,
-        ...(families.includes('reachability') ? { reachability: await sources.reachability(facts) } : {}),
-        ...(families.includes('paths') ? { paths: await sources.paths(facts) } : {}),
-        ...(families.includes('entrances') ? { entrances: await sources.entrances(facts) } : {}),
-        ...(families.includes('ways') ? { ways: await sources.ways(facts) } : {}),
-        ...(families.includes('probed') ? { probed: await sources.probed(facts) } : {}),
-      }
+      // Together, because each waits for attempts that time out.
+      const tried = await waitForAll(
+        probes.filter((name) => families.includes(name)).map(async (name) => [name, await sources[name](facts)]),
+      )
+      return { ...facts, ...Object.fromEntries(tried) }
     },
   }
 }
