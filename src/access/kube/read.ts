@@ -2,7 +2,7 @@ import type { z } from 'zod'
 import { FailedError } from '../../base/errors.ts'
 import type { KindRef, KubeApi } from './api.ts'
 import { KubeError, KubeUnreachableError } from './errors.ts'
-import { type KubeFacts, suspendedAnnotation, suspendedByTest } from './facts.ts'
+import { type KubeFacts, type KubePod, suspendedAnnotation, suspendedByTest } from './facts.ts'
 import { readHelmRelease } from './helm-release.ts'
 import * as objects from './objects.ts'
 
@@ -49,6 +49,12 @@ export async function listOf<S extends z.ZodType>(api: KubeApi, kind: KindRef, s
 async function getOf<S extends z.ZodType>(api: KubeApi, kind: KindRef, name: string, schema: S) {
   const object = await api.get(kind, name, 'kube-system')
   return object === null ? null : parsed(schema, kind, object)
+}
+
+/** A pod of kube-system, as the facts have it. null: it does not exist. */
+export async function readSystemPod(api: KubeApi, name: string): Promise<KubePod | null> {
+  const pod = await getOf(api, { apiVersion: 'v1', kind: 'Pod' }, name, objects.pod)
+  return pod && objects.podFacts(pod)
 }
 
 async function readFlux(api: KubeApi): Promise<KubeFacts['flux']> {

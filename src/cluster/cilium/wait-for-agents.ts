@@ -1,3 +1,5 @@
+import type { KubePod } from '../../access/kube/facts.ts'
+import { readSystemPod } from '../../access/kube/read.ts'
 import { MigrateError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import type { TaskContext } from '../../engine/model.ts'
@@ -22,15 +24,39 @@ export async function waitForAgents(
   nodes?: readonly string[],
 ): Promise<void> {
   const failing = failingAgents()
+  let last: { found: string | null; starting: KubePod | undefined; atMs: number } | undefined
   await waitFor(world, task, what, async () => {
+    if (
+      last?.starting &&
+      world.clock.nowMs() - last.atMs < longestGapMs &&
+      (await isStillStarting(world, last.starting))
+    )
+      return last.found
     const facts = await world.look(families)
     if (isHelmJobWaiting(facts.kube)) await letHelmJobStart(world.kube)
     const found = problem(facts)
     const agent = found === null ? null : failing(facts)
     if (agent) throw await cannotStart(world, agent)
+    last = { found, starting: facts.kube.pods.findLast(isStarting), atMs: world.clock.nowMs() }
     return found
   })
   if (nodes?.length !== 0) await settlePolicyMaps(world, task, nodes)
+}
+
+/** A starting agent needs the CPU that the API spends on all facts. So while one starts, these are read only so often. */
+const longestGapMs = 5_000
+
+const isStarting = ({ namespace, labels, owner, ready, phase, restarts, node }: KubePod): boolean =>
+  namespace === 'kube-system' &&
+  node !== null &&
+  restarts === 0 &&
+  (owner === 'Job/helm-install-cilium'
+    ? ['Pending', 'Running'].includes(phase)
+    : labels['k8s-app'] === 'cilium' && !ready)
+
+async function isStillStarting(world: World, { name }: KubePod): Promise<boolean> {
+  const now = await readSystemPod(world.kube, name)
+  return now !== null && isStarting(now)
 }
 
 /**
