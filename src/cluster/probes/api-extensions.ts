@@ -2,6 +2,8 @@
 import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import { KubeUnreachableError } from '../../access/kube/errors.ts'
+import { kinds } from '../load-balancer/names.ts'
+import { isOff } from '../load-balancer/switched.ts'
 import { compareText } from './choose-pairs.ts'
 import type { Way } from './facts.ts'
 
@@ -18,9 +20,22 @@ export const mostExtensions = 24
 const name = z.string().regex(/^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$/)
 const service = z.object({ namespace: name, name, port: z.int().nullish() })
 const apiService = z.object({ spec: z.object({ group: name, version: name, service }) })
-const configuration = z.object({
-  webhooks: z.array(z.object({ clientConfig: z.object({ service: service.nullish() }) })),
+const webhook = z.object({
+  clientConfig: z.object({ service: service.nullish() }),
+  rules: z.array(z.object({ apiGroups: z.array(z.string()).nullish() })).nullish(),
 })
+const configuration = z.object({ webhooks: z.array(webhook) })
+type Webhook = z.infer<typeof webhook>
+
+const isMetalLbs = ({ rules }: Webhook): boolean =>
+  rules?.length ? rules.every(({ apiGroups }) => apiGroups?.join() === 'metallb.io') : false
+
+/** MetalLB's webhook judges only its own kinds. Once a run has switched MetalLB off, it is meant to be down. */
+async function inUse(kube: KubeApi, webhooks: readonly Webhook[]): Promise<Webhook[]> {
+  const namespace = webhooks.find(isMetalLbs)?.clientConfig.service?.namespace
+  const isSwitchedOff = namespace !== undefined && (await kube.list(kinds.deployment, { namespace })).some(isOff)
+  return webhooks.filter((one) => !(isSwitchedOff && isMetalLbs(one)))
+}
 
 const destinationOf = ({ namespace, name, port }: z.infer<typeof service>) => ({
   to: `service:${namespace}/${name}`,
@@ -41,16 +56,14 @@ export async function readExtensions(kube: KubeApi): Promise<Extension[]> {
     const what = `${spec.group}/${spec.version}`
     return [{ kind: 'aggregated-api', what, ...destinationOf(spec.service), path: `/apis/${what}` }]
   })
-  const webhooks = configurations
-    .flat()
-    .flatMap((object) => configuration.safeParse(object).data?.webhooks ?? [])
-    .flatMap(({ clientConfig: { service } }): Extension[] => {
-      if (!service) return []
-      const { to, port } = destinationOf(service)
-      // The API server's proxy connects as it does for admission. `/` calls no webhook.
-      const path = `/api/v1/namespaces/${service.namespace}/services/https:${service.name}:${port}/proxy/`
-      return [{ kind: 'webhook', what: `webhook ${service.namespace}/${service.name}`, to, port, path }]
-    })
+  const configured = configurations.flat().flatMap((object) => configuration.safeParse(object).data?.webhooks ?? [])
+  const webhooks = (await inUse(kube, configured)).flatMap(({ clientConfig: { service } }): Extension[] => {
+    if (!service) return []
+    const { to, port } = destinationOf(service)
+    // The API server's proxy connects as it does for admission. `/` calls no webhook.
+    const path = `/api/v1/namespaces/${service.namespace}/services/https:${service.name}:${port}/proxy/`
+    return [{ kind: 'webhook', what: `webhook ${service.namespace}/${service.name}`, to, port, path }]
+  })
   return [aggregated, webhooks].flatMap((list) =>
     [...new Map(list.map((one) => [one.path, one])).values()]
       .toSorted((a, b) => compareText(a.path, b.path))

@@ -72,3 +72,21 @@ test.each([
   const ways = await Promise.all(extensions.map((one) => askExtension(api, one)))
   expect(ways.map(({ outcome }) => outcome)).toEqual(outcomes)
 })
+
+test.each([
+  { when: 'a run has switched it off', replicas: 0, annotations: { 'cni-migrate.io/before': '1' }, asked: [] },
+  { when: 'somebody else has', replicas: 0, annotations: {}, asked: ['metallb'] },
+  { when: 'it is on again', replicas: 1, annotations: { 'cni-migrate.io/before': '1' }, asked: ['metallb'] },
+])("whether MetalLB's webhook must answer: $when", async ({ replicas, annotations, asked }) => {
+  const hook = (name: string, group: string) => ({
+    clientConfig: { service: { namespace: 'infra', name } },
+    rules: [{ apiGroups: [group] }],
+  })
+  const found: Record<string, object[]> = {
+    ValidatingWebhookConfiguration: [{ webhooks: [hook('metallb', 'metallb.io'), hook('other', 'apps')] }],
+    Deployment: [{ kind: 'Deployment', metadata: { annotations }, spec: { replicas } }],
+  }
+  const api = { list: async ({ kind }: { kind: string }) => found[kind] ?? [] } as unknown as KubeApi
+  const names = [...asked, 'other'].map((name) => `webhook infra/${name}`)
+  expect((await readExtensions(api)).map(({ what }) => what)).toEqual(names)
+})
