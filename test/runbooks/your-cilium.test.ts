@@ -100,6 +100,11 @@ test('from the end of each stage, a new plan has the stages that are left', () =
   expect(planned(wanting(wanted, having(stages.at(-1)?.values ?? {}))).steps).toEqual([])
 })
 
+test('the usual stages are proved, and DSR is not', () => {
+  const stages = stagesOf(wanting({ ...usual, loadBalancer: { mode: 'dsr' } }))
+  expect(stages.filter(({ isProved }) => !isProved).map(({ id }) => id)).toEqual(['dsr-ready', 'dsr'])
+})
+
 test('with another series of Cilium, no stage is called proved', () => {
   const context = wanting(usual, someFacts(), { version: '1.18.14', podCidr: '10.52.0.0/16' })
   expect(stagesOf(context).filter(({ isProved }) => isProved)).toMatchObject([{ id: 'move' }])

@@ -40,8 +40,8 @@ interface Way extends StepContext {
 /** null: the stage is not needed. */
 type Next = (way: Way) => Omit<Stage, 'before'> | null
 
-/** What was seen on a real cluster. `isProved` of a stage below says whether it has the form that was tried. */
-const proved: { releases: string; stages: readonly string[] } = { releases: '1.19.x', stages: [] }
+/** Those that were seen on a real cluster. `isProved` of a stage below says whether it has a form that was tried. */
+const provedReleases = '1.19.x'
 
 const servesServices = (values: Values) => isOn(values, 'kubeProxyReplacement')
 const masquerades = (values: Values) => servesServices(values) && isOn(values, 'bpf.masquerade')
@@ -132,14 +132,13 @@ const tunnelOff: Next = ({ start, now, end }) => {
 
 const needsDsr = ({ now, end }: Way) =>
   isNative(now) && servesServices(now) && returnsDirectly(end) && !returnsDirectly(now)
-const isDsrProved = (end: Values) => (valueAt(end, 'loadBalancer.dsrDispatch') ?? 'opt') === 'opt'
 /** With it, an agent answers what another node forwards with DSR, and does not yet forward so itself. */
 const understandsDsr = 'bpf.lbModeAnnotation'
 
 const dsrReady: Next = (way) => {
   if (!needsDsr(way) || isOn(way.now, understandsDsr)) return null
   const values = withValue(taken(way.now, way.end, ['loadBalancer.dsrDispatch']), understandsDsr, true)
-  return { id: 'dsr-ready', title: 'Every node understands DSR', values, isProved: isDsrProved(way.end) }
+  return { id: 'dsr-ready', title: 'Every node understands DSR', values, isProved: false }
 }
 
 const dsr: Next = (way) =>
@@ -148,7 +147,7 @@ const dsr: Next = (way) =>
         id: 'dsr',
         title: 'Direct server return (DSR)',
         values: taken(way.now, way.end, ['loadBalancer.mode', 'loadBalancer.dsrDispatch', understandsDsr]),
-        isProved: isDsrProved(way.end),
+        isProved: false,
         outage: {
           what: 'open connections from outside the cluster to a pod on another node. They end',
           expectedMs: 1_000,
@@ -172,7 +171,7 @@ const addresses: Next = (way) => {
     id: 'addresses',
     title: from === null ? 'L2 announcements' : `LoadBalancer addresses, from ${from} to Cilium`,
     values,
-    isProved: false,
+    isProved: from === 'MetalLB',
     ...(from !== null && { takesOver: from }),
   }
 }
@@ -215,11 +214,11 @@ export function stagesOf(context: StepContext): Stage[] {
   else if (differences(now(), end).length > 0) stages.push(rest(now(), end))
 
   const version = context.facts.kube.cilium.chart?.version ?? context.inventory.cilium.version
-  const isTried = semver.satisfies(semver.coerce(version) ?? '', proved.releases)
+  const isTried = semver.satisfies(semver.coerce(version) ?? '', provedReleases)
   return [
     ...(isMigrated(context.facts)
       ? []
       : [{ id: 'move', title: 'From flannel to Cilium', before: {}, values: start, isProved: true }]),
-    ...stages.map((stage) => ({ ...stage, isProved: stage.isProved && isTried && proved.stages.includes(stage.id) })),
+    ...stages.map((stage) => ({ ...stage, isProved: stage.isProved && isTried })),
   ]
 }
