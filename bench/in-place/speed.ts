@@ -28,13 +28,16 @@ const operator = await operatorOf(lab)
 if (!operator.hasInventory()) await operator.init({ podCidr: 'keep' })
 const folder = join(lab.stateDir, 'by-hand')
 
+const planFile = join(folder, 'plan.json')
+mkdirSync(folder, { recursive: true })
+const plan = () => operator.must('plan', '-o', planFile)
+
 /** What a person would have written beforehand. It comes from a plan, so that both ways install the same. */
 async function writeFiles(): Promise<void> {
-  mkdirSync(folder, { recursive: true })
   const write = (name: string, text: string) => writeFileSync(join(folder, name), text)
-  await operator.must('plan', '-o', join(folder, 'plan.json'))
-  const { plan } = await readPlanFile(join(folder, 'plan.json'))
-  const tasksOf = (id: string) => plan.steps.find(({ stepId }) => stepId === id)?.tasks ?? []
+  await plan()
+  const { steps } = (await readPlanFile(planFile)).plan
+  const tasksOf = (id: string) => steps.find(({ stepId }) => stepId === id)?.tasks ?? []
   const valuesOf = (id: string) =>
     z.object({ after: z.object({ values: z.string() }) }).parse(tasksOf(id)[0]?.change).after.values
   const tell = (...words: string[]) => commandLine(['sh', '/var/lib/cni-migrate/handover/program', ...words])
@@ -74,7 +77,7 @@ async function backToFlannel(): Promise<void> {
 
 await sideBySide(
   'a move in place',
-  { name: 'migrate', run: () => observedMs('migrate', () => operator.must('run', '--yes')) },
+  { name: 'migrate', prepare: plan, run: () => observedMs('migrate', () => operator.must('run', planFile, '--yes')) },
   [{ name: 'script', prepare: backToFlannel, run: () => observedMs('the script', script), most: 1.5 }],
   { times: 1 },
 )
