@@ -1,4 +1,5 @@
 import type { KindRef, KubeApi } from '../../src/access/kube/api.ts'
+import { KubeUnreachableError } from '../../src/access/kube/errors.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import type { World } from '../../src/cluster/steps/world.ts'
 import { ToyClock } from '../engine/toy/clock.ts'
@@ -19,6 +20,13 @@ export class NodesApi {
     kube: {
       patch: async (kind: KindRef, name: string, _namespace: undefined, patch: NodePatch) =>
         this.patch(kind, name, patch),
+      get: async ({ kind }: KindRef, name: string, namespace?: string) => {
+        if (!this.facts.kube.reachable) throw new KubeUnreachableError(this.facts.kube.error ?? '')
+        const { labels, heartbeatMs } = this.node(name)
+        return kind === 'Node'
+          ? { metadata: { name, labels } }
+          : { metadata: { name, namespace }, spec: { renewTime: new Date(heartbeatMs ?? 0).toISOString() } }
+      },
     } as unknown as KubeApi,
     look: async () => {
       this.onLook()

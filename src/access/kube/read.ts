@@ -57,6 +57,13 @@ export async function readSystemPod(api: KubeApi, name: string): Promise<KubePod
   return pod && objects.podFacts(pod)
 }
 
+/** When a node's kubelet last renewed its lease, by its own clock. null: never. */
+export async function readHeartbeatMs(api: KubeApi, node: string): Promise<number | null> {
+  const kind = { apiVersion: 'coordination.k8s.io/v1', kind: 'Lease' }
+  const lease = await api.get(kind, node, 'kube-node-lease')
+  return lease && objects.leaseFacts(parsed(objects.lease, kind, lease)).renewMs
+}
+
 async function readFlux(api: KubeApi): Promise<KubeFacts['flux']> {
   const found = await Promise.all(
     fluxKinds.map(async ({ kind, apiVersions }) => {
@@ -91,15 +98,17 @@ export async function readChart(api: KubeApi): Promise<KubeFacts['cilium']['char
   return release && { by: 'helm', ...release }
 }
 
-async function readCilium(api: KubeApi, pods: readonly z.infer<typeof objects.pod>[]): Promise<KubeFacts['cilium']> {
-  const [kinds, chart, config, daemonSet, operator, nodes, endpoints, policies] = await Promise.all([
+async function readCilium(api: KubeApi, listing: Promise<z.infer<typeof objects.pod>[]>): Promise<KubeFacts['cilium']> {
+  const [pods, kinds, chart, config, daemonSet, operator, nodes, endpoints, policies] = await Promise.all([
+    listing,
     readKinds(api),
     readChart(api),
     getOf(api, { apiVersion: 'v1', kind: 'ConfigMap' }, 'cilium-config', objects.configMap),
     getOf(api, { apiVersion: 'apps/v1', kind: 'DaemonSet' }, 'cilium', objects.daemonSet),
     getOf(api, { apiVersion: 'apps/v1', kind: 'Deployment' }, 'cilium-operator', objects.deployment),
     listOf(api, { apiVersion: 'cilium.io/v2', kind: 'CiliumNode' }, objects.ciliumNode),
-    listOf(api, { apiVersion: 'cilium.io/v2', kind: 'CiliumEndpoint' }, objects.ciliumEndpoint),
+    // After the pods, or a new pod could seem to have none.
+    listing.then(() => listOf(api, { apiVersion: 'cilium.io/v2', kind: 'CiliumEndpoint' }, objects.ciliumEndpoint)),
     listOf(api, { apiVersion: 'cilium.io/v2', kind: 'CiliumNetworkPolicy' }, objects.inNamespace),
   ])
   const agents = pods.filter(
@@ -149,15 +158,17 @@ async function readAll(api: KubeApi): Promise<KubeFacts> {
   const version = await api.raw('/version')
   const list = <S extends z.ZodType>(apiVersion: string, kind: string, schema: S) =>
     listOf(api, { apiVersion, kind }, schema)
-  const [nodes, pods, namespaces, policies, services, cronJobs, leases, flux] = await Promise.all([
+  const listing = list('v1', 'Pod', objects.pod)
+  const [nodes, pods, namespaces, policies, services, cronJobs, leases, flux, cilium] = await Promise.all([
     list('v1', 'Node', objects.node),
-    list('v1', 'Pod', objects.pod),
+    listing,
     list('v1', 'Namespace', objects.namespace),
     list('networking.k8s.io/v1', 'NetworkPolicy', objects.policy),
     list('v1', 'Service', objects.service),
     list('batch/v1', 'CronJob', objects.cronJob),
     list('coordination.k8s.io/v1', 'Lease', objects.lease),
     readFlux(api),
+    readCilium(api, listing),
   ])
   return {
     reachable: true,
@@ -180,7 +191,7 @@ async function readAll(api: KubeApi): Promise<KubeFacts> {
     })),
     flux,
     leases: leases.map(objects.leaseFacts),
-    cilium: await readCilium(api, pods),
+    cilium,
   }
 }
 

@@ -71,9 +71,9 @@ export const nodeLabelsAbsent: Operation<Facts, World, Labels, { labels: Labels 
   async apply({ kube }, target, { labels }) {
     await kube.patch(node, target, undefined, { metadata: { labels: labelRemoval(labels) } })
   },
-  async verify(world, target, { labels }) {
-    const kube = await readKube(world)
-    const left = Object.keys(labelsOf({ kube }, target)).filter((key) => labels[key] !== undefined)
+  async verify({ kube }, target, { labels }) {
+    const now = (await kube.get(node, target))?.metadata.labels ?? {}
+    const left = Object.keys(now).filter((key) => labels[key] !== undefined)
     if (left.length > 0) throw new FailedError(`${target} still has the labels ${left.join(', ')}`, { host: target })
   },
   undo: {

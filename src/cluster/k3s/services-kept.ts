@@ -76,7 +76,6 @@ async function release(world: World, { isLate }: Release, task: TaskContext): Pr
 
 /** Always a change: which Services need it is known only then. The API's answers are the proof. */
 const always = {
-  reads: ['kube'],
   predict: (facts: Facts) => facts,
   fingerprint: () => null,
   verify: async () => {},
@@ -87,6 +86,7 @@ const releasing = 'remove publishNotReadyAddresses where migrate set it, once th
 export const servicesKept: Operation<Facts, World, undefined, { services: string[] }> = {
   ...always,
   name: 'kube.services-kept',
+  reads: ['kube'],
   diff: ({ kube }) => ({ services: servicesAtRisk(kube).map(titleOf) }),
   render: ({ services }) => ({ summary: keeping, notes: services }),
   apply: keep,
@@ -96,6 +96,7 @@ export const servicesKept: Operation<Facts, World, undefined, { services: string
 export const servicesReleased: Operation<Facts, World, Release | undefined, Release> = {
   ...always,
   name: 'kube.services-released',
+  reads: [],
   diff: (_facts, _target, wanted) => ({ ...wanted }),
   render: () => ({ summary: releasing }),
   apply: (world, _target, change, task) => release(world, change, task),

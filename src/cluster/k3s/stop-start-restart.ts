@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { readHeartbeatMs } from '../../access/kube/read.ts'
 import { mustRun } from '../../access/ssh/run.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import { datastoreProblem, hasControllerLeases, hasQuorum } from '../datastore/health.ts'
@@ -221,6 +222,8 @@ async function waitForRestart(world: World, target: string, change: RestartChang
     if (node.unit.mainPid === change.mainPid) return `the old process of ${change.unit} still runs`
     leases.oldProcessEnded(world.clock.nowMs() + node.host.clockOffsetMs)
     if (!isActive(node.unit)) return `${change.unit} is ${node.unit.activeState} (${node.unit.subState})`
+    // Its kubelet starts seconds later, and needs the CPU that reading everything takes.
+    if (!leases.isNew(await readHeartbeatMs(world.kube, target))) return 'its kubelet has sent no heartbeat yet'
     const facts = await world.look(['unit', 'etcd', 'kube', 'k3s'])
     const unreported = leases.problem(facts)
     return flagProblem(facts, target, change) ?? clusterProblem(facts, world.clock.nowMs()) ?? unreported
@@ -237,7 +240,9 @@ function newLeases(target: string, { isLast }: RestartChange) {
   // The first renewal may be the old process's, and may have the time of another server.
   const [heartbeats, renewals] = [new Set<number>(), new Set<number>()]
   let sinceMs = Number.POSITIVE_INFINITY
+  const isNew = (heartbeatMs?: number | null): heartbeatMs is number => (heartbeatMs ?? 0) > sinceMs
   return {
+    isNew,
     /** @param nodeTimeMs by the node's clock */
     oldProcessEnded(nodeTimeMs: number): void {
       sinceMs = Math.min(sinceMs, nodeTimeMs)
@@ -246,7 +251,7 @@ function newLeases(target: string, { isLast }: RestartChange) {
       const { kube } = facts
       const heartbeatMs = kube.nodes.find(({ name }) => name === target)?.heartbeatMs
       const renewMs = leaseRenewedMs(kube, 'kube-controller-manager')
-      if (heartbeatMs && heartbeatMs > sinceMs) heartbeats.add(heartbeatMs)
+      if (isNew(heartbeatMs)) heartbeats.add(heartbeatMs)
       if (renewMs) renewals.add(renewMs)
       const needed = !isLast && losesBackends(kube, target) ? 2 : 1
       if (heartbeats.size < needed) return `${heartbeats.size} of ${needed} heartbeats since the restart`

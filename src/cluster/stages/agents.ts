@@ -11,7 +11,7 @@ import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
 
 /** A pod does not tell which settings it has read. So this is always a change, and a resume repeats it. */
-const always = { reads: ['kube'], diff: () => ({}), predict: (facts: Facts) => facts, fingerprint: () => 'restart' }
+const always = { reads: [], diff: () => ({}), predict: (facts: Facts) => facts, fingerprint: () => 'restart' }
 const restartedLater = { notNeeded: 'the rollback restarts it later, after it has restored the former values' }
 
 export const agentRestarted: Operation<Facts, World, undefined, object> = {

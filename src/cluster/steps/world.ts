@@ -83,12 +83,12 @@ export interface World {
   readonly guards: NetworkGuards
 }
 
-/**
- * What the Kubernetes API has now.
- * @throws FailedError when the API does not answer: its lists are then empty, which proves nothing
- */
-export async function readKube(world: Pick<World, 'look'>): Promise<Facts['kube']> {
-  const { kube } = await world.look(['kube'])
+/** @throws FailedError when the API did not answer: its lists are then empty, which proves nothing */
+export function mustAnswer(kube: Facts['kube']): Facts['kube'] {
   if (!kube.reachable) throw new FailedError(`the API does not answer: ${kube.error ?? 'no reason given'}`)
   return kube
 }
+
+/** What the Kubernetes API has now. @throws as `mustAnswer` */
+export const readKube = async (world: Pick<World, 'look'>): Promise<Facts['kube']> =>
+  mustAnswer((await world.look(['kube'])).kube)

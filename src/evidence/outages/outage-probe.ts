@@ -10,7 +10,7 @@ import { collectProbe, forgetProbe, probeContinuously } from '../../cluster/prob
 import { locate, type Pair, pair } from '../../cluster/probes/pairs.ts'
 import { measure } from '../../cluster/probes/reachability.ts'
 import { waysToFollow } from '../../cluster/probes/ways.ts'
-import type { World } from '../../cluster/steps/world.ts'
+import { mustAnswer, type World } from '../../cluster/steps/world.ts'
 import type { Clock, Operation } from '../../engine/model.ts'
 import { type Attachments, readAttachments, withAttachments } from './attachments.ts'
 
@@ -22,7 +22,7 @@ type ProbingChange = { running: boolean }
  */
 export const measuring: Operation<Facts, World, { running: boolean }, ProbingChange> = {
   name: 'probe.measuring',
-  reads: ['kube', 'sandboxes'],
+  reads: [],
   diff: (_facts, _target, wanted) => ({ running: wanted.running }),
   predict: (facts) => facts,
   fingerprint: (change) => change.running,
@@ -32,8 +32,10 @@ export const measuring: Operation<Facts, World, { running: boolean }, ProbingCha
       : 'stop trying connections and save the results',
   }),
   async apply(world, _target, change, task) {
-    if (change.running) await world.probe.start(task.runId, await world.look(['kube', 'sandboxes']))
-    else await world.probe.stop(task.runId)
+    if (!change.running) return await world.probe.stop(task.runId)
+    const facts = await world.look(['kube', 'sandboxes'])
+    mustAnswer(facts.kube)
+    await world.probe.start(task.runId, facts)
   },
   verify: async () => {},
   undo: {

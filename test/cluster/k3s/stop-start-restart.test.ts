@@ -88,9 +88,9 @@ test('no server is restarted before every etcd member votes and is connected to 
 })
 
 test.each([
-  { when: 'no Service would notice', probed: false, heartbeats: ['0 of 1', '0 of 1'] },
-  { when: 'a Service has a pod with a probe there', probed: true, heartbeats: ['0 of 2', '0 of 2', '1 of 2'] },
-  { when: 'no K3s stops after it', probed: true, isLast: true, heartbeats: ['0 of 1', '0 of 1'] },
+  { when: 'no Service would notice', probed: false, heartbeats: [] },
+  { when: 'a Service has a pod with a probe there', probed: true, heartbeats: ['1 of 2'] },
+  { when: 'no K3s stops after it', probed: true, isLast: true, heartbeats: [] },
 ])('a restart is complete with a new process, its flags, a healthy cluster and new leases: $when', async (given) => {
   const { api, world, shown, task, s2, etcd, change } = onS2()
   const labels = { app: 'web' }
@@ -105,13 +105,14 @@ test.each([
       Object.assign(s2.unit, { mainPid: 900, activeState: 'active', subState: 'running' })
       s2.k3s.cni.confDir = '/etc/cni/net.d'
     },
+    heartbeat('s1'),
+    heartbeat('s2'),
     () => {
       s2.k3s.cni.confDir = '/var/lib/rancher/k3s/agent/etc/cni/net.d'
       etcd.isLearner = true
     },
     () => Object.assign(etcd, { isLearner: false }),
-    heartbeat('s1'),
-    ...given.heartbeats.slice(1).map(() => heartbeat('s2')),
+    ...given.heartbeats.map(() => heartbeat('s2')),
     () => {
       for (const lease of api.facts.kube.leases) lease.renewMs = world.clock.nowMs()
     },
@@ -123,6 +124,8 @@ test.each([
     [
       'the old process of k3s still runs',
       'k3s is activating (start)',
+      'its kubelet has sent no heartbeat yet',
+      'its kubelet has sent no heartbeat yet',
       'it still runs without flannel',
       'etcd on s3 is a learner',
       ...given.heartbeats,
