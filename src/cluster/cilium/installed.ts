@@ -79,7 +79,7 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
     const problem = (facts: Facts) => ciliumProblem(facts, change.after.values)
     await waitForAgents(world, task, 'Cilium', ['kube'], problem, mapsToSettle(world))
     await waitFor(world, task, "Cilium's tunnel", async () => {
-      const facts = await world.look(['network', 'kube'])
+      const facts = await world.look(['network'])
       return tunnelProblem(facts, change.after.tunnelPort, nodesOfAgents(facts, change.after.values))
     })
   },

@@ -24,27 +24,19 @@ export async function waitForAgents(
   nodes?: readonly string[],
 ): Promise<void> {
   const failing = failingAgents()
-  let last: { found: string | null; starting: KubePod | undefined; atMs: number } | undefined
+  let starting: KubePod | undefined
   await waitFor(world, task, what, async () => {
-    if (
-      last?.starting &&
-      world.clock.nowMs() - last.atMs < longestGapMs &&
-      (await isStillStarting(world, last.starting))
-    )
-      return last.found
+    if (starting) await whileStarting(world, starting, task)
     const facts = await world.look(families)
     if (isHelmJobWaiting(facts.kube)) await letHelmJobStart(world.kube)
     const found = problem(facts)
     const agent = found === null ? null : failing(facts)
     if (agent) throw await cannotStart(world, agent)
-    last = { found, starting: facts.kube.pods.findLast(isStarting), atMs: world.clock.nowMs() }
+    starting = facts.kube.pods.findLast(isStarting)
     return found
   })
   if (nodes?.length !== 0) await settlePolicyMaps(world, task, nodes)
 }
-
-/** A starting agent needs the CPU that the API spends on all facts. So while one starts, these are read only so often. */
-const longestGapMs = 5_000
 
 const isStarting = ({ namespace, labels, owner, ready, phase, restarts, node }: KubePod): boolean =>
   namespace === 'kube-system' &&
@@ -54,9 +46,13 @@ const isStarting = ({ namespace, labels, owner, ready, phase, restarts, node }: 
     ? ['Pending', 'Running'].includes(phase)
     : labels['k8s-app'] === 'cilium' && !ready)
 
-async function isStillStarting(world: World, { name }: KubePod): Promise<boolean> {
-  const now = await readSystemPod(world.kube, name)
-  return now !== null && isStarting(now)
+/** A starting agent needs the CPU that the API spends on all facts. So for some seconds only its pod is asked for. */
+async function whileStarting({ kube, clock }: World, { name }: KubePod, { signal }: TaskContext): Promise<void> {
+  for (let asked = 0; asked < 16 && !signal.aborted; asked++) {
+    const now = await readSystemPod(kube, name)
+    if (now === null || !isStarting(now)) return
+    await clock.sleep(250, signal)
+  }
 }
 
 /**

@@ -2,6 +2,7 @@ import { mustRun, script } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
+import { allEnded } from '../../engine/task.ts'
 import type { Facts } from '../facts/facts.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
@@ -29,10 +30,10 @@ export const sqliteBackup: Operation<Facts, World, Backup, Backup> = {
   async apply(world, target, change, task) {
     const node = world.nodes.get(target)
     const folder = await copyOnServer(world, target, task)
-    for (const name of ['state.db', 'state.db-wal']) {
-      task.say(`copying ${name} to this machine`)
-      await world.backups.fetch(target, `${folderOf(change)}/${name}`, node, `${folder}/${name}`)
-    }
+    const fetch = (name: string) =>
+      world.backups.fetch(target, `${folderOf(change)}/${name}`, node, `${folder}/${name}`)
+    task.say('copying state.db and its log to this machine')
+    await allEnded(['state.db', 'state.db-wal'].map(fetch))
     await removeCopies(world, target)
     await copyToken(world, target)
   },

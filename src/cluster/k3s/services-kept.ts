@@ -15,6 +15,10 @@ import { readKube, type World } from '../steps/world.ts'
 type Service = KubeFacts['services'][number]
 
 const titleOf = ({ namespace, name }: Service): string => `${namespace}/${name}`
+function fromTitle(title: string) {
+  const [namespace = '', name = ''] = title.split('/')
+  return { namespace, name }
+}
 const runningPods = ({ pods }: KubeFacts, service: Service): KubePod[] =>
   podsBehind(pods, service).filter(({ phase }) => phase === 'Running')
 
@@ -36,7 +40,11 @@ export const losesBackends = (kube: KubeFacts, node: string): boolean => {
 }
 
 /** The field and our mark go in one request. A Service that was deleted meanwhile is skipped. */
-async function publish(kube: KubeApi, services: readonly Service[], isPublished: boolean): Promise<void> {
+async function publish(
+  kube: KubeApi,
+  services: readonly Pick<Service, 'namespace' | 'name'>[],
+  isPublished: boolean,
+): Promise<void> {
   const patch = {
     metadata: { annotations: { [publishedAnnotation]: isPublished ? 'true' : null } },
     spec: { publishNotReadyAddresses: isPublished || null },
@@ -89,7 +97,7 @@ export const servicesKept: Operation<Facts, World, undefined, { services: string
   reads: ['kube'],
   diff: ({ kube }) => ({ services: servicesAtRisk(kube).map(titleOf) }),
   render: ({ services }) => ({ summary: keeping, notes: services }),
-  apply: keep,
+  apply: ({ kube }, _target, { services }) => publish(kube, services.map(fromTitle), true),
   undo: { how: releasing, run: (world, _target, _change, task) => release(world, {}, task) },
 }
 

@@ -28,7 +28,7 @@ test.each([
   ['its owner publishes them anyway', [pod()], { publishesUnready: 'theirs' }, false],
 ])('a Service is kept or not: %s', async (_when, pods, service, isKept) => {
   const { api, sent, task } = shop(pods, service)
-  await servicesKept.apply(api.world, 'cluster', { services: [] }, task)
+  await servicesKept.apply(api.world, 'cluster', servicesKept.diff(api.facts, 'cluster', undefined), task)
   expect(sent).toEqual(isKept ? [['web', true]] : [])
 })
 
