@@ -79,13 +79,13 @@ async function expectOthersConnected(what: string, work: () => Promise<unknown>)
   expect(paths.find((path) => path.name === 'pod to pod, other node')?.longestGap.ms).toBeLessThan(15_000)
 }
 
-/** Everything of the handover and of Cilium that a node could have kept. */
+/** Everything of the handover and of Cilium that a node could have kept. kube-router's rules name pods, such as web-lxc6w. */
 const traces = (node: string) =>
   onNode(
     lab,
     node,
     `{ ip -o link; ip rule; ip route show table all; iptables-save; ls /run /etc/systemd/system /var/lib/rancher/k3s/data/cni \
-      /var/lib/rancher/k3s/agent/etc/cni/net.d; } | grep -E 'lxc|cilium|CILIUM|(proto|lookup) 197|cni-migrate' || :`,
+      /var/lib/rancher/k3s/agent/etc/cni/net.d; } | grep -E '(^|[^-])lxc|cilium|CILIUM|(proto|lookup) 197|cni-migrate' || :`,
   )
 
 test('a whole move goes unnoticed, and so does its rollback from the end', async () => {

@@ -162,7 +162,7 @@ test('from the end it rolls back to flannel, also a pod with a host port that st
   await expectNoPathLost('The rollback from the end', () => operator.must('rollback', '--yes'))
   for (const node of lab.nodes)
     expect(await onNode(lab, node.name, 'ip -o link; ip rule; iptables-save')).not.toMatch(
-      /lxc|cilium|lookup 198|cni-migrate/i,
+      /(?<!-)lxc|cilium|lookup 198|cni-migrate/i,
     )
 })
 
