@@ -44,7 +44,7 @@ export class Tables {
     return (await this.client.query(text, values)).rows as Row[]
   }
 
-  async control(lock: '' | 'for update' | 'for share' = ''): Promise<Control> {
+  async control(lock: '' | 'for update' = ''): Promise<Control> {
     const [row] = await this.rows<Control>(`${control} ${lock}`)
     if (row === undefined) throw new Error('the table fleet.control is empty')
     return row
@@ -104,8 +104,6 @@ export function poolOf(connectionString: string, limits: pg.PoolConfig): pg.Pool
   return pool.on('error', () => {}).on('connect', (client) => client.on('error', asReset))
 }
 
-export type Scope = 'fleet' | 'one cluster'
-
 export class Database extends Tables implements AsyncDisposable {
   readonly url: string
   readonly pool: pg.Pool
@@ -131,16 +129,9 @@ export class Database extends Tables implements AsyncDisposable {
     }
   }
 
-  /**
-   * Changes to the fleet lock its one row first, so they happen one after the other. Only changes to one cluster each go side by side.
-   * The advisory lock makes the queue fair: a pause would otherwise wait until no cluster is being changed.
-   */
-  change<Result>(work: (tables: Tables, control: Control) => Promise<Result>, of: Scope = 'fleet'): Promise<Result> {
-    const [shared, row] = of === 'fleet' ? ['', 'for update' as const] : ['_shared', 'for share' as const]
-    return this.transaction(async (tables) => {
-      await tables.rows(`select pg_advisory_xact_lock${shared}(hashtext('cni-migrate change'))`)
-      return await work(tables, await tables.control(row))
-    })
+  /** Every change to the fleet locks its one row first, so changes happen one after the other. */
+  change<Result>(work: (tables: Tables, control: Control) => Promise<Result>): Promise<Result> {
+    return this.transaction(async (tables) => await work(tables, await tables.control('for update')))
   }
 
   [Symbol.asyncDispose](): Promise<void> {

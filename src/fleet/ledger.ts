@@ -126,9 +126,6 @@ function afterPlan(before: Member, now: Member): Partial<Member> {
   return { wave: null, ...(keeps ? { state: 'approved' } : { approval: null }) }
 }
 
-/** An outcome without a state leaves the cluster as it was, which may be held. */
-export const mayStopFleet = ({ state = 'held' }: Outcome): boolean => state === 'held'
-
 /** Writes what a job found, and stops the fleet if it must. A rollback that is wanted follows in the same job. */
 export async function record(
   tables: Tables,

@@ -3,8 +3,8 @@
  * new `format` in database.ts.
  */
 import { DBOS } from '@dbos-inc/dbos-sdk'
-import { type Database, queueOf, type Scope, type Tables } from './database.ts'
-import { abandon, begin, claimPlans, decide, type Job, mayStopFleet, record } from './ledger.ts'
+import { type Database, queueOf, type Tables } from './database.ts'
+import { abandon, begin, claimPlans, decide, type Job, record } from './ledger.ts'
 import type { Control, Outcome } from './model.ts'
 import { NotYet, type Ticket } from './work.ts'
 
@@ -24,21 +24,19 @@ export interface Host {
 
 /** Each look at a queue or a result adds up to this much to a wave. */
 export const pollMs = 200
-const startedAtOnce = 100
 
 export function registerWorkflows(host: Host): void {
   /** Waits for a database that is gone, for as long as it takes. */
   const change = <Result>(
     name: string,
     write: (tables: Tables, control: Control) => Promise<Result>,
-    scope?: Scope,
   ): Promise<Result> =>
     DBOS.runStep(
       () =>
         host.database.change((tables, control) => {
           host.see(control)
           return write(tables, control)
-        }, scope),
+        }),
       {
         ...{ name, retriesAllowed: true, maxAttempts: Number.MAX_SAFE_INTEGER, intervalSeconds: 1, backoffRate: 1 },
         shouldRetry(error) {
@@ -75,15 +73,14 @@ export function registerWorkflows(host: Host): void {
 
   const job = register('job', (id: string) =>
     host.during(async () => {
-      let ticket = await change('begin', (tables, control) => begin(tables, control, id), 'one cluster')
+      let ticket = await change('begin', (tables, control) => begin(tables, control, id))
       while (ticket !== null) {
         const { action } = ticket
         const outcome = await work(ticket)
-        const recordAndGoOn = async (tables: Tables, control: Control) => {
+        ticket = await change('record', async (tables, control) => {
           await record(tables, control, id, action, outcome)
           return await begin(tables, control, id)
-        }
-        ticket = await change('record', recordAndGoOn, mayStopFleet(outcome) ? 'fleet' : 'one cluster')
+        })
       }
     }),
   )
@@ -92,10 +89,8 @@ export function registerWorkflows(host: Host): void {
   async function carryOut(jobs: readonly Job[]): Promise<void> {
     if (jobs.length === 0) return
     const handles = []
-    const start = ({ id, worker }: Job) => DBOS.startWorkflow(job, { workflowID: id, queueName: queueOf(worker) })(id)
-    // Each waits for a worker that is busy with those before it. DBOS numbers them in the order of the calls.
-    for (let at = 0; at < jobs.length; at += startedAtOnce)
-      handles.push(...(await Promise.all(jobs.slice(at, at + startedAtOnce).map(start))))
+    for (const { id, worker } of jobs)
+      handles.push(await DBOS.startWorkflow(job, { workflowID: id, queueName: queueOf(worker) })(id))
     // Each look costs the database a row for every job that is left.
     await DBOS.waitAll(handles, { pollingIntervalMs: Math.max(pollMs, jobs.length) })
     await change('abandon', (tables) => abandon(tables, jobs))
