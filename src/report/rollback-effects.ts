@@ -27,7 +27,7 @@ interface Situation {
 }
 
 /** Measured: docs/measurements.md#what-a-plan-announces */
-const measuredMs = { apiAway: 90_000, podAway: 20_000, noPodNetwork: 180_000 }
+const measuredMs = { apiAway: 90_000, podAway: 20_000, noPodNetwork: 180_000, backToKubeProxy: 10_000 }
 
 export function rollbackEffects(plan: Plan, state: RunState, steps: readonly RollbackStep[]): RollbackEffects {
   const undone = steps.flatMap(({ stepId, intents }) => {
@@ -39,7 +39,7 @@ export function rollbackEffects(plan: Plan, state: RunState, steps: readonly Rol
     return { outages: [], lasting: [], open: null }
   const now = { plan, state, undone }
   const switchBack = doing(undone, 'handover.switched').flatMap(({ outage }) => outage ?? [])
-  const all = [...apiOutages(now), ...switchBack, ...podOutages(now), ...agentOutages(now)]
+  const all = [...apiOutages(now), ...switchBack, ...podOutages(now), ...agentOutages(now), ...stageOutages(now)]
   const outages = [...Map.groupBy(all, ({ what }) => what)].map(([what, alike]) => ({
     what,
     expectedMs: alike.reduce((sum, { expectedMs }) => sum + expectedMs, 0),
@@ -117,6 +117,21 @@ function agentOutages({ plan, state, undone }: Situation): Outage[] {
   return doing(undone, 'cilium.agents-way-back').flatMap((wayBack) =>
     actedSince(state, wayBack, restarts).length === 0 ? [] : restarts.flatMap(({ outage }) => outage ?? []),
   )
+}
+
+const backToKubeProxy: Outage = {
+  what: 'LoadBalancer addresses on each node in turn, if the pod is on another node',
+  expectedMs: measuredMs.backToKubeProxy,
+}
+
+/** The same for each stage on the way to the person's values. */
+function stageOutages({ plan, state, undone }: Situation): Outage[] {
+  return doing(undone, 'stage.agents-way-back').flatMap((wayBack) => {
+    const restarts = doing(plan.steps, 'stage.agent-restarted').filter(({ phaseId }) => phaseId === wayBack.phaseId)
+    if (actedSince(state, wayBack, restarts).length === 0) return []
+    const alike = restarts.flatMap(({ outage }) => outage ?? [])
+    return wayBack.phaseId === 'services' ? [...alike, backToKubeProxy] : alike
+  })
 }
 
 function openSpan({ plan, state, undone }: Situation): RollbackEffects['open'] {

@@ -163,3 +163,16 @@ describe('in place', () => {
     ])
   })
 })
+
+test('a stage interrupts on the way back only if its agents have restarted', () => {
+  const values = { kubeProxyReplacement: true, bpf: { masquerade: true }, socketLB: { hostNamespaceOnly: true } }
+  const wanted = { file: 'values.yaml', values, lines: {}, release: {} }
+  const inventory = { ...keepInventory, cilium: { ...keepInventory.cilium, wanted } }
+  const plan = makePlan(runbookOf('your-cilium', inventory), {}, someFacts(), meta)
+  expect(effects(plan, { through: 'services-operator', to: 'move' })).toEqual([])
+  expect(effects(plan, { through: 'services-agents-1', to: 'move' })).toEqual([
+    expect.stringMatching(/^interrupted {2}1 s: open connections from outside/),
+    expect.stringMatching(/^interrupted {2}10 s: LoadBalancer addresses on each node in turn/),
+  ])
+  expect(effects(plan, { to: 'masquerading' })).toEqual([expect.stringMatching(/open connections of pods to nodes/)])
+})

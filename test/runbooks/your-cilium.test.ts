@@ -101,7 +101,7 @@ test('from the end of each stage, a new plan has the stages that are left', () =
 })
 
 test('the usual stages are proved, and DSR is not', () => {
-  const stages = stagesOf(wanting({ ...usual, loadBalancer: { mode: 'dsr' } }))
+  const stages = stagesOf(wanting({ ...usual, socketLB: { hostNamespaceOnly: true }, loadBalancer: { mode: 'dsr' } }))
   expect(stages.filter(({ isProved }) => !isProved).map(({ id }) => id)).toEqual(['dsr-ready', 'dsr'])
 })
 
