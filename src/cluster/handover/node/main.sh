@@ -32,7 +32,7 @@ case $command in
   plug-in) install_plugin "$@" ;;
   adopt) each_pod adopt_running ;;
   release) release_pods ;;
-  get-ready) mark_host && each_pod adopt_running && make_router_global && read_services ;;
+  get-ready) mark_host && widen_host_ports && each_pod adopt_running && make_router_global && read_services ;;
   # Takes as long as what comes before a switch, and prints the uptime.
   clock) "list_for_$1" >/dev/null; read_uptime; echo "$now_ms" ;;
   propose) locked propose "$@" ;;

@@ -14,6 +14,18 @@ host_mark() {
 }
 mark_host() { host_mark -C 2>/dev/null || host_mark -A; }
 
+# portmap masquerades clients of a host port from its pod's subnet, so that answers pass the node. A pod that started on Cilium, before
+# a rollback, has a /32. Cilium's own rule for this needs a mark that is off beside kube-router.
+widen_host_ports() {
+  iptables-save -t nat | awk -v range="$range" '
+    BEGIN { print "*nat" }
+    $2 ~ /^CNI-DN-/ && $3 == "-s" && $4 ~ /\/32$/ && $4 != "127.0.0.1/32" && $NF == "CNI-HOSTPORT-SETMARK" {
+      $1 = "-D"; print
+      $1 = "-I"; $4 = range; print
+    }
+    END { print "COMMIT" }' | iptables-restore -w --noflush
+}
+
 ping_rule() { ip rule "$1" priority 197 iif lo ipproto 1 lookup 197; }
 
 # Left alone, the agent takes a random address of the node's range, which a pod may have. It keeps one in scope link.
