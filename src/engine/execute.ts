@@ -69,7 +69,8 @@ async function runSteps<Facts, World>(session: Session<Facts, World>, until: str
   }
   if (until !== undefined) {
     const step = session.steps.get(until)
-    const next = step?.kind === 'gate' ? step.waysOn : undefined
+    const isPast = reached >= wanted.length
+    const next = step?.kind === 'gate' && !isPast ? step.waysOn : undefined
     await stopRun(session, `stopped at the checkpoint ${until}, as asked`, until, next)
   }
   await journal.append({ kind: 'run-finished' })

@@ -99,7 +99,7 @@ const restart = (rolling: Rolling, role: Role, inventory: Inventory) =>
     why: 'K3s reads flags only when it starts. Pods still talk to each other.',
     operation: bind(k3sRestarted, (facts: Facts, target) => ({
       flannel: rolling.flannel,
-      // After the other restarts, Cilium may serve Services, and its agents may restart at once.
+      // Only in the commit is it sure that kube-proxy goes on serving Services afterwards.
       ...(rolling === commit && target === lastToRestart(facts, inventory) && { isLast: true as const }),
     })),
     takesMs: 35_000,
