@@ -141,7 +141,9 @@ export function podLedger() {
           known.delete(uid)
           continue
         }
-        if (now.restarts > before.restarts) note('restarted', nameOf(now) + whyEnded(now))
+        // The kubelet also counts a container that was made and never ran.
+        const hasRun = before.isRunning || now.lastEnd !== undefined
+        if (now.restarts > before.restarts && hasRun) note('restarted', nameOf(now) + whyEnded(now))
         if (before.isReady && !now.isReady) note('turnedUnready', nameOf(now))
         if (before.address && now.address && now.address !== before.address)
           note('addressChanged', `${nameOf(now)}: ${before.address} to ${now.address}`)

@@ -48,3 +48,11 @@ test('the ledger notes restarts, lost pods, and addresses that change or are giv
     '10.42.0.1: s1, web/c',
   ])
 })
+
+test('a container that never ran has not restarted; one that ended between two looks has', () => {
+  const ledger = podLedger()
+  const see = (...pods: Pod[]) => ledger.see(pods, () => false, new Map())
+  see(pod('a', { isRunning: false }), pod('b', { isRunning: false }))
+  see(pod('a', { restarts: 1 }), pod('b', { restarts: 1, lastEnd: { reason: 'Error', exitCode: 1, message: 'oh' } }))
+  expect(ledger.figures().restarted.map(({ what }) => what)).toEqual(['web/b: Error 1 oh'])
+})
