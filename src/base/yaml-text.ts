@@ -30,15 +30,18 @@ export function yamlText(value: unknown): string {
 /**
  * Keeps the last results of a pure function of a YAML text. Each look at the cluster brings the same values of Cilium's chart, and
  * parsing them takes longer than the rest of it. Every caller gets a copy of its own.
+ * @param read may name `file` only in errors, which are not kept
  */
-export function memoized<Result>(read: (text: string) => Result): (text: string) => Result {
-  const results = new LRUCache<string, [Result]>({
+export function memoized<Result>(
+  read: (text: string, file: string) => Result,
+): (text: string, file?: string) => Result {
+  const results = new LRUCache<string, [Result], { file: string }>({
     max: 32,
     maxEntrySize: 100_000,
     sizeCalculation: (_result, text) => text.length + 1,
-    memoMethod: (text) => [read(text)],
+    memoMethod: (text, _stale, { context }) => [read(text, context.file)],
   })
-  return (text) => structuredClone(results.memo(text)[0])
+  return (text, file = '') => structuredClone(results.memo(text, { context: { file } })[0])
 }
 
 function asHelmReads(contents: unknown): unknown {

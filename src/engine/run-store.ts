@@ -4,7 +4,7 @@ import { InputError, messageOf } from '../base/errors.ts'
 import { ignoreInGit, makeFolder, writeDurably } from './durable-file.ts'
 import { type JournalStore, journalFile, readJournal } from './journal.ts'
 import { sha256 } from './json.ts'
-import { refuseWritableByOthers } from './own-file.ts'
+import { refuseOthers, refuseWritableByOthers } from './own-file.ts'
 import { type PlanFile, readPlanFile, writePlanFile } from './plan-file.ts'
 import type { RecordFiles } from './session.ts'
 import type { RunState } from './state.ts'
@@ -148,10 +148,10 @@ function recordFiles(dir: string): RecordFiles {
 
 /** Creates the folder, or checks that only the operator can write to it. Makes it 0700. */
 async function ownFolder(path: string): Promise<void> {
-  await makeFolder(path)
-  await refuseWritableByOthers(path)
-  const { mode } = await stat(path)
-  if ((mode & 0o077) !== 0) await chmod(path, 0o700)
+  const before = await stat(path).catch(() => null)
+  const found = before?.isDirectory() ? before : await makeFolder(path).then(() => stat(path))
+  refuseOthers(path, found)
+  if ((found.mode & 0o077) !== 0) await chmod(path, 0o700)
 }
 
 /** Names become parts of paths, so they must not contain slashes or be special. */

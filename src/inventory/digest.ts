@@ -1,4 +1,5 @@
 import { parseDocument, visit } from 'yaml'
+import { memoized } from '../base/yaml-text.ts'
 import { digestOf, type Json, sha256 } from '../engine/json.ts'
 import { formerDigests, type Written } from './former-digests.ts'
 
@@ -13,17 +14,8 @@ import { formerDigests, type Written } from './former-digests.ts'
  * @param wanted the values of the file that `cilium.valuesFile` names. They count, and its name and form do not
  */
 export function inventoryDigests(text: string, chartSha256: string | null, wanted?: Json): [string, ...string[]] {
-  const document = parseDocument(text, { merge: true, stringKeys: true, uniqueKeys: false })
-  const former = formerDigests(document.toJS({ maxAliasCount: -1 }) as Written, chartSha256)
-  visit(document, {
-    // helm tells 0644 from 644, and yes from "yes".
-    Scalar(place, scalar) {
-      const { type, value, source = '' } = scalar
-      const isAmbiguous = String(value) !== source || /^(y|yes|n|no|on|off)$/i.test(source)
-      if (place !== 'key' && type === 'PLAIN' && isAmbiguous) scalar.value = `\0${source}`
-    },
-  })
-  const { cluster, nodes, lifeboat, canary, cilium, probes } = document.toJS({ maxAliasCount: -1 }) as Written
+  const { plain, exact } = readingsOf(text)
+  const { cluster, nodes, lifeboat, canary, cilium, probes } = exact
   const chart = cilium.chart?.path === undefined ? cilium.chart : { sha256: chartSha256 }
   const digest = digestOf({
     ...{ cluster, lifeboat, canary, probes },
@@ -35,8 +27,22 @@ export function inventoryDigests(text: string, chartSha256: string | null, wante
       valuesFile: wanted && blurred(wanted),
     },
   })
-  return [digest, ...former]
+  return [digest, ...formerDigests(plain, chartSha256)]
 }
+
+/** `exact` also has how a word is written: helm tells 0644 from 644, and yes from "yes". */
+const readingsOf = memoized((text): { plain: Written; exact: Written } => {
+  const document = parseDocument(text, { merge: true, stringKeys: true, uniqueKeys: false })
+  const plain = document.toJS({ maxAliasCount: -1 })
+  visit(document, {
+    Scalar(place, scalar) {
+      const { type, value, source = '' } = scalar
+      const isAmbiguous = String(value) !== source || /^(y|yes|n|no|on|off)$/i.test(source)
+      if (place !== 'key' && type === 'PLAIN' && isAmbiguous) scalar.value = `\0${source}`
+    },
+  })
+  return { plain, exact: document.toJS({ maxAliasCount: -1 }) }
+})
 
 /** Any value may be a secret. With only the beginning of its digest, a guess at a weak password can't be confirmed. */
 function blurred(value: Json): Json {

@@ -3,6 +3,7 @@ import { z } from 'zod'
 import { limits, refusePast } from '../base/files/limits.ts'
 import { textOf } from '../base/files/text.ts'
 import { mistakes, parseYamlFile } from '../base/files/yaml.ts'
+import { memoized } from '../base/yaml-text.ts'
 import { refuseLaterFormat } from '../engine/formats.ts'
 import { describe, fromIssues, type KeySchema, type Problem } from './problems.ts'
 import { type InventoryFile, inventorySchema, keepsRange } from './schema.ts'
@@ -19,8 +20,20 @@ export type ExtraRule = (inventory: InventoryFile) => Problem[]
  */
 export function parseInventory(bytes: Uint8Array, file: string, extra: ExtraRule = () => []): InventoryFile {
   refusePast(limits.yamlBytes, bytes.length, file)
-  const next = `Fix ${file}. docs/inventory.md explains every key`
-  const { value, helmValue, document, lines } = parseYamlFile(textOf(bytes, file), file, next)
+  const text = textOf(bytes, file)
+  const inventory = bySchema(text, file)
+  const problems = [...contradictions(inventory), ...extra(inventory)]
+  if (problems.length === 0) return inventory
+  const { document, lines } = parseYamlFile(text, file, adviceFor(file))
+  throw mistakes(describe(file, lines, document, problems), adviceFor(file))
+}
+
+const adviceFor = (file: string): string => `Fix ${file}. docs/inventory.md explains every key`
+
+/** Each call of the library reads the inventory again. */
+const bySchema = memoized((text, file): InventoryFile => {
+  const next = adviceFor(file)
+  const { value, helmValue, document, lines } = parseYamlFile(text, file, next)
   if (value === null) throw mistakes([`${file}:1:1 the file is empty; expected an inventory`], next)
   refuseLaterFormat('inventory', file, value)
   const { nodes } = Object(value)
@@ -33,11 +46,8 @@ export function parseInventory(bytes: Uint8Array, file: string, extra: ExtraRule
   }
   const plain = checked(value)
   const { values = {} } = Object(helmValue()).cilium
-  const inventory = checked({ ...plain, cilium: { ...plain.cilium, values } })
-  const problems = [...contradictions(inventory), ...extra(inventory)]
-  if (problems.length > 0) throw mistakes(describe(file, lines, document, problems), next)
-  return inventory
-}
+  return checked({ ...plain, cilium: { ...plain.cilium, values } })
+})
 
 /**
  * Values that are valid alone but not together. Pre-flight checks what only the cluster knows, such as its IP ranges.

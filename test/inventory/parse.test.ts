@@ -197,3 +197,11 @@ describe('a correct inventory', () => {
     expect(errorsOf(good.replace('192.168.1.12', '192.168.1.11, ssh: {port: 2222}'))).toEqual([])
   })
 })
+
+test('a text that was read before gets its own copy, the name of its file, and a new look at the disk', () => {
+  const bytes = new TextEncoder().encode(good)
+  parseInventory(bytes, 'a.yaml').nodes.pop()
+  expect(parseInventory(bytes, 'b.yaml').nodes).toHaveLength(3)
+  const gone = () => [{ path: ['cilium', 'version'], text: 'is gone' }]
+  expect(() => parseInventory(bytes, 'b.yaml', gone)).toThrow(/^b\.yaml:6:\d+ cilium\.version: is gone$/)
+})
