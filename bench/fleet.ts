@@ -1,10 +1,12 @@
 /**
  * Measures a fleet of simulated clusters on two workers: planning time, a worker's memory, the load on the database, and what
- * the fleet adds to the clusters' own time. Run it with: npm run bench:fleet [-- CLUSTERS...]
+ * the fleet adds to the clusters' own time, and to the library's for the largest wave. Run it with: npm run bench:fleet [-- CLUSTERS...]
  */
+import { fork } from 'node:child_process'
+import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type SimulatedFleet, shopName, simulatedFleet } from '../test/fleet/support/fleet.ts'
+import { makeShop, type SimulatedFleet, shopName, simulatedFleet } from '../test/fleet/support/fleet.ts'
 import { historyOf } from '../test/fleet/support/history.ts'
 
 /** Less than any real move that was measured. The fleet's cost for a wave is fixed, so a longer move makes its share smaller. */
@@ -35,6 +37,24 @@ async function timedSeconds(fleet: SimulatedFleet, ...args: string[]): Promise<n
   return (Date.now() - startMs) / 1000
 }
 
+/** A wave of new clusters, moved by two processes that have the library and no fleet. */
+async function aloneSeconds({ folder, inventoryOf }: SimulatedFleet, count: number): Promise<number> {
+  const names = Array.from({ length: count }, (_, index) => `alone-${index}`)
+  for (const name of names) makeShop(inventoryOf(name), { name, changeMs })
+  const execArgv = ['--import', join(import.meta.dirname, '../test/fleet/support/hooks.ts')]
+  const children = [0, 1].map((half) => {
+    const inventories = names.filter((_, index) => index % 2 === half).map(inventoryOf)
+    return fork(join(import.meta.dirname, 'support/wave-alone.ts'), inventories, { cwd: folder, execArgv })
+  })
+  const answers = (): Promise<unknown> => Promise.all(children.map((child) => once(child, 'message')))
+  for (const child of children) child.on('exit', (code) => code === 0 || process.exit(1))
+  await answers()
+  const startMs = Date.now()
+  for (const child of children) child.send('move')
+  await answers()
+  return (Date.now() - startMs) / 1000
+}
+
 async function measure(count: number): Promise<Record<string, number>> {
   const shops = Array.from({ length: count }, (_, index) => ({ name: shopName(index), changeMs }))
   const runbook = join(import.meta.dirname, 'support/one-change.js')
@@ -53,12 +73,17 @@ async function measure(count: number): Promise<Record<string, number>> {
   if (counts.moved !== count) throw new Error(`not all have moved: ${JSON.stringify(counts)}`)
 
   // A cluster's own time: from the first connection of its drift check to the end of the last of its run.
-  const ownSeconds = (name: string): number => {
+  const spanOf = ({ name }: { name: string }): { fromMs: number; toMs: number } => {
     const connections = historyOf(fleet.inventoryOf(name)).filter(({ openedMs = 0 }) => openedMs > runMs)
-    return ((connections.at(-1)?.atMs ?? 0) - (connections[0]?.openedMs ?? 0)) / 1000
+    return { fromMs: connections[0]?.openedMs ?? 0, toMs: connections.at(-1)?.atMs ?? 0 }
   }
-  const waves = [...Map.groupBy(clusters, ({ wave }) => wave).values()]
-  const own = sum(waves.map((wave) => Math.max(...wave.map(({ name }) => ownSeconds(name)))))
+  const waves = [...Map.groupBy(clusters, ({ wave }) => wave).values()].map((wave) => wave.map(spanOf))
+  const own = sum(waves.map((wave) => Math.max(...wave.map(({ fromMs, toMs }) => toMs - fromMs)))) / 1000
+  const ends = waves.map((wave) => Math.max(...wave.map(({ toMs }) => toMs)))
+  const size = Math.max(...waves.map(({ length }) => length))
+  // From the end of the wave before, so that the gap between the two counts.
+  const ofSize = ends.flatMap((endMs, at) => (waves[at]?.length === size ? endMs - (ends[at - 1] ?? runMs) : []))
+  const waveSeconds = sum(ofSize) / ofSize.length / 1000
   const [load] = await fleet.database.rows<Record<string, number>>(
     `select xact_commit::float8 as transactions, (tup_inserted + tup_updated)::float8 as "rows written",
        (pg_wal_lsn_diff(pg_current_wal_lsn(), $1) / 1e6)::float8 as "WAL, MB",
@@ -77,7 +102,14 @@ async function measure(count: number): Promise<Record<string, number>> {
     ...load,
     'status with the page, s': await timedSeconds(fleet, 'status', '--html', 'fleet.html'),
   }
-  return Object.fromEntries(Object.entries(figures).map(([name, figure]) => [name, Math.round(figure * 10) / 10]))
+  const alone = await aloneSeconds(fleet, size)
+  const compared = {
+    ...{ 'the largest wave, clusters': size, 'in the fleet, s': waveSeconds, 'by the library alone, s': alone },
+    'the fleet adds to that, %': (100 * (waveSeconds - alone)) / alone,
+  }
+  return Object.fromEntries(
+    Object.entries({ ...figures, ...compared }).map(([name, figure]) => [name, Math.round(figure * 10) / 10]),
+  )
 }
 
 process.on('SIGINT', () => process.exit(130))

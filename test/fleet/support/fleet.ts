@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { copyFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { stringify } from 'yaml'
@@ -41,21 +41,20 @@ export interface Started {
   ended: Promise<number | null>
 }
 
+export function makeShop(inventory: string, { name, hasAgent, hangs = false, entry: _, ...nature }: Shop): void {
+  const agent = hasAgent ? '  - { name: a1, role: agent, address: 192.168.77.12 }\n' : ''
+  const nodes = `nodes:\n  - { name: s1, role: server, address: 192.168.77.11 }\n${agent}`
+  mkdirSync(dirname(inventory))
+  writeFileSync(inventory, `cluster: { name: ${name} }\n${nodes}cilium: { version: 1.19.10, podCidr: keep }\n`)
+  happen(inventory, { nature, hangs })
+}
+
 /** @param settings the keys of fleet.yaml */
 export async function simulatedFleet(shops: readonly Shop[], settings: object, runbook = here('./runbook.ts')) {
   const postgres = await startPostgres()
   const folder = mkdtempSync(join(tmpdir(), 'fleet-'))
   const inventoryOf = (name: string): string => join(folder, name, 'inventory.yaml')
-  for (const { name, hasAgent, hangs = false, entry: _, ...nature } of shops) {
-    const agent = hasAgent ? '  - { name: a1, role: agent, address: 192.168.77.12 }\n' : ''
-    const nodes = `nodes:\n  - { name: s1, role: server, address: 192.168.77.11 }\n${agent}`
-    mkdirSync(join(folder, name))
-    writeFileSync(
-      inventoryOf(name),
-      `cluster: { name: ${name} }\n${nodes}cilium: { version: 1.19.10, podCidr: keep }\n`,
-    )
-    happen(inventoryOf(name), { nature, hangs })
-  }
+  for (const shop of shops) makeShop(inventoryOf(shop.name), shop)
   copyFileSync(runbook, join(folder, 'runbook.ts'))
   const configure = (more: object): void => {
     const clusters = shops.map(({ name, entry }) => ({ inventory: `${name}/inventory.yaml`, ...entry }))
