@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { makeShop, type SimulatedFleet, shopName, simulatedFleet } from '../test/fleet/support/fleet.ts'
 import { historyOf } from '../test/fleet/support/history.ts'
 
-/** Less than any real move that was measured. The fleet's cost for a wave is fixed, so a longer move makes its share smaller. */
+/** About what a real move in place takes on one server. The fleet's cost for a wave is fixed, so a longer move makes its share smaller. */
 const changeMs = 120_000
 const largest = 500
 

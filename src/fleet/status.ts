@@ -2,6 +2,7 @@
 import type { Database, Tables } from './database.ts'
 import { type Control, isUp, type Member, type State, states, type Worker } from './model.ts'
 import { type Choice, chosen } from './orders.ts'
+import { verifiedUntilMs } from './waves.ts'
 import { hoursText, untilOpenMs } from './windows.ts'
 
 export interface ClusterStatus
@@ -45,7 +46,7 @@ export interface FleetStatus extends Pick<Control, 'state' | 'reason' | 'wave'> 
   clusters: ClusterStatus[]
 }
 
-const iso = (ms: number): string => new Date(ms).toISOString()
+export const iso = (ms: number): string => new Date(ms).toISOString()
 
 /** Clusters that say the same, the most frequent text first. */
 export const alike = (said: readonly (readonly [cluster: string, text: string])[]): Alike[] =>
@@ -67,15 +68,27 @@ function groupsOf(members: readonly Member[], outlines: ReadonlyMap<string, stri
   }))
 }
 
-function doing(member: Member, worker: Worker | undefined, control: Control): string | null {
-  const { name, state, action, hours, wantsRollback, wave, arrivedMs, verifiedMs } = member
+/** The clusters of a wave that are in one state, and when the last arrived there. */
+export interface Stage {
+  state: State
+  count: number
+  arrivedMs: number | null
+}
+
+export const stagesOf = (tables: Tables, wave: number): Promise<Stage[]> =>
+  tables.rows(
+    'select state, count(*)::int, max("arrivedMs") as "arrivedMs" from fleet.clusters where wave = $1 group by state',
+    wave,
+  )
+
+function doing(member: Member, worker: Worker | undefined, control: Control, stages: readonly Stage[]): string | null {
+  const { name, state, action, hours, wantsRollback, wave, verifiedMs } = member
   if (action !== null && (worker === undefined || !isUp(worker, control.nowMs))) return `waits for ${member.worker}`
   if (action !== null) return worker?.steps[name] === undefined ? action : `${action}: ${worker.steps[name]}`
   if (wantsRollback) return 'waits for its rollback'
   if (control.state !== 'running') return null
-  const forMs = state === 'trial' ? control.settings.trialMs : state === 'moved' ? control.settings.verifyForMs : 0
-  const endMs = (arrivedMs ?? 0) + forMs
-  if (wave === control.wave && forMs > 0 && (verifiedMs ?? 0) < endMs)
+  const endMs = verifiedUntilMs(state, stages.find((one) => one.state === state)?.arrivedMs ?? null, control.settings)
+  if (wave === control.wave && endMs !== null && (verifiedMs ?? 0) < endMs)
     return `is verified until ${timeText(iso(endMs))}`
   const isClosed = ['approved', 'stopped', 'trial'].includes(state) && untilOpenMs(hours, control.nowMs) > 0
   return isClosed && hours !== null ? `waits for its window: ${hoursText(hours)}` : null
@@ -83,7 +96,7 @@ function doing(member: Member, worker: Worker | undefined, control: Control): st
 
 export const timeText = (time: string): string => `${time.slice(0, 19).replace('T', ' ')} UTC`
 
-const countsOf = (rows: readonly { state: State; count: number }[]): FleetStatus['counts'] =>
+export const countsOf = (rows: readonly { state: State; count: number }[]): FleetStatus['counts'] =>
   Object.fromEntries(
     states.flatMap((state) => rows.filter((row) => row.state === state).map(({ count }) => [state, count])),
   )
@@ -101,6 +114,7 @@ export const readStatus = (database: Database, choice: Choice): Promise<FleetSta
     type Kept = Omit<FleetStatus['decisions'][number], 'at'> & { at: Date }
     const decisions = await tables.rows<Kept>('select at, by, what, plans from fleet.decisions order by id')
     const { state, reason, wave } = control
+    const stages = await stagesOf(tables, wave)
     return {
       ...{ kind: 'fleet-status' as const, fleet: control.name, at: iso(control.nowMs), state, reason, wave },
       counts: countStates(members),
@@ -116,34 +130,8 @@ export const readStatus = (database: Database, choice: Choice): Promise<FleetSta
         const own = workers.find((one) => one.name === worker)
         return {
           ...{ name, inventory, labels, state, cause, reason, worker, wave, approval, run },
-          ...{ group: plan?.group ?? null, planId: plan?.id ?? null, doing: doing(member, own, control) },
+          ...{ group: plan?.group ?? null, planId: plan?.id ?? null, doing: doing(member, own, control, stages) },
         }
       }),
     }
   })
-
-export interface Progress extends Pick<Control, 'state' | 'wave'> {
-  /** Of the present wave. */
-  counts: FleetStatus['counts']
-  plans: number
-  /** Jobs but plans, and rollbacks that wait for one. */
-  busy: number
-  /** Workers that have jobs and are not up. */
-  missing: string[]
-}
-
-/** Cheap enough to ask every second. */
-export async function readProgress(tables: Tables): Promise<Progress> {
-  const { state, wave, nowMs } = await tables.control()
-  const counted = 'select state, count(*)::int from fleet.clusters where wave = $1 group by state'
-  const jobs = await tables.rows<{ worker: string; isPlan: boolean; count: number }>(
-    `select worker, coalesce(action = 'plan', false) as "isPlan", count(*)::int from fleet.clusters
-     where job is not null or "wantsRollback" group by 1, 2`,
-  )
-  const sum = (isPlan: boolean): number => jobs.reduce((all, job) => all + (job.isPlan === isPlan ? job.count : 0), 0)
-  const down = (await tables.workers()).filter((worker) => !isUp(worker, nowMs)).map(({ name }) => name)
-  return {
-    ...{ state, wave, counts: countsOf(await tables.rows(counted, wave)), plans: sum(true), busy: sum(false) },
-    missing: down.filter((name) => jobs.some(({ worker }) => worker === name)),
-  }
-}

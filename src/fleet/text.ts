@@ -2,7 +2,7 @@
 import { visibleLines } from '../base/visible.ts'
 import { paragraph, shorten, table } from '../report/table.ts'
 import type { State } from './model.ts'
-import { alike, type ClusterStatus, type FleetStatus, type Group, type Progress, timeText } from './status.ts'
+import { alike, type ClusterStatus, type FleetStatus, type Group, timeText } from './status.ts'
 
 export const stateWords: Readonly<Record<State, string>> = {
   ...{
@@ -168,13 +168,4 @@ export function statusText(status: FleetStatus, width: number, isAll: boolean): 
     ),
     titled(['when', 'who', 'what'], decisions),
   ])
-}
-
-export function progressText({ state, wave, counts, plans, busy, missing }: Progress, isPlanning: boolean): string {
-  const waits = missing.length === 0 ? '' : `. Waiting for ${missing.join(', ')}: see migrate fleet status`
-  if (isPlanning) return `planning: ${clustersText(plans)} left${waits}`
-  if (state !== 'running') return `${state}: ${clustersText(busy)} still under way${waits}`
-  const inWave = countsText(counts)
-  const idle = busy === 0 ? '. Waits to verify, or for a window' : ''
-  return `${inWave === '' ? 'before the next wave' : `wave ${wave}: ${inWave}`}${waits}${idle}`
 }

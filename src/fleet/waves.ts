@@ -1,5 +1,5 @@
 /** What a wave does next, and when the fleet stops. Pure. */
-import { type Action, type Control, isFailure, type Member, type Settings } from './model.ts'
+import { type Action, type Control, isFailure, type Member, type Settings, type State } from './model.ts'
 import { untilOpenMs } from './windows.ts'
 
 export type InWave = Pick<Member, 'name' | 'state' | 'hours' | 'arrivedMs' | 'verifiedMs'>
@@ -7,14 +7,19 @@ export type Next = { jobs: [name: string, action: Action][] } | { waitMs: number
 
 const longestGapMs = 600_000
 
-/**
- * When each of these clusters is to be verified again. The time counts from the last arrival, so that the whole wave has
- * had all of it. Empty: it has.
- */
-function verifications(arrived: readonly InWave[], forMs: number): { name: string; atMs: number }[] {
-  if (forMs === 0) return []
-  const endMs = Math.max(...arrived.map(({ arrivedMs }) => arrivedMs ?? 0)) + forMs
-  const gapMs = Math.min(forMs / 3, longestGapMs)
+/** The time counts from the last arrival in that state, so that the whole wave has had all of it. null: it has no such time. */
+export function verifiedUntilMs(state: State, lastArrivedMs: number | null, settings: Settings): number | null {
+  const forMs = state === 'trial' ? settings.trialMs : state === 'moved' ? settings.verifyForMs : 0
+  return forMs === 0 ? null : (lastArrivedMs ?? 0) + forMs
+}
+
+/** When each cluster in this state is to be verified again. Empty: the wave has had its time. */
+function verifications(members: readonly InWave[], state: State, settings: Settings): { name: string; atMs: number }[] {
+  const arrived = members.filter((member) => member.state === state)
+  const lastMs = Math.max(...arrived.map(({ arrivedMs }) => arrivedMs ?? 0))
+  const endMs = verifiedUntilMs(state, lastMs, settings)
+  if (endMs === null) return []
+  const gapMs = Math.min((endMs - lastMs) / 3, longestGapMs)
   return arrived.flatMap(({ name, verifiedMs }) =>
     (verifiedMs ?? 0) < endMs ? { name, atMs: Math.min((verifiedMs ?? 0) + gapMs, endMs) } : [],
   )
@@ -22,22 +27,17 @@ function verifications(arrived: readonly InWave[], forMs: number): { name: strin
 
 /** @param members of one wave, with no job under way */
 export function nextInWave(members: readonly InWave[], settings: Settings, nowMs: number): Next {
-  const all = (state: Member['state']): InWave[] => members.filter((member) => member.state === state)
+  const all = (state: State): InWave[] => members.filter((member) => member.state === state)
   const inWindow = (list: InWave[], action: Action) =>
     list.map(({ name, hours }) => ({ name, action, atMs: nowMs + untilOpenMs(hours, nowMs) }))
-  const verified = (list: InWave[], forMs: number) =>
-    verifications(list, forMs).map((one) => ({ ...one, action: 'verify' as const }))
+  const verified = (state: State) =>
+    verifications(members, state, settings).map((one) => ({ ...one, action: 'verify' as const }))
   // One that has missed its window is not waited for: a later wave takes it.
   const moves = [
     ...inWindow(all('approved'), 'move').filter(({ atMs }) => atMs <= nowMs),
     ...inWindow(all('stopped'), 'move'),
   ]
-  const stages = [
-    moves,
-    verified(all('trial'), settings.trialMs),
-    inWindow(all('trial'), 'commit'),
-    verified(all('moved'), settings.verifyForMs),
-  ]
+  const stages = [moves, verified('trial'), inWindow(all('trial'), 'commit'), verified('moved')]
   const stage = stages.find((tasks) => tasks.length > 0)
   if (stage === undefined) return 'done'
   const due = stage.filter(({ atMs }) => atMs <= nowMs)

@@ -106,8 +106,9 @@ test('pause ends at a checkpoint; a closed window and a drift hold a cluster bac
   expect(await run).toMatchObject({ code: 4 })
   expect(await statesOf(fleet)).toEqual(['stopped', 'approved', 'approved'])
   await expectTruth(fleet)
-  await fleet.fleet('resume', '--no-wait')
+  const following = fleet.start('fleet', 'resume')
   await until('the third is held', async () => (await statesOf(fleet)).join() === 'moved,approved,held drift')
+  await until('it names its wait', () => following.stderr.includes('Waiting for a window that opens'), 30_000)
   expect((await fleet.fleet('status', '--label', 'shift=late')).stdout).toContain('waits for its window')
   // Planned again, the third needs a new approval. The second keeps its own.
   await fleet.fleet('plan')
@@ -118,6 +119,20 @@ test('pause ends at a checkpoint; a closed window and a drift hold a cluster bac
   expect(await fleet.fleet('rollback', '--label', 'shift=late', '--yes')).toMatchObject({ code: 0 })
   expect(await statesOf(fleet)).toEqual(['moved', 'rolled-back', 'planned'])
   await expectTruth(fleet)
+})
+
+test("who follows sees the canary's step, and until when its wave is verified", async () => {
+  await using fleet = await simulatedFleet(shops(2, hanging), { waves: { trial: '2h', verifyFor: '0s' } })
+  await fleet.worker('w1')
+  await planAndApprove(fleet)
+  const run = fleet.start('fleet', 'run')
+  await until('it names the step', () => run.stderr.includes(`wave 1: 1 moving. ${first} is at `), 30_000)
+  answer(fleet)
+  const waiting = /wave 1: 1 in the trial\. Verifying until (.*) UTC/
+  await until('it names its wait', () => waiting.test(run.stderr), 30_000)
+  const shown = waiting.exec(run.stderr)?.[1]
+  expect((Date.parse(`${shown}Z`) - Date.now()) / 3_600_000).toBeCloseTo(2, 1)
+  expect((await fleet.status()).clusters[0]?.doing).toBe(`is verified until ${shown} UTC`)
 })
 
 test('a run goes on to its end while the database is gone', async () => {

@@ -1,6 +1,6 @@
 /** A fleet on three workers, and everything goes wrong. */
 import { expect } from 'vitest'
-import { readProgress } from '../../../src/fleet/status.ts'
+import { readProgress } from '../../../src/fleet/progress.ts'
 import { changesOf, expectNoSecret, expectTruth, planAndApprove } from './checks.ts'
 import { type Shop, type Started, shopName, simulatedFleet, until } from './fleet.ts'
 import { drift, happen } from './history.ts'
