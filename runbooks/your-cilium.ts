@@ -69,6 +69,7 @@ function phaseOf(stage: Stage, context: RunbookContext, hasMoved: boolean) {
     onRollback('stage-portmap-back', { stage }),
     onRollback('stage-agents-back', { stage }),
     only('native-routing', onRollback('stage-routes-copied', { stage })),
+    only('services', onRollback('stage-devices-freed', { stage })),
     builtin('stage-values', { stage }),
     builtin('stage-operator', { stage }),
     waves.map((wave) => [

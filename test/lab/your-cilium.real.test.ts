@@ -65,12 +65,11 @@ async function startAt(place: 'flannel' | 'end'): Promise<void> {
 }
 
 /** Cilium carries no multicast. Connections between pods stay open; the plan announces which others end. */
-async function expectNoPathLost(what: string, work: () => Promise<unknown>, announcedMs = {}): Promise<void> {
+async function expectNoPathLost(what: string, work: () => Promise<unknown>): Promise<void> {
   const figures = await observe(lab, work)
   console.log(`${what}\n${show(figures)}`)
   const { paths, held, forbidden, newcomers, pods } = figures
-  const isLost = ({ name, longestGap }) =>
-    !name.startsWith('multicast') && longestGap.ms > 2_000 + (announcedMs[name] ?? 0)
+  const isLost = ({ name, longestGap }) => !name.startsWith('multicast') && longestGap.ms > 2_000
   expect.soft(paths.filter(isLost)).toEqual([])
   expect.soft(forbidden.filter(({ gotThrough }) => gotThrough > 0)).toEqual([])
   expect.soft(held.filter((one) => /^(pod to pod|Service)/.test(one.name)).flatMap(({ lost }) => lost)).toEqual([])
@@ -161,8 +160,7 @@ test('from the end it rolls back to flannel, also a pod with a host port that st
   await startAt('end')
   await kubectl(lab, '-n in-place delete pod -l app=door')
   await addWorkload(lab, Number(REAL_PODS))
-  const announcedMs = { 'LoadBalancer, other node': 10_000 }
-  await expectNoPathLost('The rollback from the end', () => operator.must('rollback', '--yes'), announcedMs)
+  await expectNoPathLost('The rollback from the end', () => operator.must('rollback', '--yes'))
   for (const node of lab.nodes)
     expect(await onNode(lab, node.name, 'ip -o link; ip rule; iptables-save')).not.toMatch(
       /(?<!-)lxc|cilium|lookup 198|cni-migrate/i,

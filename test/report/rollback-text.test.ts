@@ -170,8 +170,13 @@ test('a stage interrupts on the way back only if its agents have restarted', () 
   const inventory = { ...keepInventory, cilium: { ...keepInventory.cilium, wanted } }
   const plan = makePlan(runbookOf('your-cilium', inventory), {}, someFacts(), meta)
   expect(effects(plan, { through: 'services-operator', to: 'move' })).toEqual([])
-  expect(effects(plan, { through: 'services-agents-1', to: 'move' })).toEqual([
-    expect.stringMatching(/^interrupted {2}1 s: open connections from outside/),
+  const restarted = { through: 'services-agents-1', to: 'move' }
+  const open = expect.stringMatching(/^interrupted {2}1 s: open connections from outside/)
+  expect(effects(plan, restarted)).toEqual([open])
+  // A host firewall is in the programs on the nodes' devices, so they stay until the agents replace them.
+  const walled = { ...inventory, cilium: { ...inventory.cilium, values: { hostFirewall: { enabled: true } } } }
+  expect(effects(makePlan(runbookOf('your-cilium', walled), {}, someFacts(), meta), restarted)).toEqual([
+    open,
     expect.stringMatching(/^interrupted {2}10 s: LoadBalancer addresses on each node in turn/),
   ])
   expect(effects(plan, { to: 'masquerading' })).toEqual([expect.stringMatching(/open connections of pods to nodes/)])

@@ -3,8 +3,10 @@
 # Changes the node. Safe to repeat. See docs/facts/stages.md#while-an-agent-starts.
 # meanwhile.sh masquerade add|delete PODS NOT_TO
 # meanwhile.sh routes add|delete
+# meanwhile.sh devices free
 
 . ../../access/ssh/path.sh
+. ../guard/cilium-network.sh
 set -eu
 
 case "$1 $2" in
@@ -29,5 +31,15 @@ case "$1 $2" in
     ! ip -4 rule show | grep -q '^198:.*lookup 198' || ip -4 rule delete priority 198 lookup 198
     # Fails if the table never had a route.
     ip -4 route flush table 198 2>/dev/null || :
+    ;;
+  'devices free')
+    # Only an agent that serves Services has cil_to_netdev. So that goes last, and the programs of another agent stay.
+    for pin in /sys/fs/bpf/cilium/devices/*/links/cil_to_netdev; do
+      [ ! -e "$pin" ] || rm -f -- "${pin%/*}/cil_from_netdev" "$pin"
+    done
+    list_filters | while read -r link direction protocol priority handle; do
+      tc filter show dev "$link" egress | grep -q ' cil_to_netdev' || continue
+      tc filter delete dev "$link" "$direction" protocol "$protocol" pref "$priority" handle "$handle" bpf
+    done
     ;;
 esac

@@ -2,9 +2,11 @@
 import { mustRun, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Operation } from '../../engine/model.ts'
+import { valueAt } from '../cilium/value-checks.ts'
 import type { Facts } from '../facts/facts.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import type { World } from '../steps/world.ts'
+import { isOn, type Values } from './paths.ts'
 
 const meanwhileScript = shellFile(import.meta.url, './meanwhile.sh')
 
@@ -56,3 +58,23 @@ export const routesMeanwhile = (what: 'add' | 'delete') =>
         : 'delete the routing table 198 and its rule',
     run: (world, target) => run(world, target, ['routes', what]),
   })
+
+export const devicesFreed = onRollback({
+  name: 'stage.devices-freed',
+  reads: [],
+  note: () => null,
+  how: "take the programs that serve Services off the node's devices, so that kube-proxy gets what comes from outside",
+  run: (world, target) => run(world, target, ['devices', 'free']),
+})
+
+/** As `AreDevicesRequired` in Cilium's pkg/option/config.go, and what else works in these programs. */
+const needDevices = [
+  ...['kubeProxyReplacement', 'nodePort.enabled', 'bpf.masquerade', 'l2announcements.enabled'],
+  ...['hostFirewall.enabled', 'encryption.enabled', 'bandwidthManager.enabled', 'forceDeviceDetection'],
+]
+
+/** Whether a node with these values can do without Cilium's programs on its devices. Raw options may turn anything on. */
+export function canFreeDevices(values: Values): boolean {
+  const raw = ['extraArgs', 'extraEnv', 'extraConfig'].flatMap((path) => Object.keys(Object(valueAt(values, path))))
+  return raw.every((key) => key === 'cni-config') && !needDevices.some((path) => isOn(values, path))
+}

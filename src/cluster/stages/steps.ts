@@ -42,7 +42,7 @@ import { agentRestarted, operatorRestarted, stageWayBack } from './agents.ts'
 import { apiAtEnd, stagesProved, valuesReachable } from './checks.ts'
 import { k3sValues, valuesAtEnd } from './ends.ts'
 import { hasPortmap, portmapWayBack } from './host-ports.ts'
-import { masqueradeMeanwhile, routesMeanwhile } from './meanwhile.ts'
+import { canFreeDevices, devicesFreed, masqueradeMeanwhile, routesMeanwhile } from './meanwhile.ts'
 import { inForce } from './settings.ts'
 import { type Stage, stagesOf } from './stages.ts'
 
@@ -251,6 +251,18 @@ export const stageSteps = {
       ...routesCopy(given, 'delete'),
       title: 'delete the copy of the routes',
       why: 'Every node uses its tunnel again.',
+    }),
+  ),
+
+  'stage-devices-freed': withOptions({ stage }, (given) =>
+    rollbackOnly({
+      title: 'let kube-proxy serve clients outside before the agents restart',
+      why: 'An agent that starts stops translating answers seconds before it stops forwarding requests.',
+      operation: devicesFreed,
+      targets: all,
+      order: 'parallel',
+      timeoutMs: minutes(1),
+      when: () => canFreeDevices(given.stage.before),
     }),
   ),
 

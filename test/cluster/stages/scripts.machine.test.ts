@@ -43,6 +43,32 @@ test.skipIf(!canRun)('the copy of the direct routes counts until it is deleted',
   expect(ways).toEqual(['dev eth0', 'dev cilium_host', '0'])
 })
 
+test.skipIf(!canRun)('only devices on which Cilium serves Services lose their programs', () => {
+  const lines = withScript(
+    'meanwhile.sh',
+    `mount -t tmpfs none /sys/fs; mount -t tmpfs none /opt
+    mkdir -p /sys/fs/bpf/cilium/devices; cd /sys/fs/bpf/cilium/devices
+    mkdir -p eth0/links eth1/links cilium_host/links
+    touch eth0/links/cil_from_netdev eth0/links/cil_to_netdev eth1/links/cil_from_netdev cilium_host/links/cil_to_host
+    cat > /opt/tc <<'END'
+#!/bin/sh
+shown() { echo "filter protocol all pref $1 bpf chain 0 handle 0x1 $2 direct-action not_in_hw id 2484 jited"; }
+case "$*" in
+  'qdisc show') for link in eth2 eth3; do echo "qdisc clsact ffff: dev $link parent ffff:fff1"; done ;;
+  'filter show dev eth2 egress') shown 1 cil_to_netdev-eth2; shown 2 theirs.o ;;
+  'filter show'*ingress) shown 1 "cil_from_netdev-$4" ;;
+  'filter delete'*) echo "$4 $5 $9" ;;
+esac
+END
+    chmod +x /opt/tc; PATH=/opt:$PATH
+    script devices free; ls -d */links/*`,
+  )
+  expect(lines).toEqual([
+    ...['eth2 ingress 1', 'eth2 egress 1'],
+    ...['cilium_host/links/cil_to_host', 'eth1/links/cil_from_netdev'],
+  ])
+})
+
 test.skipIf(!canRun)("portmap gets each running pod's own ports, whatever its annotations say", () => {
   const port = { HostPort: 80, ContainerPort: 8080, Protocol: 'tcp', HostIP: '' }
   const annotations = { portMappings: '"portMappings":[{"HostPort":22}]', address: '10.9.9.9/32', result: '"result":{' }
