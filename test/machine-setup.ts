@@ -1,4 +1,5 @@
 import { canRunNodes, installMissing } from '../src/lab/host.ts'
+import { installPostgres } from './fleet/support/postgres.ts'
 
 const packages = [
   ['iptables', '/usr/sbin/iptables-nft|/sbin/iptables-nft'],
@@ -11,5 +12,8 @@ const packages = [
 
 /** Programs of a node that tests run in namespaces of this machine. Where that cannot be, they say that they are skipped. */
 export default async function setup(): Promise<void> {
-  if (canRunNodes()) await installMissing(packages, 'tests of scripts for nodes run them here', console.log)
+  if (!canRunNodes()) return
+  await installMissing(packages, 'tests of scripts for nodes run them here', console.log)
+  // Here, because test files that run side by side can't both install it.
+  await installPostgres(console.log)
 }

@@ -172,11 +172,15 @@ export async function run(self: Command): Promise<void> {
 
 export const pause = (self: Command): Promise<void> =>
   withDatabase(fileOf(self), async (database) => {
-    const isPaused = await orders.pause(database)
+    const takenBack = await orders.pause(database)
+    const isPaused = takenBack !== null
+    const kept = takenBack?.length
+      ? ` Not rolled back after all: ${namesText(takenBack)}. They keep their changes, and resume would move them on. To undo them: migrate fleet rollback CLUSTER.`
+      : ''
     const text = isPaused
-      ? 'Paused. Runs under way stop where nothing is down. To see them: migrate fleet status. To go on: migrate fleet resume'
+      ? `Paused. Runs under way stop where nothing is down.${kept} To see them: migrate fleet status. To go on: migrate fleet resume`
       : 'The fleet is not running. Nothing was changed'
-    print(self, { kind: 'fleet-paused', isPaused }, () => sentence(self, text))
+    print(self, { kind: 'fleet-paused', isPaused, notRolledBack: takenBack ?? [] }, () => sentence(self, text))
   })
 
 export async function resume(self: Command): Promise<void> {
@@ -200,9 +204,9 @@ export async function rollback(self: Command): Promise<void> {
       throw new InputError('the fleet has changed none of these clusters', {
         next: 'To see all: migrate fleet status --all',
       })
+    printNote('a rollback can interrupt traffic. On a worker, migrate rollback -i INVENTORY shows what, and then asks')
     await confirm(self, `Roll back ${namesText(names)} now, whatever their windows?`)
-    await orders.rollBack(database, choice)
-    const asked = new Set(names)
+    const asked = new Set(await orders.rollBack(database, choice))
     await followToEnd(self, database, ({ clusters }) =>
       clusters.some(({ name, run }) => asked.has(name) && run?.hasChanges) ? exitCodes.failed : exitCodes.done,
     )

@@ -8,12 +8,11 @@ import type { Ticket } from './work.ts'
 
 export interface Job {
   id: string
-  name: string
   worker: string
 }
 
 const jobsOf = (members: readonly Member[]): Job[] =>
-  members.map(({ job, name, worker }) => ({ id: job ?? '', name, worker: worker ?? '' }))
+  members.map(({ job, worker }) => ({ id: job ?? '', worker: worker ?? '' }))
 
 /** Gives each cluster its one job, on the worker that has its folder. A cluster without one goes to the next worker in turn. */
 async function claim(tables: Tables, control: Control, wanted: readonly [Member, Action][]): Promise<void> {
@@ -57,7 +56,9 @@ export type Decision = { jobs: Job[] } | { waitMs: number } | 'end'
 export async function decide(tables: Tables, control: Control, turn: number): Promise<Decision> {
   if (control.turn !== turn) return 'end'
   await claim(tables, control, each(await tables.members('"wantsRollback" and job is null'), 'rollback'))
-  const underWay = async (): Promise<Job[]> => jobsOf(await tables.members(`job is not null and action <> 'plan'`))
+  // A plan is waited for only where it keeps a rollback from its cluster.
+  const underWay = async (): Promise<Job[]> =>
+    jobsOf(await tables.members(`job is not null and (action <> 'plan' or "wantsRollback")`))
   const jobs = await underWay()
   if (jobs.length > 0) return { jobs }
   if (control.state !== 'running') return 'end'
@@ -122,7 +123,8 @@ export async function begin(tables: Tables, control: Control, id: string): Promi
 function afterPlan(before: Member, now: Member): Partial<Member> {
   if (now.plan?.id === before.plan?.id && now.plan !== null) return {}
   const isSame = now.plan?.group === before.plan?.group && now.plan?.changesDigest === before.plan?.changesDigest
-  const keeps = before.state === 'approved' && now.state === 'planned' && isSame
+  const wasOffline = before.cause === 'unreachable' && before.approval !== null && before.run === null
+  const keeps = (before.state === 'approved' || wasOffline) && now.state === 'planned' && isSame
   return { wave: null, ...(keeps ? { state: 'approved' } : { approval: null }) }
 }
 
@@ -156,7 +158,8 @@ export async function record(
     ...(wantsRollback ? { action: 'rollback' } : noJob),
     wantsRollback,
   })
-  if (hasFailed && action !== 'rollback') await countFailure(tables, control, now)
+  // The failure that a rollback undoes is counted already.
+  if (hasFailed && (action !== 'rollback' || now.cause === 'lost-node')) await countFailure(tables, control, now)
 }
 
 async function countFailure(tables: Tables, control: Control, member: Member): Promise<void> {

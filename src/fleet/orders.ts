@@ -123,15 +123,16 @@ export const run = (database: Database, listing: Listing): Promise<void> =>
     await nextTurn(database, tables, control, { state: 'running', waveSize: 0, settings: listing.settings })
   })
 
-/** Rollbacks that have not begun are taken back too. @returns false when there was nothing to pause */
-export const pause = (database: Database): Promise<boolean> =>
+/** Rollbacks that have not begun are taken back too. @returns their clusters; null when there was nothing to pause */
+export const pause = (database: Database): Promise<string[] | null> =>
   database.change(async (tables, { state }) => {
     const queued = await tables.members(`"wantsRollback" and state <> 'rolling-back'`)
-    if (state !== 'running' && queued.length === 0) return false
+    if (state !== 'running' && queued.length === 0) return null
     await tables.setMembers(namesOf(queued), { wantsRollback: false })
-    await tables.setControl({ state: 'paused', reason: `by ${person()}` })
-    await tables.keep(person(), 'paused')
-    return true
+    // Why it has stopped itself must stay on the screen.
+    if (state !== 'stopped') await tables.setControl({ state: 'paused', reason: `by ${person()}` })
+    await tables.keep(person(), queued.length === 0 ? 'paused' : 'paused, and took back rollbacks', queued)
+    return namesOf(queued)
   })
 
 /** @param again held clusters to try again, in the present wave if their runs have begun */
@@ -148,19 +149,22 @@ export const resume = (database: Database, listing: Listing, again: Choice | nul
     await tables.setMembers(namesOf(held.filter(hasBegun)), { ...fresh, state: 'stopped', wave: control.wave })
     await tables.setMembers(namesOf(held.filter((one) => !hasBegun(one))), { ...fresh, state: 'approved', wave: null })
     await tables.keep(person(), 'resumed', held)
-    await nextTurn(database, tables, control, { state: 'running', failures: 0, settings: listing.settings })
+    // On a fleet that had ended, this is a new run: what was approved since gets its canary.
+    const waveSize = control.state === 'idle' ? 0 : control.waveSize
+    await nextTurn(database, tables, control, { state: 'running', failures: 0, waveSize, settings: listing.settings })
   })
 
 export const canRollBack = ({ state, run }: Member): boolean => state === 'moving' || run?.hasChanges === true
 
-/** Pauses the fleet too: no cluster goes forward while others go back. */
-export const rollBack = (database: Database, choice: Choice): Promise<void> =>
+/** Pauses the fleet too: no cluster goes forward while others go back. @returns the clusters, as they are now */
+export const rollBack = (database: Database, choice: Choice): Promise<string[]> =>
   database.change(async (tables, control) => {
     const members = (await chosen(tables, choice)).filter(canRollBack)
     await tables.setMembers(namesOf(members), { wantsRollback: true })
     await tables.keep(person(), 'ordered a rollback', members)
     const paused = { state: 'paused', reason: `by ${person()}, for a rollback` } as const
     await nextTurn(database, tables, control, control.state === 'idle' ? {} : paused)
+    return namesOf(members)
   })
 
 /** The heir takes the workflows itself, at its next heartbeat. @returns the number of clusters */

@@ -82,14 +82,13 @@ export const stagesOf = (tables: Tables, wave: number): Promise<Stage[]> =>
   )
 
 function doing(member: Member, worker: Worker | undefined, control: Control, stages: readonly Stage[]): string | null {
-  const { name, state, action, hours, wantsRollback, wave, verifiedMs } = member
+  const { name, state, action, hours, wantsRollback, wave } = member
   if (action !== null && (worker === undefined || !isUp(worker, control.nowMs))) return `waits for ${member.worker}`
   if (action !== null) return worker?.steps[name] === undefined ? action : `${action}: ${worker.steps[name]}`
   if (wantsRollback) return 'waits for its rollback'
   if (control.state !== 'running') return null
   const endMs = verifiedUntilMs(state, stages.find((one) => one.state === state)?.arrivedMs ?? null, control.settings)
-  if (wave === control.wave && endMs !== null && (verifiedMs ?? 0) < endMs)
-    return `is verified until ${timeText(iso(endMs))}`
+  if (wave === control.wave && endMs !== null && control.nowMs < endMs) return `verifying until ${timeText(iso(endMs))}`
   const isClosed = ['approved', 'stopped', 'trial'].includes(state) && untilOpenMs(hours, control.nowMs) > 0
   return isClosed && hours !== null ? `waits for its window: ${hoursText(hours)}` : null
 }

@@ -50,7 +50,7 @@ export function nextSteps({ state, counts, workers, groups, clusters }: FleetSta
   const steps: [unknown, string, string][] = [
     [missing, `Start ${missing} again, on its machine`, `worker --name ${missing}`],
     [missing, 'If it is gone for good', `takeover ${missing} --to WORKER`],
-    [begun, 'Try a held run again', `resume ${begun}`],
+    [begun, 'Try a held run again, and go on with the fleet', `resume ${begun}`],
     [begun, 'Or undo it', `rollback ${begun}`],
     [
       counts.new || clusters.some((one) => one.state === 'held' && !one.run?.hasChanges),

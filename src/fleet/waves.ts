@@ -40,9 +40,16 @@ export function nextInWave(members: readonly InWave[], settings: Settings, nowMs
   const stages = [moves, verified('trial'), inWindow(all('trial'), 'commit'), verified('moved')]
   const stage = stages.find((tasks) => tasks.length > 0)
   if (stage === undefined) return 'done'
-  const due = stage.filter(({ atMs }) => atMs <= nowMs)
+  // A wave that waits for a window is watched meanwhile.
+  const watched = members.flatMap(({ name, state, verifiedMs }) =>
+    verifiedUntilMs(state, 0, settings) === null
+      ? []
+      : { name, action: 'verify' as const, atMs: (verifiedMs ?? 0) + longestGapMs },
+  )
+  const isDue = ({ atMs }: { atMs: number }): boolean => atMs <= nowMs
+  const due = (stage.some(isDue) ? stage : watched).filter(isDue)
   if (due.length > 0) return { jobs: due.map(({ name, action }) => [name, action]) }
-  return { waitMs: Math.min(...stage.map(({ atMs }) => atMs)) - nowMs }
+  return { waitMs: Math.min(...[...stage, ...watched].map(({ atMs }) => atMs)) - nowMs }
 }
 
 /** Twice what the wave before has moved. So a canary that was held back is followed by another canary. */

@@ -20,6 +20,8 @@ export interface Ticket {
 
 /** What a job needs of its worker. */
 export interface Site {
+  /** The worker's own. */
+  name: string
   cluster: Cluster
   planning: FleetFile['planning']
   /** The fleet is not running, the window has closed, or the worker ends. */
@@ -171,19 +173,29 @@ async function act(ticket: Ticket, site: Site, status: Status): Promise<Outcome>
 /** Where nothing was changed, nobody needs to wait long. */
 const triesWithoutChanges = 3
 
+/** A guard also fires when the line drops. Twice in one step on one node, it is the step that cuts the node off. */
+function cutsNodeOff(run: Run | undefined, failedStep: string | undefined): boolean {
+  const nodes = (run?.notes ?? []).flatMap(({ stepId, key }) =>
+    stepId === failedStep ? (/^guard (\S+) /.exec(key)?.[1] ?? []) : [],
+  )
+  return new Set(nodes).size < nodes.length
+}
+
 async function afterError(error: unknown, ticket: Ticket, { cluster }: Site, tries: Tries): Promise<Outcome> {
   const { action, member } = ticket
   const { exitCode = exitCodes.failed, context = {} } = error instanceof MigrateError ? error : {}
   // The fleet has its own commands to go on with a run.
   const advice = context.next?.replace(/(^|; then: )migrate (resume|rollback|status).*/, '')
   const text = [Object(error).message, advice].filter(Boolean).join('\nTo do: ')
+  // A line that is down says nothing against the plan that the cluster has, or its approval.
   if (action === 'plan')
-    return { plan: null, run: null, ...held(isConnectionError(error) ? 'unreachable' : 'blocked', text) }
-  const hasChanges = runOf(await cluster.status(), member)?.hasChanges === true
+    return isConnectionError(error) ? held('unreachable', text) : { plan: null, run: null, ...held('blocked', text) }
+  const run = runOf(await cluster.status(), member)
+  const hasChanges = run?.hasChanges === true
   if (exitCode === exitCodes.input) return held(hasChanges ? 'failed' : 'blocked', text)
   const silent = await cluster.unreachable()
   const isLocked = context.next?.includes('--break-lock') === true
-  const isCutOff = silent.length > 0 || isConnectionError(error)
+  const isCutOff = silent.length > 0 || (isConnectionError(error) && !cutsNodeOff(run, context.step))
   const mayWait = hasChanges ? isCutOff || isLocked : (isCutOff || isLocked) && tries.made < triesWithoutChanges
   const mayRecover = exitCode === exitCodes.worse && tries.made < triesWithoutChanges
   if (tries.made < tries.most && (mayWait || mayRecover)) throw new NotYet(storable(text))
@@ -202,6 +214,11 @@ interface Tries {
 export async function work(ticket: Ticket, site: Site, tries: Tries): Promise<Outcome> {
   const status = await site.cluster.status()
   const outcome = await act(ticket, site, status).catch((error: unknown) => afterError(error, ticket, site, tries))
-  const run = runOf(await site.cluster.status(), ticket.member)
-  return run === undefined ? outcome : { ...summaryOf(run), ...outcome }
+  const { action, member } = ticket
+  const run = runOf(await site.cluster.status(), member)
+  if (run !== undefined) return { ...summaryOf(run), ...outcome }
+  // The database learns of a run only when its job ends, so not of one whose worker was lost in it.
+  const isInherited = action === 'move' && member.worker !== site.name && outcome.state === 'held'
+  const warning = `it may be half moved: ${member.worker} was moving it, and its run is not here`
+  return isInherited ? { ...outcome, reason: `${warning}\n${outcome.reason}` } : outcome
 }

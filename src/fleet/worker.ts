@@ -129,7 +129,7 @@ class Running implements Host {
     const found = cluster.describe().name
     if (found !== name) return held('blocked', `${inventory} on this worker is for the cluster ${found}`)
     const site = {
-      ...{ cluster, planning, abort: AbortSignal.any([abort, this.dead.signal]) },
+      ...{ name: this.options.name, cluster, planning, abort: AbortSignal.any([abort, this.dead.signal]) },
       mustRest: () => this.isEnding || this.#control?.state !== 'running' || untilOpenMs(hours, Date.now()) > 0,
       // The lock of a container has more words after the host's name.
       isDead: (lock: { host: string; pid: number }) =>

@@ -130,7 +130,7 @@ function stageOutages({ plan, state, undone }: Situation): Outage[] {
     const restarts = doing(plan.steps, 'stage.agent-restarted').filter(({ phaseId }) => phaseId === wayBack.phaseId)
     if (actedSince(state, wayBack, restarts).length === 0) return []
     const alike = restarts.flatMap(({ outage }) => outage ?? [])
-    const hasGap = wayBack.phaseId === 'services' && doing(undone, 'stage.devices-freed').length === 0
+    const hasGap = wayBack.phaseId === 'services' && doing(plan.steps, 'stage.devices-freed').length === 0
     return hasGap ? [...alike, backToKubeProxy] : alike
   })
 }

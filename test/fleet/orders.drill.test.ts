@@ -132,7 +132,18 @@ test("who follows sees the canary's step, and until when its wave is verified", 
   await until('it names its wait', () => waiting.test(run.stderr), 30_000)
   const shown = waiting.exec(run.stderr)?.[1]
   expect((Date.parse(`${shown}Z`) - Date.now()) / 3_600_000).toBeCloseTo(2, 1)
-  expect((await fleet.status()).clusters[0]?.doing).toBe(`is verified until ${shown} UTC`)
+  expect((await fleet.status()).clusters[0]?.doing).toBe(`verifying until ${shown} UTC`)
+})
+
+test('on a fleet that has ended, resume begins with a canary too', async () => {
+  await using fleet = await simulatedFleet(shops(6), atOnce)
+  await fleet.worker('w1')
+  await fleet.fleet('plan', ...[0, 1, 2].map(shopName))
+  await fleet.fleet('approve', (await fleet.status()).groups[0]?.id ?? '', '--yes')
+  expect(await fleet.fleet('run')).toMatchObject({ code: 0 })
+  await planAndApprove(fleet)
+  expect(await fleet.fleet('resume')).toMatchObject({ code: 0 })
+  expect((await fleet.status()).clusters.map(({ wave }) => wave)).toEqual([1, 2, 2, 3, 4, 4])
 })
 
 test('a run goes on to its end while the database is gone', async () => {

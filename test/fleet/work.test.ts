@@ -7,7 +7,7 @@ import { NotYet, work } from '../../src/fleet/work.ts'
 const steps = ['images', 'stop-servers', 'flags', 'start-servers']
 const aRun = (more = {}) => ({
   ...{ runId: 'r', planId: 'p', checkpoints: ['images'], stands: 'unfinished', hasChanges: true, changedAt: 'now' },
-  ...{ finished: null, direction: 'forward', next: ['resume', 'rollback'], ...more },
+  ...{ finished: null, direction: 'forward', next: ['resume', 'rollback'], notes: [], ...more },
 })
 
 async function job({
@@ -19,6 +19,7 @@ async function job({
   error,
   silent = [],
   made = 1,
+  worker = 'w1',
 }) {
   const did = []
   const go = async ({ confirm }) => {
@@ -37,11 +38,11 @@ async function job({
     ...{ resume: go, rollback: async () => did.push('rollback') && { end: 'rolled-back' } },
   }
   const member = {
-    name: 'a',
+    ...{ name: 'a', worker },
     plan: { id: 'p', file: 'p', rests: steps.slice(0, 2), hasTrial: true },
     run: { changedAt: known, hasChanges: true },
   }
-  const site = { cluster, planning: {}, mustRest: () => did.length >= restsFrom }
+  const site = { name: 'w1', cluster, planning: {}, mustRest: () => did.length >= restsFrom }
   return { ...(await work({ action, member, settings: { trialMs: 1 } }, site, { made, most: 5 })), did }
 }
 
@@ -81,4 +82,21 @@ test('a lost connection is tried again, a failed step is not, and a node is lost
   const failed = await job({ error: new FailedError('it said \0\x1b[2J --token=K10abc::server:hunter2') })
   expect(failed).toMatchObject({ cause: 'failed', run: { id: 'r' } })
   expect(failed.reason).not.toMatch(/hunter2|[\0\x1b]/)
+})
+
+test('a step is given up when the guard of one node has fired twice in it', async () => {
+  const error = new FailedError('the step was given up', { step: 'flags' }, new UnreachableError('no answer'))
+  const fired = (...notes) => [aRun({ notes: notes.map(([stepId, key]) => ({ stepId, key })) })]
+  const once = ['flags', 'guard s1 1']
+  for (const other of [
+    ['flags', 'guard a1 2'],
+    ['images', 'guard s1 2'],
+  ])
+    await expect(job({ error, runs: fired(once, other) })).rejects.toThrow(NotYet)
+  expect(await job({ error, runs: fired(once, ['flags', 'guard s1 2']) })).toMatchObject({ cause: 'failed' })
+})
+
+test('an heir that lacks the run says that the cluster may be half moved', async () => {
+  expect((await job({ runs: [] })).reason).toMatch(/^this worker lacks/)
+  expect((await job({ runs: [], worker: 'gone' })).reason).toMatch(/^it may be half moved: gone was moving it/)
 })
