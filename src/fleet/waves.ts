@@ -13,7 +13,7 @@ export function verifiedUntilMs(state: State, lastArrivedMs: number | null, sett
   return forMs === 0 ? null : (lastArrivedMs ?? 0) + forMs
 }
 
-/** When each cluster in this state is to be verified again. Empty: the wave has had its time. */
+/** The time of the next `verify` for each cluster in this state. Empty when all have passed their last one. */
 function verifications(members: readonly InWave[], state: State, settings: Settings): { name: string; atMs: number }[] {
   const arrived = members.filter((member) => member.state === state)
   const lastMs = Math.max(...arrived.map(({ arrivedMs }) => arrivedMs ?? 0))
