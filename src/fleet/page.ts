@@ -39,14 +39,15 @@ input, select, button { font: 1rem system-ui, sans-serif; padding: 0.35rem 0.6re
 #clusters td:nth-child(3) { width: 45%; white-space: pre-line; overflow-wrap: anywhere; }
 #clusters td:nth-child(n + 4) { color: var(--quiet); }
 @media screen and (max-width: 40rem) {
-  #clusters thead { display: none; }
-  #clusters tr { display: flex; flex-wrap: wrap; gap: 0 0.75rem; padding: 0.5rem 0; border-bottom: 1px solid var(--line); }
-  #clusters :is(th, td) { padding: 0; border: 0; }
+  :is(#clusters, #decisions) thead { display: none; }
+  #clusters tr, #decisions tr { display: flex; flex-wrap: wrap; gap: 0 0.75rem; padding: 0.5rem 0; border-bottom: 1px solid var(--line); }
+  :is(#clusters, #decisions) :is(th, td) { min-width: 0; padding: 0; border: 0; }
   #clusters th { font-weight: 600; }
-  #clusters td:nth-child(3) { width: 100%; }
+  #clusters td:nth-child(3), #decisions td:nth-child(3) { width: 100%; }
   #clusters td:empty { display: none; }
   #clusters td[title]::before { content: attr(title) ' '; }
-  #waves :is(th, td) { min-width: 0; }
+  :is(#waves, #workers) :is(th, td) { min-width: 0; }
+  #workers td:nth-child(2) { overflow-wrap: anywhere; }
   #waves td:last-child { min-width: 0; width: 25%; }
 }
 `

@@ -44,6 +44,8 @@ test('in Chromium, 5,000 rows can be searched, light and dark, narrow and wide',
     await page.emulateMedia({ colorScheme })
     await page.setViewportSize({ width, height: 900 })
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width)
+    const cutOff = `[...document.querySelectorAll('.scroll')].filter((box) => box.scrollWidth > box.clientWidth).map((box) => box.ariaLabel)`
+    expect(await page.evaluate(cutOff)).toEqual([])
     const { PICTURES } = process.env
     if (PICTURES) await page.screenshot({ path: join(PICTURES, `${colorScheme}-${width}.png`), fullPage: true })
   }
