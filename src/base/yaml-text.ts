@@ -36,7 +36,9 @@ export function memoized<Result>(
   read: (text: string, file: string) => Result,
 ): (text: string, file?: string) => Result {
   const results = new LRUCache<string, [Result], { file: string }>({
-    max: 32,
+    // A fleet's worker has the inventories of a whole wave in use.
+    max: 1000,
+    maxSize: 3_200_000,
     maxEntrySize: 100_000,
     sizeCalculation: (_result, text) => text.length + 1,
     memoMethod: (text, _stale, { context }) => [read(text, context.file)],

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import { constants } from 'node:fs'
+import { constants, existsSync } from 'node:fs'
 import { type FileHandle, mkdir, open, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { FailedError, messageOf } from '../base/errors.ts'
@@ -48,8 +48,9 @@ export async function makeFolder(path: string): Promise<void> {
 
 /** Keeps a folder out of git: backups have secrets, and may be beside an inventory that is committed. */
 export async function ignoreInGit(folder: string): Promise<void> {
-  // It may exist already. If nothing can be written there, no secret can be either.
-  await writeFile(join(folder, '.gitignore'), '*\n', { flag: 'wx', mode: 0o600 }).catch(() => undefined)
+  const path = join(folder, '.gitignore')
+  // If nothing can be written there, no secret can be either.
+  if (!existsSync(path)) await writeFile(path, '*\n', { flag: 'wx', mode: 0o600 }).catch(() => undefined)
 }
 
 /** A new or renamed file is durable only after its folder is synced. */

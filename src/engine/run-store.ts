@@ -1,10 +1,11 @@
-import { chmod, readdir, readFile, stat } from 'node:fs/promises'
+import { existsSync, type Stats, statSync } from 'node:fs'
+import { chmod, readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { InputError, messageOf } from '../base/errors.ts'
 import { ignoreInGit, makeFolder, writeDurably } from './durable-file.ts'
 import { type JournalStore, journalFile, readJournal } from './journal.ts'
 import { sha256 } from './json.ts'
-import { refuseOthers, refuseWritableByOthers } from './own-file.ts'
+import { refuseOthers } from './own-file.ts'
 import { type PlanFile, readPlanFile, writePlanFile } from './plan-file.ts'
 import type { RecordFiles } from './session.ts'
 import type { RunState } from './state.ts'
@@ -52,14 +53,13 @@ export async function openRunStore(stateDir: string, cluster: string): Promise<R
   const root = join(stateDir, checkName('cluster', cluster))
   const runsDir = join(root, 'runs')
   const plansDir = join(root, 'plans')
-  await makeFolder(stateDir)
-  await refuseWritableByOthers(stateDir)
+  await checkedFolder(stateDir)
   for (const folder of [root, runsDir, plansDir]) await ownFolder(folder)
   await ignoreInGit(root)
 
   const openRun = async (runId: string): Promise<RunFiles> => {
     const dir = join(runsDir, checkName('run', runId))
-    if ((await stat(dir).catch(() => null)) === null) {
+    if (!existsSync(dir)) {
       const known = (await readdir(runsDir)).toSorted()
       const next = known.length === 0 ? 'There are no runs yet. To start one: migrate run' : `Runs: ${known.join(', ')}`
       throw new InputError(`run ${runId} is not in ${runsDir}`, { next })
@@ -99,7 +99,7 @@ export async function openRunStore(stateDir: string, cluster: string): Promise<R
     },
     async createRun(runId, content) {
       const dir = join(runsDir, checkName('run', runId))
-      if ((await stat(dir).catch(() => null)) !== null) throw new InputError(`run ${runId} already exists: ${dir}`)
+      if (existsSync(dir)) throw new InputError(`run ${runId} already exists: ${dir}`)
       await makeFolder(dir)
       const files = await runFiles(runId, dir)
       await writePlanFile(join(dir, 'plan.json'), content)
@@ -146,12 +146,21 @@ function recordFiles(dir: string): RecordFiles {
   }
 }
 
-/** Creates the folder, or checks that only the operator can write to it. Makes it 0700. */
-async function ownFolder(path: string): Promise<void> {
-  const before = await stat(path).catch(() => null)
-  const found = before?.isDirectory() ? before : await makeFolder(path).then(() => stat(path))
+/**
+ * Creates the folder, or checks that only the operator can write to it. Each call of the library looks at several, and
+ * a look on another thread costs many times the CPU.
+ */
+async function checkedFolder(path: string): Promise<Stats> {
+  if (!existsSync(path) || !statSync(path).isDirectory()) await makeFolder(path)
+  const found = statSync(path)
   refuseOthers(path, found)
-  if ((found.mode & 0o077) !== 0) await chmod(path, 0o700)
+  return found
+}
+
+/** Also makes it 0700. */
+async function ownFolder(path: string): Promise<void> {
+  const { mode } = await checkedFolder(path)
+  if ((mode & 0o077) !== 0) await chmod(path, 0o700)
 }
 
 /** Names become parts of paths, so they must not contain slashes or be special. */
