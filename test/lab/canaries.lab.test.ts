@@ -81,7 +81,12 @@ ls -A /var/lib/cni-migrate 2>/dev/null
 test('secrets are asked for once, and are afterwards only where they must be', async () => {
   for (const { name: node } of lab.nodes) await onNode(lab, node, 'touch /var/lib/canary-mark')
   const watch = watchArguments(all())
-  await onNode(lab, serverOf(lab), `echo ${decoy} >/tmp/decoy; logger ${decoy}; sh -c 'sleep 1; :' ${decoy}`)
+  await onNode(lab, serverOf(lab), `echo ${decoy} >/tmp/decoy; logger ${decoy}`)
+  // The watch sees a node's programs. This one runs until it was seen, because a busy machine can keep the watch waiting.
+  const waits = 'until [ -e /tmp/seen ]; do sleep 0.1; done'
+  const waiting = onNode(lab, serverOf(lab), `sh -c '${waits}' ${decoy}`)
+  await expect.poll(watch.seen, { timeout: 60_000 }).toContain(`sh -c ${waits} ${decoy}`)
+  await Promise.all([waiting, onNode(lab, serverOf(lab), 'touch /tmp/seen')])
   const state = join(lab.stateDir, '.migrate')
   const plan = join(lab.stateDir, 'plan.json')
 
@@ -107,13 +112,10 @@ test('secrets are asked for once, and are afterwards only where they must be', a
     await mustMigrate(lab, 'report'),
     await mustMigrate(lab, 'status'),
   )
-  const { looks, seen } = watch.stop()
+  const looks = watch.stop()
 
   expect(screens.flatMap(held)).toEqual([])
-  const commands = seen.map((line) => line.trim())
-  // The watch sees what runs for a second. Shorter programs with the decoy are seen on a busy machine.
-  expect(commands).toContain(`sh -c sleep 1; : ${decoy}`)
-  expect(commands.filter((line) => !line.endsWith(decoy))).toEqual([])
+  expect(watch.seen().filter((line) => !line.endsWith(decoy))).toEqual([])
   expect(looks).toBeGreaterThan(500)
 
   const found = [...filesUnder(state), plan].flatMap((file) => {
