@@ -5,7 +5,7 @@ import { exitCodes, MigrateError, mask } from '../index.ts'
 import type { FleetFile } from './file.ts'
 import { type Control, type Member, refusal, type Worker } from './model.ts'
 
-/** Of the tables and of the workflows' steps. DBOS recovers only workflows of its own version, so this is not the release's. */
+/** Of the tables. DBOS recovers only workflows of its own version, so this is not the release's. */
 const format = 1
 export const application = { name: 'cni-migrate', version: `fleet-${format}` }
 export const rolloutQueue = 'rollouts'
@@ -44,7 +44,7 @@ export class Tables {
     return (await this.client.query(text, values)).rows as Row[]
   }
 
-  async control(lock: '' | 'for update' = ''): Promise<Control> {
+  async control(lock: '' | 'for share' = ''): Promise<Control> {
     const [row] = await this.rows<Control>(`${control} ${lock}`)
     if (row === undefined) throw new Error('the table fleet.control is empty')
     return row
@@ -53,6 +53,11 @@ export class Tables {
   /** In the order of fleet.yaml. @param where is code, never input */
   members(where: string, ...values: unknown[]): Promise<Member[]> {
     return this.rows(`select * from fleet.clusters where ${where} order by position`, ...values)
+  }
+
+  /** Locks it: a worker that only seemed dead may run the same job. */
+  async memberOf(job: string): Promise<Member | undefined> {
+    return (await this.rows<Member>('select * from fleet.clusters where job = $1 for update', job))[0]
   }
 
   workers(): Promise<Worker[]> {
@@ -104,6 +109,9 @@ export function poolOf(connectionString: string, limits: pg.PoolConfig): pg.Pool
   return pool.on('error', () => {}).on('connect', (client) => client.on('error', asReset))
 }
 
+export type Change<Result> = (tables: Tables, control: Control) => Promise<Result>
+export type Scope = 'fleet' | 'cluster'
+
 export class Database extends Tables implements AsyncDisposable {
   readonly url: string
   readonly pool: pg.Pool
@@ -129,9 +137,15 @@ export class Database extends Tables implements AsyncDisposable {
     }
   }
 
-  /** Every change to the fleet locks its one row first, so changes happen one after the other. */
-  change<Result>(work: (tables: Tables, control: Control) => Promise<Result>): Promise<Result> {
-    return this.transaction(async (tables) => await work(tables, await tables.control('for update')))
+  /**
+   * A change to the fleet happens alone. Changes to single clusters happen side by side. The lock is the table's, because a
+   * row's has no queue: a pause would wait until a whole wave has begun.
+   */
+  change<Result>(work: Change<Result>, scope: Scope = 'fleet'): Promise<Result> {
+    return this.transaction(async (tables) => {
+      if (scope === 'fleet') await tables.rows('lock table fleet.control in exclusive mode')
+      return await work(tables, await tables.control('for share'))
+    })
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -1,6 +1,6 @@
 /** What workflows write into the fleet's tables. DBOS may run a step again after its commit, so each can be done twice. */
 import { randomUUID } from 'node:crypto'
-import type { Tables } from './database.ts'
+import { application, queueOf, type Tables } from './database.ts'
 import { type Action, type Control, isFailure, isUp, type Member, type Outcome } from './model.ts'
 import { nextInWave, nextWaveSize, stopReason } from './waves.ts'
 import { type Hours, untilOpenMs } from './windows.ts'
@@ -31,6 +31,15 @@ async function claim(tables: Tables, control: Control, wanted: readonly [Member,
     `update fleet.clusters c set job = j.job, action = j.action, worker = j.worker
      from jsonb_to_recordset($1) as j(name text, job text, action text, worker text) where c.name = j.name`,
     JSON.stringify(claims),
+  )
+}
+
+/** With the SQL function of DBOS. Its other ways take two transactions for each job, and a large wave would begin seconds later. */
+export async function enqueue(tables: Tables, jobs: readonly Job[]): Promise<void> {
+  await tables.rows(
+    `select dbos.enqueue_workflow('job', queue, array[to_json(id)], workflow_id => id, app_version => $3, application_name => $4)
+     from unnest($1::text[], $2::text[]) as j(id, queue)`,
+    ...[jobs.map(({ id }) => id), jobs.map(({ worker }) => queueOf(worker)), application.version, application.name],
   )
 }
 
@@ -105,7 +114,7 @@ const noJob = { job: null, action: null }
 
 /** What the job is to do now. null: nothing, or nothing more. */
 export async function begin(tables: Tables, control: Control, id: string): Promise<Ticket | null> {
-  const [member] = await tables.members('job = $1', id)
+  const member = await tables.memberOf(id)
   if (member === undefined || member.action === null) return null
   const { name, action, state } = member
   const hasBegun = state === 'moving' || state === 'rolling-back'
@@ -136,8 +145,8 @@ export async function record(
   action: Action,
   outcome: Outcome,
 ): Promise<void> {
-  const [before] = await tables.members('job = $1 and action = $2', id, action)
-  if (before === undefined) return
+  const before = await tables.memberOf(id)
+  if (before?.action !== action) return
   const { outline, ...found } = outcome
   const now = { ...before, ...found }
   if (outline !== undefined) {

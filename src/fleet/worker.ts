@@ -231,7 +231,7 @@ export async function runWorker(options: WorkerOptions): Promise<void> {
   registerWorkflows(worker)
   const quiet = (): void => {}
   DBOS.setConfig({
-    ...{ name: application.name, applicationVersion: application.version, executorID: name },
+    ...{ name: application.name, applicationVersion: application.version, executorID: name, enablePatching: true },
     ...{
       systemDatabasePool: poolOf(database.url, { max: 10 }),
       listenQueues: [queueOf(name), rolloutQueue],

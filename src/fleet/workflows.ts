@@ -1,10 +1,10 @@
 /**
- * The three workflows. Queues, sleeps, retries and recovery are those of DBOS. A change to the order of their steps needs a
- * new `format` in database.ts.
+ * The three workflows. Queues, sleeps, retries and recovery are those of DBOS. A change to the order of their steps needs
+ * `DBOS.patch`: a worker must recover the workflows of every earlier release.
  */
 import { DBOS } from '@dbos-inc/dbos-sdk'
-import { type Database, queueOf, type Tables } from './database.ts'
-import { abandon, begin, claimPlans, decide, type Job, record } from './ledger.ts'
+import { type Change, type Database, queueOf, type Scope } from './database.ts'
+import { abandon, begin, claimPlans, decide, enqueue, type Job, record } from './ledger.ts'
 import type { Control, Outcome } from './model.ts'
 import { NotYet, type Ticket } from './work.ts'
 
@@ -27,16 +27,13 @@ export const pollMs = 200
 
 export function registerWorkflows(host: Host): void {
   /** Waits for a database that is gone, for as long as it takes. */
-  const change = <Result>(
-    name: string,
-    write: (tables: Tables, control: Control) => Promise<Result>,
-  ): Promise<Result> =>
+  const change = <Result>(name: string, write: Change<Result>, scope?: Scope): Promise<Result> =>
     DBOS.runStep(
       () =>
         host.database.change((tables, control) => {
           host.see(control)
           return write(tables, control)
-        }),
+        }, scope),
       {
         ...{ name, retriesAllowed: true, maxAttempts: Number.MAX_SAFE_INTEGER, intervalSeconds: 1, backoffRate: 1 },
         shouldRetry(error) {
@@ -73,14 +70,16 @@ export function registerWorkflows(host: Host): void {
 
   const job = register('job', (id: string) =>
     host.during(async () => {
-      let ticket = await change('begin', (tables, control) => begin(tables, control, id))
+      let ticket = await change('begin', (tables, control) => begin(tables, control, id), 'cluster')
       while (ticket !== null) {
         const { action } = ticket
         const outcome = await work(ticket)
-        ticket = await change('record', async (tables, control) => {
+        const goOn: Change<Ticket | null> = async (tables, control) => {
           await record(tables, control, id, action, outcome)
           return await begin(tables, control, id)
-        })
+        }
+        // Only a cluster that is held can stop the fleet.
+        ticket = await change('record', goOn, outcome.state === 'held' ? 'fleet' : 'cluster')
       }
     }),
   )
@@ -88,9 +87,12 @@ export function registerWorkflows(host: Host): void {
   /** A workflow's id is its claim on the cluster, and DBOS starts an id only once. */
   async function carryOut(jobs: readonly Job[]): Promise<void> {
     if (jobs.length === 0) return
-    const handles = []
-    for (const { id, worker } of jobs)
-      handles.push(await DBOS.startWorkflow(job, { workflowID: id, queueName: queueOf(worker) })(id))
+    if (await DBOS.patch('enqueue-at-once')) await change('enqueue', (tables) => enqueue(tables, jobs))
+    // A workflow that 0.5.0 began has a step for each job.
+    else
+      for (const { id, worker } of jobs)
+        await DBOS.startWorkflow(job, { workflowID: id, queueName: queueOf(worker) })(id)
+    const handles = jobs.map(({ id }) => DBOS.retrieveWorkflow(id))
     // Each look costs the database a row for every job that is left.
     await DBOS.waitAll(handles, { pollingIntervalMs: Math.max(pollMs, jobs.length) })
     await change('abandon', (tables) => abandon(tables, jobs))

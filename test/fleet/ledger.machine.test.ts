@@ -1,7 +1,7 @@
 /** Orders and records against the real tables, with no worker: what races in a fleet happens here in a chosen order. */
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
 import { type Database, openDatabase } from '../../src/fleet/database.ts'
-import { claimPlans, decide, record } from '../../src/fleet/ledger.ts'
+import { begin, claimPlans, decide, record } from '../../src/fleet/ledger.ts'
 import { pause } from '../../src/fleet/orders.ts'
 import { type Postgres, startPostgres } from './support/postgres.ts'
 
@@ -63,4 +63,25 @@ test.each([
   const again = { ...plan, id: 'second', changesDigest }
   await recorded(await claimed(), 'plan', { state: 'planned', cause: null, plan: again, run: null })
   expect(await member('a')).toMatchObject({ state, approval: state === 'approved' ? { by: 'me' } : null })
+})
+
+test('jobs begin side by side, but none overtakes a pause that waits for them', async () => {
+  for (const name of ['a', 'b']) await database.setMembers([name], { job: name, action: 'move' })
+  const waiting = async () => (await database.rows('select from pg_locks where not granted')).length
+  const [hasBegun, mayEnd] = [Promise.withResolvers(), Promise.withResolvers()]
+  const slow = database.change(async (tables, control) => {
+    hasBegun.resolve(await begin(tables, control, 'a'))
+    await mayEnd.promise
+  }, 'cluster')
+  expect(await hasBegun.promise).toMatchObject({ action: 'move' })
+  expect(await database.change(async (_, { state }) => state, 'cluster')).toBe('running')
+
+  const paused = pause(database)
+  await expect.poll(waiting, { timeout: 20_000 }).toBe(1)
+  const late = database.change((tables, control) => begin(tables, control, 'b'), 'cluster')
+  await expect.poll(waiting, { timeout: 20_000 }).toBe(2)
+  mayEnd.resolve(null)
+  await Promise.all([slow, paused])
+  expect(await late).toBeNull()
+  expect((await database.members('true')).map(({ state }) => state)).toEqual(['moving', 'approved'])
 })

@@ -2,6 +2,7 @@ import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { openCluster } from '../../src/index.ts'
+import { checkOut } from '../support/earlier-release.ts'
 import { changesOf, expectOneAtATime, expectTruth, planAndApprove } from './support/checks.ts'
 import { type Shop, type SimulatedFleet, shopName, simulatedFleet, until } from './support/fleet.ts'
 import { drift, happen, marksOf } from './support/history.ts'
@@ -253,4 +254,25 @@ test('without shared folders a cluster stays with its worker, and an heir needs 
   expect(await fleet.fleet('rollback', name, '--yes')).toMatchObject({ code: 0 })
   expect(marksOf(fleet.inventoryOf(name))).toEqual([])
   expectOneAtATime(fleet, name)
+})
+
+test('a wave that 0.5.0 began is ended by a worker of this release, and can be rolled back', async () => {
+  await using fleet = await simulatedFleet(shops(5, { 1: { hangs: true } }), atOnce)
+  fleet.useRelease(await checkOut('0ecbdafc'))
+  const old = await fleet.worker('w1')
+  await planAndApprove(fleet)
+  await fleet.fleet('run', '--no-wait')
+  await until('a change in wave 2', () => changesOf(fleet, shopName(1)).length > 0)
+  old.child.kill('SIGKILL')
+  await old.ended
+  happen(fleet.inventoryOf(shopName(1)), { hangs: false })
+
+  fleet.useRelease()
+  await fleet.worker('w1')
+  await atRest(fleet)
+  expect((await expectTruth(fleet)).counts).toEqual({ moved: 5 })
+  // A rollout that can't be recovered would be replaced by another, and nothing else would show it.
+  expect(await fleet.database.rows(`select error from dbos.workflow_status where status = 'ERROR'`)).toEqual([])
+  expect(await fleet.fleet('rollback', '--all', '--yes')).toMatchObject({ code: 0 })
+  expect((await expectTruth(fleet)).counts).toEqual({ 'rolled-back': 5 })
 })

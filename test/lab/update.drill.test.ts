@@ -1,17 +1,14 @@
-/** Runs that earlier releases began, and this one ends. They come from git's history, so a shallow clone can't run this. */
-import { mkdtempSync, rmSync, symlinkSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+/** Runs that earlier releases began, and this one ends. */
+import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { mustRun } from '../../src/base/program.ts'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { Lab } from '../../src/lab/lab.ts'
+import { checkOut } from '../support/earlier-release.ts'
 import { type ClusterState, expectState, settledState } from './support/cluster-state.ts'
 import { quietLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { killed, mustMigrate, planOf } from './support/migrate.ts'
 
-const root = fileURLToPath(new URL('../..', import.meta.url))
 const name = 'update'
 let lab: Lab
 let before: ClusterState
@@ -22,16 +19,6 @@ beforeAll(async () => {
   before = await settledState(lab)
 })
 afterAll(() => takeDown(name))
-
-/** With today's dependencies, which include those of each release so far. */
-async function checkOut(commit: string): Promise<string> {
-  const dir = mkdtempSync(join(tmpdir(), 'release-'))
-  onTestFinished(() => rmSync(dir, { recursive: true }))
-  await mustRun(['git', 'archive', '-o', join(dir, 'source.tar'), commit], { cwd: root })
-  await mustRun(['tar', '-xf', 'source.tar'], { cwd: dir })
-  symlinkSync(join(root, 'node_modules'), join(dir, 'node_modules'))
-  return dir
-}
 
 test.each([
   ['35bf5ba', 'src/cli/main.ts'],

@@ -73,14 +73,16 @@ export async function simulatedFleet(shops: readonly Shop[], settings: object, r
   }
   process.on('exit', abandon)
 
+  let release = here('../../..')
   function start(...args: string[]): Started {
-    const hooks = args[1] === 'worker' || args[0] !== 'fleet' ? ['--import', here('./hooks.ts')] : []
+    const hooks =
+      args[1] === 'worker' || args[0] !== 'fleet' ? ['--import', join(release, 'test/fleet/support/hooks.ts')] : []
     const env = {
       ...process.env,
       MIGRATE_DATABASE_URL: '',
       NODE_COMPILE_CACHE: here('../../../node_modules/.cache/fleet'),
     }
-    const child = spawn(process.execPath, [...hooks, mainFile, ...args], { cwd: folder, env })
+    const child = spawn(process.execPath, [...hooks, join(release, 'src/cli/main.js'), ...args], { cwd: folder, env })
     const started: Started = { child, stdout: '', stderr: '', ended: once(child, 'close').then(([code]) => code) }
     for (const stream of ['stdout', 'stderr'] as const) {
       child[stream].setEncoding('utf8').on('data', (text) => {
@@ -93,6 +95,10 @@ export async function simulatedFleet(shops: readonly Shop[], settings: object, r
 
   return {
     ...{ folder, postgres, database, inventoryOf, configure, start },
+    /** Commands and workers come from this checkout from now on. Without one: from today's. */
+    useRelease(dir = here('../../..')): void {
+      release = dir
+    },
     /** `migrate fleet …` to its end. */
     async fleet(...args: string[]) {
       const started = start('fleet', ...args)

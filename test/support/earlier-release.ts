@@ -1,0 +1,19 @@
+/** Earlier releases come from git's history, so a shallow clone has none. */
+import { mkdtempSync, rmSync, symlinkSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { onTestFinished } from 'vitest'
+import { mustRun } from '../../src/base/program.ts'
+
+const root = fileURLToPath(new URL('../..', import.meta.url))
+
+/** With today's dependencies, which include those of each release so far. */
+export async function checkOut(commit: string): Promise<string> {
+  const dir = mkdtempSync(join(tmpdir(), 'release-'))
+  onTestFinished(() => rmSync(dir, { recursive: true }))
+  await mustRun(['git', 'archive', '-o', join(dir, 'source.tar'), commit], { cwd: root })
+  await mustRun(['tar', '-xf', 'source.tar'], { cwd: dir })
+  symlinkSync(join(root, 'node_modules'), join(dir, 'node_modules'))
+  return dir
+}
