@@ -34,11 +34,15 @@ async function claim(tables: Tables, control: Control, wanted: readonly [Member,
   )
 }
 
-/** With the SQL function of DBOS. Its other ways take two transactions for each job, and a large wave would begin seconds later. */
+/**
+ * With the SQL function of DBOS: `startWorkflow` takes two transactions for each job. Jobs that exist are left out, because
+ * the function would lock their rows.
+ */
 export async function enqueue(tables: Tables, jobs: readonly Job[]): Promise<void> {
   await tables.rows(
     `select dbos.enqueue_workflow('job', queue, array[to_json(id)], workflow_id => id, app_version => $3, application_name => $4)
-     from unnest($1::text[], $2::text[]) as j(id, queue)`,
+     from unnest($1::text[], $2::text[]) as j(id, queue)
+     where not exists (select from dbos.workflow_status where workflow_uuid = id)`,
     ...[jobs.map(({ id }) => id), jobs.map(({ worker }) => queueOf(worker)), application.version, application.name],
   )
 }
