@@ -6,6 +6,7 @@
 
 . ./list-network.sh
 . ../netfilter/restorer.sh
+. ../netfilter/whole-rules.sh
 set -u
 try() {
   what=$1
@@ -44,7 +45,7 @@ if [ -e holds-agent ]; then
     for name in ip-nft ip-legacy ip6-nft ip6-legacy; do
       [ -e "saved-$name" ] || continue
       # Chains of Cilium and the jumps to them, as lines that delete them.
-      "$(xtables_saver "$name")" | awk '
+      whole_rules "$(xtables_saver "$name")" | awk '
         function flush_table(   i) {
           if (chains > 0) {
             print table
@@ -92,17 +93,15 @@ if [ -e holds-agent ]; then
 fi
 
 # Tables that the step removed rules from: restored as they were, with the ipsets that their rules name.
-section() { awk -v table="*$2" '$1 == table { inside = 1 } inside { if (/^:/) sub(/ \[[0-9]+:[0-9]+\]$/, ""); print } /^COMMIT/ { inside = 0 }' "$1"; }
 while read -r name table; do
   "$(xtables_saver "$name")" > now
   section now "$table" > section.now
-  section "saved-$name" "$table" > section.saved
-  [ "$(cat section.now)" != "$(cat section.saved)" ] || continue
+  [ "$(cat section.now)" != "$(cat "table-$name-$table")" ] || continue
   ipset=$(ipset_program)
   "$ipset" list -n > sets.now
   awk 'FILENAME == "sets.now" { there[$1] = 1; next } !($2 in there)' sets.now ipsets > sets.missing
   [ ! -s sets.missing ] || try "make $(grep -c '^create ' sets.missing) ipsets" "$ipset" restore -exist -file sets.missing
-  try "put the table $table of $name back" "$(xtables_restorer "$name")" -w 10 section.saved
+  try "put the table $table of $name back" "$(xtables_restorer "$name")" -w 10 "table-$name-$table"
 done < tables
 
 # Routes last: they need their links up.

@@ -5,6 +5,7 @@
 
 . ./list-network.sh
 . ../netfilter/programs.sh
+. ../netfilter/whole-rules.sh
 set -eu
 if [ "$1" = agent ]; then
   : > holds-agent
@@ -24,7 +25,19 @@ for family in -4 -6; do list_routes "$family" > "routes$family" || :; done
 for name in ip-nft ip-legacy ip6-nft ip6-legacy; do
   case " $* " in *" $name "*) ;; *) [ -e holds-agent ] || continue ;; esac
   program=$(xtables_saver "$name" 2>/dev/null) || continue
-  "$program" > "saved-$name" || rm -f "saved-$name"
+  whole_rules "$program" > "saved-$name" || rm -f "saved-$name"
 done
-while read -r name table; do grep -qxF "*$table" "saved-$name"; done < tables
+# A torn read may also lack rules, and nothing in it shows that. What is restored must have been read twice alike.
+while read -r name table; do
+  grep -qxF "*$table" "saved-$name"
+  last=$(section "saved-$name" "$table") reads=1
+  while :; do
+    whole_rules "$(xtables_saver "$name")" > now
+    section now "$table" > "table-$name-$table"
+    now=$(cat "table-$name-$table")
+    [ "$now" != "$last" ] || break
+    last=$now reads=$((reads + 1))
+    [ "$reads" -lt 20 ] || { echo "the table $table of $name keeps changing: no two of 20 reads in a row were alike" >&2; exit 1; }
+  done
+done < tables
 [ ! -s tables ] || "$(ipset_program)" save > ipsets

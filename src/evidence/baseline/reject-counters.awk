@@ -6,13 +6,14 @@
 #                                    rules: the default chain (D), which always has one, or another (E)
 #   L SET                            policies' chains have a rule that logs. Since K3s 1.22 even a chain that allows
 #                                    nothing has one; without it an empty chain may be correct
-# Exit code 1: the table is cut off.
+# Exit code 1: the table is cut off. 75: it has a chain twice, see docs/facts/kube-router.md#torn-reads
 
 function pod_of(line,   words) {
   line = substr(line, index(line, "POD name:") + 9)
   split(line, words, /[ "]+/)
   return words[3] " " words[1]
 }
+/^:/ && listed[$1]++ { torn = 1 }
 /^:KUBE-(POD-FW|NWPLCY)-/ {
   name = substr($1, 2)
   if (name ~ /^KUBE-NWPLCY-(DEFAULT|COMMON|TAIL)$/) next
@@ -43,6 +44,7 @@ function pod_of(line,   words) {
 /^COMMIT/ { complete = 1 }
 END {
   if (begun && !complete) exit 1
+  if (torn) exit 75
   if (chains == 0) exit 0
   print "G", set, least "/" greatest "/" chains
   if (logs) print "L", set

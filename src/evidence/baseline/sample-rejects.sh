@@ -51,7 +51,7 @@ done
 look() {
   local name
   for name in "${!savers[@]}"; do
-    "${savers[$name]}" -c -t filter | awk -v set="$name" "$(cat ./reject-counters.awk)" || return 1
+    "${savers[$name]}" -c -t filter | awk -v set="$name" "$(cat ./reject-counters.awk)" || return
   done
 }
 why() {
@@ -64,8 +64,10 @@ last=none cpu=0
 while :; do
   now
   started=$at before=$cpu
-  if state=$(look 2>&8); then
-    cpu_time
+  state=$(look 2>&8)
+  code=$?
+  cpu_time
+  if [ "$code" = 0 ]; then
     if [ "$state" = "$last" ]; then
       echo "sample $started $cpu same"
     else
@@ -76,8 +78,8 @@ while :; do
       for name in "${!savers[@]}"; do [[ $state == *"G $name "* ]] || unset "savers[$name]"; done
     fi
     last=$state
-  else
-    cpu_time
+  # A torn read is left out. The next sample has its packets, unless a sync comes first.
+  elif [ "$code" != 75 ]; then
     echo "failed $started $cpu $(why)"
   fi
   cost=$((cpu - before))

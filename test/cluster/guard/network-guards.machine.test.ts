@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { runFolder, unitName } from '../../../src/access/ssh/state-folder.ts'
 import { shellFile } from '../../../src/base/shell-file.ts'
 import { userlands } from '../host/userlands.ts'
+import { tornOnce } from '../netfilter/fixtures.ts'
 
 const tools = ['unshare', 'ip', 'tc', 'ipset', 'nft', 'iptables-nft-restore', 'iptables-legacy-restore']
 const sh = (script: string, args: readonly string[] = [], argv: readonly string[] = ['sh']) => {
@@ -121,6 +122,33 @@ until ${bundled}/ipset destroy KUBE-SRC-A 2>/dev/null; do sleep 0.05; done`,
     expect(after).toContain('default via 192.0.2.1 dev eth0')
     expect(after).toContain('--match-set KUBE-SRC-A src -m mark --mark 0x8000/0x8000 -j DROP')
     expect(after).not.toContain('cilium')
+  })
+
+  test.each([
+    ['lacks a rule', '/198.51.100.8/d'],
+    ['has a rule twice', '/198.51.100.8/p'],
+    ['has a chain twice', '/^:MINE/p'],
+  ])('restores a table as it was, although the first read of it %s', (_name, edit) => {
+    const { said, after } = fired(['-', 'ip-nft filter'], {
+      before: `
+iptables-nft -N MINE
+for last in 7 8 9; do iptables-nft -A MINE -s 198.51.100.$last -j DROP; done
+printf '#!/bin/sh\\n%s\\n' ${quoted(tornOnce(edit))} > /mnt/bin/iptables-nft-save
+chmod +x /mnt/bin/iptables-nft-save`,
+      broken: 'test -e /run/torn; iptables-nft -F MINE',
+      after: 'iptables-nft -S MINE | cut -d" " -f4',
+    })
+    expect(said).toEqual(['done: put the table filter of ip-nft back'])
+    expect(after.trim().split('\n')).toEqual(['198.51.100.7/32', '198.51.100.8/32', '198.51.100.9/32'])
+  })
+
+  test('is not armed with a table that differs in every read', () => {
+    const before = `
+printf '#!/bin/sh\\n/usr/sbin/iptables-nft -A INPUT\\nexec /usr/sbin/iptables-nft-save "$@"\\n' > /mnt/bin/iptables-nft-save
+chmod +x /mnt/bin/iptables-nft-save`
+    expect(() => fired(['-', 'ip-nft filter'], { before, broken: ':', after: ':' })).toThrow(
+      'the table filter of ip-nft keeps changing: no two of 20 reads in a row were alike',
+    )
   })
 
   test('restores no virtual address that another server may have by now, but a /32 that is the only one of its link', () => {

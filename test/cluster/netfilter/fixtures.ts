@@ -69,3 +69,8 @@ export function plant(text: string, lines: Readonly<Record<string, readonly stri
   }
   return result
 }
+
+/** An iptables-nft-save whose first answer is changed by a command of sed, as if another program wrote rules meanwhile. */
+export const tornOnce = (edit: string): string =>
+  `if [ "$1" != --version ] && mkdir /run/torn 2>/dev/null; then /usr/sbin/iptables-nft-save "$@" | sed '${edit}'
+else exec /usr/sbin/iptables-nft-save "$@"; fi`

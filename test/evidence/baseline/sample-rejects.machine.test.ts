@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { shellFile } from '../../../src/base/shell-file.ts'
 import { difference, parseSlice, type Slice } from '../../../src/evidence/baseline/reject-samples.ts'
-import { fixture } from '../../cluster/netfilter/fixtures.ts'
+import { fixture, tornOnce } from '../../cluster/netfilter/fixtures.ts'
 
 const rejectSamplerScript = shellFile(import.meta.url, '../../../src/evidence/baseline/sample-rejects.sh')
 
@@ -32,7 +32,7 @@ printf %s "$IPSETS" | ipset restore
 printf %s "$RULES" | iptables-${backend}-restore
 ${lines}`
   const env = { ...process.env, LC_ALL: 'C', SAMPLER: rejectSamplerScript, RULES: rules, IPSETS: ipsets }
-  const { status, stdout, stderr } = spawnSync('unshare', ['-n', 'bash', '-s'], {
+  const { status, stdout, stderr } = spawnSync('unshare', ['-n', '-m', 'bash', '-s'], {
     input: script,
     env,
     encoding: 'utf8',
@@ -136,6 +136,25 @@ look`,
     expect((slice?.dueMs ?? 0) - (slice?.beginMs ?? 0)).toBeGreaterThanOrEqual(2500)
     expect(slice?.cpuMs).toBeGreaterThan(0)
   })
+})
+
+test.skipIf(reason !== undefined)('a read that has chains twice is no sample, and no failure', () => {
+  const [torn, whole] = inNamespace(
+    `mount -t tmpfs none /run
+cat >/run/iptables-nft-save <<'END'
+#!/bin/sh
+${tornOnce('/KUBE-POD-FW-/p')}
+END
+chmod +x /run/iptables-nft-save
+PATH=/run:$PATH
+look
+look`,
+    fixture('kube-router-2.6.3.rules'),
+    fixture('kube-router-2.6.3.ipset'),
+    'nft',
+  )
+  expect(torn).toMatchObject({ samples: [], failures: [] })
+  expect(sampleOf(whole).generations.size).toBe(1)
 })
 
 test.skipIf(reason !== undefined)('it reports missing programs', () => {

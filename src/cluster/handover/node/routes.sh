@@ -17,7 +17,7 @@ mark_host() { host_mark -C 2>/dev/null || host_mark -A; }
 # portmap masquerades clients of a host port from its pod's subnet, so that answers pass the node. A pod that started on Cilium, before
 # a rollback, has a /32. Cilium's own rule for this needs a mark that is off beside kube-router.
 widen_host_ports() {
-  rules=$(iptables-save -t nat) || return
+  rules=$(whole_rules iptables-save -t nat) || return
   printf '%s\n' "$rules" | awk -v range="$range" '
     BEGIN { print "*nat" }
     $2 ~ /^CNI-DN-/ && $3 == "-s" && $4 ~ /\/32$/ && $4 != "127.0.0.1/32" && $NF == "CNI-HOSTPORT-SETMARK" {
