@@ -1,4 +1,4 @@
-import { InputError } from '../base/errors.ts'
+import { FailedError, InputError, messageOf } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
 import { continued, undoerOf } from './earlier-run.ts'
 import { formats, isEarlierRelease, isLaterRelease, ofLaterRelease } from './formats.ts'
@@ -70,17 +70,29 @@ export async function withSession<Facts, World, Result>(
     session?.journal.append({ kind: 'stop-requested' }).catch(() => undefined)
   }
   context.interrupts.stop.addEventListener('abort', stopRequested, { once: true })
+  let result: Result
   try {
     session = await openSession(context, locks)
-    const result = await work(session)
-    if (mayRelease(session.state(), locks)) await locks.release()
-    return result
+    result = await work(session)
   } catch (error) {
     // The operator must see what ended the run, not a lock that could not be released.
     if (mayRelease(session?.state() ?? null, locks)) await locks.release().catch(() => undefined)
     throw error
   } finally {
     context.interrupts.stop.removeEventListener('abort', stopRequested)
+  }
+  if (mayRelease(session.state(), locks)) await releaseAtTheEnd(locks, session.state())
+  return result
+}
+
+async function releaseAtTheEnd(locks: HeldLocks, { finished }: RunState): Promise<void> {
+  try {
+    // If a connection was lost, the second attempt makes a new one.
+    await locks.release().catch(() => locks.release())
+  } catch (cause) {
+    const ended = finished === 'done' ? 'the run has finished' : 'the run is rolled back'
+    const next = `Nothing else is left to do. The next run from this folder takes the lock over; from elsewhere, add --break-lock ${locks.nonce}`
+    throw new FailedError(`${ended}, but a lock could not be released: ${messageOf(cause)}`, { next }, cause)
   }
 }
 

@@ -183,3 +183,33 @@ test('P11: the locks are released after a run, after a whole rollback, and when 
   await machine.rollback()
   expect(machine.locks.map(({ holder }) => holder)).toEqual([null, null])
 })
+
+/** A machine whose node fails to release its lock so many times. */
+function withLostRelease(times: number): ToyMachine {
+  const machine = new ToyMachine()
+  const [, place] = machine.locks
+  if (!place) throw new Error('no lock on a node')
+  const release = place.release.bind(place)
+  let left = times
+  place.release = (nonce) => (left-- > 0 ? Promise.reject(new Error('a does not answer')) : release(nonce))
+  return machine
+}
+
+test('P11: a connection that is lost while the locks are released does not fail a finished run', async () => {
+  const machine = withLostRelease(1)
+  expect(await machine.run()).toBe('finished')
+  expect(machine.locks.map(({ holder }) => holder)).toEqual([null, null])
+})
+
+test('P11: if a lock stays, the error says that the run has finished, and the next run takes the lock over', async () => {
+  const machine = withLostRelease(2)
+  await expect(machine.run()).rejects.toMatchObject({
+    exitCode: 1,
+    message: 'the run has finished, but a lock could not be released: a does not answer',
+    context: { next: expect.stringContaining('--break-lock n1') },
+  })
+  const next = new ToyMachine()
+  const locks = { ...machine.owner('next'), endedRuns: new Set(['r']) }
+  expect(await next.run({ runId: 'next', locks })).toBe('finished')
+  expect(machine.locks.map(({ holder }) => holder)).toEqual([null, null])
+})
