@@ -24,6 +24,8 @@ const restoreScript = shellFile(import.meta.url, './restore.sh')
 const saveScript = shellFile(import.meta.url, './save.sh')
 
 const timeoutMs = 15_000
+/** Rules may have to be read several times. */
+const armingMs = 45_000
 /** A restore that takes longer is ended. */
 const restoringS = 120
 
@@ -40,7 +42,7 @@ export function networkGuards(nodes: Pick<Nodes, 'get'>): NetworkGuards {
       const seconds = [Math.ceil(afterMs / 1000), restoringS].map(String)
       const scripts = [fire, bootScript, saveScript, restoreScript]
       const args = [...guardOf(run), ...seconds, ...scripts, agent ? 'agent' : '-', ...tables]
-      const { stdout } = await change(nodes.get(name), 'arm-guard', armScript, args)
+      const { stdout } = await change(nodes.get(name), 'arm-guard', armScript, args, armingMs)
       return stdout.trim() === 'renewed' ? 'renewed' : 'armed'
     },
     async renew(name, run) {
@@ -78,9 +80,9 @@ function firedAtMs(record = ''): number {
 }
 
 /** @throws GuardFiredError when the script ends with 95 */
-async function change(node: Node, name: string, text: string, args: readonly string[]) {
+async function change(node: Node, name: string, text: string, args: readonly string[], limitMs = timeoutMs) {
   try {
-    return await mustRun(node, { ...script(name, text, args), mode: 'write', timeoutMs })
+    return await mustRun(node, { ...script(name, text, args), mode: 'write', timeoutMs: limitMs })
   } catch (error) {
     if (!(error instanceof CommandFailedError) || error.code !== 95) throw error
     throw new GuardFiredError(`${node.name}: its guard has fired`, { host: node.name, next: 'migrate resume' })

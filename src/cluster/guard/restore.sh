@@ -44,8 +44,9 @@ if [ -e holds-agent ]; then
     done
     for name in ip-nft ip-legacy ip6-nft ip6-legacy; do
       [ -e "saved-$name" ] || continue
+      whole_rules "$(xtables_saver "$name")" > now || { echo "failed: read the rules of $name"; continue; }
       # Chains of Cilium and the jumps to them, as lines that delete them.
-      whole_rules "$(xtables_saver "$name")" | awk '
+      awk '
         function flush_table(   i) {
           if (chains > 0) {
             print table
@@ -60,7 +61,7 @@ if [ -e holds-agent ]; then
         /^:(OLD_)?CILIUM_/ { chain[++chains] = substr($1, 2) }
         /^-A / && $2 !~ /^(OLD_)?CILIUM_/ && / -[jg] (OLD_)?CILIUM_/ { line = $0; sub(/^-A/, "-D", line); jump[++jumps] = line }
         /^COMMIT/ { flush_table() }
-      ' > chains.now
+      ' now > chains.now
       [ ! -s chains.now ] || try "remove Cilium's chains from $name" "$(xtables_restorer "$name")" -w 10 --noflush chains.now
     done
   fi

@@ -7,7 +7,10 @@ whole_rules() (
   until_s=''
   while :; do
     rules=$("$@") || exit
-    if printf '%s\n' "$rules" | awk '/^\*/ { table = $1 } /^:/ && seen[table, $1]++ { twice = 1 } END { exit twice }'; then
+    if printf '%s\n' "$rules" | awk '
+      /^\*/ { table = $1 }
+      /^:[^ ]+ [^ ]+ \[[0-9]+:[0-9]+\]$/ && seen[table, $1]++ { twice = 1 }
+      END { exit twice }'; then
       [ -z "$rules" ] || printf '%s\n' "$rules"
       exit
     fi

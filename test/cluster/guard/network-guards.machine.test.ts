@@ -142,6 +142,11 @@ chmod +x /mnt/bin/iptables-nft-save`,
     expect(after.trim().split('\n')).toEqual(['198.51.100.7/32', '198.51.100.8/32', '198.51.100.9/32'])
   })
 
+  test('says so when it cannot read the rules', () => {
+    const broken = "printf '#!/bin/sh\\nexit 4\\n' > /mnt/bin/iptables-nft-save; chmod +x /mnt/bin/iptables-nft-save"
+    expect(fired(['agent'], { broken, after: ':' }).said).toContain('failed: read the rules of ip-nft')
+  })
+
   test('is not armed with a table that differs in every read', () => {
     const before = `
 printf '#!/bin/sh\\n/usr/sbin/iptables-nft -A INPUT\\nexec /usr/sbin/iptables-nft-save "$@"\\n' > /mnt/bin/iptables-nft-save
