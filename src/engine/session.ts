@@ -85,13 +85,16 @@ export async function withSession<Facts, World, Result>(
   return result
 }
 
-async function releaseAtTheEnd(locks: HeldLocks, { finished }: RunState): Promise<void> {
+async function releaseAtTheEnd(locks: HeldLocks, state: RunState): Promise<void> {
   try {
     // If a connection was lost, the second attempt makes a new one.
     await locks.release().catch(() => locks.release())
   } catch (cause) {
-    const ended = finished === 'done' ? 'the run has finished' : 'the run is rolled back'
-    const next = `Nothing else is left to do. The next run from this folder takes the lock over; from elsewhere, add --break-lock ${locks.nonce}`
+    const ended = state.finished === 'done' ? 'the run has finished' : 'the rollback is done'
+    const next =
+      state.finished === null
+        ? waysOnText(state)
+        : `The next run from this folder takes the lock over. From elsewhere, add --break-lock ${locks.nonce}`
     throw new FailedError(`${ended}, but a lock could not be released: ${messageOf(cause)}`, { next }, cause)
   }
 }
