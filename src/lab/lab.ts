@@ -279,6 +279,7 @@ export async function down(name: string = defaultLabName): Promise<void> {
   await Promise.all(nodes.map((node) => powerOff(name, node)))
   await removeNetwork(name)
   await removeCgroups(name)
-  rmSync(labDir(name), { recursive: true, force: true })
+  // If `lab up` was killed, its ssh-keygen may still write there.
+  rmSync(labDir(name), { recursive: true, force: true, maxRetries: 5 })
   if (readdirSync(places.state).length === 0) rmdirSync(places.state)
 }

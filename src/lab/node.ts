@@ -201,10 +201,15 @@ function lastLines(file: string): string {
  * stay, and so do writes that were not synced, unlike on a real machine. Works on a node in any state.
  */
 export async function powerOff(lab: string, node: string): Promise<void> {
-  const supervisor = readProcessId(pidFile(lab, node))
-  if (supervisor !== undefined) await killProcesses([...childrenOf(supervisor.pid), supervisor].filter(isAlive))
-  rmSync(pidFile(lab, node), { force: true })
+  const kill = async () => {
+    const supervisor = readProcessId(pidFile(lab, node))
+    if (supervisor !== undefined) await killProcesses([...childrenOf(supervisor.pid), supervisor].filter(isAlive))
+  }
+  await kill()
   await unplug(lab, node)
+  // A node that had only begun to boot may have written its pid since. Without its network, none boots later.
+  await kill()
+  rmSync(pidFile(lab, node), { force: true })
   await removeCgroups(lab, node)
 }
 
