@@ -64,6 +64,7 @@ function onOperatorsSide(lab: Lab, argv: readonly [string, ...string[]], wanted 
 const podList = z.object({
   items: z.array(
     z.object({
+      metadata: z.object({ ownerReferences: z.array(z.object({ kind: z.string() })).default([]) }),
       status: z.object({
         phase: z.string(),
         podIP: z.string().optional(),
@@ -75,8 +76,11 @@ const podList = z.object({
 
 async function runningPods(lab: Lab) {
   const { stdout } = await lab.exec(lab.nodes[0]?.name ?? '', ['k3s', 'kubectl', 'get', 'pods', '-A', '-o', 'json'])
-  // A job's pod that is over keeps its address.
-  return podList.parse(JSON.parse(stdout)).items.filter(({ status }) => status.phase === 'Running')
+  // The pods of Jobs come and go by the clock.
+  return podList
+    .parse(JSON.parse(stdout))
+    .items.filter(({ metadata }) => !metadata.ownerReferences.some(({ kind }) => kind === 'Job'))
+    .filter(({ status }) => status.phase === 'Running')
 }
 
 /** Counted by looking into every node, past the program that is being shown. */

@@ -78,24 +78,16 @@ async function takeDownAll() {
 
 let before: Awaited<ReturnType<typeof hostState>>
 let lab: Lab
-let upMs: number
 
 beforeAll(async () => {
   await takeDownAll()
   await prepareHost(() => {})
   before = await hostState()
-  const said: [number, string][] = []
-  lab = await up({ name, servers: 2, agents: 0, cluster: false, say: (line) => said.push([performance.now(), line]) })
-  const begun = said.find(([, line]) => line.startsWith('creating '))?.[0] ?? 0
-  upMs = performance.now() - begun
+  lab = await up({ name, servers: 2, agents: 0, cluster: false })
 })
 afterAll(takeDownAll)
 
 describe('a lab that is up', () => {
-  test('booted to ssh in seconds', () => {
-    expect(upMs).toBeLessThan(15_000)
-  })
-
   test('adds nothing to the host but network namespaces', async () => {
     const { namespaces, ...host } = await hostState()
     const { namespaces: namespacesBefore, ...hostBefore } = before

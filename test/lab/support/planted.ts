@@ -98,22 +98,31 @@ for file in /etc/cni/planted.d/90-planted.conf /opt/planted/cilium-cni /var/lib/
 done
 `
 
+/** While kube-router writes, a read may be wrong: docs/facts/kube-router.md#torn-reads */
+async function listOn(lab: Lab, node: string): Promise<string[]> {
+  let last = await onNode(lab, node, listScript)
+  return waitUntil({ waitingFor: () => `two reads of ${node} that agree`, timeoutMs: 60_000, everyMs: 0 }, async () => {
+    const before = last
+    last = await onNode(lab, node, listScript)
+    return last === before ? last.split('\n') : undefined
+  })
+}
+
 /** By node. Throws when a set, a link or a file of it is gone. */
 export async function listPlanted(lab: Lab): Promise<Record<string, string[]>> {
   const texts = await Promise.all(
-    lab.nodes.map(
-      async ({ name }): Promise<[string, string[]]> => [name, (await onNode(lab, name, listScript)).split('\n')],
-    ),
+    lab.nodes.map(async ({ name }): Promise<[string, string[]]> => [name, await listOn(lab, name)]),
   )
   return Object.fromEntries(texts)
 }
 
 /** Throws with what differs, unless what was `planted` stands where it stood. */
 export async function expectPlanted(lab: Lab, planted: Record<string, string[]>): Promise<void> {
-  const found = differences(planted, await listPlanted(lab))
+  const now = await listPlanted(lab)
+  const found = differences(planted, now)
   if (found.length > 0) throw new Error(`planted objects have changed (- before, + now):\n${found.join('\n')}`)
   // The same lines, and so the same number of them: only their order may still differ.
-  if (!isDeepStrictEqual(await listPlanted(lab), planted)) throw new Error('planted rules are in another order')
+  if (!isDeepStrictEqual(now, planted)) throw new Error('planted rules are in another order')
 }
 
 /** A policy that selects nothing. Applying and deleting it makes kube-router rewrite its rules. */

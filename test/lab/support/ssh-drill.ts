@@ -10,7 +10,7 @@ import { openNodes } from '../../../src/access/ssh/nodes.ts'
 import { mustRun } from '../../../src/access/ssh/run.ts'
 import { createRedactor } from '../../../src/access/ssh/secrets.ts'
 import { parseAttempts } from '../../../src/cluster/probes/attempts.ts'
-import { collectProbe, forgetProbe, probeContinuously } from '../../../src/cluster/probes/continuous.ts'
+import { collectProbe, forgetProbe, probeContinuously, probeFolder } from '../../../src/cluster/probes/continuous.ts'
 import { loadInventory } from '../../../src/inventory/load.ts'
 
 const [inventoryFile = '', drill = '', nodeName = ''] = process.argv.slice(2)
@@ -71,11 +71,12 @@ const drills: Record<string, () => Promise<unknown>> = {
 
   /** The connection is closed while the command runs, as it is when the program is killed. */
   async cut() {
-    const work = 'echo begun >> /root/cut; sleep 2; echo ended >> /root/cut'
+    const work = 'echo begun >> /root/cut; until rm /root/go 2>/dev/null; do sleep 0.1; done; echo ended >> /root/cut'
     const running = node.run(sh(work, { mode: 'write' }))
     await mustRun(node, sh('until [ -e /root/cut ]; do sleep 0.1; done'))
     await node.reconnect()
     const { kind } = await running
+    await mustRun(node, sh('touch /root/go', { mode: 'write' }))
     const { stdout } = await mustRun(node, sh('until grep ended /root/cut; do sleep 0.1; done; cat /root/cut'))
     await mustRun(node, { argv: ['rm', '/root/cut'], mode: 'write', timeoutMs: 5_000 })
     return { kind, stdout }
@@ -107,19 +108,23 @@ const drills: Record<string, () => Promise<unknown>> = {
 
   async probe() {
     const target = { id: 'a>b:22', netns: '-', address: '127.0.0.1', port: 22, kind: 'tcp' as const }
+    const untilSeen = (times: number, outcome: string) =>
+      mustRun(
+        node,
+        sh(`until [ $(grep -cw ${outcome} ${probeFolder('probe')}/results) -ge ${times} ]; do sleep 0.1; done`),
+      )
     await probeContinuously(node, 'probe', [target])
-    await new Promise((resolve) => setTimeout(resolve, 6000))
+    await untilSeen(9, 'ok')
     await probeContinuously(node, 'probe', [{ ...target, port: 1 }])
-    await new Promise((resolve) => setTimeout(resolve, 1500))
+    await untilSeen(1, 'refused')
     const local = join(folder, 'results')
     await collectProbe(node, 'probe', local)
     await forgetProbe(node, 'probe')
     const { attempts, broken } = parseAttempts(readFileSync(local, 'utf8'))
     const left = await mustRun(node, sh('ls -A /var/lib/cni-migrate 2>/dev/null; ls /run | grep cni-migrate; true'))
-    const count = (outcome: string) => attempts.filter((one) => one.outcome === outcome).length
     return {
-      ok: count('ok'),
-      refused: count('refused'),
+      outcomes: [...new Set(attempts.map(({ outcome }) => outcome))],
+      gapsMs: attempts.slice(1).map(({ atMs }, index) => atMs - (attempts[index]?.atMs ?? 0)),
       broken,
       left: left.stdout,
     }
