@@ -6,7 +6,6 @@
 # containerd puts K3s' programs first, and their tc may be BusyBox's.
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:$PATH
 . ../../../access/ssh/path.sh
-. ../../netfilter/whole-rules.sh
 . ./state.sh
 . ./routes.sh
 . ./pods.sh

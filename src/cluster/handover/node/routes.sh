@@ -3,6 +3,8 @@
 # flannel and Cilium both write a route for each node's range, and the last one wins. Ours are twice as specific.
 # shellcheck disable=SC2154 # state.sh and main.sh set the variables
 
+. ../../netfilter/whole-rules.sh
+
 # Fails while an interface is missing, as after a reboot.
 route_by() { ip -force -batch "$folder/routes-$1"; }
 
