@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import fc from 'fast-check'
-import { expect } from 'vitest'
+import { expect, test } from 'vitest'
 import { readJournal } from '../../src/engine/journal.ts'
 import { foldState } from '../../src/engine/state.ts'
 import { standing, statusText } from '../../src/report/status-text.ts'
@@ -9,16 +9,28 @@ import { hostile } from './support/cases.ts'
 import { mutated, withNesting } from './support/mutations.ts'
 import { cameOf, expectPrintable } from './support/oracle.ts'
 
-const bytes = readFileSync(new URL('../fixtures/report/journal.jsonl', import.meta.url))
-const lines = bytes.toString('utf8').trimEnd().split('\n')
+const joined = (list: readonly string[]) => Buffer.from(list.map((line) => `${line}\n`).join(''))
+
+const recorded = readFileSync(new URL('../fixtures/report/journal.jsonl', import.meta.url), 'utf8')
+// The fixture's lines have no digests.
+const lines = chained(
+  recorded
+    .trimEnd()
+    .split('\n')
+    .map((line) => JSON.parse(line)),
+)
 const entries = lines.map((line) => JSON.parse(line))
+const bytes = joined(lines)
 
 async function read(input: Uint8Array) {
   const store = new MemoryJournal()
   store.bytes = input
   return await cameOf(() => readJournal(store))
 }
-const joined = (list: readonly string[]) => Buffer.from(list.map((line) => `${line}\n`).join(''))
+
+test('the journal that is damaged here is whole', async () => {
+  expect(await read(bytes)).toMatchObject(entries)
+})
 
 const last = lines.length - 1
 const lastStarts = bytes.lastIndexOf(10, bytes.length - 2) + 1
@@ -45,7 +57,7 @@ const damaged = fc.oneof(
 /** What was written is what is read, or less of its end, or an error: never another story. */
 hostile('journals: bytes', damaged, async (input) => {
   const read1 = await read(input)
-  if (read1 !== null) expect(read1).toEqual(entries.slice(0, read1.length))
+  if (read1 !== null) expect(read1).toEqual((await read(bytes))?.slice(0, read1.length))
 })
 
 /** By somebody who chained it anew. */
