@@ -6,12 +6,15 @@ const realNodes = { testTimeout: 900_000, hookTimeout: 600_000, fileParallelism:
 /** The kind of a test stands in its name. CONTRIBUTING.md lists the kinds and what each costs. */
 const files = (kind: string) => [`test/**/*.${kind}.test.ts`]
 
+const setupFiles = 'test/same-cases.ts'
+
 export default defineConfig({
   test: {
     projects: [
       {
         test: {
           name: 'unit',
+          setupFiles,
           include: ['test/**/*.test.ts'],
           exclude: ['test/**/*.{machine,sim,lab,imitation,drill,kills,evidence,real}.test.ts'],
           testTimeout: 30_000,
@@ -25,6 +28,7 @@ export default defineConfig({
       {
         test: {
           name: 'machine',
+          setupFiles,
           include: files('machine'),
           testTimeout: 60_000,
           globalSetup: 'test/machine-setup.ts',
@@ -34,6 +38,7 @@ export default defineConfig({
       {
         test: {
           name: 'simulator',
+          setupFiles,
           include: files('sim'),
           // Only a test that hangs takes that long. Slow machines need a quarter of an hour for one.
           testTimeout: 1_800_000,
