@@ -1,7 +1,8 @@
 /** The keeper of a node: a systemd service that holds the routes, and switches back when nobody confirms a switch. */
-import { mustRun, scriptWithInput } from '../../access/ssh/run.ts'
+import { mustRun, script, scriptWithInput } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
+import { sha256 } from '../../engine/json.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import { routingProblem } from '../cilium/health.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -13,11 +14,35 @@ import { flannelRoutes, type Layout, layoutSchema, pinnedRoutes, routerOf, stand
 import { program, tell } from './program.ts'
 
 const putProgram = shellFile(import.meta.url, './put-program.sh')
+const readKeeper = shellFile(import.meta.url, './read-keeper.sh')
+const programFile = `#!/bin/sh\n${program}\n`
 const timeoutMs = 60_000
 
+async function sendProgram({ nodes }: Pick<World, 'nodes'>, target: string): Promise<void> {
+  const command = scriptWithInput('put-program', putProgram, [], programFile)
+  await mustRun(nodes.get(target), { ...command, mode: 'write', timeoutMs })
+}
+
+/**
+ * Replaces a keeper and a CNI plugin that another release has left on the node. The node stays on its network.
+ * @param pluginFolder where K3s had its CNI plugins when the run was planned, if that is known
+ * @returns whether it had one
+ */
+export async function renewKeeper(
+  world: Pick<World, 'nodes'>,
+  target: string,
+  pluginFolder?: string,
+): Promise<boolean> {
+  const command = script('read-keeper', readKeeper, [])
+  const { stdout } = await mustRun(world.nodes.get(target), { ...command, mode: 'read', timeoutMs })
+  if (stdout.startsWith('none') || stdout.startsWith(sha256(programFile))) return false
+  await sendProgram(world, target)
+  await tell(world, target, ['take-over', pluginFolder ?? '/opt/cni/bin'], timeoutMs)
+  return true
+}
+
 async function standBy(world: World, target: string, layout: Layout, network: Network): Promise<void> {
-  const command = scriptWithInput('put-program', putProgram, [], `#!/bin/sh\n${program}\n`)
-  await mustRun(world.nodes.get(target), { ...command, mode: 'write', timeoutMs })
+  await sendProgram(world, target)
   await tell(world, target, ['stand-by', network, ...standByArguments(layout)], timeoutMs)
 }
 

@@ -1,4 +1,5 @@
 /** The commands of src/cluster/handover/node/main.sh, and the facts `handover`. */
+import { sha256 } from '../../../src/engine/json.ts'
 import { adopt, hostMark, makeBridge, markHost, release, runningSandboxes, syncLeases } from '../cluster/handover.ts'
 import { adoptingConflist, putFile, removeLink } from '../cluster/k3s.ts'
 import { askCluster, startKeeper, wakeForSwitch } from '../cluster/keeper.ts'
@@ -22,9 +23,17 @@ const noDevice = failed('Cannot find device')
 const putProgram: Handler = (_state, node, { input }) => {
   if (node.diskFull) return noSpace
   if (!input.endsWith('\nesac\n')) return failed('')
-  putFile(node, `${folder}/program`, 'the program', 0o600)
+  putFile(node, `${folder}/program`, sha256(input), 0o600)
   return said('')
 }
+
+const restartKeeper = (state: ClusterState, node: NodeState): void => {
+  startKeeper(state, node)
+  putFile(node, `${folder}/running`, node.files[`${folder}/program`]?.text ?? '', 0o600)
+}
+
+const readKeeper: Handler = (_state, { handover, files }) =>
+  said(`${handover ? (files[`${folder}/running`]?.text ?? '') : 'none'}\n`)
 
 const standBy: Command = (state, node, [word, settings = '', flannel = '', cilium = '', peers = '']) => {
   if (node.diskFull) return noSpace
@@ -38,7 +47,7 @@ const standBy: Command = (state, node, [word, settings = '', flannel = '', ciliu
     decision: network,
     committed: network === 'cilium' || node.handover?.committed === true,
   }
-  startKeeper(state, node)
+  restartKeeper(state, node)
   return replaceRoutes(node, node.handover.routes[network]) ? said('', 200) : noDevice
 }
 
@@ -131,6 +140,10 @@ const order =
 const commands: Readonly<Record<string, Command>> = {
   'stand-by': standBy,
   'stand-down': standDown,
+  'take-over': order((state, node) => {
+    restartKeeper(state, node)
+    return said('', 200)
+  }),
   ask: order((state, node, handover) =>
     askCluster(state, node, handover) ? said(`${handover.decision}\n`) : failed('curl: no answer', 7),
   ),
@@ -151,6 +164,7 @@ const commands: Readonly<Record<string, Command>> = {
 
 export const handoverScripts: Readonly<Record<string, Handler>> = {
   'put-program': putProgram,
+  'read-keeper': readKeeper,
   handover: (state, node, { args: [name = '', ...args] }) => {
     const command = commands[name]
     if (!command) throw new Error(`the simulator does not know the command ${name} of the handover`)

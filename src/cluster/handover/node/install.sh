@@ -20,7 +20,18 @@ ExecStartPre=/bin/sh $folder/program boot
 ExecStart=/bin/sh $folder/program keep
 Restart=always
 RestartSec=1" 644 && ln -sf "$units/$unit" "$units/multi-user.target.wants/$unit" &&
-    sync -d -- "$folder" "$units" "$units/multi-user.target.wants" && systemctl restart "$unit" && route_by "$1"
+    sync -d -- "$folder" "$units" "$units/multi-user.target.wants" && restart_keeper && route_by "$1"
+}
+
+restart_keeper() { systemctl restart "$unit" && put "$folder/running" "$(sha256sum < "$folder/program")"; }
+
+# take_over PLUGIN_FOLDER: the program in the folder takes the place of an earlier release's.
+# After the commit K3s names another folder than the one that has our plugin.
+take_over() {
+  for plugin in "$1"/cni-migrate /var/lib/rancher/k3s/data/cni/cni-migrate /var/lib/rancher/k3s/data/*/bin/cni-migrate; do
+    [ ! -e "$plugin" ] || put "$plugin" "$(cat "$folder/program")" 700 || return
+  done
+  [ ! -e "$units/$unit" ] || restart_keeper
 }
 
 # stand_down NETWORK PLUGIN_FOLDER ROUTES: ROUTES take the place of ours.

@@ -26,6 +26,7 @@ shift
 case $command in
   stand-by) stand_by "$@" ;;
   stand-down) stand_down "$@" ;;
+  take-over) take_over "$@" ;;
   boot) make_router && mark_host && { [ -e "$folder/committed" ] || make_bridge; } && { locked converge || :; } ;;
   keep) keep ;;
   ask) ask_cluster && line_of "$folder/decision" ;;
