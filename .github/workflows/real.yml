@@ -13,7 +13,7 @@ jobs:
       fail-fast: false
       matrix:
         k3s: [v1.34, v1.35, v1.36]
-        cilium: [1.18.6, 1.19.10, 1.20.5]
+        cilium: [1.18.6, 1.19.11, 1.20.5]
         # It cuts pods off from the nodes beside ServiceLB, unless migrate prevents that.
         include:
           - { k3s: v1.34, cilium: 1.19.4 }

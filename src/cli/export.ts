@@ -1,9 +1,11 @@
 import { join } from 'node:path'
 import type { Command } from 'commander'
-import { readChart } from '../access/kube/read.ts'
+import { readChart, readKube } from '../access/kube/read.ts'
 import { InputError } from '../base/errors.ts'
 import { printedJson } from '../base/visible.ts'
+import { parseYaml } from '../base/yaml-text.ts'
 import { exportedRelease, hasSecrets, releaseFromK3s } from '../cluster/cilium/exported.ts'
+import { claimsAddresses, servicesAtNodes } from '../cluster/cilium/node-addresses.ts'
 import { refuseValuesOfTrial } from '../cluster/cilium/trial.ts'
 import { makeFolder, writeDurably } from '../engine/durable-file.ts'
 import { table } from '../report/table.ts'
@@ -31,6 +33,9 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
     process.stdout.write(printedJson({ kind: 'exported', folder, files: files.map(({ name }) => name) }))
     return
   }
+  const isExposed =
+    claimsAddresses(parseYaml(release.values)) &&
+    servicesAtNodes({ kube: await readKube(cluster.kube), nodes: {} }).length > 0
   const lines = [
     ...table(
       files.map(({ name, reader }) => [join(folder, name), `for ${reader}`]),
@@ -38,6 +43,15 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
     ),
     ...('path' in chart
       ? ['', `The inventory takes the chart from a file. These files name ${repo}: change that if you use another.`]
+      : []),
+    ...(isExposed
+      ? [
+          ...[
+            '',
+            "ServiceLB publishes the nodes' addresses. Cilium 1.19 and later can then cut pods off from the nodes.",
+          ],
+          'Add defaultLBServiceIPAM: none to the values: docs/after-the-move.md#upgrade-cilium',
+        ]
       : []),
     ...(hasSecrets(release)
       ? ['', 'The values contain secrets. Encrypt these files before you put them into Git.']

@@ -151,7 +151,10 @@ export const titlesById: Readonly<Record<string, readonly string[]>> = {
   'kube-proxy-gone': ["no node has kube-proxy's rules"],
 
   // Moving running pods
-  'handover-release': ['moving running pods is proved with this Cilium'],
+  'handover-release': [
+    'running pods were moved with this Cilium before',
+    'moving running pods is proved with this Cilium',
+  ],
   'handover-settings': ['the settings of Cilium fit a move in place'],
   'handover-node': ['the node can hand its pods over'],
   'handover-pods': ['every pod can be handed over while it runs'],

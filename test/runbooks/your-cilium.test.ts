@@ -66,8 +66,13 @@ test.each([
 test("the last stage has the person's values and those for K3s, and nothing of the move", () => {
   const context = wanting(usual)
   const added = { k8sServiceHost: '127.0.0.1', k8sServicePort: 6444, ipam: { mode: 'kubernetes' } }
-  expect(stagesOf(context).at(-1)?.values).toEqual({ ...usual, ...added })
-  expect(k3sValues(context).map(({ path }) => path)).toEqual(['k8sServiceHost', 'k8sServicePort', 'ipam.mode'])
+  expect(stagesOf(context).at(-1)?.values).toEqual({ ...usual, ...added, defaultLBServiceIPAM: 'none' })
+  expect(k3sValues(context).map(({ path }) => path)).toEqual([
+    'k8sServiceHost',
+    'k8sServicePort',
+    'ipam.mode',
+    'defaultLBServiceIPAM',
+  ])
 })
 
 test('beside kube-proxy, portmap stays under the name that running pods have', () => {
@@ -75,6 +80,7 @@ test('beside kube-proxy, portmap stays under the name that running pods have', (
     ...[
       'ipam.mode',
       'tunnelPort',
+      'defaultLBServiceIPAM',
       'cni.chainingMode',
       'cni.configMap',
       'extraConfig.cni-config',
@@ -146,5 +152,23 @@ test("the API's virtual address is tried, the plan says when it moves, and its l
   expect([facts, someFacts()].flatMap((now) => virtualAddressKept(facts, now)).map(({ level }) => level)).toEqual([
     'fine',
     'blocks',
+  ])
+})
+
+test("beside ServiceLB no agent takes the nodes' addresses for its own, in any stage, until a pool has replaced them", () => {
+  const sparing = (values: object, facts: Facts, cilium = {}) => {
+    const service = { namespace: 'kube-system', name: 'traefik', type: 'LoadBalancer', clusterIp: '10.43.0.9' }
+    facts.kube.services.push({ ...service, ports: [], selector: {}, addresses: ['192.168.77.11'] })
+    return stagesOf(wanting(values, facts, cilium)).map(({ id, values: { defaultLBServiceIPAM, extraArgs } }) =>
+      [id, defaultLBServiceIPAM ?? extraArgs ?? 'open'].join(' '),
+    )
+  }
+  expect(sparing(usual, someFacts()).filter((stage) => !stage.endsWith(' none'))).toEqual([])
+  expect(sparing(usual, having({})).slice(0, 2)).toEqual(['node-addresses none', 'services none'])
+  const pool = { loadBalancerPool: '192.168.77.240/29' }
+  expect(sparing({ ...usual, l2announcements: { enabled: true } }, someFacts(), pool).slice(-3)).toEqual([
+    'hubble none',
+    'addresses --default-lb-service-ipam=none',
+    'addresses-alone open',
   ])
 })

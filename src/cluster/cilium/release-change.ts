@@ -8,7 +8,8 @@ import type { StepContext } from '../steps/declare.ts'
 import { ciliumAgentsRestarted } from './agents-restarted.ts'
 import { plannedChart } from './installers.ts'
 import { ciliumPodRange } from './kept-range.ts'
-import { configProblem, routingOf, sameValues, withRouting, withServices } from './routing-values.ts'
+import { lackingValues } from './node-addresses.ts'
+import { configProblem, edited, routingOf, sameValues, withRouting, withServices } from './routing-values.ts'
 import { servicesByCilium } from './values.ts'
 import type { ReleaseRef } from './values-set.ts'
 
@@ -32,7 +33,8 @@ const runsWithoutKubeProxy = (facts: Facts): boolean =>
 
 function changed(before: string, { inventory, facts }: StepContext, wanted: Values): string {
   const range = { podCidr: ciliumPodRange(facts, inventory.cilium.podCidr), isKept: keepsRange(inventory.cilium) }
-  if (wanted === 'services') return withServices(before, servicesByCilium(facts))
+  if (wanted === 'services')
+    return edited(withServices(before, servicesByCilium(facts)), lackingValues(facts, inventory.cilium.version))
   if (wanted === 'repaired')
     return withRouting(before, { mode: 'tunnel', ...range, kubeProxyReplacement: runsWithoutKubeProxy(facts) })
   return withRouting(before, { mode: wanted, ...range })

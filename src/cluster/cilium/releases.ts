@@ -10,8 +10,12 @@ interface Series {
   kubernetes: readonly [first: number, last: number]
 }
 
-/** The one to take if it fits: the move was tried with 1.19.4 on a real K3s. */
-const preferred: Series = { newest: '1.19.10', kubernetes: [32, 35] }
+/** The only release with which the move in place and the stages were run on a real K3s. */
+export const releaseThatRan = '1.19.4'
+export const rehearseFirst = 'try it on a twin of your cluster first: migrate rehearse'
+
+/** The one to take if it fits: the series of `releaseThatRan`. */
+const preferred: Series = { newest: '1.19.11', kubernetes: [32, 35] }
 
 /** The better choice first. */
 const series: readonly Series[] = [

@@ -86,12 +86,18 @@ export const withoutRollout = (values: string): string =>
 
 const heldFor = 'cni-migrate.io/held-for'
 
-/** As withoutRollout, plus an annotation of the DaemonSet. It makes helm's new record differ from the last one. */
-export const heldBack = (values: string, what: string): string =>
-  edited(withoutRollout(values), { annotations: { ...read(values).annotations, [heldFor]: what } })
+/** With an annotation of the DaemonSet, which makes helm's new record differ from the last one. undefined: without it. */
+export function markedFor(values: string, what: string | undefined): string {
+  const all = Object.entries({ ...read(values).annotations, [heldFor]: what }).filter(([, one]) => one !== undefined)
+  return edited(values, { annotations: all.length === 0 ? undefined : Object.fromEntries(all) })
+}
+
+export const markOf = (values: string): unknown => read(values).annotations?.[heldFor]
+
+export const heldBack = (values: string, what: string): string => markedFor(withoutRollout(values), what)
 
 /** Changes these keys. `undefined` removes a key. */
-function edited(values: string, edits: Readonly<Record<string, unknown>>): string {
+export function edited(values: string, edits: Readonly<Record<string, unknown>>): string {
   read(values)
   const wanted = Object.entries({ ...parseYaml(values), ...edits }).filter(([, value]) => value !== undefined)
   return rewritten(values, Object.fromEntries(wanted))
@@ -124,7 +130,7 @@ export function routingConfig(values: string): Record<string, string | null> {
 
 /** Whether both set up the same routing and the same update strategy. */
 export function sameRouting(a: string, b: string): boolean {
-  const essence = (values: string) => [routingOf(values), routingConfig(values), read(values).annotations?.[heldFor]]
+  const essence = (values: string) => [routingOf(values), routingConfig(values), markOf(values)]
   return isDeepStrictEqual(essence(a), essence(b))
 }
 

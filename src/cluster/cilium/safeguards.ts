@@ -7,7 +7,7 @@ import { parseYaml } from '../../base/yaml-text.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { agentImage } from './images.ts'
-import { protectingValues } from './known-faults.ts'
+import { protectingValues } from './node-addresses.ts'
 
 type Values = Record<string, unknown>
 

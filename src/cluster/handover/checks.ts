@@ -2,24 +2,24 @@
 import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
+import { rehearseFirst, releaseThatRan } from '../cilium/releases.ts'
 import type { Facts } from '../facts/facts.ts'
 import { installAdvice } from '../host/programs.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { layoutOf } from './layout.ts'
 
 /** The agent's API is stable. Its tc priority and the layout of its connection table are not promised to be. */
-const provedReleases = '1.19.x'
+const knownReleases = '1.19.x'
 
 const orRestart = 'Or let pods restart: set cilium.podCidr to a free range, such as 10.52.0.0/16'
 
-export function releaseProved({ cilium }: Inventory): Finding {
-  const here = about('moving running pods is proved with this Cilium')
-  return semver.satisfies(cilium.version, provedReleases)
-    ? here.fine(cilium.version)
-    : here.blocks(
-        `it is proved with ${provedReleases}, not with ${cilium.version}`,
-        `set cilium.version to a release of 1.19, and upgrade after the move. ${orRestart}`,
-      )
+export function releaseProved({ cilium: { version } }: Inventory): Finding {
+  const here = about('running pods were moved with this Cilium before')
+  if (version === releaseThatRan) return here.fine(version)
+  const never = `that was run with ${releaseThatRan}, and never with ${version}`
+  return semver.satisfies(version, knownReleases)
+    ? here.warns(`${never}. If a path fails at the switch, the nodes go back to flannel`, rehearseFirst)
+    : here.blocks(never, `set cilium.version to a release of 1.19, and upgrade after the move. ${orRestart}`)
 }
 
 /** Values that `trialValues` sets, and values that change how Cilium attaches to a pod. */

@@ -1,5 +1,6 @@
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
-import type { Operation, TaskContext } from '../../engine/model.ts'
+import { isBlocking, type Operation, type TaskContext } from '../../engine/model.ts'
+import { nodesSparedNow } from '../cilium/node-addresses.ts'
 import type { Facts } from '../facts/facts.ts'
 import { connectivityKept } from '../probes/connectivity.ts'
 import { waysKept } from '../probes/ways-kept.ts'
@@ -32,7 +33,9 @@ async function pathsKept(world: World, before: Facts, task: TaskContext): Promis
 }
 
 async function switchOrGoBack(world: World, task: TaskContext): Promise<void> {
-  const before = await world.look(probed)
+  const before = await world.look([...probed, 'k3s', 'handover'])
+  const fault = nodesSparedNow(before, world.inventory.cilium.version).find(isBlocking)
+  if (fault) throw new FailedError(`${fault.detail}. No node was switched`, { next: fault.fix ?? '' })
   await waitFor(world, task, 'every node to be ready for the switch', async () => {
     const waiting = await Promise.all(world.nodes.names.map((node) => adoptAll(world, node, 'get-ready', task)))
     return waiting.find((one) => one !== null) ?? null

@@ -185,7 +185,7 @@ export function addressesCanMove(facts: Facts, inventory: Inventory): Finding[] 
   const { metalLb } = balancers
   return [
     ...(metalLb === null
-      ? poolFits(facts, layout, inventory)
+      ? poolFits(facts, layout)
       : [
           ...metalLbMovable(facts, metalLb, layout, inventory),
           ...differences(metalLb, layout),

@@ -1,6 +1,4 @@
 import type { Finding } from '../../engine/model.ts'
-import type { Inventory } from '../../inventory/schema.ts'
-import { protectingValues } from '../cilium/known-faults.ts'
 import type { Facts } from '../facts/facts.ts'
 import { serviceLbRuns } from '../k3s/service-flags.ts'
 import { firstFew } from '../steps/finding.ts'
@@ -12,11 +10,10 @@ const addressesOfNodes = ({ nodes }: Facts): string[] =>
   Object.values(nodes).flatMap(({ network }) => network.links.flatMap(({ addresses }) => addresses))
 
 /** The old and new address of each Service, and what stands in the way. */
-export function poolFits(facts: Facts, layout: Layout, { cilium }: Inventory): Finding[] {
+export function poolFits(facts: Facts, layout: Layout): Finding[] {
   const services = classless(layout)
   const ofNodes = addressesOfNodes(facts).map((address) => address.split('/')[0] ?? '')
   const enlarge = 'change cilium.loadBalancerPool in the inventory'
-  const hasFault = serviceLbRuns(facts) && 'defaultLBServiceIPAM' in protectingValues(facts, { ...cilium, values: {} })
   const ofOthers = serviceLbRuns(facts)
     ? []
     : services.filter(({ service }) =>
@@ -24,14 +21,6 @@ export function poolFits(facts: Facts, layout: Layout, { cilium }: Inventory): F
       )
   const sharers = [...Map.groupBy(services, ({ addresses }) => addresses[0]).entries()]
   return [
-    ...(hasFault
-      ? [
-          movable.blocks(
-            `with a pool, Cilium ${cilium.version} cuts off the nodes while ServiceLB publishes their addresses (cilium#44430)`,
-            'take Cilium 1.19.5 or later',
-          ),
-        ]
-      : []),
     ...ifAny(
       ofNodes.filter((address) => isInPools(address, layout)),
       (listed) => movable.blocks(`the pool has addresses that nodes have: ${listed}`, enlarge),

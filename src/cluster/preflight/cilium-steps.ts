@@ -1,6 +1,6 @@
 import { agentsEverywhere } from '../cilium/agent-checks.ts'
 import { imagesUsable } from '../cilium/images.ts'
-import { knownFaults, safeWithoutKubeProxy } from '../cilium/known-faults.ts'
+import { knownFaults } from '../cilium/known-faults.ts'
 import { values } from '../cilium/release-change.ts'
 import {
   agentsAdmitted,
@@ -65,7 +65,6 @@ export const ciliumChecks = {
             ...releaseChangeable(facts, inventory.cilium),
             ...agentsEverywhere(facts),
             ...servicesSafe(facts),
-            ...safeWithoutKubeProxy(facts, inventory.cilium),
             ...apiWithoutServices(facts, inventory),
           ],
         })

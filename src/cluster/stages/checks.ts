@@ -5,6 +5,7 @@ import { keepsRange } from '../../inventory/schema.ts'
 import { placeOf } from '../../inventory/values-file/wanted.ts'
 import { isMigrated } from '../cilium/health.ts'
 import { ciliumPodRange, k3sPodRange } from '../cilium/kept-range.ts'
+import { rehearseFirst, releaseThatRan } from '../cilium/releases.ts'
 import { alwaysDangerous, dangersIn, valueAt } from '../cilium/value-checks.ts'
 import type { Facts } from '../facts/facts.ts'
 import { localApi } from '../k3s/checks.ts'
@@ -121,7 +122,7 @@ export function apiAtEnd(context: StepContext, now: Facts): Finding[] {
 }
 
 /** One warning for each stage that was never seen on a real cluster. */
-export function stagesProved(stages: readonly Stage[]): Finding[] {
+export function stagesProved(stages: readonly Stage[], version: string): Finding[] {
   const title = 'every stage is proved on a real cluster'
   const found = stages.flatMap(({ id, isProved, before, values }, at) => {
     if (isProved) return []
@@ -131,7 +132,12 @@ export function stagesProved(stages: readonly Stage[]): Finding[] {
       `afterwards, try what you need of it. To go back: migrate rollback${earlier === undefined ? '' : ` --to ${earlier}`}`,
     )
   })
-  return orFine(found, title, stages.map(({ id }) => id).join(', '))
+  const seen = stages.flatMap(({ id, isProved }) => (isProved ? [id] : [])).join(', ')
+  if (seen !== '' && version !== releaseThatRan)
+    found.push(
+      about(title).warns(`${seen}: run with Cilium ${releaseThatRan}, and never with ${version}`, rehearseFirst),
+    )
+  return orFine(found, title, seen)
 }
 
 /** Also Hubble's relay and UI, and Envoy. They carry no packet of a pod, so no probe would miss them. */

@@ -2,7 +2,7 @@
 import { parseYaml } from '../../base/yaml-text.ts'
 import { isMigrated } from '../cilium/health.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
-import { protectingValues } from '../cilium/known-faults.ts'
+import { protectingValues } from '../cilium/node-addresses.ts'
 import { withPortmapLink } from '../cilium/safeguards.ts'
 import { valueAt } from '../cilium/value-checks.ts'
 import { ciliumValues, mergeValues, servicesByCilium } from '../cilium/values.ts'
@@ -80,9 +80,11 @@ export function k3sValues(context: StepContext): K3sValue[] {
       "ServiceLB's pods forward packets to Services",
       true,
     ),
-    ...Object.entries(protectingValues(facts, { ...cilium, version, values: own as typeof cilium.values })).flatMap(
-      ([path, value]) =>
-        need(true, path, `Cilium ${version} would drop packets to the nodes' addresses, which ServiceLB uses`, value),
+    // With a pool, ServiceLB goes.
+    ...Object.entries(
+      cilium.loadBalancerPool === undefined ? protectingValues(facts, { version, values: own }) : {},
+    ).flatMap(([path, value]) =>
+      need(true, path, `Cilium ${version} would drop packets to the nodes' addresses, which ServiceLB uses`, value),
     ),
     ...need(hasPortmap, 'cni.chainingMode', 'beside kube-proxy, portmap serves host ports'),
     ...need(hasOwnName, 'cni.configMap', name),

@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import semver from 'semver'
 import type { Outage } from '../../engine/model.ts'
 import { isMigrated } from '../cilium/health.ts'
+import { claimsAddresses, dropsOtherPorts, protectingValues } from '../cilium/node-addresses.ts'
 import { valueAt } from '../cilium/value-checks.ts'
 import { mergeValues } from '../cilium/values.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
@@ -51,6 +52,17 @@ const returnsDirectly = (values: Values) => ['dsr', 'hybrid'].includes(String(va
 const tunnelOf = (values: Values) => (isNative(values) ? null : inForce(values, 'tunnelProtocol'))
 
 const podsApart: Outage = { what: 'pods on different nodes', expectedMs: 30_000 }
+
+const versionOf = ({ facts, inventory }: StepContext) => facts.kube.cilium.chart?.version ?? inventory.cilium.version
+
+/** First, because without kube-proxy every release from 1.19 on needs it. */
+const nodeAddresses: Next = (way) => {
+  const lacking = protectingValues(way.facts, { version: versionOf(way), values: way.now })
+  const isWanted = way.end.defaultLBServiceIPAM === 'none' || addressesToMove(way) === 'ServiceLB'
+  if (!claimsAddresses(way.now) || !('defaultLBServiceIPAM' in lacking) || !isWanted) return null
+  const title = 'Pods reach the nodes beside ServiceLB'
+  return { id: 'node-addresses', title, values: { ...way.now, ...lacking }, isProved: false }
+}
 
 const services: Next = ({ now, end, facts }) => {
   if (!servesServices(end) || (servesServices(now) && !kubeProxyRuns(facts))) return null
@@ -160,6 +172,10 @@ const hubble: Next = ({ now, end }) =>
     ? null
     : { id: 'hubble', title: 'Hubble', values: taken(now, end, ['hubble']), isProved: !isOn(end, 'hubble.ui.enabled') }
 
+/** With it, the operator gives out addresses, and the agents still leave those alone that ServiceLB publishes. */
+const sparesNodes = '--default-lb-service-ipam=none'
+const argsOf = ({ extraArgs }: Values): unknown[] => (Array.isArray(extraArgs) ? extraArgs : [])
+
 /** After the others, because an agent that restarts stops announcing. */
 const addresses: Next = (way) => {
   if (!servesServices(way.now) || !isOn(way.end, 'l2announcements.enabled')) return null
@@ -170,14 +186,30 @@ const addresses: Next = (way) => {
   return {
     id: 'addresses',
     title: from === null ? 'L2 announcements' : `LoadBalancer addresses, from ${from} to Cilium`,
-    values,
+    values:
+      from === 'ServiceLB' && dropsOtherPorts(versionOf(way)) && !argsOf(values).includes(sparesNodes)
+        ? { ...values, extraArgs: [...argsOf(values), sparesNodes] }
+        : values,
     isProved: from === 'MetalLB',
     ...(from !== null && { takesOver: from }),
   }
 }
 
+const addressesAlone: Next = ({ now, end }) => {
+  if (!argsOf(now).includes(sparesNodes) || argsOf(end).includes(sparesNodes)) return null
+  const args = argsOf(now).filter((one) => one !== sparesNodes)
+  return {
+    id: 'addresses-alone',
+    title: 'The agents lose what they needed beside ServiceLB',
+    values: withValue(now, 'extraArgs', args.length === 0 ? undefined : args),
+    isProved: false,
+    outage: { what: 'LoadBalancer addresses, while the agent that announces them restarts', expectedMs: 20_000 },
+  }
+}
+
 /** In this order. What none of them covers comes last. */
 const order: readonly Next[] = [
+  nodeAddresses,
   services,
   settings,
   masquerading,
@@ -188,6 +220,7 @@ const order: readonly Next[] = [
   dsr,
   hubble,
   addresses,
+  addressesAlone,
 ]
 
 function rest(now: Values, end: Values): Stage {
@@ -213,8 +246,7 @@ export function stagesOf(context: StepContext): Stage[] {
   if (last && settingsBetween(last.values, end).length === differences(last.values, end).length) last.values = end
   else if (differences(now(), end).length > 0) stages.push(rest(now(), end))
 
-  const version = context.facts.kube.cilium.chart?.version ?? context.inventory.cilium.version
-  const isTried = semver.satisfies(semver.coerce(version) ?? '', provedReleases)
+  const isTried = semver.satisfies(semver.coerce(versionOf(context)) ?? '', provedReleases)
   return [
     ...(isMigrated(context.facts)
       ? []

@@ -6,7 +6,7 @@ import { agentsEverywhere } from '../cilium/agent-checks.ts'
 import { guardedAgents } from '../cilium/guarded-steps.ts'
 import { isMigrated } from '../cilium/health.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
-import { faultsAtEnd } from '../cilium/known-faults.ts'
+import { nodesSparedAtEnd } from '../cilium/node-addresses.ts'
 import { hostPorts } from '../cilium/pod-checks.ts'
 import { podsInRange } from '../cilium/pod-range-checks.ts'
 import { releaseOf } from '../cilium/release-change.ts'
@@ -103,10 +103,10 @@ function stagesFit(context: StepContext, now: Facts) {
   const withoutProxy = { ...inventory, cilium: { ...inventory.cilium, kubeProxyReplacement: true } }
   return [
     ...valuesReachable(context),
-    ...stagesProved(stages),
+    ...stagesProved(stages, releaseOf(context).version),
     ...apiAtEnd(context, now),
     ...virtualAddressMoves(now, restarts),
-    ...faultsAtEnd(now, inventory.cilium, end),
+    ...nodesSparedAtEnd(now, inventory.cilium, end),
     ...(isMigrated(facts)
       ? [
           ...releaseChangeable(now, inventory.cilium),

@@ -4,6 +4,7 @@ import { flannelLeftovers } from './flannel-leftovers.ts'
 import { freshPods } from './fresh-pods.ts'
 import { frozenRules } from './frozen-rules.ts'
 import { hostNetworkTarpit } from './host-network-tarpit.ts'
+import { nodesCutOff } from './nodes-cut-off.ts'
 import { processSpecific } from './process-specific.ts'
 import { refusedServices } from './refused-services.ts'
 import { rejectGap } from './reject-gap.ts'
@@ -22,6 +23,7 @@ export const rules: readonly Rule[] = [
   ruleConflict,
   vxlanPortClash,
   refusedServices,
+  nodesCutOff,
   unmanagedPods,
   frozenRules,
   flannelLeftovers,

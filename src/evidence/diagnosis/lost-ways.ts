@@ -1,7 +1,7 @@
 /** Why a way into or out of the cluster is lost. A cause is named only if the facts show it. */
 
 import { podsBehind } from '../../access/kube/services.ts'
-import { whyNodesCutOff } from '../../cluster/cilium/known-faults.ts'
+import { whyNodesCutOff } from '../../cluster/cilium/node-addresses.ts'
 import { isInCidr } from '../../cluster/facts/cidr.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { ciliumOf, kubeRouter } from '../../cluster/policies/enforcers.ts'
@@ -160,7 +160,7 @@ const policies: Finder = (way, now, before) => {
 
 /** A cause that blocks comes before a policy, which may only warn. */
 export function causesIn(cilium: CiliumSettings, before: Facts, now: Facts): Explain {
-  const fault = whyNodesCutOff(now, cilium)
+  const fault = whyNodesCutOff(now, cilium.version)
   const knownFault: Finder = (way) =>
     fault && isAtTakenAddress(way, now) ? { says: fault.detail, fix: fault.fix } : null
   const finders = [knownFault, staleRules, firewall, noReadyPod, policies]

@@ -2,6 +2,7 @@
 
 import { z } from 'zod'
 import { isMigrated } from '../../cluster/cilium/health.ts'
+import { nodesSparedNow } from '../../cluster/cilium/node-addresses.ts'
 import { podsOnCilium } from '../../cluster/cilium/pod-checks.ts'
 import { policyMapsFinding } from '../../cluster/cilium/policy-maps.ts'
 import { everyPodHasEndpoint, isInTrial, trialFinding } from '../../cluster/cilium/trial.ts'
@@ -43,6 +44,7 @@ function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, w
     ...podsOnCilium(now, cilium.podCidr, cilium.tunnelPort),
     ...(isTrial ? [trialFinding, ...everyPodHasEndpoint(now)] : leftoversGone(now)),
     policyMapsFinding(now),
+    ...nodesSparedNow(now, cilium.version),
   ]
   const { probed } = now
   if (!probed) return listed

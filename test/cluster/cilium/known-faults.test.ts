@@ -1,13 +1,18 @@
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import { knownFaults, safeWithoutKubeProxy, whyNodesCutOff } from '../../../src/cluster/cilium/known-faults.ts'
+import { knownFaults } from '../../../src/cluster/cilium/known-faults.ts'
+import { nodesSparedNow, whyNodesCutOff } from '../../../src/cluster/cilium/node-addresses.ts'
+import { nodesReachableSteps } from '../../../src/cluster/cilium/nodes-reachable.ts'
+import { releaseChange } from '../../../src/cluster/cilium/release-change.ts'
 import { bestRelease } from '../../../src/cluster/cilium/releases.ts'
 import { ciliumValues } from '../../../src/cluster/cilium/values.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import { switched } from '../../../src/cluster/handover/switched.ts'
+import { CLUSTER } from '../../../src/engine/model.ts'
+import { trialFacts } from '../../support/kept-facts.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
-function withLoadBalancer(address = '192.168.77.11'): Facts {
-  const facts = someFacts()
+function withLoadBalancer(address = '192.168.77.11', facts = someFacts()): Facts {
   const service = { namespace: 'kube-system', name: 'traefik', type: 'LoadBalancer', clusterIp: '10.43.0.9' }
   facts.kube.services.push({ ...service, ports: [], selector: {}, addresses: [address] })
   return facts
@@ -19,25 +24,33 @@ const notFine = (facts: Facts, more?: object) =>
 const ipam = (facts: Facts, more?: object) =>
   ciliumValues({ ...someInventory, cilium: cilium(more) }, facts, 'beside').defaultLBServiceIPAM
 
-test('1.19.4 beside ServiceLB gets the value that lets pods reach the nodes, and a warning with the release to take', () => {
-  expect(ipam(withLoadBalancer())).toBe('none')
-  expect(notFine(withLoadBalancer())).toMatchObject([
-    {
-      level: 'warns',
-      detail: expect.stringMatching(/cilium#44430.*kube-system\/traefik/),
-      fix: 'set cilium.version in the inventory to 1.19.10',
-    },
-  ])
+test.each([
+  '1.19.0',
+  '1.19.4',
+  '1.19.5',
+  '1.19.11',
+  '1.20.5',
+])('%s beside ServiceLB gets the value in every stage', (version) => {
+  const inventory = { ...someInventory, cilium: cilium({ version }) }
+  for (const stage of ['beside', 'node-by-node', 'carrying', 'auditing', 'enforcing'] as const)
+    expect(ciliumValues(inventory, withLoadBalancer(), stage).defaultLBServiceIPAM).toBe('none')
+  expect(ipam(someFacts(), { version })).toBe('none')
+  expect(notFine(withLoadBalancer(), { version })).toEqual([])
 })
 
-test.each(['1.18.12', '1.19.5'])('%s needs neither', (version) => {
-  expect(ipam(withLoadBalancer(), { version })).toBeUndefined()
-  expect(notFine(withLoadBalancer(), { version })).toEqual([])
+test('1.18 does not need it, nor a later release without ServiceLB', () => {
+  expect(ipam(withLoadBalancer(), { version: '1.18.12' })).toBeUndefined()
+  const facts = someFacts()
+  for (const { k3s } of Object.values(facts.nodes)) k3s.flags['disable+'] = { value: 'servicelb', from: '/config.yaml' }
+  expect(ipam(facts, { version: '1.19.11' })).toBeUndefined()
+  expect(notFine(facts, { version: '1.19.11' })).toEqual([])
 })
 
 test.each([
   { kubeProxyReplacement: true, values: { defaultLBServiceIPAM: 'lbipam' } },
   { values: { defaultLBServiceIPAM: 'lbipam' } },
+  { version: '1.19.6', values: { defaultLBServiceIPAM: 'lbipam' } },
+  { version: '1.19.11', kubeProxyReplacement: true, values: { defaultLBServiceIPAM: 'lbipam' } },
 ])('refused: %j', (more) => {
   expect(notFine(withLoadBalancer(), more)).toMatchObject([{ level: 'blocks' }])
 })
@@ -48,16 +61,48 @@ test("a cluster without ServiceLB keeps Cilium's own load balancer addresses", (
   expect(ipam(withLoadBalancer(), more)).toBe('none')
 })
 
-test('of an installed release: the cause of unreachable nodes, and no replacement of kube-proxy', () => {
-  const facts = withLoadBalancer()
-  facts.kube.cilium.chart = { by: 'helm-chart-object', version: null, values: '{}' }
-  expect(whyNodesCutOff(facts, cilium())?.detail).toContain('no pod reaches a node')
-  expect(safeWithoutKubeProxy(facts, cilium())).toMatchObject([{ level: 'blocks' }])
-  facts.kube.cilium.chart.values = 'defaultLBServiceIPAM: none'
-  expect(whyNodesCutOff(facts, cilium())).toBeNull()
-  expect(safeWithoutKubeProxy(facts, cilium())).toMatchObject([{ level: 'warns' }])
-  facts.kube.cilium.chart.version = '1.19.5'
-  expect(safeWithoutKubeProxy(facts, cilium())).toMatchObject([{ level: 'fine' }])
+function installed(version: string | null, values: string, facts = withLoadBalancer()): Facts {
+  facts.kube.cilium.chart = { by: 'helm-chart-object', version, values }
+  return facts
+}
+
+test.each([
+  [null, '{}', 'blocks', 'no pod reaches a node'],
+  ['1.19.6', '{}', 'blocks', 'no pod reaches another node'],
+  ['1.19.11', '{}', 'warns', 'at the latest without kube-proxy'],
+  ['1.19.11', 'kubeProxyReplacement: true', 'blocks', 'no pod reaches another node'],
+])('installed: %s with %s %s', (version, values, level, detail) => {
+  const facts = installed(version, values)
+  expect(nodesSparedNow(facts, '1.19.4')).toMatchObject([{ level, detail: expect.stringContaining(detail) }])
+  expect(whyNodesCutOff(facts, '1.19.4')?.detail).toContain(detail)
+  expect(releaseChange({ inventory: { cilium: cilium() }, facts }, 'services').after).toMatch(
+    /defaultLBServiceIPAM: none/,
+  )
+  expect(whyNodesCutOff(installed(version, 'defaultLBServiceIPAM: none'), '1.19.4')).toBeNull()
+})
+
+test('a run that installed Cilium without the value switches no node, and is told how to go on', async () => {
+  const facts = installed('1.19.6', '{}', withLoadBalancer('192.168.77.11', trialFacts()))
+  const world = { inventory: someInventory, look: async () => facts }
+  await expect(switched.apply(world, CLUSTER, {}, {})).rejects.toMatchObject({
+    message: expect.stringMatching(/cilium#44430.*No node was switched/),
+    context: { next: expect.stringContaining('migrate rollback --to keeper, then migrate resume') },
+  })
+})
+
+test('the step nodes-reachable adds the value where it lacks, and is done only when the agents have restarted', () => {
+  const changeOf = (facts: Facts) =>
+    nodesReachableSteps['nodes-reachable']({ inventory: someInventory, facts }).operation.diff(facts, CLUSTER)
+  const mended = 'MTU: 1500\ndefaultLBServiceIPAM: none\n'
+  expect(changeOf(installed('1.19.10', 'MTU: 1500\n'))).toMatchObject({ after: mended })
+  const marked = `${mended}annotations: {cni-migrate.io/held-for: nodes-reachable}\n`
+  expect(changeOf(installed('1.19.10', marked))).toMatchObject({ after: mended })
+  expect(changeOf(installed('1.19.10', mended))).toBeNull()
+  expect(changeOf(installed('1.18.12', 'MTU: 1500\n'))).toBeNull()
+  expect(
+    changeOf(installed('1.19.10', 'l2announcements: {enabled: true}', withLoadBalancer('192.168.77.200'))),
+  ).toBeNull()
+  expect(changeOf(someFacts())).toBeNull()
 })
 
 test('the fault with ipBlocks blocks only a cluster that has one', () => {
@@ -77,16 +122,16 @@ test('a crash that is only reported warns, and names the nodes', () => {
   expect(notFine(facts, { version: '1.18.6' })).toMatchObject([
     { level: 'warns', detail: expect.stringContaining('a1 (7.2.5-1-default)') },
   ])
-  expect(notFine(facts, { version: '1.19.10' })).toEqual([])
+  expect(notFine(facts, { version: '1.19.11' })).toEqual([])
 })
 
 test.each([
-  ['v1.34.10+k3s1', '6.8.0-45-generic', '1.19.10'],
+  ['v1.34.10+k3s1', '6.8.0-45-generic', '1.19.11'],
   ['v1.36.3+k3s1', '7.2.0', '1.20.5'],
   ['v1.37.1+k3s1', '6.12.0', '1.20.5'],
   ['v1.31.4+k3s1', '7.2.0', '1.17.18'],
   ['v1.32.9+k3s1', '5.4.0-200-generic', '1.17.18'],
-  ['v1.33.1+k3s1', '4.18.0-553.16.1.el8_10.x86_64', '1.19.10'],
+  ['v1.33.1+k3s1', '4.18.0-553.16.1.el8_10.x86_64', '1.19.11'],
   ['v1.27.16+k3s1', '6.1.0', '1.16.19'],
 ])('K3s %s on Linux %s takes Cilium %s', (kubernetes, kernel, release) => {
   expect(bestRelease({ kubernetes, kernels: ['6.1.0', kernel] })).toBe(release)

@@ -7,8 +7,9 @@ import { someFacts } from '../../support/some-facts.ts'
 const inventoryWith = (cilium: object) => ({ ...keepInventory, cilium: { ...keepInventory.cilium, ...cilium } })
 
 test.each([
-  ['1.19.0', 'fine'],
-  ['1.19.10', 'fine'],
+  ['1.19.4', 'fine'],
+  ['1.19.0', 'warns'],
+  ['1.19.11', 'warns'],
   ['1.18.6', 'blocks'],
   ['1.20.0', 'blocks'],
 ])('Cilium %s: %s', (version, level) => {

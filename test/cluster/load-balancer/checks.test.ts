@@ -180,7 +180,6 @@ test.each([
   [{ loadBalancerPool: '192.168.77.240/31' }, /too small.*shop\/b/],
   [{ loadBalancerPool: '192.168.77.240/29', values: {} }, /nobody would announce/],
   [{ loadBalancerPool: '192.168.77.0/24' }, /addresses that nodes have: 192.168.77.11/],
-  [{ loadBalancerPool: '192.168.77.240/29', version: '1.19.4' }, /take Cilium 1.19.5/],
 ])('the pool of %o blocks', async (cilium, text) => expect(blockers(await factsWith(...atNodes), cilium)).toMatch(text))
 
 test('many Services need a higher rate limit', async () => {

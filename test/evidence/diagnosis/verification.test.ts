@@ -106,7 +106,7 @@ describe('the cause', () => {
   })
 
   test.each([
-    ['a later release', withCilium('1.19.5'), cutOff],
+    ['an earlier release', withCilium('1.18.12'), cutOff],
     ['the value that avoids it', withCilium('1.19.4', 'defaultLBServiceIPAM: none'), cutOff],
     ['a node whose address no Service has', withCilium('1.19.4'), (way: Way) => way.to === 'node:a1'],
   ])('is not that with %s', (_name, change, fails) => {

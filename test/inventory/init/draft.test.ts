@@ -51,8 +51,8 @@ test('a node as the API shows it', () => {
 })
 
 test.each([
-  ['v1.34.10+k3s1', '6.1.0', { version: '1.19.10', podCidr: 'keep' }],
-  ['v1.36.1+k3s1', '6.1.0', { version: '1.19.10', podCidr: 'keep' }],
+  ['v1.34.10+k3s1', '6.1.0', { version: '1.19.11', podCidr: 'keep' }],
+  ['v1.36.1+k3s1', '6.1.0', { version: '1.19.11', podCidr: 'keep' }],
   ['v1.30.4+k3s1', '6.1.0', { version: '1.17.18' }],
   ['v1.32.9+k3s1', '5.4.0', { version: '1.17.18' }],
 ])('pods keep their addresses only with Cilium 1.19: %s on Linux %s', (kubernetes, kernel, cilium) => {

@@ -285,6 +285,15 @@ export function unmanagedPods(): Evidence {
   return evidence
 }
 
+function nodesCutOff(): Evidence {
+  const evidence = onCilium()
+  const { kube } = evidence.facts
+  kube.cilium.chart = { by: 'helm-chart-object', version: '1.19.6', values: '{}' }
+  const service = { namespace: 'kube-system', name: 'traefik', type: 'LoadBalancer', clusterIp: '10.43.0.9' }
+  kube.services.push({ ...service, ports: [], selector: {}, addresses: ['192.168.77.11'] })
+  return evidence
+}
+
 /** Three new pods that are refused until kube-router has rewritten its rules. */
 function newPodsRefused(): Evidence {
   const evidence = healthy()
@@ -311,5 +320,6 @@ export const causes: Record<string, () => Evidence> = {
   'stale-host-ports': staleHostPorts,
   'refused-services': refusedServices,
   'vxlan-port-clash': vxlanPortClash,
+  'nodes-cut-off': nodesCutOff,
   'unmanaged-pods': unmanagedPods,
 }

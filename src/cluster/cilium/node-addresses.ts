@@ -1,0 +1,156 @@
+/**
+ * From 1.19 on, Cilium drops packets to all other ports of a load balancer's address, and ServiceLB publishes those of the nodes.
+ * No release is known to mend that wholly: docs/facts/versions.md#the-addresses-of-the-nodes
+ */
+import semver from 'semver'
+import { parseYaml } from '../../base/yaml-text.ts'
+import { type Finding, isBlocking } from '../../engine/model.ts'
+import type { CiliumSettings } from '../../inventory/schema.ts'
+import type { Facts } from '../facts/facts.ts'
+import { flannelRuns } from '../flannel/flags.ts'
+import { serviceLbRuns } from '../k3s/service-flags.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import { valueAt } from './value-checks.ts'
+
+/** A release of Cilium, as it runs or will run. */
+export interface Release {
+  version: string
+  values: unknown
+  replacesKubeProxy: boolean
+}
+
+export const noKnownBug = 'no known bug of this Cilium release affects the cluster'
+
+/** A version that comes from the cluster can be any text. */
+const isIn = (version: string, range: string): boolean => semver.satisfies(semver.coerce(version) ?? '', range)
+
+export const dropsOtherPorts = (version: string): boolean => isIn(version, '>=1.19.0')
+/** Later releases spare the address of the agent's own node, and no other. */
+const dropsAtOwnNode = (version: string): boolean => isIn(version, '>=1.19.0 <=1.19.4')
+/** Later releases leave a load balancer's address to kube-proxy, as long as that runs (cilium#47204). */
+const dropsBesideKubeProxy = (version: string): boolean => isIn(version, '>=1.19.0 <=1.19.6')
+
+/** With the chart's default, Cilium takes every load balancer's address for one that it gave out itself. */
+export const claimsAddresses = (values: unknown): boolean =>
+  (valueAt(values, 'defaultLBServiceIPAM') ?? 'lbipam') === 'lbipam'
+
+/** LoadBalancer Services at the address of a node, as ServiceLB publishes them. */
+export function servicesAtNodes({ kube, nodes }: Pick<Facts, 'kube' | 'nodes'>): string[] {
+  const ofNodes = new Set([
+    ...kube.nodes.map(({ internalIp }) => internalIp),
+    ...Object.values(nodes).map(({ address }) => address),
+  ])
+  // While its pods restart, ServiceLB publishes no address.
+  const served = new Set(
+    kube.pods.map(
+      ({ labels }) =>
+        `${labels['svccontroller.k3s.cattle.io/svcnamespace']}/${labels['svccontroller.k3s.cattle.io/svcname']}`,
+    ),
+  )
+  return kube.services
+    .filter(({ type }) => type === 'LoadBalancer')
+    .map(({ namespace, name, addresses }) => ({ name: `${namespace}/${name}`, addresses }))
+    .filter(({ name, addresses }) => served.has(name) || addresses?.some((address) => ofNodes.has(address)))
+    .map(({ name }) => name)
+}
+
+/** Whether the first LoadBalancer Service would get a node's address, as far as that harms. */
+const isOneServiceAway = (facts: Facts, version: string): boolean => serviceLbRuns(facts) || dropsAtOwnNode(version)
+
+/**
+ * The chart values that keep a release from cutting pods off from the nodes. They would also switch off Cilium's own
+ * load balancer addresses, so a cluster that announces those and has no Service at a node goes without.
+ */
+export function protectingValues(
+  facts: Facts,
+  { version, values }: { version: string; values: unknown },
+): { defaultLBServiceIPAM?: 'none' } {
+  const announces = ['l2announcements.enabled', 'bgpControlPlane.enabled'].some((path) => valueAt(values, path))
+  const isExposed = servicesAtNodes(facts).length > 0 || (!announces && isOneServiceAway(facts, version))
+  return dropsOtherPorts(version) && isExposed ? { defaultLBServiceIPAM: 'none' } : {}
+}
+
+const theFault = (version: string): string =>
+  `Cilium ${version} drops packets to all other ports of a load balancer's address, and ServiceLB uses the addresses of the nodes (cilium#44430)`
+
+/** What the fault does to a cluster with these Services at its nodes, and whether that is so now. */
+function harm(facts: Facts, { version, replacesKubeProxy }: Release, services: string): [isNow: boolean, what: string] {
+  if (dropsAtOwnNode(version))
+    return replacesKubeProxy
+      ? [true, `Without kube-proxy, ${services} can cut off the nodes themselves, also SSH`]
+      : [true, `With ${services}, no pod reaches a node`]
+  const what = `With ${services}, no pod reaches another node`
+  if (!replacesKubeProxy && !dropsBesideKubeProxy(version)) return [false, `${what}, at the latest without kube-proxy`]
+  return facts.kube.nodes.length > 1 ? [true, what] : [false, `${what}, once there is one`]
+}
+
+/** Empty: the release lacks the fault. */
+function judged(facts: Facts, release: Release, fix: string): Finding[] {
+  const { version, values } = release
+  if (!dropsOtherPorts(version)) return []
+  const here = about(noKnownBug)
+  const say = (what: string) => `${theFault(version)}. ${what}`
+  if (!claimsAddresses(values))
+    return [
+      here.fine(
+        say(
+          `defaultLBServiceIPAM: ${valueAt(values, 'defaultLBServiceIPAM')} avoids that. Keep it while ServiceLB runs`,
+        ),
+      ),
+    ]
+  const services = firstFew(servicesAtNodes(facts))
+  if (services === '')
+    return isOneServiceAway(facts, version)
+      ? [here.warns(say('No Service has such an address now. The first one would cut pods off from the nodes'), fix)]
+      : [here.fine(say('ServiceLB is off, and no Service has such an address'))]
+  const [isNow, what] = harm(facts, release, services)
+  return [here[isNow ? 'blocks' : 'warns'](say(`${what}, unless defaultLBServiceIPAM is none`), fix)]
+}
+
+/** Of a release that a run will install. */
+export const nodesSpared = (facts: Facts, release: Release): Finding[] =>
+  judged(facts, release, 'write defaultLBServiceIPAM: none in your values, or switch ServiceLB off')
+
+/** With the values that a run ends with. */
+export function nodesSparedAtEnd(facts: Facts, cilium: CiliumSettings, values: unknown): Finding[] {
+  // The run switches ServiceLB off.
+  if (cilium.loadBalancerPool !== undefined) return []
+  const version = facts.kube.cilium.chart?.version ?? cilium.version
+  return nodesSpared(facts, { version, values, replacesKubeProxy: replacesKubeProxyBy(values) }).filter(isBlocking)
+}
+
+const replacesKubeProxyBy = (values: unknown): boolean => String(valueAt(values, 'kubeProxyReplacement')) === 'true'
+
+/** @param version counts if the release names none, as a HelmChart object with a packed chart */
+function installedRelease({ kube }: Pick<Facts, 'kube'>, version: string): Release | null {
+  const { chart } = kube.cilium
+  if (chart === null) return null
+  const values: unknown = parseYaml(chart.values)
+  return { version: chart.version ?? version, values, replacesKubeProxy: replacesKubeProxyBy(values) }
+}
+
+/** A run of an earlier release has installed Cilium without the value, or somebody has taken it out. */
+function mending(facts: Facts): string {
+  if (!flannelRuns(facts)) return 'set that value: migrate plan --runbook after-update'
+  return Object.values(facts.nodes).some(({ handover }) => handover)
+    ? 'install Cilium again, now with that value: migrate rollback --to keeper, then migrate resume'
+    : 'go back with migrate rollback, and plan again: the move now sets that value'
+}
+
+/** Of the installed release. */
+export function nodesSparedNow(facts: Facts, version: string): Finding[] {
+  const release = installedRelease(facts, version)
+  return release === null ? [] : judged(facts, release, mending(facts))
+}
+
+/** The protecting values that the installed release lacks. */
+export function lackingValues(facts: Facts, version: string): { defaultLBServiceIPAM?: 'none' } {
+  const release = installedRelease(facts, version)
+  return release !== null && claimsAddresses(release.values) ? protectingValues(facts, release) : {}
+}
+
+/** The cause and its fix, if pods do not reach the nodes and the installed Cilium may do that; otherwise null. */
+export function whyNodesCutOff(facts: Facts, version: string): { detail: string; fix: string } | null {
+  const [found] = servicesAtNodes(facts).length === 0 ? [] : nodesSparedNow(facts, version)
+  return found?.fix === undefined ? null : { detail: found.detail, fix: found.fix }
+}
