@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Figures, isProven } from '../../bench/in-place/figures.ts'
 import { observe } from '../../bench/in-place/observe.ts'
 import { show } from '../../bench/in-place/show.ts'
@@ -15,6 +15,7 @@ import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
+import { addNamesakes, expectNamesakesUntouched, removeNamesakes } from './support/namesakes.ts'
 
 // Running pods move, while the probe of bench/in-place judges. One cluster for all tests; each first brings it to where it
 // starts, so `-t` can choose any. REAL_LAB names a lab that stays afterwards. REAL_SERVERS=3 takes three servers with etcd.
@@ -85,14 +86,18 @@ const traces = (node: string) =>
     lab,
     node,
     `{ ip -o link; ip rule; ip route show table all; iptables-save; ls /run /etc/systemd/system /var/lib/rancher/k3s/data/cni \
-      /var/lib/rancher/k3s/agent/etc/cni/net.d; } | grep -E '(^|[^-])lxc|cilium|CILIUM|(proto|lookup) 197|cni-migrate' || :`,
+      /var/lib/rancher/k3s/agent/etc/cni/net.d; } | grep -v 'namespace: *namesakes' | grep -E '(^|[^-])lxc|cilium|CILIUM|(proto|lookup) 197|cni-migrate' || :`,
   )
 
 test('a whole move goes unnoticed, and so does its rollback from the end', async () => {
   await startAt('flannel')
+  await addNamesakes(lab)
+  onTestFinished(async () => void (await removeNamesakes(lab)), 300_000)
   await expectUnnoticed('The move', () => operator.must('run', '--yes'))
   expect(await onNode(lab, 's1', 'ip -brief link')).not.toMatch(/^(flannel\.1|cni0)/m)
+  await expectNamesakesUntouched(lab)
   await expectUnnoticed('The rollback from the end', () => operator.must('rollback', '--yes'))
+  await expectNamesakesUntouched(lab)
   for (const { name } of lab.nodes) expect(await traces(name)).toBe('')
   expect(await kubectl(lab, 'get services -A -o json')).not.toMatch(/publishNotReadyAddresses|cni-migrate/)
 })

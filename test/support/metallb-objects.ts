@@ -18,6 +18,12 @@ export const announcedBySpeaker = ({ metadata: { namespace, name } }: KubeObject
   status: { serviceNamespace: namespace, serviceName: name },
 })
 
+export const speakerRights: KubeObject = {
+  ...{ apiVersion: 'rbac.authorization.k8s.io/v1', kind: 'ClusterRoleBinding' },
+  metadata: { name: 'metallb-system:speaker' },
+  subjects: [{ kind: 'ServiceAccount', name: 'speaker', namespace: metalLbNamespace }],
+}
+
 export function metalLbProgram(component: 'speaker' | 'controller', metadata = {}, args: string[] = []): KubeObject {
   const containers = [{ image: `quay.io/metallb/${component}:v0.15.3`, args }]
   return {

@@ -62,12 +62,17 @@ export const helmHere: Helm = {
 const pullScript = shellFile(import.meta.url, './pull.sh')
 const renderScript = shellFile(import.meta.url, './render.sh')
 
-/** K3s' helm controller has used it on this node, for Traefik or another chart. It is never pulled for a plan. */
-const helmImageOf = ({ images }: NodeFacts): string | undefined =>
-  images
-    ?.filter((image) => /^\w[\w./:-]*\/klipper-helm:[\w.-]+$/.test(image))
+/**
+ * K3s' helm controller has used it on this node, for Traefik or another chart. It is never pulled for a plan.
+ * Only K3s' own repository counts: any pod can bring an image called klipper-helm onto the node.
+ */
+function helmImageOf({ images, k3s }: NodeFacts): string | undefined {
+  const repository = `${k3s.flags['system-default-registry']?.value || 'docker.io'}/rancher/klipper-helm:`
+  return images
+    ?.filter((image) => image.startsWith(repository) && /^\w[\w./:-]*$/.test(image))
     .toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true }))
     .at(-1)
+}
 
 const hostNetwork = [
   '--net-host',

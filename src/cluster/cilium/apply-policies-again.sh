@@ -4,11 +4,11 @@
 # may.
 # Changes the node.
 
+. ./find-agent.sh
 # A lost connection must not leave it half done.
 trap '' HUP INT TERM PIPE
-agent=$(timeout 20 k3s crictl ps -q --name '^cilium-agent$' | head -n 1)
-[ -n "$agent" ] || { echo "no agent of Cilium runs" >&2; exit 1; }
-dbg() { timeout 30 k3s crictl exec -s "$agent" cilium-dbg "$@"; }
+find_agent || { echo "no agent of Cilium runs" >&2; exit 1; }
+dbg() { timeout 30 k3s crictl exec -s "$agent_id" cilium-dbg "$@"; }
 
 # Waits until every endpoint is ready and policies are in force on some (yes) or on none (no).
 wait_until() {
@@ -34,5 +34,5 @@ dbg config "PolicyEnforcement=$other" >/dev/null
 wait_until $then
 dbg config "PolicyEnforcement=$mode" >/dev/null && wait_until $now && exit 0
 # It must not stay so. The kubelet starts the agent again, with the mode of its configuration.
-timeout 60 k3s crictl stop "$agent" >/dev/null
+timeout 60 k3s crictl stop "$agent_id" >/dev/null
 exit 1

@@ -5,6 +5,7 @@
 # Prints `done: WHAT` and `failed: WHAT`, one a line.
 
 . ./list-network.sh
+. ../cilium/find-agent.sh
 . ../netfilter/restorer.sh
 . ../netfilter/whole-rules.sh
 set -u
@@ -17,9 +18,7 @@ try() {
 not_in() { awk -v file="$1" 'BEGIN { while ((getline line < file) > 0) known[line] = 1 } !($0 in known)'; }
 if [ -e holds-agent ]; then
   sh ./at-boot
-  for process in /proc/[0-9]*; do
-    [ "$(cat "$process/comm" 2>/dev/null)" = cilium-agent ] && kill -s KILL "${process#/proc/}" && echo "done: end Cilium's agent"
-  done
+  find_agents | while read -r _ pid; do kill -s KILL "$pid" && echo "done: end Cilium's agent"; done
 fi
 
 # The node's own links and addresses.

@@ -9,6 +9,7 @@ export const kinds = {
   lease: { apiVersion: 'coordination.k8s.io/v1', kind: 'Lease' },
   daemonSet: { apiVersion: 'apps/v1', kind: 'DaemonSet' },
   deployment: { apiVersion: 'apps/v1', kind: 'Deployment' },
+  clusterRoleBinding: { apiVersion: 'rbac.authorization.k8s.io/v1', kind: 'ClusterRoleBinding' },
   addressPool: ofMetalLb('IPAddressPool'),
   advertisement: ofMetalLb('L2Advertisement'),
   /** A speaker keeps one for each Service that it announces. */

@@ -19,6 +19,7 @@ const serviceSchema = z.object({
 
 const podTemplate = z.object({ spec: z.object({ containers: list(z.object({ image: text, args: texts })) }) })
 const workloadSchema = z.object({ spec: z.object({ template: podTemplate.nullish() }).nullish() })
+const bindingSchema = z.object({ subjects: list(z.object({ namespace: text })) })
 
 const poolSchema = z.object({
   spec: z.object({
@@ -125,8 +126,18 @@ function advertisementOf(object: KubeObject): Advertisement {
   }
 }
 
+/** Any tenant can run the speaker's image. Only an administrator can give its namespace MetalLB's rights in the cluster. */
+async function readSpeakers(api: KubeApi): Promise<KubeObject[]> {
+  const named = (await api.list(kinds.daemonSet)).filter((one) => containerOf(one, 'speaker'))
+  if (named.length === 0) return []
+  const namespaces = (await api.list(kinds.clusterRoleBinding))
+    .filter(({ metadata }) => /metallb|speaker/.test(metadata.name))
+    .flatMap((binding) => parsed(bindingSchema, binding, binding).subjects.map(({ namespace }) => namespace))
+  return named.filter(({ metadata }) => namespaces.includes(metadata.namespace))
+}
+
 async function readMetalLb(api: KubeApi): Promise<MetalLb | null> {
-  const [speaker, second] = (await api.list(kinds.daemonSet)).filter((one) => containerOf(one, 'speaker'))
+  const [speaker, second] = await readSpeakers(api)
   if (speaker === undefined) return null
   if (second !== undefined)
     throw new FailedError(`two DaemonSets run MetalLB's speaker: ${speaker.metadata.name} and ${second.metadata.name}`)

@@ -13,7 +13,9 @@ now
 until=$((at + $4)) netns=
 # The CNI library writes this file when the pod's network is ready.
 while [ -z "$netns" ]; do
-  netns=$(grep -hs "\"K8S_POD_UID\",\"$1\"" /var/lib/cni/results/*-eth0 | sed -n '1s/.*"netns":"\([^"]*\)".*/\1/p')
+  # From capabilityArgs on come a pod's annotations and DNS options, which can look like these keys.
+  netns=$(grep -hsF "$1" /var/lib/cni/results/*-eth0 |
+    sed -n 's/"capabilityArgs":.*//; /"K8S_POD_UID","'"$1"'"/s/.*"netns":"\([^"]*\)".*/\1/p' | head -n 1)
   now
   [ "$at" -lt "$until" ] || exit 0
   [ -n "$netns" ] || read -r -t 0.1 -u 9

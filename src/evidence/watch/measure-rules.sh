@@ -53,6 +53,9 @@ while :; do
   # A line with an arrow is a process that waits. Only iptables-legacy takes the lock.
   # shellcheck disable=SC2013 # one number a line
   for pid in $(awk '$2 == "->" && $3 == "FLOCK" { print $6 }' "$proc/locks"); do
+    # Any pod can call its program iptables, and let it wait in its own network.
+    # shellcheck disable=SC3013 # BusyBox has it
+    [ "$proc/$pid/net/dev" -ef "$proc/self/net/dev" ] || continue
     read -r program 2>/dev/null <"$proc/$pid/comm" || continue
     case $program in
       iptables* | ip6tables* | xtables*)

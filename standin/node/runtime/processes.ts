@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process'
 import { closeSync, mkdirSync, openSync, readFileSync } from 'node:fs'
-import { mkdir } from 'node:fs/promises'
+import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { paths } from '../../context.ts'
@@ -14,8 +14,21 @@ const exits = join(paths.runtime, 'exits')
  */
 const shim = 'trap : TERM INT; "$@"; echo $? > "$0.part"; mv "$0.part" "$0"'
 
+/** Where containerd keeps a folder for each container that runs. */
+const bundles = '/run/k3s/containerd/io.containerd.runtime.v2.task/k8s.io'
+
+/** What runc does for a container's first process: a cgroup named after the container, and init.pid in the bundle $0. */
+const runc = `
+cgroup=$(sed -n 's|^[0-9]*:name=systemd:|/sys/fs/cgroup/systemd|p' /proc/$$/cgroup)
+[ -n "$cgroup" ] || cgroup=$(sed -n 's|^0::|/sys/fs/cgroup|p' /proc/$$/cgroup)
+mkdir "$cgroup/\${0##*/}" && echo $$ > "$cgroup/\${0##*/}/cgroup.procs"
+printf %s $$ > "$0/init.pid"
+exec "$@"`
+
 export interface Launch {
   containerId: string
+  containerName: string
+  podNamespace: string
   argv: readonly string[]
   env: Record<string, string>
   /** Null: the host's network. */
@@ -35,8 +48,16 @@ export async function launch(request: Launch): Promise<Started> {
   mkdirSync(dirname(request.logPath), { recursive: true })
   const log = openSync(request.logPath, 'a')
   const enter = request.netns === null ? [] : ['nsenter', `--net=${request.netns}`, '--']
+  const bundle = join(bundles, request.containerId)
+  const annotations = {
+    'io.kubernetes.cri.container-name': request.containerName,
+    'io.kubernetes.cri.sandbox-namespace': request.podNamespace,
+  }
+  await mkdir(bundle, { recursive: true })
+  await writeFile(join(bundle, 'config.json'), JSON.stringify({ annotations }))
+  const argv = ['/bin/sh', '-c', runc, bundle, ...enter, ...request.argv]
   try {
-    const child = spawn('/bin/sh', ['-c', shim, join(exits, request.containerId), ...enter, ...request.argv], {
+    const child = spawn('/bin/sh', ['-c', shim, join(exits, request.containerId), ...argv], {
       detached: true,
       stdio: ['ignore', log, log],
       cwd: '/',

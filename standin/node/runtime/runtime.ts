@@ -164,6 +164,8 @@ export class Runtime {
       const id = randomBytes(32).toString('hex')
       const started = await launch({
         containerId: id,
+        containerName: spec.name,
+        podNamespace: sandbox.namespace,
         argv: spec.argv,
         env: spec.env,
         netns: sandbox.netns,

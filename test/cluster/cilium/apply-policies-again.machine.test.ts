@@ -1,16 +1,16 @@
-import { spawnSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { shellFile } from '../../../src/base/shell-file.ts'
+import { isRoot, onContainerHost } from '../../support/containers.ts'
 
-const script = new URL('../../../src/cluster/cilium/apply-policies-again.sh', import.meta.url).pathname
+const script = shellFile(import.meta.url, '../../../src/cluster/cilium/apply-policies-again.sh')
 
 /** An agent whose mode is in a file. Its table is as Cilium 1.18 prints it. `broken`: a mode that it refuses. */
 const k3s = `#!/bin/sh
 cd "$(dirname "$0")"
 case "$*" in
-  'crictl ps '*) echo abc ;;
   'crictl stop abc') echo stopped >> log ;;
   *'cilium-dbg config') echo "PolicyEnforcement                 : $(cat mode)" ;;
   *'cilium-dbg config PolicyEnforcement='*)
@@ -28,16 +28,20 @@ function applied(mode: string, broken = '') {
   const folder = mkdtempSync(join(tmpdir(), 'policies-again-'))
   writeFileSync(join(folder, 'k3s'), k3s, { mode: 0o755 })
   for (const [name, text] of Object.entries({ mode, broken, log: '' })) writeFileSync(join(folder, name), text)
-  const { status } = spawnSync('sh', [script], { env: { PATH: `${folder}:${process.env.PATH}` } })
+  const env = { PATH: `${folder}:${process.env.PATH}`, SCRIPT: script }
+  const status = Number(onContainerHost('start abc kube-system; set +e; sh -c "$SCRIPT"; echo $?', env))
   return { status, log: readFileSync(join(folder, 'log'), 'utf8').trim().split('\n') }
 }
 
-test('policies are switched off and on again, or on and off', () => {
+test.skipIf(!isRoot)('policies are switched off and on again, or on and off', () => {
   expect(applied('default')).toEqual({ status: 0, log: ['never', 'default'] })
   expect(applied('always')).toEqual({ status: 0, log: ['never', 'always'] })
   expect(applied('never')).toEqual({ status: 0, log: ['default', 'never'] })
 })
 
-test('an agent that cannot be switched back is restarted, so that it takes the mode of its configuration', () => {
-  expect(applied('default', 'default')).toEqual({ status: 1, log: ['never', 'default', 'stopped'] })
-})
+test.skipIf(!isRoot)(
+  'an agent that cannot be switched back is restarted, so that it takes the mode of its configuration',
+  () => {
+    expect(applied('default', 'default')).toEqual({ status: 1, log: ['never', 'default', 'stopped'] })
+  },
+)

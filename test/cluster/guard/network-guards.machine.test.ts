@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
 import { runFolder, unitName } from '../../../src/access/ssh/state-folder.ts'
 import { shellFile } from '../../../src/base/shell-file.ts'
+import { containerFunctions } from '../../support/containers.ts'
 import { userlands } from '../host/userlands.ts'
 import { tornOnce } from '../netfilter/fixtures.ts'
 
@@ -345,11 +346,14 @@ printf '%s\\n' ${quoted(shown('0x1', 'bpf_overlay.o:[from-overlay]'))} > /mnt/fi
 
   test("ends Cilium's agent, and no other process", () => {
     const { said, after } = fired(['agent'], {
-      before: 'cp "$(command -v sleep)" /mnt/cilium-agent; cp "$(command -v sleep)" /mnt/cilium-operator',
-      broken: '/mnt/cilium-agent 60 & agent=$!; /mnt/cilium-operator 60 & operator=$!; sleep 0.2',
-      after: 'wait $agent || echo "agent $?"; kill -0 $operator && echo operator; kill $operator',
+      before: `${containerFunctions}cp "$(command -v sleep)" /mnt/cilium-agent`,
+      broken: `
+/mnt/cilium-agent 60 & namesake=$!; container a1 tenant cilium-agent $namesake
+/mnt/cilium-agent 60 & operator=$!; container b2 kube-system cilium-operator $operator
+/mnt/cilium-agent 60 & agent=$!; container c3 kube-system cilium-agent $agent`,
+      after: 'kill $namesake $operator; for pid in $agent $namesake $operator; do wait $pid || echo $?; done',
     })
     expect(said).toContain("done: end Cilium's agent")
-    expect(after).toBe('agent 137\noperator\n')
+    expect(after).toBe('137\n143\n143\n')
   })
 })

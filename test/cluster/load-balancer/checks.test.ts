@@ -46,6 +46,12 @@ test('the usual MetalLB moves without a warning', async () => {
   expect(addressesCanMove(facts, inventoryWith()).filter(({ level }) => level !== 'fine')).toEqual([])
 })
 
+test("a tenant's DaemonSet with the speaker's image is not taken for MetalLB", async () => {
+  const namesake = metalLbProgram('speaker', { namespace: 'shop' })
+  expect((await factsWith(namesake, ...usual, web)).balancers?.metalLb?.namespace).toBe('metallb-system')
+  expect((await factsWith(namesake, web)).balancers).toMatchObject({ error: null, metalLb: null })
+})
+
 test.each([
   ['BGP peers', [...usual, { ...lan, kind: 'BGPPeer' }], /BGP peers.*MetalLB stays/],
   ['no advertisement', [...programs, lan], /no IPv4 IPAddressPool with an L2Advertisement/],

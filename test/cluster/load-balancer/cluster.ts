@@ -2,7 +2,7 @@ import type { KubeApi, KubeObject } from '../../../src/access/kube/api.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { factsWithoutSecrets } from '../../../src/cluster/facts/secrets.ts'
 import { readBalancers } from '../../../src/cluster/load-balancer/read.ts'
-import { addressPool, advertisement, metalLbProgram } from '../../support/metallb-objects.ts'
+import { addressPool, advertisement, metalLbProgram, speakerRights } from '../../support/metallb-objects.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 export const programs = [metalLbProgram('speaker'), metalLbProgram('controller')]
@@ -12,7 +12,7 @@ export const usual = [...programs, lan, advertisement('all')]
 
 /** The facts of a cluster whose API has these objects. */
 export async function factsWith(...objects: KubeObject[]): Promise<Facts> {
-  const list = async ({ kind }: { kind: string }) => objects.filter((one) => one.kind === kind)
+  const list = async ({ kind }: { kind: string }) => [...objects, speakerRights].filter((one) => one.kind === kind)
   const api = { list } as unknown as KubeApi
   return { ...someFacts(), balancers: factsWithoutSecrets(await readBalancers(api)) }
 }

@@ -123,6 +123,17 @@ until grep -q -- '-> FLOCK' /proc/locks; do :; done`,
   expect(after?.xtables_lock_wait_seconds_total).toBeGreaterThan(before?.xtables_lock_wait_seconds_total ?? 0)
 })
 
+test.skipIf(reason !== undefined)("a pod's iptables that waits in its own network is not counted", () => {
+  const [before, after] = measure('rules', '', [
+    `export XTABLES_LOCKFILE="$T/lock"
+flock "$T/lock" tail -f /dev/null &
+while flock -n "$T/lock" true; do :; done
+unshare --net iptables-legacy -w -t raw -L >/dev/null &
+until grep -q -- '-> FLOCK' /proc/locks; do :; done`,
+  ])
+  expect([before, after].map((metrics) => metrics?.xtables_lock_wait_seconds_total)).toEqual([0, 0])
+})
+
 test.skipIf(reason !== undefined)('rules that cannot be read are not taken for none', () => {
   const broken = `mkdir "$T/bin"
 printf '#!/bin/sh\\nexit 1\\n' >"$T/bin/iptables-nft-save"

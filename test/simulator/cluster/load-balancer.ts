@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { valueAt } from '../../../src/cluster/cilium/value-checks.ts'
-import { announcedBySpeaker, metalLbProgram } from '../../support/metallb-objects.ts'
+import { announcedBySpeaker, metalLbProgram, speakerRights } from '../../support/metallb-objects.ts'
 import { configKey } from './cilium.ts'
 import { due } from './schedule.ts'
 import type { ClusterState } from './state.ts'
@@ -35,7 +35,7 @@ export function installMetalLb(state: ClusterState, more: readonly KubeObject[])
     ...{ apiVersion: 'apps/v1', kind: 'Deployment', metadata: { namespace: 'kube-system', name: 'cilium-operator' } },
     spec: { replicas: 2, selector: { matchLabels: { name: 'cilium-operator' } } },
   }
-  for (const object of [metalLbProgram('speaker'), metalLbProgram('controller'), operator, ...more])
+  for (const object of [metalLbProgram('speaker'), metalLbProgram('controller'), speakerRights, operator, ...more])
     state.objects[keyOf(object)] = object
 }
 

@@ -4,10 +4,8 @@
 # The switch goes on if this fails: then only such connections are reset.
 # shellcheck disable=SC2154 # state.sh, path.sh and main.sh set the variables
 
-in_agent() {
-  pid=$(grep -lsx cilium-agent /proc/[0-9]*/comm | cut -d/ -f3 | head -n 1)
-  [ -n "$pid" ] && timeout 5 nsenter --target "$pid" --mount --pid "$@"
-}
+. ../../cilium/find-agent.sh
+in_agent() { find_agent && timeout 5 nsenter --target "$agent_pid" --mount --pid "$@"; }
 # K3s' own, because hosts have none or one that reads no file.
 tracker() { timeout 5 "$bundled/conntrack" "$@" 2>/dev/null; }
 # It stops at the first entry that exists already. One by one is slower, and goes on.

@@ -1,0 +1,59 @@
+import { describe, expect, test } from 'vitest'
+import { shellFile } from '../../../src/base/shell-file.ts'
+import { isRoot, onContainerHost } from '../../support/containers.ts'
+import { userlands } from '../host/userlands.ts'
+
+const source = (path: string) => shellFile(import.meta.url, `../../../src/cluster/${path}`)
+
+/** They start first, so they have the lower pids. Their ids come first too. */
+const namesakes = `
+start a1 tenant
+start a2 kube-system-2
+start a3 tenant '"x":"{\\"io.kubernetes.cri.sandbox-namespace\\":\\"kube-system\\"}",'
+start a4 tenant '"x\\",\\"io.kubernetes.cri.sandbox-namespace":"kube-system",'
+start a5 tenant '"io.kubernetes.cri.sandbox-namespace":"kube-system",'
+# The agent of a cluster inside a pod: the node's runtime knows only that pod's container.
+start a6 ci; bundle a6 ci runner $pid
+# Another container of kube-system.
+start a7 kube-system; bundle a7 kube-system lb-tcp-80 $pid
+# An agent that ended while containerd was stopped. A namesake has its pid.
+start a8 tenant; bundle a0 kube-system cilium-agent $pid
+`
+const agent = 'start f1 kube-system'
+
+describe.skipIf(!isRoot)("among namesakes of Cilium's agent", () => {
+  test.each(userlands)('only the agent is found, with $name', ({ into }) => {
+    const said = onContainerHost(
+      `mkdir /mnt/userland; ${into('/mnt/userland')}
+look() { PATH=/mnt/userland:$PATH /usr/bin/env sh -euc "$SCRIPT"'
+if find_agent; then echo "$agent_id $agent_pid"; else echo none; fi'; }
+look; ${namesakes} look; ${agent}; look; echo $pid`,
+      { SCRIPT: source('cilium/find-agent.sh') },
+    ).split('\n')
+    expect(said.slice(0, 3)).toEqual(['none', 'none', `f1 ${said[3]}`])
+  })
+
+  test.each([
+    ['runs only its programs', agent, 'f1 cilium-dbg\nf1 bpftool\n'],
+    ['runs nothing while it is down', '', ''],
+  ])('the switch %s', (_, start, ran) => {
+    const script = `${source('handover/node/connections.sh')}\nin_agent cilium-dbg; in_agent bpftool; cat /run/ran`
+    expect(onContainerHost(`${namesakes}${start}\nsh -c "$SCRIPT"`, { SCRIPT: script })).toBe(ran)
+  })
+
+  test.each([
+    ['only the agent', agent, ['f1']],
+    ['nobody while it is down', '', []],
+  ])('endpoints are read from, and policies are switched in, %s', (_, start, entered) => {
+    const k3s = `printf '#!/bin/sh\\ncase $2 in ps) echo a1 ;; exec) echo $4 >> /run/ran ;; esac\\n' > /mnt/bin/k3s; chmod +x /mnt/bin/k3s`
+    for (const script of [
+      `emit() { shift; "$@"; }\n${source('policies/read-endpoints.sh')}`,
+      source('cilium/apply-policies-again.sh'),
+    ]) {
+      const said = onContainerHost(`${namesakes}${start}\n${k3s}\nsh -c "$SCRIPT" || :; sort -u /run/ran`, {
+        SCRIPT: script,
+      })
+      expect(said.split('\n').filter(Boolean)).toEqual(entered)
+    }
+  })
+})
