@@ -44,7 +44,7 @@ stand_down() {
   fi
   ip route flush table all proto 197
   ping_rule delete 2>/dev/null
-  while host_mark -D 2>/dev/null; do :; done
+  [ ! -e "$folder/settings" ] || remove_rules
   rm -rf "$folder" "$live"
 }
 

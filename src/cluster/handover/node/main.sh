@@ -27,13 +27,13 @@ case $command in
   stand-by) stand_by "$@" ;;
   stand-down) stand_down "$@" ;;
   take-over) take_over "$@" ;;
-  boot) make_router && mark_host && { [ -e "$folder/committed" ] || make_bridge; } && { locked converge || :; } ;;
+  boot) make_router && add_rules && { [ -e "$folder/committed" ] || make_bridge; } && { locked converge || :; } ;;
   keep) keep ;;
   ask) ask_cluster && line_of "$folder/decision" ;;
   plug-in) install_plugin "$@" ;;
   adopt) each_pod adopt_running ;;
   release) release_pods ;;
-  get-ready) mark_host && widen_host_ports && each_pod adopt_running && make_router_global && read_services ;;
+  get-ready) add_rules && each_pod adopt_running && make_router_global && read_services ;;
   # Takes as long as what comes before a switch, and prints the uptime.
   clock) "list_for_$1" >/dev/null; read_uptime; echo "$now_ms" ;;
   propose) locked propose "$@" ;;

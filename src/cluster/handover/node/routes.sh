@@ -3,31 +3,23 @@
 # flannel and Cilium both write a route for each node's range, and the last one wins. Ours are twice as specific.
 # shellcheck disable=SC2154 # state.sh and main.sh set the variables
 
-. ../../netfilter/whole-rules.sh
-
 # Fails while an interface is missing, as after a reboot.
 route_by() { ip -force -batch "$folder/routes-$1"; }
 
-# Cilium knows the node's own packets, such as the kubelet's probes, by a mark. kube-router accepts them before Cilium's
-# rule sets it. host_mark -A, -C or -D
+# Two rules do what Cilium does by marks, which kube-router disturbs. Each takes -A, -C or -D.
+# Cilium knows the node's own packets, such as the kubelet's probes, by a mark. kube-router accepts them before Cilium's rule sets it.
 host_mark() {
   iptables -w 2 -t mangle "$1" POSTROUTING -o cilium_host -m addrtype --src-type LOCAL -m mark --mark 0/0xf00 \
     -m comment --comment cni-migrate -j MARK --set-xmark 0xc00/0xf00
 }
-mark_host() { host_mark -C 2>/dev/null || host_mark -A; }
-
-# portmap masquerades clients of a host port from its pod's subnet, so that answers pass the node. A pod that started on Cilium, before
-# a rollback, has a /32. Cilium's own rule for this needs a mark that is off beside kube-router.
-widen_host_ports() {
-  rules=$(whole_rules iptables-save -t nat) || return
-  printf '%s\n' "$rules" | awk -v range="$range" '
-    BEGIN { print "*nat" }
-    $2 ~ /^CNI-DN-/ && $3 == "-s" && $4 ~ /\/32$/ && $4 != "127.0.0.1/32" && $NF == "CNI-HOSTPORT-SETMARK" {
-      $1 = "-D"; print
-      $1 = "-I"; $4 = range; print
-    }
-    END { print "COMMIT" }' | iptables-restore -w --noflush
+# The node may send a pod's packet to another pod without masquerading it: for a Service with externalTrafficPolicy: Local, or a host
+# port. Cilium would hand over the answer directly, untranslated. Its own rule for this needs the identity mark, which is off.
+hairpin() {
+  iptables -w 2 -t nat "$1" POSTROUTING -s "$range" -o cilium_host -m conntrack --ctstate DNAT \
+    -m comment --comment cni-migrate -j SNAT --to-source "$router"
 }
+add_rules() { for rule in host_mark hairpin; do $rule -C 2>/dev/null || $rule -A || return; done; }
+remove_rules() { for rule in host_mark hairpin; do while $rule -D 2>/dev/null; do :; done; done; }
 
 ping_rule() { ip rule "$1" priority 197 iif lo ipproto 1 lookup 197; }
 

@@ -93,8 +93,8 @@ keep() {
   while :; do
     [ -e "$folder/committed" ] || ask_cluster 2>/dev/null
     locked converge
-    # A firewall's reload removes the rule.
-    if [ "$(line_of "$live/network")" = flannel ]; then keep_links_up; else mark_host; fi
+    # A firewall's reload removes the rules.
+    if [ "$(line_of "$live/network")" = flannel ]; then keep_links_up; else add_rules; fi
     sleep 1
   done
 }
