@@ -1,3 +1,4 @@
+import { afterUpdate } from './after-update.ts'
 import { ciliumCrashloopRecovery } from './cilium-crashloop-recovery.ts'
 import { ciliumRevertToVxlan } from './cilium-revert-to-vxlan.ts'
 import { ciliumToFlannel } from './cilium-to-flannel.ts'
@@ -16,6 +17,7 @@ export const runbooks = {
   'k3s-flannel-to-cilium': flannelToCilium,
   'k3s-flannel-to-cilium-live': flannelToCiliumLive,
   'your-cilium': yourCilium,
+  'after-update': afterUpdate,
   'kube-router-purge': kubeRouterPurge,
   'cilium-to-flannel': ciliumToFlannel,
   'routing-mode-change': routingModeChange,

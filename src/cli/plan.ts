@@ -16,6 +16,7 @@ import { isBlocked, mayChange } from '../report/plan-summary.ts'
 import { changesText, digestsText, planText } from '../report/plan-text.ts'
 import { policiesLine } from '../report/policies-text.ts'
 import { wrap } from '../report/table.ts'
+import { runbookOf } from '../run/chosen-runbook.ts'
 import { OtherReleaseError } from '../run/plan-check.ts'
 import { choose, planFrom, readFacts, readPlan, withChart } from '../run/planning.ts'
 import { moveOf, restartsPods, waysToMove } from '../run/ways-to-move.ts'
@@ -73,6 +74,8 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
     for (const note of await notesOn(plan, facts, inventory))
       process.stdout.write(`${wrap(note, terminal.width).join('\n')}\n`)
   }
+  if (plan.steps.length === 0 && needsMending(facts, inventory))
+    printNote('An earlier release may have left something to mend: migrate plan --runbook after-update')
   if (output !== undefined) {
     await writeNamed(output, () => writePlanFile(output, { plan, facts }))
     process.stderr.write(`Saved the plan in ${output}. To run it: migrate run ${output}${namedAgain(flags)}\n`)
@@ -89,6 +92,9 @@ async function showSaved(path: string, inventory: Inventory, flags: PlanFlags, o
     printNote(`${error.message}. ${error.context.next}`)
   }
 }
+
+const needsMending = (facts: Facts, inventory: Inventory): boolean =>
+  !runbookOf('after-update', inventory).finished(facts, {})
 
 const betterWay = 'Better: with cilium.podCidr: keep, no pod restarts. See migrate plan --compare'
 

@@ -4,6 +4,7 @@ import { z } from 'zod'
 import { chartSteps } from '../cluster/chart/steps.ts'
 import { admissionSteps } from '../cluster/cilium/admission-steps.ts'
 import { installSteps } from '../cluster/cilium/install-steps.ts'
+import { nodesReachableSteps } from '../cluster/cilium/nodes-reachable.ts'
 import { reconnectSteps } from '../cluster/cilium/reconnect-steps.ts'
 import { recoverySteps } from '../cluster/cilium/recovery-steps.ts'
 import { toFlannelSteps } from '../cluster/cilium/to-flannel-steps.ts'
@@ -53,6 +54,7 @@ export const tables = [
   flannelSteps,
   verificationSteps,
   valuesSteps,
+  nodesReachableSteps,
   kubeProxySteps,
   loadBalancerSteps,
   stageSteps,

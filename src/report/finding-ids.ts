@@ -161,6 +161,7 @@ export const titlesById: Readonly<Record<string, readonly string[]>> = {
   'handover-endpoints': ['every pod has a ready endpoint'],
   'handover-policy-maps': ['the policy maps in the kernel say what the NetworkPolicies say'],
   'handover-tunnel': ["Cilium's tunnel carries large packets"],
+  'moved-pods': ["moved pods have the MTU and routes of Cilium's own"],
   'handover-switched': ['every node is switched to Cilium'],
   // Pods and policies
   'disruption-budgets': ['PodDisruptionBudgets allow a restart of their pods'],

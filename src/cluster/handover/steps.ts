@@ -13,6 +13,7 @@ import { nodesFit, podsAdoptable, releaseProved, settingsFit } from './checks.ts
 import { committed } from './committed.ts'
 import { decisionGone, decisionMade } from './decision.ts'
 import { layoutOf } from './layout.ts'
+import { movedPodsAlike, podsMended } from './moved-pods.ts'
 import { policyMapsAgree } from './policy-proof.ts'
 import { allOnCilium, endpointsReady, tunnelsCarry } from './proof.ts'
 import { standingBy, stoodDown } from './standby.ts'
@@ -74,10 +75,11 @@ export const handoverSteps = {
     kind: 'gate',
     title: 'Cilium is ready to carry every pod',
     why: 'Endpoints, policy maps and tunnels are checked before a packet depends on them.',
-    reads: ['kube', 'network', 'endpoints', 'handover'],
+    reads: ['kube', 'network', 'endpoints', 'handover', 'moved'],
     check: (facts) => [
       ...agentsHealthy(facts, inventory.cilium.tunnelPort),
       ...endpointsReady(facts),
+      ...movedPodsAlike(facts),
       policyMapsAgree(facts),
       ...tunnelsCarry(facts, inventory.cilium.tunnelPort),
     ],
@@ -144,5 +146,15 @@ export const handoverSteps = {
     operation: bind(decisionGone, () => undefined),
     risk: 'none',
     timeoutMs: minutes(1),
+  },
+
+  'pods-mended': {
+    ...onEveryNode,
+    title: "Give the moved pods the MTU and routes of Cilium's own",
+    why: "Up to 0.6.0, migrate left them flannel's smaller MTU, and large UDP packets are lost.",
+    operation: bind(podsMended, () => undefined),
+    risk: 'none: no pod restarts, and its connections stay',
+    timeoutMs: minutes(5),
+    takesMs: 5_000,
   },
 } satisfies StepTable

@@ -8,6 +8,7 @@ import { policyMapsFinding } from '../../cluster/cilium/policy-maps.ts'
 import { everyPodHasEndpoint, isInTrial, trialFinding } from '../../cluster/cilium/trial.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { leftoversGone } from '../../cluster/flannel/leftovers.ts'
+import { movedPodsAlike, movedPodsTitle } from '../../cluster/handover/moved-pods.ts'
 import { virtualAddressKept } from '../../cluster/k3s/virtual-address.ts'
 import { connectivityKept } from '../../cluster/probes/connectivity.ts'
 import { nodeAddress } from '../../cluster/probes/pairs.ts'
@@ -26,7 +27,7 @@ import { causesIn } from './lost-ways.ts'
 /** What `verification` needs of the cluster as it is now. */
 export const verifiedFamilies = [
   ...(['kube', 'k3s', 'sandboxes', 'netfilter', 'network', 'cni', 'endpoints', 'firewall', 'handover'] as const),
-  ...(['reachability', 'entrances', 'ways', 'probed'] as const),
+  ...(['moved', 'reachability', 'entrances', 'ways', 'probed'] as const),
 ]
 
 interface Options {
@@ -44,6 +45,7 @@ function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, w
     ...podsOnCilium(now, cilium.podCidr, cilium.tunnelPort),
     ...(isTrial ? [trialFinding, ...everyPodHasEndpoint(now)] : leftoversGone(now)),
     policyMapsFinding(now),
+    ...movedPodsAlike(now),
     ...nodesSparedNow(now, cilium.version),
   ]
   const { probed } = now
@@ -82,12 +84,15 @@ export function verification(inventory: Inventory, before: Facts, now: Facts, op
 }
 
 /** A run must be able to end. It does not wait for what was wrong before it began, or for what can never be known. */
-function forRun(findings: readonly Finding[], atStart: readonly Finding[]): Finding[] {
+function forRun(findings: readonly Finding[], atStart: readonly Finding[], now: Facts): Finding[] {
   const wasWrong = ({ title, target }: Finding) =>
     atStart.some((one) => one.level === 'blocks' && one.title === title && one.target === target)
   return findings.map((finding): Finding => {
     if (!isBlocking(finding)) return finding
     if (finding.level === 'unknown') return finding.fix === undefined ? { ...finding, atWorst: 'warns' } : finding
+    // Once the keeper has gone, only another run can mend what an earlier release did in this one.
+    if (finding.title === movedPodsTitle && !now.nodes[finding.target ?? '']?.handover)
+      return { ...finding, level: 'warns' }
     return wasWrong(finding)
       ? { ...finding, level: 'warns', detail: `${finding.detail}. This check failed before the run too` }
       : finding
@@ -104,7 +109,7 @@ export const verified = (inventory: Inventory, ifOpened: Options['ifOpened']): G
     if (before === undefined)
       return [about('the cluster was recorded before').unknown('this run has no record', 'plan and run again')]
     const atStart = before.probed ? stateOf(inventory, before, before, { ifOpened }) : []
-    return forRun(verification(inventory, before, now, { ifOpened }), atStart)
+    return forRun(verification(inventory, before, now, { ifOpened }), atStart, now)
   },
   timeoutMs: minutes(5),
 })

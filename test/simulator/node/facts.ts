@@ -11,7 +11,7 @@ import {
   imagesSections,
   sandboxSections,
 } from './facts-of-runtime.ts'
-import { handoverSections } from './handover.ts'
+import { handoverSections, movedSections } from './handover.ts'
 import { framed, type SectionText } from './sections.ts'
 
 export type SectionsOf = (
@@ -37,6 +37,7 @@ const sectionsOf: Readonly<Record<NodeFamily, SectionsOf>> = {
   guards: guardSections,
   endpoints: endpointSections,
   handover: handoverSections,
+  moved: movedSections,
 }
 
 const known = new Map<string, readonly NodeFamily[]>()

@@ -191,3 +191,9 @@ export const handoverSections: SectionsOf = (state, node) => {
   ]
   return [['handover.state', `${lines.join('\n')}\n`]]
 }
+
+/** Every adopted pod is as Cilium's own: that is the node's program's work, and its own tests run it. */
+export const movedSections: SectionsOf = (_state, node) => {
+  const moved = runningSandboxes(node).filter(({ lxc }) => lxc !== undefined)
+  return [['moved.pods', moved.map(({ pod }) => `like ${pod}\n`).join('')]]
+}

@@ -55,7 +55,7 @@ connections_to_cilium() {
 
 connections_to_flannel() {
   # conntrack has not seen the packets in between, and would call the next ones invalid.
-  echo 1 > /proc/sys/net/netfilter/nf_conntrack_tcp_be_liberal
+  hold_sysctl conntrack net/netfilter/nf_conntrack_tcp_be_liberal 1
   list_for_flannel | plan_connections flannel
   begin_tracking
 }

@@ -37,9 +37,10 @@ take_over() {
 # stand_down NETWORK PLUGIN_FOLDER ROUTES: ROUTES take the place of ours.
 stand_down() {
   systemctl stop "$unit" 2>/dev/null
-  rm -f "$conflist" "$2/cni-migrate" "$units/multi-user.target.wants/$unit" "$units/$unit"
+  rm -f "$conflist" "$(held_sysctl bridge)" "$2/cni-migrate" "$units/multi-user.target.wants/$unit" "$units/$unit"
   if [ "$1" = flannel ]; then
     ip link delete cilium_host 2>/dev/null
+    [ ! -e /sys/class/net/cni0 ] || as_new_interface cni0
     [ ! -e "$folder/settings" ] || echo "$3" | ip -batch - || return
   fi
   ip route flush table all proto 197

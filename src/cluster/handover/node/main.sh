@@ -8,6 +8,8 @@ PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:$PATH
 . ../../../access/ssh/path.sh
 . ./state.sh
 . ./routes.sh
+. ./each-pod.sh
+. ./pod-link.sh
 . ./pods.sh
 . ./connections.sh
 . ./switch.sh
@@ -31,9 +33,9 @@ case $command in
   keep) keep ;;
   ask) ask_cluster && line_of "$folder/decision" ;;
   plug-in) install_plugin "$@" ;;
-  adopt) each_pod adopt_running ;;
+  adopt) read_mtus && each_pod adopt_running ;;
   release) release_pods ;;
-  get-ready) add_rules && each_pod adopt_running && make_router_global && read_services ;;
+  get-ready) add_rules && read_mtus && each_pod adopt_running && make_router_global && read_services ;;
   # Takes as long as what comes before a switch, and prints the uptime.
   clock) "list_for_$1" >/dev/null; read_uptime; echo "$now_ms" ;;
   propose) locked propose "$@" ;;

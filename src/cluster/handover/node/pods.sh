@@ -1,38 +1,12 @@
 # shellcheck shell=sh
 # Gives a running pod a Cilium endpoint on the veth that flannel made, and takes it back. Functions only.
-# Nothing changes inside the pod. A tc filter in front of Cilium's program, the bypass, keeps its packets on the bridge.
+# A tc filter in front of Cilium's program, the bypass, keeps its packets on the bridge.
 # shellcheck disable=SC2154 # state.sh and main.sh set the variables
 
-results=/var/lib/cni/results
 leases=/var/lib/cni/networks/cbr0
 # Cilium's filter has priority 2 meanwhile. The program is one instruction: accept.
 bypass='ingress protocol all pref 1 handle 0xc1 bpf'
 accept='direct-action bytecode "1,6 0 0 0"'
-
-# agent METHOD PATH [BODY]: prints the answer, and then its status on a line of its own. 000: the agent is down.
-agent() {
-  curl -q -s --noproxy '*' --max-time 90 --unix-socket /run/cilium/cilium.sock -w '\n%{http_code}' \
-    -H 'Content-Type: application/json' -X "$1" ${3:+--data "$3"} "http://localhost/v1$2"
-}
-endpoint_of() { echo "/endpoint/cni-attachment-id:$1:eth0"; }
-# As Cilium's plugin names it. Cilium's iptables rules go by this name.
-lxc_of() { printf 'lxc%.12s' "$(printf %s "$1:eth0" | sha256sum)"; }
-
-# Prints `ID NETNS ADDRESS NAMESPACE NAME UID` of each pod, from what containerd remembers of its network.
-list_pods() {
-  find "$results" -name 'cbr0-*-eth0' -exec awk "$(cat ./list-pods.awk)" {} + | while read -r id netns rest; do
-    [ ! -e "$netns" ] || echo "$id $netns $rest"
-  done
-}
-
-# Waits up to a second until those who watch interfaces have read their news. If flannel's socket overflows, K3s crashes
-# (flannel#2549). It holds the changes of about ten interfaces.
-let_watchers_read() {
-  for _ in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20; do
-    awk '$2 == 0 && $4 == "00000001" && $5 > 0 { exit 1 }' /proc/net/netlink && return
-    sleep 0.05
-  done
-}
 
 # Kernels before 6.2 rename only an interface that is down. That takes a millisecond.
 rename_link() {
@@ -72,7 +46,7 @@ adopt() {
   lxc=$(lxc_of "$1")
   known=$(agent GET "$(endpoint_of "$1")")
   case $known in
-    *200) return 0 ;;
+    *200) as_ciliums "$2" "$lxc"; return ;;
     *404) ;;
     *) echo "Cilium's agent does not answer" >&2; return 1 ;;
   esac
@@ -84,14 +58,16 @@ adopt() {
     # The alias is for the rollback.
     ip link set "$link" alias "$link $(line_of "/sys/class/net/$link/address")" && rename_link "$link" "$lxc" || return
   fi
-  ip link set "$lxc" address "$gateway" || return
+  # After the renaming: a rollback finds the pod by that name.
+  ip link set "$lxc" address "$gateway" && as_ciliums "$2" "$lxc" || return
   echo 0 > "/proc/sys/net/ipv4/conf/$lxc/rp_filter"
   printf 'qdisc replace dev %s clsact\nfilter replace dev %s %s %s\n' "$lxc" "$lxc" "$bypass" "$accept" | tc -batch - || return
   # An earlier attempt may have got this far. If another pod has the address, the agent refuses the endpoint.
   said=$(agent POST "/ipam/$3?owner=$4/$5&pool=default")
   case $said in *200 | *'already allocated'*) ;; *) echo "the agent does not reserve $3: $said" >&2; return 1 ;; esac
   said=$(agent PUT /endpoint/cilium-local:0 "{
-    \"container-id\": \"$1\", \"container-interface-name\": \"eth0\", \"container-netns-path\": \"$2\", \"mac\": \"$mac\",
+    \"container-id\": \"$1\", \"container-interface-name\": \"eth0\", \"container-netns-path\": \"/var/run/cilium/netns/${2##*/}\",
+    \"mac\": \"$mac\",
     \"interface-name\": \"$lxc\", \"interface-index\": $index, \"host-mac\": \"$gateway\",
     \"addressing\": {\"ipv4\": \"$3\", \"ipv4-pool-name\": \"default\"},
     \"k8s-namespace\": \"$4\", \"k8s-pod-name\": \"$5\", \"k8s-uid\": \"$6\",
@@ -126,19 +102,6 @@ adopt_running() {
   fi
 }
 
-# each_pod FUNCTION: four pods at a time, as many as the agent builds. Fails if the function prints something.
-each_pod() {
-  pods=$(list_pods)
-  said=$(
-    for part in 0 1 2 3; do
-      # shellcheck disable=SC2086 # $pod is several words
-      echo "$pods" | awk -v part=$part 'NF && NR % 4 == part' | while read -r pod; do "$1" $pod </dev/null; done &
-    done
-    wait
-  )
-  [ -z "$said" ] || { echo "$said" >&2; return 1; }
-}
-
 # Cilium's filter and the bypass go at once, with their queue.
 release() {
   lxc=$(lxc_of "$1")
@@ -148,10 +111,8 @@ release() {
   # A pod that Cilium's plugin started has no alias.
   read -r name mac < "/sys/class/net/$lxc/ifalias" || name=$(printf 'veth%.8s' "$1") mac=
   {
-    line_of /proc/sys/net/ipv4/conf/default/rp_filter > "/proc/sys/net/ipv4/conf/$lxc/rp_filter" &&
-      { [ -z "$mac" ] || ip link set "$lxc" address "$mac"; } &&
-      nsenter --net="$2" ip neigh flush dev eth0 &&
-      rename_link "$lxc" "$name" && ip link set "$name" alias '' up
+    { [ -z "$mac" ] || ip link set "$lxc" address "$mac"; } && as_flannels "$2" "$lxc" "$3" &&
+      rename_link "$lxc" "$name" && as_new_interface "$name" && ip link set "$name" alias '' up
   } >/dev/null 2>&1 || [ ! -e "/sys/class/net/$lxc" ] || echo "$4/$5: $lxc can't be given back to flannel"
   # Last: the agent sets the interface down, if it finds it by its name.
   [ -e "/sys/class/net/$lxc" ] || forget_endpoint "$1"

@@ -41,6 +41,12 @@ make_router_global() {
     ip -force -batch -
 }
 
+# Gives an interface the rp_filter that it would get if it were made now: the default, and then what udev has systemd-sysctl set.
+as_new_interface() {
+  line_of /proc/sys/net/ipv4/conf/default/rp_filter > "/proc/sys/net/ipv4/conf/$1/rp_filter" || return
+  [ ! -x /lib/systemd/systemd-sysctl ] || /lib/systemd/systemd-sysctl --prefix="/net/ipv4/conf/$1" 2>/dev/null || :
+}
+
 # flannel's plugin makes the bridge only for a new pod. A fixed MAC address does not change with the ports.
 make_bridge() {
   [ -e /sys/class/net/cni0 ] || {
@@ -48,5 +54,5 @@ make_bridge() {
   } || return
   ip address show dev cni0 | grep -qF "inet $router/" || ip address add "$router/${range#*/}" dev cni0 || return
   # Under Cilium a pod's packets come from the bridge, and the route back is another.
-  echo 0 > /proc/sys/net/ipv4/conf/cni0/rp_filter && ip link set cni0 up
+  hold_sysctl bridge net/ipv4/conf/cni0/rp_filter 0 && ip link set cni0 up
 }

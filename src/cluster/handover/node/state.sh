@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# Where a node keeps the state of its handover. Definitions only; changes nothing.
+# Where a node keeps the state of its handover. Definitions only.
 #   $folder/settings   one line: router address, the node's pod range, MTU of pods, the cluster's pod range
 #   $folder/decision   what the cluster's ConfigMap said last: flannel or cilium
 #   $folder/committed  exists once flannel may be gone: the node stays on Cilium
@@ -14,5 +14,8 @@ unit=cni-migrate-handover.service
 conflist=/var/lib/rancher/k3s/agent/etc/cni/net.d/00-cni-migrate.conflist
 # Prints a file's first line, or nothing.
 line_of() { first=; [ ! -f "$1" ] || read -r first < "$1"; echo "$first"; }
+# hold_sysctl NAME KEY VALUE: until the next boot. systemd-sysctl runs again when Cilium is installed, and for every new interface.
+held_sysctl() { echo "/run/sysctl.d/99-zzz-cni-migrate-$1.conf"; }
+hold_sysctl() { (umask 022; mkdir -p /run/sysctl.d) && echo "-$2 = $3" > "$(held_sysctl "$1")" && echo "$3" > "/proc/sys/$2"; }
 # Prints the interfaces that match a pattern below /sys/class/net.
 interfaces() { for path in /sys/class/net/$1; do [ ! -e "$path" ] || echo "${path##*/}"; done; }

@@ -88,8 +88,15 @@ renew() {
   save "$live/proposal" "$1 $((now_ms + $2))"
 }
 
+# An earlier release may have adopted the pods. A rollback waits for this, as for a pod that starts.
+mend_adopted() {
+  until read_mtus 2>/dev/null; do sleep 5; done
+  exec 8>"$live/starting" && flock -s 8 && [ -e "$conflist" ] && each_pod mend
+}
+
 # What the systemd unit runs.
 keep() {
+  [ ! -e "$conflist" ] || mend_adopted &
   while :; do
     [ -e "$folder/committed" ] || ask_cluster 2>/dev/null
     locked converge

@@ -1,0 +1,95 @@
+/** Pods that were moved in place keep flannel's veth. It must be as Cilium's own (docs/facts/handover.md#a-moved-pod). */
+import { z } from 'zod'
+import { mustRun, script } from '../../access/ssh/run.ts'
+import { FailedError } from '../../base/errors.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Finding, Operation } from '../../engine/model.ts'
+import { readAgentLog } from '../cilium/agent-checks.ts'
+import { isOnK3sRange } from '../cilium/kept-range.ts'
+import type { Facts } from '../facts/facts.ts'
+import type { Family } from '../facts/family.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import type { World } from '../steps/world.ts'
+
+const podName = z.string().regex(/^[-a-z0-9]{1,63}\/[-a-z0-9.]{1,253}$/)
+
+/** By whether they have Cilium's MTUs and routes. null: the node has such pods, and Cilium's agent does not tell its MTUs. */
+export const movedSchema = z.object({ like: z.array(podName), unlike: z.array(podName) }).nullable()
+type Moved = z.infer<typeof movedSchema>
+
+declare module '../facts/facts.ts' {
+  interface NodeFacts {
+    /** Absent in facts of an older version. */
+    moved?: Moved
+  }
+}
+
+export const movedFamily: Family<Moved> = {
+  script: shellFile(import.meta.url, './read-moved.sh'),
+  parse(sections) {
+    const lines = sections.optional('moved.pods')?.split('\n')
+    if (lines === undefined) return null
+    const pods = (state: string) =>
+      lines.flatMap((line) => (line.startsWith(`${state} `) ? [line.slice(state.length + 1)] : [])).sort()
+    return { like: pods('like'), unlike: pods('unlike') }
+  },
+}
+
+export const movedPodsTitle = "moved pods have the MTU and routes of Cilium's own"
+
+/** Says nothing of a node on which no moved pod runs. */
+export function movedPodsAlike({ nodes }: Facts): Finding[] {
+  return Object.values(nodes).flatMap(({ name, moved, handover }) => {
+    const here = about(movedPodsTitle, name)
+    if (moved === null) return [here.unknown("Cilium's agent does not tell its MTU", readAgentLog)]
+    if (moved === undefined) return []
+    if (moved.unlike.length === 0) return moved.like.length === 0 ? [] : [here.fine(`${moved.like.length} pods`)]
+    return [
+      here.blocks(
+        `large UDP packets can be lost to and from ${firstFew(moved.unlike)}, which still have flannel's`,
+        `mend them without a restart: ${handover ? 'migrate resume --until trial' : 'migrate run --runbook after-update'}`,
+      ),
+    ]
+  })
+}
+
+const mendScript = shellFile(import.meta.url, './mend-pods.sh')
+
+/** `pods: null`: it is not known which need it. */
+export const podsMended: Operation<Facts, World, undefined, { pods: string[] | null }> = {
+  name: 'handover.pods-mended',
+  reads: ['moved'],
+  diff(facts, target) {
+    const moved = facts.nodes[target]?.moved
+    if (!moved) return isOnK3sRange(facts) ? { pods: null } : null
+    return moved.unlike.length === 0 ? null : { pods: moved.unlike }
+  },
+  predict(facts, target, { pods }) {
+    const node = facts.nodes[target]
+    if (!node) return facts
+    const moved = { like: [...(node.moved?.like ?? []), ...(pods ?? [])], unlike: [] }
+    return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, moved } } }
+  },
+  // Pods end at any time.
+  fingerprint: () => null,
+  render: ({ pods }) => ({
+    summary: `give ${pods?.length ?? 'the'} moved pods the MTU, the routes and the altname of Cilium's own`,
+    notes: [pods ? firstFew(pods, 10) : 'it could not be read which of them need it'],
+  }),
+  async apply({ nodes }, target, _change, task) {
+    const command = script('mend-pods', mendScript, [])
+    await mustRun(nodes.get(target), { ...command, mode: 'write', timeoutMs: task.remainingMs() })
+  },
+  async verify(world, target) {
+    const moved = (await world.look(['moved'], [target])).nodes[target]?.moved
+    if (moved?.unlike.length !== 0)
+      throw new FailedError(
+        moved ? `not mended: ${firstFew(moved.unlike)}` : `Cilium's agent on ${target} does not tell its MTU`,
+        { host: target },
+      )
+  },
+  undo: {
+    how: "nothing: the pods stay as Cilium's own are. A rollback of the move gives them flannel's MTU again",
+    run: async () => {},
+  },
+}

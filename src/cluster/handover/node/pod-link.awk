@@ -1,0 +1,55 @@
+# Reads what `ip -4` prints in a pod for `link show eth0`, `route show` and `rule show`. Prints the commands for `ip -batch` that
+# make the pod's end as the network `to` would have made it, with the MTUs `link_mtu` and `route_mtu`. Nothing if it is so.
+# For flannel it also needs the pod's `address`, and the node's `router`, `range` and `cluster`.
+# The pod's owner may have chosen any of these lines. So only numbers are taken from them.
+
+BEGIN {
+  altname = "cilium_cni:eth0"
+  ip = "[0-9]+[.][0-9]+[.][0-9]+[.][0-9]+"
+  by_gateway = "^(default|" ip "/[0-9]+) via " ip " dev eth0$"
+  on_link = "^" ip "/[0-9]+ dev eth0 proto kernel scope link src " ip "$"
+}
+NR == 1 { for (i = 1; i < NF; i++) if ($i == "mtu") mtu = $(i + 1) + 0; next }
+/^ / { if ($1 == "altname" && $2 == altname) is_named = 1; next }
+/^[0-9]+:/ { lines++; next }
+{
+  lines++
+  sub(/ linkdown/, "")
+  own_mtu = $(NF - 1) == "mtu" ? $NF + 0 : 0
+  sub(/( mtu [0-9]+)? *$/, "")
+  if ($0 == router " dev eth0 scope link") has_router_route = 1
+  if ($0 !~ by_gateway && $0 !~ on_link) next
+  route[++count] = $0
+  route_has[count] = own_mtu
+  goes_to[$1] = 1
+}
+
+# Cilium limits packets by the default route, and takes any that fit the node's interfaces. The agent keeps only that route's MTU
+# up to date, so flannel's route to the cluster goes. But a pod with routes or rules of its own, as for a VPN, may depend on it.
+function to_cilium(   i, is_plain, limit) {
+  is_plain = lines == 6 && count == 3 && ("default" in goes_to)
+  for (i = 1; i <= count; i++) {
+    limit = route[i] ~ on_link ? link_mtu : route_mtu
+    if (route_has[i] > 0 && route_has[i] <= limit + 0) continue
+    if (is_plain && route[i] ~ /^[0-9].* via /) print "route delete " route[i]
+    else print "route change " route[i] " mtu " route_mtu
+  }
+  if (mtu != link_mtu + 0) print "link set eth0 mtu " link_mtu
+  if (!is_named) print "link property add dev eth0 altname " altname
+}
+
+function to_flannel(   i) {
+  print "link set eth0 mtu " link_mtu
+  if (is_named) print "link property del dev eth0 altname " altname
+  for (i = 1; i <= count; i++) if (route_has[i] >= route_mtu + 0) print "route change " route[i]
+  # Cilium's plugin has started this pod.
+  if (has_router_route) print "route add " range " dev eth0 proto kernel scope link src " address "\nroute delete " router " dev eth0"
+  if (!(cluster in goes_to)) print "route add " cluster " via " router " dev eth0"
+  print "neigh flush dev eth0"
+}
+
+END {
+  if (NR == 0) exit 1
+  if (to == "cilium") to_cilium()
+  else to_flannel()
+}
