@@ -36,6 +36,7 @@ export function sidesOf({ nodes }: Pick<Lab, 'nodes'>) {
 }
 
 const named = (name: string) => ({ namespace: space, name })
+export const pause = { name: 'pause', image: 'docker.io/rancher/mirrored-pause:3.10.2', command: ['/pause'] }
 const httpd = { image: 'docker.io/rancher/mirrored-library-busybox:1.37.0', command: ['httpd', '-f', '-p', '8080'] }
 const web = (...more: Port[]): Container[] => [server('web', httpd, [tcp(8080), ...more])]
 const echoPort = { port: ports.echo, targetPort: ports.echo }
@@ -101,15 +102,18 @@ function policies(): Manifest[] {
   return [...tried, ...others]
 }
 
-async function applyAndWait(lab: Lab, objects: readonly Manifest[]): Promise<void> {
+/** Resolves when the pods of the Deployments among them are ready. */
+export async function applyAndWait(lab: Lab, objects: readonly Manifest[]): Promise<void> {
   await onNode(lab, serverOf(lab), `k3s kubectl apply --server-side -f - <<'END'\n${toYaml(objects)}END`)
   const wanted = objects.filter(({ kind }) => kind === 'Deployment')
   let lacking = wanted
   const waitingFor = () => `the pods of ${lacking.map(({ metadata }) => metadata.name).join(', ')}`
   await waitUntil({ waitingFor, timeoutMs: 600_000, everyMs: 2_000 }, async () => {
-    const ready = ((await listPods(lab))?.items ?? []).filter((pod) => pod.namespace === space && pod.isReady)
+    const ready = ((await listPods(lab))?.items ?? []).filter((pod) => pod.isReady && !pod.isEnding)
     lacking = wanted.filter(
-      ({ metadata, spec }) => ready.filter((pod) => pod.app === metadata.name).length < Number(spec?.replicas),
+      ({ metadata, spec }) =>
+        ready.filter((pod) => pod.namespace === metadata.namespace && pod.app === metadata.name).length <
+        Number(spec?.replicas),
     )
     return lacking.length === 0 ? true : undefined
   })
@@ -124,7 +128,6 @@ export async function fillNode(lab: Lab, node: string): Promise<void> {
   const all = (await listPods(lab))?.items
   if (all === undefined) throw new Error('no server answers')
   const others = all.filter((pod) => pod.node === node && !pod.isEnding && pod.app !== 'fill')
-  const pause = { name: 'pause', image: 'docker.io/rancher/mirrored-pause:3.10.2', command: ['/pause'] }
   const replicas = size.fullNode - others.length
   await applyAndWait(lab, [deployment({ ...named('fill'), replicas }, [pause], { nodes: [node] })])
 }

@@ -1,0 +1,85 @@
+/** Two recordings and a plan, compared. Pure. */
+import { isDeepStrictEqual } from 'node:util'
+import { type Cell, cells, type Dimension, dimensionNames, dimensions, idOf } from './cells.ts'
+import { type Difference, knownDifferences } from './known.ts'
+import { outcomeText, type Recording } from './outcome.ts'
+
+export interface Comparison {
+  /** By the words with which the plan named them. */
+  named: Map<string, Difference[]>
+  unnamed: Difference[]
+}
+
+/** A plan's lines are wrapped. */
+const inOneLine = (text: string) => text.replaceAll(/\s+/g, ' ')
+
+/** @param plan what `migrate plan` printed before the run */
+export function compare(first: Recording, second: Recording, plan: string): Comparison {
+  const differences = cells.flatMap((cell) => {
+    const [before, after] = [first.cells[idOf(cell)], second.cells[idOf(cell)]]
+    if (before === undefined || after === undefined)
+      throw new Error(`a recording lacks the cell ${idOf(cell)}. Record it again`)
+    return isDeepStrictEqual(before, after) ? [] : { cell, before, after }
+  })
+  const announced = knownDifferences.filter(
+    ({ words, needs }) => second.cluster[needs] && inOneLine(plan).includes(words),
+  )
+  const named = Map.groupBy(differences, (one) => announced.find(({ covers }) => covers(one))?.words ?? '')
+  const unnamed = named.get('') ?? []
+  named.delete('')
+  return { named, unnamed }
+}
+
+/** Stands for every cell that has one of these values in each dimension. */
+type Box = Record<Dimension, readonly string[]>
+
+const isIn = (box: Box, cell: Cell) => dimensionNames.every((name) => box[name].includes(cell[name]))
+
+/** Few lines that together describe exactly these cells. A dimension that does not matter is left out. */
+export function describe(some: readonly Cell[]): string[] {
+  const ids = new Set(some.map(idOf))
+  const others = cells.filter((cell) => !ids.has(idOf(cell)))
+  const lines: string[] = []
+  let left = some
+  for (let seed = left[0]; seed !== undefined; seed = left[0]) {
+    const box = grown(seed, others)
+    const inside = some.filter((cell) => isIn(box, cell))
+    const parts = dimensionNames.flatMap((name) => {
+      const values = dimensions[name].filter((value) => inside.some((cell) => cell[name] === value))
+      const matters = others.some((cell) => isIn({ ...box, [name]: dimensions[name] }, cell))
+      return matters ? `${name}: ${values.join(', ')}` : []
+    })
+    lines.push(parts.join('; ') || 'every cell')
+    left = left.filter((cell) => !isIn(box, cell))
+  }
+  return lines
+}
+
+/** A box around the seed that can't take another value without one of the others. */
+function grown(seed: Cell, others: readonly Cell[]): Box {
+  let box = Object.fromEntries(dimensionNames.map((name): [string, readonly string[]] => [name, [seed[name]]])) as Box
+  for (const name of dimensionNames.toReversed()) {
+    const taken = new Set(
+      others.filter((cell) => isIn({ ...box, [name]: dimensions[name] }, cell)).map((cell) => cell[name]),
+    )
+    box = { ...box, [name]: dimensions[name].filter((value) => !taken.has(value)) }
+  }
+  return box
+}
+
+/** What the plan named is only counted. The rest is grouped by what changed, the largest group first. */
+export function show({ named, unnamed }: Comparison): string {
+  const namedCount = [...named.values()].flat().length
+  const groups = Map.groupBy(unnamed, ({ before, after }) => `${outcomeText(before)} -> ${outcomeText(after)}`)
+  const lines = [
+    `${cells.length} cells, ${namedCount + unnamed.length} differ, ${unnamed.length} of them not named by the plan`,
+    ...[...named].map(([words, some]) => `named, ${some.length} cells: ${words}`),
+    ...[...groups]
+      .toSorted(([, one], [, other]) => other.length - one.length)
+      .flatMap(([change, some]) => [
+        `NOT NAMED, ${some.length} cells: ${change}`,
+        ...describe(some.map(({ cell }) => cell)).map((line) => `    ${line}`),
+      ]),
+  ]
+  return `${lines.join('\n')}\n`
+}

@@ -1,0 +1,303 @@
+"""
+Makes each exchange once, and holds both of its ends: a socket stays in the network namespace and cgroup in which it was made.
+
+Input: {"places": {NAME: PLACE}, "exchanges": [EXCHANGE], "waitMs": N}. Output: [RESULT], in the same order. exchange.ts has the types.
+Nothing is sent twice, but a datagram for which ICMP said "fragmentation needed". The result says so.
+"""
+import ctypes, errno, json, os, resource, select, socket, struct, sys, time
+
+CLONE_NEWNET, IP_RECVERR, ECHO_REQUEST, ECHO_REPLY = 0x40000000, 11, 8, 0
+HEADER = struct.Struct('!8sI')
+# Tells the messages of this process from all others, also from late ones of an earlier recording.
+TOKEN = os.urandom(8)
+TOTAL_RETRANSMITS_AT = 100  # in struct tcp_info
+# One for each link that is narrower than the last, in both directions.
+MOST_RESENDS = 4
+KINDS = {
+    'TCP': (socket.SOCK_STREAM, 0),
+    'UDP': (socket.SOCK_DGRAM, 0),
+    'DNS': (socket.SOCK_DGRAM, 0),
+    'ICMP': (socket.SOCK_RAW, socket.IPPROTO_ICMP),
+}
+
+libc = ctypes.CDLL(None, use_errno=True)
+poller = select.epoll()
+handlers, exchanges = {}, []
+
+
+def watch(sock, handler, events=select.EPOLLIN):
+    (poller.modify if sock.fileno() in handlers else poller.register)(sock, events | select.EPOLLET)
+    handlers[sock.fileno()] = handler
+
+
+def close(sock):
+    handlers.pop(sock.fileno(), None)
+    sock.close()
+
+
+def handle_events(wait_s=0):
+    """Until nothing is ready, so that an answer is never late only because this process was."""
+    while events := poller.poll(wait_s):
+        for descriptor, _ in events:
+            if descriptor in handlers:
+                handlers[descriptor]()
+        wait_s = 0
+
+
+def join_cgroup(folder):
+    with open(f'{folder}/cgroup.procs', 'w') as members:
+        members.write('0')
+
+
+def cgroup_in(file):
+    with open('/proc/self/mounts') as mounts, open(file) as groups:
+        root = next(line.split()[1] for line in mounts if line.split()[2] == 'cgroup2')
+        return root + next(line[3:].strip() for line in groups if line.startswith('0::'))
+
+
+def enter(place):
+    """Without kube-proxy, programs on the node's cgroup translate the addresses of Services."""
+    with open(place['namespace']) as namespace:
+        if libc.setns(namespace.fileno(), CLONE_NEWNET) != 0:
+            raise OSError(ctypes.get_errno(), f"cannot enter {place['namespace']}")
+    join_cgroup(cgroup_in(place['cgroups']) if 'cgroups' in place else OWN_CGROUP)
+
+
+def new_socket(protocol):
+    kind, number = KINDS[protocol]
+    sock = socket.socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK, number)
+    if protocol == 'TCP':
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    else:
+        sock.setsockopt(socket.IPPROTO_IP, IP_RECVERR, 1)
+    return sock
+
+
+def datagrams(sock):
+    """(data, peer, is_too_big) of all that has come. For "fragmentation needed", `data` is the start of what was sent."""
+    while True:
+        try:
+            data, [(_, _, error)], _, peer = sock.recvmsg(65536, 512, socket.MSG_ERRQUEUE)
+            if struct.unpack_from('I', error)[0] == errno.EMSGSIZE:
+                yield data, peer, True
+        except BlockingIOError:
+            try:
+                yield *sock.recvfrom(65536), False
+            except BlockingIOError:
+                return
+            except OSError:
+                pass  # The queue of errors has it.
+
+
+def stream(sock):
+    """All that has come, and whether the connection has ended."""
+    data = b''
+    try:
+        while more := sock.recv(65536):
+            data += more
+    except BlockingIOError:
+        return data, False
+    except OSError:
+        pass
+    return data, True
+
+
+def send(sock, data, *peer):
+    try:
+        sock.sendto(data, *peer) if peer else sock.send(data)
+    except OSError:
+        pass  # A rule of the sender's own node has dropped it.
+
+
+def exchange_of(request):
+    """None: no request of ours, or not yet all of it."""
+    if len(request) < HEADER.size or not request.startswith(TOKEN):
+        return None
+    exchange = exchanges[HEADER.unpack_from(request)[1]]
+    return exchange if request == exchange.request else None
+
+
+class Server:
+    """Answers on each port of a place. The kernel answers pings; here they are only noted."""
+
+    def __init__(self, name, place):
+        self.name, self.asked_by = name, {}
+        for port in place['ports']:
+            self.bound('TCP', (place['address'], port), self.accept).listen(1024)
+            self.bound('UDP', (place['address'], port), self.answer_datagrams)
+        self.bound('ICMP', (place['address'], 0), self.note_pings)
+
+    def bound(self, protocol, address, handler):
+        sock = new_socket(protocol)
+        sock.bind(address)
+        watch(sock, lambda: handler(sock))
+        return sock
+
+    def note(self, request, source):
+        if exchange := exchange_of(request):
+            exchange.result.update(server=self.name, source=source)
+        return exchange
+
+    def accept(self, listener):
+        while True:
+            try:
+                sock, (source, _) = listener.accept()
+            except BlockingIOError:
+                return
+            sock.setblocking(False)
+            watch(sock, lambda sock=sock, source=source, got=bytearray(): self.answer_stream(sock, source, got))
+
+    def answer_stream(self, sock, source, got):
+        data, has_ended = stream(sock)
+        got += data
+        if data and (exchange := self.note(bytes(got), source)):
+            send(sock, exchange.answer)
+        if has_ended:
+            close(sock)
+
+    def answer_datagrams(self, sock):
+        for data, peer, is_too_big in datagrams(sock):
+            if is_too_big:
+                exchange = self.asked_by.get((sock, peer))
+                if exchange and exchange.may_resend():
+                    send(sock, exchange.answer, peer)
+            elif exchange := self.note(data, peer[0]):
+                self.asked_by[sock, peer] = exchange
+                send(sock, exchange.answer, peer)
+
+    def note_pings(self, sock):
+        for packet, (source, _), is_too_big in datagrams(sock):
+            if not is_too_big and packet[20] == ECHO_REQUEST:
+                self.note(packet[28:], source)
+
+
+class Exchange:
+    def __init__(self, number, spec):
+        self.spec, self.resends, self.result = spec, 0, {'isAnswered': False}
+        header = HEADER.pack(TOKEN, number)
+        self.request, self.answer = header.ljust(spec['requestBytes'], b'?'), header.ljust(spec['answerBytes'], b'!')
+
+    def open(self):
+        self.sock = new_socket(self.spec['protocol'])
+        self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, self.spec['mark'])
+
+    def connect(self):
+        try:
+            self.sock.bind(('', self.spec['sourcePort']))
+        except OSError as error:
+            # A program of the node has that port. The kernel chooses another.
+            if error.errno != errno.EADDRINUSE:
+                raise
+        return self.sock.connect_ex((self.spec['address'], self.spec['port'])) in (0, errno.EINPROGRESS)
+
+    def may_resend(self):
+        self.result['wasTooBig'] = True
+        self.resends += 1
+        return self.resends <= MOST_RESENDS
+
+    def end(self, is_answered):
+        self.result['isAnswered'] = is_answered
+        close(self.sock)
+
+
+class Stream(Exchange):
+    def start(self):
+        self.got = b''
+        if not self.connect():
+            return self.end(False)
+        watch(self.sock, self.ask, select.EPOLLOUT)
+
+    def ask(self):
+        if self.sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) != 0:
+            return self.end(False)
+        info = self.sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, TOTAL_RETRANSMITS_AT + 4)
+        self.result['handshake'] = 'repeated' if struct.unpack_from('I', info, TOTAL_RETRANSMITS_AT)[0] else 'at once'
+        watch(self.sock, self.read)
+        send(self.sock, self.request)
+
+    def read(self):
+        data, has_ended = stream(self.sock)
+        self.got += data
+        if has_ended or self.got == self.answer:
+            self.end(self.got == self.answer)
+
+
+class Datagram(Exchange):
+    def start(self):
+        if not self.connect():
+            return self.end(False)
+        # A raw socket has a copy of every ICMP packet since it was made.
+        list(datagrams(self.sock))
+        watch(self.sock, self.read)
+        send(self.sock, self.packet())
+
+    def read(self):
+        for data, _, is_too_big in datagrams(self.sock):
+            if not is_too_big and self.is_answer(data):
+                return self.end(True)
+            if is_too_big and self.packet().startswith(data[:8]) and self.may_resend():
+                send(self.sock, self.packet())
+
+    def packet(self):
+        return self.request
+
+    def is_answer(self, data):
+        return data == self.answer
+
+
+class Ping(Datagram):
+    def packet(self):
+        rest = struct.pack('!HH', self.spec['sourcePort'], 1) + self.request
+        total = (ECHO_REQUEST << 8) + sum(struct.unpack(f'!{len(rest) // 2}H', rest))
+        return struct.pack('!BBH', ECHO_REQUEST, 0, -total % 0xFFFF) + rest
+
+    def is_answer(self, packet):
+        return packet[20] == ECHO_REPLY and packet[28:] == self.request
+
+
+class Lookup(Datagram):
+    def packet(self):
+        labels = b''.join(bytes([len(label)]) + label.encode() for label in self.spec['name'].split('.'))
+        return b'id\1\0\0\1\0\0\0\0\0\0' + labels + b'\0\0\1\0\1'
+
+    def is_answer(self, data):
+        if data[6:8] == b'\0\1':
+            self.result['found'] = socket.inet_ntoa(data[-4:])
+        return True
+
+
+def main():
+    wanted = json.load(sys.stdin)
+    kinds = {'TCP': Stream, 'UDP': Datagram, 'ICMP': Ping, 'DNS': Lookup}
+    exchanges.extend(kinds[spec['protocol']](number, spec) for number, spec in enumerate(wanted['exchanges']))
+    caches = []
+    for name, place in wanted['places'].items():
+        enter(place)
+        caches.append(os.open('/proc/sys/net/ipv4/route/flush', os.O_WRONLY))
+        if place['ports']:
+            Server(name, place)
+        for exchange in exchanges:
+            if exchange.spec['from'] == name:
+                exchange.open()
+    # A pod's cgroup gets little of a busy machine.
+    join_cgroup(OWN_CGROUP)
+    for exchange in exchanges:
+        # A path's MTU that one exchange has taught a sender would hide the black hole of the next.
+        for cache in caches:
+            os.pwrite(cache, b'1', 0)
+        exchange.start()
+        # Between namespaces a packet arrives within the call that sends it. So what works has ended after this.
+        handle_events()
+    until = time.monotonic() + wanted['waitMs'] / 1000
+    while time.monotonic() < until and any(exchange.sock.fileno() >= 0 for exchange in exchanges):
+        handle_events(0.05)
+    handle_events()
+    json.dump([exchange.result for exchange in exchanges], sys.stdout)
+
+
+OWN_CGROUP = cgroup_in('/proc/self/cgroup')
+# A probe that waits for a core measures the machine, not the network.
+os.setpriority(os.PRIO_PROCESS, 0, -15)
+resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+main()

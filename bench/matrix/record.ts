@@ -1,0 +1,78 @@
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { mustRun } from '../../src/base/program.ts'
+import type { Lab } from '../../src/lab/lab.ts'
+import { type Aim, aimOf, lookupOf, roleOf, routeMarks } from './aim.ts'
+import { cells, idOf } from './cells.ts'
+import { nodesOf, readCluster } from './cluster.ts'
+import { type Exchange, exchange } from './exchange.ts'
+import { outcomeOf, type Recording } from './outcome.ts'
+
+/** Among two pods, a Service without affinity would seem to stick once in 2,048 cells. */
+const stickyConnections = 12
+/** Only kernels answer the cells, and TCP repeats a SYN after a second. CoreDNS may have to wait for a core. */
+const waitMs = { cells: 2_000, names: 5_000 }
+/** The kernel's own range: Cilium's masquerading treats lower ports differently. */
+const sourcePorts = { first: 32_768, count: 28_232 }
+
+/**
+ * Each exchange gets a source port that the last recordings did not use. Otherwise it could follow their entries in
+ * conntrack, or in Cilium's tables, and not the rules of today.
+ */
+function withFreshPorts(lab: Lab, aims: readonly Aim[]): Exchange[] {
+  const file = join(lab.stateDir, 'matrix-ports-used')
+  const before = existsSync(file) ? Number(readFileSync(file, 'utf8')) : 0
+  const used = { TCP: before, UDP: before, ICMP: before, DNS: before }
+  const exchanges = aims.map((aim) => ({
+    ...aim,
+    sourcePort: sourcePorts.first + (used[aim.protocol]++ % sourcePorts.count),
+  }))
+  writeFileSync(file, String(Math.max(...Object.values(used))))
+  return exchanges
+}
+
+/** Meanwhile the client outside routes marked packets through a node, as a LAN does that has a route to the cluster. */
+async function withRoutes<Value>(lab: Lab, work: () => Promise<Value>): Promise<Value> {
+  const ip = (verb: 'add' | 'delete') => {
+    const lines = nodesOf(lab).flatMap(([role, { address }]) => [
+      `rule ${verb} fwmark ${routeMarks[role]} lookup ${routeMarks[role]}`,
+      `route replace default via ${address} table ${routeMarks[role]}`,
+    ])
+    return mustRun(['ip', '-n', lab.operatorNamespace, '-batch', '-'], { stdin: `${lines.join('\n')}\n` })
+  }
+  await ip('add')
+  try {
+    return await work()
+  } finally {
+    await ip('delete')
+  }
+}
+
+/** Tries every cell once, on a lab that has the workload of workload.ts. */
+export async function record(lab: Lab): Promise<Recording> {
+  const { places, addresses, cluster } = await readCluster(lab)
+  const send = (aims: readonly Aim[], ms: number) =>
+    withRoutes(lab, () => exchange(places, withFreshPorts(lab, aims), ms))
+
+  const lookups = new Map(
+    cells.flatMap((cell) => lookupOf(cell, addresses) ?? []).map((aim) => [JSON.stringify(aim), aim]),
+  )
+  const answers = await send([...lookups.values()], waitMs.names)
+  const found = new Map([...lookups.keys()].map((key, at) => [key, answers[at]?.found]))
+
+  const tries = cells.map((cell) => {
+    const [aim, lookup] = [aimOf(cell, addresses), lookupOf(cell, addresses)]
+    const isNamed = lookup === undefined || found.get(JSON.stringify(lookup)) === aim.address
+    const count = cell.affinity === 'none' ? 1 : stickyConnections
+    return { cell, aims: Array<Aim>(isNamed ? count : 0).fill(aim) }
+  })
+  const results = await send(
+    tries.flatMap(({ aims }) => aims),
+    waitMs.cells,
+  )
+  const outcomes = tries.map(({ cell, aims }) => [
+    idOf(cell),
+    outcomeOf(results.splice(0, aims.length), (address) => roleOf(address, cell, addresses)),
+  ])
+  return { cluster, cells: Object.fromEntries(outcomes) }
+}

@@ -1,0 +1,127 @@
+/** The pods, Services and policies of the matrix. The pods only hold a namespace: exchange.py answers for them. */
+import type { Lab } from '../../src/lab/lab.ts'
+import { network } from '../../src/lab/layout.ts'
+import { app, deployment, type Manifest, namespace, policy, service, toDns } from '../../src/lab/scenarios/manifests.ts'
+import { applyAndWait, pause, sidesOf } from '../in-place/workload.ts'
+
+export const space = 'matrix'
+
+/** open: no policy. guarded: its policy admits the pods here and the client outside. closed: its policy admits none of them. */
+const servers = ['open', 'guarded', 'closed'] as const
+export type Server = (typeof servers)[number]
+
+/** internal: internalTrafficPolicy is Local. local: externalTrafficPolicy is. */
+const kinds = ['cluster', 'local', 'internal'] as const
+
+/**
+ * Each Service has its own port on the pods. Cilium mixes up two connections that reach one port of a pod from the same
+ * source port (docs/facts/cilium.md#services-of-pods), and masquerading chooses that port by chance.
+ */
+export const services = [...servers, 'sticky' as const]
+  .flatMap((backend) => kinds.map((kind) => ({ name: `${backend}-${kind}`, backend, kind })))
+  .map((one, at) => ({
+    ...one,
+    port: 7810 + at,
+    targetPort: 7830 + at,
+    nodePort: 30_810 + at,
+    externalIp: `192.0.2.${10 + at}`,
+  }))
+
+export const ports = { direct: 7800, behindHostPort: 7801 }
+export const hostPortOf = (server: Server): number => 7850 + servers.indexOf(server)
+export const headlessOf = (server: Server): string => `${server}-headless`
+
+/** The pods behind the Services with session affinity: two on the server's node, so that `Local` has a choice too. */
+export const stickyPods = ['sticky-1', 'sticky-2', 'sticky-far'] as const
+export const serverPods = [...servers, ...stickyPods] as const
+export const clientPods = ['near', 'far', 'caged-near', 'caged-far', 'host-far'] as const
+
+const named = (name: string) => ({ namespace: space, name })
+const protocols = ['TCP', 'UDP'] as const
+
+function pods(lab: Lab): Manifest[] {
+  const { here, there } = sidesOf(lab)
+  return [...serverPods, ...clientPods].map((name) => {
+    const server = servers.find((one) => one === name)
+    const hostPorts = protocols.flatMap((protocol) =>
+      server ? { containerPort: ports.behindHostPort, hostPort: hostPortOf(server), protocol } : [],
+    )
+    const labels = { role: name.split('-')[0] ?? name }
+    return deployment({ ...named(name), labels }, [{ ...pause, ports: hostPorts }], {
+      nodes: [name.endsWith('far') ? here.name : there.name],
+      ...(name === 'host-far' && { hostNetwork: true }),
+    })
+  })
+}
+
+function serviceOf({
+  name,
+  backend,
+  kind,
+  port,
+  targetPort,
+  nodePort,
+  externalIp,
+}: (typeof services)[number]): Manifest {
+  const isExternal = kind !== 'internal'
+  const made = service(
+    named(name),
+    protocols.map((protocol) => ({
+      name: protocol.toLowerCase(),
+      protocol,
+      port,
+      targetPort,
+      ...(isExternal && { nodePort }),
+    })),
+  )
+  const spec = {
+    ...made.spec,
+    selector: { role: backend },
+    sessionAffinity: backend === 'sticky' ? 'ClientIP' : 'None',
+    ...(isExternal
+      ? {
+          type: 'LoadBalancer',
+          externalIPs: [externalIp],
+          externalTrafficPolicy: kind === 'local' ? 'Local' : 'Cluster',
+        }
+      : { internalTrafficPolicy: 'Local' }),
+  }
+  return { ...made, spec }
+}
+
+function policies(): Manifest[] {
+  const outside = { ipBlock: { cidr: `${network.operator}/32` } }
+  return [
+    policy(space, 'guarded', {
+      podSelector: app('guarded'),
+      policyTypes: ['Ingress'],
+      ingress: [{ from: [{ podSelector: {} }, outside] }],
+    }),
+    policy(space, 'closed', {
+      podSelector: app('closed'),
+      policyTypes: ['Ingress'],
+      ingress: [{ from: [{ podSelector: app('open') }] }],
+    }),
+    ...(['near', 'far'] as const).map((side) =>
+      policy(space, `caged-${side}`, {
+        podSelector: app(`caged-${side}`),
+        policyTypes: ['Egress'],
+        egress: [toDns, { to: [{ podSelector: app('open') }, outside] }],
+      }),
+    ),
+  ]
+}
+
+/** Resolves when the pods are ready. Safe to repeat. */
+export const addWorkload = (lab: Lab): Promise<void> =>
+  applyAndWait(lab, [
+    namespace(space),
+    ...policies(),
+    ...services.map(serviceOf),
+    ...servers.map((server) =>
+      service({ ...named(headlessOf(server)), app: server, headless: true }, [
+        { port: ports.direct, targetPort: ports.direct },
+      ]),
+    ),
+    ...pods(lab),
+  ])
