@@ -87,6 +87,8 @@ export const titlesById: Readonly<Record<string, readonly string[]>> = {
   'cilium-broken': ['Cilium does not work'],
   'cilium-crash-cause': ['the cause of the crashes is fixed', 'why the agents crashed'],
   'cilium-device': ['the network interface for Cilium is known', 'the network device for Cilium is known'],
+  'vlans-reachable': ['tagged VLANs stay reachable'],
+  'services-on-all-addresses': ["Services answer on all of a node's addresses"],
   'cilium-mtu': ["Cilium's MTU fits the network between the nodes"],
   'cilium-tunnel': ["Cilium's tunnel is up on every node"],
   'cilium-routes': ["every node has routes to the other nodes' pods"],
@@ -148,6 +150,9 @@ export const titlesById: Readonly<Record<string, readonly string[]>> = {
   'api-without-kube-proxy': ["Cilium's agents find the API without kube-proxy"],
   'session-affinity': ['clients stay with their pod'],
   'external-addresses': ['pods reach the external addresses of Services'],
+  'node-port-range': ["Cilium's NodePorts leave the nodes enough ports"],
+  'limits-without-kube-proxy': ['no limitation of Cilium without kube-proxy applies'],
+  'kube-proxy-users': ['nobody else depends on kube-proxy'],
   'kube-proxy-gone': ["no node has kube-proxy's rules"],
 
   // Moving running pods

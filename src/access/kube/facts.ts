@@ -67,6 +67,8 @@ export const kubeSchema = z.object({
             port: z.number(),
             protocol: z.string(),
             hostPort: z.number().nullable(),
+            /** The only address with this host port. Absent: all, or facts of an older version. */
+            hostIp: z.string().exactOptional(),
           }),
         )
         .exactOptional(),

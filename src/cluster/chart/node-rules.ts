@@ -1,5 +1,6 @@
 /** Values that these nodes' kernels or network can't carry. */
 import semver from 'semver'
+import { isNamed, wordsAt } from '../cilium/devices.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
 import { valueAt } from '../cilium/value-checks.ts'
 import { isInCidr } from '../facts/cidr.ts'
@@ -26,14 +27,6 @@ const kernels: readonly [path: string, kernel: string, isUsed: (values: Values) 
 /** Drivers of small machines that are not among those with XDP in Cilium's Documentation/reference-guides/bpf/progtypes.rst. */
 const withoutXdp = /^(e1000e?|r8169|r8152|bcmgenet|macb|lan78xx|smsc95xx|tg3)$/
 
-/** `eth+` is every name that begins with eth. The first pattern that matches decides, and `!` excludes (Cilium's tables/device.go). */
-function isChosen(name: string, patterns: readonly string[]): boolean {
-  const matches = (pattern: string) =>
-    pattern.endsWith('+') ? name.startsWith(pattern.slice(0, -1)) : name === pattern
-  const first = patterns.find((pattern) => matches(pattern.replace(/^!/, '')))
-  return first?.startsWith('!') === false
-}
-
 export function nodeProblems({ facts, inventory }: StepContext, values: Values): Problem[] {
   const nodes = Object.values(facts.nodes)
   const deviceOf = ({ name }: NodeFacts) => clusterDevice(facts, name)
@@ -54,13 +47,10 @@ export function nodeProblems({ facts, inventory }: StepContext, values: Values):
       add(level, path, `needs Linux ${kernel}, which is newer than on ${older}`, `update the kernel, or remove ${path}`)
   }
 
-  const patterns = [values.devices ?? []]
-    .flat()
-    .flatMap((one) => String(one).split(/[\s,]+/))
-    .filter(Boolean)
-  const leftOut = those((node) => !isChosen(deviceOf(node)?.name ?? '', patterns) && deviceOf(node)?.name)
+  const patterns = wordsAt(values, 'devices')
+  const leftOut = those((node) => !isNamed(deviceOf(node)?.name ?? '', patterns) && deviceOf(node)?.name)
   if (leftOut && patterns.length > 0 && !isOn(values, 'forceDeviceDetection')) {
-    const hasNone = nodes.some(({ network }) => !network.links.some(({ name }) => isChosen(name, patterns)))
+    const hasNone = nodes.some(({ network }) => !network.links.some(({ name }) => isNamed(name, patterns)))
     const what = `leaves out the interface with the node's address on ${leftOut}`
     add(hasNone ? 'blocks' : 'warns', 'devices', what, 'remove devices: Cilium finds them. Or add these interfaces')
   }

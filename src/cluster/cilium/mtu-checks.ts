@@ -4,6 +4,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { about } from '../steps/finding.ts'
+import { isNamed } from './devices.ts'
 
 /** What VXLAN adds to each packet, over IPv4. */
 const overheadBytes = 50
@@ -19,8 +20,6 @@ export function mtuFits(facts: Facts, inventory: Inventory): Finding[] {
 }
 
 function devicesFound(facts: Facts, { cilium: { devices } }: Inventory): Finding[] {
-  const matches = (wanted: string, link: string) =>
-    wanted.endsWith('+') ? link.startsWith(wanted.slice(0, -1)) : link === wanted
   return Object.values(facts.nodes).map(({ name, address, network }) => {
     const here = about('the network interface for Cilium is known', name)
     const device = clusterDevice(facts, name)
@@ -31,7 +30,7 @@ function devicesFound(facts: Facts, { cilium: { devices } }: Inventory): Finding
             'set cilium.devices and cilium.mtu in the inventory',
           )
         : here.fine(device.name)
-    return devices.some((wanted) => network.links.some((link) => matches(wanted, link.name)))
+    return network.links.some((link) => isNamed(link.name, devices))
       ? here.fine(devices.join(', '))
       : here.blocks(
           `the node has no network interface named ${devices.join(' or ')}`,

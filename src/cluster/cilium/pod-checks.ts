@@ -2,7 +2,7 @@ import type { Finding } from '../../engine/model.ts'
 import { type Inventory, keepsRange } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelVxlan } from '../flannel/names.ts'
-import { nodePortsOf } from '../k3s/service-flags.ts'
+import { nodePortsOf, type PortRange } from '../k3s/service-flags.ts'
 import { podsProblem, withoutEndpoint } from '../pods/to-cilium.ts'
 import { podsOnFlannelProblem } from '../pods/to-flannel.ts'
 import { podName } from '../pods/turns.ts'
@@ -115,8 +115,9 @@ export function podsOnFlannel(facts: Facts): Finding[] {
 /**
  * Whether host ports and ServiceLB, which ports 80 and 443 depend on, will work with Cilium: through the portmap plugin,
  * or through Cilium if it replaces kube-proxy (docs/facts/cilium.md#host-ports).
+ * @param nodePorts Cilium's range
  */
-export function hostPorts(facts: Facts, inventory: Inventory): Finding[] {
+export function hostPorts(facts: Facts, inventory: Inventory, nodePorts: PortRange = nodePortsOf(facts)): Finding[] {
   const here = about('host ports and ServiceLB keep working')
   const pods = facts.kube.pods.filter((pod) => !pod.hostNetwork && portsOf(pod).length > 0)
   if (pods.length === 0) return [here.fine('no pod has a host port')]
@@ -133,7 +134,7 @@ export function hostPorts(facts: Facts, inventory: Inventory): Finding[] {
       ),
     ]
   }
-  const [first = 0, last = first] = nodePortsOf(facts).split('-').map(Number)
+  const { first, last } = nodePorts
   const isDead = (port: number) => port >= first && port <= last
   const dead = pods.filter((pod) => portsOf(pod).some(isDead))
   return dead.length > 0

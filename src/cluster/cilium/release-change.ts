@@ -1,16 +1,18 @@
 /** The values that a release of Cilium has, and those that it shall have. */
 
 import { z } from 'zod'
+import { parseYaml, rewritten } from '../../base/yaml-text.ts'
 import { CLUSTER } from '../../engine/model.ts'
 import { keepsRange } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
+import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import type { StepContext } from '../steps/declare.ts'
 import { ciliumAgentsRestarted } from './agents-restarted.ts'
 import { plannedChart } from './installers.ts'
 import { ciliumPodRange } from './kept-range.ts'
 import { lackingValues } from './node-addresses.ts'
 import { configProblem, edited, routingOf, sameValues, withRouting, withServices } from './routing-values.ts'
-import { servicesByCilium } from './values.ts'
+import { servicesByCilium, withServingDevices } from './values.ts'
 import type { ReleaseRef } from './values-set.ts'
 
 /** `repaired`: a tunnel, and Cilium replaces kube-proxy exactly when K3s runs without it. */
@@ -33,8 +35,10 @@ const runsWithoutKubeProxy = (facts: Facts): boolean =>
 
 function changed(before: string, { inventory, facts }: StepContext, wanted: Values): string {
   const range = { podCidr: ciliumPodRange(facts, inventory.cilium.podCidr), isKept: keepsRange(inventory.cilium) }
-  if (wanted === 'services')
-    return edited(withServices(before, servicesByCilium(facts)), lackingValues(facts, inventory.cilium.version))
+  if (wanted === 'services') {
+    const after = edited(withServices(before, servicesByCilium(facts)), lackingValues(facts, inventory.cilium.version))
+    return kubeProxyRuns(facts) ? rewritten(after, withServingDevices(inventory, facts, parseYaml(after))) : after
+  }
   if (wanted === 'repaired')
     return withRouting(before, { mode: 'tunnel', ...range, kubeProxyReplacement: runsWithoutKubeProxy(facts) })
   return withRouting(before, { mode: wanted, ...range })

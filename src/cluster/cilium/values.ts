@@ -1,12 +1,15 @@
+import { isDeepStrictEqual } from 'node:util'
 import { InputError } from '../../base/errors.ts'
 import { parseYaml, yamlText } from '../../base/yaml-text.ts'
 import { type Inventory, keepsRange } from '../../inventory/schema.ts'
 import { conflistText } from '../cni/files.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelNetwork } from '../flannel/names.ts'
-import { clusterDevice } from '../host/cluster-device.ts'
+import { clusterDevice, type Device } from '../host/cluster-device.ts'
 import { defaultNodePorts, kubeProxyRuns, nodePortsOf } from '../k3s/service-flags.ts'
 import { ownValuesOfMove } from '../stages/from-the-start.ts'
+import { withValue } from '../stages/paths.ts'
+import { canServeWith, mtuToKeep, servingDevices, withVlansKept } from './device-values.ts'
 import { k3sPodRange } from './kept-range.ts'
 import { admittedLabel } from './labels.ts'
 import type { ServiceValues } from './routing-values.ts'
@@ -48,11 +51,11 @@ export function mergeValues(base: Values, over: Values): Values {
 }
 
 /**
- * The network interfaces between the nodes, and their smallest MTU. Left to itself, Cilium would also use flannel.1 with its
+ * The network interfaces between the nodes. Left to itself, Cilium would also use flannel.1 with its
  * smaller MTU (docs/facts/cilium.md#devices-and-mtu).
  */
-function uplinks(facts: Facts): { mtu: number; devices: string[] } {
-  const found = Object.values(facts.nodes).map((node) => {
+function uplinks(facts: Facts): Device[] {
+  return Object.values(facts.nodes).map((node) => {
     const device = clusterDevice(facts, node.name)
     if (device === null)
       throw new InputError(`${node.name}: no network interface has the node's address ${node.address}`, {
@@ -61,11 +64,9 @@ function uplinks(facts: Facts): { mtu: number; devices: string[] } {
       })
     return device
   })
-  return {
-    mtu: Math.min(...found.map((uplink) => uplink.mtu)),
-    devices: [...new Set(found.map((uplink) => uplink.name))].sort(),
-  }
 }
+
+const uplinkNames = (devices: readonly Device[]): string[] => [...new Set(devices.map(({ name }) => name))].sort()
 
 /**
  * Whether the portmap plugin serves host ports, as with flannel: if kube-proxy stays (docs/facts/cilium.md#host-ports). It
@@ -113,12 +114,29 @@ export function servicesByCilium(facts: Facts): ServiceValues {
   return {
     kubeProxyReplacement: true,
     socketLB: { hostNamespaceOnly: true },
-    ...(range !== defaultNodePorts && { nodePort: { range: range.replace('-', ',') } }),
+    ...(!isDeepStrictEqual(range, defaultNodePorts) && { nodePort: { range: `${range.first},${range.last}` } }),
   }
 }
 
+/**
+ * The values of a release that is about to replace kube-proxy, which serves every interface. Devices that a person has chosen stay.
+ * Named ones stay named if they can, as a move without kube-proxy has them.
+ */
+export function withServingDevices({ cilium }: Inventory, facts: Facts, values: Values): Values {
+  const isOfMove = isDeepStrictEqual(
+    values.devices,
+    uplinkNames(Object.keys(facts.nodes).flatMap((name) => clusterDevice(facts, name) ?? [])),
+  )
+  const isChosen = cilium.devices !== undefined || (values.devices !== undefined && !isOfMove)
+  const [named, found] = [withValue(values, 'devices', servingDevices(facts)), withValue(values, 'devices', undefined)]
+  const choices = isChosen ? [] : isOfMove ? [named, found] : [found, named]
+  const serving = choices.find((one) => canServeWith(facts, one)) ?? values
+  return withVlansKept(facts, withValue(serving, 'MTU', mtuToKeep(facts, values, serving) ?? values.MTU))
+}
+
 /** The MTU of the interfaces that Cilium's tunnel goes through. */
-export const tunnelMtu = ({ cilium }: Inventory, facts: Facts): number => cilium.mtu ?? uplinks(facts).mtu
+export const tunnelMtu = ({ cilium }: Inventory, facts: Facts): number =>
+  cilium.mtu ?? Math.min(...uplinks(facts).map(({ mtu }) => mtu))
 
 /**
  * portmap finds a pod's rules by the name of its network. With another name, those of pods that flannel started would stay
@@ -158,7 +176,6 @@ export function ciliumValues(
   stage: CiliumStage,
   policies: PoliciesMeanwhile = 'open',
 ): Values {
-  const detected = uplinks(facts)
   const writesConf = stage !== 'beside' && stage !== 'node-by-node'
   const appliesPolicies = stage === 'trial' || stage === 'auditing' || stage === 'enforcing'
   const { cilium } = inventory
@@ -186,7 +203,7 @@ export function ciliumValues(
     policyEnforcementMode: appliesPolicies || policies === 'closed' ? 'default' : 'never',
     ...(stage === 'auditing' ? { policyAuditMode: true } : {}),
     bpf: { hostLegacyRouting: true },
-    devices: cilium.devices ?? detected.devices,
+    devices: cilium.devices ?? (replacesKubeProxy ? servingDevices(facts) : uplinkNames(uplinks(facts))),
     MTU: tunnelMtu(inventory, facts),
     operator: {
       // Two replicas never run on one node (docs/facts/cilium.md#operator).
@@ -203,7 +220,8 @@ export function ciliumValues(
     ...(stage === 'enforcing' ? {} : { nodeSelector: admittedLabel }),
     ...safeguards(facts, cilium),
   }
-  const values = mergeValues(keepsRange(cilium) ? onK3sRange(own, facts, stage) : own, ownValuesOfMove(cilium))
+  const ofMove = keepsRange(cilium) ? onK3sRange(own, facts, stage) : own
+  const values = withVlansKept(facts, mergeValues(ofMove, ownValuesOfMove(cilium)))
   // Only the last stage puts an agent on a node that joins. The trial has no other step that brings the plugin.
   return (stage === 'enforcing' || stage === 'trial') && usesPortmap(facts, inventory)
     ? withPortmapLink(values, cilium)

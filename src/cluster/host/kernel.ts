@@ -25,6 +25,8 @@ export const kernelSchema = z.object({
   sysctlWritable: z.boolean(),
   /** Whether the kernel describes its own types, in /sys/kernel/btf/vmlinux. Absent in facts of 0.1.0. */
   btf: z.boolean().exactOptional(),
+  /** Whether it has the options with which Cilium ends sockets. Absent: no file lists them, or facts of an older version. */
+  endsSockets: z.boolean().exactOptional(),
   /** The driver of each network interface that has one. */
   drivers: z.record(z.string(), z.string()),
 })
@@ -54,6 +56,11 @@ function configOf(text: string | null): KernelFacts['config'] {
   return { file, options: Object.fromEntries(options) }
 }
 
+function endsSocketsOf(config: KernelFacts['config']): Pick<KernelFacts, 'endsSockets'> {
+  const needed = ['INET_DIAG', 'INET_UDP_DIAG', 'INET_DIAG_DESTROY']
+  return config === null ? {} : { endsSockets: needed.every((name) => name in config.options) }
+}
+
 export const kernelFamily: Family<KernelFacts> = {
   script: shellFile(import.meta.url, './read-kernel.sh'),
   parse: (sections) => ({
@@ -67,6 +74,7 @@ export const kernelFamily: Family<KernelFacts> = {
     lateRpFilter: lines(sections.get('kernel.late')?.stdout.toString('utf8') ?? ''),
     sysctlWritable: sections.get('kernel.writable')?.code === 0,
     ...(sections.get('kernel.btf') ? { btf: sections.get('kernel.btf')?.code === 0 } : {}),
+    ...endsSocketsOf(configOf(sections.optional('kernel.config'))),
     drivers: Object.fromEntries(pairs(sections.optional('kernel.drivers'))),
   }),
 }

@@ -13,6 +13,8 @@ const linkSchema = z.object({
   master: z.string().nullable(),
   vxlanPort: z.number().nullable(),
   addresses: z.array(z.string()),
+  /** Its tag, and the interface that it is on. Absent: no VLAN, or facts of an older version. */
+  vlan: z.object({ id: z.number(), parent: z.string() }).exactOptional(),
 })
 
 /** Links, routes and rules of the node's own network namespace. */
@@ -42,10 +44,11 @@ export const addressesSchema = listOf(
     flags: listOf(z.string()),
     mtu: z.number(),
     master: z.string().optional(),
+    link: z.string().nullish(),
     linkinfo: z
       .object({
         info_kind: z.string().optional(),
-        info_data: z.object({ port: z.number().optional() }).loose().optional(),
+        info_data: z.object({ port: z.number().optional(), id: z.unknown().optional() }).loose().optional(),
       })
       .loose()
       .optional(),
@@ -59,6 +62,11 @@ export const addressesSchema = listOf(
     ).default([]),
   }),
 )
+
+function vlanOf({ link, linkinfo }: z.infer<typeof addressesSchema>[number]) {
+  const id = linkinfo?.info_data?.id
+  return linkinfo?.info_kind === 'vlan' && typeof id === 'number' && link ? { vlan: { id, parent: link } } : {}
+}
 
 /** The lines of the output of `ip`, without spaces at their ends. */
 const trimmed = (text: string) =>
@@ -89,6 +97,7 @@ export const networkFamily: Family<NetworkFacts> = {
         addresses: link.addr_info.flatMap((one) =>
           one.local === undefined ? [] : [`${one.local}/${one.prefixlen ?? ''}`],
         ),
+        ...vlanOf(link),
       })),
       routes: both('network.routes'),
       rules: both('network.rules'),

@@ -9,10 +9,12 @@ kernel_built_in='BPF BPF_SYSCALL BPF_JIT NET_CLS_ACT CRYPTO_SHA1 CRYPTO_USER_API
 kernel_modules='NET_CLS_BPF=cls_bpf NET_SCH_INGRESS=sch_ingress VXLAN=vxlan IP_SET=ip_set IP_SET_HASH_IP=ip_set_hash_ip
   NETFILTER_XT_SET=xt_set NETFILTER_XT_MATCH_COMMENT=xt_comment NETFILTER_XT_MATCH_MARK=xt_mark
   NETFILTER_XT_MATCH_SOCKET=xt_socket NETFILTER_XT_TARGET_CT=xt_CT NETFILTER_XT_TARGET_TPROXY=xt_TPROXY'
+# Only Cilium without kube-proxy uses these.
+kernel_optional='INET_DIAG INET_UDP_DIAG INET_DIAG_DESTROY'
 kernel_config() {
   release=$(uname -r)
   # shellcheck disable=SC2086 # they are several words
-  options=$(echo $kernel_built_in $kernel_modules | sed 's/=[^ ]*//g; s/ /|/g')
+  options=$(echo $kernel_built_in $kernel_optional $kernel_modules | sed 's/=[^ ]*//g; s/ /|/g')
   for file in /proc/config.gz "/boot/config-$release" "/usr/lib/modules/$release/config" "/lib/modules/$release/config"; do
     [ -r "$file" ] || continue
     echo "$file"
@@ -29,7 +31,7 @@ kernel_missing_modules() {
   done
 }
 kernel_sysctls() {
-  for key in net/ipv4/conf/all/rp_filter net/ipv4/conf/default/rp_filter net/ipv4/ip_forward; do
+  for key in net/ipv4/conf/all/rp_filter net/ipv4/conf/default/rp_filter net/ipv4/ip_forward net/ipv4/ip_local_port_range net/ipv4/ip_local_reserved_ports; do
     [ ! -r "/proc/sys/$key" ] || echo "$(echo "$key" | tr / .) $(cat "/proc/sys/$key")"
   done
 }

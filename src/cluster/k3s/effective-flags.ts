@@ -73,6 +73,11 @@ export function effectiveFlags(sources: FlagSources): Flags {
     .get('disable')
     ?.find(({ value }) => value.split(',').some((one) => one.trim() === 'servicelb'))
   if (serviceLb && sources.role === 'server') flags['disable+'] = { value: 'servicelb', from: serviceLb.from }
+  // What K3s passes on to the API server takes the place of its own flag.
+  for (const { value, from } of sources.role === 'server' ? (given.get('kube-apiserver-arg') ?? []) : []) {
+    const [, range] = /^(?:--)?service-node-port-range\+?=(.+)$/.exec(value) ?? []
+    if (range !== undefined) flags['service-node-port-range'] = { value: range, from }
+  }
   const others = [...given].flatMap(([name, values]) => {
     const last = values.at(-1)
     const isSet = last !== undefined && (takesValue(name) || truth(last.value) === 'true')

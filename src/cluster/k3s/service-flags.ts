@@ -18,11 +18,30 @@ export const kubeProxyRuns = (facts: Facts): boolean => someServerLacks(facts, w
 
 export const serviceLbRuns = (facts: Facts): boolean => someServerLacks(facts, withoutServiceLb)
 
-/** Kubernetes' default. */
-export const defaultNodePorts = '30000-32767'
+/** Both ports belong to it. */
+export interface PortRange {
+  first: number
+  last: number
+}
 
-/** The range of NodePorts, as K3s writes it. */
-export function nodePortsOf(facts: Facts): string {
-  const [server] = nodesOfRole(facts, 'server')
-  return facts.nodes[server ?? '']?.k3s.flags['service-node-port-range']?.value ?? defaultNodePorts
+export const rangeText = ({ first, last }: PortRange): string => `${first}-${last}`
+
+/** From `30000-32767`, `30000+2767` or `30000`, as Kubernetes reads them. null: none of these. */
+export function portRangeOf(text: string): PortRange | null {
+  const [, from, sign, to] = /^(\d{1,5})(?:([-+])(\d{1,5}))?$/.exec(text.trim()) ?? []
+  const first = Number(from)
+  const last = sign === '+' ? first + Number(to) : Number(to ?? from)
+  return first <= last && last <= 65_535 ? { first, last } : null
+}
+
+/** Kubernetes' default. */
+export const defaultNodePorts: PortRange = { first: 30_000, last: 32_767 }
+
+/** The range of NodePorts. Where servers differ, it covers that of each. */
+export function nodePortsOf(facts: Facts): PortRange {
+  const ranges = nodesOfRole(facts, 'server').map(
+    (name) => portRangeOf(facts.nodes[name]?.k3s.flags['service-node-port-range']?.value ?? '') ?? defaultNodePorts,
+  )
+  if (ranges.length === 0) return defaultNodePorts
+  return { first: Math.min(...ranges.map(({ first }) => first)), last: Math.max(...ranges.map(({ last }) => last)) }
 }

@@ -227,7 +227,10 @@ const servedElsewhere = new Set([
 ])
 
 const isNfs = (kind: string) => kind === 'nfs' || kind === 'nfs.csi.k8s.io'
-const isCeph = (kind: string) => /\.(rbd|cephfs)\.csi\.ceph\.com$/.test(kind)
+export const isCeph = (kind: string) => /\.(rbd|cephfs)\.csi\.ceph\.com$/.test(kind)
+
+/** They serve a volume for many nodes by NFS, behind a Service. */
+const sharesByNfs = [longhorn, 'pxd.portworx.com', 'robin']
 
 /** Why volumes are unknown, or null. */
 function volumesUnread(title: string, { obstacles }: Facts): Finding | null {
@@ -241,13 +244,16 @@ const claimsOf = (volumes: readonly { claim: string | null; name: string }[]) =>
   firstFew(volumes.map(({ claim, name }) => claim ?? name))
 
 const nfsHangs = (claims: string) =>
-  `NFS can hang on some kernels when Cilium replaces kube-proxy and the NFS server is a Service (cilium#21541). Volumes: ${claims}`
+  `NFS and SMB can hang on some kernels when Cilium replaces kube-proxy and the server is a Service (cilium#21541). Volumes: ${claims}`
 
 export function nfsThroughServices(facts: Facts): Finding[] {
   const title = 'NFS volumes keep working'
   const unread = volumesUnread(title, facts)
   if (unread !== null) return [unread]
-  const nfs = (facts.obstacles?.volumes ?? []).filter(({ kind }) => isNfs(kind))
+  const nfs = (facts.obstacles?.volumes ?? []).filter(
+    ({ kind, accessModes }) =>
+      isNfs(kind) || kind === 'smb.csi.k8s.io' || (sharesByNfs.includes(kind) && accessModes.includes('ReadWriteMany')),
+  )
   return [
     nfs.length === 0
       ? about(title).fine('there are none')

@@ -1,7 +1,13 @@
+import type { z } from 'zod'
+import { parseYaml } from '../../base/yaml-text.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
 import { agentsEverywhere } from '../cilium/agent-checks.ts'
+import { devicesFit } from '../cilium/device-checks.ts'
 import { imagesUsable } from '../cilium/images.ts'
 import { knownFaults } from '../cilium/known-faults.ts'
-import { values } from '../cilium/release-change.ts'
+import { hostPorts } from '../cilium/pod-checks.ts'
+import { releaseChange, values } from '../cilium/release-change.ts'
 import {
   agentsAdmitted,
   ciliumRemovable,
@@ -13,11 +19,25 @@ import {
 import { routedByTunnel, routingValuesSafe } from '../cilium/routing-checks.ts'
 import { valuesSafe } from '../cilium/value-checks.ts'
 import { cniDirsAgree } from '../cni/checks.ts'
+import type { Facts } from '../facts/facts.ts'
 import { apiWithoutServices, servicesSafe } from '../kube-proxy/checks.ts'
+import { limitsWithoutKubeProxy } from '../kube-proxy/limits.ts'
+import { ciliumNodePorts } from '../kube-proxy/node-ports.ts'
 import { webhooksReachable } from '../pods/checks.ts'
 import { type StepTable, withOptions } from '../steps/declare.ts'
 import { preflightGate } from '../steps/step.ts'
 import { apiPaths } from './goal.ts'
+
+function releaseFitsNodes(facts: Facts, inventory: Inventory, wanted: z.output<typeof values>): Finding[] {
+  if (facts.kube.cilium.chart === null) return []
+  const change = releaseChange({ inventory, facts }, wanted)
+  const [before, after] = [parseYaml(change.before) ?? {}, parseYaml(change.after)]
+  const found = devicesFit(facts, after, before)
+  if (wanted !== 'services') return found
+  const withoutProxy = { ...inventory, cilium: { ...inventory.cilium, kubeProxyReplacement: true } }
+  const ports = hostPorts(facts, withoutProxy, ciliumNodePorts(after) ?? undefined)
+  return [...found, ...limitsWithoutKubeProxy(facts, after), ...ports]
+}
 
 export const ciliumChecks = {
   'installer-ready': ({ inventory }) =>
@@ -60,22 +80,24 @@ export const ciliumChecks = {
       ? preflightGate({
           title: "Cilium's release can be changed, and its agents need no kube-proxy",
           why: 'An agent that finds no API never starts, and its node has no Services.',
-          reads: ['kube', 'operator', 'k3s', ...apiPaths(inventory)],
+          reads: ['kube', 'operator', 'k3s', 'host', 'network', 'kernel', 'obstacles', ...apiPaths(inventory)],
           check: (facts) => [
             ...releaseChangeable(facts, inventory.cilium),
             ...agentsEverywhere(facts),
             ...servicesSafe(facts),
             ...apiWithoutServices(facts, inventory),
+            ...releaseFitsNodes(facts, inventory, values),
           ],
         })
       : preflightGate({
           title: "Cilium's release can be changed, and its values fit the new mode",
           why: 'With values that do not fit, no agent would start again on any node.',
-          reads: ['kube', 'operator', 'k3s'],
+          reads: ['kube', 'operator', 'k3s', 'host', 'network'],
           check: (facts) => [
             ...releaseChangeable(facts, inventory.cilium),
             ...agentsEverywhere(facts),
             ...routingValuesSafe(facts, values === 'native' ? 'native' : 'tunnel'),
+            ...releaseFitsNodes(facts, inventory, values),
           ],
         }),
   ),

@@ -1,6 +1,10 @@
-import { keepsRange } from '../../inventory/schema.ts'
+import { type Finding, isBlocking } from '../../engine/model.ts'
+import { type Inventory, keepsRange } from '../../inventory/schema.ts'
+import { devicesFit } from '../cilium/device-checks.ts'
 import { mtuFits } from '../cilium/mtu-checks.ts'
 import { podsInRange, rangeLargeEnough, rangesFree } from '../cilium/pod-range-checks.ts'
+import { ciliumValues } from '../cilium/values.ts'
+import type { Facts } from '../facts/facts.ts'
 import { clocksAgree, diskSpaceFree, namesResolve } from '../host/host-checks.ts'
 import {
   bpfMounted,
@@ -13,12 +17,26 @@ import {
 } from '../host/kernel-checks.ts'
 import { firewallOpen, oneSegment, portsOpen, sameUplink, tunnelStaysInTailscale } from '../host/network-checks.ts'
 import { programsInstalled } from '../host/programs.ts'
+import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { firewalldLetsCiliumServe, localServices } from '../kube-proxy/checks.ts'
+import { limitsWithoutKubeProxy } from '../kube-proxy/limits.ts'
+import { nodePortsFit } from '../kube-proxy/node-ports.ts'
 import { foreignRules, nodesAcceptPods, oneIptablesBackend, rulesOfIptablesOnly } from '../netfilter/checks.ts'
 import { policiesEnforcedNow } from '../policies/checks.ts'
 import { besideFlannel, type StepTable, withOptions } from '../steps/declare.ts'
 import { preflightGate } from '../steps/step.ts'
 import { goal, goals, timed } from './goal.ts'
+
+function valuesFitNodes(facts: Facts, inventory: Inventory): Finding[] {
+  const found = mtuFits(facts, inventory)
+  // Without the nodes' interfaces there are no values.
+  if (found.some(isBlocking)) return found
+  const values = ciliumValues(inventory, facts, 'enforcing')
+  // The move leaves kube-proxy running, but Cilium takes the packets of Services before it.
+  const takesOver = inventory.cilium.kubeProxyReplacement && kubeProxyRuns(facts)
+  const services = takesOver ? limitsWithoutKubeProxy : nodePortsFit
+  return [...found, ...devicesFit(facts, values), ...(values.kubeProxyReplacement ? services(facts, values) : [])]
+}
 
 export const nodeChecks = {
   'rule-sets': withOptions({ goal }, ({ inventory, goal }) =>
@@ -43,12 +61,12 @@ export const nodeChecks = {
     preflightGate({
       title: "Cilium's pod range and tunnel port are free, and the MTU fits",
       why: "The range can't be changed later, and a port that is in use fails silently.",
-      reads: ['network', 'k3s', 'host', 'kube'],
+      reads: ['network', 'k3s', 'host', 'kube', 'kernel'],
       check: (facts) => [
         ...rangesFree(facts, inventory, besideFlannel),
         ...rangeLargeEnough(facts, inventory),
         ...(keepsRange(inventory.cilium) ? [] : localServices(facts)),
-        ...mtuFits(facts, inventory),
+        ...valuesFitNodes(facts, inventory),
       ],
     }),
   ),

@@ -13,8 +13,8 @@ import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import type { StepContext } from '../steps/declare.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import { isNative, ownValues, valuesAtEnd, valuesAtStart } from './ends.ts'
-import { differences, isOn } from './paths.ts'
-import { inForce } from './settings.ts'
+import { differences, isOn, type Values } from './paths.ts'
+import { inForce, settingsBetween } from './settings.ts'
 import type { Stage } from './stages.ts'
 
 /** `values.yaml:12`, or the inventory if the key is there. */
@@ -121,6 +121,16 @@ export function apiAtEnd(context: StepContext, now: Facts): Finding[] {
   })
 }
 
+/** Every key that is more than a setting. None is left out: of a long list, those with a common top stand as one. */
+function keysChanged(before: Values, values: Values): string {
+  const [all, settings] = [differences(before, values), settingsBetween(before, values)]
+  const weighty = all.filter((path) => !settings.includes(path))
+  const paths = weighty.length > 0 ? weighty : all
+  const groups = Map.groupBy(paths, (path) => path.split('.', 1)[0])
+  const named = [...groups].flatMap(([top, those]) => (paths.length > 12 && those.length > 3 ? `${top}.*` : those))
+  return named.join(', ') || 'no value'
+}
+
 /** One warning for each stage that was never seen on a real cluster. */
 export function stagesProved(stages: readonly Stage[], version: string): Finding[] {
   const title = 'every stage is proved on a real cluster'
@@ -128,7 +138,7 @@ export function stagesProved(stages: readonly Stage[], version: string): Finding
     if (isProved) return []
     const earlier = stages[at - 1]?.id
     return about(title).warns(
-      `the stage ${id} is not proved. It changes ${firstFew(differences(before, values), 12)}. It runs under guards, and verify follows`,
+      `the stage ${id} is not proved. It changes ${keysChanged(before, values)}. It runs under guards, and verify follows`,
       `afterwards, try what you need of it. To go back: migrate rollback${earlier === undefined ? '' : ` --to ${earlier}`}`,
     )
   })

@@ -1,5 +1,7 @@
 /** Where the way begins, and where it ends: at the person's values, and the few that K3s needs. */
 import { parseYaml } from '../../base/yaml-text.ts'
+import { canServeWith, cutsVlans, everyVlan, findsUplinks, mtuToKeep, servingDevices } from '../cilium/device-values.ts'
+import { needsDevices } from '../cilium/devices.ts'
 import { isMigrated } from '../cilium/health.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
 import { protectingValues } from '../cilium/node-addresses.ts'
@@ -8,6 +10,7 @@ import { valueAt } from '../cilium/value-checks.ts'
 import { ciliumValues, mergeValues, servicesByCilium } from '../cilium/values.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
+import { packetServiceUsers } from '../kube-proxy/packet-services.ts'
 import type { StepContext } from '../steps/declare.ts'
 import { isOn, type Values, withValue } from './paths.ts'
 
@@ -30,14 +33,35 @@ export interface K3sValue {
 
 export const isNative = (values: Values): boolean => values.routingMode === 'native'
 
-const hasServiceLb = ({ kube }: Facts): boolean =>
-  kube.pods.some(({ labels }) => 'svccontroller.k3s.cattle.io/svcname' in labels)
-
 /** Of the taints that nodes have for good, the chart's operator tolerates only those of the control plane. */
 const isEveryNodeTainted = ({ kube }: Facts): boolean =>
   kube.nodes.every(({ taints }) =>
     taints.some((taint) => !/^node(-role)?\.(kubernetes|cilium)\.io\/|PreferNoSchedule/.test(taint)),
   )
+
+/** The devices to name, if the agents would not find those that are needed. */
+function devicesNotFound({ facts }: StepContext, start: Values, own: Values): unknown {
+  if (!needsDevices(own)) return findsUplinks(facts) ? undefined : start.devices
+  if (canServeWith(facts, {})) return undefined
+  return kubeProxyRuns(facts) ? servingDevices(facts) : start.devices
+}
+
+/** Each follows from those before it. None is needed where the agents choose well by themselves. */
+function deviceValues(context: StepContext, start: Values, own: Values): K3sValue[] {
+  const { facts, inventory } = context
+  const { devices, mtu } = inventory.cilium
+  const needed: K3sValue[] = []
+  const end = () => needed.reduce((values, { path, value }) => withValue(values, path, value), own)
+  const need = (path: string, value: unknown, why: string) => {
+    if (value !== undefined && valueAt(end(), path) === undefined) needed.push({ path, value, why })
+  }
+  need('devices', devices, 'cilium.devices in the inventory')
+  need('devices', devicesNotFound(context, start, own), 'Cilium would not find them all')
+  need('MTU', mtu, 'cilium.mtu in the inventory')
+  need('MTU', mtuToKeep(facts, start, end()), "Cilium would take another from the nodes' interfaces")
+  need('bpf.vlanBypass', cutsVlans(facts, end()) ? everyVlan : undefined, 'Cilium would drop tagged frames')
+  return needed
+}
 
 /** What K3s needs, as far as the person's values say nothing about it. The plan lists them. */
 export function k3sValues(context: StepContext): K3sValue[] {
@@ -53,6 +77,7 @@ export function k3sValues(context: StepContext): K3sValue[] {
     !['k8sServiceHost', 'k8sServiceHostRef.name', 'k8s.apiServerURLs'].some((path) => valueAt(own, path))
   const hasPortmap = !servesServices && valueAt(start, 'cni.chainingMode') === 'portmap'
   const hasOwnName = hasPortmap && valueAt(start, 'extraConfig.cni-config') !== undefined
+  const packetUsers = packetServiceUsers(facts)
   const version = facts.kube.cilium.chart?.version ?? cilium.version
   const [api, range] = ['K3s serves the API there on every node', 'the pods have their addresses from it']
   const name = "portmap finds a running pod's rules by the name of its network"
@@ -69,15 +94,14 @@ export function k3sValues(context: StepContext): K3sValue[] {
     ),
     ...need(isNative(own), 'ipv4NativeRoutingCIDR', range, ciliumPodRange(facts, cilium.podCidr)),
     ...need(!isNative(own) && own.tunnelProtocol !== 'geneve', 'tunnelPort', 'the tunnel runs on this port'),
-    ...need(cilium.devices !== undefined, 'devices', 'cilium.devices in the inventory', cilium.devices),
-    ...need(cilium.mtu !== undefined, 'MTU', 'cilium.mtu in the inventory', cilium.mtu),
+    ...deviceValues(context, start, servesServices ? { ...own, kubeProxyReplacement: true } : own),
     ...need(inventory.nodes.length === 1, 'operator.replicas', 'two replicas never run on one node', 1),
     ...need(isEveryNodeTainted(facts), 'operator.tolerations', 'every node has a taint'),
     ...need(servesServices, 'nodePort.range', "K3s' service-node-port-range", servicesByCilium(facts).nodePort?.range),
     ...need(
-      servesServices && hasServiceLb(facts),
+      servesServices && packetUsers.length > 0,
       'socketLB.hostNamespaceOnly',
-      "ServiceLB's pods forward packets to Services",
+      `Services in packets, for ${packetUsers.join(', ')}`,
       true,
     ),
     // With a pool, ServiceLB goes.

@@ -2,6 +2,7 @@
 import { mustRun, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Operation } from '../../engine/model.ts'
+import { needsDevices } from '../cilium/devices.ts'
 import { valueAt } from '../cilium/value-checks.ts'
 import type { Facts } from '../facts/facts.ts'
 import { onRollback } from '../steps/on-rollback.ts'
@@ -67,14 +68,13 @@ export const devicesFreed = onRollback({
   run: (world, target) => run(world, target, ['devices', 'free']),
 })
 
-/** As `AreDevicesRequired` in Cilium's pkg/option/config.go, and what else works in these programs. */
-const needDevices = [
-  ...['kubeProxyReplacement', 'nodePort.enabled', 'bpf.masquerade', 'l2announcements.enabled'],
-  ...['hostFirewall.enabled', 'encryption.enabled', 'bandwidthManager.enabled', 'forceDeviceDetection'],
-]
+/** What works in the programs of devices, although the agent starts without any. */
+const useDevices = ['bandwidthManager.enabled', 'forceDeviceDetection']
 
 /** Whether a node with these values can do without Cilium's programs on its devices. Raw options may turn anything on. */
 export function canFreeDevices(values: Values): boolean {
   const raw = ['extraArgs', 'extraEnv', 'extraConfig'].flatMap((path) => Object.keys(Object(valueAt(values, path))))
-  return raw.every((key) => key === 'cni-config') && !needDevices.some((path) => isOn(values, path))
+  return (
+    raw.every((key) => key === 'cni-config') && !needsDevices(values) && !useDevices.some((path) => isOn(values, path))
+  )
 }

@@ -12,14 +12,7 @@ const harmless = [
 ]
 
 /** The move sets these for a time. Without them, Cilium does the same by itself. */
-const ofTheMove = [
-  'devices',
-  'MTU',
-  'cni.chainingMode',
-  'cni.configMap',
-  'extraConfig.cni-config',
-  'extraInitContainers',
-]
+const ofTheMove = ['cni.chainingMode', 'cni.configMap', 'extraConfig.cni-config', 'extraInitContainers']
 
 /** The chart's defaults, from 1.16 to 1.20, of keys that the move sets or that people write out. */
 const defaults: Values = {
@@ -58,11 +51,23 @@ function isIdle(path: string, now: Values, end: Values): boolean {
   return both(isOff) && [now, end].some((values) => valueAt(values, feature) === false)
 }
 
+/** They decide together what each node's programs drop and which MTU pods get, so they change in one stage. */
+export const devicePaths = (now: Values, end: Values): string[] => [
+  ...['devices', 'forceDeviceDetection', 'bpf.vlanBypass'],
+  ...(now.MTU === undefined && !isDeepStrictEqual(now.devices, end.devices) ? ['MTU'] : []),
+]
+
+/** The end's values keep MTU and VLANs on the devices that the agents find. Other devices that a person names are no setting. */
+const deviceSettings = (now: Values, end: Values): string[] =>
+  ['devices', 'forceDeviceDetection'].every((key) => end[key] === undefined || isDeepStrictEqual(now[key], end[key]))
+    ? [...devicePaths(now, end), ...(end.MTU === undefined ? ['MTU'] : [])]
+    : []
+
 /** The paths at which `now` can become `end` without a change for any packet. */
 export const settingsBetween = (now: Values, end: Values): string[] =>
   differences(now, end).filter(
     (path) =>
-      isUnder(path, harmless) ||
+      isUnder(path, [...harmless, ...deviceSettings(now, end)]) ||
       (isUnder(path, ofTheMove) && valueAt(end, path) === undefined) ||
       isDeepStrictEqual(inForce(now, path), inForce(end, path)) ||
       isIdle(path, now, end),

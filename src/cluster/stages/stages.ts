@@ -11,7 +11,7 @@ import { addressesToMove } from '../load-balancer/way.ts'
 import type { StepContext } from '../steps/declare.ts'
 import { isNative, valuesAtEnd, valuesAtStart } from './ends.ts'
 import { differences, isOn, taken, type Values, withValue } from './paths.ts'
-import { inForce, settingsBetween } from './settings.ts'
+import { devicePaths, inForce, settingsBetween } from './settings.ts'
 
 export interface Stage {
   /** Also the id of its last step, which `--until` and `rollback --to` take. */
@@ -64,10 +64,14 @@ const nodeAddresses: Next = (way) => {
   return { id: 'node-addresses', title, values: { ...way.now, ...lacking }, isProved: false }
 }
 
+/** With these, Cilium serves more of what kube-proxy serves. So they can't wait for a later stage. */
+const likeKubeProxy = ['bpf.lbExternalClusterIP', 'nodePort.addresses', 'loadBalancer.serviceTopology', 'sctp.enabled']
+
 const services: Next = ({ now, end, facts }) => {
   if (!servesServices(end) || (servesServices(now) && !kubeProxyRuns(facts))) return null
   // Without kube-proxy, NodePorts answer only on Cilium's devices.
-  const wanted = taken(now, end, ['kubeProxyReplacement', 'nodePort.range', 'devices'])
+  const ports = ['nodePort.range', 'nodePort.autoProtectPortRange', 'nodePort.directRoutingDevice']
+  const wanted = taken(now, end, ['kubeProxyReplacement', ...ports, ...devicePaths(now, end), ...likeKubeProxy])
   return {
     id: 'services',
     title: 'Cilium serves Services, and kube-proxy goes',
@@ -77,7 +81,7 @@ const services: Next = ({ now, end, facts }) => {
           { k8sServiceHost: '127.0.0.1', k8sServicePort: 6444, socketLB: { hostNamespaceOnly: true } },
           wanted,
         ),
-    isProved: true,
+    isProved: !differences(now, wanted).some((path) => likeKubeProxy.includes(path) && valueAt(end, path)),
     outage: {
       what: 'open connections from outside the cluster to Services and host ports. They end',
       expectedMs: 1_000,
@@ -103,7 +107,10 @@ const settings: Next = ({ now, end }) => {
 
 const masquerading: Next = ({ now, end }) => {
   if (masquerades(now) || !masquerades(end)) return null
-  const values = mergeValues(now, { bpf: { masquerade: valueAt(end, 'bpf.masquerade'), hostLegacyRouting: true } })
+  // Packets are then masqueraded only on Cilium's devices.
+  const values = mergeValues(taken(now, end, devicePaths(now, end)), {
+    bpf: { masquerade: valueAt(end, 'bpf.masquerade'), hostLegacyRouting: true },
+  })
   return { id: 'masquerading', title: 'eBPF masquerading', values, isProved: true }
 }
 

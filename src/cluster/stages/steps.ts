@@ -3,6 +3,7 @@ import { z } from 'zod'
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { inYaml } from '../../inventory/problems.ts'
 import { agentsEverywhere } from '../cilium/agent-checks.ts'
+import { devicesFit } from '../cilium/device-checks.ts'
 import { guardedAgents } from '../cilium/guarded-steps.ts'
 import { isMigrated } from '../cilium/health.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
@@ -23,6 +24,8 @@ import { flagsEditable } from '../k3s/flag-checks.ts'
 import { kubeProxyRuns, withoutKubeProxy } from '../k3s/service-flags.ts'
 import { virtualAddressMoves } from '../k3s/virtual-address.ts'
 import { firewalldLetsCiliumServe, stickyServices } from '../kube-proxy/checks.ts'
+import { limitsWithoutKubeProxy } from '../kube-proxy/limits.ts'
+import { ciliumNodePorts } from '../kube-proxy/node-ports.ts'
 import { servedAsBefore } from '../kube-proxy/steps.ts'
 import { netfilterPurged } from '../netfilter/purge.ts'
 import { nfsThroughServices } from '../pods/checks.ts'
@@ -40,7 +43,7 @@ import {
 import { all, minutes, preflightGate } from '../steps/step.ts'
 import { agentRestarted, operatorRestarted, stageWayBack } from './agents.ts'
 import { apiAtEnd, stagesProved, valuesReachable } from './checks.ts'
-import { k3sValues, valuesAtEnd } from './ends.ts'
+import { k3sValues, valuesAtEnd, valuesAtStart } from './ends.ts'
 import { hasPortmap, portmapWayBack } from './host-ports.ts'
 import { canFreeDevices, devicesFreed, masqueradeMeanwhile, routesMeanwhile } from './meanwhile.ts'
 import { inForce } from './settings.ts'
@@ -106,6 +109,7 @@ function stagesFit(context: StepContext, now: Facts) {
     ...stagesProved(stages, releaseOf(context).version),
     ...apiAtEnd(context, now),
     ...virtualAddressMoves(now, restarts),
+    ...devicesFit(now, end, isMigrated(facts) ? valuesAtStart(context) : undefined),
     ...nodesSparedAtEnd(now, inventory.cilium, end),
     ...(isMigrated(facts)
       ? [
@@ -118,7 +122,8 @@ function stagesFit(context: StepContext, now: Facts) {
       ? [
           ...flagsEditable(now, () => withoutKubeProxy),
           ...firewalldLetsCiliumServe(now),
-          ...hostPorts(now, withoutProxy),
+          ...limitsWithoutKubeProxy(now, end),
+          ...hostPorts(now, withoutProxy, ciliumNodePorts(end) ?? undefined),
           ...nfsThroughServices(now),
           ...stickyServices(now),
         ]
@@ -138,6 +143,7 @@ export const stageSteps = {
         'k3s',
         'unit',
         'host',
+        'kernel',
         'network',
         'firewall',
         'obstacles',

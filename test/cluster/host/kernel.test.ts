@@ -27,8 +27,14 @@ test('all facts are read', () => {
     sysctls: { 'net.ipv4.conf.all.rp_filter': '2' },
     lateRpFilter: ['/etc/sysctl.d/zz.conf'],
     sysctlWritable: true,
+    endsSockets: false,
     drivers: { eth0: 'vmxnet3' },
   })
+})
+
+test('a kernel ends sockets if it has all three options, also as modules', () => {
+  const config = '/boot/config\nCONFIG_INET_DIAG=m\nCONFIG_INET_UDP_DIAG=m\nCONFIG_INET_DIAG_DESTROY=y\n'
+  expect(kernelFamily.parse(answered({ ...said, 'kernel.config': config }), about).endsSockets).toBe(true)
 })
 
 test('a missing configuration is null, not empty', () => {

@@ -1,12 +1,26 @@
 import { expect, test } from 'vitest'
-import { addressesSchema } from '../../../src/cluster/host/network.ts'
+import { addressesSchema, networkFamily } from '../../../src/cluster/host/network.ts'
 import { sameUplink } from '../../../src/cluster/host/network-checks.ts'
 import { someFacts } from '../../support/some-facts.ts'
+import { about, answered } from '../collect/sections.ts'
 
 test('a link has a name as the kernel allows it: it becomes a value of Cilium’s chart', () => {
   const accepts = (ifname: string) => addressesSchema.safeParse([{ ifname, flags: [], mtu: 1500 }]).success
   expect(['eth0', 'enp3s0f1np1', 'br-lan.12', 'wg_home'].filter((name) => !accepts(name))).toEqual([])
   expect(['', 'eth0\u2028image:', 'a\u0085b', 'a b', 'a/b', 'sixteen-letters-'].filter(accepts)).toEqual([])
+})
+
+test('a VLAN has its tag and its interface; the id of a VXLAN is no tag', () => {
+  const link = (ifname: string, info_kind: string) => ({
+    ...{ ifname, link: 'eth0', flags: ['UP'], mtu: 1500 },
+    linkinfo: { info_kind, info_data: { id: 20 } },
+  })
+  const links = JSON.stringify([link('eth0.20', 'vlan'), link('flannel.1', 'vxlan')])
+  const said = answered({ 'network.links': links, 'network.routes': '', 'network.rules': '' })
+  expect(networkFamily.parse(said, about).links.map(({ vlan }) => vlan)).toEqual([
+    { id: 20, parent: 'eth0' },
+    undefined,
+  ])
 })
 
 test('flannel on another device than that of the node’s address blocks the move', () => {

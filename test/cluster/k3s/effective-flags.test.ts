@@ -22,6 +22,16 @@ test("a server without settings has K3s' defaults", () => {
   expect(flags({})['datastore-endpoint']).toBeUndefined()
 })
 
+test("the API server's own range of NodePorts wins over K3s' flag", () => {
+  const text = 'kube-apiserver-arg: [v=2, service-node-port-range=1-65535]\nservice-node-port-range: 20000-32767'
+  expect(flags({ files: [{ path: config, text }] })['service-node-port-range']).toEqual({
+    value: '1-65535',
+    from: config,
+  })
+  const words = ['--kube-apiserver-arg', '--service-node-port-range=80-32767']
+  expect(flags({ words })['service-node-port-range']).toEqual({ value: '80-32767', from: unit })
+})
+
 test('an agent has server-only flags only when a file sets them', () => {
   expect(flags({ role: 'agent' })['flannel-backend']).toBeUndefined()
   expect(flags({ role: 'agent', files: [{ path: config, text: 'flannel-backend: none' }] })['flannel-backend']).toEqual(

@@ -1,0 +1,190 @@
+import { describe, expect, test } from 'vitest'
+import type { Facts } from '../../src/cluster/facts/facts.ts'
+import { stagesOf } from '../../src/cluster/stages/stages.ts'
+import { type Change, noKubeProxy, onCilium, onFlannel, only, tailscale, told, wanting } from '../support/hosts.ts'
+import { flag, obstacles, type Pod, pod } from './spoiled.ts'
+
+const nodePorts = (range: string): Change => flag('service-node-port-range', range)
+const sysctl =
+  (name: string, value: string): Change =>
+  ({ kernel }) =>
+    Object.assign(kernel?.sysctls ?? {}, { [`net.ipv4.${name}`]: value })
+const ephemeral = (first: number, last: number) => sysctl('ip_local_port_range', `${first}\t${last}`)
+const usual = ephemeral(32_768, 60_999)
+
+const service = (ports: Facts['kube']['services'][number]['ports']) => (facts: Facts) => {
+  facts.kube.services.push({ namespace: 'shop', name: 'it', type: 'NodePort', clusterIp: null, selector: {}, ports })
+}
+
+function spoiled(facts: Facts, spoil: (facts: Facts) => void): Facts {
+  spoil(facts)
+  return facts
+}
+
+/** Every way to a Cilium that serves Services. */
+const ways: [string, (titles: RegExp, changes: Change[], spoil?: (facts: Facts) => void) => string[]][] = [
+  [
+    'your-cilium',
+    (titles, changes, spoil = () => {}) => told(titles, wanting(noKubeProxy, spoiled(onFlannel(...changes), spoil))),
+  ],
+  [
+    'kube-proxy-replacement',
+    (titles, changes, spoil = () => {}) =>
+      told(titles, wanting(null, spoiled(onCilium({}, ...changes), spoil)), 'kube-proxy-replacement'),
+  ],
+  [
+    'the move',
+    (titles, changes, spoil = () => {}) => {
+      const cilium = { podCidr: '10.52.0.0/16', kubeProxyReplacement: true }
+      return told(titles, wanting(null, spoiled(onFlannel(...changes), spoil), cilium), 'k3s-flannel-to-cilium')
+    },
+  ],
+]
+
+const ports = /enough ports/
+const limits = /no limitation|depends on kube-proxy/
+const matching = (...patterns: RegExp[]) => patterns.map((pattern) => expect.stringMatching(pattern))
+
+describe.each(ways)('%s', (_, said) => {
+  test.each([
+    ['1-65535', '1-32767'],
+    ['30000-65535', '30000-32767'],
+  ])('NodePorts %s block, and the advice %s works', (range, narrow) => {
+    const advice = new RegExp(`set service-node-port-range to ${narrow} `)
+    const found = said(ports, [usual, nodePorts(range)])
+    expect(found).toEqual(
+      matching(/^blocks: .* 0 of the ephemeral ports .*opens no connection/, /^blocks: .*builds no/),
+    )
+    expect(found).toEqual(matching(advice, advice))
+    expect(said(ports, [usual, nodePorts(narrow)])).toEqual([])
+  })
+
+  test('a plain cluster gets two warnings', () => {
+    expect(said(limits, [])).toEqual(matching(/^warns: iptables masq/, /^warns: .*can't be seen.*lbExternalClusterIP/))
+  })
+
+  test('a host port among the NodePorts blocks', () => {
+    expect(said(/host ports/, [nodePorts('80-32767')], pod({ hostPorts: [443] }))).toEqual(matching(/^blocks: .*443/))
+  })
+})
+
+const saidOf = (titles: RegExp, file: object, facts: Facts) => told(titles, wanting({ ...noKubeProxy, ...file }, facts))
+
+test.each<[string, Change[], object, RegExp | null]>([
+  ['an overlap that leaves enough', [usual, nodePorts('30000+10000')], {}, null],
+  ['wide ephemeral ports', [ephemeral(1024, 65_535)], {}, null],
+  ['an overlap that leaves few', [usual, nodePorts('30000-55000')], {}, /^warns: .* 5999 of the ephemeral/],
+  [
+    'one node with other ephemeral ports',
+    [usual, only('a1', ephemeral(30_000, 33_000))],
+    {},
+    /^blocks: .*On a1, .* 233 of/,
+  ],
+  ['a range above them', [usual, nodePorts('61000-62000')], {}, /^blocks: .*agent exits/],
+  ['a wide range on one server', [usual, only('s3', nodePorts('30000-60999'))], {}, /^blocks: .* 0 of/],
+  ['no protection', [ephemeral(1024, 65_535)], { nodePort: { autoProtectPortRange: false } }, /^blocks: .*agent exits/],
+  [
+    'no protection, but reserved by hand',
+    [ephemeral(1024, 65_535), sysctl('ip_local_reserved_ports', '8080,30000-32767')],
+    { nodePort: { autoProtectPortRange: false } },
+    null,
+  ],
+  ['a range of the file', [usual], { nodePort: { range: '1,65535' } }, /^blocks: .*write nodePort.range: "1,32767"/],
+  ['a range with a dash', [usual], { nodePort: { range: '30000-32767' } }, /^blocks: .*two ports/],
+  ["less than K3s' range", [usual, nodePorts('1-65535')], { nodePort: { range: '30000,32767' } }, /^warns: K3s gives/],
+  ['older facts', [nodePorts('30000-40000')], {}, /^warns: the saved facts/],
+])('NodePorts: %s', (_, changes, file, said) => {
+  expect(saidOf(ports, file, onFlannel(...changes)).slice(0, 1)).toEqual(said ? matching(said) : [])
+})
+
+test('beside kube-proxy, Cilium reserves no port', () => {
+  expect(told(ports, wanting({}, onFlannel(usual, nodePorts('1-65535'))))).toEqual([])
+})
+
+test('the advice names the Services that must give up their NodePort', () => {
+  const facts = spoiled(
+    onFlannel(usual, nodePorts('1-65535')),
+    service([{ protocol: 'TCP', port: 1, nodePort: 51_820 }]),
+  )
+  expect(saidOf(ports, {}, facts)[0]).toContain('give shop/it NodePorts up to 32767')
+})
+
+test.each<[string, Partial<Pod>]>([
+  ['Tailscale', { namespace: 'tailscale', name: 'ts-web-0', labels: { 'tailscale.com/managed': 'true' } }],
+  ['KubeVirt', { labels: { 'kubevirt.io': 'virt-launcher' } }],
+  ['Istio', { labels: { 'security.istio.io/tlsMode': 'istio' } }],
+  ['Linkerd', { labels: { 'linkerd.io/control-plane-ns': 'linkerd' } }],
+  ['Kata', { ownNetwork: 'the runtime kata' }],
+])('with %s, every stage translates Services in packets, and a file against that blocks', (name, over) => {
+  const facts = spoiled(onFlannel(), pod(over))
+  const stages = stagesOf(wanting(noKubeProxy, facts)).slice(1)
+  expect(stages.map(({ id, values, isProved }) => [id, values.socketLB, isProved])).toEqual(
+    ['services', 'settings', 'hubble'].map((id) => [id, { hostNamespaceOnly: true }, true]),
+  )
+  expect(saidOf(limits, { socketLB: { hostNamespaceOnly: false } }, facts)[0]).toMatch(new RegExp(`^blocks: .*${name}`))
+})
+
+test('the warning of a stage names the key that is not proved, and hides none', () => {
+  expect(saidOf(/every stage is proved/, {}, onFlannel())[0]).toContain('It changes socketLB.hostNamespaceOnly. ')
+  const many = Object.fromEntries([...'abcdefghijklmn'].map((key) => [key, 1]))
+  const all = saidOf(/every stage is proved/, { alpha: many, sctp: { a: 1 }, zeta: { b: 1 } }, onFlannel())
+  expect(all.join()).toContain('It changes alpha.*, sctp.a, zeta.b. ')
+})
+
+test('what the file has for clients of kube-proxy comes before kube-proxy goes', () => {
+  const file = { bpf: { lbExternalClusterIP: true }, nodePort: { addresses: ['0.0.0.0/0'] }, sctp: { enabled: true } }
+  const stages = stagesOf(wanting({ ...noKubeProxy, ...file }, onFlannel()))
+  expect(stages.find(({ id }) => id === 'services')).toMatchObject({ values: file, isProved: false })
+  expect(saidOf(limits, file, onFlannel()).join()).not.toContain('ClusterIPs')
+})
+
+const quiet = {
+  bpf: { masquerade: true, lbExternalClusterIP: true },
+  socketLB: { hostNamespaceOnly: true },
+  kubeProxyReplacementHealthzBindAddr: '0.0.0.0:10256',
+}
+const volume = (kind: string, mode = 'ReadWriteOnce') =>
+  obstacles({ volumes: [{ name: 'v', claim: 'shop/data', kind, accessModes: [mode] }] })
+const sctp = (targetPort: number) => service([{ protocol: 'SCTP', port: 9, nodePort: null, targetPort }])
+const nothing = () => {}
+
+test.each<[string, object, Change, (facts: Facts) => void, RegExp | null]>([
+  ['values that keep all', {}, nothing, nothing, null],
+  ['SCTP', {}, nothing, sctp(9), /^blocks: .*SCTP.*shop\/it/],
+  ['SCTP, enabled', { sctp: { enabled: true } }, nothing, sctp(9), null],
+  ['SCTP to another port', { sctp: { enabled: true } }, nothing, sctp(10), /^blocks: .*SCTP/],
+  [
+    'a host port on loopback',
+    {},
+    nothing,
+    pod({ containerPorts: [{ name: null, port: 80, protocol: 'TCP', hostPort: 80, hostIp: '127.0.0.1' }] }),
+    /^warns: .*loopback/,
+  ],
+  ['Ceph', {}, nothing, volume('rook-ceph.rbd.csi.ceph.com'), null],
+  [
+    'Ceph on Linux 5.4',
+    {},
+    only('a1', ({ host }) => Object.assign(host, { kernel: '5.4.0-187-generic' })),
+    volume('rook-ceph.rbd.csi.ceph.com'),
+    /^warns: Ceph .* a1 /,
+  ],
+  ['SMB', {}, nothing, volume('smb.csi.k8s.io'), /^warns: NFS and SMB .*shop\/data/],
+  ['Longhorn for one node', {}, nothing, volume('driver.longhorn.io'), null],
+  ['Longhorn for many', {}, nothing, volume('driver.longhorn.io', 'ReadWriteMany'), /^warns: NFS/],
+  [
+    'a kernel that ends no socket',
+    {},
+    only('s2', ({ kernel }) => Object.assign(kernel ?? {}, { endsSockets: false })),
+    nothing,
+    /^warns: .*of s2 can't end/,
+  ],
+  ['XDP on two devices', { loadBalancer: { acceleration: 'best-effort' } }, tailscale, nothing, /^warns: .*neighbour/],
+  ['DSR', { loadBalancer: { mode: 'dsr' } }, nothing, nothing, /^warns: .*can't be seen.*TCP Fast Open/],
+])('limitations: %s', (_, file, change, spoil, said) => {
+  const found = saidOf(
+    /no limitation|depends on kube-proxy|NFS/,
+    { ...quiet, ...file },
+    spoiled(onFlannel(change), spoil),
+  )
+  expect(found).toEqual(said ? matching(said) : [])
+})
