@@ -4,8 +4,9 @@ import { runChangeStep } from './change-step.ts'
 import { faultPoint } from './fault-point.ts'
 import { runGate } from './gate-step.ts'
 import type { PlannedStep, RecordStep, Step } from './model.ts'
+import { noteUnrenewed, renew } from './renewal.ts'
 import { undoSteps } from './rollback.ts'
-import { lostStep, type RunContext, type Session, stopRun, withSession } from './session.ts'
+import { awaitLocks, lostStep, type RunContext, type Session, stopRun, withSession } from './session.ts'
 import { notUndone } from './state.ts'
 
 /** `rolled-back`: the operator chose it at a question, or the run was rolled back before. Any other end is an error. */
@@ -25,12 +26,22 @@ export async function execute<Facts, World>(context: RunContext<Facts, World>, u
 
 /** Continues the run or its rollback, whichever was interrupted. Throws as execute. */
 export async function resume<Facts, World>(context: RunContext<Facts, World>, until?: string): Promise<RunEnd> {
-  return await withSession(context, async (session) => {
+  const work = async (session: Session<Facts, World>): Promise<RunEnd> => {
     const { direction, rollbackTo } = session.state()
     if (direction === 'forward') return await runSteps(session, until)
     await undoSteps(session, rollbackTo)
     return 'rolled-back'
-  })
+  }
+  return await withSession(context, work, { inHurry: true })
+}
+
+/** The way forward needs every node. Those that answer get their renewals even so. */
+async function requireNodes<Facts, World>(session: Session<Facts, World>): Promise<void> {
+  const down = await awaitLocks(session)
+  await renew(session, (target) => !session.locks.unlocked.includes(target), 'end')
+  await noteUnrenewed(session, [...down.keys()])
+  const [first] = down.values()
+  if (first !== undefined) throw first
 }
 
 async function runSteps<Facts, World>(session: Session<Facts, World>, until: string | undefined): Promise<RunEnd> {
@@ -41,6 +52,7 @@ async function runSteps<Facts, World>(session: Session<Facts, World>, until: str
     throw new BlockedError(`run ${context.runId} is being rolled back`, { next: `migrate rollback${to}` })
   }
   if (state.finished !== null) return state.finished === 'done' ? 'finished' : 'rolled-back'
+  await requireNodes(session)
   const { steps } = context.plan
   const reached = steps.findLastIndex(({ stepId }) => (state.steps.get(stepId)?.status ?? 'undone') !== 'undone')
   const wanted = until === undefined ? steps : steps.slice(0, steps.findIndex(({ stepId }) => stepId === until) + 1)

@@ -1,13 +1,7 @@
-import { randomUUID } from 'node:crypto'
-import { readFileSync } from 'node:fs'
-import { link, open, readFile, readlink, rm } from 'node:fs/promises'
-import { hostname } from 'node:os'
-import { dirname } from 'node:path'
 import { z } from 'zod'
-import { BlockedError, FailedError, InputError, messageOf } from '../base/errors.ts'
-import { syncFolder } from './durable-file.ts'
+import { BlockedError, FailedError, messageOf } from '../base/errors.ts'
 import { faultPoint } from './fault-point.ts'
-import type { Target } from './model.ts'
+import type { Clock, Target } from './model.ts'
 
 /** Who holds a lock. It is written into the lock, so that others can see it. Nothing in it is secret. */
 export interface LockOwner {
@@ -74,29 +68,40 @@ export interface HeldLocks {
   readonly nonce: string
   /** Names of the locked places. */
   readonly places: readonly string[]
-  /** Names of the places that did not answer (mayBeUnreachable). */
+  /** Names of the places that did not answer, or not yet. */
   readonly unasked: readonly string[]
+  /** Names of the places whose answer may still come. Only in a hurry. */
+  readonly awaited: readonly string[]
+  /** The nodes among `unasked`. */
+  readonly unlocked: readonly Target[]
   /** The lock that an earlier process of this run had left. */
   readonly tookOver: LockOwner | null
   /** May be a lock of this run too, when its process seemed to be alive. */
   readonly broke: LockOwner | null
   /**
+   * Waits until each place is locked, or known not to answer.
+   * @returns the nodes that a run needs and that do not answer, with why
+   * @throws BlockedError as takeLocks
+   */
+  settle(): Promise<ReadonlyMap<Target, FailedError>>
+  /**
    * Locks those of these targets that did not answer before.
    * @param brokenRuns runs whose locks this run has broken: their locks are broken here too
-   * @returns names of the newly locked places
    * @throws as takeLocks
    */
-  lockMissing(targets: readonly Target[], brokenRuns: Iterable<string>): Promise<string[]>
+  lockMissing(targets: readonly Target[], brokenRuns: Iterable<string>): Promise<void>
   release(): Promise<void>
 }
 
 /**
  * Locks all places or none. The order matters: two operators who start at once meet at the first node. A lock that an
  * earlier process of the same run left is taken over. It stays even when another place refuses: that run is unfinished.
+ * @param hurry one node is enough, and a place that is slow is not waited for: see `settle`. A connection to a node that is off
+ * takes long to fail, and a rollback has no time for that
  * @throws BlockedError: someone else holds a lock. It says who, since when, for which run, and how to break the lock
  * @throws FailedError: a place that must answer did not
  */
-export async function takeLocks(options: LockOptions): Promise<HeldLocks> {
+export async function takeLocks(options: LockOptions, hurry?: Clock): Promise<HeldLocks> {
   const { places, owner } = options
   const taken: LockPlace[] = []
   const ordered = (some: readonly LockPlace[]) => places.filter((place) => some.includes(place))
@@ -104,6 +109,8 @@ export async function takeLocks(options: LockOptions): Promise<HeldLocks> {
   /** Not released after an error: this run is unfinished and keeps its cluster locked. */
   const takenOver = new Set<LockPlace>()
   let unasked: LockPlace[] = []
+  const down = new Map<LockPlace, FailedError>()
+  const attempts = new Attempts()
   let tookOver: LockOwner | null = null
   let broke: LockOwner | null = null
   const release = async (some: readonly LockPlace[]): Promise<void> => {
@@ -140,8 +147,17 @@ export async function takeLocks(options: LockOptions): Promise<HeldLocks> {
     taken.push(place)
     faultPoint('lock.taken', place.name)
   }
+  const takeAtStart = async (place: LockPlace): Promise<void> => {
+    const attempt = take(place, place.mayBeUnreachable ?? false)
+    if (hurry === undefined || !(isNode(place) || place.mayBeUnreachable)) return await attempt
+    const unlessDown = attempt.catch((error: unknown) => {
+      if (!isNode(place) || !isNoAnswer(error)) throw error
+      down.set(place, error)
+    })
+    await forAMoment(hurry, attempts.add(place, unlessDown))
+    attempts.throwIfFailed()
+  }
   try {
-    const takeAtStart = (place: LockPlace) => take(place, place.mayBeUnreachable ?? false)
     const later: LockPlace[] = []
     // A lock that is broken at one place decides about the places after it.
     for (const place of places) {
@@ -149,17 +165,50 @@ export async function takeLocks(options: LockOptions): Promise<HeldLocks> {
       else await takeAtStart(place)
     }
     await atOnce(later, takeAtStart)
+    if (hurry !== undefined && !taken.some(isNode)) {
+      // All may be waiting for a password.
+      await attempts.until(() => taken.some(isNode))
+      await forAMoment(hurry, attempts.ended())
+      attempts.throwIfFailed()
+      const [first] = ordered([...down.keys()])
+      if (first !== undefined && !taken.some(isNode)) throw down.get(first)
+    }
   } catch (error) {
+    await attempts.ended()
     await release(taken.filter((place) => !takenOver.has(place)))
     throw error
   }
   const names = (list: readonly LockPlace[]) => ordered(list).map((place) => place.name)
   return {
     nonce: owner.nonce,
-    places: names(taken),
-    unasked: names(unasked),
-    tookOver,
-    broke,
+    get places() {
+      return names(taken)
+    },
+    get unasked() {
+      return names(places.filter((place) => !taken.includes(place)))
+    },
+    get awaited() {
+      return names(attempts.open())
+    },
+    get unlocked() {
+      return places.flatMap((place) => (taken.includes(place) ? [] : (place.target ?? [])))
+    },
+    get tookOver() {
+      return tookOver
+    },
+    get broke() {
+      return broke
+    },
+    async settle() {
+      await attempts.ended()
+      attempts.throwIfFailed()
+      return new Map(
+        places.flatMap((place) => {
+          const why = down.get(place)
+          return why === undefined || place.target === undefined ? [] : [[place.target, why] as const]
+        }),
+      )
+    },
     async lockMissing(targets, broken) {
       for (const run of broken) brokenRuns.add(run)
       const missing = unasked.filter(({ target }) => target !== undefined && targets.includes(target))
@@ -167,9 +216,9 @@ export async function takeLocks(options: LockOptions): Promise<HeldLocks> {
         await take(place, false)
         unasked = unasked.filter((one) => one !== place)
       }
-      return names(missing)
     },
     release: async () => {
+      await attempts.ended()
       for (const place of unasked) await releaseLeftover(place, options)
       await release(taken)
     },
@@ -177,6 +226,46 @@ export async function takeLocks(options: LockOptions): Promise<HeldLocks> {
 }
 
 const isNode = ({ target }: LockPlace): boolean => target !== undefined
+
+/** A wrong host key, a password that nobody gives and a bug are no reasons to go on without a node. */
+const isNoAnswer = (error: unknown): error is FailedError =>
+  error instanceof FailedError && (error.cause === undefined || error.cause instanceof FailedError)
+
+/** How long a place is waited for in a hurry. A login over a slow line takes one or two seconds. */
+const momentMs = 2_500
+
+async function forAMoment(clock: Clock, work: Promise<void>): Promise<void> {
+  const over = new AbortController()
+  await Promise.race([work, clock.sleep(momentMs, over.signal)]).finally(() => over.abort())
+}
+
+/** Attempts to lock that go on while nobody waits for them. None of these promises rejects. */
+class Attempts {
+  readonly #open = new Map<LockPlace, Promise<void>>()
+  readonly #errors: unknown[] = []
+
+  add(place: LockPlace, attempt: Promise<void>): Promise<void> {
+    const ended = attempt.catch((error) => void this.#errors.push(error)).finally(() => this.#open.delete(place))
+    this.#open.set(place, ended)
+    return ended
+  }
+
+  open(): LockPlace[] {
+    return [...this.#open.keys()]
+  }
+
+  async until(isEnough: () => boolean): Promise<void> {
+    while (this.#open.size > 0 && !isEnough()) await Promise.race(this.#open.values())
+  }
+
+  ended(): Promise<void> {
+    return this.until(() => false)
+  }
+
+  throwIfFailed(): void {
+    if (this.#errors.length > 0) throw this.#errors[0]
+  }
+}
 
 /** Waits for all places, so that none is locked after an error. Throws the error of the first one. */
 async function atOnce(places: readonly LockPlace[], work: (place: LockPlace) => Promise<void>): Promise<void> {
@@ -197,6 +286,8 @@ async function releaseLeftover(place: LockPlace, { owner, mayBeAlive }: LockOpti
   }
 }
 
+export const ifGoneForGood = 'If it is gone for good, see docs/recovery.md#a-node-that-does-not-answer'
+
 async function acquire(
   place: LockPlace,
   owner: LockOwner,
@@ -210,7 +301,7 @@ async function acquire(
     throw new FailedError(
       `${place.name} could not be locked: ${messageOf(cause)}`,
       {
-        next: 'No node is changed without its lock. When it answers again: migrate status. If it is gone for good, see docs/recovery.md#a-node-that-does-not-answer',
+        next: `No node is changed without its lock. When it answers again: migrate status. ${ifGoneForGood}`,
       },
       cause,
     )
@@ -228,107 +319,4 @@ function heldBy(holder: LockOwner, place: LockPlace, { owner, mayBeAlive }: Lock
   return new BlockedError(`${locked}${runId === owner.runId ? ', which may still be running' : ''}`, {
     next: `Ask ${user}. If run ${runId} is over, ${breakIt}`,
   })
-}
-
-/** A lock file on the operator's machine, 0600. It appears with its whole content, so nobody reads half of it. */
-export function localLock(path: string): LockPlace {
-  const inspect = async (): Promise<LockOwner | null> => {
-    const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {
-      if (error.code === 'ENOENT') return null
-      throw error
-    })
-    return text === null ? null : parseLock(path, text)
-  }
-  return {
-    name: path,
-    inspect,
-    async acquire(owner) {
-      const draft = `${path}.${randomUUID()}`
-      {
-        await using file = await open(draft, 'wx', 0o600)
-        await file.writeFile(`${JSON.stringify(owner)}\n`)
-        await file.sync()
-      }
-      try {
-        // Like O_EXCL, link fails when the name exists.
-        await link(draft, path)
-        await syncFolder(dirname(path))
-        return 'taken'
-      } catch (error) {
-        if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error
-        // null: its owner has just released it, so it is free for the next attempt.
-        return (await inspect()) ?? (await localLock(path).acquire(owner))
-      } finally {
-        await rm(draft, { force: true })
-      }
-    },
-    async release(nonce) {
-      if ((await inspect())?.nonce !== nonce) return
-      await rm(path, { force: true })
-      await syncFolder(dirname(path))
-    },
-  }
-}
-
-function parseLock(path: string, text: string): LockOwner {
-  try {
-    return lockOwnerSchema.parse(JSON.parse(text))
-  } catch (cause) {
-    throw new InputError(
-      `${path} is not a lock of migrate`,
-      { next: `If no other migrate runs on this cluster: rm ${path}` },
-      cause,
-    )
-  }
-}
-
-/** When a process started, in ticks since the boot. null: it does not run, or is a zombie. undefined: /proc can't be read. */
-function startTicksOf(pid: number): number | null | undefined {
-  try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
-    const [state, ...fields] = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
-    return state === 'Z' || state === 'X' ? null : Number(fields[18])
-  } catch {
-    return undefined
-  }
-}
-
-type Process = Pick<LockOwner, 'host' | 'bootId' | 'pid' | 'startTicks'>
-
-/**
- * Whether the process that took a lock may still run, as seen from `self`. On another host it may. On this host it does
- * not when the host has rebooted, when the process is gone, or when its pid now belongs to another process.
- */
-export function mayBeAlive(owner: Process, self: Process): boolean {
-  if (owner.host !== self.host) return true
-  if (owner.bootId !== self.bootId || owner.pid === self.pid) return false
-  try {
-    process.kill(owner.pid, 0)
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ESRCH') return false
-  }
-  const now = startTicksOf(owner.pid)
-  if (now === null) return false
-  return now === undefined || owner.startTicks === undefined || now === owner.startTicks
-}
-
-/** The number that every Linux gives to the PID namespace of the machine itself. */
-const machineNamespace = 'pid:[4026531836]'
-
-/** This process, as locks name it. A container is a host of its own, because a pid means nothing outside of it. */
-export async function thisProcess(): Promise<Process> {
-  const startTicks = startTicksOf(process.pid)
-  const namespace = await readlink('/proc/self/ns/pid').catch(() => machineNamespace)
-  return {
-    host: namespace === machineNamespace ? hostname() : `${hostname()}, container ${namespace}`,
-    pid: process.pid,
-    bootId: await readBootId(),
-    ...(typeof startTicks === 'number' ? { startTicks } : {}),
-  }
-}
-
-/** Identifies the current boot of this machine. Without /proc, all boots count as one: only the process itself tells then. */
-async function readBootId(): Promise<string> {
-  const text = await readFile('/proc/sys/kernel/random/boot_id', 'utf8').catch(() => 'unknown')
-  return text.trim()
 }

@@ -48,6 +48,8 @@ export interface TaskContext {
    * shown by `status` and the report. A `key` is recorded once in a run.
    */
   note(key: string, message: string): Promise<void>
+  /** Only in a rollback that goes on while nodes are down: these nodes. Nothing may be sent to them. */
+  readonly down?: readonly Target[]
 }
 
 /**
@@ -85,6 +87,16 @@ export interface Operation<Facts, World, Wanted, Change> {
   readonly undoUses?: z.ZodType
   /** `apply` does nothing. So nobody is asked about its step, and it may join a run that was planned without it. */
   readonly actsOnlyOnRollback?: true
+  /**
+   * For a change that leaves a program running on a node: replaces another release's with this one's. Each resume and rollback
+   * does that first, wherever the change is in force. Safe to repeat.
+   */
+  readonly renewal?: {
+    /** "the keeper" */
+    readonly of: string
+    /** @returns whether it replaced one */
+    run(world: World, target: Target, change: Change): Promise<boolean>
+  }
 }
 
 export type Undo<World, Change> =
@@ -221,7 +233,17 @@ export interface ChangeStep<Facts, World> extends StepBase {
   readonly checkedAgainBy?: string
   /** Absent: the step can't cut a target off. */
   guard?(facts: Facts, targets: readonly Target[]): Guard
+  /** Absent: a rollback ends before this step while a node is down. */
+  readonly undoWhileDown?: UndoWhileDown
 }
+
+/**
+ * What a rollback does with a step while a node is down. That node must be safe when it returns, at any time and with nobody there.
+ * - goes-on: undoes it wherever a target answers.
+ * - all-or-none: undoes it if all of its targets answer, and else ends before it.
+ * - waits: leaves it for later, and goes on to the steps before it.
+ */
+export type UndoWhileDown = 'goes-on' | 'all-or-none' | 'waits'
 
 /** Checks something. Waits up to `timeoutMs` until nothing blocks, then the run goes on. */
 export interface GateStep<Facts> extends StepBase {

@@ -74,6 +74,10 @@ export type EngineEvent =
   | { kind: 'run-started'; runId: string; plan: Plan; resumed: boolean }
   /** `unasked`: places that did not answer. `tookOver`: an earlier process of this run had left its lock. */
   | { kind: 'lock-taken'; places: readonly string[]; unasked: readonly string[]; tookOver: boolean }
+  /** These places may still answer, and what comes next needs to know. */
+  | { kind: 'locks-awaited'; places: readonly string[] }
+  /** The rollback goes on without these nodes. */
+  | { kind: 'nodes-down'; nodes: readonly { name: Target; error: string }[] }
   /** The journal's last line was incomplete, as after a power cut. It was moved to the file `asideName`. */
   | { kind: 'journal-mended'; line: number; asideName: string }
   /** An earlier release planned this run. The lists are those of RunbookChanges. */

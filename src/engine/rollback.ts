@@ -1,7 +1,10 @@
-import { BlockedError, InputError, messageOf } from '../base/errors.ts'
+import { BlockedError, FailedError, InputError, messageOf } from '../base/errors.ts'
 import { faultPoint } from './fault-point.ts'
+import { ifGoneForGood } from './lock.ts'
 import { type Plan, type PlannedStep, type Target, undoNote } from './model.ts'
-import { changeStep, lockTargets, type RunContext, type Session, stopRun, withSession } from './session.ts'
+import { leftText, type Undoing, urgentCount, withoutNodes } from './nodes-down.ts'
+import { noteUnrenewed, renew } from './renewal.ts'
+import { awaitLocks, changeStep, lockTargets, type RunContext, type Session, stopRun, withSession } from './session.ts'
 import { type IntentState, nextTaskId, nextUndoTaskId, notUndone, type RunState } from './state.ts'
 import { allEnded, endOnTrouble, runTask, type TaskTrouble, type Trouble } from './task.ts'
 import { reachableCheckpoints, waysOnText } from './ways-on.ts'
@@ -68,36 +71,94 @@ async function recordMissed<Facts, World>(
 
 /**
  * Undoes the run's changes in reverse order, with a journal record before each undo. Continues a rollback that was
- * interrupted.
+ * interrupted. While nodes are down, it undoes what is safe without them, and stops.
  * @param to id of the step whose checkpoint is kept; null undoes everything
  * @throws BlockedError: one of the changes can't be undone. Nothing was undone
  * @throws StoppedError, FailedError, InputError as execute
  */
 export async function rollback<Facts, World>(context: RunContext<Facts, World>, to: string | null): Promise<void> {
-  await withSession(context, (session) => undoSteps(session, to))
+  await withSession(context, (session) => undoSteps(session, to), { inHurry: true })
 }
 
 /** As rollback, within a session. */
 export async function undoSteps<Facts, World>(session: Session<Facts, World>, to: string | null): Promise<void> {
-  const { context, journal } = session
+  const { context, journal, locks } = session
   const state = session.state()
   if (state.finished === 'rolled-back') return
   const wanted = rollbackSteps(context.plan, state, to)
   refuseImpossible(session, state, wanted)
+  const command = `migrate rollback${to === null ? '' : ` --to ${to}`}`
+  const slow = locks.unlocked
+  await renew(session, (target) => !slow.includes(target), 'note')
+  let known: Down | undefined
+  const downNodes = async (): Promise<Down> => {
+    known ??= await awaitSlowNodes(session, slow)
+    return known
+  }
+  const stepsLeft = () => rollbackSteps(context.plan, session.state(), to).map((step) => undoing(session, step))
+  if (state.direction === 'forward') await refuseIfAllWaits(stepsLeft(), downNodes, command)
   if (state.direction !== 'rollback' || state.rollbackTo !== to) {
     const { user, host } = context.locks.owner
     await journal.append({ kind: 'rollback-started', to, operator: `${user}@${host}` })
   }
   await recordMissed(session, wanted)
-  const steps = rollbackSteps(context.plan, session.state(), to)
+  const steps = stepsLeft()
   const shown = steps.map(({ stepId, intents }) => ({ stepId, targets: targetsOf(intents) }))
   context.emit({ kind: 'rollback-started', runId: context.runId, to, steps: shown })
-  for (const step of steps) {
+  const urgent = urgentCount(steps)
+  for (const step of steps.slice(0, urgent)) await undoStep(session, step, command)
+  const down = await downNodes()
+  const names = [...down.keys()]
+  if (down.size > 0)
+    context.emit({ kind: 'nodes-down', nodes: [...down].map(([name, { message }]) => ({ name, error: message })) })
+  for (const step of withoutNodes(steps.slice(urgent), names)) {
     await lockTargets(session, targetsOf(step.intents))
-    await undoStep(session, step, `migrate rollback${to === null ? '' : ` --to ${to}`}`)
+    await undoStep(session, step, command)
+  }
+  const left = stepsLeft()
+  if (left[0] !== undefined) {
+    const reason = `the rest of the rollback waits for ${names.join(', ')}. Left ${leftText(left)}`
+    await stopRun(session, reason, left[0].stepId, whenBack(names, command))
   }
   await journal.append({ kind: 'rollback-finished', to })
   context.emit({ kind: 'rollback-finished', to })
+}
+
+/** Nodes that do not answer, with why. */
+type Down = ReadonlyMap<Target, FailedError>
+
+/** @param slow nodes that were not locked when the rollback began */
+async function awaitSlowNodes<Facts, World>(session: Session<Facts, World>, slow: readonly Target[]): Promise<Down> {
+  const down = await awaitLocks(session)
+  await renew(session, (target) => slow.includes(target) && !session.locks.unlocked.includes(target), 'note')
+  await noteUnrenewed(session, [...down.keys()])
+  return down
+}
+
+function undoing<Facts, World>(session: Session<Facts, World>, step: RollbackStep): RollbackStep & Undoing {
+  const { operation, undoWhileDown } = changeStep(session, step.stepId)
+  // Another step that undoes a lost one knows its operation, but not its place.
+  const whileDown = session.steps.has(step.stepId) ? undoWhileDown : undefined
+  return { ...step, acts: 'run' in operation.undo, whileDown }
+}
+
+const whenBack = (down: readonly Target[], command: string): string =>
+  `When ${down.join(', ')} ${down.length === 1 ? 'answers' : 'answer'} again: ${command}. ${ifGoneForGood}`
+
+/** A rollback that can undo nothing does not begin, so the run can still go either way. */
+async function refuseIfAllWaits(
+  steps: readonly Undoing[],
+  downNodes: () => Promise<Down>,
+  command: string,
+): Promise<void> {
+  const acts = (some: readonly Undoing[]) => some.some((step) => step.acts)
+  if (!acts(steps) || acts(steps.slice(0, urgentCount(steps)))) return
+  const down = await downNodes()
+  const names = [...down.keys()]
+  if (acts(withoutNodes(steps, names))) return
+  const why = [...down.values()].map(({ message }) => message)
+  const unsafe = `Nothing was rolled back: from where this run stands, ${names.join(', ')} would return to a cluster that it does not fit`
+  throw new FailedError([...why, unsafe].join('\n'), { next: whenBack(names, command) })
 }
 
 const targetsOf = (intents: readonly IntentState[]): Target[] => [...new Set(intents.map(({ target }) => target))]
@@ -162,7 +223,7 @@ async function undoIntent<Facts, World>(
   await journal.append({ kind: 'undo-intent', ...about })
   context.emit({ kind: 'undo-started', stepId, target, taskId, how, timeoutMs })
   const startedMs = context.clock.nowMs()
-  const trouble = await runTask(session, { stepId, target, timeoutMs }, async (task) => {
+  const trouble = await runTask(session, { stepId, target, timeoutMs, down: session.locks.unlocked }, async (task) => {
     faultPoint('task.beforeUndo', stepId)
     if ('run' in undo) await undo.run(context.world, target, change, task)
     if ('run' in undo && isLast) await undo.verify?.(context.world, target, change, task)

@@ -50,6 +50,8 @@ export interface Session<Facts, World> {
   facts: Facts
   /** The gates that come next, if `facts` were read for them too. */
   readFor: readonly string[]
+  /** The places whose locks are in the journal. */
+  recordedLocks: readonly string[]
   state(): RunState
 }
 
@@ -57,12 +59,14 @@ export interface Session<Facts, World> {
  * Takes the locks, opens the journal and calls `work`. Releases the locks when the run has finished, was rolled back,
  * or has changed nothing. An unfinished run keeps them: a cluster between two networks must not be changed by another
  * operator.
+ * @param inHurry `work` begins as soon as some nodes are locked, and must call `awaitLocks` before it needs the others
  */
 export async function withSession<Facts, World, Result>(
   context: RunContext<Facts, World>,
   work: (session: Session<Facts, World>) => Promise<Result>,
+  { inHurry = false } = {},
 ): Promise<Result> {
-  const locks = await takeLocks(context.locks)
+  const locks = await takeLocks(context.locks, inHurry ? context.clock : undefined)
   let session: Session<Facts, World> | null = null
   const stopRequested = (): void => {
     context.emit({ kind: 'stop-requested' })
@@ -140,9 +144,9 @@ async function openSession<Facts, World>(
     const { name } = runbook
     await journal.append({ kind: 'run-started', runId, planId, planDigest, runbook: name, params, ...writer })
   }
-  await recordLocks(context, journal, locks)
+  const recordedLocks = await recordLocks(context, journal, locks)
   const facts = factsSoFar(context, steps, before)
-  return { context: { ...context, plan: carriedOn }, journal, locks, steps, facts, readFor: [], state }
+  return { context: { ...context, plan: carriedOn }, journal, locks, steps, facts, readFor: [], recordedLocks, state }
 }
 
 function checkIdentity<Facts, World>(
@@ -184,7 +188,7 @@ async function recordLocks<Facts, World>(
   context: RunContext<Facts, World>,
   journal: Journal,
   locks: HeldLocks,
-): Promise<void> {
+): Promise<string[]> {
   const { nonce, tookOver, broke } = locks
   const places = [...locks.places]
   const unasked = [...locks.unasked]
@@ -194,17 +198,42 @@ async function recordLocks<Facts, World>(
   const took = tookOver === null ? {} : { tookOver: tookOver.nonce }
   await journal.append({ kind: 'lock-taken', nonce, places, unasked, ...took })
   context.emit({ kind: 'lock-taken', places, unasked, tookOver: tookOver !== null })
+  return places
+}
+
+/**
+ * Waits for the places that were slow when the session began in a hurry.
+ * @returns the nodes that do not answer, with why
+ */
+export async function awaitLocks<Facts, World>(
+  session: Session<Facts, World>,
+): Promise<ReadonlyMap<Target, FailedError>> {
+  const { context, journal, locks, state } = session
+  if (locks.awaited.length > 0) context.emit({ kind: 'locks-awaited', places: locks.awaited })
+  const down = await locks.settle()
+  const { broke } = locks
+  if (broke !== null && !state().brokenRuns.has(broke.runId))
+    await journal.append({ kind: 'lock-broken', nonce: broke.nonce, runId: broke.runId, user: broke.user })
+  await recordLaterLocks(session)
+  return down
+}
+
+async function recordLaterLocks<Facts, World>(session: Session<Facts, World>): Promise<void> {
+  const { context, journal, locks, recordedLocks } = session
+  const places = locks.places.filter((place) => !recordedLocks.includes(place))
+  if (places.length === 0) return
+  session.recordedLocks = [...recordedLocks, ...places]
+  await journal.append({ kind: 'lock-taken', nonce: locks.nonce, places, unasked: [] })
+  context.emit({ kind: 'lock-taken', places, unasked: [], tookOver: false })
 }
 
 /** Call it before changing these targets: some may not have answered when the locks were taken. */
 export async function lockTargets<Facts, World>(
-  { context, journal, locks, state }: Session<Facts, World>,
+  session: Session<Facts, World>,
   targets: readonly Target[],
 ): Promise<void> {
-  const places = await locks.lockMissing(targets, state().brokenRuns)
-  if (places.length === 0) return
-  await journal.append({ kind: 'lock-taken', nonce: locks.nonce, places, unasked: [] })
-  context.emit({ kind: 'lock-taken', places, unasked: [], tookOver: false })
+  await session.locks.lockMissing(targets, session.state().brokenRuns)
+  await recordLaterLocks(session)
 }
 
 /** The initial facts, with the run's changes so far predicted. */

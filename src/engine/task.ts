@@ -8,6 +8,7 @@ export interface Task {
   stepId: string
   target: Target
   timeoutMs: number
+  down?: readonly Target[]
 }
 
 /** How a task ended when it did not succeed. */
@@ -23,7 +24,7 @@ export type Trouble =
  */
 export async function runTask<Facts, World>(
   session: Session<Facts, World>,
-  { stepId, target, timeoutMs }: Task,
+  { stepId, target, timeoutMs, down = [] }: Task,
   work: (task: TaskContext) => Promise<void>,
 ): Promise<Trouble | null> {
   const { runId, clock, emit, interrupts } = session.context
@@ -50,11 +51,8 @@ export async function runTask<Facts, World>(
       said = message
       emit({ kind: 'task-said', stepId, target, message })
     },
-    note: async (key, message) => {
-      if (session.state().notes.some((note) => note.key === key)) return
-      await session.journal.append({ kind: 'noted', stepId, target, key, message })
-      emit({ kind: 'task-noted', stepId, target, message })
-    },
+    note: (key, message) => note(session, { stepId, target }, key, message),
+    ...(down.length > 0 && { down }),
   }
   try {
     signal.throwIfAborted()
@@ -69,6 +67,18 @@ export async function runTask<Facts, World>(
   } finally {
     over.abort()
   }
+}
+
+/** TaskContext.note */
+export async function note<Facts, World>(
+  { context, journal, state }: Session<Facts, World>,
+  { stepId, target }: Pick<Task, 'stepId' | 'target'>,
+  key: string,
+  message: string,
+): Promise<void> {
+  if (state().notes.some((one) => one.key === key)) return
+  await journal.append({ kind: 'noted', stepId, target, key, message })
+  context.emit({ kind: 'task-noted', stepId, target, message })
 }
 
 /** Rejects when `signal` is aborted. Stops listening when `over` is. */

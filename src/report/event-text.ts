@@ -53,6 +53,10 @@ export function eventText(event: EngineEvent): string | null {
       const tookOver = event.tookOver ? ', taken over from an earlier process of this run that is gone' : ''
       return visible(`locked: ${event.places.join(', ')}${tookOver}${unasked}`)
     }
+    case 'locks-awaited':
+      return visible(`waiting for an answer: ${event.places.join(', ')}`)
+    case 'nodes-down':
+      return event.nodes.map(({ name, error }) => visible(`going on without ${name}: ${error}`)).join('\n')
     case 'journal-mended':
       return visible(`the journal ended in an incomplete line (${event.line}), which is kept in ${event.asideName}`)
     case 'release-changed': {

@@ -22,6 +22,8 @@ const bodies = {
     steps: z.array(z.strictObject({ stepId, title: z.string(), phaseId: z.string(), targets: z.array(target) })),
   },
   'lock-taken': { places: z.array(z.string()), unasked: z.array(z.string()), tookOver: z.boolean() },
+  'locks-awaited': { places: z.array(z.string()) },
+  'nodes-down': { nodes: z.array(z.strictObject({ name: target, error: z.string() })) },
   'journal-mended': { line: z.int(), asideName: z.string() },
   'release-changed': {
     ...{ from: z.string(), to: z.string() },

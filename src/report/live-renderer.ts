@@ -50,6 +50,13 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now): Renderer {
         close()
         say(event)
         break
+      case 'nodes-down': {
+        const answers = (target: string) => !event.nodes.some(({ name }) => name === target)
+        undoTargets = new Map([...undoTargets].map(([stepId, targets]) => [stepId, targets.filter(answers)]))
+        close()
+        say(event)
+        break
+      }
       case 'undo-started':
         if (undoing !== event.stepId) {
           undoing = event.stepId
@@ -64,7 +71,8 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now): Renderer {
         display?.said(event.target, visible(event.message))
         break
       case 'task-noted':
-        noted.push(text)
+        if (display === null) say(event)
+        else noted.push(text)
         display?.said(event.target, text)
         break
       case 'task-in-doubt':
@@ -98,6 +106,7 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now): Renderer {
       case 'stopped':
         close()
         break
+      case 'locks-awaited':
       case 'run-finished':
       case 'rollback-finished':
         close()

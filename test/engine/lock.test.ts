@@ -3,7 +3,8 @@ import { mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promise
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { type LockOwner, localLock, mayBeAlive, takeLocks, thisProcess } from '../../src/engine/lock.ts'
+import { localLock, mayBeAlive, thisProcess } from '../../src/engine/local-lock.ts'
+import { type LockOwner, takeLocks } from '../../src/engine/lock.ts'
 import { MemoryLock } from './toy/machine.ts'
 
 let dir = ''
@@ -184,12 +185,14 @@ test('a node that did not answer is locked before it is changed; a lock of a bro
   let isSilent = true
   late.acquire = (one) => (isSilent ? Promise.reject(new Error('silent')) : acquire(one))
   const held = await takeLocks({ places: [local, late], owner: owner(), ...gone })
-  expect(await held.lockMissing(['b'], [])).toEqual([])
+  await held.lockMissing(['b'], [])
+  expect(held.unlocked).toEqual(['a'])
   await expect(held.lockMissing(['a'], [])).rejects.toThrow(/node a could not be locked: silent/)
   isSilent = false
   late.holder = owner({ nonce: 'theirs', runId: 'r2', user: 'bob' })
   await expect(held.lockMissing(['a'], [])).rejects.toThrow(/node a: locked by bob/)
-  expect(await held.lockMissing(['a'], ['r2'])).toEqual(['node a'])
+  await held.lockMissing(['a'], ['r2'])
+  expect([held.places, held.unlocked]).toEqual([[local.name, 'node a'], []])
   expect(late.holder?.nonce).toBe('mine')
   await held.release()
   expect([local.holder, late.holder]).toEqual([null, null])

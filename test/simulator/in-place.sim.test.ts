@@ -131,10 +131,9 @@ describe('a node loses power in the trial', () => {
     expect(broken(simulation)).toEqual([])
   })
 
-  test('a rollback waits for it; the ConfigMap takes the others back, and it follows when it boots', async () => {
+  test('without migrate, the ConfigMap takes the others back, and it follows when it boots', async () => {
     const simulation = at('trial-holds')
     simulation.powerOff('a1', 60_000)
-    expect(await go(simulation, 'back', 'proved')).toMatch(/a1 could not be locked/)
     expect(networksOf(simulation)).toEqual({ ...allOn('cilium'), a1: null })
     Object.assign(simulation.state.objects['ConfigMap kube-system/cni-migrate-handover'], {
       data: { network: 'flannel' },

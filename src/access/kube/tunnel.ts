@@ -51,29 +51,52 @@ export function route(servers: readonly Node[]): Route {
   }
   // Read when they are first needed, and kept in memory only.
   let credentials: Credentials | undefined
+  const openOn = async (index: number, server: Node) => {
+    try {
+      credentials ??= await readCredentials(server)
+      return { index, credentials, stream: await server.connect('127.0.0.1', credentials.port) }
+    } catch (error) {
+      if (error instanceof UnreachableError) unreachable.add(index)
+      throw new KubeUnreachableError(`${server.name}: ${messageOf(error)}`)
+    }
+  }
   return {
     async open() {
-      const failures: string[] = []
       for (const [index, server] of servers.entries()) if (unreachable.has(index)) void checkAgain(index, server)
+      const attempts: ReturnType<typeof openOn>[] = []
       for (const index of inOrder()) {
         const server = servers[index]
         if (!server) continue
-        try {
-          credentials ??= await readCredentials(server)
-          const stream = await server.connect('127.0.0.1', credentials.port)
-          first = index
-          return { stream, credentials }
-        } catch (error) {
-          if (error instanceof UnreachableError) unreachable.add(index)
-          failures.push(`${server.name}: ${messageOf(error)}`)
-        }
+        attempts.push(openOn(index, server))
+        if (await hasOpenedSoon(attempts)) break
       }
-      throw new KubeUnreachableError(`the Kubernetes API does not answer on any server (${failures.join('; ')})`)
+      const { index, ...opened } = await Promise.any(attempts).catch(({ errors }: AggregateError) => {
+        const why = errors.map(messageOf).join('; ')
+        throw new KubeUnreachableError(`the Kubernetes API does not answer on any server (${why})`)
+      })
+      first = index
+      for (const attempt of attempts) attempt.then((one) => one.index === index || one.stream.destroy()).catch(() => {})
+      return opened
     },
     rotate() {
       first = (first + 1) % Math.max(servers.length, 1)
     },
   }
+}
+
+/** Then the next server is tried as well: a connection to one that is off takes ten seconds to fail. */
+const nextServerAfterMs = 1_500
+
+/** Resolves when one of the attempts has succeeded, when the last has failed, or after a short time. */
+function hasOpenedSoon(attempts: readonly Promise<unknown>[]): Promise<boolean> {
+  const { promise, resolve } = Promise.withResolvers<boolean>()
+  const timer = setTimeout(resolve, nextServerAfterMs, false)
+  for (const attempt of attempts)
+    attempt.then(
+      () => resolve(true),
+      () => attempt === attempts.at(-1) && resolve(false),
+    )
+  return promise.finally(() => clearTimeout(timer))
 }
 
 async function readCredentials(server: Node): Promise<Credentials> {

@@ -16,6 +16,7 @@ const admit = (way: Pick<Change, 'title' | 'why' | 'targets' | 'risk'>): ChangeB
   kind: 'change',
   ...way,
   operation: bind(ciliumAdmitted, () => undefined),
+  undoWhileDown: 'goes-on',
   order: 'parallel',
   timeoutMs: minutes(10),
   takesMs: 10_000,

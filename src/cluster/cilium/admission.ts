@@ -5,6 +5,7 @@ import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { agentProblem, tunnelProblem } from './health.ts'
 import { admittedLabel, hasLabels, type Labels, labelRemoval, labelsOf, withLabels } from './labels.ts'
+import { unmarkNode } from './uninstalled.ts'
 import { mapsToSettle, waitForAgents } from './wait-for-agents.ts'
 
 const node = { apiVersion: 'v1', kind: 'Node' }
@@ -46,6 +47,9 @@ export const ciliumAdmitted: Operation<Facts, World, undefined, Record<never, ne
         const hasAgent = cilium.daemonSet !== null && cilium.agents.some((agent) => agent.node === target)
         return hasAgent ? 'it still runs' : null
       })
+      // The operator taints a node while its agent ends. The uninstall removes that, but waits for nodes that are down.
+      const tainted = task.down === undefined ? null : await world.kube.get(node, target)
+      if (tainted !== null) await unmarkNode(world.kube, tainted)
     },
   },
 }

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import type { KubeApi } from '../../access/kube/api.ts'
+import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { waitFor } from '../steps/wait-for.ts'
@@ -137,12 +137,15 @@ export async function stopOperator(world: Pick<World, 'kube' | 'clock'>, task: T
     const pods = await kube.list(pod, { namespace, labelSelector: 'io.cilium/app=operator' })
     return pods.length > 0 ? `${pods.length} pods still exist` : null
   })
-  for (const object of await kube.list(node)) {
-    const { metadata, spec, status } = nodeSchema.parse(object)
-    const taints = spec.taints ?? []
-    const others = taints.filter((taint) => !isOperators(taint))
-    if (others.length < taints.length) await kube.patch(node, metadata.name, undefined, { spec: { taints: others } })
-    for (const { type, reason } of status?.conditions ?? [])
-      if (reason === 'CiliumIsUp') await kube.deleteNodeCondition(metadata.name, type)
-  }
+  for (const object of await kube.list(node)) await unmarkNode(kube, object)
+}
+
+/** Removes what the operator wrote to a node. It writes nothing to one that has no agent's pod. */
+export async function unmarkNode(kube: KubeApi, object: KubeObject): Promise<void> {
+  const { metadata, spec, status } = nodeSchema.parse(object)
+  const taints = spec.taints ?? []
+  const others = taints.filter((taint) => !isOperators(taint))
+  if (others.length < taints.length) await kube.patch(node, metadata.name, undefined, { spec: { taints: others } })
+  for (const { type, reason } of status?.conditions ?? [])
+    if (reason === 'CiliumIsUp') await kube.deleteNodeCondition(metadata.name, type)
 }

@@ -35,6 +35,7 @@ const onOneServer = ({ lifeboat }: Inventory, datastore: Datastore) =>
     kind: 'change',
     why: 'It is the last resort. It restores API objects, not the network of the nodes.',
     targets: () => [lifeboat],
+    undoWhileDown: 'goes-on',
     order: 'serial',
     risk: 'none: a large database takes a while',
     timeoutMs: minutes(15),

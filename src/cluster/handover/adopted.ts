@@ -64,6 +64,11 @@ export const podsAdopted: Operation<Facts, World, undefined, { pluginFolder: str
   undo: {
     how: "delete the endpoints, remove Cilium's programs from the pods' interfaces, and give these their names back",
     async run(world, target, _change, task) {
+      // A node that was down at the switch back follows when its K3s has started.
+      await waitFor(world, task, `${target} to read that flannel carries the pods`, async () => {
+        const handover = handoverOf(await world.look(['handover'], [target]), target)
+        return handover?.keeperRuns && handover.network !== 'flannel' ? 'it has not switched back yet' : null
+      })
       await tell(world, target, ['release'], task.remainingMs())
     },
   },

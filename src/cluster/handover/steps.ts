@@ -48,6 +48,8 @@ export const handoverSteps = {
     title: 'Record in the cluster that flannel carries the pods',
     why: 'Every node follows this one record, also when this machine is gone.',
     operation: bind(decisionMade, () => undefined),
+    // A node that returns learns from it that flannel carries the pods.
+    undoWhileDown: 'waits',
     risk: 'none',
     timeoutMs: minutes(1),
   },
@@ -57,6 +59,7 @@ export const handoverSteps = {
     title: "Start a service on each node that keeps the pods' routes on flannel",
     why: "Cilium's agent writes routes for the same addresses. The service also switches back when a switch is not confirmed.",
     operation: bind(standingBy, layout(context)),
+    undoWhileDown: 'goes-on',
     risk: 'none: the routes lead where they did',
     timeoutMs: minutes(2),
   }),
@@ -66,6 +69,7 @@ export const handoverSteps = {
     title: 'Give every running pod a Cilium endpoint',
     why: 'Cilium then knows each pod and its policies. flannel still carries every packet.',
     operation: bind(podsAdopted, () => undefined),
+    undoWhileDown: 'goes-on',
     risk: "with Linux before 6.2, each pod's interface is down for a millisecond",
     timeoutMs: minutes(10),
     takesMs: 10_000,
@@ -91,6 +95,8 @@ export const handoverSteps = {
     title: 'Switch all nodes to Cilium at the same moment',
     why: 'flannel and kube-router stand by, and K3s is not touched. A rollback switches back in seconds.',
     operation: bind(switched, () => undefined),
+    // Its keeper takes a node that returns to flannel. After `commit` it would not, so a rollback ends there.
+    undoWhileDown: 'goes-on',
     risk: 'if Cilium drops what flannel carried, that lasts until the probes have found it',
     outage: {
       what: 'packets between nodes. Open TCP connections survive, but for two kinds: one through a Service or NodePort that is less than a second old, and one of a pod to itself through a Service',

@@ -4,7 +4,7 @@
  */
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
-import { waitFor } from '../steps/wait-for.ts'
+import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { decide } from './decision.ts'
 import type { Network } from './facts.ts'
@@ -17,7 +17,7 @@ const answerMs = 5_000
 /** For a node that has just failed: the others wait for it. */
 const secondChanceMs = 1_000
 
-type Switching = Pick<World, 'nodes' | 'kube' | 'clock'>
+type Switching = Pick<World, 'inventory' | 'nodes' | 'kube' | 'clock'>
 
 /** Also limits the time for opening a connection, which a command's own limit leaves out. */
 async function tellSoon(world: Switching, node: string, command: string[], withinMs = answerMs): Promise<string> {
@@ -79,10 +79,22 @@ async function meanwhile(
   }
 }
 
+/** The servers that are left elect a leader within seconds, if they are enough. */
+const quorumMs = 30_000
+
 /** Writes the decision, and waits until these nodes have read it. */
 async function confirm(world: Switching, nodes: readonly string[], network: Network, task: TaskContext) {
+  const down = world.inventory.nodes.filter(({ name, role }) => role === 'server' && task.down?.includes(name))
+  const untilMs = world.clock.nowMs() + quorumMs
   await waitFor(world, task, `the API to take the decision for ${network}`, async () => {
-    await decide(world.kube, network)
+    await decide(world.kube, network).catch((error: unknown) => {
+      if (!(error instanceof MigrateError) || down.length === 0 || world.clock.nowMs() < untilMs) throw error
+      const names = down.map(({ name }) => name).join(', ')
+      throw new HopelessError(
+        `${error.message}. Too few servers are left without ${names}. When the API is back, every node follows its ConfigMap, which may still name Cilium`,
+        { next: `Bring back ${names}` },
+      )
+    })
     return null
   })
   const problem = async () => {
@@ -121,8 +133,13 @@ export async function switchToCilium(
   )
 }
 
+const backText = (missing: readonly string[]): string =>
+  missing.length === 0
+    ? 'flannel carries the pods again'
+    : `flannel carries the pods again, except on ${missing.join(', ')}. A node that does not answer follows by itself when it reaches the API`
+
 /**
- * Switches the nodes that answer, without waiting for the others or for the API.
+ * Switches the nodes that answer, without waiting for the others or for the API. Those that the task knows to be down are no failure.
  * @param suspect the node on which the switch to Cilium failed
  * @throws FailedError with the nodes that did not answer. They follow when they read the decision
  */
@@ -135,12 +152,18 @@ export async function switchToFlannel(world: Switching, task: TaskContext, suspe
       failures.push(messageOf(one.reason))
       return []
     })
+  const { down = [] } = task
+  const asked = world.nodes.names.filter((node) => !down.includes(node))
   const clocks = await answered(
-    world.nodes.names.map((node) => clockOf(world, node, 'flannel', node === suspect ? secondChanceMs : answerMs)),
+    asked.map((node) => clockOf(world, node, 'flannel', node === suspect ? secondChanceMs : answerMs)),
   )
   const nodes = (await answered(propose(world, clocks, 'flannel'))).map(({ node }) => node)
   const renewAll = () => Promise.allSettled(nodes.map((node) => renew(world, node, 'flannel')))
-  await meanwhile(world, task, renewAll, (own) => confirm(world, nodes, 'flannel', own))
+  const missing = world.nodes.names.filter((node) => !nodes.includes(node))
+  await meanwhile(world, task, renewAll, async (own) => {
+    if (nodes.length > 0) await task.note(`switched back at ${world.clock.nowMs()}`, backText(missing))
+    await confirm(world, nodes, 'flannel', own)
+  })
   if (failures.length > 0)
     throw new FailedError(
       `${failures.join('; ')}. The other nodes are on flannel. A node that missed this follows by itself when it reaches the API`,

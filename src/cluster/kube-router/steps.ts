@@ -52,6 +52,7 @@ export const kubeRouterSteps = {
     title: "Remove kube-router's frozen rules and ipsets",
     why: 'Nothing updates them, so they refuse every new pod address.',
     operation: bind(frozenRulesPurged, () => undefined),
+    undoWhileDown: 'goes-on',
     targets: all,
     order: 'serial',
     risk: 'connections that these rules refuse work afterwards. NetworkPolicies are enforced only if another policy controller runs',

@@ -73,7 +73,7 @@ const toFlannel = {
 }
 
 export const podSteps = {
-  quiet: quiet,
+  quiet: { ...quiet, undoWhileDown: 'goes-on' },
 
   unquiet: {
     ...quiet,

@@ -11,6 +11,7 @@ export const policySteps = {
     title: 'Correct NetworkPolicies that mean something else under Cilium',
     why: 'Under kube-router nothing changes. Under Cilium they will mean what they mean today.',
     operation: bind(policiesCorrected, () => cilium),
+    undoWhileDown: 'waits',
     targets: () => [CLUSTER],
     order: 'serial',
     risk: 'a tool that deploys your policies can undo it: correct them there too',

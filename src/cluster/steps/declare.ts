@@ -42,7 +42,7 @@ export const rollbackOnly = <Note>({
   title,
   operation,
   ...rest
-}: Pick<Change, 'title' | 'why' | 'targets' | 'order' | 'timeoutMs' | 'when'> & {
+}: Pick<Change, 'title' | 'why' | 'targets' | 'order' | 'timeoutMs' | 'when' | 'undoWhileDown'> & {
   operation: Operation<Facts, World, undefined, Note> & { actsOnlyOnRollback: true }
 }): RollbackBody => ({
   ...rest,

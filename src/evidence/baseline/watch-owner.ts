@@ -4,7 +4,7 @@ import { mustRun, script, scriptWithInput } from '../../access/ssh/run.ts'
 import { runFolder, stateFolder } from '../../access/ssh/state-folder.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { forgetProbe, stopProbe } from '../../cluster/probes/continuous.ts'
-import { mayBeAlive, thisProcess } from '../../engine/lock.ts'
+import { mayBeAlive, thisProcess } from '../../engine/local-lock.ts'
 
 const claimScript = shellFile(import.meta.url, './claim-watch.sh')
 const disclaimScript = shellFile(import.meta.url, './disclaim-watch.sh')

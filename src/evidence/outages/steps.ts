@@ -8,6 +8,7 @@ const measure: ChangeBody = {
   title: 'Probe chosen pairs of pods twice a second until the end',
   why: 'The outage of each pod is measured, not guessed.',
   operation: bind(measuring, () => ({ running: true })),
+  undoWhileDown: 'waits',
   targets: () => [CLUSTER],
   order: 'serial',
   risk: 'a few new connections a second to pods, host ports and kubelets',

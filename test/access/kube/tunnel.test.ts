@@ -1,3 +1,4 @@
+import { text } from 'node:stream/consumers'
 import { expect, test } from 'vitest'
 import { route } from '../../../src/access/kube/tunnel.ts'
 import { UnreachableError } from '../../../src/access/ssh/errors.ts'
@@ -47,6 +48,14 @@ test('an unreachable server delays only the first connection, and is used again 
     })
     .toContain('s1')
   expect(tries).toBe(2)
+})
+
+test('a server whose connection hangs does not keep the next one from being asked', async () => {
+  await using api = await shouting()
+  const hanging: Node = { ...aServer('s1', null), run: () => new Promise(() => {}) }
+  const { stream } = await route([hanging, aServer('s2', api.port)]).open()
+  stream.write('hello')
+  expect(await text(stream)).toBe('HELLO')
 })
 
 test('when no server can be reached, all are tried and the error names each', async () => {

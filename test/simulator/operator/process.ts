@@ -186,7 +186,7 @@ function mustBe(object: KubeObject | null): KubeObject {
 
 /** What changes a node's object, or the agent that runs there, is for that node. */
 function placeOf(request: ApiRequest): string {
-  if (request.verb === 'patch' && request.kind === 'Node') return request.name
+  if ((request.verb === 'patch' || request.verb === 'delete-condition') && request.kind === 'Node') return request.name
   const [, agentOf] =
     request.verb === 'delete' && request.kind === 'Pod' ? (/^cilium-\d+-(.+)$/.exec(request.name) ?? []) : []
   return agentOf ?? 'cluster'

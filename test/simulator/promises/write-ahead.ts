@@ -8,6 +8,9 @@ const isProbing = (what: string) => what.startsWith('[follow-targets]')
 const isVerifying = (what: string) =>
   /^\[((arm|renew|disarm|forget)-guard|release-agent|apply-policies-again)\]|^\[handover\] (ask|adopt)$/.test(what)
 
+/** Another release's keeper is replaced under the intent that installed it. */
+const isRenewing = (what: string) => /^\[put-program\]|^\[handover\] take-over/.test(what)
+
 /** P2. What writes goes to a target, or is of a step for the cluster, of which this process has an intent on the disk. */
 export const writeAhead: EnginePromise = {
   id: 'P2',
@@ -32,7 +35,7 @@ export const writeAhead: EnginePromise = {
       }
       if (entry.kind !== 'sent' || isLocking(entry.what)) continue
       if (isMeasured && isProbing(entry.what)) continue
-      const targets = [...(isVerifying(entry.what) ? standing : open).values()]
+      const targets = [...(isVerifying(entry.what) || isRenewing(entry.what) ? standing : open).values()]
       if (!targets.includes(entry.to) && !targets.includes('cluster')) broken.push(`${entry.what} on ${entry.to}`)
     }
     return broken

@@ -1,0 +1,67 @@
+/** A run can outlast an update of migrate. What it left running on nodes is renewed before anything relies on it. */
+import { messageOf } from '../base/errors.ts'
+import { toolVersion } from '../base/version.ts'
+import { undoerOf } from './earlier-run.ts'
+import { isEarlierRelease } from './formats.ts'
+import type { Target } from './model.ts'
+import type { Session } from './session.ts'
+import { notUndone } from './state.ts'
+import { allEnded, endOnTrouble, note, runTask } from './task.ts'
+import { waysOnText } from './ways-on.ts'
+
+const timeoutMs = 60_000
+
+/** For each step and target with a change in force that has a renewal. */
+const renewals = <Facts, World>({ context, steps, state }: Session<Facts, World>) =>
+  [...state().steps.values()].flatMap(({ stepId, tasks }) => {
+    const renewal = undoerOf(context.plan, steps, stepId)?.operation.renewal
+    return [...tasks.values()].flatMap((task) => {
+      const intent = notUndone(task).at(-1)
+      return renewal && intent ? [{ stepId, target: task.target, change: intent.change, renewal }] : []
+    })
+  })
+
+/**
+ * Renews on these targets, which must be locked.
+ * @param ifFailed nothing may bar the way back, so a rollback only notes a failure
+ */
+export async function renew<Facts, World>(
+  session: Session<Facts, World>,
+  isWanted: (target: Target) => boolean,
+  ifFailed: 'end' | 'note',
+): Promise<void> {
+  const wanted = renewals(session).filter(({ target }) => isWanted(target))
+  const ends = await allEnded(
+    wanted.map(async (one) => {
+      const { stepId, target, change, renewal } = one
+      const trouble = await runTask(session, { stepId, target, timeoutMs }, async (task) => {
+        if (!(await renewal.run(session.context.world, target, change))) return
+        const message = `${target}: replaced ${renewal.of} with that of migrate ${toolVersion()}`
+        await task.note(`renewed ${stepId} ${target} ${session.context.clock.nowMs()}`, message)
+      })
+      return { ...one, trouble }
+    }),
+  )
+  for (const { stepId, target, renewal, trouble } of ends) {
+    if (trouble === null) continue
+    const what = `renewing ${renewal.of}`
+    if (ifFailed === 'end' || trouble.kind === 'abandoned')
+      await endOnTrouble(session, stepId, what, [{ target, trouble }], waysOnText(session.state()))
+    else {
+      const key = `not renewed ${stepId} ${target} ${session.context.clock.nowMs()}`
+      await note(session, { stepId, target }, key, `${target}: ${what} failed: ${messageOf(trouble.error)}`)
+    }
+  }
+}
+
+/** Says which of these nodes may still run an earlier release's program. */
+export async function noteUnrenewed<Facts, World>(
+  session: Session<Facts, World>,
+  down: readonly Target[],
+): Promise<void> {
+  if (!isEarlierRelease(session.context.plan.toolVersion)) return
+  for (const { stepId, target, renewal } of renewals(session).filter((one) => down.includes(one.target))) {
+    const message = `${target} is down, and may have ${renewal.of} of an earlier release. The next resume or rollback that reaches ${target} replaces it`
+    await note(session, { stepId, target }, `down ${stepId} ${target} ${session.context.clock.nowMs()}`, message)
+  }
+}
