@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { InputError } from '../base/errors.ts'
-import { loadInventory } from '../inventory/load.ts'
+import { loadInventory, type OpenedInventory, openInventory } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { DriveFlags } from './options.ts'
 import { type Terminal, terminalOf } from './terminal.ts'
@@ -41,6 +41,11 @@ function definedOnly<T extends object>(flags: T): Partial<T> {
 /** @param checkFiles whether SSH keys and known_hosts must exist. Not needed when no node is contacted. */
 export function inventoryOf({ inventoryFile, stateDir }: CommonOptions, checkFiles: boolean): Inventory {
   return loadInventory(inventoryFile, { checkFiles, ...(stateDir === undefined ? {} : { stateDir }) })
+}
+
+/** The same for commands about runs that have begun, which need neither the chart nor the values file. */
+export function inventoryOfRuns({ inventoryFile, stateDir }: CommonOptions, checkFiles: boolean): OpenedInventory {
+  return openInventory(inventoryFile, { checkFiles, ...(stateDir === undefined ? {} : { stateDir }) })
 }
 
 /** @throws InputError when questions cannot be asked and `--yes` is missing */

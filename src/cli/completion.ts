@@ -5,13 +5,13 @@ import type { Command } from 'commander'
 import { MigrateError } from '../base/errors.ts'
 import { openRunStore, type RunSummary } from '../engine/run-store.ts'
 import { toRollBack } from '../engine/ways-on.ts'
-import { loadInventory } from '../inventory/load.ts'
+import { openInventory } from '../inventory/load.ts'
 import { defaultInventory } from './call.ts'
 
 /** Newest first. Empty without an inventory: completion must not fail. */
 async function knownRuns(): Promise<readonly RunSummary[]> {
   try {
-    const { stateDir, cluster } = loadInventory(defaultInventory(), { checkFiles: false })
+    const { stateDir, cluster } = openInventory(defaultInventory(), { checkFiles: false })
     // Opening a store creates its folders.
     if (!existsSync(stateDir)) return []
     return await (await openRunStore(stateDir, cluster.name)).runs()

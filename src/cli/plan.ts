@@ -17,6 +17,7 @@ import { changesText, digestsText, planText } from '../report/plan-text.ts'
 import { policiesLine } from '../report/policies-text.ts'
 import { wrap } from '../report/table.ts'
 import { runbookOf } from '../run/chosen-runbook.ts'
+import { releaseOfPlan } from '../run/kept-files.ts'
 import { OtherReleaseError } from '../run/plan-check.ts'
 import { choose, planFrom, readFacts, readPlan, withChart } from '../run/planning.ts'
 import { moveOf, restartsPods, waysToMove } from '../run/ways-to-move.ts'
@@ -82,13 +83,20 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
   }
 }
 
-/** A plan of another release is shown as it was written, with why it can't be run. */
+/** A plan of another release, or whose chart is gone, is shown as it was written, with why it can't be run. */
 async function showSaved(path: string, inventory: Inventory, flags: PlanFlags, options: CommonOptions): Promise<void> {
+  const written = (await readPlanFile(path)).plan
+  const { chart } = inventory.cilium
+  if ('path' in chart && chart.sha256 === null && 'sha256' in (releaseOfPlan(written)?.chart ?? {})) {
+    show(written, flags, options)
+    printNote(`${chart.path} can't be read. Without it, ${path} is shown unchecked, and can't be run or approved`)
+    return
+  }
   try {
     show((await readPlan(path, inventory, flags.runbook)).plan, flags, options)
   } catch (error) {
     if (!(error instanceof OtherReleaseError)) throw error
-    show((await readPlanFile(path)).plan, flags, options)
+    show(written, flags, options)
     printNote(`${error.message}. ${error.context.next}`)
   }
 }

@@ -13,11 +13,12 @@ import { comparePeriods } from '../evidence/baseline/compare-periods.ts'
 import { diagnose } from '../evidence/diagnosis/diagnose.ts'
 import { readRecordedAttempts } from '../evidence/outages/outage-probe.ts'
 import { outagesOf } from '../evidence/outages/outages.ts'
-import type { Inventory } from '../inventory/schema.ts'
+import type { OpenedInventory } from '../inventory/load.ts'
 import type { ReportData } from '../report/html/report-data.ts'
 import { failedBefore, interruptedBeforehand } from '../report/outages.ts'
+import { inventoryOfRun } from '../run/kept-files.ts'
 import { probeFolder } from '../run/probe-folder.ts'
-import { commonOptions, inventoryOf } from './call.ts'
+import { commonOptions, inventoryOfRuns } from './call.ts'
 import { baselineBefore, recordedFacts, savedEvidence, writeNamed } from './files.ts'
 import { policiesAfter } from './policies-after.ts'
 
@@ -29,7 +30,7 @@ interface Flags {
 
 export async function report({ run: runId, output, live }: Flags, self: Command): Promise<void> {
   const options = commonOptions(self)
-  const inventory = inventoryOf(options, false)
+  const inventory = inventoryOfRuns(options, false)
   const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
   const run = await store.openRun(runId ?? (await newest(store)))
   if (live) return await (await import('./live-report.ts')).reportLive(store, run, options.json)
@@ -50,8 +51,9 @@ async function newest(store: RunStore): Promise<string> {
 
 const startedMs = ({ state }: RunSummary) => Date.parse(state.startedAt ?? '')
 
-async function readRun(inventory: Inventory, store: RunStore, run: RunFiles): Promise<ReportData> {
+async function readRun(opened: OpenedInventory, store: RunStore, run: RunFiles): Promise<ReportData> {
   const { plan, facts } = await run.plan()
+  const inventory = inventoryOfRun(opened, run, plan)
   const known = factsSchema.safeParse(facts)
   const journal = await readJournal(run.journal)
   const state = foldState(journal)

@@ -4,7 +4,7 @@ import type { RollbackStep } from '../engine/rollback.ts'
 import { confirmsRollback } from '../report/prompts.ts'
 import { rollbackText } from '../report/rollback-text.ts'
 import { rollbackJob } from '../run/jobs.ts'
-import { commonOptions, inventoryOf, requireAnswers } from './call.ts'
+import { commonOptions, inventoryOfRuns, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
 import type { DriveFlags } from './options.ts'
 import { personAt, promptAsk } from './terminal.ts'
@@ -16,7 +16,7 @@ interface RollbackFlags extends DriveFlags {
 export async function rollBack(flags: RollbackFlags, self: Command): Promise<void> {
   const options = commonOptions(self)
   requireAnswers(flags, options, 'rollback')
-  const job = await rollbackJob(inventoryOf(options, true), personAt(options.terminal), flags)
+  const job = await rollbackJob(inventoryOfRuns(options, true), personAt(options.terminal), flags)
   const { run, plan, state, steps } = job
   const preview = { runId: run.runId, plan, state, steps, to: flags.to ?? null }
   if (!options.json) process.stdout.write(rollbackText(preview, options.terminal))

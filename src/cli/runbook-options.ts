@@ -81,12 +81,12 @@ async function namedFile(command: Command, args: readonly string[]): Promise<str
 }
 
 async function runbookIn(inventory: string | boolean | undefined): Promise<string | undefined> {
-  const [{ loadInventory }, { defaultInventory }] = await Promise.all([
+  const [{ openInventory }, { defaultInventory }] = await Promise.all([
     import('../inventory/load.ts'),
     import('./call.ts'),
   ])
   try {
-    return loadInventory(typeof inventory === 'string' ? inventory : defaultInventory(), { checkFiles: false }).runbook
+    return openInventory(typeof inventory === 'string' ? inventory : defaultInventory(), { checkFiles: false }).runbook
   } catch (error) {
     // The command reports it, unless an option is wrong too.
     if (error instanceof InputError) return undefined

@@ -7,7 +7,7 @@ import { journalLine } from '../report/journal-text.ts'
 import { isShown } from '../report/run-story.ts'
 import { statusText } from '../report/status-text.ts'
 import { heldLock } from '../run/locks.ts'
-import { commonOptions, inventoryOf } from './call.ts'
+import { commonOptions, inventoryOfRuns } from './call.ts'
 import { growing } from './following.ts'
 
 export async function status({ follow }: { follow?: true }, command: Command): Promise<void> {
@@ -15,7 +15,7 @@ export async function status({ follow }: { follow?: true }, command: Command): P
   const { json, terminal } = options
   if (follow && json)
     throw new InputError('--follow prints text, not JSON', { next: 'Without --json: migrate status --follow' })
-  const inventory = inventoryOf(options, false)
+  const inventory = inventoryOfRuns(options, false)
   const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
   if (follow) await followNewest(store)
   const runs = await store.runs()

@@ -14,6 +14,7 @@ import type { Path, Problem } from './problems.ts'
 import { isRunbookFile } from './runbook-name.ts'
 import type { ChartSource, Inventory, InventoryFile, InventoryNode } from './schema.ts'
 import { parseValuesFile } from './values-file/parse.ts'
+import type { Wanted } from './values-file/wanted.ts'
 
 interface LoadOptions {
   /**
@@ -24,40 +25,81 @@ interface LoadOptions {
   stateDir?: string
 }
 
+/** What an inventory's chart and values file hold. */
+export interface CiliumFiles {
+  chart: ChartSource
+  wanted?: Wanted | undefined
+}
+
+/** An inventory whose chart and values file were not read. They may be gone: a run has its own copies. */
+export interface OpenedInventory extends Omit<Inventory, 'digests' | 'cilium'> {
+  /** With absolute paths. */
+  named: { chart: { repo: string } | { path: string }; valuesFile: string | undefined }
+  /** undefined: it names none. @throws InputError, or the system's error */
+  readValuesFile(): Wanted | undefined
+  with(files: CiliumFiles): Inventory
+}
+
 /**
  * Reads, checks and resolves an inventory.
  * @throws InputError with file, line, column and key of every mistake
  */
 export function loadInventory(file: string, options: LoadOptions): Inventory {
+  const opened = open(file, options, (inventory, absolute) => [
+    ...unreadableValuesFile(inventory, absolute),
+    ...(options.checkFiles ? unreadableChart(inventory, absolute) : []),
+  ])
+  const { chart } = opened.named
+  return opened.with({ chart: 'path' in chart ? packedChart(chart.path) : chart, wanted: opened.readValuesFile() })
+}
+
+/** For commands about runs that have begun. @throws as loadInventory */
+export const openInventory = (file: string, options: LoadOptions): OpenedInventory => open(file, options, () => [])
+
+function open(
+  file: string,
+  options: LoadOptions,
+  more: (inventory: InventoryFile, absolute: (name: string) => string) => Problem[],
+): OpenedInventory {
   const path = resolve(file)
   const absolute = (name: string) => resolvePath(dirname(path), name)
   const missing: ExtraRule = (inventory) => [
     ...unexpandedStateDir(inventory, absolute),
-    ...unreadableValuesFile(inventory, absolute),
-    ...(options.checkFiles ? unreadableFiles(inventory, absolute) : []),
+    ...(options.checkFiles ? unreadableSshFiles(inventory, absolute) : []),
+    ...more(inventory, absolute),
   ]
   const bytes = readBytes(path, file)
   const parsed = parseInventory(bytes, file, missing)
-  const chart = 'path' in parsed.cilium.chart ? packedChart(absolute(parsed.cilium.chart.path)) : parsed.cilium.chart
-  const { valuesFile, ...cilium } = parsed.cilium
-  const wanted =
-    valuesFile === undefined ? undefined : parseValuesFile(readWritten(absolute(valuesFile), refuseOthers), valuesFile)
-
+  const { valuesFile, chart: source, ...cilium } = parsed.cilium
   const lifeboat = lifeboatOf(parsed)
   const { runbook } = parsed
-  return {
+  const common = {
     file: path,
-    digests: inventoryDigests(textOf(bytes, file), 'path' in chart ? chart.sha256 : null, wanted?.values),
     cluster: parsed.cluster,
     nodes: parsed.nodes.map((node) => resolveNode(parsed, node, dirname(path))),
     lifeboat,
     canary: canaryOf(parsed, lifeboat),
-    cilium: { ...cilium, chart, ...(wanted && { wanted }) },
     k3s: parsed.k3s,
     probes: parsed.probes,
     ...(parsed.approvals === undefined ? {} : { approvals: parsed.approvals }),
     ...(runbook === undefined ? {} : { runbook: isRunbookFile(runbook) ? absolute(runbook) : runbook }),
     stateDir: options.stateDir === undefined ? absolute(parsed.stateDir ?? '.migrate') : resolve(options.stateDir),
+  }
+  return {
+    ...common,
+    named: {
+      chart: 'path' in source ? { path: absolute(source.path) } : source,
+      valuesFile: valuesFile && absolute(valuesFile),
+    },
+    readValuesFile: () =>
+      valuesFile === undefined
+        ? undefined
+        : parseValuesFile(readWritten(absolute(valuesFile), refuseOthers), valuesFile),
+    with: ({ chart, wanted }) => ({
+      ...common,
+      digests: inventoryDigests(textOf(bytes, file), 'path' in chart ? chart.sha256 : null, wanted?.values),
+      cilium: { ...cilium, chart, ...(wanted && { wanted }) },
+    }),
   }
 }
 
@@ -65,7 +107,7 @@ export function loadInventory(file: string, options: LoadOptions): Inventory {
 export const valuesFileOf = ({ file, cilium }: Inventory): string | undefined =>
   cilium.wanted && resolvePath(dirname(file), cilium.wanted.file)
 
-function packedChart(path: string): ChartSource {
+export function packedChart(path: string): Extract<ChartSource, { path: string }> {
   try {
     const packed = readFileSync(path)
     const images = imagesOfChart(packed)
@@ -144,7 +186,7 @@ function unexpandedStateDir({ stateDir }: InventoryFile, absolute: (name: string
 }
 
 /** Files of the inventory that can't be read, or that others can change. */
-function unreadableFiles(inventory: InventoryFile, absolute: (name: string) => string): Problem[] {
+function unreadableSshFiles(inventory: InventoryFile, absolute: (name: string) => string): Problem[] {
   const named: { path: Path; file: string }[] = []
   const collect = (ssh: InventoryFile['ssh'], base: Path) => {
     if (ssh.identityFile !== undefined) named.push({ path: [...base, 'identityFile'], file: ssh.identityFile })
@@ -156,11 +198,11 @@ function unreadableFiles(inventory: InventoryFile, absolute: (name: string) => s
   }
   collect(inventory.ssh, ['ssh'])
   for (const [index, node] of inventory.nodes.entries()) if (node.ssh) collect(node.ssh, ['nodes', index, 'ssh'])
-  if ('path' in inventory.cilium.chart)
-    named.push({ path: ['cilium', 'chart', 'path'], file: inventory.cilium.chart.path })
-
   return named.flatMap(({ path, file }) => unreadable(path, file, absolute))
 }
+
+const unreadableChart = ({ cilium: { chart } }: InventoryFile, absolute: (name: string) => string): Problem[] =>
+  'path' in chart ? unreadable(['cilium', 'chart', 'path'], chart.path, absolute) : []
 
 /** No plan can be made without it, not even from saved facts. */
 function unreadableValuesFile({ cilium }: InventoryFile, absolute: (name: string) => string): Problem[] {

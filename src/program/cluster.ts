@@ -3,7 +3,7 @@ import { join, resolve } from 'node:path'
 import { InputError, messageOf } from '../base/errors.ts'
 import { type Finding, isBlocking, type Plan, type PlannedStep } from '../engine/model.ts'
 import { type EngineEvent, type StepAnswer, StoppedError } from '../engine/operator.ts'
-import { loadInventory } from '../inventory/load.ts'
+import { loadInventory, openInventory } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { eventLine, type RunEvent } from '../report/json-renderer.ts'
 import { connect, type Person } from '../run/connections.ts'
@@ -99,7 +99,8 @@ export interface Cluster {
 export function openCluster(inventoryFile: string, settings: ClusterOptions = {}): Cluster {
   const file = resolve(inventoryFile)
   const folder = settings.stateDir === undefined ? {} : { stateDir: resolve(settings.stateDir) }
-  const read = (checkFiles = true): Inventory => loadInventory(file, { checkFiles, ...folder })
+  const read = (): Inventory => loadInventory(file, { checkFiles: true, ...folder })
+  const open = (checkFiles = true) => openInventory(file, { checkFiles, ...folder })
   const person: Person = { secrets: { ask: settings.askSecret ?? nobodyToAsk }, note: settings.onNote ?? (() => {}) }
   return {
     async plan({ runbook, options = {} } = {}) {
@@ -116,15 +117,15 @@ export function openCluster(inventoryFile: string, settings: ClusterOptions = {}
       if (planned.plan.steps.length === 0) return { end: 'nothing-to-do', runId: null }
       return await drive(await runJob(inventory, planned, options.until), person, options)
     },
-    resume: async (options = {}) => await drive(await resumeJob(read(), person, options), person, options),
-    rollback: async (options = {}) => await drive(await rollbackJob(read(), person, options), person, options),
+    resume: async (options = {}) => await drive(await resumeJob(open(), person, options), person, options),
+    rollback: async (options = {}) => await drive(await rollbackJob(open(), person, options), person, options),
     async status() {
-      const inventory = read(false)
+      const inventory = open(false)
       const store = await storeOf(inventory)
       return statusOf(inventory.cluster.name, await store.runs(), (await heldLock(store))?.owner ?? null)
     },
     describe() {
-      const { cluster, stateDir } = read(false)
+      const { cluster, stateDir } = open(false)
       return { name: cluster.name, dir: join(stateDir, cluster.name) }
     },
     async drift(planFile, { runbook } = {}) {
@@ -138,7 +139,10 @@ export function openCluster(inventoryFile: string, settings: ClusterOptions = {}
       return { findings, blockers: findings.filter(isBlocking) }
     },
     async unreachable() {
-      await using cluster = connect(read(), person, 'read')
+      const inventory = open()
+      const { chart } = inventory.named
+      const unread = 'path' in chart ? { ...chart, sha256: null } : chart
+      await using cluster = connect(inventory.with({ chart: unread }), person, 'read')
       const { nodes } = cluster
       const tried = await Promise.allSettled(
         nodes.names.map((name) => nodes.get(name).run({ argv: ['true'], mode: 'read', timeoutMs: 15_000 })),

@@ -19,6 +19,7 @@ import { openRunStore, type RunFiles } from '../engine/run-store.ts'
 import type { RunContext } from '../engine/session.ts'
 import { outageProbe } from '../evidence/outages/outage-probe.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { helmsOf, lostChartOf } from './kept-download.ts'
 import { lockOptions, useLocks } from './locks.ts'
 import { clusterReader, lockPlaces, openRun } from './open-run.ts'
 import { refuseOtherInventory } from './plan-check.ts'
@@ -144,6 +145,7 @@ export async function connectRun(
   const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
   const cluster = connect(inventory, person, 'change', run)
   const { nodes, kube, reader } = cluster
+  const backups = fileBackups(run.backupsDir)
   const context = openRun({
     ...driving,
     inventory,
@@ -157,7 +159,8 @@ export async function connectRun(
     runId: run.runId,
     journal: run.journal,
     records: run.records,
-    backups: fileBackups(run.backupsDir),
+    backups,
+    lostChart: lostChartOf(backups, helmsOf(initialFacts, nodes)),
     probe: outageProbe({
       nodes,
       clock: systemClock,

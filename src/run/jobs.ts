@@ -11,13 +11,16 @@ import { linesOf } from '../engine/gate-step.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
 import { type RollbackStep, rollback, rollbackSteps } from '../engine/rollback.ts'
-import { openRunStore, type RunFiles, type RunStore } from '../engine/run-store.ts'
+import { openRunStore, type RunFiles, type RunStore, type RunSummary } from '../engine/run-store.ts'
 import type { RunContext } from '../engine/session.ts'
 import type { RunState } from '../engine/state.ts'
 import { toRollBack } from '../engine/ways-on.ts'
+import type { OpenedInventory } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { fileOfRun, keepCopy } from './chosen-runbook.ts'
 import { connectRun, type Driving, type Person } from './connections.ts'
+import { helmsOf, keepDownload } from './kept-download.ts'
+import { inventoryToGoOn, keepFiles } from './kept-files.ts'
 import { continuedPlan } from './plan-check.ts'
 import { type Planned, timeId } from './planning.ts'
 import { refuseNewNodes, removesCilium } from './rollback-check.ts'
@@ -30,10 +33,11 @@ export interface Job {
   own: RunbookFile | undefined
   /** As this release carries it on. */
   plan: Plan
-  work(context: RunContext<Facts, World>): Promise<RunEnd>
+  work(context: RunContext<Facts, World>, person: Person): Promise<RunEnd>
 }
 
-export const storeOf = ({ stateDir, cluster }: Inventory): Promise<RunStore> => openRunStore(stateDir, cluster.name)
+export const storeOf = ({ stateDir, cluster }: Pick<Inventory, 'stateDir' | 'cluster'>): Promise<RunStore> =>
+  openRunStore(stateDir, cluster.name)
 
 /**
  * Refuses before anything is locked or written. The run's own checks would find the same later.
@@ -79,13 +83,19 @@ function refuseUnknownStep({ steps }: Plan, until: string | undefined): void {
 export async function runJob(inventory: Inventory, { own, ...file }: Planned, until: string | undefined): Promise<Job> {
   const run = await (await storeOf(inventory)).createRun(timeId(new Date()), file)
   if (own !== undefined) await keepCopy(run, own)
+  await keepFiles(run, inventory)
   const plan = continuedPlan(file, inventory, own)
-  return { inventory, run, file, own, plan, work: (context) => execute(context, until) }
+  const work: Job['work'] = async (context, { note }) => {
+    const { initialFacts: facts, world } = context
+    await keepDownload({ plan, facts, backups: world.backups, helms: helmsOf(facts, world.nodes) }, note)
+    return await execute(context, until)
+  }
+  return { inventory, run, file, own, plan, work }
 }
 
 /** @param options.runbook a corrected runbook file */
 export async function resumeJob(
-  inventory: Inventory,
+  inventory: OpenedInventory,
   { note }: Person,
   { runbook, until }: { runbook?: string | undefined; until?: string | undefined },
 ): Promise<Job> {
@@ -104,14 +114,14 @@ export async function resumeJob(
       next: 'Leave out --runbook. Or roll back, and have a new plan approved: migrate rollback',
     })
   }
-  const job = await reopen(inventory, await store.openRun(unfinished.runId), runbook, note)
+  const job = await reopen(inventory, unfinished, unfinished.state.direction, runbook, note)
   refuseUnknownStep(job.plan, until)
   return { ...job, work: (context) => resume(context, until) }
 }
 
 /** @param options.to the step whose checkpoint is kept */
 export async function rollbackJob(
-  inventory: Inventory,
+  inventory: OpenedInventory,
   { note }: Person,
   { runbook, to }: { runbook?: string | undefined; to?: string | undefined },
 ): Promise<Job & { state: RunState; steps: readonly RollbackStep[] }> {
@@ -122,7 +132,7 @@ export async function rollbackJob(
       next: 'To see all runs: migrate status',
     })
   }
-  const job = await reopen(inventory, await store.openRun(newest.runId), runbook, note)
+  const job = await reopen(inventory, newest, 'rollback', runbook, note)
   const steps = rollbackSteps(job.plan, newest.state, to ?? null)
   const work: Job['work'] = async (context) => {
     if (removesCilium(job.file.plan, steps)) refuseNewNodes(await context.world.look(['kube']), inventory.nodes)
@@ -133,12 +143,15 @@ export async function rollbackJob(
 }
 
 async function reopen(
-  inventory: Inventory,
-  run: RunFiles,
+  opened: OpenedInventory,
+  { runId, state }: RunSummary,
+  way: RunState['direction'],
   named: string | undefined,
   note: Person['note'],
 ): Promise<Omit<Job, 'work'>> {
+  const run = await (await storeOf(opened)).openRun(runId)
   const file = await run.plan()
+  const inventory = await inventoryToGoOn(opened, run, file, { way, state, note })
   const own = await fileOfRun(run, file.plan, named, note)
   return { inventory, run, file, own, plan: continuedPlan(file, inventory, own) }
 }
@@ -148,5 +161,5 @@ export async function carryOut(job: Job, person: Person, driving: Driving): Prom
   // Every running task listens to these, and Node warns from eleven listeners on.
   setMaxListeners(0, driving.interrupts.stop, driving.interrupts.abort)
   await using opened = await connectRun(job, person, driving)
-  return await job.work(opened.context)
+  return await job.work(opened.context, person)
 }

@@ -90,6 +90,7 @@ interface RunParts
   own?: RunbookFile | undefined
   backups: World['backups']
   probe: OutageProbe
+  lostChart?: World['lostChart']
   locks: Omit<LockOptions, 'places'> & { local: LockPlace }
 }
 
@@ -117,7 +118,7 @@ function withFreshSandboxes(probe: OutageProbe, look: World['look'], planned: Fa
 
 /** Everything that the engine needs for one run. */
 export function openRun(parts: RunParts): Context {
-  const { inventory, nodes, kube, clock, backups, locks, probe, own, ...rest } = parts
+  const { inventory, nodes, kube, clock, backups, locks, probe, own, lostChart, ...rest } = parts
   const runbook = runbookOfPlan(parts.plan, inventory, own)
   const asking = askingSteps(runbook, runbook.parseParams(parts.plan.params), parts.initialFacts)
   const reader = withAnswers(parts.reader, parts, asking)
@@ -142,6 +143,7 @@ export function openRun(parts: RunParts): Context {
       clock,
       guards: networkGuards(nodes),
       probe: withFreshSandboxes(probe, look, parts.initialFacts),
+      ...(lostChart && { lostChart }),
     },
     locks: { ...lockOptions, places: lockPlaces(parts, local, runbook.unsettled !== undefined) },
   }

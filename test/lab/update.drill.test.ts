@@ -23,6 +23,7 @@ afterAll(() => takeDown(name))
 test.each([
   ['35bf5ba', 'src/cli/main.ts'],
   ['e328a44', 'src/cli/main.js'],
+  ['19fe9a13', 'src/cli/main.js'],
 ])('a run of %s, killed with K3s stopped, is resumed to its end and rolled back', async (commit, main) => {
   // An earlier release can't read the journals that this one has written to.
   rmSync(join(lab.stateDir, '.migrate'), { recursive: true, force: true })
@@ -32,7 +33,7 @@ test.each([
   expect(await onNode(lab, 's1', 'systemctl show -P MainPID k3s')).toBe('0\n')
 
   const resumed = await mustMigrate(lab, 'resume', '--yes')
-  expect(resumed).toContain('migrate 0.1.0 planned this run')
+  expect(resumed).toMatch(/migrate 0\.\d+\.0 planned this run/)
   expect(resumed).toContain('the run is finished')
   expect((await planOf(lab)).steps).toEqual([])
 

@@ -64,6 +64,6 @@ test.each(releases)('status offers none as a checkpoint of a run of %s', async (
   const status = ['status', '--state-dir', sample.path('killed')]
   expect((await sample.migrate(...status, '--json')).stdout).toContain('way-back')
   const { stdout } = await sample.migrate(...status)
-  expect(stdout).toContain('backup, etcd-snapshot, measure')
+  expect(stdout).toMatch(/backup, (etcd-snapshot|sqlite-backup), measure/)
   expect(stdout).not.toContain('way-back')
 })

@@ -1,4 +1,4 @@
-import { appendFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { appendFileSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { afterAll, describe, expect, test } from 'vitest'
 import { loadFacts } from '../../src/cli/files.ts'
 import { formats } from '../../src/engine/formats.ts'
@@ -24,7 +24,7 @@ describe.each(releases)('what %s stored', (release) => {
     expect(JSON.parse(stdout).steps.length).toBeGreaterThan(30)
   })
 
-  test('its baseline opens whole, and can be diagnosed', async () => {
+  test.runIf(existsSync(path('baseline.json')))('its baseline opens whole, and can be diagnosed', async () => {
     expect(await readBaseline(path('baseline.json'), 'rely')).toMatchObject(json(path('baseline.json')))
     const { stdout, stderr } = await migrate('diagnose', '--baseline', path('baseline.json'), '--json')
     expect([JSON.parse(stdout).kind, stderr]).toEqual(['diagnose', ''])

@@ -18,6 +18,7 @@ import { factsSoFar, type RunContext } from '../../src/engine/session.ts'
 import { foldState, hasNoChanges } from '../../src/engine/state.ts'
 import { rollbackEffects } from '../../src/report/rollback-effects.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
+import { inventoryOfRun } from '../../src/run/kept-files.ts'
 import { continuedPlan, refuseOtherInventory } from '../../src/run/plan-check.ts'
 import { ToyClock } from '../engine/toy/clock.ts'
 import { ToyMachine } from '../engine/toy/machine.ts'
@@ -26,10 +27,10 @@ import { releases, unpack } from './samples.ts'
 
 async function open(release: string, name: string) {
   using sample = unpack(release)
-  const inventory = sample.inventory()
-  const store = await openRunStore(sample.path(name), 'rely')
+  const store = await openRunStore(sample.path(name), sample.cluster)
   const run = await store.openRun((await store.runs())[0]?.runId ?? '')
   const file = await run.plan()
+  const inventory = inventoryOfRun(sample.opened(), run, file.plan)
   refuseOtherInventory(file.plan, inventory)
   const journal = new MemoryJournal()
   journal.bytes = await run.journal.read()
@@ -52,6 +53,7 @@ async function open(release: string, name: string) {
         facts = predict(facts, target, change)
       },
       verify: async () => {},
+      renewal: { of: 'nothing', run: async () => false },
       undo: 'run' in undo ? { ...undo, run: async (_world, _target, change) => void render(change) } : undo,
     }
     return { ...step, operation }
@@ -101,21 +103,23 @@ describe.each(releases)('a run of %s', (release) => {
     expect(await state()).toMatchObject({ finished: 'rolled-back' })
   })
 
-  test('that has finished says what its rollback interrupts and leaves unprotected', async () => {
-    const { outages, open: span } = await (await open(release, 'finished')).effects()
-    expect(outages.map(({ what }) => what).join()).toMatch(/Kubernetes API.*each pod/)
-    expect(span).toMatchObject({ from: 'policies-on', to: 'policies-way-back' })
-  })
-
   test('is refused with an inventory that really has changed', async () => {
     using sample = unpack(release)
     const file = sample.path('inventory.yaml')
-    writeFileSync(file, readFileSync(file, 'utf8').replace('1.17.6', '1.17.7'))
+    writeFileSync(file, readFileSync(file, 'utf8').replace(/version: 1\.\d+\.\d+/, 'version: 1.17.7'))
     for (const command of ['resume', 'rollback']) {
       const { code, stderr } = await sample.migrate(command, '--yes', '--state-dir', sample.path('killed'))
       expect([code, stderr]).toEqual([2, expect.stringContaining('has changed since plan')])
     }
   })
+})
+
+test.each(
+  releases.filter((release) => release.startsWith('0.1.0')),
+)('a move all at once of %s says what its rollback interrupts and leaves unprotected', async (release) => {
+  const { outages, open: span } = await (await open(release, 'finished')).effects()
+  expect(outages.map(({ what }) => what).join()).toMatch(/Kubernetes API.*each pod/)
+  expect(span).toMatchObject({ from: 'policies-on', to: 'policies-way-back' })
 })
 
 test('the rollback of an old run has the steps that rollbacks have gained since', async () => {

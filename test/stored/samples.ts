@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { brotliDecompressSync } from 'node:zlib'
 import { migrate } from '../../src/cli/program.ts'
-import { loadInventory } from '../../src/inventory/load.ts'
+import { loadInventory, openInventory } from '../../src/inventory/load.ts'
 
 const folder = fileURLToPath(new URL('../fixtures/stored', import.meta.url))
 
@@ -22,6 +22,8 @@ export function unpack(release: string) {
   return {
     path,
     inventory: () => loadInventory(path('inventory.yaml'), { checkFiles: false }),
+    opened: () => openInventory(path('inventory.yaml'), { checkFiles: false }),
+    cluster: readdirSync(path('killed'))[0] ?? '',
     /** For commands that contact no node. */
     migrate: (...args: string[]) => typed([...args, '-i', path('inventory.yaml')]),
     [Symbol.dispose]: () => rmSync(dir, { recursive: true }),

@@ -63,7 +63,7 @@ export async function withRenderings(facts: Facts, inventory: Inventory, cluster
   return { ...facts, chart: { ...known, problems } }
 }
 
-const helmOnServer = (facts: Facts, nodes: Nodes): Helm | null =>
+export const helmOnServer = (facts: Facts, nodes: Nodes): Helm | null =>
   nodesOfRole(facts, 'server')
     .map((name) => facts.nodes[name] && helmOn(nodes.get(name), facts.nodes[name]))
     .find(Boolean) ?? null

@@ -6,7 +6,7 @@ import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import { run } from '../../base/program.ts'
 import { readableCommand } from '../../base/quote.ts'
 import { sha256 } from '../../engine/json.ts'
-import type { TaskContext } from '../../engine/model.ts'
+import { type TaskContext, toDo } from '../../engine/model.ts'
 import { readOwnFile } from '../../engine/own-file.ts'
 import type { ChartSource, Inventory } from '../../inventory/schema.ts'
 import { messageWithoutSecrets } from '../facts/secrets.ts'
@@ -44,11 +44,13 @@ export function chartText(chart: PlannedChart): string {
 async function packedChart({ inventory }: World, planned: { sha256: string | null }) {
   const { chart } = inventory.cilium
   const path = 'path' in chart ? chart.path : ''
-  const content = await readOwnFile(path)
-  if (planned.sha256 === sha256(content)) return { path, content }
-  throw new FailedError(`${path} is not the chart that was planned`, {
-    next: 'Put the planned file back',
+  const next = `Put the planned file back. To download a released chart: helm pull cilium --repo https://helm.cilium.io --version ${inventory.cilium.version}`
+  const content = await readOwnFile(path).catch((cause: unknown) => {
+    if (cause instanceof MigrateError) throw cause
+    throw new FailedError(`the chart ${path} cannot be read: ${messageOf(cause)}`, { next }, cause)
   })
+  if (planned.sha256 === sha256(content)) return { path, content }
+  throw new FailedError(`${path} is not the chart that was planned`, { next })
 }
 
 /** No call waits for the agents: the operations do. */
@@ -126,8 +128,8 @@ function helm(world: World): ChartInstaller {
     })
 
   async function apply({ chart, version, values }: ChartRelease, task: TaskContext): Promise<void> {
-    const source =
-      'repo' in chart ? [name, '--repo', chart.repo, '--version', version] : [(await packedChart(world, chart)).path]
+    const file = 'repo' in chart ? await world.lostChart?.(chart.repo, version) : await packedChart(world, chart)
+    const source = file ? [file.path] : [name, '--repo', 'repo' in chart ? chart.repo : '', '--version', version]
     await deletePendingReleases(kube)
     const args = ['upgrade', '--install', name, ...source, '--namespace', namespace, '--values', '-', '--wait=false']
     await runHelm(args, values, task)
@@ -168,18 +170,24 @@ const failurePolicy = 'abort'
 function chartObject(world: World): ChartInstaller {
   const { kube, clock } = world
   return {
-    async apply(release) {
-      const object = await chartObjectOf(world, release)
+    async apply(release, task) {
       const existing = await kube.get(helmChart, name, namespace)
+      const had = sourceSchema.parse(existing?.spec ?? {})
+      const source = await sourceOf(world, release, had, task)
+      const object = helmChartObject(source, release.values)
       if (!existing) {
         await kube.create(object)
         return
       }
-      await kube.patch(helmChart, name, namespace, { spec: object.spec })
+      await kube.patch(helmChart, name, namespace, { spec: { ...removalOf(had), ...Object(object.spec) } })
       await retryFailedUpgrade(kube)
     },
-    async setValues({ values }) {
-      await kube.patch(helmChart, name, namespace, { spec: { valuesContent: values, failurePolicy } })
+    async setValues(release, task) {
+      const copy = await copyInstead(world, release, task)
+      const source = copy && { chart: null, repo: null, version: null, ...copy }
+      await kube.patch(helmChart, name, namespace, {
+        spec: { ...source, valuesContent: release.values, failurePolicy },
+      })
       await retryFailedUpgrade(kube)
     },
     retry: () => retryFailedUpgrade(kube),
@@ -219,12 +227,37 @@ async function remindHelmController({ kube, clock }: World): Promise<void> {
   await patchIfThere(kube, { metadata: { annotations } })
 }
 
-async function chartObjectOf(world: World, { chart, version, values }: ChartRelease): Promise<KubeObject> {
-  const source =
-    'repo' in chart
-      ? { chart: name, repo: chart.repo, version }
-      : { chartContent: (await packedChart(world, chart)).content.toString('base64') }
-  return helmChartObject(source, values)
+/** The fields of a HelmChart object that say where its chart comes from. */
+const sourceSchema = z.object({
+  chart: z.string().nullish(),
+  repo: z.string().nullish(),
+  version: z.string().nullish(),
+  chartContent: z.string().nullish(),
+})
+type Source = z.infer<typeof sourceSchema>
+
+/** For a merge patch: K3s would go on asking a repository that stays beside a chart's content. */
+const removalOf = (source: Source) => Object.fromEntries(Object.keys(source).map((key) => [key, null]))
+
+async function sourceOf(world: World, release: ChartRelease, had: Source, task: TaskContext): Promise<Source> {
+  const { chart, version } = release
+  if ('repo' in chart) return (await copyInstead(world, release, task)) ?? { chart: name, repo: chart.repo, version }
+  // The file may be gone since.
+  const { chartContent } = had
+  if (chartContent && sha256(Buffer.from(chartContent, 'base64')) === chart.sha256) return { chartContent }
+  return { chartContent: (await packedChart(world, chart)).content.toString('base64') }
+}
+
+/** The run's copy, if the repository no longer gives the chart. */
+async function copyInstead(world: World, { chart, version }: ChartRelease, task: TaskContext): Promise<Source | null> {
+  if (!('repo' in chart)) return null
+  const copy = await world.lostChart?.(chart.repo, version)
+  if (!copy) return null
+  await task.note(
+    `${toDo}chart`,
+    `${chart.repo} did not give the chart, so the HelmChart object kube-system/cilium got the run's copy as chartContent. Before you upgrade Cilium, check that it names chart, repo and version in its place`,
+  )
+  return { chartContent: Buffer.from(copy.content).toString('base64') }
 }
 
 /**

@@ -81,6 +81,8 @@ export interface World {
   readonly clock: Clock
   readonly probe: OutageProbe
   readonly guards: NetworkGuards
+  /** The run's copy of a chart that its repository no longer gives. null: it does, or there is no copy. */
+  lostChart?(repo: string, version: string): Promise<{ path: string; content: Uint8Array } | null>
 }
 
 /** @throws FailedError when the API did not answer: its lists are then empty, which proves nothing */

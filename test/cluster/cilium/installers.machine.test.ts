@@ -1,7 +1,7 @@
 import { chmodSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { parse, stringify } from 'yaml'
 import type { KubeApi, KubeObject } from '../../../src/access/kube/api.ts'
 import { installerOf } from '../../../src/cluster/cilium/installers.ts'
@@ -165,4 +165,61 @@ test('first deletes the pending record of a killed helm, with which helm would r
   const { world: some, deleted } = world(api.port, [pending])
   await installerOf(some, 'helm').apply({ version: '1.17.6', values, chart: repo }, task())
   expect(deleted).toEqual(['sh.helm.release.v1.cilium.v1'])
+})
+
+test("installs the run's copy when the repository no longer gives the chart", async () => {
+  await using api = await shouting()
+  const lostChart = async () => ({ path: '/run/copy.tgz', content: Buffer.from('kept') })
+  const installer = installerOf({ ...world(api.port).world, lostChart }, 'helm')
+  await installer.apply({ version: '1.17.6', values, chart: repo }, task())
+  expect(argv().slice(0, 5)).toEqual(['upgrade', '--install', 'cilium', '/run/copy.tgz', '--namespace'])
+})
+
+describe('a HelmChart object', () => {
+  const content = (text: string) => Buffer.from(text).toString('base64')
+  const fromRepo = { chart: 'cilium', ...repo, version: '1.17.6' }
+
+  function having(source: object, more: Partial<World> = {}) {
+    const spec: Record<string, unknown> = { ...source, valuesContent: '' }
+    const kube: Partial<KubeApi> = {
+      get: async ({ kind }) => (kind === 'HelmChart' ? ({ metadata: { name: 'cilium' }, spec } as never) : null),
+      list: async () => [],
+      async patch(_kind, _name, _namespace, patch) {
+        for (const [key, value] of Object.entries(Object(patch).spec))
+          if (value === null) delete spec[key]
+          else spec[key] = value
+        return {} as never
+      },
+    }
+    const chart = { path: join(folder, 'gone.tgz'), sha256: sha256('planned') }
+    const inventory = { ...someInventory, cilium: { ...someInventory.cilium, chart } }
+    const some = { inventory, kube, backups: memoryBackups(), ...more } as World
+    const sourceNow = () => ['chart', 'repo', 'version', 'chartContent'].filter((key) => key in spec)
+    return { spec, sourceNow, installer: installerOf(some, 'helm-chart-object') }
+  }
+
+  test('that holds the planned chart needs no file, and one that holds another does', async () => {
+    const release = { version: '1.17.6', values: 'a: 1\n', chart: { sha256: sha256('planned') } }
+    const { spec, installer } = having({ chartContent: content('planned') })
+    await installer.apply(release, task())
+    expect(spec).toMatchObject({ chartContent: content('planned'), valuesContent: 'a: 1\n' })
+    await expect(having({ chartContent: content('another') }).installer.apply(release, task())).rejects.toMatchObject({
+      message: expect.stringContaining('gone.tgz cannot be read'),
+      context: { next: expect.stringContaining('helm pull') },
+    })
+  })
+
+  test.each(['apply', 'setValues'] as const)("gets the run's copy while the repository is gone: %s", async (how) => {
+    let isGone = true
+    const lostChart = async () => (isGone ? { path: '', content: Buffer.from('kept') } : null)
+    const { spec, sourceNow, installer } = having(fromRepo, { lostChart })
+    const release = { version: '1.17.6', values: 'a: 1\n', chart: repo }
+    const note = vi.fn()
+    await installer[how](release, { ...task(), note })
+    expect([sourceNow(), spec.chartContent]).toEqual([['chartContent'], content('kept')])
+    expect(note).toHaveBeenCalledWith('to do chart', expect.stringContaining('did not give the chart'))
+    isGone = false
+    await installer.apply(release, task())
+    expect(sourceNow()).toEqual(['chart', 'repo', 'version'])
+  })
 })

@@ -1,0 +1,132 @@
+/**
+ * A run keeps its chart and its values file, so that it can go on and go back whatever becomes of them. They are among its backups,
+ * because values can be secrets.
+ */
+import { existsSync } from 'node:fs'
+import { isDeepStrictEqual } from 'node:util'
+import { z } from 'zod'
+import { InputError, MigrateError } from '../base/errors.ts'
+import { readSaved } from '../base/files/read.ts'
+import { fileBackups } from '../cluster/steps/backups.ts'
+import { sha256 } from '../engine/json.ts'
+import { CLUSTER, type Plan } from '../engine/model.ts'
+import { readOwnFile, refuseOthers } from '../engine/own-file.ts'
+import type { PlanFile } from '../engine/plan-file.ts'
+import type { RunFiles } from '../engine/run-store.ts'
+import type { RunState } from '../engine/state.ts'
+import { type OpenedInventory, packedChart } from '../inventory/load.ts'
+import type { ChartSource, Inventory } from '../inventory/schema.ts'
+import type { Wanted } from '../inventory/values-file/wanted.ts'
+
+const chartName = 'cilium-chart.tgz'
+const valuesName = 'values-file.json'
+
+const stated = z.object({ text: z.string(), line: z.number() }).exactOptional()
+const wantedSchema: z.ZodType<Wanted> = z.object({
+  file: z.string(),
+  values: z.record(z.string(), z.json()),
+  lines: z.record(z.string(), z.number()),
+  release: z.object({ version: stated, name: stated, namespace: stated }),
+})
+
+const copyOf = (run: RunFiles, name: string): string => fileBackups(run.backupsDir).pathOf(CLUSTER, name)
+
+/** Copies what the run does not have yet. @param inventory fits the run's plan */
+export async function keepFiles(run: RunFiles, { cilium: { chart, wanted } }: Inventory): Promise<void> {
+  const backups = fileBackups(run.backupsDir)
+  if (wanted !== undefined && !existsSync(copyOf(run, valuesName)))
+    await backups.put(CLUSTER, valuesName, Buffer.from(`${JSON.stringify(wanted, null, 2)}\n`))
+  if (!('path' in chart) || existsSync(copyOf(run, chartName))) return
+  const packed = await readOwnFile(chart.path).catch(() => null)
+  if (packed !== null && sha256(packed) === chart.sha256) await backups.put(CLUSTER, chartName, packed)
+}
+
+const releaseChange = z.object({
+  after: z.object({
+    version: z.string(),
+    chart: z.union([z.object({ repo: z.string() }), z.object({ sha256: z.string() })]),
+  }),
+})
+
+/** The chart that a plan installs, or changes the values of. undefined: it leaves Cilium's release alone. */
+export const releaseOfPlan = ({ steps }: Plan) =>
+  steps
+    .flatMap(({ tasks }) => tasks)
+    .map(({ change }) => releaseChange.safeParse(change).data?.after)
+    .find(Boolean)
+
+/** A run of 0.6.0 or earlier has no copy. Its plan still has the digest, and most steps need no more. */
+function chartOfRun({ named }: OpenedInventory, run: RunFiles, plan: Plan): ChartSource {
+  if ('repo' in named.chart) return named.chart
+  const planned = releaseOfPlan(plan)?.chart
+  const digest = planned && 'sha256' in planned ? planned.sha256 : undefined
+  for (const path of [copyOf(run, chartName), named.chart.path]) {
+    const found = packedChart(path)
+    if (found.sha256 !== null && found.sha256 === (digest ?? found.sha256)) return found
+  }
+  return { path: named.chart.path, sha256: digest ?? null }
+}
+
+function unlessUnreadable(read: () => Wanted | undefined): Wanted | undefined {
+  try {
+    return read()
+  } catch (error) {
+    const isOfFile = error instanceof MigrateError || error instanceof SyntaxError || error instanceof z.ZodError
+    if (isOfFile || 'code' in Object(error)) return undefined
+    throw error
+  }
+}
+
+const keptValues = (run: RunFiles): Wanted | undefined =>
+  unlessUnreadable(() => wantedSchema.parse(JSON.parse(readSaved(copyOf(run, valuesName), refuseOthers).toString())))
+
+/** The inventory with the run's copies, or else with what is left of the files that it names. */
+export function inventoryOfRun(opened: OpenedInventory, run: RunFiles, plan: Plan): Inventory {
+  const hasValuesFile = opened.named.valuesFile !== undefined
+  const wanted = hasValuesFile ? (keptValues(run) ?? unlessUnreadable(opened.readValuesFile)) : undefined
+  return opened.with({ chart: chartOfRun(opened, run, plan), wanted })
+}
+
+/**
+ * The same, to go on with the run. Whether it fits the plan is for the caller to check.
+ * @throws InputError when the run has no copy of a values file that is gone, and needs it
+ */
+export async function inventoryToGoOn(
+  opened: OpenedInventory,
+  run: RunFiles,
+  file: PlanFile,
+  { way, state, note }: { way: 'forward' | 'rollback'; state: RunState; note(message: string): void },
+): Promise<Inventory> {
+  const { plan } = file
+  const inventory = inventoryOfRun(opened, run, plan)
+  const { chart, wanted } = inventory.cilium
+  const { valuesFile } = opened.named
+  if (inventory.digests.includes(plan.inventoryDigest)) {
+    await keepFiles(run, inventory)
+    if (!isDeepStrictEqual(unlessUnreadable(opened.readValuesFile)?.values, wanted?.values))
+      note(`${valuesFile} has changed or is gone. Run ${run.runId} goes on with its copy`)
+    return inventory
+  }
+  const isValuesFileGone = valuesFile !== undefined && wanted === undefined
+  const gone = isValuesFileGone ? valuesFile : 'path' in chart && chart.sha256 === null ? chart.path : undefined
+  if (gone === undefined || !hasSameNodes(inventory, file)) return inventory
+  if (isValuesFileGone && (way === 'forward' || hasBegunStages(plan, state))) {
+    throw new InputError(`${gone} can't be read, and run ${run.runId} has no copy of it. Nothing was changed`, {
+      next: 'Put the file back as it was: the stages of this run follow from it',
+    })
+  }
+  note(`${gone} can't be read, and run ${run.runId} does without it. Of the inventory, only its nodes were compared`)
+  return { ...inventory, digests: [plan.inventoryDigest] }
+}
+
+/** The phases of runbooks/your-cilium.ts that come after the move. */
+const hasBegunStages = ({ steps }: Plan, state: RunState): boolean =>
+  steps.some(({ stepId, phaseTitle }) => /^Stage [\w-]+: /.test(phaseTitle) && state.steps.has(stepId))
+
+const plannedNodes = z.object({ nodes: z.record(z.string(), z.object({ address: z.string() })) })
+
+function hasSameNodes({ nodes }: Inventory, { facts }: PlanFile): boolean {
+  const planned = Object.entries(plannedNodes.safeParse(facts).data?.nodes ?? {})
+  const addresses = (list: [string, { address: string }][]) => new Map(list.map(([name, one]) => [name, one.address]))
+  return isDeepStrictEqual(addresses(planned), addresses(nodes.map((node) => [node.name, node])))
+}
