@@ -16,6 +16,7 @@ import { kubectl } from './support/default-k3s/ways.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { addNamesakes, expectNamesakesUntouched, removeNamesakes } from './support/namesakes.ts'
+import { traces } from './support/traces.ts'
 
 // Running pods move, while the probe of bench/in-place judges. One cluster for all tests; each first brings it to where it
 // starts, so `-t` can choose any. REAL_LAB names a lab that stays afterwards. REAL_SERVERS=3 takes three servers with etcd.
@@ -80,15 +81,6 @@ async function expectOthersConnected(what: string, work: () => Promise<unknown>)
   expect(paths.find((path) => path.name === 'pod to pod, other node')?.longestGap.ms).toBeLessThan(15_000)
 }
 
-/** Everything of the handover and of Cilium that a node could have kept. kube-router's rules name pods, such as web-lxc6w. */
-const traces = (node: string) =>
-  onNode(
-    lab,
-    node,
-    `{ ip -o link; ip rule; ip route show table all; iptables-save; ls /run /etc/systemd/system /var/lib/rancher/k3s/data/cni \
-      /var/lib/rancher/k3s/agent/etc/cni/net.d; } | grep -v 'namespace: *namesakes' | grep -E '(^|[^-])lxc|cilium|CILIUM|(proto|lookup) 197|cni-migrate' || :`,
-  )
-
 test('a whole move goes unnoticed, and so does its rollback from the end', async () => {
   await startAt('flannel')
   await addNamesakes(lab)
@@ -98,7 +90,7 @@ test('a whole move goes unnoticed, and so does its rollback from the end', async
   await expectNamesakesUntouched(lab)
   await expectUnnoticed('The rollback from the end', () => operator.must('rollback', '--yes'))
   await expectNamesakesUntouched(lab)
-  for (const { name } of lab.nodes) expect(await traces(name)).toBe('')
+  for (const { name } of lab.nodes) expect(await traces(lab, name)).toBe('')
   expect(await kubectl(lab, 'get services -A -o json')).not.toMatch(/publishNotReadyAddresses|cni-migrate/)
 })
 
@@ -155,7 +147,7 @@ test('a node that loses its power in the trial comes back on Cilium, and its pod
   })
   expect(await networkOn(lost)).toBe('cilium')
   await expectUnnoticed('The rollback from the trial', () => operator.must('rollback', '--yes'))
-  for (const { name } of lab.nodes) expect(await traces(name)).toBe('')
+  for (const { name } of lab.nodes) expect(await traces(lab, name)).toBe('')
 })
 
 test('killed in each step of the handover, and of its rollback, it goes on', async () => {

@@ -45,7 +45,7 @@ export async function operatorOf(lab: Lab) {
     async init(settings = {}): Promise<void> {
       await ends(0, ['init', lab.nodes[0]?.address ?? ''])
       const inventory = parseDocument(readFileSync(inventoryFile, 'utf8'))
-      inventory.set('cilium', { ...cilium, ...settings, chart: { path: join(lab.stateDir, cilium.chart.path) } })
+      inventory.set('cilium', { ...cilium, chart: { path: join(lab.stateDir, cilium.chart.path) }, ...settings })
       writeFileSync(inventoryFile, inventory.toString())
     },
     hasInventory: () => existsSync(inventoryFile),
