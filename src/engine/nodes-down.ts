@@ -1,6 +1,11 @@
 /** What a rollback can undo while nodes are down, and what it leaves. Pure. */
+import { FailedError } from '../base/errors.ts'
+import { ifGoneForGood } from './lock.ts'
 import { CLUSTER, type Target, type UndoWhileDown } from './model.ts'
 import type { IntentState } from './state.ts'
+
+/** Nodes that do not answer, with why. */
+export type Down = ReadonlyMap<Target, FailedError>
 
 export interface Undoing {
   stepId: string
@@ -9,6 +14,8 @@ export interface Undoing {
   acts: boolean
   whileDown: UndoWhileDown | undefined
 }
+
+export const acts = (steps: readonly Undoing[]): boolean => steps.some((step) => step.acts)
 
 /** @param steps in the rollback's order */
 export function withoutNodes<Step extends Undoing>(steps: readonly Step[], down: readonly Target[]): Step[] {
@@ -25,15 +32,15 @@ export function withoutNodes<Step extends Undoing>(steps: readonly Step[], down:
 
 /** How many of the first steps are undone whichever nodes are down. They need not wait to learn that. */
 export function urgentCount(steps: readonly Undoing[]): number {
-  const isUrgent = ({ acts, whileDown, intents }: Undoing) =>
-    (!acts || whileDown === 'goes-on') && intents.every(({ target }) => target === CLUSTER)
+  const isUrgent = (step: Undoing) =>
+    (!step.acts || step.whileDown === 'goes-on') && step.intents.every(({ target }) => target === CLUSTER)
   const other = steps.findIndex((step) => !isUrgent(step))
   return other === -1 ? steps.length : other
 }
 
 /** `on a1: adopt, keeper; on cluster: decision`. Targets with the same steps stand together. */
 export function leftText(steps: readonly Undoing[]): string {
-  const acting = steps.filter(({ acts }) => acts)
+  const acting = steps.filter((step) => step.acts)
   const intents = (acting.length > 0 ? acting : steps).flatMap((step) => step.intents)
   const lists = [...Map.groupBy(intents, ({ target }) => target)].map(([target, own]) => ({
     where: target === CLUSTER ? 'the cluster' : target,
@@ -42,4 +49,16 @@ export function leftText(steps: readonly Undoing[]): string {
   return [...Map.groupBy(lists, ({ ids }) => ids)]
     .map(([ids, same]) => `on ${same.map(({ where }) => where).join(', ')}: ${ids}`)
     .join('; ')
+}
+
+export const whenBack = (down: readonly Target[], command: string): string =>
+  `When ${down.join(', ')} ${down.length === 1 ? 'answers' : 'answer'} again: ${command}. ${ifGoneForGood}`
+
+/** A rollback that can undo nothing does not begin, so the run can still go either way. */
+export function refuseIfAllWaits(steps: readonly Undoing[], down: Down, command: string): void {
+  const names = [...down.keys()]
+  if (!acts(steps) || acts(withoutNodes(steps, names))) return
+  const why = [...down.values()].map(({ message }) => message)
+  const unsafe = `Nothing was rolled back: from where this run stands, ${names.join(', ')} would return to a cluster that it does not fit`
+  throw new FailedError([...why, unsafe].join('\n'), { next: whenBack(names, command) })
 }

@@ -1,8 +1,16 @@
-import { BlockedError, FailedError, InputError, messageOf } from '../base/errors.ts'
+import { BlockedError, InputError, messageOf } from '../base/errors.ts'
 import { faultPoint } from './fault-point.ts'
-import { ifGoneForGood } from './lock.ts'
 import { type Plan, type PlannedStep, type Target, undoNote } from './model.ts'
-import { leftText, type Undoing, urgentCount, withoutNodes } from './nodes-down.ts'
+import {
+  acts,
+  type Down,
+  leftText,
+  refuseIfAllWaits,
+  type Undoing,
+  urgentCount,
+  whenBack,
+  withoutNodes,
+} from './nodes-down.ts'
 import { noteUnrenewed, renew } from './renewal.ts'
 import { awaitLocks, changeStep, lockTargets, type RunContext, type Session, stopRun, withSession } from './session.ts'
 import { type IntentState, nextTaskId, nextUndoTaskId, notUndone, type RunState } from './state.ts'
@@ -73,15 +81,24 @@ async function recordMissed<Facts, World>(
  * Undoes the run's changes in reverse order, with a journal record before each undo. Continues a rollback that was
  * interrupted. While nodes are down, it undoes what is safe without them, and stops.
  * @param to id of the step whose checkpoint is kept; null undoes everything
+ * @param check may refuse by throwing. What is urgent does not wait for it
  * @throws BlockedError: one of the changes can't be undone. Nothing was undone
  * @throws StoppedError, FailedError, InputError as execute
  */
-export async function rollback<Facts, World>(context: RunContext<Facts, World>, to: string | null): Promise<void> {
-  await withSession(context, (session) => undoSteps(session, to), { inHurry: true })
+export async function rollback<Facts, World>(
+  context: RunContext<Facts, World>,
+  to: string | null,
+  check?: () => Promise<void>,
+): Promise<void> {
+  await withSession(context, (session) => undoSteps(session, to, check), { inHurry: true })
 }
 
 /** As rollback, within a session. */
-export async function undoSteps<Facts, World>(session: Session<Facts, World>, to: string | null): Promise<void> {
+export async function undoSteps<Facts, World>(
+  session: Session<Facts, World>,
+  to: string | null,
+  check?: () => Promise<void>,
+): Promise<void> {
   const { context, journal, locks } = session
   const state = session.state()
   if (state.finished === 'rolled-back') return
@@ -90,13 +107,15 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
   const command = `migrate rollback${to === null ? '' : ` --to ${to}`}`
   const slow = locks.unlocked
   await renew(session, (target) => !slow.includes(target), 'note')
-  let known: Down | undefined
-  const downNodes = async (): Promise<Down> => {
-    known ??= await awaitSlowNodes(session, slow)
-    return known
+  const lookAround = async (): Promise<Down> => {
+    const down = await awaitSlowNodes(session, slow)
+    await check?.()
+    return down
   }
   const stepsLeft = () => rollbackSteps(context.plan, session.state(), to).map((step) => undoing(session, step))
-  if (state.direction === 'forward') await refuseIfAllWaits(stepsLeft(), downNodes, command)
+  const atFirst = stepsLeft()
+  const known = acts(atFirst.slice(0, urgentCount(atFirst))) ? undefined : await lookAround()
+  if (known !== undefined && state.direction === 'forward') refuseIfAllWaits(atFirst, known, command)
   if (state.direction !== 'rollback' || state.rollbackTo !== to) {
     const { user, host } = context.locks.owner
     await journal.append({ kind: 'rollback-started', to, operator: `${user}@${host}` })
@@ -107,7 +126,7 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
   context.emit({ kind: 'rollback-started', runId: context.runId, to, steps: shown })
   const urgent = urgentCount(steps)
   for (const step of steps.slice(0, urgent)) await undoStep(session, step, command)
-  const down = await downNodes()
+  const down = known ?? (await lookAround())
   const names = [...down.keys()]
   if (down.size > 0)
     context.emit({ kind: 'nodes-down', nodes: [...down].map(([name, { message }]) => ({ name, error: message })) })
@@ -124,9 +143,6 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
   context.emit({ kind: 'rollback-finished', to })
 }
 
-/** Nodes that do not answer, with why. */
-type Down = ReadonlyMap<Target, FailedError>
-
 /** @param slow nodes that were not locked when the rollback began */
 async function awaitSlowNodes<Facts, World>(session: Session<Facts, World>, slow: readonly Target[]): Promise<Down> {
   const down = await awaitLocks(session)
@@ -140,25 +156,6 @@ function undoing<Facts, World>(session: Session<Facts, World>, step: RollbackSte
   // Another step that undoes a lost one knows its operation, but not its place.
   const whileDown = session.steps.has(step.stepId) ? undoWhileDown : undefined
   return { ...step, acts: 'run' in operation.undo, whileDown }
-}
-
-const whenBack = (down: readonly Target[], command: string): string =>
-  `When ${down.join(', ')} ${down.length === 1 ? 'answers' : 'answer'} again: ${command}. ${ifGoneForGood}`
-
-/** A rollback that can undo nothing does not begin, so the run can still go either way. */
-async function refuseIfAllWaits(
-  steps: readonly Undoing[],
-  downNodes: () => Promise<Down>,
-  command: string,
-): Promise<void> {
-  const acts = (some: readonly Undoing[]) => some.some((step) => step.acts)
-  if (!acts(steps) || acts(steps.slice(0, urgentCount(steps)))) return
-  const down = await downNodes()
-  const names = [...down.keys()]
-  if (acts(withoutNodes(steps, names))) return
-  const why = [...down.values()].map(({ message }) => message)
-  const unsafe = `Nothing was rolled back: from where this run stands, ${names.join(', ')} would return to a cluster that it does not fit`
-  throw new FailedError([...why, unsafe].join('\n'), { next: whenBack(names, command) })
 }
 
 const targetsOf = (intents: readonly IntentState[]): Target[] => [...new Set(intents.map(({ target }) => target))]

@@ -135,8 +135,9 @@ export async function rollbackJob(
   const job = await reopen(inventory, newest, 'rollback', runbook, note)
   const steps = rollbackSteps(job.plan, newest.state, to ?? null)
   const work: Job['work'] = async (context) => {
-    if (removesCilium(job.file.plan, steps)) refuseNewNodes(await context.world.look(['kube']), inventory.nodes)
-    await rollback(context, to ?? null)
+    await rollback(context, to ?? null, async () => {
+      if (removesCilium(job.file.plan, steps)) refuseNewNodes(await context.world.look(['kube']), inventory.nodes)
+    })
     return 'rolled-back'
   }
   return { ...job, state: newest.state, steps, work }

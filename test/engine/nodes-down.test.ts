@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { BlockedError, FailedError } from '../../src/base/errors.ts'
 import type { LockOwner } from '../../src/engine/lock.ts'
 import { CLUSTER } from '../../src/engine/model.ts'
+import { rollback } from '../../src/engine/rollback.ts'
 import { MemoryLock, ToyMachine } from './toy/machine.ts'
 import { setStep, type ToyStep, toyRunbook } from './toy/runbook.ts'
 import { nodes } from './toy/world.ts'
@@ -86,6 +87,18 @@ test.each(nodes)('what is urgent does not wait until the connection to %s has fa
   }
   await machine.rollback('adopt')
   expect(switchedMs - beganMs).toBeLessThan(failsAfterMs / 3)
+})
+
+test('a check that refuses comes after what is urgent, and before everything else', async () => {
+  const refuse = () => Promise.reject(new BlockedError('a node has joined'))
+  for (const [steps, direction] of [
+    [move, 'rollback'],
+    [move.slice(0, -1), 'forward'],
+  ] as const) {
+    const { machine, has } = await after(steps)
+    await expect(rollback(machine.context(), null, refuse)).rejects.toThrow('a node has joined')
+    expect([has('network'), has('adopted'), (await machine.state()).direction]).toEqual([[], nodes, direction])
+  }
 })
 
 test('a node that is only slow is not left behind', async () => {
