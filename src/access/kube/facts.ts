@@ -11,6 +11,9 @@ export const publishedAnnotation = 'cni-migrate.io/publishes-unready'
 const labels = z.record(z.string(), z.string())
 
 /** What the Kubernetes API says, as far as it is used. Look at `reachable` first: if it is false, all lists are empty. */
+/** Among a pod's `ownNetwork`. */
+export const bandwidthLimit = 'a bandwidth limit'
+
 export const kubeSchema = z.object({
   reachable: z.boolean(),
   /** Why the API is not reachable. */
@@ -74,6 +77,8 @@ export const kubeSchema = z.object({
         .exactOptional(),
       /** What it has beyond a plain veth, such as a bandwidth limit. Absent: nothing, or facts of an older version. */
       ownNetwork: z.string().exactOptional(),
+      /** It runs gluetun's firewall, or has the right to route. Absent: neither, or facts of an older version. */
+      managesNetwork: z.enum(['gluetun', 'may-route']).exactOptional(),
       /** A container has a readiness or startup probe. Absent: none, or facts of an older version. */
       probed: z.literal(true).exactOptional(),
       /** Why a container does not run yet. */

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { listOf } from '../../base/nesting.ts'
 import { reportedIp } from '../reported-ip.ts'
-import { type KubeFacts, publishedAnnotation } from './facts.ts'
+import { bandwidthLimit, type KubeFacts, publishedAnnotation } from './facts.ts'
 import { policySpecSchema } from './policy-spec.ts'
 
 /**
@@ -43,6 +43,9 @@ const containerStatuses = list(
 )
 const containers = list(
   z.object({
+    image: z.string().nullish(),
+    restartPolicy: z.string().nullish(),
+    securityContext: z.object({ capabilities: z.object({ add: list(z.string()) }).nullish() }).nullish(),
     readinessProbe: z.object({}).nullish(),
     startupProbe: z.object({}).nullish(),
     ports: list(
@@ -93,7 +96,9 @@ export const pod = z.object({
     restartPolicy: z.string().nullish(),
     runtimeClassName: z.string().nullish(),
     terminationGracePeriodSeconds: z.number().nullish(),
+    securityContext: z.object({ sysctls: list(z.object({ name: z.string() })) }).nullish(),
     containers,
+    initContainers: containers,
   }),
   status: z.object({
     phase: z.string().nullish(),
@@ -249,11 +254,23 @@ export function nodeFacts(
 /** Runtimes of K3s that give a pod the node's kernel. */
 const plainRuntime = /^(runc|crun|nvidia.*)$/
 
-function ownNetworkOf({ metadata: { annotations }, spec: { runtimeClassName } }: Pod): string | undefined {
-  if ('k8s.v1.cni.cncf.io/networks' in annotations) return 'a second interface'
-  if (Object.keys(annotations).some((key) => /^kubernetes\.io\/(in|e)gress-bandwidth$/.test(key)))
-    return 'a bandwidth limit'
-  return runtimeClassName && !plainRuntime.test(runtimeClassName) ? `the runtime ${runtimeClassName}` : undefined
+function ownNetworkOf({ metadata: { annotations }, spec: { runtimeClassName } }: Pod): string {
+  return [
+    'k8s.v1.cni.cncf.io/networks' in annotations && 'a second interface',
+    Object.keys(annotations).some((key) => /^kubernetes\.io\/(in|e)gress-bandwidth$/.test(key)) && bandwidthLimit,
+    runtimeClassName && !plainRuntime.test(runtimeClassName) && `the runtime ${runtimeClassName}`,
+  ]
+    .filter(Boolean)
+    .join(' and ')
+}
+
+/** Not by `privileged` or by an init container that ends: storage drivers and service meshes have those, and route nothing. */
+function managesNetworkOf({ spec }: Pod): 'gluetun' | 'may-route' | undefined {
+  const running = [...spec.containers, ...spec.initContainers.filter((one) => one.restartPolicy === 'Always')]
+  if (running.some(({ image }) => /(^|\/)gluetun([:@]|$)/.test(image ?? ''))) return 'gluetun'
+  const capabilities = running.flatMap((one) => one.securityContext?.capabilities?.add ?? [])
+  const forwards = spec.securityContext?.sysctls.some(({ name }) => /ipv4.*forward/.test(name))
+  return forwards || capabilities.some((one) => /^(CAP_)?(NET_ADMIN|ALL)$/i.test(one)) ? 'may-route' : undefined
 }
 
 export function podFacts(one: Pod): KubeFacts['pods'][number] {
@@ -261,6 +278,7 @@ export function podFacts(one: Pod): KubeFacts['pods'][number] {
   const ports = all.filter((port) => (port.protocol ?? 'TCP') === 'TCP')
   const owner = one.metadata.ownerReferences[0]
   const ownNetwork = ownNetworkOf(one)
+  const managesNetwork = managesNetworkOf(one)
   return {
     namespace: one.metadata.namespace,
     name: one.metadata.name,
@@ -283,7 +301,8 @@ export function podFacts(one: Pod): KubeFacts['pods'][number] {
       hostPort: port.hostPort || null,
       ...(port.hostPort && port.hostIP ? { hostIp: port.hostIP } : {}),
     })),
-    ...(ownNetwork === undefined ? {} : { ownNetwork }),
+    ...(ownNetwork === '' ? {} : { ownNetwork }),
+    ...(managesNetwork && { managesNetwork }),
     ...(one.spec.containers.some((each) => each.readinessProbe || each.startupProbe) && { probed: true }),
     waiting: waitingOf(one),
     restarts: restartsOf(one),

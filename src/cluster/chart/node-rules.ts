@@ -64,6 +64,23 @@ export function nodeProblems({ facts, inventory }: StepContext, values: Values):
     add('warns', 'loadBalancer.acceleration', what, 'write loadBalancer.acceleration: best-effort')
   }
 
+  const small = those(({ kernel }) => {
+    const bits = [36, 39, 42].find((count) => kernel?.config?.options[`ARM64_VA_BITS_${count}`])
+    return bits !== undefined && `${bits} bits`
+  })
+  const forEnvoy = small && envoyAskedBy(values)
+  if (forEnvoy) {
+    const what = `starts Envoy, which crashes with the few address bits of the kernel on ${small} (cilium/proxy#1027)`
+    const without = "write envoy.enabled: false, and do without HTTP policies, Cilium's ingress and gateways"
+    const mayRunElsewhere = ['envoy.nodeSelector', 'envoy.affinity'].some((path) => valueAt(values, path) !== undefined)
+    add(
+      mayRunElsewhere ? 'warns' : 'blocks',
+      forEnvoy,
+      what,
+      `${without}. Or boot a kernel with 48 address bits, such as Ubuntu's`,
+    )
+  }
+
   // pkg/option/config.go. migrate moves no dual-stack cluster.
   if (isOn(values, 'ipv6.enabled') && valueAt(values, 'ipam.mode') === 'kubernetes' && !hasIpv6Range(nodes))
     add(
@@ -91,6 +108,14 @@ export function nodeProblems({ facts, inventory }: StepContext, values: Values):
     add('blocks', path, 'is a folder of K3s, where containerd does not look without flannel', `remove ${path}`)
   }
   return problems
+}
+
+/** The chart has Envoy's DaemonSet on by default. Without it, the agent starts its own Envoy when something needs one. */
+function envoyAskedBy(values: Values): string | undefined {
+  if (String(values.l7Proxy) === 'false') return undefined
+  const isDefault = !semver.satisfies(semver.coerce(String(values.upgradeCompatibility)) ?? '', '<1.16')
+  if (String(valueAt(values, 'envoy.enabled') ?? isDefault) === 'true') return 'envoy.enabled'
+  return ['ingressController.enabled', 'gatewayAPI.enabled', 'envoyConfig.enabled'].find((path) => isOn(values, path))
 }
 
 const hasIpv6Range = (nodes: readonly NodeFacts[]): boolean =>

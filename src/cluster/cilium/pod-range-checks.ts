@@ -16,7 +16,7 @@ export function rangesFree(facts: Facts, inventory: Inventory, beside: boolean):
   const { podCidr, tunnelPort } = inventory.cilium
   const isKept = keepsRange(inventory.cilium)
   const found = Object.values(facts.nodes).flatMap((node) => [
-    ...(isKept ? [] : overlaps(node, podCidr)),
+    ...(isKept ? [] : overlaps(node, podCidr, k3sPodRange(facts))),
     ...portTaken(node, inventory.cilium, beside),
   ])
   const range = isKept ? `pods keep ${k3sPodRange(facts)}` : podCidr
@@ -44,7 +44,8 @@ function otherRangeInstalled(facts: Facts, isKept: boolean): Finding[] {
   return []
 }
 
-function overlaps({ name, k3s, network }: NodeFacts, podCidr: string): Finding[] {
+function overlaps({ name, k3s, network }: NodeFacts, podCidr: string, k3sRange: string): Finding[] {
+  const here = about(`Cilium's pod range ${podCidr} is free`, name)
   const used = [
     ...['cluster-cidr', 'service-cidr'].flatMap((key) =>
       (k3s.flags[key]?.value ?? '').split(',').map((cidr) => ({ cidr, what: `K3s' ${key} ${cidr}` })),
@@ -59,13 +60,21 @@ function overlaps({ name, k3s, network }: NodeFacts, podCidr: string): Finding[]
   // A VPN's two routes /1 are a default route.
   return used
     .filter(({ cidr }) => ipaddr.isValidCIDR(cidr) && !/\/[01]$/.test(cidr) && overlap(cidr, podCidr))
-    .map(({ what }) =>
-      about(`Cilium's pod range ${podCidr} is free`, name).blocks(
-        `${podCidr} overlaps ${what}`,
-        'set another cilium.podCidr in the inventory. It cannot be changed after the installation',
-      ),
+    .map(({ cidr, what }) =>
+      isAround(cidr, podCidr) && isAround(cidr, k3sRange)
+        ? here.warns(
+            `${podCidr} lies inside ${what}, as K3s' own ${k3sRange} does`,
+            `make sure that no machine behind that route has an address in ${podCidr}: nodes and pods would lose it`,
+          )
+        : here.blocks(
+            `${podCidr} overlaps ${what}`,
+            'set another cilium.podCidr in the inventory. It cannot be changed after the installation',
+          ),
     )
 }
+
+/** The pods' own routes are longer than one around them, and win. Clouds route all of 10.0.0.0/8 to a private network. */
+const isAround = (outer: string, inner: string): boolean => isInCidr(inner, outer) && !isInCidr(outer, inner)
 
 /** A route's destination as a network. null: the default route, or none. */
 function destination(route: string): string | null {

@@ -11,6 +11,7 @@ import type { About, Family, Part } from '../facts/family.ts'
 import { parseSections, type Sections } from '../facts/sections.ts'
 import { guardsFamily } from '../guard/facts.ts'
 import { handoverFamily } from '../handover/facts.ts'
+import { interfacesFamily } from '../handover/interfaces.ts'
 import { movedFamily } from '../handover/moved-pods.ts'
 import { firewallFamily } from '../host/firewall.ts'
 import { clockOffsetIn, hostFamily } from '../host/host.ts'
@@ -42,6 +43,7 @@ const families: { readonly [F in NodeFamily]: Family<Required<NodeFacts>[F]> } =
   endpoints: endpointsFamily,
   handover: handoverFamily,
   moved: movedFamily,
+  interfaces: interfacesFamily,
 }
 
 const parts: Readonly<Record<NodePart, Part<NodeFamily>>> = {

@@ -10,6 +10,7 @@ import { etcdSchema } from '../datastore/facts.ts'
 import type { ClusterFamily, Facts, NodeFacts, NodeFamily } from '../facts/facts.ts'
 import { guardsSchema } from '../guard/facts.ts'
 import { handoverSchema } from '../handover/facts.ts'
+import { interfacesSchema } from '../handover/interfaces.ts'
 import { movedSchema } from '../handover/moved-pods.ts'
 import { firewallSchema } from '../host/firewall.ts'
 import { hostSchema } from '../host/host.ts'
@@ -49,12 +50,23 @@ export const nodeFactsSchema = z.object({
   endpoints: endpointsSchema.exactOptional(),
   handover: handoverSchema.exactOptional(),
   moved: movedSchema.exactOptional(),
+  interfaces: interfacesSchema.exactOptional(),
 }) satisfies z.ZodType<NodeFacts>
 
 /** The families that are read on each node. */
 export const nodeFamilies = [
   ...(['host', 'unit', 'k3s', 'etcd', 'netfilter', 'network', 'cni', 'sandboxes', 'images'] as const),
-  ...(['kernel', 'firewall', 'upkeep', 'containers', 'guards', 'endpoints', 'handover', 'moved'] as const),
+  ...([
+    'kernel',
+    'firewall',
+    'upkeep',
+    'containers',
+    'guards',
+    'endpoints',
+    'handover',
+    'moved',
+    'interfaces',
+  ] as const),
 ] as const satisfies readonly NodeFamily[]
 /** The families that are read once for the whole cluster. */
 export const clusterFamilies = [

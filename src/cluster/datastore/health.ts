@@ -33,8 +33,15 @@ export function datastoreHealthy(facts: Facts): Finding[] {
   ]
 }
 
-/** With SQLite, K3s runs its controllers without leases. An external database may be a SQLite too, but then has one server. */
-export const hasControllerLeases = (facts: Facts): boolean => hasEtcd(facts) || nodesOfRole(facts, 'server').length > 1
+/**
+ * With SQLite, K3s runs its controllers without leases. An external database may be a SQLite too, but then has one server.
+ * `leader-elect=false` takes a program's lease away too.
+ */
+export function hasLease(facts: Facts, program: 'kube-controller-manager' | 'kube-scheduler'): boolean {
+  const servers = nodesOfRole(facts, 'server')
+  const isElected = servers.some((name) => facts.nodes[name]?.k3s.flags[`${program}-arg+`] === undefined)
+  return isElected && (hasEtcd(facts) || servers.length > 1)
+}
 
 /** Whether servers depend on each other: on a quorum of etcd's members. */
 export const hasQuorum = (facts: Facts): boolean => hasEtcd(facts) && nodesOfRole(facts, 'server').length > 1

@@ -5,6 +5,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { rehearseFirst, releaseThatRan } from '../cilium/releases.ts'
 import type { Facts } from '../facts/facts.ts'
 import { installAdvice } from '../host/programs.ts'
+import { hasBandwidthLimit, networkedPods } from '../pods/network-needs.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { layoutOf } from './layout.ts'
 
@@ -75,18 +76,29 @@ export function nodesFit(facts: Facts, cluster: string, uplinkMtu: number): Find
   })
 }
 
-export function podsAdoptable({ kube }: Facts): Finding {
+/** What a pod has beyond flannel's plain veth. */
+function unusualOf({ nodes }: Facts, pod: Facts['kube']['pods'][number]): string | undefined {
+  const changed = nodes[pod.node ?? '']?.interfaces?.changed
+  const isMachine = pod.labels['kubevirt.io'] === 'virt-launcher'
+  // Without a look at it, a machine's binding is not known. With masquerade, eth0 stays.
+  if (isMachine && (changed?.includes(pod.uid) ?? true)) return 'a KubeVirt machine: stop it with virtctl stop'
+  return changed?.includes(pod.uid) ? 'it has replaced its eth0' : pod.ownNetwork
+}
+
+export function podsAdoptable(facts: Facts): Finding {
   const here = about('every pod can be handed over while it runs')
-  const running = kube.pods.filter(
-    ({ hostNetwork, phase }) => !hostNetwork && phase !== 'Succeeded' && phase !== 'Failed',
-  )
-  const unusual = running.flatMap(({ namespace, name, ownNetwork }) =>
-    ownNetwork === undefined ? [] : [`${namespace}/${name} (${ownNetwork})`],
-  )
+  const running = networkedPods(facts)
+  const unusual = running.flatMap((pod) => {
+    const what = unusualOf(facts, pod)
+    return what === undefined ? [] : [`${pod.namespace}/${pod.name} (${what})`]
+  })
+  const limitsEnd = running.some(hasBandwidthLimit)
+    ? '. Either way, bandwidth limits end until Cilium has bandwidthManager.enabled: true'
+    : ''
   return unusual.length === 0
     ? here.fine(`${running.length} pods`)
     : here.blocks(
         `these pods have more than flannel's plain interface: ${firstFew(unusual, 10)}`,
-        `scale them to 0 until the move has finished. ${orRestart}`,
+        `scale them to 0 until the move has finished. ${orRestart}${limitsEnd}`,
       )
 }

@@ -34,7 +34,7 @@ export const handoverSteps = {
     preflightGate({
       title: 'Running pods can be handed over to Cilium',
       why: 'No pod is restarted, so each must work with the interface that it has.',
-      reads: ['kube', 'host', 'k3s', 'network', 'handover'],
+      reads: ['kube', 'host', 'k3s', 'network', 'handover', 'interfaces'],
       check: (facts) => [
         releaseProved(inventory),
         settingsFit(inventory),

@@ -3,7 +3,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { ciliumPodRange, k3sPodRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
-import { flannelVxlan } from '../flannel/names.ts'
+import { flannelAnnotations, flannelVxlan } from '../flannel/names.ts'
 import { type About, about, firstFew, onEachNode, orFine, readAgain } from '../steps/finding.ts'
 import { clusterDevice } from './cluster-device.ts'
 import type { FirewallFacts } from './firewall.ts'
@@ -189,13 +189,26 @@ const usesPort = (facts: Facts, node: string, name: string, port: number) =>
 export function portsOpen(facts: Facts): Finding[] {
   const title = 'the ports between the nodes are open'
   if (Object.keys(facts.nodes).length === 1) return [about(title).fine('there is only one node')]
+  // sameUplink blocks with the true reason: these paths were never meant to work.
+  if (otherTunnelEnds(facts).length > 0) return []
   if (facts.paths === undefined) return [about(title).unknown('the saved facts lack "paths"', readAgain)]
   const among = facts.paths.filter(({ to }) => facts.nodes[to] !== undefined)
   const groups = Map.groupBy(among, (path) => `${path.what} ${path.protocol} ${path.port}`)
   return [...groups.values()].flatMap((paths) => judge(paths[0]?.what ?? '', paths, facts))
 }
 
-/** flannel can use another device than that of the node's address. Cilium's tunnel always goes to this address. */
+const overwriteAnnotation = `${flannelAnnotations}public-ip-overwrite`
+
+/** Nodes whose annotation sends flannel's tunnel to another address than their own (docs/facts/flannel.md#other-addresses). */
+function otherTunnelEnds({ kube: { nodes } }: Facts) {
+  if (nodes.length === 1) return []
+  return nodes.flatMap(({ name, internalIp, annotations }) => {
+    const address = annotations[overwriteAnnotation]
+    return !address || address === internalIp ? [] : [{ name, internalIp, address }]
+  })
+}
+
+/** flannel can use another address or device than the node's own. Cilium's tunnel always goes to the node's address. */
 export function sameUplink(facts: Facts): Finding[] {
   const title = 'pod traffic keeps its route between the nodes'
   const found = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
@@ -207,7 +220,13 @@ export function sameUplink(facts: Facts): Finding[] {
       `give K3s the address of ${now} as node-ip first, or stay with flannel`,
     )
   })
-  return orFine(found, title, "flannel uses the interface of each node's address")
+  const elsewhere = otherTunnelEnds(facts).map(({ name, internalIp, address }) =>
+    about(title, name).blocks(
+      `flannel reaches ${name} at ${address}, by its annotation ${overwriteAnnotation}. Cilium would send to its InternalIP ${internalIp}, which other sites may not reach`,
+      'first connect the sites by a VPN, give K3s its address as node-ip, and remove the annotation. Or stay with flannel',
+    ),
+  )
+  return orFine([...found, ...elsewhere], title, "flannel uses the interface of each node's address")
 }
 
 /**

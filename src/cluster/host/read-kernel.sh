@@ -11,10 +11,12 @@ kernel_modules='NET_CLS_BPF=cls_bpf NET_SCH_INGRESS=sch_ingress VXLAN=vxlan IP_S
   NETFILTER_XT_MATCH_SOCKET=xt_socket NETFILTER_XT_TARGET_CT=xt_CT NETFILTER_XT_TARGET_TPROXY=xt_TPROXY'
 # Only Cilium without kube-proxy uses these.
 kernel_optional='INET_DIAG INET_UDP_DIAG INET_DIAG_DESTROY'
+# Envoy crashes with these.
+kernel_small='ARM64_VA_BITS_36 ARM64_VA_BITS_39 ARM64_VA_BITS_42'
 kernel_config() {
   release=$(uname -r)
   # shellcheck disable=SC2086 # they are several words
-  options=$(echo $kernel_built_in $kernel_optional $kernel_modules | sed 's/=[^ ]*//g; s/ /|/g')
+  options=$(echo $kernel_built_in $kernel_optional $kernel_small $kernel_modules | sed 's/=[^ ]*//g; s/ /|/g')
   for file in /proc/config.gz "/boot/config-$release" "/usr/lib/modules/$release/config" "/lib/modules/$release/config"; do
     [ -r "$file" ] || continue
     echo "$file"

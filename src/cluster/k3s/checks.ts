@@ -9,6 +9,7 @@ import { onServers } from './flag-checks.ts'
 import { defaultConfig } from './flag-edits.ts'
 import { knownK3sFaults } from './known-faults.ts'
 import { isStopped } from './unit.ts'
+import { virtualApiAddresses } from './virtual-address.ts'
 
 /**
  * The inventory lists all nodes of the cluster, with their roles. A node that is missing would keep flannel.
@@ -296,13 +297,20 @@ const hostOf = (url: string): string | null => URL.parse(url)?.hostname.replace(
  */
 export function virtualAddresses(facts: Facts): Finding[] {
   const title = 'no load balancer or virtual address is affected'
-  const own = new Set(
-    Object.values(facts.nodes).flatMap(({ name, address, network }) => [
+  // Of several addresses on one interface, any but the node's own may move to another node.
+  const own = new Set([
+    ...facts.kube.nodes.map(({ internalIp }) => internalIp),
+    ...Object.values(facts.nodes).flatMap(({ name, address, network }) => [
       name,
       address,
-      ...network.links.flatMap((link) => link.addresses.map((one) => one.split('/')[0] ?? '')),
+      ...network.links.flatMap((link) => {
+        const all = link.addresses.map((one) => one.split('/')[0] ?? '')
+        const ipv4 = all.filter((one) => !one.includes(':'))
+        return ipv4.length > 1 ? all.filter((one) => !ipv4.includes(one)) : all
+      }),
     ]),
-  )
+    '127.0.0.1',
+  ])
   const joined = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
     const host = hostOf(k3s.flags.server?.value ?? '')
     return host === null || host === '' || own.has(host) ? [] : [{ name, host }]
@@ -314,6 +322,14 @@ export function virtualAddresses(facts: Facts): Finding[] {
       'if so, it sees the API as down during the announced outage: check that it forwards again afterwards',
     ),
   )
+  const further = virtualApiAddresses(facts)
+    .filter(({ address }) => !hosts.has(address))
+    .map(({ address, holder }) =>
+      about(title, holder).warns(
+        `${holder} has the further address ${address}, which may be a virtual address for the API`,
+        'if so, it may move or be down while K3s restarts: check that one server has it afterwards',
+      ),
+    )
   const balancers = onEachNode(facts, 'upkeep', title, ({ units }, here, { name }) => {
     const active = ['haproxy.service', 'keepalived.service'].filter((unit) => units[unit] === 'active')
     return active.length === 0
@@ -333,5 +349,5 @@ export function virtualAddresses(facts: Facts): Finding[] {
             'after the move, test every LoadBalancer address from outside',
           ),
         ]
-  return orFine([...fronts, ...balancers, ...inCluster], title, 'none found')
+  return orFine([...fronts, ...further, ...balancers, ...inCluster], title, 'none found')
 }

@@ -1,5 +1,5 @@
 import type { Finding } from '../../engine/model.ts'
-import { datastoreHealthy, datastoreProblem, hasControllerLeases } from '../datastore/health.ts'
+import { datastoreHealthy, datastoreProblem, hasLease } from '../datastore/health.ts'
 import type { Facts } from '../facts/facts.ts'
 
 /** An older heartbeat proves nothing: the kubelet renews its Lease every 10 s. */
@@ -24,8 +24,8 @@ export const leaseRenewedMs = ({ leases }: Facts['kube'], name: string): number 
  */
 export function controlPlaneProblem(facts: Facts, nowMs: number): string | null {
   if (!facts.kube.reachable) return `the API does not answer: ${facts.kube.error ?? 'no reason given'}`
-  if (!hasControllerLeases(facts)) return null
-  for (const name of ['kube-controller-manager', 'kube-scheduler']) {
+  for (const name of ['kube-controller-manager', 'kube-scheduler'] as const) {
+    if (!hasLease(facts, name)) continue
     const renewMs = leaseRenewedMs(facts.kube, name)
     if (!renewMs || nodesTimeMs(facts, nowMs) - renewMs > freshMs) return `no server renews the lease ${name} yet`
   }

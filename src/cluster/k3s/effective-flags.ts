@@ -78,6 +78,14 @@ export function effectiveFlags(sources: FlagSources): Flags {
     const [, range] = /^(?:--)?service-node-port-range\+?=(.+)$/.exec(value) ?? []
     if (range !== undefined) flags['service-node-port-range'] = { value: range, from }
   }
+  // Of these lists, only what takes the program's lease away. Other entries may be secret.
+  for (const [program, names] of sources.role === 'server' ? Object.entries(argumentsOf) : []) {
+    const found = withoutLease(
+      program,
+      names.flatMap((name) => given.get(name) ?? []),
+    )
+    if (found) flags[`${program}-arg+`] = found
+  }
   const others = [...given].flatMap(([name, values]) => {
     const last = values.at(-1)
     const isSet = last !== undefined && (takesValue(name) || truth(last.value) === 'true')
@@ -88,6 +96,21 @@ export function effectiveFlags(sources: FlagSources): Flags {
     return variable?.value ? [{ name, from: variable.from }] : []
   })
   return { flags, others: [...others, ...byVariable] }
+}
+
+/** The flags that pass arguments on to the programs that hold a lease. */
+const argumentsOf = {
+  'kube-controller-manager': ['kube-controller-arg', 'kube-controller-manager-arg'],
+  'kube-scheduler': ['kube-scheduler-arg'],
+}
+
+/** The argument by which a program has no lease under its own name in kube-system. */
+function withoutLease(program: string, args: readonly Given[]): Given | undefined {
+  const last = (name: string) => args.findLast(({ value }) => new RegExp(`^-*${name}(=|$)`).test(value))
+  const unlike = (name: string, usual: string) => (last(name)?.value.endsWith(`=${usual}`) ? undefined : last(name))
+  const election = last('leader-elect')
+  if (election && /=[0fF]/.test(election.value)) return election
+  return unlike('leader-elect-resource-name', program) ?? unlike('leader-elect-resource-namespace', 'kube-system')
 }
 
 /** The value in force: all values of a list, joined by commas, and otherwise the last value. */

@@ -35,6 +35,8 @@ export const judged: Readonly<Record<string, Flag>> = {
   'flannel-iface': { kind: 'text', default: null, agent: true },
   'flannel-conf': { kind: 'text', default: null, agent: true },
   'kube-proxy-arg': { kind: 'list', default: null, agent: true },
+  snapshotter: { kind: 'text', default: null, agent: true },
+  'system-default-registry': { kind: 'text', default: null, env: 'K3S_SYSTEM_DEFAULT_REGISTRY' },
   'prefer-bundled-bin': { kind: 'boolean', default: 'false', agent: true },
 }
 
@@ -108,8 +110,8 @@ const harmlessValues = [
   ...['kube-cloud-controller-manager-arg', 'kube-controller-arg', 'kube-controller-manager-arg'],
   ...['kube-scheduler-arg', 'kubelet-arg', 'log', 'node-external-dns', 'node-external-ip', 'node-internal-dns'],
   ...['node-label', 'node-name', 'node-taint', 'pause-image', 'private-registry', 'resolv-conf'],
-  ...['secrets-encryption-provider', 'servicelb-namespace', 'snapshotter'],
-  ...['system-default-registry', 'tls-san', 'token', 'token-file', 'v', 'vmodule', 'write-kubeconfig'],
+  ...['secrets-encryption-provider', 'servicelb-namespace'],
+  ...['tls-san', 'token', 'token-file', 'v', 'vmodule', 'write-kubeconfig'],
   ...['write-kubeconfig-group', 'write-kubeconfig-mode', 'write-kubeconfig-name'],
   // The former name of `disable`.
   'no-deploy',

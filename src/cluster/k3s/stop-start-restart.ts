@@ -2,7 +2,7 @@ import { z } from 'zod'
 import { readHeartbeatMs } from '../../access/kube/read.ts'
 import { mustRun } from '../../access/ssh/run.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
-import { datastoreProblem, hasControllerLeases, hasQuorum } from '../datastore/health.ts'
+import { datastoreProblem, hasLease, hasQuorum } from '../datastore/health.ts'
 import { etcdRuns, startingServers, startsAfter } from '../datastore/start-order.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { k3sUnitSchema } from '../facts/names.ts'
@@ -255,7 +255,9 @@ function newLeases(target: string, { isLast }: RestartChange) {
       if (renewMs) renewals.add(renewMs)
       const needed = !isLast && losesBackends(kube, target) ? 2 : 1
       if (heartbeats.size < needed) return `${heartbeats.size} of ${needed} heartbeats since the restart`
-      return hasControllerLeases(facts) && renewals.size < 2 ? 'no server runs the controller manager yet' : null
+      return hasLease(facts, 'kube-controller-manager') && renewals.size < 2
+        ? 'no server runs the controller manager yet'
+        : null
     },
   }
 }

@@ -5,6 +5,7 @@ import { cniFolderReady, noOtherPlugins } from '../cni/checks.ts'
 import { stickyServices } from '../kube-proxy/checks.ts'
 import { dnsCaches, nfsThroughServices, webhooksReachable } from '../pods/checks.ts'
 import { podsCanRestart, podsKeepRunning } from '../pods/move-checks.ts'
+import { networkNeedsMet } from '../pods/network-needs.ts'
 import {
   hostNetworkPeers,
   nodePortsSame,
@@ -33,7 +34,9 @@ export const podChecks = {
             ? [...noOtherPlugins(facts), ...cniFolderReady(facts, inventory), ...hostPorts(facts, inventory)]
             : []),
           ...(podsRestart ? podsCanRestart : podsKeepRunning)(facts, inventory),
-          ...(goal === 'cilium' ? [...dnsCaches(facts), ...oldRangeUnused(facts, inventory)] : []),
+          ...(goal === 'cilium'
+            ? [...networkNeedsMet(facts, inventory), ...dnsCaches(facts), ...oldRangeUnused(facts, inventory)]
+            : []),
         ],
       })
     },

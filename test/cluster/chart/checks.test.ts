@@ -80,6 +80,21 @@ test('a rule holds only for its releases', () => {
   expect(judged('nodePort: {enabled: true}')).toEqual([expect.stringMatching(/^warns .*ignores since 1.19/)])
 })
 
+test('Envoy blocks on a kernel with 39 address bits, also where only the chart asks for it', () => {
+  const facts = someFacts()
+  facts.nodes.a1.kernel.config.options.ARM64_VA_BITS_39 = 'y'
+  const onPi = (text: string) => judged(text, '1.19.6', facts).filter((line) => line.includes('Envoy, which'))
+  expect(onPi('debug: {enabled: true}')).toEqual([
+    expect.stringMatching(/^blocks values-nodes .*envoy.enabled .*on a1 \(39 bits\).* => write envoy.enabled: false/),
+  ])
+  expect(onPi('envoy: {enabled: false}\nenvoyConfig: {enabled: true}')).toEqual([
+    expect.stringMatching(/^blocks .*envoyConfig.enabled starts/),
+  ])
+  expect(onPi('envoy: {nodeSelector: {kubernetes.io/arch: amd64}}')).toEqual([expect.stringMatching(/^warns/)])
+  for (const text of ['envoy: {enabled: false}', 'l7Proxy: false', 'upgradeCompatibility: "1.15"'])
+    expect(onPi(text), text).toEqual([])
+})
+
 test('a feature is compared with the kernel of each node', () => {
   const facts = someFacts()
   for (const node of Object.values(facts.nodes)) node.host.kernel = node.name === 's2' ? '5.15.0-1-raspi' : '6.8.0'

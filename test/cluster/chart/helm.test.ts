@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { helmOn } from '../../../src/cluster/chart/helm.ts'
+import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 /** The image that a server with these would run. */
@@ -26,6 +27,7 @@ test("an image that a pod has brought is not taken for K3s' helm", async () => {
 
 test("with a default registry, K3s' helm is the one from there", async () => {
   const mirrored = 'registry.example:5000/rancher/klipper-helm:v0.9.8'
-  const flags = { 'system-default-registry': { value: 'registry.example:5000' } }
+  const files = [{ path: 'config.yaml', text: 'system-default-registry: registry.example:5000' }]
+  const { flags } = effectiveFlags({ role: 'server', args: [], env: [], files })
   expect(await imageRun([mirrored, ...namesakes], flags)).toBe(mirrored)
 })

@@ -50,3 +50,22 @@ test("a VPN's default routes and flannel's own routes are no overlap", () => {
   const same = { ...someInventory, cilium: { ...someInventory.cilium, podCidr: '10.42.0.0/16' } }
   expect(rangesFree(facts, same, true).filter(({ detail }) => !detail.includes('cluster-cidr'))).toEqual([])
 })
+
+test.each([
+  [['10.0.0.0/8 via 10.0.0.1 dev enp7s0'], '10.52.0.0/16', ['warns']],
+  // A node has an address in the range.
+  [
+    ['10.0.0.0/8 via 10.0.0.1 dev enp7s0', 'local 10.52.0.2 dev enp7s0 table local'],
+    '10.52.0.0/16',
+    ['warns', 'blocks'],
+  ],
+  // K3s' own range does not show that these can be shared.
+  [['10.48.0.0/12 via 10.0.0.1 dev enp7s0'], '10.52.0.0/16', ['blocks']],
+  [['10.52.0.0/16 via 10.0.0.1 dev enp7s0'], '10.52.0.0/16', ['blocks']],
+  [['10.0.0.0/8 via 10.0.0.1 dev enp7s0'], '172.20.0.0/16', ['fine']],
+])('with the routes %j, the range %s: %j', (routes, range, levels) => {
+  const facts = someFacts()
+  facts.nodes.s1?.network.routes.push(...routes)
+  const inventory = { ...someInventory, cilium: { ...someInventory.cilium, podCidr: range } }
+  expect(rangesFree(facts, inventory, true).map(({ level }) => level)).toEqual(levels)
+})

@@ -74,6 +74,25 @@ describe('pods', () => {
     })
   })
 
+  test('no advice loses a bandwidth limit without a word', () => {
+    expect(judged(limited).fix).toMatch(/bandwidth limits end until .*bandwidthManager.enabled/)
+    expect(judged({}, { runtimeClassName: 'gvisor' }).fix).not.toContain('bandwidth')
+  })
+
+  test.each([
+    ['a machine with the bridge binding', { 'kubevirt.io': 'virt-launcher' }, ['u'], 'a KubeVirt machine'],
+    ['a machine that nobody has looked at', { 'kubevirt.io': 'virt-launcher' }, undefined, 'a KubeVirt machine'],
+    ['a machine that has kept its eth0', { 'kubevirt.io': 'virt-launcher' }, [], null],
+    ['another pod without its eth0', {}, ['u'], 'it has replaced its eth0'],
+  ])('%s', (_, labels, changed, what) => {
+    const facts = someFacts()
+    facts.kube.pods.push({ ...facts.kube.pods[0], namespace: 'vms', name: 'one', uid: 'u', node: 'a1', labels })
+    if (changed) facts.nodes.a1.interfaces = { changed }
+    expect(podsAdoptable(facts)).toMatchObject(
+      what === null ? { level: 'fine' } : { level: 'blocks', detail: expect.stringContaining(`vms/one (${what}`) },
+    )
+  })
+
   test("fine: a runtime on the node's kernel, and pods that have no interface", () => {
     const found = [
       ...['crun', 'nvidia-experimental'].map((runtimeClassName) => judged({}, { runtimeClassName })),

@@ -2,7 +2,9 @@ import { describe, expect, test } from 'vitest'
 import { shellFile } from '../../../src/base/shell-file.ts'
 import { isRoot, onContainerHost } from '../../support/containers.ts'
 
-const pods = shellFile(import.meta.url, '../../../src/cluster/handover/node/pods.sh')
+const pods = ['each-pod', 'pods']
+  .map((name) => shellFile(import.meta.url, `../../../src/cluster/handover/node/${name}.sh`))
+  .join('\n')
 
 /** What find_link says of a pod that has run these commands of `ip`, as one with NET_ADMIN can. */
 const found = (...commands: string[]) =>

@@ -3,7 +3,9 @@ import { expect, test } from 'vitest'
 import { shellFile } from '../../../src/base/shell-file.ts'
 
 const isRoot = process.getuid?.() === 0
-const functions = shellFile(import.meta.url, '../../../src/cluster/handover/node/pods.sh')
+const functions = ['each-pod', 'pods']
+  .map((name) => shellFile(import.meta.url, `../../../src/cluster/handover/node/${name}.sh`))
+  .join('\n')
 
 /** A node whose eth0 has the index 2 and a peer with this index, and a pod as flannel makes it: index 2, with the peer 5. */
 function afterFindLink(peerOfNode: number): string[] {

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { addressesSchema, networkFamily } from '../../../src/cluster/host/network.ts'
 import { sameUplink } from '../../../src/cluster/host/network-checks.ts'
+import { found } from '../../runbooks/spoiled.ts'
 import { someFacts } from '../../support/some-facts.ts'
 import { about, answered } from '../collect/sections.ts'
 
@@ -31,4 +32,19 @@ test('flannel on another device than that of the node’s address blocks the mov
   expect(sameUplink(facts)).toMatchObject([{ level: 'fine' }])
   if (flags) flags['flannel-iface'] = { value: 'wg0', from: '/etc/rancher/k3s/config.yaml' }
   expect(sameUplink(facts)).toMatchObject([{ level: 'blocks', target: 's1', detail: expect.stringContaining('wg0') }])
+})
+
+test('nodes at two sites block with the true reason, and no firewall is blamed', () => {
+  const atSites = (addressOf) =>
+    found((facts) => {
+      for (const node of facts.kube.nodes)
+        node.annotations['flannel.alpha.coreos.com/public-ip-overwrite'] = addressOf(node)
+      for (const path of facts.paths ?? []) path.outcome = 'timeout'
+    }).map(({ level, detail, fix }) => `${level} ${detail}. ${fix}`)
+  expect(atSites(() => '203.0.113.7')).toEqual(
+    Array(4).fill(expect.stringMatching(/^blocks flannel reaches .* at 203.0.113.7, .*public-ip-overwrite.*VPN/)),
+  )
+  const inOneNetwork = atSites(({ internalIp }) => internalIp).join('\n')
+  expect(inOneNetwork).toContain('every firewall')
+  expect(inOneNetwork).not.toContain('public-ip-overwrite')
 })

@@ -1,4 +1,5 @@
-import { eachIsTold, flag, on, onServers, pod, values } from '../../runbooks/spoiled.ts'
+import { expect, test } from 'vitest'
+import { eachIsTold, flag, found, on, onServers, pod, values } from '../../runbooks/spoiled.ts'
 
 eachIsTold([
   [
@@ -126,3 +127,19 @@ eachIsTold([
     /announces addresses/,
   ],
 ])
+
+test.each([
+  ['nodes join by a /32 of a server', '/32', '192.168.77.222', /^a1 reach the API through 192.168.77.222/],
+  ["nodes join by keepalived's /24", '/24', '192.168.77.222', /^a1 reach the API through 192.168.77.222/],
+  ['only people use it', '/32', '192.168.77.11', /^s1 has the further address 192.168.77.222/],
+])('a virtual address is named once: %s', (_, prefix, joined, named) => {
+  const told = found((facts) => {
+    on('s1', ({ network }) =>
+      network.links.find(({ name }) => name === 'eth0').addresses.push(`192.168.77.222${prefix}`),
+    )(facts)
+    on('a1', flag('server', `https://${joined}:6443`))(facts)
+  })
+  expect(told.filter(({ title }) => title.includes('virtual address'))).toMatchObject([
+    { level: 'warns', detail: expect.stringMatching(named) },
+  ])
+})

@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest'
 import { datastoreProblem } from '../../../src/cluster/datastore/health.ts'
 import { clusterProblem, controlPlaneProblem, nodesProblem } from '../../../src/cluster/k3s/cluster-health.ts'
+import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
 import { eachIsTold, on } from '../../runbooks/spoiled.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
@@ -49,6 +50,22 @@ it('the leases of the control plane must be renewed', () => {
   const lease = facts.kube.leases[1]
   if (lease) lease.renewMs = nowMs - 60_000
   expect(controlPlaneProblem(facts, nowMs)).toContain('kube-scheduler')
+})
+
+it.each([
+  ['kube-controller-manager-arg: [leader-elect=false]\nkube-scheduler-arg: [leader-elect=false]', null],
+  ['kube-controller-arg: --leader-elect=0\nkube-scheduler-arg: [v=2, leader-elect-resource-name=mine]', null],
+  ['kube-controller-manager-arg: [leader-elect=false]', 'kube-scheduler'],
+  ['kube-controller-manager-arg: [leader-elect=false, leader-elect]', 'kube-controller-manager'],
+  ['kube-controller-manager-arg: [leader-elect-resource-namespace=kube-system]', 'kube-controller-manager'],
+])('with %j, the lease that is missed is %s', (text, missed) => {
+  const facts = someFacts()
+  facts.kube.leases = []
+  const { flags } = effectiveFlags({ role: 'server', args: [], env: [], files: [{ path: 'config.yaml', text }] })
+  for (const name of ['s1', 's2']) facts.nodes[name].k3s.flags = flags
+  expect(controlPlaneProblem(facts, nowMs), 's3 still elects').toContain('kube-controller-manager')
+  facts.nodes.s3.k3s.flags = flags
+  expect(controlPlaneProblem(facts, nowMs)).toBe(missed && `no server renews the lease ${missed} yet`)
 })
 
 it('a wrong clock of this machine makes no lease and no heartbeat old', () => {

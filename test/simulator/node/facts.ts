@@ -38,6 +38,7 @@ const sectionsOf: Readonly<Record<NodeFamily, SectionsOf>> = {
   endpoints: endpointSections,
   handover: handoverSections,
   moved: movedSections,
+  interfaces: () => [['interfaces.changed', '']],
 }
 
 const known = new Map<string, readonly NodeFamily[]>()

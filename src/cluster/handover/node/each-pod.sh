@@ -19,6 +19,19 @@ list_pods() {
   done
 }
 
+# find_veth NETNS: sets `link` and `index` of the node's end of a pod's veth, and the pod's `mac`. Changes nothing.
+# shellcheck disable=SC2034 # its callers use them
+find_veth() {
+  # A pod with NET_ADMIN chooses what its eth0 is, its peer's index and its alias. So the node's end must lead to this pod.
+  inside=$(nsenter --net="$1" ip -o link show eth0 |
+    sed -nE '1s/^([0-9]+): eth0@if([0-9]+): [^\\]*\\ +link\/ether ([0-9a-f:]{17}) .*/\1 \2 \3/p')
+  index=${inside#* } mac=${inside##* }
+  index=${index% *} inside=${inside%% *}
+  links=$(ip -o link show)
+  link=$(printf '%s\n' "$links" | sed -nE "s/^$index: ([^:@]*)@if$inside: .* link-netns ${1##*/}([ \\].*)?\$/\1/p")
+  [ -n "$link" ] || { echo "its eth0 is not the veth that flannel made" >&2; return 1; }
+}
+
 # Waits up to a second until those who watch interfaces have read their news. If flannel's socket overflows, K3s crashes
 # (flannel#2549). It holds the changes of about ten interfaces.
 let_watchers_read() {

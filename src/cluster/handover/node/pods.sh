@@ -14,18 +14,11 @@ rename_link() {
     printf 'link set %s down\nlink set %s name %s\nlink set %s up\n' "$1" "$1" "$2" "$2" | ip -batch -
 }
 
-# find_link NETNS: sets `link` and `index` of the node's end of a pod's veth, and the pod's `mac`.
+# find_link NETNS: as find_veth, for an adoption.
 # An agent that starts deletes every veth whose indexes mirror those of an lxc interface. On a node that is a container, that can
 # be the node's own eth0. So such a pod's end gets another index first.
 find_link() {
-  # A pod with NET_ADMIN chooses what its eth0 is, its peer's index and its alias. So the node's end must lead to this pod.
-  inside=$(nsenter --net="$1" ip -o link show eth0 |
-    sed -nE '1s/^([0-9]+): eth0@if([0-9]+): [^\\]*\\ +link\/ether ([0-9a-f:]{17}) .*/\1 \2 \3/p')
-  index=${inside#* } mac=${inside##* }
-  index=${index% *} inside=${inside%% *}
-  links=$(ip -o link show)
-  link=$(printf '%s\n' "$links" | sed -nE "s/^$index: ([^:@]*)@if$inside: .* link-netns ${1##*/}([ \\].*)?\$/\1/p")
-  [ -n "$link" ] || { echo "its eth0 is not the veth that flannel made" >&2; return 1; }
+  find_veth "$1" || return
   ! echo "$links" | grep -q "^$inside: [^:]*@if$index:" || { renumber "$link" "$index" "$1" && find_link "$1"; }
 }
 

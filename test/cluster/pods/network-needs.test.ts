@@ -1,0 +1,64 @@
+import { expect, test } from 'vitest'
+import { pod, podFacts } from '../../../src/access/kube/objects.ts'
+import { findingId } from '../../../src/report/finding-ids.ts'
+import { found } from '../../runbooks/spoiled.ts'
+
+/** What pre-flight says of a cluster with this pod. */
+const said = ({ metadata = {}, spec = {}, phase = 'Running' }, cilium = {}) =>
+  found((facts, inventory) => {
+    const object = { metadata: { namespace: 'shop', name: 'odd', uid: 'u', ...metadata }, spec, status: { phase } }
+    facts.kube.pods.push(podFacts(pod.parse(object)))
+    Object.assign(inventory.cilium, cilium)
+  })
+    .map(({ level, title, detail, fix }) => `${level} ${findingId(title)} ${detail} => ${fix}`)
+    .filter((line) => /^\w+ (bandwidth-limits|pod-firewalls|pod-source-addresses) /.test(line))
+const one = (pattern: RegExp) => [expect.stringMatching(pattern)]
+
+const annotations = { 'kubernetes.io/egress-bandwidth': '10M', 'kubernetes.io/ingress-bandwidth': '10M' }
+const limited = { metadata: { annotations } }
+
+test('every move says that a bandwidth limit ends, and where to bring it back', () => {
+  expect(said(limited)).toEqual(one(/^warns .*shop\/odd end with the move.* => .*enabled: true under cilium.values/))
+  expect(said(limited, { podCidr: 'keep' })).toEqual(one(/end with the move.* => .*--runbook your-cilium/))
+  expect(said({ ...limited, spec: { runtimeClassName: 'gvisor' } })).toHaveLength(1)
+})
+
+test("with Cilium's bandwidth manager, it says what is not limited", () => {
+  const values = { bandwidthManager: { enabled: true } }
+  expect(said(limited, { values, version: '1.19.4' })).toEqual(one(/end between pods of one node.* leaves or enters/))
+  expect(said(limited, { values, version: '1.17.6' })).toEqual(one(/limits only what leaves the node/))
+})
+
+const netAdmin = { securityContext: { capabilities: { add: ['NET_ADMIN'] } } }
+const gluetun = { ...netAdmin, image: 'ghcr.io/qdm12/gluetun:v3.40' }
+
+test.each([
+  ['a container', { containers: [{ image: 'qbittorrent' }, gluetun] }],
+  ['a sidecar', { initContainers: [{ ...gluetun, restartPolicy: 'Always' }] }],
+])('gluetun as %s is named, and that the trial does not show its fault', (_, spec) => {
+  expect(said({ spec }, { podCidr: 'keep' })).toEqual(
+    one(/^warns pod-firewalls .*shop\/odd.*the trial does not show it.* => .*FIREWALL_INPUT_PORTS/),
+  )
+  expect(said({ spec })).toEqual(one(/\/32 as it moves/))
+})
+
+test.each([
+  ['NET_ADMIN', { containers: [netAdmin] }],
+  ['forwarding', { securityContext: { sysctls: [{ name: 'net.ipv4.ip_forward', value: '1' }] } }],
+])('a pod with %s is named, unless Cilium checks no source', (_, spec) => {
+  expect(said({ spec })).toEqual(one(/^warns pod-source-addresses shop\/odd can route/))
+  expect(said({ spec }, { values: { daemon: { enableSourceIPVerification: false } } })).toEqual([])
+})
+
+test.each([
+  ['a plain pod', {}],
+  ["a pod in the node's network", { ...limited, spec: { hostNetwork: true, containers: [netAdmin] } }],
+  ['a pod that has ended', { ...limited, phase: 'Succeeded' }],
+  ['an init container that ends', { spec: { initContainers: [netAdmin] } }],
+  [
+    "ServiceLB's pod",
+    { metadata: { labels: { 'svccontroller.k3s.cattle.io/svcname': 'traefik' } }, spec: { containers: [netAdmin] } },
+  ],
+])('nothing is said of %s', (_, object) => {
+  expect(said(object)).toEqual([])
+})
