@@ -25,7 +25,11 @@ export const kubeProxyReplacement = defineRunbook({
     evidenceBefore,
     safety,
     quiet,
-    phase('values', 'Prepare Cilium', [onRollback('agents-way-back', { values }), builtin('services-values')]),
+    phase('values', 'Prepare Cilium', [
+      onRollback('sysctls-way-back', { values }),
+      onRollback('agents-way-back', { values }),
+      builtin('services-values'),
+    ]),
     ...waves(context).map((wave) =>
       phase(`services-${wave.number}`, `Services on ${wave.nodes.join(', ')}`, [
         builtin('services', { wave }),

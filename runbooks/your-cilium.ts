@@ -67,6 +67,7 @@ function phaseOf(stage: Stage, context: RunbookContext, hasMoved: boolean) {
     only('masquerading', builtin('stage-rule-added', { stage })),
     only('native-routing', onRollback('stage-routes-gone', { stage })),
     onRollback('stage-portmap-back', { stage }),
+    onRollback('stage-sysctls-back', { stage }),
     onRollback('stage-agents-back', { stage }),
     only('native-routing', onRollback('stage-routes-copied', { stage })),
     only('services', onRollback('stage-devices-freed', { stage })),

@@ -155,7 +155,7 @@ const cilium = z.strictObject({
     .min(1)
     .optional()
     .describe(
-      "Network interfaces that Cilium uses. `enp+` means all whose names begin with enp. Default: the interfaces with the nodes' INTERNAL-IP.",
+      "Network interfaces that Cilium uses. `enp+` means all whose names begin with enp. Default: the interfaces with the nodes' INTERNAL-IP; without kube-proxy, also those that clients use.",
     )
     .meta({ examples: [['eth1']] }),
   chart: chart.default({ repo: 'https://helm.cilium.io' }),

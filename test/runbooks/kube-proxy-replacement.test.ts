@@ -47,7 +47,7 @@ test('Cilium serves Services wave by wave; then K3s restarts without kube-proxy;
   const changes = planned(facts).steps.filter(({ kind, tasks }) => kind === 'change' && tasks.length > 0)
   expect(changes.map(({ stepId, tasks }) => `${stepId}: ${tasks.map(({ target }) => target).join(' ')}`)).toEqual([
     ...['backup: s1 s2 s3 a1', 'etcd-snapshot: s3', 'measure: cluster', 'quiet: cluster'],
-    ...['agents-way-back: cluster', 'services-values: cluster'],
+    ...['sysctls-way-back: s1 s2 s3 a1', 'agents-way-back: cluster', 'services-values: cluster'],
     ...['services-1: a1', 'services-2: s1', 'services-3: s2', 'services-4: s3'],
     ...['kube-proxy-off-agents-back: a1', 'kube-proxy-off-servers-back: s1 s2 s3'],
     ...['kube-proxy-off-flags: s1 s2 s3', 'kube-proxy-off-servers: s1 s2 s3', 'kube-proxy-off-agents: a1'],

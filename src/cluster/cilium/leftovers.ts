@@ -11,6 +11,7 @@ import { netfilterPurged, type PurgeChange, purge, purgedTables, purgeOf } from 
 import { onRollback } from '../steps/on-rollback.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
+import { changedBy, restoreSysctls, sysctlsOf } from './sysctls.ts'
 
 /** Cilium's files on a node. An uninstall leaves them there (docs/facts/cilium.md#what-an-uninstall-leaves). */
 export const ciliumFiles = [
@@ -145,17 +146,21 @@ export const ciliumAbsent: Operation<Facts, World, undefined, AbsentChange> = {
 /** Cleans the node in a rollback. It is registered before Cilium is installed, so it runs after Cilium is uninstalled. */
 export const ciliumWayBack = onRollback({
   name: 'cilium.way-back',
-  reads: ['cni'],
-  note: (facts, target) => ({
+  reads: ['cni', 'kernel'],
+  /** Notes of an older version have no sysctls. */
+  note: (facts, target): { existed: string[]; sysctls?: Record<string, string> } => ({
+    sysctls: sysctlsOf(facts, target),
     existed: Object.keys(facts.nodes[target]?.cni.files ?? {}).filter((path) => !/\s/.test(path)),
   }),
-  how: "under a guard, remove Cilium's interfaces, rules, BPF programs and files from the node, and restore the names of CNI configurations",
+  how: "under a guard, remove Cilium's interfaces, rules, BPF programs and files from the node, and restore the sysctls and the names of CNI configurations",
   run: (world, target, note, task) =>
     underGuard(world, [target], { agent: false, tables: [] }, task, async (own) => {
       const kept = note.existed.filter(
         (path) => /^\/(etc|opt)\//.test(path) || path.endsWith('.cilium_bak') || path.endsWith('/cilium-cni'),
       )
       await cleanNode(world, target, kept, own)
+      const { values, kubeProxyReplacement } = world.inventory.cilium
+      await restoreSysctls(world, target, changedBy(null, { ...values, kubeProxyReplacement }, note.sysctls ?? {}))
       await keepRulesRemoved(world, target, own)
     }),
 })

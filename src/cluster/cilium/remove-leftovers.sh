@@ -6,6 +6,7 @@
 # Any part may be absent. Safe to run twice. Fails if a link of Cilium's is still there at the end.
 
 . ../guard/cilium-network.sh
+. ./sysctl-file.sh
 set -u
 files=$1
 shift
@@ -33,7 +34,7 @@ fi
 rm -rf /sys/fs/bpf/cilium /sys/fs/bpf/tc/globals/cilium_*
 rmdir /sys/fs/bpf/tc/globals /sys/fs/bpf/tc 2>/dev/null
 umount /run/cilium/cgroupv2 2>/dev/null
-rm -rf /run/cilium /var/lib/cilium
+rm -rf /run/cilium /var/lib/cilium "$held_sysctl_file"
 for file in $files; do
   keep "$file" || rm -f "$file"
 done

@@ -1,3 +1,4 @@
+import { parseYaml } from '../../base/yaml-text.ts'
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { hasCanary } from '../../inventory/roles.ts'
 import { rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
@@ -7,6 +8,7 @@ import { guardedAgents } from './guarded-steps.ts'
 import { type ReleaseChange, releaseChange, routing, values } from './release-change.ts'
 import { routingInForce } from './routing-checks.ts'
 import { routingOf, withoutRollout } from './routing-values.ts'
+import { sysctlsWayBack } from './sysctls.ts'
 import { ciliumValuesSet } from './values-set.ts'
 
 const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial' } as const
@@ -37,6 +39,11 @@ export const valuesSteps = {
       order: 'serial',
       timeoutMs: minutes(10),
     })
+  }),
+
+  'sysctls-way-back': withOptions({ values }, (given) => {
+    const { before, after } = releaseChange(given, given.values)
+    return sysctlsWayBack(parseYaml(before) ?? {}, parseYaml(after))
   }),
 
   'routing-values': withOptions({ values: routing }, (given) => ({

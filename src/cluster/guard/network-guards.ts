@@ -8,7 +8,7 @@ import type { NetworkGuards } from '../steps/world.ts'
 
 /*
  * A guard is a systemd timer on a node. If it is not renewed or disarmed in time, the node restores its own network: its
- * links, addresses, routes and rules as they were when the guard was armed. It also removes what Cilium has added since,
+ * links, addresses, routes, rules and sysctls as they were when the guard was armed. It also removes what Cilium has added since,
  * except pods' links. Anything else stays as it is. This needs nothing but the node itself (restore.sh).
  */
 

@@ -4,11 +4,13 @@
 # its folder still says what it did. The guard that is armed now keeps its boot unit.
 
 . ./boot-unit.sh
+. ../cilium/sysctl-file.sh
 for guard in /var/lib/cni-migrate/*/guard; do
   [ "$(readlink "$guard/decided")" = fired ] || continue
   run=${guard%/guard}
   remove_boot_unit "cni-migrate-${run##*/}-guard"
 done
+[ ! -e "$held_sysctl_file" ] || mv "$held_sysctl_file" "$sysctl_file"
 [ -f /run/cilium ] || exit 0
 rm -f /run/cilium
 [ ! -d /run/cilium.held-by-cni-migrate ] || mv -T /run/cilium.held-by-cni-migrate /run/cilium

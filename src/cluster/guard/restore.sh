@@ -1,11 +1,13 @@
 # shellcheck shell=sh
 # Restores the node's network from what save.sh left in the current folder. Changes the node.
-# Restored: the node's own links, addresses, routes and rules. Removed: what Cilium has added since, except pods' links.
+# Restored: the node's own links, addresses, routes, rules and sysctls. Removed: what Cilium has added since, except pods' links.
 # Anything else stays as it is.
 # Prints `done: WHAT` and `failed: WHAT`, one a line.
 
 . ./list-network.sh
 . ../cilium/find-agent.sh
+. ../cilium/sysctl-file.sh
+. ../cilium/sysctls.sh
 . ../netfilter/restorer.sh
 . ../netfilter/whole-rules.sh
 set -u
@@ -19,6 +21,11 @@ not_in() { awk -v file="$1" 'BEGIN { while ((getline line < file) > 0) known[lin
 if [ -e holds-agent ]; then
   sh ./at-boot
   find_agents | while read -r _ pid; do kill -s KILL "$pid" && echo "done: end Cilium's agent"; done
+  # The file is kept: an agent that may start again does so without the init container that wrote it.
+  [ -e had-sysctl-file ] || [ ! -e "$sysctl_file" ] || try "set $sysctl_file aside" mv "$sysctl_file" "$held_sysctl_file"
+  set --
+  while IFS= read -r saved; do set -- "$@" "$saved"; done < sysctls
+  restore_sysctls "$@"
 fi
 
 # The node's own links and addresses.

@@ -4,6 +4,8 @@
 # `ip-nft filter`.
 
 . ./list-network.sh
+. ../cilium/sysctl-file.sh
+. ../cilium/sysctls.sh
 . ../netfilter/programs.sh
 . ../netfilter/whole-rules.sh
 set -eu
@@ -16,6 +18,8 @@ if [ "$1" = agent ]; then
   list_filters > filters
   list_xdp > xdp
   list_pins > pins
+  list_sysctls > sysctls
+  [ ! -e "$sysctl_file" ] || : > had-sysctl-file
 fi
 shift
 for table do printf '%s\n' "$table"; done > tables

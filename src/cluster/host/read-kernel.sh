@@ -2,6 +2,7 @@
 # Facts "kernel": options, modules, file systems, settings and drivers that Cilium depends on.
 # Runs after facts/prelude.sh. Changes nothing.
 
+. ../cilium/sysctls.sh
 # Options that are built in, or always part of another.
 kernel_built_in='BPF BPF_SYSCALL BPF_JIT NET_CLS_ACT CRYPTO_SHA1 CRYPTO_USER_API_HASH CGROUPS CGROUP_BPF PERF_EVENTS
   SCHEDSTATS FIB_RULES NETFILTER_XT_TARGET_MARK'
@@ -33,7 +34,8 @@ kernel_missing_modules() {
   done
 }
 kernel_sysctls() {
-  for key in net/ipv4/conf/all/rp_filter net/ipv4/conf/default/rp_filter net/ipv4/ip_forward net/ipv4/ip_local_port_range net/ipv4/ip_local_reserved_ports; do
+  list_sysctls
+  for key in net/ipv4/conf/default/rp_filter net/ipv4/ip_forward net/ipv4/ip_local_port_range; do
     [ ! -r "/proc/sys/$key" ] || echo "$(echo "$key" | tr / .) $(cat "/proc/sys/$key")"
   done
 }

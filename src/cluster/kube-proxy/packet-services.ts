@@ -13,7 +13,7 @@ const kinds: readonly [what: string, isOne: (pod: KubePod) => boolean][] = [
   ["KubeVirt's machines", labelled(/^kubevirt\.io$/)],
   ["Istio's proxies", labelled(/(^|\.)istio\.io\//)],
   ["Linkerd's proxies", labelled(/^linkerd\.io\//)],
-  ['pods with a kernel of their own, as in Kata or gVisor', ({ ownNetwork }) => /^the runtime /.test(ownNetwork ?? '')],
+  ['pods with a kernel of their own, as in Kata or gVisor', ({ ownNetwork }) => /the runtime /.test(ownNetwork ?? '')],
 ]
 
 /** What this cluster has of them. They need `socketLB.hostNamespaceOnly`. */

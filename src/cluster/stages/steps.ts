@@ -14,6 +14,7 @@ import { releaseOf } from '../cilium/release-change.ts'
 import { releaseChangeable } from '../cilium/release-checks.ts'
 import { podAddressesAllowed } from '../cilium/routing-checks.ts'
 import { heldBack } from '../cilium/routing-values.ts'
+import { sysctlsWayBack } from '../cilium/sysctls.ts'
 import { valuesText } from '../cilium/values.ts'
 import { ciliumValuesSet } from '../cilium/values-set.ts'
 import { waves } from '../cilium/wave-steps.ts'
@@ -164,6 +165,8 @@ export const stageSteps = {
       when: () => dropsPortmap(given.stage),
     }),
   ),
+
+  'stage-sysctls-back': withOptions({ stage }, ({ stage }) => sysctlsWayBack(stage.before, stage.values)),
 
   'stage-agents-back': withOptions({ stage }, (given) =>
     rollbackOnly({

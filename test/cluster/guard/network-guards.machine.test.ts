@@ -75,6 +75,33 @@ describe.skipIf(reason !== undefined)('a guard that fires', () => {
     expect(after).toBe("put here by the guard of cni-migrate: holds Cilium's agent down\n")
   })
 
+  const file = '/etc/sysctl.d/99-zzz-override_cilium.conf'
+  const ipv4 = '/proc/sys/net/ipv4'
+  const sysctls = `cat ${ipv4}/conf/all/rp_filter ${ipv4}/ip_local_reserved_ports; ls /etc/sysctl.d`
+  const strict = `mount -t tmpfs tmpfs /etc/sysctl.d; mount -t tmpfs tmpfs /var/lib; echo 1 > ${ipv4}/conf/all/rp_filter`
+  const asCilium = `echo 0 > ${ipv4}/conf/all/rp_filter; echo 1-65535 > ${ipv4}/ip_local_reserved_ports; : > ${file}`
+
+  test("restores sysctls, so that the node opens connections again, and sets Cilium's file aside until the agent may start", () => {
+    // Nobody listens. Without a free port, the attempt fails before it is refused.
+    const connect = `bash -c ': > /dev/tcp/127.0.0.1/6444' 2>&1 | sed -n '1s/.*: //p'`
+    const { said, after } = fired(['agent'], {
+      before: strict,
+      broken: `${asCilium}; ${connect} > /mnt/meanwhile`,
+      after: `cat /mnt/meanwhile; ${connect}; ${sysctls}; sh -c ${quoted(releaseAgentScript)}; ls /etc/sysctl.d`,
+    })
+    expect(said).toContain('done: set net.ipv4.ip_local_reserved_ports back to nothing')
+    expect(after.split('\n')).toEqual([
+      ...['Cannot assign requested address', 'Connection refused', '1', ''],
+      ...['99-zzz-override_cilium.held-by-cni-migrate', '99-zzz-override_cilium.conf', ''],
+    ])
+  })
+
+  test("keeps Cilium's file if it was there before, and the sysctls where no agent starts", () => {
+    const parts = { before: `${strict}; : > ${file}`, broken: asCilium, after: sysctls }
+    expect(fired(['agent'], parts).after).toBe('1\n\n99-zzz-override_cilium.conf\n')
+    expect(fired(['-'], parts).after).toBe('0\n1-65535\n99-zzz-override_cilium.conf\n')
+  })
+
   test('restores links, addresses and routes, and keeps what others have added', () => {
     const { said, after } = fired(['-'], {
       broken: `

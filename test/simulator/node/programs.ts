@@ -166,6 +166,8 @@ export const changeScripts: Readonly<Record<string, Handler>> = {
   },
   // Simulated agents change rules, routes and programs in one moment, so nothing has to stand in.
   meanwhile: () => said(''),
+  // Simulated agents set no sysctl.
+  'restore-sysctls': () => said(''),
   'forget-results': forgetResults,
   'forget-containers': forgetContainers,
   'give-cni-back': giveCniBack,
