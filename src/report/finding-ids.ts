@@ -203,6 +203,7 @@ export const titlesById: Readonly<Record<string, readonly string[]>> = {
   dns: ['the cluster DNS answers pods of every namespace', 'the cluster DNS answers'],
   'host-ports': ['host ports forward to their pods', 'host ports lead to their pods'],
   'large-packets': ['large packets arrive on other nodes'],
+  datagrams: ['small and large UDP datagrams arrive'],
   'state-tested': ['policies, DNS, host ports and large packets work', 'the cluster works at the end of the watch'],
   'reached-from-outside': [
     'clients outside the cluster reach the same Services over TCP',

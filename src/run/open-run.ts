@@ -10,6 +10,7 @@ import { type FactsSources, factsReader } from '../cluster/collect/reader.ts'
 import { clusterFamilies, nodeFamilies } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { networkGuards } from '../cluster/guard/network-guards.ts'
+import { readDatagrams } from '../cluster/probes/datagrams.ts'
 import { readEntrances } from '../cluster/probes/entrances.ts'
 import { readPaths } from '../cluster/probes/node-paths.ts'
 import { probeState } from '../cluster/probes/probe-state.ts'
@@ -47,6 +48,7 @@ export function clusterReader(
     paths: (facts) => readPaths(nodes, facts, inventory.cilium),
     entrances: (facts) => readEntrances(facts, connect),
     ways: (facts) => readWays(nodes, kube, facts),
+    datagrams: (facts) => readDatagrams(nodes, facts),
     probed: async (facts) => (isMigrated(facts) || isInTrial(facts) ? await probeState(nodes, kube, facts) : null),
   })
 }
@@ -56,7 +58,7 @@ export function clusterReader(
  * @param required `answering`: nodes and the API may be silent. Then nothing is read that needs them all.
  */
 export function readForPlan(reader: FactsReader<Facts>, required: 'all' | 'answering'): Promise<Facts> {
-  const tried = ['reachability', 'entrances', 'ways', 'probed']
+  const tried = ['reachability', 'entrances', 'ways', 'datagrams', 'probed']
   const leftOut = required === 'all' ? tried : [...tried, 'paths', 'obstacles', 'stuck', 'balancers']
   const families = [...nodeFamilies, ...clusterFamilies].filter((family) => !leftOut.includes(family))
   return reader.read(families, required, null)

@@ -9,7 +9,7 @@ import type { Facts, NodeFacts, NodeFamily, NodePart } from '../facts/facts.ts'
 import { factsWithoutSecrets } from '../facts/secrets.ts'
 import { readBalancers } from '../load-balancer/read.ts'
 import { readObstacles } from '../pods/obstacles.ts'
-import type { EntrancesFacts, PathsFacts, ProbedState, ReachabilityFacts, Way } from '../probes/facts.ts'
+import type { Datagrams, EntrancesFacts, PathsFacts, ProbedState, ReachabilityFacts, Way } from '../probes/facts.ts'
 import { readStuck } from '../stuck/read.ts'
 import { collect, isNodePart } from './collect.ts'
 import type { OperatorFacts } from './operator.ts'
@@ -27,6 +27,8 @@ export interface FactsSources {
   entrances(facts: Facts): Promise<EntrancesFacts>
   /** Tries the ways into and out of the cluster from inside. Gets all other facts. */
   ways(facts: Facts): Promise<Way[]>
+  /** Tries small and large UDP. Gets all other facts. */
+  datagrams(facts: Facts): Promise<Datagrams[]>
   /** Tries what must hold on a migrated cluster. Gets all other facts. */
   probed(facts: Facts): Promise<ProbedState | null>
   /** Looks at the operator's own machine. Absent if nothing there is used. */
@@ -34,7 +36,7 @@ export interface FactsSources {
   clock: Clock
 }
 
-const probes = ['reachability', 'paths', 'entrances', 'ways', 'probed'] as const
+const probes = ['reachability', 'paths', 'entrances', 'ways', 'datagrams', 'probed'] as const
 
 const isNodeFamily = (name: string): name is NodeFamily => nodeFamilies.some((family) => family === name)
 
@@ -60,7 +62,7 @@ const isNoAnswer = (error: unknown): error is Error =>
 /**
  * Reads facts from nodes and the API, all at the same time. A node without facts is read completely, whatever was asked for. A
  * node that did not answer before is read only when it is asked for. Slow families, or those that only pre-flight needs, are read
- * only when they are asked for: reachability, paths, entrances, ways, probed, obstacles, stuck, balancers.
+ * only when they are asked for: reachability, paths, entrances, ways, datagrams, probed, obstacles, stuck, balancers.
  */
 export function factsReader(sources: FactsSources): FactsReader<Facts> {
   const nodeNames = sources.inventory.nodes.map((node) => node.name)

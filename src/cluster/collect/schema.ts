@@ -24,7 +24,14 @@ import { netfilterSchema } from '../netfilter/facts.ts'
 import { containersSchema, imagesSchema, sandboxesSchema } from '../pods/containerd.ts'
 import { obstaclesSchema } from '../pods/obstacles.ts'
 import { endpointsSchema } from '../policies/endpoints.ts'
-import { entrancesSchema, pathsSchema, probedSchema, reachabilitySchema, waySchema } from '../probes/facts.ts'
+import {
+  datagramsSchema,
+  entrancesSchema,
+  pathsSchema,
+  probedSchema,
+  reachabilitySchema,
+  waySchema,
+} from '../probes/facts.ts'
 import { stuckSchema } from '../stuck/facts.ts'
 import { operatorSchema } from './operator.ts'
 
@@ -77,6 +84,7 @@ export const clusterFamilies = [
   'paths',
   'entrances',
   'ways',
+  'datagrams',
   'probed',
   'stuck',
   'balancers',
@@ -102,6 +110,7 @@ export const factsSchema = z.object({
   paths: pathsSchema.exactOptional(),
   entrances: entrancesSchema.exactOptional(),
   ways: z.array(waySchema).exactOptional(),
+  datagrams: z.array(datagramsSchema).exactOptional(),
   probed: probedSchema.nullable().exactOptional(),
   stuck: stuckSchema.exactOptional(),
   chart: chartSchema.exactOptional(),

@@ -1,9 +1,10 @@
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import { isBlocking, type Operation, type TaskContext } from '../../engine/model.ts'
-import { nodesSparedNow } from '../cilium/node-addresses.ts'
+import { nodesSparedNow, whyNodesCutOff } from '../cilium/node-addresses.ts'
 import type { Facts } from '../facts/facts.ts'
-import { connectivityKept } from '../probes/connectivity.ts'
-import { waysKept } from '../probes/ways-kept.ts'
+import { pairsCompared } from '../probes/connectivity.ts'
+import { watchingDrops } from '../probes/drops.ts'
+import { type LostPath, lostPaths, lostPathsText } from '../probes/lost-paths.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { adoptAll } from './adopted.ts'
@@ -17,19 +18,30 @@ export const notSwitched = (facts: Facts): string[] =>
     return handover?.network !== 'cilium' || handover.decision !== 'cilium'
   })
 
-const probed = ['kube', 'sandboxes', 'reachability', 'entrances', 'ways'] as const
+const probed = ['kube', 'sandboxes', 'reachability', 'entrances', 'ways', 'datagrams'] as const
 
-/** A path must fail twice: one attempt can meet a pod that is ending. */
+/** A path must fail twice: one attempt can meet a pod that is ending. The second time, the agents tell what they drop. */
 async function pathsKept(world: World, before: Facts, task: TaskContext): Promise<void> {
   task.say('all nodes are on Cilium; trying the traffic paths before that is confirmed')
-  const blocker = async () => {
+  const attempt = async () => {
     const now = await world.look(probed)
-    return [...connectivityKept(before, now), ...waysKept(before, now, () => null)].find(
-      ({ level }) => level === 'blocks',
-    )
+    const lost = lostPaths(before, now)
+    const opened = pairsCompared(before, now, 'blocks').others.filter(({ level }) => level === 'blocks')
+    return { now, lost, opened, isKept: lost.length === 0 && opened.length === 0 }
   }
-  const found = (await blocker()) && (await blocker())
-  if (found) throw new FailedError(found.detail)
+  if ((await attempt()).isKept) return
+  const [{ now, lost, opened, isKept }, drops] = await watchingDrops(world.nodes, attempt)
+  if (isKept) return
+  const isOfNode = ({ address }: LostPath) => now.kube.nodes.some(({ internalIp }) => internalIp === address)
+  const fault = lost.some(isOfNode) ? whyNodesCutOff(now, world.inventory.cilium.version) : null
+  const lines = [
+    ...(lost.length === 0
+      ? []
+      : [`${lost.length} paths worked on flannel and fail on Cilium:`, ...lostPathsText(lost, drops, now)]),
+    ...opened.map(({ detail }) => detail),
+    ...(fault ? [fault.detail] : []),
+  ]
+  throw new FailedError(lines.join('\n'), fault ? { next: fault.fix } : {})
 }
 
 async function switchOrGoBack(world: World, task: TaskContext): Promise<void> {
@@ -44,12 +56,12 @@ async function switchOrGoBack(world: World, task: TaskContext): Promise<void> {
     await switchToCilium(world, task, (own) => pathsKept(world, before, own))
   } catch (error) {
     if (!(error instanceof MigrateError) || task.signal.aborted) throw error
-    task.say(`switching back to flannel: ${error.message}`)
+    task.say(`switching back to flannel: ${error.message.split(/:?\n/)[0]}`)
     const outcome = await switchToFlannel(world, task, error.context.host).then(
       () => 'All nodes are back on flannel',
       messageOf,
     )
-    throw new FailedError(`${error.message}. The switch was not confirmed. ${outcome}`, error.context, error)
+    throw new FailedError(`The switch was not confirmed. ${outcome}.\n${error.message}`, error.context, error)
   }
 }
 
@@ -67,7 +79,7 @@ export const switched: Operation<Facts, World, undefined, Record<never, never>> 
   render: () => ({
     summary: "on all nodes at one moment: hand the open TCP connections to Cilium, and let it carry the pods' packets",
     notes: [
-      'then try pairs of pods and the paths into the cluster, and write network: cilium to the ConfigMap',
+      'then try pairs of pods, the paths into the cluster and UDP, and write network: cilium to the ConfigMap',
       `without that, each node switches back by itself after about ${holdMs / 1000} s`,
     ],
   }),

@@ -1,6 +1,6 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../facts/facts.ts'
-import { policiesOf } from '../policies/verdict.ts'
+import { type Direction, policiesOf } from '../policies/verdict.ts'
 import { externalEnd, type Pair, pair, podName, sandboxOf } from './pairs.ts'
 
 /** Where the pods of `migrate watch` run. */
@@ -105,8 +105,20 @@ export function choosePairs(facts: Facts, externalTargets: readonly string[] = [
 const candidate = (one: Pair, traits: readonly string[]): Candidate => ({ ...one, traits })
 export const isDns = (service: { namespace: string; name: string }) => podName(service) === 'kube-system/kube-dns'
 
+export const isOfServiceLb = ({ labels }: KubePod): boolean => 'svccontroller.k3s.cattle.io/svcname' in labels
+
 /** The pods from which connections can be tried. */
 export const sourcesOf = (facts: Facts): KubePod[] => facts.kube.pods.filter((pod) => isSource(pod, facts))
+
+/** For each node the pod that stands for it: if possible one that no policy selects. ServiceLB's pods only pass packets on. */
+export function podOfEachNode(facts: Facts, pods: readonly KubePod[], direction: Direction): Map<string, KubePod> {
+  const isSelected = (pod: KubePod) => policiesOf(facts.kube.policies, pod, direction).length > 0
+  const ranked = pods
+    .map((pod) => ({ pod, rank: `${isSelected(pod)} ${pod.hostPorts.length > 0} ${podName(pod)}` }))
+    .toSorted((a, b) => compareText(b.rank, a.rank))
+  // The last one of a node stays.
+  return new Map(ranked.map(({ pod }) => [pod.node ?? '', pod]))
+}
 
 function isSource(pod: KubePod, facts: Facts): boolean {
   // Those of `migrate watch` may only reach DNS: whatever else is tried from there sets off an alert.

@@ -22,34 +22,46 @@ export function connectivityKept(before: Facts | null, now: Facts, ifOpened: 'bl
     const when = before?.reachability ? 'now' : 'before'
     return [{ level: 'unknown', title, detail: `it was not recorded which pairs connect ${when}` }]
   }
-  const after = new Map(now.reachability.map((attempt) => [pairText(attempt), attempt.outcome]))
-  const old = before.reachability.map((attempt) => ({ ...attempt, pair: pairText(attempt) }))
-  const both = old.filter((one) => after.has(one.pair) && isWitness(before, one) && isWitness(now, one))
-  const gone = both.filter(({ pair, outcome }) => outcome === 'ok' && after.get(pair) !== 'ok')
-  const why = Map.groupBy(gone, (pair) => whyGone(before, now, pair))
-  const lost = why.get('lost') ?? []
-  const opened = both.filter(({ pair, outcome }) => outcome !== 'ok' && after.get(pair) === 'ok')
-  const missing = old.filter(({ pair }) => !after.has(pair))
-  const worked = both.filter(({ outcome }) => outcome === 'ok').length
-  const findings: Finding[] = [
+  const { lost, kept, others } = pairsCompared(before, now, ifOpened)
+  const recorded = before.reachability.length
+  return [
     lost.length === 0
-      ? about(title).fine(`${worked - gone.length} of ${old.length} pairs connected before, and do now`)
+      ? about(title).fine(`${kept} of ${recorded} pairs connected before, and do now`)
       : about(title).blocks(
-          `${lost.length} of ${old.length} pairs no longer connect: ${firstFew(
-            lost.map(({ pair }) => `${pair} (${after.get(pair)})`),
+          `${lost.length} of ${recorded} pairs no longer connect: ${firstFew(
+            lost.map((one) => `${pairText(one)} (${one.outcome})`),
             10,
           )}`,
           'look for policies whose ipBlock is meant for pods, nodes or the API (docs/facts/policies.md#ipblock), or roll back: migrate rollback. If only one application is concerned and does not work itself: scale it to 0, then: migrate resume',
         ),
+    ...others,
   ]
+}
+
+/** `lost`: as they were tried now. `kept`: how many still connect. `others`: the findings about all other changes. */
+export function pairsCompared(
+  before: Facts,
+  now: Facts,
+  ifOpened: 'blocks' | 'warns',
+): { lost: Recorded[]; kept: number; others: Finding[] } {
+  const after = new Map(now.reachability?.map((attempt) => [pairText(attempt), attempt]))
+  const old = (before.reachability ?? []).map((attempt) => ({ ...attempt, pair: pairText(attempt) }))
+  const both = old.filter((one) => after.has(one.pair) && isWitness(before, one) && isWitness(now, one))
+  const gone = both.filter(({ pair, outcome }) => outcome === 'ok' && after.get(pair)?.outcome !== 'ok')
+  const why = Map.groupBy(gone, (pair) => whyGone(before, now, pair))
+  const opened = both.filter(({ pair, outcome }) => outcome !== 'ok' && after.get(pair)?.outcome === 'ok')
+  const missing = old.filter(({ pair }) => !after.has(pair))
   const names = (reason: WhyGone) => (why.get(reason) ?? []).map(({ pair }) => pair)
-  return [
-    ...findings,
-    ...foretoldPairs(before, now, why.get('foretold') ?? []),
-    ...closedPairs(names('forbidden'), names('unjudged')),
-    ...openedPairs(before, now, opened, ifOpened),
-    ...missingPairs([...missing.map(({ pair }) => pair), ...names('no-pod')]),
-  ]
+  return {
+    lost: names('lost').flatMap((pair) => after.get(pair) ?? []),
+    kept: both.filter(({ outcome }) => outcome === 'ok').length - gone.length,
+    others: [
+      ...foretoldPairs(before, now, why.get('foretold') ?? []),
+      ...closedPairs(names('forbidden'), names('unjudged')),
+      ...openedPairs(before, now, opened, ifOpened),
+      ...missingPairs([...missing.map(({ pair }) => pair), ...names('no-pod')]),
+    ],
+  }
 }
 
 /**

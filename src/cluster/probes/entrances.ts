@@ -1,3 +1,5 @@
+import type { KubePod } from '../../access/kube/facts.ts'
+import { podsBehind } from '../../access/kube/services.ts'
 import type { Connect } from '../../access/tcp.ts'
 import type { Facts } from '../facts/facts.ts'
 import { virtualApiAddresses } from '../k3s/virtual-address.ts'
@@ -9,13 +11,19 @@ import { nodeAddress, podName } from './pairs.ts'
 const names = { 'load-balancer': 'external address', 'node-port': 'NodePort', 'host-port': 'host port' } as const
 type Kind = keyof typeof names
 
-interface Entrance extends Omit<EntrancesFacts[number], 'outcome'> {
+export interface Entrance extends Omit<EntrancesFacts[number], 'outcome'> {
   kind: Kind
   /** As in a pair. */
   to: string
   /** The node whose address it is. */
   node: string | null
+  /** The ready pods of a Service with `externalTrafficPolicy: Local`. */
+  localPods?: KubePod[]
 }
+
+/** With `Local`, a node without a pod of the Service serves its NodePort only to itself and its own pods. */
+export const isClosedToOthers = ({ kind, node, localPods = [] }: Entrance): boolean =>
+  kind === 'node-port' && localPods.length > 0 && !localPods.some((pod) => pod.node === node)
 
 /** At most this many are tried, all at once. */
 export const mostEntrances = 128
@@ -32,14 +40,16 @@ export function entrancesOf(facts: Facts): Entrance[] {
   const nodes = facts.kube.nodes.flatMap(({ name }) => nodeAddress(name, facts) ?? [])
   const of = (kind: Kind, owner: Parameters<typeof podName>[0], address: string, port: number) =>
     entranceAt(facts, kind, `${names[kind]} of ${podName(owner)}`, address, port)
-  const ofServices = facts.kube.services.flatMap((service) =>
-    service.ports
+  const ofServices = facts.kube.services.flatMap((service) => {
+    const local = service.localOnly && { localPods: podsBehind(facts.kube.pods, service).filter(({ ready }) => ready) }
+    return service.ports
       .filter(({ protocol }) => protocol === 'TCP')
       .flatMap(({ port, nodePort }) => [
         ...(service.addresses ?? []).map((address) => of('load-balancer', service, address, port)),
         ...(nodePort === null ? [] : nodes.map((address) => of('node-port', service, address, nodePort))),
-      ]),
-  )
+      ])
+      .map((one) => ({ ...one, ...local }))
+  })
   // Also of pods that are not ready: a port must not count as removed because its pod fails.
   const ofPods = facts.kube.pods.flatMap((pod) => {
     const hasEnded = pod.phase === 'Succeeded' || pod.phase === 'Failed'
@@ -59,23 +69,30 @@ export function chooseEntrances(facts: Facts): Entrance[] {
   const candidates = all.map((one) => ({
     one,
     id: `${one.to}:${one.port}`,
-    traits: [one.kind, `${one.kind} ${one.port}`, one.address],
+    traits: [
+      one.kind,
+      `${one.kind} ${one.port}`,
+      one.address,
+      `${one.kind} ${one.localPods !== undefined} ${isClosedToOthers(one)}`,
+    ],
   }))
   return pickVaried(candidates, mostEntrances).map(({ one }) => one)
 }
 
 export const readEntrances = (facts: Facts, tryTo: Connect): Promise<EntrancesFacts> =>
   Promise.all(
-    chooseEntrances(facts).map(async ({ what, address, port }) => ({
-      ...{ what, address, port },
-      outcome: await tryTo(address, port),
-    })),
+    chooseEntrances(facts)
+      .filter((one) => !isClosedToOthers(one))
+      .map(async ({ what, address, port }) => ({
+        ...{ what, address, port },
+        outcome: await tryTo(address, port),
+      })),
   )
 
 /** What the operator's machine tried, in the form of the other ways. */
 export const waysFromOutside = (facts: Facts): Way[] =>
   (facts.entrances ?? []).map(({ what, address, port, outcome }) => {
     const kind = (['node-port', 'host-port'] as const).find((one) => what.startsWith(names[one])) ?? 'load-balancer'
-    const { node: _, ...entrance } = entranceAt(facts, kind, what, address, port)
+    const { node: _, localPods: __, ...entrance } = entranceAt(facts, kind, what, address, port)
     return { ...entrance, from: outside, fromNode: null, outcome: outcome === 'open' ? 'ok' : outcome }
   })

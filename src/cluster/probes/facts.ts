@@ -92,6 +92,38 @@ export const waySchema = z.object({
 })
 export type Way = z.infer<typeof waySchema>
 
+export const datagramKinds = [
+  'node-to-pod',
+  'pod-to-pod',
+  'service',
+  'node-port',
+  'host-port',
+  'load-balancer',
+] as const
+
+/** UDP datagrams of several sizes on one path. */
+export const datagramsSchema = z.object({
+  /** The same for as long as some pod stands for each end. */
+  id: z.string(),
+  kind: z.enum(datagramKinds),
+  /** `namespace/pod` or `node:NAME`. */
+  from: z.string(),
+  fromNode: z.string(),
+  /** As in a pair. */
+  to: z.string(),
+  /** The destination for people to read. */
+  what: z.string(),
+  address: z.string(),
+  port: z.number(),
+  /** The pods of which one gets them, each with its own port. */
+  receivers: z.array(z.object({ pod: z.string(), node: z.string(), port: z.number() })),
+  /** Their payloads, the smallest first. */
+  sentBytes: z.array(z.number()),
+  /** null: they could not be sent or counted. */
+  arrivedBytes: z.array(z.number()).nullable(),
+})
+export type Datagrams = z.infer<typeof datagramsSchema>
+
 const pairSchema = z.object({
   id: z.string(),
   from: z.string(),
@@ -149,6 +181,8 @@ declare module '../facts/facts.ts' {
     entrances?: EntrancesFacts
     /** Present only if they were asked for when these facts were read. */
     ways?: Way[]
+    /** The same. */
+    datagrams?: Datagrams[]
     /** The same. null: the cluster is not migrated. */
     probed?: ProbedState | null
   }

@@ -28,6 +28,9 @@ export function peersOf(names: readonly string[], name: string): string[] {
   return [...names.slice(at + 1), ...names.slice(0, at)].slice(0, mostPeers)
 }
 
+/** The node that follows this one: itself, if it is alone. */
+export const nextNode = (names: readonly string[], name: string): string => peersOf(names, name)[0] ?? name
+
 /** A port that must be open between nodes. */
 interface Port {
   protocol: 'tcp' | 'udp' | 'icmp'

@@ -68,7 +68,8 @@ export function endsOf(facts: Facts, { from, to, port }: Pick<Pair, 'from' | 'to
   return source === null || ends.length === 0 ? null : [source, ...ends]
 }
 
-const sourceOf = (facts: Facts, from: string): End | null =>
+/** A pod or a node, by its name in a pair. */
+export const sourceOf = (facts: Facts, from: string): End | null =>
   from.startsWith('node:') ? nodeEnd(from.slice('node:'.length), facts) : podEnd(facts, from)
 
 function podEnd(facts: Facts, name: string): End | null {

@@ -119,7 +119,7 @@ export function largePacketsCross(paths: readonly LargePath[]): Finding[] {
       detail: `not known for ${unknown.length} of ${paths.length} directions, because no pair there connects for long enough: ${firstFew(unknown.map(shown), 10)}`,
     })
   if (findings.length === 0)
-    findings.push(about(title).fine(`6000 bytes arrived in all ${paths.length} directions between nodes`))
+    findings.push(about(title).fine(`6000 bytes of TCP arrived in all ${paths.length} directions between nodes`))
   return findings
 }
 

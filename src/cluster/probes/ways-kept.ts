@@ -47,10 +47,10 @@ function keyOf({ kind, from, fromNode, to, port, what }: Way): string {
   return [kind, source, to, port, from === 'api-server' ? what : ''].join(' ')
 }
 
-const sourceText = ({ from }: Way): string =>
+export const sourceText = ({ from }: Pick<Way, 'from'>): string =>
   from === outside ? 'your machine' : from === 'api-server' ? 'the API server' : from.replace(/^node:/, '')
 
-function outcomeText({ kind, address, outcome, status }: Way): string {
+export function outcomeText({ kind, address, outcome, status }: Way): string {
   if (status !== undefined) return `HTTP ${status}`
   return kind === 'ingress' && address === null ? 'no address of this cluster to try' : outcome
 }
@@ -101,8 +101,8 @@ function lostFindings(lost: readonly Way[], explain: Explain): Finding[] {
   )
 }
 
-/** What worked before and does not now blocks. What did not work before does not, and is not called fine. */
-function compare(before: readonly Way[], now: readonly Way[], facts: Facts, explain: Explain): Finding[] {
+/** The ways that worked before, by what has become of them. */
+function outcomesOf(before: readonly Way[], now: readonly Way[], facts: Facts) {
   const tried = new Map(now.map((one) => [keyOf(one), one]))
   const worked = before.filter(({ outcome }) => outcome === 'ok')
   const missing = worked.filter((one) => !tried.has(keyOf(one)))
@@ -113,6 +113,12 @@ function compare(before: readonly Way[], now: readonly Way[], facts: Facts, expl
     return is ? [{ is, isKept: works(is, was) }] : []
   })
   const lost = both.flatMap(({ is, isKept }) => (isKept ? [] : [is]))
+  return { worked, withdrawn, gone, both, lost }
+}
+
+/** What worked before and does not now blocks. What did not work before does not, and is not called fine. */
+function compare(before: readonly Way[], now: readonly Way[], facts: Facts, explain: Explain): Finding[] {
+  const { worked, withdrawn, gone, both, lost } = outcomesOf(before, now, facts)
   const workedKeys = new Set(worked.map(keyOf))
   const never = now.filter((one) => one.outcome !== 'ok' && !workedKeys.has(keyOf(one)))
   const ofKinds = wayKinds.flatMap((kind): Finding[] => {
@@ -177,9 +183,14 @@ function beyondLimits(now: Facts): Finding[] {
   return limits.length === 0 ? [] : [about('every traffic path was tested').unsure(limits.join('; '), tryYourself)]
 }
 
+const all = (facts: Facts): Way[] => [...(facts.ways ?? []), ...waysFromOutside(facts)]
+
+/** The ways for which `waysKept` blocks. `withdrawn`: their Services no longer have the address. */
+export const waysLost = (before: Facts, now: Facts): { lost: Way[]; withdrawn: Way[] } =>
+  outcomesOf(all(before), all(now), now)
+
 /** Compares every way. If an earlier release recorded `before`, it says what can't be compared. */
 export function waysKept(before: Facts, now: Facts, explain: Explain): Finding[] {
-  const all = (facts: Facts) => [...(facts.ways ?? []), ...waysFromOutside(facts)]
   const unrecorded = about('every traffic path into and out of the cluster was compared').unsure(
     `an earlier release made the record. It lacks pods to nodes, ingresses, aggregated APIs, webhooks, and ports ${before.entrances ? 'from inside the cluster' : 'on nodes and load balancers'}`,
     'read what fails now, and try your applications',

@@ -1,16 +1,14 @@
 /** The ways into and out of the cluster, tried from its nodes and pods. From the operator's machine: entrances.ts */
 
 import type { KubeApi } from '../../access/kube/api.ts'
-import type { KubePod } from '../../access/kube/facts.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../facts/facts.ts'
-import { type Direction, policiesOf } from '../policies/verdict.ts'
 import { askExtension, readExtensions } from './api-extensions.ts'
-import { compareText, isServer, pickVaried, sourcesOf } from './choose-pairs.ts'
-import { chooseEntrances } from './entrances.ts'
+import { isServer, pickVaried, podOfEachNode, sourcesOf } from './choose-pairs.ts'
+import { chooseEntrances, type Entrance, isClosedToOthers } from './entrances.ts'
 import type { Way } from './facts.ts'
 import { tryIngresses } from './ingresses.ts'
-import { peersOf } from './node-paths.ts'
+import { nextNode, peersOf } from './node-paths.ts'
 import { type Pair, pair, podName } from './pairs.ts'
 import { measure } from './reachability.ts'
 
@@ -20,23 +18,21 @@ const [kubeletPort, apiPort] = [10250, 6443]
 /** Longer than for pairs of pods, because a node may make a few hundred attempts at once. */
 const attemptMs = 2_000
 
-/** For each node the pod that stands for it: if possible one that no policy selects. ServiceLB's pods only pass packets on. */
-function podOfEachNode(facts: Facts, pods: readonly KubePod[], direction: Direction): Map<string, KubePod> {
-  const isSelected = (pod: KubePod) => policiesOf(facts.kube.policies, pod, direction).length > 0
-  const ranked = pods
-    .map((pod) => ({ pod, rank: `${isSelected(pod)} ${pod.hostPorts.length > 0} ${podName(pod)}` }))
-    .toSorted((a, b) => compareText(b.rank, a.rank))
-  // The last one of a node stays.
-  return new Map(ranked.map(({ pod }) => [pod.node ?? '', pod]))
-}
-
 const serversOf = ({ nodes }: Facts): string[] =>
   Object.values(nodes).flatMap(({ name, unit }) => (unit.role === 'server' ? [name] : []))
 
-/**
- * Pods to nodes, nodes to pods, and both to what clients outside connect to. Each of these is tried from its own node and
- * from the next one, because the rules differ. The same facts give the same pairs.
- */
+/** An entrance's own node and the next one, because the rules differ. With `Local`, also one node with a pod of it and one without. */
+function nodesThatTry(entrance: Entrance, names: readonly string[]): string[] {
+  const { node, localPods = [] } = entrance
+  const isOfNode = node !== null && names.includes(node)
+  if (isOfNode && isClosedToOthers(entrance)) return [node]
+  const hasPod = (name: string) => localPods.some((pod) => pod.node === name)
+  const ofLocal = localPods.length === 0 ? [] : [names.find(hasPod), names.find((name) => !hasPod(name))]
+  const near = isOfNode ? [node, nextNode(names, node)] : names.slice(0, 2)
+  return [...new Set([...near, ...ofLocal.filter((name) => name !== undefined)])]
+}
+
+/** Pods to nodes, nodes to pods, and both to what clients outside connect to. The same facts give the same pairs. */
 export function chooseWays(facts: Facts): WayPair[] {
   const names = Object.keys(facts.nodes)
   const servers = serversOf(facts)
@@ -46,10 +42,14 @@ export function chooseWays(facts: Facts): WayPair[] {
   const fromHost = (fromNode: string, way: Way['kind'], what: string, to: string, port: number): WayPair[] => [
     { ...pair(`node:${fromNode}`, to, port), fromNode, way, what },
   ]
-  const fromPod: typeof fromHost = (fromNode, way, what, to, port) => {
-    const pod = sources.get(fromNode)
-    return pod ? [{ ...pair(podName(pod), to, port), fromNode, way, what }] : []
-  }
+  const fromPod = (
+    fromNode: string,
+    way: Way['kind'],
+    what: string,
+    to: string,
+    port: number,
+    pod = sources.get(fromNode),
+  ): WayPair[] => (pod ? [{ ...pair(podName(pod), to, port), fromNode, way, what }] : [])
   const between = names.flatMap((name) => {
     const near = [name, ...peersOf(names, name)]
     return [
@@ -61,9 +61,15 @@ export function chooseWays(facts: Facts): WayPair[] {
       }),
     ]
   })
-  const entering = chooseEntrances(facts).flatMap(({ kind, what, to, port, node }) => {
-    const near = node !== null && names.includes(node) ? [node, ...peersOf(names, node).slice(0, 1)] : names.slice(0, 2)
-    return near.flatMap((name) => [fromHost, fromPod].flatMap((from) => from(name, kind, what, to, port)))
+  const entering = chooseEntrances(facts).flatMap((entrance) => {
+    const { kind, what, to, port, localPods = [] } = entrance
+    // A pod that reaches itself takes another path than its neighbours.
+    const others = localPods.length === 0 ? [] : sourcesOf(facts).filter((pod) => !localPods.includes(pod))
+    const clients = podOfEachNode(facts, others, 'Egress')
+    return nodesThatTry(entrance, names).flatMap((name) => [
+      ...fromHost(name, kind, what, to, port),
+      ...fromPod(name, kind, what, to, port, clients.get(name)),
+    ])
   })
   return uniquePairs([...between, ...entering])
 }

@@ -11,6 +11,7 @@ import { leftoversGone } from '../../cluster/flannel/leftovers.ts'
 import { movedPodsAlike, movedPodsTitle } from '../../cluster/handover/moved-pods.ts'
 import { virtualAddressKept } from '../../cluster/k3s/virtual-address.ts'
 import { connectivityKept } from '../../cluster/probes/connectivity.ts'
+import { datagramsKept } from '../../cluster/probes/datagrams-kept.ts'
 import { nodeAddress } from '../../cluster/probes/pairs.ts'
 import { dnsAnswered, hostPortsLead, largePacketsCross, policiesEnforced } from '../../cluster/probes/state-checks.ts'
 import { waysKept } from '../../cluster/probes/ways-kept.ts'
@@ -27,7 +28,7 @@ import { causesIn } from './lost-ways.ts'
 /** What `verification` needs of the cluster as it is now. */
 export const verifiedFamilies = [
   ...(['kube', 'k3s', 'sandboxes', 'netfilter', 'network', 'cni', 'endpoints', 'firewall', 'handover'] as const),
-  ...(['moved', 'reachability', 'entrances', 'ways', 'probed'] as const),
+  ...(['moved', 'reachability', 'entrances', 'ways', 'datagrams', 'probed'] as const),
 ]
 
 interface Options {
@@ -78,6 +79,7 @@ export function verification(inventory: Inventory, before: Facts, now: Facts, op
   return [
     ...waysKept(before, now, causesIn(inventory.cilium, before, now)),
     ...(options.watched ? [] : connectivityKept(before, now, options.ifOpened)),
+    ...datagramsKept(before, now),
     ...virtualAddressKept(before, now),
     ...stateOf(inventory, before, now, options),
   ]

@@ -2,7 +2,7 @@ import { spawn, spawnSync } from 'node:child_process'
 import type { Command, Node, Outcome } from '../../../src/access/ssh/node.ts'
 
 /** Runs a process to its end. */
-function ended(argv: readonly string[], stdin: string | Uint8Array): Promise<Outcome> {
+export function ended(argv: readonly string[], stdin: string | Uint8Array): Promise<Outcome> {
   const [program = '', ...args] = argv
   const startedMs = performance.now()
   return new Promise((resolve, reject) => {

@@ -97,6 +97,7 @@ function setUp(over: { fail?: readonly string[]; refuse?: Error; nowMs?: () => n
     paths: async () => [],
     entrances: async () => [],
     ways: async () => [],
+    datagrams: async () => [],
     probed: async () => null,
     clock: { nowMs: over.nowMs ?? (() => 1_763_708_911_000), sleep: () => Promise.resolve() },
   })

@@ -7,7 +7,7 @@ import { someFacts } from '../../support/some-facts.ts'
 
 /** A running pod with its sandbox. */
 export function addPod(facts: Facts, namespace: string, name: string, node: string, rest: Partial<KubePod> = {}): void {
-  const ip = `10.42.9.${facts.kube.pods.length + 2}`
+  const ip = rest.ip ?? `10.42.9.${facts.kube.pods.length + 2}`
   facts.kube.pods.push({
     ...{ namespace, name, uid: name, node, phase: 'Running', ip, hostNetwork: false, ready: true, owner: null },
     ...{ labels: { app: name }, ports: [8080], hostPorts: [], waiting: null, restarts: 0, startedMs: 0, ...rest },
@@ -46,4 +46,27 @@ export function withWays(facts: Facts, fails: (way: Way) => boolean = () => fals
     return fails(way) ? { ...way, outcome: 'timeout' } : way
   })
   return { ...facts, ways }
+}
+
+/** A pod on s1 and on a1, and on a1 a UDP server with a host port, a ClusterIP and a NodePort. */
+export function twoNodesWithUdp(): Facts {
+  const facts = structuredClone(someFacts())
+  facts.nodes = Object.fromEntries(Object.entries(facts.nodes).filter(([name]) => ['s1', 'a1'].includes(name)))
+  Object.assign(facts.kube, {
+    pods: [],
+    policies: [],
+    nodes: facts.kube.nodes.filter(({ name }) => name in facts.nodes),
+  })
+  for (const node of Object.values(facts.nodes)) node.sandboxes = []
+  addPod(facts, 'shop', 'web-s1', 's1', { ip: '10.42.0.2' })
+  addPod(facts, 'shop', 'web-a1', 'a1', { ip: '10.42.1.2' })
+  const containerPorts = [{ name: 'dns', port: 5353, protocol: 'UDP', hostPort: 5353 }]
+  addPod(facts, 'shop', 'dns', 'a1', { ip: '10.42.1.3', ports: [], hostPorts: [5353], containerPorts })
+  facts.kube.services = [
+    {
+      ...{ namespace: 'shop', name: 'dns', type: 'NodePort', clusterIp: '10.43.0.53', selector: { app: 'dns' } },
+      ports: [{ protocol: 'UDP', port: 53, nodePort: 30053, targetPort: 'dns' }],
+    },
+  ]
+  return facts
 }

@@ -140,7 +140,7 @@ describe('large packets', () => {
 
   test('block if no pair in a direction passes and one is stuck', () => {
     expect(largePacketsCross([path('s1', 's2', 'unknown', 'passed'), path('s2', 's1', 'stuck', 'passed')])).toEqual([
-      expect.objectContaining({ level: 'fine', detail: '6000 bytes arrived in all 2 directions between nodes' }),
+      expect.objectContaining({ level: 'fine', detail: '6000 bytes of TCP arrived in all 2 directions between nodes' }),
     ])
     expect(largePacketsCross([path('s1', 's2', 'passed'), path('s2', 's1', 'stuck', 'unknown')])[0]).toMatchObject({
       level: 'blocks',

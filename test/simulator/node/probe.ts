@@ -72,4 +72,7 @@ export const probeScripts: Readonly<Record<string, Handler>> = {
   'connect-probe': connectProbe,
   'large-packets': largePackets,
   'node-paths': nodePaths,
+  // The simulated nodes have no nft, and their agents drop in silence.
+  datagrams: () => said('', 50),
+  'watch-drops': () => said('', 50),
 }

@@ -1,0 +1,102 @@
+/** Judges which UDP datagrams arrive, by themselves and against those of before. Pure. */
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { ciliumOf, kubeRouter } from '../policies/enforcers.ts'
+import { policyVerdict } from '../policies/verdict.ts'
+import { about, firstFew, orFine } from '../steps/finding.ts'
+import type { Datagrams } from './facts.ts'
+import { sourceOf } from './pair-policies.ts'
+
+/**
+ * lost: they arrived before. Or nothing was recorded, and the path lies within one node, so no other network can be the cause.
+ * doubtful: they were not seen to arrive before. forbidden: by policies, and they arrived before.
+ */
+type Verdict = 'lost' | 'doubtful' | 'forbidden'
+
+export interface Loss extends Datagrams {
+  lostBytes: number[]
+  verdict: Verdict
+}
+
+function isForbidden({ from, receivers }: Datagrams, now: Facts): boolean {
+  const enforcer = now.kube.cilium.config === null ? kubeRouter : ciliumOf(now)
+  return receivers.some(({ pod, port }) => {
+    const [source, to] = [sourceOf(now, from), sourceOf(now, pod)]
+    const flow = source && to && ({ from: source, to, port, protocol: 'UDP' } as const)
+    return flow !== null && policyVerdict(now.kube, flow, enforcer).allowed === false
+  })
+}
+
+export function lossesOf(before: Facts, now: Facts): Loss[] {
+  const recorded = new Map(before.datagrams?.map((one) => [one.id, one.arrivedBytes]))
+  return (now.datagrams ?? []).flatMap((path): Loss[] => {
+    const { id, kind, fromNode, receivers, sentBytes, arrivedBytes } = path
+    const lostBytes = sentBytes.filter((bytes) => arrivedBytes?.includes(bytes) === false)
+    if (lostBytes.length === 0) return []
+    const arrivedBefore = recorded.get(id) ?? null
+    const isWorse = lostBytes.some((bytes) => arrivedBefore?.includes(bytes))
+    const isOpen = lostBytes.length < sentBytes.length
+    if (!isOpen && isForbidden(path, now)) return isWorse ? [{ ...path, lostBytes, verdict: 'forbidden' }] : []
+    const isWithinNode = kind.endsWith('-to-pod') && receivers.every(({ node }) => node === fromNode)
+    const isLost = isWorse || (arrivedBefore === null && isOpen && isWithinNode)
+    return [{ ...path, lostBytes, verdict: isLost ? 'lost' : 'doubtful' }]
+  })
+}
+
+export const lostSizes = ({ lostBytes, sentBytes }: Loss): string =>
+  lostBytes.length === sentBytes.length ? 'all sizes lost' : `${lostBytes.join(', ')} bytes lost`
+
+const listed = (losses: readonly Loss[]): string =>
+  firstFew(
+    losses.map(
+      (one) => `${one.from.replace(/^node:/, '')} -> ${one.what} at ${one.address}:${one.port} (${lostSizes(one)})`,
+    ),
+    8,
+  )
+
+function whereToLook(losses: readonly Loss[]): string {
+  return losses.some(({ arrivedBytes }) => arrivedBytes?.length)
+    ? "small datagrams arrive, so compare the MTUs of the pod's interfaces, cilium_host and the node's own: ip link. If an earlier release moved the pods: migrate plan --runbook after-update. Between nodes, a firewall may drop fragments"
+    : "see what is dropped: run cilium-dbg monitor --type drop in the Cilium pod of the destination's node"
+}
+
+/** Empty if they were not asked for now. */
+export function datagramsKept(before: Facts, now: Facts): Finding[] {
+  if (!now.datagrams?.length) return []
+  const title = 'small and large UDP datagrams arrive'
+  const here = about(title)
+  const losses = Map.groupBy(lossesOf(before, now), ({ verdict }) => verdict)
+  const of = (verdict: Verdict, finding: (some: Loss[]) => Finding) => {
+    const some = losses.get(verdict)
+    return some ? [finding(some)] : []
+  }
+  const untried = now.datagrams.filter(({ arrivedBytes }) => arrivedBytes === null)
+  const whole = now.datagrams.filter(({ sentBytes, arrivedBytes }) => arrivedBytes?.length === sentBytes.length)
+  const sizes = [...new Set(whole.flatMap(({ sentBytes }) => sentBytes))].toSorted((a, b) => a - b)
+  const findings = [
+    ...of('lost', (some) => here.blocks(`${some.length} paths lose datagrams: ${listed(some)}`, whereToLook(some))),
+    ...of('doubtful', (some) =>
+      here.unsure(
+        `${some.length} paths lose datagrams that were not seen to arrive before: ${listed(some)}`,
+        `if they should arrive: ${whereToLook(some)}`,
+      ),
+    ),
+    ...of('forbidden', (some) =>
+      here.warns(
+        `NetworkPolicies forbid ${some.length} paths that worked before: ${listed(some)}`,
+        'if an application needs them, allow them. To see what changed under Cilium: migrate policies',
+      ),
+    ),
+    ...(untried.length === 0
+      ? []
+      : [
+          here.unsure(
+            `${untried.length} of ${now.datagrams.length} paths were not tried, because a pod has ended or its node has no nft that works: ${firstFew([...new Set(untried.map(({ what }) => what))])}`,
+            'if this stays so, install nftables on their nodes, or try UDP with your applications',
+          ),
+        ]),
+  ]
+  if (findings.length === 0 && whole.length === 0)
+    return [here.unsure('policies forbid every path that was tried', 'try UDP with your applications')]
+  return orFine(findings, title, `on ${whole.length} paths, with ${sizes.join(', ')} bytes`)
+}

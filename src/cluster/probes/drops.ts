@@ -1,0 +1,61 @@
+/** What Cilium's agents drop, and why, as `cilium-dbg monitor` tells it. */
+import { randomBytes } from 'node:crypto'
+import type { Nodes } from '../../access/ssh/node.ts'
+import { shellFile } from '../../base/shell-file.ts'
+
+const script = shellFile(import.meta.url, './watch-drops.sh')
+
+const timeoutMs = 5_000
+
+/** A fragment and ICMP have no port. */
+export interface PacketEnd {
+  address: string
+  port: number | null
+}
+
+export interface Drop {
+  node: string
+  /** In Cilium's words, such as `Policy denied`. */
+  reason: string
+  source: PacketEnd
+  destination: PacketEnd
+}
+
+export interface Drops {
+  drops: Drop[]
+  /** Nodes whose agents did not report. */
+  unwatched: string[]
+}
+
+const end = String.raw`(\d{1,3}(?:\.\d{1,3}){3})(?::(\d{1,5}))?`
+/** The format is that of `DumpInfo` in Cilium's pkg/monitor/datapath_drop.go. */
+const dropLine = new RegExp(String.raw`^xx drop \(([ -~]{1,80}?)\) flow .{0,200}?: ${end} -> ${end}(?: |$)`)
+
+/** Other lines are ignored, and so are packets that are not IPv4. */
+export const parseDrops = (node: string, text: string): Drop[] =>
+  text.split('\n').flatMap((line) => {
+    const [, reason, from, fromPort, to, toPort] = dropLine.exec(line) ?? []
+    const endOf = (address = '', port?: string) => ({ address, port: port === undefined ? null : Number(port) })
+    return reason === undefined ? [] : [{ node, reason, source: endOf(from, fromPort), destination: endOf(to, toPort) }]
+  })
+
+/** Watches all nodes during `work`. Changes nothing. A node that can't be watched is no error. */
+export async function watchingDrops<Result>(nodes: Nodes, work: () => Promise<Result>): Promise<[Result, Drops]> {
+  const token = randomBytes(6).toString('hex')
+  const onNodes = async (names: readonly string[], mode: 'start' | 'stop') => {
+    const said = await Promise.all(
+      names.map(async (node) => {
+        const argv = ['bash', '-c', script, 'watch-drops', mode, token] as const
+        const run = await nodes.get(node).run({ argv, mode: 'read', timeoutMs })
+        return run.kind === 'exited' && run.code === 0 ? [{ node, text: run.stdout }] : []
+      }),
+    )
+    return said.flat()
+  }
+  const watching = (await onNodes(nodes.names, 'start')).map(({ node }) => node)
+  // If it fails, the nodes stop watching by themselves.
+  const result = await work()
+  const said = await onNodes(watching, 'stop')
+  const unwatched = nodes.names.filter((name) => !said.some(({ node }) => node === name))
+  return [result, { drops: said.flatMap(({ node, text }) => parseDrops(node, text)), unwatched }]
+}

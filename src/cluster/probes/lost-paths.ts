@@ -1,0 +1,125 @@
+/** Every path that worked before and does not now, with what Cilium dropped on it. Pure. */
+import type { Facts } from '../facts/facts.ts'
+import { firstFew } from '../steps/finding.ts'
+import { isOfServiceLb } from './choose-pairs.ts'
+import { pairsCompared } from './connectivity.ts'
+import { lossesOf, lostSizes } from './datagrams-kept.ts'
+import type { Drop, Drops, PacketEnd } from './drops.ts'
+import { backendsOf } from './pair-policies.ts'
+import { nodeAddress, podName } from './pairs.ts'
+import { outcomeText, sourceText, waysLost } from './ways-kept.ts'
+
+export interface LostPath {
+  protocol: 'TCP' | 'UDP'
+  /** `namespace/pod`, `node:NAME`, `api-server` or `outside`. */
+  from: string
+  /** For people to read. */
+  what: string
+  address: string | null
+  port: number
+  /** How it fails. */
+  how: string
+}
+
+export function lostPaths(before: Facts, now: Facts): LostPath[] {
+  const { lost, withdrawn } = waysLost(before, now)
+  return [
+    ...pairsCompared(before, now, 'blocks').lost.map(
+      (one): LostPath => ({
+        ...one,
+        protocol: one.to.startsWith('dns:') ? 'UDP' : 'TCP',
+        what: one.to,
+        how: one.outcome,
+      }),
+    ),
+    ...lost.map((one): LostPath => ({ ...one, protocol: 'TCP', how: outcomeText(one) })),
+    ...withdrawn.map((one): LostPath => ({ ...one, protocol: 'TCP', how: 'address withdrawn' })),
+    ...lossesOf(before, now)
+      .filter(({ verdict }) => verdict === 'lost')
+      .map((one): LostPath => ({ ...one, protocol: 'UDP', how: lostSizes(one) })),
+  ]
+}
+
+/** The Services that a path leads to, each with its port. */
+const servicesOf = ({ what, address, port, protocol }: LostPath, { kube }: Facts) =>
+  kube.services.flatMap((service) => {
+    const isAt = service.clusterIp === address || service.addresses?.includes(address ?? '')
+    const isNodePort = what === `NodePort of ${podName(service)}`
+    return service.ports
+      .filter((one) => one.protocol === protocol && (isNodePort ? one.nodePort === port : isAt && one.port === port))
+      .map((served) => ({ service, served }))
+  })
+
+/** The destination, and what it may be translated to. */
+function endsOf(path: LostPath, now: Facts): PacketEnd[] {
+  const { address, port } = path
+  const ofServices = servicesOf(path, now).flatMap(({ service, served }) => [
+    { address: service.clusterIp, port: served.port },
+    ...backendsOf(service, served, now).map(({ end, port }) => ({
+      address: end.kind === 'pod' ? end.pod.ip : null,
+      port,
+    })),
+  ])
+  const ofHostPort = now.kube.pods
+    .filter((pod) => nodeAddress(pod.node ?? '', now) === address)
+    .flatMap(({ ip, containerPorts = [] }) =>
+      containerPorts.filter(({ hostPort }) => hostPort === port).map((one) => ({ address: ip, port: one.port })),
+    )
+  return [{ address, port }, ...ofServices, ...ofHostPort].flatMap(({ address, port }) =>
+    address === null ? [] : [{ address, port }],
+  )
+}
+
+/** The drops of a path's packets and their answers. Other pairs are tried at the same time, and policies may forbid those. */
+function dropsOn(path: LostPath, drops: readonly Drop[], now: Facts): Drop[] {
+  const ends = endsOf(path, now)
+  // ServiceLB's pods pass packets on under their own address.
+  const pods = now.kube.pods.filter((pod) => !pod.hostNetwork && !isOfServiceLb(pod))
+  const ofOthers = new Set(pods.filter((pod) => podName(pod) !== path.from).map(({ ip }) => ip))
+  const isOn = (client: PacketEnd, server: PacketEnd) =>
+    !ofOthers.has(client.address) &&
+    ends.some(({ address, port }) => address === server.address && (server.port === null || port === server.port))
+  return drops.filter(({ source, destination }) => isOn(source, destination) || isOn(destination, source))
+}
+
+const endText = ({ address, port }: PacketEnd): string => (port === null ? address : `${address}:${port}`)
+
+const dropsText = (drops: readonly Drop[]): string[] =>
+  [...Map.groupBy(drops, ({ node, reason }) => `on ${node}: ${reason}`)].flatMap(([why, group]) =>
+    group
+      .slice(0, 1)
+      .map(
+        ({ source, destination }) => `${why} (${group.length}, such as ${endText(source)} -> ${endText(destination)})`,
+      ),
+  )
+
+function placeOf(path: LostPath, now: Facts): string {
+  const { protocol, what, address, port } = path
+  const isLocal = servicesOf(path, now).some(({ service }) => service.localOnly && service.clusterIp !== address)
+  return `${protocol} to ${what}${address === null ? '' : ` at ${address}:${port}`}${isLocal ? ' (externalTrafficPolicy: Local)' : ''}`
+}
+
+/** One line for each destination, with all its sources, and under it what Cilium dropped. */
+export function lostPathsText(paths: readonly LostPath[], { drops, unwatched }: Drops, now: Facts): string[] {
+  const groups = [...Map.groupBy(paths, (path) => placeOf(path, now))].map(([place, group]) => ({
+    place,
+    group,
+    dropped: [...new Set(group.flatMap((path) => dropsOn(path, drops, now)))],
+  }))
+  const lines = groups.flatMap(({ place, group, dropped }) => {
+    const hows = [...Map.groupBy(group, ({ how }) => how)].map(
+      ([how, some]) => `${how} from ${[...new Set(some.map(sourceText))].join(', ')}`,
+    )
+    return [`  ${place}: ${hows.join('; ')}`, ...dropsText(dropped).map((text) => `    Cilium dropped packets ${text}`)]
+  })
+  if (groups.every(({ dropped }) => dropped.length > 0)) return lines
+  const explained = new Set(groups.flatMap(({ dropped }) => dropped))
+  const others = dropsText(drops.filter((drop) => !explained.has(drop)))
+  return [
+    ...lines,
+    unwatched.length > 0
+      ? `What Cilium dropped could not be read on ${firstFew(unwatched)}.`
+      : `Cilium reported no drop on ${explained.size > 0 ? 'the other' : 'these'} paths. So look outside its programs: at MTUs, routes and iptables rules.`,
+    ...(others.length === 0 ? [] : [`Meanwhile it dropped other packets ${firstFew(others, 3)}.`]),
+  ]
+}

@@ -1,0 +1,86 @@
+import { describe, expect, test } from 'vitest'
+import { readDatagrams } from '../../../src/cluster/probes/datagrams.ts'
+import { datagramsKept } from '../../../src/cluster/probes/datagrams-kept.ts'
+import { noMachine } from '../collect/machine.ts'
+import { someNamespaces } from './some-namespaces.ts'
+import { twoNodesWithUdp } from './some-ways.ts'
+
+/** Routed pods with flannel's MTU, and the translations of kube-proxy and portmap. */
+const setup = `
+ip netns add s1; ip netns add a1
+ip link add eth0 netns s1 type veth peer eth0 netns a1
+node() {
+  ip -n $1 link set lo up; ip -n $1 link set eth0 up; ip -n $1 addr add $2/24 dev eth0
+  ip netns exec $1 sysctl -qw net.ipv4.ip_forward=1
+  ip -n $1 route add $3 via $4 mtu 1450
+  ip netns exec $1 nft -f /dev/stdin <<END
+table ip nat {
+  chain pre {
+    type nat hook prerouting priority -100
+    ip daddr 10.43.0.53 udp dport 53 dnat to 10.42.1.3:5353
+    fib daddr type local udp dport { 30053, 5353 } dnat to 10.42.1.3:5353
+  }
+}
+END
+}
+node s1 192.168.77.11 10.42.1.0/24 192.168.77.14; node a1 192.168.77.14 10.42.0.0/24 192.168.77.11
+pod() {
+  ip netns add $2; ip link add $2 netns $1 mtu 1450 type veth peer eth0 netns $2 mtu 1450
+  ip -n $1 link set $2 up; ip -n $1 addr add \${3%.*}.1/32 dev $2; ip -n $1 route add $3 dev $2
+  ip -n $2 link set eth0 up; ip -n $2 addr add $3/32 dev eth0; ip -n $2 route add default via \${3%.*}.1 dev eth0 onlink
+}
+pod s1 web-s1 10.42.0.2; pod a1 web-a1 10.42.1.2; pod a1 dns 10.42.1.3`
+
+async function cluster() {
+  const facts = twoNodesWithUdp()
+  const { nodes, sh } = await someNamespaces(['s1', 'a1'], setup)
+  return { sh, read: async () => ({ ...facts, datagrams: await readDatagrams(nodes, facts) }) }
+}
+
+describe.skipIf(noMachine !== undefined)('datagrams', () => {
+  test('of every size arrive, reach no socket, and leave nothing behind', async () => {
+    const { read, sh } = await cluster()
+    const now = await read()
+    expect(new Set(now.datagrams.map(({ kind }) => kind))).toEqual(
+      new Set(['node-to-pod', 'pod-to-pod', 'service', 'node-port', 'host-port']),
+    )
+    expect(datagramsKept(now, now)).toMatchObject([
+      { level: 'fine', detail: `on ${now.datagrams.length} paths, with 32, 1422, 1440, 1472, 4000 bytes` },
+    ])
+    // InDatagrams and NoPorts.
+    expect(await sh('dns', 'grep ^Udp: /proc/net/snmp | tail -n 1')).toMatch(/^Udp: 0 0 /)
+    expect(await sh('s1', 'ip route get 192.168.77.14')).not.toContain('mtu')
+    await expect
+      .poll(() => sh('dns', 'nft list tables; ls /run /mnt/a1'), { timeout: 10_000 })
+      .not.toMatch(/cni.migrate/)
+  })
+
+  test("are missed when a pod's end of its veth has a smaller MTU than the node's, also without a record", async () => {
+    const { read, sh } = await cluster()
+    const before = await read()
+    await sh('a1', 'ip link set web-a1 mtu 1500; ip link set dns mtu 1500')
+    const now = await read()
+    const [found, ...others] = datagramsKept(before, now)
+    expect([found?.level, others]).toEqual(['blocks', []])
+    expect(found?.detail).toContain('a1 -> shop/web-a1 at 10.42.1.2:9 (1440, 1472, 4000 bytes lost)')
+    expect(found?.detail).toContain('s1 -> NodePort of shop/dns at 192.168.77.14:30053 (4000 bytes lost)')
+    expect(found?.detail).toContain('s1 -> host port of shop/dns at 192.168.77.14:5353 (4000 bytes lost)')
+    expect(datagramsKept(twoNodesWithUdp(), now).map(({ level }) => level)).toEqual(['blocks', 'unknown'])
+  })
+
+  test('are not sent where they cannot be counted, and that is not fine', async () => {
+    const { read, sh } = await cluster()
+    await sh('s1', 'ln -s /bin/false /mnt/bin/nft')
+    const now = await read()
+    expect(now.datagrams.filter(({ arrivedBytes }) => arrivedBytes !== null)).toEqual([])
+    expect(await sh('dns', 'grep ^Udp: /proc/net/snmp | tail -n 1')).toMatch(/^Udp: 0 0 /)
+    expect(datagramsKept(now, now)).toMatchObject([{ detail: expect.stringContaining('were not tried') }])
+  })
+
+  test('are no longer counted after a while, if nobody asks for the count', async () => {
+    const { sh } = await cluster()
+    const script = new URL('../../../src/cluster/probes/until-told.sh', import.meta.url).pathname
+    await sh('s1', `bash -c '. "$0"; when_told /run/folder 0.2 touch /run/ended' '${script}'`)
+    await expect.poll(() => sh('s1', 'ls /run | grep -e ended -e folder'), { timeout: 10_000 }).toBe('ended\n')
+  })
+})

@@ -1,0 +1,41 @@
+import { describe, expect, test } from 'vitest'
+import { watchingDrops } from '../../../src/cluster/probes/drops.ts'
+import { containerFunctions } from '../../support/containers.ts'
+import { noMachine } from '../collect/machine.ts'
+import { someNamespaces } from './some-namespaces.ts'
+
+const line =
+  'xx drop (Policy denied) flow 0x9a1b to endpoint 412, ifindex 7, file bpf_lxc.c:2410, , identity world->31245: 192.168.77.21:40112 -> 10.42.0.5:8000 tcp SYN'
+
+/** Its cilium-dbg prints what is written to /run/dropped. */
+const withAgent = (namespace: string) => `${containerFunctions}
+ip netns add s1; mkfifo /run/dropped
+printf '#!/bin/sh\\necho Press Ctrl-C to quit >&2\\nexec cat 0<>/run/dropped\\n' >/mnt/bin/cilium-dbg; chmod +x /mnt/bin/cilium-dbg
+sleep 600 >/dev/null & container abc ${namespace} cilium-agent $!`
+
+describe.skipIf(noMachine !== undefined)('drops', () => {
+  test('are read while the work lasts, and then the monitor ends', async () => {
+    const { nodes, sh } = await someNamespaces(['s1'], withAgent('kube-system'))
+    const [result, seen] = await watchingDrops(nodes, async () => {
+      await sh('s1', `echo '${line}' >/run/dropped`)
+      await expect.poll(() => sh('s1', 'cat /run/cni-migrate-drops.*/said')).toContain('xx drop')
+      return 'done'
+    })
+    const [source, destination] = [
+      { address: '192.168.77.21', port: 40112 },
+      { address: '10.42.0.5', port: 8000 },
+    ]
+    expect([result, seen]).toEqual([
+      'done',
+      { drops: [{ node: 's1', reason: 'Policy denied', source, destination }], unwatched: [] },
+    ])
+    const left = () =>
+      sh('s1', 'ls /run | grep cni-migrate || :; ps -eo stat=,comm= | grep -E "^[^Z]* (cat|timeout|bash)$" || :')
+    await expect.poll(left, { timeout: 10_000 }).toBe('')
+  })
+
+  test("are not read from a pod that only has the agent's name", async () => {
+    const { nodes } = await someNamespaces(['s1'], withAgent('shop'))
+    expect(await watchingDrops(nodes, async () => null)).toEqual([null, { drops: [], unwatched: ['s1'] }])
+  })
+})

@@ -1,0 +1,37 @@
+/** Two nodes and their pods as network namespaces, which last from one command to the next. Needs root. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { onTestFinished } from 'vitest'
+import type { Node, Nodes } from '../../../src/access/ssh/node.ts'
+import { ended } from '../collect/machine.ts'
+
+/** For every node but the first. */
+const ownRun = 'mkdir -p /mnt/$0/netns; mount --rbind /run/netns /mnt/$0/netns; mount --rbind /mnt/$0 /run; exec "$@"'
+
+/** Runs `setup` in namespaces with an empty /run and /mnt. It makes the nodes with `ip netns add`. All ends with the test. */
+export async function someNamespaces(names: string[], setup: string) {
+  const script = `set -e
+export PATH=$PATH:/usr/sbin:/sbin
+mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /mnt; mkdir /mnt/bin
+${setup}
+echo ready; read _`
+  const options = ['--net', '--mount', '--pid', '--fork', '--kill-child', '--mount-proc']
+  const holder = spawn('unshare', [...options, 'sh', '-c', script], { stdio: ['pipe', 'pipe', 'inherit'] })
+  onTestFinished(() => void holder.stdin.end())
+  const [said] = await Promise.race([once(holder.stdout, 'data'), once(holder, 'exit')])
+  if (String(said) !== 'ready\n') throw new Error(`the setup failed: ${said}`)
+  const inside = ['nsenter', `--mount=/proc/${holder.pid}/ns/mnt`, `--pid=/proc/${holder.pid}/ns/pid_for_children`]
+  const enter = (netns: string) => [
+    ...inside,
+    ...(names.indexOf(netns) > 0 ? ['unshare', '--mount', 'sh', '-ec', ownRun, netns] : []),
+    ...['nsenter', `--net=/run/netns/${netns}`, 'env', `PATH=/mnt/bin:${process.env.PATH}:/usr/sbin:/sbin`],
+  ]
+  const get = (name: string) =>
+    ({ name, run: ({ argv, stdin = '' }) => ended([...enter(name), ...argv], stdin) }) as Node
+  const sh = async (netns: string, text: string): Promise<string> => {
+    const outcome = await ended([...enter(netns), 'sh', '-ec', text], '')
+    if (outcome.kind !== 'exited' || outcome.code !== 0) throw new Error(outcome.stderr)
+    return outcome.stdout
+  }
+  return { nodes: { names, get, close: async () => {} } satisfies Nodes, sh }
+}
