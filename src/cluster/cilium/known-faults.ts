@@ -27,27 +27,34 @@ interface Fault {
 const named = ({ namespace, name }: { namespace: string; name: string }): string => `${namespace}/${name}`
 
 const namespaceAdmitted: Fault = {
-  releases: '>=1.19.0 <=1.19.4',
+  releases: '>=1.18.0 <=1.19.4',
   what: "lets an ipBlock match all pods of the policy's namespace too",
   source: 'CVE-2026-56743',
-  judge({ kube }, { values }) {
+  judge({ kube }, { version, values }) {
     // Only the name of the local cluster, which Cilium then adds to every peer, turns an ipBlock into a selector.
-    if (valueAt(values, 'clustermesh.policyDefaultLocalCluster') === false)
+    const isDefault = semver.gte(version, '1.19.0')
+    if ((valueAt(values, 'clustermesh.policyDefaultLocalCluster') ?? isDefault) === false)
       return { level: 'fine', here: 'clustermesh.policyDefaultLocalCluster: false avoids it' }
     const policies = kube.policies.filter(({ spec }) =>
       [...spec.ingress.flatMap(({ from }) => from), ...spec.egress.flatMap(({ to }) => to)].some(
         ({ ipBlock }) => ipBlock !== null,
       ),
     )
-    return policies.length === 0
-      ? { level: 'fine', here: 'No policy has an ipBlock' }
-      : { level: 'blocks', here: `These policies would allow more than they say: ${firstFew(policies.map(named))}` }
+    if (policies.length === 0) return { level: 'fine', here: 'No policy has an ipBlock' }
+    const which = firstFew(policies.map(named))
+    // 1.18.10 has the same parser. Whether a later 1.18 got the fix is not known.
+    return isDefault
+      ? { level: 'blocks', here: `These policies would allow more than they say: ${which}` }
+      : {
+          level: 'warns',
+          here: `With clustermesh.policyDefaultLocalCluster, these policies may not mean what they say: ${which}`,
+        }
   },
 }
 
-/** It only warns: agents of 1.19.4 did start on one kernel 7.3. */
+/** 1.16 and 1.17 have the same fatal probe, and no fix is known for them. It only warns: agents of 1.19.4 did start on one kernel 7.3. */
 const crashOnNewKernels: Fault = {
-  releases: '>=1.18.0 <=1.18.13 || >=1.19.0 <=1.19.7 || >=1.20.0 <=1.20.1',
+  releases: '<=1.18.13 || >=1.19.0 <=1.19.7 || >=1.20.0 <=1.20.1',
   what: 'is reported to crash at its start on Linux 7.2',
   source: 'cilium#48016',
   judge({ nodes }) {
@@ -65,13 +72,10 @@ const faults: readonly Fault[] = [namespaceAdmitted, crashOnNewKernels]
 /** A version that comes from the cluster can be any text. */
 const has = (version: string, { releases }: Fault): boolean => semver.satisfies(semver.coerce(version) ?? '', releases)
 
-/** Whether the release is known to have a fault, on whatever cluster. */
-const hasKnownFault = (version: string): boolean => faults.some((fault) => has(version, fault))
-
 function releaseToTake(cluster: ClusterVersions): string {
   const best = bestRelease(cluster)
   // The newest release for an old Kubernetes can have the fault too.
-  return hasKnownFault(best) ? `a release of ${semver.major(best)}.${semver.minor(best)} after ${best}` : best
+  return has(best, crashOnNewKernels) ? `a later release than ${best}` : best
 }
 
 /** Each known fault of the release that the move installs, and what it means here. */

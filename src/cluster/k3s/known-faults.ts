@@ -7,7 +7,7 @@ import { about } from '../steps/finding.ts'
 
 interface Fault {
   title: string
-  /** Each faulty release, and the first one of its series without the fault. */
+  /** Each range of faulty releases, and the first one of its series without the fault. */
   releases: Readonly<Record<string, string>>
   what: string
   source: string
@@ -24,7 +24,12 @@ const faults: readonly Fault[] = [
   },
   {
     title: 'K3s saves a snapshot on the server that is asked',
-    releases: { '1.27.15': '1.27.16', '1.28.11': '1.28.12', '1.29.6': '1.29.7', '1.30.2': '1.30.3' },
+    releases: {
+      '1.27.13 - 1.27.15': '1.27.16',
+      '1.28.9 - 1.28.11': '1.28.12',
+      '1.29.4 - 1.29.6': '1.29.7',
+      '1.30.0 - 1.30.2': '1.30.3',
+    },
     what: 'may save a snapshot on the server that "server:" names. The run then stops before its first change',
     source: 'k3s#10513',
     touches: (facts) =>
@@ -37,10 +42,12 @@ export function knownK3sFaults(facts: Facts): Finding[] {
   return faults
     .filter(({ touches }) => touches(facts))
     .flatMap(({ title, releases, what, source }) =>
-      Object.entries(releases)
-        .filter(([version]) => versions.has(version))
-        .map(([version, take]) =>
-          about(title).warns(`K3s ${version} ${what} (${source})`, `upgrade K3s to ${take} or later first`),
-        ),
+      Object.entries(releases).flatMap(([range, take]) =>
+        [...versions]
+          .filter((version) => semver.satisfies(version, range))
+          .map((version) =>
+            about(title).warns(`K3s ${version} ${what} (${source})`, `upgrade K3s to ${take} or later first`),
+          ),
+      ),
     )
 }

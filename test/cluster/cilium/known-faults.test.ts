@@ -114,11 +114,15 @@ test('the fault with ipBlocks blocks only a cluster that has one', () => {
     { level: 'blocks', detail: expect.stringMatching(/CVE-2026-56743.*shop\/out/) },
   ])
   expect(notFine(facts, { values: { clustermesh: { policyDefaultLocalCluster: false } } })).toEqual([])
+  expect(notFine(facts, { version: '1.18.10' })).toEqual([])
+  const values = { clustermesh: { policyDefaultLocalCluster: true } }
+  expect(notFine(facts, { version: '1.18.10', values })).toMatchObject([{ level: 'warns' }])
 })
 
 test('a crash that is only reported warns, and names the nodes', () => {
   const facts = someFacts()
   Object.assign(facts.nodes.a1?.host ?? {}, { kernel: '7.2.5-1-default' })
+  expect(notFine(facts, { version: '1.17.18' })).toMatchObject([{ level: 'warns' }])
   expect(notFine(facts, { version: '1.18.6' })).toMatchObject([
     { level: 'warns', detail: expect.stringContaining('a1 (7.2.5-1-default)') },
   ])

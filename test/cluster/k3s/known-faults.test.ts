@@ -15,6 +15,8 @@ function running(version: string, joined: boolean) {
 
 test('a fault is named with the release to take, where it touches the cluster', () => {
   expect(running('v1.30.2+k3s2', true)).toEqual([['k3s-snapshot-fault', 'upgrade K3s to 1.30.3 or later first']])
+  expect(running('v1.29.4+k3s1', true)).toEqual([['k3s-snapshot-fault', 'upgrade K3s to 1.29.7 or later first']])
+  expect(running('v1.29.3+k3s1', true)).toEqual([])
   expect(running('v1.30.2+k3s2', false)).toEqual([])
   expect(running('v1.30.3+k3s1', true)).toEqual([])
 })
