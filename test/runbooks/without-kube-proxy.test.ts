@@ -124,6 +124,13 @@ test.each<[string, Partial<Pod>]>([
   expect(saidOf(limits, { socketLB: { hostNamespaceOnly: false } }, facts)[0]).toMatch(new RegExp(`^blocks: .*${name}`))
 })
 
+test('a pod that may route keeps Services in packets too, but a file against that only warns', () => {
+  const having = (hostNetwork: boolean) => spoiled(onFlannel(), pod({ managesNetwork: 'may-route', hostNetwork }))
+  const socketLb = (facts: Facts) => stagesOf(wanting(noKubeProxy, facts)).at(-1)?.values.socketLB
+  expect([having(false), having(true)].map(socketLb)).toEqual([{ hostNamespaceOnly: true }, undefined])
+  expect(saidOf(limits, { socketLB: { hostNamespaceOnly: false } }, having(false))[0]).toMatch(/^warns: .*NET_ADMIN/)
+})
+
 test('the warning of a stage names the key that is not proved, and hides none', () => {
   expect(saidOf(/every stage is proved/, {}, onFlannel())[0]).toContain('It changes socketLB.hostNamespaceOnly. ')
   const many = Object.fromEntries([...'abcdefghijklmn'].map((key) => [key, 1]))

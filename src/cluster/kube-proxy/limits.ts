@@ -11,7 +11,7 @@ import { isCeph } from '../pods/checks.ts'
 import { isOn, type Values } from '../stages/paths.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import { nodePortsFit } from './node-ports.ts'
-import { packetServiceUsers, serviceLbPods } from './packet-services.ts'
+import { needsPacketServices, packetServiceUsers } from './packet-services.ts'
 
 const title = 'no limitation of Cilium without kube-proxy applies'
 const here = about(title)
@@ -24,10 +24,8 @@ const named = (those: readonly { namespace?: string; name: string }[]): string =
 const servicesInPackets: Limit = (facts, values) => {
   const users = packetServiceUsers(facts)
   if (users.length === 0 || isOn(values, 'socketLB.hostNamespaceOnly')) return null
-  // Cilium serves the addresses of ServiceLB itself, so few packets pass its pods.
-  const level = users.every((one) => one === serviceLbPods) ? 'warns' : 'blocks'
-  return here[level](
-    `without socketLB.hostNamespaceOnly, Services fail for ${users.join(', ')}`,
+  return here[needsPacketServices(facts) ? 'blocks' : 'warns'](
+    `without socketLB.hostNamespaceOnly, Services can fail for ${users.join(', ')}`,
     "write socketLB.hostNamespaceOnly: true in Cilium's values",
   )
 }

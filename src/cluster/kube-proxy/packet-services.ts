@@ -2,13 +2,23 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../facts/facts.ts'
 
+type Kind = readonly [what: string, isOne: (pod: KubePod) => boolean]
+
 const labelled = (pattern: RegExp) => (pod: KubePod) => Object.keys(pod.labels).some((key) => pattern.test(key))
 
-export const serviceLbPods = "ServiceLB's pods"
+const isServiceLb = labelled(/^svccontroller\.k3s\.cattle\.io\/svcname$/)
+
+/** Cilium serves the addresses of ServiceLB itself, and NET_ADMIN has other uses. So these may do without. */
+const mayDoWithout: readonly Kind[] = [
+  ["ServiceLB's pods", isServiceLb],
+  [
+    'pods with NET_ADMIN, such as a VPN server',
+    (pod) => pod.managesNetwork === 'may-route' && !pod.hostNetwork && !isServiceLb(pod),
+  ],
+]
 
 /** Pods of KubeVirt's and Istio's control planes count too: a machine may be stopped now, and a sidecar may come tomorrow. */
-const kinds: readonly [what: string, isOne: (pod: KubePod) => boolean][] = [
-  [serviceLbPods, labelled(/^svccontroller\.k3s\.cattle\.io\/svcname$/)],
+const failWithout: readonly Kind[] = [
   ["the proxies of Tailscale's operator", labelled(/^tailscale\.com\/managed$/)],
   ["KubeVirt's machines", labelled(/^kubevirt\.io$/)],
   ["Istio's proxies", labelled(/(^|\.)istio\.io\//)],
@@ -16,6 +26,10 @@ const kinds: readonly [what: string, isOne: (pod: KubePod) => boolean][] = [
   ['pods with a kernel of their own, as in Kata or gVisor', ({ ownNetwork }) => /the runtime /.test(ownNetwork ?? '')],
 ]
 
-/** What this cluster has of them. They need `socketLB.hostNamespaceOnly`. */
-export const packetServiceUsers = ({ kube }: Facts): string[] =>
+const found = ({ kube }: Facts, kinds: readonly Kind[]): string[] =>
   kinds.filter(([, isOne]) => kube.pods.some(isOne)).map(([what]) => what)
+
+/** What this cluster has of them. They get `socketLB.hostNamespaceOnly`. */
+export const packetServiceUsers = (facts: Facts): string[] => found(facts, [...failWithout, ...mayDoWithout])
+
+export const needsPacketServices = (facts: Facts): boolean => found(facts, failWithout).length > 0

@@ -33,6 +33,12 @@ ${parts.after}
 }
 
 describe.skipIf(reason !== undefined)('remove-leftovers.sh removes what Cilium left, and nothing else', () => {
+  test('the sysctl file that a guard has set aside', () => {
+    const before =
+      'mkdir /etc/sysctl.d; cd /etc/sysctl.d; touch 50-mine.conf 99-zzz-override_cilium.held-by-cni-migrate'
+    expect(freed({ before, after: 'ls' })).toBe('50-mine.conf\n')
+  })
+
   test('links and rules', () => {
     const left = freed({
       before: `
