@@ -35,6 +35,9 @@ type Box = Record<Dimension, readonly string[]>
 
 const isIn = (box: Box, cell: Cell) => dimensionNames.every((name) => box[name].includes(cell[name]))
 
+/** Which dimension a box grows in first decides how large it gets, so several orders are tried. */
+const orders = dimensionNames.map((_, at) => [...dimensionNames.slice(at), ...dimensionNames.slice(0, at)].toReversed())
+
 /** Few lines that together describe exactly these cells. A dimension that does not matter is left out. */
 export function describe(some: readonly Cell[]): string[] {
   const ids = new Set(some.map(idOf))
@@ -42,29 +45,37 @@ export function describe(some: readonly Cell[]): string[] {
   const lines: string[] = []
   let left = some
   for (let seed = left[0]; seed !== undefined; seed = left[0]) {
-    const box = grown(seed, others)
-    const inside = some.filter((cell) => isIn(box, cell))
-    const parts = dimensionNames.flatMap((name) => {
-      const values = dimensions[name].filter((value) => inside.some((cell) => cell[name] === value))
-      const matters = others.some((cell) => isIn({ ...box, [name]: dimensions[name] }, cell))
-      return matters ? `${name}: ${values.join(', ')}` : []
-    })
-    lines.push(parts.join('; ') || 'every cell')
+    const tried = orders.map((order) => grown(seed, others, order)).map((box) => ({ box, inside: left.filter((cell) => isIn(box, cell)) }))
+    const { box, inside } = tried.reduce((best, one) => (one.inside.length > best.inside.length ? one : best))
+    lines.push(lineOf(inside, others))
     left = left.filter((cell) => !isIn(box, cell))
   }
   return lines
 }
 
+const around = (some: readonly Cell[]): Box => {
+  const values = dimensionNames.map((name) => [name, dimensions[name].filter((value) => some.some((cell) => cell[name] === value))])
+  return Object.fromEntries(values)
+}
+
 /** A box around the seed that can't take another value without one of the others. */
-function grown(seed: Cell, others: readonly Cell[]): Box {
-  let box = Object.fromEntries(dimensionNames.map((name): [string, readonly string[]] => [name, [seed[name]]])) as Box
-  for (const name of dimensionNames.toReversed()) {
-    const taken = new Set(
-      others.filter((cell) => isIn({ ...box, [name]: dimensions[name] }, cell)).map((cell) => cell[name]),
-    )
-    box = { ...box, [name]: dimensions[name].filter((value) => !taken.has(value)) }
-  }
-  return box
+function grown(seed: Cell, others: readonly Cell[], order: readonly Dimension[]): Box {
+  return order.reduce((box, name) => {
+    const wide = { ...box, [name]: dimensions[name] }
+    const taken = new Set(others.filter((cell) => isIn(wide, cell)).map((cell) => cell[name]))
+    return { ...box, [name]: dimensions[name].filter((value) => !taken.has(value)) }
+  }, around([seed]))
+}
+
+function lineOf(inside: readonly Cell[], others: readonly Cell[]): string {
+  let box = around(inside)
+  const parts = dimensionNames.toReversed().flatMap((name) => {
+    const wide = { ...box, [name]: dimensions[name] }
+    if (others.some((cell) => isIn(wide, cell))) return `${name}: ${box[name].join(', ')}`
+    box = wide
+    return []
+  })
+  return parts.toReversed().join('; ') || 'every cell'
 }
 
 /** What the plan named is only counted. The rest is grouped by what changed, the largest group first. */

@@ -2,6 +2,7 @@
 import type { Lab } from '../../src/lab/lab.ts'
 import { network } from '../../src/lab/layout.ts'
 import { app, deployment, type Manifest, namespace, policy, service, toDns } from '../../src/lab/scenarios/manifests.ts'
+import { kubectl } from '../../test/lab/support/default-k3s/ways.ts'
 import { applyAndWait, pause, sidesOf } from '../in-place/workload.ts'
 
 export const space = 'matrix'
@@ -112,16 +113,13 @@ function policies(): Manifest[] {
   ]
 }
 
-/** Resolves when the pods are ready. Safe to repeat. */
-export const addWorkload = (lab: Lab): Promise<void> =>
-  applyAndWait(lab, [
-    namespace(space),
-    ...policies(),
-    ...services.map(serviceOf),
-    ...servers.map((server) =>
-      service({ ...named(headlessOf(server)), app: server, headless: true }, [
-        { port: ports.direct, targetPort: ports.direct },
-      ]),
-    ),
-    ...pods(lab),
-  ])
+/** Resolves when the pods are ready, and ServiceLB serves. Safe to repeat. */
+export async function addWorkload(lab: Lab): Promise<void> {
+  const headless = servers.map((server) =>
+    service({ ...named(headlessOf(server)), app: server, headless: true }, [{ port: ports.direct, targetPort: ports.direct }]),
+  )
+  await applyAndWait(lab, [namespace(space), ...policies(), ...services.map(serviceOf), ...headless, ...pods(lab)])
+  const balancers = services.filter(({ kind }) => kind !== 'internal').map(({ name }) => `service/${name}`)
+  await kubectl(lab, `-n ${space} wait --timeout=300s --for 'jsonpath={.status.loadBalancer.ingress}' ${balancers.join(' ')}`)
+  await kubectl(lab, `-n kube-system wait --timeout=300s --for condition=Ready pods -l svccontroller.k3s.cattle.io/svcnamespace=${space}`)
+}
