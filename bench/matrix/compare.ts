@@ -45,7 +45,9 @@ export function describe(some: readonly Cell[]): string[] {
   const lines: string[] = []
   let left = some
   for (let seed = left[0]; seed !== undefined; seed = left[0]) {
-    const tried = orders.map((order) => grown(seed, others, order)).map((box) => ({ box, inside: left.filter((cell) => isIn(box, cell)) }))
+    const tried = orders
+      .map((order) => grown(seed, others, order))
+      .map((box) => ({ box, inside: left.filter((cell) => isIn(box, cell)) }))
     const { box, inside } = tried.reduce((best, one) => (one.inside.length > best.inside.length ? one : best))
     lines.push(lineOf(inside, others))
     left = left.filter((cell) => !isIn(box, cell))
@@ -54,17 +56,22 @@ export function describe(some: readonly Cell[]): string[] {
 }
 
 const around = (some: readonly Cell[]): Box => {
-  const values = dimensionNames.map((name) => [name, dimensions[name].filter((value) => some.some((cell) => cell[name] === value))])
+  const values = dimensionNames.map((name) => [
+    name,
+    dimensions[name].filter((value) => some.some((cell) => cell[name] === value)),
+  ])
   return Object.fromEntries(values)
 }
 
 /** A box around the seed that can't take another value without one of the others. */
 function grown(seed: Cell, others: readonly Cell[], order: readonly Dimension[]): Box {
-  return order.reduce((box, name) => {
-    const wide = { ...box, [name]: dimensions[name] }
-    const taken = new Set(others.filter((cell) => isIn(wide, cell)).map((cell) => cell[name]))
-    return { ...box, [name]: dimensions[name].filter((value) => !taken.has(value)) }
-  }, around([seed]))
+  const box = around([seed])
+  for (const name of order) {
+    box[name] = dimensions[name]
+    const taken = new Set(others.filter((cell) => isIn(box, cell)).map((cell) => cell[name]))
+    box[name] = dimensions[name].filter((value) => !taken.has(value))
+  }
+  return box
 }
 
 function lineOf(inside: readonly Cell[], others: readonly Cell[]): string {

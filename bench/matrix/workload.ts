@@ -116,10 +116,18 @@ function policies(): Manifest[] {
 /** Resolves when the pods are ready, and ServiceLB serves. Safe to repeat. */
 export async function addWorkload(lab: Lab): Promise<void> {
   const headless = servers.map((server) =>
-    service({ ...named(headlessOf(server)), app: server, headless: true }, [{ port: ports.direct, targetPort: ports.direct }]),
+    service({ ...named(headlessOf(server)), app: server, headless: true }, [
+      { port: ports.direct, targetPort: ports.direct },
+    ]),
   )
   await applyAndWait(lab, [namespace(space), ...policies(), ...services.map(serviceOf), ...headless, ...pods(lab)])
   const balancers = services.filter(({ kind }) => kind !== 'internal').map(({ name }) => `service/${name}`)
-  await kubectl(lab, `-n ${space} wait --timeout=300s --for 'jsonpath={.status.loadBalancer.ingress}' ${balancers.join(' ')}`)
-  await kubectl(lab, `-n kube-system wait --timeout=300s --for condition=Ready pods -l svccontroller.k3s.cattle.io/svcnamespace=${space}`)
+  await kubectl(
+    lab,
+    `-n ${space} wait --timeout=300s --for 'jsonpath={.status.loadBalancer.ingress}' ${balancers.join(' ')}`,
+  )
+  await kubectl(
+    lab,
+    `-n kube-system wait --timeout=300s --for condition=Ready pods -l svccontroller.k3s.cattle.io/svcnamespace=${space}`,
+  )
 }

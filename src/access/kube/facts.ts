@@ -108,6 +108,8 @@ export const kubeSchema = z.object({
       selector: labels,
       /** External and load balancer addresses. Absent: none, or facts of an older version. */
       addresses: z.array(z.string()).exactOptional(),
+      /** Those of `addresses` that spec.externalIPs has. Absent: none, or facts of an older version. */
+      externalIps: z.array(z.string()).exactOptional(),
       /** A client stays with one pod (sessionAffinity: ClientIP). Absent in facts of an older version. */
       sticky: z.boolean().exactOptional(),
       /** From outside, only nodes with a pod of it answer (externalTrafficPolicy: Local). Absent in facts of an older version. */

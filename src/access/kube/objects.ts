@@ -327,6 +327,7 @@ export function serviceFacts({ metadata: { namespace, name, annotations }, spec,
     })),
     selector: spec.selector,
     ...(addresses.length > 0 && { addresses }),
+    ...(spec.externalIPs.length > 0 && { externalIps: spec.externalIPs }),
     sticky: spec.sessionAffinity === 'ClientIP',
     localOnly: spec.externalTrafficPolicy === 'Local',
     ...(spec.publishNotReadyAddresses && {

@@ -102,7 +102,8 @@ export const handoverSteps = {
       what: 'packets between nodes. Open TCP connections survive, but for two kinds: one through a Service or NodePort that is less than a second old, and one of a pod to itself through a Service',
       expectedMs: 500,
     },
-    afterwards: () => 'denied connections time out instead of being refused; no multicast or broadcast between pods',
+    afterwards: () =>
+      'denied connections time out instead of being refused, and so does ping; no multicast or broadcast between pods, and no ping in fragments; pods take packets as large as their node does; pods see other source addresses where a node translates or sends: docs/traffic.md',
     guard: (facts) => ({
       targets: all(facts),
       timeMs: holdMs,

@@ -1,7 +1,6 @@
 import { z } from 'zod'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { PolicyPeer } from '../../access/kube/policy-spec.ts'
-import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -9,7 +8,7 @@ import { rulesetNames } from '../netfilter/facts.ts'
 import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
 import { comparePolicies, type Reason, waitingPolicies } from './compare.ts'
 import { ciliumWith } from './enforcers.ts'
-import { matches, policiesOf, rulesOf } from './verdict.ts'
+import { matches, policiesOf } from './verdict.ts'
 
 /** Why kube-router and Cilium differ, and what to do. docs/facts/policies.md#differences */
 const reasons: Readonly<Record<Reason, { why: string; fix: string }>> = {
@@ -76,33 +75,12 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
   )
 }
 
-/**
- * Through a NodePort, policies see the IP of the client pod, its node, or another node. Which one depends on routing and on who serves
- * Services (docs/facts/policies.md#nodeports).
- */
-export function nodePortsSame({ kube }: Facts): Finding[] {
-  const title = 'policies see the same clients behind NodePorts'
-  if (kube.cilium.config?.['kube-proxy-replacement'] === 'true')
-    return [about(title).fine('Cilium serves Services: policies see the IP of the client pod')]
-  const asksWho = (pod: KubePod) =>
-    policiesOf(kube.policies, pod, 'Ingress').some((policy) =>
-      rulesOf(policy, 'Ingress').some(({ peers }) => peers.length > 0),
-    )
-  const behind = kube.services.filter(
-    (service) =>
-      service.ports.some(({ nodePort }) => nodePort !== null) && podsBehind(kube.pods, service).some(asksWho),
-  )
-  if (behind.length === 0) return [about(title).fine('no policy behind a NodePort filters by source')]
-  return [
-    about(title).warns(
-      `pods that connect to the NodePorts of ${firstFew(behind.map(({ namespace, name }) => `${namespace}/${name}`))} may be refused or let in where they are not today`,
-      "let pods use the Service's own name instead: then policies always see the IP of the client",
-    ),
-  ]
-}
-
 /** The pods that a peer's selectors match by their labels, including those on the host network. */
-function labelled(facts: Facts, namespace: string, { podSelector, namespaceSelector, ipBlock }: PolicyPeer): KubePod[] {
+export function labelled(
+  facts: Facts,
+  namespace: string,
+  { podSelector, namespaceSelector, ipBlock }: PolicyPeer,
+): KubePod[] {
   if (ipBlock !== null) return []
   return facts.kube.pods.filter((pod) => {
     const labels = facts.kube.namespaces.find(({ name }) => name === pod.namespace)?.labels ?? {}

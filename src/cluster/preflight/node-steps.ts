@@ -1,6 +1,7 @@
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import { type Inventory, keepsRange } from '../../inventory/schema.ts'
 import { devicesFit } from '../cilium/device-checks.ts'
+import { localAddressesReached } from '../cilium/local-addresses.ts'
 import { mtuFits } from '../cilium/mtu-checks.ts'
 import { podsInRange, rangeLargeEnough, rangesFree } from '../cilium/pod-range-checks.ts'
 import { ciliumValues } from '../cilium/values.ts'
@@ -65,7 +66,7 @@ export const nodeChecks = {
       check: (facts) => [
         ...rangesFree(facts, inventory, besideFlannel),
         ...rangeLargeEnough(facts, inventory),
-        ...(keepsRange(inventory.cilium) ? [] : localServices(facts)),
+        ...(keepsRange(inventory.cilium) ? localAddressesReached(facts, inventory.cilium) : localServices(facts)),
         ...valuesFitNodes(facts, inventory),
       ],
     }),

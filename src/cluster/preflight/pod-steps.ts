@@ -6,13 +6,8 @@ import { stickyServices } from '../kube-proxy/checks.ts'
 import { dnsCaches, nfsThroughServices, webhooksReachable } from '../pods/checks.ts'
 import { podsCanRestart, podsKeepRunning } from '../pods/move-checks.ts'
 import { networkNeedsMet } from '../pods/network-needs.ts'
-import {
-  hostNetworkPeers,
-  nodePortsSame,
-  pingUnderPolicies,
-  policiesSame,
-  sctpGetsThrough,
-} from '../policies/checks.ts'
+import { hostNetworkPeers, pingUnderPolicies, policiesSame, sctpGetsThrough } from '../policies/checks.ts'
+import { nodePortsSame } from '../policies/node-ports.ts'
 import { type StepTable, withOptions } from '../steps/declare.ts'
 import { preflightGate } from '../steps/step.ts'
 import { goals } from './goal.ts'
@@ -62,6 +57,7 @@ export const podChecks = {
       check: (facts) => [
         ...policiesSame(facts, inventory),
         ...hostNetworkPeers(facts),
+        ...nodePortsSame(facts),
         ...sctpGetsThrough(facts, inventory),
         ...pingUnderPolicies(facts),
       ],

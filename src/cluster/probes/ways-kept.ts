@@ -7,6 +7,7 @@ import { about, firstFew } from '../steps/finding.ts'
 import { mostExtensions } from './api-extensions.ts'
 import { entrancesOf, mostEntrances, outside, waysFromOutside } from './entrances.ts'
 import { type Way, wayKinds } from './facts.ts'
+import { foretold, foretoldLosses } from './foretold.ts'
 import { mostIngressRequests } from './ingresses.ts'
 import { podName } from './pairs.ts'
 
@@ -110,7 +111,7 @@ function outcomesOf(before: readonly Way[], now: readonly Way[], facts: Facts) {
   const gone = missing.filter((one) => !withdrawn.includes(one))
   const both = worked.flatMap((was) => {
     const is = tried.get(keyOf(was))
-    return is ? [{ is, isKept: works(is, was) }] : []
+    return is && !foretold(is, facts) ? [{ is, isKept: works(is, was) }] : []
   })
   const lost = both.flatMap(({ is, isKept }) => (isKept ? [] : [is]))
   return { worked, withdrawn, gone, both, lost }
@@ -120,7 +121,7 @@ function outcomesOf(before: readonly Way[], now: readonly Way[], facts: Facts) {
 function compare(before: readonly Way[], now: readonly Way[], facts: Facts, explain: Explain): Finding[] {
   const { worked, withdrawn, gone, both, lost } = outcomesOf(before, now, facts)
   const workedKeys = new Set(worked.map(keyOf))
-  const never = now.filter((one) => one.outcome !== 'ok' && !workedKeys.has(keyOf(one)))
+  const never = now.filter((one) => one.outcome !== 'ok' && !workedKeys.has(keyOf(one)) && !foretold(one, facts))
   const ofKinds = wayKinds.flatMap((kind): Finding[] => {
     const isOfKind = (one: Way) => one.kind === kind
     const here = about(subjects[kind].title)
@@ -195,7 +196,12 @@ export function waysKept(before: Facts, now: Facts, explain: Explain): Finding[]
     `an earlier release made the record. It lacks pods to nodes, ingresses, aggregated APIs, webhooks, and ports ${before.entrances ? 'from inside the cluster' : 'on nodes and load balancers'}`,
     'read what fails now, and try your applications',
   )
-  return [...compare(all(before), all(now), now, explain), ...(before.ways ? [] : [unrecorded]), ...beyondLimits(now)]
+  return [
+    ...compare(all(before), all(now), now, explain),
+    ...foretoldLosses(now),
+    ...(before.ways ? [] : [unrecorded]),
+    ...beyondLimits(now),
+  ]
 }
 
 /** Compares only what the operator's machine reached. */

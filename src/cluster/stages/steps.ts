@@ -30,7 +30,7 @@ import { ciliumNodePorts } from '../kube-proxy/node-ports.ts'
 import { servedAsBefore } from '../kube-proxy/steps.ts'
 import { netfilterPurged } from '../netfilter/purge.ts'
 import { nfsThroughServices } from '../pods/checks.ts'
-import { nodePortsSame } from '../policies/checks.ts'
+import { nodePortsSame } from '../policies/node-ports.ts'
 import { apiPaths } from '../preflight/goal.ts'
 import {
   nodesFor,
@@ -130,7 +130,8 @@ function stagesFit(context: StepContext, now: Facts) {
         ]
       : []),
     ...(has('native-routing') ? [...oneSegment(now), podAddressesAllowed()] : []),
-    ...(has('services') || has('native-routing') ? nodePortsSame(now) : []),
+    // The move's own checks have it.
+    ...(!has('move') && (has('services') || has('native-routing')) ? nodePortsSame(now) : []),
   ]
 }
 

@@ -7,10 +7,11 @@ import { namespace, pod, podFacts, policy } from '../../../src/access/kube/objec
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { webhooksReachable } from '../../../src/cluster/pods/checks.ts'
-import { nodePortsSame, policiesSame } from '../../../src/cluster/policies/checks.ts'
+import { policiesSame } from '../../../src/cluster/policies/checks.ts'
 import { comparePolicies } from '../../../src/cluster/policies/compare.ts'
 import { correctionsOf } from '../../../src/cluster/policies/corrections.ts'
 import { cilium, ciliumWith, kubeRouter } from '../../../src/cluster/policies/enforcers.ts'
+import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { judgeOf } from '../../../src/cluster/policies/verdict.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 

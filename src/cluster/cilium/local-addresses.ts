@@ -1,0 +1,54 @@
+/** What Cilium changes for Services with externalTrafficPolicy: Local: docs/traffic.md. Pure. */
+import semver from 'semver'
+import type { Finding } from '../../engine/model.ts'
+import type { CiliumSettings } from '../../inventory/schema.ts'
+import type { Facts } from '../facts/facts.ts'
+import { kubeProxyRuns, serviceLbRuns } from '../k3s/service-flags.ts'
+import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
+
+type Service = Facts['kube']['services'][number]
+
+/** Beside kube-proxy, these releases treat a pod like a client outside when it calls a load balancer's address (cilium#47204). */
+export const takesPodsForOutsiders = (version: string): boolean =>
+  semver.satisfies(semver.coerce(version) ?? '', '>=1.19.0 <=1.19.6')
+
+const named = (services: readonly Service[]) => firstFew(services.map(({ namespace, name }) => `${namespace}/${name}`))
+const onlyNear = 'only from nodes that run one of their pods'
+
+/** For a Cilium on K3s' own pod range. With another range, `localServices` says more. */
+export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Finding[] {
+  const title = 'pods reach the external addresses of Services'
+  const here = about(title)
+  const { services, nodes } = facts.kube
+  if (services.some(({ localOnly }) => localOnly === undefined))
+    return [here.unsure('the saved facts do not say which Services have externalTrafficPolicy: Local', readAgain)]
+  const local = services.filter(({ localOnly }) => localOnly && nodes.length > 1)
+  const balanced = local.filter(({ type }) => type === 'LoadBalancer')
+  const hasFault = takesPodsForOutsiders(cilium.version) && !cilium.kubeProxyReplacement && kubeProxyRuns(facts)
+  const warn = (some: readonly Service[], detail: (names: string) => string, fix: string) =>
+    some.length === 0 ? [] : [here.warns(detail(named(some)), fix)]
+  const found = [
+    ...warn(
+      hasFault ? balanced : [],
+      (names) =>
+        `with Cilium ${cilium.version} beside kube-proxy, pods will reach the load balancer addresses of Local Services ${onlyNear} (cilium#47204): ${names}. Single sign-on and cert-manager's self-check call such addresses`,
+      'set cilium.version in the inventory to 1.19.7 or later, or run a pod of each on every node',
+    ),
+    ...warn(
+      local.filter(({ externalIps }) => externalIps !== undefined),
+      (names) => `pods will reach the externalIPs of Local Services ${onlyNear}: ${names}`,
+      "let pods use the Service's own name, or run a pod of each on every node",
+    ),
+    ...warn(
+      serviceLbRuns(facts) ? balanced.filter(({ ports }) => ports.some(({ protocol }) => protocol === 'UDP')) : [],
+      (names) =>
+        `a node that runs no pod of a Local Service will lose large UDP packets to its own ServiceLB port: ${names}`,
+      "let programs on the nodes use the Service's ClusterIP, or an address that it publishes",
+    ),
+  ]
+  return orFine(
+    found,
+    title,
+    `Services with externalTrafficPolicy: Local: ${services.filter(({ localOnly }) => localOnly).length}`,
+  )
+}

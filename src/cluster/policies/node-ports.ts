@@ -1,0 +1,72 @@
+/**
+ * Policies, for connections that a node translates. kube-router judges the true client and the pod behind the port. Cilium judges a
+ * sender by the node's address that it calls, and a receiver by the source that is left after masquerading
+ * (docs/facts/policies.md#nodeports). Pure.
+ */
+import type { KubePod } from '../../access/kube/facts.ts'
+import { podsBehind } from '../../access/kube/services.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { about, firstFew, orFine } from '../steps/finding.ts'
+import { labelled } from './checks.ts'
+import { policiesOf, rulesOf } from './verdict.ts'
+
+const nameOf = ({ namespace, name }: { namespace: string; name: string }) => `${namespace}/${name}`
+
+/** The Services that nodes serve to clients outside, and the pods with a host port: each with the pods that answer. */
+const doorsOf = ({ kube }: Facts): { name: string; pods: KubePod[] }[] => [
+  ...kube.services
+    .filter(({ ports, addresses }) => addresses !== undefined || ports.some(({ nodePort }) => nodePort !== null))
+    .map((service) => ({ name: nameOf(service), pods: podsBehind(kube.pods, service) })),
+  ...kube.pods
+    .filter(({ hostNetwork, hostPorts }) => !hostNetwork && hostPorts.length > 0)
+    .map((pod) => ({ name: nameOf(pod), pods: [pod] })),
+]
+
+/** The names of those whose pods have a policy that asks who connects. */
+export function guardedDoors(facts: Facts): string[] {
+  const asksWho = (pod: KubePod) =>
+    policiesOf(facts.kube.policies, pod, 'Ingress').some((policy) =>
+      rulesOf(policy, 'Ingress').some(({ peers }) => peers.length > 0),
+    )
+  return doorsOf(facts).flatMap(({ name, pods }) => (pods.some(asksWho) ? name : []))
+}
+
+/** The egress policies that allow a pod behind such a port by its labels. */
+function allowingByLabel(facts: Facts): string[] {
+  const behind = doorsOf(facts).flatMap(({ pods }) => pods)
+  const among = { ...facts, kube: { ...facts.kube, pods: [...new Set(behind)] } }
+  return facts.kube.policies
+    .filter((policy) =>
+      rulesOf(policy, 'Egress').some(({ peers }) =>
+        peers.some((peer) => labelled(among, policy.namespace, peer).length > 0),
+      ),
+    )
+    .map(nameOf)
+}
+
+/** For a move, and for a change of the routing or of who serves Services. */
+export function nodePortsSame(facts: Facts): Finding[] {
+  const title = 'policies see the same clients behind NodePorts'
+  const here = about(title)
+  if (facts.kube.cilium.config?.['kube-proxy-replacement'] === 'true')
+    return [here.fine('Cilium serves Services: policies see the IP of the client pod')]
+  const [guarded, allowing] = [guardedDoors(facts), facts.kube.cilium.config === null ? allowingByLabel(facts) : []]
+  const found = [
+    guarded.length > 0 &&
+      here.warns(
+        `clients of NodePorts, host ports and external addresses may be refused or let in where they are not today, because policies see another source: ${firstFew(guarded)}`,
+        "let pods use the Service's own name. For clients outside, set externalTrafficPolicy: Local. Then policies see the IP of the client",
+      ),
+    allowing.length > 0 &&
+      here.warns(
+        `egress policies that allow a pod will no longer allow its NodePorts and host ports: ${firstFew(allowing)}`,
+        "let these pods use the Service's own name",
+      ),
+  ]
+  return orFine(
+    found.filter((one) => one !== false),
+    title,
+    'no policy behind a NodePort or host port filters by source',
+  )
+}

@@ -1,0 +1,49 @@
+/** Ways that Cilium closes by its nature, and that the plan has named. They warn, and hold up no switch. Pure. */
+import { podsBehind } from '../../access/kube/services.ts'
+import type { Finding } from '../../engine/model.ts'
+import { takesPodsForOutsiders } from '../cilium/local-addresses.ts'
+import type { Facts } from '../facts/facts.ts'
+import { guardedDoors } from '../policies/node-ports.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import type { Way } from './facts.ts'
+import { nodeAddress, podName } from './pairs.ts'
+
+/** Cilium refuses what has no backend, and for such an address it counts only those of the pod's node. */
+function isLocalElsewhere({ kind, what, address, fromNode, outcome }: Way, { kube }: Facts): boolean {
+  const service = kube.services.find((one) => what.endsWith(` of ${podName(one)}`))
+  if (kind !== 'load-balancer' || outcome !== 'refused' || !service?.localOnly) return false
+  // A HelmChart object with a packed chart names no version.
+  const version = kube.cilium.chart?.version
+  const hasFault =
+    kube.cilium.config?.['kube-proxy-replacement'] !== 'true' && (!version || takesPodsForOutsiders(version))
+  const ready = podsBehind(kube.pods, service).filter((pod) => pod.ready)
+  const isAffected = hasFault || (service.externalIps ?? []).includes(address ?? '')
+  return isAffected && ready.length > 0 && ready.every(({ node }) => node !== fromNode)
+}
+
+/** The pod's own node masquerades it, and in the trial no mark carries its identity past that. */
+const isMasqueradedInTrial = ({ what, address, fromNode, outcome }: Way, now: Facts): boolean =>
+  outcome === 'timeout' &&
+  now.kube.cilium.config?.['enable-identity-mark'] === 'false' &&
+  address === nodeAddress(fromNode ?? '', now) &&
+  guardedDoors(now).some((name) => what.endsWith(` of ${name}`))
+
+/** Why the way fails. null: it works, or the plan did not say that it would fail. */
+export function foretold(way: Way, now: Facts): string | null {
+  if (now.kube.cilium.config === null || !way.from.includes('/')) return null
+  if (isLocalElsewhere(way, now))
+    return 'pods reach the addresses of a Local Service only from nodes that run one of its pods'
+  return isMasqueradedInTrial(way, now)
+    ? "in the trial, policies don't know a pod that calls a port of its own node"
+    : null
+}
+
+export const foretoldLosses = (now: Facts): Finding[] =>
+  [...Map.groupBy(now.ways ?? [], (way) => foretold(way, now))].flatMap(([why, ways]) =>
+    why === null
+      ? []
+      : about('pods reach NodePorts, host ports and external addresses').warns(
+          `as the plan said, ${why}: ${firstFew(ways.map(({ from, what, address, port }) => `${from} -> ${what} at ${address}:${port}`))}`,
+          "let pods use the Service's own name: docs/traffic.md",
+        ),
+  )

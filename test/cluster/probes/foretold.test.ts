@@ -1,0 +1,88 @@
+import { expect, test } from 'vitest'
+import { localAddressesReached } from '../../../src/cluster/cilium/local-addresses.ts'
+import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
+import { waysKept } from '../../../src/cluster/probes/ways-kept.ts'
+import { defaultK3s, withWays } from './some-ways.ts'
+
+/** Traefik runs on s2 alone. */
+function withLocal(more = {}) {
+  const facts = defaultK3s()
+  Object.assign(facts.kube.services[0], { localOnly: true, ...more })
+  facts.kube.cilium = { ...facts.kube.cilium, chart: null, config: null }
+  return facts
+}
+const warnings = (findings) => findings.filter(({ level }) => level === 'warns').map(({ detail }) => detail)
+const planned = (facts, version, kubeProxyReplacement = false) =>
+  warnings(localAddressesReached(facts, { version, kubeProxyReplacement }))
+
+function onCilium(before, version, fails, outcome, config = {}) {
+  const now = withWays(structuredClone(before))
+  now.ways = now.ways.map((way) => (fails(way) ? { ...way, outcome } : way))
+  Object.assign(now.kube.cilium, { config, chart: { by: 'helm', version, values: '' } })
+  const findings = waysKept(withWays(before), now, () => null)
+  return { blocks: findings.some(({ level }) => level === 'blocks'), warnings: warnings(findings) }
+}
+const fromPodOn = (node, kind) => (way) => way.kind === kind && way.fromNode === node && way.from.includes('/')
+
+test('the plan names what Cilium changes for Services with Local, where it can apply', () => {
+  expect(planned(withLocal(), '1.19.4')).toEqual([
+    expect.stringMatching(/load balancer addresses.*kube-system\/traefik/),
+  ])
+  expect(planned(withLocal(), '1.19.7')).toEqual([])
+  expect(planned(withLocal(), '1.19.4', true)).toEqual([])
+  expect(planned(withLocal({ localOnly: false }), '1.19.4')).toEqual([])
+  expect(planned(withLocal({ externalIps: ['192.0.2.1'] }), '1.19.7')).toEqual([expect.stringContaining('externalIPs')])
+  const ports = [{ protocol: 'UDP', port: 53, nodePort: 30_053 }]
+  expect(planned(withLocal({ ports }), '1.19.7')).toEqual([expect.stringContaining('large UDP')])
+  const alone = withLocal()
+  alone.kube.nodes.length = 1
+  expect(planned(alone, '1.19.4')).toEqual([])
+})
+
+test('a pod that is refused at such an address only warns', () => {
+  expect(onCilium(withLocal(), '1.19.4', fromPodOn('s1', 'load-balancer'), 'refused')).toEqual({
+    blocks: false,
+    warnings: [expect.stringMatching(/^as the plan said.*shop\/web-s1 -> external address of kube-system\/traefik/)],
+  })
+})
+
+test.each([
+  ['a release without the fault', {}, '1.19.7', fromPodOn('s1', 'load-balancer'), 'refused'],
+  ['a Service without Local', { localOnly: false }, '1.19.4', fromPodOn('s1', 'load-balancer'), 'refused'],
+  ['a time-out', {}, '1.19.4', fromPodOn('s1', 'load-balancer'), 'timeout'],
+  ['a node that runs its pod', {}, '1.19.4', fromPodOn('s2', 'load-balancer'), 'refused'],
+  ['a node as the client', {}, '1.19.4', (way) => way.kind === 'load-balancer' && way.from === 'node:s1', 'refused'],
+])('%s still blocks', (_, service, version, fails, outcome) => {
+  expect(onCilium(withLocal(service), version, fails, outcome).blocks).toBe(true)
+})
+
+const everyPod = { podSelector: { matchLabels: {}, matchExpressions: [] }, namespaceSelector: null, ipBlock: null }
+function withPolicy(direction) {
+  const facts = withLocal({ localOnly: false })
+  const peers = [{ ...everyPod, namespaceSelector: everyPod.podSelector }]
+  const rules =
+    direction === 'Ingress' ? { ingress: [{ from: peers, ports: [] }] } : { egress: [{ to: peers, ports: [] }] }
+  const spec = { podSelector: everyPod.podSelector, policyTypes: [direction], ingress: [], egress: [], ...rules }
+  facts.kube.policies = [{ namespace: 'kube-system', name: 'all', spec }]
+  return facts
+}
+
+test('the plan names the ports at which policies judge differently', () => {
+  expect(warnings(nodePortsSame(withLocal()))).toEqual([])
+  expect(warnings(nodePortsSame(withPolicy('Ingress')))).toEqual([
+    expect.stringMatching(/another source: kube-system\/traefik, kube-system\/svclb$/),
+  ])
+  expect(warnings(nodePortsSame(withPolicy('Egress')))).toEqual([
+    expect.stringMatching(/^egress .*: kube-system\/all$/),
+  ])
+})
+
+test('in the trial, a policy may drop a pod that calls a NodePort of its own node', () => {
+  const trial = { 'enable-identity-mark': 'false' }
+  const atOwnNode = (way) => fromPodOn('s2', 'node-port')(way) && way.to === 'node-port:s2'
+  const blocks = (facts, fails, config) => onCilium(facts, '1.19.11', fails, 'timeout', config).blocks
+  expect(blocks(withPolicy('Ingress'), atOwnNode, trial)).toBe(false)
+  expect(blocks(withPolicy('Ingress'), atOwnNode, {})).toBe(true)
+  expect(blocks(withPolicy('Ingress'), fromPodOn('s2', 'node-port'), trial)).toBe(true)
+  expect(blocks(withLocal({ localOnly: false }), atOwnNode, trial)).toBe(true)
+})
