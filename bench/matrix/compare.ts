@@ -10,6 +10,12 @@ export interface Comparison {
   unnamed: Difference[]
 }
 
+/** Each needs its own words. What is lost has no source, and that is no second change. */
+const changesOf = ({ before, after }: Difference) =>
+  (['fate', 'source', 'sticks'] as const).filter(
+    (part) => before[part] !== undefined && after[part] !== undefined && before[part] !== after[part],
+  )
+
 /** A plan's lines are wrapped. */
 const inOneLine = (text: string) => text.replaceAll(/\s+/g, ' ')
 
@@ -24,7 +30,12 @@ export function compare(first: Recording, second: Recording, plan: string): Comp
   const announced = knownDifferences.filter(
     ({ words, needs }) => second.cluster[needs] && inOneLine(plan).includes(words),
   )
-  const named = Map.groupBy(differences, (one) => announced.find(({ covers }) => covers(one))?.words ?? '')
+  const named = Map.groupBy(differences, (one) => {
+    const words = changesOf(one).map(
+      (change) => announced.find(({ of, covers }) => of === change && covers(one))?.words,
+    )
+    return words.includes(undefined) ? '' : (words[0] ?? '')
+  })
   const unnamed = named.get('') ?? []
   named.delete('')
   return { named, unnamed }

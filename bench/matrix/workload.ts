@@ -2,7 +2,7 @@
 import type { Lab } from '../../src/lab/lab.ts'
 import { network } from '../../src/lab/layout.ts'
 import { app, deployment, type Manifest, namespace, policy, service, toDns } from '../../src/lab/scenarios/manifests.ts'
-import { kubectl } from '../../test/lab/support/default-k3s/ways.ts'
+import { onNode, serverOf } from '../../test/lab/support/lab-access.ts'
 import { applyAndWait, pause, sidesOf } from '../in-place/workload.ts'
 
 export const space = 'matrix'
@@ -122,12 +122,11 @@ export async function addWorkload(lab: Lab): Promise<void> {
   )
   await applyAndWait(lab, [namespace(space), ...policies(), ...services.map(serviceOf), ...headless, ...pods(lab)])
   const balancers = services.filter(({ kind }) => kind !== 'internal').map(({ name }) => `service/${name}`)
-  await kubectl(
+  const wait = 'k3s kubectl wait --timeout=300s'
+  await onNode(
     lab,
-    `-n ${space} wait --timeout=300s --for 'jsonpath={.status.loadBalancer.ingress}' ${balancers.join(' ')}`,
-  )
-  await kubectl(
-    lab,
-    `-n kube-system wait --timeout=300s --for condition=Ready pods -l svccontroller.k3s.cattle.io/svcnamespace=${space}`,
+    serverOf(lab),
+    `${wait} -n ${space} --for 'jsonpath={.status.loadBalancer.ingress}' ${balancers.join(' ')} &&
+     ${wait} -n kube-system --for condition=Ready pods -l svccontroller.k3s.cattle.io/svcnamespace=${space}`,
   )
 }
