@@ -1,16 +1,12 @@
 /** What Cilium changes for Services with externalTrafficPolicy: Local: docs/traffic.md. Pure. */
-import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns, serviceLbRuns } from '../k3s/service-flags.ts'
 import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
+import { servesBalancersBesideKubeProxy } from './node-addresses.ts'
 
 type Service = Facts['kube']['services'][number]
-
-/** Beside kube-proxy, these releases treat a pod like a client outside when it calls a load balancer's address (cilium#47204). */
-export const takesPodsForOutsiders = (version: string): boolean =>
-  semver.satisfies(semver.coerce(version) ?? '', '>=1.19.0 <=1.19.6')
 
 const named = (services: readonly Service[]) => firstFew(services.map(({ namespace, name }) => `${namespace}/${name}`))
 const onlyNear = 'only from nodes that run one of their pods'
@@ -24,7 +20,9 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
     return [here.unsure('the saved facts do not say which Services have externalTrafficPolicy: Local', readAgain)]
   const local = services.filter(({ localOnly }) => localOnly && nodes.length > 1)
   const balanced = local.filter(({ type }) => type === 'LoadBalancer')
-  const hasFault = takesPodsForOutsiders(cilium.version) && !cilium.kubeProxyReplacement && kubeProxyRuns(facts)
+  // These releases then take a pod for a client outside.
+  const hasFault =
+    servesBalancersBesideKubeProxy(cilium.version) && !cilium.kubeProxyReplacement && kubeProxyRuns(facts)
   const warn = (some: readonly Service[], detail: (names: string) => string, fix: string) =>
     some.length === 0 ? [] : [here.warns(detail(named(some)), fix)]
   const found = [

@@ -28,7 +28,7 @@ export const dropsOtherPorts = (version: string): boolean => isIn(version, '>=1.
 /** Later releases spare the address of the agent's own node, and no other. */
 const dropsAtOwnNode = (version: string): boolean => isIn(version, '>=1.19.0 <=1.19.4')
 /** Later releases leave a load balancer's address to kube-proxy, as long as that runs (cilium#47204). */
-const dropsBesideKubeProxy = (version: string): boolean => isIn(version, '>=1.19.0 <=1.19.6')
+export const servesBalancersBesideKubeProxy = (version: string): boolean => isIn(version, '>=1.19.0 <=1.19.6')
 
 /** With the chart's default, Cilium takes every load balancer's address for one that it gave out itself. */
 export const claimsAddresses = (values: unknown): boolean =>
@@ -80,7 +80,8 @@ function harm(facts: Facts, { version, replacesKubeProxy }: Release, services: s
       ? [true, `Without kube-proxy, ${services} can cut off the nodes themselves, also SSH`]
       : [true, `With ${services}, no pod reaches a node`]
   const what = `With ${services}, no pod reaches another node`
-  if (!replacesKubeProxy && !dropsBesideKubeProxy(version)) return [false, `${what}, at the latest without kube-proxy`]
+  if (!replacesKubeProxy && !servesBalancersBesideKubeProxy(version))
+    return [false, `${what}, at the latest without kube-proxy`]
   return facts.kube.nodes.length > 1 ? [true, what] : [false, `${what}, once there is one`]
 }
 

@@ -1,7 +1,7 @@
 /** Ways that Cilium closes by its nature, and that the plan has named. They warn, and hold up no switch. Pure. */
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
-import { takesPodsForOutsiders } from '../cilium/local-addresses.ts'
+import { servesBalancersBesideKubeProxy } from '../cilium/node-addresses.ts'
 import type { Facts } from '../facts/facts.ts'
 import { guardedDoors } from '../policies/node-ports.ts'
 import { about, firstFew } from '../steps/finding.ts'
@@ -15,7 +15,7 @@ function isLocalElsewhere({ kind, what, address, fromNode, outcome }: Way, { kub
   // A HelmChart object with a packed chart names no version.
   const version = kube.cilium.chart?.version
   const hasFault =
-    kube.cilium.config?.['kube-proxy-replacement'] !== 'true' && (!version || takesPodsForOutsiders(version))
+    kube.cilium.config?.['kube-proxy-replacement'] !== 'true' && (!version || servesBalancersBesideKubeProxy(version))
   const ready = podsBehind(kube.pods, service).filter((pod) => pod.ready)
   const isAffected = hasFault || (service.externalIps ?? []).includes(address ?? '')
   return isAffected && ready.length > 0 && ready.every(({ node }) => node !== fromNode)
