@@ -7,7 +7,7 @@ import { application } from '../../../../src/lab/application.ts'
 import type { Lab } from '../../../../src/lab/lab.ts'
 
 /** A person with a folder for the cluster, whose `ssh` reaches the nodes. The lab's inventory is not theirs. */
-export async function operatorOf(lab: Lab) {
+export async function operatorOf(lab: Lab, program = application().commandLine) {
   const home = join(lab.stateDir, 'home-cluster')
   const bin = join(home, 'bin')
   const inventoryFile = join(home, 'inventory.yaml')
@@ -22,7 +22,7 @@ export async function operatorOf(lab: Lab) {
   /** Its output is also added to migrate.log. `killAt`: the fault point that kills it. */
   async function migrate(args: readonly string[], killAt?: string): Promise<Ended & { said: string }> {
     const env = { PATH: `${bin}:${process.env.PATH}`, MIGRATE_INVENTORY: inventoryFile, MIGRATE_FAULT_POINT: killAt }
-    const ended = await lab.run([process.execPath, application().commandLine, ...args], { env })
+    const ended = await lab.run([process.execPath, program, ...args], { env })
     const said = `$ migrate ${args.join(' ')}\n${ended.stdout}${ended.stderr}`
     writeFileSync(join(home, 'migrate.log'), said, { flag: 'a' })
     return { ...ended, said }

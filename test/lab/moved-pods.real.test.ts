@@ -1,0 +1,86 @@
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { listPods } from '../../bench/in-place/api.ts'
+import { observe } from '../../bench/in-place/observe.ts'
+import { addWorkload, space } from '../../bench/in-place/workload.ts'
+import { exitCodes } from '../../src/base/errors.ts'
+import { installMissing } from '../../src/lab/host.ts'
+import { find, type Lab, list } from '../../src/lab/lab.ts'
+import { checkOut } from '../support/earlier-release.ts'
+import { frontDoors } from './support/default-k3s/front-door.ts'
+import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
+import { kubectl } from './support/default-k3s/ways.ts'
+import { freshLab, takeDown } from './support/fresh-lab.ts'
+import { differences, likenessOf } from './support/pod-likeness.ts'
+
+// A moved pod beside one that Cilium started, and both after the rollback beside flannel's own.
+const { REAL_LAB } = process.env
+const name = REAL_LAB ?? 'real-moved-pods'
+let lab: Lab
+let operator: Operator
+
+beforeAll(async () => {
+  await installMissing([['ethtool', '/usr/sbin/ethtool|/sbin/ethtool']], 'it reads offloads', console.log)
+  const isThere = REAL_LAB !== undefined && list().some((one) => one.name === name && one.complete)
+  lab = isThere
+    ? find(name)
+    : await freshLab({ name, servers: 1, agents: 1, twin: await frontDoors(), say: console.log })
+  await addWorkload(lab, 16)
+  operator = await operatorOf(lab)
+  if (!operator.hasInventory()) await operator.init({ podCidr: 'keep' })
+})
+afterAll(() => (REAL_LAB === undefined ? takeDown(name) : undefined))
+
+const nearPods = async () => ((await listPods(lab))?.items ?? []).filter(({ app }) => app === 'near')
+
+async function expectUndisturbed(work: () => Promise<unknown>): Promise<void> {
+  const { pods, held, forbidden } = await observe(lab, work)
+  expect([...pods.restarted, ...pods.replaced, ...pods.addressChanged]).toEqual([])
+  expect(held.flatMap(({ lost }) => lost)).toEqual([])
+  expect(forbidden.filter(({ gotThrough }) => gotThrough > 0)).toEqual([])
+}
+
+/** docs/facts/handover.md#a-moved-pod says why each stays. */
+const stays = [
+  'pod.addresses',
+  'pod.routes',
+  'pod.link.txqlen',
+  'pod.sysctl.net.ipv4.tcp_mtu_probing',
+  'pod.sysctl.net.ipv4.conf.eth0.arp_notify',
+  'pod.sysctl.net.ipv6.conf.eth0.accept_dad',
+  'node.sysctl.net.ipv6.conf.LINK.accept_ra',
+]
+const unexplained = (found: object, ...more: string[]) =>
+  Object.entries(found).filter(([key]) => ![...stays, ...more].includes(key))
+
+test("pods that 0.6.0 moved are mended to be as Cilium's own, and the rollback makes both flannel's", async () => {
+  const [moved] = await nearPods()
+  const flannels = await likenessOf(lab, moved)
+  const earlier = await operatorOf(lab, join(await checkOut('19fe9a13'), 'src/cli/main.js'))
+  await earlier.must('run', '--yes')
+
+  expect(await operator.ends(exitCodes.worse, ['verify'])).toContain('migrate run --runbook after-update')
+  expect(await operator.must('plan')).toContain('migrate plan --runbook after-update')
+  await expectUndisturbed(() => operator.must('run', '--runbook', 'after-update', '--yes'))
+  expect(await operator.must('plan')).not.toContain('after-update')
+
+  await kubectl(lab, `-n ${space} scale deployment near --replicas=2`)
+  await kubectl(lab, `-n ${space} rollout status deployment near --timeout=120s`)
+  const started = (await nearPods()).find(({ uid }) => uid !== moved.uid)
+  const onCilium = differences(await likenessOf(lab, moved), await likenessOf(lab, started))
+  // Before 1.19.5, only the moved pod has the altname.
+  expect.soft(unexplained(onCilium, 'pod.link.altnames', 'node.link.ifalias', 'node.qdiscs')).toEqual([])
+  expect
+    .soft(onCilium['pod.routes'])
+    .toEqual([
+      expect.stringMatching(/^default via \S+ mtu 1450; \S+\/24 proto kernel scope link src ADDRESS mtu 1450; $/),
+      expect.stringMatching(/^default via \S+ mtu 1450; \S+ scope link; $/),
+    ])
+
+  await operator.must('rollback', '--yes')
+  await operator.must('rollback', '--yes')
+  expect.soft(differences(await likenessOf(lab, moved), flannels)).toEqual({})
+  const onFlannel = differences(await likenessOf(lab, started), flannels)
+  expect.soft(unexplained(onFlannel)).toEqual([])
+  expect.soft(onFlannel).not.toHaveProperty(['pod.routes'])
+})
