@@ -38,6 +38,8 @@ take_over() {
 stand_down() {
   systemctl stop "$unit" 2>/dev/null
   rm -f "$conflist" "$(held_sysctl bridge)" "$2/cni-migrate" "$units/multi-user.target.wants/$unit" "$units/$unit"
+  # Of a `put` that was cut short.
+  rm -f "$conflist.new" "$2/cni-migrate.new" "$units/$unit.new"
   if [ "$1" = flannel ]; then
     ip link delete cilium_host 2>/dev/null
     [ ! -e /sys/class/net/cni0 ] || as_new_interface cni0
@@ -57,7 +59,7 @@ release_pods() {
   [ "$(line_of "$live/network")" = flannel ] || { echo 'Cilium still carries the pods of this node' >&2; return 1; }
   rm -f "$conflist"
   exec 8>"$live/starting" && flock 8
-  each_pod release
+  each_pod release && finish_renamings
 }
 
 commit() {

@@ -39,7 +39,7 @@ adopt() {
   lxc=$(lxc_of "$1")
   known=$(agent GET "$(endpoint_of "$1")")
   case $known in
-    *200) as_ciliums "$2" "$lxc"; return ;;
+    *200) is_half_released "$lxc" || { as_ciliums "$2" "$lxc"; return; }; release "$@" ;;
     *404) ;;
     *) echo "Cilium's agent does not answer" >&2; return 1 ;;
   esac
@@ -95,10 +95,29 @@ adopt_running() {
   fi
 }
 
-# Cilium's filter and the bypass go at once, with their queue.
+# Of a pod that has an endpoint. The agent does not notice that its program is gone.
+is_half_released() {
+  [ "$(line_of "$live/network")" = flannel ] || return
+  [ -e "/sys/class/net/$1" ] || return 0
+  queues=$(tc qdisc show dev "$1") && case $queues in *clsact*) false ;; esac
+}
+
 release() {
   lxc=$(lxc_of "$1")
-  [ -e "/sys/class/net/$lxc" ] || return 0
+  [ ! -e "/sys/class/net/$lxc" ] || give_back "$@"
+  # Last: the agent sets the interface down, if it finds it by its name.
+  [ -e "/sys/class/net/$lxc" ] || forget_endpoint "$1"
+}
+
+# A release or an adoption that was cut short beside the renaming has left the alias.
+finish_renamings() {
+  for link in $(interfaces 'veth*'); do
+    case $(line_of "/sys/class/net/$link/ifalias") in "$link "*) as_new_interface "$link" && ip link set "$link" alias '' ;; esac
+  done 2>/dev/null || :
+}
+
+# Cilium's filter and the bypass go at once, with their queue.
+give_back() {
   tc qdisc delete dev "$lxc" clsact 2>/dev/null
   let_watchers_read
   # A pod that Cilium's plugin started has no alias.
@@ -107,8 +126,6 @@ release() {
     { [ -z "$mac" ] || ip link set "$lxc" address "$mac"; } && as_flannels "$2" "$lxc" "$3" &&
       rename_link "$lxc" "$name" && as_new_interface "$name" && ip link set "$name" alias '' up
   } >/dev/null 2>&1 || [ ! -e "/sys/class/net/$lxc" ] || echo "$4/$5: $lxc can't be given back to flannel"
-  # Last: the agent sets the interface down, if it finds it by its name.
-  [ -e "/sys/class/net/$lxc" ] || forget_endpoint "$1"
 }
 
 # After the commit the bridge was deleted, and Cilium's plugin has started pods without it.
