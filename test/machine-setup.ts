@@ -1,5 +1,9 @@
+import { existsSync, readFileSync } from 'node:fs'
+import { release } from 'node:os'
+import type { TestProject } from 'vitest/node'
 import { canRunNodes, installMissing } from '../src/lab/host.ts'
 import { installPostgres } from './fleet/support/postgres.ts'
+import { installChromium } from './support/chromium.ts'
 
 const packages = [
   ['iptables', '/usr/sbin/iptables-nft|/sbin/iptables-nft'],
@@ -10,10 +14,30 @@ const packages = [
   ['busybox', '/usr/bin/busybox|/bin/busybox'],
 ] as const
 
+const isUbuntu = existsSync('/etc/os-release') && /^ID=ubuntu$/m.test(readFileSync('/etc/os-release', 'utf8'))
+
+/** For the nodes of test/cluster/handover/support. */
+const handoverPackages = [
+  ['iproute2', '/usr/sbin/tc|/sbin/tc'],
+  ['curl', '/usr/bin/curl'],
+  ['openssl', '/usr/bin/openssl'],
+  ['systemd', '/lib/systemd/systemd-sysctl'],
+  ['containernetworking-plugins', '/usr/lib/cni/bridge'],
+  ['clang', '/usr/bin/clang'],
+  ['libbpf-dev', '/usr/include/bpf/bpf_helpers.h'],
+  // Ubuntu has a bpftool for each kernel.
+  isUbuntu
+    ? [`linux-tools-${release()}`, `/usr/lib/linux-tools/${release()}/bpftool`]
+    : ['bpftool', '/usr/sbin/bpftool'],
+] as const
+
 /** Programs of a node that tests run in namespaces of this machine. Where that cannot be, they say that they are skipped. */
-export default async function setup(): Promise<void> {
+export default async function setup({ name }: TestProject): Promise<void> {
   if (!canRunNodes()) return
   await installMissing(packages, 'tests of scripts for nodes run them here', console.log)
   // Here, because test files that run side by side can't both install it.
   await installPostgres(console.log)
+  if (name !== 'machine') return
+  await installMissing(handoverPackages, 'the handover runs here with them', console.log)
+  await installChromium()
 }

@@ -1,0 +1,87 @@
+import { expect, test } from 'vitest'
+import { describeOnNodes, eventually, twoPods } from './support/cluster.ts'
+import { keeper } from './support/node.ts'
+import { nodeState } from './support/state.ts'
+import { carrier, open } from './support/traffic.ts'
+
+const both = (network: string) => [network, network]
+
+describeOnNodes('the keeper', () => {
+  test('switches back when a lease runs out, and open connections follow', async () => {
+    const { cluster, n0, here, there } = await twoPods()
+    await cluster.adopt()
+    const before = await open(here, there)
+    expect(await cluster.propose('cilium', 2_000)).toHaveLength(2)
+    await eventually(cluster.networks).toEqual(both('flannel'))
+    await before.use()
+    await expect(n0.tell('renew', 'cilium', '10000')).rejects.toThrow('the node has switched back by itself')
+
+    // The last renewal counts, whatever the order said.
+    await cluster.propose('cilium')
+    expect(await carrier(here, there)).toBe('cilium')
+    const meanwhile = await open(here, there)
+    await cluster.tellAll('renew', 'cilium', '2000')
+    await eventually(cluster.networks).toEqual(both('flannel'))
+    await meanwhile.use()
+    expect(await carrier(here, there)).toBe('flannel')
+  })
+
+  test('follows the ConfigMap without an order, and remembers it for a boot without the API', async () => {
+    const { cluster, n0, here, there } = await twoPods()
+    await cluster.adopt()
+    await cluster.tellAll('get-ready')
+    await cluster.decide('cilium')
+    await eventually(cluster.networks).toEqual(both('cilium'))
+    expect(await carrier(here, there)).toBe('cilium')
+
+    await cluster.decide(null)
+    await n0.sh(`systemctl stop ${keeper}; rm -r /run/cni-migrate-handover; ip route flush proto 197`)
+    await n0.sh(`systemctl restart ${keeper}`)
+    expect(n0.network()).toBe('cilium')
+
+    // An order to go back needs no API, and holds after its lease.
+    await cluster.propose('flannel', 0)
+    await cluster.onAll((node) => node.sh(`systemctl restart ${keeper}`))
+    expect(await carrier(here, there)).toBe('flannel')
+  })
+
+  test('puts back routes, rules and interfaces that others take away', async () => {
+    const { cluster, n0, here, there } = await twoPods()
+    await cluster.adopt()
+    await n0.sh(`ip link set ${here.lxc} down`)
+    await eventually(() => n0.sh(`cat /sys/class/net/${here.lxc}/operstate`)).toBe('up')
+    await open(here, there)
+
+    await cluster.switchTo('cilium')
+    const before = await nodeState(n0)
+    await n0.sh('ip route flush proto 197; iptables-save | grep -v cni-migrate | iptables-restore')
+    await eventually(() => nodeState(n0)).toEqual(before)
+    await open(n0, here, here.address, 9090)
+  })
+
+  test('stays on Cilium from the commit on, and refuses what would cut pods off', async () => {
+    const { cluster, n0, here, there } = await twoPods()
+    await cluster.adopt()
+    const uptimeMs = Number(await n0.tell('clock', 'cilium'))
+    await expect(n0.tell('propose', 'cilium', `${uptimeMs - 2_000}`, '10000')).rejects.toThrow('came too late')
+    await expect(n0.tell('propose', 'cilium', `${uptimeMs + 600_000}`, '10000')).rejects.toThrow('too far ahead')
+    await expect(n0.tell('commit')).rejects.toThrow('flannel carries the pods')
+
+    await cluster.switchTo('cilium')
+    await expect(n0.tell('release')).rejects.toThrow('Cilium still carries the pods')
+    await n0.sh('rm /opt/cni/bin/portmap')
+    await expect(n0.tell('commit')).rejects.toThrow('/opt/cni/bin/portmap is missing')
+    await n0.sh('touch /opt/cni/bin/portmap')
+
+    await cluster.tellAll('commit')
+    await cluster.tellAll('renew', 'cilium', '0')
+    await cluster.decide('flannel')
+    await cluster.hearOf('flannel')
+    // It has looked at the decision when it has started.
+    await cluster.onAll((node) => node.sh(`systemctl restart ${keeper}`))
+    expect(await carrier(here, there)).toBe('cilium')
+
+    await n0.setFlannel(false)
+    await expect(n0.tell('uncommit')).rejects.toThrow('flannel.1 does not exist yet')
+  })
+})

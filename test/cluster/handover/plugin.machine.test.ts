@@ -1,0 +1,96 @@
+import { expect, test } from 'vitest'
+import { describeOnNodes, eventually, twoPods } from './support/cluster.ts'
+import { startPod } from './support/pods.ts'
+import { carrier, open } from './support/traffic.ts'
+
+/** Flannel's IPAM and the agent know these pods of the node, and no other. */
+async function expectOnly(node, ...pods) {
+  const addresses = pods.map(({ address }) => address).sort()
+  expect(node.leases()).toEqual(addresses)
+  expect(await node.agent.call('known')).toEqual({ pods: pods.map(({ name }) => name).sort(), addresses })
+}
+
+describeOnNodes('pods that start and end during the handover', () => {
+  test('get the network of the others, also in the moment of a switch, and leave nothing behind', async () => {
+    const { cluster, n0, here, there } = await twoPods()
+    await cluster.adopt()
+    const early = await startPod(n0, 'early')
+    await expectOnly(n0, here, early)
+    expect(await carrier(there, early)).toBe('flannel')
+
+    const order = await cluster.order('cilium')
+    const [first, second] = await Promise.all([
+      startPod(n0, 'first'),
+      startPod(n0, 'second'),
+      early.end(),
+      cluster.tellAll(...order),
+    ])
+    const late = await startPod(n0, 'late')
+    const carriers = () => Promise.all([first, second, late].map((pod) => carrier(pod, there)))
+    await expectOnly(n0, here, first, second, late)
+    expect(await carriers()).toEqual(['cilium', 'cilium', 'cilium'])
+
+    await cluster.switchTo('flannel')
+    expect(await carriers()).toEqual(['flannel', 'flannel', 'flannel'])
+    await Promise.all([first.end(), second.end()])
+    await expectOnly(n0, here, late)
+
+    await cluster.tellAll('release')
+    await open(await startPod(n0, 'afterwards'), late)
+    expect(await n0.agent.call('known')).toEqual({ pods: [], addresses: [] })
+  })
+
+  test('without the agent they start on flannel, and wait for it on Cilium', async () => {
+    const { cluster, n0, here, there } = await twoPods()
+    await cluster.adopt()
+    await n0.agent.stop()
+    const unknown = await startPod(n0, 'unknown')
+    await here.end()
+    expect(await carrier(there, unknown)).toBe('flannel')
+    await expect(n0.tell('get-ready')).rejects.toThrow("Cilium's agent does not")
+
+    await n0.startAgent()
+    await cluster.switchTo('cilium')
+    await expectOnly(n0, unknown)
+    expect(await carrier(there, unknown)).toBe('cilium')
+
+    await n0.agent.stop()
+    const starting = startPod(n0, 'patient')
+    const sleepers = 'grep -lsa CNI_COMMAND=ADD $(grep -lsx sleep /proc/*/comm | sed s/comm$/environ/) </dev/null || :'
+    await eventually(() => n0.sh(sleepers)).not.toBe('')
+    await n0.startAgent()
+    expect(await carrier(there, await starting)).toBe('cilium')
+  })
+
+  test('one that the agent refuses starts on flannel and holds the switch up, and does not start on Cilium', async () => {
+    const { cluster, n0, here, there } = await twoPods()
+    await cluster.adopt()
+    await n0.agent.call('refuse', 'refused')
+    const refused = await startPod(n0, 'refused')
+    expect(await carrier(there, refused)).toBe('flannel')
+    await expect(n0.tell('get-ready')).rejects.toThrow('shop/refused: the agent refuses the endpoint')
+    await refused.end()
+    await expectOnly(n0, here)
+
+    await cluster.switchTo('cilium')
+    await expect(startPod(n0, 'refused')).rejects.toThrow('"msg":"cni-migrate: the agent refuses the endpoint')
+    await expectOnly(n0, here)
+  })
+
+  test("after the commit they get no address that Cilium's plugin has given out", async () => {
+    const { cluster, n0, here, there } = await twoPods()
+    await cluster.adopt()
+    await cluster.switchTo('cilium')
+    await cluster.finish()
+    const native = await startPod(n0, 'native')
+    await cluster.standBy('cilium')
+    await cluster.plugIn()
+    await n0.setFlannel(true)
+    // host-local goes on from the address that it gave out last.
+    const previous = native.address.replace(/\d+$/, (last) => `${last - 1}`)
+    await n0.sh(`printf ${previous} > /var/lib/cni/networks/cbr0/last_reserved_ip.0`)
+    const next = await startPod(n0, 'next')
+    await expectOnly(n0, here, native, next)
+    expect(await carrier(there, next)).toBe('cilium')
+  })
+})

@@ -1,0 +1,148 @@
+/** Two nodes, a machine outside that has the API server, and the commands of a run in their order. */
+import { execFileSync } from 'node:child_process'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { machine, tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect } from 'vitest'
+import { mustRun } from '../../../../src/base/program.ts'
+import { canRunNodes } from '../../../../src/lab/host.ts'
+import { makeHost, support } from './host.ts'
+import { lanAddress, makeNode, type TestNode } from './node.ts'
+import { startPod } from './pods.ts'
+
+let built: string
+
+function build() {
+  built = mkdtempSync(join(tmpdir(), 'handover-'))
+  const make = (command: string, ...args: string[]) => execFileSync(command, args, { cwd: built, stdio: 'pipe' })
+  make('clang', '-O2', '-g', '-target', 'bpf', `-I/usr/include/${machine()}-linux-gnu`, '-c', `${support}/datapath.c`)
+  for (const name of ['server', 'kubelet'])
+    make(
+      'openssl',
+      ...`req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=${name}`.split(' '),
+      ...`-addext subjectAltName=IP:${lanAddress} -keyout ${name}.key -out ${name}.crt`.split(' '),
+    )
+}
+
+export function describeOnNodes(title: string, tests: () => void) {
+  describe.skipIf(!canRunNodes())(title, () => {
+    beforeAll(build, 60_000)
+    afterAll(() => rmSync(built, { recursive: true }))
+    tests()
+  })
+}
+
+/** Waits for what a keeper does by itself. */
+export const eventually = <T>(look: () => T) => expect.poll(look, { timeout: 30_000, interval: 50 })
+
+async function makeLan() {
+  const host = await makeHost()
+  await host.sh(`ip link add lan up type bridge && ip address add ${lanAddress}/24 dev lan`)
+  let peer: ReturnType<typeof host.start> | undefined
+  return {
+    ...host,
+    ...{ name: 'outside', address: lanAddress },
+    peer: () => (peer ??= host.start('peer.ts', ['outside'])),
+    // From the test's PID namespace: no other knows both hosts.
+    plugIn: ({ pid }, port: string, index: number) =>
+      mustRun([
+        ...['nsenter', `--net=/proc/${host.pid}/ns/net`, 'ip', 'link', 'add', port, 'index', `${index}`],
+        ...`master lan up type veth peer name eth0 index 2 netns ${pid}`.split(' '),
+      ]),
+  }
+}
+
+/** Longer than a test may take, so that only the tests of the lease see one run out. */
+const longLeaseMs = 600_000
+
+/** On flannel, without pods. `uplinkPeer`: see `makeNode`. */
+export async function makeCluster({ uplinkPeer = undefined } = {}) {
+  const outside = await makeLan()
+  const [api, ...nodes] = await Promise.all([
+    outside.start('api-server.ts', [built]),
+    makeNode(0, outside, built, uplinkPeer),
+    makeNode(1, outside, built),
+  ])
+  const onAll = <T>(work: (node: TestNode) => T) => Promise.all(nodes.map(work))
+  const cluster = {
+    ...{ nodes, outside, onAll },
+    /** For the product's own functions, which send commands over SSH. */
+    world: {
+      nodes: {
+        get: (name: string) => ({
+          name,
+          run: async ({ argv, stdin }) => ({
+            kind: 'exited',
+            ...(await nodes.find((node) => node.name === name).run(argv, stdin)),
+          }),
+        }),
+      },
+    },
+    tellAll: (...command: string[]) => onAll((node) => node.tell(...command)),
+    decide: (network: string | null) => api.call('decide', network),
+    standBy: (network = 'flannel') =>
+      onAll(async (node) => {
+        await node.putProgram()
+        await node.tell(...node.commands.standBy(network))
+      }),
+    plugIn: () => onAll((node) => node.tell(...node.commands.plugIn)),
+    standDown: (network: string) => onAll((node) => node.tell(...node.commands.standDown(network))),
+    async installCilium() {
+      await cluster.standBy()
+      await onAll((node) => node.startAgent())
+    },
+    /** Up to the switch. */
+    async adopt() {
+      await cluster.installCilium()
+      await cluster.plugIn()
+      await cluster.tellAll('adopt')
+    },
+    /** The command that switches a node at a moment that all can keep. */
+    async order(network: string, leaseMs = longLeaseMs) {
+      if (network === 'cilium') await cluster.tellAll('get-ready')
+      const sentMs = performance.now()
+      // The namespaces have one uptime.
+      const uptimeMs = Math.max(...(await cluster.tellAll('clock', network)).map(Number))
+      const atMs = Math.round(uptimeMs + Math.min(2 * (performance.now() - sentMs), 10_000))
+      return ['propose', network, String(atMs), String(leaseMs)]
+    },
+    propose: async (network: string, leaseMs?: number) => cluster.tellAll(...(await cluster.order(network, leaseMs))),
+    networks: () => nodes.map((node) => node.network()),
+    /** Asks until all know the decision, as a run does: a node gives the API only 2 s. */
+    hearOf: (network: string) => eventually(() => cluster.tellAll('ask')).toEqual([network, network]),
+    async switchTo(network: string) {
+      await cluster.propose(network)
+      await cluster.decide(network)
+      await cluster.hearOf(network)
+    },
+    /** From the trial to the end of the run. */
+    async finish() {
+      await cluster.tellAll('commit')
+      await onAll((node) => node.setFlannel(false))
+      await cluster.standDown('cilium')
+    },
+    /** From the end of the run back to the trial. */
+    async unfinish() {
+      await cluster.standBy('cilium')
+      await cluster.plugIn()
+      await onAll((node) => node.setFlannel(true))
+      await cluster.tellAll('uncommit')
+    },
+    /** From flannel with adopted pods back to the beginning. */
+    async cleanUp() {
+      await cluster.tellAll('release')
+      await onAll((node) => node.uninstallCilium())
+      await cluster.standDown('flannel')
+    },
+  }
+  return cluster
+}
+export type Cluster = Awaited<ReturnType<typeof makeCluster>>
+
+/** On flannel, with a pod on each node. */
+export async function twoPods(options = {}) {
+  const cluster = await makeCluster(options)
+  const [n0, n1] = cluster.nodes
+  const [here, there] = await Promise.all([startPod(n0, 'here'), startPod(n1, 'there')])
+  return { cluster, n0, n1, here, there }
+}

@@ -1,0 +1,131 @@
+/** Starts and ends pods as containerd does: it calls the CNI plugins, and caches their result. */
+import { createHash, randomBytes, randomUUID } from 'node:crypto'
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import type { TestNode } from './node.ts'
+
+const portmap = { type: 'portmap', capabilities: { portMappings: true } }
+const networkOf = (type: string) => ({ name: 'cbr0', cniVersion: '1.0.0', plugins: [{ type }, portmap] })
+
+function networkNow(node: TestNode) {
+  if (!node.hasFlannel) return networkOf('cilium-cni')
+  const ours = node.path('/var/lib/rancher/k3s/agent/etc/cni/net.d/00-cni-migrate.conflist')
+  return existsSync(ours) ? JSON.parse(readFileSync(ours, 'utf8')) : networkOf('flannel')
+}
+
+/** What Cilium's plugin does (plugins/cilium-cni/cmd, pkg/datapath/connector). Its IPAM begins at .200 here. */
+async function ciliumCni(node: TestNode, command: string, pod) {
+  const agent = (method: string, path: string, body = '') =>
+    node.must(
+      ['curl', '-q', '-fsS', '--noproxy', '*', '--unix-socket', '/run/cilium/cilium.sock'].concat([
+        ...['-X', method, '--data', body, `http://localhost/v1${path}`],
+      ]),
+    )
+  if (command === 'DEL') {
+    await agent('DELETE', `/endpoint/cni-attachment-id:${pod.id}:eth0`)
+    return void (await node.sh(`ip -n ${pod.name} link delete eth0`))
+  }
+  const address = node.range.replace('0/24', String(200 + node.pods.length))
+  const { lxc, name } = pod
+  await node.sh(`ip link add ${lxc} mtu ${node.uplinkMtu} up type veth peer name eth0 mtu ${node.uplinkMtu} netns ${name}
+    echo 0 > /proc/sys/net/ipv4/conf/${lxc}/rp_filter
+    ip -n ${name} link property add dev eth0 altname cilium_cni:eth0
+    ip -n ${name} link set eth0 up
+    ip -n ${name} address add ${address}/32 dev eth0
+    ip -n ${name} route add ${node.router} dev eth0
+    ip -n ${name} route add default via ${node.router} mtu ${node.layout.mtu}`)
+  const [[outside], [inside]] = await Promise.all([
+    node.json(`ip -j link show ${lxc}`),
+    node.json(`ip -j -n ${name} link show eth0`),
+  ])
+  await agent('POST', `/ipam/${address}?pool=default`)
+  const endpoint = {
+    ...{ 'container-id': pod.id, 'container-interface-name': 'eth0', 'k8s-namespace': 'shop', 'k8s-pod-name': name },
+    ...{ 'interface-name': lxc, 'interface-index': outside.ifindex, 'host-mac': outside.address, mac: inside.address },
+    ...{ addressing: { ipv4: address }, state: 'waiting-for-identity', 'sync-build-endpoint': true },
+  }
+  await agent('PUT', '/endpoint/cilium-local:0', JSON.stringify(endpoint))
+  return {
+    cniVersion: '1.0.0',
+    interfaces: [
+      { mac: outside.address, name: lxc },
+      { mac: inside.address, name: 'eth0', sandbox: pod.netns },
+    ],
+    ips: [{ address: `${address}/32`, gateway: node.router, interface: 1 }],
+  }
+}
+
+/** @param before a command that runs each plugin */
+export async function startPod(node: TestNode, name: string, { hostPort = 0, before = [] } = {}) {
+  const id = randomBytes(32).toString('hex')
+  const lxc = `lxc${createHash('sha256').update(`${id}:eth0`).digest('hex').slice(0, 12)}`
+  const netns = `/run/netns/${name}`
+  const cache = node.path(`/var/lib/cni/results/cbr0-${id}-eth0`)
+  const cniArgs = Object.entries({
+    IgnoreUnknown: '1',
+    K8S_POD_NAMESPACE: 'shop',
+    K8S_POD_NAME: name,
+    K8S_POD_UID: randomUUID(),
+  })
+  const portMappings = hostPort ? ['tcp', 'udp'].map((protocol) => ({ hostPort, containerPort: 8080, protocol })) : []
+  let result: object | undefined
+
+  async function callPlugins(command: 'ADD' | 'DEL', before: string[] = []) {
+    const { plugins, ...network } = networkNow(node)
+    const folder = node.layout.pluginFolder
+    const variables = [
+      `CNI_COMMAND=${command}`,
+      `CNI_CONTAINERID=${id}`,
+      `CNI_NETNS=${netns}`,
+      'CNI_IFNAME=eth0',
+      `CNI_PATH=${folder}`,
+    ]
+    const args = `CNI_ARGS=${cniArgs.map((pair) => pair.join('=')).join(';')}`
+    for (const plugin of command === 'ADD' ? plugins : plugins.toReversed()) {
+      if (plugin.type === 'portmap' && !hostPort) continue
+      const input = JSON.stringify({ ...network, ...plugin, runtimeConfig: { portMappings }, prevResult: result })
+      const said =
+        plugin.type === 'cilium-cni'
+          ? await ciliumCni(node, command, { id, name, lxc, netns })
+          : JSON.parse(
+              (await node.must([...before, 'env', ...variables, args, `${folder}/${plugin.type}`], input)) || 'null',
+            )
+      if (command === 'ADD') result = said
+    }
+  }
+  async function tearDown() {
+    await callPlugins('DEL')
+    rmSync(cache, { force: true })
+    await node.sh(`ip netns delete ${name}`)
+  }
+
+  await node.sh(`ip netns add ${name} && ip -n ${name} link set lo up`)
+  try {
+    await callPlugins('ADD', before)
+  } catch (error) {
+    await tearDown()
+    throw error
+  }
+  const cached = {
+    kind: 'cniCacheV1',
+    containerId: id,
+    config: btoa(JSON.stringify(networkNow(node))),
+    ifName: 'eth0',
+    networkName: 'cbr0',
+  }
+  writeFileSync(cache, JSON.stringify({ ...cached, netns, cniArgs, capabilityArgs: { portMappings }, result }))
+
+  let program: ReturnType<TestNode['start']> | undefined
+  const pod = {
+    ...{ name, id, lxc, node, address: result.ips[0].address.split('/')[0] },
+    sh: (script: string) => node.must(['ip', 'netns', 'exec', name, 'sh', '-ec', script]),
+    peer: () => (program ??= node.start('peer.ts', [name], ['nsenter', `--net=${netns}`])),
+    async end() {
+      await (await program)?.stop()
+      node.pods.splice(node.pods.indexOf(pod), 1)
+      await tearDown()
+    },
+  }
+  node.pods.push(pod)
+  return pod
+}
+export type Pod = Awaited<ReturnType<typeof startPod>>
