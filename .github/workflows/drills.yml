@@ -1,0 +1,29 @@
+# The tests that take too long for `npm test`. They run on the imitation of K3s.
+name: drills
+on:
+  schedule:
+    - cron: '17 3 * * 0'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  drill:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 350
+    strategy:
+      fail-fast: false
+      matrix:
+        script: ['test:imitation', 'drill', 'drill:kills', 'drill:evidence']
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          # Earlier releases come from the history.
+          fetch-depth: 0
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      - run: npm ci
+      # The nodes of a practice cluster need root.
+      - run: sudo env "PATH=$PATH" CI=true npm run ${{ matrix.script }}
