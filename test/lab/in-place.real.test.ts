@@ -77,8 +77,10 @@ const victim = () => lab.nodes[1]?.name ?? ''
 
 async function expectOthersConnected(what: string, work: () => Promise<unknown>): Promise<void> {
   const { paths } = await observed(what, work)
-  if (victim() === sidesOf(lab).here.name) return
-  expect(paths.find((path) => path.name === 'pod to pod, other node')?.longestGap.ms).toBeLessThan(15_000)
+  // Of two nodes, only the server is left, with the ways from outside to its pods.
+  const between = victim() === sidesOf(lab).here.name ? [] : ['pod to pod, other node']
+  for (const way of ['host port', "NodePort, pod's node", ...between])
+    expect.soft(paths.find((path) => path.name === way)?.longestGap.ms, way).toBeLessThan(15_000)
 }
 
 test('a whole move goes unnoticed, and so does its rollback from the end', async () => {
@@ -122,7 +124,7 @@ test('a node that is cut off at the switch takes all nodes back to flannel', asy
     await isOn('cilium', lost, 300_000)
     await plug('down')
     try {
-      await Promise.all(lab.nodes.map((node) => isOn('flannel', node.name, 30_000)))
+      await Promise.all(lab.nodes.map((node) => isOn('flannel', node.name, 15_000)))
     } finally {
       await plug('up')
     }
