@@ -96,13 +96,37 @@ test('every file that a page names exists', () => {
   expect(dead).toEqual([])
 })
 
-test('no page keeps a diary: none names a day', () => {
-  const month = 'January|February|March|April|May|June|July|August|September|October|November|December'
-  const day = new RegExp(`\\b(\\d\\d? (?:${month})|(?:${month}) \\d\\d?|20\\d\\d-\\d\\d-\\d\\d)\\b`, 'g')
-  const days = [...find('docs/**/*.md'), 'README.md', 'CONTRIBUTING.md', 'SECURITY.md'].flatMap((file) =>
-    matchesIn(withoutCode(read(file)), day).map(({ line, target }) => `${file}:${line}: ${target}`),
+const month = 'January|February|March|April|May|June|July|August|September|October|November|December'
+/** How a text tells what happened to the project, and not what the product is. */
+const diaryMarks = [
+  `\\d\\d? (?:${month})|(?:${month}) \\d\\d?|20\\d\\d-\\d\\d-\\d\\d`,
+  '[Yy]esterday|[Rr]ecently|[Ll]ately|[Ll]ast (?:night|week|month|year)|[Tt]his (?:morning|week|session)|[Ff]or now',
+  '[Ff]ormerly|[Pp]reviously|[Oo]riginally|(?<!\\b(?:is|are|be|was|were|been) )used to|turned out|(?:has|have) (?:since|now) been',
+  '[Ww]e (?:then |first |now )?(?:[a-z]+ed(?<!eed)|found|saw|thought|had|made|wrote)|I',
+  '(?:[Tt]he|[Oo]ur) (?:first|previous|old) (?:implementation|design|draft)|TODO|FIXME|(?:Update|UPDATE|Edit)(?=:)',
+]
+const diaryIn = (markdown: string) =>
+  matchesIn(withoutCode(markdown), new RegExp(`\\b(${diaryMarks.join('|')})\\b(?!/)`, 'g'))
+
+test('no page keeps a diary', () => {
+  const entries = [...find('docs/**/*.md'), 'README.md', 'CONTRIBUTING.md', 'SECURITY.md'].flatMap((file) =>
+    diaryIn(read(file)).map(({ line, target }) => `${file}:${line}: ${target}`),
   )
-  expect(days).toEqual([])
+  expect(entries).toEqual([])
+})
+
+test('a diary is known also without its dates', () => {
+  const entries = [
+    'Measured on 3 March.',
+    'The keeper used to poll every 5 s.',
+    'We tried two tunnels first.',
+    'It turned out to be the MTU.',
+    'Previously, the plan had no digest.',
+    'This has since been fixed.',
+    'Update: it works with 1.20.',
+  ]
+  expect(entries.filter((entry) => diaryIn(entry).length === 0)).toEqual([])
+  expect(diaryIn('The key is used to sign. Delete it when you no longer need it. Disk I/O is slow.')).toEqual([])
 })
 
 test("headings get GitHub's anchors", () => {
