@@ -2,9 +2,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { chromium } from 'playwright-core'
 import { expect, onTestFinished, test } from 'vitest'
 import { fleetPage } from '../../src/fleet/page.ts'
+import { installChromium, launchChromium } from '../support/chromium.ts'
 import { someStatus } from './support/some-status.ts'
 
 const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core'), 'utf8')
@@ -14,11 +14,8 @@ test('in Chromium, 5,000 rows can be searched, light and dark, narrow and wide',
   const folder = mkdtempSync(join(tmpdir(), 'fleet-page-'))
   onTestFinished(() => rmSync(folder, { recursive: true }))
   writeFileSync(join(folder, 'fleet.html'), fleetPage(someStatus(5000)))
-  const executablePath = process.env.CHROMIUM ?? '/usr/bin/chromium'
-  await using browser = await chromium.launch({
-    executablePath,
-    args: process.getuid?.() === 0 ? ['--no-sandbox'] : [],
-  })
+  await installChromium()
+  await using browser = await launchChromium()
   const page = await browser.newPage()
   page.setDefaultTimeout(0)
   const errors: string[] = []

@@ -129,6 +129,7 @@ function pairPicture(cut: readonly PairOutages[], story: RunStory, width: number
   const narrow = isNarrow(width)
   const axis = axisOf(story, width)
   const marginLeft = narrow ? 4 : 360
+  const marginRight = narrow ? 105 : 130
   const bars = cut.flatMap(({ id, outages, longestMs }) =>
     outages.map((outage, index) => ({
       row: id,
@@ -147,7 +148,7 @@ function pairPicture(cut: readonly PairOutages[], story: RunStory, width: number
     width,
     height: Math.max(1, cut.length) * rowHeight + 66,
     marginLeft,
-    marginRight: narrow ? 105 : 130,
+    marginRight,
     marginTop: 26,
     marginBottom: 40,
     x: timeScale(axis),
@@ -165,7 +166,7 @@ function pairPicture(cut: readonly PairOutages[], story: RunStory, width: number
         axis.ticks.map(({ at }) => at),
         { stroke: 'var(--line)' },
       ),
-      ...pauseMarks(axis, story.pauses),
+      ...pauseMarks(axis, story.pauses, width - marginLeft - marginRight),
       Plot.barX(gaps, { x1: 'x1', x2: 'x2', y: 'row', fill: 'var(--gap)' }),
       Plot.barX(bars, { x1: 'x1', x2: 'x2', y: 'row', fill: 'colour', title: 'title' }),
       Plot.text(bars, { x: 'x2', y: 'row', text: 'text', textAnchor: 'start', dx: 4, fill: 'var(--ink)' }),

@@ -66,16 +66,35 @@ function controlPlane({ plan, journal, pairs, beforehand }: ReportData): KeyFigu
   const announced = stepOutages(plan, journal, pairs, beforehand).filter(({ lasted }) => lasted !== null)
   const lasted = announced.flatMap((outage) => outage.lasted ?? [])
   const expectedMs = announced.reduce((sum, outage) => sum + (outage.expectedMs ?? 0), 0)
-  if (announced.length === 0) {
-    const restartsK3s = plan.steps.some(({ operation }) => operation === 'k3s.restarted')
-    return missing(name, restartsK3s ? 'servers restart one by one: see Interruptions' : 'no step interrupts it')
-  }
+  if (announced.length === 0) return restarts(name, { plan, journal })
   const open = lasted.some(({ endMs }) => endMs === null)
   const total = lasted.reduce((sum, { startMs, endMs }) => sum + ((endMs ?? startMs) - startMs), 0)
   return {
     name,
     value: open ? 'not ended' : lasted.length === 0 ? 'never' : duration(total),
     note: `${lasted.length > 1 ? `${lasted.length} times. ` : ''}Announced: about ${duration(expectedMs)}`,
+  }
+}
+
+/** The API is down while its only server restarts. A restart ends later than that: it also waits for the node. */
+function restarts(name: string, { plan, journal }: Pick<ReportData, 'plan' | 'journal'>): KeyFigure {
+  const steps = plan.steps.filter(
+    ({ operation, outage, tasks }) => operation === 'k3s.restarted' && outage !== undefined && tasks.length > 0,
+  )
+  if (steps.length === 0) return missing(name, 'no step interrupts it')
+  if (steps.some(({ tasks }) => tasks.length > 1)) return missing(name, 'servers restart one by one: see Interruptions')
+  const tries = runStory(plan, journal).tasks.filter(
+    ({ stepId, end }) => steps.some((step) => step.stepId === stepId) && end !== 'undone' && end !== 'undo-failed',
+  )
+  if (tries.length === 0) return { name, value: 'never', note: 'the run has not restarted the server' }
+  if (tries.some(({ end }) => end !== 'done'))
+    return { name, value: 'not known', note: 'a restart of the only server was not seen to end' }
+  const totalMs = tries.reduce((sum, { startMs, endMs }) => sum + endMs - startMs, 0)
+  const expectedMs = steps.reduce((sum, { outage }) => sum + (outage?.expectedMs ?? 0), 0)
+  return {
+    name,
+    value: `under ${duration(totalMs)}`,
+    note: `while the run restarted the only server. Announced: about ${duration(expectedMs)}`,
   }
 }
 

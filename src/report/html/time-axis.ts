@@ -103,17 +103,36 @@ export const place = (axis: TimeAxis, fromMs: number, untilMs: number) => ({
   x2: axis.at(untilMs),
 })
 
-/** Bands for pauses, with their reasons. */
-export function pauseMarks(axis: TimeAxis, pauses: readonly Pause[]): Plot.Markish[] {
+/** About how wide a text of a picture is. */
+export const pixelsOf = (text: string): number => text.length * 6.2
+
+/** Of labels in one row and in the order of time, those that lie on no earlier one. Each mark has its text as a title too. */
+export function apart<Label extends { text: string }>(
+  labels: readonly Label[],
+  leftPixelOf: (label: Label) => number,
+): Label[] {
+  let freeFrom = Number.NEGATIVE_INFINITY
+  return labels.filter((label) => {
+    if (leftPixelOf(label) < freeFrom) return false
+    freeFrom = leftPixelOf(label) + pixelsOf(label.text) + 6
+    return true
+  })
+}
+
+/** Bands for pauses, with their reasons. @param axisPixels the width of the picture without its margins */
+export function pauseMarks(axis: TimeAxis, pauses: readonly Pause[], axisPixels: number): Plot.Markish[] {
   const bands = pauses.map((pause) => ({
     ...place(axis, pause.fromMs, pause.untilMs),
     title: pauseText(pause),
     text: pause.reason === null ? 'killed' : 'stopped',
   }))
+  const msPerPixel = axis.length / axisPixels
+  const inside = bands.map(({ x1, text }) => ({ text, x: Math.min(x1, axis.length - pixelsOf(text) * msPerPixel) }))
+  const labels = apart(inside, ({ x }) => x / msPerPixel)
   return [
     Plot.rect(bands, { x1: 'x1', x2: 'x2', fill: 'var(--pause)', title: 'title' }),
     Plot.ruleX(bands, { x: 'x2', stroke: 'var(--ink)', strokeDasharray: '3 3' }),
-    Plot.text(bands, { x: 'x1', text: 'text', frameAnchor: 'top', textAnchor: 'start', dy: -14, fill: 'var(--ink)' }),
+    Plot.text(labels, { x: 'x', text: 'text', frameAnchor: 'top', textAnchor: 'start', dy: -14, fill: 'var(--ink)' }),
   ]
 }
 

@@ -4,7 +4,7 @@ import type { Plan } from '../../engine/model.ts'
 import type { Interruption } from '../outages.ts'
 import type { RunStory, TaskEnd } from '../run-story.ts'
 import { isNarrow, type Picture, shortened, shownText } from './figure.ts'
-import { axisOf, pauseMarks, place, timeScale } from './time-axis.ts'
+import { apart, axisOf, pauseMarks, pixelsOf, place, timeScale } from './time-axis.ts'
 
 /** What was interrupted, and when. */
 type Away = Interruption & { what: string }
@@ -60,7 +60,7 @@ export function timelinePicture({ plan, story, targets, bands, away }: Timeline,
   const phases = bands.map((band) => {
     const { x1, x2 } = place(axis, band.startMs, band.endMs)
     const full = `${band.number} ${band.title}`
-    const fits = (text: string) => (x2 - x1) / msPerPixel > text.length * 6.2 + 2
+    const fits = (text: string) => (x2 - x1) / msPerPixel > pixelsOf(text) + 2
     const text = fits(full) ? full : fits(String(band.number)) ? String(band.number) : ''
     const title = shownText(`${full}: ${duration(band.endMs - band.startMs)}`)
     return { row: 'phases', x1, x2, middle: (x1 + x2) / 2, text: shownText(text), title }
@@ -88,7 +88,11 @@ export function timelinePicture({ plan, story, targets, bands, away }: Timeline,
   }))
   // The length of an outage stands behind its bar, or before it where the picture ends.
   const hasRoomBehind = ({ x2, text }: { x2: number; text: string }) =>
-    (axis.length - x2) / msPerPixel + marginRight > text.length * 6.2 + 6
+    (axis.length - x2) / msPerPixel + marginRight > pixelsOf(text) + 6
+  const labelled = apart(
+    interrupted.toSorted((a, b) => a.x1 - b.x1),
+    (one) => (hasRoomBehind(one) ? one.x2 / msPerPixel + 6 : one.x1 / msPerPixel - 6 - pixelsOf(one.text)),
+  )
   const lengths = { y: 'row', text: 'text', fill: 'var(--ink)' }
 
   const rows = ['phases', 'checks', ...targets, ...(away.length > 0 ? ['outage'] : [])]
@@ -110,15 +114,15 @@ export function timelinePicture({ plan, story, targets, bands, away }: Timeline,
       paddingInner: 0.3,
     },
     marks: [
-      ...pauseMarks(axis, story.pauses),
+      ...pauseMarks(axis, story.pauses, width - marginLeft - marginRight),
       Plot.barX(phases, { ...barOf, fill: 'var(--band)', inset: 0.5 }),
       Plot.text(phases, { x: 'middle', y: 'row', text: 'text', fill: 'var(--ink)' }),
       Plot.barX(checks, { ...barOf, fill: 'var(--check)' }),
       Plot.barX(tasks, { ...barOf, fill: 'colour', stroke: 'var(--paper)', strokeWidth: 0.5 }),
       Plot.barX(interrupted, { ...barOf, fill: 'var(--away)' }),
-      Plot.text(interrupted.filter(hasRoomBehind), { ...lengths, x: 'x2', textAnchor: 'start', dx: 6 }),
+      Plot.text(labelled.filter(hasRoomBehind), { ...lengths, x: 'x2', textAnchor: 'start', dx: 6 }),
       Plot.text(
-        interrupted.filter((one) => !hasRoomBehind(one)),
+        labelled.filter((one) => !hasRoomBehind(one)),
         { ...lengths, x: 'x1', textAnchor: 'end', dx: -6 },
       ),
     ],

@@ -1,24 +1,18 @@
-import { existsSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type axe from 'axe-core'
-import { type Browser, chromium, type Page } from 'playwright-core'
+import type { Browser, Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { servePage } from '../../../src/cli/page-server.ts'
 import { livePage, liveSections } from '../../../src/report/html/live-page.ts'
 import { reportPage } from '../../../src/report/html/page.ts'
-import { measuredRun, recordedRun } from './report-fixture.ts'
+import { lacksChromium, launchChromium } from '../../support/chromium.ts'
+import { measuredRun, oneServerRun, recordedRun } from './report-fixture.ts'
 
-/** The system's own browser; nothing is downloaded. */
-const executablePath = [
-  process.env.CHROMIUM,
-  '/usr/bin/chromium',
-  '/usr/bin/chromium-browser',
-  '/usr/bin/google-chrome',
-].find((path) => path !== undefined && existsSync(path))
 const axeSource = readFileSync(createRequire(import.meta.url).resolve('axe-core'), 'utf8')
 
 /** Run in the page: texts of pictures that are cut off. */
@@ -31,18 +25,24 @@ const textOutside = `[...document.querySelectorAll('svg')].flatMap((svg) => {
   }).map((text) => text.textContent)
 })`
 
-describe.skipIf(executablePath === undefined)('in Chromium (skipped without: CHROMIUM names one elsewhere)', () => {
+/** Run in the page: texts of pictures that lie on each other. The box of a slanted one says nothing about that. */
+const textOnText = `[...document.querySelectorAll('svg')].flatMap((svg) => {
+  const texts = [...svg.querySelectorAll('text:not([transform*=rotate])')].map((text) => [text.textContent, text.getBoundingClientRect()])
+  const common = (a, b, from, to) => Math.min(a[to], b[to]) - Math.max(a[from], b[from])
+  return texts.flatMap(([one, a], at) => texts.slice(at + 1)
+    .filter(([, b]) => common(a, b, 'left', 'right') > 1 && common(a, b, 'top', 'bottom') > 3)
+    .map(([other]) => one + ' on ' + other))
+})`
+
+describe.skipIf(lacksChromium)('in Chromium', () => {
   let browser: Browser
   let folder = ''
   beforeAll(async () => {
     folder = await mkdtemp(join(tmpdir(), 'report-page-'))
     await writeFile(join(folder, 'measured.html'), reportPage(measuredRun))
     await writeFile(join(folder, 'bare.html'), reportPage({ ...recordedRun, before: null, after: null, pairs: [] }))
-    browser = await chromium.launch({
-      ...(executablePath === undefined ? {} : { executablePath }),
-      // Root has no sandbox to go into.
-      args: process.getuid?.() === 0 ? ['--no-sandbox'] : [],
-    })
+    await writeFile(join(folder, 'one-server.html'), reportPage(oneServerRun))
+    browser = await launchChromium()
   })
   afterAll(async () => {
     await browser?.close()
@@ -112,6 +112,14 @@ describe.skipIf(executablePath === undefined)('in Chromium (skipped without: CHR
       expect(await page.evaluate(textOutside)).toEqual([])
       await page.close()
     }
+  })
+
+  test.each([1440, 390])('at %i px, no label lies on another, however often the run was stopped', async (width) => {
+    const { page } = await open({ name: 'one-server', width, colorScheme: 'light' })
+    expect(await page.locator('svg text:visible', { hasText: 'stopped' }).count()).toBeGreaterThan(0)
+    expect(await page.evaluate(textOnText)).toEqual([])
+    expect(await page.evaluate(textOutside)).toEqual([])
+    await page.close()
   })
 
   test('the page obeys its own policy: an injected script does not run, its style is applied', async () => {

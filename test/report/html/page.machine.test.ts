@@ -1,10 +1,11 @@
 import { createHash } from 'node:crypto'
 import { parseHTML } from 'linkedom'
 import { expect, test } from 'vitest'
+import { duration } from '../../../src/base/duration.ts'
 import type { JournalEntry, JournalRecord } from '../../../src/engine/records.ts'
 import { reportPage } from '../../../src/report/html/page.ts'
 import type { ReportData } from '../../../src/report/html/report-data.ts'
-import { measuredRun, recordedRun } from './report-fixture.ts'
+import { measuredRun, oneServerRun, recordedRun } from './report-fixture.ts'
 
 type Page = ReturnType<typeof parseHTML>['document']
 const documents = new Map<ReportData, Page>()
@@ -51,6 +52,19 @@ test('the key figures of a recorded run', () => {
   )
   expect(textOf(recordedRun, '#connectivity figcaption')).toMatch(/Refused at once before, and timing out now: 10/)
   expect(textOf(recordedRun, '#findings')).toMatch(/Checks of the run: 36 fine/)
+})
+
+test('with one server, the API was down for less time than its restart took', () => {
+  const [begun, ended] = ['intent', 'done'].map((kind) =>
+    oneServerRun.journal.findIndex((entry) => entry.kind === kind && entry.stepId === 'stop-servers'),
+  )
+  const tookMs = Date.parse(oneServerRun.journal[ended].time) - Date.parse(oneServerRun.journal[begun].time)
+  const before = (count: number) => ({ ...oneServerRun, journal: oneServerRun.journal.slice(0, count) })
+  expect(textOf(oneServerRun, '.key')).toContain(
+    `Kubernetes API down under ${duration(tookMs)} while the run restarted the only server. Announced: about 20 s`,
+  )
+  expect(textOf(before(begun), '.key')).toContain('Kubernetes API down never')
+  expect(textOf(before(ended), '.key')).toContain('Kubernetes API down not known')
 })
 
 test('every change is there, with its whole diff', () => {

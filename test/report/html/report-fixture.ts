@@ -147,3 +147,29 @@ export const measuredRun: ReportData = {
     notMeasured: ['conntrack of a1: /proc/sys/net/netfilter is not there'],
   },
 }
+
+const afterPods = journal.findLastIndex(({ kind }) => kind === 'done')
+const { time: lastChange } = journal[afterPods]
+const stopAndResume = [
+  { kind: 'stopped', reason: 'the step that --until names is done', time: lastChange },
+  { kind: 'resumed', operator: 'root@vm', time: lastChange },
+]
+
+/** The recorded run, as if its step `stop-servers` had restarted a single server. It is stopped three times near its end. */
+export const oneServerRun: ReportData = {
+  ...recordedRun,
+  plan: {
+    ...run.plan,
+    steps: run.plan.steps.map((step) =>
+      step.stepId === 'stop-servers'
+        ? {
+            ...{ ...step, operation: 'k3s.restarted', tasks: step.tasks.filter(({ target }) => target === 's1') },
+            outage: { what: 'the Kubernetes API, while the server restarts', expectedMs: 20_000 },
+          }
+        : step,
+    ),
+  },
+  journal: journal
+    .toSpliced(afterPods + 1, 0, ...stopAndResume, ...stopAndResume, ...stopAndResume)
+    .filter(({ stepId, target }) => stepId !== 'stop-servers' || target === undefined || target === 's1'),
+}
