@@ -32,7 +32,7 @@ const isLocalFromAfar = ({ from, traffic }: Cell) => from === 'pod on another no
 
 const ofMove: Omit<Known, 'needs'>[] = [
   {
-    words: 'pods see other source addresses where a node translates or sends',
+    words: 'pods see other source addresses',
     of: 'source',
     covers: ({ cell, before, after }) =>
       !among(cell.to, 'node', 'outside') &&
@@ -41,17 +41,17 @@ const ofMove: Omit<Known, 'needs'>[] = [
       (isOfNode(after.source) || after.source === (cell.from === 'the pod itself' ? '169.254.42.1' : 'the client')),
   },
   {
-    words: 'pods take packets as large as their node does',
+    words: 'take larger packets',
     of: 'fate',
     covers: ({ before, after }) => before.fate === 'arrives after MTU discovery' && after.fate === 'arrives',
   },
   {
-    words: 'no ping in fragments',
+    words: 'or fragmented ping for pods',
     of: 'fate',
     covers: (one) => closes(one) && one.cell.protocol === 'ICMP' && isLarge(one.cell),
   },
   {
-    words: 'denied connections time out instead of being refused, and so does ping',
+    words: 'denied connections and pings time out',
     of: 'fate',
     covers: (one) =>
       closes(one) &&

@@ -14,7 +14,8 @@ import { kubectl } from './support/default-k3s/ways.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 
 // One run from flannel to native routing without kube-proxy, and its rollback. At each stop the matrix of bench/matrix is
-// compared with flannel's. REAL_LAB names a lab that stays afterwards, with the recordings beside its inventory.
+// compared with flannel's. The tests go in order, and `-t` can leave stages out.
+// REAL_LAB names a lab that stays afterwards, with the recordings beside its inventory.
 const { REAL_LAB } = process.env
 const name = REAL_LAB ?? 'real-matrix'
 const stages = ['services', 'settings', 'masquerading', 'host-routing', 'native-routing', 'tunnel-off']
@@ -56,31 +57,40 @@ async function recorded(stop: string): Promise<Recording> {
   return recording
 }
 
-test('every cell is as on flannel, or the plan named the difference before the run', async () => {
-  const flannel = await recorded('flannel')
+let flannel: Recording
+const plans = { ofMove: '', whole: '' }
+
+async function expectAsOnFlannel(stop: string, plan: string): Promise<void> {
+  const comparison = compare(flannel, await recorded(stop), plan)
+  console.log(`${stop}: ${show(comparison)}`)
+  expect.soft(comparison.unnamed.length, stop).toBe(0)
+}
+const until = (command: string, step: string) => operator.ends(exitCodes.stopped, [command, '--until', step, '--yes'])
+
+test('two recordings on flannel are the same', async () => {
+  flannel = await recorded('flannel')
   expect(flannel.cluster.hasCilium).toBe(false)
   // A workload that does not work would compare as equal, too.
   const fates = Object.values(flannel.cells).map(({ fate }) => fate)
   expect(fates.filter((fate) => fate === 'arrives').length).toBeGreaterThan(fates.length / 2)
-
-  async function expectAsOnFlannel(stop: string, plan: string): Promise<void> {
-    const comparison = compare(flannel, await recorded(stop), plan)
-    console.log(`${stop}: ${show(comparison)}`)
-    expect.soft(comparison.unnamed.length, stop).toBe(0)
-  }
-  const until = (command: string, step: string) => operator.ends(exitCodes.stopped, [command, '--until', step, '--yes'])
-
   await expectAsOnFlannel('flannel-again', '')
-  const planOfMove = await operator.must('plan', '--runbook', 'k3s-flannel-to-cilium-in-place')
-  const plan = await operator.must('plan')
+})
+
+test('in the trial and at the end of the move, the plan named every difference', async () => {
+  plans.ofMove = await operator.must('plan', '--runbook', 'k3s-flannel-to-cilium-in-place')
+  plans.whole = await operator.must('plan')
   await until('run', 'trial')
-  await expectAsOnFlannel('trial', planOfMove)
+  await expectAsOnFlannel('trial', plans.ofMove)
   await until('resume', 'move')
-  await expectAsOnFlannel('move', planOfMove)
-  for (const stage of stages) {
-    await until('resume', stage)
-    await expectAsOnFlannel(stage, plan)
-  }
+  await expectAsOnFlannel('move', plans.ofMove)
+})
+
+test.each(stages)('after the stage %s, the plan named every difference', async (stage) => {
+  await until('resume', stage)
+  await expectAsOnFlannel(stage, plans.whole)
+})
+
+test('after the rollback, every cell is as on flannel', async () => {
   await operator.must('rollback', '--yes')
   await expectAsOnFlannel('rollback', '')
   expect(await traefik("get -o 'jsonpath={.spec.externalTrafficPolicy}'")).toBe('Local')

@@ -103,7 +103,7 @@ export const handoverSteps = {
       expectedMs: 500,
     },
     afterwards: () =>
-      'denied connections time out instead of being refused, and so does ping; no multicast or broadcast between pods, and no ping in fragments; pods take packets as large as their node does; pods see other source addresses where a node translates or sends: docs/traffic.md',
+      'denied connections and pings time out instead of being refused; no multicast, broadcast or fragmented ping for pods; pods see other source addresses and take larger packets: docs/traffic.md',
     guard: (facts) => ({
       targets: all(facts),
       timeMs: holdMs,
