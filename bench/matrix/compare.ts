@@ -27,12 +27,11 @@ export function compare(first: Recording, second: Recording, plan: string): Comp
       throw new Error(`a recording lacks the cell ${idOf(cell)}. Record it again`)
     return isDeepStrictEqual(before, after) ? [] : { cell, before, after }
   })
-  const announced = knownDifferences.filter(
-    ({ words, needs }) => second.cluster[needs] && inOneLine(plan).includes(words),
-  )
+  const planned = inOneLine(plan)
+  const announced = knownDifferences(second.cluster).filter(({ words }) => planned.includes(words))
   const named = Map.groupBy(differences, (one) => {
     const words = changesOf(one).map(
-      (change) => announced.find(({ of, covers }) => of === change && covers(one))?.words,
+      (change) => announced.find(({ of, covers }) => of === change && covers(one.cell, one.before, one.after))?.words,
     )
     return words.includes(undefined) ? '' : (words[0] ?? '')
   })

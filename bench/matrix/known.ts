@@ -13,89 +13,111 @@ export interface Difference {
 
 export interface Known {
   words: string
-  /** What the cluster must have for it. */
-  needs: keyof Recording['cluster']
   /** What changes. */
   of: keyof Outcome
-  covers(difference: Difference): boolean
+  covers(cell: Cell, before: Outcome, after: Outcome): boolean
 }
 
 const among = (value: string | undefined, ...values: readonly string[]) => values.includes(value ?? '')
 const arrives = ({ fate }: Outcome) => among(fate, 'arrives', 'arrives after MTU discovery')
-const closes = ({ before, after }: Difference) => arrives(before) && among(after.fate, 'lost', 'answer lost')
-const opens = ({ before, after }: Difference) => before.fate === 'lost' && arrives(after)
-const isLarge = ({ size }: Cell) => among(size, "nodes' MTU", 'fragmented')
 const isAtDoor = ({ to }: Cell) => among(to, 'NodePort', 'LoadBalancer', 'external IP', 'host port')
-const isTranslated = (cell: Cell) => isAtDoor(cell) || cell.to === 'ClusterIP'
-const isOfNode = (source = '') => /node$/.test(source)
+const isAtNodesPort = ({ to }: Cell) => among(to, 'NodePort', 'host port')
+/** An address of a node, or of ServiceLB there. */
+const isOfNode = (source = '') => source.endsWith(' node')
 const isLocalFromAfar = ({ from, traffic }: Cell) => from === 'pod on another node' && traffic === 'Local'
 
-const ofMove: Omit<Known, 'needs'>[] = [
-  {
-    words: 'pods see other source addresses',
-    of: 'source',
-    covers: ({ cell, before, after }) =>
+type Covers = Known['covers']
+const closes = (words: string, covers: Covers): Known => ({
+  words,
+  of: 'fate',
+  covers: (cell, before, after) =>
+    arrives(before) && among(after.fate, 'lost', 'answer lost') && covers(cell, before, after),
+})
+const opens = (words: string, covers: Covers): Known => ({
+  words,
+  of: 'fate',
+  covers: (cell, before, after) => before.fate === 'lost' && arrives(after) && covers(cell, before, after),
+})
+const otherSource = (covers: Covers): Known => ({ words: 'pods see other source addresses', of: 'source', covers })
+
+const policiesSeeOthers = 'may be refused or let in where they are not today, because policies see another source'
+const clusterIpsFromOutside = 'outside the cluster that reach ClusterIPs through a node'
+
+const always: Known[] = [
+  // A client outside that was seen stays seen: that is what `Local` is for.
+  otherSource(
+    (cell, before, after) =>
       !among(cell.to, 'node', 'outside') &&
-      // A client outside that was seen keeps its address: that is what `Local` is for.
       (isOfNode(before.source) || (isFromPod(cell) && isAtDoor(cell))) &&
       (isOfNode(after.source) || after.source === (cell.from === 'the pod itself' ? '169.254.42.1' : 'the client')),
-  },
+  ),
   {
     words: 'take larger packets',
     of: 'fate',
-    covers: ({ before, after }) => before.fate === 'arrives after MTU discovery' && after.fate === 'arrives',
+    covers: (_, before, after) => before.fate === 'arrives after MTU discovery' && after.fate === 'arrives',
   },
+  closes(
+    'or fragmented ping for pods',
+    ({ protocol, size }) => protocol === 'ICMP' && among(size, "nodes' MTU", 'fragmented'),
+  ),
+  closes(
+    'denied connections and pings time out',
+    // Through another node, a client outside has that node's address.
+    ({ protocol, policy, via }) =>
+      protocol === 'ICMP' && (policy.endsWith('forbids') || (policy === 'ingress allows' && via === 'other node')),
+  ),
   {
-    words: 'or fragmented ping for pods',
+    words: 'ServiceLB can lose large UDP packets on a node that runs no pod of a Local Service',
     of: 'fate',
-    covers: (one) => closes(one) && one.cell.protocol === 'ICMP' && isLarge(one.cell),
+    covers: ({ protocol, size, direction }, before) =>
+      before.source === 'ServiceLB on the other node' &&
+      protocol === 'UDP' &&
+      size === "nodes' MTU" &&
+      direction === 'request',
   },
-  {
-    words: 'denied connections and pings time out',
-    of: 'fate',
-    covers: (one) =>
-      closes(one) &&
-      one.cell.protocol === 'ICMP' &&
-      // Through another node, a client outside has that node's address.
-      (one.cell.policy.endsWith('forbids') || (one.cell.policy === 'ingress allows' && one.cell.via === 'other node')),
-  },
-  {
-    words: 'pods will reach the load balancer addresses of Local Services only from nodes that run one of their pods',
-    of: 'fate',
-    covers: (one) =>
-      closes(one) && isLocalFromAfar(one.cell) && one.cell.to === 'LoadBalancer' && one.cell.via === "server's node",
-  },
-  {
-    words: 'pods will reach the externalIPs of Local Services only from nodes that run one of their pods',
-    of: 'fate',
-    covers: (one) => closes(one) && isLocalFromAfar(one.cell) && one.cell.to === 'external IP',
-  },
-  {
-    words: 'will lose large UDP packets to its own ServiceLB port',
-    of: 'fate',
-    covers: ({ cell, ...change }) =>
-      closes({ cell, ...change }) &&
-      isFromHost(cell) &&
-      change.before.source === 'ServiceLB on the other node' &&
-      cell.protocol === 'UDP' &&
-      cell.size === "nodes' MTU",
-  },
-  {
-    words: 'egress policies that allow a pod will no longer allow its NodePorts and host ports',
-    of: 'fate',
-    covers: (one) => closes(one) && one.cell.policy === 'egress allows' && among(one.cell.to, 'NodePort', 'host port'),
-  },
-  {
-    words: 'may be refused or let in where they are not today, because policies see another source',
-    of: 'fate',
-    // Never: a client that the policy forbids is let in.
-    covers: (one) =>
-      isTranslated(one.cell) &&
-      ((opens(one) && one.cell.policy === 'ingress allows') ||
-        (closes(one) &&
-          one.cell.policy.startsWith('ingress') &&
-          (isFromPod(one.cell) ? among(one.cell.to, 'NodePort', 'host port') : isOfNode(one.before.source)))),
-  },
+  // Never a client that the policy forbids.
+  opens(policiesSeeOthers, (cell) => isAtDoor(cell) && cell.policy === 'ingress allows'),
 ]
 
-export const knownDifferences: readonly Known[] = ofMove.map((one) => ({ ...one, needs: 'hasCilium' }))
+const besideKubeProxy: Known[] = [
+  closes(
+    'pods will reach the load balancer addresses of Local Services only from nodes that run one of their pods',
+    (cell) => isLocalFromAfar(cell) && cell.to === 'LoadBalancer' && cell.via === "server's node",
+  ),
+  closes(
+    'pods will reach the externalIPs of Local Services only from nodes that run one of their pods',
+    (cell) => isLocalFromAfar(cell) && cell.to === 'external IP',
+  ),
+  closes(
+    'egress policies that allow a pod will no longer allow its NodePorts and host ports',
+    (cell) => cell.policy === 'egress allows' && isAtNodesPort(cell),
+  ),
+  closes(policiesSeeOthers, (cell) => cell.policy.startsWith('ingress') && isFromPod(cell) && isAtNodesPort(cell)),
+  closes(
+    policiesSeeOthers,
+    ({ policy, from }, before) => policy === 'ingress allows' && from === 'outside' && isOfNode(before.source),
+  ),
+]
+
+const withoutKubeProxy: Known[] = [
+  otherSource((cell, _, after) => isFromHost(cell) && isAtDoor(cell) && isOfNode(after.source)),
+  closes(clusterIpsFromOutside, ({ from, to }) => from === 'outside' && to === 'ClusterIP'),
+  // DNS has a ClusterIP too.
+  {
+    words: clusterIpsFromOutside,
+    of: 'fate',
+    covers: ({ from }, _, after) => from === 'outside' && after.fate === 'name not found',
+  },
+  closes(
+    'nodes, and with Local also pods, will reach externalIPs only if your network routes them back to a node',
+    (cell) => cell.to === 'external IP' && (isFromHost(cell) || (isFromPod(cell) && cell.traffic === 'Local')),
+  ),
+  opens(
+    'a node will reach its own pods through the NodePorts of other nodes',
+    ({ from, to }) => from === 'its node' && to === 'NodePort',
+  ),
+]
+
+/** Those whose cause the cluster has. On flannel, none. */
+export const knownDifferences = ({ hasCilium, ciliumServesServices }: Recording['cluster']): Known[] =>
+  hasCilium ? [...always, ...(ciliumServesServices ? withoutKubeProxy : besideKubeProxy)] : []

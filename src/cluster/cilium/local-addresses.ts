@@ -9,7 +9,6 @@ import { servesBalancersBesideKubeProxy } from './node-addresses.ts'
 type Service = Facts['kube']['services'][number]
 
 const named = (services: readonly Service[]) => firstFew(services.map(({ namespace, name }) => `${namespace}/${name}`))
-const onlyNear = 'only from nodes that run one of their pods'
 
 /** For a Cilium on K3s' own pod range. With another range, `localServices` says more. */
 export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Finding[] {
@@ -29,19 +28,19 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
     ...warn(
       hasFault ? balanced : [],
       (names) =>
-        `with Cilium ${cilium.version} beside kube-proxy, pods will reach the load balancer addresses of Local Services ${onlyNear} (cilium#47204): ${names}. Single sign-on and cert-manager's self-check call such addresses`,
+        `with Cilium ${cilium.version} beside kube-proxy, pods will reach the load balancer addresses of Local Services only from nodes that run one of their pods (cilium#47204): ${names}. Single sign-on and cert-manager's self-check call such addresses`,
       'set cilium.version in the inventory to 1.19.7 or later, or run a pod of each on every node',
     ),
     ...warn(
       local.filter(({ externalIps }) => externalIps !== undefined),
-      (names) => `pods will reach the externalIPs of Local Services ${onlyNear}: ${names}`,
+      (names) =>
+        `pods will reach the externalIPs of Local Services only from nodes that run one of their pods: ${names}`,
       "let pods use the Service's own name, or run a pod of each on every node",
     ),
     ...warn(
       serviceLbRuns(facts) ? balanced.filter(({ ports }) => ports.some(({ protocol }) => protocol === 'UDP')) : [],
-      (names) =>
-        `a node that runs no pod of a Local Service will lose large UDP packets to its own ServiceLB port: ${names}`,
-      "let programs on the nodes use the Service's ClusterIP, or an address that it publishes",
+      (names) => `ServiceLB can lose large UDP packets on a node that runs no pod of a Local Service: ${names}`,
+      'let clients use only the addresses that the Service publishes',
     ),
   ]
   return orFine(

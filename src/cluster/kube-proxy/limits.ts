@@ -8,6 +8,7 @@ import { devicesOf } from '../cilium/devices.ts'
 import { valueAt } from '../cilium/value-checks.ts'
 import type { Facts } from '../facts/facts.ts'
 import { isCeph } from '../pods/checks.ts'
+import { guardedDoors } from '../policies/node-ports.ts'
 import { isOn, type Values } from '../stages/paths.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import { nodePortsFit } from './node-ports.ts'
@@ -97,6 +98,33 @@ const twoTranslators: Limit = (_facts, values) =>
         'if that happens, write bpf.masquerade: true in a values file, and run migrate again',
       )
 
+/** Cilium leaves a node's packets to such an address alone (CVE-2020-8554), and with Local it has no entry for pods. */
+const externalIps: Limit = ({ kube }, values) => {
+  const isOfNode = (address: string) => kube.nodes.some(({ internalIp }) => internalIp === address)
+  const forNodes = isOn(values, 'bpf.disableExternalIPMitigation')
+  const lost = kube.services.filter(
+    ({ externalIps = [], localOnly }) => !externalIps.every(isOfNode) && (localOnly || !forNodes),
+  )
+  if (lost.length === 0) return null
+  return here.warns(
+    `nodes, and with Local also pods, will reach externalIPs only if your network routes them back to a node: ${named(lost)}`,
+    "let them use the Service's ClusterIP. For nodes, bpf.disableExternalIPMitigation: true does as kube-proxy does",
+  )
+}
+
+/** Cilium chooses the pod when the node's program connects, so the packet never visits the node that it called. */
+const nodePortsOfOthers: Limit = (facts) => {
+  const guarded = guardedDoors(facts)
+  const opened = facts.kube.services.filter(
+    (one) => one.ports.some(({ nodePort }) => nodePort !== null) && (one.localOnly || guarded.includes(named([one]))),
+  )
+  if (opened.length === 0 || facts.kube.nodes.length === 1) return null
+  return here.warns(
+    `a node will reach its own pods through the NodePorts of other nodes, where Local or a policy refuses that today: ${named(opened)}`,
+    'nothing, unless a check on a node expects that refusal. A node can always reach its own pods',
+  )
+}
+
 /** One finding for all, because every cluster gets it. */
 function unseen(values: Values): Finding[] {
   const returnsDirectly = ['dsr', 'hybrid'].includes(String(valueAt(values, 'loadBalancer.mode')))
@@ -128,7 +156,17 @@ function unseen(values: Values): Finding[] {
   ]
 }
 
-const limits = [servicesInPackets, sctp, loopbackHostPorts, cephPeers, staleUdpSockets, neighbours, twoTranslators]
+const limits = [
+  servicesInPackets,
+  sctp,
+  loopbackHostPorts,
+  cephPeers,
+  staleUdpSockets,
+  neighbours,
+  twoTranslators,
+  externalIps,
+  nodePortsOfOthers,
+]
 
 /** @param values those with which Cilium will serve Services */
 export function limitsWithoutKubeProxy(facts: Facts, values: Values): Finding[] {

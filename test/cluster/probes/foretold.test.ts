@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { localAddressesReached } from '../../../src/cluster/cilium/local-addresses.ts'
+import { limitsWithoutKubeProxy } from '../../../src/cluster/kube-proxy/limits.ts'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { waysKept } from '../../../src/cluster/probes/ways-kept.ts'
 import { defaultK3s, withWays } from './some-ways.ts'
@@ -85,4 +86,19 @@ test('in the trial, a policy may drop a pod that calls a NodePort of its own nod
   expect(blocks(withPolicy('Ingress'), atOwnNode, {})).toBe(true)
   expect(blocks(withPolicy('Ingress'), fromPodOn('s2', 'node-port'), trial)).toBe(true)
   expect(blocks(withLocal({ localOnly: false }), atOwnNode, trial)).toBe(true)
+})
+
+test('before kube-proxy goes, the plan names the Services that nodes will reach differently', () => {
+  const limits = (facts, bpf = {}) =>
+    warnings(
+      limitsWithoutKubeProxy(facts, { bpf: { masquerade: true, ...bpf }, socketLB: { hostNamespaceOnly: true } }),
+    )
+  const plain = (more = {}) => withLocal({ localOnly: false, ...more })
+  expect(limits(plain())).toEqual([])
+  for (const facts of [withLocal(), withPolicy('Ingress')])
+    expect(limits(facts)).toEqual([expect.stringMatching(/NodePorts of other nodes.*: kube-system\/traefik$/)])
+  const routed = plain({ externalIps: ['198.51.100.1'] })
+  expect(limits(routed)).toEqual([expect.stringMatching(/externalIPs.*: kube-system\/traefik$/)])
+  expect(limits(routed, { disableExternalIPMitigation: true })).toEqual([])
+  expect(limits(plain({ externalIps: [routed.kube.nodes[0].internalIp] }))).toEqual([])
 })

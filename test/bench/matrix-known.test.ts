@@ -1,0 +1,62 @@
+import { readdirSync, readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { cells, idOf } from '../../bench/matrix/cells.ts'
+import { compare } from '../../bench/matrix/compare.ts'
+import { knownDifferences } from '../../bench/matrix/known.ts'
+
+const beside = { hasCilium: true, ciliumServesServices: false }
+const without = { hasCilium: true, ciliumServesServices: true }
+const allWords = [...new Set([beside, without].flatMap(knownDifferences).map(({ words }) => words))]
+const wholePlan = allWords.join('\n')
+const seen = (source, fate = 'arrives') => ({ fate, source })
+const lost = { fate: 'lost' }
+
+/** The cells that the plan named, if all went from `before` to `after`. */
+function named(before, after, cluster, plan = wholePlan) {
+  const all = (outcome) => ({ cluster, cells: Object.fromEntries(cells.map((cell) => [idOf(cell), outcome])) })
+  return [...compare(all(before), all(after), plan).named.values()].flat().map(({ cell }) => cell)
+}
+
+test('a known difference counts only if the plan has its words, in whatever lines', () => {
+  const pings = (plan) => named(seen('the client'), lost, beside, plan)
+  expect(pings('')).toEqual([])
+  const found = pings('  afterwards   no multicast, broadcast or fragmented\n               ping for pods')
+  expect(new Set(found.map(({ protocol, size }) => `${protocol} ${size}`))).toEqual(
+    new Set(["ICMP nodes' MTU", 'ICMP fragmented']),
+  )
+})
+
+test('back on flannel, no difference is known', () => {
+  expect(named(seen('the client'), lost, { hasCilium: false, ciliumServesServices: false })).toEqual([])
+})
+
+test('a new fate and a new source each need their words', () => {
+  const [before, after] = [seen('the other node', 'arrives after MTU discovery'), seen('the client')]
+  expect(named(before, after, beside, 'take larger packets')).toEqual([])
+  expect(named(before, after, beside, 'take larger packets; pods see other source addresses')).not.toEqual([])
+})
+
+test.each([beside, without])('no words excuse the faults that matter most: %o', (cluster) => {
+  const forbidden = named(lost, seen('the client'), cluster).filter(({ policy }) => policy.endsWith('forbids'))
+  expect(forbidden.filter(({ from }) => from !== 'its node')).toEqual([])
+
+  const closed = named(seen('the client'), lost, cluster).filter(
+    (cell) => cell.policy === 'none' && cell.protocol !== 'ICMP',
+  )
+  expect(
+    closed.filter(({ to }) => ['pod', 'headless', 'NodePort', 'host port', 'node', 'outside'].includes(to)),
+  ).toEqual([])
+  expect(closed.filter(({ from, to }) => from === 'outside' && to !== 'ClusterIP')).toEqual([])
+
+  const hidden = named(seen('the client'), seen('the other node'), cluster)
+  expect(hidden.filter(({ from, to }) => from === 'outside' || ['pod', 'ClusterIP'].includes(to))).toEqual([])
+
+  expect(named({ fate: 'arrives', sticks: true }, { fate: 'arrives', sticks: false }, cluster)).toEqual([])
+})
+
+test('the product has all these words', () => {
+  const folder = new URL('../../src/cluster/', import.meta.url)
+  const files = readdirSync(folder, { recursive: true }).filter((file) => file.endsWith('.ts'))
+  const source = files.map((file) => readFileSync(new URL(file, folder), 'utf8')).join('\n')
+  expect(allWords.filter((words) => !source.includes(words))).toEqual([])
+})
