@@ -1,11 +1,37 @@
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { expect, test } from 'vitest'
+import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import manifest from '../../package.json' with { type: 'json' }
 import { mustRun, run } from '../../src/base/program.ts'
+import { clusterFamilies, nodeFamilies } from '../../src/cluster/collect/schema.ts'
+
+const cwd = fileURLToPath(new URL('../..', import.meta.url))
+beforeAll(() => mustRun(['npm', 'run', 'build'], { cwd }).then(() => {}), 60_000)
+
+test("a person's runbook finds every family of facts in the package's types", async () => {
+  const project = mkdtempSync(join(tmpdir(), 'runbook-'))
+  onTestFinished(() => rmSync(project, { recursive: true }))
+  mkdirSync(join(project, 'node_modules'))
+  symlinkSync(cwd, join(project, 'node_modules/cni-migrate'))
+  const reads = [
+    ...nodeFamilies.map((name) => `facts.nodes.s1?.${name}`),
+    ...clusterFamilies.map((name) => `facts.${name}`),
+  ]
+  writeFileSync(
+    join(project, 'runbook.mts'),
+    `import type { RunbookContext } from 'cni-migrate'
+    export const read = ({ facts }: RunbookContext) => [${reads}]
+    // @ts-expect-error
+    export const misspelt = ({ facts }: RunbookContext) => facts.nodes.s1?.kernal`,
+  )
+  const options = '--noEmit --strict --skipLibCheck --module nodenext'.split(' ')
+  const checked = await run([join(cwd, 'node_modules/.bin/tsc'), ...options, 'runbook.mts'], { cwd: project })
+  expect(checked).toMatchObject({ code: 0, stdout: '' })
+})
 
 test('the command of the npm package starts, and tells a Node that is too old which one it needs', async () => {
-  const cwd = fileURLToPath(new URL('../..', import.meta.url))
-  await mustRun(['npm', 'run', 'build'], { cwd })
   expect(await mustRun([process.execPath, 'dist/src/cli/main.js', '--help'], { cwd })).toContain('Usage')
 
   const asNode = (version: string) => {
