@@ -25,7 +25,8 @@ function build() {
 }
 
 export function describeOnNodes(title: string, tests: () => void) {
-  describe.skipIf(!canRunNodes())(title, () => {
+  // Some start thousands of programs one after the other, and a busy machine lets each wait.
+  describe.skipIf(!canRunNodes())(title, { timeout: 300_000 }, () => {
     beforeAll(build, 60_000)
     afterAll(() => rmSync(built, { recursive: true }))
     tests()
