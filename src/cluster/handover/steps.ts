@@ -99,7 +99,7 @@ export const handoverSteps = {
     undoWhileDown: 'goes-on',
     risk: 'if Cilium drops what flannel carried, that lasts until the probes have found it',
     outage: {
-      what: 'packets between nodes. Open TCP connections survive, but for two kinds: one through a Service or NodePort that is less than a second old, and one of a pod to itself through a Service',
+      what: 'packets between nodes. Open TCP connections survive, but for two kinds: one through a Service or NodePort that is less than a second old, and one of a pod to itself through a Service, or to a NodePort with externalTrafficPolicy: Local',
       expectedMs: 500,
     },
     afterwards: () =>
