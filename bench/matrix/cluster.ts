@@ -69,10 +69,14 @@ async function rolesOf(lab: Lab, pods: readonly Pod[]): Promise<Record<string, s
   return { ...Object.fromEntries(roles), '127.0.0.1': 'localhost' }
 }
 
-async function networkOf(lab: Lab): Promise<Recording['cluster']> {
+async function networkOf(lab: Lab): Promise<{ cluster: Recording['cluster']; tunnelPort: number }> {
   const path = 'namespaces/kube-system/configmaps?fieldSelector=metadata.name%3Dcilium-config'
   const [config] = await items(lab, path, z.object({ data: z.record(z.string(), z.string()) }))
-  return { hasCilium: config !== undefined, ciliumServesServices: config?.data['kube-proxy-replacement'] === 'true' }
+  const cluster = {
+    hasCilium: config !== undefined,
+    ciliumServesServices: config?.data['kube-proxy-replacement'] === 'true',
+  }
+  return { cluster, tunnelPort: Number(config?.data['tunnel-port']) }
 }
 
 export async function readCluster(lab: Lab) {
@@ -84,5 +88,5 @@ export async function readCluster(lab: Lab) {
     clusterIps: Object.fromEntries(all.map(({ metadata, spec }) => [metadata.name, spec.clusterIP])),
     roles: await rolesOf(lab, pods),
   }
-  return { places, addresses, cluster: await networkOf(lab) }
+  return { places, addresses, ...(await networkOf(lab)) }
 }

@@ -134,24 +134,24 @@ class Server:
         watch(sock, lambda: handler(sock))
         return sock
 
-    def note(self, request, source):
+    def note(self, request, peer):
         if exchange := exchange_of(request):
-            exchange.result.update(server=self.name, source=source)
+            exchange.result.update(server=self.name, source=peer[0], sourcePort=peer[1])
         return exchange
 
     def accept(self, listener):
         while True:
             try:
-                sock, (source, _) = listener.accept()
+                sock, peer = listener.accept()
             except BlockingIOError:
                 return
             sock.setblocking(False)
-            watch(sock, lambda sock=sock, source=source, got=bytearray(): self.answer_stream(sock, source, got))
+            watch(sock, lambda sock=sock, peer=peer, got=bytearray(): self.answer_stream(sock, peer, got))
 
-    def answer_stream(self, sock, source, got):
+    def answer_stream(self, sock, peer, got):
         data, has_ended = stream(sock)
         got += data
-        if data and (exchange := self.note(bytes(got), source)):
+        if data and (exchange := self.note(bytes(got), peer)):
             send(sock, exchange.answer)
         if has_ended:
             close(sock)
@@ -162,14 +162,14 @@ class Server:
                 exchange = self.asked_by.get((sock, peer))
                 if exchange and exchange.may_resend():
                     send(sock, exchange.answer, peer)
-            elif exchange := self.note(data, peer[0]):
+            elif exchange := self.note(data, peer):
                 self.asked_by[sock, peer] = exchange
                 send(sock, exchange.answer, peer)
 
     def note_pings(self, sock):
-        for packet, (source, _), is_too_big in datagrams(sock):
+        for packet, peer, is_too_big in datagrams(sock):
             if not is_too_big and packet[20] == ECHO_REQUEST:
-                self.note(packet[28:], source)
+                self.note(packet[28:], peer)
 
 
 class Exchange:

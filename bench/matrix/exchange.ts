@@ -34,6 +34,7 @@ const resultSchema = z.object({
   server: z.string().optional(),
   /** The address that it came from there. */
   source: z.string().optional(),
+  sourcePort: z.number().optional(),
   isAnswered: z.boolean(),
   handshake: z.enum(['at once', 'repeated']).optional(),
   /** A datagram was lost, and ICMP told its sender the path's MTU. */

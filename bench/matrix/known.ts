@@ -24,6 +24,8 @@ const isAtDoor = ({ to }: Cell) => among(to, 'NodePort', 'LoadBalancer', 'extern
 const isAtNodesPort = ({ to }: Cell) => among(to, 'NodePort', 'host port')
 /** An address of a node, or of ServiceLB there. */
 const isOfNode = (source = '') => source.endsWith(' node')
+const isLargeRequest = ({ protocol, size, direction }: Cell) =>
+  protocol === 'UDP' && size === "nodes' MTU" && direction === 'request'
 const isLocalFromAfar = ({ from, traffic }: Cell) => from === 'pod on another node' && traffic === 'Local'
 
 type Covers = Known['covers']
@@ -69,11 +71,7 @@ const always: Known[] = [
   {
     words: 'ServiceLB can lose large UDP packets on a node that runs no pod of a Local Service',
     of: 'fate',
-    covers: ({ protocol, size, direction }, before) =>
-      before.source === 'ServiceLB on the other node' &&
-      protocol === 'UDP' &&
-      size === "nodes' MTU" &&
-      direction === 'request',
+    covers: (cell, before) => before.source === 'ServiceLB on the other node' && isLargeRequest(cell),
   },
   // Never a client that the policy forbids.
   opens(policiesSeeOthers, (cell) => isAtDoor(cell) && cell.policy === 'ingress allows'),
@@ -99,7 +97,20 @@ const besideKubeProxy: Known[] = [
   ),
 ]
 
+const throughServiceLb = "may send clients through ServiceLB's pod"
+
 const withoutKubeProxy: Known[] = [
+  {
+    words: throughServiceLb,
+    of: 'source',
+    covers: ({ to }, _, after) => to === 'LoadBalancer' && /^ServiceLB/.test(after.source ?? ''),
+  },
+  closes(throughServiceLb, ({ to, policy }) => to === 'LoadBalancer' && policy !== 'none'),
+  {
+    words: throughServiceLb,
+    of: 'fate',
+    covers: (cell, before) => cell.to === 'LoadBalancer' && isLargeRequest(cell) && arrives(before),
+  },
   otherSource((cell, _, after) => isFromHost(cell) && isAtDoor(cell) && isOfNode(after.source)),
   closes(clusterIpsFromOutside, ({ from, to }) => from === 'outside' && to === 'ClusterIP'),
   // DNS has a ClusterIP too.

@@ -50,7 +50,7 @@ async function withRoutes<Value>(lab: Lab, work: () => Promise<Value>): Promise<
 
 /** Tries every cell once, on a lab that has the workload of workload.ts. */
 export async function record(lab: Lab): Promise<Recording> {
-  const { places, addresses, cluster } = await readCluster(lab)
+  const { places, addresses, cluster, tunnelPort } = await readCluster(lab)
   const send = (aims: readonly Aim[], ms: number) =>
     withRoutes(lab, () => exchange(places, withFreshPorts(lab, aims), ms))
 
@@ -66,10 +66,13 @@ export async function record(lab: Lab): Promise<Recording> {
     const count = cell.affinity === 'none' ? 1 : stickyConnections
     return { cell, aims: Array<Aim>(isNamed ? count : 0).fill(aim) }
   })
-  const results = await send(
-    tries.flatMap(({ aims }) => aims),
-    waitMs.cells,
-  )
+  const sent = tries.flatMap(({ aims }) => aims)
+  const first = await send(sent, waitMs.cells)
+  // Masquerading chooses the port by chance, and Cilium's rules leave answers to this one untranslated (docs/traffic.md).
+  const isUnlucky = (at: number) => first[at]?.sourcePort === tunnelPort && sent[at]?.protocol === 'UDP'
+  const unlucky = sent.filter((_, at) => isUnlucky(at))
+  const again = unlucky.length === 0 ? [] : await send(unlucky, waitMs.cells)
+  const results = first.flatMap((result, at) => (isUnlucky(at) ? again.splice(0, 1) : result))
   const outcomes = tries.map(({ cell, aims }) => [
     idOf(cell),
     outcomeOf(results.splice(0, aims.length), (address) => roleOf(address, cell, addresses)),

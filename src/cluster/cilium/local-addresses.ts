@@ -1,10 +1,12 @@
-/** What Cilium changes for Services with externalTrafficPolicy: Local: docs/traffic.md. Pure. */
+/** What Cilium changes at the external addresses of Services, mostly with externalTrafficPolicy: Local: docs/traffic.md. Pure. */
+import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns, serviceLbRuns } from '../k3s/service-flags.ts'
+import { guardedDoors } from '../policies/node-ports.ts'
 import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
-import { servesBalancersBesideKubeProxy } from './node-addresses.ts'
+import { servesBalancersBesideKubeProxy, servicesAtNodes } from './node-addresses.ts'
 
 type Service = Facts['kube']['services'][number]
 
@@ -48,4 +50,31 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
     title,
     `Services with externalTrafficPolicy: Local: ${services.filter(({ localOnly }) => localOnly).length}`,
   )
+}
+
+/**
+ * Without kube-proxy, ServiceLB's host port and the Service's address are one entry for Cilium, and the last one written wins. No
+ * release of 1.19 is known to have the fix.
+ */
+export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings): Finding[] {
+  const { services, policies, cilium: installed } = facts.kube
+  const version = installed.chart?.version ?? cilium.version
+  if (!serviceLbRuns(facts) || semver.gte(semver.coerce(version) ?? '0.0.0', '1.20.0')) return []
+  const [atNodes, guarded] = [servicesAtNodes(facts), guardedDoors(facts)]
+  const limitsEgress = policies.some(({ spec }) => spec.egress.length > 0)
+  const harmed = services.filter(
+    (one) =>
+      atNodes.includes(named([one])) &&
+      (one.localOnly ||
+        limitsEgress ||
+        guarded.includes(named([one])) ||
+        one.ports.some(({ protocol }) => protocol === 'UDP')),
+  )
+  if (harmed.length === 0) return []
+  return [
+    about('clients of ServiceLB reach their Service directly').warns(
+      `without kube-proxy, Cilium ${version} may send clients through ServiceLB's pod, after any restart of an agent (cilium#44730). Then Local Services and policies see that pod as the client, and large UDP packets are lost: ${named(harmed)}`,
+      'keep kube-proxy until you have Cilium 1.20, or let Cilium take the addresses over: docs/load-balancer.md',
+    ),
+  ]
 }

@@ -6,6 +6,7 @@ import { agentsEverywhere } from '../cilium/agent-checks.ts'
 import { devicesFit } from '../cilium/device-checks.ts'
 import { imagesUsable } from '../cilium/images.ts'
 import { knownFaults } from '../cilium/known-faults.ts'
+import { serviceLbBypassed } from '../cilium/local-addresses.ts'
 import { hostPorts } from '../cilium/pod-checks.ts'
 import { releaseChange, values } from '../cilium/release-change.ts'
 import {
@@ -36,7 +37,7 @@ function releaseFitsNodes(facts: Facts, inventory: Inventory, wanted: z.output<t
   if (wanted !== 'services') return found
   const withoutProxy = { ...inventory, cilium: { ...inventory.cilium, kubeProxyReplacement: true } }
   const ports = hostPorts(facts, withoutProxy, ciliumNodePorts(after) ?? undefined)
-  return [...found, ...limitsWithoutKubeProxy(facts, after), ...ports]
+  return [...found, ...limitsWithoutKubeProxy(facts, after), ...serviceLbBypassed(facts, inventory.cilium), ...ports]
 }
 
 export const ciliumChecks = {

@@ -1,7 +1,7 @@
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import { type Inventory, keepsRange } from '../../inventory/schema.ts'
 import { devicesFit } from '../cilium/device-checks.ts'
-import { localAddressesReached } from '../cilium/local-addresses.ts'
+import { localAddressesReached, serviceLbBypassed } from '../cilium/local-addresses.ts'
 import { mtuFits } from '../cilium/mtu-checks.ts'
 import { podsInRange, rangeLargeEnough, rangesFree } from '../cilium/pod-range-checks.ts'
 import { ciliumValues } from '../cilium/values.ts'
@@ -36,7 +36,12 @@ function valuesFitNodes(facts: Facts, inventory: Inventory): Finding[] {
   // The move leaves kube-proxy running, but Cilium takes the packets of Services before it.
   const takesOver = inventory.cilium.kubeProxyReplacement && kubeProxyRuns(facts)
   const services = takesOver ? limitsWithoutKubeProxy : nodePortsFit
-  return [...found, ...devicesFit(facts, values), ...(values.kubeProxyReplacement ? services(facts, values) : [])]
+  return [
+    ...found,
+    ...devicesFit(facts, values),
+    ...(values.kubeProxyReplacement ? services(facts, values) : []),
+    ...(values.kubeProxyReplacement && takesOver ? serviceLbBypassed(facts, inventory.cilium) : []),
+  ]
 }
 
 export const nodeChecks = {

@@ -7,6 +7,7 @@ import { devicesFit } from '../cilium/device-checks.ts'
 import { guardedAgents } from '../cilium/guarded-steps.ts'
 import { isMigrated } from '../cilium/health.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
+import { serviceLbBypassed } from '../cilium/local-addresses.ts'
 import { nodesSparedAtEnd } from '../cilium/node-addresses.ts'
 import { hostPorts } from '../cilium/pod-checks.ts'
 import { podsInRange } from '../cilium/pod-range-checks.ts'
@@ -124,6 +125,7 @@ function stagesFit(context: StepContext, now: Facts) {
           ...flagsEditable(now, () => withoutKubeProxy),
           ...firewalldLetsCiliumServe(now),
           ...limitsWithoutKubeProxy(now, end),
+          ...serviceLbBypassed(now, inventory.cilium),
           ...hostPorts(now, withoutProxy, ciliumNodePorts(end) ?? undefined),
           ...nfsThroughServices(now),
           ...stickyServices(now),

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { localAddressesReached } from '../../../src/cluster/cilium/local-addresses.ts'
+import { localAddressesReached, serviceLbBypassed } from '../../../src/cluster/cilium/local-addresses.ts'
 import { limitsWithoutKubeProxy } from '../../../src/cluster/kube-proxy/limits.ts'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { waysKept } from '../../../src/cluster/probes/ways-kept.ts'
@@ -101,4 +101,13 @@ test('before kube-proxy goes, the plan names the Services that nodes will reach 
   expect(limits(routed)).toEqual([expect.stringMatching(/externalIPs.*: kube-system\/traefik$/)])
   expect(limits(routed, { disableExternalIPMitigation: true })).toEqual([])
   expect(limits(plain({ externalIps: [routed.kube.nodes[0].internalIp] }))).toEqual([])
+})
+
+test("the plan names the Services that suffer if clients pass ServiceLB's pod", () => {
+  const named = (facts, version = '1.19.11') => warnings(serviceLbBypassed(facts, { version }))
+  for (const facts of [withLocal(), withPolicy('Ingress'), withPolicy('Egress')])
+    expect(named(facts)).toEqual([expect.stringMatching(/cilium#44730.*: kube-system\/traefik$/)])
+  expect(named(withLocal(), '1.20.0')).toEqual([])
+  expect(named(withLocal({ localOnly: false }))).toEqual([])
+  expect(named(withLocal({ addresses: ['198.51.100.1'] }))).toEqual([])
 })
