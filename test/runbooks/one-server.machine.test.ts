@@ -7,6 +7,7 @@ import { planMarkdown } from '../../src/report/plan-markdown.ts'
 import { listedSteps, mayChange } from '../../src/report/plan-summary.ts'
 import { changesText, planText } from '../../src/report/plan-text.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
+import { keptFacts } from '../support/kept-facts.ts'
 import { routedFacts } from '../support/routed-facts.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 import { onSqlite } from '../support/sqlite.ts'
@@ -21,6 +22,7 @@ const ways: [string, object, () => Facts][] = [
   ['k3s-flannel-to-cilium-live', { policies: 'open' }, someFacts],
   ['k3s-flannel-to-cilium-live', { policies: 'closed' }, someFacts],
   ['your-cilium', {}, someFacts],
+  ['after-update', {}, () => withoutFlannel(keptFacts())],
   ['kube-router-purge', {}, someFacts],
   ['stuck-pods', {}, someFacts],
   ['cilium-to-flannel', {}, () => withoutFlannel(routedFacts('tunnel'))],
