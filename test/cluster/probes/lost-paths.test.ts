@@ -50,9 +50,16 @@ test('every lost path is listed by its destination, with the drops of its own pa
     '  TCP to NodePort of kube-system/traefik at 192.168.77.12:30080 (externalTrafficPolicy: Local): timeout from shop/web-s2, shop/web-s3, shop/web-s1',
     `    Cilium dropped packets on s2: Policy denied (2, such as ${answer})`,
     expect.stringMatching(/^Cilium reported no drop on the other paths/),
-    expect.stringMatching(/^Meanwhile it dropped other packets on s2: Policy denied \(1,/),
+    expect.stringMatching(/^It dropped other packets, .* on s2: Policy denied \(1,/),
   ])
   expect(textWith(['a1'])).toContain('What Cilium dropped could not be read on a1.')
+})
+
+test('a refusal without a drop may be that of Cilium, which reports none for a Service without a pod', () => {
+  const path = { protocol: 'TCP', from: 'shop/web-s1', what: 'x', address: '192.168.77.240', port: 80 } as const
+  const adviceOf = (how: string) => lostPathsText([{ ...path, how }], { drops: [], unwatched: [] }, withLocal()).at(-1)
+  expect(adviceOf('refused')).toContain('cilium-dbg service list')
+  expect(adviceOf('timeout')).toContain('MTUs')
 })
 
 test('a fragment has no ports, and a reason may have brackets', () => {
