@@ -81,7 +81,9 @@ export function eventText(event: EngineEvent): string | null {
     case 'task-found-done':
       return visible(`${event.target}: no change needed`)
     case 'task-failed':
-      return visible(`${event.target}: ${event.inDoubt ? 'UNKNOWN RESULT' : 'FAILED'}: ${event.error.replace(/\n\s*/g, ' ')}`)
+      return visible(
+        `${event.target}: ${event.inDoubt ? 'UNKNOWN RESULT' : 'FAILED'}: ${event.error.replace(/\n\s*/g, ' ')}`,
+      )
     case 'drift':
       return `${visible(event.target)}: not as planned: ${event.moved.map(movedText).join('; ')}`
     case 'gate-passed': {

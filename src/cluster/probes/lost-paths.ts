@@ -115,7 +115,9 @@ export function lostPathsText(paths: readonly LostPath[], { drops, unwatched }: 
   if (groups.every(({ dropped }) => dropped.length > 0)) return lines
   const explained = new Set(groups.flatMap(({ dropped }) => dropped))
   const others = dropsText(drops.filter((drop) => !explained.has(drop)))
-  const isRefused = groups.some(({ group, dropped }) => dropped.length === 0 && group.some(({ how }) => how === 'refused'))
+  const isRefused = groups.some(
+    ({ group, dropped }) => dropped.length === 0 && group.some(({ how }) => how === 'refused'),
+  )
   const whereElse = isRefused
     ? "It reports none when it refuses a Service for which it knows no pod: see cilium-dbg service list in the agent of the client's node."
     : 'Look at MTUs, routes and iptables rules.'
@@ -124,6 +126,8 @@ export function lostPathsText(paths: readonly LostPath[], { drops, unwatched }: 
     unwatched.length > 0
       ? `What Cilium dropped could not be read on ${firstFew(unwatched)}.`
       : `Cilium reported no drop on ${explained.size > 0 ? 'the other' : 'these'} paths. ${whereElse}`,
-    ...(others.length === 0 ? [] : [`It dropped other packets, which policies may be meant to forbid, ${firstFew(others, 3)}.`]),
+    ...(others.length === 0
+      ? []
+      : [`It dropped other packets, which policies may be meant to forbid, ${firstFew(others, 3)}.`]),
   ]
 }
