@@ -75,6 +75,7 @@ async function networkOf(lab: Lab): Promise<{ cluster: Recording['cluster']; tun
   const cluster = {
     hasCilium: config !== undefined,
     ciliumServesServices: config?.data['kube-proxy-replacement'] === 'true',
+    routesNatively: config?.data['routing-mode'] === 'native',
   }
   return { cluster, tunnelPort: Number(config?.data['tunnel-port']) }
 }

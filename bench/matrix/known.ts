@@ -129,6 +129,24 @@ const withoutKubeProxy: Known[] = [
   ),
 ]
 
+const trueClient = 'Nodes and policies then see the true client of what another node passes on'
+
+const withNativeRouting: Known[] = [
+  { words: trueClient, of: 'source', covers: (cell, _, after) => cell.to === 'node' && after.source === 'the client' },
+  opens(trueClient, ({ from, to, policy }) => from === 'outside' && to === 'pod' && policy === 'ingress allows'),
+  closes(
+    "a pod that flannel started and that passes packets on, as ServiceLB's do, loses large ones",
+    ({ size, direction }, _, after) =>
+      /^ServiceLB/.test(after.source ?? '') && direction === 'answer' && among(size, "nodes' MTU", 'fragmented'),
+  ),
+]
+
 /** Those whose cause the cluster has. On flannel, none. */
-export const knownDifferences = ({ hasCilium, ciliumServesServices }: Recording['cluster']): Known[] =>
-  hasCilium ? [...always, ...(ciliumServesServices ? withoutKubeProxy : besideKubeProxy)] : []
+export function knownDifferences({ hasCilium, ciliumServesServices, routesNatively }: Recording['cluster']): Known[] {
+  if (!hasCilium) return []
+  return [
+    ...always,
+    ...(ciliumServesServices ? withoutKubeProxy : besideKubeProxy),
+    ...(routesNatively ? withNativeRouting : []),
+  ]
+}

@@ -151,6 +151,7 @@ export const titlesById: Readonly<Record<string, readonly string[]>> = {
   'session-affinity': ['clients stay with their pod'],
   'foretold-paths': ['pods reach NodePorts, host ports and external addresses'],
   'servicelb-bypassed': ['clients of ServiceLB reach their Service directly'],
+  'moved-pods-forward': ['moved pods pass on packets of the full size'],
   'external-addresses': ['pods reach the external addresses of Services'],
   'node-port-range': ["Cilium's NodePorts leave the nodes enough ports"],
   'limits-without-kube-proxy': ['no limitation of Cilium without kube-proxy applies'],

@@ -5,7 +5,7 @@ import { compare } from '../../bench/matrix/compare.ts'
 import { knownDifferences } from '../../bench/matrix/known.ts'
 
 const beside = { hasCilium: true, ciliumServesServices: false }
-const without = { hasCilium: true, ciliumServesServices: true }
+const without = { hasCilium: true, ciliumServesServices: true, routesNatively: true }
 const allWords = [...new Set([beside, without].flatMap(knownDifferences).map(({ words }) => words))]
 const wholePlan = allWords.join('\n')
 const seen = (source, fate = 'arrives') => ({ fate, source })

@@ -51,10 +51,17 @@ export function routingValuesSafe(facts: Facts, mode: RoutingMode): Finding[] {
 /** Always a warning: a node cannot see what the network between the nodes drops. */
 export function podAddressesAllowed(): Finding {
   return about('the network between the nodes accepts pod addresses').warns(
-    'with native routing, packets between nodes carry pod addresses, not node addresses. Clouds drop such packets by default, and firewalls may drop them too',
+    'with native routing, packets between nodes carry pod addresses, not node addresses. Clouds drop such packets by default, and firewalls may drop them too. Nodes and policies then see the true client of what another node passes on',
     'in a cloud, switch off the source/destination check of these machines. Allow the pod range in firewalls. If pods lose connections afterwards: migrate rollback',
   )
 }
+
+/** Cilium raises only the MTU of a pod's default route, and a moved pod has a second one (docs/traffic.md#with-native-routing). */
+export const movedPodsForward = (): Finding =>
+  about('moved pods pass on packets of the full size').warns(
+    "without the tunnel, a pod that flannel started and that passes packets on, as ServiceLB's do, loses large ones for its own node and that node's pods",
+    'after the run, recreate such pods. For ServiceLB: kubectl -n kube-system rollout restart daemonset -l svccontroller.k3s.cattle.io/svcname',
+  )
 
 /** Whether the nodes' links and routes, and the ConfigMap, are in the mode that the release's values say. */
 export function routingInForce(

@@ -2,6 +2,7 @@
 import { z } from 'zod'
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { inYaml } from '../../inventory/problems.ts'
+import { keepsRange } from '../../inventory/schema.ts'
 import { agentsEverywhere } from '../cilium/agent-checks.ts'
 import { devicesFit } from '../cilium/device-checks.ts'
 import { guardedAgents } from '../cilium/guarded-steps.ts'
@@ -13,7 +14,7 @@ import { hostPorts } from '../cilium/pod-checks.ts'
 import { podsInRange } from '../cilium/pod-range-checks.ts'
 import { releaseOf } from '../cilium/release-change.ts'
 import { releaseChangeable } from '../cilium/release-checks.ts'
-import { podAddressesAllowed } from '../cilium/routing-checks.ts'
+import { movedPodsForward, podAddressesAllowed } from '../cilium/routing-checks.ts'
 import { heldBack } from '../cilium/routing-values.ts'
 import { sysctlsWayBack } from '../cilium/sysctls.ts'
 import { valuesText } from '../cilium/values.ts'
@@ -132,6 +133,7 @@ function stagesFit(context: StepContext, now: Facts) {
         ]
       : []),
     ...(has('native-routing') ? [...oneSegment(now), podAddressesAllowed()] : []),
+    ...(has('native-routing') && keepsRange(inventory.cilium) ? [movedPodsForward()] : []),
     // The move's own checks have it.
     ...(!has('move') && (has('services') || has('native-routing')) ? nodePortsSame(now) : []),
   ]
