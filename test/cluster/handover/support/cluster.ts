@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { machine, tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { buildSync } from 'esbuild'
 import { afterAll, beforeAll, describe, expect } from 'vitest'
 import { mustRun } from '../../../../src/base/program.ts'
 import { canRunNodes } from '../../../../src/lab/host.ts'
@@ -16,6 +17,11 @@ function build() {
   built = mkdtempSync(join(tmpdir(), 'handover-'))
   const make = (command: string, ...args: string[]) => execFileSync(command, args, { cwd: built, stdio: 'pipe' })
   make('clang', '-O2', '-g', '-target', 'bpf', `-I/usr/include/${machine()}-linux-gnu`, '-c', `${support}/datapath.c`)
+  // Node would strip their types at each start, which takes longer than the rest of it.
+  buildSync({
+    entryPoints: ['agent', 'api-server', 'peer'].map((name) => `${support}/${name}.ts`),
+    ...{ bundle: true, platform: 'node', format: 'esm', outdir: built, outExtension: { '.js': '.mjs' } },
+  })
   for (const name of ['server', 'kubelet'])
     make(
       'openssl',
@@ -37,13 +43,13 @@ export function describeOnNodes(title: string, tests: () => void) {
 export const eventually = <T>(look: () => T) => expect.poll(look, { timeout: 30_000, interval: 50 })
 
 async function makeLan() {
-  const host = await makeHost()
+  const host = await makeHost(built)
   await host.sh(`ip link add lan up type bridge && ip address add ${lanAddress}/24 dev lan`)
   let peer: ReturnType<typeof host.start> | undefined
   return {
     ...host,
     ...{ name: 'outside', address: lanAddress },
-    peer: () => (peer ??= host.start('peer.ts', ['outside'])),
+    peer: () => (peer ??= host.start('peer', ['outside'])),
     // From the test's PID namespace: no other knows both hosts.
     plugIn: ({ pid }, port: string, index: number) =>
       mustRun([
@@ -60,7 +66,7 @@ const longLeaseMs = 600_000
 export async function makeCluster({ uplinkPeer = undefined } = {}) {
   const outside = await makeLan()
   const [api, ...nodes] = await Promise.all([
-    outside.start('api-server.ts', [built]),
+    outside.start('api-server', [built]),
     makeNode(0, outside, built, uplinkPeer),
     makeNode(1, outside, built),
   ])

@@ -8,7 +8,8 @@ import { connect } from './calls.ts'
 export const support = import.meta.dirname
 const env = { PATH: '/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin' }
 
-export async function makeHost() {
+/** @param built the folder that has the programs of this one as JavaScript */
+export async function makeHost(built: string) {
   // Its first process reaps orphans, and ends with its input.
   const first = ['sh', '-c', 'ip link set lo up && echo && cat; exit']
   const holder = spawn('unshare', ['--net', '--mount', '--pid', '--fork', '--mount-proc', ...first], { env })
@@ -45,8 +46,8 @@ export async function makeHost() {
     /** Where the test finds a file of this host. */
     path: (file: string) => `/proc/${holder.pid}/root${file}`,
     /** Starts a program of this folder that serves calls. `before`: the command that runs it. */
-    start(file: string, args: string[], before: string[] = []) {
-      const argv = [...enter, ...before, process.execPath, `${support}/${file}`, ...args]
+    start(name: string, args: string[], before: string[] = []) {
+      const argv = [...enter, ...before, process.execPath, `${built}/${name}.mjs`, ...args]
       return connect(spawn('nsenter', argv, { env, stdio: ['ignore', 'ignore', 'pipe', 'ipc'] }))
     },
   }

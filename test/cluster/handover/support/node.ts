@@ -63,7 +63,7 @@ export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPe
     nodes: { [own.name]: { k3s: { cni: { binDir: pluginFolder } } } },
   }
   const layout = layoutOf(facts, own.name, clusterRange, uplinkMtu)
-  const host = await makeHost()
+  const host = await makeHost(built)
   await host.must(['sh', `${support}/boot.sh`, support, built, pluginFolder, `https://${lanAddress}:6443`])
   await lan.plugIn(host, own.name, uplinkPeer)
   await host.sh(`ip address add ${own.address}/24 dev eth0 && ip link set eth0 up && ip route add default via ${lanAddress}
@@ -76,7 +76,7 @@ export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPe
     ...own,
     ...{ layout, uplinkMtu, router: routerOf(own.range), pods: [], hasFlannel: true, agent: undefined },
     json: async (command: string) => JSON.parse(await host.sh(command)),
-    peer: () => (peer ??= host.start('peer.ts', [own.name])),
+    peer: () => (peer ??= host.start('peer', [own.name])),
     /** What carries the pods, as the node has noted it. */
     network: () => lineOf('/run/cni-migrate-handover/network'),
     decision: () => lineOf('/var/lib/cni-migrate/handover/decision'),
@@ -117,7 +117,7 @@ export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPe
       }
       const container = `mount -t tmpfs none /usr/local/sbin; install "$0" /usr/local/sbin/cilium-dbg; exec "$@"`
       const before = ['unshare', '--mount', 'sh', '-ec', container, `${support}/cilium-dbg.sh`]
-      node.agent = await host.start('agent.ts', [JSON.stringify(settings)], before)
+      node.agent = await host.start('agent', [JSON.stringify(settings)], before)
       const pid = await node.agent.call('pid')
       await host.sh(`${containerFunctions}container agent-${pid} kube-system cilium-agent ${pid}`)
     },

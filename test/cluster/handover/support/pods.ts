@@ -118,7 +118,7 @@ export async function startPod(node: TestNode, name: string, { hostPort = 0, bef
   const pod = {
     ...{ name, id, lxc, node, address: result.ips[0].address.split('/')[0] },
     sh: (script: string) => node.must(['ip', 'netns', 'exec', name, 'sh', '-ec', script]),
-    peer: () => (program ??= node.start('peer.ts', [name], ['nsenter', `--net=${netns}`])),
+    peer: () => (program ??= node.start('peer', [name], ['nsenter', `--net=${netns}`])),
     async end() {
       await (await program)?.stop()
       node.pods.splice(node.pods.indexOf(pod), 1)
