@@ -146,7 +146,7 @@ function pairPicture(cut: readonly PairOutages[], story: RunStory, width: number
   const rowHeight = narrow ? 32 : 18
   return {
     width,
-    height: Math.max(1, cut.length) * rowHeight + 66,
+    height: (Math.max(1, cut.length) + (narrow ? 1 : 0)) * rowHeight + 66,
     marginLeft,
     marginRight,
     marginTop: 26,
@@ -158,7 +158,8 @@ function pairPicture(cut: readonly PairOutages[], story: RunStory, width: number
       label: null,
       tickSize: 0,
       tickFormat: (id: string) => shortened(id, marginLeft - 8),
-      ...(narrow ? { axis: null } : {}),
+      // The first name needs room below the labels of pauses.
+      ...(narrow ? { axis: null, paddingOuter: 0.7 } : {}),
       paddingInner: narrow ? 0.66 : 0.35,
     },
     marks: [
