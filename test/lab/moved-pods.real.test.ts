@@ -79,8 +79,10 @@ test("pods that 0.6.0 moved are mended to be as Cilium's own, and the rollback m
 
   await operator.must('rollback', '--yes')
   await operator.must('rollback', '--yes')
-  expect.soft(differences(await likenessOf(lab, moved), flannels)).toEqual({})
+  // The kernel sets it when a link gets a qdisc.
+  const queueLength = 'node.link.txqlen'
+  expect.soft(Object.keys(differences(await likenessOf(lab, moved), flannels))).toEqual([queueLength])
   const onFlannel = differences(await likenessOf(lab, started), flannels)
-  expect.soft(unexplained(onFlannel)).toEqual([])
+  expect.soft(unexplained(onFlannel, queueLength)).toEqual([])
   expect.soft(onFlannel).not.toHaveProperty(['pod.routes'])
 })
