@@ -3,9 +3,9 @@
  * (docs/measurements.md). Runs in its own network namespace, with both backends of iptables. Run it as root: npm run bench:rules
  */
 
+import { netfilterPurged } from '../src/cluster/cleanup/purge.ts'
 import { collect } from '../src/cluster/collect/collect.ts'
 import type { Facts } from '../src/cluster/facts/facts.ts'
-import { netfilterPurged } from '../src/cluster/netfilter/purge.ts'
 import { removalScript } from '../src/cluster/netfilter/removal.ts'
 import type { World } from '../src/cluster/steps/world.ts'
 import type { TaskContext } from '../src/engine/model.ts'

@@ -16,7 +16,7 @@ const packages = [
 
 const isUbuntu = existsSync('/etc/os-release') && /^ID=ubuntu$/m.test(readFileSync('/etc/os-release', 'utf8'))
 
-/** For the nodes of test/cluster/handover/support. */
+/** For the nodes of test/cluster/in-place/support. */
 const handoverPackages = [
   ['iproute2', '/usr/sbin/tc|/sbin/tc'],
   ['curl', '/usr/bin/curl'],

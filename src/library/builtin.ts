@@ -1,30 +1,31 @@
 /** Our own steps, by their ids. */
 
 import { z } from 'zod'
+import { reconnectSteps } from '../cluster/agents/reconnect-steps.ts'
 import { chartSteps } from '../cluster/chart/steps.ts'
-import { admissionSteps } from '../cluster/cilium/admission-steps.ts'
-import { installSteps } from '../cluster/cilium/install-steps.ts'
-import { nodesReachableSteps } from '../cluster/cilium/nodes-reachable.ts'
-import { reconnectSteps } from '../cluster/cilium/reconnect-steps.ts'
-import { recoverySteps } from '../cluster/cilium/recovery-steps.ts'
-import { toFlannelSteps } from '../cluster/cilium/to-flannel-steps.ts'
-import { valuesSteps } from '../cluster/cilium/values-steps.ts'
-import { waveSteps } from '../cluster/cilium/wave-steps.ts'
+import { flannelSteps } from '../cluster/cleanup/flannel-steps.ts'
+import { kubeRouterSteps } from '../cluster/cleanup/kube-router-steps.ts'
 import { backupSteps } from '../cluster/datastore/steps.ts'
-import { flannelSteps } from '../cluster/flannel/steps.ts'
-import { handoverSteps } from '../cluster/handover/steps.ts'
-import { rollingSteps } from '../cluster/k3s/rolling-steps.ts'
-import { k3sSteps } from '../cluster/k3s/steps.ts'
-import { kubeProxySteps } from '../cluster/kube-proxy/steps.ts'
-import { kubeRouterSteps } from '../cluster/kube-router/steps.ts'
+import { handoverSteps } from '../cluster/in-place/steps.ts'
+import { admissionSteps } from '../cluster/install/admission-steps.ts'
+import { installSteps } from '../cluster/install/steps.ts'
+import { rollingSteps } from '../cluster/k3s-restart/rolling-steps.ts'
+import { k3sSteps } from '../cluster/k3s-restart/steps.ts'
 import { loadBalancerSteps } from '../cluster/load-balancer/steps.ts'
-import { podSteps } from '../cluster/pods/steps.ts'
+import { podSteps } from '../cluster/pod-restart/steps.ts'
+import { toFlannelSteps } from '../cluster/pod-restart/to-flannel-steps.ts'
+import { waveSteps } from '../cluster/pod-restart/wave-steps.ts'
+import { quietSteps } from '../cluster/pods/steps.ts'
 import { policySteps } from '../cluster/policies/steps.ts'
 import { ciliumChecks } from '../cluster/preflight/cilium-steps.ts'
 import { clusterChecks } from '../cluster/preflight/cluster-steps.ts'
 import { nodeChecks } from '../cluster/preflight/node-steps.ts'
 import { podChecks } from '../cluster/preflight/pod-steps.ts'
+import { recoverySteps } from '../cluster/recovery/steps.ts'
+import { kubeProxySteps } from '../cluster/stages/kube-proxy-steps.ts'
+import { nodesReachableSteps } from '../cluster/stages/nodes-reachable.ts'
 import { stageSteps } from '../cluster/stages/steps.ts'
+import { valuesSteps } from '../cluster/stages/values-steps.ts'
 import type { Declaration, RollbackBody, StepBody, StepContext, StepTable, Wave } from '../cluster/steps/declare.ts'
 import { isDone as areDone, type Change, type Gate, type Recording } from '../cluster/steps/step.ts'
 import { stuckSteps } from '../cluster/stuck/steps.ts'
@@ -41,6 +42,7 @@ export const tables = [
   podChecks,
   outageSteps,
   backupSteps,
+  quietSteps,
   podSteps,
   policySteps,
   installSteps,

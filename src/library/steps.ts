@@ -1,8 +1,9 @@
 /** `cni-migrate/steps`: what our own runbooks are made of (docs/steps.md). Every name here keeps working in every later release. */
-export { unsettled } from '../cluster/cilium/recovery-steps.ts'
-export { isRouted } from '../cluster/cilium/release-change.ts'
-export { waves } from '../cluster/cilium/wave-steps.ts'
-export { isKubeProxyReplaced } from '../cluster/kube-proxy/steps.ts'
+
+export { isRouted } from '../cluster/agents/release-change.ts'
+export { waves } from '../cluster/steps/waves.ts'
+export { unsettled } from '../cluster/recovery/steps.ts'
+export { isKubeProxyReplaced } from '../cluster/stages/kube-proxy-steps.ts'
 export { type Stage, stagesOf } from '../cluster/stages/stages.ts'
 export { wavesOf } from '../cluster/stages/steps.ts'
 export { isNothingStuck } from '../cluster/stuck/steps.ts'

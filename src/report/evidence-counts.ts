@@ -1,6 +1,6 @@
+import type { OwnerName } from '../cluster/cleanup/owners.ts'
+import { purgeOf } from '../cluster/cleanup/purge.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
-import type { OwnerName } from '../cluster/netfilter/owners.ts'
-import { purgeOf } from '../cluster/netfilter/purge.ts'
 import { compareReachability } from '../cluster/probes/connectivity.ts'
 
 /** Connectivity and rules of the whole cluster, in numbers. */

@@ -1,5 +1,5 @@
 import { visible } from '../base/visible.ts'
-import { afterTrial, trialFinding } from '../cluster/cilium/trial.ts'
+import { afterTrial, trialFinding } from '../cluster/in-place/trial.ts'
 import { isRollbackNote } from '../cluster/steps/on-rollback.ts'
 import type { LockOwner } from '../engine/lock.ts'
 import { toDo } from '../engine/model.ts'

@@ -1,7 +1,7 @@
 import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
-import { afterTrial, trialFinding } from '../cluster/cilium/trial.ts'
+import { afterTrial, trialFinding } from '../cluster/in-place/trial.ts'
 import { level, type PairCompared, type PairSide } from '../evidence/baseline/compare-pairs.ts'
 import type { Change, Compared, PeriodsCompared } from '../evidence/baseline/compare-periods.ts'
 import type { Proportion, Rate } from '../evidence/statistics/intervals.ts'

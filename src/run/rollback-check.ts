@@ -1,5 +1,5 @@
 import { BlockedError } from '../base/errors.ts'
-import { ciliumInstalled, isUninstalledByUndo } from '../cluster/cilium/installed.ts'
+import { ciliumInstalled, isUninstalledByUndo } from '../cluster/agents/installed.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import type { Plan } from '../engine/model.ts'
 import type { RollbackStep } from '../engine/rollback.ts'

@@ -1,5 +1,6 @@
 import { globSync, readdirSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
+import { levels } from './cluster.ts'
 import { brokenRules, floors } from './floors.ts'
 
 test('no import goes upwards', () => {
@@ -28,8 +29,24 @@ test.each([
   expect(brokenRules('src/report/html/b.ts', `\n${line}\n`)).toEqual([])
 })
 
-test('subjects may use each other', () => {
-  expect(brokenRules('src/cluster/pods/b.ts', "import '../k3s/a.ts'")).toEqual([])
+test.each([
+  ['flannel', 'k3s', true],
+  ['in-place', 'k3s', true],
+  ['k3s', 'flannel', false],
+  ['cilium', 'guard', false],
+  ['in-place', 'pod-restart', false],
+  ['unlisted', 'facts', false],
+])('in src/cluster, %s may use %s: %s', (folder, used, isAllowed) => {
+  expect(brokenRules(`src/cluster/${folder}/b.ts`, `import '../${used}/a.ts'`)).toHaveLength(isAllowed ? 0 : 1)
+})
+
+const folders = levels.flatMap((level) => Object.entries(level))
+
+test('each folder of src/cluster names only folders below it, so none form a circle', () => {
+  const order = folders.map(([folder]) => folder)
+  expect(order.toSorted()).toEqual(readdirSync('src/cluster'))
+  for (const [at, [folder, uses]] of folders.entries())
+    expect(order.slice(at + 1), folder).toEqual(expect.arrayContaining(uses))
 })
 
 test('the product uses nothing of the tests', () => {

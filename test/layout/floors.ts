@@ -1,4 +1,5 @@
 import { join } from 'node:path/posix'
+import { folderOf, mayUse } from './cluster.ts'
 
 /** Top first. A file may use its own floor and those below it: docs/design.md#folders */
 export const floors = [
@@ -50,6 +51,8 @@ function problemOf(file: string, used: string): string | null {
     return forFleet.some((start) => used.startsWith(start)) ? null : 'is not the public library'
   if (used === executable || data.some((start) => used.startsWith(start))) return null
   if (floorOf(used) < 0) return 'is no part of the product'
+  const [from, to] = [folderOf(file), folderOf(used)]
+  if (from && to) return mayUse(from, to) ? null : `is not for ${from}/: see test/layout/cluster.ts`
   return floorOf(used) < floorOf(file) ? 'is on a higher floor' : null
 }
 

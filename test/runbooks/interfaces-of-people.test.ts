@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { devicesOf, mtuOf, vlanFilterOf } from '../../src/cluster/cilium/devices.ts'
-import { releaseChange } from '../../src/cluster/cilium/release-change.ts'
-import { ciliumValues } from '../../src/cluster/cilium/values.ts'
+import { releaseChange } from '../../src/cluster/agents/release-change.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
-import { k3sValues, valuesAtEnd } from '../../src/cluster/stages/ends.ts'
-import { isOn } from '../../src/cluster/stages/paths.ts'
 import { stagesOf } from '../../src/cluster/stages/stages.ts'
+import { devicesOf, mtuOf, vlanFilterOf } from '../../src/cluster/values/devices.ts'
+import { k3sValues, valuesAtEnd } from '../../src/cluster/values/ends.ts'
+import { isOn } from '../../src/cluster/values/paths.ts'
+import { ciliumValues } from '../../src/cluster/values/values.ts'
 import {
   type Change,
   link,

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { ciliumValues } from '../../src/cluster/cilium/values.ts'
+import { ciliumValues } from '../../src/cluster/values/values.ts'
 import { plan } from '../../src/engine/planner.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { keepInventory } from '../support/kept-facts.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import type { PoliciesMeanwhile } from '../../src/cluster/cilium/values.ts'
-import { waves } from '../../src/cluster/cilium/wave-steps.ts'
+import { waves } from '../../src/cluster/steps/waves.ts'
+import type { PoliciesMeanwhile } from '../../src/cluster/values/values.ts'
 import { plan } from '../../src/engine/planner.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { nodesAcceptPods } from '../../src/cluster/netfilter/checks.ts'
+import { nodesAcceptPods } from '../../src/cluster/preflight/netfilter-checks.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 import { both, eachIsTold, filter, flag, on, onServers, policy, rules } from './spoiled.ts'
 

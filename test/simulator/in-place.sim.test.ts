@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { Command } from '../../src/access/ssh/node.ts'
-import { holdMs } from '../../src/cluster/handover/switch-together.ts'
+import { holdMs } from '../../src/cluster/in-place/switch-together.ts'
 import { cutOff } from './cluster/evolve.ts'
 import { leases, runningSandboxes } from './cluster/handover.ts'
 import { differences, endStateOf } from './end-state.ts'

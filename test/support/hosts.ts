@@ -1,7 +1,7 @@
 import { stringify } from 'yaml'
-import type { Link } from '../../src/cluster/cilium/devices.ts'
 import type { Facts, NodeFacts } from '../../src/cluster/facts/facts.ts'
 import type { StepContext } from '../../src/cluster/steps/declare.ts'
+import type { Link } from '../../src/cluster/values/devices.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'

@@ -2,8 +2,9 @@
  * Values that the chart renders, and that Cilium then refuses or ignores. Each source is a file of github.com/cilium/cilium, read
  * at 1.19.4, and on the main branch where 1.16 and 1.18 left it and two months after 1.19 did.
  */
-import { valueAt } from '../cilium/value-checks.ts'
-import { isOn, type Values } from '../stages/paths.ts'
+
+import { isOn, type Values } from '../values/paths.ts'
+import { valueAt } from '../values/value-checks.ts'
 
 /** What is wrong with one key. */
 export interface Problem {

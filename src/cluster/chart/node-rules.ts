@@ -1,14 +1,14 @@
 /** Values that these nodes' kernels or network can't carry. */
 import semver from 'semver'
-import { isNamed, wordsAt } from '../cilium/devices.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
-import { valueAt } from '../cilium/value-checks.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { NodeFacts } from '../facts/facts.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
-import { isOn, type Values } from '../stages/paths.ts'
 import type { StepContext } from '../steps/declare.ts'
 import { firstFew } from '../steps/finding.ts'
+import { isNamed, wordsAt } from '../values/devices.ts'
+import { isOn, type Values } from '../values/paths.ts'
+import { valueAt } from '../values/value-checks.ts'
 import { type Problem, usesBbr } from './agent-rules.ts'
 
 /** Cilium's Documentation/operations/performance/tuning.rst and system_requirements.rst. */

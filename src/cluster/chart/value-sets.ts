@@ -2,12 +2,12 @@
 import { digestOf } from '../../engine/json.ts'
 import { type CiliumSettings, keepsRange } from '../../inventory/schema.ts'
 import { isMigrated } from '../cilium/health.ts'
-import { ciliumImages } from '../cilium/images.ts'
-import { plannedChart } from '../cilium/installers.ts'
-import { type CiliumStage, ciliumValues } from '../cilium/values.ts'
-import type { Values } from '../stages/paths.ts'
+import { plannedChart } from '../release/installers.ts'
 import { stagesOf } from '../stages/stages.ts'
 import type { StepContext } from '../steps/declare.ts'
+import { ciliumImages } from '../values/images.ts'
+import type { Values } from '../values/paths.ts'
+import { type CiliumStage, ciliumValues } from '../values/values.ts'
 import type { Rendering } from './facts.ts'
 
 export interface ValueSet {

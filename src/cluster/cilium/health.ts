@@ -1,9 +1,8 @@
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { switchesFlannelOff } from '../flannel/flags.ts'
-import { admittedLabel, hasLabels, labelsOf } from './labels.ts'
+import { admittedLabel, hasLabels, labelsOf, stageAnnotation } from './labels.ts'
 import { type RoutingMode, sameValues } from './routing-values.ts'
-import { stageAnnotation } from './values.ts'
 
 /*
  * What is wrong with Cilium, in a phrase that a person reads while waiting; null: nothing.

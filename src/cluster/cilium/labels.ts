@@ -34,3 +34,9 @@ export function withLabels(facts: Facts, target: string, labels: Labels): Facts 
   )
   return { ...facts, kube: { ...facts.kube, nodes } }
 }
+
+/**
+ * An annotation of the agents' pods. It changes with each stage, which makes Kubernetes restart the agents: a change of
+ * chart values alone does not (docs/facts/cilium.md#changed-values).
+ */
+export const stageAnnotation = 'cni-migrate.io/stage'

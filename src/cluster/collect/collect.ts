@@ -10,14 +10,14 @@ import type { NodeFacts, NodeFamily, NodePart } from '../facts/facts.ts'
 import type { About, Family, Part } from '../facts/family.ts'
 import { parseSections, type Sections } from '../facts/sections.ts'
 import { guardsFamily } from '../guard/facts.ts'
-import { handoverFamily } from '../handover/facts.ts'
-import { interfacesFamily } from '../handover/interfaces.ts'
-import { movedFamily } from '../handover/moved-pods.ts'
 import { firewallFamily } from '../host/firewall.ts'
 import { clockOffsetIn, hostFamily } from '../host/host.ts'
 import { kernelFamily } from '../host/kernel.ts'
 import { networkFamily } from '../host/network.ts'
 import { upkeepFamily } from '../host/upkeep.ts'
+import { handoverFamily } from '../in-place/facts.ts'
+import { interfacesFamily } from '../in-place/interfaces.ts'
+import { movedFamily } from '../in-place/moved-pods.ts'
 import { cniDirsPart, k3sFamily } from '../k3s/facts.ts'
 import { unitFamily } from '../k3s/unit.ts'
 import { iptablesPart, netfilterFamily } from '../netfilter/facts.ts'
@@ -58,7 +58,7 @@ export const isNodePart = (name: string): name is NodePart => Object.hasOwn(part
 const maxOutputBytes = 32 * 1024 ** 2
 
 const prelude = shellFile(import.meta.url, '../facts/prelude.sh')
-const findK3s = shellFile(import.meta.url, '../k3s/find-k3s.sh')
+const findK3s = shellFile(import.meta.url, '../facts/find-k3s.sh')
 
 /** The script that reads these families and parts. */
 export function collectScript(wanted: readonly (NodeFamily | NodePart)[]): string {

@@ -7,7 +7,7 @@
 . ./list-network.sh
 . ../cilium/find-agent.sh
 . ../cilium/sysctl-file.sh
-. ../cilium/sysctls.sh
+. ../host/sysctls.sh
 . ../netfilter/restorer.sh
 . ../netfilter/whole-rules.sh
 set -u

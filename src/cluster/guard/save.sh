@@ -5,7 +5,7 @@
 
 . ./list-network.sh
 . ../cilium/sysctl-file.sh
-. ../cilium/sysctls.sh
+. ../host/sysctls.sh
 . ../netfilter/programs.sh
 . ../netfilter/whole-rules.sh
 set -eu

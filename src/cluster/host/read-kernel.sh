@@ -2,7 +2,7 @@
 # Facts "kernel": options, modules, file systems, settings and drivers that Cilium depends on.
 # Runs after facts/prelude.sh. Changes nothing.
 
-. ../cilium/sysctls.sh
+. ./sysctls.sh
 # Options that are built in, or always part of another.
 kernel_built_in='BPF BPF_SYSCALL BPF_JIT NET_CLS_ACT CRYPTO_SHA1 CRYPTO_USER_API_HASH CGROUPS CGROUP_BPF PERF_EVENTS
   SCHEDSTATS FIB_RULES NETFILTER_XT_TARGET_MARK'

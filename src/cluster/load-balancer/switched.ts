@@ -4,9 +4,9 @@ import { z } from 'zod'
 import type { KindRef, KubeApi, KubeObject } from '../../access/kube/api.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
-import { valueAt } from '../cilium/value-checks.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
+import { valueAt } from '../values/value-checks.ts'
 import { formerAnnotation, kinds, type Named, noNode, titleOf } from './names.ts'
 
 interface Switch {

@@ -5,7 +5,7 @@
 . ./programs.sh
 # As for K3s, the configuration files count first, in their order, and the command line last.
 prefers_bundled() (
-. ../k3s/find-k3s.sh
+. ../facts/find-k3s.sh
   {
     for file in "$k3s_config" "$k3s_config.d"/*.[yY][mM][lL] "$k3s_config.d"/*.[yY][aA][mM][lL]; do echo "$file"; done | sort |
       while read -r file; do

@@ -2,13 +2,9 @@ import type { z } from 'zod'
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
+import { releaseChange, values } from '../agents/release-change.ts'
 import { agentsEverywhere } from '../cilium/agent-checks.ts'
-import { devicesFit } from '../cilium/device-checks.ts'
-import { imagesUsable } from '../cilium/images.ts'
-import { knownFaults } from '../cilium/known-faults.ts'
-import { serviceLbBypassed } from '../cilium/local-addresses.ts'
-import { hostPorts } from '../cilium/pod-checks.ts'
-import { releaseChange, values } from '../cilium/release-change.ts'
+import type { Facts } from '../facts/facts.ts'
 import {
   agentsAdmitted,
   ciliumRemovable,
@@ -16,18 +12,22 @@ import {
   kubernetesTested,
   noOtherCilium,
   releaseChangeable,
-} from '../cilium/release-checks.ts'
-import { routedByTunnel, routingValuesSafe } from '../cilium/routing-checks.ts'
-import { valuesSafe } from '../cilium/value-checks.ts'
-import { cniDirsAgree } from '../cni/checks.ts'
-import type { Facts } from '../facts/facts.ts'
-import { apiWithoutServices, servicesSafe } from '../kube-proxy/checks.ts'
-import { limitsWithoutKubeProxy } from '../kube-proxy/limits.ts'
-import { ciliumNodePorts } from '../kube-proxy/node-ports.ts'
-import { webhooksReachable } from '../pods/checks.ts'
+} from '../release/checks.ts'
 import { type StepTable, withOptions } from '../steps/declare.ts'
 import { preflightGate } from '../steps/step.ts'
+import { devicesFit } from '../values/device-checks.ts'
+import { imagesUsable } from '../values/images.ts'
+import { knownFaults } from '../values/known-faults.ts'
+import { ciliumNodePorts } from '../values/node-ports.ts'
+import { routedByTunnel, routingValuesSafe } from '../values/routing-checks.ts'
+import { valuesSafe } from '../values/value-checks.ts'
+import { cniDirsAgree } from './cni-checks.ts'
 import { apiPaths } from './goal.ts'
+import { hostPorts } from './host-ports.ts'
+import { apiWithoutServices, servicesSafe } from './kube-proxy-checks.ts'
+import { limitsWithoutKubeProxy } from './kube-proxy-limits.ts'
+import { serviceLbBypassed } from './local-addresses.ts'
+import { webhooksReachable } from './pod-checks.ts'
 
 function releaseFitsNodes(facts: Facts, inventory: Inventory, wanted: z.output<typeof values>): Finding[] {
   if (facts.kube.cilium.chart === null) return []

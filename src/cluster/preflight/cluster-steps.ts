@@ -1,9 +1,7 @@
 import type { Inventory } from '../../inventory/schema.ts'
-import { noMoveInPlace } from '../cilium/trial.ts'
 import { datastoreReady, oneDatastore } from '../datastore/checks.ts'
-import { flannelOverVxlan } from '../flannel/checks.ts'
 import { flannelOn, withoutFlannel } from '../flannel/flags.ts'
-import { filesLeftAlone, networkdKeepsRoutes, noAutomaticUpgrades } from '../host/host-checks.ts'
+import { noMoveInPlace } from '../in-place/trial.ts'
 import {
   containerdOwn,
   containersSurviveStop,
@@ -23,10 +21,12 @@ import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { agentFlags, flagsEditable, flagsInForce, flagsSupported, serverFlagsAgree } from '../k3s/flag-checks.ts'
 import { withoutKubeProxy } from '../k3s/service-flags.ts'
 import { controllerOff } from '../kube-router/checks.ts'
-import { gitopsPaused } from '../pods/checks.ts'
 import { type StepTable, withOptions } from '../steps/declare.ts'
 import { type Gate, preflightGate } from '../steps/step.ts'
+import { flannelOverVxlan } from './flannel-checks.ts'
 import { apiPaths, type Goal, goal, goals, timed } from './goal.ts'
+import { filesLeftAlone, networkdKeepsRoutes, noAutomaticUpgrades } from './host-checks.ts'
+import { gitopsPaused } from './pod-checks.ts'
 
 const ifLeftOut: Record<Goal, string> = {
   cilium: 'A node left out would keep flannel.',

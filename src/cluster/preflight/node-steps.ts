@@ -1,12 +1,6 @@
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import { type Inventory, keepsRange } from '../../inventory/schema.ts'
-import { devicesFit } from '../cilium/device-checks.ts'
-import { localAddressesReached, serviceLbBypassed } from '../cilium/local-addresses.ts'
-import { mtuFits } from '../cilium/mtu-checks.ts'
-import { podsInRange, rangeLargeEnough, rangesFree } from '../cilium/pod-range-checks.ts'
-import { ciliumValues } from '../cilium/values.ts'
 import type { Facts } from '../facts/facts.ts'
-import { clocksAgree, diskSpaceFree, namesResolve } from '../host/host-checks.ts'
 import {
   bpfMounted,
   cgroupV2,
@@ -16,17 +10,23 @@ import {
   kernelVersion,
   rpFilter,
 } from '../host/kernel-checks.ts'
-import { firewallOpen, oneSegment, portsOpen, sameUplink, tunnelStaysInTailscale } from '../host/network-checks.ts'
 import { programsInstalled } from '../host/programs.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
-import { firewalldLetsCiliumServe, localServices } from '../kube-proxy/checks.ts'
-import { limitsWithoutKubeProxy } from '../kube-proxy/limits.ts'
-import { nodePortsFit } from '../kube-proxy/node-ports.ts'
-import { foreignRules, nodesAcceptPods, oneIptablesBackend, rulesOfIptablesOnly } from '../netfilter/checks.ts'
 import { policiesEnforcedNow } from '../policies/checks.ts'
 import { besideFlannel, type StepTable, withOptions } from '../steps/declare.ts'
 import { preflightGate } from '../steps/step.ts'
+import { devicesFit } from '../values/device-checks.ts'
+import { mtuFits } from '../values/mtu-checks.ts'
+import { nodePortsFit } from '../values/node-ports.ts'
+import { podsInRange, rangeLargeEnough, rangesFree } from '../values/pod-range-checks.ts'
+import { ciliumValues } from '../values/values.ts'
 import { goal, goals, timed } from './goal.ts'
+import { clocksAgree, diskSpaceFree, namesResolve } from './host-checks.ts'
+import { firewalldLetsCiliumServe, localServices } from './kube-proxy-checks.ts'
+import { limitsWithoutKubeProxy } from './kube-proxy-limits.ts'
+import { localAddressesReached, serviceLbBypassed } from './local-addresses.ts'
+import { foreignRules, nodesAcceptPods, oneIptablesBackend, rulesOfIptablesOnly } from './netfilter-checks.ts'
+import { firewallOpen, oneSegment, portsOpen, sameUplink, tunnelStaysInTailscale } from './network-checks.ts'
 
 function valuesFitNodes(facts: Facts, inventory: Inventory): Finding[] {
   const found = mtuFits(facts, inventory)

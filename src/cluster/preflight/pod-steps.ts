@@ -1,16 +1,16 @@
 import { keepsRange } from '../../inventory/schema.ts'
-import { oldRangeUnused } from '../cilium/old-range.ts'
-import { hostPorts } from '../cilium/pod-checks.ts'
-import { cniFolderReady, noOtherPlugins } from '../cni/checks.ts'
-import { stickyServices } from '../kube-proxy/checks.ts'
-import { dnsCaches, nfsThroughServices, webhooksReachable } from '../pods/checks.ts'
-import { podsCanRestart, podsKeepRunning } from '../pods/move-checks.ts'
-import { networkNeedsMet } from '../pods/network-needs.ts'
+import { networkNeedsMet } from '../in-place/network-needs.ts'
 import { hostNetworkPeers, pingUnderPolicies, policiesSame, sctpGetsThrough } from '../policies/checks.ts'
 import { nodePortsSame } from '../policies/node-ports.ts'
 import { type StepTable, withOptions } from '../steps/declare.ts'
 import { preflightGate } from '../steps/step.ts'
+import { cniFolderReady, noOtherPlugins } from './cni-checks.ts'
 import { goals } from './goal.ts'
+import { hostPorts } from './host-ports.ts'
+import { stickyServices } from './kube-proxy-checks.ts'
+import { podsCanRestart, podsKeepRunning } from './move-checks.ts'
+import { oldRangeUnused } from './old-range.ts'
+import { dnsCaches, nfsThroughServices, webhooksReachable } from './pod-checks.ts'
 
 export const podChecks = {
   'pods-can-move': withOptions(

@@ -1,10 +1,10 @@
 /** Ways that Cilium closes by its nature, and that the plan has named. They warn, and hold up no switch. Pure. */
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
-import { servesBalancersBesideKubeProxy } from '../cilium/node-addresses.ts'
 import type { Facts } from '../facts/facts.ts'
 import { guardedDoors } from '../policies/node-ports.ts'
 import { about, firstFew } from '../steps/finding.ts'
+import { servesBalancersBesideKubeProxy } from '../values/node-addresses.ts'
 import type { Way } from './facts.ts'
 import { nodeAddress, podName } from './pairs.ts'
 

@@ -1,11 +1,11 @@
 /** Cilium's programs read their settings only when they start. */
 import { z } from 'zod'
 import type { Operation, TaskContext } from '../../engine/model.ts'
-import { recreateAgent } from '../cilium/agents-restarted.ts'
+import { recreateAgent } from '../agents/agents-restarted.ts'
 import { sameValues } from '../cilium/routing-values.ts'
-import { type ReleaseRef, setValues, valuesInForce } from '../cilium/values-set.ts'
 import type { Facts } from '../facts/facts.ts'
 import { underGuard } from '../guard/under-guard.ts'
+import { type ReleaseRef, setValues, valuesInForce } from '../release/values-set.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'

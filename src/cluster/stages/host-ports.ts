@@ -2,10 +2,10 @@
 import { z } from 'zod'
 import { mustRun, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import { valueAt } from '../cilium/value-checks.ts'
 import { flannelNetwork } from '../flannel/names.ts'
 import { onRollback } from '../steps/on-rollback.ts'
-import type { Values } from './paths.ts'
+import type { Values } from '../values/paths.ts'
+import { valueAt } from '../values/value-checks.ts'
 
 const againScript = shellFile(import.meta.url, './portmap-again.sh')
 

@@ -2,12 +2,12 @@
 import { mustRun, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Operation } from '../../engine/model.ts'
-import { needsDevices } from '../cilium/devices.ts'
-import { valueAt } from '../cilium/value-checks.ts'
 import type { Facts } from '../facts/facts.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import type { World } from '../steps/world.ts'
-import { isOn, type Values } from './paths.ts'
+import { needsDevices } from '../values/devices.ts'
+import { isOn, type Values } from '../values/paths.ts'
+import { valueAt } from '../values/value-checks.ts'
 
 const meanwhileScript = shellFile(import.meta.url, './meanwhile.sh')
 

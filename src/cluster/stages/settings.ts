@@ -1,7 +1,7 @@
 /** Which changes of values leave the way of packets as it is. Every other change is a stage of its own, or not proved. */
 import { isDeepStrictEqual } from 'node:util'
-import { valueAt } from '../cilium/value-checks.ts'
-import { differences, isOn, isUnder, type Values } from './paths.ts'
+import { differences, isOn, isUnder, type Values } from '../values/paths.ts'
+import { valueAt } from '../values/value-checks.ts'
 
 /** How the chart's pods are run and watched, and what the move sets and Cilium then finds by itself. */
 const harmless = [

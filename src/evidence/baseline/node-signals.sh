@@ -3,7 +3,7 @@
 # $1: since when, in seconds since 1970 by the node's clock. Prints sections, as facts do.
 
 . ../../cluster/facts/prelude.sh
-. ../../cluster/k3s/find-k3s.sh
+. ../../cluster/facts/find-k3s.sh
 
 since=$1
 lock_journal() {

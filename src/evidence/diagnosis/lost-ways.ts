@@ -1,7 +1,6 @@
 /** Why a way into or out of the cluster is lost. A cause is named only if the facts show it. */
 
 import { podsBehind } from '../../access/kube/services.ts'
-import { whyNodesCutOff } from '../../cluster/cilium/node-addresses.ts'
 import { isInCidr } from '../../cluster/facts/cidr.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { ciliumOf, kubeRouter } from '../../cluster/policies/enforcers.ts'
@@ -12,6 +11,7 @@ import { type Backend, backendsOf, nodeEnd } from '../../cluster/probes/pair-pol
 import { podName } from '../../cluster/probes/pairs.ts'
 import type { Cause, Explain } from '../../cluster/probes/ways-kept.ts'
 import { firstFew } from '../../cluster/steps/finding.ts'
+import { whyNodesCutOff } from '../../cluster/values/node-addresses.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import { staleOf } from './stale-host-ports.ts'
 

@@ -1,4 +1,4 @@
-import { nodesSparedNow, servicesAtNodes } from '../../cluster/cilium/node-addresses.ts'
+import { nodesSparedNow, servicesAtNodes } from '../../cluster/values/node-addresses.ts'
 import { notFound, point, type Rule } from './diagnosis.ts'
 
 /** docs/facts/versions.md#the-addresses-of-the-nodes */

@@ -1,4 +1,4 @@
-import { refusedServices as servicesRefusedOn } from '../../cluster/kube-proxy/stale-refusals.ts'
+import { refusedServices as servicesRefusedOn } from '../../cluster/cleanup/stale-refusals.ts'
 import { notFound, point, type Rule } from './diagnosis.ts'
 
 /** docs/facts/kube-router.md#sync */

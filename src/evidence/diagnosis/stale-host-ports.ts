@@ -1,7 +1,7 @@
+import { staleHostPortRules } from '../../cluster/cleanup/owners.ts'
 import type { Facts, NodeFacts } from '../../cluster/facts/facts.ts'
 import { flannelNetwork } from '../../cluster/flannel/names.ts'
 import { rulesetNames } from '../../cluster/netfilter/facts.ts'
-import { staleHostPortRules } from '../../cluster/netfilter/owners.ts'
 import { type Rule as IptablesRule, parse, wordsOf } from '../../cluster/netfilter/ruleset.ts'
 import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
 

@@ -1,5 +1,4 @@
 import type { NodeFacts } from '../../cluster/facts/facts.ts'
-import { isForeign, isKubernetesChain } from '../../cluster/netfilter/checks.ts'
 import {
   chainsOf,
   parse,
@@ -10,6 +9,7 @@ import {
   targetOf,
   wordsOf,
 } from '../../cluster/netfilter/ruleset.ts'
+import { isForeign, isKubernetesChain } from '../../cluster/preflight/netfilter-checks.ts'
 import type { OwnFile } from '../node.ts'
 import { type Addresses, labRange } from './addresses.ts'
 

@@ -37,7 +37,7 @@ look; ${namesakes} look; ${agent}; look; echo $pid`,
     ['runs only its programs', agent, 'f1 cilium-dbg\nf1 bpftool\n'],
     ['runs nothing while it is down', '', ''],
   ])('the switch %s', (_, start, ran) => {
-    const script = `${source('handover/node/connections.sh')}\nin_agent cilium-dbg; in_agent bpftool; cat /run/ran`
+    const script = `${source('in-place/node/connections.sh')}\nin_agent cilium-dbg; in_agent bpftool; cat /run/ran`
     expect(onContainerHost(`${namesakes}${start}\nsh -c "$SCRIPT"`, { SCRIPT: script })).toBe(ran)
   })
 
@@ -48,7 +48,7 @@ look; ${namesakes} look; ${agent}; look; echo $pid`,
     const k3s = `printf '#!/bin/sh\\ncase $2 in ps) echo a1 ;; exec) echo $4 >> /run/ran ;; esac\\n' > /mnt/bin/k3s; chmod +x /mnt/bin/k3s`
     for (const script of [
       `emit() { shift; "$@"; }\n${source('policies/read-endpoints.sh')}`,
-      source('cilium/apply-policies-again.sh'),
+      source('agents/apply-policies-again.sh'),
     ]) {
       const said = onContainerHost(`${namesakes}${start}\n${k3s}\nsh -c "$SCRIPT" || :; sort -u /run/ran`, {
         SCRIPT: script,

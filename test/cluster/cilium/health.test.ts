@@ -1,7 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { agentProblem, ciliumProblem, routingProblem } from '../../../src/cluster/cilium/health.ts'
-import { admittedLabel } from '../../../src/cluster/cilium/labels.ts'
-import { stageAnnotation } from '../../../src/cluster/cilium/values.ts'
+import { admittedLabel, stageAnnotation } from '../../../src/cluster/cilium/labels.ts'
 import { route, routedFacts } from '../../support/routed-facts.ts'
 import { someFacts } from '../../support/some-facts.ts'
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { factsSchema, nodeFactsSchema } from '../../../src/cluster/collect/schema.ts'
 import { k3sFlags } from '../../../src/cluster/k3s/flags.ts'
-import { k3sStopped } from '../../../src/cluster/k3s/stop-start-restart.ts'
+import { k3sStopped } from '../../../src/cluster/k3s-restart/stop-start-restart.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 const node = someFacts().nodes.s1

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { expect, test, vi } from 'vitest'
 import { collect } from '../../../src/cluster/collect/collect.ts'
-import { rulesOfIptablesOnly } from '../../../src/cluster/netfilter/checks.ts'
+import { rulesOfIptablesOnly } from '../../../src/cluster/preflight/netfilter-checks.ts'
 import { someFacts, someNode } from '../../support/some-facts.ts'
 import { machine, noMachine } from '../collect/machine.ts'
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { UnreachableError } from '../../../src/access/ssh/errors.ts'
 import type { Command } from '../../../src/access/ssh/node.ts'
-import { recreatePods } from '../../../src/cluster/pods/recreate.ts'
+import { recreatePods } from '../../../src/cluster/pod-restart/recreate.ts'
 import { type Pod, turnsOf } from '../../../src/cluster/pods/turns.ts'
 import type { World } from '../../../src/cluster/steps/world.ts'
 import { ToyClock } from '../../engine/toy/clock.ts'

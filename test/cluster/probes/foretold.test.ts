@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { localAddressesReached, serviceLbBypassed } from '../../../src/cluster/cilium/local-addresses.ts'
-import { limitsWithoutKubeProxy } from '../../../src/cluster/kube-proxy/limits.ts'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
+import { limitsWithoutKubeProxy } from '../../../src/cluster/preflight/kube-proxy-limits.ts'
+import { localAddressesReached, serviceLbBypassed } from '../../../src/cluster/preflight/local-addresses.ts'
 import { waysKept } from '../../../src/cluster/probes/ways-kept.ts'
 import { defaultK3s, withWays } from './some-ways.ts'
 

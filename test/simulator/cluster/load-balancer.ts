@@ -1,7 +1,7 @@
 /** MetalLB, and Cilium's LB-IPAM and L2 announcements, each with its delay: docs/facts/load-balancer.md. Only after `installMetalLb`. */
 import { isDeepStrictEqual } from 'node:util'
 import type { KubeObject } from '../../../src/access/kube/api.ts'
-import { valueAt } from '../../../src/cluster/cilium/value-checks.ts'
+import { valueAt } from '../../../src/cluster/values/value-checks.ts'
 import { announcedBySpeaker, metalLbProgram, speakerRights } from '../../support/metallb-objects.ts'
 import { configKey } from './cilium.ts'
 import { due } from './schedule.ts'

@@ -1,4 +1,4 @@
-/** The commands of src/cluster/handover/node/main.sh, and the facts `handover`. */
+/** The commands of src/cluster/in-place/node/main.sh, and the facts `handover`. */
 import { sha256 } from '../../../src/engine/json.ts'
 import { adopt, hostMark, makeBridge, markHost, release, runningSandboxes, syncLeases } from '../cluster/handover.ts'
 import { adoptingConflist, putFile, removeLink } from '../cluster/k3s.ts'

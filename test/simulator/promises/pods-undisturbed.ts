@@ -1,4 +1,4 @@
-import { holdMs } from '../../../src/cluster/handover/switch-together.ts'
+import { holdMs } from '../../../src/cluster/in-place/switch-together.ts'
 import type { Sighting } from '../sighting.ts'
 import type { EnginePromise } from './promise.ts'
 

@@ -11,7 +11,7 @@ import { parseIpsets } from '../../../../src/cluster/netfilter/ipset.ts'
 import type { World } from '../../../../src/cluster/steps/world.ts'
 import type { LockOwner } from '../../../../src/engine/lock.ts'
 
-const restoreScript = shellFile(import.meta.url, '../../../../src/cluster/netfilter/restore-rules.sh')
+const restoreScript = shellFile(import.meta.url, '../../../../src/cluster/cleanup/restore-rules.sh')
 
 /** Things done in an order in which no run does them, and what each came to. */
 export interface Turn {

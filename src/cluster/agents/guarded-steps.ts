@@ -1,0 +1,23 @@
+import { ciliumTables } from '../cleanup/cilium.ts'
+import { type AgentInUndo, guarded } from '../guard/guarded.ts'
+import type { ChangeBody } from '../steps/step.ts'
+import { isUninstalledByUndo } from './installed.ts'
+
+/** For every step that starts Cilium's agents: in the field report, a first try cut two of three servers off the network. */
+export const guardedAgents = <Step extends ChangeBody>(
+  step: Step,
+  // Undo needs the agent unless it uninstalls Cilium.
+  agentInUndo: (change: unknown) => AgentInUndo = (change) => (isUninstalledByUndo(change) ? 'taken-away' : 'needed'),
+): Step =>
+  guarded(step, {
+    scope: () => ({ agent: true, tables: [] }),
+    does: "stops Cilium's agent and keeps it stopped, removes what Cilium added, and restores its own interfaces, addresses, routes and rules",
+    agentInUndo,
+  })
+
+/** For steps that remove what Cilium left: rules and interfaces. */
+export const guardedLeftovers = <Step extends ChangeBody>(step: Step): Step =>
+  guarded(step, {
+    scope: (change) => ({ agent: false, tables: ciliumTables(change) }),
+    does: 'restores the tables that rules were removed from, with their ipsets, and its own interfaces, addresses and routes',
+  })

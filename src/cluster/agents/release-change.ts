@@ -1,0 +1,72 @@
+/** The values that a release of Cilium has, and those that it shall have. */
+
+import { z } from 'zod'
+import { parseYaml, rewritten } from '../../base/yaml-text.ts'
+import { CLUSTER } from '../../engine/model.ts'
+import { keepsRange } from '../../inventory/schema.ts'
+import { ciliumPodRange } from '../cilium/kept-range.ts'
+import { configProblem, edited, routingOf, sameValues, withRouting, withServices } from '../cilium/routing-values.ts'
+import type { Facts } from '../facts/facts.ts'
+import { kubeProxyRuns } from '../k3s/service-flags.ts'
+import { plannedChart } from '../release/installers.ts'
+import type { ReleaseRef } from '../release/values-set.ts'
+import type { StepContext } from '../steps/declare.ts'
+import { lackingValues } from '../values/node-addresses.ts'
+import { servicesByCilium, withServingDevices } from '../values/values.ts'
+import { ciliumAgentsRestarted } from './agents-restarted.ts'
+
+/** `repaired`: a tunnel, and Cilium replaces kube-proxy exactly when K3s runs without it. */
+export const routing = z.enum(['native', 'tunnel', 'repaired'])
+export type Routing = z.output<typeof routing>
+
+/** `services`: Cilium serves all Services. */
+export const values = z.enum([...routing.options, 'services'])
+type Values = z.output<typeof values>
+
+export interface ReleaseChange {
+  release: ReleaseRef
+  before: string
+  after: string
+}
+
+/** Agents do not have this flag: they take it from the servers. */
+const runsWithoutKubeProxy = (facts: Facts): boolean =>
+  Object.values(facts.nodes).some(({ k3s }) => k3s.flags['disable-kube-proxy']?.value === 'true')
+
+function changed(before: string, { inventory, facts }: StepContext, wanted: Values): string {
+  const range = { podCidr: ciliumPodRange(facts, inventory.cilium.podCidr), isKept: keepsRange(inventory.cilium) }
+  if (wanted === 'services') {
+    const after = edited(withServices(before, servicesByCilium(facts)), lackingValues(facts, inventory.cilium.version))
+    return kubeProxyRuns(facts) ? rewritten(after, withServingDevices(inventory, facts, parseYaml(after))) : after
+  }
+  if (wanted === 'repaired')
+    return withRouting(before, { mode: 'tunnel', ...range, kubeProxyReplacement: runsWithoutKubeProxy(facts) })
+  return withRouting(before, { mode: wanted, ...range })
+}
+
+/** With the version that is installed. */
+export const releaseOf = ({ inventory: { cilium }, facts }: StepContext): ReleaseRef => ({
+  install: cilium.install,
+  chart: plannedChart(cilium.chart),
+  version: facts.kube.cilium.chart?.version ?? cilium.version,
+})
+
+export function releaseChange(context: StepContext, wanted: Values): ReleaseChange {
+  const before = context.facts.kube.cilium.chart?.values ?? ''
+  return { release: releaseOf(context), before, after: changed(before, context, wanted) }
+}
+
+/** Whether the release and its ConfigMap have these values. */
+export function hasValues(context: StepContext, wanted: Values): boolean {
+  const { before, after } = releaseChange(context, wanted)
+  const { chart, config } = context.facts.kube.cilium
+  return chart !== null && sameValues(before, after) && configProblem(config, after) === null
+}
+
+/** Whether release, ConfigMap, agents and nodes are all in this mode. */
+export const isRouted = (context: StepContext, wanted: Routing): boolean =>
+  hasValues(context, wanted) &&
+  ciliumAgentsRestarted.diff(context.facts, CLUSTER, {
+    ...routingOf(releaseChange(context, wanted).after),
+    outdated: [],
+  }) === null

@@ -1,0 +1,144 @@
+/** Which network carries a node's pods. Pure. */
+import type { Finding } from '../../engine/model.ts'
+import { keepsRange } from '../../inventory/schema.ts'
+import type { Facts } from '../facts/facts.ts'
+import type { Sandbox } from '../pods/containerd.ts'
+import { hasEnded, unreadProblem, waitingProblem } from '../pods/readiness.ts'
+import { type Pod, podName } from '../pods/turns.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import { readAgentLog } from './agent-checks.ts'
+import { routingProblem, tunnelProblem } from './health.ts'
+import { networkOf } from './kept-range.ts'
+
+export type Network = 'cilium' | 'flannel'
+
+/** Ready sandboxes on this network. Pods with hostNetwork have no network namespace, and never move. */
+export function sandboxesOn(facts: Facts, target: string, network: Network, podCidr: string): Sandbox[] {
+  const node = facts.nodes[target]
+  return (
+    node?.sandboxes?.filter((one) => one.ready && one.netns !== null && networkOf(node, one, podCidr) === network) ?? []
+  )
+}
+
+/**
+ * Why the pods of a node are not all on this network, or null. Each pod is compared with its sandbox, because the API
+ * can be late. A pod without a sandbox is on no network: nobody waits for one that never starts.
+ * @param ready pods that must be ready, as `namespace/name`
+ */
+export function podsProblem(
+  facts: Facts,
+  target: string,
+  network: Network,
+  podCidr: string,
+  ready: readonly string[],
+): string | null {
+  const unread = unreadProblem(facts, target)
+  if (unread !== null) return unread
+  const left = sandboxesOn(facts, target, network === 'cilium' ? 'flannel' : 'cilium', podCidr)
+  if (left.length > 0)
+    return `${left.length} pods are still on the old network (${left.slice(0, 3).map(podName).join(', ')})`
+  const expected = facts.kube.pods.filter(
+    (pod) => pod.node === target && ready.includes(podName(pod)) && !hasEnded(pod),
+  )
+  // For a moment after its sandbox was stopped, a pod is still Ready in the API.
+  const runs = (pod: Pod) =>
+    pod.ready &&
+    facts.nodes[target]?.sandboxes?.some((one) => one.ready && podName(one) === podName(pod) && one.ip === pod.ip)
+  const waiting = waitingProblem(
+    expected,
+    expected.filter((pod) => !runs(pod)),
+  )
+  if (waiting !== null || network === 'flannel') return waiting
+  const [unmanaged] = withoutEndpoint(facts, target).filter(({ namespace }) => namespace === 'kube-system')
+  return unmanaged ? `${podName(unmanaged)} has no CiliumEndpoint with its address yet` : null
+}
+
+/**
+ * Ready pods of a node that Cilium does not list with their addresses. Counts can mislead
+ * (docs/facts/cilium.md#managed-pods). The owner of a namespace can keep such objects out, with a ResourceQuota.
+ */
+export function withoutEndpoint({ kube: { pods, cilium } }: Facts, target: string): Pod[] {
+  const listed = new Set(cilium.endpoints.map((one) => `${podName(one)} ${one.ip}`))
+  return pods.filter(
+    (pod) => pod.node === target && pod.ready && !pod.hostNetwork && !listed.has(`${podName(pod)} ${pod.ip}`),
+  )
+}
+
+/** Whether every pod of these nodes is on Cilium's network, and the nodes reach each other's pods. */
+export function podsOnCilium(
+  facts: Facts,
+  podCidr: string,
+  tunnelPort: number,
+  names: readonly string[] = Object.keys(facts.nodes),
+): Finding[] {
+  const pods = names.map((name) => {
+    const here = about('every pod is on Cilium', name)
+    const problem = podsProblem(facts, name, 'cilium', podCidr, [])
+    if (problem !== null) return here.blocks(problem, seeEvents)
+    const unlisted = withoutEndpoint(facts, name)
+    return unlisted.length === 0
+      ? here.fine('yes')
+      : here.warns(
+          `Cilium has no CiliumEndpoint for ${firstFew(unlisted.map(podName))}: policies do not recognise these pods on other nodes`,
+          'look for a ResourceQuota in their namespaces that forbids the objects: kubectl get resourcequotas -A',
+        )
+  })
+  return [...pods, nodesConnected(facts, tunnelPort)]
+}
+
+export const seeEvents = "read the pods' events: kubectl get events -A --field-selector involvedObject.kind=Pod"
+
+function nodesConnected(facts: Facts, tunnelPort: number): Finding {
+  const { config } = facts.kube.cilium
+  if (config?.['routing-mode'] === 'native') {
+    const here = about("every node has routes to the other nodes' pods")
+    if (config['auto-direct-node-routes'] === 'false')
+      return here.unsure('Cilium writes none, so they were not compared', 'see whether pods on different nodes connect')
+    const problem = routingProblem(facts, 'native', tunnelPort)
+    return problem === null ? here.fine('native routing') : here.blocks(problem, readAgentLog)
+  }
+  const here = about("Cilium's tunnel is up on every node")
+  if (config?.['tunnel-protocol'] === 'geneve') {
+    const down = Object.values(facts.nodes).find(
+      ({ network }) => !network.links.some(({ name, up }) => name === 'cilium_geneve' && up),
+    )
+    return down ? here.blocks(`${down.name}: cilium_geneve is missing or DOWN`, readAgentLog) : here.fine('Geneve')
+  }
+  const problem = tunnelProblem(facts, tunnelPort)
+  return problem === null
+    ? here.fine(`UDP ${tunnelPort}`)
+    : here.blocks(
+        problem,
+        'on that node: ip link delete cilium_vxlan. Then delete its Cilium agent pod, which restarts it',
+      )
+}
+
+/**
+ * Whether Cilium runs but no pod uses it yet, so nothing has changed for the pods. Read from the nodes: in the API, a pod
+ * that never starts can have any address.
+ */
+export function noPodOnCilium({ nodes }: Facts, podCidr: string): Finding[] {
+  const here = about('no pod is on Cilium yet')
+  const silent = Object.values(nodes).filter(({ sandboxes }) => sandboxes === null)
+  if (silent.length > 0)
+    return [
+      here.unknown(
+        `containerd does not answer on ${silent.map(({ name }) => name).join(', ')}`,
+        "read K3s' log there: journalctl -u 'k3s*'",
+      ),
+    ]
+  const running = Object.values(nodes).flatMap(({ sandboxes }) => (sandboxes ?? []).filter(({ ready }) => ready))
+  const moved = Object.values(nodes).flatMap((node) =>
+    (node.sandboxes ?? []).filter(
+      (one) => one.ready && one.netns !== null && networkOf(node, one, podCidr) === 'cilium',
+    ),
+  )
+  return [
+    moved.length === 0
+      ? here.fine(`0 of ${running.length}`)
+      : here.blocks(
+          `these pods already have ${keepsRange({ podCidr }) ? 'interfaces of Cilium' : `addresses from ${podCidr}`}: ${firstFew(moved.map(podName))}`,
+          "K3s uses a CNI configuration of Cilium. Look for it on the pods' nodes in /var/lib/rancher/k3s/agent/etc/cni/net.d",
+        ),
+  ]
+}

@@ -1,0 +1,203 @@
+import { mustRun, script } from '../../access/ssh/run.ts'
+import { FailedError } from '../../base/errors.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Operation, TaskContext } from '../../engine/model.ts'
+import type { CniFacts } from '../cni/facts.ts'
+import { defaultConfDir } from '../cni/files.ts'
+import type { Facts } from '../facts/facts.ts'
+import { underGuard } from '../guard/under-guard.ts'
+import { onRollback } from '../steps/on-rollback.ts'
+import { waitFor } from '../steps/wait-for.ts'
+import type { World } from '../steps/world.ts'
+import { owners } from './owners.ts'
+import { netfilterPurged, type PurgeChange, purge, purgedTables, purgeOf } from './purge.ts'
+import { changedBy, restoreSysctls, sysctlsOf } from './sysctls.ts'
+
+/** Cilium's files on a node. An uninstall leaves them there (docs/facts/cilium.md#what-an-uninstall-leaves). */
+export const ciliumFiles = [
+  '/etc/sysctl.d/99-zzz-override_cilium.conf',
+  '/opt/cni/bin/cilium-cni',
+  '/opt/cni/bin/loopback',
+  // This program copies it there for Cilium (src/cluster/cni/files.ts).
+  '/opt/cni/bin/portmap',
+  // K3s' plugin folder with flannel; it depends on the release (docs/facts/k3s.md#cni-directories). `loopback` is K3s' own there.
+  '/var/lib/rancher/k3s/data/cni/cilium-cni',
+  '/var/lib/rancher/k3s/data/current/bin/cilium-cni',
+  ...['/etc/cni/net.d', '/var/lib/rancher/k3s/agent/etc/cni/net.d'].flatMap((folder) => [
+    `${folder}/05-cilium.conf`,
+    `${folder}/05-cilium.conflist`,
+  ]),
+] as const
+
+const removeScript = shellFile(import.meta.url, './remove-leftovers.sh')
+const removeEmptyTable = shellFile(import.meta.url, './remove-empty-table.sh')
+
+/**
+ * Removes everything that an uninstalled Cilium left on a node. Run it under a guard: it changes the node's network.
+ * @param kept paths that are not Cilium's, or existed before it
+ */
+async function cleanNode(world: World, target: string, kept: readonly string[], task: TaskContext): Promise<void> {
+  // An agent that is still ending may create its links again: then this fails, and is done once more.
+  await waitFor(world, task, `Cilium's interfaces on ${target} to stay deleted`, async () => {
+    await mustRun(world.nodes.get(target), {
+      ...script('cilium-leftovers', removeScript, [ciliumFiles.join(' '), ...kept]),
+      mode: 'write',
+      timeoutMs: Math.min(task.remainingMs(), 60_000),
+    })
+    return null
+  })
+  await purge(world, target, owners.cilium, task)
+  await mustRun(world.nodes.get(target), {
+    ...script('empty-raw-table', removeEmptyTable, []),
+    ...{ mode: 'write', timeoutMs: 30_000 },
+  })
+}
+
+/** Longer than a sync of kube-router with thousands of rules. */
+const quietMs = 3_000
+
+/** kube-router writes back the whole filter table that it read before: with Cilium's rules, if they went in between. */
+async function keepRulesRemoved(world: World, target: string, task: TaskContext): Promise<void> {
+  let removedMs = world.clock.nowMs()
+  await waitFor(world, task, `Cilium's rules on ${target} to stay removed`, async () => {
+    const isLast = world.clock.nowMs() - removedMs >= quietMs
+    const node = (await world.look(['netfilter'], [target])).nodes[target]
+    if (await purge(world, target, owners.cilium, task, node)) removedMs = world.clock.nowMs()
+    else if (isLast || !node || purgeOf(node, 'kube-router') === null) return null
+    return 'a sync of kube-router may write them back'
+  })
+}
+
+interface AbsentChange {
+  links: string[]
+  paths: string[]
+  rules: PurgeChange | null
+}
+
+const isCiliumLink = (link: string): boolean =>
+  /^(cilium_(host|net|vxlan|geneve|wg0)|lxc_health|lxc[0-9a-f]{12})$/.test(link)
+
+const backupSuffix = '.cilium_bak'
+/** A CNI configuration of someone else that an agent renamed. It gets its name back. */
+const isRenamed = (path: string): boolean => /\/net\.d\/[^/]+\.cilium_bak$/.test(path)
+
+/** Linux distributions install these plugins too, but with many others. */
+const commonPlugins = ['/opt/cni/bin/loopback', '/opt/cni/bin/portmap']
+
+/** Whether all plugins in the folder came with Cilium. */
+const isFolderCiliums = ({ files }: CniFacts): boolean =>
+  files['/opt/cni/bin/cilium-cni'] !== undefined &&
+  Object.keys(files).every((path) => !path.startsWith('/opt/cni/bin/') || ciliumFiles.some((own) => own === path))
+
+/** The tables that a planned removal takes rules from, as a guard names them. */
+export const ciliumTables = (change: unknown): string[] => {
+  const { rules } = change as AbsentChange
+  return rules ? purgedTables(rules) : []
+}
+
+/** Removes from a node what an uninstalled Cilium left there: links, rules, programs and files. */
+export const ciliumAbsent: Operation<Facts, World, undefined, AbsentChange> = {
+  name: 'cilium.absent',
+  reads: ['network', 'cni', 'netfilter', 'sandboxes', 'k3s'],
+  diff(facts, target) {
+    const node = facts.nodes[target]
+    if (!node) return null
+    const links = node.network.links.map((link) => link.name).filter(isCiliumLink)
+    const kept = isFolderCiliums(node.cni) ? [] : commonPlugins
+    const paths = [
+      ...ciliumFiles.filter((path) => node.cni.files[path] !== undefined && !kept.includes(path)),
+      ...Object.keys(node.cni.files).filter(isRenamed),
+    ]
+    const rules = purgeOf(node, 'cilium')
+    return links.length + paths.length === 0 && rules === null ? null : { links: links.sort(), paths, rules }
+  },
+  predict(facts, target, change) {
+    const node = facts.nodes[target]
+    if (!node) return facts
+    const network = { ...node.network, links: node.network.links.filter(({ name }) => !change.links.includes(name)) }
+    const files = Object.fromEntries(
+      Object.entries(node.cni.files).flatMap(([path, file]) => {
+        if (!change.paths.includes(path)) return [[path, file]]
+        const original = path.slice(0, -backupSuffix.length)
+        return isRenamed(path) && !node.cni.files[original] ? [[original, { ...file, path: original }]] : []
+      }),
+    )
+    const cleaned = { ...facts, nodes: { ...facts.nodes, [target]: { ...node, network, cni: { files } } } }
+    return change.rules ? netfilterPurged.predict(cleaned, target, change.rules) : cleaned
+  },
+  // Links change whenever a pod does, and after a reboot there are none.
+  fingerprint: () => 'what Cilium left',
+  render: ({ links, paths, rules }) => ({
+    summary: `remove Cilium's BPF programs, interfaces (${links.length}) and files (${paths.length})${rules ? `; ${netfilterPurged.render(rules).summary}` : ''}`,
+    diffs: rules ? (netfilterPurged.render(rules).diffs ?? []) : [],
+    notes: [...links, ...paths],
+  }),
+  async apply(world, target, { paths }, task) {
+    const kept = commonPlugins.filter((path) => !paths.includes(path))
+    await cleanNode(world, target, kept, task)
+  },
+  async verify(world, target) {
+    const left = ciliumAbsent.diff(await world.look(['network', 'cni', 'netfilter'], [target]), target, undefined)
+    if (left) throw new FailedError(`still to do: ${ciliumAbsent.render(left).summary}`, { host: target })
+  },
+  undo: { notNeeded: "Cilium's agent creates them again when it is installed" },
+}
+
+/** Cleans the node in a rollback. It is registered before Cilium is installed, so it runs after Cilium is uninstalled. */
+export const ciliumWayBack = onRollback({
+  name: 'cilium.way-back',
+  reads: ['cni', 'kernel'],
+  /** Notes of an older version have no sysctls. */
+  note: (facts, target): { existed: string[]; sysctls?: Record<string, string> } => ({
+    sysctls: sysctlsOf(facts, target),
+    existed: Object.keys(facts.nodes[target]?.cni.files ?? {}).filter((path) => !/\s/.test(path)),
+  }),
+  how: "under a guard, remove Cilium's interfaces, rules, BPF programs and files from the node, and restore the sysctls and the names of CNI configurations",
+  run: (world, target, note, task) =>
+    underGuard(world, [target], { agent: false, tables: [] }, task, async (own) => {
+      const kept = note.existed.filter(
+        (path) => /^\/(etc|opt)\//.test(path) || path.endsWith('.cilium_bak') || path.endsWith('/cilium-cni'),
+      )
+      await cleanNode(world, target, kept, own)
+      const { values, kubeProxyReplacement } = world.inventory.cilium
+      await restoreSysctls(world, target, changedBy(null, { ...values, kubeProxyReplacement }, note.sysctls ?? {}))
+      await keepRulesRemoved(world, target, own)
+    }),
+})
+
+const filesInK3sDirs = ciliumFiles.filter((path) => path.startsWith('/var/lib/rancher/'))
+
+/**
+ * Removes Cilium's files from the CNI directories that K3s uses with flannel, once K3s runs without it. If K3s got flannel
+ * back one day, it would find Cilium's configuration there before flannel's.
+ */
+export const formerCniAbsent: Operation<Facts, World, undefined, { paths: string[] }> = {
+  name: 'cni.former-absent',
+  reads: ['cni', 'k3s'],
+  diff(facts, target) {
+    const node = facts.nodes[target]
+    if (!node || node.k3s.cni.confDir !== defaultConfDir) return null
+    const paths = filesInK3sDirs.filter((path) => node.cni.files[path] !== undefined)
+    return paths.length === 0 ? null : { paths }
+  },
+  predict(facts, target, { paths }) {
+    const node = facts.nodes[target]
+    if (!node) return facts
+    const files = Object.fromEntries(Object.entries(node.cni.files).filter(([path]) => !paths.includes(path)))
+    return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, cni: { files } } } }
+  },
+  // The plan is made before the agents write these files.
+  fingerprint: () => 'what Cilium has where K3s looks with flannel',
+  render: ({ paths }) => ({
+    summary: `remove Cilium's files (${paths.length}) from K3s' former CNI directories`,
+    notes: paths,
+  }),
+  async apply(world, target, { paths }) {
+    await mustRun(world.nodes.get(target), { argv: ['rm', '-f', '--', ...paths], mode: 'write', timeoutMs: 30_000 })
+  },
+  async verify(world, target) {
+    const left = formerCniAbsent.diff(await world.look(['cni', 'k3s'], [target]), target, undefined)
+    if (left) throw new FailedError(`these files still exist: ${left.paths.join(', ')}`, { host: target })
+  },
+  undo: { notNeeded: "Cilium's agents write these files again if they need them" },
+}

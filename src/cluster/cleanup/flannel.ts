@@ -1,0 +1,84 @@
+import { mustRemove, mustRun } from '../../access/ssh/run.ts'
+import { FailedError } from '../../base/errors.ts'
+import type { Finding, Operation } from '../../engine/model.ts'
+import { ciliumHasFlannelsName, isOnK3sRange } from '../cilium/kept-range.ts'
+import type { Facts } from '../facts/facts.ts'
+import { isFlannelFile, isResultFile } from '../flannel/files.ts'
+import { flannelInterfaces } from '../flannel/names.ts'
+import { about } from '../steps/finding.ts'
+import type { World } from '../steps/world.ts'
+import { netfilterPurged, purgeOf } from './purge.ts'
+
+interface FlannelChange {
+  links: string[]
+  paths: string[]
+}
+
+/** Removes flannel's interfaces and files from a node that no longer runs it. Routes, ARP and FDB entries go with them. */
+export const flannelAbsent: Operation<Facts, World, undefined, FlannelChange> = {
+  name: 'flannel.absent',
+  reads: ['network', 'cni'],
+  diff(facts, target) {
+    const node = facts.nodes[target]
+    if (!node) return null
+    // A Cilium that kept the pod range writes results under flannel's name, and containerd needs them to stop its pods.
+    const keepsResults = ciliumHasFlannelsName(node) || isOnK3sRange(facts)
+    const change = {
+      links: node.network.links.map((link) => link.name).filter((name) => flannelInterfaces.includes(name)),
+      paths: Object.values(node.cni.files)
+        .filter((file) => file.type !== 'dir' && isFlannelFile(file.path) && !(keepsResults && isResultFile(file.path)))
+        .map((file) => file.path)
+        .sort(),
+    }
+    return change.links.length + change.paths.length === 0 ? null : change
+  },
+  predict(facts, target, change) {
+    const node = facts.nodes[target]
+    if (!node) return facts
+    const network = {
+      ...node.network,
+      links: node.network.links.filter((link) => !change.links.includes(link.name)),
+      routes: node.network.routes.filter((route) => !change.links.some((link) => route.includes(` dev ${link} `))),
+    }
+    const files = Object.fromEntries(Object.entries(node.cni.files).filter(([path]) => !change.paths.includes(path)))
+    return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, network, cni: { files } } } }
+  },
+  // Links and files can change until the step runs: leases change with the pods, and after a reboot there are no links.
+  fingerprint: () => null,
+  render: (change) => ({
+    summary: `delete ${[...change.links, `flannel's files (${change.paths.length})`].join(', ')}`,
+    notes: change.paths,
+  }),
+  async apply(world, target, change) {
+    const node = world.nodes.get(target)
+    // Leases first: a missing lease tells a rollback that the pod has lost its link (src/cluster/pod-restart/to-cilium.ts).
+    if (change.paths.length > 0)
+      await mustRun(node, { argv: ['rm', '-f', '--', ...change.paths], mode: 'write', timeoutMs: 60_000 })
+    for (const link of change.links)
+      await mustRemove(node, { argv: ['ip', 'link', 'delete', link], mode: 'write', timeoutMs: 30_000 }, async () => {
+        const { network } = (await world.look(['network'], [target])).nodes[target] ?? {}
+        return network?.links.some(({ name }) => name === link) ?? true
+      })
+  },
+  async verify(world, target) {
+    const left = flannelAbsent.diff(await world.look(['network', 'cni'], [target]), target, undefined)
+    if (left) throw new FailedError(`flannel has left ${[...left.links, ...left.paths].join(', ')}`, { host: target })
+  },
+  undo: { notNeeded: 'K3s creates the interfaces and files again when the rollback starts it with flannel' },
+}
+
+/** Per node: whether every rule, ipset, link and file of kube-router, flannel and this program is gone. */
+export function leftoversGone(facts: Facts): Finding[] {
+  return Object.values(facts.nodes).map((node) => {
+    const here = about('nothing of flannel and kube-router is left', node.name)
+    const rules = (['kube-router', 'flannel', 'cni-migrate'] as const).flatMap((owner) => {
+      const left = purgeOf(node, owner)
+      return left ? [netfilterPurged.render(left).summary] : []
+    })
+    const rest = flannelAbsent.diff(facts, node.name, undefined)
+    const toDo = [...rules, ...(rest ? [flannelAbsent.render(rest).summary] : [])]
+    return toDo.length === 0
+      ? here.fine('no rules, interfaces or files')
+      : here.blocks(`still to do: ${toDo.join('; ')}`, 'to see the details: migrate plan')
+  })
+}

@@ -1,0 +1,86 @@
+import { bind } from '../../engine/model.ts'
+import { keepsRange } from '../../inventory/schema.ts'
+import { flannelRuns } from '../flannel/flags.ts'
+import { nodesFor, rollbackOnly, type StepTable, wave, withOptions } from '../steps/declare.ts'
+import { all, minutes } from '../steps/step.ts'
+import { ciliumPodsAdmittedOnRollback, nobodyAdmittedOnRollback } from './admitted.ts'
+import { frozenRulesPurged, kubeRouterGone } from './frozen-rules.ts'
+import { guardedRules } from './guarded-steps.ts'
+import { owners } from './owners.ts'
+import { netfilterPurged, readsOf } from './purge.ts'
+
+const everywhere = {
+  title: "Remove kube-router's rules and ipsets",
+  why: 'Nothing updates them, so they refuse every new pod address. From here until policies are on again, no NetworkPolicy is enforced.',
+  risk: 'every pod is open to every other until the step policies-on',
+  exposure: 'no NetworkPolicy is enforced: every pod can reach every other',
+}
+
+/** With closed policies, when all pods of a wave are on Cilium, which enforces their policies. */
+const inWave = {
+  title: "Remove kube-router's frozen rules and ipsets from the nodes of this wave",
+  why: "Cilium enforces their policies now, and kube-router's rules mistake marks on Cilium's packets for their own.",
+  risk: 'on rollback, pods of these nodes are open from their return to flannel until the policy controller runs again',
+}
+
+const inPlace = {
+  title: everywhere.title,
+  why: 'Nothing updates them any more, and Cilium enforces the policies.',
+  risk: 'none',
+}
+
+const onEveryNode = { targets: all, order: 'parallel', timeoutMs: minutes(2), when: flannelRuns } as const
+
+export const kubeRouterSteps = {
+  'kube-router-rules': withOptions({ wave: wave.optional() }, (given) =>
+    guardedRules({
+      kind: 'change',
+      ...(keepsRange(given.inventory.cilium) ? inPlace : given.wave ? inWave : everywhere),
+      operation: bind({ ...netfilterPurged, reads: readsOf(owners['kube-router']) }, () => ({
+        owner: 'kube-router' as const,
+      })),
+      targets: nodesFor(given),
+      order: 'parallel',
+      checkedAgainBy: 'leftovers-gone',
+      timeoutMs: minutes(2),
+    }),
+  ),
+
+  /** For a cluster whose policy controller was switched off earlier: K3s runs, and nothing else changes. */
+  'frozen-rules': guardedRules({
+    kind: 'change',
+    title: "Remove kube-router's frozen rules and ipsets",
+    why: 'Nothing updates them, so they refuse every new pod address.',
+    operation: bind(frozenRulesPurged, () => undefined),
+    undoWhileDown: 'goes-on',
+    targets: all,
+    order: 'serial',
+    risk: 'connections that these rules refuse work afterwards. NetworkPolicies are enforced only if another policy controller runs',
+    timeoutMs: minutes(2),
+  }),
+
+  'frozen-rules-gone': {
+    kind: 'gate',
+    title: 'Nothing of kube-router is left, and nothing writes its rules again',
+    why: 'Every rule and ipset is listed again.',
+    reads: ['netfilter', 'sandboxes', 'k3s'],
+    check: kubeRouterGone,
+    timeoutMs: minutes(1),
+  },
+
+  /** It stands where the run stops enforcing policies. A rollback from an earlier step opens nothing. */
+  'mixed-way-back': rollbackOnly({
+    ...onEveryNode,
+    title: 'keep pods open to those that are still on Cilium',
+    why: 'kube-router cannot see which of them connects, and would refuse all until they have moved back.',
+    operation: ciliumPodsAdmittedOnRollback,
+  }),
+
+  /** It stands right before pods-way-back, so a rollback does this right after. */
+  'policies-way-back': rollbackOnly({
+    ...onEveryNode,
+    title: 'enforce every policy again',
+    why: 'All pods are on one network then.',
+    operation: nobodyAdmittedOnRollback,
+  }),
+} satisfies StepTable

@@ -1,0 +1,104 @@
+/** Whether running pods can be handed over. Pure. */
+import semver from 'semver'
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import { rehearseFirst, releaseThatRan } from '../cilium/releases.ts'
+import type { Facts } from '../facts/facts.ts'
+import { installAdvice } from '../host/programs.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import { layoutOf } from './layout.ts'
+import { hasBandwidthLimit, networkedPods } from './network-needs.ts'
+
+/** The agent's API is stable. Its tc priority and the layout of its connection table are not promised to be. */
+const knownReleases = '1.19.x'
+
+const orRestart = 'Or let pods restart: set cilium.podCidr to a free range, such as 10.52.0.0/16'
+
+export function releaseProved({ cilium: { version } }: Inventory): Finding {
+  const here = about('running pods were moved with this Cilium before')
+  if (version === releaseThatRan) return here.fine(version)
+  const never = `that was run with ${releaseThatRan}, and never with ${version}`
+  return semver.satisfies(version, knownReleases)
+    ? here.warns(`${never}. If a path fails at the switch, the nodes go back to flannel`, rehearseFirst)
+    : here.blocks(never, `set cilium.version to a release of 1.19, and upgrade after the move. ${orRestart}`)
+}
+
+/** Values that `trialValues` sets, and values that change how Cilium attaches to a pod. */
+const ownValues = ['enableIdentityMark', 'apiRateLimit', 'endpointRoutes', 'bandwidthManager', 'encryption']
+
+export function settingsFit({ cilium }: Inventory): Finding {
+  const here = about('the settings of Cilium fit a move in place')
+  const bpf = Object(cilium.values.bpf)
+  const unfit = [
+    ...(cilium.kubeProxyReplacement ? ['cilium.kubeProxyReplacement'] : []),
+    ...(cilium.auditPolicies ? ['cilium.auditPolicies'] : []),
+    ...ownValues.filter((key) => key in cilium.values).map((key) => `cilium.values.${key}`),
+    ...['enableTCX', 'datapathMode', 'masquerade'].filter((key) => key in bpf).map((key) => `cilium.values.bpf.${key}`),
+  ]
+  return unfit.length === 0
+    ? here.fine('kube-proxy stays, and policies are enforced from the start')
+    : here.blocks(
+        `flannel can't stand by beside ${unfit.join(', ')}`,
+        `take that out of the inventory, and switch it on after the move (for kube-proxy: --runbook kube-proxy-replacement). ${orRestart}`,
+      )
+}
+
+const packages = { curl: 'curl', flock: 'util-linux', tc: 'iproute2' }
+
+export function nodesFit(facts: Facts, cluster: string, uplinkMtu: number): Finding[] {
+  return Object.values(facts.nodes).map((node) => {
+    const here = about('the node can hand its pods over', node.name)
+    const { commands, bundled = {} } = node.host
+    // K3s' tc is BusyBox's, which attaches no program.
+    const missing = Object.entries(packages).filter(
+      ([name]) => commands[name] === false || (name === 'tc' && bundled.tc),
+    )
+    if (missing.length > 0)
+      return here.blocks(
+        `it lacks ${missing.map(([name]) => name).join(', ')}`,
+        `${installAdvice(
+          node,
+          missing.map(([, name]) => name),
+        )}. ${orRestart}`,
+      )
+    if (node.handover)
+      return here.blocks(
+        'another run has begun to move its pods',
+        'finish that run with migrate resume or migrate rollback, on the machine that has its folder',
+      )
+    const layout = layoutOf(facts, node.name, cluster, uplinkMtu)
+    return layout === null
+      ? here.blocks(
+          'Kubernetes has given it no IPv4 pod range',
+          `look at spec.podCIDR: kubectl get node ${node.name} -o yaml`,
+        )
+      : here.fine(`${layout.own} stays its range`)
+  })
+}
+
+/** What a pod has beyond flannel's plain veth. */
+function unusualOf({ nodes }: Facts, pod: Facts['kube']['pods'][number]): string | undefined {
+  const changed = nodes[pod.node ?? '']?.interfaces?.changed
+  const isMachine = pod.labels['kubevirt.io'] === 'virt-launcher'
+  // Without a look at it, a machine's binding is not known. With masquerade, eth0 stays.
+  if (isMachine && (changed?.includes(pod.uid) ?? true)) return 'a KubeVirt machine: stop it with virtctl stop'
+  return changed?.includes(pod.uid) ? 'it has replaced its eth0' : pod.ownNetwork
+}
+
+export function podsAdoptable(facts: Facts): Finding {
+  const here = about('every pod can be handed over while it runs')
+  const running = networkedPods(facts)
+  const unusual = running.flatMap((pod) => {
+    const what = unusualOf(facts, pod)
+    return what === undefined ? [] : [`${pod.namespace}/${pod.name} (${what})`]
+  })
+  const limitsEnd = running.some(hasBandwidthLimit)
+    ? '. Either way, bandwidth limits end until Cilium has bandwidthManager.enabled: true'
+    : ''
+  return unusual.length === 0
+    ? here.fine(`${running.length} pods`)
+    : here.blocks(
+        `these pods have more than flannel's plain interface: ${firstFew(unusual, 10)}`,
+        `scale them to 0 until the move has finished. ${orRestart}${limitsEnd}`,
+      )
+}

@@ -1,0 +1,44 @@
+import { FailedError } from '../../base/errors.ts'
+import type { Operation } from '../../engine/model.ts'
+import { purgeOf } from '../cleanup/purge.ts'
+import type { Facts } from '../facts/facts.ts'
+import { waitFor } from '../steps/wait-for.ts'
+import type { World } from '../steps/world.ts'
+import { handoverOf, withChangedHandover } from './facts.ts'
+import { tell } from './program.ts'
+
+const timeoutMs = 60_000
+
+const hasKubeRouter = ({ nodes }: Facts, name: string): boolean => {
+  const node = nodes[name]
+  return node !== undefined && purgeOf(node, 'kube-router') !== null
+}
+
+/** From here on the node never goes back to flannel by itself, because flannel may be gone. */
+export const committed: Operation<Facts, World, undefined, { hadKubeRouter: boolean }> = {
+  name: 'handover.committed',
+  reads: ['handover', 'netfilter'],
+  diff: (facts, target) =>
+    handoverOf(facts, target)?.committed === false ? { hadKubeRouter: hasKubeRouter(facts, target) } : null,
+  predict: (facts, target) => withChangedHandover(facts, target, { committed: true }),
+  fingerprint: () => 'committed',
+  render: () => ({ summary: "check that Cilium's CNI files are in place, and tell the keeper to stay on Cilium" }),
+  async apply(world, target) {
+    await tell(world, target, ['commit'], timeoutMs)
+  },
+  async verify(world, target) {
+    if (!handoverOf(await world.look(['handover'], [target]), target)?.committed)
+      throw new FailedError(`${target} has not recorded the commit`, { host: target })
+  },
+  undo: {
+    how: "wait for flannel and kube-router, and tell flannel's IPAM the address of every pod",
+    // The next undo switches to flannel, and its policies must hold by then.
+    run: (world, target, { hadKubeRouter }, task) =>
+      waitFor(world, task, `flannel and kube-router on ${target}`, async () => {
+        if (hadKubeRouter && !hasKubeRouter(await world.look(['netfilter'], [target]), target))
+          return 'kube-router has not written its rules yet'
+        await tell(world, target, ['uncommit'], timeoutMs)
+        return null
+      }),
+  },
+}

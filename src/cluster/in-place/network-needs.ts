@@ -1,0 +1,80 @@
+/** What pods have on flannel and lose on Cilium, where no probe would notice (docs/facts/cilium.md#pods-with-special-needs). */
+import semver from 'semver'
+import { bandwidthLimit } from '../../access/kube/facts.ts'
+import type { Finding } from '../../engine/model.ts'
+import { type Inventory, keepsRange } from '../../inventory/schema.ts'
+import type { Facts } from '../facts/facts.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import { valueAt } from '../values/value-checks.ts'
+
+type Pod = Facts['kube']['pods'][number]
+
+/** The pods that have an interface of their own, or will get one. */
+export const networkedPods = ({ kube }: Facts): Pod[] =>
+  kube.pods.filter(({ hostNetwork, phase }) => !hostNetwork && phase !== 'Succeeded' && phase !== 'Failed')
+
+export const hasBandwidthLimit = ({ ownNetwork }: Pod): boolean => ownNetwork?.includes(bandwidthLimit) ?? false
+
+const named = (pods: readonly Pod[]): string => firstFew(pods.map(({ namespace, name }) => `${namespace}/${name}`))
+
+/** A move in place can't begin with every value. */
+const whereToWrite = ({ cilium }: Inventory): string =>
+  keepsRange(cilium)
+    ? 'in your values file, and after the move: migrate run --runbook your-cilium'
+    : 'under cilium.values in the inventory'
+
+function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] {
+  if (pods.length === 0) return []
+  const here = about('bandwidth limits keep holding')
+  const { values, version } = inventory.cilium
+  const limits = `the bandwidth limits of ${named(pods)}`
+  const which = semver.lt(version, '1.18.0') ? 'what leaves the node' : 'what leaves or enters the node'
+  return [
+    String(valueAt(values, 'bandwidthManager.enabled')) === 'true'
+      ? here.warns(
+          `${limits} end between pods of one node. Cilium ${version} limits only ${which}`,
+          'make sure that this is enough',
+        )
+      : here.warns(
+          `${limits} end with the move: Cilium ignores them by default`,
+          `to limit ${which}, write bandwidthManager.enabled: true ${whereToWrite(inventory)}`,
+        ),
+  ]
+}
+
+function subnetFirewalls(pods: readonly Pod[], { cilium }: Inventory): Finding[] {
+  if (pods.length === 0) return []
+  const when = keepsRange(cilium)
+    ? 'at its first restart after the commit, so the trial does not show it'
+    : 'as it moves'
+  return [
+    about("no pod's firewall depends on flannel's subnet").warns(
+      `gluetun in ${named(pods)} admits clients by the pod's subnet. The pod gets a /32 ${when}. Then gluetun drops them`,
+      "list the pod's ports in gluetun's FIREWALL_INPUT_PORTS before the move",
+    ),
+  ]
+}
+
+function foreignSources(pods: readonly Pod[], { cilium }: Inventory): Finding[] {
+  if (pods.length === 0 || String(valueAt(cilium.values, 'daemon.enableSourceIPVerification')) === 'false') return []
+  return [
+    about('pods send only from their own address').warns(
+      `${named(pods)} can route for others, as a VPN server does. Cilium drops a pod's packets that have another source address`,
+      'if such a pod routes, let it masquerade or give it hostNetwork. Or write daemon.enableSourceIPVerification: false under cilium.values: then every pod can forge its source',
+    ),
+  ]
+}
+
+/** ServiceLB's pods route too, and masquerade. */
+const isServiceLb = ({ labels }: Pod): boolean => 'svccontroller.k3s.cattle.io/svcname' in labels
+
+/** Says nothing where no pod has such a need. */
+export function networkNeedsMet(facts: Facts, inventory: Inventory): Finding[] {
+  const pods = networkedPods(facts)
+  const managing = (how: Pod['managesNetwork']) => pods.filter((pod) => pod.managesNetwork === how && !isServiceLb(pod))
+  return [
+    ...bandwidthLimits(pods.filter(hasBandwidthLimit), inventory),
+    ...subnetFirewalls(managing('gluetun'), inventory),
+    ...foreignSources(managing('may-route'), inventory),
+  ]
+}

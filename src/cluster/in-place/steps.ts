@@ -1,0 +1,167 @@
+/** Running pods go from flannel to Cilium, with their interfaces and addresses (docs/facts/handover.md). */
+import { bind, CLUSTER } from '../../engine/model.ts'
+import { agentsHealthy } from '../cilium/agent-checks.ts'
+import { k3sPodRange } from '../cilium/kept-range.ts'
+import type { Facts } from '../facts/facts.ts'
+import { inventoryComplete } from '../k3s/checks.ts'
+import { clusterHealthy } from '../k3s/cluster-health.ts'
+import type { StepContext, StepTable } from '../steps/declare.ts'
+import { all, minutes, preflightGate } from '../steps/step.ts'
+import { tunnelMtu } from '../values/values.ts'
+import { podsAdopted } from './adopted.ts'
+import { nodesFit, podsAdoptable, releaseProved, settingsFit } from './checks.ts'
+import { committed } from './committed.ts'
+import { decisionGone, decisionMade } from './decision.ts'
+import { layoutOf } from './layout.ts'
+import { movedPodsAlike, podsMended } from './moved-pods.ts'
+import { policyMapsAgree } from './policy-proof.ts'
+import { allOnCilium, endpointsReady, tunnelsCarry } from './proof.ts'
+import { standingBy, stoodDown } from './standby.ts'
+import { holdMs } from './switch-together.ts'
+import { switched } from './switched.ts'
+
+const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial' } as const
+const onEveryNode = { kind: 'change', targets: all, order: 'parallel' } as const
+
+/** The plugin's folder is that of the plan: after the commit, K3s names another. */
+const layout =
+  ({ inventory, facts: planned }: StepContext) =>
+  (facts: Facts, node: string) =>
+    layoutOf({ ...facts, nodes: planned.nodes }, node, k3sPodRange(facts), tunnelMtu(inventory, facts))
+
+export const handoverSteps = {
+  'handover-fits': ({ inventory }) =>
+    preflightGate({
+      title: 'Running pods can be handed over to Cilium',
+      why: 'No pod is restarted, so each must work with the interface that it has.',
+      reads: ['kube', 'host', 'k3s', 'network', 'handover', 'interfaces'],
+      check: (facts) => [
+        releaseProved(inventory),
+        settingsFit(inventory),
+        ...nodesFit(facts, k3sPodRange(facts), tunnelMtu(inventory, facts)),
+        podsAdoptable(facts),
+      ],
+    }),
+
+  decision: {
+    ...onCluster,
+    title: 'Record in the cluster that flannel carries the pods',
+    why: 'Every node follows this one record, also when this machine is gone.',
+    operation: bind(decisionMade, () => undefined),
+    // A node that returns learns from it that flannel carries the pods.
+    undoWhileDown: 'waits',
+    risk: 'none',
+    timeoutMs: minutes(1),
+  },
+
+  keeper: (context) => ({
+    ...onEveryNode,
+    title: "Start a service on each node that keeps the pods' routes on flannel",
+    why: "Cilium's agent writes routes for the same addresses. The service also switches back when a switch is not confirmed.",
+    operation: bind(standingBy, layout(context)),
+    undoWhileDown: 'goes-on',
+    risk: 'none: the routes lead where they did',
+    timeoutMs: minutes(2),
+  }),
+
+  adopt: {
+    ...onEveryNode,
+    title: 'Give every running pod a Cilium endpoint',
+    why: 'Cilium then knows each pod and its policies. flannel still carries every packet.',
+    operation: bind(podsAdopted, () => undefined),
+    undoWhileDown: 'goes-on',
+    risk: "with Linux before 6.2, each pod's interface is down for a millisecond",
+    timeoutMs: minutes(10),
+    takesMs: 10_000,
+  },
+
+  proved: ({ inventory }) => ({
+    kind: 'gate',
+    title: 'Cilium is ready to carry every pod',
+    why: 'Endpoints, policy maps and tunnels are checked before a packet depends on them.',
+    reads: ['kube', 'network', 'endpoints', 'handover', 'moved'],
+    check: (facts) => [
+      ...agentsHealthy(facts, inventory.cilium.tunnelPort),
+      ...endpointsReady(facts),
+      ...movedPodsAlike(facts),
+      policyMapsAgree(facts),
+      ...tunnelsCarry(facts, inventory.cilium.tunnelPort),
+    ],
+    timeoutMs: minutes(5),
+  }),
+
+  switch: {
+    ...onCluster,
+    title: 'Switch all nodes to Cilium at the same moment',
+    why: 'flannel and kube-router stand by, and K3s is not touched. A rollback switches back in seconds.',
+    operation: bind(switched, () => undefined),
+    // Its keeper takes a node that returns to flannel. After `commit` it would not, so a rollback ends there.
+    undoWhileDown: 'goes-on',
+    risk: 'if Cilium drops what flannel carried, that lasts until the probes have found it',
+    outage: {
+      what: 'packets between nodes. Open TCP connections survive, but for two kinds: one through a Service or NodePort that is less than a second old, and one of a pod to itself through a Service, or to a NodePort with externalTrafficPolicy: Local',
+      expectedMs: 500,
+    },
+    afterwards: () =>
+      'denied connections and pings time out instead of being refused; no multicast, broadcast or fragmented ping for pods; pods see other source addresses and take larger packets: docs/traffic.md',
+    guard: (facts) => ({
+      targets: all(facts),
+      timeMs: holdMs,
+      does: 'switches back to flannel, unless all nodes have switched and the probes pass',
+    }),
+    timeoutMs: minutes(5),
+    takesMs: 5_000,
+  },
+
+  'trial-holds': ({ inventory }) => ({
+    kind: 'gate',
+    title: 'The cluster is still on Cilium, and healthy',
+    why: 'The trial may have lasted for days.',
+    reads: ['kube', 'k3s', 'etcd', 'network', 'handover'],
+    check: (facts) => [
+      ...inventoryComplete(facts, inventory),
+      ...clusterHealthy(facts),
+      ...agentsHealthy(facts, inventory.cilium.tunnelPort),
+      allOnCilium(facts),
+    ],
+    timeoutMs: minutes(5),
+  }),
+
+  commit: {
+    ...onEveryNode,
+    title: 'End the trial: the nodes stay on Cilium',
+    why: 'The next steps take flannel away. To go on trying, stop here.',
+    operation: bind(committed, () => undefined),
+    risk: 'none',
+    pointOfNoReturn: 'a rollback takes minutes and restarts K3s on every node, but no pod',
+    timeoutMs: minutes(10),
+  },
+
+  'keeper-gone': (context) => ({
+    ...onEveryNode,
+    title: 'Remove the service that kept the routes, and its files',
+    why: "Cilium's own routes lead to the same place.",
+    operation: bind(stoodDown, layout(context)),
+    risk: 'none',
+    timeoutMs: minutes(2),
+  }),
+
+  'decision-gone': {
+    ...onCluster,
+    title: 'Remove the record of which network carries the pods',
+    why: 'No node reads it any more.',
+    operation: bind(decisionGone, () => undefined),
+    risk: 'none',
+    timeoutMs: minutes(1),
+  },
+
+  'pods-mended': {
+    ...onEveryNode,
+    title: "Give the moved pods the MTU and routes of Cilium's own",
+    why: "Up to 0.6.0, migrate left them flannel's smaller MTU, and large UDP packets are lost.",
+    operation: bind(podsMended, () => undefined),
+    risk: 'none: no pod restarts, and its connections stay',
+    timeoutMs: minutes(5),
+    takesMs: 5_000,
+  },
+} satisfies StepTable

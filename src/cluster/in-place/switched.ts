@@ -1,0 +1,95 @@
+import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
+import { isBlocking, type Operation, type TaskContext } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { pairsCompared } from '../probes/connectivity.ts'
+import { watchingDrops } from '../probes/drops.ts'
+import { type LostPath, lostPaths, lostPathsText } from '../probes/lost-paths.ts'
+import { waitFor } from '../steps/wait-for.ts'
+import type { World } from '../steps/world.ts'
+import { nodesSparedNow, whyNodesCutOff } from '../values/node-addresses.ts'
+import { adoptAll } from './adopted.ts'
+import { handoverOf, withChangedHandover } from './facts.ts'
+import { holdMs, switchToCilium, switchToFlannel } from './switch-together.ts'
+
+/** The nodes that are not on Cilium, or would not stay there. */
+export const notSwitched = (facts: Facts): string[] =>
+  Object.keys(facts.nodes).filter((name) => {
+    const handover = handoverOf(facts, name)
+    return handover?.network !== 'cilium' || handover.decision !== 'cilium'
+  })
+
+const probed = ['kube', 'sandboxes', 'reachability', 'entrances', 'ways', 'datagrams'] as const
+
+/** A path must fail twice: one attempt can meet a pod that is ending. The second time, the agents tell what they drop. */
+async function pathsKept(world: World, before: Facts, task: TaskContext): Promise<void> {
+  task.say('all nodes are on Cilium; trying the traffic paths before that is confirmed')
+  const attempt = async () => {
+    const now = await world.look(probed)
+    const lost = lostPaths(before, now)
+    const opened = pairsCompared(before, now, 'blocks').others.filter(({ level }) => level === 'blocks')
+    return { now, lost, opened, isKept: lost.length === 0 && opened.length === 0 }
+  }
+  if ((await attempt()).isKept) return
+  const [{ now, lost, opened, isKept }, drops] = await watchingDrops(world.nodes, attempt)
+  if (isKept) return
+  const isOfNode = ({ address }: LostPath) => now.kube.nodes.some(({ internalIp }) => internalIp === address)
+  const fault = lost.some(isOfNode) ? whyNodesCutOff(now, world.inventory.cilium.version) : null
+  const lines = [
+    ...(lost.length === 0
+      ? []
+      : [`${lost.length} paths worked on flannel and fail on Cilium:`, ...lostPathsText(lost, drops, now)]),
+    ...opened.map(({ detail }) => detail),
+    ...(fault ? [fault.detail] : []),
+  ]
+  throw new FailedError(lines.join('\n'), fault ? { next: fault.fix } : {})
+}
+
+async function switchOrGoBack(world: World, task: TaskContext): Promise<void> {
+  const before = await world.look([...probed, 'k3s', 'handover'])
+  const fault = nodesSparedNow(before, world.inventory.cilium.version).find(isBlocking)
+  if (fault) throw new FailedError(`${fault.detail}. No node was switched`, { next: fault.fix ?? '' })
+  await waitFor(world, task, 'every node to be ready for the switch', async () => {
+    const waiting = await Promise.all(world.nodes.names.map((node) => adoptAll(world, node, 'get-ready', task)))
+    return waiting.find((one) => one !== null) ?? null
+  })
+  try {
+    await switchToCilium(world, task, (own) => pathsKept(world, before, own))
+  } catch (error) {
+    if (!(error instanceof MigrateError) || task.signal.aborted) throw error
+    task.say(`switching back to flannel: ${error.message.split(/:?\n/)[0]}`)
+    const outcome = await switchToFlannel(world, task, error.context.host).then(
+      () => 'All nodes are back on flannel',
+      messageOf,
+    )
+    throw new FailedError(`The switch was not confirmed. ${outcome}.\n${error.message}`, error.context, error)
+  }
+}
+
+/** Cilium carries the pods of all nodes. flannel and kube-router go on running. */
+export const switched: Operation<Facts, World, undefined, Record<never, never>> = {
+  name: 'handover.switched',
+  reads: ['handover'],
+  diff: (facts) => (notSwitched(facts).length === 0 ? null : {}),
+  predict: (facts) =>
+    Object.keys(facts.nodes).reduce(
+      (sofar, name) => withChangedHandover(sofar, name, { network: 'cilium', decision: 'cilium' }),
+      facts,
+    ),
+  fingerprint: () => 'cilium',
+  render: () => ({
+    summary: "on all nodes at one moment: hand the open TCP connections to Cilium, and let it carry the pods' packets",
+    notes: [
+      'then try pairs of pods, the paths into the cluster and UDP, and write network: cilium to the ConfigMap',
+      `without that, each node switches back by itself after about ${holdMs / 1000} s`,
+    ],
+  }),
+  apply: (world, _target, _change, task) => switchOrGoBack(world, task),
+  async verify(world) {
+    const left = notSwitched(await world.look(['handover']))
+    if (left.length > 0) throw new FailedError(`not on Cilium: ${left.join(', ')}`)
+  },
+  undo: {
+    how: 'switch all nodes back to flannel at one moment. Until its next boot, a node keeps nf_conntrack_tcp_be_liberal=1',
+    run: (world, _target, _change, task) => switchToFlannel(world, task),
+  },
+}

@@ -1,0 +1,65 @@
+/** The trial of a move in place: Cilium carries the pods, and flannel and kube-router stand by on purpose. */
+import { InputError } from '../../base/errors.ts'
+import type { Finding } from '../../engine/model.ts'
+import { readAgentLog } from '../cilium/agent-checks.ts'
+import { isMigrated, stageOf } from '../cilium/health.ts'
+import { ciliumLinkOf } from '../cilium/kept-range.ts'
+import type { Facts } from '../facts/facts.ts'
+import type { Sandbox } from '../pods/containerd.ts'
+import { podName } from '../pods/turns.ts'
+import { about, firstFew } from '../steps/finding.ts'
+
+/** One node is enough: the others are then found to have pods on flannel. */
+export const isInTrial = (facts: Facts): boolean =>
+  !isMigrated(facts) && Object.values(facts.nodes).some((node) => node.handover?.network === 'cilium')
+
+export const trialFinding: Finding = about('the cluster is in the trial').fine(
+  'Cilium carries the pods; flannel and kube-router stand by',
+)
+
+export const afterTrial = [
+  'migrate resume                 commits',
+  'migrate rollback --to proved   switches back to flannel in seconds',
+  'migrate rollback               does that, and then removes Cilium',
+]
+
+/** By what the agents say. The API lists an endpoint for a while after an agent has lost it. */
+export function everyPodHasEndpoint({ kube, nodes }: Facts): Finding[] {
+  return Object.values(nodes).map(({ name, endpoints, sandboxes, handover }) => {
+    const here = about('every pod has its Cilium endpoint', name)
+    if (!endpoints) return here.unknown('the agent did not list its endpoints', readAgentLog)
+    const known = new Set(endpoints.map(({ pod }) => pod))
+    // Pods end while the cluster is read. The ports of the bridge are read last.
+    const isThere = ({ id }: Sandbox) =>
+      handover?.bridged.some((link) => link === ciliumLinkOf(id) || !link.startsWith('lxc'))
+    const running = new Set(sandboxes?.filter((one) => one.ready && isThere(one)).map(podName))
+    const pods = kube.pods.filter((pod) => pod.node === name && pod.ready && !pod.hostNetwork).map(podName)
+    const without = pods.filter((pod) => running.has(pod) && !known.has(pod))
+    return without.length === 0
+      ? here.fine('yes')
+      : here.blocks(
+          `the agent has no endpoint for ${firstFew(without)}`,
+          'delete these pods, so that they start with one. Or go back to flannel: migrate rollback',
+        )
+  })
+}
+
+const endTheMove = 'finish it with migrate resume, or go back to flannel with migrate rollback'
+
+/** For the other runbooks: they know nothing of what a move in place keeps on the nodes. */
+export function noMoveInPlace({ nodes }: Facts): Finding[] {
+  const moving = Object.values(nodes).filter((node) => node.handover)
+  if (moving.length === 0) return []
+  return [
+    about('no move in place is under way').blocks(
+      `flannel and Cilium share the pods of ${firstFew(moving.map(({ name }) => name))}, for a move that has not ended`,
+      endTheMove,
+    ),
+  ]
+}
+
+/** @throws InputError for the values of a Cilium that still depends on flannel */
+export function refuseValuesOfTrial(values: string): void {
+  if (stageOf(values) !== 'trial') return
+  throw new InputError("Cilium's release has the values of a move that has not ended", { next: `First ${endTheMove}` })
+}

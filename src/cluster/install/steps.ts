@@ -1,0 +1,234 @@
+/** Cilium brought to the nodes stage by stage, and removed on rollback. */
+
+import { z } from 'zod'
+import { bind, CLUSTER } from '../../engine/model.ts'
+import { canaryText, hasCanary } from '../../inventory/roles.ts'
+import { type Inventory, keepsRange } from '../../inventory/schema.ts'
+import { guardedAgents } from '../agents/guarded-steps.ts'
+import { ciliumInstalled } from '../agents/installed.ts'
+import { imagesToPull } from '../chart/value-sets.ts'
+import { podsOnCilium } from '../cilium/carried-pods.ts'
+import { ciliumWayBack, formerCniAbsent } from '../cleanup/cilium.ts'
+import { cniPortmap, cniSeeded } from '../cni/files.ts'
+import type { Facts } from '../facts/facts.ts'
+import { flannelRuns } from '../flannel/flags.ts'
+import { clusterHealthy } from '../k3s/cluster-health.ts'
+import { ciliumNodeConfig } from '../pod-restart/node-config.ts'
+import { imagesPresent } from '../pods/images-present.ts'
+import { rangeChange } from '../preflight/old-range.ts'
+import { plannedChart } from '../release/installers.ts'
+import { policies, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
+import { all, minutes } from '../steps/step.ts'
+import { safeguardKeys } from '../values/safeguards.ts'
+import { type CiliumStage, ciliumValues, type PoliciesMeanwhile, usesPortmap, valuesText } from '../values/values.ts'
+
+/** Cilium installed, or its values changed, for a stage of the move. */
+const ciliumAt = (inventory: Inventory, stage: CiliumStage, policies: PoliciesMeanwhile = 'open') =>
+  bind(ciliumInstalled, (facts: Facts) => {
+    const { version, chart, install, tunnelPort } = inventory.cilium
+    const values = valuesText(ciliumValues(inventory, facts, stage, policies))
+    return {
+      version,
+      chart: plannedChart(chart),
+      install,
+      tunnelPort,
+      values,
+      safeguards: safeguardKeys(inventory.cilium),
+    }
+  })
+
+const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial' } as const
+const onEveryNode = { kind: 'change', targets: all, order: 'parallel' } as const
+
+/** Agents restart one after the other. Each needs about ten seconds. */
+const agentsInTurn = ({ nodes }: Inventory) => ({
+  timeoutMs: minutes(15) + nodes.length * 20_000,
+  takesMs: Math.max(60_000, nodes.length * 10_000),
+})
+
+const nodeConfig = (inventory: Inventory, { there }: { there: boolean }) => ({
+  ...onCluster,
+  operation: bind(ciliumNodeConfig, (facts: Facts) => ({ there, portmap: usesPortmap(facts, inventory) })),
+  timeoutMs: minutes(2),
+  when: flannelRuns,
+})
+
+export const installSteps = {
+  images: (context) => ({
+    ...onEveryNode,
+    title: "Pull Cilium's images on every node",
+    why: 'During the outage nothing can be pulled.',
+    operation: bind(imagesPresent, () => imagesToPull(context, 'move')),
+    // Cilium's operator may run on any node until the release is removed.
+    undoWhileDown: 'waits',
+    risk: 'disk space and bandwidth',
+    timeoutMs: minutes(15),
+    takesMs: 60_000,
+    skippable: 'Cilium then pulls them when it starts, which takes longer',
+    when: flannelRuns,
+  }),
+
+  'cilium-way-back': rollbackOnly({
+    title: 'remove what Cilium left on the nodes',
+    why: 'Its interfaces, rules and files stay after it is uninstalled.',
+    operation: ciliumWayBack,
+    undoWhileDown: 'goes-on',
+    targets: all,
+    order: 'parallel',
+    timeoutMs: minutes(2),
+    when: flannelRuns,
+  }),
+
+  /** `nodeByNode`: both networks carry pods for a while. */
+  'cilium-beside': withOptions(
+    { nodeByNode: z.boolean().default(false), policies },
+    ({ inventory, nodeByNode, policies }) =>
+      guardedAgents({
+        ...onCluster,
+        title: `Install Cilium beside flannel on ${canaryText(inventory)}, without any pod on it`,
+        why: 'If Cilium cannot start, it shows here, while everything still runs.',
+        operation: ciliumAt(
+          inventory,
+          keepsRange(inventory.cilium) ? 'trial' : nodeByNode ? 'node-by-node' : 'beside',
+          policies,
+        ),
+        afterwards: (facts) => rangeChange(facts, inventory),
+        // The release runs agents only on nodes with the label, so the others can be cleaned while it stays.
+        undoWhileDown: 'waits',
+        risk: 'an agent that crashes could cut its node off',
+        timeoutMs: minutes(10),
+        takesMs: 20_000,
+        when: flannelRuns,
+      }),
+  ),
+
+  'cni-seed': ({ inventory }) => ({
+    ...onEveryNode,
+    title: "Write Cilium's CNI configuration where containerd will look for it",
+    why: 'Without it nodes come back NotReady, and no pod can start.',
+    operation: bind(cniSeeded, (facts: Facts) => ({ portmap: usesPortmap(facts, inventory) })),
+    undoWhileDown: 'goes-on',
+    risk: 'none: K3s with flannel looks elsewhere',
+    timeoutMs: minutes(2),
+    when: flannelRuns,
+  }),
+
+  'cni-portmap': ({ inventory }) => ({
+    ...onEveryNode,
+    title: 'Copy the portmap plugin to where containerd will look for it',
+    why: 'Pods with host ports cannot start without it, and Cilium does not bring it.',
+    operation: bind(cniPortmap, (facts: Facts) => ({ needed: usesPortmap(facts, inventory) })),
+    undoWhileDown: 'goes-on',
+    risk: 'none: K3s with flannel looks elsewhere',
+    timeoutMs: minutes(2),
+    when: flannelRuns,
+  }),
+
+  /** When flannel is gone already: pods on different nodes wait for Cilium. */
+  'cilium-carrying': ({ inventory }) =>
+    guardedAgents({
+      ...onCluster,
+      title: `Install Cilium${hasCanary(inventory) ? ', first' : ''} on ${canaryText(inventory)}`,
+      why: 'Nodes stay NotReady until they have a CNI.',
+      operation: ciliumAt(inventory, 'carrying'),
+      afterwards: (facts) => rangeChange(facts, inventory),
+      risk: 'no pod can start before Cilium runs; an agent that crashes could cut its node off',
+      timeoutMs: minutes(10),
+      takesMs: 40_000,
+      outage: {
+        what: hasCanary(inventory) ? 'pods on different nodes' : 'every connection of pods',
+        expectedMs: 180_000,
+      },
+      when: flannelRuns,
+    }),
+
+  /** When both networks ran side by side and every pod has moved. */
+  'cilium-everywhere': withOptions({ policies }, ({ inventory, policies }) =>
+    guardedAgents({
+      ...onCluster,
+      title: 'Let Cilium write its CNI configuration where containerd looks without flannel',
+      why: 'Without it nodes come back NotReady, and no pod can start.',
+      operation: ciliumAt(inventory, 'carrying', policies),
+      risk: 'its agents restart one after the other; their pods still talk to each other',
+      ...agentsInTurn(inventory),
+      when: flannelRuns,
+    }),
+  ),
+
+  'node-config': ({ inventory }) => ({
+    ...nodeConfig(inventory, { there: true }),
+    title: 'Configure what Cilium does on a node that has moved to it',
+    why: 'Nodes move by a label, one wave after the other.',
+    undoWhileDown: 'goes-on',
+    risk: 'none: no node has the label yet',
+  }),
+
+  'node-config-gone': ({ inventory }) => ({
+    ...nodeConfig(inventory, { there: false }),
+    title: 'Remove the configuration for single nodes',
+    why: 'All nodes are alike now.',
+    risk: 'none',
+  }),
+
+  /** Only if the inventory asks for it. */
+  'policies-audited': ({ inventory }) =>
+    guardedAgents({
+      ...onCluster,
+      title: 'Log what NetworkPolicies would drop, and drop nothing yet',
+      why: 'Look at the log before the next step, which cuts these connections off. With hubble: true in the inventory, in each agent: kubectl -n kube-system exec POD -c cilium-agent -- hubble observe --verdict AUDIT',
+      operation: ciliumAt(inventory, 'auditing'),
+      risk: 'none for connections: nothing is dropped yet',
+      ...agentsInTurn(inventory),
+      // If they are enforced already, there is nothing to look at first.
+      when: (facts) => inventory.cilium.auditPolicies && ciliumAt(inventory, 'enforcing').diff(facts, CLUSTER) !== null,
+    }),
+
+  'policies-on': withOptions({ policies }, ({ inventory, policies }) =>
+    guardedAgents({
+      ...onCluster,
+      title: 'Enforce NetworkPolicies with Cilium',
+      why: 'From here on a denied connection times out. With kube-router it was refused.',
+      operation: ciliumAt(inventory, 'enforcing', policies),
+      risk: 'policies that name addresses of pods or nodes mean something else under Cilium',
+      exposure: 'nothing more than policies allow: Cilium enforces them on every pod',
+      ...agentsInTurn(inventory),
+    }),
+  ),
+
+  /** After a move in place, in which policies were enforced from the start. */
+  'cilium-alone': ({ inventory }) =>
+    guardedAgents({
+      ...onCluster,
+      title: 'Give Cilium its final values, without what it needed beside flannel',
+      why: 'It is then as if the cluster had been built with it, also for nodes that join later.',
+      operation: ciliumAt(inventory, 'enforcing'),
+      risk: 'its agents restart one after the other. Their pods stay connected, and policies stay enforced',
+      ...agentsInTurn(inventory),
+    }),
+
+  /** Only after a move node by node, in which Cilium used K3s' own CNI directories. */
+  'former-cni': {
+    kind: 'change',
+    title: "Remove Cilium's files from K3s' former CNI directories",
+    why: 'If K3s runs flannel again one day, it would find them before its own.',
+    operation: bind(formerCniAbsent, () => undefined),
+    targets: all,
+    order: 'parallel',
+    risk: 'none',
+    timeoutMs: minutes(2),
+  },
+
+  /** The proof that the move is complete. */
+  'pods-carried': ({
+    inventory: {
+      cilium: { podCidr, tunnelPort },
+    },
+  }) => ({
+    kind: 'gate',
+    title: 'Every pod is on Cilium, every tunnel is up, the cluster is healthy',
+    why: 'Checked for each pod: its sandbox, its address and its Cilium endpoint.',
+    reads: ['kube', 'sandboxes', 'network', 'etcd', 'handover'],
+    check: (facts) => [...podsOnCilium(facts, podCidr, tunnelPort), ...clusterHealthy(facts)],
+    timeoutMs: minutes(5),
+  }),
+} satisfies StepTable

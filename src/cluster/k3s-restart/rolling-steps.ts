@@ -1,0 +1,202 @@
+import { z } from 'zod'
+import { bind, CLUSTER } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import { membersUp } from '../datastore/health.ts'
+import type { Facts } from '../facts/facts.ts'
+import { withoutFlannel } from '../flannel/flags.ts'
+import { k3sFlags } from '../k3s/flags.ts'
+import { kubeProxyRuns, serviceLbRuns, withoutKubeProxy, withoutServiceLb } from '../k3s/service-flags.ts'
+import { policies, rollbackOnly, type StepContext, type StepTable, withOptions } from '../steps/declare.ts'
+import { type ChangeBody, minutes, nodesOfRole } from '../steps/step.ts'
+import { servicesKept, servicesReleased } from './services-kept.ts'
+import { k3sRestarted, k3sRestartedOnRollback } from './stop-start-restart.ts'
+
+interface Rolling {
+  /** Title of the step that sets the flags. */
+  title: string
+  flags: Readonly<Record<string, string>>
+  /** Whether K3s runs flannel afterwards. */
+  flannel: boolean
+  /** An earlier step of this run edits the same files. */
+  again?: true
+  pointOfNoReturn?: string
+}
+
+const policiesOff: Rolling = {
+  title: 'Switch the policy controller off in K3s',
+  flags: { 'disable-network-policy': 'true' },
+  flannel: true,
+}
+
+const flannelOff: Rolling = {
+  title: 'Switch flannel off in K3s',
+  flags: { 'flannel-backend': 'none' },
+  flannel: false,
+  again: true,
+  pointOfNoReturn:
+    'a rollback from here on also restarts K3s on every node, with flannel, before the first pod can move back. Meanwhile no server can join the cluster',
+}
+
+const commit: Rolling = {
+  title: 'Switch flannel and the policy controller off in K3s',
+  flags: withoutFlannel,
+  flannel: false,
+}
+
+const kubeProxyOff: Rolling = { title: 'Switch kube-proxy off in K3s', flags: withoutKubeProxy, flannel: false }
+
+const serviceLbOff: Rolling = {
+  title: 'Switch ServiceLB off in K3s',
+  flags: withoutServiceLb,
+  flannel: false,
+  again: true,
+}
+
+type Role = 'server' | 'agent'
+
+const isAlone = ({ nodes }: Inventory) => nodes.filter(({ role }) => role === 'server').length === 1
+
+const inTurn = ({ flags }: Rolling, role: Role, { lifeboat }: Inventory) =>
+  ({
+    why: 'K3s reads flags only when it starts.',
+    targets: (facts: Facts) => nodesOfRole(facts, role, lifeboat),
+    order: 'serial',
+    timeoutMs: minutes(10),
+    // A second plan may find the flags set and in force: then no node is restarted.
+    when: (facts: Facts) => nodesOfRole(facts, 'server').some((name) => k3sFlags.diff(facts, name, { flags }) !== null),
+  }) as const
+
+const restartOnRollback =
+  (rolling: Rolling, role: Role) =>
+  ({ inventory }: StepContext) =>
+    rollbackOnly({
+      ...inTurn(rolling, role, inventory),
+      title: `restart K3s on the ${role === 'server' && isAlone(inventory) ? role : `${role}s`} with its former flags`,
+      operation: k3sRestartedOnRollback,
+    })
+
+const setFlags =
+  ({ title, flags, again, pointOfNoReturn }: Rolling) =>
+  ({ inventory }: StepContext): ChangeBody => ({
+    kind: 'change',
+    title,
+    why: 'Flags go into a drop-in file, which takes precedence; an argument is edited in the unit. Agents need no change.',
+    operation: bind(k3sFlags, () => ({ flags, ...(again ? { again } : {}) })),
+    targets: (facts) => nodesOfRole(facts, 'server', inventory.lifeboat),
+    order: 'parallel',
+    risk: 'none until K3s restarts',
+    timeoutMs: minutes(2),
+    ...(pointOfNoReturn === undefined ? {} : { pointOfNoReturn }),
+  })
+
+const lastToRestart = (facts: Facts, { lifeboat }: Inventory) =>
+  [...nodesOfRole(facts, 'server', lifeboat), ...nodesOfRole(facts, 'agent', lifeboat)].at(-1)
+
+const restart = (rolling: Rolling, role: Role, inventory: Inventory) =>
+  ({
+    ...inTurn(rolling, role, inventory),
+    kind: 'change',
+    why: 'K3s reads flags only when it starts. Pods still talk to each other.',
+    operation: bind(k3sRestarted, (facts: Facts, target) => ({
+      flannel: rolling.flannel,
+      // Only in the commit is it sure that kube-proxy goes on serving Services afterwards.
+      ...(rolling === commit && target === lastToRestart(facts, inventory) && { isLast: true as const }),
+    })),
+    takesMs: 35_000,
+  }) as const
+
+const restartServers =
+  (rolling: Rolling) =>
+  ({ inventory }: StepContext): ChangeBody => ({
+    ...restart(rolling, 'server', inventory),
+    title: isAlone(inventory)
+      ? 'Restart K3s on the server'
+      : 'Restart K3s on the servers, one after the other, the lifeboat last',
+    risk: 'a server may not come up again. The run then stops',
+    availability: membersUp((count) => `${count - 1} of ${count} while one restarts`),
+    outage: {
+      what: isAlone(inventory)
+        ? 'the Kubernetes API, while the server restarts'
+        : 'some new connections to the API, while the server behind them restarts',
+      expectedMs: 20_000,
+    },
+  })
+
+const restartAgents =
+  (rolling: Rolling) =>
+  ({ inventory }: StepContext): ChangeBody => ({
+    ...restart(rolling, 'agent', inventory),
+    title: 'Restart K3s on the agents, one after the other',
+    risk: 'no new pod starts on the node meanwhile',
+    availability: membersUp((count) => `${count} of ${count}`),
+  })
+
+const exposureIfClosed =
+  'no policy protects pods that start on a node before it moves. Pods of a node that is moving are open to each other for some seconds. The rules that kube-router left protect all other pods'
+
+const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial', timeoutMs: minutes(3) } as const
+
+const keepServices: ChangeBody = {
+  ...onCluster,
+  title: 'Let Services keep their pods while K3s restarts',
+  why: 'A restarted kubelet reports pods as not ready until it has probed them. A Service with no pod on another node would refuse its clients.',
+  operation: bind(servicesKept, () => undefined),
+  risk: 'meanwhile these Services also send clients to a pod that starts, ends or fails',
+}
+
+const releaseServices: ChangeBody = {
+  ...onCluster,
+  title: 'Let Services drop pods that are not ready again',
+  why: 'All kubelets have restarted.',
+  operation: bind(servicesReleased, () => undefined),
+  risk: 'none',
+  takesMs: 10_000,
+}
+
+export const rollingSteps = {
+  'services-kept': keepServices,
+  /** After Cilium's agents have restarted, which every kubelet has reported. */
+  'services-released': {
+    ...releaseServices,
+    operation: bind(servicesReleased, () => ({ isLate: true as const })),
+    takesMs: 1_000,
+  },
+
+  'policies-off-agents-back': restartOnRollback(policiesOff, 'agent'),
+  'policies-off-servers-back': restartOnRollback(policiesOff, 'server'),
+  'policies-off-flags': setFlags(policiesOff),
+  'policies-off-servers': withOptions({ policies }, (given) => ({
+    ...restartServers(policiesOff)(given),
+    ...(given.policies === 'closed' ? { exposure: exposureIfClosed } : {}),
+  })),
+  'policies-off-agents': restartAgents(policiesOff),
+
+  'flannel-off-agents-back': restartOnRollback(flannelOff, 'agent'),
+  'flannel-off-servers-back': restartOnRollback(flannelOff, 'server'),
+  'flannel-off-flags': setFlags(flannelOff),
+  'flannel-off-servers': restartServers(flannelOff),
+  'flannel-off-agents': restartAgents(flannelOff),
+
+  'commit-agents-back': restartOnRollback(commit, 'agent'),
+  'commit-servers-back': restartOnRollback(commit, 'server'),
+  'commit-flags': setFlags(commit),
+  'commit-servers': restartServers(commit),
+  'commit-agents': restartAgents(commit),
+
+  'kube-proxy-off-kept': { ...keepServices, when: kubeProxyRuns },
+  'kube-proxy-off-released': { ...releaseServices, when: kubeProxyRuns },
+  'kube-proxy-off-agents-back': restartOnRollback(kubeProxyOff, 'agent'),
+  'kube-proxy-off-servers-back': restartOnRollback(kubeProxyOff, 'server'),
+  /** `again`: an earlier step of the run has edited the same files. */
+  'kube-proxy-off-flags': withOptions({ again: z.boolean().default(false) }, (given) =>
+    setFlags({ ...kubeProxyOff, ...(given.again && { again: true }) })(given),
+  ),
+  'kube-proxy-off-servers': restartServers(kubeProxyOff),
+  'kube-proxy-off-agents': restartAgents(kubeProxyOff),
+
+  'servicelb-off-kept': { ...keepServices, when: serviceLbRuns },
+  'servicelb-off-released': { ...releaseServices, when: serviceLbRuns },
+  'servicelb-off-servers-back': restartOnRollback(serviceLbOff, 'server'),
+  'servicelb-off-flags': setFlags(serviceLbOff),
+  'servicelb-off-servers': restartServers(serviceLbOff),
+} satisfies StepTable

@@ -1,0 +1,161 @@
+/**
+ * K3s stopped on every node, its flags changed, and all of it started again: one announced outage of the control plane.
+ */
+
+import { z } from 'zod'
+import { bind, CLUSTER } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import { membersUp, stopsTheApi } from '../datastore/health.ts'
+import { flannelOff, flannelOn } from '../flannel/flags.ts'
+import { clusterHealthy, controlPlaneHealthy } from '../k3s/cluster-health.ts'
+import { flagsInForce } from '../k3s/flag-checks.ts'
+import { k3sFlags } from '../k3s/flags.ts'
+import { rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
+import { minutes } from '../steps/step.ts'
+import { clusterReadyOnRollback, k3sStarted, k3sStopped } from './stop-start-restart.ts'
+
+/** From the inventory, which pre-flight compares with the cluster: a node that is unreachable keeps its steps. */
+const named = ({ nodes }: Inventory, role: 'server' | 'agent') =>
+  nodes.filter((node) => node.role === role).map(({ name }) => name)
+
+/** The lifeboat is stopped last. */
+const serversOf = (inventory: Inventory) => [
+  ...named(inventory, 'server').filter((name) => name !== inventory.lifeboat),
+  inventory.lifeboat,
+]
+
+const isAlone = (inventory: Inventory) => serversOf(inventory).length === 1
+
+const allVote = membersUp((count) => `${count} of ${count}`)
+
+/** What the flags become. */
+const flannel = z
+  .enum(['off', 'on'])
+  .default('off')
+  .transform((state) => (state === 'off' ? flannelOff : flannelOn))
+
+export const k3sSteps = {
+  'cluster-way-back': withOptions({ flannel }, ({ flannel: { when } }) =>
+    rollbackOnly({
+      title: 'wait until the cluster is healthy',
+      why: 'Pods can move back only when the control plane answers.',
+      operation: clusterReadyOnRollback,
+      targets: () => [CLUSTER],
+      order: 'serial',
+      timeoutMs: minutes(10),
+      when,
+    }),
+  ),
+
+  'stop-agents': withOptions({ flannel }, ({ inventory, flannel: { when } }) => ({
+    kind: 'change',
+    title: 'Stop K3s on the agents',
+    why: 'They read the new flags only when they start.',
+    operation: bind(k3sStopped, () => undefined),
+    undoWhileDown: 'goes-on',
+    targets: () => named(inventory, 'agent'),
+    order: 'parallel',
+    risk: 'pods keep running; no new pod starts there',
+    timeoutMs: minutes(3),
+    when,
+    availability: allVote,
+  })),
+
+  'stop-servers': withOptions({ flannel }, ({ inventory, facts, flannel: { when } }) => ({
+    kind: 'change',
+    title: isAlone(inventory)
+      ? 'Stop K3s on the server'
+      : 'Stop K3s on the servers, one after the other, the lifeboat last',
+    why: 'Flannel and kube-router run inside the k3s process. They can be switched only for the whole cluster.',
+    operation: bind(k3sStopped, () => undefined),
+    undoWhileDown: 'goes-on',
+    targets: () => serversOf(inventory),
+    order: 'serial',
+    risk: 'the control plane is down until K3s starts again',
+    timeoutMs: minutes(3),
+    takesMs: 2_000,
+    when,
+    // One outage, announced where it begins. It ends when start-servers is through.
+    outage: {
+      what: 'the Kubernetes API and everything that needs it; running pods still talk to each other',
+      // docs/measurements.md#what-a-plan-announces
+      expectedMs: 90_000,
+      lasts: {
+        targets: stopsTheApi(facts, serversOf(inventory).length),
+        until: 'servers-settled',
+        wayBack: { from: 'start-servers', until: 'cluster-way-back' },
+      },
+    },
+    availability: membersUp((count) => `0 of ${count} at its end (announced outage)`),
+  })),
+
+  flags: withOptions({ flannel }, ({ inventory, flannel: { title, wanted } }) => ({
+    kind: 'change',
+    title,
+    why: 'Flags go into a drop-in file, which takes precedence; an argument is edited in the unit. Agents need no change.',
+    operation: bind(k3sFlags, (facts, server) => ({ flags: wanted(facts, server) })),
+    // An agent takes its flags from the servers when it returns. A server would start with the new ones.
+    undoWhileDown: 'all-or-none',
+    targets: () => serversOf(inventory),
+    order: 'parallel',
+    risk: 'none until K3s starts',
+    timeoutMs: minutes(2),
+    availability: membersUp((count) => `0 of ${count} (announced outage)`),
+  })),
+
+  'start-servers': withOptions({ flannel }, ({ inventory, flannel: { flannel } }) => ({
+    kind: 'change',
+    ...(isAlone(inventory)
+      ? {
+          title: 'Start K3s on the server',
+          why: 'It reads the new flags when it starts.',
+          risk: 'the server may not come up: repair it and resume, or roll back',
+        }
+      : {
+          title: 'Start K3s on the servers, seconds apart',
+          why: 'A server may be ready only when a second one is up, so none is waited for alone. Started at the same moment, they can wait half a minute for each other.',
+          risk: 'a server may not come up. The run waits for all: repair the server, then resume',
+        }),
+    operation: bind(k3sStarted, () => ({ flannel })),
+    targets: () => serversOf(inventory),
+    order: 'parallel',
+    timeoutMs: minutes(5),
+    takesMs: 20_000,
+    availability: membersUp((count) => `0, then ${count} of ${count}`),
+  })),
+
+  'servers-settled': withOptions({ flannel }, ({ flannel: { when } }) => ({
+    kind: 'gate',
+    title: 'The datastore and the control plane are healthy',
+    why: 'After a restart "Ready" may be stale. Leases and heartbeats are not.',
+    reads: ['etcd', 'kube'],
+    check: controlPlaneHealthy,
+    timeoutMs: minutes(5),
+    when,
+  })),
+
+  'start-agents': withOptions({ flannel }, ({ inventory, flannel: { flannel } }) => ({
+    kind: 'change',
+    title: 'Start K3s on the agents',
+    why: 'After all servers, because an agent takes its settings from any server that answers.',
+    operation: bind(k3sStarted, () => ({ flannel })),
+    targets: () => named(inventory, 'agent'),
+    order: 'parallel',
+    risk: 'none for running pods',
+    timeoutMs: minutes(5),
+    takesMs: 10_000,
+    availability: allVote,
+  })),
+
+  /** `ready`: the nodes have a CNI by then, and must be Ready. */
+  'nodes-heard': withOptions({ flannel, ready: z.boolean().default(true) }, ({ flannel: { when }, ready }) => ({
+    kind: 'gate',
+    title: 'Every node sends heartbeats, and K3s runs with its new flags',
+    why: 'After a restart "Ready" may be stale. Leases and heartbeats are not.',
+    reads: ['etcd', 'kube', 'k3s'],
+    // A node that was switched off and on meanwhile may have started when only some of the flags were set.
+    check: (facts) => [...clusterHealthy(facts, { nodesReady: ready }), ...flagsInForce(facts)],
+    timeoutMs: minutes(5),
+    when,
+  })),
+} satisfies StepTable

@@ -1,0 +1,28 @@
+import type { Finding } from '../../engine/model.ts'
+import { seeEvents } from '../cilium/carried-pods.ts'
+import { ciliumAbsent } from '../cleanup/cilium.ts'
+import type { Facts } from '../facts/facts.ts'
+import { flannelVxlan } from '../flannel/names.ts'
+import { about } from '../steps/finding.ts'
+import { podsOnFlannelProblem } from './to-flannel.ts'
+
+/** Per node: whether flannel's tunnel is up, every pod is on flannel, and nothing of Cilium is left. */
+export function podsOnFlannel(facts: Facts): Finding[] {
+  return Object.values(facts.nodes).flatMap(({ name, network }) => {
+    const tunnel = about("flannel's tunnel is up", name)
+    const pods = about('every pod is on flannel', name)
+    const leftovers = about('nothing of Cilium is left', name)
+    const isUp = network.links.some((link) => link.name === flannelVxlan && link.up)
+    const problem = podsOnFlannelProblem(facts, name, [])
+    const left = ciliumAbsent.diff(facts, name, undefined)
+    return [
+      isUp
+        ? tunnel.fine(flannelVxlan)
+        : tunnel.blocks(`${flannelVxlan} does not exist or is DOWN`, "read K3s' log on the node: journalctl -u 'k3s*'"),
+      problem === null ? pods.fine('yes') : pods.blocks(problem, seeEvents),
+      left === null
+        ? leftovers.fine('no interfaces, rules or files')
+        : leftovers.blocks(`still to do: ${ciliumAbsent.render(left).summary}`, 'to see the details: migrate plan'),
+    ]
+  })
+}

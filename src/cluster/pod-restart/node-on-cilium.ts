@@ -1,0 +1,82 @@
+import { dirname } from 'node:path'
+import { z } from 'zod'
+import { mustRun, script } from '../../access/ssh/run.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Operation } from '../../engine/model.ts'
+import { recreateAgent } from '../agents/agents-restarted.ts'
+import { hasLabels, labelRemoval, labelsOf, onCiliumLabel, withLabels } from '../cilium/labels.ts'
+import { conflistName } from '../cni/files.ts'
+import type { Facts } from '../facts/facts.ts'
+import { pathSchema } from '../facts/names.ts'
+import { waitFor } from '../steps/wait-for.ts'
+import type { World } from '../steps/world.ts'
+
+interface NodeOnCilium {
+  /** Where containerd looks for CNI configurations while K3s runs flannel. */
+  confDir: string
+  /** Files `*.cilium_bak` that were there before. A rollback leaves them alone. */
+  strangers: string[]
+}
+
+const node = { apiVersion: 'v1', kind: 'Node' }
+
+const giveBackScript = shellFile(import.meta.url, './return-cni-config.sh')
+
+const cniConfProblem = (facts: Facts, target: string, confDir: string): string | null =>
+  facts.nodes[target]?.cni.files[`${confDir}/${conflistName}`] ? null : `${conflistName} does not exist yet`
+
+/**
+ * Puts a node's new pods on Cilium while flannel still runs. With the label, the agent writes its CNI configuration into
+ * K3s' directory, where containerd finds it before flannel's. Running pods stay on flannel.
+ */
+export const nodeOnCilium: Operation<Facts, World, undefined, NodeOnCilium> = {
+  name: 'node.on-cilium',
+  reads: ['kube', 'cni', 'k3s'],
+  diff(facts, target) {
+    const nodeFacts = facts.nodes[target]
+    if (!nodeFacts) return null
+    const { confDir } = nodeFacts.k3s.cni
+    if (hasLabels(labelsOf(facts, target), onCiliumLabel) && cniConfProblem(facts, target, confDir) === null)
+      return null
+    const strangers = Object.keys(nodeFacts.cni.files).filter(
+      (path) => dirname(path) === confDir && path.endsWith('.cilium_bak'),
+    )
+    return { confDir, strangers }
+  },
+  predict(facts, target, { confDir }) {
+    const nodeFacts = facts.nodes[target]
+    if (!nodeFacts) return facts
+    const path = `${confDir}/${conflistName}`
+    const file = { path, type: 'file' as const, sizeBytes: 0, mode: 0o600, text: null, sha256: null }
+    const labelled = withLabels(facts, target, onCiliumLabel)
+    return {
+      ...labelled,
+      nodes: { ...facts.nodes, [target]: { ...nodeFacts, cni: { files: { ...nodeFacts.cni.files, [path]: file } } } },
+    }
+  },
+  fingerprint: ({ confDir }) => confDir,
+  render: ({ confDir }) => ({
+    summary: `set the label ${Object.keys(onCiliumLabel)} on the node and recreate its agent, which then writes ${confDir}/${conflistName}`,
+  }),
+  async apply(world, target, _change, task) {
+    await world.kube.patch(node, target, undefined, { metadata: { labels: onCiliumLabel } })
+    await recreateAgent(world, target, task)
+  },
+  async verify(world, target, { confDir }, task) {
+    await waitFor(world, task, `Cilium's CNI configuration on ${target}`, async () =>
+      cniConfProblem(await world.look(['cni'], [target]), target, confDir),
+    )
+  },
+  undoUses: z.object({ confDir: pathSchema, strangers: z.array(pathSchema) }),
+  undo: {
+    how: "remove the label; recreate the agent, unless a guard keeps it stopped; remove Cilium's CNI configuration and restore flannel's",
+    async run(world, target, { confDir, strangers }, task) {
+      await world.kube.patch(node, target, undefined, { metadata: { labels: labelRemoval(onCiliumLabel) } })
+      // An agent that a guard keeps stopped could cut the node off again.
+      const { nodes } = await world.look(['guards'], [target])
+      if (nodes[target]?.guards?.holdsAgent !== true) await recreateAgent(world, target, task)
+      const command = script('give-cni-back', giveBackScript, [confDir, conflistName, ...strangers])
+      await mustRun(world.nodes.get(target), { ...command, mode: 'write', timeoutMs: 30_000 })
+    },
+  },
+}

@@ -1,0 +1,45 @@
+import { bind, CLUSTER } from '../../engine/model.ts'
+import { guardedLeftovers } from '../agents/guarded-steps.ts'
+import { ciliumAbsent } from '../cleanup/cilium.ts'
+import { clusterHealthy } from '../k3s/cluster-health.ts'
+import { ciliumUninstalled } from '../release/uninstalled.ts'
+import { includeUnreachable, nodesFor, type StepTable, withOptions } from '../steps/declare.ts'
+import { minutes } from '../steps/step.ts'
+import { podsOnFlannel } from './checks.ts'
+
+export const toFlannelSteps = {
+  'cilium-uninstalled': {
+    kind: 'change',
+    title: 'Uninstall Cilium',
+    why: 'Its agents would create again what is removed, and they hold what flannel needs.',
+    operation: bind(ciliumUninstalled, () => undefined),
+    targets: () => [CLUSTER],
+    order: 'serial',
+    risk: "running pods still talk to each other, but none can start until flannel runs. It can't be rolled back from here on",
+    timeoutMs: minutes(10),
+    outage: { what: 'new pods, until flannel runs', expectedMs: 120_000 },
+  },
+
+  'cilium-leftovers': withOptions({ includeUnreachable }, (given) =>
+    guardedLeftovers({
+      kind: 'change',
+      title: "Remove Cilium's interfaces, rules, BPF programs and files",
+      why: 'They stay after Cilium is uninstalled, and its tunnel keeps flannel from starting.',
+      operation: bind(ciliumAbsent, () => undefined),
+      targets: nodesFor(given),
+      order: 'parallel',
+      risk: 'pods on Cilium lose their network until they are recreated',
+      timeoutMs: minutes(2),
+      outage: { what: 'every connection of pods, until each is recreated', expectedMs: 120_000 },
+    }),
+  ),
+
+  'pods-on-flannel': {
+    kind: 'gate',
+    title: 'Every pod is on flannel, nothing of Cilium is left, the cluster is healthy',
+    why: 'Every pod, interface, rule and file is listed again.',
+    reads: ['kube', 'sandboxes', 'cni', 'network', 'netfilter', 'k3s', 'etcd'],
+    check: (facts) => [...podsOnFlannel(facts), ...clusterHealthy(facts)],
+    timeoutMs: minutes(5),
+  },
+} satisfies StepTable

@@ -1,0 +1,120 @@
+import { waves } from '../steps/waves.ts'
+import { bind } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import { guardedAgents } from '../agents/guarded-steps.ts'
+import { podsOnCilium } from '../cilium/carried-pods.ts'
+import { guardedRules } from '../cleanup/guarded-steps.ts'
+import { netfilterPurged } from '../cleanup/purge.ts'
+import { flannelRuns } from '../flannel/flags.ts'
+import { clusterHealthy } from '../k3s/cluster-health.ts'
+import { nodeCordoned } from '../pods/node-cordoned.ts'
+import { connectivityKept, connectivityWithin } from '../probes/connectivity.ts'
+import { nodesFor, policies, type StepContext, type StepTable, type Wave, wave, withOptions } from '../steps/declare.ts'
+import { all, minutes } from '../steps/step.ts'
+import { egressFromFlannelClosed } from './egress-closed.ts'
+import { nodeOnCilium } from './node-on-cilium.ts'
+/** How long one wave takes, for the plan's announcement. */
+const waveMs = 45_000
+
+/** A node that was cordoned before the run stays cordoned. */
+function cordoning({ inventory, facts, wave }: StepContext & { wave: Wave }, { cordoned }: { cordoned: boolean }) {
+  const nodes = wave.nodes.filter((name) => !facts.kube.nodes.find((node) => node.name === name)?.unschedulable)
+  return {
+    kind: 'change',
+    operation: bind(nodeCordoned, () => cordoned),
+    targets: nodesFor({ inventory, wave: { ...wave, nodes } }),
+    order: 'parallel',
+    timeoutMs: minutes(1),
+    when: flannelRuns,
+  } as const
+}
+
+/**
+ * With closed policies, kube-router's remaining rules guard flannel's pods, and Cilium guards its own. Neither knows the sender of
+ * a packet from the other network (docs/facts/cilium.md#traffic-between-both-networks), so a pod that a policy selects refuses it.
+ */
+const networksApart = (inventory: Inventory) => ({
+  what: 'connections between pods on flannel and pods on Cilium, if a policy selects one of them. This includes DNS',
+  expectedMs: waves({ inventory }).length * waveMs,
+})
+
+export const waveSteps = {
+  /** With closed policies, before the first pod moves. */
+  'egress-closed': ({ inventory }) => ({
+    kind: 'change',
+    title: 'Block pods with restricted egress from reaching pods that have moved',
+    why: "kube-router's frozen rules would do it, but Cilium's rules come first and accept all traffic to Cilium's own interface.",
+    operation: bind(egressFromFlannelClosed, () => ({ podCidr: inventory.cilium.podCidr })),
+    targets: all,
+    order: 'parallel',
+    risk: 'none: no pod is on Cilium yet',
+    timeoutMs: minutes(1),
+    when: flannelRuns,
+  }),
+
+  cordon: withOptions({ wave }, (given) => ({
+    ...cordoning(given, { cordoned: true }),
+    title: 'Cordon the nodes of this wave',
+    why: 'A pod that is scheduled meanwhile could start on either network.',
+    risk: 'none for running pods',
+  })),
+
+  'on-cilium': withOptions({ wave, policies }, (given) =>
+    guardedAgents(
+      {
+        kind: 'change',
+        title: 'Switch the nodes of this wave to Cilium for new pods',
+        why: "Cilium's agent restarts and writes the CNI configuration that new pods use.",
+        operation: bind(nodeOnCilium, () => undefined),
+        targets: nodesFor(given),
+        order: 'parallel',
+        risk: 'none for running pods; an agent that crashes could cut its node off',
+        timeoutMs: minutes(10),
+        takesMs: 15_000,
+        ...(given.policies === 'closed' && given.wave.number === 1 ? { outage: networksApart(given.inventory) } : {}),
+        when: flannelRuns,
+      },
+      // On rollback, the steps that installed it come later.
+      () => 'left',
+    ),
+  ),
+
+  /** Not undone: pods that return to flannel have other addresses. */
+  'egress-open': withOptions({ wave }, (given) =>
+    guardedRules({
+      kind: 'change',
+      title: 'Remove the rules that blocked pods of this wave from reaching moved pods',
+      why: 'These pods have moved too, and Cilium enforces their policies.',
+      operation: bind({ ...netfilterPurged, undo: { notNeeded: 'no pod has these addresses now' } }, () => ({
+        owner: 'cni-migrate' as const,
+      })),
+      targets: nodesFor(given),
+      order: 'parallel',
+      risk: 'none',
+      checkedAgainBy: 'leftovers-gone',
+      timeoutMs: minutes(2),
+    }),
+  ),
+
+  moved: withOptions({ wave, policies }, ({ inventory: { cilium }, wave, policies }) => ({
+    kind: 'gate',
+    title: `Every pod of the wave is on Cilium, and connections that worked before work now, ${policies === 'closed' ? 'within each network' : 'across both networks'}`,
+    why: 'Each pod is checked, and new connections are opened both ways from inside pods.',
+    reads: ['kube', 'sandboxes', 'network', 'etcd', 'reachability'],
+    check: (facts, records) => [
+      ...podsOnCilium(facts, cilium.podCidr, cilium.tunnelPort, wave.nodes),
+      ...clusterHealthy(facts),
+      ...(policies === 'closed'
+        ? connectivityWithin(records.before ?? null, facts, cilium.podCidr)
+        : connectivityKept(records.before ?? null, facts, 'warns')),
+    ],
+    timeoutMs: minutes(5),
+  })),
+
+  uncordon: withOptions({ wave }, (given) => ({
+    ...cordoning(given, { cordoned: false }),
+    title: 'Uncordon the nodes of this wave',
+    why: 'New pods start on Cilium.',
+    risk: 'none',
+  })),
+} satisfies StepTable

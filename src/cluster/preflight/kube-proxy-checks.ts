@@ -1,0 +1,99 @@
+import { z } from 'zod'
+import { parseYaml } from '../../base/yaml-text.ts'
+import type { Finding } from '../../engine/model.ts'
+import { apiAddress, type Inventory } from '../../inventory/schema.ts'
+import { routingOf } from '../cilium/routing-values.ts'
+import type { Facts } from '../facts/facts.ts'
+import { localApi } from '../k3s/checks.ts'
+import { about, firstFew, onEachNode, orFine, readAgain } from '../steps/finding.ts'
+import { dangerousWithTunnel } from '../values/routing-checks.ts'
+import { alwaysDangerous, dangersIn } from '../values/value-checks.ts'
+
+const apiValues = z.looseObject({
+  k8sServiceHost: z.string().nullish(),
+  k8sServicePort: z.union([z.string(), z.number()]).nullish(),
+  k8s: z.looseObject({ apiServerURLs: z.string().nullish() }).nullish(),
+})
+
+/**
+ * Without kube-proxy, agents that look for the API at its Service never start (docs/facts/cilium.md#api-address). The nodes try the
+ * address that the inventory has, so the release must have the same.
+ */
+export function apiWithoutServices(facts: Facts, inventory: Inventory): Finding[] {
+  const here = about("Cilium's agents find the API without kube-proxy")
+  const values = apiValues.safeParse(parseYaml(facts.kube.cilium.chart?.values ?? '') ?? {}).data
+  const urls = values?.k8s?.apiServerURLs
+  if (urls) return [here.unsure(`the nodes did not try ${urls}`, 'make sure that none of these addresses is a Service')]
+  if (!values?.k8sServiceHost)
+    return [
+      here.blocks(
+        "the release's values have no k8sServiceHost, so the agents look for the API at a Service, which only they would serve",
+        'set k8sServiceHost: 127.0.0.1 and k8sServicePort: 6444 in the values first',
+      ),
+    ]
+  const { host, port } = apiAddress(inventory.cilium)
+  const own = `${values.k8sServiceHost}:${values.k8sServicePort ?? ''}`
+  if (own === `${host}:${port}`) return localApi(facts, inventory)
+  return [
+    here.blocks(
+      `the release's values have the API at ${own}, but the nodes tried ${host}:${port}`,
+      "in the inventory, under cilium.values, set k8sServiceHost and k8sServicePort to the release's",
+    ),
+  ]
+}
+
+/** Whether the release's own values work without kube-proxy. Every agent restarts with them. */
+export function servicesSafe({ kube }: Facts): Finding[] {
+  const title = "the release's values work without kube-proxy"
+  const values = kube.cilium.chart?.values ?? ''
+  const dangers = routingOf(values).mode === 'tunnel' ? [...alwaysDangerous, ...dangerousWithTunnel] : alwaysDangerous
+  const fix = (path: string) => `remove ${path} from the release's values first. This restarts the agents too`
+  return orFine(dangersIn(parseYaml(values), dangers, title, fix), title, 'no conflict found')
+}
+
+/** docs/facts/cilium.md#firewalls */
+export function firewalldLetsCiliumServe(facts: Facts): Finding[] {
+  return onEachNode(facts, 'firewall', "firewalld lets Cilium's Services pass", ({ firewalld }, here) =>
+    firewalld === null
+      ? here.fine('it is not active')
+      : here.warns(
+          'firewalld 1.2.1 and later can break TCP when Cilium replaces kube-proxy (cilium#35388)',
+          'switch firewalld off on this node first, or be ready to roll back',
+        ),
+  )
+}
+
+/** kube-proxy and Cilium do not know each other's clients. */
+export function stickyServices({ kube }: Facts): Finding[] {
+  const here = about('clients stay with their pod')
+  if (kube.services.some(({ sticky }) => sticky === undefined))
+    return [here.unsure('the saved facts do not say which Services have sessionAffinity', readAgain)]
+  const sticky = kube.services.flatMap(({ namespace, name, sticky }) => (sticky ? [`${namespace}/${name}`] : []))
+  return [
+    sticky.length === 0
+      ? here.fine('no Service has sessionAffinity')
+      : here.warns(
+          `each client may reach another pod once, when Cilium takes over: ${firstFew(sticky)}`,
+          'if the application keeps sessions in a pod, tell its users that they may have to log in again',
+        ),
+  ]
+}
+
+/**
+ * kube-proxy lets pods of its cluster-cidr reach external addresses of such Services on every node. Cilium's pods have another range
+ * (docs/facts/cilium.md#external-addresses).
+ */
+export function localServices({ kube }: Facts): Finding[] {
+  const here = about('pods reach the external addresses of Services')
+  if (kube.services.some(({ localOnly }) => localOnly === undefined))
+    return [here.unsure('the saved facts do not say which Services have externalTrafficPolicy: Local', readAgain)]
+  const found = kube.services.flatMap(({ namespace, name, localOnly }) => (localOnly ? [`${namespace}/${name}`] : []))
+  return [
+    found.length === 0
+      ? here.fine('no Service has externalTrafficPolicy: Local')
+      : here.warns(
+          `after the move, pods reach the external addresses and NodePorts of ${firstFew(found)} only on nodes that run a pod of it`,
+          "let pods use the Service's own name. Programs that call your public names from inside, such as single sign-on or cert-manager's self-check, need a DNS entry in the cluster for them",
+        ),
+  ]
+}

@@ -1,0 +1,175 @@
+/**
+ * The limitations of Cilium without kube-proxy, held against this cluster. Pure. docs/runbooks/kube-proxy-replacement.md#limitations
+ * lists them, with those that other checks cover.
+ */
+import semver from 'semver'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { needsPacketServices, packetServiceUsers } from '../kube-proxy/packet-services.ts'
+import { guardedDoors } from '../policies/node-ports.ts'
+import { about, firstFew, orFine } from '../steps/finding.ts'
+import { devicesOf } from '../values/devices.ts'
+import { nodePortsFit } from '../values/node-ports.ts'
+import { isOn, type Values } from '../values/paths.ts'
+import { valueAt } from '../values/value-checks.ts'
+import { isCeph } from './pod-checks.ts'
+
+const title = 'no limitation of Cilium without kube-proxy applies'
+const here = about(title)
+
+type Limit = (facts: Facts, values: Values) => Finding | null
+
+const named = (those: readonly { namespace?: string; name: string }[]): string =>
+  firstFew(those.map(({ namespace, name }) => (namespace === undefined ? name : `${namespace}/${name}`)))
+
+const servicesInPackets: Limit = (facts, values) => {
+  const users = packetServiceUsers(facts)
+  if (users.length === 0 || isOn(values, 'socketLB.hostNamespaceOnly')) return null
+  return here[needsPacketServices(facts) ? 'blocks' : 'warns'](
+    `without socketLB.hostNamespaceOnly, Services can fail for ${users.join(', ')}`,
+    "write socketLB.hostNamespaceOnly: true in Cilium's values",
+  )
+}
+
+const sctp: Limit = ({ kube }, values) => {
+  const isEnabled = isOn(values, 'sctp.enabled')
+  const broken = kube.services.filter(({ ports }) =>
+    ports.some(
+      ({ protocol, port, targetPort, nodePort }) =>
+        protocol === 'SCTP' && (!isEnabled || nodePort !== null || targetPort !== port),
+    ),
+  )
+  if (broken.length === 0) return null
+  return here.blocks(
+    `Cilium serves SCTP only with sctp.enabled, and never changes its ports: ${named(broken)}`,
+    'write sctp.enabled: true, and give these Services no NodePort and a targetPort that is the number of their port. Or keep kube-proxy',
+  )
+}
+
+const loopbackHostPorts: Limit = ({ kube }) => {
+  const pods = kube.pods.filter(
+    ({ hostNetwork, containerPorts = [] }) =>
+      !hostNetwork && containerPorts.some(({ hostIp }) => hostIp?.startsWith('127.')),
+  )
+  if (pods.length === 0) return null
+  return here.warns(
+    `Cilium does not support host ports with a hostIP on loopback: ${named(pods)}`,
+    'try them afterwards. If they fail, let their clients on the node use a Service',
+  )
+}
+
+/** Linux 5.8 lets Cilium tell a program that its peer is the Service. Red Hat's kernels have that under an older number. */
+const cephPeers: Limit = ({ nodes, obstacles }) => {
+  if (!obstacles?.volumes.some(({ kind }) => isCeph(kind))) return null
+  const old = Object.values(nodes).filter(({ host }) => semver.satisfies(semver.coerce(host.kernel) ?? '', '<5.8'))
+  if (old.length === 0) return null
+  return here.warns(
+    `Ceph refuses monitors behind a Service unless the kernel has eBPF hooks for getpeername. That of ${named(old)} may be too old`,
+    'update to Linux 5.8 or later first',
+  )
+}
+
+const staleUdpSockets: Limit = ({ nodes }, values) => {
+  const lacking = Object.values(nodes).filter(({ kernel }) => kernel?.endsSockets === false)
+  if (lacking.length === 0) return null
+  const whose = isOn(values, 'socketLB.hostNamespaceOnly') ? 'of the node and of hostNetwork pods' : 'of pods'
+  return here.warns(
+    `the kernel of ${named(lacking)} can't end sockets. Connected UDP sockets ${whose} keep sending to a Service's pod after it is gone`,
+    'use a kernel with CONFIG_INET_DIAG, CONFIG_INET_UDP_DIAG and CONFIG_INET_DIAG_DESTROY, or restart such clients when they hang',
+  )
+}
+
+const neighbours: Limit = ({ nodes }, values) => {
+  const usesXdp = (valueAt(values, 'loadBalancer.acceleration') ?? 'disabled') !== 'disabled'
+  if (!usesXdp && !isOn(values, 'l2NeighDiscovery.enabled')) return null
+  const several = Object.values(nodes).filter((node) => devicesOf(node, values).length > 1)
+  if (several.length === 0) return null
+  return here.warns(
+    `Cilium has several devices on ${named(several)}. Its neighbour discovery may not follow when they change`,
+    "restart a node's agent after you add or remove an interface there",
+  )
+}
+
+const twoTranslators: Limit = (_facts, values) =>
+  isOn(values, 'bpf.masquerade') || values.enableIPv4Masquerade === false
+    ? null
+    : here.warns(
+        'iptables masquerades beside the NodePorts of Cilium. Both may choose the same source port, and a connection is then dropped',
+        'if that happens, write bpf.masquerade: true in a values file, and run migrate again',
+      )
+
+/** Cilium leaves a node's packets to such an address alone (CVE-2020-8554), and with Local it has no entry for pods. */
+const externalIps: Limit = ({ kube }, values) => {
+  const isOfNode = (address: string) => kube.nodes.some(({ internalIp }) => internalIp === address)
+  const forNodes = isOn(values, 'bpf.disableExternalIPMitigation')
+  const lost = kube.services.filter(
+    ({ externalIps = [], localOnly }) => !externalIps.every(isOfNode) && (localOnly || !forNodes),
+  )
+  if (lost.length === 0) return null
+  return here.warns(
+    `nodes, and with Local also pods, will reach externalIPs only if your network routes them back to a node: ${named(lost)}`,
+    "let them use the Service's ClusterIP. For nodes, bpf.disableExternalIPMitigation: true does as kube-proxy does",
+  )
+}
+
+/** Cilium chooses the pod when the node's program connects, so the packet never visits the node that it called. */
+const nodePortsOfOthers: Limit = (facts) => {
+  const guarded = guardedDoors(facts)
+  const opened = facts.kube.services.filter(
+    (one) => one.ports.some(({ nodePort }) => nodePort !== null) && (one.localOnly || guarded.includes(named([one]))),
+  )
+  if (opened.length === 0 || facts.kube.nodes.length === 1) return null
+  return here.warns(
+    `a node will reach its own pods through the NodePorts of other nodes, where Local or a policy refuses that today: ${named(opened)}`,
+    'nothing, unless a check on a node expects that refusal. A node can always reach its own pods',
+  )
+}
+
+/** One finding for all, because every cluster gets it. */
+function unseen(values: Values): Finding[] {
+  const returnsDirectly = ['dsr', 'hybrid'].includes(String(valueAt(values, 'loadBalancer.mode')))
+  const all: readonly [isLost: boolean, who: string, value: string][] = [
+    [
+      !isOn(values, 'bpf.lbExternalClusterIP'),
+      'machines or containers outside the cluster that reach ClusterIPs through a node',
+      'bpf.lbExternalClusterIP: true',
+    ],
+    [
+      !isOn(values, 'socketLB.hostNamespaceOnly'),
+      "pods that pass on others' packets to Services, such as a VPN server",
+      'socketLB.hostNamespaceOnly: true',
+    ],
+    [
+      !values.kubeProxyReplacementHealthzBindAddr,
+      "load balancers that check kube-proxy's port 10256",
+      'kubeProxyReplacementHealthzBindAddr: 0.0.0.0:10256, once kube-proxy is gone',
+    ],
+    [returnsDirectly, 'clients that use TCP Fast Open', 'loadBalancer.mode: snat'],
+  ]
+  const lost = all.filter(([isLost]) => isLost)
+  if (lost.length === 0) return []
+  return [
+    about('nobody else depends on kube-proxy').unsure(
+      `these can't be seen from the cluster, and would stop working: ${lost.map(([, who]) => who).join('; ')}`,
+      `if you have them, write in Cilium's values, in the same order: ${lost.map(([, , value]) => value).join('; ')}`,
+    ),
+  ]
+}
+
+const limits = [
+  servicesInPackets,
+  sctp,
+  loopbackHostPorts,
+  cephPeers,
+  staleUdpSockets,
+  neighbours,
+  twoTranslators,
+  externalIps,
+  nodePortsOfOthers,
+]
+
+/** @param values those with which Cilium will serve Services */
+export function limitsWithoutKubeProxy(facts: Facts, values: Values): Finding[] {
+  const found = limits.flatMap((limit) => limit(facts, values) ?? [])
+  return [...nodePortsFit(facts, values), ...orFine(found, title, 'none that the facts show'), ...unseen(values)]
+}

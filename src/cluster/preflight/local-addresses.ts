@@ -1,0 +1,80 @@
+/** What Cilium changes at the external addresses of Services, mostly with externalTrafficPolicy: Local: docs/traffic.md. Pure. */
+import semver from 'semver'
+import type { Finding } from '../../engine/model.ts'
+import type { CiliumSettings } from '../../inventory/schema.ts'
+import type { Facts } from '../facts/facts.ts'
+import { kubeProxyRuns, serviceLbRuns } from '../k3s/service-flags.ts'
+import { guardedDoors } from '../policies/node-ports.ts'
+import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
+import { servesBalancersBesideKubeProxy, servicesAtNodes } from '../values/node-addresses.ts'
+
+type Service = Facts['kube']['services'][number]
+
+const named = (services: readonly Service[]) => firstFew(services.map(({ namespace, name }) => `${namespace}/${name}`))
+
+/** For a Cilium on K3s' own pod range. With another range, `localServices` says more. */
+export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Finding[] {
+  const title = 'pods reach the external addresses of Services'
+  const here = about(title)
+  const { services, nodes } = facts.kube
+  if (services.some(({ localOnly }) => localOnly === undefined))
+    return [here.unsure('the saved facts do not say which Services have externalTrafficPolicy: Local', readAgain)]
+  const local = services.filter(({ localOnly }) => localOnly && nodes.length > 1)
+  const balanced = local.filter(({ type }) => type === 'LoadBalancer')
+  // These releases then take a pod for a client outside.
+  const hasFault =
+    servesBalancersBesideKubeProxy(cilium.version) && !cilium.kubeProxyReplacement && kubeProxyRuns(facts)
+  const warn = (some: readonly Service[], detail: (names: string) => string, fix: string) =>
+    some.length === 0 ? [] : [here.warns(detail(named(some)), fix)]
+  const found = [
+    ...warn(
+      hasFault ? balanced : [],
+      (names) =>
+        `with Cilium ${cilium.version} beside kube-proxy, pods will reach the load balancer addresses of Local Services only from nodes that run one of their pods (cilium#47204): ${names}. Single sign-on and cert-manager's self-check call such addresses`,
+      'set cilium.version in the inventory to 1.19.7 or later, or run a pod of each on every node',
+    ),
+    ...warn(
+      local.filter(({ externalIps }) => externalIps !== undefined),
+      (names) =>
+        `pods will reach the externalIPs of Local Services only from nodes that run one of their pods: ${names}`,
+      "let pods use the Service's own name, or run a pod of each on every node",
+    ),
+    ...warn(
+      serviceLbRuns(facts) ? balanced.filter(({ ports }) => ports.some(({ protocol }) => protocol === 'UDP')) : [],
+      (names) => `ServiceLB can lose large UDP packets on a node that runs no pod of a Local Service: ${names}`,
+      'let clients use only the addresses that the Service publishes',
+    ),
+  ]
+  return orFine(
+    found,
+    title,
+    `Services with externalTrafficPolicy: Local: ${services.filter(({ localOnly }) => localOnly).length}`,
+  )
+}
+
+/**
+ * Without kube-proxy, ServiceLB's host port and the Service's address are one entry for Cilium, and the last one written wins. No
+ * release of 1.19 is known to have the fix.
+ */
+export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings): Finding[] {
+  const { services, policies, cilium: installed } = facts.kube
+  const version = installed.chart?.version ?? cilium.version
+  if (!serviceLbRuns(facts) || semver.gte(semver.coerce(version) ?? '0.0.0', '1.20.0')) return []
+  const [atNodes, guarded] = [servicesAtNodes(facts), guardedDoors(facts)]
+  const limitsEgress = policies.some(({ spec }) => spec.egress.length > 0)
+  const harmed = services.filter(
+    (one) =>
+      atNodes.includes(named([one])) &&
+      (one.localOnly ||
+        limitsEgress ||
+        guarded.includes(named([one])) ||
+        one.ports.some(({ protocol }) => protocol === 'UDP')),
+  )
+  if (harmed.length === 0) return []
+  return [
+    about('clients of ServiceLB reach their Service directly').warns(
+      `without kube-proxy, Cilium ${version} may send clients through ServiceLB's pod, after any restart of an agent (cilium#44730). Then Local Services and policies see that pod as the client, and large UDP packets are lost: ${named(harmed)}`,
+      'keep kube-proxy until you have Cilium 1.20, or let Cilium take the addresses over: docs/load-balancer.md',
+    ),
+  ]
+}

@@ -1,0 +1,281 @@
+import type { Finding } from '../../engine/model.ts'
+import { keepsRange } from '../../inventory/schema.ts'
+import { ciliumPodRange } from '../cilium/kept-range.ts'
+import { isInCidr } from '../facts/cidr.ts'
+import type { Facts } from '../facts/facts.ts'
+import { flannelBridge, isFlannelTunnel } from '../flannel/names.ts'
+import { commandOn, installAdvice } from '../host/programs.ts'
+import { rulesetNames } from '../netfilter/facts.ts'
+import {
+  chainsOf,
+  parse,
+  type Rule,
+  type Ruleset,
+  rulesOf,
+  type Table,
+  tablesOf,
+  targetOf,
+  wordsOf,
+} from '../netfilter/ruleset.ts'
+import { about, firstFew, orFine } from '../steps/finding.ts'
+
+const kubernetesChain = /^(KUBE-|CNI-|FLANNEL-|CILIUM_)/
+export const isKubernetesChain = (name: string): boolean => kubernetesChain.test(name)
+const kubernetesText = /kube-router|flanneld|KUBE-|CNI-HOSTPORT|cilium/i
+/** Rules of old flannel versions, which have no comment: docs/facts/flannel.md#rules */
+const oldFlannelRule = /^-A (FORWARD|POSTROUTING) (! )?-[sd] \S+ ((! )?-d \S+ )?-j (ACCEPT|RETURN|MASQUERADE)/
+
+/** Whether a rule is neither from Kubernetes nor from its network. */
+export const isForeign = ({ chain, text }: Rule): boolean =>
+  !kubernetesChain.test(chain) && !kubernetesText.test(text) && !oldFlannelRule.test(text)
+
+/** Whether a rule names flannel's interfaces, or a part of today's pod range that does not include Cilium's. */
+function namesFlannel(rule: Rule, clusterCidrs: readonly string[], podCidr: string): boolean {
+  if (!isForeign(rule) || isKubernetesChain(targetOf(rule) ?? '')) return false
+  const overlaps = (word: string) => clusterCidrs.some((cidr) => isInCidr(word, cidr) || isInCidr(cidr, word))
+  return wordsOf(rule).some(
+    (word) =>
+      word === flannelBridge ||
+      (isFlannelTunnel(word) && !word.includes(' ')) ||
+      (overlaps(word) && !isInCidr(podCidr, word)),
+  )
+}
+
+/**
+ * Rules that someone wrote for flannel's interfaces or today's pod range have no effect on Cilium's. And if FORWARD drops by default, packets may depend on
+ * kube-router's ACCEPT rules, which are removed (k3s#7203).
+ */
+export function foreignRules(facts: Facts, podCidr: string): Finding[] {
+  const server = Object.values(facts.nodes).find((node) => node.unit.role === 'server')
+  const clusterCidrs = (server?.k3s.flags['cluster-cidr']?.value ?? '').split(',').filter((cidr) => cidr !== '')
+  const ranges = clusterCidrs.join(' and ')
+  const isKept = keepsRange({ podCidr })
+  const goesAway = isKept ? 'cni0 or flannel.1' : ranges
+  const title = 'other firewall rules do not depend on flannel or kube-router'
+  const found = Object.values(facts.nodes).flatMap((node) => {
+    const { name, netfilter } = node
+    const here = about(title, name)
+    const native = netfilter.nftTables.filter((table) => !/cilium|kube|firewalld/.test(table))
+    return [
+      ...rulesetNames.flatMap((ruleset) => {
+        const text = netfilter.rulesets[ruleset]
+        if (!text) return []
+        const parsed = parse(text, `${name}: ${ruleset}`)
+        const named = tablesOf(parsed)
+          .flatMap(rulesOf)
+          .filter((rule) => namesFlannel(rule, isKept ? [] : clusterCidrs, podCidr))
+          .map((rule) => rule.text)
+        return [
+          ...(named.length === 0
+            ? []
+            : [
+                here.warns(
+                  `${ruleset} has rules for ${isKept ? '' : `today's pod range ${ranges} or `}flannel's interfaces, which will not apply to Cilium's pods: ${firstFew(named, 3)}`,
+                  isKept
+                    ? `add the same rules for the pod range ${ranges}, or for Cilium's interfaces: lxc+, cilium_host and cilium_vxlan`
+                    : `add the same rules for Cilium's pod range ${podCidr}`,
+                ),
+              ]),
+          ...(filterOf(parsed).some((table) => deniesOthers(table, 'FORWARD'))
+            ? [
+                here.warns(
+                  `FORWARD drops by default in ${ruleset}. kube-router's ACCEPT rules will be removed, and Cilium adds its own only for its interfaces (k3s#7203)`,
+                  'if this node also forwards traffic that is not for pods, add rules that accept it',
+                ),
+              ]
+            : []),
+        ]
+      }),
+      ...(native.length === 0
+        ? []
+        : [
+            here.unsure(
+              `migrate does not read these nftables tables: ${firstFew(native)}`,
+              `look at them with "${commandOn(node, 'nft')} list ruleset". They must not depend on ${goesAway}, or drop forwarded packets`,
+            ),
+          ]),
+    ]
+  })
+  return orFine(found, title, `no other rule names ${goesAway}, and FORWARD accepts by default`)
+}
+
+/**
+ * iptables cannot print or restore rules that nft itself added to its tables: `ip saddr @blocked drop` would come back as
+ * `drop`, for everyone. The guards and the rollback restore these tables.
+ */
+export function rulesOfIptablesOnly(facts: Facts): Finding[] {
+  const title = "iptables' tables have only rules that iptables can restore"
+  const found = Object.values(facts.nodes).flatMap(({ name, netfilter: { nativeRules = [] } }) =>
+    nativeRules.length === 0
+      ? []
+      : [
+          about(title, name).blocks(
+            `nft itself added rules on ${name}, which iptables would restore without their conditions: ${firstFew(nativeRules, 3)}`,
+            'move them into a table of their own, such as "nft add table inet mine"; that one is never touched',
+          ),
+        ],
+  )
+  return orFine(found, title, 'yes')
+}
+
+/**
+ * Pods reach the API and the kubelet of their node through INPUT. Today, rules of kube-router or for flannel may accept them.
+ * ufw and firewalld are judged by their own settings.
+ * @param setting `cilium.podCidr` of the inventory
+ */
+export function nodesAcceptPods(facts: Facts, setting: string): Finding[] {
+  const podCidr = ciliumPodRange(facts, setting)
+  const title = "the nodes' own rules accept packets of Cilium's pods"
+  const found = Object.values(facts.nodes).flatMap((node) => {
+    const { name, netfilter, firewall } = node
+    return firewall?.ufw || firewall?.firewalld
+      ? []
+      : (['ip-nft', 'ip-legacy'] as const)
+          .filter((ruleset) =>
+            filterOf(parse(netfilter.rulesets[ruleset] ?? '', `${name}: ${ruleset}`)).some(
+              (table) => deniesOthers(table, 'INPUT') && !acceptsAnyPod(rulesFrom(table, 'INPUT'), podCidr),
+            ),
+          )
+          .map((ruleset) =>
+            about(title, name).blocks(
+              `INPUT denies by default in ${ruleset}, and no rule accepts ${podCidr}: pods would not reach the API and the kubelet of their node`,
+              `on ${name}: ${commandOn(node, ruleset.replace('ip', 'iptables'))} -I INPUT -s ${podCidr} -j ACCEPT. Save the rule where the others are saved`,
+            ),
+          )
+  })
+  return orFine(found, title, 'yes')
+}
+
+const filterOf = (ruleset: Ruleset): Table[] => tablesOf(ruleset).filter(({ name }) => name === 'filter')
+
+const rulesByChain = (table: Table) => Map.groupBy(rulesOf(table), ({ chain }) => chain)
+
+/** Whether a built-in chain denies packets that match no condition: by its policy, or by a rule there or in a chain that it jumps to. */
+function deniesOthers(table: Table, builtIn: string): boolean {
+  const rules = rulesByChain(table)
+  const visited = new Set([builtIn])
+  const path = [(rules.get(builtIn) ?? []).values()]
+  for (let current = path.at(-1); current !== undefined; current = path.at(-1)) {
+    const { value: rule } = current.next()
+    const target = rule === undefined ? 'RETURN' : matchesAll(rule) ? (targetOf(rule) ?? '') : ''
+    if (target === 'ACCEPT') return false
+    if (target === 'DROP' || target === 'REJECT') return true
+    if (target === 'RETURN') path.pop()
+    const jumped = rules.get(target)
+    if (jumped === undefined || visited.has(target) || isKubernetesChain(target)) continue
+    visited.add(target)
+    path.push(jumped.values())
+  }
+  return chainsOf(table).some(({ name, policy }) => name === builtIn && policy === 'DROP')
+}
+
+/** The rules of a chain and of all chains that it jumps to, except those of Kubernetes. */
+function rulesFrom(table: Table, first: string): Rule[] {
+  const rules = rulesByChain(table)
+  const names = new Set([first])
+  // A Set also visits what is added meanwhile.
+  for (const name of names)
+    for (const rule of rules.get(name) ?? []) {
+      const target = targetOf(rule)
+      if (target !== null && !isKubernetesChain(target)) names.add(target)
+    }
+  return [...names].flatMap((name) => rules.get(name) ?? [])
+}
+
+/** Whether pods get through by their range or links, or everybody does at the API and the kubelet. */
+const acceptsAnyPod = (rules: readonly Rule[], podCidr: string): boolean =>
+  rules.some((rule) => acceptsPods(rule, podCidr)) ||
+  ['6443', '10250'].every((port) =>
+    rules.some((rule) => {
+      const words = wordsOf(rule)
+      const ports = words[words.findIndex((word) => /^--dports?$/.test(word)) + 1] ?? ''
+      return (
+        targetOf(rule) === 'ACCEPT' && !words.includes('-s') && !words.includes('-i') && ports.split(',').includes(port)
+      )
+    }),
+  )
+
+/** Whether a rule accepts packets by Cilium's pod range or links, or from everywhere but one link. */
+function acceptsPods(rule: Rule, podCidr: string): boolean {
+  const words = wordsOf(rule)
+  const after = (option: string) => (words[words.indexOf(option) - 1] === '!' ? null : words[words.indexOf(option) + 1])
+  if (targetOf(rule) !== 'ACCEPT') return false
+  return (
+    (words.includes('-s') && isInCidr(podCidr, after('-s') ?? '')) ||
+    (words.includes('-i') && /^(lxc|cilium)/.test(after('-i') ?? '')) ||
+    (words[0] === '!' && words[1] === '-i' && words[3] === '-j')
+  )
+}
+
+const kubernetesChainLine = /^:KUBE-|^:FLANNEL-|^:CNI-/m
+
+/** Rules in the nft and the legacy backend both apply, but each program sees only one: docs/facts/kube-router.md#iptables-backends */
+export function oneIptablesBackend(facts: Facts): Finding[] {
+  return Object.values(facts.nodes).map((node) => {
+    const { name, netfilter, host } = node
+    const saver = (backend: string) => commandOn(node, `iptables-${backend}-save`)
+    const here = about('only one iptables backend is in use', name)
+    const used = rulesetNames.filter((ruleset) => kubernetesChainLine.test(netfilter.rulesets[ruleset] ?? ''))
+    const [backend, second] = new Set(used.map((ruleset) => ruleset.split('-')[1]))
+    if (second !== undefined)
+      return here.warns(
+        `Kubernetes has rules in ${used.join(' and ')}. Some are left over, and still apply`,
+        "migrate removes those of kube-router and flannel from both. To remove kube-proxy's old rules too, reboot the node after the run",
+      )
+    if (backend === undefined)
+      return host.commands['iptables-nft-save'] === false && host.commands['iptables-legacy-save'] === false
+        ? here.unknown(
+            'neither the node nor its K3s has iptables-save, so its rules cannot be read',
+            installAdvice(node, ['iptables']),
+          )
+        : here.unsure(
+            'Kubernetes has no rules on this node',
+            `find out why: ${saver('nft')} and ${saver('legacy')} print all rules`,
+          )
+    if (netfilter.defaultBackend !== null && netfilter.defaultBackend !== backend)
+      return here.warns(
+        `K3s uses the ${backend} backend, and the node's own iptables uses ${netfilter.defaultBackend}. So "iptables -S" does not show Kubernetes' rules`,
+        `to see them, use ${saver(backend)}. Do not switch the backend during the run`,
+      )
+    const foreign = rulesetNames.filter(
+      (ruleset) => netfilter.rulesets[ruleset] && !used.includes(ruleset) && ruleset.split('-')[1] !== backend,
+    )
+    return foreign.length > 0
+      ? here.warns(
+          `Kubernetes has its rules in ${used.join(' and ')}, and other programs have theirs in ${foreign.join(' and ')}`,
+          'make sure that these other rules are wanted: they apply too',
+        )
+      : here.fine(backend)
+  })
+}
+
+/** kube-proxy in IPVS mode ends this chain with a DROP for all packets (kubernetes pkg/proxy/ipvs). */
+const endsWithDrop = new Set(['KUBE-SOURCE-RANGES-FIREWALL'])
+const verdicts = new Set(['ACCEPT', 'DROP', 'REJECT'])
+
+/** Whether a rule matches every packet: it has nothing but a comment before its target. */
+function matchesAll(rule: Rule): boolean {
+  const words = wordsOf(rule)
+  const end = words.findIndex((word) => word === '-j' || word === '-g')
+  const matches = words.slice(0, Math.max(end, 0))
+  const comment = ['-m', 'comment', '--comment']
+  return matches.length === 0 || (matches.length === 4 && comment.every((word, index) => matches[index] === word))
+}
+
+/**
+ * Kubernetes' rules that accept or drop every packet. Normally, each of them matches only a mark, a state or an address. When another
+ * version of iptables saves and restores the rules, this match can get lost: KUBE-FIREWALL then drops all packets.
+ * @param text the output of iptables-save
+ */
+export function malformedRules(text: string): string[] {
+  return tablesOf(parse(text))
+    .filter((table) => table.name === 'filter')
+    .flatMap(rulesOf)
+    .filter((rule) => rule.chain.startsWith('KUBE-') && !endsWithDrop.has(rule.chain))
+    .filter((rule) => verdicts.has(targetOf(rule) ?? '') && matchesAll(rule))
+    .map((rule) => rule.text)
+}
+
+/** The number of rules in each table. */
+export const ruleCounts = (text: string): Record<string, number> =>
+  Object.fromEntries(tablesOf(parse(text)).map((table) => [table.name, rulesOf(table).length]))

@@ -1,0 +1,69 @@
+/** Pods get addresses from a new range. What names the old one, such as a list of trusted proxies, stops matching them. */
+
+import type { Finding } from '../../engine/model.ts'
+import { type Inventory, keepsRange } from '../../inventory/schema.ts'
+import { k3sPodRange } from '../cilium/kept-range.ts'
+import { isInCidr } from '../facts/cidr.ts'
+import type { Facts } from '../facts/facts.ts'
+import { runsFlannel } from '../k3s/facts.ts'
+import { mostSearched, rangesIn } from '../pods/range-holders.ts'
+import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
+
+/** For the head of a plan. */
+export const rangeChange = (facts: Facts, { cilium }: Inventory): string =>
+  keepsRange(cilium)
+    ? `pods keep running, with their addresses from ${k3sPodRange(facts)}`
+    : `pods get addresses from ${cilium.podCidr}, no longer from ${k3sPodRange(facts)}`
+
+/** K3s adds its own cluster-cidr to NO_PROXY, so a proxy matters even if no file names the old range. */
+function proxyFiles({ nodes }: Facts, podCidr: string): string[] {
+  const valuesOf = (text: string, name: RegExp) => [...text.matchAll(name)].map(([, value = '']) => value)
+  return Object.values(nodes).flatMap(({ name, k3s }) => {
+    const texts = Object.entries(k3s.files).map(
+      ([path, { text }]) => [path, (text ?? '').replace(/^[ \t]*#.*/gm, '')] as const,
+    )
+    const exempt = texts.flatMap(([, text]) => valuesOf(text, /\bno_proxy=(.*)/gi)).flatMap(rangesIn)
+    if (exempt.some((range) => isInCidr(podCidr, range))) return []
+    return texts.filter(([, text]) => /\bhttps?_proxy=["']?[\w*]/i.test(text)).map(([path]) => `${path} on ${name}`)
+  })
+}
+
+/** Names what holds the old range and not the new one. It shows no value. */
+export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
+  if (keepsRange(inventory.cilium) || !Object.values(facts.nodes).some(runsFlannel)) return []
+  const title = 'no setting depends on the old pod range'
+  const here = about(title)
+  const { podCidr } = inventory.cilium
+  const old = k3sPodRange(facts)
+  const change = rangeChange(facts, inventory)
+  const files = proxyFiles(facts, podCidr)
+  const search = facts.obstacles?.rangeHolders
+  const holders = (search?.found ?? [])
+    .filter(({ bits }) => !isInCidr(podCidr, `${old.split('/')[0]}/${bits}`))
+    .map(({ what }) => what)
+  const found: Finding[] = []
+  if (files.length > 0)
+    found.push(
+      here.warns(
+        `${change}. K3s has a proxy, and would send requests for webhooks and metrics-server there: ${firstFew(files)}`,
+        `add ${podCidr} to NO_PROXY in these files before the run, which restarts K3s`,
+      ),
+    )
+  if (holders.length > 0)
+    found.push(
+      here.warns(
+        `${change}. These name the old range, or a part of it: ${firstFew(holders, 20)}`,
+        `add ${podCidr} beside it before the run, unless it is there already. Secrets and files in volumes were not searched`,
+      ),
+    )
+  if (search === undefined)
+    found.push(here.unsure(`${change}. The saved facts lack what names the old range`, readAgain))
+  else if (search.incomplete.length > 0)
+    found.push(
+      here.unsure(
+        `${change}. Not searched completely (unreadable, or ${mostSearched} objects and more): ${search.incomplete.join(', ')}`,
+        `search them yourself: kubectl get ${search.incomplete.join(',').toLowerCase()} -A -o yaml | grep -F ${old.replace(/(\.0)*\/\d+$/, '.')}`,
+      ),
+    )
+  return orFine(found, title, `${change}. No ConfigMap or workload names it. Secrets and volumes were not searched`)
+}

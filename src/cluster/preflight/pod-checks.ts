@@ -1,0 +1,368 @@
+import { podsBehind } from '../../access/kube/services.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../facts/facts.ts'
+import { type Pod, podName, workloadOf } from '../pods/turns.ts'
+import { cilium } from '../policies/enforcers.ts'
+import { type End, policyVerdict } from '../policies/verdict.ts'
+import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
+
+const notSaved = (title: string, what: string): Finding =>
+  about(title).unsure(`the saved facts have no ${what}`, readAgain)
+
+/** Longhorn runs these pods for ever, and replaces them itself. `volumesSafe` says what to do about Longhorn. */
+const isLonghorns = ({ owner }: Pod): boolean =>
+  /^(InstanceManager|ShareManager|BackingImageManager)\//.test(owner ?? '')
+
+const isOneNode = ({ nodes }: Facts): boolean => Object.keys(nodes).length === 1
+
+/** Pods are recreated in place, which PodDisruptionBudgets cannot prevent. */
+export function budgetsAllow(facts: Facts): Finding[] {
+  const title = 'PodDisruptionBudgets allow a restart of their pods'
+  if (facts.obstacles === undefined) return [notSaved(title, 'PodDisruptionBudgets')]
+  const { disruptionBudgets, unread } = facts.obstacles
+  if (unread.PodDisruptionBudget !== undefined)
+    return [
+      about(title).unsure(
+        `PodDisruptionBudgets could not be read: ${unread.PodDisruptionBudget}`,
+        'look at them yourself: kubectl get pdb -A',
+      ),
+    ]
+  // Longhorn names each budget as its pod.
+  const longhorns = new Set(facts.kube.pods.filter(isLonghorns).map(podName))
+  const found = disruptionBudgets
+    .filter((budget) => budget.allowed === 0 && !longhorns.has(podName(budget)))
+    .map((budget) =>
+      about(title).warns(
+        `${podName(budget)} allows no disruption now (${budget.healthy} healthy, ${budget.wanted} wanted), but pods restart without regard to it`,
+        `${isOneNode(facts) ? '' : 'add a replica on another node first, or '}announce that these pods will be down for a few seconds`,
+      ),
+    )
+  return orFine(found, title, `${disruptionBudgets.length} budgets`)
+}
+
+const longGraceSeconds = 60
+
+/** Pods end as their owners wish, and some take their time: ingress controllers wait for open connections. */
+export function podsEndSoon(facts: Facts): Finding[] {
+  const title = `pods terminate within ${longGraceSeconds} s`
+  const slow = facts.kube.pods.filter(
+    ({ hostNetwork, phase, graceSeconds = 0 }) =>
+      !hostNetwork && phase === 'Running' && graceSeconds > longGraceSeconds,
+  )
+  return slow.length === 0
+    ? [about(title).fine('their grace periods are shorter')]
+    : [
+        about(title).warns(
+          `each of these may take longer to terminate, and takes no new connections meanwhile: ${firstFew(slow.map((pod) => `${podName(pod)} (${pod.graceSeconds} s)`))}`,
+          'tell their users, or set a shorter terminationGracePeriodSeconds before',
+        ),
+      ]
+}
+
+/**
+ * Pods are recreated by stopping their sandboxes. The kubelet makes no new one for a pod that must never restart
+ * (docs/facts/k3s.md#stopping-a-sandbox).
+ */
+export function podsStartAgain(facts: Facts): Finding[] {
+  const title = 'every pod starts again after its sandbox was stopped'
+  const pods = facts.kube.pods.filter(
+    (pod) => !pod.hostNetwork && /^(Running|Pending)$/.test(pod.phase) && !isLonghorns(pod),
+  )
+  if (pods.some(({ restartPolicy }) => restartPolicy === undefined)) return [notSaved(title, 'restartPolicy of pods')]
+  const [ofJobs = [], others = []] = [true, false].map((isOfJob) =>
+    pods.filter(
+      ({ restartPolicy, owner }) => restartPolicy === 'Never' && (owner ?? '').startsWith('Job/') === isOfJob,
+    ),
+  )
+  const found = [
+    ...(others.length === 0
+      ? []
+      : [
+          about(title).warns(
+            `restartPolicy is Never, so these pods will end as Failed: ${firstFew(others.map(podName))}`,
+            'wait until they are done. Or create them again after the run',
+          ),
+        ]),
+    ...(ofJobs.length === 0
+      ? []
+      : [
+          about(title).warns(
+            `restartPolicy is Never, so these pods of Jobs will fail, and their Jobs start over or give up: ${firstFew(ofJobs.map(podName))}`,
+            'wait until these Jobs are done. The run suspends CronJobs, but not Jobs that run already',
+          ),
+        ]),
+  ]
+  return orFine(found, title, 'no affected pod has restartPolicy Never')
+}
+
+/** Resources that are written while pods move: by the run, by Cilium or by controllers. */
+const written = new Set([
+  '*',
+  '*/*',
+  'pods',
+  'pods/*',
+  'pods/status',
+  'nodes',
+  'leases',
+  'cronjobs',
+  'jobs',
+  'daemonsets',
+  'deployments',
+  'helmcharts',
+  'endpoints',
+  'endpointslices',
+  'configmaps',
+  'secrets',
+  'ciliumnodes',
+  'ciliumendpoints',
+  'ciliumidentities',
+])
+
+/**
+ * A webhook with failurePolicy "Fail" refuses requests while its own pods restart. Under Cilium a NetworkPolicy can
+ * also shut out the API servers: their addresses no longer match its ranges.
+ */
+export const webhooksReachable = (facts: Facts): Finding[] => webhookFindings(facts, true)
+
+/** The same for a move in which no pod restarts. */
+export const webhooksStayReachable = (facts: Facts): Finding[] => webhookFindings(facts, false)
+
+function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
+  const title = 'the API servers reach the admission webhooks'
+  if (facts.obstacles === undefined) return [notSaved(title, 'webhooks')]
+  const { webhooks, unread } = facts.obstacles
+  const error = Object.entries(unread).find(([kind]) => kind.endsWith('WebhookConfiguration'))?.[1]
+  if (error !== undefined)
+    return [
+      about(title).unsure(
+        `webhooks could not be read: ${error}`,
+        'look at them yourself: kubectl get validatingwebhookconfigurations,mutatingwebhookconfigurations',
+      ),
+    ]
+  const found = webhooks.flatMap(({ configuration, name, service, resources }) => {
+    if (service === null) return []
+    const pods = podsOf(facts, service)
+    const webhook = `the webhook ${name} of ${configuration}, served by ${podName(service)},`
+    const shutOut = pods.filter((pod) => shutsOutServers(facts, pod))
+    if (shutOut.length > 0)
+      return [
+        about(title).blocks(
+          `${webhook} will not be reached under Cilium. NetworkPolicies allow the API servers of other nodes today, and deny them then: ${firstFew(shutOut.map(({ name }) => name))}`,
+          'allow its port from everywhere (a rule without "from"), or set its failurePolicy to Ignore during the move',
+        ),
+      ]
+    // It guards Longhorn's own objects and volumes, which `volumesSafe` speaks of.
+    if (service.name === 'longhorn-admission-webhook') return []
+    const affected = resources.filter((resource) => written.has(resource))
+    if (affected.length === 0 || (pods.length > 0 && (!podsRestart || pods.every((pod) => pod.hostNetwork)))) return []
+    return [
+      about(title).warns(
+        `${webhook} ${pods.length === 0 ? 'has no running pod' : 'is down while its pods restart'}. Until it answers, the API refuses changes to ${firstFew(affected)}`,
+        `${isOneNode(facts) ? '' : 'run two replicas on different nodes, or '}set its failurePolicy to Ignore during the move`,
+      ),
+    ]
+  })
+  return orFine(
+    found,
+    title,
+    webhooks.length === 0
+      ? 'no webhook has failurePolicy "Fail"'
+      : `${webhooks.length} webhooks have failurePolicy "Fail", ${podsRestart ? 'none for resources that the move changes' : 'and their pods keep running'}`,
+  )
+}
+
+function podsOf(facts: Facts, service: { namespace: string; name: string }): Pod[] {
+  const known = facts.kube.services.find((one) => podName(one) === podName(service))
+  return known === undefined ? [] : podsBehind(facts.kube.pods, known)
+}
+
+/** Whether a server other than the pod's own node reaches it today, and will not under Cilium. */
+function shutsOutServers(facts: Facts, pod: Pod): boolean {
+  const servers = facts.kube.nodes.filter(({ name }) => facts.nodes[name]?.unit.role === 'server' && name !== pod.node)
+  return servers.some(({ name, internalIp }) =>
+    pod.ports.some((port) => {
+      const from: End = { kind: 'node', name, addresses: [internalIp] }
+      const flow = { from, to: { kind: 'pod', pod }, port, protocol: 'TCP' } as const
+      return (
+        policyVerdict(facts.kube, flow).allowed !== false && policyVerdict(facts.kube, flow, cilium).allowed === false
+      )
+    }),
+  )
+}
+
+const longhorn = 'driver.longhorn.io'
+const untilDetached =
+  '. Wait until all are detached: kubectl get volumes.longhorn.io -A. Leave Longhorn running: it replaces its own pods'
+
+/**
+ * Drivers whose storage is served by pods, and what a restart does to it (docs/facts/cilium.md#storage-served-by-pods).
+ */
+const servedByPods: Readonly<Record<string, string>> = {
+  [longhorn]:
+    'Longhorn: its engines and replicas find each other by pod addresses, so attached volumes turn faulted or read-only',
+  'cstor.csi.openebs.io': 'OpenEBS: its targets are pods',
+  'io.openebs.csi-mayastor': 'OpenEBS Mayastor: its targets are pods',
+}
+
+/** Volumes whose data is on the node itself, or on servers outside the cluster. Not iSCSI and SMB: their servers may be pods. */
+const servedElsewhere = new Set([
+  'local',
+  'hostPath',
+  'ebs.csi.aws.com',
+  'efs.csi.aws.com',
+  'disk.csi.azure.com',
+  'file.csi.azure.com',
+  'pd.csi.storage.gke.io',
+  'csi.hetzner.cloud',
+  'dobs.csi.digitalocean.com',
+  'linodebs.csi.linode.com',
+  'block.csi.vultr.com',
+  'cinder.csi.openstack.org',
+  'csi.vsphere.vmware.com',
+  'csi.san.synology.com',
+  'local.csi.openebs.io',
+  'zfs.csi.openebs.io',
+  'topolvm.io',
+])
+
+const isNfs = (kind: string) => kind === 'nfs' || kind === 'nfs.csi.k8s.io'
+export const isCeph = (kind: string) => /\.(rbd|cephfs)\.csi\.ceph\.com$/.test(kind)
+
+/** They serve a volume for many nodes by NFS, behind a Service. */
+const sharesByNfs = [longhorn, 'pxd.portworx.com', 'robin']
+
+/** Why volumes are unknown, or null. */
+function volumesUnread(title: string, { obstacles }: Facts): Finding | null {
+  if (obstacles === undefined) return notSaved(title, 'volumes')
+  const why = obstacles.unread.PersistentVolume
+  if (why === undefined) return null
+  return about(title).unsure(`volumes could not be read: ${why}`, 'look at them yourself: kubectl get pv')
+}
+
+const claimsOf = (volumes: readonly { claim: string | null; name: string }[]) =>
+  firstFew(volumes.map(({ claim, name }) => claim ?? name))
+
+const nfsHangs = (claims: string) =>
+  `NFS and SMB can hang on some kernels when Cilium replaces kube-proxy and the server is a Service (cilium#21541). Volumes: ${claims}`
+
+export function nfsThroughServices(facts: Facts): Finding[] {
+  const title = 'NFS volumes keep working'
+  const unread = volumesUnread(title, facts)
+  if (unread !== null) return [unread]
+  const nfs = (facts.obstacles?.volumes ?? []).filter(
+    ({ kind, accessModes }) =>
+      isNfs(kind) || kind === 'smb.csi.k8s.io' || (sharesByNfs.includes(kind) && accessModes.includes('ReadWriteMany')),
+  )
+  return [
+    nfs.length === 0
+      ? about(title).fine('there are none')
+      : about(title).warns(
+          nfsHangs(claimsOf(nfs)),
+          'if an NFS server is a Service, update the kernels first: docs/facts/cilium.md says which have the fix',
+        ),
+  ]
+}
+
+export function volumesSafe(facts: Facts, { cilium }: Inventory): Finding[] {
+  const title = 'volumes keep working while pods restart'
+  const unread = volumesUnread(title, facts)
+  if (unread !== null) return [unread]
+  const volumes = facts.obstacles?.volumes ?? []
+  const found = [...Map.groupBy(volumes, ({ kind }) => kind)].flatMap(([kind, those]) => {
+    const claims = claimsOf(those)
+    const why =
+      servedByPods[kind] ??
+      (isCeph(kind) ? 'Ceph: if it runs in this cluster, its monitors and OSDs are pods' : undefined)
+    if (why !== undefined)
+      return [
+        about(title).warns(
+          `${why}. Volumes: ${claims}`,
+          `take a backup, and scale the workloads that use these volumes to 0 before the move${kind === longhorn ? untilDetached : ''}`,
+        ),
+      ]
+    if (isNfs(kind))
+      return cilium.kubeProxyReplacement
+        ? [about(title).warns(nfsHangs(claims), 'set cilium.kubeProxyReplacement to false during the move')]
+        : []
+    return servedElsewhere.has(kind)
+      ? []
+      : [
+          about(title).unsure(
+            `migrate does not know the storage ${kind === 'other' ? 'of these volumes' : kind}. If pods serve it, its volumes can fail while they restart: ${claims}`,
+            'find out whether its servers are pods. If so, scale the workloads that use these volumes to 0 before the move',
+          ),
+        ]
+  })
+  return orFine(
+    found,
+    title,
+    volumes.length === 0 ? 'no PersistentVolumes' : `${volumes.length} volumes, none known to be served by pods`,
+  )
+}
+
+/** The run suspends Flux and CronJobs itself. It cannot suspend Argo CD and Fleet. */
+export function gitopsPaused(facts: Facts): Finding[] {
+  const title = 'no GitOps tool undoes changes during the run'
+  const found: Finding[] = []
+  if (facts.obstacles === undefined) found.push(notSaved(title, 'Applications of Argo CD'))
+  const unread = facts.obstacles?.unread.Application
+  if (unread !== undefined)
+    found.push(
+      about(title).unsure(
+        `Applications of Argo CD could not be read: ${unread}`,
+        'look at them yourself: kubectl get applications -A',
+      ),
+    )
+  const applications = facts.obstacles?.argo ?? []
+  const argo = facts.kube.pods.find(({ name }) => /argo-?cd-application-controller-/.test(name))
+  const controller = argo
+    ? `${argo.namespace} scale ${workloadOf(argo)}`
+    : 'argocd scale statefulset argocd-application-controller'
+  if (applications.length > 0)
+    found.push(
+      about(title).warns(
+        `Argo CD syncs by itself: ${firstFew(applications.map(podName))}`,
+        `stop it until the move is done: kubectl -n ${controller} --replicas 0`,
+      ),
+    )
+  const fleet = facts.kube.pods.find(({ name, phase }) => /^fleet-agent(-|$)/.test(name) && phase === 'Running')
+  if (fleet !== undefined)
+    found.push(
+      about(title).warns(
+        `Fleet syncs by itself: ${podName(fleet)}`,
+        `stop it until the move is done: kubectl -n ${fleet.namespace} scale ${workloadOf(fleet)} --replicas 0`,
+      ),
+    )
+  const cilium = facts.kube.flux.filter(({ kind, name }) => kind === 'HelmRelease' && name === 'cilium')
+  if (cilium.length > 0)
+    found.push(
+      about(title).warns(
+        `Flux has a HelmRelease ${cilium.map(podName).join(', ')}: after the run it would replace Cilium's values by its own`,
+        'give that HelmRelease the values of the plan before Flux is resumed',
+      ),
+    )
+  const active = facts.kube.flux.filter((one) => !one.suspended).length
+  const jobs = facts.kube.cronJobs.filter((one) => !one.suspended).length
+  return [
+    ...orFine(found, title, 'no Argo CD or Fleet that syncs by itself'),
+    about('CronJobs and Flux are paused during the run').fine(
+      `the run suspends and resumes ${active} objects of Flux and ${jobs} CronJobs`,
+    ),
+  ]
+}
+
+/** NodeLocal DNSCache answers on a link of its own, on the node (docs/facts/cilium.md#nodelocal-dnscache). */
+export function dnsCaches(facts: Facts): Finding[] {
+  const title = 'pods query the cluster DNS directly'
+  const caching = Object.values(facts.nodes).filter(({ network }) =>
+    network.links.some((link) => link.name === 'nodelocaldns'),
+  )
+  if (caching.length === 0) return [about(title).fine('no node has the interface of a NodeLocal DNSCache')]
+  return [
+    about(title).unsure(
+      `NodeLocal DNSCache runs on ${firstFew(caching.map(({ name }) => name))}. The move was never tried with it`,
+      'allow DNS to the nodes in your policies: under Cilium, no ipBlock matches the address of the cache. Test DNS after the run',
+    ),
+  ]
+}

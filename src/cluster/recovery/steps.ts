@@ -1,0 +1,119 @@
+import { bind, CLUSTER } from '../../engine/model.ts'
+import { ciliumFails } from '../cilium/agent-checks.ts'
+import { agentErrors } from '../cilium/agent-logs.ts'
+import { lifeboatAnswers, nodesAnswer, silentNodes } from '../guard/checks.ts'
+import { formerGuardsEnded } from '../guard/former-guards.ts'
+import { noMoveInPlace } from '../in-place/trial.ts'
+import { k3sRunning } from '../k3s/checks.ts'
+import { clusterHealthy } from '../k3s/cluster-health.ts'
+import { dnsReached } from '../probes/state-checks.ts'
+import { includeUnreachable, nodesFor, type StepContext, type StepTable, withOptions } from '../steps/declare.ts'
+import { about } from '../steps/finding.ts'
+import { minutes, preflightGate } from '../steps/step.ts'
+import { ciliumAgentsRemoved, ciliumReleaseDeleted } from './forced-removal.ts'
+
+/** Long enough to walk to a power switch, or to be let into the server room. */
+const patienceMinutes = 60
+
+/** Targets that did not answer. While Cilium's agents may still start somewhere, any node can change after it was read. */
+export function unsettled({ inventory, facts }: StepContext): string[] {
+  const unreachable = [...Object.keys(facts.silent ?? {}), ...(facts.kube.reachable ? [] : [CLUSTER])]
+  const isGone = ciliumAgentsRemoved.diff(facts, CLUSTER, { limitMinutes: patienceMinutes }) === null
+  return isGone ? unreachable : [...inventory.nodes.map(({ name }) => name), ...unreachable]
+}
+
+export const recoverySteps = {
+  'lifeboat-answers': ({ inventory }) =>
+    preflightGate({
+      title: 'A server answers to begin from, and Cilium is unhealthy',
+      why: 'Everything else that the incident broke does not block this run.',
+      reads: [],
+      check: (facts) => [
+        ...lifeboatAnswers(facts, inventory),
+        ...silentNodes(facts),
+        ...ciliumFails(facts),
+        ...noMoveInPlace(facts),
+        ...k3sRunning(facts).map((one) => (one.level === 'blocks' ? { ...one, level: 'warns' as const } : one)),
+      ],
+    }),
+
+  'cilium-agents': {
+    kind: 'change',
+    title: "Remove Cilium's agents as soon as the API answers",
+    why: 'They would cut off every node that comes back.',
+    operation: bind(ciliumAgentsRemoved, () => ({ limitMinutes: patienceMinutes })),
+    targets: () => [CLUSTER],
+    order: 'serial',
+    risk: "pods on Cilium keep their network, but no new pod can start. It can't be rolled back from here on",
+    timeoutMs: minutes(patienceMinutes),
+  },
+
+  'nodes-back': {
+    kind: 'gate',
+    title: `Every node answers (waits up to ${patienceMinutes} min). Power-cycle a node that is unreachable`,
+    why: 'A node that still has Cilium would stay cut off.',
+    reads: ['unit'],
+    targets: 'answering',
+    check: nodesAnswer,
+    timeoutMs: minutes(patienceMinutes),
+  },
+
+  'control-plane-back': {
+    kind: 'gate',
+    title: 'The control plane is healthy, and every node sends heartbeats',
+    why: 'The next steps change every node. Nodes need not be Ready.',
+    reads: ['unit', 'etcd', 'kube'],
+    check: (facts) => [...k3sRunning(facts), ...clusterHealthy(facts, { nodesReady: false })],
+    timeoutMs: minutes(15),
+  },
+
+  'cilium-release': {
+    kind: 'change',
+    title: 'Delete what is left of Cilium in the API',
+    why: 'An upgrade, or a retry of a failed installation, would bring the agents back.',
+    operation: bind(ciliumReleaseDeleted, () => undefined),
+    targets: () => [CLUSTER],
+    order: 'serial',
+    risk: 'none: Cilium no longer runs',
+    timeoutMs: minutes(10),
+  },
+
+  'former-guards': withOptions({ includeUnreachable }, (given) => ({
+    kind: 'change',
+    title: 'End guards that an earlier run left',
+    why: 'They would restore what is removed now, and keep the agents of a later run stopped.',
+    operation: bind(formerGuardsEnded, () => undefined),
+    targets: nodesFor(given),
+    order: 'parallel',
+    risk: 'none: Cilium is gone',
+    timeoutMs: minutes(5),
+  })),
+
+  'dns-answers': {
+    kind: 'gate',
+    title: "The cluster's DNS answers pods",
+    why: 'Tried from inside pods.',
+    reads: ['kube', 'sandboxes', 'reachability'],
+    check: dnsReached,
+    timeoutMs: minutes(5),
+  },
+
+  'what-next': {
+    kind: 'gate',
+    title: 'What to do next',
+    why: 'The cluster is back on flannel, but the cause of the crashes is still there.',
+    reads: [],
+    check: (_facts, _records, notes) => {
+      const errors = Object.entries(notes).flatMap(([key, message]) => (key.startsWith(agentErrors) ? [message] : []))
+      return [
+        about('the cause of the crashes is fixed').warns(
+          errors.length > 0
+            ? errors.join('; ')
+            : 'no node had a log of them. Usually the agents could not reach the API at their configured address, or their tunnel port was in use',
+          'repair the cause first. migrate preflight shows what it finds. Then migrate plan leads to Cilium with a guard on every node',
+        ),
+      ]
+    },
+    timeoutMs: minutes(1),
+  },
+} satisfies StepTable

@@ -1,0 +1,165 @@
+import semver from 'semver'
+import type { Finding } from '../../engine/model.ts'
+import { type CiliumSettings, keepsRange } from '../../inventory/schema.ts'
+import { isInstalledByRun } from '../cilium/health.ts'
+import { bestRelease, testedKubernetes, versionsOf } from '../cilium/releases.ts'
+import type { Facts } from '../facts/facts.ts'
+import { about, readAgain } from '../steps/finding.ts'
+import type { InstalledBy } from './installers.ts'
+
+/** Whether the inventory's installer works, and is the one that installed Cilium: two installers would fight. */
+export function installerReady(facts: Facts, install: InstalledBy): Finding[] {
+  const installedBy = facts.kube.cilium.chart?.by
+  return [
+    ...(installedBy !== undefined && installedBy !== install
+      ? [
+          about('cilium.install is what installed Cilium').blocks(
+            `Cilium was installed by ${installedBy}, but cilium.install in the inventory is ${install}`,
+            `set cilium.install to ${installedBy}`,
+          ),
+        ]
+      : []),
+    install === 'helm' ? helmRuns(facts) : helmControllerRuns(facts),
+  ]
+}
+
+/** For the move: it sets all values of the release. */
+export function noOtherCilium(facts: Facts): Finding[] {
+  const here = about('no other Cilium is installed')
+  return [
+    facts.kube.cilium.chart === null || isInstalledByRun(facts)
+      ? here.fine('yes')
+      : here.blocks(
+          'a Cilium is installed that did not come from migrate. The move would replace all its values',
+          'copy the values that you need to cilium.values in the inventory, then uninstall it. If its agents crash: migrate plan --runbook cilium-crashloop-recovery',
+        ),
+  ]
+}
+
+function helmControllerRuns(facts: Facts): Finding {
+  const title = "K3s' helm controller runs"
+  const off = Object.values(facts.nodes).find(({ k3s }) => k3s.flags['disable-helm-controller']?.value === 'true')
+  if (off === undefined) return about(title).fine('it is not disabled')
+  return about(title, off.name).blocks(
+    `disable-helm-controller is set in ${off.k3s.flags['disable-helm-controller']?.from}, so nothing would install the HelmChart object`,
+    'set cilium.install to helm in the inventory',
+  )
+}
+
+function helmRuns({ operator }: Facts): Finding {
+  const here = about('helm runs on your machine')
+  if (operator === undefined) return here.unknown('the saved facts lack "operator"', readAgain)
+  const { version, error } = operator.helm
+  const major = semver.coerce(version)?.major
+  if (version !== null && major !== undefined && major >= 3) return here.fine(version)
+  return here.blocks(
+    version === null ? (error ?? 'helm did not run') : `its version is ${version}`,
+    'install helm 3 or later, or set cilium.install to helm-chart-object in the inventory',
+  )
+}
+
+const enforcedLevel = 'pod-security.kubernetes.io/enforce'
+
+/**
+ * Pod Security Admission refuses the agents, which are privileged, where a namespace enforces another level. Defaults for all
+ * namespaces and admission webhooks can refuse them too. They are not read.
+ */
+export function agentsAdmitted({ kube }: Facts): Finding[] {
+  const here = about("kube-system admits Cilium's agents")
+  const namespace = kube.namespaces.find(({ name }) => name === 'kube-system')
+  if (namespace === undefined) return [here.unknown('the namespace was not read', readAgain)]
+  const level = namespace.labels[enforcedLevel] ?? 'privileged'
+  if (level === 'privileged') return [here.fine('the namespace enforces no Pod Security Standard')]
+  return [
+    here.blocks(
+      `the namespace enforces the Pod Security Standard "${level}", which refuses privileged pods`,
+      `kubectl label namespace kube-system ${enforcedLevel}=privileged --overwrite`,
+    ),
+  ]
+}
+
+/**
+ * Each step that restarts agents asks them what the kernel enforces. Older agents have no `cilium-dbg` (before 1.15) or other answers,
+ * and the step would wait for them until its time is up.
+ */
+function agentsUnderstood(version: string): Finding {
+  const here = about('migrate can parse what the agents report')
+  // It may come from the cluster, where it can be any text.
+  const known = semver.coerce(version)
+  if (known === null) return here.unknown(`"${version}" is no version of Cilium`, 'set the version of its release')
+  return semver.lt(known, '1.16.0')
+    ? here.blocks(`Cilium ${version} answers in another form than 1.16 and later`, 'update Cilium to 1.16 or later')
+    : here.fine(`Cilium ${version}`)
+}
+
+const noRelease = 'there is no HelmChart object and no helm release named kube-system/cilium'
+
+/** Whether the release's values can be changed, and nothing else changes with them. */
+export function releaseChangeable(facts: Facts, { install, chart: source, version }: CiliumSettings): Finding[] {
+  const here = about("the values of Cilium's release can be changed")
+  const { chart } = facts.kube.cilium
+  if (!chart)
+    return [
+      here.blocks(
+        noRelease,
+        'change the values with the tool that installed Cilium. Restart all agents at the same time',
+      ),
+    ]
+  // helm gets the chart at each change. A HelmChart object already contains it.
+  const changesVersion = install === 'helm' && 'path' in source && chart.version !== version
+  return [
+    changesVersion
+      ? here.blocks(
+          `Cilium ${chart.version} is installed, but the inventory's chart is ${version}: the version would change too`,
+          'set cilium.version and cilium.chart in the inventory to what is installed',
+        )
+      : here.fine(`version ${chart.version ?? 'unknown'}, installed by ${chart.by}`),
+    agentsUnderstood(chart.version ?? version),
+    ...installerReady(facts, install),
+  ]
+}
+
+/** Whether Cilium can be uninstalled with what installed it. Otherwise it would come back, or stay in part. */
+export function ciliumRemovable(facts: Facts, install: InstalledBy): Finding[] {
+  const { chart, daemonSet } = facts.kube.cilium
+  const here = about('Cilium can be uninstalled')
+  if (chart) {
+    return [
+      ...installerReady(facts, install),
+      here.warns(
+        "Cilium's own policies (CRDs) stay as objects, but nothing will enforce them",
+        'list them: kubectl get ciliumnetworkpolicies,ciliumclusterwidenetworkpolicies -A. Write a NetworkPolicy for each one that you need',
+      ),
+    ]
+  }
+  if (!daemonSet) return [here.fine('it is already uninstalled')]
+  return [
+    here.blocks(
+      `Cilium's DaemonSet exists, but ${noRelease}`,
+      'uninstall Cilium with the tool that installed it, then plan again',
+    ),
+  ]
+}
+
+/** A warning at most: Cilium relies on stable APIs, and the practice cluster shows whether this pair works. */
+export function kubernetesTested(facts: Facts, cilium: CiliumSettings): Finding[] {
+  const { version } = cilium
+  const { kube } = facts
+  const here = about(`Cilium ${version} is tested with this Kubernetes`)
+  const kubernetes = semver.coerce(kube.version)
+  const tested = testedKubernetes(version)
+  const tryIt = 'try this pair first: migrate lab up --k3s like -i INVENTORY'
+  const understood = agentsUnderstood(version)
+  if (understood.level !== 'fine') return [understood]
+  if (kubernetes === null || tested === undefined)
+    return [here.unsure('it is not known here which versions Cilium tests this release with', tryIt)]
+  const [first, last] = tested
+  const range = `1.${first} to 1.${last}`
+  if (kubernetes.minor >= first && kubernetes.minor <= last) return [here.fine(range)]
+  const best = bestRelease(versionsOf(facts))
+  const [from, to] = testedKubernetes(best) ?? tested
+  const fits = kubernetes.minor >= from && kubernetes.minor <= to
+  // Running pods move with one series only.
+  const other = fits && !keepsRange(cilium) ? `set cilium.version in the inventory to ${best}, or ${tryIt}` : tryIt
+  return [here.warns(`Cilium tests this release with ${range}, and the cluster runs ${kube.version}`, other)]
+}

@@ -1,0 +1,137 @@
+/** kube-proxy replaced: Cilium takes over Services on one wave of nodes after the other while kube-proxy still runs. */
+
+import { bind } from '../../engine/model.ts'
+import { ciliumAgentRecreated } from '../agents/agents-restarted.ts'
+import { guardedAgents } from '../agents/guarded-steps.ts'
+import { hasValues } from '../agents/release-change.ts'
+import { guardedRules } from '../cleanup/guarded-steps.ts'
+import { netfilterPurged } from '../cleanup/purge.ts'
+import { refusalsGone, refusalsGoneOnRollback } from '../cleanup/stale-refusals.ts'
+import { flannelRuns } from '../flannel/flags.ts'
+import { clusterHealthy } from '../k3s/cluster-health.ts'
+import { flagsInForce } from '../k3s/flag-checks.ts'
+import { kubeProxyRuns } from '../k3s/service-flags.ts'
+import { connectivityKept } from '../probes/connectivity.ts'
+import { entrancesKept } from '../probes/ways-kept.ts'
+import {
+  includeUnreachable,
+  nodesFor,
+  rollbackOnly,
+  type StepContext,
+  type StepTable,
+  wave,
+  withOptions,
+} from '../steps/declare.ts'
+import { about } from '../steps/finding.ts'
+import { all, type ChangeBody, type GateBody, isDone, minutes } from '../steps/step.ts'
+
+/** From here on nothing reads these rules. */
+const kubeProxyRules: ChangeBody = guardedRules({
+  kind: 'change',
+  title: "Remove kube-proxy's rules",
+  why: 'K3s leaves them, and nothing updates them. They would send connections from the node to pods that are gone.',
+  operation: bind(
+    {
+      ...netfilterPurged,
+      undo: { notNeeded: 'kube-proxy writes its rules again when the rollback restarts K3s with it' },
+    },
+    () => ({ owner: 'kube-proxy' as const }),
+  ),
+  targets: all,
+  order: 'parallel',
+  risk: 'none: Cilium serves every Service by now',
+  timeoutMs: minutes(2),
+})
+
+/** Whether Cilium serves all Services, and nothing of kube-proxy is left. */
+export const isKubeProxyReplaced = (context: StepContext): boolean =>
+  hasValues(context, 'services') && !kubeProxyRuns(context.facts) && isDone(context.facts, [kubeProxyRules])
+
+const staleRefusals = {
+  why: 'While pods restart, kube-router can restore stale REJECT rules of Services that have pods again.',
+  order: 'parallel',
+  timeoutMs: minutes(2),
+} as const
+
+const tried = {
+  kind: 'gate',
+  why: 'New connections are opened to each kind of address.',
+  timeoutMs: minutes(2),
+} as const
+
+export const servedAsBefore: GateBody = {
+  ...tried,
+  title: 'Services answer as before, from pods and from outside',
+  reads: ['kube', 'sandboxes', 'reachability', 'entrances', 'etcd'],
+  check: (facts, records) => [
+    ...clusterHealthy(facts),
+    ...connectivityKept(records.before ?? null, facts, 'warns'),
+    ...entrancesKept(records.before ?? null, facts),
+  ],
+}
+
+export const kubeProxySteps = {
+  services: withOptions({ wave }, (given) => {
+    const names = given.wave.nodes.join(', ')
+    const outdated = given.facts.kube.cilium.agents.map(({ name }) => name)
+    return guardedAgents({
+      kind: 'change',
+      title: `Let Cilium serve Services on ${names}`,
+      why: 'Its agent restarts with the new values. kube-proxy still runs beside it.',
+      operation: bind(ciliumAgentRecreated, () => ({ outdated })),
+      targets: nodesFor(given),
+      order: 'parallel',
+      risk: 'an agent that crashes could cut its node off',
+      timeoutMs: minutes(10),
+      takesMs: 15_000,
+      outage: { what: `connections from outside the cluster that are open through ${names}`, expectedMs: 1_000 },
+    })
+  }),
+
+  served: withOptions({ wave }, () => servedAsBefore),
+
+  'kube-proxy-rules': kubeProxyRules,
+
+  'kube-proxy-gone': {
+    kind: 'gate',
+    title: 'kube-proxy runs nowhere, and nothing of it is left',
+    why: 'Flags and rules are read again.',
+    reads: ['k3s', 'kube', 'netfilter', 'sandboxes'],
+    check: (facts) => [
+      ...flagsInForce(facts),
+      isDone(facts, [kubeProxyRules])
+        ? about("no node has kube-proxy's rules").fine('yes')
+        : about("no node has kube-proxy's rules").blocks(
+            'they are there again, so a kube-proxy still runs',
+            'look for one outside K3s: kubectl get daemonsets -A',
+          ),
+    ],
+    timeoutMs: minutes(2),
+  },
+
+  'clients-served': {
+    ...tried,
+    title: 'Clients outside the cluster reach the same Services as before',
+    reads: ['kube', 'entrances'],
+    check: (facts, records) => entrancesKept(records.before ?? null, facts),
+  },
+
+  /** For a run that ends with kube-router. */
+  'services-served': withOptions({ includeUnreachable }, (given) => ({
+    ...staleRefusals,
+    kind: 'change',
+    title: 'Let every node serve all Services',
+    operation: bind(refusalsGone, () => undefined),
+    targets: nodesFor(given),
+    risk: 'none',
+  })),
+
+  /** For a run that begins with kube-router. It stands early, so a rollback does this late. */
+  'services-way-back': rollbackOnly({
+    ...staleRefusals,
+    title: 'let every node serve all Services',
+    operation: refusalsGoneOnRollback,
+    targets: all,
+    when: flannelRuns,
+  }),
+} satisfies StepTable

@@ -1,0 +1,76 @@
+/** Gives an installed Cilium the value that lets pods reach the nodes beside ServiceLB. */
+import { bind, CLUSTER, type Operation, type TaskContext } from '../../engine/model.ts'
+import { recreateAgent } from '../agents/agents-restarted.ts'
+import { guardedAgents } from '../agents/guarded-steps.ts'
+import { releaseOf } from '../agents/release-change.ts'
+import { edited, markedFor, markOf, sameValues } from '../cilium/routing-values.ts'
+import type { Facts } from '../facts/facts.ts'
+import { waves } from '../steps/waves.ts'
+import { type ReleaseRef, setValues, valuesInForce } from '../release/values-set.ts'
+import type { StepTable } from '../steps/declare.ts'
+import { minutes } from '../steps/step.ts'
+import { readKube, type World } from '../steps/world.ts'
+import { lackingValues } from '../values/node-addresses.ts'
+
+interface Change {
+  release: ReleaseRef
+  before: string
+  after: string
+}
+
+const mark = 'nodes-reachable'
+
+/** An agent does not tell which values it has read. So the release has a mark until the last agent has restarted. */
+async function rollOut(world: World, release: ReleaseRef, values: string, task: TaskContext): Promise<void> {
+  await setValues(world, { ...release, values: markedFor(values, mark) }, task)
+  for (const { nodes } of waves(world)) await Promise.all(nodes.map((node) => recreateAgent(world, node, task)))
+  await setValues(world, { ...release, values }, task)
+}
+
+const nodesReachable: Operation<Facts, World, ReleaseRef, Change> = {
+  name: 'cilium.nodes-reachable',
+  reads: ['kube', 'k3s'],
+  diff(facts, _target, release) {
+    const before = facts.kube.cilium.chart?.values ?? ''
+    if (markOf(before) === mark) return { release, before, after: markedFor(before, undefined) }
+    const lacking = lackingValues(facts, release.version)
+    return 'defaultLBServiceIPAM' in lacking ? { release, before, after: edited(before, lacking) } : null
+  },
+  predict(facts, _target, { after: values }) {
+    const { cilium } = facts.kube
+    return {
+      ...facts,
+      kube: { ...facts.kube, cilium: { ...cilium, chart: cilium.chart && { ...cilium.chart, values } } },
+    }
+  },
+  fingerprint: ({ release }) => release.version,
+  render: ({ release, before, after }) => ({
+    summary: `change the values of Cilium ${release.version}, and restart its agents wave by wave`,
+    diffs: [{ subject: 'values of the chart kube-system/cilium', before, after }],
+  }),
+  apply: (world, _target, { release, after }, task) => rollOut(world, release, after, task),
+  verify: (world, _target, { after }, task) => valuesInForce(world, after, task),
+  undo: {
+    how: 'restore the old values, and restart the agents wave by wave',
+    async run(world, _target, { release, before }, task) {
+      const { chart } = (await readKube(world)).cilium
+      if (!chart || !sameValues(chart.values, before)) await rollOut(world, release, before, task)
+    },
+  },
+}
+
+export const nodesReachableSteps = {
+  'nodes-reachable': (context) =>
+    guardedAgents({
+      kind: 'change',
+      title: 'Let pods reach the nodes whose addresses ServiceLB publishes',
+      why: "From 1.19 on, Cilium drops packets to all other ports of a load balancer's address.",
+      operation: bind(nodesReachable, () => releaseOf(context)),
+      targets: () => [CLUSTER],
+      order: 'serial',
+      risk: 'its agents restart. Their pods stay connected, and policies stay enforced',
+      afterwards: () => "Cilium's own pools give addresses only to Services with one of its loadBalancerClasses",
+      timeoutMs: minutes(10) + context.inventory.nodes.length * 30_000,
+      takesMs: 20_000 + context.inventory.nodes.length * 10_000,
+    }),
+} satisfies StepTable

@@ -1,0 +1,113 @@
+/** What the devices of a set of values cut off on these nodes. Pure (docs/facts/cilium.md#devices-and-mtu). */
+import type { Finding } from '../../engine/model.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { clusterDevice } from '../host/cluster-device.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import { ipv4Of, outerLinks } from './device-values.ts'
+import {
+  devicesOf,
+  type Link,
+  mostVlans,
+  mtuOf,
+  narrowestDevice,
+  portsAmongDevices,
+  vlanFilterOf,
+  wordsAt,
+} from './devices.ts'
+import { isOn, type Values } from './paths.ts'
+
+const namesOf = (links: readonly Link[]): string[] => links.map(({ name }) => name)
+
+/** `eth1, wg0 on s1; eth1 on s2, s3`. Empty: no node has any. */
+function where(facts: Facts, found: (node: NodeFacts) => readonly string[]): string {
+  const nodes = Object.values(facts.nodes).map((node) => ({ name: node.name, items: found(node) }))
+  const told = Map.groupBy(
+    nodes.filter(({ items }) => items.length > 0),
+    ({ items }) => items.join(', '),
+  )
+  return [...told].map(([items, those]) => `${items} on ${firstFew(those.map(({ name }) => name))}`).join('; ')
+}
+
+function vlansPass(facts: Facts, values: Values): Finding[] {
+  const here = about('tagged VLANs stay reachable')
+  const fix = "write bpf.vlanBypass: [0] in Cilium's values, which lets every VLAN through"
+  const dropped = where(facts, (node) => namesOf(vlanFilterOf(node, values).dropped))
+  if (dropped) return [here.blocks(`Cilium drops the tagged frames of ${dropped}`, fix)]
+  const tooMany = where(facts, (node) => {
+    const { passed } = vlanFilterOf(node, values)
+    return passed.length > mostVlans ? namesOf(passed) : []
+  })
+  if (tooMany) return [here.blocks(`an agent can't build its programs for over ${mostVlans} VLANs: ${tooMany}`, fix)]
+  const all = where(facts, ({ network }) => namesOf(network.links.filter(({ kind }) => kind === 'vlan')))
+  return all ? [here.fine(all)] : []
+}
+
+function mtuIsTheNetworks(facts: Facts, values: Values): Finding[] {
+  if (Number(values.MTU)) return []
+  const least = Math.min(...Object.keys(facts.nodes).flatMap((name) => clusterDevice(facts, name)?.mtu ?? []))
+  const other = where(facts, (node) => {
+    const mtu = mtuOf(node, values)
+    return mtu === least ? [] : [`${mtu} from ${narrowestDevice(node, values)?.name ?? 'no device'}`]
+  })
+  if (!other || !Number.isFinite(least)) return []
+  return [
+    about("Cilium's MTU fits the network between the nodes").warns(
+      `that network has ${least}, but the agents take ${other}`,
+      `write MTU: ${least} in Cilium's values`,
+    ),
+  ]
+}
+
+/** Nobody arrives over a bridge without ports, such as Docker's while no container runs. */
+const isInUse = ({ network }: NodeFacts, { name, kind }: Link): boolean =>
+  kind !== 'bridge' || network.links.some(({ master }) => master === name)
+
+function servedEverywhere(facts: Facts, values: Values): Finding[] {
+  if (!isOn(values, 'kubeProxyReplacement')) return []
+  const here = about("Services answer on all of a node's addresses")
+  const ports = where(facts, (node) => portsAmongDevices(node, values).map((one) => `${one.name} of ${one.master}`))
+  const left = where(facts, (node) =>
+    namesOf(outerLinks(node).filter((link) => isInUse(node, link) && !devicesOf(node, values).includes(link))),
+  )
+  const noUplink = where(facts, (node) => {
+    const uplink = clusterDevice(facts, node.name)?.name
+    return uplink === undefined || namesOf(devicesOf(node, values)).includes(uplink) ? [] : [uplink]
+  })
+  const several = where(facts, (node) =>
+    namesOf(outerLinks(node).filter((link) => devicesOf(node, values).includes(link) && ipv4Of(link).length > 1)),
+  )
+  const add = "add them to devices in Cilium's values, or to cilium.devices in the inventory"
+  const masquerades = isOn(values, 'bpf.masquerade') ? ', and does not masquerade what pods send there' : ''
+  const found = [
+    ports &&
+      here.blocks(
+        `devices also names a port of a bridge or bond, where Cilium can't serve Services: ${ports}`,
+        'give the interfaces names that mean the same on every node. Or keep kube-proxy',
+      ),
+    noUplink && here.blocks(`Cilium's devices lack the interfaces with the nodes' addresses: ${noUplink}`, add),
+    left &&
+      !noUplink &&
+      here.warns(
+        `Cilium serves no NodePort, host port or LoadBalancer address to clients behind ${left}${masquerades}`,
+        `if these interfaces need that, ${add}`,
+      ),
+    several &&
+      wordsAt(values, 'nodePort.addresses').length === 0 &&
+      here.warns(
+        `Cilium serves NodePorts and host ports on one address of an interface, a private one first. These have more: ${several}`,
+        "if clients use the others, write nodePort.addresses: [0.0.0.0/0] in Cilium's values",
+      ),
+  ].filter((one) => typeof one === 'object')
+  return found.length > 0 ? found : [here.fine(where(facts, (node) => namesOf(devicesOf(node, values))))]
+}
+
+const judged = (facts: Facts, values: Values): Finding[] =>
+  [vlansPass, mtuIsTheNetworks, servedEverywhere].flatMap((check) => check(facts, values))
+
+/** @param installed the values of the Cilium that runs, if any. What they cut off already only warns. */
+export function devicesFit(facts: Facts, values: Values, installed?: Values): Finding[] {
+  const known = installed === undefined ? [] : judged(facts, installed).map(({ detail }) => detail)
+  return judged(facts, values).map((finding) =>
+    finding.level === 'blocks' && known.includes(finding.detail) ? { ...finding, level: 'warns' } : finding,
+  )
+}

@@ -1,0 +1,83 @@
+/** The values `devices`, `MTU` and `bpf.vlanBypass` that these nodes need. Pure (docs/facts/cilium.md#devices-and-mtu). */
+import { isInCidr } from '../facts/cidr.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { clusterDevice } from '../host/cluster-device.ts'
+import {
+  devicesOf,
+  hasDefaultRoute,
+  isGlobal,
+  type Link,
+  mostVlans,
+  mtuOf,
+  portsAmongDevices,
+  vlanFilterOf,
+} from './devices.ts'
+import { type Values, withValue } from './paths.ts'
+import { valueAt } from './value-checks.ts'
+
+const nodesOf = (facts: Facts): NodeFacts[] => Object.values(facts.nodes)
+
+export const ipv4Of = ({ addresses }: Link): string[] => addresses.filter((one) => !one.includes(':') && isGlobal(one))
+
+/** The host's own interfaces on which packets of other machines arrive. kube-proxy serves them all. */
+export const outerLinks = ({ network }: NodeFacts): Link[] =>
+  network.links.filter(
+    (link) =>
+      link.up && link.kind !== 'dummy' && ipv4Of(link).length > 0 && !/^(lo$|cilium_|lxc|cni|flannel)/.test(link.name),
+  )
+
+/** Those on which clients surely arrive: with an address of the node, its default route, or the network of a Service's address. */
+function mainLinks(facts: Facts, node: NodeFacts): Link[] {
+  const used = [node.address, ...facts.kube.services.flatMap(({ addresses = [] }) => addresses)]
+  return outerLinks(node).filter(
+    (link) =>
+      link.name === clusterDevice(facts, node.name)?.name ||
+      hasDefaultRoute(node, link) ||
+      ipv4Of(link).some((network) => used.some((address) => isInCidr(address, network))),
+  )
+}
+
+/** Whether Cilium can serve Services on the devices that these values give it. */
+export const canServeWith = (facts: Facts, values: Values): boolean =>
+  nodesOf(facts).every((node) => {
+    const devices = devicesOf(node, values)
+    return (
+      mainLinks(facts, node).every((link) => devices.includes(link)) && portsAmongDevices(node, values).length === 0
+    )
+  })
+
+/** Whether each agent would find the interface with its node's address. */
+export const findsUplinks = (facts: Facts): boolean =>
+  nodesOf(facts).every((node) => devicesOf(node, {}).some(({ name }) => name === clusterDevice(facts, node.name)?.name))
+
+/** The names of what the agents would find, and of what they must have and would not find, such as a bridge. */
+export function servingDevices(facts: Facts): string[] {
+  const names = nodesOf(facts).flatMap((node) => {
+    const wanted = [...devicesOf(node, {}), ...mainLinks(facts, node)]
+    const links = outerLinks(node).filter((link) => wanted.includes(link))
+    return [clusterDevice(facts, node.name)?.name ?? [], links.map(({ name }) => name)].flat()
+  })
+  return [...new Set(names)].sort()
+}
+
+/** 0 is every VLAN, as without Cilium. A list of ids would have a limit, and lack the VLANs that come later. */
+export const everyVlan = [0]
+
+export const cutsVlans = (facts: Facts, values: Values): boolean =>
+  nodesOf(facts).some((node) => {
+    const { passed, dropped } = vlanFilterOf(node, values)
+    return dropped.length > 0 || passed.length > mostVlans
+  })
+
+/** A `bpf.vlanBypass` that is there stays. */
+export const withVlansKept = (facts: Facts, values: Values): Values =>
+  valueAt(values, 'bpf.vlanBypass') === undefined && cutsVlans(facts, values)
+    ? withValue(values, 'bpf.vlanBypass', everyVlan)
+    : values
+
+/** The `MTU` that `after` needs for pods to keep theirs. undefined: it has one, or each agent finds the same by itself. */
+export function mtuToKeep(facts: Facts, before: Values, after: Values): number | undefined {
+  const nodes = nodesOf(facts)
+  if (after.MTU !== undefined || nodes.every((node) => mtuOf(node, before) === mtuOf(node, after))) return undefined
+  return Math.min(...nodes.flatMap((node) => [mtuOf(node, before), clusterDevice(facts, node.name)?.mtu ?? []].flat()))
+}

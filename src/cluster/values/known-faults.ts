@@ -1,0 +1,96 @@
+/** Releases of Cilium with faults that matter to a move: docs/facts/versions.md#known-faults */
+import semver from 'semver'
+import type { Finding } from '../../engine/model.ts'
+import type { CiliumSettings } from '../../inventory/schema.ts'
+import { bestRelease, type ClusterVersions, versionsOf } from '../cilium/releases.ts'
+import type { Facts } from '../facts/facts.ts'
+import { kubeProxyRuns } from '../k3s/service-flags.ts'
+import { about, firstFew, orFine } from '../steps/finding.ts'
+import { ownValuesOfMove } from './from-the-start.ts'
+import { nodesSpared, noKnownBug, protectingValues, type Release } from './node-addresses.ts'
+import { valueAt } from './value-checks.ts'
+
+/** What a fault means for one cluster. */
+interface Verdict {
+  level: 'blocks' | 'warns' | 'fine'
+  here: string
+}
+
+interface Fault {
+  /** A range, as semver reads it. */
+  releases: string
+  what: string
+  source: string
+  judge(facts: Facts, release: Release): Verdict
+}
+
+const named = ({ namespace, name }: { namespace: string; name: string }): string => `${namespace}/${name}`
+
+const namespaceAdmitted: Fault = {
+  releases: '>=1.18.0 <=1.19.4',
+  what: "lets an ipBlock match all pods of the policy's namespace too",
+  source: 'CVE-2026-56743',
+  judge({ kube }, { version, values }) {
+    // Only the name of the local cluster, which Cilium then adds to every peer, turns an ipBlock into a selector.
+    const isDefault = semver.gte(version, '1.19.0')
+    if ((valueAt(values, 'clustermesh.policyDefaultLocalCluster') ?? isDefault) === false)
+      return { level: 'fine', here: 'clustermesh.policyDefaultLocalCluster: false avoids it' }
+    const policies = kube.policies.filter(({ spec }) =>
+      [...spec.ingress.flatMap(({ from }) => from), ...spec.egress.flatMap(({ to }) => to)].some(
+        ({ ipBlock }) => ipBlock !== null,
+      ),
+    )
+    if (policies.length === 0) return { level: 'fine', here: 'No policy has an ipBlock' }
+    const which = firstFew(policies.map(named))
+    // 1.18.10 has the same parser. Whether a later 1.18 got the fix is not known.
+    return isDefault
+      ? { level: 'blocks', here: `These policies would allow more than they say: ${which}` }
+      : {
+          level: 'warns',
+          here: `With clustermesh.policyDefaultLocalCluster, these policies may not mean what they say: ${which}`,
+        }
+  },
+}
+
+/** 1.16 and 1.17 have the same fatal probe, and no fix is known for them. It only warns: agents of 1.19.4 did start on one kernel 7.3. */
+const crashOnNewKernels: Fault = {
+  releases: '<=1.18.13 || >=1.19.0 <=1.19.7 || >=1.20.0 <=1.20.1',
+  what: 'is reported to crash at its start on Linux 7.2',
+  source: 'cilium#48016',
+  judge({ nodes }) {
+    const newer = Object.values(nodes)
+      .filter(({ host }) => semver.gte(semver.coerce(host.kernel) ?? '0.0.0', '7.2.0'))
+      .map(({ name, host }) => `${name} (${host.kernel})`)
+    return newer.length === 0
+      ? { level: 'fine', here: 'Every kernel is older' }
+      : { level: 'warns', here: `It may not start on ${firstFew(newer)}` }
+  },
+}
+
+const faults: readonly Fault[] = [namespaceAdmitted, crashOnNewKernels]
+
+/** A version that comes from the cluster can be any text. */
+const has = (version: string, { releases }: Fault): boolean => semver.satisfies(semver.coerce(version) ?? '', releases)
+
+function releaseToTake(cluster: ClusterVersions): string {
+  const best = bestRelease(cluster)
+  // The newest release for an old Kubernetes can have the fault too.
+  return has(best, crashOnNewKernels) ? `a later release than ${best}` : best
+}
+
+/** Each known fault of the release that the move installs, and what it means here. */
+export function knownFaults(facts: Facts, cilium: CiliumSettings): Finding[] {
+  const { version } = cilium
+  const values = { ...protectingValues(facts, cilium), ...ownValuesOfMove(cilium) }
+  const release = { version, values, replacesKubeProxy: cilium.kubeProxyReplacement || !kubeProxyRuns(facts) }
+  const fix = () =>
+    `set cilium.version in the inventory to ${releaseToTake(versionsOf(facts))}${'path' in cilium.chart ? ', and cilium.chart to its file' : ''}`
+  const found = faults
+    .filter((fault) => has(version, fault))
+    .map(({ what, source, judge }) => {
+      const { level, here } = judge(facts, release)
+      const detail = `Cilium ${version} ${what} (${source}). ${here}`
+      return level === 'fine' ? about(noKnownBug).fine(detail) : about(noKnownBug)[level](detail, fix())
+    })
+  return orFine([...nodesSpared(facts, release), ...found], noKnownBug, `none is known of ${version}`)
+}

@@ -1,0 +1,40 @@
+/** Chart values by their dotted paths, such as `bpf.masquerade`. Nothing here changes its arguments. */
+import { isDeepStrictEqual } from 'node:util'
+import { valueAt } from './value-checks.ts'
+
+export type Values = { [key: string]: unknown }
+
+const isTree = (value: unknown): value is Values => typeof value === 'object' && value !== null && !Array.isArray(value)
+
+/** The chart also takes the text "true". */
+export const isOn = (values: Values, path: string): boolean => String(valueAt(values, path)) === 'true'
+
+/** `undefined` removes the key, and the keys above it that become empty. */
+export function withValue(values: Values, path: string, value: unknown): Values {
+  if (isDeepStrictEqual(valueAt(values, path), value)) return values
+  const [key = '', ...below] = path.split('.')
+  const inner = below.length === 0 ? value : withValue(isTree(values[key]) ? values[key] : {}, below.join('.'), value)
+  const isGone = inner === undefined || (below.length > 0 && isDeepStrictEqual(inner, {}))
+  return isGone
+    ? Object.fromEntries(Object.entries(values).filter(([name]) => name !== key))
+    : { ...values, [key]: inner }
+}
+
+/** `values`, with these paths as they are in `source`. */
+export const taken = (values: Values, source: Values, paths: readonly string[]): Values =>
+  paths.reduce((result, path) => withValue(result, path, valueAt(source, path)), values)
+
+/** The paths at which two sets of values differ. A list is one value, and so is a map with dots in its keys. */
+export function differences(a: Values, b: Values): string[] {
+  return [...new Set([...Object.keys(a), ...Object.keys(b)])].sort().flatMap((key) => {
+    if (isDeepStrictEqual(a[key], b[key])) return []
+    const [left, right] = [a[key] ?? {}, b[key] ?? {}]
+    if (!isTree(left) || !isTree(right) || Object.keys({ ...left, ...right }).some((one) => one.includes('.')))
+      return [key]
+    const below = differences(left, right)
+    return below.length === 0 ? [key] : below.map((path) => `${key}.${path}`)
+  })
+}
+
+export const isUnder = (path: string, paths: readonly string[]): boolean =>
+  paths.some((one) => path === one || path.startsWith(`${one}.`))

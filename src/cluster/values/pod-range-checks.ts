@@ -1,0 +1,142 @@
+import ipaddr from 'ipaddr.js'
+import type { Finding } from '../../engine/model.ts'
+import { type Inventory, keepsRange } from '../../inventory/schema.ts'
+import { ciliumPodRange, installedPool, isOnK3sRange, k3sPodRange } from '../cilium/kept-range.ts'
+import { isInCidr } from '../facts/cidr.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { flannelBridge, flannelVxlan } from '../flannel/names.ts'
+import { about, orFine } from '../steps/finding.ts'
+import { nodeRangeBits } from './values.ts'
+
+/**
+ * Whether Cilium's pod range overlaps nothing that the nodes already use, and its tunnel port is free on every node.
+ * @param beside Cilium is installed while flannel runs, so flannel's port is taken too
+ */
+export function rangesFree(facts: Facts, inventory: Inventory, beside: boolean): Finding[] {
+  const { podCidr, tunnelPort } = inventory.cilium
+  const isKept = keepsRange(inventory.cilium)
+  const found = Object.values(facts.nodes).flatMap((node) => [
+    ...(isKept ? [] : overlaps(node, podCidr, k3sPodRange(facts))),
+    ...portTaken(node, inventory.cilium, beside),
+  ])
+  const range = isKept ? `pods keep ${k3sPodRange(facts)}` : podCidr
+  return orFine(
+    [...otherRangeInstalled(facts, isKept), ...found],
+    'pod range and tunnel port are free',
+    `${range}, UDP ${tunnelPort}`,
+  )
+}
+
+const sameRangeTitle = "cilium.podCidr is Cilium's pod range"
+
+/** A move would write its own IPAM mode into the release, and cut off every pod. */
+function otherRangeInstalled(facts: Facts, isKept: boolean): Finding[] {
+  const here = about(sameRangeTitle)
+  const pool = installedPool(facts)
+  if (isKept && pool !== undefined)
+    return [
+      here.blocks(`Cilium runs with a range of its own, ${pool}`, `set cilium.podCidr in the inventory to ${pool}`),
+    ]
+  if (!isKept && isOnK3sRange(facts))
+    return [
+      here.blocks(`Cilium runs on K3s' range, ${k3sPodRange(facts)}`, 'set cilium.podCidr in the inventory to keep'),
+    ]
+  return []
+}
+
+function overlaps({ name, k3s, network }: NodeFacts, podCidr: string, k3sRange: string): Finding[] {
+  const here = about(`Cilium's pod range ${podCidr} is free`, name)
+  const used = [
+    ...['cluster-cidr', 'service-cidr'].flatMap((key) =>
+      (k3s.flags[key]?.value ?? '').split(',').map((cidr) => ({ cidr, what: `K3s' ${key} ${cidr}` })),
+    ),
+    ...network.routes
+      // flannel's routes only follow from cluster-cidr.
+      .filter(
+        (route) => !['cilium_', 'lxc', flannelBridge, flannelVxlan].some((name) => route.includes(` dev ${name}`)),
+      )
+      .map((route) => ({ cidr: destination(route) ?? '', what: `the route "${route}"` })),
+  ]
+  // A VPN's two routes /1 are a default route.
+  return used
+    .filter(({ cidr }) => ipaddr.isValidCIDR(cidr) && !/\/[01]$/.test(cidr) && overlap(cidr, podCidr))
+    .map(({ cidr, what }) =>
+      isAround(cidr, podCidr) && isAround(cidr, k3sRange)
+        ? here.warns(
+            `${podCidr} lies inside ${what}, as K3s' own ${k3sRange} does`,
+            `make sure that no machine behind that route has an address in ${podCidr}: nodes and pods would lose it`,
+          )
+        : here.blocks(
+            `${podCidr} overlaps ${what}`,
+            'set another cilium.podCidr in the inventory. It cannot be changed after the installation',
+          ),
+    )
+}
+
+/** The pods' own routes are longer than one around them, and win. Clouds route all of 10.0.0.0/8 to a private network. */
+const isAround = (outer: string, inner: string): boolean => isInCidr(inner, outer) && !isInCidr(outer, inner)
+
+/** A route's destination as a network. null: the default route, or none. */
+function destination(route: string): string | null {
+  const word = route.split(/\s+/).find((part) => ipaddr.isValidCIDR(part) || ipaddr.isValid(part))
+  if (!word || route.startsWith('default')) return null
+  return ipaddr.isValidCIDR(word) ? word : `${word}/${ipaddr.parse(word).kind() === 'ipv4' ? 32 : 128}`
+}
+
+function overlap(a: string, b: string): boolean {
+  const [left, right] = [ipaddr.parseCIDR(a), ipaddr.parseCIDR(b)]
+  return left[0].kind() === right[0].kind() && left[0].match(right[0], Math.min(left[1], right[1]))
+}
+
+function portTaken({ name, network }: NodeFacts, cilium: Inventory['cilium'], beside: boolean): Finding[] {
+  const { tunnelPort } = cilium
+  const hasPort = (link: string) => network.links.some((one) => one.name === link && one.vxlanPort === tunnelPort)
+  const isFlannels = hasPort(flannelVxlan)
+  if (hasPort('cilium_vxlan') || !network.udpPorts.includes(tunnelPort) || (isFlannels && !beside)) return []
+  return [
+    about(`UDP port ${tunnelPort} is free for Cilium's tunnel`, name).blocks(
+      `${isFlannels ? 'flannel' : 'another program'} uses this port. Cilium's tunnel would stay down without an error`,
+      `set another cilium.tunnelPort in the inventory${isFlannels && !keepsRange(cilium) ? ', or use --order flannel-first' : ''}`,
+    ),
+  ]
+}
+
+/** Whether the pod range has room for every node. It can't be changed later (docs/facts/cilium.md#pod-range). */
+export function rangeLargeEnough(facts: Facts, { cilium: { podCidr } }: Inventory): Finding[] {
+  if (keepsRange({ podCidr })) return []
+  const here = about("Cilium's pod range has room for every node")
+  const bits = Number(podCidr.split('/')[1])
+  const nodeBits = nodeRangeBits(facts)
+  const nodes = Object.keys(facts.nodes).length
+  const room = bits > nodeBits ? 0 : 2 ** (nodeBits - bits)
+  const detail = `${podCidr} has room for ${room} nodes (each needs a /${nodeBits}), and the cluster has ${nodes}`
+  if (room < nodes)
+    return [here.blocks(detail, 'set a larger cilium.podCidr in the inventory. It cannot be changed later')]
+  return [
+    room < nodes * 2
+      ? here.warns(
+          detail,
+          'if you will add nodes, set a larger cilium.podCidr in the inventory. It cannot be changed later',
+        )
+      : here.fine(`${nodes} of ${room} nodes`),
+  ]
+}
+
+/**
+ * Whether the inventory's pod range contains the ranges that Cilium has given to the nodes. With native routing, packets
+ * to pods outside it would leave with the node's address as their source.
+ */
+export function podsInRange(facts: Facts, setting: string): Finding[] {
+  const podCidr = ciliumPodRange(facts, setting)
+  const found = facts.kube.cilium.nodes.flatMap(({ name, podCidrs }) =>
+    podCidrs
+      .filter((range) => !isInCidr(range.split('/')[0] ?? null, podCidr))
+      .map((range) =>
+        about(sameRangeTitle, name).blocks(
+          `the node's pod range ${range} is outside ${podCidr}`,
+          `set cilium.podCidr in the inventory to ${isOnK3sRange(facts) ? 'keep' : "the range in Cilium's release"}`,
+        ),
+      ),
+  )
+  return orFine(found, sameRangeTitle, podCidr)
+}

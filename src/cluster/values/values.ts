@@ -1,0 +1,226 @@
+import { isDeepStrictEqual } from 'node:util'
+import { InputError } from '../../base/errors.ts'
+import { parseYaml, yamlText } from '../../base/yaml-text.ts'
+import { type Inventory, keepsRange } from '../../inventory/schema.ts'
+import { k3sPodRange } from '../cilium/kept-range.ts'
+import { admittedLabel, stageAnnotation } from '../cilium/labels.ts'
+import type { ServiceValues } from '../cilium/routing-values.ts'
+import { conflistText } from '../cni/files.ts'
+import type { Facts } from '../facts/facts.ts'
+import { flannelNetwork } from '../flannel/names.ts'
+import { clusterDevice, type Device } from '../host/cluster-device.ts'
+import { defaultNodePorts, kubeProxyRuns, nodePortsOf } from '../k3s/service-flags.ts'
+import { canServeWith, mtuToKeep, servingDevices, withVlansKept } from './device-values.ts'
+import { ownValuesOfMove } from './from-the-start.ts'
+import { withValue } from './paths.ts'
+import { safeguards, withPortmapLink } from './safeguards.ts'
+
+/**
+ * The stages of the migration, each with its own chart values.
+ * - beside: agents run next to flannel, and no pod uses them.
+ * - node-by-node: the same, and pods join on nodes that get a label. Uses the CNI directories that K3s uses with flannel.
+ * - trial: with `podCidr: keep`. Agents enforce policies on pods that flannel made, and flannel stands by.
+ * - carrying: agents write the CNI configuration where containerd looks without flannel. Policies are not enforced yet.
+ * - auditing: what policies forbid is logged and allowed.
+ * - enforcing: the final state.
+ */
+export type CiliumStage = 'beside' | 'node-by-node' | 'trial' | 'carrying' | 'auditing' | 'enforcing'
+
+/**
+ * While nodes move one by one. open: nothing enforces policies. closed: kube-router's rules guard the pods on flannel, and
+ * Cilium those that have moved.
+ */
+export type PoliciesMeanwhile = 'open' | 'closed'
+
+type Values = { [key: string]: unknown }
+
+export function mergeValues(base: Values, over: Values): Values {
+  const result: Values = { ...base }
+  for (const [key, value] of Object.entries(over)) {
+    const before = result[key]
+    const both = [before, value].every((v) => typeof v === 'object' && v !== null && !Array.isArray(v))
+    result[key] = both ? mergeValues(before as Values, value as Values) : value
+  }
+  return result
+}
+
+/**
+ * The network interfaces between the nodes. Left to itself, Cilium would also use flannel.1 with its
+ * smaller MTU (docs/facts/cilium.md#devices-and-mtu).
+ */
+function uplinks(facts: Facts): Device[] {
+  return Object.values(facts.nodes).map((node) => {
+    const device = clusterDevice(facts, node.name)
+    if (device === null)
+      throw new InputError(`${node.name}: no network interface has the node's address ${node.address}`, {
+        host: node.name,
+        next: 'set cilium.devices and cilium.mtu in the inventory',
+      })
+    return device
+  })
+}
+
+const uplinkNames = (devices: readonly Device[]): string[] => [...new Set(devices.map(({ name }) => name))].sort()
+
+/**
+ * Whether the portmap plugin serves host ports, as with flannel: if kube-proxy stays (docs/facts/cilium.md#host-ports). It
+ * does not matter whether a pod has one now: anyone can create such a pod during the run. An installed Cilium keeps its
+ * way.
+ */
+export function usesPortmap({ kube }: Pick<Facts, 'kube'>, { cilium }: Inventory): boolean {
+  const { chart } = kube.cilium
+  if (chart === null) return !cilium.kubeProxyReplacement
+  const known = chained.get(chart.values)
+  if (known !== undefined) return known
+  const values = parseYaml(chart.values) as { cni?: { chainingMode?: unknown } } | null
+  const isChained = values?.cni?.chainingMode === 'portmap'
+  chained.set(chart.values, isChained)
+  return isChained
+}
+
+/** By the text of the values, because a plan asks for every node. */
+const chained = new Map<string, boolean>()
+
+/** The CNI directories that K3s uses with flannel. Pre-flight has checked that they are the same on every node. */
+function k3sCniDirs({ nodes }: Facts): { confPath?: string; binPath?: string } {
+  const [first] = Object.values(nodes)
+  return first ? { confPath: first.k3s.cni.confDir, binPath: first.k3s.cni.binDir } : {}
+}
+
+/** Addresses of a node's range that no pod gets: the first, the last, and those of the agent's router and health endpoint. */
+const reservedAddresses = 4
+
+/**
+ * The prefix length of each node's part of the pod range: 24, or less if a kubelet accepts more pods than a /24 has
+ * addresses. It can't be changed later (docs/facts/cilium.md#pod-range).
+ */
+export function nodeRangeBits({ kube }: Pick<Facts, 'kube'>): number {
+  const mostPods = Math.max(...kube.nodes.map((node) => node.mostPods ?? 0), 0)
+  return Math.min(24, 32 - Math.ceil(Math.log2(mostPods + reservedAddresses)))
+}
+
+/**
+ * With these, Cilium replaces kube-proxy. Its agents go on translating the addresses of Services in the packets of pods, as they do
+ * beside kube-proxy, so that open connections of pods survive the change (docs/facts/cilium.md#services-of-pods).
+ */
+export function servicesByCilium(facts: Facts): ServiceValues {
+  const range = nodePortsOf(facts)
+  return {
+    kubeProxyReplacement: true,
+    socketLB: { hostNamespaceOnly: true },
+    ...(!isDeepStrictEqual(range, defaultNodePorts) && { nodePort: { range: `${range.first},${range.last}` } }),
+  }
+}
+
+/**
+ * The values of a release that is about to replace kube-proxy, which serves every interface. Devices that a person has chosen stay.
+ * Named ones stay named if they can, as a move without kube-proxy has them.
+ */
+export function withServingDevices({ cilium }: Inventory, facts: Facts, values: Values): Values {
+  const isOfMove = isDeepStrictEqual(
+    values.devices,
+    uplinkNames(Object.keys(facts.nodes).flatMap((name) => clusterDevice(facts, name) ?? [])),
+  )
+  const isChosen = cilium.devices !== undefined || (values.devices !== undefined && !isOfMove)
+  const [named, found] = [withValue(values, 'devices', servingDevices(facts)), withValue(values, 'devices', undefined)]
+  const choices = isChosen ? [] : isOfMove ? [named, found] : [found, named]
+  const serving = choices.find((one) => canServeWith(facts, one)) ?? values
+  return withVlansKept(facts, withValue(serving, 'MTU', mtuToKeep(facts, values, serving) ?? values.MTU))
+}
+
+/** The MTU of the interfaces that Cilium's tunnel goes through. */
+export const tunnelMtu = ({ cilium }: Inventory, facts: Facts): number =>
+  cilium.mtu ?? Math.min(...uplinks(facts).map(({ mtu }) => mtu))
+
+/**
+ * portmap finds a pod's rules by the name of its network. With another name, those of pods that flannel started would stay
+ * for ever. The chart takes a configuration only from a ConfigMap, and its own will do.
+ */
+const underFlannelsName = {
+  cni: { configMap: 'cilium-config' },
+  extraConfig: { 'cni-config': conflistText(true, flannelNetwork) },
+}
+
+/** docs/facts/handover.md#values has the reason for each. */
+const besideRunningPods = (facts: Facts): Values => ({
+  ipv4NativeRoutingCIDR: k3sPodRange(facts),
+  endpointHealthChecking: { enabled: false },
+  enableIdentityMark: false,
+  bpf: { enableTCX: false },
+  extraConfig: { 'bpf-filter-priority': '2' },
+  apiRateLimit: JSON.stringify(
+    Object.fromEntries(
+      ['endpoint-create', 'endpoint-get', 'endpoint-delete'].map((call) => [
+        call,
+        'rate-limit:100/s,rate-burst:100,parallel-requests:8,max-wait-duration:60s,auto-adjust:false',
+      ]),
+    ),
+  ),
+})
+
+function onK3sRange(values: Values, facts: Facts, stage: CiliumStage): Values {
+  const kept = mergeValues({ ...values, ipam: { mode: 'kubernetes' } }, underFlannelsName)
+  return stage === 'trial' ? mergeValues(kept, besideRunningPods(facts)) : kept
+}
+
+/** Chart values for a stage, merged with the inventory's `cilium.values`, which win (docs/facts/cilium.md#values). */
+export function ciliumValues(
+  inventory: Inventory,
+  facts: Facts,
+  stage: CiliumStage,
+  policies: PoliciesMeanwhile = 'open',
+): Values {
+  const writesConf = stage !== 'beside' && stage !== 'node-by-node'
+  const appliesPolicies = stage === 'trial' || stage === 'auditing' || stage === 'enforcing'
+  const { cilium } = inventory
+  // Without kube-proxy nothing else would serve Services, whatever the inventory says.
+  const replacesKubeProxy = cilium.kubeProxyReplacement || !kubeProxyRuns(facts)
+  const own: Values = {
+    // K3s serves the API here on every node (docs/facts/cilium.md#api-address).
+    k8sServiceHost: '127.0.0.1',
+    k8sServicePort: 6444,
+    ...(replacesKubeProxy ? servicesByCilium(facts) : { kubeProxyReplacement: false }),
+    routingMode: 'tunnel',
+    tunnelProtocol: 'vxlan',
+    tunnelPort: cilium.tunnelPort,
+    ipam: {
+      mode: 'cluster-pool',
+      operator: { clusterPoolIPv4PodCIDRList: [cilium.podCidr], clusterPoolIPv4MaskSize: nodeRangeBits(facts) },
+    },
+    cni: {
+      customConf: !writesConf,
+      exclusive: writesConf,
+      uninstall: false,
+      ...(stage === 'node-by-node' ? k3sCniDirs(facts) : {}),
+      ...(usesPortmap(facts, inventory) ? { chainingMode: 'portmap' } : {}),
+    },
+    policyEnforcementMode: appliesPolicies || policies === 'closed' ? 'default' : 'never',
+    ...(stage === 'auditing' ? { policyAuditMode: true } : {}),
+    bpf: { hostLegacyRouting: true },
+    devices: cilium.devices ?? (replacesKubeProxy ? servingDevices(facts) : uplinkNames(uplinks(facts))),
+    MTU: tunnelMtu(inventory, facts),
+    operator: {
+      // Two replicas never run on one node (docs/facts/cilium.md#operator).
+      replicas: Math.min(2, inventory.nodes.length),
+      unmanagedPodWatcher: { restart: stage === 'enforcing' },
+      tolerations: [{ operator: 'Exists' }],
+    },
+    envoy: { enabled: false },
+    // The chart has Hubble on, so people's values ask only for its relay.
+    hubble: { enabled: cilium.hubble || Object(Object(cilium.values.hubble).relay).enabled === true },
+    updateStrategy: { type: 'RollingUpdate', rollingUpdate: { maxUnavailable: 1 } },
+    podAnnotations: { [stageAnnotation]: stage },
+    // Until Cilium is healthy everywhere, a crash then affects few nodes, and the lifeboat last.
+    ...(stage === 'enforcing' ? {} : { nodeSelector: admittedLabel }),
+    ...safeguards(facts, cilium),
+  }
+  const ofMove = keepsRange(cilium) ? onK3sRange(own, facts, stage) : own
+  const values = withVlansKept(facts, mergeValues(ofMove, ownValuesOfMove(cilium)))
+  // Only the last stage puts an agent on a node that joins. The trial has no other step that brings the plugin.
+  return (stage === 'enforcing' || stage === 'trial') && usesPortmap(facts, inventory)
+    ? withPortmapLink(values, cilium)
+    : values
+}
+
+/** The values as YAML. */
+export const valuesText = (values: Values): string => yamlText(values)

@@ -1,0 +1,109 @@
+import { describe, expect, test } from 'vitest'
+import { pod, podFacts } from '../../../src/access/kube/objects.ts'
+import { nodesFit, podsAdoptable, releaseProved, settingsFit } from '../../../src/cluster/in-place/checks.ts'
+import { keepInventory, trialFacts } from '../../support/kept-facts.ts'
+import { someFacts } from '../../support/some-facts.ts'
+
+const inventoryWith = (cilium: object) => ({ ...keepInventory, cilium: { ...keepInventory.cilium, ...cilium } })
+
+test.each([
+  ['1.19.4', 'fine'],
+  ['1.19.0', 'warns'],
+  ['1.19.11', 'warns'],
+  ['1.18.6', 'blocks'],
+  ['1.20.0', 'blocks'],
+])('Cilium %s: %s', (version, level) => {
+  expect(releaseProved(inventoryWith({ version })).level).toBe(level)
+})
+
+test.each([
+  [{ kubeProxyReplacement: true }, 'cilium.kubeProxyReplacement'],
+  [{ auditPolicies: true }, 'cilium.auditPolicies'],
+  [{ values: { encryption: { enabled: true } } }, 'cilium.values.encryption'],
+  [{ values: { bpf: { datapathMode: 'netkit' } } }, 'cilium.values.bpf.datapathMode'],
+])('%j blocks, and is named', (cilium, key) => {
+  expect(settingsFit(inventoryWith(cilium))).toMatchObject({ level: 'blocks', detail: expect.stringContaining(key) })
+})
+
+test('other values are fine', () => {
+  expect(settingsFit(inventoryWith({ values: { debug: { enabled: true }, bpf: { lbMapMax: 1 } } })).level).toBe('fine')
+})
+
+describe('nodes', () => {
+  const blocked = (facts = someFacts()) =>
+    nodesFit(facts, '10.42.0.0/16', 1500).flatMap(({ level, target, detail, fix }) =>
+      level === 'fine' ? [] : [`${level} ${target}: ${detail}; ${fix}`],
+    )
+
+  test("block without a program, with K3s' own tc, and without a range", () => {
+    const facts = someFacts()
+    expect(blocked(facts)).toEqual([])
+    facts.nodes.s1.host.commands = { curl: false, flock: false, tc: true }
+    facts.nodes.s2.host.bundled = { tc: '/var/lib/rancher/k3s/data/current/bin/tc' }
+    facts.kube.nodes[3].podCidr = null
+    expect(blocked(facts)).toEqual([
+      expect.stringMatching(/^blocks s1: it lacks curl, flock; on s1: apt-get install curl util-linux\./),
+      expect.stringMatching(/^blocks s2: it lacks tc; on s2: apt-get install iproute2\./),
+      expect.stringMatching(/^blocks a1: .*no IPv4 pod range/),
+    ])
+  })
+
+  test("block in another run's handover", () => {
+    expect(blocked(trialFacts())).toEqual(Array(4).fill(expect.stringMatching(/^blocks .*another run/)))
+  })
+})
+
+describe('pods', () => {
+  const judged = (annotations: object, spec = {}, phase = 'Running') => {
+    const facts = someFacts()
+    const metadata = { namespace: 'shop', name: 'odd', uid: 'u', annotations }
+    facts.kube.pods.push(podFacts(pod.parse({ metadata, spec, status: { phase } })))
+    return podsAdoptable(facts)
+  }
+  const limited = { 'kubernetes.io/egress-bandwidth': '1M' }
+
+  test.each([
+    ['a second interface', { 'k8s.v1.cni.cncf.io/networks': 'macvlan' }, {}],
+    ['a bandwidth limit', limited, {}],
+    ['a bandwidth limit', { 'kubernetes.io/ingress-bandwidth': '1M' }, {}],
+    ['the runtime gvisor', {}, { runtimeClassName: 'gvisor' }],
+  ])('one with %s blocks, and is named', (what, annotations, spec) => {
+    expect(judged(annotations, spec)).toMatchObject({
+      level: 'blocks',
+      detail: expect.stringContaining(`shop/odd (${what})`),
+    })
+  })
+
+  test('no advice loses a bandwidth limit without a word', () => {
+    expect(judged(limited).fix).toMatch(/bandwidth limits end until .*bandwidthManager.enabled/)
+    expect(judged({}, { runtimeClassName: 'gvisor' }).fix).not.toContain('bandwidth')
+  })
+
+  test.each([
+    ['a machine with the bridge binding', { 'kubevirt.io': 'virt-launcher' }, ['u'], 'a KubeVirt machine'],
+    ['a machine that nobody has looked at', { 'kubevirt.io': 'virt-launcher' }, undefined, 'a KubeVirt machine'],
+    ['a machine that has kept its eth0', { 'kubevirt.io': 'virt-launcher' }, [], null],
+    ['another pod without its eth0', {}, ['u'], 'it has replaced its eth0'],
+  ])('%s', (_, labels, changed, what) => {
+    const facts = someFacts()
+    facts.kube.pods.push({ ...facts.kube.pods[0], namespace: 'vms', name: 'one', uid: 'u', node: 'a1', labels })
+    if (changed) facts.nodes.a1.interfaces = { changed }
+    expect(podsAdoptable(facts)).toMatchObject(
+      what === null ? { level: 'fine' } : { level: 'blocks', detail: expect.stringContaining(`vms/one (${what}`) },
+    )
+  })
+
+  test("fine: a runtime on the node's kernel, and pods that have no interface", () => {
+    const found = [
+      ...['crun', 'nvidia-experimental'].map((runtimeClassName) => judged({}, { runtimeClassName })),
+      judged(limited, { hostNetwork: true }),
+      judged(limited, {}, 'Succeeded'),
+    ]
+    expect(found.map(({ level, detail }) => `${level} ${detail}`)).toEqual([
+      'fine 5 pods',
+      'fine 5 pods',
+      'fine 4 pods',
+      'fine 4 pods',
+    ])
+  })
+})

@@ -1,0 +1,58 @@
+import { expect, test } from 'vitest'
+import { flannelRoutes, layoutOf, pinnedRoutes, standByArguments } from '../../../src/cluster/in-place/layout.ts'
+import { someFacts } from '../../support/some-facts.ts'
+
+const cluster = '10.42.0.0/16'
+const layout = { own: '10.42.2.0/23', others: ['10.42.4.0/23'], cluster, mtu: 1450, pluginFolder: '/plugins' }
+
+test("a node's layout lists the others from the next by name on, and leaves room for the tunnel", () => {
+  expect(layoutOf(someFacts(), 's2', cluster, 9000)).toEqual({
+    own: '10.42.1.0/24',
+    others: ['10.42.2.0/24', '10.42.3.0/24', '10.42.0.0/24'],
+    cluster,
+    mtu: 8950,
+    pluginFolder: '/var/lib/rancher/k3s/data/cni',
+  })
+})
+
+test.each([
+  null,
+  'fd00::/64',
+  '10.42.0.0/24 dev eth0',
+])('a node with the range %s has none, and is in no route', (range) => {
+  const facts = someFacts()
+  facts.kube.nodes[0].podCidr = range
+  expect(layoutOf(facts, 's1', cluster, 1500)).toBeNull()
+  expect(layoutOf(facts, 's2', cluster, 1500)?.others).toEqual(['10.42.2.0/24', '10.42.3.0/24'])
+})
+
+test('pinned routes are the two halves of each range, the same for both networks', () => {
+  const parts = (network: 'flannel' | 'cilium') =>
+    pinnedRoutes(layout, network)
+      .split('\n')
+      .map((line) => /^route replace (\S+) proto 197 .*dev (\S+)/.exec(line)?.slice(1).join(' '))
+  const halves = [2, 3, 4, 5].map((third) => `10.42.${third}.0/24`)
+  expect(parts('flannel')).toEqual(halves.map((half, at) => `${half} ${at < 2 ? 'cni0' : 'flannel.1'}`))
+  expect(parts('cilium')).toEqual(halves.map((half) => `${half} cilium_host`))
+  expect(pinnedRoutes(layout, 'cilium').match(/\S+(?= proto.* mtu 1450)/g)).toEqual(halves.slice(2))
+})
+
+test('a range above 128.0.0.0 is halved too', () => {
+  const routes = pinnedRoutes({ ...layout, own: '192.168.255.0/24', others: [] }, 'cilium')
+  expect(routes.match(/\S+\/25/g)).toEqual(['192.168.255.0/25', '192.168.255.128/25'])
+})
+
+test("a rollback gives back the whole ranges, without our protocol's number", () => {
+  expect(flannelRoutes(layout).split('\n')).toEqual([
+    expect.stringMatching(/^route replace 10\.42\.2\.0\/23 proto kernel dev cni0 .*src 10\.42\.2\.1$/),
+    'route replace 10.42.4.0/23 via 10.42.4.0 dev flannel.1 onlink',
+  ])
+})
+
+test('in a large cluster a node has routes to all others, and tries its tunnel to eight', () => {
+  const others = Array.from({ length: 30 }, (_, at) => `10.42.${10 + at}.0/24`)
+  const [settings, , cilium, peers] = standByArguments({ ...layout, others })
+  expect(settings).toBe('10.42.2.1 10.42.2.0/23 1450 10.42.0.0/16')
+  expect(cilium.split('\n')).toHaveLength(62)
+  expect(peers.split('\n')).toEqual([10, 11, 12, 13, 14, 15, 16, 17].map((n) => `10.42.${n}.1 10.42.${n}.0`))
+})

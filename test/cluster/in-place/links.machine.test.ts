@@ -1,0 +1,161 @@
+import { readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { shellFile } from '../../../src/base/shell-file.ts'
+import { parseSections } from '../../../src/cluster/facts/sections.ts'
+import { movedFamily, podsMended } from '../../../src/cluster/in-place/moved-pods.ts'
+import { renewKeeper } from '../../../src/cluster/in-place/standby.ts'
+import { describeOnNodes, eventually, twoPods } from './support/cluster.ts'
+import { keeper } from './support/node.ts'
+import { type Pod, startPod } from './support/pods.ts'
+import { podState } from './support/state.ts'
+import { carrier, echo, open, proxy, service } from './support/traffic.ts'
+
+const prelude = shellFile(import.meta.url, '../../../src/cluster/facts/prelude.sh')
+const moved = async (node) =>
+  movedFamily.parse(parseSections(`${await node.must(['sh'], `${prelude}\n${movedFamily.script}\n`)}\n@end\n`))
+
+/** What two pods of one network have in common. */
+async function shapeOf(pod: Pod) {
+  const { inside, outside, routes } = await podState(pod)
+  return {
+    mtus: [inside.link.mtu, outside.link.mtu],
+    altnames: inside.link.altnames,
+    // flannel's plugin lets a pod announce its MAC address. That stays.
+    sysctls: [inside.sysctls.filter((one) => !one.startsWith('arp_notify')), outside.sysctls],
+    routes: routes
+      .filter((line) => !line.includes('table local'))
+      .map((line) => line.replace(`src ${pod.address}`, 'src POD')),
+  }
+}
+
+/** 0.6.0 changed nothing inside a pod, and no MTU. */
+const asEarlierRelease = (pod: Pod) =>
+  pod.node.sh(`ip link set ${pod.lxc} mtu 1450
+    ip -n ${pod.name} -batch - <<END
+link set eth0 mtu 1450
+link property del dev eth0 altname cilium_cni:eth0
+route change default via ${pod.node.router} dev eth0
+route change ${pod.node.range} dev eth0 proto kernel scope link src ${pod.address}
+route add 10.42.0.0/16 via ${pod.node.router} dev eth0
+END`)
+
+describeOnNodes("a moved pod's interface", () => {
+  test('carries large datagrams at every stage', async () => {
+    const { cluster, n0, n1, here, there } = await twoPods()
+    const door = await startPod(n0, 'door', { hostPort: 8000 })
+    await proxy(cluster, door)
+    const ways = [
+      [cluster.outside, n0.address, service.nodePort],
+      [cluster.outside, n1.address, service.nodePort],
+      [cluster.outside, n0.address, 8000],
+      ...[n0, n1, here, there].map((from) => [from, door.address, 8080]),
+    ]
+    // The most that fits flannel's MTU; more than that; the most that fits the uplink; fragments.
+    const sizes = [1422, 1440, 1472, 4000]
+    async function expectEchoes() {
+      // Nobody may know a path's MTU from an earlier stage.
+      for (const host of [cluster.outside, n0, n1, here, there, door]) await host.sh('ip route flush cache')
+      const echoes = ways.map(([from, address, port]) =>
+        Promise.all(sizes.map((bytes) => echo(from, door, bytes, address, port))),
+      )
+      expect(await Promise.all(echoes)).toEqual(ways.map(() => sizes))
+    }
+    await expectEchoes()
+    await cluster.adopt()
+    await expectEchoes()
+    await cluster.switchTo('cilium')
+    await expectEchoes()
+    await cluster.finish()
+    await expectEchoes()
+    await cluster.unfinish()
+    await cluster.switchTo('flannel')
+    await expectEchoes()
+    await cluster.cleanUp()
+    await expectEchoes()
+  })
+
+  test("is as Cilium's own, is mended if an earlier release has moved it, and Cilium's own is released as flannel's", async () => {
+    const { cluster, n0, here } = await twoPods()
+    const flannels = await shapeOf(here)
+    await cluster.adopt()
+    await cluster.switchTo('cilium')
+    await cluster.finish()
+    const native = await startPod(n0, 'native')
+    const [adopted, ciliums] = await Promise.all([shapeOf(here), shapeOf(native)])
+    // It keeps its subnet, where Cilium's own has a route to the router.
+    const onLink = `${n0.range} dev eth0 proto kernel scope link src POD mtu 1450`
+    expect(adopted).toEqual({ ...ciliums, routes: [ciliums.routes[0], onLink] })
+    expect(await moved(n0)).toEqual({ like: ['shop/here'], unlike: [] })
+
+    await asEarlierRelease(here)
+    expect(await moved(n0)).toEqual({ like: [], unlike: ['shop/here'] })
+    const held = await open(native, here)
+    await podsMended.apply(cluster.world, n0.name, {}, { remainingMs: () => 60_000 })
+    expect(await shapeOf(here)).toEqual(adopted)
+    expect(await echo(n0, here, 1440)).toBe(1440)
+    await held.use()
+
+    await cluster.unfinish()
+    await cluster.switchTo('flannel')
+    await cluster.cleanUp()
+    expect([await shapeOf(here), await shapeOf(native)]).toEqual([flannels, flannels])
+    await held.use()
+  })
+
+  test("is mended in the trial, when the keeper and the CNI plugin take the place of an earlier release's", async () => {
+    const { cluster, n0, here, there } = await twoPods()
+    await cluster.adopt()
+    await cluster.switchTo('cilium')
+    const adopted = await shapeOf(here)
+    const copies = ['/var/lib/cni-migrate/handover/program', `${n0.layout.pluginFolder}/cni-migrate`]
+    const programs = () => copies.map((file) => readFileSync(n0.path(file), 'utf8'))
+    const present = programs()
+    expect(await renewKeeper(cluster.world, n0.name)).toBe(false)
+
+    await n0.sh(`systemctl stop ${keeper}; rm /var/lib/cni-migrate/handover/running
+      echo '[ "$1" = boot ] || exec sleep 600' | tee ${copies.join(' ')}
+      systemctl restart ${keeper}`)
+    await asEarlierRelease(here)
+    const held = await open(there, here)
+    expect(await renewKeeper(cluster.world, n0.name)).toBe(true)
+    expect(programs()).toEqual(present)
+    await eventually(() => shapeOf(here)).toEqual(adopted)
+    await held.use()
+    expect(await carrier(there, here)).toBe('cilium')
+    expect(await renewKeeper(cluster.world, n0.name)).toBe(false)
+  })
+
+  test('reaches its node after systemd-sysctl has made every rp_filter strict, as on RHEL', async () => {
+    const { cluster, n0, here } = await twoPods()
+    await cluster.adopt()
+    await cluster.switchTo('cilium')
+    // The second file is that of Cilium's sysctlfix. The prefix spares the settings that all namespaces share.
+    await n0.sh(`echo 'net.ipv4.conf.*.rp_filter = 1' > /etc/sysctl.d/50-redhat.conf
+      printf '%s.rp_filter = 0\\n' '-net.ipv4.conf.lxc*' '-net.ipv4.conf.cilium_*' net.ipv4.conf.all > /etc/sysctl.d/99-zzz-override_cilium.conf
+      echo 0 > /proc/sys/net/ipv4/conf/eth0/rp_filter
+      /lib/systemd/systemd-sysctl --prefix=/net/ipv4/conf`)
+    const rpFilter = (link: string) => n0.sh(`cat /proc/sys/net/ipv4/conf/${link}/rp_filter`)
+    expect(await rpFilter('eth0')).toBe('1')
+    await open(here, n0)
+
+    await cluster.switchTo('flannel')
+    await cluster.cleanUp()
+    await n0.sh('/lib/systemd/systemd-sysctl --prefix=/net/ipv4/conf')
+    expect(await rpFilter('cni0')).toBe('1')
+  })
+
+  test("gets another index if the agent would take it for the peer of the node's eth0", async () => {
+    // After lo, eth0, flannel.1 and cni0.
+    const uplinkPeer = 5
+    const { cluster, here, there } = await twoPods({ uplinkPeer })
+    const indexes = () => Promise.all([here, there].map(async (pod) => (await podState(pod)).outside.link.ifindex))
+    const held = await open(there, here)
+    expect(await indexes()).toEqual([uplinkPeer, uplinkPeer])
+    await cluster.adopt()
+    const [renumbered, kept] = await indexes()
+    expect([renumbered === uplinkPeer, kept]).toEqual([false, uplinkPeer])
+    await held.use()
+    await cluster.switchTo('cilium')
+    expect(await carrier(there, here)).toBe('cilium')
+  })
+})

@@ -1,0 +1,140 @@
+/** A K3s node in namespaces: flannel's interfaces and routes, rules like kube-router's, and the real program of the handover. */
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { script, scriptWithInput } from '../../../../src/access/ssh/run.ts'
+import { shellFile } from '../../../../src/base/shell-file.ts'
+import { adoptingConflist } from '../../../../src/cluster/in-place/adopted.ts'
+import { flannelRoutes, layoutOf, routerOf, standByArguments } from '../../../../src/cluster/in-place/layout.ts'
+import { program } from '../../../../src/cluster/in-place/program.ts'
+import { containerFunctions } from '../../../support/containers.ts'
+import { type Host, makeHost, support } from './host.ts'
+
+export const clusterRange = '10.42.0.0/16'
+export const lanAddress = '192.168.77.1'
+export const keeper = 'cni-migrate-handover.service'
+const uplinkMtu = 1500
+const pluginFolder = '/var/lib/rancher/k3s/data/cni'
+const putProgram = shellFile(import.meta.url, '../../../../src/cluster/in-place/put-program.sh')
+
+const placeOf = (number: number) => ({
+  name: `n${number}`,
+  address: `192.168.77.1${number}`,
+  range: `10.42.${number}.0/24`,
+  tunnelMac: `02:00:00:00:42:0${number}`,
+})
+
+const flannelUp = (own, other) => `
+  mkdir -p /run/flannel
+  printf 'FLANNEL_NETWORK=${clusterRange}\\nFLANNEL_SUBNET=${own.range}\\nFLANNEL_MTU=${uplinkMtu - 50}\\n' > /run/flannel/subnet.env
+  ip link add flannel.1 address ${own.tunnelMac} up type vxlan id 1 local ${own.address} dev eth0 dstport 8472 nolearning
+  ip address add ${own.range.replace('/24', '/32')} dev flannel.1
+  ip neigh add ${other.range.replace('/24', '')} lladdr ${other.tunnelMac} dev flannel.1 nud permanent
+  bridge fdb add ${other.tunnelMac} dev flannel.1 dst ${other.address}
+  ip route replace ${other.range} via ${other.range.replace('/24', '')} dev flannel.1 onlink
+  iptables-restore --noflush <<END
+*nat
+:FLANNEL-POSTRTG -
+-A POSTROUTING -j FLANNEL-POSTRTG
+-A FLANNEL-POSTRTG -s ${clusterRange} -d ${clusterRange} -j RETURN
+-A FLANNEL-POSTRTG ! -s ${clusterRange} -d ${own.range} -j RETURN
+-A FLANNEL-POSTRTG -s ${clusterRange} -j MASQUERADE --random-fully
+-A FLANNEL-POSTRTG -d ${clusterRange} -j MASQUERADE --random-fully
+COMMIT
+*filter
+:KUBE-ROUTER-FORWARD -
+-A FORWARD -j KUBE-ROUTER-FORWARD
+-I OUTPUT -d ${clusterRange} -j ACCEPT
+-A KUBE-ROUTER-FORWARD -m conntrack --ctstate INVALID -j DROP
+-A KUBE-ROUTER-FORWARD -d ${own.range} -p tcp ! --dport 8080 -m conntrack --ctstate NEW -j REJECT
+COMMIT
+END`
+
+const flannelDown = `
+  ip link delete flannel.1
+  ip link delete cni0
+  iptables -t nat -D POSTROUTING -j FLANNEL-POSTRTG
+  iptables -D OUTPUT -d ${clusterRange} -j ACCEPT
+  iptables -D FORWARD -j KUBE-ROUTER-FORWARD`
+
+/** @param uplinkPeer the index of the other end of the node's eth0 */
+export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPeer = 100 + number) {
+  const [own, other] = [placeOf(number), placeOf(1 - number)]
+  const facts = {
+    kube: { nodes: [own, other].map(({ name, range }) => ({ name, podCidr: range })) },
+    nodes: { [own.name]: { k3s: { cni: { binDir: pluginFolder } } } },
+  }
+  const layout = layoutOf(facts, own.name, clusterRange, uplinkMtu)
+  const host = await makeHost(built)
+  await host.must(['sh', `${support}/boot.sh`, support, built, pluginFolder, `https://${lanAddress}:6443`])
+  await lan.plugIn(host, own.name, uplinkPeer)
+  await host.sh(`ip address add ${own.address}/24 dev eth0 && ip link set eth0 up && ip route add default via ${lanAddress}
+    ${flannelUp(own, other)}`)
+
+  const lineOf = (file: string) => (existsSync(host.path(file)) ? readFileSync(host.path(file), 'utf8').trim() : null)
+  let peer: ReturnType<Host['start']> | undefined
+  const node = {
+    ...host,
+    ...own,
+    ...{ layout, uplinkMtu, router: routerOf(own.range), pods: [], hasFlannel: true, agent: undefined },
+    json: async (command: string) => JSON.parse(await host.sh(command)),
+    peer: () => (peer ??= host.start('peer', [own.name])),
+    /** What carries the pods, as the node has noted it. */
+    network: () => lineOf('/run/cni-migrate-handover/network'),
+    decision: () => lineOf('/var/lib/cni-migrate/handover/decision'),
+    leases: () =>
+      readdirSync(host.path('/var/lib/cni/networks/cbr0'))
+        .filter((file) => file.startsWith('10.'))
+        .sort(),
+
+    /** Sends the program with a command, as `tell` does. `before`: a command that runs it. */
+    attempt(command: string[], before: string[] = []) {
+      const { argv, stdin } = script('handover', program, command)
+      return host.run([...before, ...argv], stdin)
+    },
+    async tell(...command: string[]) {
+      const { code, stdout, stderr } = await node.attempt(command)
+      if (code !== 0) throw new Error(`${command[0]} on ${own.name} ended with ${code}: ${stderr}`)
+      return stdout.split('\n').at(-1)
+    },
+    putProgram() {
+      const { argv, stdin } = scriptWithInput('put-program', putProgram, [], `#!/bin/sh\n${program}\n`)
+      return host.must(argv, stdin)
+    },
+    commands: {
+      standBy: (network: string) => ['stand-by', network, ...standByArguments(layout)],
+      plugIn: ['plug-in', pluginFolder, adoptingConflist],
+      standDown: (network: string) => ['stand-down', network, pluginFolder, flannelRoutes(layout)],
+    },
+
+    async startAgent() {
+      await host.sh(`mkdir -p /etc/cni/net.d /opt/cni/bin
+        touch /etc/cni/net.d/05-cilium.conflist /opt/cni/bin/cilium-cni /opt/cni/bin/loopback /opt/cni/bin/portmap`)
+      const settings = {
+        range: own.range,
+        cluster: clusterRange,
+        others: [other],
+        datapath: `${built}/datapath.o`,
+        uplinkMtu,
+      }
+      const container = `mount -t tmpfs none /usr/local/sbin; install "$0" /usr/local/sbin/cilium-dbg; exec "$@"`
+      const before = ['unshare', '--mount', 'sh', '-ec', container, `${support}/cilium-dbg.sh`]
+      node.agent = await host.start('agent', [JSON.stringify(settings)], before)
+      const pid = await node.agent.call('pid')
+      await host.sh(`${containerFunctions}container agent-${pid} kube-system cilium-agent ${pid}`)
+    },
+    /** Ends the agent and removes what it made. cilium_host is the program's to remove. */
+    async uninstallCilium() {
+      await node.agent.stop()
+      await host.sh(`ip link delete cilium_vxlan
+        iptables -D OUTPUT -j MARK --set-xmark 0xc00/0xf00
+        iptables -t nat -D POSTROUTING -j CILIUM_POST_nat; iptables -t nat -F CILIUM_POST_nat; iptables -t nat -X CILIUM_POST_nat
+        rm -r /run/cilium /sys/fs/bpf/programs /sys/fs/bpf/tc/globals`)
+    },
+    /** What a restart of K3s with or without flannel and kube-router comes to, once their leftovers are removed. */
+    async setFlannel(isOn: boolean) {
+      node.hasFlannel = isOn
+      await host.sh(isOn ? flannelUp(own, other) : flannelDown)
+    },
+  }
+  return node
+}
+export type TestNode = Awaited<ReturnType<typeof makeNode>>
