@@ -93,8 +93,11 @@ async function measure(count: number): Promise<Record<string, number>> {
   )
   const postgres = fleet.postgres.pid()
   const figures = {
-    ...{ 'plan, s': planSeconds, "plan, workers' core s": planCoreSeconds },
-    ...{ 'run, s': runSeconds, waves: waves.length, "the waves' slowest clusters, s": own },
+    'plan, s': planSeconds,
+    "plan, workers' core s": planCoreSeconds,
+    'run, s': runSeconds,
+    waves: waves.length,
+    "the waves' slowest clusters, s": own,
     'the fleet adds, %': (100 * (runSeconds - own)) / own,
     "run, workers' core s": sum(pids.map(coreSeconds)) - idleSeconds - planCoreSeconds,
     'peak of a worker, MB': Math.max(...pids.map(peakMb)),
@@ -104,7 +107,9 @@ async function measure(count: number): Promise<Record<string, number>> {
   }
   const alone = await aloneSeconds(fleet, size)
   const compared = {
-    ...{ 'the largest wave, clusters': size, 'in the fleet, s': waveSeconds, 'by the library alone, s': alone },
+    'the largest wave, clusters': size,
+    'in the fleet, s': waveSeconds,
+    'by the library alone, s': alone,
     'the fleet adds to that, %': (100 * (waveSeconds - alone)) / alone,
   }
   return Object.fromEntries(

@@ -25,7 +25,9 @@ facts.kube.pods = Array.from({ length: podCount }, (_, at) => {
   const app = apps[Math.floor(at / namespaces.length) % apps.length] ?? ''
   return {
     ...example,
-    ...{ namespace: namespaces[at % namespaces.length] ?? '', name: `${app}-${at}`, owner: `ReplicaSet/${app}` },
+    namespace: namespaces[at % namespaces.length] ?? '',
+    name: `${app}-${at}`,
+    owner: `ReplicaSet/${app}`,
     ip: `10.42.${at % 4}.${Math.floor(at / 4) + 2}`,
     labels: { app, role: app === 'web' ? 'server' : 'client' },
     containerPorts: [{ name: 'web', port: 8080, protocol: 'TCP', hostPort: null }],

@@ -17,8 +17,11 @@ import { sideBySide } from './support/side-by-side.ts'
 
 const rules = filterTable(20_000, { policies: 1_000, pods: 100 })
 const task: TaskContext = {
-  ...{ runId: 'r', signal: new AbortController().signal },
-  ...{ remainingMs: () => 60_000, say: () => {}, note: async () => {} },
+  runId: 'r',
+  signal: new AbortController().signal,
+  remainingMs: () => 60_000,
+  say: () => {},
+  note: async () => {},
 }
 
 for (const backend of ['nft', 'legacy'] as const) {

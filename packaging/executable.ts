@@ -36,7 +36,12 @@ export async function buildExecutable(folder: string): Promise<string> {
     await build({
       entryPoints: [join(root, 'packaging/main.ts')],
       outfile: join(work, 'main.cjs'),
-      ...{ bundle: true, minify: true, keepNames: true, platform: 'node', format: 'cjs', target: 'node24' },
+      bundle: true,
+      minify: true,
+      keepNames: true,
+      platform: 'node',
+      format: 'cjs',
+      target: 'node24',
       // ssh2 and pg do without their native parts, and DBOS without its telemetry.
       external: ['cpu-features', '*.node', 'pg-native', '@opentelemetry/*', 'winston*', '@dbos-inc/dbos-enterprise'],
       // What stands beside a clone's files does not stand beside this one.
@@ -45,8 +50,10 @@ export async function buildExecutable(folder: string): Promise<string> {
       plugins: [shellFiles],
     })
     const settings = {
-      ...{ main: join(work, 'main.cjs'), output: join(work, 'main.blob') },
-      ...{ disableExperimentalSEAWarning: true, useCodeCache: true },
+      main: join(work, 'main.cjs'),
+      output: join(work, 'main.blob'),
+      disableExperimentalSEAWarning: true,
+      useCodeCache: true,
     }
     writeFileSync(join(work, 'sea.json'), JSON.stringify(settings))
     await mustRun([process.execPath, '--experimental-sea-config', join(work, 'sea.json')])

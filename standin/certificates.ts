@@ -13,8 +13,14 @@ const newKey = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-n
 
 export async function createAuthority(path: string, name: string): Promise<void> {
   await request(path, [
-    ...['-subj', `/CN=${name}@${Math.floor(Date.now() / 1000)}`, '-days', '3650'],
-    ...['-addext', 'basicConstraints=critical,CA:TRUE', '-addext', 'keyUsage=critical,keyCertSign,digitalSignature'],
+    '-subj',
+    `/CN=${name}@${Math.floor(Date.now() / 1000)}`,
+    '-days',
+    '3650',
+    '-addext',
+    'basicConstraints=critical,CA:TRUE',
+    '-addext',
+    'keyUsage=critical,keyCertSign,digitalSignature',
   ])
 }
 
@@ -27,9 +33,20 @@ export async function issue(
   const organization = subject.organization === undefined ? '' : `/O=${subject.organization}`
   const names = [...(subject.dns ?? []).map((name) => `DNS:${name}`), ...(subject.ips ?? []).map((ip) => `IP:${ip}`)]
   await request(path, [
-    ...['-CA', `${authority}.crt`, '-CAkey', `${authority}.key`, '-days', '365'],
-    ...['-subj', `${organization}/CN=${subject.name}`, '-addext', 'basicConstraints=critical,CA:FALSE'],
-    ...['-addext', 'extendedKeyUsage=serverAuth,clientAuth', '-addext', 'keyUsage=critical,digitalSignature'],
+    '-CA',
+    `${authority}.crt`,
+    '-CAkey',
+    `${authority}.key`,
+    '-days',
+    '365',
+    '-subj',
+    `${organization}/CN=${subject.name}`,
+    '-addext',
+    'basicConstraints=critical,CA:FALSE',
+    '-addext',
+    'extendedKeyUsage=serverAuth,clientAuth',
+    '-addext',
+    'keyUsage=critical,digitalSignature',
     ...(names.length > 0 ? ['-addext', `subjectAltName=${names.join(',')}`] : []),
   ])
 }

@@ -16,14 +16,18 @@ export function show(figures: Figures): string {
     [
       ['new connections', 'failed', 'longest gap', 'at', ''],
       ...paths.map(({ name, failed, attempts, longestGap, worksAtEnd }) => [
-        ...[name, `${failed} of ${attempts}`, ...gapCells(longestGap)],
+        name,
+        `${failed} of ${attempts}`,
+        ...gapCells(longestGap),
         worksAtEnd ? '' : 'still down',
       ]),
     ],
     [
       ['held connections', 'survived', 'longest stall', 'at', 'first lost'],
       ...held.map(({ name, survived, connections, longestStall, lost: [first] }) => [
-        ...[name, `${survived} of ${connections}`, ...gapCells(longestStall)],
+        name,
+        `${survived} of ${connections}`,
+        ...gapCells(longestStall),
         first === undefined ? '' : `${clock(first.at)} ${first.why}`,
       ]),
     ],

@@ -34,17 +34,16 @@ export function filterTable(ruleCount: number, { policies, pods }: { policies: n
     }),
   ).flat()
   return [
-    ...[
-      '*filter',
-      ':INPUT ACCEPT [0:0]',
-      ':FORWARD ACCEPT [0:0]',
-      ':OUTPUT ACCEPT [0:0]',
-      ':KUBE-ROUTER-FORWARD - [0:0]',
-    ],
+    '*filter',
+    ':INPUT ACCEPT [0:0]',
+    ':FORWARD ACCEPT [0:0]',
+    ':OUTPUT ACCEPT [0:0]',
+    ':KUBE-ROUTER-FORWARD - [0:0]',
     ...Array.from({ length: policies }, (_, number) => `:${policyChain(number)} - [0:0]`),
     ...Array.from({ length: pods }, (_, number) => `:${podChain(number)} - [0:0]`),
     '-A FORWARD -j KUBE-ROUTER-FORWARD',
     ...[...policyRules, ...podRules].slice(0, ruleCount - 1),
-    ...['COMMIT', ''],
+    'COMMIT',
+    '',
   ].join('\n')
 }

@@ -37,7 +37,10 @@ export function largeCluster(nodeCount: number, podsEach: number): { facts: Fact
       kube: {
         ...some.kube,
         nodes: nodes.map(({ name, address, etcd }, index) => ({
-          ...{ ...kubeNode, name, internalIp: address, podCidr: `10.${64 + (index >> 8)}.${index & 255}.0/24` },
+          ...kubeNode,
+          name,
+          internalIp: address,
+          podCidr: `10.${64 + (index >> 8)}.${index & 255}.0/24`,
           etcdVoter: etcd ? 'True' : null,
         })),
         pods,
@@ -55,6 +58,8 @@ export function largeCluster(nodeCount: number, podsEach: number): { facts: Fact
 }
 
 const podOf = (node: number, pod: number) => ({
-  ...{ namespace: 'shop', name: `web-${node}-${pod}`, uid: `u-${node}-${pod}` },
+  namespace: 'shop',
+  name: `web-${node}-${pod}`,
+  uid: `u-${node}-${pod}`,
   ip: `10.${64 + (node >> 8)}.${node & 255}.${pod + 2}`,
 })

@@ -81,13 +81,19 @@ function planCommand(): Command {
     .addOption(
       new Option('--compare', 'show the ways to move this cluster side by side, instead of one plan').conflicts([
         ...builtInOptionKeys,
-        ...['runbook', 'output', 'format', 'diff'],
+        'runbook',
+        'output',
+        'format',
+        'diff',
       ]),
     )
     .addOption(
       new Option('--show <file>', 'show a saved plan, exactly as a run would do it').conflicts([
         ...builtInOptionKeys,
-        ...['output', 'compare', 'facts', 'saveFacts'],
+        'output',
+        'compare',
+        'facts',
+        'saveFacts',
       ]),
     )
     .option('-o, --output <file>', 'save the plan, to run it later: migrate run FILE')

@@ -46,10 +46,8 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
       : []),
     ...(isExposed
       ? [
-          ...[
-            '',
-            "ServiceLB publishes the nodes' addresses. Cilium 1.19 and later can then cut pods off from the nodes.",
-          ],
+          '',
+          "ServiceLB publishes the nodes' addresses. Cilium 1.19 and later can then cut pods off from the nodes.",
           'Add defaultLBServiceIPAM: none to the values: docs/after-the-move.md#upgrade-cilium',
         ]
       : []),
@@ -58,8 +56,10 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
       : []),
     ...(release.by === 'helm-chart-object'
       ? [
-          ...['', "K3s' helm controller keeps Cilium now. Before Flux, Argo CD or helm does, detach it from K3s."],
-          ...['This does not touch Cilium:', ...releaseFromK3s.map((line) => `  ${line}`)],
+          '',
+          "K3s' helm controller keeps Cilium now. Before Flux, Argo CD or helm does, detach it from K3s.",
+          'This does not touch Cilium:',
+          ...releaseFromK3s.map((line) => `  ${line}`),
         ]
       : []),
   ]

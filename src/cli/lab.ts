@@ -150,7 +150,12 @@ function faultTable(): string {
 }
 
 const describe = ({ name, scenario, stateDir, inventoryFile, operatorNamespace, nodes }: Lab) => ({
-  ...{ name, scenario, stateDir, inventoryFile, operatorNamespace, nodes },
+  name,
+  scenario,
+  stateDir,
+  inventoryFile,
+  operatorNamespace,
+  nodes,
 })
 
 const toJson = (value: unknown) => printedJson(value, 2)

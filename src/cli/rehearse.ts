@@ -79,7 +79,13 @@ export function rehearseCommand(): Command {
         )
       }
       const { rehearsal, path } = await rehearse({
-        ...{ facts, inventory, plan, k3s, say, name: flags.name, shape: flags },
+        facts,
+        inventory,
+        plan,
+        k3s,
+        say,
+        name: flags.name,
+        shape: flags,
         runbookArguments: ['--runbook', choice.own?.file ?? choice.runbook.name, ...argumentsOf(self)],
         keep: flags.keep === true,
       })

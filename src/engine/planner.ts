@@ -152,7 +152,11 @@ function describeChanges<Facts, World>(
   const { operation, order, risk, timeoutMs, skippable } = step
   const mayChange = [...tasks.map(({ target }) => target), ...unread]
   return {
-    ...{ operation: operation.name, order, risk, undo: undoNote(operation.undo), timeoutMs },
+    operation: operation.name,
+    order,
+    risk,
+    undo: undoNote(operation.undo),
+    timeoutMs,
     ...(skippable === undefined ? {} : { skippable }),
     ...(mayChange.length === 0 ? {} : describeEffects(step, before, mayChange)),
     targets: [...targets],

@@ -57,8 +57,15 @@ function missedIntents({ stepId, tasks }: PlannedStep, state: RunState, made: re
   return tasks
     .filter(({ target }) => !made.some((intent) => intent.target === target))
     .map(({ target, change }) => ({
-      ...{ seq: notInJournal, stepId, target, change, outcome: 'done', canUndo: true },
-      ...{ undo: 'none', undoTaskId: null, undoAttempts: 0 },
+      seq: notInJournal,
+      stepId,
+      target,
+      change,
+      outcome: 'done',
+      canUndo: true,
+      undo: 'none',
+      undoTaskId: null,
+      undoAttempts: 0,
       taskId: nextTaskId(stepId, target, state.steps.get(stepId)?.tasks.get(target)),
     }))
 }

@@ -117,7 +117,10 @@ async function runFiles(runId: string, dir: string): Promise<RunFiles> {
   const recordsDir = join(dir, 'records')
   for (const folder of [dir, backupsDir, logDir, recordsDir]) await ownFolder(folder)
   return {
-    ...{ runId, dir, backupsDir, logDir },
+    runId,
+    dir,
+    backupsDir,
+    logDir,
     journal: journalFile(join(dir, 'journal.jsonl')),
     records: recordFiles(dir),
     plan: () => readPlanFile(join(dir, 'plan.json')),

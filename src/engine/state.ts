@@ -289,7 +289,11 @@ class Fold {
     }
     const { runId = null, planId = null, planDigest = null, startedAt = null } = this.#identity ?? {}
     return {
-      ...{ runId, planId, planDigest, startedAt, changedAt: this.#changedAt },
+      runId,
+      planId,
+      planDigest,
+      startedAt,
+      changedAt: this.#changedAt,
       steps,
       checkpoints: [...this.#checkpoints],
       records: new Map(this.#records),

@@ -95,13 +95,12 @@ function asReset(error: NodeJS.ErrnoException): void {
 
 export function poolOf(connectionString: string, limits: pg.PoolConfig): pg.Pool {
   const pool = new pg.Pool({
-    ...{
-      connectionString,
-      stream: () => new Socket().on('error', asReset),
-      connectionTimeoutMillis: 30_000,
-      ...limits,
-    },
-    ...{ keepAlive: true, keepAliveInitialDelayMillis: 10_000 },
+    connectionString,
+    stream: () => new Socket().on('error', asReset),
+    connectionTimeoutMillis: 30_000,
+    ...limits,
+    keepAlive: true,
+    keepAliveInitialDelayMillis: 10_000,
     // A worker that freezes in a transaction must not keep the others from its rows.
     idle_in_transaction_session_timeout: 30_000,
   })

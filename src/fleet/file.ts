@@ -142,12 +142,18 @@ export function readFleetFile(file: string, ofVariable = process.env[urlVariable
   if (ofVariable && !isDatabaseUrl(ofVariable)) throw refusal(`${urlVariable}: ${expectedUrl}`, 'Correct or unset it')
   const ms = (text: string): number => parseDuration(text) ?? 0
   return {
-    ...{ name, folder, databaseUrl: ofVariable || (database ?? '') },
+    name,
+    folder,
+    databaseUrl: ofVariable || (database ?? ''),
     planning: { options, ...(runbook && { runbook: isBuiltIn ? runbook : resolve(folder, runbook) }) },
     settings: {
-      ...{ largestWave: waves.largest, verifyForMs: ms(waves.verifyFor), trialMs: ms(waves.trial) },
-      ...{ failuresPercent: Number.parseInt(stop.failures, 10), underWay: stop.underWay },
-      ...{ reconnectForMs: ms(data.reconnectFor), sharedFolders },
+      largestWave: waves.largest,
+      verifyForMs: ms(waves.verifyFor),
+      trialMs: ms(waves.trial),
+      failuresPercent: Number.parseInt(stop.failures, 10),
+      underWay: stop.underWay,
+      reconnectForMs: ms(data.reconnectFor),
+      sharedFolders,
     },
     inventories: new Set(clusters.map(({ inventory }) => inventory)),
     clusters() {

@@ -43,7 +43,10 @@ export async function enqueue(tables: Tables, jobs: readonly Job[]): Promise<voi
     `select dbos.enqueue_workflow('job', queue, array[to_json(id)], workflow_id => id, app_version => $3, application_name => $4)
      from unnest($1::text[], $2::text[]) as j(id, queue)
      where not exists (select from dbos.workflow_status where workflow_uuid = id)`,
-    ...[jobs.map(({ id }) => id), jobs.map(({ worker }) => queueOf(worker)), application.version, application.name],
+    jobs.map(({ id }) => id),
+    jobs.map(({ worker }) => queueOf(worker)),
+    application.version,
+    application.name,
   )
 }
 
@@ -102,7 +105,8 @@ async function beginWave(tables: Tables, control: Control, before: readonly Memb
   const waveSize = Math.max(1, nextWaveSize(control, moved))
   const chosen = await tables.rows<Member>(
     `select * ${waiting} and job is null and coalesce(hours, 'null') = any($1::jsonb[]) order by position limit $2`,
-    ...[open, waveSize],
+    open,
+    waveSize,
   )
   // With an open window and no choice, the clusters are being planned again.
   if (chosen.length === 0) return { waitMs: Math.min(Math.min(...waits) || 5000, longestWaitMs) }

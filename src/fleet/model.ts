@@ -4,8 +4,16 @@ import type { Hours } from './windows.ts'
 
 /** In the order in which people want to see them. */
 export const states = [
-  ...['held', 'rolling-back', 'moving', 'stopped', 'trial', 'moved', 'rolled-back'],
-  ...['approved', 'planned', 'new'],
+  'held',
+  'rolling-back',
+  'moving',
+  'stopped',
+  'trial',
+  'moved',
+  'rolled-back',
+  'approved',
+  'planned',
+  'new',
 ] as const
 export type State = (typeof states)[number]
 

@@ -18,8 +18,16 @@ import {
 const pageRows = 100
 
 const colours: Readonly<Record<State, string>> = {
-  ...{ held: 'bad', 'rolling-back': 'running', moving: 'running', stopped: 'doubt', trial: 'doubt', moved: 'done' },
-  ...{ 'rolled-back': 'undone', approved: 'check', planned: 'gap', new: 'gap' },
+  held: 'bad',
+  'rolling-back': 'running',
+  moving: 'running',
+  stopped: 'doubt',
+  trial: 'doubt',
+  moved: 'done',
+  'rolled-back': 'undone',
+  approved: 'check',
+  planned: 'gap',
+  new: 'gap',
 }
 
 const style = `

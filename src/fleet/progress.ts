@@ -30,7 +30,8 @@ async function waitOf(tables: Tables, control: Control, stages: readonly Stage[]
   if (untilMs > control.nowMs) return { for: 'verification', untilMs }
   const kinds = await tables.rows<{ hours: Hours | null }>(
     `select distinct hours from fleet.clusters where state = $1 and (state = 'approved' or wave = $2)`,
-    ...[stage === undefined || stage.state === 'moved' ? 'approved' : stage.state, control.wave],
+    stage === undefined || stage.state === 'moved' ? 'approved' : stage.state,
+    control.wave,
   )
   const closedMs = Math.min(...kinds.map(({ hours }) => untilOpenMs(hours, control.nowMs)))
   return Number.isFinite(closedMs) && closedMs > 0 ? { for: 'window', untilMs: control.nowMs + closedMs } : null
@@ -50,8 +51,12 @@ export async function readProgress(tables: Tables): Promise<Progress> {
   )
   const stages = await stagesOf(tables, control.wave)
   return {
-    ...{ state: control.state, wave: control.wave, counts: countsOf(stages) },
-    ...{ plans: countOf('plan'), busy: sum(jobs) - countOf('plan'), rollbacks: countOf('rollback') },
+    state: control.state,
+    wave: control.wave,
+    counts: countsOf(stages),
+    plans: countOf('plan'),
+    busy: sum(jobs) - countOf('plan'),
+    rollbacks: countOf('rollback'),
     steps: up.flatMap(({ steps }) => Object.entries(steps)),
     missing: down.map(({ name }) => name).filter((name) => jobs.some(({ worker }) => worker === name)),
     waits: await waitOf(tables, control, stages),

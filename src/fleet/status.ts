@@ -60,7 +60,9 @@ function groupsOf(members: readonly Member[], outlines: ReadonlyMap<string, stri
     .sort((a, b) => b.own.length - a.own.length)
   const usual = new Set(sorted[0]?.outline)
   return sorted.map(({ id, own, outline }) => ({
-    ...{ id, clusters: own.map(({ name }) => name), unapproved: own.filter(({ state }) => state === 'planned').length },
+    id,
+    clusters: own.map(({ name }) => name),
+    unapproved: own.filter(({ state }) => state === 'planned').length,
     outline,
     only: outline.filter((line) => !usual.has(line)),
     without: [...usual].filter((line) => !outline.includes(line)),
@@ -115,10 +117,18 @@ export const readStatus = (database: Database, choice: Choice): Promise<FleetSta
     const { state, reason, wave } = control
     const stages = await stagesOf(tables, wave)
     return {
-      ...{ kind: 'fleet-status' as const, fleet: control.name, at: iso(control.nowMs), state, reason, wave },
+      kind: 'fleet-status' as const,
+      fleet: control.name,
+      at: iso(control.nowMs),
+      state,
+      reason,
+      wave,
       counts: countStates(members),
       workers: workers.map((one) => ({
-        ...{ name: one.name, host: one.processes.at(-1)?.host ?? '', isUp: isUp(one, control.nowMs), heir: one.heir },
+        name: one.name,
+        host: one.processes.at(-1)?.host ?? '',
+        isUp: isUp(one, control.nowMs),
+        heir: one.heir,
         seenAt: one.seenMs === null ? null : iso(one.seenMs),
         jobs: members.filter(({ worker, job }) => job !== null && worker === one.name).length,
       })),
@@ -128,8 +138,19 @@ export const readStatus = (database: Database, choice: Choice): Promise<FleetSta
         const { name, inventory, labels, state, cause, reason, worker, wave, approval, run, plan } = member
         const own = workers.find((one) => one.name === worker)
         return {
-          ...{ name, inventory, labels, state, cause, reason, worker, wave, approval, run },
-          ...{ group: plan?.group ?? null, planId: plan?.id ?? null, doing: doing(member, own, control, stages) },
+          name,
+          inventory,
+          labels,
+          state,
+          cause,
+          reason,
+          worker,
+          wave,
+          approval,
+          run,
+          group: plan?.group ?? null,
+          planId: plan?.id ?? null,
+          doing: doing(member, own, control, stages),
         }
       }),
     }

@@ -5,20 +5,17 @@ import type { State } from './model.ts'
 import { alike, type ClusterStatus, type FleetStatus, type Group, timeText } from './status.ts'
 
 export const stateWords: Readonly<Record<State, string>> = {
-  ...{
-    held: 'held',
-    'rolling-back': 'rolling back',
-    moving: 'moving',
-    stopped: 'at a checkpoint',
-    trial: 'in the trial',
-  },
-  ...{
-    moved: 'moved',
-    'rolled-back': 'rolled back',
-    approved: 'approved',
-    planned: 'not approved',
-    new: 'not planned',
-  },
+  held: 'held',
+  'rolling-back': 'rolling back',
+  moving: 'moving',
+  stopped: 'at a checkpoint',
+  trial: 'in the trial',
+
+  moved: 'moved',
+  'rolled-back': 'rolled back',
+  approved: 'approved',
+  planned: 'not approved',
+  new: 'not planned',
 }
 
 export const clustersText = (count: number): string => `${count.toLocaleString('en')} cluster${count === 1 ? '' : 's'}`

@@ -84,7 +84,9 @@ async function plan({ member }: Ticket, { cluster, planning }: Site, status: Sta
   if (blockers.length > 0) return { ...none, ...held('blocked', blockers.map(findingText).join('\n')) }
   if (plan.steps.length === 0) return { ...none, state: 'moved', cause: null, reason: 'no change needed' }
   const summary = {
-    ...{ id: plan.id, file: relative(cluster.describe().dir, file), changesDigest: plan.changesDigest },
+    id: plan.id,
+    file: relative(cluster.describe().dir, file),
+    changesDigest: plan.changesDigest,
     group: createHash('sha256').update(JSON.stringify(lines)).digest('hex').slice(0, 12),
     hasTrial: plan.steps.some(({ stepId }) => stepId === trialStep),
     rests: restsOf(plan.steps),

@@ -129,7 +129,10 @@ class Running implements Host {
     const found = cluster.describe().name
     if (found !== name) return held('blocked', `${inventory} on this worker is for the cluster ${found}`)
     const site = {
-      ...{ name: this.options.name, cluster, planning, abort: AbortSignal.any([abort, this.dead.signal]) },
+      name: this.options.name,
+      cluster,
+      planning,
+      abort: AbortSignal.any([abort, this.dead.signal]),
       mustRest: () => this.isEnding || this.#control?.state !== 'running' || untilOpenMs(hours, Date.now()) > 0,
       // The lock of a container has more words after the host's name.
       isDead: (lock: { host: string; pid: number }) =>
@@ -223,7 +226,8 @@ export async function runWorker(options: WorkerOptions): Promise<void> {
   const entered = await database.rows(
     `insert into fleet.workers as w (name, processes) values ($1, $2)
      on conflict (name) do update set processes = w.processes || $2 where w.heir is null returning name`,
-    ...[name, JSON.stringify([worker.process])],
+    name,
+    JSON.stringify([worker.process]),
   )
   if (entered.length === 0)
     throw refusal(`another worker has taken over from ${name}`, 'Start this one under a new name: --name NAME')
@@ -231,12 +235,14 @@ export async function runWorker(options: WorkerOptions): Promise<void> {
   registerWorkflows(worker)
   const quiet = (): void => {}
   DBOS.setConfig({
-    ...{ name: application.name, applicationVersion: application.version, executorID: name, enablePatching: true },
-    ...{
-      systemDatabasePool: poolOf(database.url, { max: 10 }),
-      listenQueues: [queueOf(name), rolloutQueue],
-      useListenNotify: false,
-    },
+    name: application.name,
+    applicationVersion: application.version,
+    executorID: name,
+    enablePatching: true,
+
+    systemDatabasePool: poolOf(database.url, { max: 10 }),
+    listenQueues: [queueOf(name), rolloutQueue],
+    useListenNotify: false,
     // Its warnings are about retries and lost connections. The worker says these once, in its own words.
     logger: { debug: quiet, info: quiet, warn: quiet, error: (error) => say(`DBOS: ${problemOf(error)}`) },
   })

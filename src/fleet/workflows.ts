@@ -35,7 +35,11 @@ export function registerWorkflows(host: Host): void {
           return write(tables, control)
         }, scope),
       {
-        ...{ name, retriesAllowed: true, maxAttempts: Number.MAX_SAFE_INTEGER, intervalSeconds: 1, backoffRate: 1 },
+        name,
+        retriesAllowed: true,
+        maxAttempts: Number.MAX_SAFE_INTEGER,
+        intervalSeconds: 1,
+        backoffRate: 1,
         shouldRetry(error) {
           host.complain(error)
           return true
@@ -48,13 +52,11 @@ export function registerWorkflows(host: Host): void {
     const gapMs = Math.min(30_000, Math.max(100, reconnectForMs / 10))
     const most = 1 + Math.ceil(reconnectForMs / gapMs)
     return DBOS.runStep(() => host.work(ticket, { made: DBOS.stepStatus?.currentAttempt ?? most, most }), {
-      ...{
-        name: ticket.action,
-        retriesAllowed: true,
-        maxAttempts: most,
-        intervalSeconds: gapMs / 1000,
-        backoffRate: 1,
-      },
+      name: ticket.action,
+      retriesAllowed: true,
+      maxAttempts: most,
+      intervalSeconds: gapMs / 1000,
+      backoffRate: 1,
       shouldRetry: (error) => error instanceof NotYet,
     })
   }

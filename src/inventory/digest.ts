@@ -18,7 +18,10 @@ export function inventoryDigests(text: string, chartSha256: string | null, wante
   const { cluster, nodes, lifeboat, canary, cilium, probes } = exact
   const chart = cilium.chart?.path === undefined ? cilium.chart : { sha256: chartSha256 }
   const digest = digestOf({
-    ...{ cluster, lifeboat, canary, probes },
+    cluster,
+    lifeboat,
+    canary,
+    probes,
     nodes: nodes.map(({ name, role, address }) => ({ name, role, address })),
     cilium: {
       ...cilium,

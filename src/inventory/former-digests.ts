@@ -23,8 +23,14 @@ export function formerDigests(written: Written, chartSha256: string | null): str
   const canary = written.canary ?? (others.find(({ role }) => role === 'agent') ?? others[0])?.name ?? lifeboat
   const rest = { cluster: written.cluster, nodes, lifeboat, canary, probes: { externalTargets: [], ...written.probes } }
   const cilium = {
-    ...{ podCidr: '10.52.0.0/16', tunnelPort: 8473, chart: { repo: 'https://helm.cilium.io' }, values: {} },
-    ...{ install: 'helm-chart-object', kubeProxyReplacement: false, hubble: false, auditPolicies: false },
+    podCidr: '10.52.0.0/16',
+    tunnelPort: 8473,
+    chart: { repo: 'https://helm.cilium.io' },
+    values: {},
+    install: 'helm-chart-object',
+    kubeProxyReplacement: false,
+    hubble: false,
+    auditPolicies: false,
     ...written.cilium,
   }
   const path = written.cilium.chart?.path

@@ -65,10 +65,16 @@ async function listIn<T>(archive: string, file: string, schema: z.ZodType<T>): P
   const unpacker = unpackerOf(archive)
   const { stdout } = await run([
     'tar',
-    ...['--extract', '--to-stdout', '--force-local', '--file', archive],
+    '--extract',
+    '--to-stdout',
+    '--force-local',
+    '--file',
+    archive,
     ...(unpacker === null ? [] : ['--use-compress-program', unpacker]),
     // Some programs write ./index.json.
-    ...['--occurrence=1', '--no-anchored', file],
+    '--occurrence=1',
+    '--no-anchored',
+    file,
   ])
   try {
     return schema.parse(parseJson(stdout))

@@ -9,9 +9,22 @@ const release = 'bookworm'
 const mirror = 'http://deb.debian.org/debian'
 
 const packages = [
-  ...['systemd', 'systemd-sysv', 'dbus', 'openssh-server', 'sudo', 'procps', 'kmod', 'curl', 'ca-certificates'],
-  ...['iproute2', 'iptables', 'ipset', 'conntrack', 'nftables'],
-  ...['etcd-server', 'etcd-client'],
+  'systemd',
+  'systemd-sysv',
+  'dbus',
+  'openssh-server',
+  'sudo',
+  'procps',
+  'kmod',
+  'curl',
+  'ca-certificates',
+  'iproute2',
+  'iptables',
+  'ipset',
+  'conntrack',
+  'nftables',
+  'etcd-server',
+  'etcd-client',
 ]
 
 const recipe = shellFile(import.meta.url, './rootfs-recipe.sh')

@@ -66,7 +66,13 @@ export function check(definition: CheckDefinition): Step {
     return problem === null ? here.fine('the check passed') : here.blocks(String(problem), fix)
   }
   const made: GateStep<Facts> & Asking = {
-    ...{ kind: 'gate', id, title, why, timeoutMs, preflight, place },
+    kind: 'gate',
+    id,
+    title,
+    why,
+    timeoutMs,
+    preflight,
+    place,
     reads: [familyOf(id)],
     check: (facts) => targets(facts).map((target) => finding(facts, target)),
     question: { isPlanned: preflight, targets, ask: (access, target) => problemOn(definition, access, target) },

@@ -35,7 +35,16 @@ export const statusOf = (cluster: string, runs: readonly RunSummary[], lock: Loc
   runs: runs.map(({ runId, dir, state }) => {
     const { planId, startedAt, changedAt, checkpoints, notes, direction, finished, stopped } = state
     return {
-      ...{ runId, dir, planId, startedAt, changedAt, checkpoints, notes, direction, finished, stopped },
+      runId,
+      dir,
+      planId,
+      startedAt,
+      changedAt,
+      checkpoints,
+      notes,
+      direction,
+      finished,
+      stopped,
       hasChanges: !hasNoChanges(state),
       next: waysOn(state).map((command) => command.replace('migrate ', '')),
       stands: standing(state),

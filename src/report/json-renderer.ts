@@ -26,8 +26,11 @@ const bodies = {
   'nodes-down': { nodes: z.array(z.strictObject({ name: target, error: z.string() })) },
   'journal-mended': { line: z.int(), asideName: z.string() },
   'release-changed': {
-    ...{ from: z.string(), to: z.string() },
-    ...{ gained: z.array(stepId), leftOut: z.array(stepId), lost: z.array(stepId) },
+    from: z.string(),
+    to: z.string(),
+    gained: z.array(stepId),
+    leftOut: z.array(stepId),
+    lost: z.array(stepId),
   },
   'step-asked': { stepId },
   'step-answered': { stepId, answer: z.enum(['go', 'skip', 'stop', 'rollback']) },

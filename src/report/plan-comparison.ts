@@ -29,7 +29,11 @@ export function outlineOf(plan: Plan): PlanOutline {
   return {
     runbook: plan.runbook,
     params: plan.params,
-    ...{ steps, changes, outages, open, pointsOfNoReturn },
+    steps,
+    changes,
+    outages,
+    open,
+    pointsOfNoReturn,
     oneWay: oneWay.map(({ stepId }) => stepId),
     estimatedMs,
     blockers: plan.findings.filter(isBlocking).length,

@@ -35,11 +35,18 @@ interface Compared extends PolicyComparison {
 }
 
 export const policiesJson = (compared: Compared): z.infer<typeof policiesSchema> => ({
-  ...{ kind: 'policies', format: 1, cluster: compared.cluster, policies: compared.policies },
+  kind: 'policies',
+  format: 1,
+  cluster: compared.cluster,
+  policies: compared.policies,
   differences: compared.differences.map(({ policy, effect, reason, connections }) => ({
-    ...{ policy, effect, ...whyDifferent(reason), connections },
+    policy,
+    effect,
+    ...whyDifferent(reason),
+    connections,
   })),
-  ...{ unchanged: compared.unchanged, incomplete: compared.incomplete },
+  unchanged: compared.unchanged,
+  incomplete: compared.incomplete,
   corrections: compared.corrections.map(({ policy, apply, name, manifest }) => ({ policy, apply, name, manifest })),
 })
 

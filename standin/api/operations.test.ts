@@ -29,7 +29,7 @@ describe('create', () => {
     expect(created.spec.containers[0].imagePullPolicy).toBe('Always')
   })
   it('makes a name from generateName', async () => {
-    const created = await api.create(pods, 'n', { ...pod(''), metadata: { name: '', ...{ generateName: 'web-' } } })
+    const created = await api.create(pods, 'n', { ...pod(''), metadata: { name: '', generateName: 'web-' } })
     expect(created.metadata.name).toMatch(/^web-[a-z0-9]{5}$/)
   })
   it.each([

@@ -16,7 +16,7 @@ export function podFrom(owner: ApiObject, template: ApiObject, labels: Record<st
     metadata: {
       ...(metadata.annotations === undefined ? {} : { annotations: metadata.annotations }),
       name: '',
-      ...{ generateName: `${owner.metadata.name}-` },
+      generateName: `${owner.metadata.name}-`,
       namespace: owner.metadata.namespace ?? '',
       labels: { ...metadata.labels, ...labels },
       ownerReferences: ownerOf(owner),

@@ -8,8 +8,18 @@ const attempts = (marks: string): Attempt[] =>
   [...marks].map((mark, at) => ({ startMs: at * 200, answerMs: mark === '+' ? at * 200 + 1 : null }))
 
 const pod = (name: string, more: Partial<Pod> = {}): Pod => ({
-  ...{ uid: name, name, namespace: 'web', app: name, node: 's1', address: '10.42.0.5', restarts: 0 },
-  ...{ isOnHostNetwork: false, isRunning: true, isEnding: false, isReady: true, ...more },
+  uid: name,
+  name,
+  namespace: 'web',
+  app: name,
+  node: 's1',
+  address: '10.42.0.5',
+  restarts: 0,
+  isOnHostNetwork: false,
+  isRunning: true,
+  isEnding: false,
+  isReady: true,
+  ...more,
 })
 
 test('a gap lasts until the next answer, or until the end', () => {

@@ -4,7 +4,10 @@ import { runningVersion } from '../../src/cli/lab-k3s.ts'
 const clusterWith = (...versions: string[]) => ({
   list: async () =>
     versions.map((kubeletVersion, index) => ({
-      ...{ apiVersion: 'v1', kind: 'Node', metadata: { name: `s${index + 1}` }, spec: {} },
+      apiVersion: 'v1',
+      kind: 'Node',
+      metadata: { name: `s${index + 1}` },
+      spec: {},
       status: { nodeInfo: { kubeletVersion } },
     })),
 })

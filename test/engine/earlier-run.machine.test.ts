@@ -23,14 +23,21 @@ const without = (id: string) => toySteps.filter((step) => step.id !== id)
 const behind = (id: string, step: ToyStep) => toySteps.flatMap((one) => (one.id === id ? [one, step] : [one]))
 const rest = ['count', 'announce', 'start', 'as-before']
 const gate = (level: 'fine' | 'blocks'): ToyStep => ({
-  ...{ kind: 'gate', id: 'new', title: 'New', why: '', reads: [], timeoutMs: 0 },
+  kind: 'gate',
+  id: 'new',
+  title: 'New',
+  why: '',
+  reads: [],
+  timeoutMs: 0,
   check: () => [{ level, title: 'new', detail: '' }],
 })
 const onRollback = (undone: string[]): ToyStep =>
   setStep('new', 'note', '', {
     operation: {
       ...bind(setKey, () => ({ key: 'note', value: '' })),
-      ...{ actsOnlyOnRollback: true, apply: async () => {}, verify: async () => {} },
+      actsOnlyOnRollback: true,
+      apply: async () => {},
+      verify: async () => {},
       undo: { how: 'tidy up', run: async (_world, target) => void undone.push(target) },
     },
   })

@@ -16,14 +16,23 @@ test('what a pod says about itself cannot look like advice', () => {
 })
 
 const seesNothing: ToyStep = {
-  ...{ kind: 'gate', id: 'deceived', title: 'It looks configured', why: 'because', reads: ['values'], timeoutMs: 0 },
+  kind: 'gate',
+  id: 'deceived',
+  title: 'It looks configured',
+  why: 'because',
+  reads: ['values'],
+  timeoutMs: 0,
   check: () => [],
 }
 
 /** The toy runbook, with a gate at its end that checks "configure" again, or leaves that to the gate before. */
 const withCheckedAgain = (by = 'configured') => {
   const gate: ToyStep = {
-    ...{ kind: 'gate', id: 'configured', title: 'Every node is configured', why: 'because', reads: ['values'] },
+    kind: 'gate',
+    id: 'configured',
+    title: 'Every node is configured',
+    why: 'because',
+    reads: ['values'],
     timeoutMs: 0,
     check: (facts): Finding[] =>
       nodes.map((target) => {

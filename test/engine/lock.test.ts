@@ -14,7 +14,13 @@ beforeEach(async () => {
 afterEach(() => rm(dir, { recursive: true }))
 
 const owner = (more: Partial<LockOwner> = {}): LockOwner => ({
-  ...{ nonce: 'mine', runId: 'r1', cluster: 'c', user: 'alice', host: 'laptop', pid: 1, bootId: 'boot' },
+  nonce: 'mine',
+  runId: 'r1',
+  cluster: 'c',
+  user: 'alice',
+  host: 'laptop',
+  pid: 1,
+  bootId: 'boot',
   since: '2026-01-01T00:00:00Z',
   ...more,
 })

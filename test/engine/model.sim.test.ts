@@ -121,7 +121,9 @@ class SecondOperator implements Command {
     const owner = { ...theirs.owner, nonce: 'bob', user: 'bob', host: 'desk', runId: 'other' }
     const context = {
       ...other.context(),
-      ...{ runId: 'other', world: machine.world, reader: machine.context().reader },
+      runId: 'other',
+      world: machine.world,
+      reader: machine.context().reader,
       initialFacts: before,
       plan: machine.planNow(),
       locks: { ...theirs, places: machine.locks, owner },

@@ -10,8 +10,11 @@ import { drift } from './support/history.ts'
 const regions = ['north', 'south', 'west']
 const faults: Record<number, Partial<Shop>> = { 4: { fault: 'lose-line', lineMs: 2000 }, 11: { fault: 'lose-node' } }
 const shops = Array.from({ length: 24 }, (_, index) => ({
-  ...{ name: shopName(index), changeMs: 300, hasAgent: index % 6 === 5 },
-  ...{ entry: { labels: { region: regions[index % 3] } }, ...faults[index] },
+  name: shopName(index),
+  changeMs: 300,
+  hasAgent: index % 6 === 5,
+  entry: { labels: { region: regions[index % 3] } },
+  ...faults[index],
 }))
 const say = (text: string): void => console.log(`\n# ${text}`)
 

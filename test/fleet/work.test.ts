@@ -6,8 +6,17 @@ import { NotYet, work } from '../../src/fleet/work.ts'
 
 const steps = ['images', 'stop-servers', 'flags', 'start-servers']
 const aRun = (more = {}) => ({
-  ...{ runId: 'r', planId: 'p', checkpoints: ['images'], stands: 'unfinished', hasChanges: true, changedAt: 'now' },
-  ...{ finished: null, direction: 'forward', next: ['resume', 'rollback'], notes: [], ...more },
+  runId: 'r',
+  planId: 'p',
+  checkpoints: ['images'],
+  stands: 'unfinished',
+  hasChanges: true,
+  changedAt: 'now',
+  finished: null,
+  direction: 'forward',
+  next: ['resume', 'rollback'],
+  notes: [],
+  ...more,
 })
 
 async function job({
@@ -30,15 +39,15 @@ async function job({
     }
   }
   const cluster = {
-    ...{
-      status: async () => ({ runs, lock: null }),
-      describe: () => ({ dir: '/none' }),
-      unreachable: async () => silent,
-    },
-    ...{ resume: go, rollback: async () => did.push('rollback') && { end: 'rolled-back' } },
+    status: async () => ({ runs, lock: null }),
+    describe: () => ({ dir: '/none' }),
+    unreachable: async () => silent,
+    resume: go,
+    rollback: async () => did.push('rollback') && { end: 'rolled-back' },
   }
   const member = {
-    ...{ name: 'a', worker },
+    name: 'a',
+    worker,
     plan: { id: 'p', file: 'p', rests: steps.slice(0, 2), hasTrial: true },
     run: { changedAt: known, hasChanges: true },
   }

@@ -71,7 +71,9 @@ const evidences = fc.constantFrom(healthy, ...Object.values(causes)).chain((make
   const groups = podNetworks.map(({ multicastGroups }) => multicastGroups)
   return poisoned({ cluster, notMeasured, churn, groups, names }).map((parts) => ({
     ...make(),
-    ...{ cluster: parts.cluster, notMeasured: parts.notMeasured, churn: parts.churn },
+    cluster: parts.cluster,
+    notMeasured: parts.notMeasured,
+    churn: parts.churn,
     podNetworks: podNetworks.map((one, at) => ({ ...one, multicastGroups: parts.groups[at] ?? [] })),
     series: series.map((one, at) => ({ ...one, ...parts.names[at] })),
   }))

@@ -74,8 +74,13 @@ function valueKeys(value: unknown, path = ''): string[] {
 }
 
 const allParams = [
-  ...[{}, { order: 'seed' }, { order: 'flannel-first' }, { policies: 'open' }, { policies: 'closed' }],
-  ...[{ to: 'native' }, { to: 'tunnel' }],
+  {},
+  { order: 'seed' },
+  { order: 'flannel-first' },
+  { policies: 'open' },
+  { policies: 'closed' },
+  { to: 'native' },
+  { to: 'tunnel' },
 ]
 
 function stepParts(name: string): string[] {

@@ -94,7 +94,14 @@ describe('killed while the CronJobs are suspended', () => {
 test('a complete test compares both periods, and resumes the CronJobs', async () => {
   const said = await mustMigrate(
     lab,
-    ...['diagnose', '--json', '--suspend-cronjobs', jobs.join(','), '--duration', '60s', '--for', '60s'],
+    'diagnose',
+    '--json',
+    '--suspend-cronjobs',
+    jobs.join(','),
+    '--duration',
+    '60s',
+    '--for',
+    '60s',
   )
   const report = controlledTestSchema.parse(JSON.parse(said))
   expect(report.cronJobs).toEqual(jobs)

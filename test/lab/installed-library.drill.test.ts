@@ -92,7 +92,9 @@ test('a step in the default migration is killed, resumed and rolled back; a chan
   const { items } = JSON.parse(await kubectl('get deployments -A -o json'))
   const first = items.find(({ metadata }) => metadata.namespace !== 'kube-system')
   const claim = {
-    ...{ apiVersion: 'v1', kind: 'PersistentVolumeClaim', spec: { accessModes: ['ReadWriteOnce'] } },
+    apiVersion: 'v1',
+    kind: 'PersistentVolumeClaim',
+    spec: { accessModes: ['ReadWriteOnce'] },
     metadata: { name: 'disk', annotations: { 'volume.kubernetes.io/storage-provisioner': 'driver.longhorn.io' } },
   }
   const labels = { app: 'stored' }

@@ -10,7 +10,9 @@ import { watchReach } from './support/reach-of-nodes.ts'
 const name = 'noproxy'
 const nodePort = 30_081
 const service = {
-  ...{ apiVersion: 'v1', kind: 'Service', metadata: { name: 'probe', namespace: 'edge' } },
+  apiVersion: 'v1',
+  kind: 'Service',
+  metadata: { name: 'probe', namespace: 'edge' },
   spec: { type: 'NodePort', selector: { app: 'probe' }, ports: [{ port: 80, targetPort: 8080, nodePort }] },
 }
 const longestMs = 2_000

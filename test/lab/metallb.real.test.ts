@@ -25,9 +25,16 @@ let operator: Operator
 function valuesBefore(): object {
   const own = parse(readFileSync(lab.inventoryFile, 'utf8')).cilium.values
   return {
-    ...{ ...own, operator: { ...own.operator, replicas: 1 }, ipam: { mode: 'kubernetes' }, tunnelPort: 8473 },
-    ...{ kubeProxyReplacement: true, k8sServiceHost: '127.0.0.1', k8sServicePort: 6444 },
-    ...{ hubble: { enabled: false }, envoy: { enabled: false }, l7Proxy: false },
+    ...own,
+    operator: { ...own.operator, replicas: 1 },
+    ipam: { mode: 'kubernetes' },
+    tunnelPort: 8473,
+    kubeProxyReplacement: true,
+    k8sServiceHost: '127.0.0.1',
+    k8sServicePort: 6444,
+    hubble: { enabled: false },
+    envoy: { enabled: false },
+    l7Proxy: false,
   }
 }
 

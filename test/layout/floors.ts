@@ -31,9 +31,16 @@ const publicLibrary = ['src/library/authoring.ts', 'src/library/steps.ts']
 
 /** The fleet reaches clusters through the library alone. Beside it: how people's files are read, and how texts and pages look. */
 const forFleet = [
-  ...['src/fleet/', 'src/index.ts'],
-  ...['src/base/files/', 'src/base/duration.ts', 'src/inventory/problems.ts', 'src/engine/own-file.ts'],
-  ...['src/base/visible.ts', 'src/report/table.ts', 'src/report/html/frame.ts', 'src/report/html/html.ts'],
+  'src/fleet/',
+  'src/index.ts',
+  'src/base/files/',
+  'src/base/duration.ts',
+  'src/inventory/problems.ts',
+  'src/engine/own-file.ts',
+  'src/base/visible.ts',
+  'src/report/table.ts',
+  'src/report/html/frame.ts',
+  'src/report/html/html.ts',
 ]
 
 /**

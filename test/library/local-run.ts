@@ -61,8 +61,17 @@ export async function localRun(steps, kube = {}) {
   const context = async () => {
     const { local, ...locks } = await lockOptions(inventory, 'r')
     return {
-      ...{ runId: 'r', plan, initialFacts: facts, runbook, reader, world, clock, emit: () => {} },
-      ...{ journal: files.journal, records: files.records, locks: { ...locks, places: [local] } },
+      runId: 'r',
+      plan,
+      initialFacts: facts,
+      runbook,
+      reader,
+      world,
+      clock,
+      emit: () => {},
+      journal: files.journal,
+      records: files.records,
+      locks: { ...locks, places: [local] },
       operator: { confirm: async () => 'go', drift: async () => 'stop' },
       interrupts: { stop: new AbortController().signal, abort: new AbortController().signal },
     }

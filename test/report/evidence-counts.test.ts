@@ -7,7 +7,11 @@ const recorded = (name: string) =>
   readFileSync(new URL(`../fixtures/k3s-1.21.3/A-running/k2/${name}`, import.meta.url), 'utf8')
 
 const attempt = (from: string, outcome: 'ok' | 'timeout') => ({
-  ...{ from, to: 'b', address: '10.42.0.9', port: 80, durationMs: 1 },
+  from,
+  to: 'b',
+  address: '10.42.0.9',
+  port: 80,
+  durationMs: 1,
   outcome,
 })
 

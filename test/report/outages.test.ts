@@ -7,12 +7,19 @@ import { planFixture } from './plan-fixture.ts'
 
 const t0 = Date.UTC(2026, 10, 21, 22)
 const started = (stepId: string, second: number): JournalEntry => ({
-  ...{ seq: 0, prev: '0'.repeat(64), kind: 'step-started' },
+  seq: 0,
+  prev: '0'.repeat(64),
+  kind: 'step-started',
   time: new Date(t0 + second * 1000).toISOString(),
   stepId,
 })
 const undoing = (stepId: string, second: number): JournalEntry => ({
-  ...{ seq: 0, prev: '0'.repeat(64), kind: 'undo-intent', taskId: 't', target: 's1', intent: 0 },
+  seq: 0,
+  prev: '0'.repeat(64),
+  kind: 'undo-intent',
+  taskId: 't',
+  target: 's1',
+  intent: 0,
   time: new Date(t0 + second * 1000).toISOString(),
   stepId,
 })
@@ -21,7 +28,11 @@ const journal = [started('stop-servers', 0), started('set-flags', 10), started('
 /** Two attempts per second for 30 s. They fail between `from` and `to`, in seconds. */
 function attempts(id: string, from: number, to: number) {
   return Array.from({ length: 60 }, (_, n) => ({
-    ...{ id, atMs: t0 + n * 500, durationMs: 5, said: null, firstByteMs: null },
+    id,
+    atMs: t0 + n * 500,
+    durationMs: 5,
+    said: null,
+    firstByteMs: null,
     outcome: n * 0.5 >= from && n * 0.5 < to ? ('timeout' as const) : ('ok' as const),
   }))
 }
@@ -56,16 +67,15 @@ test('failed connections to the API belong to the step that announced its outage
     step.stepId === 'stop-servers' ? { ...step, outage: { what: 'the API', expectedMs: 40_000, lasts } } : step,
   )
   const intent: JournalEntry = {
-    ...{
-      seq: 1,
-      prev: '0'.repeat(64),
-      kind: 'intent',
-      taskId: 't',
-      stepId: 'stop-servers',
-      target: 's1',
-      change: null,
-    },
-    ...{ undo: { how: 'so' }, time: new Date(t0 + 5_000).toISOString() },
+    seq: 1,
+    prev: '0'.repeat(64),
+    kind: 'intent',
+    taskId: 't',
+    stepId: 'stop-servers',
+    target: 's1',
+    change: null,
+    undo: { how: 'so' },
+    time: new Date(t0 + 5_000).toISOString(),
   }
   const pairs = outagesOf([
     ...attempts('a>service:default/kubernetes:443', 12, 14),
@@ -86,17 +96,33 @@ const span = { targets: 2, until: 'settled', wayBack: { from: 'start', until: 'w
 const oneEachSecond = (...records: JournalRecord[]): JournalEntry[] =>
   records.map((record, seq) => ({ seq, time: new Date(seq * 1000).toISOString(), prev: '0'.repeat(64), ...record }))
 const intent = (stepId: string, target: string): JournalRecord => ({
-  ...{ kind: 'intent', taskId: `${stepId}_${target}`, stepId, target },
-  ...{ change: null, undo: { how: 'so' } },
+  kind: 'intent',
+  taskId: `${stepId}_${target}`,
+  stepId,
+  target,
+  change: null,
+  undo: { how: 'so' },
 })
 const done = (stepId: string, target: string, of: number): JournalRecord => ({
-  ...{ kind: 'done', taskId: `${stepId}_${target}`, stepId, target, intent: of },
+  kind: 'done',
+  taskId: `${stepId}_${target}`,
+  stepId,
+  target,
+  intent: of,
 })
 const undo = (stepId: string, target: string, of: number): JournalRecord => ({
-  ...{ kind: 'undo-intent', taskId: 'u', stepId, target, intent: of },
+  kind: 'undo-intent',
+  taskId: 'u',
+  stepId,
+  target,
+  intent: of,
 })
 const undone = (stepId: string, target: string, of: number): JournalRecord => ({
-  ...{ kind: 'undone', taskId: 'u', stepId, target, intent: of },
+  kind: 'undone',
+  taskId: 'u',
+  stepId,
+  target,
+  intent: of,
 })
 const passed: JournalRecord = { kind: 'gate-passed', stepId: 'settled', findings: [] }
 const seen = (...records: JournalRecord[]) =>
@@ -121,9 +147,15 @@ test('the pause after a kill counts', () => {
 test('a rollback from the end is a second interruption', () => {
   expect(
     seen(
-      ...[intent('whole', 'cluster'), intent('stop', 'a'), intent('stop', 'b'), passed],
-      ...[undo('start', 'a', 9), undo('start', 'b', 9), undone('start', 'a', 9)],
-      ...[undo('whole', 'cluster', 0), undone('whole', 'cluster', 0)],
+      intent('whole', 'cluster'),
+      intent('stop', 'a'),
+      intent('stop', 'b'),
+      passed,
+      undo('start', 'a', 9),
+      undo('start', 'b', 9),
+      undone('start', 'a', 9),
+      undo('whole', 'cluster', 0),
+      undone('whole', 'cluster', 0),
     ),
   ).toEqual([
     [2000, 3000, false],
@@ -134,14 +166,24 @@ test('a rollback from the end is a second interruption', () => {
 test('a rollback from the middle continues the same interruption', () => {
   expect(
     seen(
-      ...[intent('whole', 'cluster'), intent('stop', 'a'), intent('stop', 'b'), undo('start', 'a', 9)],
-      ...[undo('start', 'b', 9), undone('stop', 'b', 2), undone('whole', 'cluster', 0)],
+      intent('whole', 'cluster'),
+      intent('stop', 'a'),
+      intent('stop', 'b'),
+      undo('start', 'a', 9),
+      undo('start', 'b', 9),
+      undone('stop', 'b', 2),
+      undone('whole', 'cluster', 0),
     ),
   ).toEqual([[2000, 6000, false]])
 })
 
 const tried = (to: string, outcome: 'ok' | 'timeout') => ({
-  ...{ from: 'a/cli', to, address: '10.42.0.9', port: 80, outcome, durationMs: 3 },
+  from: 'a/cli',
+  to,
+  address: '10.42.0.9',
+  port: 80,
+  outcome,
+  durationMs: 3,
 })
 
 test('failed before the run, by a baseline: pairs that failed sometimes, not denied pairs or pairs that never worked', () => {

@@ -143,7 +143,10 @@ test('live: each step ends as a list of how its targets ended, and the cursor is
 
 test('a long wait shows its first two reasons, and where the rest is', () => {
   const findings = ['a', 'b', 'c', 'd'].map((target) => ({
-    ...{ level: 'blocks' as const, title: 'pod', detail: 'not ready', target },
+    level: 'blocks' as const,
+    title: 'pod',
+    detail: 'not ready',
+    target,
   }))
   const shown = 'waiting until pod. Now on a: not ready\nwaiting until pod. Now on b: not ready'
   expect(waitingFor(findings.slice(0, 2))).toBe(shown)

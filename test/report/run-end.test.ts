@@ -36,7 +36,11 @@ const rollback = (to: string | null): Story => [
 /** Two attempts a second. They fail between `from` and `to`, in seconds. */
 const probed = (id: string, from = 0, to = 0, seconds = 30): Attempt[] =>
   Array.from({ length: seconds * 2 }, (_, n) => ({
-    ...{ id, atMs: t0 + n * 500, durationMs: 5, said: null, firstByteMs: null },
+    id,
+    atMs: t0 + n * 500,
+    durationMs: 5,
+    said: null,
+    firstByteMs: null,
     outcome: n / 2 >= from && n / 2 < to ? 'timeout' : 'ok',
   }))
 

@@ -6,18 +6,29 @@ import { planFixture } from './plan-fixture.ts'
 /** One record a second. */
 const journal = (...records: JournalRecord[]): JournalEntry[] =>
   records.map((record, seq) => ({
-    ...{ seq, prev: '0'.repeat(64), time: new Date(seq * 1000).toISOString() },
+    seq,
+    prev: '0'.repeat(64),
+    time: new Date(seq * 1000).toISOString(),
     ...record,
   }))
 const about = (stepId: string, target: string) => ({ taskId: `${stepId}_${target}`, stepId, target })
 const intent = (stepId: string, target: string): JournalRecord => ({
-  ...{ kind: 'intent', ...about(stepId, target), change: null, undo: { how: 'so' } },
+  kind: 'intent',
+  ...about(stepId, target),
+  change: null,
+  undo: { how: 'so' },
 })
 const ended = (kind: 'done' | 'undone' | 'undo-intent', stepId: string, target: string, of = 0): JournalRecord => ({
-  ...{ kind, ...about(stepId, target), intent: of },
+  kind,
+  ...about(stepId, target),
+  intent: of,
 })
 const failed = (inDoubt: boolean): JournalRecord => ({
-  ...{ kind: 'failed', ...about('stop-servers', 's1'), intent: 0, error: 'no answer', inDoubt },
+  kind: 'failed',
+  ...about('stop-servers', 's1'),
+  intent: 0,
+  error: 'no answer',
+  inDoubt,
 })
 const resumed: JournalRecord = { kind: 'resumed', operator: 'op@desk' }
 const tasks = (...records: JournalRecord[]) =>
@@ -67,7 +78,10 @@ test('a step lasts to its checkpoint; begun again after a resume it is another t
   const { steps } = runStory(
     planFixture,
     journal(
-      ...[started('stop-servers'), intent('stop-servers', 's1'), resumed, started('stop-servers')],
+      started('stop-servers'),
+      intent('stop-servers', 's1'),
+      resumed,
+      started('stop-servers'),
       ...([
         { kind: 'checkpoint', stepId: 'stop-servers' },
         { kind: 'skipped', stepId: 'set-flags', by: 'op' },

@@ -41,7 +41,13 @@ const noted = stateOf([
 const finished = stateOf([{ ...begun, runId: 'r1' }, { kind: 'run-finished' }])
 
 const lock = {
-  ...{ nonce: 'n-1', runId: 'r2', cluster: 'home', user: 'alice', host: 'laptop', pid: 7, bootId: 'b' },
+  nonce: 'n-1',
+  runId: 'r2',
+  cluster: 'home',
+  user: 'alice',
+  host: 'laptop',
+  pid: 7,
+  bootId: 'b',
   since: '2026-11-21T22:00:00.000Z',
 }
 

@@ -39,8 +39,16 @@ test('two of three servers silent: the agents first, then whoever answers, and n
   const { steps, findings } = planned(incident())
   expect(findings.filter(isBlocking)).toEqual([])
   expect(changesOf(incident())).toEqual([
-    ...['cilium-agents', 'backup', 'etcd-snapshot', 'quiet', 'cilium-release', 'former-guards', 'cilium-leftovers'],
-    ...['pods', 'services-served', 'unquiet'],
+    'cilium-agents',
+    'backup',
+    'etcd-snapshot',
+    'quiet',
+    'cilium-release',
+    'former-guards',
+    'cilium-leftovers',
+    'pods',
+    'services-served',
+    'unquiet',
   ])
   const ids = steps.map(({ stepId }) => stepId)
   expect(ids.slice(0, 4)).toEqual(['lifeboat-answers', 'cilium-agents', 'nodes-back', 'control-plane-back'])
@@ -78,8 +86,16 @@ test('flannel switched off: K3s is stopped everywhere and started with flannel a
   }
   const steps = changesOf(facts)
   expect(steps.slice(steps.indexOf('former-guards'))).toEqual([
-    ...['former-guards', 'stop-agents', 'stop-servers', 'flags', 'cilium-leftovers'],
-    ...['start-servers', 'start-agents', 'pods', 'services-served', 'unquiet'],
+    'former-guards',
+    'stop-agents',
+    'stop-servers',
+    'flags',
+    'cilium-leftovers',
+    'start-servers',
+    'start-agents',
+    'pods',
+    'services-served',
+    'unquiet',
   ])
   expect(planned(facts).steps.find(({ stepId }) => stepId === 'stop-servers')).toMatchObject({
     targets: ['s1', 's2', 's3'],

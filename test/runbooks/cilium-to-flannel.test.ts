@@ -41,9 +41,21 @@ test('every step of the way, in its order; from the uninstallation on there is n
   expect(findings.filter(isBlocking)).toEqual([])
   const changes = steps.filter(({ kind, tasks }) => kind === 'change' && tasks.length > 0)
   expect(changes.map(({ stepId }) => stepId)).toEqual([
-    ...['backup', 'etcd-snapshot', 'measure', 'quiet'],
-    ...['cilium-uninstalled', 'stop-agents', 'stop-servers', 'flags', 'cilium-leftovers'],
-    ...['start-servers', 'start-agents', 'pods', 'services-served', 'unquiet', 'measured'],
+    'backup',
+    'etcd-snapshot',
+    'measure',
+    'quiet',
+    'cilium-uninstalled',
+    'stop-agents',
+    'stop-servers',
+    'flags',
+    'cilium-leftovers',
+    'start-servers',
+    'start-agents',
+    'pods',
+    'services-served',
+    'unquiet',
+    'measured',
   ])
   const oneWay = changes.filter(({ undo }) => undo !== undefined && 'impossible' in undo)
   expect(oneWay.map(({ stepId }) => stepId)).toEqual(['cilium-uninstalled'])

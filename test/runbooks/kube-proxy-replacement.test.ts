@@ -31,7 +31,11 @@ function moved(over: object = {}): Facts {
   }
   for (const node of facts.kube.nodes)
     node.annotations['k3s.io/node-args'] = JSON.stringify([
-      ...['server', '--flannel-backend', 'none', '--disable-network-policy', 'true'],
+      'server',
+      '--flannel-backend',
+      'none',
+      '--disable-network-policy',
+      'true',
     ])
   return facts
 }
@@ -46,12 +50,26 @@ test('Cilium serves Services wave by wave; then K3s restarts without kube-proxy;
   expect(blockers(facts)).toEqual([])
   const changes = planned(facts).steps.filter(({ kind, tasks }) => kind === 'change' && tasks.length > 0)
   expect(changes.map(({ stepId, tasks }) => `${stepId}: ${tasks.map(({ target }) => target).join(' ')}`)).toEqual([
-    ...['backup: s1 s2 s3 a1', 'etcd-snapshot: s3', 'measure: cluster', 'quiet: cluster'],
-    ...['sysctls-way-back: s1 s2 s3 a1', 'agents-way-back: cluster', 'services-values: cluster'],
-    ...['services-1: a1', 'services-2: s1', 'services-3: s2', 'services-4: s3'],
-    ...['kube-proxy-off-agents-back: a1', 'kube-proxy-off-servers-back: s1 s2 s3'],
-    ...['kube-proxy-off-flags: s1 s2 s3', 'kube-proxy-off-servers: s1 s2 s3', 'kube-proxy-off-agents: a1'],
-    ...['kube-proxy-rules: s1 s2 s3 a1', 'strategy: cluster', 'unquiet: cluster', 'measured: cluster'],
+    'backup: s1 s2 s3 a1',
+    'etcd-snapshot: s3',
+    'measure: cluster',
+    'quiet: cluster',
+    'sysctls-way-back: s1 s2 s3 a1',
+    'agents-way-back: cluster',
+    'services-values: cluster',
+    'services-1: a1',
+    'services-2: s1',
+    'services-3: s2',
+    'services-4: s3',
+    'kube-proxy-off-agents-back: a1',
+    'kube-proxy-off-servers-back: s1 s2 s3',
+    'kube-proxy-off-flags: s1 s2 s3',
+    'kube-proxy-off-servers: s1 s2 s3',
+    'kube-proxy-off-agents: a1',
+    'kube-proxy-rules: s1 s2 s3 a1',
+    'strategy: cluster',
+    'unquiet: cluster',
+    'measured: cluster',
   ])
   const [values, rules] = ['services-values', 'kube-proxy-rules'].map(
     (id) => changes.find(({ stepId }) => stepId === id)?.tasks[0]?.rendering.diffs?.[0]?.after,
@@ -97,7 +115,12 @@ test('what would leave the cluster without Services blocks the run', () => {
 test('warns of what clients may notice', () => {
   const facts = moved()
   facts.kube.services.push({
-    ...{ namespace: 'shop', name: 'basket', type: 'ClusterIP', clusterIp: '10.43.7.9', ports: [], selector: {} },
+    namespace: 'shop',
+    name: 'basket',
+    type: 'ClusterIP',
+    clusterIp: '10.43.7.9',
+    ports: [],
+    selector: {},
     sticky: true,
   })
   facts.obstacles?.volumes.push({ kind: 'nfs', name: 'pv-1', claim: 'shop/files', accessModes: [] })

@@ -24,9 +24,16 @@ test('values first, with the agents held back; then all agents at once, under gu
   expect(findings.filter(isBlocking)).toEqual([])
   const changes = steps.filter(({ kind, tasks }) => kind === 'change' && tasks.length > 0)
   expect(changes.map(({ stepId }) => stepId)).toEqual([
-    ...['backup', 'etcd-snapshot', 'measure', 'quiet'],
-    ...['agents-way-back', 'routing-values', 'agents', 'strategy'],
-    ...['unquiet', 'measured'],
+    'backup',
+    'etcd-snapshot',
+    'measure',
+    'quiet',
+    'agents-way-back',
+    'routing-values',
+    'agents',
+    'strategy',
+    'unquiet',
+    'measured',
   ])
   const after = (stepId: string) =>
     parse(changes.find((step) => step.stepId === stepId)?.tasks[0]?.rendering.diffs?.[0]?.after ?? '')

@@ -77,15 +77,13 @@ test("the last stage has the person's values and those for K3s, and nothing of t
 
 test('beside kube-proxy, portmap stays under the name that running pods have', () => {
   expect(k3sValues(wanting({ hubble: { enabled: false } })).map(({ path }) => path)).toEqual([
-    ...[
-      'ipam.mode',
-      'tunnelPort',
-      'defaultLBServiceIPAM',
-      'cni.chainingMode',
-      'cni.configMap',
-      'extraConfig.cni-config',
-      'extraInitContainers',
-    ],
+    'ipam.mode',
+    'tunnelPort',
+    'defaultLBServiceIPAM',
+    'cni.chainingMode',
+    'cni.configMap',
+    'extraConfig.cni-config',
+    'extraInitContainers',
   ])
 })
 

@@ -63,7 +63,12 @@ export async function demonstrateSimulated(say: (line: string) => void): Promise
   const part = (title: string) => say(`\n=== ${title}`)
   part('a simulated cluster: 3 servers, 1 agent, and its plan')
   const base = await prepare({
-    ...{ servers: 3, agents: 1, hostPort: true, flags: 'nowhere', order: 'staged', tunnelPort: 8473 },
+    servers: 3,
+    agents: 1,
+    hostPort: true,
+    flags: 'nowhere',
+    order: 'staged',
+    tunnelPort: 8473,
   })
   const { simulation, run: planned } = base
   // As long as was measured.

@@ -22,7 +22,10 @@ function lie(truth: Outcome, heard: readonly string[], random: RandomState): Out
     ...[lines.toSpliced(line, 1), lines.toSpliced(line, 0, '/../../s1/etc/passwd'), lines.toReversed()].map((one) =>
       one.join('\n'),
     ),
-    ...['['.repeat(100_000), 'x'.repeat(500_000), '{}\n'.repeat(50_000), heard.at(-1 - between(random, 0, 9)) ?? ''],
+    '['.repeat(100_000),
+    'x'.repeat(500_000),
+    '{}\n'.repeat(50_000),
+    heard.at(-1 - between(random, 0, 9)) ?? '',
   ]
   const answer = { stdout: oneOf(random, texts), stderr: '', durationMs: 1 }
   return oneOf<Outcome>(random, [

@@ -7,7 +7,12 @@ import { type Alter, play, unaltered } from './play.ts'
 import type { Simulation } from './simulation.ts'
 
 const scenario: Scenario = {
-  ...{ servers: 3, agents: 2, hostPort: true, flags: 'mixed', order: 'live-closed', tunnelPort: 8473 },
+  servers: 3,
+  agents: 2,
+  hostPort: true,
+  flags: 'mixed',
+  order: 'live-closed',
+  tunnelPort: 8473,
 }
 
 /** Looks after every change of a task, and again when it was seen to be done. */

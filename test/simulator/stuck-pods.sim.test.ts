@@ -14,8 +14,11 @@ const pod = (name: string, metadata: object, phase: string): KubeObject => ({
   apiVersion: 'v1',
   kind: 'Pod',
   metadata: {
-    ...{ name, namespace: 'shop', uid: `uid-of-${name}`, creationTimestamp: before },
-    ...{ ownerReferences: [{ kind: 'ReplicaSet', name: 'web' }] },
+    name,
+    namespace: 'shop',
+    uid: `uid-of-${name}`,
+    creationTimestamp: before,
+    ownerReferences: [{ kind: 'ReplicaSet', name: 'web' }],
     ...metadata,
   } as KubeObject['metadata'],
   spec: { nodeName: 's2', containers: [] },
@@ -28,11 +31,15 @@ const planted: KubeObject[] = [
   pod('bare', { ownerReferences: [] }, 'Failed'),
   pod('held', { deletionTimestamp: before, deletionGracePeriodSeconds: 30, finalizers }, 'Running'),
   {
-    ...{ apiVersion: 'v1', kind: 'Namespace', spec: { finalizers: ['kubernetes'] } },
+    apiVersion: 'v1',
+    kind: 'Namespace',
+    spec: { finalizers: ['kubernetes'] },
     metadata: { name: 'old', uid: 'uid-of-old', deletionTimestamp: before },
   },
   {
-    ...{ apiVersion: 'v1', kind: 'ConfigMap', data: { key: 's3cret-of-old' } },
+    apiVersion: 'v1',
+    kind: 'ConfigMap',
+    data: { key: 's3cret-of-old' },
     metadata: { name: 'left', namespace: 'old', uid: 'uid-of-left', deletionTimestamp: before, finalizers },
   },
 ]

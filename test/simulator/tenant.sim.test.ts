@@ -22,7 +22,10 @@ function interfere(state: ClusterState, moment: number): void {
     ...state.pods.filter((pod) => !isTheirs(pod)),
     ...Object.keys(state.nodes).map((node) => ({
       ...structuredClone(first),
-      ...{ namespace: 'late', name: `${moment}-${node}`, node, labels: { 'k8s-app': 'kube-dns' } },
+      namespace: 'late',
+      name: `${moment}-${node}`,
+      node,
+      labels: { 'k8s-app': 'kube-dns' },
       ports: [{ name: 'dns', containerPort: 53, hostPort: 5300, protocol: 'TCP' }],
       status: { ip: null, ready: false },
       ready: false,

@@ -44,8 +44,11 @@ test("one run ends with the person's values, no stage cuts pods off, and a rollb
   expect(await go(simulation, 'forward')).toBe('finished')
   expect(installed(simulation)).toEqual({
     ...values,
-    ...{ k8sServiceHost: '127.0.0.1', k8sServicePort: 6444, defaultLBServiceIPAM: 'none' },
-    ...{ ipam: { mode: 'kubernetes' }, ipv4NativeRoutingCIDR: '10.42.0.0/16' },
+    k8sServiceHost: '127.0.0.1',
+    k8sServicePort: 6444,
+    defaultLBServiceIPAM: 'none',
+    ipam: { mode: 'kubernetes' },
+    ipv4NativeRoutingCIDR: '10.42.0.0/16',
   })
   expect(rules(simulation).join()).not.toMatch(/KUBE-SERVICES|CNI-/)
   expect((await planNow(simulation, inventory, 'your-cilium', {})).plan.steps).toEqual([])

@@ -61,7 +61,13 @@ async function open(release: string, name: string) {
   const { operator, interrupts, locks } = new ToyMachine().context()
   const events: EngineEvent[] = []
   const context: RunContext<Facts, World> = {
-    ...{ runId: run.runId, plan: file.plan, initialFacts, journal, records, operator, interrupts },
+    runId: run.runId,
+    plan: file.plan,
+    initialFacts,
+    journal,
+    records,
+    operator,
+    interrupts,
     runbook: { ...runbook, phases: () => phases.map((one) => ({ ...one, steps: one.steps.map(withoutEffects) })) },
     reader: { read: async () => facts, problem: () => null },
     world: {} as World,

@@ -55,6 +55,6 @@ export class CronJobsApi {
 export const aJob = (namespace: string, name: string, owner: string, active?: number): KubeObject => ({
   apiVersion: 'batch/v1',
   kind: 'Job',
-  metadata: { namespace, name, ...{ ownerReferences: [{ kind: 'CronJob', name: owner }] } },
+  metadata: { namespace, name, ownerReferences: [{ kind: 'CronJob', name: owner }] },
   status: active === undefined ? {} : { active },
 })

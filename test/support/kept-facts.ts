@@ -11,8 +11,13 @@ export const keepInventory: Inventory = {
 type Link = NodeFacts['network']['links'][number]
 
 export const veth = (name: string, master: string | null = null): Link => ({
-  ...{ name, kind: 'veth', up: true, mtu: 1450 },
-  ...{ master, vxlanPort: null, addresses: [] },
+  name,
+  kind: 'veth',
+  up: true,
+  mtu: 1450,
+  master,
+  vxlanPort: null,
+  addresses: [],
 })
 
 export function addFile(node: NodeFacts, path: string, text: string | null = null): void {
@@ -45,14 +50,20 @@ export function trialFacts(): Facts {
   facts.kube.cilium = {
     ...facts.kube.cilium,
     chart: {
-      ...{ by: 'helm-chart-object', version: '1.19.10' },
+      by: 'helm-chart-object',
+      version: '1.19.10',
       values: JSON.stringify({ ipam: { mode: 'kubernetes' }, podAnnotations: annotations }),
     },
     config: { ipam: 'kubernetes', 'routing-mode': 'tunnel' },
     daemonSet: { desired: 4, ready: 4, updated: 4, generation: 1, observed: 1 },
     agents: nodes.map(({ name }) => ({
-      ...{ name: `cilium-${name}`, node: name, ready: true },
-      ...{ startedMs: 1, waiting: null, restarts: 0, annotations },
+      name: `cilium-${name}`,
+      node: name,
+      ready: true,
+      startedMs: 1,
+      waiting: null,
+      restarts: 0,
+      annotations,
     })),
     operatorReady: 1,
     nodes: nodes.map(({ name }, index) => ({ name, podCidrs: [`10.42.${index}.0/24`] })),

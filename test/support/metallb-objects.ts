@@ -4,7 +4,9 @@ import type { KubeObject } from '../../src/access/kube/api.ts'
 export const metalLbNamespace = 'metallb-system'
 
 const ofMetalLb = (kind: string, name: string, spec: object): KubeObject => ({
-  ...{ apiVersion: 'metallb.io/v1beta1', kind, metadata: { name, namespace: metalLbNamespace } },
+  apiVersion: 'metallb.io/v1beta1',
+  kind,
+  metadata: { name, namespace: metalLbNamespace },
   spec,
 })
 
@@ -19,7 +21,8 @@ export const announcedBySpeaker = ({ metadata: { namespace, name } }: KubeObject
 })
 
 export const speakerRights: KubeObject = {
-  ...{ apiVersion: 'rbac.authorization.k8s.io/v1', kind: 'ClusterRoleBinding' },
+  apiVersion: 'rbac.authorization.k8s.io/v1',
+  kind: 'ClusterRoleBinding',
   metadata: { name: 'metallb-system:speaker' },
   subjects: [{ kind: 'ServiceAccount', name: 'speaker', namespace: metalLbNamespace }],
 }
@@ -46,7 +49,9 @@ export function balanced(
 ): KubeObject {
   const [namespace = '', name = ''] = title.split('/')
   return {
-    ...{ apiVersion: 'v1', kind: 'Service', metadata: { namespace, name, ...metadata } },
+    apiVersion: 'v1',
+    kind: 'Service',
+    metadata: { namespace, name, ...metadata },
     spec: { type: 'LoadBalancer', ...spec },
     status: { loadBalancer: address === null ? {} : { ingress: [{ ip: address }] } },
   }

@@ -6,8 +6,15 @@ export function onSqlite(facts: Facts): Facts {
   for (const node of Object.values(copy.nodes)) {
     if (node.etcd === null) continue
     node.etcd = {
-      ...{ initialized: false, memberName: null, hasLeader: null, isLearner: null, activePeers: null },
-      ...{ walFsyncP99Ms: null, dbSizeBytes: null, sqliteSizeBytes: 12 * 1024 ** 2, snapshots: [] },
+      initialized: false,
+      memberName: null,
+      hasLeader: null,
+      isLearner: null,
+      activePeers: null,
+      walFsyncP99Ms: null,
+      dbSizeBytes: null,
+      sqliteSizeBytes: 12 * 1024 ** 2,
+      snapshots: [],
     }
   }
   copy.kube.leases = copy.kube.leases.filter(({ name }) => !/^kube-(controller-manager|scheduler)$/.test(name))

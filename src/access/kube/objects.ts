@@ -37,8 +37,10 @@ const lastState = z.object({
 })
 const containerStatuses = list(
   z.object({
-    ...{ name: z.string(), restartCount: count },
-    ...{ state: containerState.nullish(), lastState: lastState.nullish() },
+    name: z.string(),
+    restartCount: count,
+    state: containerState.nullish(),
+    lastState: lastState.nullish(),
   }),
 )
 const containers = list(

@@ -161,7 +161,10 @@ export function tunnel(servers: readonly Node[]): { dispatcher: Dispatcher; rota
       open().then(
         ({ stream, credentials: { ca, cert, key } }) => {
           const secure = tlsConnect({
-            ...{ socket: stream, ca, cert, key },
+            socket: stream,
+            ca,
+            cert,
+            key,
             host: '127.0.0.1',
             ALPNProtocols: ['http/1.1'],
           })

@@ -73,12 +73,18 @@ const replacement = 'kube_proxy_replacement.go'
 const balancer = 'pkg/loadbalancer/config.go'
 
 const exits = (path: string, isBroken: Test, what: string, instead: string, source: string): Rule => ({
-  ...{ path, isBroken, instead, source },
+  path,
+  isBroken,
+  instead,
+  source,
   level: 'blocks',
   what: `${what}, or the agent exits`,
 })
 const idle = (path: string, isBroken: Test, without: string, instead: string, source: string): Rule => ({
-  ...{ path, isBroken, instead, source },
+  path,
+  isBroken,
+  instead,
+  source,
   level: 'warns',
   what: `does nothing without ${without}`,
 })

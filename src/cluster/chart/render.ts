@@ -43,7 +43,12 @@ export async function withRenderings(facts: Facts, inventory: Inventory, cluster
   const installed = cluster && facts.kube.cilium.chart && (await readChart(cluster.kube))?.values
   const values = sets.map((set) => realText(set, [...secretSources(inventory), installed ?? '']))
   const args = [
-    ...['template', 'cilium', '--namespace', 'kube-system', '--values', '-'],
+    'template',
+    'cilium',
+    '--namespace',
+    'kube-system',
+    '--values',
+    '-',
     ...(facts.kube.version === null ? [] : [`--kube-version=${facts.kube.version}`]),
     `--api-versions=${(apiVersions ?? assumedApis).join(',')}`,
   ]

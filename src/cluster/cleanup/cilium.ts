@@ -49,7 +49,8 @@ async function cleanNode(world: World, target: string, kept: readonly string[], 
   await purge(world, target, owners.cilium, task)
   await mustRun(world.nodes.get(target), {
     ...script('empty-raw-table', removeEmptyTable, []),
-    ...{ mode: 'write', timeoutMs: 30_000 },
+    mode: 'write',
+    timeoutMs: 30_000,
   })
 }
 

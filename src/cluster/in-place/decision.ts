@@ -12,11 +12,15 @@ const rbac = 'rbac.authorization.k8s.io'
 export const decisionObjects = (network: Network): KubeObject[] => [
   { ...configMap, metadata, data: { network } },
   {
-    ...{ apiVersion: `${rbac}/v1`, kind: 'Role', metadata },
+    apiVersion: `${rbac}/v1`,
+    kind: 'Role',
+    metadata,
     rules: [{ apiGroups: [''], resources: ['configmaps'], resourceNames: [metadata.name], verbs: ['get'] }],
   },
   {
-    ...{ apiVersion: `${rbac}/v1`, kind: 'RoleBinding', metadata },
+    apiVersion: `${rbac}/v1`,
+    kind: 'RoleBinding',
+    metadata,
     roleRef: { apiGroup: rbac, kind: 'Role', name: metadata.name },
     subjects: [{ apiGroup: rbac, kind: 'Group', name: 'system:nodes' }],
   },

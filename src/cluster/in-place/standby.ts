@@ -71,8 +71,13 @@ export const standingBy: Operation<Facts, World, Layout | null, Layout> = {
   diff: (facts, target, layout) => (handoverOf(facts, target)?.keeperRuns ? null : layout),
   predict: (facts, target) =>
     withHandover(facts, target, {
-      ...{ keeperRuns: true, network: 'flannel', decision: 'flannel' },
-      ...{ committed: false, adoptsPods: false, bridged: [], tunnels: {} },
+      keeperRuns: true,
+      network: 'flannel',
+      decision: 'flannel',
+      committed: false,
+      adoptsPods: false,
+      bridged: [],
+      tunnels: {},
     }),
   fingerprint,
   render: (layout) => ({

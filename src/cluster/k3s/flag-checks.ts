@@ -21,8 +21,15 @@ export function onServers(facts: Facts): string {
  * can stay unnoticed for long (docs/facts/k3s.md#flags-that-must-match).
  */
 const sameOnAllServers = [
-  ...['flannel-backend', 'disable-network-policy', 'disable-kube-proxy', 'cluster-cidr', 'service-cidr', 'cluster-dns'],
-  ...['egress-selector-mode', 'https-listen-port', 'disable-helm-controller'],
+  'flannel-backend',
+  'disable-network-policy',
+  'disable-kube-proxy',
+  'cluster-cidr',
+  'service-cidr',
+  'cluster-dns',
+  'egress-selector-mode',
+  'https-listen-port',
+  'disable-helm-controller',
 ]
 
 export function serverFlagsAgree(facts: Facts): Finding[] {

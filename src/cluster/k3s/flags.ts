@@ -231,7 +231,10 @@ function fileEdits(facts: Facts, target: string, wanted: FlagsWanted['flags']): 
     const isDeleted = kind === 'drop-in' && isObsolete(k3s, path, edits)
     const after = isDeleted ? null : editedIfPlain({ path, kind, edits }, file?.text ?? '')
     return {
-      ...{ path, kind, edits, before },
+      path,
+      kind,
+      edits,
+      before,
       masked: { before: file?.text ?? null, after: after === undefined ? (file?.text ?? '') : after },
       ...(after === undefined && { notPlain: true }),
     }

@@ -79,7 +79,9 @@ export async function readServices(api: KubeApi): Promise<BalancedService[]> {
     const asked = (key: string) => annotations[`metallb.io/${key}`] ?? annotations[`metallb.universe.tf/${key}`]
     const written = markNames.map((mark) => [mark, { labels, annotations }[marks[mark].place][marks[mark].key]])
     return {
-      ...{ namespace, name, labels },
+      namespace,
+      name,
+      labels,
       class: spec.loadBalancerClass ?? null,
       addresses: (status?.loadBalancer?.ingress ?? []).flatMap(({ ip }) => ip || []),
       specAddress: spec.loadBalancerIP || null,

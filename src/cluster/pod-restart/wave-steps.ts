@@ -1,4 +1,3 @@
-import { waves } from '../steps/waves.ts'
 import { bind } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { guardedAgents } from '../agents/guarded-steps.ts'
@@ -11,8 +10,10 @@ import { nodeCordoned } from '../pods/node-cordoned.ts'
 import { connectivityKept, connectivityWithin } from '../probes/connectivity.ts'
 import { nodesFor, policies, type StepContext, type StepTable, type Wave, wave, withOptions } from '../steps/declare.ts'
 import { all, minutes } from '../steps/step.ts'
+import { waves } from '../steps/waves.ts'
 import { egressFromFlannelClosed } from './egress-closed.ts'
 import { nodeOnCilium } from './node-on-cilium.ts'
+
 /** How long one wave takes, for the plan's announcement. */
 const waveMs = 45_000
 

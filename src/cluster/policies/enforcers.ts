@@ -49,7 +49,10 @@ export function ciliumWith({ version, podCidr, values }: CiliumSettings): Enforc
     node: modes.includes('nodes'),
   }
   return {
-    ...{ bothWays: false, narrowestDecides: false, unknownPortOpens: false, sctp: hasSctp(values.sctp) },
+    bothWays: false,
+    narrowestDecides: false,
+    unknownPortOpens: false,
+    sctp: hasSctp(values.sctp),
     inRange(what, address, cidr) {
       if (what === 'other') return isInCidr(address, cidr)
       if (!inCluster[what] || (worldOnly && /\/0$/.test(cidr))) return false
@@ -80,11 +83,22 @@ const hasSctp = (value: unknown): boolean =>
 
 /** Cilium's own list: pkg/labelsfilter/filter.go in 1.18. With `!`: ignored. */
 const defaultLabels = [
-  ...['io\\.cilium\\.k8s\\.', 'app\\.kubernetes\\.io', '!io\\.kubernetes', '!kubernetes\\.io'],
-  ...['!statefulset\\.kubernetes\\.io/pod-name', '!apps\\.kubernetes\\.io/pod-index'],
-  ...['!batch\\.kubernetes\\.io/job-completion-index', '!batch\\.kubernetes\\.io/controller-uid'],
-  ...['!.*beta\\.kubernetes\\.io', '!k8s\\.io', '!pod-template-generation', '!pod-template-hash'],
-  ...['!controller-revision-hash', '!controller-uid', '!annotation.*', '!etcd_node'],
+  'io\\.cilium\\.k8s\\.',
+  'app\\.kubernetes\\.io',
+  '!io\\.kubernetes',
+  '!kubernetes\\.io',
+  '!statefulset\\.kubernetes\\.io/pod-name',
+  '!apps\\.kubernetes\\.io/pod-index',
+  '!batch\\.kubernetes\\.io/job-completion-index',
+  '!batch\\.kubernetes\\.io/controller-uid',
+  '!.*beta\\.kubernetes\\.io',
+  '!k8s\\.io',
+  '!pod-template-generation',
+  '!pod-template-hash',
+  '!controller-revision-hash',
+  '!controller-uid',
+  '!annotation.*',
+  '!etcd_node',
 ]
 
 /**

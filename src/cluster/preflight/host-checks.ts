@@ -127,7 +127,10 @@ function upgradersOnNodes(facts: Facts): Finding[] {
 }
 
 const configurationManagers = [
-  ...['rancher-system-agent.service', 'puppet.service', 'chef-client.service', 'chef-client.timer'],
+  'rancher-system-agent.service',
+  'puppet.service',
+  'chef-client.service',
+  'chef-client.timer',
   'salt-minion.service',
 ]
 

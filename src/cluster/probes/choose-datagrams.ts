@@ -53,8 +53,15 @@ function direct(facts: Facts, pods: readonly KubePod[]): DatagramPath[] {
       if (!pod) return []
       const [to, port] = [podName(pod), udpPortsOf(pod)[0]?.port ?? discardPort]
       const path = (kind: Datagrams['kind'], from: string): DatagramPath => ({
-        ...{ id: `${sourceId(from, fromNode)} > pod on ${toNode}`, kind, from, fromNode },
-        ...{ to, what: to, port, receivers: [receiverOf(pod, port)], sentBytes },
+        id: `${sourceId(from, fromNode)} > pod on ${toNode}`,
+        kind,
+        from,
+        fromNode,
+        to,
+        what: to,
+        port,
+        receivers: [receiverOf(pod, port)],
+        sentBytes,
       })
       const fromPod = source && source !== pod ? [path('pod-to-pod', podName(source))] : []
       return [path('node-to-pod', `node:${fromNode}`), ...fromPod]

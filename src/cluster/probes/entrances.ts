@@ -84,7 +84,9 @@ export const readEntrances = (facts: Facts, tryTo: Connect): Promise<EntrancesFa
     chooseEntrances(facts)
       .filter((one) => !isClosedToOthers(one))
       .map(async ({ what, address, port }) => ({
-        ...{ what, address, port },
+        what,
+        address,
+        port,
         outcome: await tryTo(address, port),
       })),
   )

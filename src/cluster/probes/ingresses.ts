@@ -64,7 +64,11 @@ function questionsOf(object: KubeObject, addresses: ReadonlySet<string>): Questi
     const path = /^\/[\w/.~-]{0,200}/.exec(rule.http?.paths[0]?.path ?? '')?.[0] ?? '/'
     const place = `${host ?? '*'}${path}`
     return (spec.tls?.length ? [80, tlsPort] : [80]).map((port) => ({
-      ...{ to: `ingress:${name}@${place}`, address, port, host, path },
+      to: `ingress:${name}@${place}`,
+      address,
+      port,
+      host,
+      path,
       what: `${port === tlsPort ? 'https' : 'http'}://${place} of ${name}`,
     }))
   })

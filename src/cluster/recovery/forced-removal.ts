@@ -190,7 +190,9 @@ export const ciliumReleaseDeleted: Operation<Facts, World, undefined, ReleaseCha
       nodes: facts.kube.nodes.map((node) => ({ ...node, labels: withoutOurs(node.labels) })),
       cilium: {
         ...facts.kube.cilium,
-        ...{ chart: null, config: null, kinds: facts.kube.cilium.kinds.filter((kind) => !isOwnKind(kind)) },
+        chart: null,
+        config: null,
+        kinds: facts.kube.cilium.kinds.filter((kind) => !isOwnKind(kind)),
       },
     },
   }),

@@ -40,9 +40,12 @@ export function exportedRelease({ version, values }: Release, repo: string): Exp
           spec: { interval: '24h', ...repository },
         },
         {
-          ...{ apiVersion: 'helm.toolkit.fluxcd.io/v2', kind: 'HelmRelease', metadata },
+          apiVersion: 'helm.toolkit.fluxcd.io/v2',
+          kind: 'HelmRelease',
+          metadata,
           spec: {
-            ...{ interval: '1h', releaseName: metadata.name },
+            interval: '1h',
+            releaseName: metadata.name,
             chart: { spec: { ...chart, sourceRef: source } },
             values: parseYaml(values) as unknown,
           },

@@ -31,7 +31,11 @@ export const ciliumUninstalled: Operation<Facts, World, undefined, UninstallChan
       ...facts.kube,
       cilium: {
         ...facts.kube.cilium,
-        ...{ chart: null, daemonSet: null, config: null, agents: [], operatorReady: 0 },
+        chart: null,
+        daemonSet: null,
+        config: null,
+        agents: [],
+        operatorReady: 0,
         kinds: facts.kube.cilium.kinds.filter((kind) => !isOwnKind(kind)),
       },
     },

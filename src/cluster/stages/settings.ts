@@ -5,10 +5,29 @@ import { valueAt } from '../values/value-checks.ts'
 
 /** How the chart's pods are run and watched, and what the move sets and Cilium then finds by itself. */
 const harmless = [
-  ...['image', 'imagePullSecrets', 'resources', 'initResources', 'priorityClassName', 'tolerations', 'securityContext'],
-  ...['annotations', 'podAnnotations', 'podLabels', 'commonLabels', 'updateStrategy', 'rollOutCiliumPods'],
-  ...['operator', 'prometheus', 'dashboards', 'debug', 'k8sClientRateLimit', 'secretsNamespaceAnnotations'],
-  ...['k8sServiceHost', 'k8sServicePort', 'cni.exclusive', 'cni.uninstall'],
+  'image',
+  'imagePullSecrets',
+  'resources',
+  'initResources',
+  'priorityClassName',
+  'tolerations',
+  'securityContext',
+  'annotations',
+  'podAnnotations',
+  'podLabels',
+  'commonLabels',
+  'updateStrategy',
+  'rollOutCiliumPods',
+  'operator',
+  'prometheus',
+  'dashboards',
+  'debug',
+  'k8sClientRateLimit',
+  'secretsNamespaceAnnotations',
+  'k8sServiceHost',
+  'k8sServicePort',
+  'cni.exclusive',
+  'cni.uninstall',
 ]
 
 /** The move sets these for a time. Without them, Cilium does the same by itself. */
@@ -53,7 +72,9 @@ function isIdle(path: string, now: Values, end: Values): boolean {
 
 /** They decide together what each node's programs drop and which MTU pods get, so they change in one stage. */
 export const devicePaths = (now: Values, end: Values): string[] => [
-  ...['devices', 'forceDeviceDetection', 'bpf.vlanBypass'],
+  'devices',
+  'forceDeviceDetection',
+  'bpf.vlanBypass',
   ...(now.MTU === undefined && !isDeepStrictEqual(now.devices, end.devices) ? ['MTU'] : []),
 ]
 

@@ -142,7 +142,10 @@ export const stuckNamespacesFinalized: Operation<Facts, World, undefined, Namesp
     const namespaces = stuckNamespaces(facts)
       .filter(isEmpty)
       .map(({ name, uid, specFinalizers, finalizers, conditions }) => ({
-        ...{ name, uid, specFinalizers, finalizers: finalizers.filter((one) => !isBuiltIn(one)) },
+        name,
+        uid,
+        specFinalizers,
+        finalizers: finalizers.filter((one) => !isBuiltIn(one)),
         conditions: conditions.map(({ type, message }) => `${type}: ${message}`),
       }))
     return namespaces.length === 0 ? null : { namespaces }

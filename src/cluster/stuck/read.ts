@@ -275,7 +275,12 @@ async function readRemaining(
         try {
           const { items } = await getJson(api, objectPath({ ...resource, namespace }), objectsSchema)
           return items.map(({ metadata: { name, uid, deletionTimestamp, finalizers } }) => ({
-            ...{ ...resource, namespace, name, uid, dueMs: timeMs(deletionTimestamp), finalizers },
+            ...resource,
+            namespace,
+            name,
+            uid,
+            dueMs: timeMs(deletionTimestamp),
+            finalizers,
           }))
         } catch (error) {
           if (!(error instanceof KubeError)) throw error

@@ -26,8 +26,12 @@ export function isNamed(name: string, patterns: readonly string[]): boolean | un
 
 /** As `AreDevicesRequired` in Cilium's pkg/option/config.go. `nodePort.enabled` was part of it before 1.19. */
 const workOnDevices = [
-  ...['kubeProxyReplacement', 'nodePort.enabled', 'bpf.masquerade', 'l2announcements.enabled'],
-  ...['hostFirewall.enabled', 'encryption.enabled'],
+  'kubeProxyReplacement',
+  'nodePort.enabled',
+  'bpf.masquerade',
+  'l2announcements.enabled',
+  'hostFirewall.enabled',
+  'encryption.enabled',
 ]
 
 /** Whether Cilium does something for the packets of its devices that other interfaces then lack. */

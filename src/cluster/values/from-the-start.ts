@@ -4,8 +4,15 @@ import { taken } from './paths.ts'
 
 /** Without them the agents may not start, or a later change would give every pod another identity. */
 const paths = [
-  ...['image', 'operator.image', 'imagePullSecrets', 'securityContext', 'cgroup', 'sysctlfix'],
-  ...['cluster', 'labels', 'clustermesh.policyDefaultLocalCluster'],
+  'image',
+  'operator.image',
+  'imagePullSecrets',
+  'securityContext',
+  'cgroup',
+  'sysctlfix',
+  'cluster',
+  'labels',
+  'clustermesh.policyDefaultLocalCluster',
 ]
 
 /** The person's values that the move installs already: `cilium.values`, and a few of the values file. */

@@ -93,7 +93,11 @@ async function watch(options: GatherOptions): Promise<Evidence> {
   const { nodes, clock } = options
   const signal = options.interrupts.stop
   const counts: Omit<GatherProgress, 'leftMs' | 'pairs'> = {
-    ...{ attempts: 0, failures: 0, rejects: 0, reconciles: 0, churn: 0 },
+    attempts: 0,
+    failures: 0,
+    rejects: 0,
+    reconciles: 0,
+    churn: 0,
   }
   options.onProgress({ leftMs: null, pairs: 0, ...counts })
   const { facts, clusterId, matrix, answering, sources } = await prepare(options)
@@ -126,7 +130,9 @@ async function watch(options: GatherOptions): Promise<Evidence> {
     const untilMs = fromMs + options.durationMs
     await point(open, facts)
     const fresh = watchFreshPods(nodes, options.kube, matrix, facts, {
-      ...{ clock, durationMs: options.durationMs, signal: stopped },
+      clock,
+      durationMs: options.durationMs,
+      signal: stopped,
     })
     fresh.catch(() => {})
     const ends = new Set(matrix.flatMap(({ from, to }) => [from, to]))
@@ -170,7 +176,12 @@ async function watch(options: GatherOptions): Promise<Evidence> {
       fresh,
     ])
     return {
-      ...{ format: 1, cluster: options.cluster, clusterId, fromMs, untilMs: endedMs, facts },
+      format: 1,
+      cluster: options.cluster,
+      clusterId,
+      fromMs,
+      untilMs: endedMs,
+      facts,
       series: collected.series(sources),
       ...rest,
       podNetworks: ofPods.podNetworks,

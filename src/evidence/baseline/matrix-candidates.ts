@@ -188,8 +188,12 @@ function toHostNetwork({ facts, answering }: View): Candidate[] {
         pair(`node:${name}`, `host-port:${pod.node}`, port, kind),
         // No policy selects a hostNetwork pod.
         {
-          ...{ fromNode: name, toNode: pod.node, sort: 'host-port' },
-          ...{ fromSelected: false, toSelected: false, allowed: true },
+          fromNode: name,
+          toNode: pod.node,
+          sort: 'host-port',
+          fromSelected: false,
+          toSelected: false,
+          allowed: true,
         },
         [`nodes ${name}>${pod.node}`, kind],
       )

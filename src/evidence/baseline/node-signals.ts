@@ -187,8 +187,22 @@ function conntrackOf(text: string | null): NodeSignals['conntrack'] {
 
 /** Names of common CNIs' pods, in one of these labels. */
 const cnis = new Set([
-  ...['cilium', 'cilium-agent', 'calico-node', 'canal', 'flannel', 'kube-flannel', 'weave-net', 'aws-node'],
-  ...['antrea', 'antrea-agent', 'kube-router', 'kube-ovn', 'ovs-ovn', 'multus', 'kindnet', 'azure-cns'],
+  'cilium',
+  'cilium-agent',
+  'calico-node',
+  'canal',
+  'flannel',
+  'kube-flannel',
+  'weave-net',
+  'aws-node',
+  'antrea',
+  'antrea-agent',
+  'kube-router',
+  'kube-ovn',
+  'ovs-ovn',
+  'multus',
+  'kindnet',
+  'azure-cns',
 ])
 const cniLabels = ['k8s-app', 'app', 'name', 'app.kubernetes.io/name']
 

@@ -191,7 +191,9 @@ class Seen {
       pod,
       node,
       routes: [...this.routes].map(([destination, { asked, unicast, answers }]) => ({
-        ...{ destination, asked, unicast },
+        destination,
+        asked,
+        unicast,
         answers: [...answers, ...notAsked],
       })),
       neighbours: [...this.neighbours].map(([address, state]) => ({ address, state })),

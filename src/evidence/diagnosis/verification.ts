@@ -64,8 +64,14 @@ function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, w
       ? []
       : hostPortsLead(probed, ({ from, fromNode, to, toNode, port, pod }) =>
           causeOf({
-            ...{ kind: 'host-port', from, fromNode, to, port, outcome: 'other' },
-            ...{ what: `host port of ${pod}`, address: nodeAddress(toNode ?? '', now) },
+            kind: 'host-port',
+            from,
+            fromNode,
+            to,
+            port,
+            outcome: 'other',
+            what: `host port of ${pod}`,
+            address: nodeAddress(toNode ?? '', now),
           }),
         )),
     ...largePacketsCross(probed.large),

@@ -82,7 +82,11 @@ export const dashboard = {
   refresh: '1m',
   templating: { list: [{ name: 'datasource', label: 'Prometheus', type: 'datasource', query: 'prometheus' }] },
   panels: panels.map(({ title, description, unit, queries }, index) => ({
-    ...{ id: index + 1, type: 'timeseries', title, description, datasource },
+    id: index + 1,
+    type: 'timeseries',
+    title,
+    description,
+    datasource,
     gridPos: { x: (index % 2) * 12, y: Math.floor(index / 2) * 8, w: 12, h: 8 },
     fieldConfig: { defaults: { unit, min: 0, custom: { fillOpacity: 10 } }, overrides: [] },
     options: {
@@ -90,7 +94,10 @@ export const dashboard = {
       tooltip: { mode: 'multi', sort: 'desc' },
     },
     targets: queries.map(({ expr, legend }, position) => ({
-      ...{ refId: 'AB'[position], expr, legendFormat: legend, datasource },
+      refId: 'AB'[position],
+      expr,
+      legendFormat: legend,
+      datasource,
     })),
   })),
 }

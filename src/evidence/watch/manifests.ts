@@ -42,7 +42,9 @@ function daemonSet(name: string, script: string, readsNode: boolean): object {
   // The kernel shows the rules only to those who may change them.
   const capabilities = { drop: ['ALL'], ...(readsNode ? { add: ['NET_ADMIN', 'NET_RAW'] } : {}) }
   const container = {
-    ...{ name, image, command: ['sh', '-c', script, name, folder, ...(readsNode ? ['/host/proc'] : [])] },
+    name,
+    image,
+    command: ['sh', '-c', script, name, folder, ...(readsNode ? ['/host/proc'] : [])],
     resources: { requests: { cpu: '10m', memory: '16Mi' } },
     securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities },
     volumeMounts: [
@@ -52,7 +54,9 @@ function daemonSet(name: string, script: string, readsNode: boolean): object {
   }
   const pod = {
     ...(readsNode ? { hostNetwork: true } : {}),
-    ...{ automountServiceAccountToken: false, enableServiceLinks: false, terminationGracePeriodSeconds: 5 },
+    automountServiceAccountToken: false,
+    enableServiceLinks: false,
+    terminationGracePeriodSeconds: 5,
     tolerations: [{ operator: 'Exists' }],
     containers: [container],
     volumes: [

@@ -30,7 +30,9 @@ function linesOfDescent(groups: Groups): (group: string) => readonly string[] {
 
 const sshKeys = [
   ...['host', 'user', 'port', 'private_key_file'].flatMap((key) => [`ansible_${key}`, `ansible_ssh_${key}`]),
-  ...['ansible_ssh_common_args', 'ansible_ssh_extra_args', 'ansible_connection'],
+  'ansible_ssh_common_args',
+  'ansible_ssh_extra_args',
+  'ansible_connection',
 ]
 /** Other variables may be thousands, and would be copied for each host. */
 const aboutSsh = (vars: Vars): Vars =>

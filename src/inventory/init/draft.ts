@@ -74,7 +74,9 @@ export function draftInventory(
     nodes: found.map(({ node: { name, role, addresses }, host }) => {
       const own = Object.fromEntries(Object.entries(host?.ssh ?? {}).filter(([key]) => !(key in common)))
       return {
-        ...{ name, role, address: host?.address ?? addresses[0] ?? name },
+        name,
+        role,
+        address: host?.address ?? addresses[0] ?? name,
         ...(Object.keys(own).length === 0 ? {} : { ssh: own }),
       }
     }),

@@ -59,7 +59,9 @@ export async function downloadImage({ web, folder, architecture, progress }: Dow
   }
   const own = sha256(content)
   const entry = {
-    ...{ mediaType, digest: `sha256:${own}`, size: content.length },
+    mediaType,
+    digest: `sha256:${own}`,
+    size: content.length,
     // The first is containerd's, the second that of other programs.
     annotations: { 'io.containerd.image.name': name, 'org.opencontainers.image.ref.name': image.tag },
   }

@@ -6,8 +6,21 @@ import type { OwnFlags, Setting } from '../k3s-files.ts'
 
 /** Flags that every lab sets itself: how nodes find and trust each other, and where they keep their data. */
 const ofTheLab = new Set([
-  ...['cluster-init', 'server', 'token', 'token-file', 'agent-token', 'agent-token-file', 'data-dir', 'config'],
-  ...['node-name', 'node-ip', 'node-external-ip', 'advertise-address', 'bind-address', 'flannel-iface', 'disable'],
+  'cluster-init',
+  'server',
+  'token',
+  'token-file',
+  'agent-token',
+  'agent-token-file',
+  'data-dir',
+  'config',
+  'node-name',
+  'node-ip',
+  'node-external-ip',
+  'advertise-address',
+  'bind-address',
+  'flannel-iface',
+  'disable',
 ])
 
 /** These need something that a lab does not have: another database, a bucket, a VPN, another runtime. */

@@ -201,7 +201,10 @@ const serviceOf = (
     ...(clusterIp === null ? { clusterIP: 'None' } : {}),
     selector,
     ports: ports.map(({ protocol, port, nodePort, targetPort }, at) => ({
-      ...{ name: `port-${at}`, protocol, port, targetPort: targetPort ?? port },
+      name: `port-${at}`,
+      protocol,
+      port,
+      targetPort: targetPort ?? port,
       ...(nodePort === null ? {} : { nodePort }),
     })),
   },

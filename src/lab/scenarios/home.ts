@@ -36,19 +36,23 @@ const deployments = [
 
 /** Apps with a policy. Only some of them run. */
 const automationApps = [
-  ...[
-    'vm-waker',
-    'traccar',
-    'mosquitto',
-    'zigbee2mqtt',
-    'zwavejs',
-    'nodered',
-    'esphome',
-    'frigate',
-    'go2rtc',
-    'matter',
-  ],
-  ...['music-assistant', 'piper', 'whisper', 'openwakeword', 'evcc', 'ring-mqtt', 'solar-forecast'],
+  'vm-waker',
+  'traccar',
+  'mosquitto',
+  'zigbee2mqtt',
+  'zwavejs',
+  'nodered',
+  'esphome',
+  'frigate',
+  'go2rtc',
+  'matter',
+  'music-assistant',
+  'piper',
+  'whisper',
+  'openwakeword',
+  'evcc',
+  'ring-mqtt',
+  'solar-forecast',
 ]
 
 /** The only policy that selects Home Assistant. It restricts both directions. */

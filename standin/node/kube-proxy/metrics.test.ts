@@ -16,7 +16,13 @@ test('the histogram is cumulative, over fifteen buckets from 1 ms to 16.384 s', 
   const bucket = (le: string) =>
     sample(metrics, `kubeproxy_sync_proxy_rules_duration_seconds_bucket{ip_family="IPv4",le="${le}"}`)
   expect(['0.001', '0.002', '0.004', '4.096', '8.192', '16.384', '+Inf'].map(bucket)).toEqual([
-    ...['0', '0', '1', '1', '2', '2', '2'],
+    '0',
+    '0',
+    '1',
+    '1',
+    '2',
+    '2',
+    '2',
   ])
   expect(metrics.text().match(/_bucket\{/g)).toHaveLength(16)
   const sum = sample(metrics, 'kubeproxy_sync_proxy_rules_duration_seconds_sum{ip_family="IPv4"}')

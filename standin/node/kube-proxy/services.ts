@@ -76,6 +76,7 @@ export const udpFronts = (ports: readonly ServicePort[]): UdpFront[] =>
   ports
     .filter(({ protocol }) => protocol === 'udp')
     .map(({ clusterIp, port, endpoints }) => ({
-      ...{ address: clusterIp, port },
+      address: clusterIp,
+      port,
       backends: endpoints.map((endpoint) => endpoint.slice(0, endpoint.lastIndexOf(':'))),
     }))

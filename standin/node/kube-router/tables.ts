@@ -22,16 +22,36 @@ export function placedRules(serviceCidr: string): PlacedRule[] {
     return { chain, position, id, spec: spec.with(at, `${spec[at]} - ${id}`) }
   }
   const ports = (protocol: string): string[] => [
-    ...['-p', protocol, '-m', 'comment', '--comment', `allow LOCAL ${protocol.toUpperCase()} traffic to node ports`],
-    ...['-m', 'addrtype', '--dst-type', 'LOCAL', '-m', 'multiport', '--dports', nodePorts, '-j', 'RETURN'],
+    '-p',
+    protocol,
+    '-m',
+    'comment',
+    '--comment',
+    `allow LOCAL ${protocol.toUpperCase()} traffic to node ports`,
+    '-m',
+    'addrtype',
+    '--dst-type',
+    'LOCAL',
+    '-m',
+    'multiport',
+    '--dports',
+    nodePorts,
+    '-j',
+    'RETURN',
   ]
   return [
     ...builtins.map((builtin) =>
       placed(builtin, 1, ['-m', 'comment', '--comment', 'kube-router netpol', '-j', `KUBE-ROUTER-${builtin}`]),
     ),
     placed('KUBE-ROUTER-INPUT', 1, [
-      ...['-m', 'comment', '--comment', 'allow traffic to primary/secondary cluster IP range'],
-      ...['-d', serviceCidr, '-j', 'RETURN'],
+      '-m',
+      'comment',
+      '--comment',
+      'allow traffic to primary/secondary cluster IP range',
+      '-d',
+      serviceCidr,
+      '-j',
+      'RETURN',
     ]),
     placed('KUBE-ROUTER-INPUT', 2, ports('tcp')),
     placed('KUBE-ROUTER-INPUT', 3, ports('udp')),

@@ -46,7 +46,9 @@ beforeAll(async () => {
   await issue(join(folder, 'ca'), join(folder, 'own'), { name: 'own', ips: ['127.0.0.1'] })
   const operations = await operationsInMemory()
   const parts = {
-    ...{ operations, evictions: new Evictions(operations), address: '127.0.0.1:6443' },
+    operations,
+    evictions: new Evictions(operations),
+    address: '127.0.0.1:6443',
     containerLog: async () => '',
   }
   const own = { cert: readFileSync(join(folder, 'own.crt')), key: readFileSync(join(folder, 'own.key')) }

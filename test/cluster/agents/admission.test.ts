@@ -22,7 +22,13 @@ describe('ciliumAdmitted', () => {
   }
 
   const agent = (node: string, ready: boolean) => ({
-    ...{ name: `cilium-of-${node}`, node, ready, startedMs: 1, waiting: null, restarts: 0, annotations: {} },
+    name: `cilium-of-${node}`,
+    node,
+    ready,
+    startedMs: 1,
+    waiting: null,
+    restarts: 0,
+    annotations: {},
   })
 
   test('only sets the label while Cilium is not installed', async () => {

@@ -46,7 +46,10 @@ test('an endpoint is open to peers that the kernel allows on every port, and its
   expect(parse({ 'endpoints.maps': maps, 'endpoints.list': list })).toEqual([
     { id: 7, pod: 'shop/web', ready: true, opened: [{ direction: 'ingress', identity: 0 }], shut: [] },
     {
-      ...{ id: 8, pod: null, ready: false, opened: [] },
+      id: 8,
+      pod: null,
+      ready: false,
+      opened: [],
       shut: [
         { direction: 'ingress', identity: 0 },
         { direction: 'egress', identity: 0 },

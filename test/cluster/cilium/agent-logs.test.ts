@@ -94,11 +94,14 @@ function clusterWithLog(look: () => Promise<Facts>) {
     return { kind: 'exited', code: 0, stdout: log, stderr: '', durationMs: 1 }
   }
   const world = {
-    ...{ look, clock: new ToyClock() },
+    look,
+    clock: new ToyClock(),
     nodes: { names: ['s1'], get: () => ({ name: 's1', run }) },
     backups: { put: async (node: string, name: string, bytes: Buffer) => void kept.set(`${node}/${name}`, `${bytes}`) },
     kube: {
-      ...{ get: async () => null, list: async () => [], raw: async () => ({ status: 404, body: '' }) },
+      get: async () => null,
+      list: async () => [],
+      raw: async () => ({ status: 404, body: '' }),
       delete: async () => void did.push('delete'),
     },
   } as unknown as World

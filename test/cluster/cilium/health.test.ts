@@ -37,7 +37,9 @@ describe('ciliumProblem and agentProblem', () => {
     if (!pod) throw new Error('no pods')
     facts.kube.pods.push({
       ...pod,
-      ...{ namespace: 'kube-system', name: 'helm-install-cilium-x2x4z', owner: 'Job/helm-install-cilium' },
+      namespace: 'kube-system',
+      name: 'helm-install-cilium-x2x4z',
+      owner: 'Job/helm-install-cilium',
       waiting: 'CrashLoopBackOff',
     })
     expect(ciliumProblem(facts, values('enforcing', 'a: b'))).toBe('the release has other values')

@@ -123,7 +123,9 @@ describe("flannel's leftovers on a kept range", () => {
     const ids = ['0a', '5a', 'dead']
     const chain = (id: string) => `CNI-DN-${id.padEnd(21, '0')}`
     node.netfilter.rulesets['ip-nft'] = [
-      ...['*nat', ':CNI-HOSTPORT-DNAT - [0:0]', ...ids.map((id) => `:${chain(id)} - [0:0]`)],
+      '*nat',
+      ':CNI-HOSTPORT-DNAT - [0:0]',
+      ...ids.map((id) => `:${chain(id)} - [0:0]`),
       ...ids.map(
         (id) =>
           `-A CNI-HOSTPORT-DNAT -p tcp -m comment --comment "dnat name: \\"cbr0\\" id: \\"${id}\\"" -j ${chain(id)}`,

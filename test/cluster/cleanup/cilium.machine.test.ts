@@ -122,7 +122,8 @@ sh -c ${quoted(emptyTable)}
 sh -c ${quoted(emptyTable)}
 nft list tables`
     const ended = spawnSync('unshare', ['--net', 'sh', '-s'], {
-      ...{ input, encoding: 'utf8' },
+      input,
+      encoding: 'utf8',
       env: { ...process.env, PATH: path },
     })
     return `${ended.stderr}${ended.stdout}`

@@ -33,12 +33,21 @@ ${lines}`
 
 /** As Cilium 1.19.4 with every feature that sets one. */
 const asCilium = Object.entries({
-  ...{ 'net/ipv4/conf/all/rp_filter': 0, 'net/ipv4/fib_multipath_use_neigh': 1, 'net/ipv4/ip_early_demux': 0 },
-  ...{ 'kernel/timer_migration': 0, 'net/core/bpf_jit_enable': 1, 'net/core/fb_tunnels_only_for_init_net': 2 },
-  ...{ 'net/core/netdev_max_backlog': 1000, 'net/core/somaxconn': 4096, 'net/core/default_qdisc': 'fq' },
-  ...{ 'net/ipv4/tcp_max_syn_backlog': 4096, 'net/ipv4/tcp_slow_start_after_idle': 0 },
-  ...{ 'net/ipv4/tcp_congestion_control': 'cubic', 'net/ipv4/ip_local_reserved_ports': '8080,30000-40000' },
-  ...{ 'net/ipv6/conf/all/disable_ipv6': 0, 'net/ipv6/conf/all/forwarding': 1 },
+  'net/ipv4/conf/all/rp_filter': 0,
+  'net/ipv4/fib_multipath_use_neigh': 1,
+  'net/ipv4/ip_early_demux': 0,
+  'kernel/timer_migration': 0,
+  'net/core/bpf_jit_enable': 1,
+  'net/core/fb_tunnels_only_for_init_net': 2,
+  'net/core/netdev_max_backlog': 1000,
+  'net/core/somaxconn': 4096,
+  'net/core/default_qdisc': 'fq',
+  'net/ipv4/tcp_max_syn_backlog': 4096,
+  'net/ipv4/tcp_slow_start_after_idle': 0,
+  'net/ipv4/tcp_congestion_control': 'cubic',
+  'net/ipv4/ip_local_reserved_ports': '8080,30000-40000',
+  'net/ipv6/conf/all/disable_ipv6': 0,
+  'net/ipv6/conf/all/forwarding': 1,
 })
   .map(([name, value]) => `put ${name} ${value}`)
   .join('\n')

@@ -65,6 +65,9 @@ test('only stages that set sysctls have the step, and a rollback reaches it afte
     .phases({}, facts)
     .flatMap(({ steps }) => steps.filter(({ when }) => when?.(facts) !== false).map(({ id }) => id))
   expect(ids.flatMap((id, at) => (id.endsWith('sysctls-back') ? [id, ids[at + 1]] : []))).toEqual([
-    ...['services-sysctls-back', 'services-agents-back', 'unproved-sysctls-back', 'unproved-agents-back'],
+    'services-sysctls-back',
+    'services-agents-back',
+    'unproved-sysctls-back',
+    'unproved-agents-back',
   ])
 })

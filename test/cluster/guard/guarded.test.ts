@@ -34,7 +34,13 @@ const operation: Operation<Facts, World, undefined, { before: string | null }> =
 const step = (more: Partial<ChangeStep<Facts, World>> = {}, agentInUndo: AgentInUndo = 'needed') =>
   guarded(
     {
-      ...{ kind: 'change', id: 'x', title: 'X', why: 'because', risk: 'none', order: 'serial', timeoutMs: 60_000 },
+      kind: 'change',
+      id: 'x',
+      title: 'X',
+      why: 'because',
+      risk: 'none',
+      order: 'serial',
+      timeoutMs: 60_000,
       operation: bind(operation, () => undefined),
       targets: () => [CLUSTER],
       ...more,

@@ -91,8 +91,13 @@ describe.skipIf(reason !== undefined)('a guard that fires', () => {
     })
     expect(said).toContain('done: set net.ipv4.ip_local_reserved_ports back to nothing')
     expect(after.split('\n')).toEqual([
-      ...['Cannot assign requested address', 'Connection refused', '1', ''],
-      ...['99-zzz-override_cilium.held-by-cni-migrate', '99-zzz-override_cilium.conf', ''],
+      'Cannot assign requested address',
+      'Connection refused',
+      '1',
+      '',
+      '99-zzz-override_cilium.held-by-cni-migrate',
+      '99-zzz-override_cilium.conf',
+      '',
     ])
   })
 

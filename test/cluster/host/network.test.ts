@@ -13,7 +13,10 @@ test('a link has a name as the kernel allows it: it becomes a value of Cilium’
 
 test('a VLAN has its tag and its interface; the id of a VXLAN is no tag', () => {
   const link = (ifname: string, info_kind: string) => ({
-    ...{ ifname, link: 'eth0', flags: ['UP'], mtu: 1500 },
+    ifname,
+    link: 'eth0',
+    flags: ['UP'],
+    mtu: 1500,
     linkinfo: { info_kind, info_data: { id: 20 } },
   })
   const links = JSON.stringify([link('eth0.20', 'vlan'), link('flannel.1', 'vxlan')])

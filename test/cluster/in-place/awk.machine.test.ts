@@ -29,7 +29,11 @@ describe.each([
     /** In libcni's order. containerd hands it the pod's annotations. */
     const cached = (annotations = {}, over = {}) =>
       JSON.stringify({
-        ...{ kind: 'cniCacheV1', containerId: id, config: 'e30=', ifName: 'eth0', networkName: 'cbr0' },
+        kind: 'cniCacheV1',
+        containerId: id,
+        config: 'e30=',
+        ifName: 'eth0',
+        networkName: 'cbr0',
         cniArgs: Object.entries({ K8S_POD_NAMESPACE: 'shop', K8S_POD_NAME: 'web-0.a', K8S_POD_UID: 'f0-1e' }),
         capabilityArgs: { 'io.kubernetes.cri.pod-annotations': annotations },
         result,

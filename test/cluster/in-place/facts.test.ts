@@ -15,7 +15,11 @@ test('all that a node says', () => {
   expect(
     parsed('keeper active', 'network flannel', 'decision cilium', 'committed', 'plugin', ...links, ...tunnels),
   ).toEqual({
-    ...{ keeperRuns: true, network: 'flannel', decision: 'cilium', committed: true, adoptsPods: true },
+    keeperRuns: true,
+    network: 'flannel',
+    decision: 'cilium',
+    committed: true,
+    adoptsPods: true,
     bridged: ['lxc0123456789ab', 'veth01234567'],
     tunnels: { '10.42.1.1': 'passed', '10.42.2.1': 'stuck' },
   })
@@ -23,8 +27,13 @@ test('all that a node says', () => {
 
 test.each(['', 'switching'])('with the network "%s", a node is on neither', (word) => {
   expect(parsed('keeper activating', `network ${word}`, 'decision flannel')).toEqual({
-    ...{ keeperRuns: false, network: null, decision: 'flannel', committed: false, adoptsPods: false },
-    ...{ bridged: [], tunnels: {} },
+    keeperRuns: false,
+    network: null,
+    decision: 'flannel',
+    committed: false,
+    adoptsPods: false,
+    bridged: [],
+    tunnels: {},
   })
 })
 

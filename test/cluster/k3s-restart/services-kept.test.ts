@@ -5,7 +5,13 @@ import { NodesApi } from '../../support/nodes-api.ts'
 
 const labels = { app: 'web' }
 const pod = (more = {}) => ({
-  ...{ namespace: 'shop', name: 'web-1', node: 's1', phase: 'Running', labels, ready: true, probed: true },
+  namespace: 'shop',
+  name: 'web-1',
+  node: 's1',
+  phase: 'Running',
+  labels,
+  ready: true,
+  probed: true,
   ...more,
 })
 

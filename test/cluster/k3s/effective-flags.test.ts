@@ -9,7 +9,10 @@ const config = '/etc/rancher/k3s/config.yaml'
 const dropIn = `${config}.d/90-x.yaml`
 const flags = (sources: Partial<Omit<FlagSources, 'args'>> & { words?: string[] }) =>
   effectiveFlags({
-    ...{ role: 'server', files: [], env: [], ...sources },
+    role: 'server',
+    files: [],
+    env: [],
+    ...sources,
     args: (sources.words ?? []).map((text) => ({ text, from: unit })),
   }).flags
 

@@ -89,15 +89,13 @@ test('advertisements that differ only in their pools need no label', async () =>
 test('each Service is announced from the nodes and interfaces of its pool, or not at all', async () => {
   const nodeSelectors = [{ matchLabels: { rack: 'a' } }, { matchLabels: { rack: 'b' } }]
   const layout = await layoutWith(
-    ...[
-      ...programs,
-      lan,
-      other(),
-      addressPool('unused', '192.168.77.100/32'),
-      web,
-      db,
-      balanced('shop/quiet', '192.168.77.100'),
-    ],
+    ...programs,
+    lan,
+    other(),
+    addressPool('unused', '192.168.77.100/32'),
+    web,
+    db,
+    balanced('shop/quiet', '192.168.77.100'),
     advertisement('front', { ipAddressPools: ['lan'] }),
     advertisement('back', { ipAddressPools: ['other'], nodeSelectors, interfaces: ['eth0.7'] }),
   )

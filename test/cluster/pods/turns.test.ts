@@ -17,8 +17,14 @@ function pod(name: string, more: Partial<Pod> = {}): Pod {
 }
 
 const sandboxOf = ({ namespace, name, uid, ip }: Pod) => ({
-  ...{ id: name, namespace, name, uid, ip },
-  ...{ ready: true, createdMs: 1, netns: `/var/run/netns/${name}` },
+  id: name,
+  namespace,
+  name,
+  uid,
+  ip,
+  ready: true,
+  createdMs: 1,
+  netns: `/var/run/netns/${name}`,
 })
 
 /** `a b after c d` for each turn. */

@@ -226,7 +226,8 @@ describe('corrections', () => {
     ...['10.42.0.0/16', '10.42.0.3/32', '172.16.0.0/20', '203.0.113.0/24'].map((cidr) => block(cidr)),
     block('172.16.0.0/12', ['172.16.1.0/24']),
     // The narrowest of all ranges decides, also over another rule's range for the same pods.
-    ...[block('10.42.0.0/16', ['10.42.1.0/24']), block('10.42.0.0/20')],
+    block('10.42.0.0/16', ['10.42.1.0/24']),
+    block('10.42.0.0/20'),
     { podSelector: {} },
     { podSelector: { matchLabels: { app: 'client' } } },
     { namespaceSelector: { matchLabels: { team: 'pay' } } },

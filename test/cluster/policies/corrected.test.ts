@@ -19,7 +19,10 @@ function aCluster(): Facts {
   const pod = { ...first, namespace: 'shop', ports: [8080], owner: 'ReplicaSet/web-abc' }
   facts.kube.pods = [1, 2].map((n) => ({
     ...pod,
-    ...{ name: `web-abc-${n}`, node: `s${n}`, ip: `10.42.${n - 1}.7`, labels: { app: 'web' } },
+    name: `web-abc-${n}`,
+    node: `s${n}`,
+    ip: `10.42.${n - 1}.7`,
+    labels: { app: 'web' },
   }))
   const policy = (name: string, ...peers: object[]) => ({
     namespace: 'shop',

@@ -94,7 +94,10 @@ const hostPod: End = { kind: 'pod', pod: podOf('pay', 'cli', 'n2', { hostNetwork
 const address = (text: string): End => ({ kind: 'address', address: text })
 const nodeEnd = (name: string, ...addresses: string[]): End => ({ kind: 'node', name, addresses })
 const flow = (from: End, to: End, port = 8080, protocol: Flow['protocol'] = 'TCP'): Flow => ({
-  ...{ from, to, port, protocol },
+  from,
+  to,
+  port,
+  protocol,
 })
 const ingress = (...rules: object[]) => ({ podSelector: { matchLabels: { app: 'web' } }, ingress: rules })
 const app = (name: string) => ({ podSelector: { matchLabels: { app: name } } })

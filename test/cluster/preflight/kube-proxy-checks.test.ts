@@ -7,7 +7,12 @@ test('warns of Services whose external addresses pods will reach on some nodes o
   const services = (localOnly: boolean) =>
     facts.kube.services.map((service) => ({ ...service, localOnly: localOnly && service.name === 'web' }))
   facts.kube.services.push({
-    ...{ namespace: 'edge', name: 'web', type: 'LoadBalancer', clusterIp: '10.43.0.7', ports: [], selector: {} },
+    namespace: 'edge',
+    name: 'web',
+    type: 'LoadBalancer',
+    clusterIp: '10.43.0.7',
+    ports: [],
+    selector: {},
   })
   expect(localServices(facts)).toMatchObject([{ level: 'unknown' }])
   facts.kube.services = services(false)

@@ -17,7 +17,10 @@ test('Longhorn gives one finding, with advice that can be followed', () => {
   }
   facts.obstacles?.volumes.push({ name: 'pv', claim: 'shop/data', kind: 'driver.longhorn.io', accessModes: [] })
   facts.obstacles?.webhooks.push({
-    ...{ kind: 'ValidatingWebhookConfiguration', configuration: 'longhorn', name: 'validator', resources: ['nodes'] },
+    kind: 'ValidatingWebhookConfiguration',
+    configuration: 'longhorn',
+    name: 'validator',
+    resources: ['nodes'],
     service: { namespace, name: 'longhorn-admission-webhook' },
   })
   const all = [budgetsAllow, podsStartAgain, webhooksReachable, volumesSafe].flatMap((one) => one(facts, someInventory))

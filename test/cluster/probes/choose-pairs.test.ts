@@ -111,7 +111,9 @@ describe('representative pods', () => {
   /** This many pods of one namespace on two nodes. A policy selects the last one by its label. */
   function cluster(count: number): Facts {
     const list = Array.from({ length: count }, (_, index) => ({
-      ...{ namespace: 'shop', name: `web-${String(index).padStart(3, '0')}`, node: `n${index % 2}` },
+      namespace: 'shop',
+      name: `web-${String(index).padStart(3, '0')}`,
+      node: `n${index % 2}`,
     }))
     const facts = clusterFacts(list)
     const last = facts.kube.pods.at(-1)
@@ -131,7 +133,9 @@ describe('representative pods', () => {
 
   test('leave out some namespaces of a large cluster, and those are listed', () => {
     const list = Array.from({ length: 50 }, (_, index) => ({
-      ...{ namespace: `ns-${String(index).padStart(2, '0')}`, name: 'web', node: index === 49 ? 'n9' : 'n1' },
+      namespace: `ns-${String(index).padStart(2, '0')}`,
+      name: 'web',
+      node: index === 49 ? 'n9' : 'n1',
     }))
     const facts = clusterFacts(list, { policies: ['ns-48'] })
     const [text] = notRepresented(facts.kube.pods, facts)

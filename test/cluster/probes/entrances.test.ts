@@ -11,7 +11,11 @@ function exposed() {
   if (!pod) throw new Error('fixture')
   facts.kube.services = [
     {
-      ...{ namespace: 'shop', name: 'web', type: 'NodePort', clusterIp: '10.43.7.1', selector: {} },
+      namespace: 'shop',
+      name: 'web',
+      type: 'NodePort',
+      clusterIp: '10.43.7.1',
+      selector: {},
       addresses: ['192.0.2.7'],
       ports: [
         { protocol: 'TCP', port: 80, nodePort: 30080, targetPort: 80 },

@@ -81,7 +81,8 @@ test('a fragment has no ports, and a reason may have brackets', () => {
 
 function withDatagrams(arriving: (id: string, bytes: number) => boolean, facts = twoNodesWithUdp()): Facts {
   const datagrams = chooseDatagrams(facts).map((one) => ({
-    ...{ ...one, address: '10.42.1.2' },
+    ...one,
+    address: '10.42.1.2',
     arrivedBytes: one.sentBytes.filter((bytes) => arriving(one.id, bytes)),
   }))
   return { ...facts, datagrams }

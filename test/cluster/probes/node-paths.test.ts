@@ -118,7 +118,8 @@ describe('the results', () => {
       const isMissed = asked.filter((one) => one === name).length < missed
       asked.push(name)
       return [
-        ...['listening udp 8473 yes', 'listening tcp 4240 yes'],
+        'listening udp 8473 yes',
+        'listening tcp 4240 yes',
         ...(isMissed ? [] : [`arrived 8473 ${token} ${name === 's1' ? 'a1' : 's1'}`]),
         ...targets.map(([id]) => `try ${id} open`),
       ]

@@ -24,7 +24,10 @@ echo ready; read _`
   const enter = (netns: string) => [
     ...inside,
     ...(names.indexOf(netns) > 0 ? ['unshare', '--mount', 'sh', '-ec', ownRun, netns] : []),
-    ...['nsenter', `--net=/run/netns/${netns}`, 'env', `PATH=/mnt/bin:${process.env.PATH}:/usr/sbin:/sbin`],
+    'nsenter',
+    `--net=/run/netns/${netns}`,
+    'env',
+    `PATH=/mnt/bin:${process.env.PATH}:/usr/sbin:/sbin`,
   ]
   const get = (name: string) =>
     ({ name, run: ({ argv, stdin = '' }) => ended([...enter(name), ...argv], stdin) }) as Node

@@ -9,8 +9,22 @@ import { someFacts } from '../../support/some-facts.ts'
 export function addPod(facts: Facts, namespace: string, name: string, node: string, rest: Partial<KubePod> = {}): void {
   const ip = rest.ip ?? `10.42.9.${facts.kube.pods.length + 2}`
   facts.kube.pods.push({
-    ...{ namespace, name, uid: name, node, phase: 'Running', ip, hostNetwork: false, ready: true, owner: null },
-    ...{ labels: { app: name }, ports: [8080], hostPorts: [], waiting: null, restarts: 0, startedMs: 0, ...rest },
+    namespace,
+    name,
+    uid: name,
+    node,
+    phase: 'Running',
+    ip,
+    hostNetwork: false,
+    ready: true,
+    owner: null,
+    labels: { app: name },
+    ports: [8080],
+    hostPorts: [],
+    waiting: null,
+    restarts: 0,
+    startedMs: 0,
+    ...rest,
   })
   const sandbox = { id: name, namespace, name, uid: name, ready: true, createdMs: 0, ip, netns: `/run/netns/${name}` }
   facts.nodes[node]?.sandboxes?.push(sandbox)
@@ -28,7 +42,10 @@ export function defaultK3s(): Facts {
   addPod(facts, 'kube-system', 'svclb', 's1', { ports: [80], hostPorts: [80] })
   facts.kube.services = [
     {
-      ...{ namespace: 'kube-system', name: 'traefik', type: 'LoadBalancer', clusterIp: '10.43.0.9' },
+      namespace: 'kube-system',
+      name: 'traefik',
+      type: 'LoadBalancer',
+      clusterIp: '10.43.0.9',
       selector: { app: 'traefik' },
       addresses: [nodeAddress('s1', facts) ?? ''],
       ports: [{ protocol: 'TCP', port: 80, nodePort: 30080, targetPort: 8080 }],
@@ -64,7 +81,11 @@ export function twoNodesWithUdp(): Facts {
   addPod(facts, 'shop', 'dns', 'a1', { ip: '10.42.1.3', ports: [], hostPorts: [5353], containerPorts })
   facts.kube.services = [
     {
-      ...{ namespace: 'shop', name: 'dns', type: 'NodePort', clusterIp: '10.43.0.53', selector: { app: 'dns' } },
+      namespace: 'shop',
+      name: 'dns',
+      type: 'NodePort',
+      clusterIp: '10.43.0.53',
+      selector: { app: 'dns' },
       ports: [{ protocol: 'UDP', port: 53, nodePort: 30053, targetPort: 'dns' }],
     },
   ]

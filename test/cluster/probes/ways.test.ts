@@ -32,7 +32,12 @@ test('a run follows host ports, load balancers and pods to nodes', () => {
 test("a stopped kubelet is no outage of a pod's way to the node; a dead host port is one", () => {
   const attempts = (id: string) =>
     (['ok', 'refused', 'ok'] as const).map((outcome, index) => ({
-      ...{ id, atMs: index * 500, durationMs: 1, outcome, said: null, firstByteMs: null },
+      id,
+      atMs: index * 500,
+      durationMs: 1,
+      outcome,
+      said: null,
+      firstByteMs: null,
     }))
   const found = outagesOf([...attempts('a/b>node:s1:10250'), ...attempts('node:s2>host-port:s1:80')])
   expect(found.map(({ totalMs }) => totalMs)).toEqual([0, 500])

@@ -78,7 +78,9 @@ describe('ciliumAgentsRemoved', () => {
       'delete HelmChart cilium',
       // After the deletion: a change before it would install the chart again.
       'patch HelmChart cilium {"spec":{"bootstrap":true}}',
-      ...['delete DaemonSet cilium', 'delete DaemonSet cilium-envoy', 'delete Deployment cilium-operator'],
+      'delete DaemonSet cilium',
+      'delete DaemonSet cilium-envoy',
+      'delete Deployment cilium-operator',
       'delete Pod cilium-abcde now',
     ])
     expect(kept.get('cluster/objects/helmcharts/kube-system/cilium.json')).toContain('"chart":"cilium"')

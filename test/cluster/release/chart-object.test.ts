@@ -12,7 +12,10 @@ test("K3s' helm controller is reminded of the HelmChart object when its Job has 
   const startedMs = clock.nowMs()
   const hasSucceeded = () => clock.nowMs() >= startedMs + 20_000
   let chart: KubeObject | null = {
-    ...{ apiVersion: 'helm.cattle.io/v1', kind: 'HelmChart', metadata: { name: 'cilium' }, spec: { bootstrap: true } },
+    apiVersion: 'helm.cattle.io/v1',
+    kind: 'HelmChart',
+    metadata: { name: 'cilium' },
+    spec: { bootstrap: true },
   }
   const remindedMs: number[] = []
   const deleted: string[] = []

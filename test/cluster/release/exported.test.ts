@@ -11,7 +11,8 @@ test('every form has the same version and the same values', () => {
   const [repository, flux] = parseAllDocuments(files.get('flux.yaml') ?? '').map((one) => one.toJS())
   expect(repository).toMatchObject({ kind: 'HelmRepository', spec: { url: 'https://helm.cilium.io' } })
   expect(flux.spec.chart.spec).toEqual({
-    ...{ chart: 'cilium', version: '1.18.6' },
+    chart: 'cilium',
+    version: '1.18.6',
     sourceRef: { kind: repository.kind, name: repository.metadata.name },
   })
   expect(flux.spec.values).toEqual(parse(values))

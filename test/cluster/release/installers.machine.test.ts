@@ -84,8 +84,19 @@ test('installs from a repository, with the values on stdin and a kubeconfig that
   vi.stubEnv('HELM_NAMESPACE', 'other')
   await installerOf(world(api.port).world, 'helm').apply({ version: '1.17.6', values, chart: repo }, task())
   expect(argv()).toEqual([
-    ...['upgrade', '--install', 'cilium', 'cilium', '--repo', 'https://helm.cilium.io', '--version', '1.17.6'],
-    ...['--namespace', 'kube-system', '--values', '-', '--wait=false'],
+    'upgrade',
+    '--install',
+    'cilium',
+    'cilium',
+    '--repo',
+    'https://helm.cilium.io',
+    '--version',
+    '1.17.6',
+    '--namespace',
+    'kube-system',
+    '--values',
+    '-',
+    '--wait=false',
   ])
   expect(parse(recorded('stdin'))).toEqual(parse(values))
   expect(recorded('answer')).toBe('HELLO')
@@ -119,9 +130,7 @@ test('installs from a file with any name, but only the one that was planned', as
 test('uninstalls', async () => {
   await using api = await shouting()
   await installerOf(world(api.port).world, 'helm').remove(task())
-  expect(argv()).toEqual([
-    ...['uninstall', 'cilium', '--namespace', 'kube-system', '--ignore-not-found', '--wait=false'],
-  ])
+  expect(argv()).toEqual(['uninstall', 'cilium', '--namespace', 'kube-system', '--ignore-not-found', '--wait=false'])
 })
 
 test('an error has helm’s message and command', async () => {

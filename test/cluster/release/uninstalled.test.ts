@@ -49,7 +49,9 @@ describe('ciliumUninstalled', () => {
 describe('stopOperator', () => {
   const key = 'node.cilium.io/agent-not-ready'
   const aNode = (name: string, taints?: object[], reason = 'FlannelIsUp'): KubeObject => ({
-    ...{ apiVersion: 'v1', kind: 'Node', metadata: { name } },
+    apiVersion: 'v1',
+    kind: 'Node',
+    metadata: { name },
     spec: taints === undefined ? {} : { taints },
     status: { conditions: [{ type: 'NetworkUnavailable', reason }] },
   })

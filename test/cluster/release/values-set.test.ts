@@ -32,16 +32,22 @@ beforeEach(() => {
     },
   }
   world = {
-    ...{ inventory: someInventory, backups: memoryBackups() },
-    ...{ kube, clock: new ToyClock(), look: async () => facts },
+    inventory: someInventory,
+    backups: memoryBackups(),
+    kube,
+    clock: new ToyClock(),
+    look: async () => facts,
   } as unknown as World
 })
 
 const former = someValues('tunnel')
 const native = withRouting(former, { mode: 'native', podCidr })
 const wanted = {
-  ...{ install: 'helm-chart-object' as const, version: '1.17.6', chart: { repo: 'https://helm.cilium.io' } },
-  ...{ values: withoutRollout(native), back: withoutRollout(former) },
+  install: 'helm-chart-object' as const,
+  version: '1.17.6',
+  chart: { repo: 'https://helm.cilium.io' },
+  values: withoutRollout(native),
+  back: withoutRollout(former),
 }
 const change = () => {
   const found = ciliumValuesSet.diff(facts, CLUSTER, wanted)

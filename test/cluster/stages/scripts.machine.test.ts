@@ -64,8 +64,10 @@ END
     script devices free; ls -d */links/*`,
   )
   expect(lines).toEqual([
-    ...['eth2 ingress 1', 'eth2 egress 1'],
-    ...['cilium_host/links/cil_to_host', 'eth1/links/cil_from_netdev'],
+    'eth2 ingress 1',
+    'eth2 egress 1',
+    'cilium_host/links/cil_to_host',
+    'eth1/links/cil_from_netdev',
   ])
 })
 

@@ -76,14 +76,12 @@ test('reads what is left in a namespace that is being deleted, in every API grou
   expect(old?.unread).toEqual([])
   expect(namesOf(old?.remaining ?? [])).toEqual(['held', 'token'])
   expect(old?.remaining.find(({ name }) => name === 'held')).toEqual({
-    ...{
-      apiVersion: 'shop.example/v1',
-      kind: 'Widget',
-      plural: 'widgets',
-      namespace: 'old',
-      name: 'held',
-      uid: 'u-held',
-    },
+    apiVersion: 'shop.example/v1',
+    kind: 'Widget',
+    plural: 'widgets',
+    namespace: 'old',
+    name: 'held',
+    uid: 'u-held',
     dueMs: Date.parse('2026-11-21T09:00:00Z'),
     finalizers: ['a.example/b'],
   })

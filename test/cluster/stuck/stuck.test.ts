@@ -8,9 +8,23 @@ const nowMs = Date.parse(someFacts().readAt)
 const ago = (seconds: number) => nowMs - seconds * 1000
 
 const pod = (over: Partial<StuckPod>): StuckPod => ({
-  ...{ namespace: 'shop', name: 'web-0', uid: 'u', node: 's1', phase: 'Running', reason: null, message: null },
-  ...{ dueMs: null, graceSeconds: null, sinceMs: ago(3600), begun: true, waiting: null, conditions: [] },
-  ...{ owner: 'ReplicaSet/web-5d9', isStatic: false, finalizers: [], lastEvent: null },
+  namespace: 'shop',
+  name: 'web-0',
+  uid: 'u',
+  node: 's1',
+  phase: 'Running',
+  reason: null,
+  message: null,
+  dueMs: null,
+  graceSeconds: null,
+  sinceMs: ago(3600),
+  begun: true,
+  waiting: null,
+  conditions: [],
+  owner: 'ReplicaSet/web-5d9',
+  isStatic: false,
+  finalizers: [],
+  lastEvent: null,
   ...over,
 })
 const creating = { phase: 'Pending', begun: false, waiting: 'ContainerCreating' }
@@ -23,7 +37,14 @@ function facts(containers: string[] = [], sandboxes: { uid: string; ready: boole
   if (!s1) throw new Error('fixture')
   s1.containers = containers.map((podUid) => ({ podUid, name: 'main' }))
   s1.sandboxes = sandboxes.map(({ uid, ready }, index) => ({
-    ...{ id: `id-${index}`, namespace: 'shop', name: 'web-0', uid, ready, createdMs: 1, netns: '', ip: null },
+    id: `id-${index}`,
+    namespace: 'shop',
+    name: 'web-0',
+    uid,
+    ready,
+    createdMs: 1,
+    netns: '',
+    ip: null,
   }))
   return facts
 }

@@ -6,11 +6,25 @@ import type { MatrixPair } from '../../../src/evidence/baseline/matrix-candidate
 
 const facts = { nodes: { n1: { host: { clockOffsetMs: 1500 } } } } as unknown as Facts
 const pairOf = (id: string, allowed: boolean | null): MatrixPair => ({
-  ...{ id, from: 'a/x', to: 'b/y', port: 80, kind: 'tcp', fromNode: 'n1', toNode: 'n2', sort: 'cross-node' },
-  ...{ fromSelected: false, toSelected: true, allowed },
+  id,
+  from: 'a/x',
+  to: 'b/y',
+  port: 80,
+  kind: 'tcp',
+  fromNode: 'n1',
+  toNode: 'n2',
+  sort: 'cross-node',
+  fromSelected: false,
+  toSelected: true,
+  allowed,
 })
 const attempt = (id: string, atMs: number, outcome: AttemptClass): Attempt => ({
-  ...{ id, atMs, outcome, durationMs: 3, said: null, firstByteMs: 9 },
+  id,
+  atMs,
+  outcome,
+  durationMs: 3,
+  said: null,
+  firstByteMs: 9,
 })
 const matrix = [pairOf('open', true), pairOf('denied', false), pairOf('unclear', null)]
 const target = (id: string, address: string) => ({ id, netns: '-', address, port: 80, kind: 'tcp' as const })

@@ -41,7 +41,8 @@ test('a pod that starts meanwhile connects from its first moment on: refused at 
   const facts = clusterFacts([{ namespace: 'shop', name: 'web', node: 'n1', ip: '127.0.0.1', ports: [port] }])
   const policy = policySpecSchema.parse({ podSelector: {}, policyTypes: ['Ingress'], ingress: [{}] })
   Object.assign(facts.kube, {
-    ...{ namespaces: [], cilium: { daemonSet: null } },
+    namespaces: [],
+    cilium: { daemonSet: null },
     policies: [{ namespace: 'shop', name: 'in', spec: policy }],
   })
   Object.assign(facts.nodes.n1 ?? {}, { host: { clockOffsetMs: 0 }, k3s: { flags: {} } })

@@ -31,7 +31,8 @@ beforeEach(async () => {
   facts = clusterFacts([pod('web'), pod('cli')])
   Object.assign(facts.kube, { reachable: true, services: [], nodes: [], namespaces: [], cilium: { daemonSet: null } })
   Object.assign(facts.nodes.n1 ?? {}, {
-    ...{ host: { clockOffsetMs: 0 }, network: { links: [] } },
+    host: { clockOffsetMs: 0 },
+    network: { links: [] },
     unit: { role: 'server' },
     k3s: { flags: {} },
   })
@@ -45,16 +46,15 @@ afterEach(() => {
 const away = () => Promise.reject(new KubeUnreachableError('the API is away'))
 const kube: KubeApi = {
   get: async () => ({ apiVersion: 'v1', kind: 'Namespace', metadata: { name: 'kube-system', uid: 'the-uid' } }),
-  ...{
-    list: away,
-    create: away,
-    patch: away,
-    replace: away,
-    delete: away,
-    finalize: away,
-    deleteNodeCondition: away,
-    raw: away,
-  },
+
+  list: away,
+  create: away,
+  patch: away,
+  replace: away,
+  delete: away,
+  finalize: away,
+  deleteNodeCondition: away,
+  raw: away,
   follow: () => ({ [Symbol.asyncIterator]: () => ({ next: away }) }),
   close: async () => undefined,
 }
@@ -65,7 +65,12 @@ const clock = {
 
 const watching = (durationMs: number, over: Partial<Parameters<typeof gather>[0]> = {}) =>
   gather({
-    ...{ cluster: 'lab', kube, clock, externalTargets: [], durationMs, intervalMs: 200 },
+    cluster: 'lab',
+    kube,
+    clock,
+    externalTargets: [],
+    durationMs,
+    intervalMs: 200,
     nodes: { names: ['n1'], get: () => node, close: async () => {} },
     look: async () => facts,
     interrupts: { stop: new AbortController().signal, abort: new AbortController().signal },

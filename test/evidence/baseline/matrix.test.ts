@@ -39,7 +39,11 @@ function cluster(list = pods): Facts {
   }
   kube.cilium = { daemonSet: null } as never
   const service = (namespace: string, name: string, selector: Record<string, string>, port: object) => ({
-    ...{ namespace, name, type: 'ClusterIP', clusterIp: '10.43.0.9', selector },
+    namespace,
+    name,
+    type: 'ClusterIP',
+    clusterIp: '10.43.0.9',
+    selector,
     ports: [{ protocol: 'TCP', nodePort: null, port: 80, targetPort: 8080, ...port }],
   })
   kube.services = [

@@ -11,8 +11,18 @@ const facts = clusterFacts(names.map((one) => ({ namespace: 'x', ...one })))
 /** One letter for each attempt: `.` connects, `r` is refused. */
 function one(from: string, address: string, letters: string, over: Partial<Series> = {}): Series {
   return {
-    ...{ id: `${from}>y:80`, from, fromNode: from.slice(-2), to: 'y', toNode: null, address, port: 80, kind: 'tcp' },
-    ...{ sort: 'cross-node', fromSelected: false, toSelected: false, allowed: true },
+    id: `${from}>y:80`,
+    from,
+    fromNode: from.slice(-2),
+    to: 'y',
+    toNode: null,
+    address,
+    port: 80,
+    kind: 'tcp',
+    sort: 'cross-node',
+    fromSelected: false,
+    toSelected: false,
+    allowed: true,
     attempts: [...letters].map((letter, at) => [at * 500, 1, letter === '.' ? 'ok' : 'refused', null]),
     ...over,
   }

@@ -5,7 +5,11 @@ import { fromMs, healthy, samples } from './support/evidence.ts'
 
 /** A new pod that tries ten times a second and is refused for so long. */
 const aPod = (name: string, refusedMs: number, how: FreshPod['attempts'][number][2] = 'refused'): FreshPod => ({
-  ...{ pod: `infra/${name}`, node: 's1', owner: 'Job/ip', to: 'shop/web', port: 80 },
+  pod: `infra/${name}`,
+  node: 's1',
+  owner: 'Job/ip',
+  to: 'shop/web',
+  port: 80,
   attempts: Array.from({ length: 30 }, (_, index) => [
     fromMs + 1_000 + index * 100,
     2,

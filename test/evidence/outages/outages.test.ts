@@ -135,7 +135,11 @@ test('results of the probe are read, and broken lines are counted', () => {
 /** Two attempts a second for 30 s. They fail between `from` and `to`, in seconds. */
 const failingBetween = (id: string, from: number, to: number) =>
   Array.from({ length: 60 }, (_, n) => ({
-    ...{ id, atMs: n * 500, durationMs: 5, said: null, firstByteMs: null },
+    id,
+    atMs: n * 500,
+    durationMs: 5,
+    said: null,
+    firstByteMs: null,
     outcome: n * 0.5 >= from && n * 0.5 < to ? ('timeout' as const) : ('ok' as const),
   }))
 

@@ -52,7 +52,9 @@ function measure(name: keyof typeof scripts, prepare: string, steps: readonly st
   writeFileSync(at('resolv.conf'), 'search cluster.local\nnameserver 10.43.0.10\n')
   for (const [index, step] of steps.entries()) writeFileSync(at(`step.${index + 1}`), step)
   const env = {
-    ...{ PATH: `${bin}:/usr/sbin:/sbin:/usr/bin:/bin`, T: own, NAME: name },
+    PATH: `${bin}:/usr/sbin:/sbin:/usr/bin:/bin`,
+    T: own,
+    NAME: name,
     SCRIPT:
       ownPrograms +
       scripts[name].replaceAll('/proc/uptime', at('uptime')).replaceAll('/etc/resolv.conf', at('resolv.conf')),

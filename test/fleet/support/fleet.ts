@@ -94,7 +94,12 @@ export async function simulatedFleet(shops: readonly Shop[], settings: object, r
   }
 
   return {
-    ...{ folder, postgres, database, inventoryOf, configure, start },
+    folder,
+    postgres,
+    database,
+    inventoryOf,
+    configure,
+    start,
     /** Commands and workers come from this checkout from now on. Without one: from today's. */
     useRelease(dir = here('../../..')): void {
       release = dir

@@ -43,7 +43,9 @@ export async function startPostgres(): Promise<Postgres> {
   if (user !== null) chownSync(folder, user.uid, user.gid)
   const launch = (name: string, ...args: string[]) =>
     spawn(program(name), ['-D', join(folder, 'data'), ...args], {
-      ...{ ...user, cwd: folder, env: { LC_ALL: 'C' } },
+      ...user,
+      cwd: folder,
+      env: { LC_ALL: 'C' },
       stdio: ['ignore', 'ignore', 'pipe'],
     })
   const made = launch('initdb', '-U', 'migrate', '-A', 'trust', '-E', 'UTF8', '--no-sync')
@@ -71,7 +73,10 @@ export async function startPostgres(): Promise<Postgres> {
   process.on('exit', abandon)
   await start()
   return {
-    ...{ url: `postgres://migrate@localhost/postgres?host=${folder}`, pid: () => server?.pid ?? 0, start, stop },
+    url: `postgres://migrate@localhost/postgres?host=${folder}`,
+    pid: () => server?.pid ?? 0,
+    start,
+    stop,
     async dump() {
       const file = join(folder, 'dump.sql')
       await mustRun([program('pg_dump'), '-h', folder, '-U', 'migrate', '-f', file, 'postgres'])

@@ -34,14 +34,19 @@ export function someStatus(count: number): FleetStatus {
       { trial: 'in the trial', moved: 'finished', 'rolled-back': 'rolled back' }[state as string] ?? 'unfinished'
     const hasRun = hasBegun && cause !== 'blocked' && cause !== 'drift'
     return {
-      ...{ name: `shop-${index + 1}`, inventory: `${index}.yaml`, state, cause, reason: cause && reasons[cause] },
-      ...{
-        labels: { region: ['north', 'south', 'west'][index % 3] ?? '' },
-        worker: `w${(index % 3) + 1}`,
-        doing: null,
-      },
+      name: `shop-${index + 1}`,
+      inventory: `${index}.yaml`,
+      state,
+      cause,
+      reason: cause && reasons[cause],
+
+      labels: { region: ['north', 'south', 'west'][index % 3] ?? '' },
+      worker: `w${(index % 3) + 1}`,
+      doing: null,
       wave: hasBegun ? Math.floor(index < 255 ? Math.log2(index + 1) + 1 : 8 + (index + 1) / 256) : null,
-      ...{ group: '56a34188b3f7', planId: 'p', approval: { by: 'ana@laptop', at } },
+      group: '56a34188b3f7',
+      planId: 'p',
+      approval: { by: 'ana@laptop', at },
       run: hasRun ? { id: 'r', checkpoint: 'trial', stands, hasChanges: state !== 'rolled-back', changedAt: at } : null,
     }
   })
@@ -68,8 +73,15 @@ export function someStatus(count: number): FleetStatus {
     without: outline.slice(2),
   }
   return {
-    ...{ kind: 'fleet-status', fleet: 'shops', at, state: 'stopped', reason: 'shop-32 has lost a node', wave: 19 },
-    ...{ counts: countStates(clusters), groups: [group, { ...group, ...other }], clusters },
+    kind: 'fleet-status',
+    fleet: 'shops',
+    at,
+    state: 'stopped',
+    reason: 'shop-32 has lost a node',
+    wave: 19,
+    counts: countStates(clusters),
+    groups: [group, { ...group, ...other }],
+    clusters,
     workers: ['w1', 'w2', 'w3'].map((name) => ({
       name,
       host: `${name}.example.com`,

@@ -81,8 +81,10 @@ export async function storm(count: number, largest: number): Promise<string> {
   const ends = Object.groupBy(clusters, ({ state, cause }) => cause ?? state)
   expect(Object.fromEntries(Object.entries(ends).map(([end, own = []]) => [end, own.map(({ name }) => name)]))).toEqual(
     {
-      ...{ moved, 'rolled-back': [undone] },
-      ...{ 'lost-node': named('lose-node'), drift: named('drift') },
+      moved,
+      'rolled-back': [undone],
+      'lost-node': named('lose-node'),
+      drift: named('drift'),
     },
   )
   for (const name of [restarts, dies])

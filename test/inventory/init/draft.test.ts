@@ -9,7 +9,9 @@ import { parseInventory } from '../../../src/inventory/parse.ts'
 const example = readFileSync(new URL('../../../inventory/example.yaml', import.meta.url), 'utf8')
 const nodes: ClusterNode[] = parse(example).nodes.map(
   ({ name, role, address }: { name: string; role: 'server' | 'agent'; address: string }) => ({
-    ...{ name, role, addresses: [address, name] },
+    name,
+    role,
+    addresses: [address, name],
   }),
 )
 

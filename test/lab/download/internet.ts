@@ -171,7 +171,12 @@ export async function anInternet(): Promise<Internet> {
     mirrors.set(host, new URL(`http://127.0.0.1:${(server.address() as AddressInfo).port}`))
   }
   const internet = {
-    ...{ mirrors, answer, requests, breaks, changed, assets: 'https://release-assets.githubusercontent.com' },
+    mirrors,
+    answer,
+    requests,
+    breaks,
+    changed,
+    assets: 'https://release-assets.githubusercontent.com',
     async [Symbol.asyncDispose]() {
       for (const server of servers) {
         server.closeAllConnections()

@@ -19,8 +19,13 @@ test('names what has changed since a rehearsal', () => {
 })
 
 const rehearsal = (problem: string | null): Rehearsal => ({
-  ...{ kind: 'rehearsal', format: 1, cluster: 'lab', startedAt: '2026-12-18T17:00:00.000Z', tookMs: 600_000 },
-  ...{ k3s: 'v1.34.4+k3s1', outline: outline() },
+  kind: 'rehearsal',
+  format: 1,
+  cluster: 'lab',
+  startedAt: '2026-12-18T17:00:00.000Z',
+  tookMs: 600_000,
+  k3s: 'v1.34.4+k3s1',
+  outline: outline(),
   stages: [
     { name: 'copy the cluster', tookMs: 60_000, problem: null },
     { name: 'resume', tookMs: 120_000, problem },

@@ -9,10 +9,14 @@ export function ciliumByHand(lab: Lab, own?: object): object {
   const values = { ...cilium.values, envoy: { enabled: false }, l7Proxy: false }
   const ipam = { operator: { clusterPoolIPv4PodCIDRList: ['10.52.0.0/16'] } }
   return {
-    ...{ apiVersion: 'helm.cattle.io/v1', kind: 'HelmChart', metadata: { name: 'cilium', namespace: 'kube-system' } },
+    apiVersion: 'helm.cattle.io/v1',
+    kind: 'HelmChart',
+    metadata: { name: 'cilium', namespace: 'kube-system' },
     spec: {
       chartContent: readFileSync(join(lab.stateDir, cilium.chart.path)).toString('base64'),
-      ...{ targetNamespace: 'kube-system', bootstrap: true, valuesContent: JSON.stringify(own ?? { ...values, ipam }) },
+      targetNamespace: 'kube-system',
+      bootstrap: true,
+      valuesContent: JSON.stringify(own ?? { ...values, ipam }),
     },
   }
 }

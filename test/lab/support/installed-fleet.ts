@@ -47,7 +47,9 @@ export async function installedFleet(labs: readonly Lab[], waves: object) {
   await typed('status')
 
   return {
-    ...{ typed, status, database },
+    typed,
+    status,
+    database,
     /** Resolves when it is up. `killAt`: the fault point that kills it. */
     async worker(lab: Lab, killAt?: string): Promise<{ ended: Promise<Ended> }> {
       const options = { cwd: folder, env: { PATH, MIGRATE_FAULT_POINT: killAt } }

@@ -27,17 +27,21 @@ const nobody = { runAsUser: 65534, allowPrivilegeEscalation: false, capabilities
 
 function daemonSet(name: string, isPrivileged: boolean): Manifest {
   const labels = {
-    ...{ 'k8s-app': 'cilium', 'app.kubernetes.io/name': 'cilium-agent', 'app.kubernetes.io/part-of': 'cilium' },
-    ...{ 'io.cilium/app': 'operator', 'helmcharts.helm.cattle.io/chart': 'cilium', namesake: name },
+    'k8s-app': 'cilium',
+    'app.kubernetes.io/name': 'cilium-agent',
+    'app.kubernetes.io/part-of': 'cilium',
+    'io.cilium/app': 'operator',
+    'helmcharts.helm.cattle.io/chart': 'cilium',
+    namesake: name,
     'io.kubernetes.pod.namespace': 'kube-system',
   }
   const annotations = {
-    ...{ 'io.kubernetes.cri.sandbox-namespace': 'kube-system', 'io.kubernetes.cri.container-name': 'cilium-agent' },
-    ...{
-      'kubectl.kubernetes.io/default-container': 'cilium-agent',
-      netns: '/proc/1/ns/net',
-      sandbox: '/proc/1/ns/net',
-    },
+    'io.kubernetes.cri.sandbox-namespace': 'kube-system',
+    'io.kubernetes.cri.container-name': 'cilium-agent',
+
+    'kubectl.kubernetes.io/default-container': 'cilium-agent',
+    netns: '/proc/1/ns/net',
+    sandbox: '/proc/1/ns/net',
   }
   const container = {
     name: 'cilium-agent',
@@ -48,12 +52,16 @@ function daemonSet(name: string, isPrivileged: boolean): Manifest {
     volumeMounts: folders.map((mountPath, at) => ({ name: `folder-${at}`, mountPath })),
   }
   const spec = {
-    ...{ hostNetwork: isPrivileged, terminationGracePeriodSeconds: 0, tolerations: [{ operator: 'Exists' }] },
+    hostNetwork: isPrivileged,
+    terminationGracePeriodSeconds: 0,
+    tolerations: [{ operator: 'Exists' }],
     containers: [container],
     volumes: folders.map((_, at) => ({ name: `folder-${at}`, emptyDir: {} })),
   }
   return {
-    ...{ apiVersion: 'apps/v1', kind: 'DaemonSet', metadata: { name, namespace } },
+    apiVersion: 'apps/v1',
+    kind: 'DaemonSet',
+    metadata: { name, namespace },
     spec: { selector: { matchLabels: { namesake: name } }, template: { metadata: { labels, annotations }, spec } },
   }
 }

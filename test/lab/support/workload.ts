@@ -14,7 +14,9 @@ export async function quietCronJob(lab: Lab): Promise<void> {
 }
 
 const unusedService = {
-  ...{ apiVersion: 'v1', kind: 'Service', metadata: { name: 'nudge', namespace: 'default' } },
+  apiVersion: 'v1',
+  kind: 'Service',
+  metadata: { name: 'nudge', namespace: 'default' },
   spec: { ports: [{ port: 80 }] },
 }
 

@@ -8,8 +8,18 @@ const tried = (outcome: AttemptClass, to = 'b') =>
 const series = (...outcomes: AttemptClass[]) =>
   fromSeries([
     {
-      ...{ id: 'x', from: 'ns/a', fromNode: 's1', to: 'ns/b', toNode: 's2', address: '10.42.0.9', port: 80 },
-      ...{ kind: 'tcp', sort: 'cross-node', fromSelected: false, toSelected: false, allowed: true },
+      id: 'x',
+      from: 'ns/a',
+      fromNode: 's1',
+      to: 'ns/b',
+      toNode: 's2',
+      address: '10.42.0.9',
+      port: 80,
+      kind: 'tcp',
+      sort: 'cross-node',
+      fromSelected: false,
+      toSelected: false,
+      allowed: true,
       attempts: outcomes.map((outcome, index) => [index * 500, 3, outcome, null]),
     },
   ])

@@ -139,7 +139,9 @@ test('foreign text is never markup', () => {
 })
 
 const later = (seq: number, atMs: number, record: JournalRecord): JournalEntry => ({
-  ...{ seq, prev: '0'.repeat(64), time: new Date(atMs).toISOString() },
+  seq,
+  prev: '0'.repeat(64),
+  time: new Date(atMs).toISOString(),
   ...record,
 })
 
@@ -149,7 +151,13 @@ test('a failed run is reported as failed', () => {
   if (last?.kind !== 'intent') throw new Error('the fixture ends otherwise')
   const { taskId, stepId, target, seq } = last
   const failed = later(167, Date.parse(last.time) + 9_000, {
-    ...{ kind: 'failed', taskId, stepId, target, intent: seq, error: 'no sandbox after 10 min', inDoubt: false },
+    kind: 'failed',
+    taskId,
+    stepId,
+    target,
+    intent: seq,
+    error: 'no sandbox after 10 min',
+    inDoubt: false,
   })
   const data = { ...recordedRun, journal: [...until, failed], after: null }
   expect(textOf(data, '.outcome')).toBe('Unfinished')

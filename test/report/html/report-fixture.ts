@@ -27,7 +27,9 @@ const journal = readFileSync(new URL('journal.jsonl', folder), 'utf8')
 
 const facts = ({ readAt, reachability }: z.infer<typeof record>): Facts => ({
   ...someFacts(),
-  ...{ cluster: run.plan.cluster, readAt, reachability },
+  cluster: run.plan.cluster,
+  readAt,
+  reachability,
 })
 
 /** A run of the practice cluster whose operator was killed while pods were moved, and who resumed. */
@@ -55,10 +57,25 @@ export function someEvidence(fromMs: number, gapEveryMs: number): Evidence {
   const increments = reconcilesMs.map((ms, index): [number, number] => [ms + 400, 3 + ((index * 7) % 11)])
   const failing = (atMs: number) => reconcilesMs.some((ms) => atMs >= ms && atMs < ms + 1_500)
   return {
-    ...{ format: 1, cluster: run.plan.cluster, clusterId: 'c0ffee', fromMs, untilMs, facts: facts(run.records.before) },
+    format: 1,
+    cluster: run.plan.cluster,
+    clusterId: 'c0ffee',
+    fromMs,
+    untilMs,
+    facts: facts(run.records.before),
     series: run.records.before.reachability.map(({ from, to, address, port, outcome }) => ({
-      ...{ id: `${from}>${to}:${port}`, from, fromNode: 's1', to, toNode: null, address, port },
-      ...{ kind: 'tcp', sort: 'cross-node', fromSelected: true, toSelected: false, allowed: outcome === 'ok' },
+      id: `${from}>${to}:${port}`,
+      from,
+      fromNode: 's1',
+      to,
+      toNode: null,
+      address,
+      port,
+      kind: 'tcp',
+      sort: 'cross-node',
+      fromSelected: true,
+      toSelected: false,
+      allowed: outcome === 'ok',
       attempts: everyMs(fromMs, untilMs, 2_000).map((atMs) => [
         atMs,
         3,
@@ -67,15 +84,19 @@ export function someEvidence(fromMs: number, gapEveryMs: number): Evidence {
       ]),
     })),
     rejects: ['s1', 's2'].map((node) => ({
-      ...{ node, samplesMs: everyMs(fromMs, untilMs, 1_000), cpuShare: 0.006, reconcilesMs, gaps: [], problem: null },
+      node,
+      samplesMs: everyMs(fromMs, untilMs, 1_000),
+      cpuShare: 0.006,
+      reconcilesMs,
+      gaps: [],
+      problem: null,
       rejects: increments.length === 0 ? [] : [{ namespace: 'edge', pod: `probe-${node}`, increments }],
     })),
-    ...{
-      churn: [],
-      signals: {},
-      podNetworks: [],
-      notMeasured: ['conntrack of a1: /proc/sys/net/netfilter is not there'],
-    },
+
+    churn: [],
+    signals: {},
+    podNetworks: [],
+    notMeasured: ['conntrack of a1: /proc/sys/net/netfilter is not there'],
   }
 }
 
@@ -93,11 +114,14 @@ export const measuredRun: ReportData = {
   policies: {
     differences: [
       {
-        ...{ policy: 'shop/web', effect: 'opens', reason: 'seesLabel' },
+        policy: 'shop/web',
+        effect: 'opens',
+        reason: 'seesLabel',
         connections: ['a', 'b', 'c', 'd', 'e'].map((name) => `edge/${name} -> shop/web:8080/TCP`),
       },
     ],
-    ...{ unchanged: 214, incomplete: [] },
+    unchanged: 214,
+    incomplete: [],
   },
   comparison: comparePeriods(evidenceBefore, evidenceAfter),
   baseline: {
@@ -163,7 +187,9 @@ export const oneServerRun: ReportData = {
     steps: run.plan.steps.map((step) =>
       step.stepId === 'stop-servers'
         ? {
-            ...{ ...step, operation: 'k3s.restarted', tasks: step.tasks.filter(({ target }) => target === 's1') },
+            ...step,
+            operation: 'k3s.restarted',
+            tasks: step.tasks.filter(({ target }) => target === 's1'),
             outage: { what: 'the Kubernetes API, while the server restarts', expectedMs: 20_000 },
           }
         : step,

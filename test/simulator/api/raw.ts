@@ -3,7 +3,10 @@ import { objectsOf } from './views.ts'
 
 /** What may lie in namespaces here, by plurals. */
 const inNamespaces: Readonly<Record<string, string>> = {
-  ...{ pods: 'Pod', services: 'Service', secrets: 'Secret', configmaps: 'ConfigMap' },
+  pods: 'Pod',
+  services: 'Service',
+  secrets: 'Secret',
+  configmaps: 'ConfigMap',
 }
 
 /** What a GET of a path is answered with: versions, discovery, and objects of the core group. */

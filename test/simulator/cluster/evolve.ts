@@ -216,7 +216,11 @@ function runAgent(state: ClusterState, node: NodeState): void {
   const { stage, template, customConf, enforces, exclusive, confDir } = settings
   if (isNew) state.lastId += 1
   agents[node.name] = {
-    ...{ native: routing.native, stage, template, ready: true, carries: !customConf },
+    native: routing.native,
+    stage,
+    template,
+    ready: true,
+    carries: !customConf,
     serial: isNew ? state.lastId : former.serial,
     exclusiveIn: exclusive && !customConf ? confDir : null,
   }

@@ -10,8 +10,11 @@ import type { ClusterState } from './state.ts'
 type Objects = ClusterState['objects']
 
 export const balancerKinds = [
-  ...['IPAddressPool', 'L2Advertisement', 'ServiceL2Status'],
-  ...['CiliumLoadBalancerIPPool', 'CiliumL2AnnouncementPolicy'],
+  'IPAddressPool',
+  'L2Advertisement',
+  'ServiceL2Status',
+  'CiliumLoadBalancerIPPool',
+  'CiliumL2AnnouncementPolicy',
 ]
 
 const keyOf = ({ kind, metadata }: KubeObject) => `${kind} ${metadata.namespace ?? ''}/${metadata.name}`
@@ -32,7 +35,9 @@ export const controllerRuns = ({ objects }: ClusterState): boolean => podKeyOf(w
 
 export function installMetalLb(state: ClusterState, more: readonly KubeObject[]): void {
   const operator = {
-    ...{ apiVersion: 'apps/v1', kind: 'Deployment', metadata: { namespace: 'kube-system', name: 'cilium-operator' } },
+    apiVersion: 'apps/v1',
+    kind: 'Deployment',
+    metadata: { namespace: 'kube-system', name: 'cilium-operator' },
     spec: { replicas: 2, selector: { matchLabels: { name: 'cilium-operator' } } },
   }
   for (const object of [metalLbProgram('speaker'), metalLbProgram('controller'), speakerRights, operator, ...more])
@@ -51,7 +56,9 @@ const runPod = (key: string) => (objects: Objects) => {
   if (count === 0) delete objects[podKeyOf(key)]
   else
     objects[podKeyOf(key)] ??= {
-      ...{ apiVersion: 'v1', kind: 'Pod', metadata: { namespace, name, labels, uid: `uid-of-${name}` } },
+      apiVersion: 'v1',
+      kind: 'Pod',
+      metadata: { namespace, name, labels, uid: `uid-of-${name}` },
       spec: { hostNetwork: true, containers: [] },
       status: { phase: 'Running', conditions: [{ type: 'Ready', status: 'True' }] },
     }

@@ -64,20 +64,20 @@ function makeNode(name: string, index: number, role: NodeState['role'], flags: S
   const text = unitText(role, place === 'unit' ? ['--flannel-backend=vxlan'] : ['--node-name', name])
   const address = `192.168.77.${11 + index}`
   const node: NodeState = {
-    ...{
-      name,
-      role,
-      address,
-      index,
-      powered: true,
-      agentCuts: false,
-      cutOffs: [],
-      boots: 1,
-      bootedMs: beginMs - (index + 1) * 3_600_000,
-      clockSkewMs: 0,
-      diskFull: false,
-    },
-    ...{ etcdLagsUntilMs: 0, etcdSinceMs: null, files: {} },
+    name,
+    role,
+    address,
+    index,
+    powered: true,
+    agentCuts: false,
+    cutOffs: [],
+    boots: 1,
+    bootedMs: beginMs - (index + 1) * 3_600_000,
+    clockSkewMs: 0,
+    diskFull: false,
+    etcdLagsUntilMs: 0,
+    etcdSinceMs: null,
+    files: {},
     links: [
       { name: 'lo', kind: '', up: true, mtu: 65536, addresses: ['127.0.0.1/8'] },
       { name: 'eth0', kind: '', up: true, mtu: 1500, addresses: [`${address}/24`] },
@@ -88,24 +88,22 @@ function makeNode(name: string, index: number, role: NodeState['role'], flags: S
     tables: bootTables(),
     ipsets: [{ name: 'mine', type: 'hash:ip', entries: ['192.0.2.9'] }],
     unit: { name: unit, phase: 'inactive', starts: 0, lastResult: 'success', sinceMs: 0, words: execWords(text) },
-    ...{
-      runs: null,
-      begunWith: null,
-      ciliumServes: false,
-      heartbeatMs: 0,
-      sandboxes: [],
-      images: ['docker.io/rancher/mirrored-pause:3.6'],
-      units: [],
-    },
+
+    runs: null,
+    begunWith: null,
+    ciliumServes: false,
+    heartbeatMs: 0,
+    sandboxes: [],
+    images: ['docker.io/rancher/mirrored-pause:3.6'],
+    units: [],
     kubeRouter: { syncedMs: 0, generation: 0, dirty: true },
     nextAddress: { flannel: 0, cilium: 0 },
-    ...{
-      nodeReady: false,
-      labels: { 'kubernetes.io/hostname': name },
-      unschedulable: false,
-      guard: null,
-      agentHeld: false,
-    },
+
+    nodeReady: false,
+    labels: { 'kubernetes.io/hostname': name },
+    unschedulable: false,
+    guard: null,
+    agentHeld: false,
   }
   putFile(node, `/etc/systemd/system/${unit}.service`, text)
   for (const plugin of ['loopback', 'portmap'])
@@ -122,7 +120,12 @@ function makeNode(name: string, index: number, role: NodeState['role'], flags: S
 }
 
 export const pod = (namespace: string, name: string, node: string, labels: Record<string, string>): PodState => ({
-  ...{ namespace, name, node, labels, owner: `ReplicaSet/${name.replace(/-[^-]*$/, '')}`, hostNetwork: false },
+  namespace,
+  name,
+  node,
+  labels,
+  owner: `ReplicaSet/${name.replace(/-[^-]*$/, '')}`,
+  hostNetwork: false,
   ports: [{ name: 'main', containerPort: 80, protocol: 'TCP' }],
   status: { ip: null, ready: false },
   ready: false,
@@ -205,15 +208,13 @@ export function makeCluster(shape: Shape, seed: number): ClusterState {
     names.map((name, index) => [name, makeNode(name, index, name.startsWith('s') ? 'server' : 'agent', shape.flags)]),
   )
   const state: ClusterState = {
-    ...{
-      random: seed,
-      nowMs: beginMs,
-      pace: 0.25,
-      lastId: 0,
-      events: [],
-      pending: {},
-      nodes,
-    },
+    random: seed,
+    nowMs: beginMs,
+    pace: 0.25,
+    lastId: 0,
+    events: [],
+    pending: {},
+    nodes,
     boot: Object.fromEntries(
       Object.values(nodes).map(({ name, links, routes, rules, tables, ipsets }) => [
         name,
@@ -224,18 +225,18 @@ export function makeCluster(shape: Shape, seed: number): ClusterState {
     objects: makeObjects(names),
     control: { led: false, renewedMs: 0 },
     cilium: {
-      ...{
-        release: null,
-        withoutAgents: false,
-        arrivals: [],
-        generation: 0,
-        observed: 0,
-        agents: {},
-        enforcing: {},
-        opened: {},
-        operatorReady: 0,
-      },
-      ...{ ranges: {}, endpoints: {}, kinds: [] },
+      release: null,
+      withoutAgents: false,
+      arrivals: [],
+      generation: 0,
+      observed: 0,
+      agents: {},
+      enforcing: {},
+      opened: {},
+      operatorReady: 0,
+      ranges: {},
+      endpoints: {},
+      kinds: [],
     },
   }
   for (const node of Object.values(nodes)) start(state, node)

@@ -53,8 +53,13 @@ export const guardSections: SectionsOf = (_state, node) => {
 }
 
 const idleUnits = [
-  ...['haproxy.service', 'keepalived.service', 'rancher-system-agent.service', 'puppet.service'],
-  ...['chef-client.service', 'chef-client.timer', 'salt-minion.service'],
+  'haproxy.service',
+  'keepalived.service',
+  'rancher-system-agent.service',
+  'puppet.service',
+  'chef-client.service',
+  'chef-client.timer',
+  'salt-minion.service',
 ]
 
 export const upkeepSections: SectionsOf = () => [

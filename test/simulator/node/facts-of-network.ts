@@ -50,15 +50,13 @@ export const netfilterSections: SectionsOf = (state, node) => {
 
 const agentEtc = '/var/lib/rancher/k3s/agent/etc'
 const listed = [
-  ...[
-    defaultConfDir,
-    '/opt/cni/bin',
-    agentConfDir,
-    bundledBinDir,
-    `${agentEtc}/flannel`,
-    '/var/lib/cni',
-    '/run/flannel',
-  ],
+  defaultConfDir,
+  '/opt/cni/bin',
+  agentConfDir,
+  bundledBinDir,
+  `${agentEtc}/flannel`,
+  '/var/lib/cni',
+  '/run/flannel',
 ]
 const topOnly = ['/run/cilium', '/var/lib/cilium', '/etc/sysctl.d/99-zzz-override_cilium.conf']
 const withText = [defaultConfDir, agentConfDir, `${agentEtc}/flannel`, '/run/flannel']

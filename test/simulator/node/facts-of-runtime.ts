@@ -115,11 +115,9 @@ export const endpointSections: SectionsOf = (state, node) => {
       const ingress = state.cilium.enforcing[node.name] ? admitted(state, pod) : [0]
       const inKernel = new Set(opened.includes(podKey(pod)) ? [0, ...ingress] : ingress)
       const status = {
-        ...{
-          state: 'ready',
-          identity: { id: identityOf(state, pod) },
-          'external-identifiers': { 'pod-name': podKey(pod) },
-        },
+        state: 'ready',
+        identity: { id: identityOf(state, pod) },
+        'external-identifiers': { 'pod-name': podKey(pod) },
         policy: { realized: { 'allowed-ingress-identities': ingress, 'allowed-egress-identities': [0] } },
       }
       const entries = [...[...inKernel].map((identity) => allow('Ingress', identity)), allow('Egress', 0)]

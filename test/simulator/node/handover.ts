@@ -40,7 +40,10 @@ const standBy: Command = (state, node, [word, settings = '', flannel = '', ciliu
   if (!node.files[`${folder}/program`]) return failed('Job for cni-migrate-handover.service failed')
   const network = networkOf(word)
   node.handover = {
-    ...{ network: null, proposal: null, switches: [], ...node.handover },
+    network: null,
+    proposal: null,
+    switches: [],
+    ...node.handover,
     router: settings.split(' ')[0] ?? '',
     peers: peers.split('\n').map((line) => line.split(' ')[0] ?? ''),
     routes: { flannel, cilium },
@@ -183,7 +186,9 @@ export const handoverSections: SectionsOf = (state, node) => {
   if (!handover) return [['handover.state', '']]
   const triesTunnels = handover.network === 'flannel' && links.some(({ name }) => name === 'cilium_vxlan')
   const lines = [
-    ...['keeper active', `network ${handover.network ?? ''}`, `decision ${handover.decision}`],
+    'keeper active',
+    `network ${handover.network ?? ''}`,
+    `decision ${handover.decision}`,
     ...(handover.committed ? ['committed'] : []),
     ...(files[adoptingConflist] ? ['plugin'] : []),
     ...links.filter(({ master }) => master === 'cni0').map(({ name }) => `bridged ${name}`),

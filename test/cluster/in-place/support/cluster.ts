@@ -20,7 +20,11 @@ function build() {
   // Node would strip their types at each start, which takes longer than the rest of it.
   buildSync({
     entryPoints: ['agent', 'api-server', 'peer'].map((name) => `${support}/${name}.ts`),
-    ...{ bundle: true, platform: 'node', format: 'esm', outdir: built, outExtension: { '.js': '.mjs' } },
+    bundle: true,
+    platform: 'node',
+    format: 'esm',
+    outdir: built,
+    outExtension: { '.js': '.mjs' },
   })
   for (const name of ['server', 'kubelet'])
     make(
@@ -48,12 +52,20 @@ async function makeLan() {
   let peer: ReturnType<typeof host.start> | undefined
   return {
     ...host,
-    ...{ name: 'outside', address: lanAddress },
+    name: 'outside',
+    address: lanAddress,
     peer: () => (peer ??= host.start('peer', ['outside'])),
     // From the test's PID namespace: no other knows both hosts.
     plugIn: ({ pid }, port: string, index: number) =>
       mustRun([
-        ...['nsenter', `--net=/proc/${host.pid}/ns/net`, 'ip', 'link', 'add', port, 'index', `${index}`],
+        'nsenter',
+        `--net=/proc/${host.pid}/ns/net`,
+        'ip',
+        'link',
+        'add',
+        port,
+        'index',
+        `${index}`,
         ...`master lan up type veth peer name eth0 index 2 netns ${pid}`.split(' '),
       ]),
   }
@@ -72,7 +84,9 @@ export async function makeCluster({ uplinkPeer = undefined } = {}) {
   ])
   const onAll = <T>(work: (node: TestNode) => T) => Promise.all(nodes.map(work))
   const cluster = {
-    ...{ nodes, outside, onAll },
+    nodes,
+    outside,
+    onAll,
     /** For the product's own functions, which send commands over SSH. */
     world: {
       nodes: {

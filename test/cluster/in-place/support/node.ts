@@ -74,7 +74,12 @@ export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPe
   const node = {
     ...host,
     ...own,
-    ...{ layout, uplinkMtu, router: routerOf(own.range), pods: [], hasFlannel: true, agent: undefined },
+    layout,
+    uplinkMtu,
+    router: routerOf(own.range),
+    pods: [],
+    hasFlannel: true,
+    agent: undefined,
     json: async (command: string) => JSON.parse(await host.sh(command)),
     peer: () => (peer ??= host.start('peer', [own.name])),
     /** What carries the pods, as the node has noted it. */

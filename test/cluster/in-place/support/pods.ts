@@ -17,7 +17,11 @@ async function ciliumCni(node: TestNode, command: string, pod) {
   const agent = (method: string, path: string, body = '') =>
     node.must(
       ['curl', '-q', '-fsS', '--noproxy', '*', '--unix-socket', '/run/cilium/cilium.sock'].concat([
-        ...['-X', method, '--data', body, `http://localhost/v1${path}`],
+        '-X',
+        method,
+        '--data',
+        body,
+        `http://localhost/v1${path}`,
       ]),
     )
   if (command === 'DEL') {
@@ -39,9 +43,17 @@ async function ciliumCni(node: TestNode, command: string, pod) {
   ])
   await agent('POST', `/ipam/${address}?pool=default`)
   const endpoint = {
-    ...{ 'container-id': pod.id, 'container-interface-name': 'eth0', 'k8s-namespace': 'shop', 'k8s-pod-name': name },
-    ...{ 'interface-name': lxc, 'interface-index': outside.ifindex, 'host-mac': outside.address, mac: inside.address },
-    ...{ addressing: { ipv4: address }, state: 'waiting-for-identity', 'sync-build-endpoint': true },
+    'container-id': pod.id,
+    'container-interface-name': 'eth0',
+    'k8s-namespace': 'shop',
+    'k8s-pod-name': name,
+    'interface-name': lxc,
+    'interface-index': outside.ifindex,
+    'host-mac': outside.address,
+    mac: inside.address,
+    addressing: { ipv4: address },
+    state: 'waiting-for-identity',
+    'sync-build-endpoint': true,
   }
   await agent('PUT', '/endpoint/cilium-local:0', JSON.stringify(endpoint))
   return {
@@ -116,7 +128,11 @@ export async function startPod(node: TestNode, name: string, { hostPort = 0, bef
 
   let program: ReturnType<TestNode['start']> | undefined
   const pod = {
-    ...{ name, id, lxc, node, address: result.ips[0].address.split('/')[0] },
+    name,
+    id,
+    lxc,
+    node,
+    address: result.ips[0].address.split('/')[0],
     sh: (script: string) => node.must(['ip', 'netns', 'exec', name, 'sh', '-ec', script]),
     peer: () => (program ??= node.start('peer', [name], ['nsenter', `--net=${netns}`])),
     async end() {

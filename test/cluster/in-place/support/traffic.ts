@@ -65,10 +65,17 @@ export function proxy(cluster: Cluster, backend: Pod) {
       ]
     })
     const table = [
-      ...['*nat', ':KUBE-SERVICES -', ':KUBE-POSTROUTING -', '-A PREROUTING -j KUBE-SERVICES'],
-      ...['-I POSTROUTING -j KUBE-POSTROUTING', '-A KUBE-POSTROUTING -m mark ! --mark 0x4000/0x4000 -j RETURN'],
-      ...['-A KUBE-POSTROUTING -j MARK --xor-mark 0x4000', '-A KUBE-POSTROUTING -j MASQUERADE --random-fully'],
-      ...[...rules, 'COMMIT', ''],
+      '*nat',
+      ':KUBE-SERVICES -',
+      ':KUBE-POSTROUTING -',
+      '-A PREROUTING -j KUBE-SERVICES',
+      '-I POSTROUTING -j KUBE-POSTROUTING',
+      '-A KUBE-POSTROUTING -m mark ! --mark 0x4000/0x4000 -j RETURN',
+      '-A KUBE-POSTROUTING -j MARK --xor-mark 0x4000',
+      '-A KUBE-POSTROUTING -j MASQUERADE --random-fully',
+      ...rules,
+      'COMMIT',
+      '',
     ]
     return node.sh('iptables-restore --noflush', table.join('\n'))
   })

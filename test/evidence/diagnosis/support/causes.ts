@@ -300,7 +300,11 @@ function newPodsRefused(): Evidence {
   const startMs = evidence.fromMs + 10_000
   const outcomes = Array.from({ length: 20 }, (_, index) => (index < 8 ? ('refused' as const) : ('ok' as const)))
   evidence.freshPods = ['a', 'b', 'c'].map((name) => ({
-    ...{ pod: `infra/${name}`, node: 's1', owner: 'Job/report', to: 'shop/web', port: 80 },
+    pod: `infra/${name}`,
+    node: 's1',
+    owner: 'Job/report',
+    to: 'shop/web',
+    port: 80,
     attempts: outcomes.map((outcome, index) => [startMs + index * 100, 2, outcome]),
   }))
   evidence.rejects = [samples('s1', { reconcilesMs: [startMs + 700] })]

@@ -55,7 +55,9 @@ function site(image: string): Manifest[] {
     deployment({ ...named('shop'), replicas: 2 }, saying('shop'), { apart: true }),
     { ...shop, spec: { ...shop.spec, type: 'LoadBalancer' } },
     {
-      ...{ apiVersion: 'networking.k8s.io/v1', kind: 'Ingress', metadata: named('shop') },
+      apiVersion: 'networking.k8s.io/v1',
+      kind: 'Ingress',
+      metadata: named('shop'),
       spec: { rules: [{ http: { paths: [{ path: '/', pathType: 'Prefix', backend }] } }] },
     },
     deployment(named('db'), saying('db')),
@@ -87,18 +89,25 @@ function extension(image: string, { cert, key }: Certificate): Manifest[] {
 function registrations({ cert }: Certificate): Manifest[] {
   const reached = { service: named('extension'), caBundle: Buffer.from(cert).toString('base64') }
   const api = {
-    ...{ apiVersion: 'apiregistration.k8s.io/v1', kind: 'APIService', metadata: { name: `v1.${apiGroup}` } },
+    apiVersion: 'apiregistration.k8s.io/v1',
+    kind: 'APIService',
+    metadata: { name: `v1.${apiGroup}` },
     spec: { group: apiGroup, version: 'v1', groupPriorityMinimum: 100, versionPriority: 100, ...reached },
   }
   const webhook = {
-    ...{ name: `reviewed.${apiGroup}`, admissionReviewVersions: ['v1'], sideEffects: 'None', failurePolicy: 'Fail' },
+    name: `reviewed.${apiGroup}`,
+    admissionReviewVersions: ['v1'],
+    sideEffects: 'None',
+    failurePolicy: 'Fail',
     clientConfig: reached,
     namespaceSelector: { matchLabels: { 'kubernetes.io/metadata.name': 'web' } },
     rules: [{ apiGroups: [''], apiVersions: ['v1'], operations: ['CREATE'], resources: ['configmaps'] }],
   }
   const webhooks = {
-    ...{ apiVersion: 'admissionregistration.k8s.io/v1', kind: 'ValidatingWebhookConfiguration' },
-    ...{ metadata: { name: 'extension' }, webhooks: [webhook] },
+    apiVersion: 'admissionregistration.k8s.io/v1',
+    kind: 'ValidatingWebhookConfiguration',
+    metadata: { name: 'extension' },
+    webhooks: [webhook],
   }
   return [api, webhooks]
 }

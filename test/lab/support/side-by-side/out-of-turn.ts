@@ -186,7 +186,9 @@ const turns: Record<string, (hands: Hands, world: World) => Promise<string[]>> =
       endOf(() =>
         writeFileAtomic(node, to, Buffer.from(text), {
           expectedSha256Before: before === null ? null : sha256(Buffer.from(before)),
-          ...{ mode: 0o600, uid: 0, gid: 0 },
+          mode: 0o600,
+          uid: 0,
+          gid: 0,
         }),
       )
     const read = () => endOf(async () => Buffer.from((await readFile(node, path))?.bytes ?? 'none').toString('utf8'))
