@@ -1,7 +1,7 @@
 /** The one line that a command prints while it follows the workers. */
 import type { Tables } from './database.ts'
 import { type Control, isUp } from './model.ts'
-import { countsOf, type FleetStatus, iso, type Stage, stagesOf, timeText } from './status.ts'
+import { countsOf, type FleetStatus, iso, type StateCount, stateCountsOf, timeText } from './status.ts'
 import { clustersText, countsText } from './text.ts'
 import { verifiedUntilMs } from './waves.ts'
 import { type Hours, untilOpenMs } from './windows.ts'
@@ -21,9 +21,9 @@ export interface Progress extends Pick<Control, 'state' | 'wave'> {
 }
 
 /** In the order of waves.ts: those that have begun, the trial, its commit, the end, and the next wave. */
-async function waitOf(tables: Tables, control: Control, stages: readonly Stage[]): Promise<Progress['waits']> {
+async function waitOf(tables: Tables, control: Control, byState: readonly StateCount[]): Promise<Progress['waits']> {
   const [stage] = (['moving', 'stopped', 'trial', 'moved'] as const).flatMap((state) =>
-    stages.filter((one) => one.state === state),
+    byState.filter((one) => one.state === state),
   )
   if (control.state !== 'running' || stage?.state === 'moving') return null
   const untilMs = (stage && verifiedUntilMs(stage.state, stage.arrivedMs, control.settings)) ?? 0
@@ -49,17 +49,17 @@ export async function readProgress(tables: Tables): Promise<Progress> {
   const { up = [], down = [] } = Object.groupBy(await tables.workers(), (one) =>
     isUp(one, control.nowMs) ? 'up' : 'down',
   )
-  const stages = await stagesOf(tables, control.wave)
+  const byState = await stateCountsOf(tables, control.wave)
   return {
     state: control.state,
     wave: control.wave,
-    counts: countsOf(stages),
+    counts: countsOf(byState),
     plans: countOf('plan'),
     busy: sum(jobs) - countOf('plan'),
     rollbacks: countOf('rollback'),
     steps: up.flatMap(({ steps }) => Object.entries(steps)),
     missing: down.map(({ name }) => name).filter((name) => jobs.some(({ worker }) => worker === name)),
-    waits: await waitOf(tables, control, stages),
+    waits: await waitOf(tables, control, byState),
   }
 }
 

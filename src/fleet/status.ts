@@ -71,25 +71,30 @@ function groupsOf(members: readonly Member[], outlines: ReadonlyMap<string, stri
 }
 
 /** The clusters of a wave that are in one state, and when the last arrived there. */
-export interface Stage {
+export interface StateCount {
   state: State
   count: number
   arrivedMs: number | null
 }
 
-export const stagesOf = (tables: Tables, wave: number): Promise<Stage[]> =>
+export const stateCountsOf = (tables: Tables, wave: number): Promise<StateCount[]> =>
   tables.rows(
     'select state, count(*)::int, max("arrivedMs") as "arrivedMs" from fleet.clusters where wave = $1 group by state',
     wave,
   )
 
-function doing(member: Member, worker: Worker | undefined, control: Control, stages: readonly Stage[]): string | null {
+function doing(
+  member: Member,
+  worker: Worker | undefined,
+  control: Control,
+  byState: readonly StateCount[],
+): string | null {
   const { name, state, action, hours, wantsRollback, wave } = member
   if (action !== null && (worker === undefined || !isUp(worker, control.nowMs))) return `waits for ${member.worker}`
   if (action !== null) return worker?.steps[name] === undefined ? action : `${action}: ${worker.steps[name]}`
   if (wantsRollback) return 'waits for its rollback'
   if (control.state !== 'running') return null
-  const endMs = verifiedUntilMs(state, stages.find((one) => one.state === state)?.arrivedMs ?? null, control.settings)
+  const endMs = verifiedUntilMs(state, byState.find((one) => one.state === state)?.arrivedMs ?? null, control.settings)
   if (wave === control.wave && endMs !== null && control.nowMs < endMs) return `verifying until ${timeText(iso(endMs))}`
   const isClosed = ['approved', 'stopped', 'trial'].includes(state) && untilOpenMs(hours, control.nowMs) > 0
   return isClosed && hours !== null ? `waits for its window: ${hoursText(hours)}` : null
@@ -115,7 +120,7 @@ export const readStatus = (database: Database, choice: Choice): Promise<FleetSta
     type Kept = Omit<FleetStatus['decisions'][number], 'at'> & { at: Date }
     const decisions = await tables.rows<Kept>('select at, by, what, plans from fleet.decisions order by id')
     const { state, reason, wave } = control
-    const stages = await stagesOf(tables, wave)
+    const byState = await stateCountsOf(tables, wave)
     return {
       kind: 'fleet-status' as const,
       fleet: control.name,
@@ -150,7 +155,7 @@ export const readStatus = (database: Database, choice: Choice): Promise<FleetSta
           run,
           group: plan?.group ?? null,
           planId: plan?.id ?? null,
-          doing: doing(member, own, control, stages),
+          doing: doing(member, own, control, byState),
         }
       }),
     }

@@ -160,10 +160,10 @@ const policiesThatDiffer = (facts: Facts, { cilium }: Inventory): Rehearsal['pol
       }))
     : []
 
-type Stage = <T>(name: string, work: () => Promise<T>) => Promise<T | undefined>
+type Attempt = <T>(name: string, work: () => Promise<T>) => Promise<T | undefined>
 
 /** @returns whether the copy was moved */
-async function move(lab: Lab, runArguments: readonly string[], killedIn: string, stage: Stage): Promise<boolean> {
+async function move(lab: Lab, runArguments: readonly string[], killedIn: string, stage: Attempt): Promise<boolean> {
   const killed = await stage(`run, killed in step ${killedIn}`, async () => {
     const { code, stderr } = await lab.run(['migrate', 'run', ...runArguments, '--yes', '-i', lab.inventoryFile], {
       env: { MIGRATE_FAULT_POINT: `task.afterApply:${killedIn}` },
