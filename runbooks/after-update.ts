@@ -8,13 +8,13 @@ import { evidenceBefore, safety, verification } from './shared.ts'
 
 const goal = 'services'
 
-const mending = [builtin('pods-mended'), builtin('nodes-reachable')]
+const mending = [builtin['pods-mended'](), builtin['nodes-reachable']()]
 
 export const afterUpdate = defineRunbook({
   name: 'after-update',
   description: 'Mend what an earlier release of migrate left wrong in a moved cluster',
   phases: () => [
-    phase('checks', 'Checks', [builtin('inventory-complete', { goal }), builtin('cluster-whole', { goal })]),
+    phase('checks', 'Checks', [builtin['inventory-complete']({ goal }), builtin['cluster-whole']({ goal })]),
     evidenceBefore,
     safety,
     phase('mend', 'Mend', mending),

@@ -20,32 +20,32 @@ export const ciliumCrashloopRecovery = defineRunbook({
   name: 'cilium-crashloop-recovery',
   description: "Recover from an incident: Cilium's agents crash and cut their nodes off",
   phases(context) {
-    const flannelRuns = isDone(context, [builtin('flags', { flannel: 'on' })])
+    const flannelRuns = isDone(context, [builtin.flags({ flannel: 'on' })])
     return [
-      phase('checks', 'Checks', [builtin('lifeboat-answers')]),
-      phase('agents', 'Remove the agents', [builtin('cilium-agents')]),
+      phase('checks', 'Checks', [builtin['lifeboat-answers']()]),
+      phase('agents', 'Remove the agents', [builtin['cilium-agents']()]),
       phase('nodes', 'Wait for the nodes', [
-        builtin('nodes-back'),
-        builtin('control-plane-back'),
-        builtin('inventory-complete', { goal }),
-        builtin('k3s-as-expected', { goal }),
-        builtin('rule-sets', { goal }),
+        builtin['nodes-back'](),
+        builtin['control-plane-back'](),
+        builtin['inventory-complete']({ goal }),
+        builtin['k3s-as-expected']({ goal }),
+        builtin['rule-sets']({ goal }),
       ]),
-      phase('safety', 'Safety', [builtin('backup', everyNode), datastoreBackup]),
+      phase('safety', 'Safety', [builtin.backup(everyNode), datastoreBackup]),
       quiet,
-      phase('release', 'Remove the release', [builtin('cilium-release'), builtin('former-guards', everyNode)]),
+      phase('release', 'Remove the release', [builtin['cilium-release'](), builtin['former-guards'](everyNode)]),
       ...(flannelRuns ? [] : stopForFlannel),
-      phase('clean', 'Clean', [builtin('cilium-leftovers', everyNode)]),
+      phase('clean', 'Clean', [builtin['cilium-leftovers'](everyNode)]),
       ...(flannelRuns ? [] : [startWithFlannel]),
       phase('pods', 'Pods back on flannel', [
-        builtin('pods', { to: 'flannel', ...everyNode }),
-        builtin('services-served', everyNode),
+        builtin.pods({ to: 'flannel', ...everyNode }),
+        builtin['services-served'](everyNode),
       ]),
       phase('validate', 'Validate', [
-        builtin('pods-on-flannel'),
-        builtin('unquiet'),
-        builtin('dns-answers'),
-        builtin('what-next'),
+        builtin['pods-on-flannel'](),
+        builtin.unquiet(),
+        builtin['dns-answers'](),
+        builtin['what-next'](),
       ]),
     ]
   },
@@ -53,11 +53,11 @@ export const ciliumCrashloopRecovery = defineRunbook({
   finished: (context) =>
     unsettled(context).length === 0 &&
     isDone(context, [
-      builtin('flags', { flannel: 'on' }),
-      builtin('cilium-agents'),
-      builtin('cilium-release'),
-      builtin('former-guards'),
-      builtin('cilium-leftovers'),
-      builtin('pods', { to: 'flannel' }),
+      builtin.flags({ flannel: 'on' }),
+      builtin['cilium-agents'](),
+      builtin['cilium-release'](),
+      builtin['former-guards'](),
+      builtin['cilium-leftovers'](),
+      builtin.pods({ to: 'flannel' }),
     ]),
 })

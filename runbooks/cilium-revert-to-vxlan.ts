@@ -18,17 +18,17 @@ export const ciliumRevertToVxlan = defineRunbook({
   description: 'Emergency: bring nodes with mixed routing, or a patched ConfigMap, back to a VXLAN tunnel, all at once',
   phases: () => [
     phase('checks', 'Checks', [
-      builtin('inventory-complete', { goal }),
-      builtin('control-plane-whole', { goal }),
-      builtin('flags-known'),
-      builtin('release-fits', { values: 'repaired' }),
-      builtin('nobody-interferes', { goal }),
+      builtin['inventory-complete']({ goal }),
+      builtin['control-plane-whole']({ goal }),
+      builtin['flags-known'](),
+      builtin['release-fits']({ values: 'repaired' }),
+      builtin['nobody-interferes']({ goal }),
     ]),
     evidenceBefore,
     safety,
     quiet,
     ...changeRouting('repaired'),
-    phase('validate', 'Validate', [builtin('unquiet'), verification({ ifOpened: 'warns' })]),
+    phase('validate', 'Validate', [builtin.unquiet(), verification({ ifOpened: 'warns' })]),
   ],
   finished: (context) => isRouted(context, 'repaired'),
 })

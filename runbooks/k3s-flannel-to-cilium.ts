@@ -11,9 +11,9 @@ import { builtin, onRollback } from '../src/library/steps.ts'
 import { evidenceBefore, isMoved, moveChecks, quietBeforeMove, safety, validateMove } from './shared.ts'
 
 const policiesOn = phase('policies', 'Policies on', [
-  builtin('policies-audited'),
-  builtin('policies-on'),
-  builtin('admission-ends'), // remove the labels that allowed Cilium node by node
+  builtin['policies-audited'](),
+  builtin['policies-on'](),
+  builtin['admission-ends'](), // remove the labels that allowed Cilium node by node
 ])
 
 export const staged = [
@@ -22,36 +22,36 @@ export const staged = [
   safety,
   quietBeforeMove,
   phase('stage', 'Stage Cilium beside flannel', [
-    builtin('images'), // pull Cilium's images
-    onRollback('cilium-way-back'),
-    builtin('canary'), // allow Cilium on one node
-    builtin('cilium-beside'), // install it, with no pod on it
-    builtin('canary-healthy'),
-    builtin('cilium-on-the-rest'),
-    builtin('rest-healthy'),
-    builtin('cilium-on-the-lifeboat'),
-    builtin('cilium-carries-nothing'),
-    builtin('cni-portmap'),
-    builtin('cni-seed'), // write its CNI configuration where K3s without flannel looks
+    builtin.images(), // pull Cilium's images
+    onRollback['cilium-way-back'](),
+    builtin.canary(), // allow Cilium on one node
+    builtin['cilium-beside'](), // install it, with no pod on it
+    builtin['canary-healthy'](),
+    builtin['cilium-on-the-rest'](),
+    builtin['rest-healthy'](),
+    builtin['cilium-on-the-lifeboat'](),
+    builtin['cilium-carries-nothing'](),
+    builtin['cni-portmap'](),
+    builtin['cni-seed'](), // write its CNI configuration where K3s without flannel looks
   ]),
   phase('stop', 'Stop K3s', [
-    onRollback('policies-way-back'),
-    onRollback('pods-way-back'),
-    onRollback('reconnect-way-back'),
-    onRollback('cluster-way-back'),
-    builtin('stop-agents'),
-    builtin('stop-servers'),
+    onRollback['policies-way-back'](),
+    onRollback['pods-way-back'](),
+    onRollback['reconnect-way-back'](),
+    onRollback['cluster-way-back'](),
+    builtin['stop-agents'](),
+    builtin['stop-servers'](),
   ]),
-  phase('flags', 'Flags', [builtin('flags')]),
+  phase('flags', 'Flags', [builtin.flags()]),
   phase('start', 'Start K3s', [
-    builtin('start-servers'),
-    builtin('servers-settled'),
-    builtin('start-agents'),
-    builtin('nodes-heard'), // wait for every node's heartbeat
-    builtin('cilium-reconnected'), // restart its agents, which lost the API
+    builtin['start-servers'](),
+    builtin['servers-settled'](),
+    builtin['start-agents'](),
+    builtin['nodes-heard'](), // wait for every node's heartbeat
+    builtin['cilium-reconnected'](), // restart its agents, which lost the API
   ]),
-  phase('pods', 'Move the pods', [onRollback('mixed-way-back'), builtin('kube-router-rules'), builtin('pods')]),
-  phase('clean', 'Clean', [builtin('flannel-rules'), builtin('flannel-files')]),
+  phase('pods', 'Move the pods', [onRollback['mixed-way-back'](), builtin['kube-router-rules'](), builtin.pods()]),
+  phase('clean', 'Clean', [builtin['flannel-rules'](), builtin['flannel-files']()]),
   policiesOn,
   validateMove,
 ]
@@ -61,32 +61,32 @@ const flannelFirst = [
   evidenceBefore,
   safety,
   quietBeforeMove,
-  phase('stage', 'Images', [builtin('images')]),
+  phase('stage', 'Images', [builtin.images()]),
   phase('stop', 'Stop K3s', [
-    onRollback('pods-way-back'),
-    onRollback('cluster-way-back'),
-    builtin('stop-agents'),
-    builtin('stop-servers'),
+    onRollback['pods-way-back'](),
+    onRollback['cluster-way-back'](),
+    builtin['stop-agents'](),
+    builtin['stop-servers'](),
     // While K3s is stopped on rollback too: flannel can't start while cilium_vxlan holds its port.
-    onRollback('cilium-way-back'),
+    onRollback['cilium-way-back'](),
   ]),
-  phase('flags', 'Flags', [builtin('flags'), builtin('cni-portmap')]),
-  phase('clean', 'Clean', [builtin('kube-router-rules'), builtin('flannel-rules'), builtin('flannel-files')]),
+  phase('flags', 'Flags', [builtin.flags(), builtin['cni-portmap']()]),
+  phase('clean', 'Clean', [builtin['kube-router-rules'](), builtin['flannel-rules'](), builtin['flannel-files']()]),
   phase('start', 'Start K3s', [
-    builtin('start-servers'),
-    builtin('servers-settled'),
-    builtin('start-agents'),
-    builtin('nodes-heard', { ready: false }),
+    builtin['start-servers'](),
+    builtin['servers-settled'](),
+    builtin['start-agents'](),
+    builtin['nodes-heard']({ ready: false }),
   ]),
   phase('pods', 'Install Cilium, move the pods', [
-    builtin('canary'),
-    builtin('cilium-carrying'),
-    builtin('canary-healthy', { besideFlannel: false }),
-    builtin('cilium-on-the-rest'),
-    builtin('rest-healthy', { besideFlannel: false }),
-    builtin('cilium-on-the-lifeboat'),
-    builtin('pods', { networks: 'apart' }),
-    builtin('hostport-rules'),
+    builtin.canary(),
+    builtin['cilium-carrying'](),
+    builtin['canary-healthy']({ besideFlannel: false }),
+    builtin['cilium-on-the-rest'](),
+    builtin['rest-healthy']({ besideFlannel: false }),
+    builtin['cilium-on-the-lifeboat'](),
+    builtin.pods({ networks: 'apart' }),
+    builtin['hostport-rules'](),
   ]),
   policiesOn,
   validateMove,

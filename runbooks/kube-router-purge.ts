@@ -14,15 +14,15 @@ export const kubeRouterPurge = defineRunbook({
   description: 'Remove only the rules that kube-router left when it was switched off',
   phases: () => [
     phase('checks', 'Checks', [
-      builtin('inventory-complete', { goal }),
-      builtin('cluster-whole', { goal }),
-      builtin('controller-off'),
-      builtin('rule-sets', { goal }),
+      builtin['inventory-complete']({ goal }),
+      builtin['cluster-whole']({ goal }),
+      builtin['controller-off'](),
+      builtin['rule-sets']({ goal }),
     ]),
     evidenceBefore,
     safety,
-    phase('clean', 'Clean', [builtin('frozen-rules')]),
-    phase('validate', 'Validate', [builtin('frozen-rules-gone'), verification({ ifOpened: 'warns' })]),
+    phase('clean', 'Clean', [builtin['frozen-rules']()]),
+    phase('validate', 'Validate', [builtin['frozen-rules-gone'](), verification({ ifOpened: 'warns' })]),
   ],
-  finished: (context) => isDone(context, [builtin('frozen-rules')]),
+  finished: (context) => isDone(context, [builtin['frozen-rules']()]),
 })

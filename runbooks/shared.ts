@@ -4,104 +4,104 @@ import { builtin, isDone, onRollback } from '../src/library/steps.ts'
 
 /** Only the steps of the cluster's datastore are planned. */
 export const datastoreBackup = [
-  builtin('etcd-snapshot'),
-  builtin('sqlite-backup'),
-  builtin('database-confirmed'),
-  builtin('database-backup'),
+  builtin['etcd-snapshot'](),
+  builtin['sqlite-backup'](),
+  builtin['database-confirmed'](),
+  builtin['database-backup'](),
 ]
 
-export const evidenceBefore = phase('evidence', 'Evidence before', [builtin('evidence-before')])
+export const evidenceBefore = phase('evidence', 'Evidence before', [builtin['evidence-before']()])
 /** Backups, and probes that measure every outage from here on. */
-export const safety = phase('safety', 'Safety', [builtin('backup'), datastoreBackup, builtin('measure')])
+export const safety = phase('safety', 'Safety', [builtin.backup(), datastoreBackup, builtin.measure()])
 /** CronJobs and Flux are suspended until `unquiet`. */
-export const quiet = phase('quiet', 'Quiet', [builtin('quiet')])
+export const quiet = phase('quiet', 'Quiet', [builtin.quiet()])
 
 /** The end of a run that began with `evidenceBefore` and `safety`. */
 export const verification = (options: { ifOpened: 'blocks' | 'warns' }) => [
-  builtin('measured'),
-  builtin('evidence-after'),
-  builtin('connectivity-kept', options),
+  builtin.measured(),
+  builtin['evidence-after'](),
+  builtin['connectivity-kept'](options),
 ]
 
 // From flannel to Cilium
 
 export const moveChecks = ({ besideFlannel }: { besideFlannel: boolean }) => [
-  builtin('inventory-complete'),
-  builtin('cluster-whole'),
-  builtin('k3s-as-expected'),
-  builtin('api-found'),
-  builtin('rule-sets'),
-  builtin('ranges-free', { besideFlannel }),
-  builtin('installer-ready'),
-  builtin('values-fit'),
-  builtin('hosts-fit'),
-  builtin('kernels-fit'),
-  builtin('network-open'),
-  builtin('nobody-interferes'),
-  builtin('pods-can-move'),
-  builtin('policies-same'),
+  builtin['inventory-complete'](),
+  builtin['cluster-whole'](),
+  builtin['k3s-as-expected'](),
+  builtin['api-found'](),
+  builtin['rule-sets'](),
+  builtin['ranges-free']({ besideFlannel }),
+  builtin['installer-ready'](),
+  builtin['values-fit'](),
+  builtin['hosts-fit'](),
+  builtin['kernels-fit'](),
+  builtin['network-open'](),
+  builtin['nobody-interferes'](),
+  builtin['pods-can-move'](),
+  builtin['policies-same'](),
 ]
 
 export const quietBeforeMove = phase('quiet', 'Quiet', [
-  onRollback('services-way-back'),
-  builtin('quiet'),
-  builtin('policies-corrected'),
+  onRollback['services-way-back'](),
+  builtin.quiet(),
+  builtin['policies-corrected'](),
 ])
 
 export const validateMove = phase('validate', 'Validate', [
-  builtin('pods-carried'),
-  builtin('leftovers-gone'),
-  builtin('unquiet'),
+  builtin['pods-carried'](),
+  builtin['leftovers-gone'](),
+  builtin.unquiet(),
   verification({ ifOpened: 'blocks' }),
 ])
 
 /** Whether a cluster has moved, all at once or node by node. */
 export const isMoved = (context: RunbookContext): boolean =>
   isDone(context, [
-    builtin('flags'),
-    builtin('policies-on'),
-    builtin('pods'),
-    builtin('kube-router-rules'),
-    builtin('flannel-rules'),
-    builtin('flannel-files'),
-    builtin('admission-ends'),
+    builtin.flags(),
+    builtin['policies-on'](),
+    builtin.pods(),
+    builtin['kube-router-rules'](),
+    builtin['flannel-rules'](),
+    builtin['flannel-files'](),
+    builtin['admission-ends'](),
   ])
 
 // From Cilium to flannel
 
 export const stopForFlannel = [
-  phase('stop', 'Stop K3s', [builtin('stop-agents', { flannel: 'on' }), builtin('stop-servers', { flannel: 'on' })]),
-  phase('flags', 'Flags', [builtin('flags', { flannel: 'on' })]),
+  phase('stop', 'Stop K3s', [builtin['stop-agents']({ flannel: 'on' }), builtin['stop-servers']({ flannel: 'on' })]),
+  phase('flags', 'Flags', [builtin.flags({ flannel: 'on' })]),
 ]
 
 export const startWithFlannel = phase('start', 'Start K3s', [
-  builtin('start-servers', { flannel: 'on' }),
-  builtin('servers-settled', { flannel: 'on' }),
-  builtin('start-agents', { flannel: 'on' }),
-  builtin('nodes-heard', { flannel: 'on' }),
+  builtin['start-servers']({ flannel: 'on' }),
+  builtin['servers-settled']({ flannel: 'on' }),
+  builtin['start-agents']({ flannel: 'on' }),
+  builtin['nodes-heard']({ flannel: 'on' }),
 ])
 
 // From kube-proxy to Cilium
 
 /** `again`: an earlier step of the run has edited K3s' flags. */
 export const restartWithoutKubeProxy = ({ again }: { again: boolean }) => [
-  onRollback('kube-proxy-off-agents-back'),
-  onRollback('kube-proxy-off-servers-back'),
-  builtin('kube-proxy-off-flags', { again }),
-  builtin('kube-proxy-off-servers'),
-  builtin('kube-proxy-off-agents'),
+  onRollback['kube-proxy-off-agents-back'](),
+  onRollback['kube-proxy-off-servers-back'](),
+  builtin['kube-proxy-off-flags']({ again }),
+  builtin['kube-proxy-off-servers'](),
+  builtin['kube-proxy-off-agents'](),
 ]
 
-export const kubeProxyGone = [builtin('kube-proxy-rules'), builtin('kube-proxy-gone')]
+export const kubeProxyGone = [builtin['kube-proxy-rules'](), builtin['kube-proxy-gone']()]
 
 // From one routing mode to another
 
 export const changeRouting = (values: 'native' | 'tunnel' | 'repaired') => [
   phase('routing', 'Change the routing', [
-    onRollback('agents-way-back', { values }),
-    builtin('routing-values', { values }),
-    builtin('agents', { values }),
-    builtin('strategy', { values }),
+    onRollback['agents-way-back']({ values }),
+    builtin['routing-values']({ values }),
+    builtin.agents({ values }),
+    builtin.strategy({ values }),
   ]),
-  phase('proof', 'Check the routing', [builtin('routing-in-force', { values })]),
+  phase('proof', 'Check the routing', [builtin['routing-in-force']({ values })]),
 ]

@@ -13,13 +13,13 @@ export const stuckPods = defineRunbook({
   description: 'Free pods and namespaces that are stuck after an incident',
   phases: () => [
     phase('checks', 'Checks', [
-      builtin('api-answers'),
-      builtin('inventory-complete', { goal: 'stuck' }),
-      builtin('left-alone'),
+      builtin['api-answers'](),
+      builtin['inventory-complete']({ goal: 'stuck' }),
+      builtin['left-alone'](),
     ]),
-    phase('pods', 'Pods', [builtin('stuck-sandboxes'), builtin('stuck-pods'), builtin('stuck-bare-pods')]),
-    phase('namespaces', 'Namespaces', [builtin('stuck-finalizers'), builtin('stuck-namespaces')]),
-    phase('validate', 'Validate', [builtin('still-stuck')]),
+    phase('pods', 'Pods', [builtin['stuck-sandboxes'](), builtin['stuck-pods'](), builtin['stuck-bare-pods']()]),
+    phase('namespaces', 'Namespaces', [builtin['stuck-finalizers'](), builtin['stuck-namespaces']()]),
+    phase('validate', 'Validate', [builtin['still-stuck']()]),
   ],
   finished: isNothingStuck,
 })

@@ -13,12 +13,12 @@ const goal = 'services'
 
 const withCilium = [
   phase('checks', 'Checks', [
-    builtin('inventory-complete', { goal }),
-    builtin('cluster-whole', { goal }),
-    builtin('k3s-as-expected', { goal }),
-    builtin('nobody-interferes', { goal }),
-    builtin('agents-can-start'),
-    builtin('values-fit'),
+    builtin['inventory-complete']({ goal }),
+    builtin['cluster-whole']({ goal }),
+    builtin['k3s-as-expected']({ goal }),
+    builtin['nobody-interferes']({ goal }),
+    builtin['agents-can-start'](),
+    builtin['values-fit'](),
   ]),
   evidenceBefore,
   safety,
@@ -26,70 +26,70 @@ const withCilium = [
 
 /** At the end of these phases, with or without the move. */
 const added: Record<string, Step[]> = {
-  checks: [builtin('stages-fit'), builtin('addresses-can-move')],
-  safety: [builtin('stage-images')],
+  checks: [builtin['stages-fit'](), builtin['addresses-can-move']()],
+  safety: [builtin['stage-images']()],
 }
 
 /** Cilium announces while MetalLB still gives the addresses, so that neither has to start while nobody announces. */
 const fromMetalLb = [
-  builtin('addresses-marked'),
-  builtin('addresses-ready'),
-  builtin('addresses-announced'),
-  builtin('metallb-off'),
-  builtin('addresses-claimed'),
-  builtin('address-pools'),
+  builtin['addresses-marked'](),
+  builtin['addresses-ready'](),
+  builtin['addresses-announced'](),
+  builtin['metallb-off'](),
+  builtin['addresses-claimed'](),
+  builtin['address-pools'](),
 ]
 
 /** Cilium announces last: until it has its pool, the Services have the addresses of the nodes. */
 const fromServiceLb = [
-  builtin('addresses-ready'),
-  builtin('servicelb-off-kept'),
-  onRollback('servicelb-off-servers-back'),
-  builtin('servicelb-off-flags'),
-  builtin('servicelb-off-servers'),
-  builtin('servicelb-off-released'),
-  builtin('addresses-marked'),
-  builtin('addresses-claimed'),
-  builtin('address-pools'),
-  builtin('addresses-announced'),
+  builtin['addresses-ready'](),
+  builtin['servicelb-off-kept'](),
+  onRollback['servicelb-off-servers-back'](),
+  builtin['servicelb-off-flags'](),
+  builtin['servicelb-off-servers'](),
+  builtin['servicelb-off-released'](),
+  builtin['addresses-marked'](),
+  builtin['addresses-claimed'](),
+  builtin['address-pools'](),
+  builtin['addresses-announced'](),
 ]
 
 function phaseOf(stage: Stage, context: RunbookContext, hasMoved: boolean) {
   const title = `Stage ${stage.id}: ${stage.title}${stage.isProved ? '' : ' (not proved)'}`
   if (stage.id === 'move')
-    return phase('move', title, [builtin('pods-carried'), builtin('leftovers-gone'), builtin('stage', { stage })])
+    return phase('move', title, [builtin['pods-carried'](), builtin['leftovers-gone'](), builtin.stage({ stage })])
   const addresses = stage.takesOver ? { MetalLB: fromMetalLb, ServiceLB: fromServiceLb }[stage.takesOver] : []
   if (stage.id === 'addresses' && isDeepStrictEqual(stage.before, stage.values))
-    return phase(stage.id, title, [addresses, builtin('stage', { stage })])
+    return phase(stage.id, title, [addresses, builtin.stage({ stage })])
   const waves = wavesOf(context, stage)
   const only = (id: string, ...steps: Step[]) => (stage.id === id ? steps : [])
   return phase(stage.id, title, [
-    only('masquerading', builtin('stage-rule-added', { stage })),
-    only('native-routing', onRollback('stage-routes-gone', { stage })),
-    onRollback('stage-portmap-back', { stage }),
-    onRollback('stage-sysctls-back', { stage }),
-    onRollback('stage-agents-back', { stage }),
-    only('native-routing', onRollback('stage-routes-copied', { stage })),
-    only('services', onRollback('stage-devices-freed', { stage })),
-    builtin('stage-values', { stage }),
-    builtin('stage-operator', { stage }),
+    only('masquerading', builtin['stage-rule-added']({ stage })),
+    only('native-routing', onRollback['stage-routes-gone']({ stage })),
+    onRollback['stage-portmap-back']({ stage }),
+    onRollback['stage-sysctls-back']({ stage }),
+    onRollback['stage-agents-back']({ stage }),
+    only('native-routing', onRollback['stage-routes-copied']({ stage })),
+    only('services', onRollback['stage-devices-freed']({ stage })),
+    builtin['stage-values']({ stage }),
+    builtin['stage-operator']({ stage }),
     waves.map((wave) => [
-      builtin('stage-agents', { stage, wave }),
+      builtin['stage-agents']({ stage, wave }),
       // After the last wave, verify follows. But kube-proxy goes only if Cilium serves on every node.
-      wave !== waves.at(-1) || stage.id === 'services' ? builtin('stage-served', { stage, wave }) : [],
+      wave !== waves.at(-1) || stage.id === 'services' ? builtin['stage-served']({ stage, wave }) : [],
     ]),
     only(
       'services',
-      builtin('kube-proxy-off-kept'),
+      builtin['kube-proxy-off-kept'](),
       restartWithoutKubeProxy({ again: hasMoved }),
-      builtin('kube-proxy-off-released'),
+      builtin['kube-proxy-off-released'](),
       kubeProxyGone,
     ),
-    only('masquerading', builtin('stage-rule-gone', { stage })),
-    builtin('stage-portmap', { stage }),
-    builtin('stage-strategy', { stage }),
+    only('masquerading', builtin['stage-rule-gone']({ stage })),
+    builtin['stage-portmap']({ stage }),
+    builtin['stage-strategy']({ stage }),
     addresses,
-    builtin('stage', { stage }),
+    builtin.stage({ stage }),
   ])
 }
 
@@ -109,7 +109,7 @@ export const yourCilium = defineRunbook({
         ...(!isQuiet && at === (moves ? 1 : 0) ? [quiet] : []),
         phaseOf(stage, context, moves),
       ]),
-      phase('validate', 'Validate', [builtin('unquiet'), builtin('measured'), builtin('evidence-after')]),
+      phase('validate', 'Validate', [builtin.unquiet(), builtin.measured(), builtin['evidence-after']()]),
     ]
   },
   finished: (context) => stagesOf(context).length === 0,

@@ -67,40 +67,44 @@ export const tables = [
 
 const declarations = new Map(tables.flatMap((table: StepTable) => Object.entries(table)))
 
-type Table = (typeof tables)[number]
-type IdOf<One> = One extends unknown ? keyof One : never
-type Id = IdOf<Table>
-type Declared<Name extends Id> = Extract<Table, Record<Name, unknown>>[Name]
+type Merged<List> = List extends readonly [infer First, ...infer Rest] ? First & Merged<Rest> : unknown
+type Declared = Merged<typeof tables>
+type Id = keyof Declared
 
 type BodyOf<One> = One extends { body(given: never): infer Body } | ((context: never) => infer Body) ? Body : One
-type RollbackId = { [Name in Id]: BodyOf<Declared<Name>> extends RollbackBody ? Name : never }[Id]
+type RollbackId = { [Name in Id]: BodyOf<Declared[Name]> extends RollbackBody ? Name : never }[Id]
 
 /** Options may be left out when all have a default. */
-type Options<Name extends Id> =
-  Declared<Name> extends { options: infer Schema extends z.ZodType }
-    ? object extends z.input<Schema>
-      ? [options?: z.input<Schema>]
-      : [options: z.input<Schema>]
-    : []
+type Options<Name extends Id> = Declared[Name] extends { options: infer Schema extends z.ZodType }
+  ? object extends z.input<Schema>
+    ? [options?: z.input<Schema>]
+    : [options: z.input<Schema>]
+  : []
 
 /** It takes what it needs from the runbook's context. */
 export type BuiltinStep = (context: StepContext) => Change | Gate | Recording
 
-/**
- * One of our steps or checks. docs/steps.md lists them.
- * @throws InputError for an id or an option that does not exist
- */
-export const builtin = <Name extends Exclude<Id, RollbackId>>(id: Name, ...[options]: Options<Name>): BuiltinStep =>
-  named('builtin', id, options)
+/** Mapped over the tables' own keys, so that an editor's "go to definition" leads from an id to its declaration. */
+type ById = { readonly [Name in keyof Declared]: (...options: Options<Name>) => BuiltinStep }
 
-/**
- * One of our steps that act only on rollback. A rollback goes from the bottom to the top, and runs it when it passes this place.
- * @throws InputError for an id or an option that does not exist
- */
-export const onRollback = <Name extends RollbackId>(id: Name, ...[options]: Options<Name>): BuiltinStep =>
-  named('onRollback', id, options)
+/** `steps['stop-agents'](options)`, or `steps('stop-agents', options)`. A wrong option throws InputError. */
+type Steps<Ids extends Id> = Pick<ById, Ids> & (<Name extends Ids>(id: Name, ...options: Options<Name>) => BuiltinStep)
 
-function named(caller: 'builtin' | 'onRollback', id: string, given: unknown): BuiltinStep {
+type Caller = 'builtin' | 'onRollback'
+
+function stepsFor<Ids extends Id>(caller: Caller): Steps<Ids> {
+  const make = (id: string, options: unknown): BuiltinStep => named(caller, id, options)
+  const byId = declarations.keys().map((id) => [id, (options: unknown) => make(id, options)])
+  return Object.assign(make, Object.fromEntries(byId))
+}
+
+/** Our steps and checks. docs/steps.md lists them. */
+export const builtin: Steps<Exclude<Id, RollbackId>> = stepsFor('builtin')
+
+/** Our steps that act only on rollback. A rollback goes from the bottom to the top, and runs each when it passes its place. */
+export const onRollback: Steps<RollbackId> = stepsFor('onRollback')
+
+function named(caller: Caller, id: string, given: unknown): BuiltinStep {
   const place = placeOf()
   const declaration = declarations.get(id)
   if (declaration === undefined)

@@ -18,7 +18,7 @@ test('no two steps have the same id', () => {
 test('a search for an id finds its line in a runbook', () => {
   const files = globSync(fileURLToPath(new URL('../../runbooks/*.ts', import.meta.url)))
   const text = files.map((file) => readFileSync(file, 'utf8')).join('')
-  expect(ids.filter((id) => !new RegExp(`(builtin|onRollback)\\('${id}'`).test(text))).toEqual([])
+  expect(ids.filter((id) => !new RegExp(`(builtin|onRollback)(\\['${id}'\\]|\\.${id})\\(`).test(text))).toEqual([])
 })
 
 test('a step of a wave has its number, and only its nodes', () => {
