@@ -10,7 +10,6 @@ import type { Evidence } from '../evidence/baseline/evidence.ts'
 import { verification, verifiedFamilies } from '../evidence/diagnosis/verification.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { compareEvidence } from '../report/evidence-counts.ts'
-import { withFindingIds } from '../report/finding-ids.ts'
 import type { Verified } from '../report/json-reports.ts'
 import { verifyText } from '../report/verify-text.ts'
 import { verifyRun } from '../run/verify.ts'
@@ -32,7 +31,7 @@ export async function verify(flags: Flags, self: Command): Promise<void> {
     ? await againstBaseline(inventory, options, flags, baseline)
     : await againstRun(inventory, options)
   const { json, terminal } = options
-  process.stdout.write(json ? printedJson(withFindingIds(verified)) : `${verifyText(verified, terminal).join('\n')}\n`)
+  process.stdout.write(json ? printedJson(verified) : `${verifyText(verified, terminal).join('\n')}\n`)
   process.exitCode = exitCodeOf(verified)
 }
 
@@ -103,7 +102,7 @@ export async function verifyAfterWatching(
     return verification(inventory, before.facts, await reader.read(families, 'all', known), options)
   } catch (error) {
     if (!(error instanceof FailedError)) throw error
-    const notTested = about('the cluster works at the end of the watch').unknown(
+    const notTested = about('state-tested', 'the cluster works at the end of the watch').unknown(
       `not tested: ${error.message}`,
       'when it answers, run migrate verify again',
     )

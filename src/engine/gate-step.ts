@@ -82,7 +82,7 @@ async function read<Facts, World>(
     if (!(error instanceof MigrateError) || ends) throw error
     const { host } = error.context
     const target = host === undefined ? {} : { target: host }
-    return { level: 'unknown', title: 'the facts can be read', detail: messageOf(error), ...target }
+    return { id: 'facts-read', title: 'the facts can be read', level: 'unknown', detail: messageOf(error), ...target }
   }
 }
 

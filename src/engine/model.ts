@@ -142,6 +142,8 @@ export type Level = 'fine' | 'warns' | 'blocks' | 'unknown'
 
 /** What a check found. Something that could not be checked is `unknown` and says why, never `fine`. */
 export interface Finding {
+  /** Names the check, in every release. Absent only in what 0.7.0 and earlier stored. */
+  id?: string
   level: Level
   title: string
   target?: Target

@@ -21,12 +21,18 @@ const writer = { format: z.int().positive().exactOptional(), toolVersion: z.stri
 
 /** A Finding as files hold it. */
 export const findingSchema = z.strictObject({
+  id: z.string().exactOptional(),
   level: z.enum(['fine', 'warns', 'blocks', 'unknown']),
   title: z.string(),
   target: z.string().exactOptional(),
   detail: z.string(),
   fix: z.string().exactOptional(),
   atWorst: z.literal('warns').exactOptional(),
+})
+
+/** A Finding as `--json` prints it. */
+export const printedFindingSchema = findingSchema.omit({ id: true }).extend({
+  id: z.string().describe('Names the check. It stays the same in later releases; the title may change.'),
 })
 
 export const undoSchema: z.ZodType<UndoNote> = z.union([

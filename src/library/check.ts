@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { FailedError } from '../base/errors.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
-import { about } from '../cluster/steps/finding.ts'
+import { about, otherId } from '../cluster/steps/finding.ts'
 import { CLUSTER, type Finding, type GateStep, type Target } from '../engine/model.ts'
 import { type Asking, answerOf, familyOf } from './answers.ts'
 import { id, isFunction, parseDefinition, text } from './definition.ts'
@@ -62,7 +62,7 @@ export function check(definition: CheckDefinition): Step {
   const targets = (facts: Facts): Target[] => targetsOf(on, facts, place)
   const finding = (facts: Facts, target: Target): Finding => {
     const problem = answerOf(facts, id, target)
-    const here = about(title, target === CLUSTER ? undefined : target)
+    const here = about(otherId, title).on(target === CLUSTER ? undefined : target)
     return problem === null ? here.fine('the check passed') : here.blocks(String(problem), fix)
   }
   const made: GateStep<Facts> & Asking = {

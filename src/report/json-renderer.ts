@@ -1,7 +1,8 @@
 import { z } from 'zod'
 import { printedJson } from '../base/visible.ts'
+import { otherId } from '../cluster/steps/finding.ts'
 import type { EngineEvent } from '../engine/operator.ts'
-import { printedFindingSchema, withFindingIds } from './finding-ids.ts'
+import { printedFindingSchema } from '../engine/records.ts'
 import type { Now, Renderer } from './renderer.ts'
 
 const stepId = z.string()
@@ -90,7 +91,8 @@ function lean(event: EngineEvent): object {
       return { kind: event.kind, stepId: event.step.stepId }
     case 'gate-waiting':
     case 'gate-passed':
-      return withFindingIds(event)
+      // A person's runbook may make findings without ids, and a line that its schema refuses would end the run.
+      return { ...event, findings: event.findings.map((finding) => ({ id: otherId, ...finding })) }
     default:
       return event
   }

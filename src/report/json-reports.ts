@@ -2,12 +2,12 @@ import { z } from 'zod'
 import { printedJson } from '../base/visible.ts'
 import { attemptClasses } from '../cluster/probes/facts.ts'
 import { type Finding, isBlocking } from '../engine/model.ts'
+import { printedFindingSchema } from '../engine/records.ts'
 import { pairVerdicts } from '../evidence/baseline/compare-pairs.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
 import { evidenceSchema, pairSorts } from '../evidence/baseline/evidence.ts'
 import type { Diagnoses } from '../evidence/diagnosis/diagnose.ts'
 import { diagnosisSchema } from '../evidence/diagnosis/diagnosis.ts'
-import { printedFindingSchema, withFindingIds } from './finding-ids.ts'
 
 /**
  * What `migrate baseline --json` prints, on one line. The file has the content of `evidence`. See schema/baseline.json.
@@ -60,9 +60,11 @@ export const preflightSchema = z
   })
   .describe('Pre-flight of migrate')
 
-export function preflightJson(cluster: string, findings: readonly Finding[]): z.infer<typeof preflightSchema> {
+type WithFindings<Schema> = Omit<z.infer<Schema>, 'findings'> & { findings: readonly Finding[] }
+
+export function preflightJson(cluster: string, findings: readonly Finding[]): WithFindings<typeof preflightSchema> {
   const blocked = findings.some(isBlocking)
-  return { kind: 'preflight', format: 1, cluster, blocked, ...withFindingIds({ findings }) }
+  return { kind: 'preflight', format: 1, cluster, blocked, findings }
 }
 
 const milliseconds = z.number()
@@ -161,5 +163,4 @@ export const verifiedSchema = z.object({
     })
     .nullable(),
 })
-/** Findings get their ids when they are printed. */
-export type Verified = Omit<z.infer<typeof verifiedSchema>, 'findings'> & { findings: Finding[] }
+export type Verified = WithFindings<typeof verifiedSchema>

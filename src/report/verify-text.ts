@@ -13,7 +13,7 @@ import { type Cell, paragraph, table } from './table.ts'
 /** What `migrate verify` prints. */
 export function verifyText(verified: Verified, options: { colour: boolean; width: number }): string[] {
   const { findings, evidence, compared, watched } = verified
-  const isTrial = findings.some(({ title }) => title === trialFinding.title)
+  const isTrial = findings.some(({ id }) => id === trialFinding.id)
   const found = findingsText(findings, { ...options, verbose: true, afterRun: true })
   return [
     ...paragraph(headOf(verified), options.width),

@@ -66,6 +66,9 @@ export function planAgain(
     // These facts never came from a cluster.
     throw new InputError(`no plan can be made from the facts in ${path}: ${messageOf(error)}`, { next }, error)
   }
+  // Up to 0.7.0, findings were stored without ids. Approvals and journals have the digest of the plan as it was stored.
+  if (plan.findings.every(({ id }) => id === undefined))
+    again = { ...again, findings: again.findings.map(({ id: _, ...finding }) => finding) }
   const different = differences(asJson(plan), asJson(again))
   const [first] = different
   if (first === undefined) return { plan: again, facts: known }

@@ -5,7 +5,6 @@ import { join } from 'node:path'
 import { afterAll, describe, expect, test } from 'vitest'
 import type { Plan } from '../../src/engine/model.ts'
 import { readPlanFile } from '../../src/engine/plan-file.ts'
-import { withFindingIds } from '../../src/report/finding-ids.ts'
 import { someFacts } from '../support/some-facts.ts'
 
 const main = new URL('../../src/cli/main.js', import.meta.url).pathname
@@ -28,7 +27,7 @@ describe('planning offline, from a facts file', () => {
     const file = join(folder, 'plan.json')
     const printed: Plan = JSON.parse(plan('--json', '-o', file))
     const kept = await readPlanFile(file)
-    expect(withFindingIds(kept.plan)).toEqual(printed)
+    expect(kept.plan).toEqual(printed)
     expect(kept.facts).toEqual(JSON.parse(readFileSync(facts, 'utf8')))
     expect(statSync(file).mode & 0o777).toBe(0o600)
     const shown = execFileSync(process.execPath, [main, 'plan', '-i', lab, '--show', file, '--json'], {

@@ -1,24 +1,17 @@
-import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
-import { findingId, titlesById } from '../../src/report/finding-ids.ts'
+import { idOfFormerTitle, titlesById } from '../../src/report/former-titles.ts'
 import { unpack } from '../stored/samples.ts'
-import { titlesIn } from './finding-titles.ts'
+import { findingsInSource } from './findings.ts'
 
-const advice =
-  'Add each to src/report/finding-ids.ts: a changed title to the id of its check, a new check with a new id'
-
-test('every title in the source has an id', () => {
-  const titles = titlesIn(fileURLToPath(new URL('../..', import.meta.url)))
-  expect(titles.length).toBeGreaterThan(100)
-  expect(
-    titles.filter((title) => findingId(title) === 'other'),
-    advice,
-  ).toEqual([])
+test('a check has the id that earlier releases gave to its title', () => {
+  const known = findingsInSource().filter(({ title }) => idOfFormerTitle(title) !== 'other')
+  expect(known.length).toBeGreaterThan(100)
+  expect(known.filter(({ id, title }) => id !== idOfFormerTitle(title))).toEqual([])
 })
 
 test('no title is taken by another id, whatever is filled in', () => {
   for (const [id, titles] of Object.entries(titlesById))
-    for (const title of titles) expect(findingId(title.replaceAll('*', '10.0.0.0/8')), title).toBe(id)
+    for (const title of titles) expect(idOfFormerTitle(title.replaceAll('*', '10.0.0.0/8')), title).toBe(id)
 })
 
 test('--json gives an id to every finding of a stored plan, and of a new one', async () => {
@@ -31,6 +24,6 @@ test('--json gives an id to every finding of a stored plan, and of a new one', a
       (await sample.migrate('plan', '--json', ...args)).stdout,
     ).findings
     expect(findings.map(({ id }) => id)).toContain('kernel-version')
-    expect([...new Set(findings.filter(({ id }) => id === 'other').map(({ title }) => title))], advice).toEqual([])
+    expect([...new Set(findings.filter(({ id }) => id === 'other').map(({ title }) => title))]).toEqual([])
   }
 })

@@ -13,12 +13,13 @@ import * as library from '../../src/index.ts'
 import { inventorySchema } from '../../src/inventory/schema.ts'
 import { tables } from '../../src/library/builtin.ts'
 import * as steps from '../../src/library/steps.ts'
-import { titlesById } from '../../src/report/finding-ids.ts'
+import { titlesById } from '../../src/report/former-titles.ts'
 import { eventKinds, eventLineSchema } from '../../src/report/json-renderer.ts'
 import { jsonSchemas } from '../../src/report/write-json-schemas.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { unpack } from '../stored/samples.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
+import { findingsInSource } from './findings.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 const heldFile = new URL('./held.txt', import.meta.url)
@@ -169,6 +170,7 @@ export async function parts(): Promise<string[]> {
     ...keysOf(planSchema).map((key) => `json plan ${key}`),
     ...eventKinds.flatMap((kind) => keysOf(eventLineSchema(kind)).map((key) => `json ${kind} ${key}`)),
     ...Object.entries(titlesById).flatMap(([id, titles]) => titles.map((title) => `finding ${id} ${title}`)),
+    ...findingsInSource().map(({ id }) => `finding ${id}`),
     ...shortAnswers(),
     ...(await printedParts()),
   ]

@@ -65,7 +65,8 @@ test('no line is wider than the terminal', () => {
 })
 
 test('the JSON is of its schema, and says whether a run would be refused', () => {
-  expect(preflightSchema.parse(JSON.parse(JSON.stringify(preflightJson('home', findings))))).toMatchObject({
+  const named = findings.map((one) => ({ id: 'some-check', ...one }))
+  expect(preflightSchema.parse(JSON.parse(JSON.stringify(preflightJson('home', named))))).toMatchObject({
     blocked: true,
   })
   expect(preflightJson('home', findings.slice(0, 5)).blocked).toBe(false)

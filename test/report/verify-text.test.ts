@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
 import { comparePeriods } from '../../src/evidence/baseline/compare-periods.ts'
-import { withFindingIds } from '../../src/report/finding-ids.ts'
 import { type Verified, verifiedSchema } from '../../src/report/json-reports.ts'
 import { verifyTable, verifyText } from '../../src/report/verify-text.ts'
 import { someEvidence, someSeries } from '../evidence/baseline/some-evidence.ts'
@@ -24,7 +23,7 @@ const verified = (now: [id: string, text: string, allowed?: boolean][]): Verifie
     kind: 'verify',
     against: { baseline: '/tmp/before.json', fromMs: 0, untilMs: 120_000 },
     watched: { fromMs: 0, untilMs: 60_000, file: '/tmp/after.json' },
-    findings: [{ level: 'fine', title: 'host ports forward to their pods', detail: '3 of 3' }],
+    findings: [{ id: 'some-check', level: 'fine', title: 'host ports forward to their pods', detail: '3 of 3' }],
     evidence,
     compared: comparePeriods(before, after),
   }
@@ -66,7 +65,7 @@ test('names of pods cannot control the terminal, and lines fit its width', () =>
 })
 
 test('--json is what its schema says', () => {
-  const one = withFindingIds(verified([['edge/cli>shop/web', ok]]))
+  const one = verified([['edge/cli>shop/web', ok]])
   expect(verifiedSchema.parse(JSON.parse(JSON.stringify(one)))).toEqual(JSON.parse(JSON.stringify(one)))
 })
 

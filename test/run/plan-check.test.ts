@@ -39,10 +39,16 @@ test('an unchanged file gives the same plan', () => {
   expect(read(() => {}).plan).toEqual(plan)
 })
 
+test('a plan that was stored without the ids of its findings passes, and keeps its digest', () => {
+  const findings = plan.findings.map(({ id: _, ...finding }) => finding)
+  expect(digestOf(read((file) => Object.assign(file.plan, { findings })).plan)).toBe(digestOf({ ...plan, findings }))
+})
+
 describe('a plan file that shows one thing and does another is refused', () => {
   test.each<[string, (file: { plan: Plan; facts: Facts }) => void]>([
     ['without the snapshot', ({ plan }) => void plan.steps.splice(plan.steps.indexOf(step(plan, 'etcd-snapshot')), 1)],
     ['with steps in another order', ({ plan }) => void plan.steps.reverse()],
+    ['with another id of a finding', ({ plan }) => Object.assign(plan.findings[0], { id: 'clocks' })],
     ['without its findings', ({ plan }) => void plan.findings.splice(0)],
     ['with a target that is not compared', ({ plan }) => Object.assign(step(plan, 'flags'), { unread: ['s1'] })],
     [

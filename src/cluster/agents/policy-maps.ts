@@ -90,7 +90,7 @@ export async function settlePolicyMaps(world: World, task: TaskContext, among?: 
 
 /** Whether the kernel enforces what Cilium's agents say, as far as rules for every port go. */
 export function policyMapsFinding(facts: Facts): Finding {
-  const here = about("the kernel has the agents' policies")
+  const here = about('policy-maps', "the kernel has the agents' policies")
   const nodes = facts.kube.cilium.agents.map(({ node }) => node)
   if (nodes.length === 0) return here.fine('Cilium does not run')
   const problem = problemOf(facts, nodes)

@@ -7,7 +7,7 @@ import type { CiliumSettings } from '../../inventory/schema.ts'
 import { isValues } from '../../inventory/values-file/wanted.ts'
 import { whereIs } from '../stages/checks.ts'
 import type { StepContext } from '../steps/declare.ts'
-import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
+import { about, type Check, firstFew, orFine, readAgain } from '../steps/finding.ts'
 import { ownValues } from '../values/ends.ts'
 import { isOn, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
@@ -87,7 +87,7 @@ function chartAccepts(context: StepContext, sets: readonly ValueSet[], retired: 
     inventory: { cilium },
     facts,
   } = context
-  const here = about("Cilium's chart accepts the values of every stage")
+  const here = about('values-chart', "Cilium's chart accepts the values of every stage")
   if (sets.some(({ rendering }) => rendering === undefined)) {
     const problems = facts.chart?.problems ?? []
     const fix =
@@ -114,8 +114,8 @@ function chartAccepts(context: StepContext, sets: readonly ValueSet[], retired: 
   })
 }
 
-const findingOf = (title: string, context: StepContext, { path, level, what, instead }: Problem): Finding =>
-  about(title)[level](`${whereIs(context, path)}: ${path} ${what}`, instead)
+const findingOf = (check: Check, context: StepContext, { path, level, what, instead }: Problem): Finding =>
+  check[level](`${whereIs(context, path)}: ${path} ${what}`, instead)
 
 /** @param reported the retired keys that the chart has not refused by itself */
 function keysRead(
@@ -125,7 +125,7 @@ function keysRead(
   retired: readonly Problem[],
 ): Finding[] {
   const { cilium } = context.inventory
-  const title = "Cilium's chart reads every key of your values"
+  const check = about('values-keys', "Cilium's chart reads every key of your values")
   const own = ownValues(context)
   const isRetired = (path: string) => retired.some((one) => `${one.path}.`.startsWith(`${path}.`))
   const unread = (last.rendering?.unread ?? [])
@@ -142,21 +142,18 @@ function keysRead(
   if (keys.length > 0 && keys.every((key) => unread.some(({ path }) => path === key))) {
     const detail = `${whereIs(context, keys[0] ?? '')}: the chart has none of this file's keys: ${firstFew(keys)}`
     return [
-      about(title).blocks(
-        detail,
-        "name a file with Cilium's values as cilium.valuesFile. docs/values.md lists the kinds",
-      ),
+      check.blocks(detail, "name a file with Cilium's values as cilium.valuesFile. docs/values.md lists the kinds"),
     ]
   }
-  const found = [...reported, ...unread].map((problem) => findingOf(title, context, problem))
-  return last.rendering === undefined ? found : orFine(found, title, 'yes')
+  const found = [...reported, ...unread].map((problem) => findingOf(check, context, problem))
+  return last.rendering === undefined ? found : orFine(found, check, 'yes')
 }
 
 /** One finding for each key. What only a stage on the way breaks says so. */
 function brokenIn(
   context: StepContext,
   sets: readonly ValueSet[],
-  title: string,
+  check: Check,
   judge: (set: ValueSet) => Problem[],
 ): Finding[] {
   const own = ownValues(context)
@@ -171,8 +168,8 @@ function brokenIn(
   )
   const first = found.filter(({ path }, at) => found.findIndex((other) => other.path === path) === at)
   return orFine(
-    first.map((problem) => findingOf(title, context, problem)),
-    title,
+    first.map((problem) => findingOf(check, context, problem)),
+    check,
     'no conflict is known',
   )
 }
@@ -186,7 +183,7 @@ function askedFor(kind: string, own: Values): [path: string | undefined, fix: st
 }
 
 function kindsServed(context: StepContext, sets: readonly ValueSet[]): Finding[] {
-  const here = about('the cluster has the CRDs that your values need')
+  const here = about('values-crds', 'the cluster has the CRDs that your values need')
   const served = context.facts.chart?.apiVersions
   const isMissing = (apiVersion: string) => served?.includes(apiVersion) !== true
   const own = ownValues(context)
@@ -214,7 +211,7 @@ function kindsServed(context: StepContext, sets: readonly ValueSet[]): Finding[]
 /** Whether Flux, Argo CD or K3s would take this release over as it is. */
 function releaseSame({ wanted }: CiliumSettings, version: string): Finding[] {
   if (wanted === undefined) return []
-  const here = about('your file describes the release that is installed')
+  const here = about('values-release', 'your file describes the release that is installed')
   const { version: range, name, namespace } = wanted.release
   const at = ({ line }: { line: number }) => `${wanted.file}:${line}`
   const second = (what: string, stated: typeof name, ours: string) =>
@@ -266,9 +263,14 @@ export function valuesFit(context: StepContext): Finding[] {
     ...releaseSame(cilium, last.version),
     ...ofChart,
     ...keysRead(context, last, unreported, retired),
-    ...(isUnclear ? [] : brokenIn(context, sets, "Cilium's agents work with your values", ofAgent)),
-    ...brokenIn(context, sets, "the nodes' kernels and network carry your values", ({ values }) =>
-      nodeProblems(context, values),
+    ...(isUnclear
+      ? []
+      : brokenIn(context, sets, about('values-agents', "Cilium's agents work with your values"), ofAgent)),
+    ...brokenIn(
+      context,
+      sets,
+      about('values-nodes', "the nodes' kernels and network carry your values"),
+      ({ values }) => nodeProblems(context, values),
     ),
     ...kindsServed(context, sets),
   ]

@@ -5,7 +5,7 @@ import { ciliumProblem, nodesOfAgents, tunnelProblem } from './health.ts'
 
 /** Whether Cilium's DaemonSet covers every node. A node without an agent would keep its old routes. */
 export function agentsEverywhere({ kube, nodes }: Facts): Finding[] {
-  const here = about('every node has a Cilium agent')
+  const here = about('cilium-agents', 'every node has a Cilium agent')
   const [desired, wanted] = [kube.cilium.daemonSet?.desired ?? 0, Object.keys(nodes).length]
   if (desired >= wanted) return [here.fine(`${desired} agents`)]
   return [
@@ -20,7 +20,7 @@ export const readAgentLog = "read the agents' log: kubectl -n kube-system logs -
 
 /** Whether Cilium's agents are ready on the nodes where they run so far, and their tunnels are up. */
 export function agentsHealthy(facts: Facts, tunnelPort: number): Finding[] {
-  const here = about('Cilium is healthy where it runs')
+  const here = about('cilium-healthy', 'Cilium is healthy where it runs')
   const values = facts.kube.cilium.chart?.values ?? ''
   const names = nodesOfAgents(facts, values)
   const problem = ciliumProblem(facts, values) ?? tunnelProblem(facts, tunnelPort, names)
@@ -32,7 +32,7 @@ export function agentsHealthy(facts: Facts, tunnelPort: number): Finding[] {
  * same port all agents are ready, but their tunnels are down (docs/facts/cilium.md#tunnel-port).
  */
 export function ciliumFails({ silent = {}, kube, nodes }: Facts): Finding[] {
-  const here = about('Cilium does not work')
+  const here = about('cilium-broken', 'Cilium does not work')
   const { daemonSet } = kube.cilium
   const isReady = daemonSet !== null && daemonSet.desired > 0 && daemonSet.ready === daemonSet.desired
   if (!kube.reachable || Object.keys(silent).length > 0 || !isReady)

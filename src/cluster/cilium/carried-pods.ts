@@ -72,7 +72,7 @@ export function podsOnCilium(
   names: readonly string[] = Object.keys(facts.nodes),
 ): Finding[] {
   const pods = names.map((name) => {
-    const here = about('every pod is on Cilium', name)
+    const here = about('pods-on-cilium', 'every pod is on Cilium').on(name)
     const problem = podsProblem(facts, name, 'cilium', podCidr, [])
     if (problem !== null) return here.blocks(problem, seeEvents)
     const unlisted = withoutEndpoint(facts, name)
@@ -91,13 +91,13 @@ export const seeEvents = "read the pods' events: kubectl get events -A --field-s
 function nodesConnected(facts: Facts, tunnelPort: number): Finding {
   const { config } = facts.kube.cilium
   if (config?.['routing-mode'] === 'native') {
-    const here = about("every node has routes to the other nodes' pods")
+    const here = about('cilium-routes', "every node has routes to the other nodes' pods")
     if (config['auto-direct-node-routes'] === 'false')
       return here.unsure('Cilium writes none, so they were not compared', 'see whether pods on different nodes connect')
     const problem = routingProblem(facts, 'native', tunnelPort)
     return problem === null ? here.fine('native routing') : here.blocks(problem, readAgentLog)
   }
-  const here = about("Cilium's tunnel is up on every node")
+  const here = about('cilium-tunnel', "Cilium's tunnel is up on every node")
   if (config?.['tunnel-protocol'] === 'geneve') {
     const down = Object.values(facts.nodes).find(
       ({ network }) => !network.links.some(({ name, up }) => name === 'cilium_geneve' && up),
@@ -118,7 +118,7 @@ function nodesConnected(facts: Facts, tunnelPort: number): Finding {
  * that never starts can have any address.
  */
 export function noPodOnCilium({ nodes }: Facts, podCidr: string): Finding[] {
-  const here = about('no pod is on Cilium yet')
+  const here = about('no-pod-on-cilium', 'no pod is on Cilium yet')
   const silent = Object.values(nodes).filter(({ sandboxes }) => sandboxes === null)
   if (silent.length > 0)
     return [

@@ -70,7 +70,7 @@ export const flannelAbsent: Operation<Facts, World, undefined, FlannelChange> = 
 /** Per node: whether every rule, ipset, link and file of kube-router, flannel and this program is gone. */
 export function leftoversGone(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map((node) => {
-    const here = about('nothing of flannel and kube-router is left', node.name)
+    const here = about('flannel-gone', 'nothing of flannel and kube-router is left').on(node.name)
     const rules = (['kube-router', 'flannel', 'cni-migrate'] as const).flatMap((owner) => {
       const left = purgeOf(node, owner)
       return left ? [netfilterPurged.render(left).summary] : []

@@ -24,7 +24,7 @@ export const frozenRulesPurged: Operation<Facts, World, undefined, PurgeChange> 
 /** Per node: whether nothing of kube-router is left, and nothing has written its rules again. */
 export function kubeRouterGone(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map((node) => {
-    const here = about('nothing of kube-router is left', node.name)
+    const here = about('kube-router-gone', 'nothing of kube-router is left').on(node.name)
     const left = purgeOf(node, 'kube-router')
     return left === null
       ? here.fine('no rules or ipsets')

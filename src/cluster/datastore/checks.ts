@@ -16,7 +16,7 @@ export function datastoreReady(facts: Facts): Finding[] {
   // A member that does not answer has a finding of its own.
   const answering = servers.filter((name) => typeof facts.nodes[name]?.etcd?.hasLeader === 'boolean')
   const disks = answering.map((name) => {
-    const here = about("etcd's disk is fast enough", name)
+    const here = about('etcd-disk', "etcd's disk is fast enough").on(name)
     const p99Ms = facts.nodes[name]?.etcd?.walFsyncP99Ms ?? null
     const fix = 'stop other programs that write to this disk, or move etcd to a faster one'
     if (p99Ms === null)
@@ -29,7 +29,7 @@ export function datastoreReady(facts: Facts): Finding[] {
     return p99Ms > slowMs ? here.warns(`${found}. etcd needs less than ${slowMs} ms`, fix) : here.fine(found)
   })
   if (servers.length === 1) return disks
-  const here = about('the cluster survives the loss of one server')
+  const here = about('server-loss', 'the cluster survives the loss of one server')
   const mayFail = Math.ceil(servers.length / 2) - 1
   const members =
     mayFail > 0
@@ -49,7 +49,7 @@ const names: Readonly<Record<Datastore, string>> = {
 
 /** A server with a datastore of its own is a cluster of its own. */
 export function oneDatastore(facts: Facts): Finding[] {
-  const here = about("K3s' datastore is known")
+  const here = about('datastore-supported', "K3s' datastore is known")
   const servers = Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server')
   const kinds = servers.map((node) => ({ name: node.name, kind: datastoreOf({ nodes: { [node.name]: node } }) }))
   const datastore = datastoreOf(facts)
@@ -64,7 +64,7 @@ export function oneDatastore(facts: Facts): Finding[] {
 }
 
 export function databaseBackedUp({ k3s, file }: Inventory): Finding[] {
-  const here = about('the external database has a backup')
+  const here = about('database-backup', 'the external database has a backup')
   return [
     k3s.databaseBackup === undefined
       ? here.blocks(

@@ -26,7 +26,7 @@ export function datastoreProblem(facts: Facts): string | null {
 
 export function datastoreHealthy(facts: Facts): Finding[] {
   if (!hasEtcd(facts)) return []
-  const here = about('etcd is healthy')
+  const here = about('datastore-healthy', 'etcd is healthy')
   const problem = datastoreProblem(facts)
   return [
     problem === null ? here.fine('yes') : here.blocks(problem, "read K3s' log on that server: journalctl -u 'k3s*'"),

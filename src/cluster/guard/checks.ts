@@ -5,24 +5,25 @@ import type { Facts } from '../facts/facts.ts'
 import { about } from '../steps/finding.ts'
 import { guardMs } from './under-guard.ts'
 
-const nodesTitle = 'every node answers'
-const apiTitle = 'the Kubernetes API answers'
+const nodesCheck = about('nodes-answer', 'every node answers')
+const apiCheck = about('api-answers', 'the Kubernetes API answers')
 const hint = `A guard brings the node back within ${guardMs / 60_000} min if it was armed there. Otherwise power-cycle the node`
 
 /** Warns about nodes and an API that do not answer. The run can begin without them, and waits for them later. */
 export function silentNodes({ silent = {}, kube }: Facts): Finding[] {
   const nodes = Object.entries(silent).map(([name, why]) =>
-    about(nodesTitle, name).warns(
-      `the node is unreachable (${why}). Steps marked "${name}?" find out what to do there when it answers`,
-      hint,
-    ),
+    nodesCheck
+      .on(name)
+      .warns(
+        `the node is unreachable (${why}). Steps marked "${name}?" find out what to do there when it answers`,
+        hint,
+      ),
   )
-  const api = about(apiTitle)
   return [
-    ...(nodes.length > 0 ? nodes : [about(nodesTitle).fine('yes')]),
+    ...(nodes.length > 0 ? nodes : [nodesCheck.fine('yes')]),
     kube.reachable
-      ? api.fine('yes')
-      : api.warns(
+      ? apiCheck.fine('yes')
+      : apiCheck.warns(
           `${kube.error ?? 'no reason given'}. The run waits for it`,
           "start K3s on every server where it is down. Its log says why: journalctl -u 'k3s*'",
         ),
@@ -32,16 +33,19 @@ export function silentNodes({ silent = {}, kube }: Facts): Finding[] {
 /** Blocks until every node answers. */
 export function nodesAnswer({ silent = {} }: Facts): Finding[] {
   const missing = Object.entries(silent).map(([name, why]) =>
-    about(nodesTitle, name).blocks(`${why}. ${hint}`, "if it still does not answer, look at the node's console"),
+    nodesCheck.on(name).blocks(`${why}. ${hint}`, "if it still does not answer, look at the node's console"),
   )
-  return missing.length > 0 ? missing : [about(nodesTitle).fine('yes')]
+  return missing.length > 0 ? missing : [nodesCheck.fine('yes')]
 }
 
 /** Blocks if the lifeboat is silent: it is the one server that the run begins from. */
 export function lifeboatAnswers({ silent = {} }: Facts, inventory: Inventory): Finding[] {
   const { lifeboat } = inventory
   const isAlone = !hasLifeboat(inventory)
-  const here = about(isAlone ? 'the server answers' : 'the lifeboat answers', lifeboat)
+  const check = isAlone
+    ? about('lifeboat-answers', 'the server answers')
+    : about('lifeboat-answers', 'the lifeboat answers')
+  const here = check.on(lifeboat)
   const fix = isAlone
     ? `${hint}. Then plan again`
     : 'set lifeboat in the inventory to a server that answers, then plan again'
@@ -50,8 +54,7 @@ export function lifeboatAnswers({ silent = {} }: Facts, inventory: Inventory): F
 }
 
 export function apiAnswers({ kube }: Facts): Finding[] {
-  const here = about(apiTitle)
   return kube.reachable
-    ? [here.fine(kube.version ?? 'yes')]
-    : [here.blocks(kube.error ?? 'no reason given', "read K3s' log on a server: journalctl -u 'k3s*'")]
+    ? [apiCheck.fine(kube.version ?? 'yes')]
+    : [apiCheck.blocks(kube.error ?? 'no reason given', "read K3s' log on a server: journalctl -u 'k3s*'")]
 }

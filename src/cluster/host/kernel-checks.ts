@@ -2,7 +2,7 @@ import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { onEachNode, readAgain } from '../steps/finding.ts'
+import { about, onEachNode, readAgain } from '../steps/finding.ts'
 import { clusterDevice } from './cluster-device.ts'
 import { commandOn, installAdvice } from './programs.ts'
 
@@ -33,8 +33,8 @@ export function isKernelEnough(kernel: string, version: string): boolean {
 export function kernelVersion(facts: Facts, { cilium }: Inventory): Finding[] {
   const need = needOf(cilium.version)
   const isNewer = semver.gt(cilium.version, `${newestKnown}.999`)
-  const title = `the kernel is new enough for Cilium ${cilium.version}`
-  return onEachNode(facts, 'kernel', title, ({ arch }, here, { host }) => {
+  const check = about('kernel-version', `the kernel is new enough for Cilium ${cilium.version}`)
+  return onEachNode(facts, 'kernel', check, ({ arch }, here, { host }) => {
     if (!architectures.includes(arch))
       return here.blocks(
         `the CPU architecture is ${arch}, and Cilium has images only for amd64 and arm64`,
@@ -98,7 +98,7 @@ function modulesAdvice(node: NodeFacts): string {
 /** Cilium 1.20 fails without BTF. Earlier releases read no kernel types: docs/facts/cilium.md#btf */
 export function kernelHasBtf(facts: Facts, { cilium }: Inventory): Finding[] {
   const isNeeded = semver.gte(cilium.version, '1.20.0-0')
-  return onEachNode(facts, 'kernel', 'the kernel has BTF', ({ btf }, here, { name }) => {
+  return onEachNode(facts, 'kernel', about('kernel-btf', 'the kernel has BTF'), ({ btf }, here, { name }) => {
     if (btf === undefined)
       return isNeeded ? here.unknown(`the saved facts of ${name} do not say whether it has`, readAgain) : []
     if (btf) return here.fine('in /sys/kernel/btf/vmlinux')
@@ -115,8 +115,8 @@ export function kernelHasBtf(facts: Facts, { cilium }: Inventory): Finding[] {
 
 /** The kernel was built with the options that Cilium uses, and their modules are installed. */
 export function kernelOptions(facts: Facts): Finding[] {
-  const title = 'the kernel has the options that Cilium uses'
-  return onEachNode(facts, 'kernel', title, ({ config, missingModules, filesystems }, here, node) => {
+  const check = about('kernel-options', 'the kernel has the options that Cilium uses')
+  return onEachNode(facts, 'kernel', check, ({ config, missingModules, filesystems }, here, node) => {
     if (missingModules.length > 0)
       return here.blocks(`these kernel modules are not installed: ${missingModules.join(', ')}`, modulesAdvice(node))
     if (config === null) {
@@ -145,7 +145,7 @@ export function kernelOptions(facts: Facts): Finding[] {
 
 /** On the host's own mount, BPF maps survive a restart of the agent's pod. Otherwise the node can lose its network (cilium#28755). */
 export function bpfMounted(facts: Facts): Finding[] {
-  return onEachNode(facts, 'kernel', 'the BPF file system is mounted', ({ mounts }, here) =>
+  return onEachNode(facts, 'kernel', about('bpf-filesystem', 'the BPF file system is mounted'), ({ mounts }, here) =>
     mounts.some(({ type, path }) => type === 'bpf' && path === '/sys/fs/bpf')
       ? here.fine('at /sys/fs/bpf')
       : here.blocks(
@@ -157,12 +157,17 @@ export function bpfMounted(facts: Facts): Finding[] {
 
 /** Cilium mounts it itself, if the kernel has it. Every process is in it, also where the node uses version 1. */
 export function cgroupV2(facts: Facts): Finding[] {
-  return onEachNode(facts, 'kernel', 'the kernel has cgroup v2', ({ filesystems, mounts }, here) => {
-    if (!filesystems.includes('cgroup2'))
-      return here.blocks('the kernel has no cgroup v2', 'use a kernel with cgroup v2: version 4.5 or later')
-    const path = mounts.find(({ type }) => type === 'cgroup2')?.path
-    return here.fine(path === undefined ? 'Cilium mounts it' : `mounted at ${path}`)
-  })
+  return onEachNode(
+    facts,
+    'kernel',
+    about('cgroup-v2', 'the kernel has cgroup v2'),
+    ({ filesystems, mounts }, here) => {
+      if (!filesystems.includes('cgroup2'))
+        return here.blocks('the kernel has no cgroup v2', 'use a kernel with cgroup v2: version 4.5 or later')
+      const path = mounts.find(({ type }) => type === 'cgroup2')?.path
+      return here.fine(path === undefined ? 'Cilium mounts it' : `mounted at ${path}`)
+    },
+  )
 }
 
 /**
@@ -170,32 +175,37 @@ export function cgroupV2(facts: Facts): Finding[] {
  * docs/facts/cilium.md#reverse-path-filter
  */
 export function rpFilter(facts: Facts): Finding[] {
-  return onEachNode(facts, 'kernel', "reverse path filtering does not drop Cilium's packets", (kernel, here) => {
-    if (kernel.lateRpFilter.length > 0)
-      return here.blocks(
-        `${kernel.lateRpFilter.join(', ')} sets rp_filter and is read after Cilium's 99-zzz-override_cilium.conf`,
-        'rename the file so that it sorts before 99-zzz',
-      )
-    const strict = ['all', 'default'].filter((which) => kernel.sysctls[`net.ipv4.conf.${which}.rp_filter`] === '1')
-    const settings = strict.map((which) => `net.ipv4.conf.${which}.rp_filter`).join(' and ')
-    if (!kernel.sysctlWritable)
-      return strict.length > 0
-        ? here.blocks(
-            `${settings} is 1 (strict), and Cilium cannot change it, because /etc/sysctl.d is read-only`,
-            "set net.ipv4.conf.*.rp_filter to 0 in the system's own configuration",
-          )
-        : here.warns(
-            '/etc/sysctl.d is read-only, so Cilium cannot keep systemd from setting rp_filter on new interfaces',
-            'set net.ipv4.conf.*.rp_filter to 0 yourself, and sysctlfix.enabled to false under cilium.values in the inventory',
-          )
-    return here.fine(strict.length > 0 ? 'it is strict now, and Cilium turns it off' : 'it is not strict')
-  })
+  return onEachNode(
+    facts,
+    'kernel',
+    about('reverse-path-filter', "reverse path filtering does not drop Cilium's packets"),
+    (kernel, here) => {
+      if (kernel.lateRpFilter.length > 0)
+        return here.blocks(
+          `${kernel.lateRpFilter.join(', ')} sets rp_filter and is read after Cilium's 99-zzz-override_cilium.conf`,
+          'rename the file so that it sorts before 99-zzz',
+        )
+      const strict = ['all', 'default'].filter((which) => kernel.sysctls[`net.ipv4.conf.${which}.rp_filter`] === '1')
+      const settings = strict.map((which) => `net.ipv4.conf.${which}.rp_filter`).join(' and ')
+      if (!kernel.sysctlWritable)
+        return strict.length > 0
+          ? here.blocks(
+              `${settings} is 1 (strict), and Cilium cannot change it, because /etc/sysctl.d is read-only`,
+              "set net.ipv4.conf.*.rp_filter to 0 in the system's own configuration",
+            )
+          : here.warns(
+              '/etc/sysctl.d is read-only, so Cilium cannot keep systemd from setting rp_filter on new interfaces',
+              'set net.ipv4.conf.*.rp_filter to 0 yourself, and sysctlfix.enabled to false under cilium.values in the inventory',
+            )
+      return here.fine(strict.length > 0 ? 'it is strict now, and Cilium turns it off' : 'it is not strict')
+    },
+  )
 }
 
 /** Some virtual network cards corrupt the checksums of tunnelled TCP packets, while ping works: docs/facts/cilium.md#checksum-offload */
 export function checksumOffload(facts: Facts): Finding[] {
-  const title = 'the network card does not corrupt tunnelled packets'
-  const driverOf = onEachNode(facts, 'kernel', title, ({ drivers }, here, node) => {
+  const check = about('network-card', 'the network card does not corrupt tunnelled packets')
+  const driverOf = onEachNode(facts, 'kernel', check, ({ drivers }, here, node) => {
     const device = clusterDevice(facts, node.name)?.name ?? ''
     const driver = drivers[device]
     return driver === 'vmxnet3'
@@ -208,7 +218,7 @@ export function checksumOffload(facts: Facts): Finding[] {
   const tuned = onEachNode(
     facts,
     'upkeep',
-    "no setting applies only to flannel's network interfaces",
+    about('flannel-device-settings', "no setting applies only to flannel's network interfaces"),
     ({ flannelTuning }, here) =>
       flannelTuning.length === 0
         ? here.fine('no udev rule, network file or dispatcher script names flannel')

@@ -44,7 +44,7 @@ function attachesWithTc({ host }: NodeFacts, { version, values }: Inventory['cil
  */
 export function programsInstalled(facts: Facts, cilium?: Inventory['cilium']): Finding[] {
   return Object.values(facts.nodes).map((node) => {
-    const here = about('the nodes have the programs that migrate needs', node.name)
+    const here = about('programs', 'the nodes have the programs that migrate needs').on(node.name)
     const { rulesets, ipsets } = node.netfilter
     const setsUnread = ipsets === '' && Object.values(rulesets).some((text) => text?.includes('--match-set'))
     const needed = Object.entries({

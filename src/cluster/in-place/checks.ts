@@ -15,7 +15,7 @@ const knownReleases = '1.19.x'
 const orRestart = 'Or let pods restart: set cilium.podCidr to a free range, such as 10.52.0.0/16'
 
 export function releaseProved({ cilium: { version } }: Inventory): Finding {
-  const here = about('running pods were moved with this Cilium before')
+  const here = about('handover-release', 'running pods were moved with this Cilium before')
   if (version === releaseThatRan) return here.fine(version)
   const never = `that was run with ${releaseThatRan}, and never with ${version}`
   return semver.satisfies(version, knownReleases)
@@ -27,7 +27,7 @@ export function releaseProved({ cilium: { version } }: Inventory): Finding {
 const ownValues = ['enableIdentityMark', 'apiRateLimit', 'endpointRoutes', 'bandwidthManager', 'encryption']
 
 export function settingsFit({ cilium }: Inventory): Finding {
-  const here = about('the settings of Cilium fit a move in place')
+  const here = about('handover-settings', 'the settings of Cilium fit a move in place')
   const bpf = Object(cilium.values.bpf)
   const unfit = [
     ...(cilium.kubeProxyReplacement ? ['cilium.kubeProxyReplacement'] : []),
@@ -47,7 +47,7 @@ const packages = { curl: 'curl', flock: 'util-linux', tc: 'iproute2' }
 
 export function nodesFit(facts: Facts, cluster: string, uplinkMtu: number): Finding[] {
   return Object.values(facts.nodes).map((node) => {
-    const here = about('the node can hand its pods over', node.name)
+    const here = about('handover-node', 'the node can hand its pods over').on(node.name)
     const { commands, bundled = {} } = node.host
     // K3s' tc is BusyBox's, which attaches no program.
     const missing = Object.entries(packages).filter(
@@ -86,7 +86,7 @@ function unusualOf({ nodes }: Facts, pod: Facts['kube']['pods'][number]): string
 }
 
 export function podsAdoptable(facts: Facts): Finding {
-  const here = about('every pod can be handed over while it runs')
+  const here = about('handover-pods', 'every pod can be handed over while it runs')
   const running = networkedPods(facts)
   const unusual = running.flatMap((pod) => {
     const what = unusualOf(facts, pod)

@@ -35,12 +35,12 @@ export const movedFamily: Family<Moved> = {
   },
 }
 
-export const movedPodsTitle = "moved pods have the MTU and routes of Cilium's own"
+const movedPodsCheck = about('moved-pods', "moved pods have the MTU and routes of Cilium's own")
 
 /** Says nothing of a node on which no moved pod runs. */
 export function movedPodsAlike({ nodes }: Facts): Finding[] {
   return Object.values(nodes).flatMap(({ name, moved, handover }) => {
-    const here = about(movedPodsTitle, name)
+    const here = movedPodsCheck.on(name)
     if (moved === null) return [here.unknown("Cilium's agent does not tell its MTU", readAgentLog)]
     if (moved === undefined) return []
     if (moved.unlike.length === 0) return moved.like.length === 0 ? [] : [here.fine(`${moved.like.length} pods`)]

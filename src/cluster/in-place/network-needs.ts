@@ -25,7 +25,7 @@ const whereToWrite = ({ cilium }: Inventory): string =>
 
 function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] {
   if (pods.length === 0) return []
-  const here = about('bandwidth limits keep holding')
+  const here = about('bandwidth-limits', 'bandwidth limits keep holding')
   const { values, version } = inventory.cilium
   const limits = `the bandwidth limits of ${named(pods)}`
   const which = semver.lt(version, '1.18.0') ? 'what leaves the node' : 'what leaves or enters the node'
@@ -48,7 +48,7 @@ function subnetFirewalls(pods: readonly Pod[], { cilium }: Inventory): Finding[]
     ? 'at its first restart after the commit, so the trial does not show it'
     : 'as it moves'
   return [
-    about("no pod's firewall depends on flannel's subnet").warns(
+    about('pod-firewalls', "no pod's firewall depends on flannel's subnet").warns(
       `gluetun in ${named(pods)} admits clients by the pod's subnet. The pod gets a /32 ${when}. Then gluetun drops them`,
       "list the pod's ports in gluetun's FIREWALL_INPUT_PORTS before the move",
     ),
@@ -58,7 +58,7 @@ function subnetFirewalls(pods: readonly Pod[], { cilium }: Inventory): Finding[]
 function foreignSources(pods: readonly Pod[], { cilium }: Inventory): Finding[] {
   if (pods.length === 0 || String(valueAt(cilium.values, 'daemon.enableSourceIPVerification')) === 'false') return []
   return [
-    about('pods send only from their own address').warns(
+    about('pod-source-addresses', 'pods send only from their own address').warns(
       `${named(pods)} can route for others, as a VPN server does. Cilium drops a pod's packets that have another source address`,
       'if such a pod routes, let it masquerade or give it hostNetwork. Or write daemon.enableSourceIPVerification: false under cilium.values: then every pod can forge its source',
     ),

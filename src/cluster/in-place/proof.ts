@@ -9,7 +9,7 @@ const readKeeperLog = 'on that node: journalctl -u cni-migrate-handover'
 
 export function endpointsReady(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map(({ name, endpoints, handover }) => {
-    const here = about('every pod has a ready endpoint', name)
+    const here = about('handover-endpoints', 'every pod has a ready endpoint').on(name)
     if (!handover?.keeperRuns) return here.blocks('cni-migrate-handover.service does not run', readKeeperLog)
     const ofPods = (endpoints ?? []).filter(({ pod }) => pod !== null)
     const unready = ofPods.flatMap(({ pod, ready }) => (ready || pod === null ? [] : [pod]))
@@ -24,7 +24,7 @@ export function endpointsReady(facts: Facts): Finding[] {
 
 export function tunnelsCarry(facts: Facts, tunnelPort: number): Finding[] {
   const judge = ({ name, handover }: NodeFacts): Finding => {
-    const here = about("Cilium's tunnel carries large packets", name)
+    const here = about('handover-tunnel', "Cilium's tunnel carries large packets").on(name)
     const peers = (wanted: string) =>
       Object.entries(handover?.tunnels ?? {}).flatMap(([peer, result]) => (result === wanted ? [peer] : []))
     const [passed, stuck, unknown] = [peers('passed'), peers('stuck'), peers('unknown')]
@@ -44,7 +44,7 @@ export function tunnelsCarry(facts: Facts, tunnelPort: number): Finding[] {
 }
 
 export function allOnCilium(facts: Facts): Finding {
-  const here = about('every node is switched to Cilium')
+  const here = about('handover-switched', 'every node is switched to Cilium')
   const left = notSwitched(facts)
   return left.length === 0
     ? here.fine(`${Object.keys(facts.nodes).length} nodes`)

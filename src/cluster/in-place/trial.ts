@@ -13,7 +13,7 @@ import { about, firstFew } from '../steps/finding.ts'
 export const isInTrial = (facts: Facts): boolean =>
   !isMigrated(facts) && Object.values(facts.nodes).some((node) => node.handover?.network === 'cilium')
 
-export const trialFinding: Finding = about('the cluster is in the trial').fine(
+export const trialFinding: Finding = about('in-trial', 'the cluster is in the trial').fine(
   'Cilium carries the pods; flannel and kube-router stand by',
 )
 
@@ -26,7 +26,7 @@ export const afterTrial = [
 /** By what the agents say. The API lists an endpoint for a while after an agent has lost it. */
 export function everyPodHasEndpoint({ kube, nodes }: Facts): Finding[] {
   return Object.values(nodes).map(({ name, endpoints, sandboxes, handover }) => {
-    const here = about('every pod has its Cilium endpoint', name)
+    const here = about('pod-endpoints', 'every pod has its Cilium endpoint').on(name)
     if (!endpoints) return here.unknown('the agent did not list its endpoints', readAgentLog)
     const known = new Set(endpoints.map(({ pod }) => pod))
     // Pods end while the cluster is read. The ports of the bridge are read last.
@@ -51,7 +51,7 @@ export function noMoveInPlace({ nodes }: Facts): Finding[] {
   const moving = Object.values(nodes).filter((node) => node.handover)
   if (moving.length === 0) return []
   return [
-    about('no move in place is under way').blocks(
+    about('no-move-in-place', 'no move in place is under way').blocks(
       `flannel and Cilium share the pods of ${firstFew(moving.map(({ name }) => name))}, for a move that has not ended`,
       endTheMove,
     ),

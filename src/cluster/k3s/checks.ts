@@ -20,42 +20,46 @@ export function inventoryComplete(
   inventory: Inventory,
   missing: 'blocks' | 'warns' = 'blocks',
 ): Finding[] {
-  const title = 'the inventory lists every node with its role'
+  const check = about('inventory-complete', 'the inventory lists every node with its role')
   const unlisted = facts.kube.nodes
     .filter(({ name }) => !inventory.nodes.some((one) => one.name === name))
     .map(({ name, internalIp }) =>
-      about(title, name)[missing](
-        `${name} (${internalIp}) is a node of the cluster, but not in ${inventory.file}`,
-        'add it under "nodes"',
-      ),
+      check
+        .on(name)
+        [missing](
+          `${name} (${internalIp}) is a node of the cluster, but not in ${inventory.file}`,
+          'add it under "nodes"',
+        ),
     )
   const wrongRoles = inventory.nodes.flatMap(({ name, role: listed }) => {
     const role = facts.nodes[name]?.unit.role
     if (role === undefined || role === listed) return []
     return [
-      about(title, name).blocks(`${name} runs as ${role}, but the inventory says ${listed}`, `set its role to ${role}`),
+      check.on(name).blocks(`${name} runs as ${role}, but the inventory says ${listed}`, `set its role to ${role}`),
     ]
   })
-  return orFine([...unlisted, ...wrongRoles], title, `${inventory.nodes.length} nodes`)
+  return orFine([...unlisted, ...wrongRoles], check, `${inventory.nodes.length} nodes`)
 }
 
 /** A run that was abandoned half-way may have left K3s stopped on some nodes. */
 export function k3sRunning(facts: Facts): Finding[] {
-  const title = 'K3s runs on every node'
+  const check = about('k3s-runs', 'K3s runs on every node')
   const stopped = Object.values(facts.nodes).filter(({ unit }) => isStopped(unit))
   const findings = stopped.map(({ name, unit }) =>
-    about(title, name).blocks(
-      `${unit.name} on ${name} is ${unit.activeState}`,
-      `start it on ${name}: systemctl start --no-block ${unit.name}`,
-    ),
+    check
+      .on(name)
+      .blocks(
+        `${unit.name} on ${name} is ${unit.activeState}`,
+        `start it on ${name}: systemctl start --no-block ${unit.name}`,
+      ),
   )
-  return orFine(findings, title, 'yes')
+  return orFine(findings, check, 'yes')
 }
 
 /** The move stops K3s, and pods must go on meanwhile (docs/facts/k3s.md#unit-file). */
 export function containersSurviveStop(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map(({ name, unit }) => {
-    const here = about('containers keep running when K3s stops', name)
+    const here = about('k3s-stop-keeps-containers', 'containers keep running when K3s stops').on(name)
     const { killMode, killers = [] } = unit
     if (killMode === undefined)
       return here.unsure(`the saved facts of ${name} lack KillMode of ${unit.name}`, readAgain)
@@ -75,7 +79,7 @@ export function containersSurviveStop(facts: Facts): Finding[] {
 }
 
 export function k3sVersion(facts: Facts): Finding[] {
-  const here = about('all nodes run the same K3s version')
+  const here = about('k3s-same-version', 'all nodes run the same K3s version')
   const versions = [...new Set(Object.values(facts.nodes).map((node) => node.k3s.version))]
   return [
     versions.length > 1
@@ -93,7 +97,7 @@ const defaultDataDir = '/var/lib/rancher/k3s'
 /** Flannel's files, the token and the CNI directories are looked for in the default data directory only. */
 export function dataDirDefault(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map(({ name, k3s }) => {
-    const here = about(`K3s keeps its data in ${defaultDataDir}`, name)
+    const here = about('k3s-data-dir', `K3s keeps its data in ${defaultDataDir}`).on(name)
     const dir = k3s.flags['data-dir']
     return dir === undefined || normalize(`${dir.value}/`) === `${defaultDataDir}/`
       ? here.fine('yes')
@@ -106,7 +110,7 @@ export function dataDirDefault(facts: Facts): Finding[] {
 
 export function containerdOwn(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map(({ name, k3s }) => {
-    const here = about("containerd's configuration comes from K3s alone", name)
+    const here = about('containerd-config', "containerd's configuration comes from K3s alone").on(name)
     if (k3s.containerdTemplate && k3s.templateKeepsCni)
       return here.warns(
         `${name} has a template that adds to K3s' own configuration, and names no CNI directory. The move was never tried with one`,
@@ -123,17 +127,17 @@ export function containerdOwn(facts: Facts): Finding[] {
 
 /** Cilium would give pods and Services only IPv4 addresses: this move was never tried with two families. */
 export function onlyIpv4(facts: Facts): Finding[] {
-  const title = 'pods and Services have only IPv4 addresses'
+  const check = about('ipv4-only', 'pods and Services have only IPv4 addresses')
   const found = Object.values(facts.nodes).flatMap(({ name, k3s }) =>
     ['cluster-cidr', 'service-cidr'].flatMap((key) => {
       const flag = k3s.flags[key]
       if (!flag?.value.includes(':')) return []
       const detail = `${key} is ${flag.value} (${flag.from}): pods would lose their IPv6 addresses`
-      return [about(title, name).blocks(detail, 'this cluster cannot be moved yet: IPv6 is not supported')]
+      return [check.on(name).blocks(detail, 'this cluster cannot be moved yet: IPv6 is not supported')]
     }),
   )
   // Every server has both ranges: one cause.
-  return orFine(found.slice(0, 1), title, 'yes')
+  return orFine(found.slice(0, 1), check, 'yes')
 }
 
 /**
@@ -141,24 +145,23 @@ export function onlyIpv4(facts: Facts): Finding[] {
  * K3s itself always chooses iptables; only a person's kube-proxy-arg changes that.
  */
 export function kubeProxyMode(facts: Facts): Finding[] {
-  const title = 'kube-proxy uses iptables'
+  const check = about('kube-proxy-mode', 'kube-proxy uses iptables')
   const off = Object.values(facts.nodes).find(
     ({ unit, k3s }) => unit.role === 'server' && k3s.flags['disable-kube-proxy']?.value === 'true',
   )
   if (off !== undefined) {
-    const here = about(title)
     const served = facts.kube.cilium.config?.['kube-proxy-replacement'] ?? ''
     return ['true', 'strict'].includes(served)
-      ? [here.fine('Cilium has replaced kube-proxy')]
+      ? [check.fine('Cilium has replaced kube-proxy')]
       : [
-          here.blocks(
+          check.blocks(
             `disable-kube-proxy is set (${off.k3s.flags['disable-kube-proxy']?.from}), and Cilium does not serve Services: another program does, and its rules are not known here`,
             'stay with flannel, or let K3s run kube-proxy again before the move',
           ),
         ]
   }
   return Object.values(facts.nodes).map(({ name, k3s, network }) => {
-    const here = about(title, name)
+    const here = check.on(name)
     const flag = k3s.flags['kube-proxy-arg']
     const file = /(?:^|,)(?:--)?config=([^,]+)/.exec(flag?.value ?? '')?.[1]
     if (file !== undefined)
@@ -183,23 +186,18 @@ export function kubeProxyMode(facts: Facts): Finding[] {
 
 /** Commands call `k3s` by its name. */
 export function k3sInPath(facts: Facts): Finding[] {
-  const title = 'k3s is on the PATH'
+  const check = about('k3s-on-path', 'k3s is on the PATH')
   const found = Object.values(facts.nodes).flatMap(({ name, k3s: { notInPath } }) =>
     notInPath === undefined
       ? []
-      : [
-          about(title, name).blocks(
-            `${notInPath} is not on the PATH`,
-            `on ${name}: ln -s ${notInPath} /usr/local/bin/k3s`,
-          ),
-        ],
+      : [check.on(name).blocks(`${notInPath} is not on the PATH`, `on ${name}: ln -s ${notInPath} /usr/local/bin/k3s`)],
   )
-  return orFine(found, title, 'yes')
+  return orFine(found, check, 'yes')
 }
 
 /** In the modes `pod` and `cluster` the API server does not reach Cilium's pods (docs/facts/k3s.md#egress-selector). */
 export function egressSelector(facts: Facts): Finding[] {
-  const here = about('the API server can reach pods of Cilium')
+  const here = about('api-reaches-pods', 'the API server can reach pods of Cilium')
   const server = Object.values(facts.nodes).find((node) => node.unit.role === 'server')
   const mode = server?.k3s.flags['egress-selector-mode']
   if (mode === undefined)
@@ -219,42 +217,39 @@ export function egressSelector(facts: Facts): Finding[] {
  */
 export function localApi(facts: Facts, inventory: Inventory): Finding[] {
   const { host, port } = apiAddress(inventory.cilium)
-  const title = `every node reaches the API at ${host}:${port}`
+  const check = about('api-address', `every node reaches the API at ${host}:${port}`)
   const fix =
     'in the inventory, under cilium.values, set k8sServiceHost and k8sServicePort to an address that works on every node'
-  const here = about(title)
   if (isLoopback(host) && port === 6444)
     return Object.values(facts.nodes).map(({ name, unit, k3s }) => {
-      if (k3s.localApi) return about(title, name).fine('yes')
+      if (k3s.localApi) return check.on(name).fine('yes')
       if (isStopped(unit))
-        return about(title, name).unsure(`not tested: K3s is stopped on ${name}`, 'start it, then plan again')
+        return check.on(name).unsure(`not tested: K3s is stopped on ${name}`, 'start it, then plan again')
       const moved = (['https-listen-port', 'lb-server-port'] as const)
         .filter((key) => k3s.flags[key] !== undefined && k3s.flags[key].from !== 'default')
         .map((key) => `${key} is ${k3s.flags[key]?.value}`)
       const why = moved.length > 0 ? ` (${moved.join(', ')})` : ''
-      return about(title, name).blocks(`on ${name} the API does not answer there${why}, and Cilium needs it`, fix)
+      return check.on(name).blocks(`on ${name} the API does not answer there${why}, and Cilium needs it`, fix)
     })
   if (host === 'auto')
-    return [here.blocks('"k8sServiceHost: auto" needs a ConfigMap of kubeadm, which K3s does not have', fix)]
+    return [check.blocks('"k8sServiceHost: auto" needs a ConfigMap of kubeadm, which K3s does not have', fix)]
   if (isLoopback(host)) {
     const agents = Object.values(facts.nodes).filter((node) => node.unit.role === 'agent')
     return agents.length > 0 && port === 6443
-      ? [here.blocks(`on agents nothing answers there (${agents.map((node) => node.name).join(', ')})`, fix)]
-      : [here.unknown('on loopback only port 6444 is tested', fix)]
+      ? [check.blocks(`on agents nothing answers there (${agents.map((node) => node.name).join(', ')})`, fix)]
+      : [check.unknown('on loopback only port 6444 is tested', fix)]
   }
   if (!ipaddr.isValid(host))
     return [
-      here.blocks(
+      check.blocks(
         `${host} is a name. It may not resolve while Cilium starts, and without the API Cilium does not start`,
         'use an address instead',
       ),
     ]
   const tries = (facts.paths ?? []).filter((path) => path.address === host && path.port === port)
-  if (tries.length === 0) return [here.unknown('this address was not tested when the facts were saved', readAgain)]
+  if (tries.length === 0) return [check.unknown('this address was not tested when the facts were saved', readAgain)]
   return tries.map(({ from, outcome }) =>
-    outcome === 'open'
-      ? about(title, from).fine('yes')
-      : about(title, from).blocks(`${from} cannot connect: ${outcome}`, fix),
+    outcome === 'open' ? check.on(from).fine('yes') : check.on(from).blocks(`${from} cannot connect: ${outcome}`, fix),
   )
 }
 
@@ -264,7 +259,7 @@ export function localApi(facts: Facts, inventory: Inventory): Finding[] {
  */
 export function nodeIpSet(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map(({ name, k3s, network }) => {
-    const here = about('K3s will keep the address of its node', name)
+    const here = about('k3s-node-address', 'K3s will keep the address of its node').on(name)
     const set = k3s.flags['node-ip']
     if (set) return here.fine(`node-ip is ${set.value}`)
     const device = clusterDevice(facts, name)?.name
@@ -296,7 +291,7 @@ const hostOf = (url: string): string | null => URL.parse(url)?.hostname.replace(
  * them, but their health checks notice the outage.
  */
 export function virtualAddresses(facts: Facts): Finding[] {
-  const title = 'no load balancer or virtual address is affected'
+  const check = about('api-load-balancer', 'no load balancer or virtual address is affected')
   // Of several addresses on one interface, any but the node's own may move to another node.
   const own = new Set([
     ...facts.kube.nodes.map(({ internalIp }) => internalIp),
@@ -317,7 +312,7 @@ export function virtualAddresses(facts: Facts): Finding[] {
   })
   const hosts = Map.groupBy(joined, ({ host }) => host)
   const fronts = [...hosts].map(([host, nodes]) =>
-    about(title).warns(
+    check.warns(
       `${nodes.map(({ name }) => name).join(', ')} reach the API through ${host}, which may be a load balancer or a virtual address`,
       'if so, it sees the API as down during the announced outage: check that it forwards again afterwards',
     ),
@@ -325,12 +320,14 @@ export function virtualAddresses(facts: Facts): Finding[] {
   const further = virtualApiAddresses(facts)
     .filter(({ address }) => !hosts.has(address))
     .map(({ address, holder }) =>
-      about(title, holder).warns(
-        `${holder} has the further address ${address}, which may be a virtual address for the API`,
-        'if so, it may move or be down while K3s restarts: check that one server has it afterwards',
-      ),
+      check
+        .on(holder)
+        .warns(
+          `${holder} has the further address ${address}, which may be a virtual address for the API`,
+          'if so, it may move or be down while K3s restarts: check that one server has it afterwards',
+        ),
     )
-  const balancers = onEachNode(facts, 'upkeep', title, ({ units }, here, { name }) => {
+  const balancers = onEachNode(facts, 'upkeep', check, ({ units }, here, { name }) => {
     const active = ['haproxy.service', 'keepalived.service'].filter((unit) => units[unit] === 'active')
     return active.length === 0
       ? null
@@ -344,10 +341,10 @@ export function virtualAddresses(facts: Facts): Finding[] {
     pods.length === 0
       ? []
       : [
-          about(title).warns(
+          check.warns(
             `${[...new Set(pods.map((pod) => pod.owner ?? pod.name))].join(', ')} announces addresses from inside the cluster`,
             'after the move, test every LoadBalancer address from outside',
           ),
         ]
-  return orFine([...fronts, ...further, ...balancers, ...inCluster], title, 'none found')
+  return orFine([...fronts, ...further, ...balancers, ...inCluster], check, 'none found')
 }

@@ -1,6 +1,7 @@
 import type { Finding } from '../../engine/model.ts'
 import { datastoreHealthy, datastoreProblem, hasLease } from '../datastore/health.ts'
 import type { Facts } from '../facts/facts.ts'
+import { about } from '../steps/finding.ts'
 
 /** An older heartbeat proves nothing: the kubelet renews its Lease every 10 s. */
 const freshMs = 30_000
@@ -64,15 +65,11 @@ export const clusterProblem = (facts: Facts, nowMs: number): string | null =>
   unitsProblem(facts) ??
   nodesProblem(facts, nowMs, true)
 
-const judge = (title: string, problem: string | null, fix: string): Finding =>
-  problem === null ? { level: 'fine', title, detail: 'yes' } : { level: 'blocks', title, detail: problem, fix }
-
 /** The datastore and the control plane, without the nodes: these come back first after a restart of all servers. */
 export function controlPlaneHealthy(facts: Facts): Finding[] {
   return [
     ...datastoreHealthy(facts),
-    judge(
-      'the control plane is healthy',
+    about('control-plane-healthy', 'the control plane is healthy').blocksIf(
       controlPlaneProblem(facts, Date.parse(facts.readAt)),
       "read K3s' log on a server: journalctl -u 'k3s*'",
     ),
@@ -85,8 +82,7 @@ export const clusterHealthy = (facts: Facts, { nodesReady = true } = {}): Findin
   // Without the API, nothing is known of heartbeats, and the control plane's finding blocks.
   ...(facts.kube.reachable
     ? [
-        judge(
-          'every node is alive',
+        about('nodes-alive', 'every node is alive').blocksIf(
           nodesProblem(facts, Date.parse(facts.readAt), nodesReady),
           "read K3s' log on that node: journalctl -u 'k3s*'",
         ),

@@ -33,7 +33,7 @@ const sameOnAllServers = [
 ]
 
 export function serverFlagsAgree(facts: Facts): Finding[] {
-  const title = 'all servers have the same flags'
+  const check = about('k3s-flags-same', 'all servers have the same flags')
   const servers = serversOf(facts)
   if (servers.length === 1) return []
   const found = sameOnAllServers.flatMap((key) => {
@@ -43,16 +43,11 @@ export function serverFlagsAgree(facts: Facts): Finding[] {
       return `${name}: ${flag ? `${flag.value} (${flag.from})` : 'not set'}`
     })
     return values.size > 1
-      ? [
-          about(title).blocks(
-            `${key} differs: ${where.join(', ')}`,
-            'set one value on all servers and restart K3s there',
-          ),
-        ]
+      ? [check.blocks(`${key} differs: ${where.join(', ')}`, 'set one value on all servers and restart K3s there')]
       : []
   })
   const values = sameOnAllServers.map((key) => `${key}: ${servers[0]?.k3s.flags[key]?.value ?? 'not set'}`)
-  return orFine(found, title, values.join(', '))
+  return orFine(found, check, values.join(', '))
 }
 
 /** Flags that the move changes or depends on. Only servers have them. */
@@ -95,7 +90,7 @@ const harmfulAtRestart = (key: string, value: string | undefined, runningBackend
 export function flagsInForce(facts: Facts): Finding[] {
   return Object.values(facts.nodes).flatMap(({ name, unit, k3s: { flags } }): Finding[] => {
     if (unit.role !== 'server') return []
-    const here = about('K3s runs with the flags in its files', name)
+    const here = about('k3s-flags-applied', 'K3s runs with the flags in its files').on(name)
     const started = startedWith(facts.kube.nodes.find((one) => one.name === name)?.annotations['k3s.io/node-args'])
     if (started === null)
       return [
@@ -124,7 +119,7 @@ export function flagsInForce(facts: Facts): Finding[] {
 
 /** With a server-only flag in its files an agent does not start again (docs/facts/k3s.md#server-only-flags). */
 export function agentFlags(facts: Facts): Finding[] {
-  const title = 'agents have no server-only flags'
+  const check = about('k3s-flags-of-agents', 'agents have no server-only flags')
   const found = Object.values(facts.nodes)
     .filter((node) => node.unit.role === 'agent')
     .flatMap(({ name, k3s }) =>
@@ -132,10 +127,10 @@ export function agentFlags(facts: Facts): Finding[] {
         const flag = k3s.flags[key]
         if (!flag || !k3s.files[flag.from]) return []
         const detail = `${key} is set in ${flag.from} on the agent ${name}: K3s will not start again with it (k3s#3142)`
-        return [about(title, name).blocks(detail, `remove ${key} from that file`)]
+        return [check.on(name).blocks(detail, `remove ${key} from that file`)]
       }),
     )
-  return orFine(found, title, 'yes')
+  return orFine(found, check, 'yes')
 }
 
 /**
@@ -143,7 +138,7 @@ export function agentFlags(facts: Facts): Finding[] {
  * @param accepted names that the inventory calls harmless
  */
 export function flagsSupported(facts: Facts, accepted: readonly string[]): Finding[] {
-  const title = "all of K3s' flags are known to work with this move"
+  const check = about('k3s-flags-known', "all of K3s' flags are known to work with this move")
   const found = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
     const open = (k3s.otherFlags ?? []).filter((flag) => !accepted.includes(flag.name))
     // Flags with one reason are one cause: a server with a separate role has three.
@@ -151,26 +146,30 @@ export function flagsSupported(facts: Facts, accepted: readonly string[]): Findi
       const known = unsupported[flags[0]?.name ?? '']
       const which = flags.map((flag) => `${flag.name} (${flag.from})`).join(' with ')
       return known === undefined
-        ? about(title, name).unknown(
-            `${which} is not known here: nobody has looked at what it means for the CNI`,
-            `read about it. If it is harmless, add it to the inventory under k3s.harmlessFlags`,
-          )
-        : about(title, name).blocks(
-            `${which} is not supported: ${known.why}`,
-            known.stays ? 'stay with flannel' : 'remove it and restart K3s, or stay with flannel',
-          )
+        ? check
+            .on(name)
+            .unknown(
+              `${which} is not known here: nobody has looked at what it means for the CNI`,
+              `read about it. If it is harmless, add it to the inventory under k3s.harmlessFlags`,
+            )
+        : check
+            .on(name)
+            .blocks(
+              `${which} is not supported: ${known.why}`,
+              known.stays ? 'stay with flannel' : 'remove it and restart K3s, or stay with flannel',
+            )
     })
   })
-  return orFine(found, title, 'yes')
+  return orFine(found, check, 'yes')
 }
 
 /** Flags that a run sets may be changed while K3s is stopped, so it must be certain before that they can. */
 export function flagsEditable(facts: Facts, wantedOn: (server: string) => Readonly<Record<string, string>>): Finding[] {
-  const title = "K3s' flags can be changed"
+  const check = about('k3s-flags-writable', "K3s' flags can be changed")
   const found = Object.values(facts.nodes)
     .filter(({ unit }) => unit.role === 'server')
     .flatMap(({ name, k3s }): Finding[] => {
-      const here = about(title, name)
+      const here = check.on(name)
       const wanted = wantedOn(name)
       const config = k3s.config ?? defaultConfig
       const inVariable = Object.keys(wanted).filter(
@@ -216,5 +215,5 @@ export function flagsEditable(facts: Facts, wantedOn: (server: string) => Readon
         )
       })
     })
-  return orFine(found, title, 'yes')
+  return orFine(found, check, 'yes')
 }

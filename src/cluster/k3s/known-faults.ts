@@ -3,10 +3,10 @@ import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import { hasEtcd } from '../datastore/kind.ts'
 import type { Facts } from '../facts/facts.ts'
-import { about } from '../steps/finding.ts'
+import { about, type Check } from '../steps/finding.ts'
 
 interface Fault {
-  title: string
+  check: Check
   /** Each range of faulty releases, and the first one of its series without the fault. */
   releases: Readonly<Record<string, string>>
   what: string
@@ -16,14 +16,14 @@ interface Fault {
 
 const faults: readonly Fault[] = [
   {
-    title: 'K3s starts without flannel',
+    check: about('k3s-without-flannel', 'K3s starts without flannel'),
     releases: { '1.26.13': '1.26.14', '1.27.10': '1.27.11', '1.28.6': '1.28.7', '1.29.1': '1.29.2' },
     what: 'may not start when only flannel is switched off. This move also switches the policy controller off, which avoids it',
     source: 'k3s#9570',
     touches: () => true,
   },
   {
-    title: 'K3s saves a snapshot on the server that is asked',
+    check: about('k3s-snapshot-fault', 'K3s saves a snapshot on the server that is asked'),
     releases: {
       '1.27.13 - 1.27.15': '1.27.16',
       '1.28.9 - 1.28.11': '1.28.12',
@@ -41,13 +41,11 @@ export function knownK3sFaults(facts: Facts): Finding[] {
   const versions = new Set(Object.values(facts.nodes).map(({ k3s }) => semver.coerce(k3s.version)?.version ?? ''))
   return faults
     .filter(({ touches }) => touches(facts))
-    .flatMap(({ title, releases, what, source }) =>
+    .flatMap(({ check, releases, what, source }) =>
       Object.entries(releases).flatMap(([range, take]) =>
         [...versions]
           .filter((version) => semver.satisfies(version, range))
-          .map((version) =>
-            about(title).warns(`K3s ${version} ${what} (${source})`, `upgrade K3s to ${take} or later first`),
-          ),
+          .map((version) => check.warns(`K3s ${version} ${what} (${source})`, `upgrade K3s to ${take} or later first`)),
       ),
     )
 }

@@ -32,15 +32,15 @@ export function virtualApiAddresses(facts: Facts): { address: string; holder: st
     )
 }
 
-const title = "the API's virtual address keeps working"
+const check = about('api-virtual-address', "the API's virtual address keeps working")
 
 /** @param restarts ids of the steps that restart K3s on the servers */
 export function virtualAddressMoves(facts: Facts, restarts: readonly string[]): Finding[] {
   const isAlone = Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server').length === 1
   return virtualApiAddresses(facts).map(({ address, holder }) =>
     restarts.length === 0
-      ? about(title).fine(`${address} stays on ${holder}: K3s does not restart. Every stage tries it`)
-      : about(title).warns(
+      ? check.fine(`${address} stays on ${holder}: K3s does not restart. Every stage tries it`)
+      : check.warns(
           `${address} is on ${holder}. It ${isAlone ? 'does not answer' : 'may move to another server'} while K3s restarts there, in ${restarts.join(' and ')}. Every stage tries it`,
           'expect open connections to it, such as those of kubectl, to end then',
         ),
@@ -56,8 +56,8 @@ export function virtualAddressKept(before: Facts, now: Facts): Finding[] {
       )
       .map(({ name }) => name)
     return holders.length === 1
-      ? about(title).fine(`${address} is on ${holders[0]}`)
-      : about(title).blocks(
+      ? check.fine(`${address} is on ${holders[0]}`)
+      : check.blocks(
           `${address} is on ${holders.join(' and ') || 'no node'}`,
           'read the log of kube-vip or keepalived. Or: migrate rollback',
         )

@@ -17,7 +17,7 @@ import { titleOf } from './names.ts'
 import { poolFits } from './pool-checks.ts'
 import { addressesToMove, layoutOf } from './way.ts'
 
-const reached = about('clients reach the node that announces an address')
+const reached = about('addresses-reached', 'clients reach the node that announces an address')
 
 /** @param devices Cilium's, as its values or its ConfigMap have them */
 function announcersFit(facts: Facts, layout: Layout, devices: readonly string[]): Finding[] {
@@ -198,7 +198,7 @@ export function addressesCanMove(facts: Facts, inventory: Inventory): Finding[] 
 
 /** Just before the move, with the values that Cilium has now. The plan has shown the warnings. */
 export function readyForAddresses(facts: Facts, inventory: Inventory): Finding[] {
-  const here = about('Cilium is ready for the addresses')
+  const here = about('addresses-movable', 'Cilium is ready for the addresses')
   const layout = layoutOf(facts, inventory)
   if (facts.balancers === undefined || layout === null)
     return [here.blocks('MetalLB is gone since the plan', 'migrate rollback, then plan again')]

@@ -7,8 +7,8 @@ import { about, firstFew } from '../steps/finding.ts'
 import type { Layout, Placed } from './layout.ts'
 import { titleOf } from './names.ts'
 
-export const kept = about('every Service gets the address that the plan shows')
-export const movable = about('Cilium can take over the LoadBalancer addresses')
+export const kept = about('addresses-kept', 'every Service gets the address that the plan shows')
+export const movable = about('addresses-movable', 'Cilium can take over the LoadBalancer addresses')
 
 /** One finding about all these items, or none. */
 export const ifAny = (items: readonly string[], finding: (listed: string) => Finding): Finding[] =>

@@ -44,23 +44,22 @@ export function removalOf({ kind, namespace, name }: Keeper): string {
   return removals[kind]
 }
 
-const title = 'nothing switches MetalLB on again'
+const check = about('metallb-stays-off', 'nothing switches MetalLB on again')
 
 function judged({ kube, obstacles }: Facts, keeper: Keeper): Finding[] {
   const { kind, namespace, name } = keeper
-  const here = about(title)
   const later = `${afterwards}: ${removalOf(keeper)}`
   const twice = 'would switch MetalLB on again, and every address would be announced twice'
   if (kind === 'MetalLB')
-    return [here.blocks(`MetalLB's operator ${twice}`, `delete its Deployment, and keep the MetalLB object ${name}`)]
+    return [check.blocks(`MetalLB's operator ${twice}`, `delete its Deployment, and keep the MetalLB object ${name}`)]
   if (kind === 'Kustomization' || kind === 'HelmRelease') {
     const object = kube.flux.find((one) => one.kind === kind && titleOf(one) === titleOf(keeper))
     const what = `Flux's ${kind} ${titleOf(keeper)}`
     if (object === undefined) return []
     // At its end, a run resumes what it has suspended itself.
-    if (object.suspended && !object.ours) return [here.warns(`${what} is suspended. Once resumed, it ${twice}`, later)]
+    if (object.suspended && !object.ours) return [check.warns(`${what} is suspended. Once resumed, it ${twice}`, later)]
     return [
-      here.blocks(
+      check.blocks(
         `${what} ${twice}`,
         `before the run: flux suspend ${kind.toLowerCase()} ${name} -n ${namespace}. ${later}`,
       ),
@@ -71,11 +70,11 @@ function judged({ kube, obstacles }: Facts, keeper: Keeper): Finding[] {
     const syncing = obstacles?.argo.find((one) => [one.name, `${one.namespace}_${one.name}`].includes(name))
     const what = `Argo CD's Application ${name}`
     if (obstacles === undefined || obstacles.unread.Application !== undefined)
-      return [here.unknown(`whether ${what} syncs by itself was not read`, 'plan again when Applications can be read')]
+      return [check.unknown(`whether ${what} syncs by itself was not read`, 'plan again when Applications can be read')]
     return [
       syncing === undefined
-        ? here.warns(`if you sync ${what} or apply its manifests, that ${twice}`, later)
-        : here.blocks(
+        ? check.warns(`if you sync ${what} or apply its manifests, that ${twice}`, later)
+        : check.blocks(
             `${what} syncs by itself. It ${twice}`,
             `before the run: remove syncPolicy.automated from it, in Git if it comes from there. ${later}`,
           ),
@@ -83,12 +82,12 @@ function judged({ kube, obstacles }: Facts, keeper: Keeper): Finding[] {
   }
   const what =
     kind === 'Helm' ? `an upgrade of the Helm release ${titleOf(keeper)}` : `K3s, when it applies its manifest ${name},`
-  return [here.warns(`${what} can switch MetalLB on again`, later)]
+  return [check.warns(`${what} can switch MetalLB on again`, later)]
 }
 
 export const metalLbStaysOff = (facts: Facts, keepers: readonly Keeper[]): Finding[] =>
   orFine(
     keepers.flatMap((keeper) => judged(facts, keeper)),
-    title,
+    check,
     'no object of it names Flux, Argo CD, Helm or a manifest of K3s',
   )

@@ -9,9 +9,9 @@ import { podsOnFlannelProblem } from './to-flannel.ts'
 /** Per node: whether flannel's tunnel is up, every pod is on flannel, and nothing of Cilium is left. */
 export function podsOnFlannel(facts: Facts): Finding[] {
   return Object.values(facts.nodes).flatMap(({ name, network }) => {
-    const tunnel = about("flannel's tunnel is up", name)
-    const pods = about('every pod is on flannel', name)
-    const leftovers = about('nothing of Cilium is left', name)
+    const tunnel = about('flannel-tunnel', "flannel's tunnel is up").on(name)
+    const pods = about('pods-on-flannel', 'every pod is on flannel').on(name)
+    const leftovers = about('cilium-gone', 'nothing of Cilium is left').on(name)
     const isUp = network.links.some((link) => link.name === flannelVxlan && link.up)
     const problem = podsOnFlannelProblem(facts, name, [])
     const left = ciliumAbsent.diff(facts, name, undefined)

@@ -39,14 +39,14 @@ export const whyDifferent = (reason: Reason): { why: string; fix: string } => re
 
 /** Warns about each policy that means something else under Cilium, with the connections that open or close. */
 export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
-  const title = 'policies allow the same connections under Cilium'
+  const check = about('policies-same', 'policies allow the same connections under Cilium')
   const later = ciliumWith(cilium)
   const { differences, unchanged, incomplete } = comparePolicies(facts, later)
   const found = differences.map(({ policy, effect, reason, connections }) => {
     const { why, fix } = reasons[reason]
     const what =
       effect === 'opens' ? 'refused today, and allowed under Cilium' : 'allowed today, and time out under Cilium'
-    return about(title).warns(
+    return check.warns(
       `${policy}: ${why}. These connections are ${what}: ${firstFew(connections, 8)}`,
       `${fix}. To get the corrected policies: migrate policies -o FOLDER`,
     )
@@ -56,7 +56,7 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
     [
       ...found,
       ...incomplete.map((namespace) =>
-        about(title).unsure(
+        check.unsure(
           `the policies of ${namespace} were not compared completely: it has too many pods and policies`,
           'compare them yourself: docs/facts/policies.md#differences',
         ),
@@ -64,13 +64,13 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
       ...(waiting.length === 0
         ? []
         : [
-            about(title).warns(
+            check.warns(
               `no pod is selected now by ${firstFew(waiting)}. Once one is, kube-router and Cilium may read the policy differently`,
               'look at their ranges, labels and port names: docs/facts/policies.md#differences',
             ),
           ]),
     ],
-    title,
+    check,
     `policies: ${facts.kube.policies.length}, connections compared: ${unchanged}`,
   )
 }
@@ -98,7 +98,7 @@ const namesPods = ({ podSelector }: PolicyPeer) =>
  * under Cilium (docs/facts/policies.md#pods-on-the-host-network). Pods on the same node are allowed anyway.
  */
 export function hostNetworkPeers(facts: Facts): Finding[] {
-  const title = 'no policy selects pods on the host network'
+  const check = about('policies-host-network', 'no policy selects pods on the host network')
   const found = facts.kube.policies.flatMap(({ namespace, name, spec }) => {
     const peers = [...spec.ingress.flatMap(({ from }) => from), ...spec.egress.flatMap(({ to }) => to)]
     const meant = peers.flatMap((peer) => {
@@ -109,20 +109,20 @@ export function hostNetworkPeers(facts: Facts): Finding[] {
     if (meant.length === 0) return []
     const pods = [...new Set(meant.map((pod) => `${pod.namespace}/${pod.owner?.split('/')[1] ?? pod.name}`))]
     return [
-      about(title).warns(
+      check.warns(
         `${namespace}/${name} selects ${firstFew(pods)}, which use the host network. No selector matches such pods, today or under Cilium. Their connections to or from other nodes are refused today and will time out under Cilium`,
         'allow the nodes instead: a CiliumNetworkPolicy with the entities host and remote-node, or an ipBlock with the nodes and policyCIDRMatchMode: [nodes]',
       ),
     ]
   })
-  return orFine(found, title, `policies checked: ${facts.kube.policies.length}`)
+  return orFine(found, check, `policies checked: ${facts.kube.policies.length}`)
 }
 
 const sctpEnabled = z.object({ sctp: z.object({ enabled: z.literal(true) }) })
 
 /** Without `sctp.enabled`, Cilium lets no SCTP through, with or without a policy (docs/facts/policies.md#differences). */
 export function sctpGetsThrough({ kube }: Facts, { cilium }: Inventory): Finding[] {
-  const here = about('Cilium lets SCTP through where pods need it')
+  const here = about('policies-sctp', 'Cilium lets SCTP through where pods need it')
   if (sctpEnabled.safeParse(cilium.values).success) return [here.fine('sctp.enabled is set')]
   const names = (those: readonly { namespace: string; name: string }[]) =>
     firstFew(those.map(({ namespace, name }) => `${namespace}/${name}`))
@@ -143,7 +143,7 @@ export function sctpGetsThrough({ kube }: Facts, { cilium }: Inventory): Finding
  * 2.6, Cilium drops both (docs/facts/policies.md#differences).
  */
 export function pingUnderPolicies(facts: Facts): Finding[] {
-  const here = about('denied connections look the same under Cilium')
+  const here = about('policies-denial', 'denied connections look the same under Cilium')
   const selected = facts.kube.pods.filter((pod) => policiesOf(facts.kube.policies, pod, 'Ingress').length > 0)
   if (selected.length === 0) return [here.fine('no policy restricts ingress')]
   const namespaces = [...new Set(selected.map(({ namespace }) => namespace))].sort()
@@ -168,7 +168,7 @@ export function policiesEnforcedNow(facts: Facts): Finding[] {
   const isOff = server?.k3s.flags['disable-network-policy']?.value === 'true'
   const policies = facts.kube.policies.length
   return Object.values(facts.nodes).map(({ name, netfilter, unit }) => {
-    const here = about("policies are enforced as K3s' flags say", name)
+    const here = about('policies-as-flags', "policies are enforced as K3s' flags say").on(name)
     const hasRules = rulesetNames.some((ruleset) => policyRule.test(netfilter.rulesets[ruleset] ?? ''))
     if (isOff)
       return hasRules

@@ -47,26 +47,25 @@ function allowingByLabel(facts: Facts): string[] {
 
 /** For a move, and for a change of the routing or of who serves Services. */
 export function nodePortsSame(facts: Facts): Finding[] {
-  const title = 'policies see the same clients behind NodePorts'
-  const here = about(title)
+  const check = about('policies-node-ports', 'policies see the same clients behind NodePorts')
   if (facts.kube.cilium.config?.['kube-proxy-replacement'] === 'true')
-    return [here.fine('Cilium serves Services: policies see the IP of the client pod')]
+    return [check.fine('Cilium serves Services: policies see the IP of the client pod')]
   const [guarded, allowing] = [guardedDoors(facts), facts.kube.cilium.config === null ? allowingByLabel(facts) : []]
   const found = [
     guarded.length > 0 &&
-      here.warns(
+      check.warns(
         `clients of NodePorts, host ports and external addresses may be refused or let in where they are not today, because policies see another source: ${firstFew(guarded)}`,
         "let pods use the Service's own name. For clients outside, set externalTrafficPolicy: Local. Then policies see the IP of the client",
       ),
     allowing.length > 0 &&
-      here.warns(
+      check.warns(
         `egress policies that allow a pod will no longer allow its NodePorts and host ports: ${firstFew(allowing)}`,
         "let these pods use the Service's own name",
       ),
   ]
   return orFine(
     found.filter((one) => one !== false),
-    title,
+    check,
     'no policy behind a NodePort or host port filters by source',
   )
 }

@@ -12,7 +12,7 @@ import { usesPortmap } from '../values/values.ts'
 
 /** The folders for CNI files differ between K3s releases, and Cilium's chart knows only one: docs/facts/k3s.md#cni-directories */
 export function cniDirsAgree(facts: Facts): Finding[] {
-  const here = about('all nodes have their CNI files in the same folders')
+  const here = about('cni-folders', 'all nodes have their CNI files in the same folders')
   const places = Map.groupBy(Object.values(facts.nodes), ({ k3s: { cni } }) => `${cni.confDir} and ${cni.binDir}`)
   if (places.size === 1) return [here.fine([...places.keys()].join())]
   const listed = [...places].map(([place, nodes]) => `${place} on ${nodes.map(({ name }) => name).join(', ')}`)
@@ -49,12 +49,12 @@ const configurationsIn = ({ files }: CniFacts, folder: string) =>
  * Cilium's configuration, and pods get another network or no host ports.
  */
 export function cniFolderReady(facts: Facts, inventory: Inventory): Finding[] {
-  const title = "containerd will use Cilium's CNI configuration"
+  const check = about('cni-config', "containerd will use Cilium's CNI configuration")
   const wanted = pluginsIn(conflistText(usesPortmap(facts, inventory))) ?? []
   const found = Object.values(facts.nodes)
     .filter(runsFlannel)
     .flatMap(({ name, cni }) => {
-      const here = about(title, name)
+      const here = check.on(name)
       const configurations = configurationsIn(cni, defaultConfDir)
       const others = configurations.filter(({ path }) => path > conflistPath).map(({ path }) => path)
       return [
@@ -84,7 +84,7 @@ export function cniFolderReady(facts: Facts, inventory: Inventory): Finding[] {
             ]),
       ]
     })
-  return orFine(found, title, `nothing else is in ${defaultConfDir}`)
+  return orFine(found, check, `nothing else is in ${defaultConfDir}`)
 }
 
 const keepsOthers = z.object({ cni: z.object({ exclusive: z.literal(false) }) })
@@ -94,13 +94,13 @@ const keepsOthers = z.object({ cni: z.object({ exclusive: z.literal(false) }) })
  * them: Linkerd's then crash, and Istio's traffic bypasses the mesh (docs/facts/cilium.md#cni-files).
  */
 export function noOtherPlugins(facts: Facts): Finding[] {
-  const title = "pods use no CNI plugins besides K3s' own"
+  const check = about('cni-plugins', "pods use no CNI plugins besides K3s' own")
   // Another CNI in place of flannel is judged by K3s' flags. To remove its plugin would cut its pods off.
   const judged = Object.values(facts.nodes).filter((node) => runsFlannel(node) || isInstalledByRun(facts))
   const found = judged.flatMap(({ name, cni, k3s }) => {
     const [first] = configurationsIn(cni, k3s.cni.confDir)
     if (first === undefined) return []
-    const here = about(title, name)
+    const here = check.on(name)
     const plugins = first.text === null ? null : pluginsIn(first.text)
     if (plugins === null)
       return [here.unknown(`${first.path} cannot be read as a CNI configuration`, 'look at it yourself')]
@@ -113,5 +113,5 @@ export function noOtherPlugins(facts: Facts): Finding[] {
       ),
     ]
   })
-  return orFine(found, title, 'no configuration that containerd uses names another')
+  return orFine(found, check, 'no configuration that containerd uses names another')
 }

@@ -26,15 +26,14 @@ const unsupportedBackends: Readonly<Record<string, string>> = {
  * runs: a file of its own (flannel-conf) or a VPN can replace what the flag says.
  */
 export function flannelOverVxlan(facts: Facts): Finding[] {
-  const title = 'flannel uses VXLAN'
-  const here = about(title)
+  const check = about('flannel-vxlan', 'flannel uses VXLAN')
   const backend = Object.values(facts.nodes).find((node) => node.unit.role === 'server')?.k3s.flags['flannel-backend']
-  if (backend === undefined) return [here.unknown('no server has a flannel-backend', 'check the flags of the servers')]
+  if (backend === undefined) return [check.unknown('no server has a flannel-backend', 'check the flags of the servers')]
   const kind = backend.value.split('=')[0] ?? ''
-  if (kind === 'none') return flannelOffByRun(facts, here)
+  if (kind === 'none') return flannelOffByRun(facts, check)
   if (kind !== 'vxlan')
     return [
-      here.blocks(
+      check.blocks(
         `flannel-backend is ${kind}, which is not supported: ${unsupportedBackends[kind] ?? 'it is not known here'}`,
         toVxlan(facts, kind),
       ),
@@ -46,13 +45,15 @@ export function flannelOverVxlan(facts: Facts): Finding[] {
     if (own === 'vxlan') return []
     const what = own === undefined ? 'flannel does not say which backend it runs' : `flannel runs ${own}`
     return [
-      about(title, name).blocks(
-        `${what} on ${name}, although flannel-backend is vxlan${file === undefined ? '' : `: it reads ${file}`}`,
-        toVxlan(facts, own, file === undefined ? 'flannel-backend' : `the backend in ${file}`),
-      ),
+      check
+        .on(name)
+        .blocks(
+          `${what} on ${name}, although flannel-backend is vxlan${file === undefined ? '' : `: it reads ${file}`}`,
+          toVxlan(facts, own, file === undefined ? 'flannel-backend' : `the backend in ${file}`),
+        ),
     ]
   })
-  return orFine(found, title, backend.from)
+  return orFine(found, check, backend.from)
 }
 
 /**

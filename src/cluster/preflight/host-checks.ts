@@ -14,7 +14,7 @@ const maxDifferenceMs = 60_000
 export function clocksAgree(facts: Facts): Finding[] {
   const offsets = Object.values(facts.nodes).map((node) => node.host.clockOffsetMs)
   const differenceMs = Math.max(...offsets) - Math.min(...offsets)
-  const here = about("the nodes' clocks agree")
+  const here = about('clocks', "the nodes' clocks agree")
   const found = `the clocks differ by ${duration(differenceMs)}`
   if (differenceMs <= usualDifferenceMs) return [here.fine(found)]
   const fix = 'synchronise them with chrony or systemd-timesyncd: tokens and certificates depend on the time'
@@ -26,11 +26,11 @@ const minFreeBytes = 1024 * MiB
 
 /** Every node needs space for Cilium's images. One server also needs space for the datastore's backup. */
 export function diskSpaceFree(facts: Facts, { lifeboat }: Inventory): Finding[] {
-  const title = 'the disks have enough free space'
+  const check = about('disk-space', 'the disks have enough free space')
   const found = Object.values(facts.nodes).flatMap(({ name, host }) => {
     const forBackup = name === lifeboat ? backupBytes(facts, name) : 0
     const neededBytes = minFreeBytes + (forBackup ?? 0)
-    const here = about(title, name)
+    const here = check.on(name)
     return [
       ...(forBackup === null
         ? [
@@ -50,21 +50,23 @@ export function diskSpaceFree(facts: Facts, { lifeboat }: Inventory): Finding[] 
         ),
     ]
   })
-  return orFine(found, title, "there is space for Cilium's images and the datastore's backup")
+  return orFine(found, check, "there is space for Cilium's images and the datastore's backup")
 }
 
 /** Every node knows the names of the others, without the cluster's own DNS. */
 export function namesResolve(facts: Facts): Finding[] {
-  const title = 'every node can resolve the names of all nodes'
+  const check = about('node-names', 'every node can resolve the names of all nodes')
   const found = Object.values(facts.nodes).flatMap(({ name: node, host }) => {
     const names = Object.keys(host.resolves).filter((name) => host.resolves[name] === null)
     if (names.length === 0) return []
-    return about(title, node).warns(
-      `${firstFew(names)} ${names.length === 1 ? 'does' : 'do'} not resolve`,
-      'if your programs use the names of nodes, add them to /etc/hosts. K3s and Cilium use addresses',
-    )
+    return check
+      .on(node)
+      .warns(
+        `${firstFew(names)} ${names.length === 1 ? 'does' : 'do'} not resolve`,
+        'if your programs use the names of nodes, add them to /etc/hosts. K3s and Cilium use addresses',
+      )
   })
-  return orFine(found, title, 'all names resolve on all nodes')
+  return orFine(found, check, 'all names resolve on all nodes')
 }
 
 const upgraders =
@@ -75,7 +77,7 @@ export function noAutomaticUpgrades(facts: Facts): Finding[] {
   return [...upgradersInCluster(facts), ...upgradersOnNodes(facts)]
 }
 
-const noUpgrade = 'no automatic upgrade can start during the run'
+const noUpgrade = about('automatic-upgrades', 'no automatic upgrade can start during the run')
 
 /** Programs in pods that add, remove or reboot nodes, or restart K3s with another version, and how to pause them. */
 const inCluster: readonly { name: RegExp; does: string; pause: (namespace: string, workload: string) => string }[] = [
@@ -102,7 +104,7 @@ function upgradersInCluster({ kube }: Facts): Finding[] {
     const pod = kube.pods.find((one) => name.test(one.name) && one.phase === 'Running')
     if (pod === undefined) return []
     return [
-      about(noUpgrade).warns(
+      noUpgrade.warns(
         `${pod.namespace}/${pod.name} ${does}`,
         `pause it until the run is done: ${pause(pod.namespace, workloadOf(pod))}`,
       ),
@@ -136,8 +138,8 @@ const configurationManagers = [
 
 /** They write K3s' files, firewall rules or sysctls back, and may restart K3s. */
 export function filesLeftAlone(facts: Facts): Finding[] {
-  const title = "no configuration manager writes the nodes' files during the run"
-  return onEachNode(facts, 'upkeep', title, ({ units }, here, { name }) => {
+  const check = about('configuration-manager', "no configuration manager writes the nodes' files during the run")
+  return onEachNode(facts, 'upkeep', check, ({ units }, here, { name }) => {
     if (configurationManagers.some((unit) => units[unit] === undefined))
       return here.unsure(`the saved facts of ${name} lack some configuration managers`, readAgain)
     const active = configurationManagers.filter((unit) => units[unit] === 'active')
@@ -157,8 +159,8 @@ const settings = ['ManageForeignRoutes', 'ManageForeignRoutingPolicyRules']
  * docs/facts/cilium.md#systemd-networkd
  */
 export function networkdKeepsRoutes(facts: Facts): Finding[] {
-  const title = 'systemd-networkd does not remove routes of other programs'
-  return onEachNode(facts, 'upkeep', title, ({ networkd }, here, { host }) => {
+  const check = about('networkd-routes', 'systemd-networkd does not remove routes of other programs')
+  return onEachNode(facts, 'upkeep', check, ({ networkd }, here, { host }) => {
     const state = host.services['systemd-networkd']
     if (state !== 'active') return here.fine(`systemd-networkd is ${state ?? 'not installed'}`)
     const managed = settings.filter((key) => !/^(no|false|0|off)$/i.test(networkd[key] ?? 'yes'))

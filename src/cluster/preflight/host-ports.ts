@@ -1,5 +1,5 @@
 import type { Finding } from '../../engine/model.ts'
-import { type Inventory } from '../../inventory/schema.ts'
+import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { nodePortsOf, type PortRange } from '../k3s/service-flags.ts'
 import { about, firstFew } from '../steps/finding.ts'
@@ -10,7 +10,7 @@ import { about, firstFew } from '../steps/finding.ts'
  * @param nodePorts Cilium's range
  */
 export function hostPorts(facts: Facts, inventory: Inventory, nodePorts: PortRange = nodePortsOf(facts)): Finding[] {
-  const here = about('host ports and ServiceLB keep working')
+  const here = about('host-ports-kept', 'host ports and ServiceLB keep working')
   const pods = facts.kube.pods.filter((pod) => !pod.hostNetwork && portsOf(pod).length > 0)
   if (pods.length === 0) return [here.fine('no pod has a host port')]
   const used = portsNamed(pods)
@@ -19,10 +19,12 @@ export function hostPorts(facts: Facts, inventory: Inventory, nodePorts: PortRan
     return [
       here.fine(`${used}; through the portmap plugin`),
       ...without.map(({ name }) =>
-        about('the portmap plugin finds iptables', name).blocks(
-          'the plugin needs the iptables program, and neither the node nor its K3s has one',
-          'install iptables on the node',
-        ),
+        about('portmap-iptables', 'the portmap plugin finds iptables')
+          .on(name)
+          .blocks(
+            'the plugin needs the iptables program, and neither the node nor its K3s has one',
+            'install iptables on the node',
+          ),
       ),
     ]
   }

@@ -20,7 +20,7 @@ const apiValues = z.looseObject({
  * address that the inventory has, so the release must have the same.
  */
 export function apiWithoutServices(facts: Facts, inventory: Inventory): Finding[] {
-  const here = about("Cilium's agents find the API without kube-proxy")
+  const here = about('api-without-kube-proxy', "Cilium's agents find the API without kube-proxy")
   const values = apiValues.safeParse(parseYaml(facts.kube.cilium.chart?.values ?? '') ?? {}).data
   const urls = values?.k8s?.apiServerURLs
   if (urls) return [here.unsure(`the nodes did not try ${urls}`, 'make sure that none of these addresses is a Service')]
@@ -44,28 +44,32 @@ export function apiWithoutServices(facts: Facts, inventory: Inventory): Finding[
 
 /** Whether the release's own values work without kube-proxy. Every agent restarts with them. */
 export function servicesSafe({ kube }: Facts): Finding[] {
-  const title = "the release's values work without kube-proxy"
+  const check = about('values-without-kube-proxy', "the release's values work without kube-proxy")
   const values = kube.cilium.chart?.values ?? ''
   const dangers = routingOf(values).mode === 'tunnel' ? [...alwaysDangerous, ...dangerousWithTunnel] : alwaysDangerous
   const fix = (path: string) => `remove ${path} from the release's values first. This restarts the agents too`
-  return orFine(dangersIn(parseYaml(values), dangers, title, fix), title, 'no conflict found')
+  return orFine(dangersIn(parseYaml(values), dangers, check, fix), check, 'no conflict found')
 }
 
 /** docs/facts/cilium.md#firewalls */
 export function firewalldLetsCiliumServe(facts: Facts): Finding[] {
-  return onEachNode(facts, 'firewall', "firewalld lets Cilium's Services pass", ({ firewalld }, here) =>
-    firewalld === null
-      ? here.fine('it is not active')
-      : here.warns(
-          'firewalld 1.2.1 and later can break TCP when Cilium replaces kube-proxy (cilium#35388)',
-          'switch firewalld off on this node first, or be ready to roll back',
-        ),
+  return onEachNode(
+    facts,
+    'firewall',
+    about('firewall-services', "firewalld lets Cilium's Services pass"),
+    ({ firewalld }, here) =>
+      firewalld === null
+        ? here.fine('it is not active')
+        : here.warns(
+            'firewalld 1.2.1 and later can break TCP when Cilium replaces kube-proxy (cilium#35388)',
+            'switch firewalld off on this node first, or be ready to roll back',
+          ),
   )
 }
 
 /** kube-proxy and Cilium do not know each other's clients. */
 export function stickyServices({ kube }: Facts): Finding[] {
-  const here = about('clients stay with their pod')
+  const here = about('session-affinity', 'clients stay with their pod')
   if (kube.services.some(({ sticky }) => sticky === undefined))
     return [here.unsure('the saved facts do not say which Services have sessionAffinity', readAgain)]
   const sticky = kube.services.flatMap(({ namespace, name, sticky }) => (sticky ? [`${namespace}/${name}`] : []))
@@ -84,7 +88,7 @@ export function stickyServices({ kube }: Facts): Finding[] {
  * (docs/facts/cilium.md#external-addresses).
  */
 export function localServices({ kube }: Facts): Finding[] {
-  const here = about('pods reach the external addresses of Services')
+  const here = about('external-addresses', 'pods reach the external addresses of Services')
   if (kube.services.some(({ localOnly }) => localOnly === undefined))
     return [here.unsure('the saved facts do not say which Services have externalTrafficPolicy: Local', readAgain)]
   const found = kube.services.flatMap(({ namespace, name, localOnly }) => (localOnly ? [`${namespace}/${name}`] : []))

@@ -14,8 +14,7 @@ import { isOn, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { isCeph } from './pod-checks.ts'
 
-const title = 'no limitation of Cilium without kube-proxy applies'
-const here = about(title)
+const check = about('limits-without-kube-proxy', 'no limitation of Cilium without kube-proxy applies')
 
 type Limit = (facts: Facts, values: Values) => Finding | null
 
@@ -25,7 +24,7 @@ const named = (those: readonly { namespace?: string; name: string }[]): string =
 const servicesInPackets: Limit = (facts, values) => {
   const users = packetServiceUsers(facts)
   if (users.length === 0 || isOn(values, 'socketLB.hostNamespaceOnly')) return null
-  return here[needsPacketServices(facts) ? 'blocks' : 'warns'](
+  return check[needsPacketServices(facts) ? 'blocks' : 'warns'](
     `without socketLB.hostNamespaceOnly, Services can fail for ${users.join(', ')}`,
     "write socketLB.hostNamespaceOnly: true in Cilium's values",
   )
@@ -40,7 +39,7 @@ const sctp: Limit = ({ kube }, values) => {
     ),
   )
   if (broken.length === 0) return null
-  return here.blocks(
+  return check.blocks(
     `Cilium serves SCTP only with sctp.enabled, and never changes its ports: ${named(broken)}`,
     'write sctp.enabled: true, and give these Services no NodePort and a targetPort that is the number of their port. Or keep kube-proxy',
   )
@@ -52,7 +51,7 @@ const loopbackHostPorts: Limit = ({ kube }) => {
       !hostNetwork && containerPorts.some(({ hostIp }) => hostIp?.startsWith('127.')),
   )
   if (pods.length === 0) return null
-  return here.warns(
+  return check.warns(
     `Cilium does not support host ports with a hostIP on loopback: ${named(pods)}`,
     'try them afterwards. If they fail, let their clients on the node use a Service',
   )
@@ -63,7 +62,7 @@ const cephPeers: Limit = ({ nodes, obstacles }) => {
   if (!obstacles?.volumes.some(({ kind }) => isCeph(kind))) return null
   const old = Object.values(nodes).filter(({ host }) => semver.satisfies(semver.coerce(host.kernel) ?? '', '<5.8'))
   if (old.length === 0) return null
-  return here.warns(
+  return check.warns(
     `Ceph refuses monitors behind a Service unless the kernel has eBPF hooks for getpeername. That of ${named(old)} may be too old`,
     'update to Linux 5.8 or later first',
   )
@@ -73,7 +72,7 @@ const staleUdpSockets: Limit = ({ nodes }, values) => {
   const lacking = Object.values(nodes).filter(({ kernel }) => kernel?.endsSockets === false)
   if (lacking.length === 0) return null
   const whose = isOn(values, 'socketLB.hostNamespaceOnly') ? 'of the node and of hostNetwork pods' : 'of pods'
-  return here.warns(
+  return check.warns(
     `the kernel of ${named(lacking)} can't end sockets. Connected UDP sockets ${whose} keep sending to a Service's pod after it is gone`,
     'use a kernel with CONFIG_INET_DIAG, CONFIG_INET_UDP_DIAG and CONFIG_INET_DIAG_DESTROY, or restart such clients when they hang',
   )
@@ -84,7 +83,7 @@ const neighbours: Limit = ({ nodes }, values) => {
   if (!usesXdp && !isOn(values, 'l2NeighDiscovery.enabled')) return null
   const several = Object.values(nodes).filter((node) => devicesOf(node, values).length > 1)
   if (several.length === 0) return null
-  return here.warns(
+  return check.warns(
     `Cilium has several devices on ${named(several)}. Its neighbour discovery may not follow when they change`,
     "restart a node's agent after you add or remove an interface there",
   )
@@ -93,7 +92,7 @@ const neighbours: Limit = ({ nodes }, values) => {
 const twoTranslators: Limit = (_facts, values) =>
   isOn(values, 'bpf.masquerade') || values.enableIPv4Masquerade === false
     ? null
-    : here.warns(
+    : check.warns(
         'iptables masquerades beside the NodePorts of Cilium. Both may choose the same source port, and a connection is then dropped',
         'if that happens, write bpf.masquerade: true in a values file, and run migrate again',
       )
@@ -106,7 +105,7 @@ const externalIps: Limit = ({ kube }, values) => {
     ({ externalIps = [], localOnly }) => !externalIps.every(isOfNode) && (localOnly || !forNodes),
   )
   if (lost.length === 0) return null
-  return here.warns(
+  return check.warns(
     `nodes, and with Local also pods, will reach externalIPs only if your network routes them back to a node: ${named(lost)}`,
     "let them use the Service's ClusterIP. For nodes, bpf.disableExternalIPMitigation: true does as kube-proxy does",
   )
@@ -119,7 +118,7 @@ const nodePortsOfOthers: Limit = (facts) => {
     (one) => one.ports.some(({ nodePort }) => nodePort !== null) && (one.localOnly || guarded.includes(named([one]))),
   )
   if (opened.length === 0 || facts.kube.nodes.length === 1) return null
-  return here.warns(
+  return check.warns(
     `a node will reach its own pods through the NodePorts of other nodes, where Local or a policy refuses that today: ${named(opened)}`,
     'nothing, unless a check on a node expects that refusal. A node can always reach its own pods',
   )
@@ -149,7 +148,7 @@ function unseen(values: Values): Finding[] {
   const lost = all.filter(([isLost]) => isLost)
   if (lost.length === 0) return []
   return [
-    about('nobody else depends on kube-proxy').unsure(
+    about('kube-proxy-users', 'nobody else depends on kube-proxy').unsure(
       `these can't be seen from the cluster, and would stop working: ${lost.map(([, who]) => who).join('; ')}`,
       `if you have them, write in Cilium's values, in the same order: ${lost.map(([, , value]) => value).join('; ')}`,
     ),
@@ -171,5 +170,5 @@ const limits = [
 /** @param values those with which Cilium will serve Services */
 export function limitsWithoutKubeProxy(facts: Facts, values: Values): Finding[] {
   const found = limits.flatMap((limit) => limit(facts, values) ?? [])
-  return [...nodePortsFit(facts, values), ...orFine(found, title, 'none that the facts show'), ...unseen(values)]
+  return [...nodePortsFit(facts, values), ...orFine(found, check, 'none that the facts show'), ...unseen(values)]
 }

@@ -14,18 +14,17 @@ const named = (services: readonly Service[]) => firstFew(services.map(({ namespa
 
 /** For a Cilium on K3s' own pod range. With another range, `localServices` says more. */
 export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Finding[] {
-  const title = 'pods reach the external addresses of Services'
-  const here = about(title)
+  const check = about('external-addresses', 'pods reach the external addresses of Services')
   const { services, nodes } = facts.kube
   if (services.some(({ localOnly }) => localOnly === undefined))
-    return [here.unsure('the saved facts do not say which Services have externalTrafficPolicy: Local', readAgain)]
+    return [check.unsure('the saved facts do not say which Services have externalTrafficPolicy: Local', readAgain)]
   const local = services.filter(({ localOnly }) => localOnly && nodes.length > 1)
   const balanced = local.filter(({ type }) => type === 'LoadBalancer')
   // These releases then take a pod for a client outside.
   const hasFault =
     servesBalancersBesideKubeProxy(cilium.version) && !cilium.kubeProxyReplacement && kubeProxyRuns(facts)
   const warn = (some: readonly Service[], detail: (names: string) => string, fix: string) =>
-    some.length === 0 ? [] : [here.warns(detail(named(some)), fix)]
+    some.length === 0 ? [] : [check.warns(detail(named(some)), fix)]
   const found = [
     ...warn(
       hasFault ? balanced : [],
@@ -47,7 +46,7 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
   ]
   return orFine(
     found,
-    title,
+    check,
     `Services with externalTrafficPolicy: Local: ${services.filter(({ localOnly }) => localOnly).length}`,
   )
 }
@@ -72,7 +71,7 @@ export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings): Finding
   )
   if (harmed.length === 0) return []
   return [
-    about('clients of ServiceLB reach their Service directly').warns(
+    about('servicelb-bypassed', 'clients of ServiceLB reach their Service directly').warns(
       `without kube-proxy, Cilium ${version} may send clients through ServiceLB's pod, after any restart of an agent (cilium#44730). Then Local Services and policies see that pod as the client, and large UDP packets are lost: ${named(harmed)}`,
       'keep kube-proxy until you have Cilium 1.20, or let Cilium take the addresses over: docs/load-balancer.md',
     ),

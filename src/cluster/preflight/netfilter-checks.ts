@@ -51,10 +51,10 @@ export function foreignRules(facts: Facts, podCidr: string): Finding[] {
   const ranges = clusterCidrs.join(' and ')
   const isKept = keepsRange({ podCidr })
   const goesAway = isKept ? 'cni0 or flannel.1' : ranges
-  const title = 'other firewall rules do not depend on flannel or kube-router'
+  const check = about('foreign-rules', 'other firewall rules do not depend on flannel or kube-router')
   const found = Object.values(facts.nodes).flatMap((node) => {
     const { name, netfilter } = node
-    const here = about(title, name)
+    const here = check.on(name)
     const native = netfilter.nftTables.filter((table) => !/cilium|kube|firewalld/.test(table))
     return [
       ...rulesetNames.flatMap((ruleset) => {
@@ -96,7 +96,7 @@ export function foreignRules(facts: Facts, podCidr: string): Finding[] {
           ]),
     ]
   })
-  return orFine(found, title, `no other rule names ${goesAway}, and FORWARD accepts by default`)
+  return orFine(found, check, `no other rule names ${goesAway}, and FORWARD accepts by default`)
 }
 
 /**
@@ -104,18 +104,20 @@ export function foreignRules(facts: Facts, podCidr: string): Finding[] {
  * `drop`, for everyone. The guards and the rollback restore these tables.
  */
 export function rulesOfIptablesOnly(facts: Facts): Finding[] {
-  const title = "iptables' tables have only rules that iptables can restore"
+  const check = about('iptables-restorable', "iptables' tables have only rules that iptables can restore")
   const found = Object.values(facts.nodes).flatMap(({ name, netfilter: { nativeRules = [] } }) =>
     nativeRules.length === 0
       ? []
       : [
-          about(title, name).blocks(
-            `nft itself added rules on ${name}, which iptables would restore without their conditions: ${firstFew(nativeRules, 3)}`,
-            'move them into a table of their own, such as "nft add table inet mine"; that one is never touched',
-          ),
+          check
+            .on(name)
+            .blocks(
+              `nft itself added rules on ${name}, which iptables would restore without their conditions: ${firstFew(nativeRules, 3)}`,
+              'move them into a table of their own, such as "nft add table inet mine"; that one is never touched',
+            ),
         ],
   )
-  return orFine(found, title, 'yes')
+  return orFine(found, check, 'yes')
 }
 
 /**
@@ -125,7 +127,7 @@ export function rulesOfIptablesOnly(facts: Facts): Finding[] {
  */
 export function nodesAcceptPods(facts: Facts, setting: string): Finding[] {
   const podCidr = ciliumPodRange(facts, setting)
-  const title = "the nodes' own rules accept packets of Cilium's pods"
+  const check = about('own-rules-accept', "the nodes' own rules accept packets of Cilium's pods")
   const found = Object.values(facts.nodes).flatMap((node) => {
     const { name, netfilter, firewall } = node
     return firewall?.ufw || firewall?.firewalld
@@ -137,13 +139,15 @@ export function nodesAcceptPods(facts: Facts, setting: string): Finding[] {
             ),
           )
           .map((ruleset) =>
-            about(title, name).blocks(
-              `INPUT denies by default in ${ruleset}, and no rule accepts ${podCidr}: pods would not reach the API and the kubelet of their node`,
-              `on ${name}: ${commandOn(node, ruleset.replace('ip', 'iptables'))} -I INPUT -s ${podCidr} -j ACCEPT. Save the rule where the others are saved`,
-            ),
+            check
+              .on(name)
+              .blocks(
+                `INPUT denies by default in ${ruleset}, and no rule accepts ${podCidr}: pods would not reach the API and the kubelet of their node`,
+                `on ${name}: ${commandOn(node, ruleset.replace('ip', 'iptables'))} -I INPUT -s ${podCidr} -j ACCEPT. Save the rule where the others are saved`,
+              ),
           )
   })
-  return orFine(found, title, 'yes')
+  return orFine(found, check, 'yes')
 }
 
 const filterOf = (ruleset: Ruleset): Table[] => tablesOf(ruleset).filter(({ name }) => name === 'filter')
@@ -214,7 +218,7 @@ export function oneIptablesBackend(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map((node) => {
     const { name, netfilter, host } = node
     const saver = (backend: string) => commandOn(node, `iptables-${backend}-save`)
-    const here = about('only one iptables backend is in use', name)
+    const here = about('iptables-backend', 'only one iptables backend is in use').on(name)
     const used = rulesetNames.filter((ruleset) => kubernetesChainLine.test(netfilter.rulesets[ruleset] ?? ''))
     const [backend, second] = new Set(used.map((ruleset) => ruleset.split('-')[1]))
     if (second !== undefined)

@@ -84,9 +84,9 @@ export function firewallVerdict(
 
 /** A firewall may allow flannel's pod range, as K3s' documentation says, and not Cilium's. Ports between nodes: see portsOpen. */
 export function firewallOpen(facts: Facts, { cilium }: Inventory): Finding[] {
-  const title = "the firewall allows Cilium's pods"
+  const check = about('firewall-pods', "the firewall allows Cilium's pods")
   const podCidr = ciliumPodRange(facts, cilium.podCidr)
-  return onEachNode(facts, 'firewall', title, ({ ufw, firewalld, silent }, here, { name }) => {
+  return onEachNode(facts, 'firewall', check, ({ ufw, firewalld, silent }, here, { name }) => {
     if (silent.length > 0)
       return here.unknown(
         `${silent.join(' and ')} is active, but did not list its rules`,
@@ -102,10 +102,12 @@ export function firewallOpen(facts: Facts, { cilium }: Inventory): Finding[] {
       ufw === null
         ? `firewall-cmd --permanent --zone=trusted --add-source=${podCidr} && firewall-cmd --reload`
         : `ufw allow from ${podCidr}`
-    const reload = about('no firewall is reloaded during the run', name).warns(
-      `${active.join(' and ')} is active. A reload deletes or reorders the rules of Cilium and kube-proxy`,
-      'change its rules before the run, and leave it alone until the run is done',
-    )
+    const reload = about('firewall-reload', 'no firewall is reloaded during the run')
+      .on(name)
+      .warns(
+        `${active.join(' and ')} is active. A reload deletes or reorders the rules of Cilium and kube-proxy`,
+        'change its rules before the run, and leave it alone until the run is done',
+      )
     if (allows(podCidr)) return [here.fine(`${active.join(' and ')} allows ${podCidr}`), reload]
     return [
       allows(cluster)
@@ -132,7 +134,7 @@ const isThrough = ({ outcome, listening }: Path) => outcome === 'open' || (outco
 function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
   const [first] = paths
   if (!first) return []
-  const here = about(`${nameOf(first)} is open between the nodes (${what})`)
+  const here = about('ports-open', `${nameOf(first)} is open between the nodes (${what})`)
   const way = ({ from, to }: Path) => `${from} to ${to}`
   const open = `allow ${nameOf(first)} from the other nodes, on every node and in every firewall between them`
   const worst = isVital(first) ? here.unknown : here.unsure
@@ -142,7 +144,7 @@ function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
   )
   const untried = paths.filter(({ outcome }) => outcome === 'not-tried')
   const findings = [...new Set(own.map(({ to }) => to))].map((node) => {
-    const itself = about(`${nameOf(first)} is open between the nodes (${what})`, node)
+    const itself = here.on(node)
     const [found, fix] = [
       "the node's own firewall closes it",
       openingCommand(facts, node, first.port, first.protocol),
@@ -187,11 +189,11 @@ const usesPort = (facts: Facts, node: string, name: string, port: number) =>
 
 /** Every port between the nodes that K3s uses and Cilium will use. Each was tried. */
 export function portsOpen(facts: Facts): Finding[] {
-  const title = 'the ports between the nodes are open'
-  if (Object.keys(facts.nodes).length === 1) return [about(title).fine('there is only one node')]
+  const check = about('ports-open', 'the ports between the nodes are open')
+  if (Object.keys(facts.nodes).length === 1) return [check.fine('there is only one node')]
   // sameUplink blocks with the true reason: these paths were never meant to work.
   if (otherTunnelEnds(facts).length > 0) return []
-  if (facts.paths === undefined) return [about(title).unknown('the saved facts lack "paths"', readAgain)]
+  if (facts.paths === undefined) return [check.unknown('the saved facts lack "paths"', readAgain)]
   const among = facts.paths.filter(({ to }) => facts.nodes[to] !== undefined)
   const groups = Map.groupBy(among, (path) => `${path.what} ${path.protocol} ${path.port}`)
   return [...groups.values()].flatMap((paths) => judge(paths[0]?.what ?? '', paths, facts))
@@ -210,23 +212,27 @@ function otherTunnelEnds({ kube: { nodes } }: Facts) {
 
 /** flannel can use another address or device than the node's own. Cilium's tunnel always goes to the node's address. */
 export function sameUplink(facts: Facts): Finding[] {
-  const title = 'pod traffic keeps its route between the nodes'
+  const check = about('pod-traffic-path', 'pod traffic keeps its route between the nodes')
   const found = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
     const now = k3s.flags['flannel-iface']?.value
     const later = clusterDevice(facts, name)
     if (!now || later === null || later.name === now) return []
-    return about(title, name).blocks(
-      `flannel sends it through ${now}, and Cilium would send it to ${later.address} on ${later.name}: perhaps unencrypted, or not at all`,
-      `give K3s the address of ${now} as node-ip first, or stay with flannel`,
-    )
+    return check
+      .on(name)
+      .blocks(
+        `flannel sends it through ${now}, and Cilium would send it to ${later.address} on ${later.name}: perhaps unencrypted, or not at all`,
+        `give K3s the address of ${now} as node-ip first, or stay with flannel`,
+      )
   })
   const elsewhere = otherTunnelEnds(facts).map(({ name, internalIp, address }) =>
-    about(title, name).blocks(
-      `flannel reaches ${name} at ${address}, by its annotation ${overwriteAnnotation}. Cilium would send to its InternalIP ${internalIp}, which other sites may not reach`,
-      'first connect the sites by a VPN, give K3s its address as node-ip, and remove the annotation. Or stay with flannel',
-    ),
+    check
+      .on(name)
+      .blocks(
+        `flannel reaches ${name} at ${address}, by its annotation ${overwriteAnnotation}. Cilium would send to its InternalIP ${internalIp}, which other sites may not reach`,
+        'first connect the sites by a VPN, give K3s its address as node-ip, and remove the annotation. Or stay with flannel',
+      ),
   )
-  return orFine([...found, ...elsewhere], title, "flannel uses the interface of each node's address")
+  return orFine([...found, ...elsewhere], check, "flannel uses the interface of each node's address")
 }
 
 /**
@@ -239,7 +245,7 @@ export function tunnelStaysInTailscale(facts: Facts): Finding[] {
     const first = (pattern: RegExp) => Number.parseInt(rules.find((rule) => pattern.test(rule)) ?? '', 10)
     const bypass = first(/ fwmark 0x80000\/0xff0000 /)
     if (Number.isNaN(bypass) || !clusterDevice(facts, name)?.name.startsWith('tailscale')) return []
-    const here = about("Cilium's tunnel stays inside Tailscale", name)
+    const here = about('tailscale-tunnel', "Cilium's tunnel stays inside Tailscale").on(name)
     return first(/ fwmark 0x400\/0xf00 lookup 52\b/) < bypass
       ? here.fine('a routing rule keeps it there')
       : here.warns(
@@ -254,7 +260,7 @@ export function tunnelStaysInTailscale(facts: Facts): Finding[] {
  * only next hops in the node's own network: docs/facts/cilium.md#native-routing
  */
 export function oneSegment(facts: Facts): Finding[] {
-  const title = 'all nodes are in the same network segment'
+  const check = about('one-segment', 'all nodes are in the same network segment')
   const found = Object.values(facts.nodes).flatMap(({ name, network }) => {
     const own = network.links
       .filter((link) => !/^(cilium_|lxc|cni|flannel)/.test(link.name))
@@ -265,11 +271,13 @@ export function oneSegment(facts: Facts): Finding[] {
     return far.length === 0
       ? []
       : [
-          about(title, name).blocks(
-            `${far.map((other) => `${other.name} (${other.internalIp})`).join(', ')} can be reached only through a gateway`,
-            'keep the tunnel. Native routing would need other means, such as BGP, which this runbook does not set up',
-          ),
+          check
+            .on(name)
+            .blocks(
+              `${far.map((other) => `${other.name} (${other.internalIp})`).join(', ')} can be reached only through a gateway`,
+              'keep the tunnel. Native routing would need other means, such as BGP, which this runbook does not set up',
+            ),
         ]
   })
-  return orFine(found, title, 'no node needs a gateway to reach another')
+  return orFine(found, check, 'no node needs a gateway to reach another')
 }

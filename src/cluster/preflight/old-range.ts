@@ -31,8 +31,7 @@ function proxyFiles({ nodes }: Facts, podCidr: string): string[] {
 /** Names what holds the old range and not the new one. It shows no value. */
 export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
   if (keepsRange(inventory.cilium) || !Object.values(facts.nodes).some(runsFlannel)) return []
-  const title = 'no setting depends on the old pod range'
-  const here = about(title)
+  const check = about('old-pod-range', 'no setting depends on the old pod range')
   const { podCidr } = inventory.cilium
   const old = k3sPodRange(facts)
   const change = rangeChange(facts, inventory)
@@ -44,26 +43,26 @@ export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
   const found: Finding[] = []
   if (files.length > 0)
     found.push(
-      here.warns(
+      check.warns(
         `${change}. K3s has a proxy, and would send requests for webhooks and metrics-server there: ${firstFew(files)}`,
         `add ${podCidr} to NO_PROXY in these files before the run, which restarts K3s`,
       ),
     )
   if (holders.length > 0)
     found.push(
-      here.warns(
+      check.warns(
         `${change}. These name the old range, or a part of it: ${firstFew(holders, 20)}`,
         `add ${podCidr} beside it before the run, unless it is there already. Secrets and files in volumes were not searched`,
       ),
     )
   if (search === undefined)
-    found.push(here.unsure(`${change}. The saved facts lack what names the old range`, readAgain))
+    found.push(check.unsure(`${change}. The saved facts lack what names the old range`, readAgain))
   else if (search.incomplete.length > 0)
     found.push(
-      here.unsure(
+      check.unsure(
         `${change}. Not searched completely (unreadable, or ${mostSearched} objects and more): ${search.incomplete.join(', ')}`,
         `search them yourself: kubectl get ${search.incomplete.join(',').toLowerCase()} -A -o yaml | grep -F ${old.replace(/(\.0)*\/\d+$/, '.')}`,
       ),
     )
-  return orFine(found, title, `${change}. No ConfigMap or workload names it. Secrets and volumes were not searched`)
+  return orFine(found, check, `${change}. No ConfigMap or workload names it. Secrets and volumes were not searched`)
 }

@@ -5,10 +5,9 @@ import type { Facts } from '../facts/facts.ts'
 import { type Pod, podName, workloadOf } from '../pods/turns.ts'
 import { cilium } from '../policies/enforcers.ts'
 import { type End, policyVerdict } from '../policies/verdict.ts'
-import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
+import { about, type Check, firstFew, orFine, readAgain } from '../steps/finding.ts'
 
-const notSaved = (title: string, what: string): Finding =>
-  about(title).unsure(`the saved facts have no ${what}`, readAgain)
+const notSaved = (check: Check, what: string): Finding => check.unsure(`the saved facts have no ${what}`, readAgain)
 
 /** Longhorn runs these pods for ever, and replaces them itself. `volumesSafe` says what to do about Longhorn. */
 const isLonghorns = ({ owner }: Pod): boolean =>
@@ -18,12 +17,12 @@ const isOneNode = ({ nodes }: Facts): boolean => Object.keys(nodes).length === 1
 
 /** Pods are recreated in place, which PodDisruptionBudgets cannot prevent. */
 export function budgetsAllow(facts: Facts): Finding[] {
-  const title = 'PodDisruptionBudgets allow a restart of their pods'
-  if (facts.obstacles === undefined) return [notSaved(title, 'PodDisruptionBudgets')]
+  const check = about('disruption-budgets', 'PodDisruptionBudgets allow a restart of their pods')
+  if (facts.obstacles === undefined) return [notSaved(check, 'PodDisruptionBudgets')]
   const { disruptionBudgets, unread } = facts.obstacles
   if (unread.PodDisruptionBudget !== undefined)
     return [
-      about(title).unsure(
+      check.unsure(
         `PodDisruptionBudgets could not be read: ${unread.PodDisruptionBudget}`,
         'look at them yourself: kubectl get pdb -A',
       ),
@@ -33,27 +32,27 @@ export function budgetsAllow(facts: Facts): Finding[] {
   const found = disruptionBudgets
     .filter((budget) => budget.allowed === 0 && !longhorns.has(podName(budget)))
     .map((budget) =>
-      about(title).warns(
+      check.warns(
         `${podName(budget)} allows no disruption now (${budget.healthy} healthy, ${budget.wanted} wanted), but pods restart without regard to it`,
         `${isOneNode(facts) ? '' : 'add a replica on another node first, or '}announce that these pods will be down for a few seconds`,
       ),
     )
-  return orFine(found, title, `${disruptionBudgets.length} budgets`)
+  return orFine(found, check, `${disruptionBudgets.length} budgets`)
 }
 
 const longGraceSeconds = 60
 
 /** Pods end as their owners wish, and some take their time: ingress controllers wait for open connections. */
 export function podsEndSoon(facts: Facts): Finding[] {
-  const title = `pods terminate within ${longGraceSeconds} s`
+  const check = about('grace-periods', `pods terminate within ${longGraceSeconds} s`)
   const slow = facts.kube.pods.filter(
     ({ hostNetwork, phase, graceSeconds = 0 }) =>
       !hostNetwork && phase === 'Running' && graceSeconds > longGraceSeconds,
   )
   return slow.length === 0
-    ? [about(title).fine('their grace periods are shorter')]
+    ? [check.fine('their grace periods are shorter')]
     : [
-        about(title).warns(
+        check.warns(
           `each of these may take longer to terminate, and takes no new connections meanwhile: ${firstFew(slow.map((pod) => `${podName(pod)} (${pod.graceSeconds} s)`))}`,
           'tell their users, or set a shorter terminationGracePeriodSeconds before',
         ),
@@ -65,11 +64,11 @@ export function podsEndSoon(facts: Facts): Finding[] {
  * (docs/facts/k3s.md#stopping-a-sandbox).
  */
 export function podsStartAgain(facts: Facts): Finding[] {
-  const title = 'every pod starts again after its sandbox was stopped'
+  const check = about('pods-restart', 'every pod starts again after its sandbox was stopped')
   const pods = facts.kube.pods.filter(
     (pod) => !pod.hostNetwork && /^(Running|Pending)$/.test(pod.phase) && !isLonghorns(pod),
   )
-  if (pods.some(({ restartPolicy }) => restartPolicy === undefined)) return [notSaved(title, 'restartPolicy of pods')]
+  if (pods.some(({ restartPolicy }) => restartPolicy === undefined)) return [notSaved(check, 'restartPolicy of pods')]
   const [ofJobs = [], others = []] = [true, false].map((isOfJob) =>
     pods.filter(
       ({ restartPolicy, owner }) => restartPolicy === 'Never' && (owner ?? '').startsWith('Job/') === isOfJob,
@@ -79,7 +78,7 @@ export function podsStartAgain(facts: Facts): Finding[] {
     ...(others.length === 0
       ? []
       : [
-          about(title).warns(
+          check.warns(
             `restartPolicy is Never, so these pods will end as Failed: ${firstFew(others.map(podName))}`,
             'wait until they are done. Or create them again after the run',
           ),
@@ -87,13 +86,13 @@ export function podsStartAgain(facts: Facts): Finding[] {
     ...(ofJobs.length === 0
       ? []
       : [
-          about(title).warns(
+          check.warns(
             `restartPolicy is Never, so these pods of Jobs will fail, and their Jobs start over or give up: ${firstFew(ofJobs.map(podName))}`,
             'wait until these Jobs are done. The run suspends CronJobs, but not Jobs that run already',
           ),
         ]),
   ]
-  return orFine(found, title, 'no affected pod has restartPolicy Never')
+  return orFine(found, check, 'no affected pod has restartPolicy Never')
 }
 
 /** Resources that are written while pods move: by the run, by Cilium or by controllers. */
@@ -129,13 +128,13 @@ export const webhooksReachable = (facts: Facts): Finding[] => webhookFindings(fa
 export const webhooksStayReachable = (facts: Facts): Finding[] => webhookFindings(facts, false)
 
 function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
-  const title = 'the API servers reach the admission webhooks'
-  if (facts.obstacles === undefined) return [notSaved(title, 'webhooks')]
+  const check = about('webhooks-reachable', 'the API servers reach the admission webhooks')
+  if (facts.obstacles === undefined) return [notSaved(check, 'webhooks')]
   const { webhooks, unread } = facts.obstacles
   const error = Object.entries(unread).find(([kind]) => kind.endsWith('WebhookConfiguration'))?.[1]
   if (error !== undefined)
     return [
-      about(title).unsure(
+      check.unsure(
         `webhooks could not be read: ${error}`,
         'look at them yourself: kubectl get validatingwebhookconfigurations,mutatingwebhookconfigurations',
       ),
@@ -147,7 +146,7 @@ function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
     const shutOut = pods.filter((pod) => shutsOutServers(facts, pod))
     if (shutOut.length > 0)
       return [
-        about(title).blocks(
+        check.blocks(
           `${webhook} will not be reached under Cilium. NetworkPolicies allow the API servers of other nodes today, and deny them then: ${firstFew(shutOut.map(({ name }) => name))}`,
           'allow its port from everywhere (a rule without "from"), or set its failurePolicy to Ignore during the move',
         ),
@@ -157,7 +156,7 @@ function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
     const affected = resources.filter((resource) => written.has(resource))
     if (affected.length === 0 || (pods.length > 0 && (!podsRestart || pods.every((pod) => pod.hostNetwork)))) return []
     return [
-      about(title).warns(
+      check.warns(
         `${webhook} ${pods.length === 0 ? 'has no running pod' : 'is down while its pods restart'}. Until it answers, the API refuses changes to ${firstFew(affected)}`,
         `${isOneNode(facts) ? '' : 'run two replicas on different nodes, or '}set its failurePolicy to Ignore during the move`,
       ),
@@ -165,7 +164,7 @@ function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
   })
   return orFine(
     found,
-    title,
+    check,
     webhooks.length === 0
       ? 'no webhook has failurePolicy "Fail"'
       : `${webhooks.length} webhooks have failurePolicy "Fail", ${podsRestart ? 'none for resources that the move changes' : 'and their pods keep running'}`,
@@ -233,11 +232,11 @@ export const isCeph = (kind: string) => /\.(rbd|cephfs)\.csi\.ceph\.com$/.test(k
 const sharesByNfs = [longhorn, 'pxd.portworx.com', 'robin']
 
 /** Why volumes are unknown, or null. */
-function volumesUnread(title: string, { obstacles }: Facts): Finding | null {
-  if (obstacles === undefined) return notSaved(title, 'volumes')
+function volumesUnread(check: Check, { obstacles }: Facts): Finding | null {
+  if (obstacles === undefined) return notSaved(check, 'volumes')
   const why = obstacles.unread.PersistentVolume
   if (why === undefined) return null
-  return about(title).unsure(`volumes could not be read: ${why}`, 'look at them yourself: kubectl get pv')
+  return check.unsure(`volumes could not be read: ${why}`, 'look at them yourself: kubectl get pv')
 }
 
 const claimsOf = (volumes: readonly { claim: string | null; name: string }[]) =>
@@ -247,8 +246,8 @@ const nfsHangs = (claims: string) =>
   `NFS and SMB can hang on some kernels when Cilium replaces kube-proxy and the server is a Service (cilium#21541). Volumes: ${claims}`
 
 export function nfsThroughServices(facts: Facts): Finding[] {
-  const title = 'NFS volumes keep working'
-  const unread = volumesUnread(title, facts)
+  const check = about('nfs-volumes', 'NFS volumes keep working')
+  const unread = volumesUnread(check, facts)
   if (unread !== null) return [unread]
   const nfs = (facts.obstacles?.volumes ?? []).filter(
     ({ kind, accessModes }) =>
@@ -256,8 +255,8 @@ export function nfsThroughServices(facts: Facts): Finding[] {
   )
   return [
     nfs.length === 0
-      ? about(title).fine('there are none')
-      : about(title).warns(
+      ? check.fine('there are none')
+      : check.warns(
           nfsHangs(claimsOf(nfs)),
           'if an NFS server is a Service, update the kernels first: docs/facts/cilium.md says which have the fix',
         ),
@@ -265,8 +264,8 @@ export function nfsThroughServices(facts: Facts): Finding[] {
 }
 
 export function volumesSafe(facts: Facts, { cilium }: Inventory): Finding[] {
-  const title = 'volumes keep working while pods restart'
-  const unread = volumesUnread(title, facts)
+  const check = about('volumes', 'volumes keep working while pods restart')
+  const unread = volumesUnread(check, facts)
   if (unread !== null) return [unread]
   const volumes = facts.obstacles?.volumes ?? []
   const found = [...Map.groupBy(volumes, ({ kind }) => kind)].flatMap(([kind, those]) => {
@@ -276,19 +275,19 @@ export function volumesSafe(facts: Facts, { cilium }: Inventory): Finding[] {
       (isCeph(kind) ? 'Ceph: if it runs in this cluster, its monitors and OSDs are pods' : undefined)
     if (why !== undefined)
       return [
-        about(title).warns(
+        check.warns(
           `${why}. Volumes: ${claims}`,
           `take a backup, and scale the workloads that use these volumes to 0 before the move${kind === longhorn ? untilDetached : ''}`,
         ),
       ]
     if (isNfs(kind))
       return cilium.kubeProxyReplacement
-        ? [about(title).warns(nfsHangs(claims), 'set cilium.kubeProxyReplacement to false during the move')]
+        ? [check.warns(nfsHangs(claims), 'set cilium.kubeProxyReplacement to false during the move')]
         : []
     return servedElsewhere.has(kind)
       ? []
       : [
-          about(title).unsure(
+          check.unsure(
             `migrate does not know the storage ${kind === 'other' ? 'of these volumes' : kind}. If pods serve it, its volumes can fail while they restart: ${claims}`,
             'find out whether its servers are pods. If so, scale the workloads that use these volumes to 0 before the move',
           ),
@@ -296,20 +295,20 @@ export function volumesSafe(facts: Facts, { cilium }: Inventory): Finding[] {
   })
   return orFine(
     found,
-    title,
+    check,
     volumes.length === 0 ? 'no PersistentVolumes' : `${volumes.length} volumes, none known to be served by pods`,
   )
 }
 
 /** The run suspends Flux and CronJobs itself. It cannot suspend Argo CD and Fleet. */
 export function gitopsPaused(facts: Facts): Finding[] {
-  const title = 'no GitOps tool undoes changes during the run'
+  const check = about('gitops', 'no GitOps tool undoes changes during the run')
   const found: Finding[] = []
-  if (facts.obstacles === undefined) found.push(notSaved(title, 'Applications of Argo CD'))
+  if (facts.obstacles === undefined) found.push(notSaved(check, 'Applications of Argo CD'))
   const unread = facts.obstacles?.unread.Application
   if (unread !== undefined)
     found.push(
-      about(title).unsure(
+      check.unsure(
         `Applications of Argo CD could not be read: ${unread}`,
         'look at them yourself: kubectl get applications -A',
       ),
@@ -321,7 +320,7 @@ export function gitopsPaused(facts: Facts): Finding[] {
     : 'argocd scale statefulset argocd-application-controller'
   if (applications.length > 0)
     found.push(
-      about(title).warns(
+      check.warns(
         `Argo CD syncs by itself: ${firstFew(applications.map(podName))}`,
         `stop it until the move is done: kubectl -n ${controller} --replicas 0`,
       ),
@@ -329,7 +328,7 @@ export function gitopsPaused(facts: Facts): Finding[] {
   const fleet = facts.kube.pods.find(({ name, phase }) => /^fleet-agent(-|$)/.test(name) && phase === 'Running')
   if (fleet !== undefined)
     found.push(
-      about(title).warns(
+      check.warns(
         `Fleet syncs by itself: ${podName(fleet)}`,
         `stop it until the move is done: kubectl -n ${fleet.namespace} scale ${workloadOf(fleet)} --replicas 0`,
       ),
@@ -337,7 +336,7 @@ export function gitopsPaused(facts: Facts): Finding[] {
   const cilium = facts.kube.flux.filter(({ kind, name }) => kind === 'HelmRelease' && name === 'cilium')
   if (cilium.length > 0)
     found.push(
-      about(title).warns(
+      check.warns(
         `Flux has a HelmRelease ${cilium.map(podName).join(', ')}: after the run it would replace Cilium's values by its own`,
         'give that HelmRelease the values of the plan before Flux is resumed',
       ),
@@ -345,8 +344,8 @@ export function gitopsPaused(facts: Facts): Finding[] {
   const active = facts.kube.flux.filter((one) => !one.suspended).length
   const jobs = facts.kube.cronJobs.filter((one) => !one.suspended).length
   return [
-    ...orFine(found, title, 'no Argo CD or Fleet that syncs by itself'),
-    about('CronJobs and Flux are paused during the run').fine(
+    ...orFine(found, check, 'no Argo CD or Fleet that syncs by itself'),
+    about('jobs-paused', 'CronJobs and Flux are paused during the run').fine(
       `the run suspends and resumes ${active} objects of Flux and ${jobs} CronJobs`,
     ),
   ]
@@ -354,13 +353,13 @@ export function gitopsPaused(facts: Facts): Finding[] {
 
 /** NodeLocal DNSCache answers on a link of its own, on the node (docs/facts/cilium.md#nodelocal-dnscache). */
 export function dnsCaches(facts: Facts): Finding[] {
-  const title = 'pods query the cluster DNS directly'
+  const check = about('node-local-dns', 'pods query the cluster DNS directly')
   const caching = Object.values(facts.nodes).filter(({ network }) =>
     network.links.some((link) => link.name === 'nodelocaldns'),
   )
-  if (caching.length === 0) return [about(title).fine('no node has the interface of a NodeLocal DNSCache')]
+  if (caching.length === 0) return [check.fine('no node has the interface of a NodeLocal DNSCache')]
   return [
-    about(title).unsure(
+    check.unsure(
       `NodeLocal DNSCache runs on ${firstFew(caching.map(({ name }) => name))}. The move was never tried with it`,
       'allow DNS to the nodes in your policies: under Cilium, no ipBlock matches the address of the cache. Test DNS after the run',
     ),

@@ -17,17 +17,17 @@ type Recorded = ReachabilityFacts[number]
  * @param ifOpened level of pairs that connect now although policies forbid them. `warns` if nothing has to enforce policies.
  */
 export function connectivityKept(before: Facts | null, now: Facts, ifOpened: 'blocks' | 'warns' = 'blocks'): Finding[] {
-  const title = 'pairs that connected before connect now'
+  const check = about('pairs-kept', 'pairs that connected before connect now')
   if (!before?.reachability || !now.reachability) {
     const when = before?.reachability ? 'now' : 'before'
-    return [{ level: 'unknown', title, detail: `it was not recorded which pairs connect ${when}` }]
+    return [check.unknown(`it was not recorded which pairs connect ${when}`)]
   }
   const { lost, kept, others } = pairsCompared(before, now, ifOpened)
   const recorded = before.reachability.length
   return [
     lost.length === 0
-      ? about(title).fine(`${kept} of ${recorded} pairs connected before, and do now`)
-      : about(title).blocks(
+      ? check.fine(`${kept} of ${recorded} pairs connected before, and do now`)
+      : check.blocks(
           `${lost.length} of ${recorded} pairs no longer connect: ${firstFew(
             lost.map((one) => `${pairText(one)} (${one.outcome})`),
             10,
@@ -88,7 +88,7 @@ function foretoldPairs(before: Facts, now: Facts, pairs: readonly Recorded[]): F
   if (pairs.length === 0) return []
   const policies = [...new Set(pairs.flatMap((pair) => policiesThatDiffer(before, pair, ciliumOf(now))))].sort()
   return [
-    about('policies allow the same connections under Cilium').warns(
+    about('policies-same', 'policies allow the same connections under Cilium').warns(
       `${pairs.length} pairs no longer connect, as the plan said, because of ${firstFew(policies)}: ${firstFew(pairs.map(pairText), 10)}`,
       'if an application needs them, apply corrected policies: migrate policies -o FOLDER',
     ),
@@ -103,7 +103,7 @@ function hasNewCiliumPolicy(before: Facts, now: Facts, pair: Recorded): boolean 
 }
 
 function closedPairs(forbidden: readonly string[], unjudged: readonly string[]): Finding[] {
-  const here = about('pairs that policies forbid no longer connect')
+  const here = about('pairs-newly-denied', 'pairs that policies forbid no longer connect')
   const fix = 'make sure that no application needs these connections'
   return [
     ...(forbidden.length === 0
@@ -129,7 +129,7 @@ function openedPairs(before: Facts, now: Facts, opened: readonly Recorded[], ifO
   const by = Map.groupBy(opened, (one) => (hasNewCiliumPolicy(before, now, one) ? null : pairAllowed(now, one, cilium)))
   const names = (allowed: boolean | null) => (by.get(allowed) ?? []).map(pairText)
   const [forbidden, allowed, unknown] = [names(false), names(true), names(null)]
-  const here = about('pairs that did not connect before still do not')
+  const here = about('pairs-still-closed', 'pairs that did not connect before still do not')
   const findings: Finding[] = []
   if (forbidden.length > 0)
     findings.push(
@@ -147,7 +147,7 @@ function openedPairs(before: Facts, now: Facts, opened: readonly Recorded[], ifO
     )
   if (allowed.length > 0)
     findings.push(
-      about('pairs that policies allow connect').fine(
+      about('pairs-allowed', 'pairs that policies allow connect').fine(
         `${allowed.length} pairs failed before although NetworkPolicies allow them, and connect now: ${firstFew(allowed, 10)}`,
       ),
     )
@@ -157,7 +157,7 @@ function openedPairs(before: Facts, now: Facts, opened: readonly Recorded[], ifO
 function missingPairs(missing: readonly string[]): Finding[] {
   if (missing.length === 0) return []
   const detail = `${missing.length} pairs were not tried, because one of their pods no longer exists or is not ready: ${firstFew(missing, 10)}`
-  return [{ level: 'warns', title: 'all recorded pairs were tried again', detail }]
+  return [about('pairs-tried', 'all recorded pairs were tried again').warns(detail)]
 }
 
 /**

@@ -63,8 +63,7 @@ function whereToLook(losses: readonly Loss[]): string {
 /** Empty if they were not asked for now. */
 export function datagramsKept(before: Facts, now: Facts): Finding[] {
   if (!now.datagrams?.length) return []
-  const title = 'small and large UDP datagrams arrive'
-  const here = about(title)
+  const check = about('datagrams', 'small and large UDP datagrams arrive')
   const losses = Map.groupBy(lossesOf(before, now), ({ verdict }) => verdict)
   const of = (verdict: Verdict, finding: (some: Loss[]) => Finding) => {
     const some = losses.get(verdict)
@@ -74,15 +73,15 @@ export function datagramsKept(before: Facts, now: Facts): Finding[] {
   const whole = now.datagrams.filter(({ sentBytes, arrivedBytes }) => arrivedBytes?.length === sentBytes.length)
   const sizes = [...new Set(whole.flatMap(({ sentBytes }) => sentBytes))].toSorted((a, b) => a - b)
   const findings = [
-    ...of('lost', (some) => here.blocks(`${some.length} paths lose datagrams: ${listed(some)}`, whereToLook(some))),
+    ...of('lost', (some) => check.blocks(`${some.length} paths lose datagrams: ${listed(some)}`, whereToLook(some))),
     ...of('doubtful', (some) =>
-      here.unsure(
+      check.unsure(
         `${some.length} paths lose datagrams that were not seen to arrive before: ${listed(some)}`,
         `if they should arrive: ${whereToLook(some)}`,
       ),
     ),
     ...of('forbidden', (some) =>
-      here.warns(
+      check.warns(
         `NetworkPolicies forbid ${some.length} paths that worked before: ${listed(some)}`,
         'if an application needs them, allow them. To see what changed under Cilium: migrate policies',
       ),
@@ -90,13 +89,13 @@ export function datagramsKept(before: Facts, now: Facts): Finding[] {
     ...(untried.length === 0
       ? []
       : [
-          here.unsure(
+          check.unsure(
             `${untried.length} of ${now.datagrams.length} paths were not tried, because a pod has ended or its node has no nft that works: ${firstFew([...new Set(untried.map(({ what }) => what))])}`,
             'if this stays so, install nftables on their nodes, or try UDP with your applications',
           ),
         ]),
   ]
   if (findings.length === 0 && whole.length === 0)
-    return [here.unsure('policies forbid every path that was tried', 'try UDP with your applications')]
-  return orFine(findings, title, `on ${whole.length} paths, with ${sizes.join(', ')} bytes`)
+    return [check.unsure('policies forbid every path that was tried', 'try UDP with your applications')]
+  return orFine(findings, check, `on ${whole.length} paths, with ${sizes.join(', ')} bytes`)
 }

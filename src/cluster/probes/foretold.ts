@@ -42,7 +42,7 @@ export const foretoldLosses = (now: Facts): Finding[] =>
   [...Map.groupBy(now.ways ?? [], (way) => foretold(way, now))].flatMap(([why, ways]) =>
     why === null
       ? []
-      : about('pods reach NodePorts, host ports and external addresses').warns(
+      : about('foretold-paths', 'pods reach NodePorts, host ports and external addresses').warns(
           `as the plan said, ${why}: ${firstFew(ways.map(({ from, what, address, port }) => `${from} -> ${what} at ${address}:${port}`))}`,
           "let pods use the Service's own name: docs/traffic.md",
         ),

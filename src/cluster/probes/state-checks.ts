@@ -17,9 +17,8 @@ export function dnsAnswered(
   tried: readonly Pick<Tried, 'from' | 'outcomes' | 'allowed'>[],
   answeredBefore: ReadonlySet<string> | null,
 ): Finding[] {
-  const title = 'the cluster DNS answers pods of every namespace'
-  if (tried.length === 0)
-    return [{ level: 'unknown', title, detail: 'not tried: there is no running pod, or no kube-dns Service' }]
+  const check = about('dns', 'the cluster DNS answers pods of every namespace')
+  if (tried.length === 0) return [check.unknown('not tried: there is no running pod, or no kube-dns Service')]
   const byNamespace = Map.groupBy(tried, ({ from }) => from.split('/')[0] ?? '')
   const findings = [...byNamespace].flatMap(([namespace, pods]): Finding[] => {
     const unanswered = pods.filter(({ outcomes }) => outcomes.at(-1) !== 'ok')
@@ -31,7 +30,7 @@ export function dnsAnswered(
     const detail = `${unanswered.length} of ${pods.length} tried pods in ${namespace} got no answer: ${which}`
     if (unanswered.some(({ allowed }) => allowed)) {
       return [
-        about(title).blocks(
+        check.blocks(
           `${detail}. No policy denies it`,
           "see whether all pods fail or only those on one node, and what is dropped there: run cilium-dbg monitor --type drop in that node's Cilium pod",
         ),
@@ -40,15 +39,16 @@ export function dnsAnswered(
     const worked = answeredBefore?.has(namespace) ?? false
     const denied = `${detail}. Egress policies in ${namespace} deny it${worked ? ', but it worked before' : ''}`
     const fix = `unless this is intended, allow UDP and TCP port 53 to the namespace kube-system in an egress policy of ${namespace}`
-    return [worked ? about(title).blocks(denied, fix) : about(title).warns(denied, fix)]
+    return [worked ? check.blocks(denied, fix) : check.warns(denied, fix)]
   })
   if (findings.length > 0) return findings
-  return [about(title).fine(`${tried.length} pods in ${byNamespace.size} namespaces asked, and all got an answer`)]
+  return [check.fine(`${tried.length} pods in ${byNamespace.size} namespaces asked, and all got an answer`)]
 }
 
 /** The same on flannel, from the recorded reachability. */
 export function dnsReached(facts: Facts): Finding[] {
-  if (!facts.kube.services.some(isDns)) return [about('the cluster DNS answers').fine('this cluster has no kube-dns')]
+  if (!facts.kube.services.some(isDns))
+    return [about('dns', 'the cluster DNS answers').fine('this cluster has no kube-dns')]
   const asked = (facts.reachability ?? []).filter(({ to }) => to.startsWith('dns:'))
   const tried = asked.map((one) => ({
     from: one.from,
@@ -63,8 +63,8 @@ export function hostPortsLead(
   { hostPorts, direct }: Pick<ProbedState, 'hostPorts' | 'direct'>,
   explain: (dead: ProbedState['hostPorts'][number]) => Cause | null,
 ): Finding[] {
-  const title = 'host ports forward to their pods'
-  if (hostPorts.length === 0) return [about(title).fine('there is no host port that another node could try')]
+  const check = about('host-ports', 'host ports forward to their pods')
+  if (hostPorts.length === 0) return [check.fine('there is no host port that another node could try')]
   const answering = hostPorts.filter(({ direct: { id } }) => direct[id])
   const dead = answering.filter(({ outcomes }) => outcomes.at(-1) !== 'ok')
   const shown = (list: typeof hostPorts) =>
@@ -75,7 +75,7 @@ export function hostPortsLead(
   if (dead.length > 0) {
     const cause = dead.map(explain).find((one) => one !== null)
     return [
-      about(title).blocks(
+      check.blocks(
         `${dead.length} of ${answering.length} host ports do not answer, although their pods do: ${shown(dead)}. ${cause?.says ?? 'The cause is not known'}`,
         cause?.fix ?? "on the port's node, look at its rules: iptables -t nat -S CNI-HOSTPORT-DNAT",
       ),
@@ -84,17 +84,15 @@ export function hostPortsLead(
   const unknown = hostPorts.filter(({ direct: { id }, allowed }) => !direct[id] && allowed)
   if (unknown.length > 0) {
     const detail = `${unknown.length} of ${hostPorts.length} host ports cannot be judged, because their pods do not answer either: ${shown(unknown)}`
-    return [{ level: 'unknown', title, detail }]
+    return [check.unknown(detail)]
   }
-  return [
-    about(title).fine(`${answering.length} of ${hostPorts.length} host ports were tried from another node: all answer`),
-  ]
+  return [check.fine(`${answering.length} of ${hostPorts.length} host ports were tried from another node: all answer`)]
 }
 
 /** Whether data larger than a packet arrives between pods on different nodes. If not, the pods' MTU is too large. */
 export function largePacketsCross(paths: readonly LargePath[]): Finding[] {
-  const title = 'large packets arrive on other nodes'
-  if (paths.length === 0) return [about(title).fine('there is only one node')]
+  const check = about('large-packets', 'large packets arrive on other nodes')
+  if (paths.length === 0) return [check.fine('there is only one node')]
   const passed = paths.filter(({ results }) => results.some(({ result }) => result === 'passed'))
   const stuck = paths.filter((path) => !passed.includes(path) && path.results.some(({ result }) => result === 'stuck'))
   const unknown = paths.filter((path) => !passed.includes(path) && !stuck.includes(path))
@@ -105,21 +103,21 @@ export function largePacketsCross(paths: readonly LargePath[]): Finding[] {
   const findings: Finding[] = []
   if (stuck.length > 0)
     findings.push(
-      about(title).blocks(
+      check.blocks(
         `in ${stuck.length} of ${paths.length} directions connections open, but 6000 bytes do not arrive: ${firstFew(stuck.map(shown), 10)}`,
         "the pods' MTU is too large for the network between these nodes. With VXLAN it must be 50 bytes less than the uplink's: set MTU in the values of Cilium's chart, and recreate the pods",
       ),
     )
+  // Policies may leave no pair for a direction. The MTU is a property of a node, so other directions show it as well.
+  const notKnown = unknown.every((path) => isCovered(path, passed)) ? check.unsure : check.unknown
   if (unknown.length > 0)
-    findings.push({
-      level: 'unknown',
-      title,
-      // Policies may leave no pair for a direction. The MTU is a property of a node, so other directions show it as well.
-      ...(unknown.every((path) => isCovered(path, passed)) ? { atWorst: 'warns' } : {}),
-      detail: `not known for ${unknown.length} of ${paths.length} directions, because no pair there connects for long enough: ${firstFew(unknown.map(shown), 10)}`,
-    })
+    findings.push(
+      notKnown(
+        `not known for ${unknown.length} of ${paths.length} directions, because no pair there connects for long enough: ${firstFew(unknown.map(shown), 10)}`,
+      ),
+    )
   if (findings.length === 0)
-    findings.push(about(title).fine(`6000 bytes of TCP arrived in all ${paths.length} directions between nodes`))
+    findings.push(check.fine(`6000 bytes of TCP arrived in all ${paths.length} directions between nodes`))
   return findings
 }
 
@@ -142,7 +140,7 @@ export function policiesEnforced(
 ): Finding[] {
   if (otherPolicies > 0) {
     const detail = `not checked, because there are ${otherPolicies} policies of Cilium's own kinds. This check reads NetworkPolicies only`
-    return [{ level: 'unknown', title: 'NetworkPolicies are enforced', detail }]
+    return [about('policies-enforced', 'NetworkPolicies are enforced').unknown(detail)]
   }
   const measured = tried.filter(isMeasured)
   const of = (allowed: boolean) => measured.filter((one) => one.allowed === allowed)
@@ -155,7 +153,7 @@ export function policiesEnforced(
     ...(narrower.length === 0
       ? []
       : [
-          about('policies allow the same as under kube-router').warns(
+          about('policies-same', 'policies allow the same as under kube-router').warns(
             `${narrower.length} pairs were allowed under kube-router and are denied under Cilium: ${firstFew(narrower.map(pairText), 10)}`,
             'if an ipBlock is meant for pods or nodes, replace it by selectors, or by a CiliumNetworkPolicy with entities: docs/facts/policies.md#ipblock',
           ),
@@ -164,7 +162,7 @@ export function policiesEnforced(
 }
 
 function deniedPairs(open: readonly Tried[], denied: number, ifOpened: 'blocks' | 'warns'): Finding {
-  const here = about('pairs that policies deny do not connect')
+  const here = about('pairs-denied', 'pairs that policies deny do not connect')
   if (denied === 0) return here.fine('no policy denies any of the tried pairs')
   if (open.length === 0) return here.fine(`${denied} denied pairs were tried: none connects`)
   return here[ifOpened](
@@ -174,7 +172,7 @@ function deniedPairs(open: readonly Tried[], denied: number, ifOpened: 'blocks' 
 }
 
 function allowedPairs(shut: readonly Tried[], allowed: number): Finding {
-  const here = about('pairs that policies allow connect')
+  const here = about('pairs-allowed', 'pairs that policies allow connect')
   if (shut.length === 0) return here.fine(`${allowed} allowed pairs were tried: all connect`)
   const which = firstFew(
     shut.map((one) => `${pairText(one)} (${one.outcomes.at(-1)})`),

@@ -3,7 +3,7 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { serviceLbRuns } from '../k3s/service-flags.ts'
-import { about, firstFew } from '../steps/finding.ts'
+import { about, type Check, firstFew } from '../steps/finding.ts'
 import { mostExtensions } from './api-extensions.ts'
 import { entrancesOf, mostEntrances, outside, waysFromOutside } from './entrances.ts'
 import { type Way, wayKinds } from './facts.ts'
@@ -21,22 +21,34 @@ export interface Cause {
 export type Explain = (lost: Way) => Cause | null
 
 /** `look`: where to begin if the cause is not known. */
-const subjects: Record<Way['kind'], { title: string; look: string }> = {
+const subjects: Record<Way['kind'], { check: Check; look: string }> = {
   'pod-to-node': {
-    title: 'pods reach the nodes',
+    check: about('way-pod-to-node', 'pods reach the nodes'),
     look: "look at the node's firewall: it must allow the pod range",
   },
-  'node-to-pod': { title: 'nodes reach the pods', look: 'on the first node, look at the route: ip route get ADDRESS' },
-  'host-port': { title: 'host ports answer', look: 'see whether its pod is ready: kubectl get pods -A -o wide' },
-  'node-port': { title: 'NodePorts answer', look: 'see whether the Service has pods: kubectl get endpointslices -A' },
+  'node-to-pod': {
+    check: about('way-node-to-pod', 'nodes reach the pods'),
+    look: 'on the first node, look at the route: ip route get ADDRESS',
+  },
+  'host-port': {
+    check: about('way-host-port', 'host ports answer'),
+    look: 'see whether its pod is ready: kubectl get pods -A -o wide',
+  },
+  'node-port': {
+    check: about('way-node-port', 'NodePorts answer'),
+    look: 'see whether the Service has pods: kubectl get endpointslices -A',
+  },
   'load-balancer': {
-    title: 'LoadBalancer addresses answer',
+    check: about('way-load-balancer', 'LoadBalancer addresses answer'),
     look: "read the Service's events: kubectl describe service -n NAMESPACE NAME",
   },
-  ingress: { title: 'ingresses answer', look: "read the ingress controller's log" },
-  'aggregated-api': { title: 'aggregated APIs answer', look: 'read their state: kubectl get apiservices' },
+  ingress: { check: about('way-ingress', 'ingresses answer'), look: "read the ingress controller's log" },
+  'aggregated-api': {
+    check: about('way-aggregated-api', 'aggregated APIs answer'),
+    look: 'read their state: kubectl get apiservices',
+  },
   webhook: {
-    title: 'the API server reaches the admission webhooks',
+    check: about('way-webhook', 'the API server reaches the admission webhooks'),
     look: 'see whether the Service has pods: kubectl get endpointslices -A',
   },
 }
@@ -93,7 +105,7 @@ function lostFindings(lost: readonly Way[], explain: Explain): Finding[] {
   ].flatMap((group) =>
     group.slice(0, 1).map(({ way, cause }) => {
       const ways = group.map((one) => one.way)
-      const here = about(subjects[way.kind].title)
+      const here = subjects[way.kind].check
       const detail = `${ways.length} worked before and ${ways.length === 1 ? 'does' : 'do'} not now: ${listed(ways)}`
       if (cause === null)
         return here.blocks(`${detail}. The cause is not known`, `${subjects[way.kind].look}. Or: migrate rollback`)
@@ -124,7 +136,7 @@ function compare(before: readonly Way[], now: readonly Way[], facts: Facts, expl
   const never = now.filter((one) => one.outcome !== 'ok' && !workedKeys.has(keyOf(one)) && !foretold(one, facts))
   const ofKinds = wayKinds.flatMap((kind): Finding[] => {
     const isOfKind = (one: Way) => one.kind === kind
-    const here = about(subjects[kind].title)
+    const here = subjects[kind].check
     const kept = both.filter(({ is }) => isOfKind(is)).length
     // A machine that reaches nothing there says nothing about what the nodes reach. What policies forbid is meant to fail.
     const failing = never.filter((one) => isOfKind(one) && one.from !== outside && !explain(one)?.isHarmless)
@@ -146,20 +158,20 @@ function compare(before: readonly Way[], now: readonly Way[], facts: Facts, expl
   return [
     ...lostFindings(lost, explain),
     ...when(withdrawn, () =>
-      about(subjects['load-balancer'].title).blocks(
+      subjects['load-balancer'].check.blocks(
         `their Services no longer have these addresses: ${firstFew([...new Set(withdrawn.map(({ what, address }) => `${what} (${address})`))])}`,
         `${subjects['load-balancer'].look}. ServiceLB's pods are kube-system/svclb-*`,
       ),
     ),
     ...ofKinds,
     ...when(unreached, () =>
-      about(fromOutside).unsure(
+      fromOutside.unsure(
         `your machine does not reach ${unreached.length} addresses, and was not seen to before: ${listed(unreached)}`,
         tryYourself,
       ),
     ),
     ...when(gone, () =>
-      about('all traffic paths that worked were tested again').warns(
+      about('ways-tried-again', 'all traffic paths that worked were tested again').warns(
         `${gone.length} were not, because a pod or an object is gone or not ready: ${listed(gone, () => 'not tried')}`,
         'make sure that this is intended',
       ),
@@ -167,7 +179,7 @@ function compare(before: readonly Way[], now: readonly Way[], facts: Facts, expl
   ]
 }
 
-const fromOutside = 'clients outside the cluster reach it'
+const fromOutside = about('reached-from-outside', 'clients outside the cluster reach it')
 const tryYourself = 'try them from where your clients are'
 
 /** What is beyond the limits for large clusters. */
@@ -181,7 +193,9 @@ function beyondLimits(now: Facts): Finding[] {
     ...(count('aggregated-api', 'api-server') < mostExtensions ? [] : [`at most ${mostExtensions} APIs are asked`]),
     ...(count('webhook', 'api-server') < mostExtensions ? [] : [`at most ${mostExtensions} webhooks are asked`]),
   ]
-  return limits.length === 0 ? [] : [about('every traffic path was tested').unsure(limits.join('; '), tryYourself)]
+  return limits.length === 0
+    ? []
+    : [about('ways-tried', 'every traffic path was tested').unsure(limits.join('; '), tryYourself)]
 }
 
 const all = (facts: Facts): Way[] => [...(facts.ways ?? []), ...waysFromOutside(facts)]
@@ -192,7 +206,7 @@ export const waysLost = (before: Facts, now: Facts): { lost: Way[]; withdrawn: W
 
 /** Compares every way. If an earlier release recorded `before`, it says what can't be compared. */
 export function waysKept(before: Facts, now: Facts, explain: Explain): Finding[] {
-  const unrecorded = about('every traffic path into and out of the cluster was compared').unsure(
+  const unrecorded = about('ways-compared', 'every traffic path into and out of the cluster was compared').unsure(
     `an earlier release made the record. It lacks pods to nodes, ingresses, aggregated APIs, webhooks, and ports ${before.entrances ? 'from inside the cluster' : 'on nodes and load balancers'}`,
     'read what fails now, and try your applications',
   )
@@ -207,8 +221,7 @@ export function waysKept(before: Facts, now: Facts, explain: Explain): Finding[]
 /** Compares only what the operator's machine reached. */
 export function entrancesKept(before: Facts | null, now: Facts): Finding[] {
   if (!before?.entrances || !now.entrances)
-    return [about(fromOutside).unknown('these addresses were not tried', 'plan and run again')]
-  if (before.entrances.length === 0)
-    return [about(fromOutside).fine('no Service or pod has a TCP port outside the cluster')]
+    return [fromOutside.unknown('these addresses were not tried', 'plan and run again')]
+  if (before.entrances.length === 0) return [fromOutside.fine('no Service or pod has a TCP port outside the cluster')]
   return [...compare(waysFromOutside(before), waysFromOutside(now), now, () => null), ...beyondLimits(now)]
 }

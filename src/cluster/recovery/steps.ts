@@ -106,7 +106,7 @@ export const recoverySteps = {
     check: (_facts, _records, notes) => {
       const errors = Object.entries(notes).flatMap(([key, message]) => (key.startsWith(agentErrors) ? [message] : []))
       return [
-        about('the cause of the crashes is fixed').warns(
+        about('cilium-crash-cause', 'the cause of the crashes is fixed').warns(
           errors.length > 0
             ? errors.join('; ')
             : 'no node had a log of them. Usually the agents could not reach the API at their configured address, or their tunnel port was in use',

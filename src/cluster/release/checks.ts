@@ -13,7 +13,7 @@ export function installerReady(facts: Facts, install: InstalledBy): Finding[] {
   return [
     ...(installedBy !== undefined && installedBy !== install
       ? [
-          about('cilium.install is what installed Cilium').blocks(
+          about('cilium-installer', 'cilium.install is what installed Cilium').blocks(
             `Cilium was installed by ${installedBy}, but cilium.install in the inventory is ${install}`,
             `set cilium.install to ${installedBy}`,
           ),
@@ -25,7 +25,7 @@ export function installerReady(facts: Facts, install: InstalledBy): Finding[] {
 
 /** For the move: it sets all values of the release. */
 export function noOtherCilium(facts: Facts): Finding[] {
-  const here = about('no other Cilium is installed')
+  const here = about('cilium-foreign', 'no other Cilium is installed')
   return [
     facts.kube.cilium.chart === null || isInstalledByRun(facts)
       ? here.fine('yes')
@@ -37,17 +37,19 @@ export function noOtherCilium(facts: Facts): Finding[] {
 }
 
 function helmControllerRuns(facts: Facts): Finding {
-  const title = "K3s' helm controller runs"
+  const check = about('helm-controller', "K3s' helm controller runs")
   const off = Object.values(facts.nodes).find(({ k3s }) => k3s.flags['disable-helm-controller']?.value === 'true')
-  if (off === undefined) return about(title).fine('it is not disabled')
-  return about(title, off.name).blocks(
-    `disable-helm-controller is set in ${off.k3s.flags['disable-helm-controller']?.from}, so nothing would install the HelmChart object`,
-    'set cilium.install to helm in the inventory',
-  )
+  if (off === undefined) return check.fine('it is not disabled')
+  return check
+    .on(off.name)
+    .blocks(
+      `disable-helm-controller is set in ${off.k3s.flags['disable-helm-controller']?.from}, so nothing would install the HelmChart object`,
+      'set cilium.install to helm in the inventory',
+    )
 }
 
 function helmRuns({ operator }: Facts): Finding {
-  const here = about('helm runs on your machine')
+  const here = about('helm-program', 'helm runs on your machine')
   if (operator === undefined) return here.unknown('the saved facts lack "operator"', readAgain)
   const { version, error } = operator.helm
   const major = semver.coerce(version)?.major
@@ -65,7 +67,7 @@ const enforcedLevel = 'pod-security.kubernetes.io/enforce'
  * namespaces and admission webhooks can refuse them too. They are not read.
  */
 export function agentsAdmitted({ kube }: Facts): Finding[] {
-  const here = about("kube-system admits Cilium's agents")
+  const here = about('cilium-admitted', "kube-system admits Cilium's agents")
   const namespace = kube.namespaces.find(({ name }) => name === 'kube-system')
   if (namespace === undefined) return [here.unknown('the namespace was not read', readAgain)]
   const level = namespace.labels[enforcedLevel] ?? 'privileged'
@@ -83,7 +85,7 @@ export function agentsAdmitted({ kube }: Facts): Finding[] {
  * and the step would wait for them until its time is up.
  */
 function agentsUnderstood(version: string): Finding {
-  const here = about('migrate can parse what the agents report')
+  const here = about('cilium-understood', 'migrate can parse what the agents report')
   // It may come from the cluster, where it can be any text.
   const known = semver.coerce(version)
   if (known === null) return here.unknown(`"${version}" is no version of Cilium`, 'set the version of its release')
@@ -96,7 +98,7 @@ const noRelease = 'there is no HelmChart object and no helm release named kube-s
 
 /** Whether the release's values can be changed, and nothing else changes with them. */
 export function releaseChangeable(facts: Facts, { install, chart: source, version }: CiliumSettings): Finding[] {
-  const here = about("the values of Cilium's release can be changed")
+  const here = about('values-writable', "the values of Cilium's release can be changed")
   const { chart } = facts.kube.cilium
   if (!chart)
     return [
@@ -122,7 +124,7 @@ export function releaseChangeable(facts: Facts, { install, chart: source, versio
 /** Whether Cilium can be uninstalled with what installed it. Otherwise it would come back, or stay in part. */
 export function ciliumRemovable(facts: Facts, install: InstalledBy): Finding[] {
   const { chart, daemonSet } = facts.kube.cilium
-  const here = about('Cilium can be uninstalled')
+  const here = about('cilium-uninstallable', 'Cilium can be uninstalled')
   if (chart) {
     return [
       ...installerReady(facts, install),
@@ -145,7 +147,7 @@ export function ciliumRemovable(facts: Facts, install: InstalledBy): Finding[] {
 export function kubernetesTested(facts: Facts, cilium: CiliumSettings): Finding[] {
   const { version } = cilium
   const { kube } = facts
-  const here = about(`Cilium ${version} is tested with this Kubernetes`)
+  const here = about('cilium-kubernetes-version', `Cilium ${version} is tested with this Kubernetes`)
   const kubernetes = semver.coerce(kube.version)
   const tested = testedKubernetes(version)
   const tryIt = 'try this pair first: migrate lab up --k3s like -i INVENTORY'

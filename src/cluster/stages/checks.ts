@@ -25,11 +25,11 @@ export function whereIs({ inventory: { cilium } }: StepContext, path: string): s
 
 /** What a cluster with running pods can't change, and what no stage may switch on. */
 export function valuesReachable(context: StepContext): Finding[] {
-  const title = 'a running cluster can arrive at your values'
+  const check = about('values-reachable', 'a running cluster can arrive at your values')
   const { inventory, facts } = context
   const [own, start, end] = [ownValues(context), valuesAtStart(context), valuesAtEnd(context)]
   const blocks = (path: string, why: string, fix: string) => [
-    about(title).blocks(`${whereIs(context, path)}: ${path} is ${JSON.stringify(valueAt(own, path))}. ${why}`, fix),
+    check.blocks(`${whereIs(context, path)}: ${path} is ${JSON.stringify(valueAt(own, path))}. ${why}`, fix),
   ]
   const changes = (path: string) =>
     valueAt(own, path) !== undefined && !isDeepStrictEqual(inForce(start, path), inForce(end, path))
@@ -92,16 +92,11 @@ export function valuesReachable(context: StepContext): Finding[] {
           )
         : []),
       ...(hasVxlan(start) && port !== inventory.cilium.tunnelPort
-        ? [
-            about(title).blocks(
-              `Cilium's tunnel runs on port ${port}`,
-              `set cilium.tunnelPort in the inventory to ${port}`,
-            ),
-          ]
+        ? [check.blocks(`Cilium's tunnel runs on port ${port}`, `set cilium.tunnelPort in the inventory to ${port}`)]
         : []),
-      ...dangersIn(own, alwaysDangerous, title, (path) => `remove ${path} from ${whereIs(context, path)}`),
+      ...dangersIn(own, alwaysDangerous, check, (path) => `remove ${path} from ${whereIs(context, path)}`),
     ],
-    title,
+    check,
     'yes',
   )
 }
@@ -114,7 +109,12 @@ export function apiAtEnd(context: StepContext, now: Facts): Finding[] {
   const values = { k8sServiceHost, k8sServicePort: Number(k8sServicePort) }
   const fix = `in ${whereIs(context, 'k8sServiceHost')}, write k8sServiceHost: 127.0.0.1 and k8sServicePort: 6444`
   if (!k8sServicePort)
-    return [about("Cilium's agents find the API without kube-proxy").blocks('k8sServicePort is missing', fix)]
+    return [
+      about('api-without-kube-proxy', "Cilium's agents find the API without kube-proxy").blocks(
+        'k8sServicePort is missing',
+        fix,
+      ),
+    ]
   return localApi(now, { ...inventory, cilium: { ...inventory.cilium, values } }).map((finding) => {
     if (finding.level === 'unknown') return { ...finding, fix: `${finding.fix}. Or, ${fix}` }
     return finding.level === 'blocks' ? { ...finding, fix } : finding
@@ -133,26 +133,24 @@ function keysChanged(before: Values, values: Values): string {
 
 /** One warning for each stage that was never seen on a real cluster. */
 export function stagesProved(stages: readonly Stage[], version: string): Finding[] {
-  const title = 'every stage is proved on a real cluster'
+  const check = about('stages-proved', 'every stage is proved on a real cluster')
   const found = stages.flatMap(({ id, isProved, before, values }, at) => {
     if (isProved) return []
     const earlier = stages[at - 1]?.id
-    return about(title).warns(
+    return check.warns(
       `the stage ${id} is not proved. It changes ${keysChanged(before, values)}. It runs under guards, and verify follows`,
       `afterwards, try what you need of it. To go back: migrate rollback${earlier === undefined ? '' : ` --to ${earlier}`}`,
     )
   })
   const seen = stages.flatMap(({ id, isProved }) => (isProved ? [id] : [])).join(', ')
   if (seen !== '' && version !== releaseThatRan)
-    found.push(
-      about(title).warns(`${seen}: run with Cilium ${releaseThatRan}, and never with ${version}`, rehearseFirst),
-    )
-  return orFine(found, title, seen)
+    found.push(check.warns(`${seen}: run with Cilium ${releaseThatRan}, and never with ${version}`, rehearseFirst))
+  return orFine(found, check, seen)
 }
 
 /** Also Hubble's relay and UI, and Envoy. They carry no packet of a pod, so no probe would miss them. */
 export function chartPodsReady({ kube }: Facts): Finding {
-  const here = about("every pod of Cilium's chart is ready")
+  const here = about('chart-pods-ready', "every pod of Cilium's chart is ready")
   const pods = kube.pods.filter(
     ({ namespace, labels, owner }) =>
       namespace === 'kube-system' && labels['app.kubernetes.io/part-of'] === 'cilium' && !owner?.startsWith('Job/'),

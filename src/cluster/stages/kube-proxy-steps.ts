@@ -100,8 +100,8 @@ export const kubeProxySteps = {
     check: (facts) => [
       ...flagsInForce(facts),
       isDone(facts, [kubeProxyRules])
-        ? about("no node has kube-proxy's rules").fine('yes')
-        : about("no node has kube-proxy's rules").blocks(
+        ? about('kube-proxy-gone', "no node has kube-proxy's rules").fine('yes')
+        : about('kube-proxy-gone', "no node has kube-proxy's rules").blocks(
             'they are there again, so a kube-proxy still runs',
             'look for one outside K3s: kubectl get daemonsets -A',
           ),

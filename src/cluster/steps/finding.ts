@@ -1,26 +1,44 @@
 import type { Finding, Target } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 
-/** Makes the findings of one check, for one node or for the whole cluster. */
-export function about(title: string, target?: Target) {
-  const found = (level: Finding['level'], detail: string, rest: Partial<Finding> = {}): Finding => ({
+/**
+ * Names a check, and makes its findings. Write both as literals: the manual's table is made from these calls.
+ * @param id in kebab-case. Programs rely on it, so it never changes.
+ * @param title what should be true
+ */
+export const about = (id: string, title: string) => ({
+  ...findingsOf(id, title),
+  /** The findings of one node. Without this, they are of the whole cluster. */
+  on: (target: Target | undefined): About => findingsOf(id, title, target),
+})
+export type Check = ReturnType<typeof about>
+
+/** The id of findings that are not from one of our checks. */
+export const otherId = 'other'
+
+function findingsOf(id: string, title: string, target?: Target) {
+  const found = (level: Finding['level'], detail: string, fix?: string): Finding => ({
+    id,
     level,
     title,
     ...(target === undefined ? {} : { target }),
     detail,
-    ...rest,
+    ...(fix === undefined ? {} : { fix }),
   })
   return {
     fine: (detail: string) => found('fine', detail),
-    warns: (detail: string, fix: string) => found('warns', detail, { fix }),
-    blocks: (detail: string, fix: string) => found('blocks', detail, { fix }),
+    warns: (detail: string, fix?: string) => found('warns', detail, fix),
+    blocks: (detail: string, fix: string) => found('blocks', detail, fix),
+    /** Fine if there is no problem. */
+    blocksIf: (problem: string | null, fix: string, ifFine = 'yes') =>
+      problem === null ? found('fine', ifFine) : found('blocks', problem, fix),
     /** The check had no answer, and the worst answer would block. */
-    unknown: (detail: string, fix: string) => found('unknown', detail, { fix }),
+    unknown: (detail: string, fix?: string) => found('unknown', detail, fix),
     /** The check had no answer, and the worst answer would only warn. */
-    unsure: (detail: string, fix: string) => found('unknown', detail, { fix, atWorst: 'warns' }),
+    unsure: (detail: string, fix?: string): Finding => ({ ...found('unknown', detail, fix), atWorst: 'warns' }),
   }
 }
-export type About = ReturnType<typeof about>
+export type About = ReturnType<typeof findingsOf>
 
 /**
  * What to do when saved facts (`--facts FILE`) lack what a check needs: an older version saved them, or another
@@ -35,11 +53,11 @@ type PreflightFamily = 'kernel' | 'firewall' | 'upkeep'
 export function onEachNode<F extends PreflightFamily>(
   facts: Facts,
   family: F,
-  title: string,
+  check: Check,
   judge: (of: Required<NodeFacts>[F], here: About, node: NodeFacts) => Finding | readonly Finding[] | null,
 ): Finding[] {
   return Object.values(facts.nodes).flatMap((node) => {
-    const here = about(title, node.name)
+    const here = check.on(node.name)
     const read = (node as Partial<Required<NodeFacts>>)[family]
     if (read === undefined) return [here.unknown(`the saved facts of ${node.name} lack "${family}"`, readAgain)]
     return judge(read, here, node) ?? []
@@ -47,8 +65,8 @@ export function onEachNode<F extends PreflightFamily>(
 }
 
 /** The findings, or one that says "fine" when there are none. */
-export const orFine = (findings: readonly Finding[], title: string, detail: string): Finding[] =>
-  findings.length > 0 ? [...findings] : [about(title).fine(detail)]
+export const orFine = (findings: readonly Finding[], check: About, detail: string): Finding[] =>
+  findings.length > 0 ? [...findings] : [check.fine(detail)]
 
 /** "a, b, c and 4 more" */
 export const firstFew = (items: readonly string[], most = 5): string =>

@@ -6,29 +6,27 @@ import { describePod, heldByFinalizers, isPod, remedyOf, stuckNamespaces, stuckP
 
 /** What is still stuck at the end of a run: steps may have been skipped, and not everything can be freed. */
 export function stillStuck(facts: Facts): Finding[] {
-  const title = 'nothing is stuck'
-  const here = about(title)
+  const check = about('nothing-stuck', 'nothing is stuck')
   const fix = 'to see what it waits for: migrate plan --runbook stuck-pods'
-  const pods = stuckPods(facts).map(({ pod, why }) => here.warns(describePod(facts, pod, why), fix))
+  const pods = stuckPods(facts).map(({ pod, why }) => check.warns(describePod(facts, pod, why), fix))
   const namespaces = stuckNamespaces(facts).map(({ name, remaining }) =>
-    here.warns(`the namespace ${name} is still Terminating, with ${remaining.length} objects in it`, fix),
+    check.warns(`the namespace ${name} is still Terminating, with ${remaining.length} objects in it`, fix),
   )
-  return orFine([...pods, ...namespaces], title, 'yes')
+  return orFine([...pods, ...namespaces], check, 'yes')
 }
 
-const canBeFreed = 'everything that is stuck can be freed'
+const canBeFreed = about('stuck-can-be-freed', 'everything that is stuck can be freed')
 
 /** What is stuck and not touched by any step, with the reason. */
 export function stuckLeftAlone(facts: Facts): Finding[] {
-  const here = about(canBeFreed)
-  if (facts.stuck === undefined) return [here.unknown('the saved facts do not say what is stuck', readAgain)]
+  if (facts.stuck === undefined) return [canBeFreed.unknown('the saved facts do not say what is stuck', readAgain)]
   if (facts.stuck.error !== null)
-    return [here.blocks(facts.stuck.error, "read K3s' log on the servers: journalctl -u k3s")]
+    return [canBeFreed.blocks(facts.stuck.error, "read K3s' log on the servers: journalctl -u k3s")]
   const pods = stuckPods(facts).flatMap(({ pod, why }) => {
     const remedy = remedyOf(facts, pod)
     if (remedy.do !== 'nothing') return []
     const detail = `${describePod(facts, pod, why)}. Not touched: ${remedy.because}`
-    return [about(canBeFreed, pod.node ?? undefined).warns(detail, remedy.fix)]
+    return [canBeFreed.on(pod.node ?? undefined).warns(detail, remedy.fix)]
   })
   const namespaces = stuckNamespaces(facts).flatMap((namespace) => [
     ...kindsNotListed(facts, namespace),
@@ -50,7 +48,7 @@ function kindsNotListed(facts: Facts, namespace: StuckNamespace): Finding[] {
   )
   const silent = (facts.stuck?.silentApis ?? []).map((api) => `${api.name} (${api.message})`)
   return [
-    about(canBeFreed).warns(
+    canBeFreed.warns(
       `the namespace ${name} may not be empty: some kinds of objects cannot be listed: ${kinds}${conditionsOf(namespace)}`,
       silent.length === 0
         ? 'repair the API that serves these kinds'
@@ -69,7 +67,7 @@ function objectsNotTouched(facts: Facts, namespace: StuckNamespace): Finding[] {
     })
   if (objects.length === 0) return []
   return [
-    about(canBeFreed).warns(
+    canBeFreed.warns(
       `the namespace ${namespace.name} has objects that are not touched: ${firstFew(objects, 10)}${conditionsOf(namespace)}`,
       'wait until Kubernetes deletes them; if it does not, read their events',
     ),

@@ -29,7 +29,7 @@ function where(facts: Facts, found: (node: NodeFacts) => readonly string[]): str
 }
 
 function vlansPass(facts: Facts, values: Values): Finding[] {
-  const here = about('tagged VLANs stay reachable')
+  const here = about('vlans-reachable', 'tagged VLANs stay reachable')
   const fix = "write bpf.vlanBypass: [0] in Cilium's values, which lets every VLAN through"
   const dropped = where(facts, (node) => namesOf(vlanFilterOf(node, values).dropped))
   if (dropped) return [here.blocks(`Cilium drops the tagged frames of ${dropped}`, fix)]
@@ -51,7 +51,7 @@ function mtuIsTheNetworks(facts: Facts, values: Values): Finding[] {
   })
   if (!other || !Number.isFinite(least)) return []
   return [
-    about("Cilium's MTU fits the network between the nodes").warns(
+    about('cilium-mtu', "Cilium's MTU fits the network between the nodes").warns(
       `that network has ${least}, but the agents take ${other}`,
       `write MTU: ${least} in Cilium's values`,
     ),
@@ -64,7 +64,7 @@ const isInUse = ({ network }: NodeFacts, { name, kind }: Link): boolean =>
 
 function servedEverywhere(facts: Facts, values: Values): Finding[] {
   if (!isOn(values, 'kubeProxyReplacement')) return []
-  const here = about("Services answer on all of a node's addresses")
+  const here = about('services-on-all-addresses', "Services answer on all of a node's addresses")
   const ports = where(facts, (node) => portsAmongDevices(node, values).map((one) => `${one.name} of ${one.master}`))
   const left = where(facts, (node) =>
     namesOf(outerLinks(node).filter((link) => isInUse(node, link) && !devicesOf(node, values).includes(link))),

@@ -40,7 +40,7 @@ export const agentImage = (cilium: Settings): string => imagesOf(cilium)[0].name
 
 /** An image from an archive has its tag, but often another digest than in the registry. The kubelet then pulls it again. */
 export function imagesUsable(facts: Facts, cilium: Settings): Finding[] {
-  const title = "the nodes' copies of Cilium's images are those that the chart names"
+  const check = about('cilium-images', "the nodes' copies of Cilium's images are those that the chart names")
   const found = imagesOf(cilium).flatMap(({ name, byTag, isDigestUnknown }) => {
     const doubtful = Object.values(facts.nodes)
       .filter(({ images }) => hasImage(images, byTag) && (isDigestUnknown || !hasImage(images, name)))
@@ -50,8 +50,8 @@ export function imagesUsable(facts: Facts, cilium: Settings): Finding[] {
     const fix =
       'if the nodes cannot reach the registry, set image.useDigest and operator.image.useDigest to false under cilium.values in the inventory'
     return isDigestUnknown
-      ? [about(title).unsure(`${has}, but the chart asks for a digest, which a copy from an archive may lack`, fix)]
-      : [about(title).warns(`${has}, but not with the digest that the chart asks for. The run pulls it again`, fix)]
+      ? [check.unsure(`${has}, but the chart asks for a digest, which a copy from an archive may lack`, fix)]
+      : [check.warns(`${has}, but not with the digest that the chart asks for. The run pulls it again`, fix)]
   })
-  return orFine(found, title, 'no node has another copy')
+  return orFine(found, check, 'no node has another copy')
 }

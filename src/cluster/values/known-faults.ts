@@ -5,7 +5,7 @@ import type { CiliumSettings } from '../../inventory/schema.ts'
 import { bestRelease, type ClusterVersions, versionsOf } from '../cilium/releases.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
-import { about, firstFew, orFine } from '../steps/finding.ts'
+import { firstFew, orFine } from '../steps/finding.ts'
 import { ownValuesOfMove } from './from-the-start.ts'
 import { nodesSpared, noKnownBug, protectingValues, type Release } from './node-addresses.ts'
 import { valueAt } from './value-checks.ts'
@@ -90,7 +90,7 @@ export function knownFaults(facts: Facts, cilium: CiliumSettings): Finding[] {
     .map(({ what, source, judge }) => {
       const { level, here } = judge(facts, release)
       const detail = `Cilium ${version} ${what} (${source}). ${here}`
-      return level === 'fine' ? about(noKnownBug).fine(detail) : about(noKnownBug)[level](detail, fix())
+      return level === 'fine' ? noKnownBug.fine(detail) : noKnownBug[level](detail, fix())
     })
   return orFine([...nodesSpared(facts, release), ...found], noKnownBug, `none is known of ${version}`)
 }

@@ -21,7 +21,7 @@ export function mtuFits(facts: Facts, inventory: Inventory): Finding[] {
 
 function devicesFound(facts: Facts, { cilium: { devices } }: Inventory): Finding[] {
   return Object.values(facts.nodes).map(({ name, address, network }) => {
-    const here = about('the network interface for Cilium is known', name)
+    const here = about('cilium-device', 'the network interface for Cilium is known').on(name)
     const device = clusterDevice(facts, name)
     if (devices === undefined)
       return device === null
@@ -40,7 +40,7 @@ function devicesFound(facts: Facts, { cilium: { devices } }: Inventory): Finding
 }
 
 function mtuInRange(facts: Facts, { cilium }: Inventory): Finding {
-  const here = about("Cilium's MTU fits the network between the nodes")
+  const here = about('cilium-mtu', "Cilium's MTU fits the network between the nodes")
   const mtus = Object.keys(facts.nodes).flatMap((name) => {
     const device = clusterDevice(facts, name)
     return device === null ? [] : [{ name, mtu: device.mtu }]
@@ -70,7 +70,7 @@ function mtuInRange(facts: Facts, { cilium }: Inventory): Finding {
 
 /** Agents before 1.17 do not change the MTU of running pods (Cilium's pkg/mtu/endpoint_updater.go). */
 export function runningPodsFitTunnel(version: string | null): Finding {
-  const here = about('the MTU of running pods fits the tunnel')
+  const here = about('pod-mtu', 'the MTU of running pods fits the tunnel')
   return version !== null && semver.gte(version, '1.17.0')
     ? here.fine(`Cilium ${version} changes the MTU of running pods`)
     : here.warns(

@@ -19,7 +19,7 @@ export interface Release {
   replacesKubeProxy: boolean
 }
 
-export const noKnownBug = 'no known bug of this Cilium release affects the cluster'
+export const noKnownBug = about('cilium-known-faults', 'no known bug of this Cilium release affects the cluster')
 
 /** A version that comes from the cluster can be any text. */
 const isIn = (version: string, range: string): boolean => semver.satisfies(semver.coerce(version) ?? '', range)
@@ -89,11 +89,10 @@ function harm(facts: Facts, { version, replacesKubeProxy }: Release, services: s
 function judged(facts: Facts, release: Release, fix: string): Finding[] {
   const { version, values } = release
   if (!dropsOtherPorts(version)) return []
-  const here = about(noKnownBug)
   const say = (what: string) => `${theFault(version)}. ${what}`
   if (!claimsAddresses(values))
     return [
-      here.fine(
+      noKnownBug.fine(
         say(
           `defaultLBServiceIPAM: ${valueAt(values, 'defaultLBServiceIPAM')} avoids that. Keep it while ServiceLB runs`,
         ),
@@ -102,10 +101,15 @@ function judged(facts: Facts, release: Release, fix: string): Finding[] {
   const services = firstFew(servicesAtNodes(facts))
   if (services === '')
     return isOneServiceAway(facts, version)
-      ? [here.warns(say('No Service has such an address now. The first one would cut pods off from the nodes'), fix)]
-      : [here.fine(say('ServiceLB is off, and no Service has such an address'))]
+      ? [
+          noKnownBug.warns(
+            say('No Service has such an address now. The first one would cut pods off from the nodes'),
+            fix,
+          ),
+        ]
+      : [noKnownBug.fine(say('ServiceLB is off, and no Service has such an address'))]
   const [isNow, what] = harm(facts, release, services)
-  return [here[isNow ? 'blocks' : 'warns'](say(`${what}, unless defaultLBServiceIPAM is none`), fix)]
+  return [noKnownBug[isNow ? 'blocks' : 'warns'](say(`${what}, unless defaultLBServiceIPAM is none`), fix)]
 }
 
 /** Of a release that a run will install. */

@@ -7,7 +7,7 @@ import { wordsAt } from './devices.ts'
 import type { Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'
 
-const title = "Cilium's NodePorts leave the nodes enough ports"
+const check = about('node-port-range', "Cilium's NodePorts leave the nodes enough ports")
 const lastPort = 65_535
 /** With fewer ports, a node under little load runs out of them. */
 const fewestPorts = 1_000
@@ -83,16 +83,15 @@ function narrowing(facts: Facts, range: PortRange): string {
 }
 
 export function nodePortsFit(facts: Facts, values: Values): Finding[] {
-  const here = about(title)
   const [range, ofK3s] = [ciliumNodePorts(values), nodePortsOf(facts)]
   const asK3s = `write nodePort.range: "${ofK3s.first},${ofK3s.last}" in Cilium's values`
   if (range === null) {
     const given = JSON.stringify(valueAt(values, 'nodePort.range'))
-    return [here.blocks(`nodePort.range is ${given}. The agent needs two ports, the lower first`, asK3s)]
+    return [check.blocks(`nodePort.range is ${given}. The agent needs two ports, the lower first`, asK3s)]
   }
   const nodes = Object.values(facts.nodes)
   const told = ([level, what]: Trouble, on = '') =>
-    here[level](`NodePorts are ${rangeText(range)}. ${on}${what}`, narrowing(facts, range))
+    check[level](`NodePorts are ${rangeText(range)}. ${on}${what}`, narrowing(facts, range))
   const troubled = nodes.flatMap((node) => {
     const trouble = troubleOn(node, range, values)
     return trouble ? [{ name: node.name, trouble }] : []
@@ -105,13 +104,13 @@ export function nodePortsFit(facts: Facts, values: Values): Finding[] {
   if (!covers(range, ofK3s)) {
     const outside = servicesOutside(facts, range)
     found.push(
-      here.warns(
+      check.warns(
         `K3s gives NodePorts from ${rangeText(ofK3s)}, and Cilium expects ${rangeText(range)}. The others do not answer on 127.0.0.1, and can clash with a node's own connections${outside && `: ${outside}`}`,
         "give both the same range: service-node-port-range in K3s, nodePort.range in Cilium's values",
       ),
     )
   }
   if (found.length === 0 && range.last > defaultNodePorts.last && nodes.some((node) => ephemeralOf(node) === null))
-    return [here.unsure("the saved facts do not have the nodes' ephemeral ports", readAgain)]
-  return orFine(found, title, rangeText(range))
+    return [check.unsure("the saved facts do not have the nodes' ephemeral ports", readAgain)]
+  return orFine(found, check, rangeText(range))
 }

@@ -22,30 +22,35 @@ export function rangesFree(facts: Facts, inventory: Inventory, beside: boolean):
   const range = isKept ? `pods keep ${k3sPodRange(facts)}` : podCidr
   return orFine(
     [...otherRangeInstalled(facts, isKept), ...found],
-    'pod range and tunnel port are free',
+    about('ranges-free', 'pod range and tunnel port are free'),
     `${range}, UDP ${tunnelPort}`,
   )
 }
 
-const sameRangeTitle = "cilium.podCidr is Cilium's pod range"
+const sameRangeCheck = about('pod-range-same', "cilium.podCidr is Cilium's pod range")
 
 /** A move would write its own IPAM mode into the release, and cut off every pod. */
 function otherRangeInstalled(facts: Facts, isKept: boolean): Finding[] {
-  const here = about(sameRangeTitle)
   const pool = installedPool(facts)
   if (isKept && pool !== undefined)
     return [
-      here.blocks(`Cilium runs with a range of its own, ${pool}`, `set cilium.podCidr in the inventory to ${pool}`),
+      sameRangeCheck.blocks(
+        `Cilium runs with a range of its own, ${pool}`,
+        `set cilium.podCidr in the inventory to ${pool}`,
+      ),
     ]
   if (!isKept && isOnK3sRange(facts))
     return [
-      here.blocks(`Cilium runs on K3s' range, ${k3sPodRange(facts)}`, 'set cilium.podCidr in the inventory to keep'),
+      sameRangeCheck.blocks(
+        `Cilium runs on K3s' range, ${k3sPodRange(facts)}`,
+        'set cilium.podCidr in the inventory to keep',
+      ),
     ]
   return []
 }
 
 function overlaps({ name, k3s, network }: NodeFacts, podCidr: string, k3sRange: string): Finding[] {
-  const here = about(`Cilium's pod range ${podCidr} is free`, name)
+  const here = about('ranges-free', `Cilium's pod range ${podCidr} is free`).on(name)
   const used = [
     ...['cluster-cidr', 'service-cidr'].flatMap((key) =>
       (k3s.flags[key]?.value ?? '').split(',').map((cidr) => ({ cidr, what: `K3s' ${key} ${cidr}` })),
@@ -94,17 +99,19 @@ function portTaken({ name, network }: NodeFacts, cilium: Inventory['cilium'], be
   const isFlannels = hasPort(flannelVxlan)
   if (hasPort('cilium_vxlan') || !network.udpPorts.includes(tunnelPort) || (isFlannels && !beside)) return []
   return [
-    about(`UDP port ${tunnelPort} is free for Cilium's tunnel`, name).blocks(
-      `${isFlannels ? 'flannel' : 'another program'} uses this port. Cilium's tunnel would stay down without an error`,
-      `set another cilium.tunnelPort in the inventory${isFlannels && !keepsRange(cilium) ? ', or use --order flannel-first' : ''}`,
-    ),
+    about('ranges-free', `UDP port ${tunnelPort} is free for Cilium's tunnel`)
+      .on(name)
+      .blocks(
+        `${isFlannels ? 'flannel' : 'another program'} uses this port. Cilium's tunnel would stay down without an error`,
+        `set another cilium.tunnelPort in the inventory${isFlannels && !keepsRange(cilium) ? ', or use --order flannel-first' : ''}`,
+      ),
   ]
 }
 
 /** Whether the pod range has room for every node. It can't be changed later (docs/facts/cilium.md#pod-range). */
 export function rangeLargeEnough(facts: Facts, { cilium: { podCidr } }: Inventory): Finding[] {
   if (keepsRange({ podCidr })) return []
-  const here = about("Cilium's pod range has room for every node")
+  const here = about('pod-range-size', "Cilium's pod range has room for every node")
   const bits = Number(podCidr.split('/')[1])
   const nodeBits = nodeRangeBits(facts)
   const nodes = Object.keys(facts.nodes).length
@@ -132,11 +139,13 @@ export function podsInRange(facts: Facts, setting: string): Finding[] {
     podCidrs
       .filter((range) => !isInCidr(range.split('/')[0] ?? null, podCidr))
       .map((range) =>
-        about(sameRangeTitle, name).blocks(
-          `the node's pod range ${range} is outside ${podCidr}`,
-          `set cilium.podCidr in the inventory to ${isOnK3sRange(facts) ? 'keep' : "the range in Cilium's release"}`,
-        ),
+        sameRangeCheck
+          .on(name)
+          .blocks(
+            `the node's pod range ${range} is outside ${podCidr}`,
+            `set cilium.podCidr in the inventory to ${isOnK3sRange(facts) ? 'keep' : "the range in Cilium's release"}`,
+          ),
       ),
   )
-  return orFine(found, sameRangeTitle, podCidr)
+  return orFine(found, sameRangeCheck, podCidr)
 }

@@ -10,7 +10,7 @@ import { alwaysDangerous, type Danger, dangersIn } from './value-checks.ts'
 
 /** Whether Cilium uses its tunnel, or is not installed. @param why what goes wrong with native routing */
 export function routedByTunnel(facts: Facts, why: string): Finding[] {
-  const here = about('Cilium does not route natively')
+  const here = about('routing-not-native', 'Cilium does not route natively')
   const mode = facts.kube.cilium.config?.['routing-mode']
   if (mode !== 'native') return [here.fine(mode ?? 'Cilium is not installed')]
   return [
@@ -33,24 +33,27 @@ export const dangerousWithTunnel: readonly Danger[] = [
 
 /** Whether the release's own values work in the new mode. Every agent restarts with them. */
 export function routingValuesSafe(facts: Facts, mode: RoutingMode): Finding[] {
-  const title = `the release's values work with ${mode === 'native' ? 'native routing' : 'a tunnel'}`
+  const check = about(
+    'values-routing',
+    `the release's values work with ${mode === 'native' ? 'native routing' : 'a tunnel'}`,
+  )
   const { chart } = facts.kube.cilium
   const dangers = mode === 'tunnel' ? [...alwaysDangerous, ...dangerousWithTunnel] : alwaysDangerous
   const found = dangersIn(
     parseYaml(chart?.values ?? ''),
     dangers,
-    title,
+    check,
     (path) => `remove ${path} from the release's values first. This restarts the agents too`,
   )
   return [
-    ...orFine(found, title, 'no conflict found'),
+    ...orFine(found, check, 'no conflict found'),
     mode === 'tunnel' ? runningPodsFitTunnel(chart?.version ?? null) : podAddressesAllowed(),
   ]
 }
 
 /** Always a warning: a node cannot see what the network between the nodes drops. */
 export function podAddressesAllowed(): Finding {
-  return about('the network between the nodes accepts pod addresses').warns(
+  return about('routing-pod-addresses', 'the network between the nodes accepts pod addresses').warns(
     'with native routing, packets between nodes carry pod addresses, not node addresses. Clouds drop such packets by default, and firewalls may drop them too. Nodes and policies then see the true client of what another node passes on',
     'in a cloud, switch off the source/destination check of these machines. Allow the pod range in firewalls. If pods lose connections afterwards: migrate rollback',
   )
@@ -58,7 +61,7 @@ export function podAddressesAllowed(): Finding {
 
 /** Cilium raises only the MTU of a pod's default route, and a moved pod has a second one (docs/traffic.md#with-native-routing). */
 export const movedPodsForward = (): Finding =>
-  about('moved pods pass on packets of the full size').warns(
+  about('moved-pods-forward', 'moved pods pass on packets of the full size').warns(
     "without the tunnel, a pod that flannel started and that passes packets on, as ServiceLB's do, loses large ones for its own node and that node's pods",
     'after the run, recreate such pods. For ServiceLB: kubectl -n kube-system rollout restart daemonset -l svccontroller.k3s.cattle.io/svcname',
   )
@@ -69,18 +72,16 @@ export function routingInForce(
   { mode, tunnelPort }: { mode: RoutingMode; tunnelPort: number },
   values: string,
 ): Finding[] {
-  const judge = (title: string, problem: string | null, fix: string) =>
-    problem === null ? about(title).fine(mode) : about(title).blocks(problem, fix)
   return [
-    judge(
-      `every node has the interfaces and routes of the mode ${mode}`,
+    about('routing-mode', `every node has the interfaces and routes of the mode ${mode}`).blocksIf(
       routingProblem(facts, mode, tunnelPort),
       readAgentLog,
+      mode,
     ),
-    judge(
-      "the ConfigMap cilium-config matches the release's values",
+    about('cilium-config', "the ConfigMap cilium-config matches the release's values").blocksIf(
       configProblem(facts.kube.cilium.config, values),
       'find out who changed it: kubectl -n kube-system get configmap cilium-config -o yaml --show-managed-fields',
+      mode,
     ),
   ]
 }

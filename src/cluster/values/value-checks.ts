@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import type { Finding } from '../../engine/model.ts'
 import { type Inventory, keepsRange } from '../../inventory/schema.ts'
-import { about, orFine } from '../steps/finding.ts'
+import { about, type Check, orFine } from '../steps/finding.ts'
 
 /** A value of the chart that does harm: its path, when it does, and what happens then. */
 export type Danger = readonly [
@@ -84,31 +84,31 @@ const dangerousInPlace: readonly Danger[] = [
 /** Whether the inventory's chart values leave alone what the runbook relies on. */
 export function valuesSafe({ cilium, nodes }: Inventory): Finding[] {
   const { values } = cilium
-  const title = 'cilium.values do not break the migration'
+  const check = about('values-safe', 'cilium.values do not break the migration')
   const isTooMany = (replicas: unknown) => Number(replicas) > nodes.length
   const replicas: Danger = ['operator.replicas', 'warns', isTooMany, 'two replicas never run on one node']
   const found = dangersIn(
     values,
     [...dangerous, ...(keepsRange(cilium) ? dangerousInPlace : []), replicas],
-    title,
+    check,
     (path) => `remove ${path} from cilium.values in the inventory`,
   )
   const own = Object.keys(values)
-  return orFine(found, title, own.length === 0 ? 'cilium.values is empty' : own.join(', '))
+  return orFine(found, check, own.length === 0 ? 'cilium.values is empty' : own.join(', '))
 }
 
 /** One finding for each dangerous value that is set in the chart's values. */
 export function dangersIn(
   values: unknown,
   dangers: readonly Danger[],
-  title: string,
+  check: Check,
   fix: (path: string) => string,
 ): Finding[] {
   return dangers.flatMap(([path, level, isHarmful, effect]) => {
     const value = valueAt(values, path)
     return value === undefined || !isHarmful(value)
       ? []
-      : [about(title)[level](`${path} is ${JSON.stringify(value)}: ${effect}`, fix(path))]
+      : [check[level](`${path} is ${JSON.stringify(value)}: ${effect}`, fix(path))]
   })
 }
 

@@ -6,7 +6,7 @@ import { podsOnCilium } from '../../cluster/cilium/carried-pods.ts'
 import { isMigrated } from '../../cluster/cilium/health.ts'
 import { leftoversGone } from '../../cluster/cleanup/flannel.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
-import { movedPodsAlike, movedPodsTitle } from '../../cluster/in-place/moved-pods.ts'
+import { movedPodsAlike } from '../../cluster/in-place/moved-pods.ts'
 import { everyPodHasEndpoint, isInTrial, trialFinding } from '../../cluster/in-place/trial.ts'
 import { virtualAddressKept } from '../../cluster/k3s/virtual-address.ts'
 import { connectivityKept } from '../../cluster/probes/connectivity.ts'
@@ -81,7 +81,12 @@ function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, w
 /** @param now with `verifiedFamilies` */
 export function verification(inventory: Inventory, before: Facts, now: Facts, options: Options): Finding[] {
   if (!now.kube.reachable)
-    return [about('the Kubernetes API answers').unknown(`${now.kube.error}`, "read K3s' log: journalctl -u k3s")]
+    return [
+      about('api-answers', 'the Kubernetes API answers').unknown(
+        `${now.kube.error}`,
+        "read K3s' log: journalctl -u k3s",
+      ),
+    ]
   return [
     ...waysKept(before, now, causesIn(inventory.cilium, before, now)),
     ...(options.watched ? [] : connectivityKept(before, now, options.ifOpened)),
@@ -93,14 +98,13 @@ export function verification(inventory: Inventory, before: Facts, now: Facts, op
 
 /** A run must be able to end. It does not wait for what was wrong before it began, or for what can never be known. */
 function forRun(findings: readonly Finding[], atStart: readonly Finding[], now: Facts): Finding[] {
-  const wasWrong = ({ title, target }: Finding) =>
-    atStart.some((one) => one.level === 'blocks' && one.title === title && one.target === target)
+  const wasWrong = ({ id, target }: Finding) =>
+    atStart.some((one) => one.level === 'blocks' && one.id === id && one.target === target)
   return findings.map((finding): Finding => {
     if (!isBlocking(finding)) return finding
     if (finding.level === 'unknown') return finding.fix === undefined ? { ...finding, atWorst: 'warns' } : finding
     // Once the keeper has gone, only another run can mend what an earlier release did in this one.
-    if (finding.title === movedPodsTitle && !now.nodes[finding.target ?? '']?.handover)
-      return { ...finding, level: 'warns' }
+    if (finding.id === 'moved-pods' && !now.nodes[finding.target ?? '']?.handover) return { ...finding, level: 'warns' }
     return wasWrong(finding)
       ? { ...finding, level: 'warns', detail: `${finding.detail}. This check failed before the run too` }
       : finding
@@ -115,7 +119,12 @@ export const verified = (inventory: Inventory, ifOpened: Options['ifOpened']): G
   reads: verifiedFamilies,
   check(now, { before }) {
     if (before === undefined)
-      return [about('the cluster was recorded before').unknown('this run has no record', 'plan and run again')]
+      return [
+        about('recorded-before', 'the cluster was recorded before').unknown(
+          'this run has no record',
+          'plan and run again',
+        ),
+      ]
     const atStart = before.probed ? stateOf(inventory, before, before, { ifOpened }) : []
     return forRun(verification(inventory, before, now, { ifOpened }), atStart, now)
   },

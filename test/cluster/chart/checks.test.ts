@@ -4,7 +4,6 @@ import type { Rendering } from '../../../src/cluster/chart/facts.ts'
 import { valueSets } from '../../../src/cluster/chart/value-sets.ts'
 import type { StepContext } from '../../../src/cluster/steps/declare.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
-import { findingId } from '../../../src/report/finding-ids.ts'
 import { planAgain } from '../../../src/run/plan-check.ts'
 import { choose, planFrom } from '../../../src/run/planning.ts'
 import { someFacts } from '../../support/some-facts.ts'
@@ -20,7 +19,7 @@ function answered(context: StepContext, said: Partial<Rendering> = {}, apiVersio
 const problems = (context: StepContext) =>
   valuesFit(context)
     .filter(({ level }) => level !== 'fine')
-    .map(({ level, title, detail, fix }) => `${level} ${findingId(title)} ${detail} => ${fix}`)
+    .map(({ level, id, detail, fix }) => `${level} ${id} ${detail} => ${fix}`)
 const judged = (text: string, version = '1.19.6', facts = someFacts()) =>
   problems(answered(contextWith(text, { version }, facts)))
 

@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
 import { pod, podFacts } from '../../../src/access/kube/objects.ts'
-import { findingId } from '../../../src/report/finding-ids.ts'
 import { found } from '../../runbooks/spoiled.ts'
 
 /** What pre-flight says of a cluster with this pod. */
@@ -10,7 +9,7 @@ const said = ({ metadata = {}, spec = {}, phase = 'Running' }, cilium = {}) =>
     facts.kube.pods.push(podFacts(pod.parse(object)))
     Object.assign(inventory.cilium, cilium)
   })
-    .map(({ level, title, detail, fix }) => `${level} ${findingId(title)} ${detail} => ${fix}`)
+    .map(({ level, id, detail, fix }) => `${level} ${id} ${detail} => ${fix}`)
     .filter((line) => /^\w+ (bandwidth-limits|pod-firewalls|pod-source-addresses) /.test(line))
 const one = (pattern: RegExp) => [expect.stringMatching(pattern)]
 

@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
 import { knownK3sFaults } from '../../../src/cluster/k3s/known-faults.ts'
-import { findingId } from '../../../src/report/finding-ids.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 function running(version: string, joined: boolean) {
@@ -10,7 +9,7 @@ function running(version: string, joined: boolean) {
     if (joined) k3s.flags.server = { value: 'https://192.168.77.11:6443', from: 'default' }
     else delete k3s.flags.server
   }
-  return knownK3sFaults(facts).map(({ title, fix }) => [findingId(title), fix])
+  return knownK3sFaults(facts).map(({ id, fix }) => [id, fix])
 }
 
 test('a fault is named with the release to take, where it touches the cluster', () => {

@@ -28,7 +28,7 @@ test('a namespace that waits for an APIService: which one, and what to do', asyn
   api.raw.set('/apis/shop.example/v1', { status: 503, body: '' })
   const facts = await stuckFacts(api)
   facts.stuck?.silentApis.push({ name: 'v1.shop.example', message: 'no endpoints' })
-  expect(stuckLeftAlone(facts)).toEqual([
+  expect(stuckLeftAlone(facts)).toMatchObject([
     {
       level: 'warns',
       title: 'everything that is stuck can be freed',

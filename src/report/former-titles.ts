@@ -1,10 +1,9 @@
-import { z } from 'zod'
-import type { Finding } from '../engine/model.ts'
-import { findingSchema } from '../engine/records.ts'
+import { otherId } from '../cluster/steps/finding.ts'
+import type { Plan } from '../engine/model.ts'
 
 /**
- * The id of each check, with every title that its findings have or had. `*` stands for what is filled in. Ids and titles are only
- * added: scripts rely on the ids, and stored plans and journals have the old titles.
+ * The titles of 0.7.0 and earlier, which stored findings without ids. `*` stands for what is filled in. A new check or a new title
+ * needs no line here.
  */
 export const titlesById: Readonly<Record<string, readonly string[]>> = {
   // The cluster and K3s
@@ -240,20 +239,15 @@ function fits(title: string, pattern: string): boolean {
   return title.startsWith(first) && title.endsWith(last) && rest.every(isInside)
 }
 
-/** A finding with several titles, joined by commas, has the id of the first. `other`: a title that this release does not know. */
-export const findingId = (title: string): string =>
+/** A finding with several titles, joined by commas, has the id of the first. */
+export const idOfFormerTitle = (title: string): string =>
   exact.get(title) ??
   patterns.find((one) => fits(title, one.title))?.id ??
   exact.get(title.split(', ', 1)[0] ?? '') ??
-  'other'
+  otherId
 
-/** A finding as `--json` prints it. */
-export const printedFindingSchema = findingSchema.extend({
-  id: z.string().describe('Names the check. It stays the same in later releases; the title may change.'),
-})
-
-/** Anything with findings, as `--json` prints it. */
-export const withFindingIds = <T extends { findings: readonly Finding[] }>(report: T) => ({
-  ...report,
-  findings: report.findings.map((finding) => ({ id: findingId(finding.title), ...finding })),
+/** Only for printing: digests cover a plan as it was stored. */
+export const withFindingIds = (plan: Plan): Plan => ({
+  ...plan,
+  findings: plan.findings.map((finding) => ({ id: finding.id ?? idOfFormerTitle(finding.title), ...finding })),
 })
