@@ -1,4 +1,5 @@
 import type { Facts } from '../../src/cluster/facts/facts.ts'
+import { withPodCidr } from '../../src/inventory/move.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 import { someFacts, someInventory, someNode } from '../../test/support/some-facts.ts'
 import { filterTable, setsOfTable } from './kube-router-rules.ts'
@@ -52,7 +53,7 @@ export function largeCluster(nodeCount: number, podsEach: number): { facts: Fact
       nodes: nodes.map(({ name, address, unit: { role } }) => ({ name, address, role, ssh: {} })),
       lifeboat: 'n2',
       canary: 'n3',
-      cilium: { ...someInventory.cilium, podCidr: '10.128.0.0/12' },
+      cilium: { ...someInventory.cilium, ...withPodCidr('10.128.0.0/12') },
     },
   }
 }

@@ -2,7 +2,7 @@ import { Command } from 'commander'
 import { exitCodes, InputError, MigrateError } from '../base/errors.ts'
 import { printedJson, visible } from '../base/visible.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
-import { type Inventory, keepsRange } from '../inventory/schema.ts'
+import type { Inventory } from '../inventory/schema.ts'
 import { checkRelease } from '../lab/download/k3s-release.ts'
 import { requireRoot } from '../lab/host.ts'
 import { abilitiesOf, isKit, type LabK3s, projectKit, releaseAbilities } from '../lab/kit.ts'
@@ -70,7 +70,7 @@ export function rehearseCommand(): Command {
         )
       }
       const k3s = local ?? (await downloadedK3s(flags, facts, inventory))
-      if (isKit(k3s) && keepsRange(inventory.cilium)) {
+      if (isKit(k3s) && inventory.cilium.move.kind === 'in-place') {
         throw new InputError(
           'with cilium.podCidr: keep, a rehearsal needs a real K3s and Cilium: the imitation moves no running pods',
           {

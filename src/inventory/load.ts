@@ -9,6 +9,7 @@ import { sha256 } from '../engine/json.ts'
 import { refuseOthers } from '../engine/own-file.ts'
 import { imagesOfChart } from './chart-images.ts'
 import { inventoryDigests } from './digest.ts'
+import { parseMove } from './move.ts'
 import { type ExtraRule, parseInventory } from './parse.ts'
 import type { Path, Problem } from './problems.ts'
 import { isRunbookFile } from './runbook-name.ts'
@@ -98,7 +99,7 @@ function open(
     with: ({ chart, wanted }) => ({
       ...common,
       digests: inventoryDigests(textOf(bytes, file), 'path' in chart ? chart.sha256 : null, wanted?.values),
-      cilium: { ...cilium, chart, ...(wanted && { wanted }) },
+      cilium: { ...cilium, move: parseMove(cilium.podCidr), chart, ...(wanted && { wanted }) },
     }),
   }
 }

@@ -5,8 +5,9 @@ import { textOf } from '../base/files/text.ts'
 import { mistakes, parseYamlFile } from '../base/files/yaml.ts'
 import { memoized } from '../base/yaml-text.ts'
 import { refuseLaterFormat } from '../engine/formats.ts'
+import { parseMove } from './move.ts'
 import { describe, fromIssues, type KeySchema, type Problem } from './problems.ts'
-import { type InventoryFile, inventorySchema, keepsRange } from './schema.ts'
+import { type InventoryFile, inventorySchema } from './schema.ts'
 
 const jsonSchema = z.toJSONSchema(inventorySchema, { io: 'input' })
 
@@ -119,7 +120,7 @@ function approvers({ approvals }: InventoryFile): Problem[] {
 }
 
 function ranges({ nodes, cilium }: InventoryFile): Problem[] {
-  if (keepsRange(cilium)) return []
+  if (parseMove(cilium.podCidr).kind === 'in-place') return []
   const [network, bits] = ipaddr.IPv4.parseCIDR(cilium.podCidr)
   const problems: Problem[] = []
   // Cilium cuts a /24 out of the pool for each node.

@@ -4,6 +4,7 @@ import { z } from 'zod'
 import type { SshHost } from '../access/ssh/settings.ts'
 import { parseAddressRange } from '../base/address-range.ts'
 import type { ChartImages } from './chart-images.ts'
+import { type Move, parseMove } from './move.ts'
 import type { Wanted } from './values-file/wanted.ts'
 
 const label = /^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/
@@ -33,9 +34,6 @@ function isNetworkV4(text: string): boolean {
 
 /** Of inventories that name no range. It can't become `keep`: that would change what they mean. */
 export const defaultPodCidr = '10.52.0.0/16'
-
-/** Whether pods keep their addresses. Then `podCidr` is no network: `ciliumPodRange` gives the one that pods have. */
-export const keepsRange = ({ podCidr }: { podCidr: string }): boolean => podCidr === 'keep'
 
 function isHostPort(text: string): boolean {
   const match = /^(?:\[([0-9a-fA-F:]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(text)
@@ -129,7 +127,10 @@ const cilium = z.strictObject({
     .meta({ examples: ['1.19.11'] }),
   podCidr: z
     .string()
-    .refine((podCidr) => keepsRange({ podCidr }) || isNetworkV4(podCidr), 'keep, or an IPv4 network without host bits')
+    .refine(
+      (podCidr) => parseMove(podCidr).kind === 'in-place' || isNetworkV4(podCidr),
+      'keep, or an IPv4 network without host bits',
+    )
     .default(defaultPodCidr)
     .describe(
       "`keep`: Cilium takes over K3s' pod range, and running pods move with their addresses. Or a new range for pods, which restarts every pod: IPv4, with a /24 for each node. A new range must not overlap K3s' cluster-cidr (10.42.0.0/16) and service-cidr (10.43.0.0/16), or a network of the nodes. You can't change it later.",
@@ -318,6 +319,7 @@ export type ChartSource = { repo: string } | { path: string; sha256: string | nu
 export type Approvals = z.infer<typeof approvals>
 
 export type CiliumSettings = Omit<InventoryFile['cilium'], 'chart' | 'valuesFile'> & {
+  move: Move
   chart: ChartSource
   wanted?: Wanted
 }

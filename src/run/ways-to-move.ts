@@ -1,14 +1,17 @@
 /** The ways from flannel to Cilium. `cilium.podCidr` says whether running pods move, or restart into a new range. */
+
 import { InputError } from '../base/errors.ts'
+import { withPodCidr } from '../inventory/move.ts'
 import { inPlaceRunbook, restartingRunbook, valuesRunbook } from '../inventory/runbook-name.ts'
-import { defaultPodCidr, type Inventory, keepsRange } from '../inventory/schema.ts'
+import { defaultPodCidr, type Inventory } from '../inventory/schema.ts'
 
 const liveRunbook = 'k3s-flannel-to-cilium-live'
 
 export const restartsPods = (runbook: string): boolean => runbook === restartingRunbook || runbook === liveRunbook
 
 /** The move that an inventory asks for. */
-export const moveOf = ({ cilium }: Inventory): string => (keepsRange(cilium) ? inPlaceRunbook : restartingRunbook)
+export const moveOf = ({ cilium }: Inventory): string =>
+  cilium.move.kind === 'in-place' ? inPlaceRunbook : restartingRunbook
 
 export const defaultRunbookOf = (inventory: Inventory): string =>
   inventory.cilium.wanted === undefined ? moveOf(inventory) : valuesRunbook
@@ -20,12 +23,12 @@ export function refuseOtherRange(runbook: string, { cilium, file }: Inventory): 
       next: 'Write cilium.valuesFile there',
     })
   }
-  if (keepsRange(cilium) && restartsPods(runbook)) {
+  if (cilium.move.kind === 'in-place' && restartsPods(runbook)) {
     throw new InputError(`${runbook} restarts pods into a new range, but ${file} has cilium.podCidr: keep`, {
       next: `Write a free range there, such as cilium.podCidr: ${defaultPodCidr}. Or restart no pod: --runbook ${inPlaceRunbook}`,
     })
   }
-  if (!keepsRange(cilium) && runbook === inPlaceRunbook) {
+  if (cilium.move.kind === 'restart' && runbook === inPlaceRunbook) {
     throw new InputError(
       `${runbook} keeps the pods' addresses, but ${file} gives Cilium the new range ${cilium.podCidr}`,
       {
@@ -44,8 +47,11 @@ interface WayToMove {
 
 /** What `plan --compare` shows, the best way first. */
 export function waysToMove(inventory: Inventory): WayToMove[] {
-  const withRange = (podCidr: string): Inventory => ({ ...inventory, cilium: { ...inventory.cilium, podCidr } })
-  const ownRange = keepsRange(inventory.cilium) ? withRange(defaultPodCidr) : inventory
+  const withRange = (podCidr: string): Inventory => ({
+    ...inventory,
+    cilium: { ...inventory.cilium, ...withPodCidr(podCidr) },
+  })
+  const ownRange = inventory.cilium.move.kind === 'in-place' ? withRange(defaultPodCidr) : inventory
   return [
     { runbook: inPlaceRunbook, options: {}, inventory: withRange('keep') },
     { runbook: restartingRunbook, options: { order: 'staged' }, inventory: ownRange },

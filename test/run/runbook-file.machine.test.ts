@@ -7,6 +7,7 @@ import { fileURLToPath } from 'node:url'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { openCluster } from '../../src/index.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
+import { withPodCidr } from '../../src/inventory/move.ts'
 import { fileOfRun } from '../../src/run/chosen-runbook.ts'
 import { runJob } from '../../src/run/jobs.ts'
 import { choose, planFrom, readPlan } from '../../src/run/planning.ts'
@@ -57,7 +58,7 @@ test('steps are inserted where they were asked for, in the order written, and th
 })
 
 test('a built-in runbook with inserted steps still refuses a pod range that does not fit it', async () => {
-  const kept = { ...inventory(), cilium: { ...inventory().cilium, podCidr: 'keep' } }
+  const kept = { ...inventory(), cilium: { ...inventory().cilium, ...withPodCidr('keep') } }
   await expect(choose(kept, ours(), {})).rejects.toThrow('restarts pods into a new range')
 })
 

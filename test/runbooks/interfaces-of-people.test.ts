@@ -7,6 +7,7 @@ import { devicesOf, mtuOf, vlanFilterOf } from '../../src/cluster/values/devices
 import { k3sValues, valuesAtEnd } from '../../src/cluster/values/ends.ts'
 import { isOn } from '../../src/cluster/values/paths.ts'
 import { ciliumValues } from '../../src/cluster/values/values.ts'
+import { withPodCidr } from '../../src/inventory/move.ts'
 import {
   type Change,
   link,
@@ -86,7 +87,10 @@ describe.each(hosts)('%s', (name, changes) => {
 
 test('a move with restarts keeps a VLAN in each of its stages, and serves on it without kube-proxy', () => {
   for (const kubeProxyReplacement of [false, true]) {
-    const { inventory, facts } = wanting(null, onFlannel(vlan(20)), { podCidr: '10.52.0.0/16', kubeProxyReplacement })
+    const { inventory, facts } = wanting(null, onFlannel(vlan(20)), {
+      ...withPodCidr('10.52.0.0/16'),
+      kubeProxyReplacement,
+    })
     for (const stage of ['beside', 'node-by-node', 'carrying', 'enforcing'] as const)
       expectNothingCutOff(facts, ciliumValues(inventory, facts, stage))
   }

@@ -3,6 +3,7 @@ import { runbooks } from '../../runbooks/runbooks.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import type { Plan } from '../../src/engine/model.ts'
 import { plan as makePlan } from '../../src/engine/planner.ts'
+import { withPodCidr } from '../../src/inventory/move.ts'
 import { planMarkdown } from '../../src/report/plan-markdown.ts'
 import { listedSteps, mayChange } from '../../src/report/plan-summary.ts'
 import { changesText, planText } from '../../src/report/plan-text.ts'
@@ -49,7 +50,7 @@ function planOf(names: string[], runbook: string, params: object, facts: Facts):
   kube.pods = kube.pods.filter(({ node }) => names.includes(node ?? ''))
   kube.cilium.agents = kube.cilium.agents.filter(({ node }) => names.includes(node))
   const nodes = someInventory.nodes.filter(isThere)
-  const cilium = { ...someInventory.cilium, ...(runbook.endsWith('in-place') && { podCidr: 'keep' }) }
+  const cilium = { ...someInventory.cilium, ...(runbook.endsWith('in-place') && { ...withPodCidr('keep') }) }
   const inventory = { ...someInventory, cilium, nodes, lifeboat: 's1', canary: names.at(-1) ?? '' }
   return makePlan(runbookOf(runbook, inventory), params, facts, meta)
 }

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { nodesAcceptPods } from '../../src/cluster/preflight/netfilter-checks.ts'
+import { parseMove } from '../../src/inventory/move.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 import { both, eachIsTold, filter, flag, on, onServers, policy, rules } from './spoiled.ts'
 
@@ -91,5 +92,5 @@ test.each([
 ])("Cilium's pods are accepted: %j", (lines) => {
   const facts = someFacts()
   on('s1', rules(input(lines)))(facts)
-  expect(nodesAcceptPods(facts, podCidr)).toMatchObject([{ level: 'fine' }])
+  expect(nodesAcceptPods(facts, parseMove(podCidr))).toMatchObject([{ level: 'fine' }])
 })

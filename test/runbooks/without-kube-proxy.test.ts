@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { stagesOf } from '../../src/cluster/stages/stages.ts'
+import { withPodCidr } from '../../src/inventory/move.ts'
 import { type Change, noKubeProxy, onCilium, onFlannel, only, tailscale, told, wanting } from '../support/hosts.ts'
 import { flag, obstacles, type Pod, pod } from './spoiled.ts'
 
@@ -35,7 +36,7 @@ const ways: [string, (titles: RegExp, changes: Change[], spoil?: (facts: Facts) 
   [
     'the move',
     (titles, changes, spoil = () => {}) => {
-      const cilium = { podCidr: '10.52.0.0/16', kubeProxyReplacement: true }
+      const cilium = { ...withPodCidr('10.52.0.0/16'), kubeProxyReplacement: true }
       return told(titles, wanting(null, spoiled(onFlannel(...changes), spoil), cilium), 'k3s-flannel-to-cilium')
     },
   ],

@@ -8,6 +8,7 @@ import { stagesOf } from '../../src/cluster/stages/stages.ts'
 import { k3sValues } from '../../src/cluster/values/ends.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
+import { withPodCidr } from '../../src/inventory/move.ts'
 import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { defaultRunbookOf } from '../../src/run/ways-to-move.ts'
@@ -26,7 +27,7 @@ const usual = {
 
 function wanting(values: object, facts = someFacts(), cilium = {}) {
   const wanted = parseValuesFile(Buffer.from(stringify(values)), 'values.yaml')
-  const settings = { ...someInventory.cilium, version: '1.19.10', podCidr: 'keep', wanted, ...cilium }
+  const settings = { ...someInventory.cilium, version: '1.19.10', ...withPodCidr('keep'), wanted, ...cilium }
   return { facts, inventory: { ...someInventory, cilium: settings } }
 }
 
@@ -110,7 +111,7 @@ test('the usual stages are proved, and DSR is not', () => {
 })
 
 test('with another series of Cilium, no stage is called proved', () => {
-  const context = wanting(usual, someFacts(), { version: '1.18.14', podCidr: '10.52.0.0/16' })
+  const context = wanting(usual, someFacts(), { version: '1.18.14', ...withPodCidr('10.52.0.0/16') })
   expect(stagesOf(context).filter(({ isProved }) => isProved)).toMatchObject([{ id: 'move' }])
   expect(planned(context).findings.map(({ detail }) => detail)).toContainEqual(
     expect.stringMatching(/^the stage masquerading is not proved. It changes bpf.masquerade/),

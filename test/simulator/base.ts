@@ -2,6 +2,7 @@ import { toolVersion } from '../../src/base/version.ts'
 import type { Json } from '../../src/engine/json.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan as makePlan } from '../../src/engine/planner.ts'
+import { withPodCidr } from '../../src/inventory/move.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { readForPlan } from '../../src/run/open-run.ts'
@@ -40,8 +41,8 @@ function inventoryOf(scenario: Scenario): Inventory {
     canary: scenario.agents > 0 ? 'a1' : 's1',
     cilium: {
       ...(scenario.order === 'in-place'
-        ? { version: '1.19.10', podCidr: 'keep' }
-        : { version: '1.17.6', podCidr: '10.52.0.0/16' }),
+        ? { version: '1.19.10', ...withPodCidr('keep') }
+        : { version: '1.17.6', ...withPodCidr('10.52.0.0/16') }),
       tunnelPort: scenario.tunnelPort,
       chart: { repo: 'https://helm.cilium.io' },
       install: 'helm-chart-object',

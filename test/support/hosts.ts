@@ -3,6 +3,7 @@ import type { Facts, NodeFacts } from '../../src/cluster/facts/facts.ts'
 import type { StepContext } from '../../src/cluster/steps/declare.ts'
 import type { Link } from '../../src/cluster/values/devices.ts'
 import { isBlocking } from '../../src/engine/model.ts'
+import { withPodCidr } from '../../src/inventory/move.ts'
 import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { routedFacts } from './routed-facts.ts'
@@ -59,7 +60,7 @@ export const noKubeProxy = { kubeProxyReplacement: true, envoy: { enabled: false
 /** With a values file, unless `values` is null. */
 export function wanting(values: object | null, facts: Facts, cilium = {}): StepContext {
   const file = values && { wanted: parseValuesFile(Buffer.from(stringify(values)), 'values.yaml') }
-  const settings = { ...someInventory.cilium, version: '1.19.10', podCidr: 'keep', ...file, ...cilium }
+  const settings = { ...someInventory.cilium, version: '1.19.10', ...withPodCidr('keep'), ...file, ...cilium }
   return { facts, inventory: { ...someInventory, cilium: settings } }
 }
 

@@ -1,11 +1,12 @@
 import { ciliumLinkOf } from '../../src/cluster/cilium/kept-range.ts'
 import type { Facts, NodeFacts } from '../../src/cluster/facts/facts.ts'
+import { withPodCidr } from '../../src/inventory/move.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 import { someFacts, someInventory } from './some-facts.ts'
 
 export const keepInventory: Inventory = {
   ...someInventory,
-  cilium: { ...someInventory.cilium, version: '1.19.10', podCidr: 'keep' },
+  cilium: { ...someInventory.cilium, version: '1.19.10', ...withPodCidr('keep') },
 }
 
 type Link = NodeFacts['network']['links'][number]

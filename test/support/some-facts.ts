@@ -1,4 +1,5 @@
 import type { Facts, NodeFacts } from '../../src/cluster/facts/facts.ts'
+import { withPodCidr } from '../../src/inventory/move.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 
 export const podCidr = '10.52.0.0/16'
@@ -289,7 +290,7 @@ export const someInventory: Inventory = {
   canary: 'a1',
   cilium: {
     version: '1.17.6',
-    podCidr,
+    ...withPodCidr(podCidr),
     tunnelPort: 8473,
     chart: { repo: 'https://helm.cilium.io' },
     install: 'helm-chart-object',

@@ -1,7 +1,6 @@
 import { mustRun, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Finding, TaskContext } from '../../engine/model.ts'
-import { keepsRange } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { waitFor } from '../steps/wait-for.ts'
@@ -77,7 +76,7 @@ export async function settlePolicyMaps(world: World, task: TaskContext, among?: 
     const nodes = kube.cilium.agents.flatMap(({ node, ready }) => (ready && asked.includes(node) ? [node] : []))
     const problem = problemOf(await world.look(['endpoints'], nodes), nodes)
     // That opens pods for a moment. Where the range is kept, policies were never off, so there are no old entries.
-    const again = keepsRange(world.inventory.cilium) ? [] : (problem?.nodes ?? [])
+    const again = world.inventory.cilium.move.kind === 'in-place' ? [] : (problem?.nodes ?? [])
     await Promise.all(
       again.map((node) => {
         const command = script('apply-policies-again', againScript, [])

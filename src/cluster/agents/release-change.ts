@@ -3,7 +3,6 @@
 import { z } from 'zod'
 import { parseYaml, rewritten } from '../../base/yaml-text.ts'
 import { CLUSTER } from '../../engine/model.ts'
-import { keepsRange } from '../../inventory/schema.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
 import { configProblem, edited, routingOf, sameValues, withRouting, withServices } from '../cilium/routing-values.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -34,7 +33,10 @@ const runsWithoutKubeProxy = (facts: Facts): boolean =>
   Object.values(facts.nodes).some(({ k3s }) => k3s.flags['disable-kube-proxy']?.value === 'true')
 
 function changed(before: string, { inventory, facts }: StepContext, wanted: Values): string {
-  const range = { podCidr: ciliumPodRange(facts, inventory.cilium.podCidr), isKept: keepsRange(inventory.cilium) }
+  const range = {
+    podCidr: ciliumPodRange(facts, inventory.cilium.move),
+    isKept: inventory.cilium.move.kind === 'in-place',
+  }
   if (wanted === 'services') {
     const after = edited(withServices(before, servicesByCilium(facts)), lackingValues(facts, inventory.cilium.version))
     return kubeProxyRuns(facts) ? rewritten(after, withServingDevices(inventory, facts, parseYaml(after))) : after

@@ -3,7 +3,6 @@ import { readSystemPod } from '../../access/kube/read.ts'
 import { MigrateError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import type { TaskContext } from '../../engine/model.ts'
-import { keepsRange } from '../../inventory/schema.ts'
 import { failingAgents, keepAgentLog, whereAgentLog } from '../cilium/agent-logs.ts'
 import type { Facts, FamilyName } from '../facts/facts.ts'
 import { isHelmJobWaiting, letHelmJobStart } from '../release/helm-job.ts'
@@ -60,7 +59,7 @@ async function whileStarting({ kube, clock }: World, { name }: KubePod, { signal
  * and the last verification read the maps.
  */
 export const mapsToSettle = ({ inventory }: World, nodes?: readonly string[]): readonly string[] | undefined =>
-  keepsRange(inventory.cilium) ? [] : nodes
+  inventory.cilium.move.kind === 'in-place' ? [] : nodes
 
 async function cannotStart(
   world: World,

@@ -90,7 +90,7 @@ export function nodeProblems({ facts, inventory }: StepContext, values: Values):
       'remove ipv6.enabled',
     )
 
-  const range = ciliumPodRange(facts, inventory.cilium.podCidr)
+  const range = ciliumPodRange(facts, inventory.cilium.move)
   const native = values.ipv4NativeRoutingCIDR
   if (values.routingMode === 'native' && typeof native === 'string' && native !== '' && !isInCidr(range, native)) {
     const what = `does not contain the pods' range ${range}. Packets between pods would be masqueraded, and policies would drop them`

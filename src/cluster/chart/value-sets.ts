@@ -1,6 +1,6 @@
 /** Every set of values that the chart gets on the way, and what helm said about it. Pure. */
 import { digestOf } from '../../engine/json.ts'
-import { type CiliumSettings, keepsRange } from '../../inventory/schema.ts'
+import type { CiliumSettings } from '../../inventory/schema.ts'
 import { isMigrated } from '../cilium/health.ts'
 import { plannedChart } from '../release/installers.ts'
 import { stagesOf } from '../stages/stages.ts'
@@ -26,7 +26,7 @@ export const hasOwnValues = ({ wanted, values }: CiliumSettings): boolean =>
   wanted !== undefined || Object.keys(values).length > 0
 
 const stagesOfMove = (cilium: CiliumSettings): CiliumStage[] =>
-  keepsRange(cilium)
+  cilium.move.kind === 'in-place'
     ? ['trial', 'enforcing']
     : ['beside', 'node-by-node', 'carrying', ...(cilium.auditPolicies ? (['auditing'] as const) : []), 'enforcing']
 

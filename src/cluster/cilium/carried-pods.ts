@@ -1,6 +1,7 @@
 /** Which network carries a node's pods. Pure. */
+
 import type { Finding } from '../../engine/model.ts'
-import { keepsRange } from '../../inventory/schema.ts'
+import type { Move } from '../../inventory/move.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { Sandbox } from '../pods/containerd.ts'
 import { hasEnded, unreadProblem, waitingProblem } from '../pods/readiness.ts'
@@ -13,10 +14,10 @@ import { networkOf } from './kept-range.ts'
 export type Network = 'cilium' | 'flannel'
 
 /** Ready sandboxes on this network. Pods with hostNetwork have no network namespace, and never move. */
-export function sandboxesOn(facts: Facts, target: string, network: Network, podCidr: string): Sandbox[] {
+export function sandboxesOn(facts: Facts, target: string, network: Network, move: Move): Sandbox[] {
   const node = facts.nodes[target]
   return (
-    node?.sandboxes?.filter((one) => one.ready && one.netns !== null && networkOf(node, one, podCidr) === network) ?? []
+    node?.sandboxes?.filter((one) => one.ready && one.netns !== null && networkOf(node, one, move) === network) ?? []
   )
 }
 
@@ -29,12 +30,12 @@ export function podsProblem(
   facts: Facts,
   target: string,
   network: Network,
-  podCidr: string,
+  move: Move,
   ready: readonly string[],
 ): string | null {
   const unread = unreadProblem(facts, target)
   if (unread !== null) return unread
-  const left = sandboxesOn(facts, target, network === 'cilium' ? 'flannel' : 'cilium', podCidr)
+  const left = sandboxesOn(facts, target, network === 'cilium' ? 'flannel' : 'cilium', move)
   if (left.length > 0)
     return `${left.length} pods are still on the old network (${left.slice(0, 3).map(podName).join(', ')})`
   const expected = facts.kube.pods.filter(
@@ -67,13 +68,13 @@ export function withoutEndpoint({ kube: { pods, cilium } }: Facts, target: strin
 /** Whether every pod of these nodes is on Cilium's network, and the nodes reach each other's pods. */
 export function podsOnCilium(
   facts: Facts,
-  podCidr: string,
+  move: Move,
   tunnelPort: number,
   names: readonly string[] = Object.keys(facts.nodes),
 ): Finding[] {
   const pods = names.map((name) => {
     const here = about('pods-on-cilium', 'every pod is on Cilium').on(name)
-    const problem = podsProblem(facts, name, 'cilium', podCidr, [])
+    const problem = podsProblem(facts, name, 'cilium', move, [])
     if (problem !== null) return here.blocks(problem, seeEvents)
     const unlisted = withoutEndpoint(facts, name)
     return unlisted.length === 0
@@ -117,7 +118,7 @@ function nodesConnected(facts: Facts, tunnelPort: number): Finding {
  * Whether Cilium runs but no pod uses it yet, so nothing has changed for the pods. Read from the nodes: in the API, a pod
  * that never starts can have any address.
  */
-export function noPodOnCilium({ nodes }: Facts, podCidr: string): Finding[] {
+export function noPodOnCilium({ nodes }: Facts, move: Move): Finding[] {
   const here = about('no-pod-on-cilium', 'no pod is on Cilium yet')
   const silent = Object.values(nodes).filter(({ sandboxes }) => sandboxes === null)
   if (silent.length > 0)
@@ -129,15 +130,13 @@ export function noPodOnCilium({ nodes }: Facts, podCidr: string): Finding[] {
     ]
   const running = Object.values(nodes).flatMap(({ sandboxes }) => (sandboxes ?? []).filter(({ ready }) => ready))
   const moved = Object.values(nodes).flatMap((node) =>
-    (node.sandboxes ?? []).filter(
-      (one) => one.ready && one.netns !== null && networkOf(node, one, podCidr) === 'cilium',
-    ),
+    (node.sandboxes ?? []).filter((one) => one.ready && one.netns !== null && networkOf(node, one, move) === 'cilium'),
   )
   return [
     moved.length === 0
       ? here.fine(`0 of ${running.length}`)
       : here.blocks(
-          `these pods already have ${keepsRange({ podCidr }) ? 'interfaces of Cilium' : `addresses from ${podCidr}`}: ${firstFew(moved.map(podName))}`,
+          `these pods already have ${move.kind === 'in-place' ? 'interfaces of Cilium' : `addresses from ${move.podCidr}`}: ${firstFew(moved.map(podName))}`,
           "K3s uses a CNI configuration of Cilium. Look for it on the pods' nodes in /var/lib/rancher/k3s/agent/etc/cni/net.d",
         ),
   ]

@@ -5,7 +5,7 @@
 
 import { parseYaml } from '../../base/yaml-text.ts'
 import { sha256 } from '../../engine/json.ts'
-import { keepsRange } from '../../inventory/schema.ts'
+import type { Move } from '../../inventory/move.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { flannelBridge, flannelNetwork } from '../flannel/names.ts'
@@ -28,12 +28,9 @@ export function isOnK3sRange({ kube: { cilium } }: Pick<Facts, 'kube'>): boolean
 export const installedPool = (facts: Pick<Facts, 'kube'>): string | undefined =>
   isOnK3sRange(facts) ? undefined : facts.kube.cilium.config?.['cluster-pool-ipv4-cidr']?.split(' ')[0]
 
-/**
- * The range of Cilium's pods, as a network. `keep` is the range that pods have today: K3s', unless Cilium runs with its own.
- * @param podCidr `cilium.podCidr` of the inventory
- */
-export const ciliumPodRange = (facts: Pick<Facts, 'nodes' | 'kube'>, podCidr: string): string =>
-  keepsRange({ podCidr }) ? (installedPool(facts) ?? k3sPodRange(facts)) : podCidr
+/** The range of Cilium's pods. In place it is the one that pods have today: K3s', unless Cilium runs with its own. */
+export const ciliumPodRange = (facts: Pick<Facts, 'nodes' | 'kube'>, move: Move): string =>
+  move.kind === 'in-place' ? (installedPool(facts) ?? k3sPodRange(facts)) : move.podCidr
 
 /** The name that Cilium's plugin gives to the node's end of a sandbox's veth pair: pkg/datapath/connector/add.go */
 export const ciliumLinkOf = (sandboxId: string): string => `lxc${sha256(`${sandboxId}:eth0`).slice(0, 12)}`
@@ -52,11 +49,10 @@ export function ciliumLink({ network }: NodeFacts, sandboxId: string): Link | un
 
 /**
  * The network of a sandbox that has a network namespace. With `keep` this needs the facts `network` and `handover`.
- * @param podCidr `cilium.podCidr` of the inventory
  * @returns null: it has no interface on either, because it started after the interfaces were read
  */
-export function networkOf(node: NodeFacts, { id, ip }: Sandbox, podCidr: string): 'cilium' | 'flannel' | null {
-  if (!keepsRange({ podCidr })) return isInCidr(ip, podCidr) ? 'cilium' : 'flannel'
+export function networkOf(node: NodeFacts, { id, ip }: Sandbox, move: Move): 'cilium' | 'flannel' | null {
+  if (move.kind === 'restart') return isInCidr(ip, move.podCidr) ? 'cilium' : 'flannel'
   const link = ciliumLink(node, id)
   // Until the commit it is also a port of flannel's bridge, and the node's switch decides.
   if (link) return link.master === null || node.handover?.network === 'cilium' ? 'cilium' : 'flannel'

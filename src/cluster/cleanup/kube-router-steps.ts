@@ -1,5 +1,4 @@
 import { bind } from '../../engine/model.ts'
-import { keepsRange } from '../../inventory/schema.ts'
 import { flannelRuns } from '../flannel/flags.ts'
 import { nodesFor, rollbackOnly, type StepTable, wave, withOptions } from '../steps/declare.ts'
 import { all, minutes } from '../steps/step.ts'
@@ -35,7 +34,7 @@ export const kubeRouterSteps = {
   'kube-router-rules': withOptions({ wave: wave.optional() }, (given) =>
     guardedRules({
       kind: 'change',
-      ...(keepsRange(given.inventory.cilium) ? inPlace : given.wave ? inWave : everywhere),
+      ...(given.inventory.cilium.move.kind === 'in-place' ? inPlace : given.wave ? inWave : everywhere),
       operation: bind({ ...netfilterPurged, reads: readsOf(owners['kube-router']) }, () => ({
         owner: 'kube-router' as const,
       })),

@@ -2,7 +2,7 @@
 import semver from 'semver'
 import { bandwidthLimit } from '../../access/kube/facts.ts'
 import type { Finding } from '../../engine/model.ts'
-import { type Inventory, keepsRange } from '../../inventory/schema.ts'
+import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { valueAt } from '../values/value-checks.ts'
@@ -19,7 +19,7 @@ const named = (pods: readonly Pod[]): string => firstFew(pods.map(({ namespace, 
 
 /** A move in place can't begin with every value. */
 const whereToWrite = ({ cilium }: Inventory): string =>
-  keepsRange(cilium)
+  cilium.move.kind === 'in-place'
     ? 'in your values file, and after the move: migrate run --runbook your-cilium'
     : 'under cilium.values in the inventory'
 
@@ -44,9 +44,10 @@ function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] 
 
 function subnetFirewalls(pods: readonly Pod[], { cilium }: Inventory): Finding[] {
   if (pods.length === 0) return []
-  const when = keepsRange(cilium)
-    ? 'at its first restart after the commit, so the trial does not show it'
-    : 'as it moves'
+  const when =
+    cilium.move.kind === 'in-place'
+      ? 'at its first restart after the commit, so the trial does not show it'
+      : 'as it moves'
   return [
     about('pod-firewalls', "no pod's firewall depends on flannel's subnet").warns(
       `gluetun in ${named(pods)} admits clients by the pod's subnet. The pod gets a /32 ${when}. Then gluetun drops them`,

@@ -37,7 +37,7 @@ const healthy = (
   reads: ['kube', 'network', 'etcd', 'sandboxes'],
   check: (facts) => [
     ...agentsHealthy(facts, cilium.tunnelPort),
-    ...(besideFlannel ? [...noPodOnCilium(facts, cilium.podCidr), ...clusterHealthy(facts)] : []),
+    ...(besideFlannel ? [...noPodOnCilium(facts, cilium.move), ...clusterHealthy(facts)] : []),
   ],
   timeoutMs: minutes(5),
   when: flannelRuns,

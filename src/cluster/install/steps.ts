@@ -3,7 +3,7 @@
 import { z } from 'zod'
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { canaryText, hasCanary } from '../../inventory/roles.ts'
-import { type Inventory, keepsRange } from '../../inventory/schema.ts'
+import type { Inventory } from '../../inventory/schema.ts'
 import { guardedAgents } from '../agents/guarded-steps.ts'
 import { ciliumInstalled } from '../agents/installed.ts'
 import { imagesToPull } from '../chart/value-sets.ts'
@@ -89,7 +89,7 @@ export const installSteps = {
         why: 'If Cilium cannot start, it shows here, while everything still runs.',
         operation: ciliumAt(
           inventory,
-          keepsRange(inventory.cilium) ? 'trial' : nodeByNode ? 'node-by-node' : 'beside',
+          inventory.cilium.move.kind === 'in-place' ? 'trial' : nodeByNode ? 'node-by-node' : 'beside',
           policies,
         ),
         afterwards: (facts) => rangeChange(facts, inventory),
@@ -221,14 +221,14 @@ export const installSteps = {
   /** The proof that the move is complete. */
   'pods-carried': ({
     inventory: {
-      cilium: { podCidr, tunnelPort },
+      cilium: { move, tunnelPort },
     },
   }) => ({
     kind: 'gate',
     title: 'Every pod is on Cilium, every tunnel is up, the cluster is healthy',
     why: 'Checked for each pod: its sandbox, its address and its Cilium endpoint.',
     reads: ['kube', 'sandboxes', 'network', 'etcd', 'handover'],
-    check: (facts) => [...podsOnCilium(facts, podCidr, tunnelPort), ...clusterHealthy(facts)],
+    check: (facts) => [...podsOnCilium(facts, move, tunnelPort), ...clusterHealthy(facts)],
     timeoutMs: minutes(5),
   }),
 } satisfies StepTable

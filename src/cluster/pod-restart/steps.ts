@@ -32,10 +32,10 @@ const restartApartMs = 30_000
 const networks = z.enum(['connected', 'apart']).default('connected')
 type Networks = z.output<typeof networks>
 
-const toCilium = ({ cilium: { podCidr } }: Inventory, networks: Networks) => ({
+const toCilium = ({ cilium: { move } }: Inventory, networks: Networks) => ({
   ...inPlace,
   title: 'Recreate every pod, node by node, DNS first',
-  operation: bind(networks === 'connected' ? podsRecreated : podsRecreatedApart, () => ({ podCidr })),
+  operation: bind(networks === 'connected' ? podsRecreated : podsRecreatedApart, () => ({ move })),
   risk: `${inPlace.risk}. The network of the nodes themselves does not change`,
   takesMs: 7_000,
   outage: { what: 'each pod, while it restarts', expectedMs: networks === 'connected' ? restartMs : restartApartMs },

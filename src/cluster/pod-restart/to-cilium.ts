@@ -4,7 +4,9 @@
  */
 
 import type { Operation, TaskContext } from '../../engine/model.ts'
+import type { Move } from '../../inventory/move.ts'
 import { type Network, podsProblem, sandboxesOn } from '../cilium/carried-pods.ts'
+import { ciliumPodRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelLease } from '../flannel/files.ts'
@@ -27,31 +29,31 @@ import {
  * Sandboxes to stop, so that all pods of a node are on this network. On the way to flannel this includes pods of
  * flannel without a lease: their bridge cni0 was deleted, and they are not connected to the new one (measured).
  */
-export function sandboxesToMove(facts: Facts, target: string, network: Network, podCidr: string): Sandbox[] {
-  if (network === 'cilium') return sandboxesOn(facts, target, 'flannel', podCidr)
+export function sandboxesToMove(facts: Facts, target: string, network: Network, move: Move): Sandbox[] {
+  if (network === 'cilium') return sandboxesOn(facts, target, 'flannel', move)
   const files = facts.nodes[target]?.cni.files ?? {}
   const hasNoLease = ({ ip }: Sandbox) => ip !== null && files[flannelLease(ip)] === undefined
   return [
-    ...sandboxesOn(facts, target, 'cilium', podCidr),
-    ...sandboxesOn(facts, target, 'flannel', podCidr).filter(hasNoLease),
+    ...sandboxesOn(facts, target, 'cilium', move),
+    ...sandboxesOn(facts, target, 'flannel', move).filter(hasNoLease),
   ]
 }
 
-async function move(
+async function movePods(
   world: World,
   target: string,
   network: Network,
   how: { ready: readonly string[]; isConnected: boolean },
   task: TaskContext,
 ): Promise<void> {
-  const { podCidr } = world.inventory.cilium
+  const { move } = world.inventory.cilium
   await recreatePods(
     world,
     target,
     {
       reads: ['kube', 'sandboxes'],
-      pick: (facts) => sandboxesToMove(facts, target, network, podCidr),
-      hasMoved: (_facts, pod) => isInCidr(pod.ip, podCidr) === (network === 'cilium'),
+      pick: (facts) => sandboxesToMove(facts, target, network, move),
+      hasMoved: (facts, pod) => isInCidr(pod.ip, ciliumPodRange(facts, move)) === (network === 'cilium'),
       ...how,
     },
     task,
@@ -65,16 +67,16 @@ async function waitUntilMoved(
   ready: readonly string[],
   task: TaskContext,
 ): Promise<void> {
-  const { podCidr } = world.inventory.cilium
-  const problem = (facts: Facts) => podsProblem(facts, target, network, podCidr, ready)
+  const { move } = world.inventory.cilium
+  const problem = (facts: Facts) => podsProblem(facts, target, network, move, ready)
   await waitForPods(world, target, ['sandboxes', 'kube'], problem, task)
 }
 
-export const podsRecreated: Operation<Facts, World, { podCidr: string }, PodsChange> = {
+export const podsRecreated: Operation<Facts, World, { move: Move }, PodsChange> = {
   name: 'pods.recreated',
   reads: ['sandboxes', 'kube'],
-  diff(facts, target, { podCidr }) {
-    const left = sandboxesOn(facts, target, 'flannel', podCidr)
+  diff(facts, target, { move }) {
+    const left = sandboxesOn(facts, target, 'flannel', move)
     const isKnown = facts.nodes[target]?.sandboxes !== null
     return isKnown && left.length === 0 ? null : changeOf(facts, target, left)
   },
@@ -82,7 +84,7 @@ export const podsRecreated: Operation<Facts, World, { podCidr: string }, PodsCha
   // Pods come and go between plan and run. That all of them move is what was planned.
   fingerprint: () => null,
   render: renderPods,
-  apply: (world, target, { ready }, task) => move(world, target, 'cilium', { ready, isConnected: true }, task),
+  apply: (world, target, { ready }, task) => movePods(world, target, 'cilium', { ready, isConnected: true }, task),
   verify: (world, target, change, task) => waitUntilMoved(world, target, 'cilium', change.ready, task),
   undo: { notNeeded: 'an earlier step moves the pods back, once K3s runs flannel again' },
 }
@@ -90,7 +92,7 @@ export const podsRecreated: Operation<Facts, World, { podCidr: string }, PodsCha
 /** The same where pods on flannel and on Cilium may not reach each other: flannel is gone, or policies are closed. */
 export const podsRecreatedApart: typeof podsRecreated = {
   ...podsRecreated,
-  apply: (world, target, { ready }, task) => move(world, target, 'cilium', { ready, isConnected: false }, task),
+  apply: (world, target, { ready }, task) => movePods(world, target, 'cilium', { ready, isConnected: false }, task),
 }
 
 /** Pods whose containers can't start, for reasons that no network mends. */
@@ -118,7 +120,7 @@ export const podsToFlannelOnRollback = onRollback({
         `${target}: not waited for, because they failed before their move back: ${failing.join(', ')}`,
       )
     // People roll back because Cilium fails.
-    await move(world, target, 'flannel', { ready, isConnected: false }, task)
+    await movePods(world, target, 'flannel', { ready, isConnected: false }, task)
     await waitUntilMoved(world, target, 'flannel', ready, task)
     await removeLeftovers(world, target, before, task)
   },

@@ -103,7 +103,7 @@ export const waveSteps = {
     why: 'Each pod is checked, and new connections are opened both ways from inside pods.',
     reads: ['kube', 'sandboxes', 'network', 'etcd', 'reachability'],
     check: (facts, records) => [
-      ...podsOnCilium(facts, cilium.podCidr, cilium.tunnelPort, wave.nodes),
+      ...podsOnCilium(facts, cilium.move, cilium.tunnelPort, wave.nodes),
       ...clusterHealthy(facts),
       ...(policies === 'closed'
         ? connectivityWithin(records.before ?? null, facts, cilium.podCidr)

@@ -1,5 +1,6 @@
 import semver from 'semver'
-import { keepsRange } from '../../inventory/schema.ts'
+import { type Move, parseMove } from '../../inventory/move.ts'
+import { defaultPodCidr } from '../../inventory/schema.ts'
 import { isOnK3sRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -35,12 +36,12 @@ export const kubeRouter: Enforcer = {
 
 interface CiliumSettings {
   version: string
-  podCidr: string
+  move: Move
   values: Readonly<Record<string, unknown>>
 }
 
 /** Cilium with these settings of the inventory. */
-export function ciliumWith({ version, podCidr, values }: CiliumSettings): Enforcer {
+export function ciliumWith({ version, move, values }: CiliumSettings): Enforcer {
   const modes = [values.policyCIDRMatchMode].flat()
   // cilium#47827: since then, a range of everything means what is outside the cluster, in any mode.
   const worldOnly = semver.satisfies(version, '>=1.19.6')
@@ -57,7 +58,7 @@ export function ciliumWith({ version, podCidr, values }: CiliumSettings): Enforc
       if (what === 'other') return isInCidr(address, cidr)
       if (!inCluster[what] || (worldOnly && /\/0$/.test(cidr))) return false
       // After the move, pods have addresses from Cilium's range, unless they keep theirs.
-      return isInCidr(what === 'pod' && !keepsRange({ podCidr }) ? podCidr : address, cidr)
+      return isInCidr(what === 'pod' && move.kind === 'restart' ? move.podCidr : address, cidr)
     },
     seesLabel: labelFilter(typeof values.labels === 'string' ? values.labels : ''),
   }
@@ -69,7 +70,7 @@ export function ciliumOf(facts: Facts): Enforcer {
   if (config === null) return cilium
   return ciliumWith({
     version: semver.valid(chart?.version ?? null) ?? '1.18.0',
-    podCidr: isOnK3sRange(facts) ? 'keep' : (config['cluster-pool-ipv4-cidr'] ?? '10.52.0.0/16'),
+    move: isOnK3sRange(facts) ? { kind: 'in-place' } : parseMove(config['cluster-pool-ipv4-cidr'] ?? defaultPodCidr),
     values: {
       policyCIDRMatchMode: (config['policy-cidr-match-mode'] ?? '').split(/[ ,]+/),
       labels: config.labels,
@@ -128,4 +129,4 @@ function labelFilter(added: string): (key: string) => boolean {
 }
 
 /** Cilium with its default settings. */
-export const cilium: Enforcer = ciliumWith({ version: '1.18.0', podCidr: '10.52.0.0/16', values: {} })
+export const cilium: Enforcer = ciliumWith({ version: '1.18.0', move: parseMove(defaultPodCidr), values: {} })

@@ -1,5 +1,5 @@
 import type { Finding } from '../../engine/model.ts'
-import { keepsRange } from '../../inventory/schema.ts'
+import type { Move } from '../../inventory/move.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -45,11 +45,12 @@ function namesFlannel(rule: Rule, clusterCidrs: readonly string[], podCidr: stri
  * Rules that someone wrote for flannel's interfaces or today's pod range have no effect on Cilium's. And if FORWARD drops by default, packets may depend on
  * kube-router's ACCEPT rules, which are removed (k3s#7203).
  */
-export function foreignRules(facts: Facts, podCidr: string): Finding[] {
+export function foreignRules(facts: Facts, move: Move): Finding[] {
   const server = Object.values(facts.nodes).find((node) => node.unit.role === 'server')
   const clusterCidrs = (server?.k3s.flags['cluster-cidr']?.value ?? '').split(',').filter((cidr) => cidr !== '')
   const ranges = clusterCidrs.join(' and ')
-  const isKept = keepsRange({ podCidr })
+  const isKept = move.kind === 'in-place'
+  const podCidr = ciliumPodRange(facts, move)
   const goesAway = isKept ? 'cni0 or flannel.1' : ranges
   const check = about('foreign-rules', 'other firewall rules do not depend on flannel or kube-router')
   const found = Object.values(facts.nodes).flatMap((node) => {
@@ -123,10 +124,9 @@ export function rulesOfIptablesOnly(facts: Facts): Finding[] {
 /**
  * Pods reach the API and the kubelet of their node through INPUT. Today, rules of kube-router or for flannel may accept them.
  * ufw and firewalld are judged by their own settings.
- * @param setting `cilium.podCidr` of the inventory
  */
-export function nodesAcceptPods(facts: Facts, setting: string): Finding[] {
-  const podCidr = ciliumPodRange(facts, setting)
+export function nodesAcceptPods(facts: Facts, move: Move): Finding[] {
+  const podCidr = ciliumPodRange(facts, move)
   const check = about('own-rules-accept', "the nodes' own rules accept packets of Cilium's pods")
   const found = Object.values(facts.nodes).flatMap((node) => {
     const { name, netfilter, firewall } = node

@@ -85,7 +85,7 @@ export function firewallVerdict(
 /** A firewall may allow flannel's pod range, as K3s' documentation says, and not Cilium's. Ports between nodes: see portsOpen. */
 export function firewallOpen(facts: Facts, { cilium }: Inventory): Finding[] {
   const check = about('firewall-pods', "the firewall allows Cilium's pods")
-  const podCidr = ciliumPodRange(facts, cilium.podCidr)
+  const podCidr = ciliumPodRange(facts, cilium.move)
   return onEachNode(facts, 'firewall', check, ({ ufw, firewalld, silent }, here, { name }) => {
     if (silent.length > 0)
       return here.unknown(

@@ -1,5 +1,5 @@
 import { type Finding, isBlocking } from '../../engine/model.ts'
-import { type Inventory, keepsRange } from '../../inventory/schema.ts'
+import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import {
   bpfMounted,
@@ -56,7 +56,7 @@ export const nodeChecks = {
           ...rulesOfIptablesOnly(facts),
           ...oneIptablesBackend(facts),
           ...(goal === 'cilium'
-            ? [...policiesEnforcedNow(facts), ...foreignRules(facts, inventory.cilium.podCidr)]
+            ? [...policiesEnforcedNow(facts), ...foreignRules(facts, inventory.cilium.move)]
             : programsInstalled(facts)),
         ],
       }),
@@ -71,7 +71,9 @@ export const nodeChecks = {
       check: (facts) => [
         ...rangesFree(facts, inventory, besideFlannel),
         ...rangeLargeEnough(facts, inventory),
-        ...(keepsRange(inventory.cilium) ? localAddressesReached(facts, inventory.cilium) : localServices(facts)),
+        ...(inventory.cilium.move.kind === 'in-place'
+          ? localAddressesReached(facts, inventory.cilium)
+          : localServices(facts)),
         ...valuesFitNodes(facts, inventory),
       ],
     }),
@@ -130,7 +132,7 @@ export const nodeChecks = {
         ...tunnelStaysInTailscale(facts),
         ...portsOpen(facts),
         ...firewallOpen(facts, inventory),
-        ...nodesAcceptPods(facts, inventory.cilium.podCidr),
+        ...nodesAcceptPods(facts, inventory.cilium.move),
       ],
     }),
 
@@ -139,6 +141,6 @@ export const nodeChecks = {
       title: 'Every node reaches every other directly',
       why: 'Without a tunnel, a route sends pod packets straight to the other node.',
       reads: ['network', 'kube'],
-      check: (facts) => [...oneSegment(facts), ...podsInRange(facts, inventory.cilium.podCidr)],
+      check: (facts) => [...oneSegment(facts), ...podsInRange(facts, inventory.cilium.move)],
     }),
 } satisfies StepTable

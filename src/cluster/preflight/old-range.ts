@@ -1,7 +1,7 @@
 /** Pods get addresses from a new range. What names the old one, such as a list of trusted proxies, stops matching them. */
 
 import type { Finding } from '../../engine/model.ts'
-import { type Inventory, keepsRange } from '../../inventory/schema.ts'
+import type { Inventory } from '../../inventory/schema.ts'
 import { k3sPodRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -11,7 +11,7 @@ import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
 
 /** For the head of a plan. */
 export const rangeChange = (facts: Facts, { cilium }: Inventory): string =>
-  keepsRange(cilium)
+  cilium.move.kind === 'in-place'
     ? `pods keep running, with their addresses from ${k3sPodRange(facts)}`
     : `pods get addresses from ${cilium.podCidr}, no longer from ${k3sPodRange(facts)}`
 
@@ -30,7 +30,7 @@ function proxyFiles({ nodes }: Facts, podCidr: string): string[] {
 
 /** Names what holds the old range and not the new one. It shows no value. */
 export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
-  if (keepsRange(inventory.cilium) || !Object.values(facts.nodes).some(runsFlannel)) return []
+  if (inventory.cilium.move.kind === 'in-place' || !Object.values(facts.nodes).some(runsFlannel)) return []
   const check = about('old-pod-range', 'no setting depends on the old pod range')
   const { podCidr } = inventory.cilium
   const old = k3sPodRange(facts)

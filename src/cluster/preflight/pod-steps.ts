@@ -1,4 +1,3 @@
-import { keepsRange } from '../../inventory/schema.ts'
 import { networkNeedsMet } from '../in-place/network-needs.ts'
 import { hostNetworkPeers, pingUnderPolicies, policiesSame, sctpGetsThrough } from '../policies/checks.ts'
 import { nodePortsSame } from '../policies/node-ports.ts'
@@ -16,7 +15,7 @@ export const podChecks = {
   'pods-can-move': withOptions(
     { goal: goals.extract(['cilium', 'flannel']).default('cilium') },
     ({ inventory, goal }) => {
-      const podsRestart = goal === 'flannel' || !keepsRange(inventory.cilium)
+      const podsRestart = goal === 'flannel' || inventory.cilium.move.kind === 'restart'
       return preflightGate({
         title: podsRestart ? 'Pods can be recreated' : 'Pods can move while they run',
         why: podsRestart

@@ -1,6 +1,6 @@
 import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
-import { type CiliumSettings, keepsRange } from '../../inventory/schema.ts'
+import type { CiliumSettings } from '../../inventory/schema.ts'
 import { isInstalledByRun } from '../cilium/health.ts'
 import { bestRelease, testedKubernetes, versionsOf } from '../cilium/releases.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -162,6 +162,7 @@ export function kubernetesTested(facts: Facts, cilium: CiliumSettings): Finding[
   const [from, to] = testedKubernetes(best) ?? tested
   const fits = kubernetes.minor >= from && kubernetes.minor <= to
   // Running pods move with one series only.
-  const other = fits && !keepsRange(cilium) ? `set cilium.version in the inventory to ${best}, or ${tryIt}` : tryIt
+  const other =
+    fits && cilium.move.kind === 'restart' ? `set cilium.version in the inventory to ${best}, or ${tryIt}` : tryIt
   return [here.warns(`Cilium tests this release with ${range}, and the cluster runs ${kube.version}`, other)]
 }

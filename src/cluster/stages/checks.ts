@@ -1,7 +1,6 @@
 /** Whether the stages lead to the person's values on this cluster. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Finding } from '../../engine/model.ts'
-import { keepsRange } from '../../inventory/schema.ts'
 import { placeOf } from '../../inventory/values-file/wanted.ts'
 import { isMigrated } from '../cilium/health.ts'
 import { ciliumPodRange, k3sPodRange } from '../cilium/kept-range.ts'
@@ -38,11 +37,11 @@ export function valuesReachable(context: StepContext): Finding[] {
     isMigrated(facts) ? '' : `. Or set cilium.podCidr in the inventory to ${podCidr}`
 
   const [list, mask] = ['ipam.operator.clusterPoolIPv4PodCIDRList', 'ipam.operator.clusterPoolIPv4MaskSize']
-  const range = ciliumPodRange(facts, inventory.cilium.podCidr)
+  const range = ciliumPodRange(facts, inventory.cilium.move)
   const pools = [valueAt(end, list) ?? range].flat()
   const usesPool = inForce(start, 'ipam.mode') === 'cluster-pool'
   const addresses = () => {
-    const other = keepsRange(inventory.cilium) ? 'a free range, which restarts every pod' : 'keep'
+    const other = inventory.cilium.move.kind === 'in-place' ? 'a free range, which restarts every pod' : 'keep'
     if (changes('ipam.mode'))
       return blocks(
         'ipam.mode',

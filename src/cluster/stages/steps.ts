@@ -2,7 +2,6 @@
 import { z } from 'zod'
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { inYaml } from '../../inventory/problems.ts'
-import { keepsRange } from '../../inventory/schema.ts'
 import { guardedAgents } from '../agents/guarded-steps.ts'
 import { releaseOf } from '../agents/release-change.ts'
 import { agentsEverywhere } from '../cilium/agent-checks.ts'
@@ -65,7 +64,7 @@ const dropsPortmap = ({ before, values }: Stage) => hasPortmap(before) && !hasPo
 type Given = StepContext & { stage: Stage }
 
 function masqueradeRule({ inventory, facts, stage }: Given, isThere: boolean) {
-  const pods = ciliumPodRange(facts, inventory.cilium.podCidr)
+  const pods = ciliumPodRange(facts, inventory.cilium.move)
   const notTo = String(stage.values.ipv4NativeRoutingCIDR || pods)
   return {
     kind: 'change',
@@ -118,7 +117,7 @@ function stagesFit(context: StepContext, now: Facts) {
       ? [
           ...releaseChangeable(now, inventory.cilium),
           ...agentsEverywhere(now),
-          ...podsInRange(now, inventory.cilium.podCidr),
+          ...podsInRange(now, inventory.cilium.move),
         ]
       : []),
     ...(has('services')
@@ -133,7 +132,7 @@ function stagesFit(context: StepContext, now: Facts) {
         ]
       : []),
     ...(has('native-routing') ? [...oneSegment(now), podAddressesAllowed()] : []),
-    ...(has('native-routing') && keepsRange(inventory.cilium) ? [movedPodsForward()] : []),
+    ...(has('native-routing') && inventory.cilium.move.kind === 'in-place' ? [movedPodsForward()] : []),
     // The move's own checks have it.
     ...(!has('move') && (has('services') || has('native-routing')) ? nodePortsSame(now) : []),
   ]

@@ -92,7 +92,7 @@ export function k3sValues(context: StepContext): K3sValue[] {
       'ipam.operator.clusterPoolIPv4MaskSize',
       range,
     ),
-    ...need(isNative(own), 'ipv4NativeRoutingCIDR', range, ciliumPodRange(facts, cilium.podCidr)),
+    ...need(isNative(own), 'ipv4NativeRoutingCIDR', range, ciliumPodRange(facts, cilium.move)),
     ...need(!isNative(own) && own.tunnelProtocol !== 'geneve', 'tunnelPort', 'the tunnel runs on this port'),
     ...deviceValues(context, start, servesServices ? { ...own, kubeProxyReplacement: true } : own),
     ...need(inventory.nodes.length === 1, 'operator.replicas', 'two replicas never run on one node', 1),

@@ -1,6 +1,7 @@
 import ipaddr from 'ipaddr.js'
 import type { Finding } from '../../engine/model.ts'
-import { type Inventory, keepsRange } from '../../inventory/schema.ts'
+import type { Move } from '../../inventory/move.ts'
+import type { Inventory } from '../../inventory/schema.ts'
 import { ciliumPodRange, installedPool, isOnK3sRange, k3sPodRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
@@ -13,13 +14,13 @@ import { nodeRangeBits } from './values.ts'
  * @param beside Cilium is installed while flannel runs, so flannel's port is taken too
  */
 export function rangesFree(facts: Facts, inventory: Inventory, beside: boolean): Finding[] {
-  const { podCidr, tunnelPort } = inventory.cilium
-  const isKept = keepsRange(inventory.cilium)
+  const { move, tunnelPort } = inventory.cilium
+  const isKept = move.kind === 'in-place'
   const found = Object.values(facts.nodes).flatMap((node) => [
-    ...(isKept ? [] : overlaps(node, podCidr, k3sPodRange(facts))),
+    ...(isKept ? [] : overlaps(node, move.podCidr, k3sPodRange(facts))),
     ...portTaken(node, inventory.cilium, beside),
   ])
-  const range = isKept ? `pods keep ${k3sPodRange(facts)}` : podCidr
+  const range = isKept ? `pods keep ${k3sPodRange(facts)}` : move.podCidr
   return orFine(
     [...otherRangeInstalled(facts, isKept), ...found],
     about('ranges-free', 'pod range and tunnel port are free'),
@@ -103,14 +104,15 @@ function portTaken({ name, network }: NodeFacts, cilium: Inventory['cilium'], be
       .on(name)
       .blocks(
         `${isFlannels ? 'flannel' : 'another program'} uses this port. Cilium's tunnel would stay down without an error`,
-        `set another cilium.tunnelPort in the inventory${isFlannels && !keepsRange(cilium) ? ', or use --order flannel-first' : ''}`,
+        `set another cilium.tunnelPort in the inventory${isFlannels && cilium.move.kind === 'restart' ? ', or use --order flannel-first' : ''}`,
       ),
   ]
 }
 
 /** Whether the pod range has room for every node. It can't be changed later (docs/facts/cilium.md#pod-range). */
-export function rangeLargeEnough(facts: Facts, { cilium: { podCidr } }: Inventory): Finding[] {
-  if (keepsRange({ podCidr })) return []
+export function rangeLargeEnough(facts: Facts, { cilium: { move } }: Inventory): Finding[] {
+  if (move.kind === 'in-place') return []
+  const { podCidr } = move
   const here = about('pod-range-size', "Cilium's pod range has room for every node")
   const bits = Number(podCidr.split('/')[1])
   const nodeBits = nodeRangeBits(facts)
@@ -133,8 +135,8 @@ export function rangeLargeEnough(facts: Facts, { cilium: { podCidr } }: Inventor
  * Whether the inventory's pod range contains the ranges that Cilium has given to the nodes. With native routing, packets
  * to pods outside it would leave with the node's address as their source.
  */
-export function podsInRange(facts: Facts, setting: string): Finding[] {
-  const podCidr = ciliumPodRange(facts, setting)
+export function podsInRange(facts: Facts, move: Move): Finding[] {
+  const podCidr = ciliumPodRange(facts, move)
   const found = facts.kube.cilium.nodes.flatMap(({ name, podCidrs }) =>
     podCidrs
       .filter((range) => !isInCidr(range.split('/')[0] ?? null, podCidr))

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import type { Finding } from '../../engine/model.ts'
-import { type Inventory, keepsRange } from '../../inventory/schema.ts'
+import type { Inventory } from '../../inventory/schema.ts'
 import { about, type Check, orFine } from '../steps/finding.ts'
 
 /** A value of the chart that does harm: its path, when it does, and what happens then. */
@@ -89,7 +89,7 @@ export function valuesSafe({ cilium, nodes }: Inventory): Finding[] {
   const replicas: Danger = ['operator.replicas', 'warns', isTooMany, 'two replicas never run on one node']
   const found = dangersIn(
     values,
-    [...dangerous, ...(keepsRange(cilium) ? dangerousInPlace : []), replicas],
+    [...dangerous, ...(cilium.move.kind === 'in-place' ? dangerousInPlace : []), replicas],
     check,
     (path) => `remove ${path} from cilium.values in the inventory`,
   )

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { InputError } from '../../base/errors.ts'
 import { parseYaml, yamlText } from '../../base/yaml-text.ts'
-import { type Inventory, keepsRange } from '../../inventory/schema.ts'
+import type { Inventory } from '../../inventory/schema.ts'
 import { k3sPodRange } from '../cilium/kept-range.ts'
 import { admittedLabel, stageAnnotation } from '../cilium/labels.ts'
 import type { ServiceValues } from '../cilium/routing-values.ts'
@@ -214,7 +214,7 @@ export function ciliumValues(
     ...(stage === 'enforcing' ? {} : { nodeSelector: admittedLabel }),
     ...safeguards(facts, cilium),
   }
-  const ofMove = keepsRange(cilium) ? onK3sRange(own, facts, stage) : own
+  const ofMove = cilium.move.kind === 'in-place' ? onK3sRange(own, facts, stage) : own
   const values = withVlansKept(facts, mergeValues(ofMove, ownValuesOfMove(cilium)))
   // Only the last stage puts an agent on a node that joins. The trial has no other step that brings the plugin.
   return (stage === 'enforcing' || stage === 'trial') && usesPortmap(facts, inventory)

@@ -43,7 +43,7 @@ function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, w
   const isTrial = isInTrial(now)
   if (!isTrial && !isMigrated(now)) return []
   const listed = [
-    ...podsOnCilium(now, cilium.podCidr, cilium.tunnelPort),
+    ...podsOnCilium(now, cilium.move, cilium.tunnelPort),
     ...(isTrial ? [trialFinding, ...everyPodHasEndpoint(now)] : leftoversGone(now)),
     policyMapsFinding(now),
     ...movedPodsAlike(now),

@@ -13,6 +13,7 @@ import { parseFacts } from '../../../src/cluster/collect/schema.ts'
 import { inventoryWithoutSecrets } from '../../../src/cluster/facts/secrets.ts'
 import { sha256 } from '../../../src/engine/json.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
+import { withPodCidr } from '../../../src/inventory/move.ts'
 import { planAgain } from '../../../src/run/plan-check.ts'
 import { choose, planFrom, withChart } from '../../../src/run/planning.ts'
 import { folderOfHelm } from '../../support/helm.ts'
@@ -36,7 +37,7 @@ function withoutHelm() {
 }
 
 async function judged(text: string | null, settings = {}, facts = someFacts(), cluster?: object) {
-  const { inventory } = contextWith(text, { chart, podCidr: 'keep', ...settings })
+  const { inventory } = contextWith(text, { chart, ...withPodCidr('keep'), ...settings })
   const read = await withRenderings(facts, inventory, cluster as never)
   const context = { inventory: inventoryWithoutSecrets(inventory), facts: read }
   const findings = valuesFit(context).filter(({ level }) => level !== 'fine')

@@ -11,6 +11,7 @@ import { oldRangeUnused } from '../../../src/cluster/preflight/old-range.ts'
 import { podsInRange, rangeLargeEnough, rangesFree } from '../../../src/cluster/values/pod-range-checks.ts'
 import { valuesSafe } from '../../../src/cluster/values/value-checks.ts'
 import { unmanagedPods } from '../../../src/evidence/diagnosis/unmanaged-pods.ts'
+import { parseMove, withPodCidr } from '../../../src/inventory/move.ts'
 import { parseInventory } from '../../../src/inventory/parse.ts'
 import { addFile, keepInventory, keptFacts, trialFacts, veth } from '../../support/kept-facts.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
@@ -34,10 +35,10 @@ describe('cilium.podCidr', () => {
   test("keep is the servers' cluster-cidr, or the pool of a Cilium that has one", () => {
     const facts = someFacts()
     facts.nodes.s1.k3s.flags['cluster-cidr'].value = '172.20.0.0/16,fd00::/56'
-    expect(ciliumPodRange(facts, 'keep')).toBe('172.20.0.0/16')
-    expect(ciliumPodRange(facts, '10.60.0.0/16')).toBe('10.60.0.0/16')
+    expect(ciliumPodRange(facts, parseMove('keep'))).toBe('172.20.0.0/16')
+    expect(ciliumPodRange(facts, parseMove('10.60.0.0/16'))).toBe('10.60.0.0/16')
     facts.kube.cilium.config = { ipam: 'cluster-pool', 'cluster-pool-ipv4-cidr': '10.52.0.0/16' }
-    expect(ciliumPodRange(facts, 'keep')).toBe('10.52.0.0/16')
+    expect(ciliumPodRange(facts, parseMove('keep'))).toBe('10.52.0.0/16')
   })
 
   test('must agree with the Cilium that is installed', () => {
@@ -49,8 +50,8 @@ describe('cilium.podCidr', () => {
     expect(rangesFree(facts, keepInventory, true)).toMatchObject([
       { level: 'blocks', fix: 'set cilium.podCidr in the inventory to 10.52.0.0/16' },
     ])
-    expect(problems(podsInRange(keptFacts(), 'keep'))).toEqual([])
-    expect(podsInRange(keptFacts(), '10.52.0.0/16')[0].fix).toMatch(/to keep$/)
+    expect(problems(podsInRange(keptFacts(), parseMove('keep')))).toEqual([])
+    expect(podsInRange(keptFacts(), parseMove('10.52.0.0/16'))[0].fix).toMatch(/to keep$/)
   })
 })
 
@@ -62,17 +63,17 @@ describe('pods on a kept range', () => {
 
   test('are on Cilium once their interface has its name and their node has switched', () => {
     const facts = trialFacts()
-    expect(problems(podsOnCilium(facts, 'keep', 8473))).toEqual([])
-    expect(noPodOnCilium(facts, 'keep')[0].level).toBe('blocks')
+    expect(problems(podsOnCilium(facts, parseMove('keep'), 8473))).toEqual([])
+    expect(noPodOnCilium(facts, parseMove('keep'))[0].level).toBe('blocks')
     for (const { handover } of Object.values(facts.nodes)) handover.network = 'flannel'
-    expect(problems(podsOnCilium(facts, 'keep', 8473))).toHaveLength(4)
-    expect(noPodOnCilium(facts, 'keep')[0].level).toBe('fine')
+    expect(problems(podsOnCilium(facts, parseMove('keep'), 8473))).toHaveLength(4)
+    expect(noPodOnCilium(facts, parseMove('keep'))[0].level).toBe('fine')
   })
 
   test('one that was left behind is found after its bridge is gone', () => {
     const facts = keptFacts()
     facts.nodes.s1.network.links.find(({ name }) => name.startsWith('lxc')).name = 'veth12345678'
-    expect(problems(podsOnCilium(facts, 'keep', 8473))).toMatchObject([
+    expect(problems(podsOnCilium(facts, parseMove('keep'), 8473))).toMatchObject([
       { target: 's1', detail: expect.stringContaining('shop/web-0') },
     ])
   })
@@ -81,7 +82,7 @@ describe('pods on a kept range', () => {
     const facts = keptFacts()
     facts.nodes.s1.sandboxes.push({ ...facts.nodes.s1.sandboxes[0], id: 'new', name: 'new' })
     facts.nodes.s1.network.links.push(veth('veth0a1b2c3', 'docker0'))
-    expect(problems(podsOnCilium(facts, 'keep', 8473))).toEqual([])
+    expect(problems(podsOnCilium(facts, parseMove('keep'), 8473))).toEqual([])
   })
 
   test('diagnose knows them by their interfaces where the API lists no endpoints', () => {
@@ -95,8 +96,8 @@ describe('pods on a kept range', () => {
     const settings = { version: '1.20.5', values: { policyCIDRMatchMode: ['pods'] } }
     const matches = (enforcer) =>
       ['10.42.1.0/24', '10.42.2.0/24'].map((cidr) => enforcer.inRange('pod', '10.42.1.5', cidr))
-    expect(matches(ciliumWith({ ...settings, podCidr: 'keep' }))).toEqual([true, false])
-    expect(matches(ciliumWith({ ...settings, podCidr: '10.52.0.0/16' }))).toEqual([false, false])
+    expect(matches(ciliumWith({ ...settings, ...withPodCidr('keep') }))).toEqual([true, false])
+    expect(matches(ciliumWith({ ...settings, ...withPodCidr('10.52.0.0/16') }))).toEqual([false, false])
     expect(matches(ciliumWith(keepInventory.cilium))).toEqual([false, false])
     const facts = keptFacts()
     facts.kube.cilium.chart.version = '1.20.5'
@@ -158,7 +159,7 @@ describe('pre-flight with keep', () => {
     const facts = someFacts()
     const withRule = (rule: string) => {
       facts.nodes.s1.netfilter.rulesets['ip-nft'] = `*filter\n:INPUT DROP [0:0]\n-A INPUT ${rule} -j ACCEPT\nCOMMIT\n`
-      return problems([...foreignRules(facts, 'keep'), ...nodesAcceptPods(facts, 'keep')])
+      return problems([...foreignRules(facts, parseMove('keep')), ...nodesAcceptPods(facts, parseMove('keep'))])
     }
     expect(withRule('-s 10.42.0.0/16')).toEqual([])
     expect(withRule('-i cni0')).toMatchObject([

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { pod, podFacts } from '../../../src/access/kube/objects.ts'
+import { withPodCidr } from '../../../src/inventory/move.ts'
 import { found } from '../../runbooks/spoiled.ts'
 
 /** What pre-flight says of a cluster with this pod. */
@@ -18,7 +19,7 @@ const limited = { metadata: { annotations } }
 
 test('every move says that a bandwidth limit ends, and where to bring it back', () => {
   expect(said(limited)).toEqual(one(/^warns .*shop\/odd end with the move.* => .*enabled: true under cilium.values/))
-  expect(said(limited, { podCidr: 'keep' })).toEqual(one(/end with the move.* => .*--runbook your-cilium/))
+  expect(said(limited, { ...withPodCidr('keep') })).toEqual(one(/end with the move.* => .*--runbook your-cilium/))
   expect(said({ ...limited, spec: { runtimeClassName: 'gvisor' } })).toHaveLength(1)
 })
 
@@ -35,7 +36,7 @@ test.each([
   ['a container', { containers: [{ image: 'qbittorrent' }, gluetun] }],
   ['a sidecar', { initContainers: [{ ...gluetun, restartPolicy: 'Always' }] }],
 ])('gluetun as %s is named, and that the trial does not show its fault', (_, spec) => {
-  expect(said({ spec }, { podCidr: 'keep' })).toEqual(
+  expect(said({ spec }, { ...withPodCidr('keep') })).toEqual(
     one(/^warns pod-firewalls .*shop\/odd.*the trial does not show it.* => .*FIREWALL_INPUT_PORTS/),
   )
   expect(said({ spec })).toEqual(one(/\/32 as it moves/))

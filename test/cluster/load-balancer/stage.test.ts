@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
 import { editDropIn } from '../../../src/cluster/k3s/flag-edits.ts'
 import { plan } from '../../../src/engine/planner.ts'
+import { withPodCidr } from '../../../src/inventory/move.ts'
 import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { balanced } from '../../support/metallb-objects.ts'
 import { someInventory } from '../../support/some-facts.ts'
@@ -10,7 +11,7 @@ import { factsWith, usual } from './cluster.ts'
 function planned(facts, more = {}, l2announcements = { enabled: true }) {
   const values = { kubeProxyReplacement: true, l2announcements }
   const wanted = { file: 'values.yaml', values, lines: {}, release: {} }
-  const cilium = { ...someInventory.cilium, version: '1.19.10', podCidr: 'keep', wanted, ...more }
+  const cilium = { ...someInventory.cilium, version: '1.19.10', ...withPodCidr('keep'), wanted, ...more }
   const { steps } = plan(runbookOf('your-cilium', { ...someInventory, cilium }), {}, facts, {})
   return steps
     .slice(steps.findIndex(({ stepId }) => stepId === 'addresses-strategy') + 1)

@@ -13,6 +13,7 @@ import { cilium, ciliumWith, kubeRouter } from '../../../src/cluster/policies/en
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { judgeOf } from '../../../src/cluster/policies/verdict.ts'
 import { webhooksReachable } from '../../../src/cluster/preflight/pod-checks.ts'
+import { withPodCidr } from '../../../src/inventory/move.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 type Pod = Facts['kube']['pods'][number]
@@ -45,7 +46,7 @@ const block = (cidr: string, except: string[] = []) => ({ ipBlock: { cidr, excep
 const found = (facts: Facts, later = cilium) =>
   comparePolicies(facts, later).differences.map(({ effect, reason, connections }) => [effect, reason, connections])
 const settings = (version: string, values: object) =>
-  ciliumWith({ version, podCidr: '10.52.0.0/16', values: { ...values } })
+  ciliumWith({ version, ...withPodCidr('10.52.0.0/16'), values: { ...values } })
 const podName = { matchLabels: { 'statefulset.kubernetes.io/pod-name': 'web-1' } }
 const toWeb = ['pay/client -> shop/web:8080/tcp', 'shop/web -> shop/web:8080/tcp']
 

@@ -1,18 +1,19 @@
 import { expect, test } from 'vitest'
 import { podsInRange, rangesFree } from '../../../src/cluster/values/pod-range-checks.ts'
+import { parseMove, withPodCidr } from '../../../src/inventory/move.ts'
 import { cilium, eachIsTold, found, on } from '../../runbooks/spoiled.ts'
 import { routedFacts } from '../../support/routed-facts.ts'
 import { podCidr, someFacts, someInventory } from '../../support/some-facts.ts'
 
 eachIsTold([
-  ['the pod range is in use', cilium({ podCidr: '10.43.0.0/16' }), 'blocks', /overlaps K3s' service-cidr/],
-  ['the pod range is too small', cilium({ podCidr: '10.52.0.0/23' }), 'blocks', /room for 2 nodes.* has 4/],
-  ['the pod range has no room for more nodes', cilium({ podCidr: '10.52.0.0/22' }), 'warns', /room for 4 nodes/],
+  ['the pod range is in use', cilium({ ...withPodCidr('10.43.0.0/16') }), 'blocks', /overlaps K3s' service-cidr/],
+  ['the pod range is too small', cilium({ ...withPodCidr('10.52.0.0/23') }), 'blocks', /room for 2 nodes.* has 4/],
+  ['the pod range has no room for more nodes', cilium({ ...withPodCidr('10.52.0.0/22') }), 'warns', /room for 4 nodes/],
   [
     // cilium#15881
     'kubelets that accept 500 pods need a larger part',
     (facts, inventory) => {
-      inventory.cilium.podCidr = '10.52.0.0/22'
+      Object.assign(inventory.cilium, withPodCidr('10.52.0.0/22'))
       for (const node of facts.kube.nodes) node.mostPods = 500
     },
     'blocks',
@@ -35,8 +36,8 @@ test("allows flannel's port with --order flannel-first, because flannel is gone 
 })
 
 test("podsInRange blocks when the inventory's pod range is not Cilium's", () => {
-  expect(podsInRange(routedFacts('tunnel'), podCidr)).toMatchObject([{ level: 'fine' }])
-  expect(podsInRange(routedFacts('tunnel'), '10.99.0.0/16')[0]).toMatchObject({
+  expect(podsInRange(routedFacts('tunnel'), parseMove(podCidr))).toMatchObject([{ level: 'fine' }])
+  expect(podsInRange(routedFacts('tunnel'), parseMove('10.99.0.0/16'))[0]).toMatchObject({
     level: 'blocks',
     target: 's1',
     detail: "the node's pod range 10.52.0.0/24 is outside 10.99.0.0/16",
@@ -47,7 +48,7 @@ test("a VPN's default routes and flannel's own routes are no overlap", () => {
   const facts = someFacts()
   facts.nodes.s1?.network.routes.push('0.0.0.0/1 via 10.8.0.1 dev tun0')
   expect(rangesFree(facts, someInventory, true)).toMatchObject([{ level: 'fine' }])
-  const same = { ...someInventory, cilium: { ...someInventory.cilium, podCidr: '10.42.0.0/16' } }
+  const same = { ...someInventory, cilium: { ...someInventory.cilium, ...withPodCidr('10.42.0.0/16') } }
   expect(rangesFree(facts, same, true).filter(({ detail }) => !detail.includes('cluster-cidr'))).toEqual([])
 })
 
@@ -66,6 +67,6 @@ test.each([
 ])('with the routes %j, the range %s: %j', (routes, range, levels) => {
   const facts = someFacts()
   facts.nodes.s1?.network.routes.push(...routes)
-  const inventory = { ...someInventory, cilium: { ...someInventory.cilium, podCidr: range } }
+  const inventory = { ...someInventory, cilium: { ...someInventory.cilium, ...withPodCidr(range) } }
   expect(rangesFree(facts, inventory, true).map(({ level }) => level)).toEqual(levels)
 })
