@@ -1,6 +1,6 @@
 /**
  * Measures a fleet of simulated clusters on two workers: planning time, a worker's memory, the load on the database, and what
- * the fleet adds to the clusters' own time, and to the library's for the largest wave. Run it with: npm run bench:fleet [-- CLUSTERS...]
+ * the fleet adds to the clusters' own time, and to the library's for the largest wave. Run it with: npx node bench/fleet.ts [CLUSTERS...]
  */
 import { fork } from 'node:child_process'
 import { once } from 'node:events'

@@ -2,7 +2,7 @@
  * Measures how long a migration and its rollback interrupt a practice cluster, beside a plain restart of K3s and a move by hand
  * (docs/measurements.md). Each run gets a new cluster: a real K3s with REAL_K3S and the others that `npm run test:real` takes.
  * `--keep` saves what shows where the seconds went: each run's journal and attempts, and the nodes' logs.
- * Run it as root: npm run bench:outage -- [--times 1] [--servers 3] [--agents 0] [--keep FOLDER] [staged] [open] [closed] [by-hand]
+ * Run it as root: npx node bench/outage.ts [--times 1] [--servers 3] [--agents 0] [--keep FOLDER] [staged] [open] [closed] [by-hand]
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'

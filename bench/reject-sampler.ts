@@ -1,7 +1,7 @@
 /**
  * Measures the CPU time for watching kube-router's REJECT counters on a node with 20,000 rules (docs/measurements.md):
  * our sampler, and `iptables-save -c | egrep | awk` once a second. Runs in its own network namespace, with both
- * backends of iptables. Run it as root: npm run bench:sampler. It exits with 1 when the sampler uses more than 2 % of a
+ * backends of iptables. Run it as root: npx node bench/reject-sampler.ts. It exits with 1 when the sampler uses more than 2 % of a
  * core.
  */
 import { execFile } from 'node:child_process'

@@ -1,7 +1,7 @@
 /**
  * Measures a move in place beside the same changes in a script (docs/measurements.md), on a real practice cluster of a server and an
  * agent that is on flannel. `migrate` goes first and rolls back; the script leaves the cluster on Cilium, with no way back.
- * Run it as root: npm run bench:in-place -- LAB
+ * Run it as root: npx node bench/in-place/speed.ts LAB
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
