@@ -1,23 +1,24 @@
 import { expect, test } from 'vitest'
-import { demonstrateSimulated } from './demo.ts'
+import { run } from '../../src/base/program.ts'
 
-test('the simulated demo plans, is killed, resumes and compares', async () => {
-  const said: string[] = []
-  await demonstrateSimulated((line) => said.push(line))
-  const output = said.join('\n')
-  const inOrder = [
-    '+flannel-backend: none',
-    'Killed, without any cleanup',
-    'resume checks first',
-    'resuming run',
-    'the run is finished',
-  ]
-  const places = [...inOrder, 'Nothing to do'].map((text) => output.indexOf(text))
-  expect(places).not.toContain(-1)
-  expect(places).toEqual(places.toSorted((a, b) => a - b))
-  const counted = (what: string) => new RegExp(`^${what} +(\\d+) +(\\d+) *$`, 'm').exec(output)?.slice(1)
-  expect(counted('pods on flannel')).toEqual(['11', '0'])
-  expect(counted('pods on Cilium')).toEqual(['0', '11'])
-  expect(counted("kube-router's chains")?.[1]).toBe('0')
-  expect(counted('pairs that policies forbid')?.[0]).toBe(counted('pairs that policies forbid')?.[1])
+test('npm run demo moves running pods to Cilium, back and there again, and says what is simulated', async () => {
+  const { code, stdout, stderr } = await run(['npm', 'run', '-s', 'demo'])
+  expect(code, stdout + stderr).toBe(0)
+  expect(stdout).toMatch(/Simulated:.*-in-place.*] trial:.*rolled back to proved.*] commit:.*the run is finished/s)
+
+  const row = (what: string) => new RegExp(`^${what} +(.*\\d)`, 'm').exec(stdout)?.[1].split(/ +/).map(Number)
+  expect(row('pods on flannel')).toEqual([11, 0, 11, 0])
+  expect(row('pods on Cilium')).toEqual([0, 11, 0, 11])
+  expect(row('pods that restarted')).toEqual([0, 0, 0, 0])
+  expect(row('pods with a new address')).toEqual([0, 0, 0, 0])
+  expect(row('nodes that have flannel')).toEqual([4, 4, 4, 0])
+  for (const [before, ...later] of ['connections that work', 'connections that are denied'].map(row)) {
+    expect(before).toBeGreaterThan(0)
+    expect(later).toEqual([before, before, before])
+  }
+})
+
+test('who asks the demo for a real K3s is sent to the practice cluster', async () => {
+  const { code, stderr } = await run(['npm', 'run', '-s', 'demo', '--', '--k3s', 'v1.34'])
+  expect([code, stderr]).toEqual([2, expect.stringContaining('docs/practice-cluster.md')])
 })

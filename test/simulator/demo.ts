@@ -1,110 +1,134 @@
-import { FailedError } from '../../src/base/errors.ts'
-import { execute } from '../../src/engine/execute.ts'
+/** `npm run demo`: the move in place on a simulated cluster. Exits with 1 if the move fails, or breaks a promise. */
+import { createColors } from 'picocolors'
+import { duration } from '../../src/base/duration.ts'
+import { FailedError, InputError } from '../../src/base/errors.ts'
+import { failureOf, failureText } from '../../src/cli/failure.ts'
+import { terminalOf } from '../../src/cli/terminal.ts'
 import type { EngineEvent } from '../../src/engine/operator.ts'
-import { planText, stepText } from '../../src/report/plan-text.ts'
-import { plainRenderer } from '../../src/report/renderer.ts'
-import { statusText } from '../../src/report/status-text.ts'
-import { table } from '../../src/report/table.ts'
-import { type Base, planNow, prepare } from './base.ts'
+import { eventText } from '../../src/report/event-text.ts'
+import { planText } from '../../src/report/plan-text.ts'
+import { stepHeadings } from '../../src/report/step-headings.ts'
+import { paragraph, table } from '../../src/report/table.ts'
+import { type Base, prepare } from './base.ts'
+import { inPlace } from './campaign.ts'
+import { runningSandboxes } from './cluster/handover.ts'
 import { endStateOf } from './end-state.ts'
-import { contextOf, unattended } from './operator/context.ts'
-import type { OperatorProcess } from './operator/process.ts'
-import { runState } from './play.ts'
+import { arrive } from './play.ts'
+import { brokenPromises } from './promises/all.ts'
+import type { Simulation } from './simulation.ts'
 
-const text = { colour: false, width: 110, maxDiffLines: 40 }
-/** In the middle of moving the pods: the first node's are done, the second's are being stopped. */
-const killedIn = { stepId: 'pods', target: 2 }
+interface Part {
+  /** Its column in the table at the end. */
+  name: string
+  title: string
+  command: string
+  direction: 'forward' | 'back'
+  checkpoint?: string
+}
 
-/** What a cluster is made of, counted past the program that is being shown. */
-function measure({ simulation: { state } }: Base): [string, number][] {
-  const sandboxes = Object.values(state.nodes).flatMap((node) => node.sandboxes.filter(({ ready }) => ready))
-  const links = Object.values(state.nodes).flatMap((node) => node.links.map(({ name }) => name))
-  const chains = Object.values(state.nodes).flatMap((node) => node.tables.flatMap((one) => one.chains))
+const parts: Part[] = [
+  {
+    name: 'trial',
+    title: 'The trial: Cilium takes over the running pods, and flannel stands by',
+    command: 'migrate run plan.json --until trial',
+    direction: 'forward',
+    checkpoint: 'trial',
+  },
+  {
+    name: 'switch back',
+    title: 'The switch back: flannel carries the pods again, and Cilium stays ready',
+    command: 'migrate rollback --to proved',
+    direction: 'back',
+    checkpoint: 'proved',
+  },
+  {
+    name: 'commit',
+    title: 'The commit: the pods switch again, then flannel and kube-router go',
+    command: 'migrate resume',
+    direction: 'forward',
+  },
+]
+
+const onRealNodes = 'To practise on a real K3s, read docs/practice-cluster.md'
+const whatIsReal = [
+  ['Real:', "migrate's checks, planner, runbook, engine and rollback. The demo calls them, and shortens their output."],
+  ['Simulated:', "the nodes, migrate's scripts on them, SSH, K3s, flannel, Cilium, all traffic and the clock."],
+]
+
+const { colour, width } = terminalOf(process, process.env, true)
+const { bold, cyan } = createColors(colour)
+const say = (lines: readonly string[]): void => console.log(lines.join('\n'))
+const heading = (title: string): void => say(['', ...paragraph(title, width).map(bold)])
+const showCommand = (command: string): void => say([`On your cluster: ${cyan(command)}`, ''])
+
+/** From the simulator's state, not from what `migrate` reports. */
+function count({ state, origin }: Simulation): Record<string, number> {
+  const nodes = Object.values(state.nodes)
+  const pods = nodes.flatMap(runningSandboxes)
+  const atFirst = Object.values(origin.nodes).flatMap(runningSandboxes)
   const reach = endStateOf(state).reach ?? []
-  return [
-    ['pods on flannel', sandboxes.filter(({ network }) => network === 'flannel').length],
-    ['pods on Cilium', sandboxes.filter(({ network }) => network === 'cilium').length],
-    ['flannel.1 links', links.filter((name) => name === 'flannel.1').length],
-    ['cilium_vxlan links', links.filter((name) => name === 'cilium_vxlan').length],
-    [
-      "kube-router's chains",
-      chains.filter(({ name }) => /^KUBE-(ROUTER-|(POD-FW|NWPLCY)-[A-Z2-7]{16})/.test(name)).length,
-    ],
-    ["flannel's chains", chains.filter(({ name }) => name.startsWith('FLANNEL-')).length],
-    ['pairs that can talk', reach.filter((line) => line.endsWith(': ok')).length],
-    ['pairs that policies forbid', reach.filter((line) => line.endsWith(': timeout')).length],
-  ]
-}
-
-/** One process of the operator's. @returns how it ended */
-function run({ simulation, run }: Base, say: (line: string) => void, dies: boolean): Promise<'killed' | string> {
-  const renderer = plainRenderer(
-    (line) => say(line.trimEnd()),
-    () => simulation.state.nowMs,
-  )
-  let seen = 0
-  const watch = (process: OperatorProcess) => (event: EngineEvent) => {
-    renderer.handle(event)
-    if (event.kind === 'task-started' && event.stepId === killedIn.stepId && ++seen === killedIn.target && dies)
-      process.die()
+  return {
+    'pods on flannel': pods.filter(({ network }) => network === 'flannel').length,
+    'pods on Cilium': pods.filter(({ network }) => network === 'cilium').length,
+    'pods that restarted': atFirst.filter(({ id }) => !pods.some((now) => now.id === id)).length,
+    'pods with a new address': atFirst.filter(({ pod, ip }) => pods.find((now) => now.pod === pod)?.ip !== ip).length,
+    'connections that work': reach.filter((line) => line.endsWith(': ok')).length,
+    'connections that are denied': reach.filter((line) => !line.endsWith(': ok')).length,
+    'nodes that have flannel': nodes.filter(({ links }) => links.some(({ name }) => name === 'flannel.1')).length,
   }
-  return simulation.drive(() =>
-    simulation.process('alice', (process) =>
-      execute(contextOf(process, run, simulation.disk, unattended('stop'), watch(process))),
-    ),
-  )
 }
 
-/**
- * The demo for machines without practice nodes: the same program on a cluster in memory, whose clock runs as fast as the
- * machine allows. It plans, runs, is killed half-way, resumes and compares.
- */
-export async function demonstrateSimulated(say: (line: string) => void): Promise<void> {
-  const part = (title: string) => say(`\n=== ${title}`)
-  part('a simulated cluster: 3 servers, 1 agent, and its plan')
-  const base = await prepare({
-    servers: 3,
-    agents: 1,
-    hostPort: true,
-    flags: 'nowhere',
-    order: 'staged',
-    tunnelPort: 8473,
-  })
-  const { simulation, run: planned } = base
-  // As long as was measured.
+/** Prints a line for each step and each undo, and leaves out the tasks on each node. */
+function progress(): (event: EngineEvent) => void {
+  const headings = stepHeadings()
+  return (event) => {
+    const begun = headings(event)
+    if (begun === 'hidden') return
+    const news = event.kind === 'undo-started' || event.kind.endsWith('-finished') ? eventText(event) : null
+    const line = begun === null ? news : `[${begun.place}] ${begun.step.stepId}: ${begun.step.title}`
+    if (line !== null) say(paragraph(line, width, '  ', '      '))
+  }
+}
+
+async function show(base: Base, { title, command, direction, checkpoint }: Part): Promise<void> {
+  heading(title)
+  showCommand(command)
+  const { simulation } = base
+  const startMs = simulation.state.nowMs
+  const end = await arrive(simulation, base, direction, checkpoint, (context) => ({ ...context, emit: progress() }))
+  if (end !== 'arrived') throw new FailedError(`${command}: ${end}`)
+  say([`  That took ${duration(simulation.state.nowMs - startMs)} on the simulated clock.`])
+}
+
+async function main(): Promise<void> {
+  if (process.argv.length > 2) throw new InputError('the demo takes no options', { next: onRealNodes })
+  heading('A simulated K3s cluster moves from flannel to Cilium while its pods run')
+  say(table(whatIsReal, width))
+
+  heading('The plan: what will change, and what that interrupts')
+  showCommand('migrate plan -o plan.json')
+  const base = await prepare(inPlace)
+  const { simulation } = base
   simulation.state.pace = 1
-  const flags = planned.plan.steps.filter(({ stepId }) => stepId === 'flags')
-  const findings = planned.plan.findings.filter(({ level }) => level !== 'fine')
-  say(
-    [
-      planText({ ...planned.plan, findings }, { ...text, verbose: false }),
-      ...flags.flatMap((step) => stepText(planned.plan, step, text)),
-    ].join('\n'),
-  )
-  const before = measure(base)
+  say(planText({ ...base.run.plan, id: 'demo' }, { colour, width, verbose: false }).split('\n\n', 1))
 
-  part('the migration, whose operator is killed while pods are being moved')
-  if ((await run(base, say, true)) !== 'killed') throw new FailedError('the operator was to be killed')
-  say('\nKilled, without any cleanup. The journal shows where the run stopped:')
-  const summary = { runId: planned.runId, dir: '/simulated/.migrate', state: await runState(simulation) }
-  const held = simulation.disk.lock && { owner: simulation.disk.lock, mayBeAlive: false }
-  say(statusText(planned.inventory.cluster.name, [summary], held, text.width).trimEnd())
+  const before = count(simulation)
+  const counts = [before]
+  for (const part of parts) {
+    await show(base, part)
+    counts.push(count(simulation))
+  }
 
-  part('resume')
-  await simulation.idle(60_000)
-  const end = await run(base, say, false)
-  if (end !== 'finished') throw new FailedError(`resumed, it ended with ${end}`)
-
-  part('before and after')
-  await simulation.idle(60_000)
-  const after = new Map(measure(base))
-  const rows = before.map(([what, count]) => [what, String(count), String(after.get(what))])
-  say(table([['counted on the simulated nodes', 'before', 'after'], ...rows], text.width).join('\n'))
-  if (after.get('pairs that can talk') !== before.find(([what]) => what === 'pairs that can talk')?.[1])
-    throw new FailedError('pairs that connected before do not connect now')
-
-  part('plan again: nothing is left to do')
-  const again = await planNow(simulation, planned.inventory, planned.plan.runbook, planned.plan.params)
-  say(planText(again.plan, { ...text, verbose: false }).trimEnd())
-  if (again.plan.steps.length > 0) throw new FailedError('a second plan still has changes')
+  heading('Counted on the simulated nodes')
+  const rows = Object.keys(before).map((what) => [what, ...counts.map((one) => String(one[what]))])
+  say(table([['', 'before', ...parts.map(({ name }) => name)], ...rows], width))
+  const broken = brokenPromises({ base, trace: simulation.trace, simulation })
+  if (broken.length > 0) throw new FailedError(broken.join('\n'))
+  say(['', ...table(whatIsReal, width), '', onRealNodes])
 }
+
+await main().catch((error: unknown) => {
+  const failure = failureOf(error)
+  process.stderr.write(failureText(failure))
+  process.exitCode = failure.exitCode
+})

@@ -8,7 +8,7 @@ import { sandboxOf, stopSandbox } from './cluster/pods.ts'
 import { kubeletLives } from './cluster/state.ts'
 import { differences, endStateOf } from './end-state.ts'
 import type { OperatorProcess } from './operator/process.ts'
-import { type Alter, play, unaltered } from './play.ts'
+import { type Alter, arrive } from './play.ts'
 import { brokenPromises } from './promises/all.ts'
 import { longestApartMs } from './promises/pods-undisturbed.ts'
 import type { Simulation } from './simulation.ts'
@@ -53,11 +53,7 @@ export async function walk(): Promise<Walk> {
   const base = await prepare(inPlace)
   const ids = base.run.plan.steps.map(({ stepId }) => stepId)
   const before = (stepId: string) => ids[ids.indexOf(stepId) - 1] ?? ''
-  const go: Walk['go'] = async (simulation, way, stepId, alter = unaltered) => {
-    const end = await play(simulation, base, way, 'stop', alter, stepId)
-    if (typeof end === 'string') return end === 'killed' ? end : 'arrived'
-    return end.error.includes(`checkpoint ${stepId}, as asked`) ? 'arrived' : end.error
-  }
+  const go: Walk['go'] = (simulation, way, stepId, alter) => arrive(simulation, base, way, stepId, alter)
   const moments = new Map<string, Simulation>()
   const simulation = base.simulation.fork()
   const wanted = new Set([...ownSteps, ...ownSteps.map(before)])

@@ -79,6 +79,19 @@ export async function play(
   }
 }
 
+/** Runs or rolls back to a checkpoint, or else to the end. @returns `arrived`, `killed`, or the error */
+export async function arrive(
+  simulation: Simulation,
+  base: Base,
+  what: 'forward' | 'back',
+  checkpoint?: string,
+  alter: Alter = unaltered,
+): Promise<string> {
+  const end = await play(simulation, base, what, 'stop', alter, checkpoint)
+  if (typeof end === 'string') return end === 'killed' ? end : 'arrived'
+  return end.error.includes(`checkpoint ${checkpoint}, as asked`) ? 'arrived' : end.error
+}
+
 /** Somebody else, on a machine of their own, who would be let in and then goes away: nothing is to be asked of them. */
 export function secondOperator(simulation: Simulation, base: Base): void {
   const disk = emptyDisk()
