@@ -44,7 +44,16 @@ export function oneChange(): Alter {
   return (context) => ({ ...context, operator: { ...context.operator, confirm } })
 }
 
-export async function prepareScenario(scenario: Scenario): Promise<Prepared> {
+const prepared = new Map<Scenario, Promise<Prepared>>()
+
+/** It takes two whole runs, so all tests of a process share the result. Fork its simulations before you change them. */
+export function prepareScenario(scenario: Scenario): Promise<Prepared> {
+  const known = prepared.get(scenario) ?? runUndisturbed(scenario)
+  prepared.set(scenario, known)
+  return known
+}
+
+async function runUndisturbed(scenario: Scenario): Promise<Prepared> {
   const base = await prepare(scenario)
   const whole = base.simulation.fork()
   const end = await play(whole, base, 'forward', 'stop', unaltered)

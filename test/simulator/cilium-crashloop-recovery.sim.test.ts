@@ -1,6 +1,6 @@
 import { beforeAll, describe, expect, test } from 'vitest'
-import { type Base, planNow } from './base.ts'
-import { prepareScenario, scenarios } from './campaign.ts'
+import { type Base, planNow, prepare } from './base.ts'
+import { scenarios } from './campaign.ts'
 import { reconcile } from './cluster/evolve.ts'
 import { due } from './cluster/schedule.ts'
 import { isReached } from './cluster/state.ts'
@@ -52,7 +52,7 @@ function crash(simulation: Simulation): void {
 
 /** Flannel runs, and somebody has installed a Cilium whose agents cut their nodes off. */
 async function besideFlannel(): Promise<Incident> {
-  const { base } = await prepareScenario(scenarios[0])
+  const base = await prepare(scenarios[0])
   const origin = endStateOf(base.simulation.state)
   const simulation = base.simulation.fork()
   simulation.state.objects['HelmChart kube-system/cilium'] = structuredClone(somebodys)
@@ -62,7 +62,7 @@ async function besideFlannel(): Promise<Incident> {
 
 /** Moved to Cilium, its run lost; then the agents of two servers begin to crash. */
 async function insteadOfFlannel(): Promise<Incident> {
-  const { base } = await prepareScenario(scenarios[0])
+  const base = await prepare(scenarios[0])
   const origin = endStateOf(base.simulation.state)
   const simulation = base.simulation.fork()
   expect(await play(simulation, base, 'forward', 'stop', unaltered)).toBe('finished')
@@ -136,7 +136,7 @@ describe.each([
 })
 
 test('after an unfinished run whose guards stop the agents, the recovery breaks its lock and ends the guards', async () => {
-  const { base } = await prepareScenario(scenarios[0])
+  const base = await prepare(scenarios[0])
   const origin = endStateOf(base.simulation.state)
   const simulation = base.simulation.fork()
   for (const name of cutOff) {

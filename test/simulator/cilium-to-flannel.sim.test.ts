@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { type Base, planNow } from './base.ts'
-import { prepareScenario, scenarios } from './campaign.ts'
+import { type Base, planNow, prepare } from './base.ts'
+import { scenarios } from './campaign.ts'
 import { differences, type EndState, endStateOf } from './end-state.ts'
 import { expectKilledAnywhere } from './killed-anywhere.ts'
 import { emptyDisk } from './operator/disk.ts'
@@ -17,7 +17,7 @@ interface Moved {
 async function moved(at: number): Promise<Moved> {
   const scenario = scenarios[at]
   if (scenario === undefined) throw new Error('no such scenario')
-  const { base } = await prepareScenario(scenario)
+  const base = await prepare(scenario)
   const origin = endStateOf(base.simulation.state)
   const simulation = base.simulation.fork()
   expect(await play(simulation, base, 'forward', 'stop', unaltered)).toBe('finished')

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { type Base, planNow } from './base.ts'
-import { prepareScenario, scenarios } from './campaign.ts'
+import { type Base, planNow, prepare } from './base.ts'
+import { scenarios } from './campaign.ts'
 import { savedTables } from './cluster/netfilter.ts'
 import { attempt, attemptFromOutside } from './cluster/reach.ts'
 import { differences, endStateOf } from './end-state.ts'
@@ -18,7 +18,7 @@ interface Planned {
 async function ready(): Promise<Planned> {
   const [, scenario] = scenarios
   if (scenario === undefined) throw new Error('no such scenario')
-  const { base } = await prepareScenario(scenario)
+  const base = await prepare(scenario)
   const simulation = base.simulation.fork()
   expect(await play(simulation, base, 'forward', 'stop', unaltered)).toBe('finished')
   await simulation.idle(60_000)

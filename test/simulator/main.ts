@@ -19,14 +19,9 @@ function count(text: string | undefined, otherwise: number): number {
   throw new InputError(`"${text}": expected an integer`)
 }
 
-const prepared = new Map<number, Promise<Prepared>>()
 /** A seed says its scenario by its remainder. */
 function scenarioOf(seed: number): Promise<Prepared> {
-  const at = values['in-place'] ? 0 : seed % scenarios.length
-  const scenario = values['in-place'] ? inPlace : (scenarios[at] ?? scenarios[0])
-  const known = prepared.get(at) ?? prepareScenario(scenario)
-  prepared.set(at, known)
-  return known
+  return prepareScenario(values['in-place'] ? inPlace : (scenarios[seed % scenarios.length] ?? scenarios[0]))
 }
 
 async function tellBroken({ seed, faults, broken }: SeedResult): Promise<void> {

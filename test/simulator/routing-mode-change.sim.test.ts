@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { Json } from '../../src/engine/json.ts'
-import { type Base, planNow } from './base.ts'
-import { prepareScenario, scenarios } from './campaign.ts'
+import { type Base, planNow, prepare } from './base.ts'
+import { scenarios } from './campaign.ts'
 import { differences, endStateOf } from './end-state.ts'
 import { expectKilledAnywhere } from './killed-anywhere.ts'
 import { emptyDisk } from './operator/disk.ts'
@@ -29,7 +29,7 @@ async function played({ simulation, base }: Planned, what: 'forward' | 'back' = 
 async function moved(): Promise<Planned> {
   const [, scenario] = scenarios
   if (scenario === undefined) throw new Error('no such scenario')
-  const { base } = await prepareScenario(scenario)
+  const base = await prepare(scenario)
   const simulation = base.simulation.fork()
   await played({ simulation, base })
   return { simulation, base }

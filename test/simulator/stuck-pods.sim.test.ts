@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { KubeObject } from '../../src/access/kube/api.ts'
-import { type Base, planNow } from './base.ts'
-import { prepareScenario, scenarios } from './campaign.ts'
+import { type Base, planNow, prepare } from './base.ts'
+import { scenarios } from './campaign.ts'
 import { differences, endStateOf } from './end-state.ts'
 import { expectKilledAnywhere } from './killed-anywhere.ts'
 import { play, unaltered } from './play.ts'
@@ -52,7 +52,7 @@ interface Hanging {
 async function hanging(): Promise<Hanging> {
   const [scenario] = scenarios
   if (scenario === undefined) throw new Error('no such scenario')
-  const { base } = await prepareScenario(scenario)
+  const base = await prepare(scenario)
   const simulation = base.simulation.fork()
   for (const object of planted) {
     const { name, namespace = '' } = object.metadata
