@@ -33,7 +33,3 @@ export async function attemptsFromPod(
   if (code !== 0) throw new Error(`${node}: connecting from ${pod} ended with ${code}: ${stderr}`)
   return stdout.trim().split('\n') as Outcome[]
 }
-
-/** 0 to 1. */
-export const shareOf = (outcomes: readonly Outcome[], which: Outcome): number =>
-  outcomes.filter((outcome) => outcome === which).length / outcomes.length

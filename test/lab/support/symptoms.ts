@@ -6,9 +6,9 @@ import { onNode, serverOf } from './lab-access.ts'
 
 // How each cause is seen by plain commands, as the reports found it: independent of the product's own eyes.
 
-export const kubectl = (lab: Lab, args: string): Promise<string> => onNode(lab, serverOf(lab), `k3s kubectl ${args}`)
+const kubectl = (lab: Lab, args: string): Promise<string> => onNode(lab, serverOf(lab), `k3s kubectl ${args}`)
 
-export async function waitFor(what: string, timeoutMs: number, look: () => Promise<boolean>): Promise<void> {
+async function waitFor(what: string, timeoutMs: number, look: () => Promise<boolean>): Promise<void> {
   await waitUntil({ waitingFor: () => what, timeoutMs, everyMs: 250 }, async () => ((await look()) ? true : undefined))
 }
 
@@ -23,7 +23,7 @@ const pods = z.object({
 })
 
 /** The pods with that label (`app=web`), by node. */
-export async function addresses(lab: Lab, namespace: string, label: string): Promise<Map<string, string>> {
+async function addresses(lab: Lab, namespace: string, label: string): Promise<Map<string, string>> {
   const found = pods.parse(JSON.parse(await kubectl(lab, `-n ${namespace} get pods -l ${label} -o json`)))
   return new Map(found.items.map(({ spec, status }) => [spec.nodeName, status.podIP]))
 }
@@ -36,11 +36,11 @@ async function fails(lab: Lab, address: string, how: Outcome): Promise<boolean> 
   return outcome === how
 }
 
-export const hasBareDrop = async (lab: Lab, node: string): Promise<boolean> =>
+const hasBareDrop = async (lab: Lab, node: string): Promise<boolean> =>
   (await onNode(lab, node, 'iptables-save -t filter')).includes('\n-A KUBE-FIREWALL -j DROP\n')
 
 /** Syncs of kube-proxy on a node that found the xtables lock held. */
-export async function failedSyncs(lab: Lab, node: string): Promise<number> {
+async function failedSyncs(lab: Lab, node: string): Promise<number> {
   const metrics = await onNode(lab, node, 'curl -s http://127.0.0.1:10249/metrics')
   const total = /^kubeproxy_sync_proxy_rules_iptables_restore_failures_total\{.*\} (\d+)$/m.exec(metrics)?.[1]
   return Number(total)
