@@ -4,10 +4,11 @@ set -uo pipefail
 logs=$(mktemp -d)
 trap 'rm -r "$logs"' EXIT
 
-{ nice -n 19 npm run test:simulator 2>&1 | tee "$logs/simulator"; } &
+{ nice -n 19 vitest run --project simulator --project memory --maxWorkers=100% 2>&1 | tee "$logs/simulator"; } &
 simulator=$!
 failed=()
-{ npm run test:machine && npm run test:lab; } 2>&1 | tee "$logs/machine and lab" || failed+=('machine and lab')
+{ vitest run --project machine --maxWorkers=100% && vitest run --project lab; } 2>&1 |
+  tee "$logs/machine and lab" || failed+=('machine and lab')
 wait "$simulator" || failed+=(simulator)
 
 for lane in ${failed[@]+"${failed[@]}"}; do

@@ -15,7 +15,12 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: ['test:imitation', 'drill', 'drill:kills', 'drill:evidence']
+        tests:
+          - --project drill --shard 1/3
+          - --project drill --shard 2/3
+          - --project drill --shard 3/3
+          - --project lab update
+          - --project standin
     steps:
       - uses: actions/checkout@v6
         with:
@@ -26,4 +31,4 @@ jobs:
           node-version: 24
       - run: npm ci
       # The nodes of a practice cluster need root.
-      - run: sudo env "PATH=$PATH" CI=true npm run ${{ matrix.script }}
+      - run: sudo env "PATH=$PATH" CI=true ALL_RELEASES=1 npx vitest run ${{ matrix.tests }}

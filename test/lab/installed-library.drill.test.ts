@@ -1,10 +1,9 @@
-/** The library and its examples as a user has them: from the packed package, in a folder without node_modules. */
+/** The library and its examples as a user has them: installed from git (the last commit), in a folder without node_modules. */
 import { appendFileSync, cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { run } from '../../src/base/program.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { quietLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
@@ -20,8 +19,7 @@ let lab: Lab
 
 beforeAll(async () => {
   mkdirSync(project)
-  await npm(root, 'pack', '--pack-destination', project)
-  await npm(project, 'install', '--prefix', project, `./${readdirSync(project)[0]}`)
+  await npm(project, 'install', '--prefix', project, `git+file://${root}`)
   cpSync(examples, mine, { recursive: true })
   lab = await quietLab({ name, servers: 1, agents: 1 })
 })
@@ -43,15 +41,6 @@ const keepalives = () =>
   Promise.all(
     lab.nodes.map(async (node) => Number(await onNode(lab, node.name, 'sysctl -n net.ipv4.tcp_keepalive_time'))),
   )
-
-test('the examples fit the types of the package', async () => {
-  cpSync(examples, join(project, 'examples'), { recursive: true })
-  writeFileSync(join(project, 'examples/package.json'), '{ "type": "module" }')
-  const files = sources().map((file) => `examples/${file}`)
-  const options = `--noEmit --strict --skipLibCheck --module nodenext --allowImportingTsExtensions --types node --typeRoots ${root}node_modules/@types`
-  const checked = await run([join(root, 'node_modules/.bin/tsc'), ...options.split(' '), ...files], { cwd: project })
-  expect(checked).toMatchObject({ code: 0, stdout: '' })
-})
 
 test('a program plans, stops at a checkpoint, resumes and rolls back', async () => {
   const before = await keepalives()

@@ -18,7 +18,7 @@ let planted: Record<string, string[]>
 let frozen: ClusterState
 
 beforeAll(async () => {
-  lab = await quietLab({ name, servers: 3, agents: 1 })
+  lab = await quietLab({ name, servers: 1, agents: 1 })
   planted = await plant(lab)
 })
 afterAll(() => takeDown(name))

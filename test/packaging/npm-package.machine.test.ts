@@ -1,4 +1,4 @@
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { cpSync, globSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -10,7 +10,7 @@ import { clusterFamilies, nodeFamilies } from '../../src/cluster/collect/schema.
 const cwd = fileURLToPath(new URL('../..', import.meta.url))
 beforeAll(() => mustRun(['npm', 'run', 'build'], { cwd }).then(() => {}), 60_000)
 
-test("a person's runbook finds every family of facts in the package's types", async () => {
+test("the package's types fit the examples, and have every family of facts", async () => {
   const project = mkdtempSync(join(tmpdir(), 'runbook-'))
   onTestFinished(() => rmSync(project, { recursive: true }))
   mkdirSync(join(project, 'node_modules'))
@@ -26,8 +26,12 @@ test("a person's runbook finds every family of facts in the package's types", as
     // @ts-expect-error
     export const misspelt = ({ facts }: RunbookContext) => facts.nodes.s1?.kernal`,
   )
-  const options = '--noEmit --strict --skipLibCheck --module nodenext'.split(' ')
-  const checked = await run([join(cwd, 'node_modules/.bin/tsc'), ...options, 'runbook.mts'], { cwd: project })
+  cpSync(join(cwd, 'examples'), join(project, 'examples'), { recursive: true })
+  symlinkSync(join(cwd, 'node_modules/@types'), join(project, 'node_modules/@types'))
+  writeFileSync(join(project, 'package.json'), '{ "type": "module" }')
+  const files = ['runbook.mts', ...globSync('examples/*.ts', { cwd: project })]
+  const options = '--noEmit --strict --skipLibCheck --module nodenext --allowImportingTsExtensions --types node'
+  const checked = await run([join(cwd, 'node_modules/.bin/tsc'), ...options.split(' '), ...files], { cwd: project })
   expect(checked).toMatchObject({ code: 0, stdout: '' })
 })
 

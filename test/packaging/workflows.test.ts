@@ -17,12 +17,23 @@ test.each(
   expect(steps.filter(({ run, uses }) => typeof (run ?? uses) !== 'string')).toEqual([])
 })
 
-test('each kind of test runs in npm test or in a workflow', () => {
+test('each test file is run by .ci/run or by a workflow', () => {
   const { scripts } = JSON.parse(read('package.json'))
-  const slow = [...read('test/side-by-side.sh').matchAll(/npm run ([\w:]+)/g)].map(([, name]) => name)
-  const names = ['check', ...slow, ...jobsOf('drills.yml').drill.strategy.matrix.script]
-  const run = names.map((name) => /--project (\S+)(?: --|$)/.exec(scripts[name])?.[1])
-  expect([...run, 'real'].sort()).toEqual(config.test.projects.map(({ test }) => test.name).sort())
+  expect(read('.ci/run')).toMatch(/^npm cit$/m)
+  expect(scripts.test).toBe('npm run check && test/side-by-side.sh')
+  const weekly: string[] = jobsOf('drills.yml').drill.strategy.matrix.tests
+  const shards = weekly.flatMap((args) => /--shard (\S+)/.exec(args)?.[1] ?? [])
+  expect(shards).toEqual(shards.map((_, index) => `${index + 1}/${shards.length}`))
+
+  // A word after the project's name would choose among its files. The next test has those of real.yml.
+  const commands = [scripts.check, read('test/side-by-side.sh'), ...weekly].join('\n')
+  const whole = ['real', ...[...commands.matchAll(/--project (\w+)(?= --|;|$)/gm)].map(([, name]) => name)]
+  const run = config.test.projects
+    .filter(({ test }) => whole.includes(test.name))
+    .flatMap(({ test: { include, exclude = [] } }) => globSync(include, { cwd: root, exclude }))
+  const all = globSync('**/*.test.*', { cwd: root, exclude: ['**/node_modules'] })
+  expect(all).toContain('test/packaging/workflows.test.ts')
+  expect(run.sort()).toEqual(all.sort())
 })
 
 test('real.yml runs each real test, and moves running pods only with releases that pre-flight allows', () => {

@@ -1,8 +1,7 @@
 /** Practice clusters as a fleet, with the packed package. Each has a network of its own, and a worker in it. */
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { expect, onTestFinished } from 'vitest'
 import { stringify } from 'yaml'
 import { type Ended, run } from '../../../src/base/program.ts'
@@ -12,9 +11,7 @@ import type { Lab } from '../../../src/lab/lab.ts'
 import { until } from '../../fleet/support/fleet.ts'
 import { startPostgres } from '../../fleet/support/postgres.ts'
 import { onNode } from './lab-access.ts'
-import { npm, PATH } from './npm.ts'
-
-const root = fileURLToPath(new URL('../../..', import.meta.url))
+import { installPackage, PATH } from './npm.ts'
 
 /** Workers, database and folder end with the test. @param waves as in fleet.yaml */
 export async function installedFleet(labs: readonly Lab[], waves: object) {
@@ -30,9 +27,7 @@ export async function installedFleet(labs: readonly Lab[], waves: object) {
     await postgres[Symbol.asyncDispose]()
     rmSync(folder, { recursive: true })
   })
-  await npm(root, 'pack', '--pack-destination', folder)
-  await npm(folder, 'install', '--prefix', folder, `./${readdirSync(folder)[0]}`)
-  const migrate = join(folder, 'node_modules/.bin/migrate')
+  const migrate = join(await installPackage(folder), 'migrate')
   const clusters = labs.map(({ name, inventoryFile }) => ({ inventory: inventoryFile, worker: name }))
   writeFileSync(join(folder, 'fleet.yaml'), stringify({ name: 'practice', database: postgres.url, waves, clusters }))
 

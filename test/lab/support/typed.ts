@@ -14,13 +14,13 @@ export interface Typed {
 }
 
 /**
- * Runs `migrate` on the operator's side at a terminal of its own (script(1)), and types the answers to its questions. They go
+ * Runs the `migrate` of `env.PATH` on the operator's side at a terminal of its own (script(1)), and types the answers to its questions. They go
  * through a pipe: no argument and no variable holds them.
  */
-export function typed(lab: Lab, commandLine: string, answers: Answers): Promise<Typed> {
+export function typed(lab: Lab, commandLine: string, answers: Answers, env: NodeJS.ProcessEnv): Promise<Typed> {
   const terminal = ['script', '--quiet', '--return', '--command', `migrate ${commandLine}`, '/dev/null']
   const child = spawn('nsenter', [`--net=/run/netns/${lab.operatorNamespace}`, '--', ...terminal], {
-    env: { ...process.env, PATH: `${lab.stateDir}/bin:${process.env.PATH}`, TERM: 'xterm', NO_COLOR: '1' },
+    env: { ...process.env, ...env, TERM: 'xterm', NO_COLOR: '1' },
     stdio: ['pipe', 'pipe', 'inherit'],
   })
   let screen = ''

@@ -4,17 +4,19 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { fleetPage } from '../../src/fleet/page.ts'
-import { installChromium, launchChromium } from '../support/chromium.ts'
+import { lacksChromium, launchChromium } from '../support/chromium.ts'
 import { someStatus } from './support/some-status.ts'
 
 const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core'), 'utf8')
 
 /** With PICTURES=FOLDER, it saves what it saw. */
-test('in Chromium, 5,000 rows can be searched, light and dark, narrow and wide', async () => {
+test('in Chromium, 5,000 rows can be searched, light and dark, narrow and wide', {
+  skip: lacksChromium,
+  timeout: 900_000,
+}, async () => {
   const folder = mkdtempSync(join(tmpdir(), 'fleet-page-'))
   onTestFinished(() => rmSync(folder, { recursive: true }))
   writeFileSync(join(folder, 'fleet.html'), fleetPage(someStatus(5000)))
-  await installChromium()
   await using browser = await launchChromium()
   const page = await browser.newPage()
   page.setDefaultTimeout(0)

@@ -1,17 +1,26 @@
-import { copyFileSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+/**
+ * The installed package moves a practice cluster, in a run that fails once and is killed once. Unique secrets go through that run,
+ * and are then searched for everywhere. The tests build on each other, in this order.
+ */
+
+import { copyFileSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join, relative } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { mustRun } from '../../src/base/program.ts'
+import { toolVersion } from '../../src/base/version.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { kubeconfigOf, onNode, serverOf } from './support/lab-access.ts'
-import { migrate, mustMigrate } from './support/migrate.ts'
+import { killed } from './support/migrate.ts'
+import { installPackage, PATH } from './support/npm.ts'
 import { type Answers, typed } from './support/typed.ts'
-import { watchArguments } from './support/watch-arguments.ts'
+import { type Watch, watchArguments } from './support/watch-arguments.ts'
 
-// Unique secrets go through a whole run that fails once. Then they are searched for everywhere.
-const name = 'canaries'
+const name = 'installed'
+const folder = mkdtempSync(join(tmpdir(), 'installed-'))
+const plan = join(folder, 'plan.json')
 const passphrase = 'canary-passphrase-5e1f'
 /** Not a secret. It is written on a node to prove that the search finds what is there. */
 const decoy = 'canary-decoy-90c2'
@@ -19,10 +28,15 @@ let lab: Lab
 /** Secrets by what they are, in each form in which they could appear. */
 let canaries: Record<string, string[]>
 let answers: Answers
+let env: Record<string, string>
+let watch: Watch
+/** All that `migrate` has printed. */
+const screens: string[] = []
 
 beforeAll(async () => {
-  // A secret takes the same paths on every server. The demo's test moves three of them.
-  lab = await freshLab({ name, servers: 1, agents: 1 })
+  const bin = await installPackage(folder)
+  lab = await freshLab({ name, servers: 3, agents: 1 })
+  env = { PATH: `${bin}:${PATH}`, MIGRATE_INVENTORY: lab.inventoryFile }
   // The operator: a user whose sudo wants a password, with a key that wants a passphrase.
   const key = join(lab.stateDir, 'canary_key')
   copyFileSync(join(lab.stateDir, 'id_ed25519'), key)
@@ -49,7 +63,10 @@ beforeAll(async () => {
   ).toEqual([])
   answers = { 'Passphrase of': passphrase, 'sudo password of': password }
 })
-afterAll(() => takeDown(name))
+afterAll(async () => {
+  await takeDown(name)
+  rmSync(folder, { recursive: true })
+})
 
 const all = () => [decoy, ...Object.values(canaries).flat()]
 /** Which of the secrets a text holds. */
@@ -78,42 +95,77 @@ ls -A /var/lib/cni-migrate 2>/dev/null
   return await onNode(lab, node, script)
 }
 
-test('secrets are asked for once, and are afterwards only where they must be', async () => {
+/** Without a terminal. */
+async function piped(expected: number, ...argv: [string, ...string[]]): Promise<string> {
+  const { code, stdout, stderr } = await lab.run(argv, { cwd: folder, env })
+  screens.push(stdout, stderr)
+  expect(code, stdout + stderr).toBe(expected)
+  return stdout
+}
+
+/** At a terminal, where it must ask for each secret once. `killAt`: the fault point that kills it. */
+async function migrate(expected: number, args: string, killAt?: string): Promise<string> {
+  const { code, asked, screen } = await typed(lab, args, answers, { ...env, MIGRATE_FAULT_POINT: killAt })
+  screens.push(screen)
+  expect({ code, asked }, screen.slice(-4000)).toEqual({ code: expected, asked: Object.keys(answers) })
+  return screen.replaceAll(/\s+/g, ' ')
+}
+
+/** Running pods by the range of their address. Without those of Jobs, which come and go by the clock. */
+async function countPods(): Promise<{ flannel: number; cilium: number }> {
+  const { items } = JSON.parse(await onNode(lab, serverOf(lab), 'k3s kubectl get pods -A -o json'))
+  const running = items
+    .filter(({ metadata }) => !metadata.ownerReferences?.some(({ kind }) => kind === 'Job'))
+    .filter(({ status }) => status.phase === 'Running')
+  const within = (range: string) => running.filter(({ status }) => status.podIP?.startsWith(range)).length
+  return { flannel: within('10.42.'), cilium: within('10.52.') }
+}
+
+test('the package has the command under both names', async () => {
+  for (const command of ['migrate', 'cni-migrate'])
+    expect(await piped(0, command, '--version')).toBe(`${toolVersion()}\n`)
+})
+
+test("the watch for secrets sees the arguments of a node's programs", async () => {
   for (const { name: node } of lab.nodes) await onNode(lab, node, 'touch /var/lib/canary-mark')
-  const watch = watchArguments(all())
+  watch = watchArguments(all())
   await onNode(lab, serverOf(lab), `echo ${decoy} >/tmp/decoy; logger ${decoy}`)
-  // The watch sees a node's programs. This one runs until it was seen, because a busy machine can keep the watch waiting.
+  // This one runs until it was seen, because a busy machine can keep the watch waiting.
   const waits = 'until [ -e /tmp/seen ]; do sleep 0.1; done'
   const waiting = onNode(lab, serverOf(lab), `sh -c '${waits}' ${decoy}`)
   await expect.poll(watch.seen, { timeout: 60_000 }).toContain(`sh -c ${waits} ${decoy}`)
   await Promise.all([waiting, onNode(lab, serverOf(lab), 'touch /tmp/seen')])
-  const state = join(lab.stateDir, '.migrate')
-  const plan = join(lab.stateDir, 'plan.json')
+})
 
-  // Without a terminal, migrate cannot ask, and says so.
-  const unasked = await migrate(lab, ['plan'])
-  expect(unasked).toMatchObject({ code: 2 })
+test('a plan asks for the secrets, which it can do only at a terminal', async () => {
+  await piped(2, 'migrate', 'plan')
+  const facts = join(folder, 'facts.json')
+  await migrate(0, `plan -o ${plan} --save-facts ${facts}`)
+  expect(await piped(0, 'migrate', 'plan', '--facts', facts, '--diff', 'flags')).toContain('+flannel-backend: none')
+})
 
-  const screens = [unasked.stdout, unasked.stderr]
-  const planned = await typed(lab, `plan -i ${lab.inventoryFile} -o ${plan}`, answers)
-  expect(planned, planned.screen.slice(-2000)).toMatchObject({ code: 0, asked: Object.keys(answers) })
-
+test('a run fails with K3s stopped, is killed while pods move, and is resumed to its end', async () => {
+  expect(await countPods()).toEqual({ flannel: 12, cilium: 0 })
   // A file where a folder is expected: the flags cannot be written on this server.
   await onNode(lab, serverOf(lab), 'touch /etc/rancher/k3s/config.yaml.d')
-  const failed = await typed(lab, `run -i ${lab.inventoryFile} ${plan} --yes`, answers)
-  expect(failed, failed.screen.slice(-2000)).toMatchObject({ code: 1, asked: Object.keys(answers) })
+  expect(await migrate(1, `run ${plan} --yes`)).toContain('step: flags')
   await onNode(lab, serverOf(lab), 'rm /etc/rancher/k3s/config.yaml.d')
-  const resumed = await typed(lab, `resume -i ${lab.inventoryFile} --yes`, answers)
-  expect(resumed, resumed.screen.slice(-2000)).toMatchObject({ code: 0, asked: Object.keys(answers) })
-  screens.push(
-    planned.screen,
-    failed.screen,
-    resumed.screen,
-    await mustMigrate(lab, 'report'),
-    await mustMigrate(lab, 'status'),
-  )
-  const looks = watch.stop()
 
+  await migrate(killed, 'resume --yes', 'task.afterApply:pods:2')
+  expect(await piped(0, 'migrate', 'status')).toMatch(/resume\s+checks\s+first/)
+  expect(await migrate(0, 'resume --yes')).toMatch(/resuming run.*the run is finished/)
+  expect(await countPods()).toEqual({ flannel: 0, cilium: 12 })
+})
+
+test('afterwards the same pairs connect, and nothing is left to do', async () => {
+  expect(await migrate(0, 'verify')).toContain('pairs that connected before connect now')
+  expect(await migrate(0, 'plan')).toContain('Nothing to do')
+  await piped(0, 'migrate', 'report')
+})
+
+test('the secrets are only where they must be', async () => {
+  const state = join(lab.stateDir, '.migrate')
+  const looks = watch.stop()
   expect(screens.flatMap(held)).toEqual([])
   expect(watch.seen().filter((line) => !line.endsWith(decoy))).toEqual([])
   expect(looks).toBeGreaterThan(500)
