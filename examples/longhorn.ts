@@ -1,5 +1,7 @@
-// The migration that restarts pods, for a cluster with Longhorn. Its volumes are reached over the pod network, so what uses
-// them is stopped before the network changes, and started when Cilium carries all pods.
+// The move in place, for a cluster with Longhorn. Its volumes stay attached in the trial. As a precaution, what uses them is
+// stopped at the commit, while K3s restarts on every node.
+//
+// With a new pod range, volumes do lose their network: extend k3s-flannel-to-cilium, and scale down after the step quiet.
 //
 //   migrate run --runbook ./longhorn.ts --app-url http://home.example.org:8123/
 import { setTimeout } from 'node:timers/promises'
@@ -9,7 +11,7 @@ import { scale, usersOfLonghorn } from './workloads.ts'
 const scaleDown = step({
   id: 'longhorn-down',
   title: 'Scale down what uses Longhorn',
-  why: 'A volume that loses its network turns read-only.',
+  why: 'A volume that is interrupted can turn read-only.',
   risk: 'These applications are down until the step longhorn-up.',
   on: 'cluster',
   read: ({ kube }) => usersOfLonghorn(kube),
@@ -25,7 +27,7 @@ const scaleDown = step({
 const scaleUp = step({
   id: 'longhorn-up',
   title: 'Scale up what uses Longhorn',
-  why: 'The network is back.',
+  why: 'K3s and the network change no more.',
   risk: 'A volume may need a minute to attach.',
   on: 'cluster',
   read: ({ kube }) => usersOfLonghorn(kube),
@@ -51,7 +53,7 @@ const appAnswers = (url: string) =>
     passes: ({ signal }) => fetch(url, { signal }),
   })
 
-export default runbooks['k3s-flannel-to-cilium']
+export default runbooks['k3s-flannel-to-cilium-in-place']
   .withOptions(z.object({ appUrl: z.url().describe('an address of your application that must answer at the end') }))
-  .insertAfter('quiet', scaleDown)
-  .insertBefore('unquiet', scaleUp, ({ options }) => appAnswers(options.appUrl))
+  .insertAfter('commit', scaleDown)
+  .insertAfter('leftovers-gone', scaleUp, ({ options }) => appAnswers(options.appUrl))

@@ -45,7 +45,7 @@ function details(command: Command, known: readonly string[], heading: (text: str
   ]
 }
 
-const leaves = (command: Command): readonly Command[] =>
+export const leaves = (command: Command): readonly Command[] =>
   command.commands.length === 0 ? [command] : command.commands.flatMap(leaves)
 
 export async function manPage(date: string): Promise<string> {

@@ -19,12 +19,16 @@ export async function program(args: readonly string[]): Promise<Command> {
       'after',
       `
 First migration:
-  migrate init ADDRESS       write an inventory, from one of your servers
-  migrate preflight          what blocks a run, and how to fix it
-  migrate baseline           measure the network before
-  migrate plan -o plan.json  see every step, and save the plan
-  migrate run plan.json      run it. To go on after a stop: migrate resume
-  migrate verify             compare with before
+  migrate init ADDRESS                 write an inventory, from one server
+  migrate preflight                    see what blocks, and how to fix it
+  migrate baseline                     measure the network before
+  migrate plan -o plan.json            see every step, and save the plan
+  migrate run plan.json --until trial  switch to Cilium; flannel stands by
+  migrate verify                       compare with before
+  migrate resume                       commit, or go on after a stop
+
+If the trial goes wrong:
+  migrate rollback --to proved         switch back to flannel within seconds
 
 Exit codes:
   0  done

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
+import { findingsInSource } from '../../packaging/reference/findings.ts'
 import { idOfFormerTitle, titlesById } from '../../src/report/former-titles.ts'
 import { unpack } from '../stored/samples.ts'
-import { findingsInSource } from './findings.ts'
 
 test('a check has the id that earlier releases gave to its title', () => {
   const known = findingsInSource().filter(({ title }) => idOfFormerTitle(title) !== 'other')

@@ -5,6 +5,8 @@ import { fileURLToPath } from 'node:url'
 import type { Command } from 'commander'
 import { z } from 'zod'
 import manifest from '../../package.json' with { type: 'json' }
+import { findingsInSource } from '../../packaging/reference/findings.ts'
+import { jsonSchemas } from '../../packaging/reference/json-schemas.ts'
 import { runbooks } from '../../runbooks/runbooks.ts'
 import { exitCodes, InputError } from '../../src/base/errors.ts'
 import { program } from '../../src/cli/program.ts'
@@ -15,11 +17,9 @@ import { tables } from '../../src/library/builtin.ts'
 import * as steps from '../../src/library/steps.ts'
 import { titlesById } from '../../src/report/former-titles.ts'
 import { eventKinds, eventLineSchema } from '../../src/report/json-renderer.ts'
-import { jsonSchemas } from '../../src/report/write-json-schemas.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { unpack } from '../stored/samples.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
-import { findingsInSource } from './findings.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 const heldFile = new URL('./held.txt', import.meta.url)

@@ -1,5 +1,14 @@
 /** The library and its examples as a user has them: installed from git (the last commit), in a folder without node_modules. */
-import { appendFileSync, cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  appendFileSync,
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -21,6 +30,9 @@ beforeAll(async () => {
   mkdirSync(project)
   await npm(project, 'install', '--prefix', project, `git+file://${root}`)
   cpSync(examples, mine, { recursive: true })
+  // The imitation can't move pods in place, so the example is changed as its header says.
+  const longhorn = join(mine, 'longhorn.ts')
+  writeFileSync(longhorn, readFileSync(longhorn, 'utf8').replace("-in-place'", "'").replace("'commit'", "'quiet'"))
   lab = await quietLab({ name, servers: 1, agents: 1 })
 })
 afterAll(async () => {

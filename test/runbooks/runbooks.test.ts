@@ -1,12 +1,9 @@
 import { expect, test } from 'vitest'
 import { runbooks } from '../../runbooks/runbooks.ts'
-import written from '../../src/cli/runbooks.json' with { type: 'json' }
-import { describedRunbooks } from '../../src/cli/write-runbooks.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { someInventory } from '../support/some-facts.ts'
 
 test('what can be asked for is what there is, by its own name', () => {
-  expect(written, 'run: npm run schema').toEqual(describedRunbooks())
   for (const name of Object.keys(runbooks)) expect(runbookOf(name, someInventory).name).toBe(name)
 })
 

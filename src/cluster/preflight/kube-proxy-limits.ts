@@ -1,5 +1,5 @@
 /**
- * The limitations of Cilium without kube-proxy, held against this cluster. Pure. docs/runbooks/kube-proxy-replacement.md#limitations
+ * The limitations of Cilium without kube-proxy, held against this cluster. Pure. docs/values.md#without-kube-proxy
  * lists them, with those that other checks cover.
  */
 import semver from 'semver'

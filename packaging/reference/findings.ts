@@ -1,5 +1,6 @@
 import { globSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
+import { code, table } from './markdown.ts'
 
 const root = fileURLToPath(new URL('../../', import.meta.url))
 const literal = String.raw`('[^'\n]+'|"[^"\n]+"|\x60[^\x60\n]+\x60)`
@@ -17,4 +18,12 @@ export function findingsInSource(): { id: string; title: string; file: string }[
         .map(([, id = '', quoted = '']) => ({ id, title: quoted.slice(1, -1).replaceAll(/\$\{[^}]*\}/g, '*'), file }))
     })
   return found.toSorted((a, b) => a.id.localeCompare(b.id, 'en'))
+}
+
+export function findingTable(): string {
+  const rows = [...Map.groupBy(findingsInSource(), ({ id }) => id)].map(([id, found]) => {
+    const titles = new Set(found.map(({ title }) => title.replaceAll('*', '…')))
+    return [code(id), [...titles].join('; ')]
+  })
+  return table(['id', 'what is checked'], rows)
 }

@@ -1,7 +1,7 @@
-import { readFileSync, writeFileSync } from 'node:fs'
 import { z } from 'zod'
-import { inYaml } from './problems.ts'
-import { inventorySchema } from './schema.ts'
+import { inYaml } from '../../src/inventory/problems.ts'
+import { inventorySchema } from '../../src/inventory/schema.ts'
+import { table } from './markdown.ts'
 
 /** The parts of a JSON Schema that the tables use. */
 interface KeySchema {
@@ -21,14 +21,7 @@ const jsonSchema = () => z.toJSONSchema(inventorySchema, { io: 'input' })
 export const jsonSchemaText = (): string =>
   `${JSON.stringify({ title: 'Inventory of migrate', ...jsonSchema() }, null, 2)}\n`
 
-const [begin, end] = ['<!-- Written by npm run schema, from src/inventory/schema.ts -->\n', '<!-- End -->\n']
-
-/** docs/inventory.md with new tables of keys. The rest of the page is written by hand and stays. */
-export function withKeyTables(page: string): string {
-  const [before = '', rest = ''] = page.split(begin)
-  const [, after = ''] = rest.split(end)
-  return `${before}${begin}\n${sectionsOf('', jsonSchema() as KeySchema).join('\n')}\n${end}${after}`
-}
+export const keyTables = (): string => sectionsOf('', jsonSchema() as KeySchema).join('\n')
 
 /**
  * A table of the keys at `path`, then a section for each key that has keys itself.
@@ -38,9 +31,9 @@ function sectionsOf(path: string, schema: KeySchema, common?: KeySchema): string
   const keys = Object.entries(schema.properties ?? {}).filter(([key]) => common?.properties?.[key] === undefined)
   const rows = keys.map(([key, of]) => {
     const name = innerOf(of) === null ? `\`${key}\`` : `[\`${key}\`](#${anchor(pathOf(path, key, of))})`
-    const [meaning, otherwise = ''] = (of.description ?? '').split(' Default: ')
+    const [meaning = '', otherwise = ''] = (of.description ?? '').split(' Default: ')
     const isRequired = schema.required?.includes(key) === true
-    return `| ${name} | ${meaning} | ${isRequired ? '**required**' : defaultOf(of, otherwise)} | ${exampleOf(key, of)} |`
+    return [name, meaning, isRequired ? '**required**' : defaultOf(of, otherwise), exampleOf(key, of)]
   })
   const sections = keys.flatMap(([key, of]) => {
     const inner = innerOf(of)
@@ -51,7 +44,7 @@ function sectionsOf(path: string, schema: KeySchema, common?: KeySchema): string
     const also = shared === undefined ? [] : ['All keys of [`ssh`](#ssh), and:\n']
     return [`### \`${own}\`\n`, ...also, ...sectionsOf(own, inner, shared)]
   })
-  return ['| key | meaning | default | example |', '| --- | --- | --- | --- |', ...rows, '', ...sections]
+  return [table(['key', 'meaning', 'default', 'example'], rows), ...sections]
 }
 
 /** The schema that has the keys below this one: of a map, or of the maps in a list. */
@@ -76,10 +69,4 @@ function exampleOf(key: string, of: KeySchema): string {
   const others = of.type === 'boolean' ? [true, false] : (of.enum ?? [])
   const [example] = of.examples ?? others.filter((value) => value !== of.default)
   return example === undefined ? '' : `\`${key}: ${inYaml(example)}\``
-}
-
-if (import.meta.main) {
-  const page = new URL('../../docs/inventory.md', import.meta.url)
-  writeFileSync(new URL('../../inventory/schema.json', import.meta.url), jsonSchemaText())
-  writeFileSync(page, withKeyTables(readFileSync(page, 'utf8')))
 }

@@ -1,8 +1,12 @@
-import { writeFileSync } from 'node:fs'
 import { z } from 'zod'
-import { controlledTestSchema } from './controlled-test-report.ts'
-import { baselineReportSchema, diagnosisReportSchema, preflightSchema, verifiedSchema } from './json-reports.ts'
-import { policiesSchema } from './policies-text.ts'
+import { controlledTestSchema } from '../../src/report/controlled-test-report.ts'
+import {
+  baselineReportSchema,
+  diagnosisReportSchema,
+  preflightSchema,
+  verifiedSchema,
+} from '../../src/report/json-reports.ts'
+import { policiesSchema } from '../../src/report/policies-text.ts'
 
 /** The schemas of `--json`, by their file in schema/. */
 const reports = {
@@ -20,6 +24,3 @@ export const jsonSchemas = (): [string, string][] =>
     file,
     `${JSON.stringify({ title, ...z.toJSONSchema(schema) }, null, 2)}\n`,
   ])
-
-if (import.meta.main)
-  for (const [file, text] of jsonSchemas()) writeFileSync(new URL(`../../schema/${file}`, import.meta.url), text)

@@ -1,0 +1,55 @@
+import { readFileSync } from 'node:fs'
+import { fileURLToPath } from 'node:url'
+import { z } from 'zod'
+import type { Facts } from '../../src/cluster/facts/facts.ts'
+import type { Declaration, StepBody, StepTable } from '../../src/cluster/steps/declare.ts'
+import { loadInventory } from '../../src/inventory/load.ts'
+import { inPlaceRunbook } from '../../src/inventory/runbook-name.ts'
+import { tables } from '../../src/library/builtin.ts'
+import { stagesOf, waves } from '../../src/library/steps.ts'
+import { runbookOf } from '../../src/run/chosen-runbook.ts'
+import { code, table } from './markdown.ts'
+
+const home = (name: string): string => fileURLToPath(new URL(`../../examples/home/${name}`, import.meta.url))
+const inventory = loadInventory(home('inventory.yaml'), { checkFiles: false })
+const facts: Facts = JSON.parse(readFileSync(home('facts.json'), 'utf8'))
+
+const wanted = { file: 'values.yaml', values: { kubeProxyReplacement: true }, lines: {}, release: {} }
+const context = { facts, inventory: { ...inventory, cilium: { ...inventory.cilium, wanted } } }
+const samples: Record<string, unknown> = { wave: waves(context)[0], stage: stagesOf(context)[1] }
+
+const optionsOf = (declaration: Declaration): [string, z.ZodType][] =>
+  'options' in declaration && declaration.options instanceof z.ZodObject
+    ? Object.entries(declaration.options.shape)
+    : []
+
+const isRequired = (schema: z.ZodType): boolean => !schema.safeParse(undefined).success
+
+/** A title can depend on the options, so each required one gets a sample. */
+function bodyOf(declaration: Declaration): StepBody {
+  if (typeof declaration === 'function') return declaration(context)
+  if (!('options' in declaration)) return declaration
+  const required = optionsOf(declaration)
+    .filter(([, schema]) => isRequired(schema))
+    .map(([key, schema]) => [key, schema instanceof z.ZodEnum ? schema.options[0] : samples[key]])
+  return declaration.body({ ...declaration.options.parse(Object.fromEntries(required)), ...context } as never)
+}
+
+function rowOf([id, declaration]: [string, Declaration]): string[] {
+  const options = optionsOf(declaration).map(([key, schema]) => (isRequired(schema) ? `**${key}**` : key))
+  return [options.length === 0 ? code(id) : `${code(id)} (${options.join(', ')})`, bodyOf(declaration).title]
+}
+
+/** Every built-in step once: those of the default move in its order, then the others by subject. */
+export function stepTables(): string {
+  const phases = runbookOf(inPlaceRunbook, inventory).phases({}, facts)
+  const order = phases.flatMap(({ steps }) => steps.map(({ id }) => id))
+  const all = tables.flatMap((one: StepTable) => Object.entries(one))
+  const head = ['step (options)', 'what it does or checks']
+  return [
+    '## The move in place\n',
+    table(head, order.flatMap((id) => all.filter(([one]) => one === id)).map(rowOf)),
+    '## Steps of the other runbooks\n',
+    table(head, all.filter(([id]) => !order.includes(id)).map(rowOf)),
+  ].join('\n')
+}

@@ -1,0 +1,29 @@
+/** `npm run schema`: writes every file and every table of the manual that follows from the source. */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { commandTables } from './commands.ts'
+import { findingTable } from './findings.ts'
+import { jsonSchemaText, keyTables } from './inventory.ts'
+import { jsonSchemas } from './json-schemas.ts'
+import { withGenerated } from './markdown.ts'
+import { describedRunbooks } from './runbooks.ts'
+import { stepTables } from './steps.ts'
+
+type Generated = [path: string, text: string]
+
+const inRepository = (path: string): URL => new URL(`../../${path}`, import.meta.url)
+const page = (path: string, text: string): Generated => [
+  path,
+  withGenerated(readFileSync(inRepository(path), 'utf8'), text),
+]
+
+export const generatedFiles = async (): Promise<Generated[]> => [
+  ['src/cli/runbooks.json', `${JSON.stringify(describedRunbooks(), null, 2)}\n`],
+  ['inventory/schema.json', jsonSchemaText()],
+  ...jsonSchemas().map(([file, text]): Generated => [`schema/${file}`, text]),
+  page('docs/inventory.md', keyTables()),
+  page('docs/commands.md', await commandTables()),
+  page('docs/steps.md', stepTables()),
+  page('docs/findings.md', findingTable()),
+]
+
+if (import.meta.main) for (const [path, text] of await generatedFiles()) writeFileSync(inRepository(path), text)

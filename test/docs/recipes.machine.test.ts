@@ -1,0 +1,125 @@
+/** What the manual tells people to write and type, tried with the inventory that `init` writes for the cluster in examples/home. */
+import { globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { afterAll, expect, test, vi } from 'vitest'
+import { parse } from 'yaml'
+import { program } from '../../src/cli/program.ts'
+import { ciliumForCluster } from '../../src/cluster/cilium/releases.ts'
+import { isBlocking } from '../../src/engine/model.ts'
+import { draftInventory, inventoryText } from '../../src/inventory/init/draft.ts'
+import { loadInventory } from '../../src/inventory/load.ts'
+import { choose, planNow } from '../../src/run/planning.ts'
+import { typed } from '../stored/samples.ts'
+
+const read = (file: string) => readFileSync(file, 'utf8')
+const facts = JSON.parse(read('examples/home/facts.json'))
+// They were saved without the load balancers.
+facts.balancers = { error: null, services: [], metalLb: null, pools: [], policies: [], isOperatorOff: false }
+
+// The cluster answers with its saved facts. A person's steps find the kernel's default for their sysctl, and no workloads.
+vi.mock('../../src/run/connections.ts', async (original) => ({
+  ...(await original()),
+  connect: () => ({
+    reader: { problem: () => null, read: async () => facts },
+    nodes: { get: (name) => ({ name, run: async () => ({ kind: 'exited', code: 0, stdout: '7200', stderr: '' }) }) },
+    kube: { list: async () => [] },
+    async [Symbol.asyncDispose]() {},
+  }),
+}))
+// helm would download the chart.
+vi.mock('../../src/cluster/chart/render.ts', () => ({ withRenderings: async (given) => given }))
+
+const folder = mkdtempSync(join(tmpdir(), 'recipes-'))
+afterAll(() => rmSync(folder, { recursive: true }))
+function put(name: string, text: string) {
+  writeFileSync(join(folder, name), text, { mode: 0o600 })
+  return join(folder, name)
+}
+
+const nodes = Object.values(facts.nodes).map(({ name, address, unit, host, k3s }) => ({
+  name,
+  role: unit.role,
+  addresses: [address],
+  kernel: host.kernel,
+  kubernetes: k3s.version,
+}))
+const written = draftInventory(facts.cluster, nodes, [], ciliumForCluster)
+
+async function expectPlanned(recipe, runbook?: string, options = {}) {
+  const cilium = { ...written.cilium, ...recipe.cilium }
+  const inventory = loadInventory(put('inventory.yaml', inventoryText({ ...written, ...recipe, cilium })), {
+    checkFiles: false,
+  })
+  const { plan } = await planNow(inventory, {}, await choose(inventory, runbook, options))
+  expect(plan.findings.filter(isBlocking)).toEqual([])
+  expect(plan.steps).not.toEqual([])
+}
+
+const pages = ['README.md', ...globSync('docs/*.md').sort()]
+const blocks = (language: string) =>
+  pages.flatMap((page) =>
+    [...read(page).matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\`$`, 'gms'))].map(([, text]) => ({
+      page,
+      text,
+    })),
+  )
+
+test("the manual's inventory is the example, and has the Cilium that init writes", () => {
+  expect(read('docs/inventory.md')).toContain(read('inventory/example.yaml'))
+  for (const file of ['inventory/example.yaml', 'examples/home/inventory.yaml'])
+    expect(parse(read(file)).cilium).toEqual(written.cilium)
+})
+
+test.each(
+  blocks('yaml').filter(({ text }) => /^(cilium|ssh|k3s|probes):/.test(text)),
+)('$page: recipe %$ is planned', async ({ text }) => {
+  const recipe = parse(text)
+  const announces = recipe.cilium?.loadBalancerPool !== undefined
+  put('cilium-values.yaml', `kubeProxyReplacement: true\nl2announcements: { enabled: ${announces} }`)
+  put(`cilium-${written.cilium.version}.tgz`, '')
+  await expectPlanned(recipe)
+})
+
+test.each(
+  blocks('ts').filter(({ text }) => /^import .*^export default/ms.test(text)),
+)('$page: runbook %$ is planned', ({ text }) => expectPlanned({}, put('ours.ts', text)))
+
+test.each(
+  globSync('examples/*.ts').filter((file) => read(file).includes('export default')),
+)('%s is planned', (file) => {
+  const [, appUrl] = /--app-url (\S+)/.exec(read(file)) ?? []
+  return expectPlanned({}, resolve(file), appUrl ? { appUrl } : {})
+})
+
+test('every command in the manual exists, with its options', async () => {
+  const root = await program(['fleet', 'lab', 'rehearse'])
+  const lines = pages.flatMap((page) =>
+    [...read(page).matchAll(/(?:^|`)migrate ([a-z][^`#\n]*)/gm)].map(([, line]) => line),
+  )
+  const wrong = lines.filter((line) => {
+    const words = line.split(/ +/)
+    let command = root
+    for (const word of words)
+      if (command?.commands.length) command = command.commands.find((one) => one.name() === word)
+    const flags = command
+      ?.createHelp()
+      .visibleOptions(command)
+      .flatMap(({ short, long }) => [short, long])
+    return !flags || words.some((word) => word.startsWith('-') && !flags.includes(word))
+  })
+  expect(lines).toContain('rollback --to proved')
+  expect(wrong).toEqual([])
+})
+
+/** After a change of the plan, `vitest run --project machine test/docs --update` writes the page's lines again. */
+test('docs/move.md shows how its example plan begins', async () => {
+  const page = read('docs/move.md')
+  const [, command] = /^\$ migrate (plan .*)$/m.exec(page)
+  const { stdout } = await typed(command.split(' '))
+  const summary = /^Plan (\S+) .*\n(?: {2}.*\n)+/m
+  const [shown, shownId] = summary.exec(page)
+  const [now, id] = summary.exec(stdout)
+  // Each plan has an id of its own.
+  await expect(page.replace(shown, now.replace(id, shownId))).toMatchFileSnapshot('../../docs/move.md')
+})
