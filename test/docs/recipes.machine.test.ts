@@ -2,14 +2,18 @@
 import { globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { afterAll, expect, test, vi } from 'vitest'
+import { afterAll, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { program } from '../../src/cli/program.ts'
 import { ciliumForCluster } from '../../src/cluster/cilium/releases.ts'
 import { isBlocking } from '../../src/engine/model.ts'
+import { plan as makePlan } from '../../src/engine/planner.ts'
 import { draftInventory, inventoryText } from '../../src/inventory/init/draft.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
-import { choose, planNow } from '../../src/run/planning.ts'
+import { familyOf, withAnswers } from '../../src/library/answers.ts'
+import { askingSteps } from '../../src/library/for-engine.ts'
+import { systemClock } from '../../src/run/connections.ts'
+import { choose } from '../../src/run/planning.ts'
 import { typed } from '../stored/samples.ts'
 
 const read = (file: string) => readFileSync(file, 'utf8')
@@ -18,17 +22,12 @@ const facts = JSON.parse(read('examples/home/facts.json'))
 facts.balancers = { error: null, services: [], metalLb: null, pools: [], policies: [], isOperatorOff: false }
 
 // The cluster answers with its saved facts. A person's steps find the kernel's default for their sysctl, and no workloads.
-vi.mock('../../src/run/connections.ts', async (original) => ({
-  ...(await original()),
-  connect: () => ({
-    reader: { problem: () => null, read: async () => facts },
-    nodes: { get: (name) => ({ name, run: async () => ({ kind: 'exited', code: 0, stdout: '7200', stderr: '' }) }) },
-    kube: { list: async () => [] },
-    async [Symbol.asyncDispose]() {},
-  }),
-}))
-// helm would download the chart.
-vi.mock('../../src/cluster/chart/render.ts', () => ({ withRenderings: async (given) => given }))
+const saved = { problem: () => null, read: async () => facts }
+const access = {
+  nodes: { get: (name) => ({ name, run: async () => ({ kind: 'exited', code: 0, stdout: '7200', stderr: '' }) }) },
+  kube: { list: async () => [] },
+  clock: systemClock,
+}
 
 const folder = mkdtempSync(join(tmpdir(), 'recipes-'))
 afterAll(() => rmSync(folder, { recursive: true }))
@@ -46,12 +45,16 @@ const nodes = Object.values(facts.nodes).map(({ name, address, unit, host, k3s }
 }))
 const written = draftInventory(facts.cluster, nodes, [], ciliumForCluster)
 
-async function expectPlanned(recipe, runbook?: string, options = {}) {
+async function expectPlanned(recipe, file?: string, given = {}) {
   const cilium = { ...written.cilium, ...recipe.cilium }
   const inventory = loadInventory(put('inventory.yaml', inventoryText({ ...written, ...recipe, cilium })), {
     checkFiles: false,
   })
-  const { plan } = await planNow(inventory, {}, await choose(inventory, runbook, options))
+  const { runbook, options } = await choose(inventory, file, given)
+  const own = askingSteps(runbook, options, facts).filter(({ question }) => question.isPlanned)
+  const families = own.map(({ id }) => familyOf(id))
+  const answered = await withAnswers(saved, { ...access, inventory }, own).read(families, 'all', null)
+  const plan = makePlan(runbook, options, answered, { id: 'recipe', cluster: facts.cluster })
   expect(plan.findings.filter(isBlocking)).toEqual([])
   expect(plan.steps).not.toEqual([])
 }
