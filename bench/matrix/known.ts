@@ -134,11 +134,6 @@ const trueClient = 'Nodes and policies then see the true client of what another 
 const withNativeRouting: Known[] = [
   { words: trueClient, of: 'source', covers: (cell, _, after) => cell.to === 'node' && after.source === 'the client' },
   opens(trueClient, ({ from, to, policy }) => from === 'outside' && to === 'pod' && policy === 'ingress allows'),
-  closes(
-    "a pod that flannel started and that passes packets on, as ServiceLB's do, loses large ones",
-    ({ size, direction }, _, after) =>
-      /^ServiceLB/.test(after.source ?? '') && direction === 'answer' && among(size, "nodes' MTU", 'fragmented'),
-  ),
 ]
 
 /** Those whose cause the cluster has. On flannel, none. */

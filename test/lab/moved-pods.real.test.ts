@@ -43,7 +43,6 @@ async function expectUndisturbed(work: () => Promise<unknown>): Promise<void> {
 /** docs/facts/handover.md#a-moved-pod says why each stays. */
 const stays = [
   'pod.addresses',
-  'pod.routes',
   'pod.link.txqlen',
   'pod.sysctl.net.ipv4.tcp_mtu_probing',
   'pod.sysctl.net.ipv4.conf.eth0.arp_notify',
@@ -70,12 +69,6 @@ test("pods that 0.6.0 moved are mended to be as Cilium's own, and the rollback m
   const onCilium = differences(await likenessOf(lab, moved), await likenessOf(lab, started))
   // Before 1.19.5, only the moved pod has the altname.
   expect.soft(unexplained(onCilium, 'pod.link.altnames', 'node.link.ifalias', 'node.qdiscs')).toEqual([])
-  expect
-    .soft(onCilium['pod.routes'])
-    .toEqual([
-      expect.stringMatching(/^default via \S+ mtu 1450; \S+\/24 proto kernel scope link src ADDRESS mtu 1450; $/),
-      expect.stringMatching(/^default via \S+ mtu 1450; \S+ scope link; $/),
-    ])
 
   await operator.must('rollback', '--yes')
   await operator.must('rollback', '--yes')
@@ -84,5 +77,4 @@ test("pods that 0.6.0 moved are mended to be as Cilium's own, and the rollback m
   expect.soft(Object.keys(differences(await likenessOf(lab, moved), flannels))).toEqual([queueLength])
   const onFlannel = differences(await likenessOf(lab, started), flannels)
   expect.soft(unexplained(onFlannel, queueLength)).toEqual([])
-  expect.soft(onFlannel).not.toHaveProperty(['pod.routes'])
 })

@@ -59,11 +59,11 @@ export function podAddressesAllowed(): Finding {
   )
 }
 
-/** Cilium raises only the MTU of a pod's default route, and a moved pod has a second one (docs/traffic.md#with-native-routing). */
+/** Cilium raises only the MTU of a pod's default route, and some moved pods have more (docs/traffic.md#with-native-routing). */
 export const movedPodsForward = (): Finding =>
   about('moved-pods-forward', 'moved pods pass on packets of the full size').warns(
-    "without the tunnel, a pod that flannel started and that passes packets on, as ServiceLB's do, loses large ones for its own node and that node's pods",
-    'after the run, recreate such pods. For ServiceLB: kubectl -n kube-system rollout restart daemonset -l svccontroller.k3s.cattle.io/svcname',
+    'without the tunnel, a moved pod with routes of its own, such as a VPN gateway, loses large packets that it passes on to pods or its node',
+    'after the run, recreate such pods. If an earlier release of migrate moved this cluster, first: migrate run --runbook after-update',
   )
 
 /** Whether the nodes' links and routes, and the ConfigMap, are in the mode that the release's values say. */

@@ -31,11 +31,12 @@ async function shapeOf(pod: Pod) {
 /** 0.6.0 changed nothing inside a pod, and no MTU. */
 const asEarlierRelease = (pod: Pod) =>
   pod.node.sh(`ip link set ${pod.lxc} mtu 1450
+    ip -n ${pod.name} route flush ${pod.node.router}
     ip -n ${pod.name} -batch - <<END
 link set eth0 mtu 1450
 link property del dev eth0 altname cilium_cni:eth0
 route change default via ${pod.node.router} dev eth0
-route change ${pod.node.range} dev eth0 proto kernel scope link src ${pod.address}
+route replace ${pod.node.range} dev eth0 proto kernel scope link src ${pod.address}
 route add 10.42.0.0/16 via ${pod.node.router} dev eth0
 END`)
 
@@ -82,9 +83,7 @@ describeOnNodes("a moved pod's interface", () => {
     await cluster.finish()
     const native = await startPod(n0, 'native')
     const [adopted, ciliums] = await Promise.all([shapeOf(here), shapeOf(native)])
-    // It keeps its subnet, where Cilium's own has a route to the router.
-    const onLink = `${n0.range} dev eth0 proto kernel scope link src POD mtu 1450`
-    expect(adopted).toEqual({ ...ciliums, routes: [ciliums.routes[0], onLink] })
+    expect(adopted).toEqual(ciliums)
     expect(await moved(n0)).toEqual({ like: ['shop/here'], unlike: [] })
 
     await asEarlierRelease(here)
@@ -100,6 +99,28 @@ describeOnNodes("a moved pod's interface", () => {
     await cluster.cleanUp()
     expect([await shapeOf(here), await shapeOf(native)]).toEqual([flannels, flannels])
     await held.use()
+  })
+
+  test('loses the route to its subnet that 0.7.0 left, and keeps the routes that its owner has made', async () => {
+    const { cluster, n0, here } = await twoPods()
+    const [early, late] = [await startPod(n0, 'early'), await startPod(n0, 'late')]
+    const toOffice = `172.20.0.0/16 via ${n0.router} dev eth0`
+    await early.sh(`ip route add ${toOffice}`)
+    await cluster.adopt()
+    await cluster.switchTo('cilium')
+    await cluster.finish()
+    const adopted = await shapeOf(here)
+    const subnet = `${n0.range} dev eth0 proto kernel scope link src`
+    await late.sh(`ip route add ${toOffice}`)
+    await here.sh(`ip route add ${subnet} ${here.address} mtu 1450; ip route delete ${n0.router}`)
+    expect((await moved(n0)).unlike).toContain('shop/here')
+
+    await podsMended.apply(cluster.world, n0.name, {}, { remainingMs: () => 60_000 })
+    expect(await shapeOf(here)).toEqual(adopted)
+    expect((await shapeOf(late)).routes).toContain(`${toOffice} mtu 1450`)
+    expect((await shapeOf(early)).routes).toEqual(
+      expect.arrayContaining([`${toOffice} mtu 1450`, `${subnet} POD mtu 1450`]),
+    )
   })
 
   test("is mended in the trial, when the keeper and the CNI plugin take the place of an earlier release's", async () => {

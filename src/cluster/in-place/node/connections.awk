@@ -25,11 +25,31 @@ function little(n, count,   text) {
   for (text = ""; count > 0; count--) { text = text " " n % 256; n = int(n / 256) }
   return text
 }
-# struct ipv4_ct_tuple and struct ct_entry of Cilium 1.19 (bpf/lib/conntrack.h). It lasts 8000 s, as Cilium's own do.
+
+# The two structs are those of Cilium 1.19 (bpf/lib/conntrack.h).
+BEGIN {
+  TCP = 6
+  TUPLE_OUT = 0; TUPLE_IN = 1; TUPLE_SERVICE = 4
+  SEEN_NON_SYN = 16
+  SYN_PSH_ACK = 26
+  # As long as Cilium's own entries last.
+  LIFETIME_S = 8000
+}
+function ipv4_ct_tuple(first, second, kind) {
+  return dotted(first) " " dotted(second) " " big(port(second)) " " big(port(first)) " " TCP " " kind
+}
+function ct_entry(service, backend,   bytes) {
+  bytes = little(0, 8) little(backend, 8)        # reserved0, backend_id
+  bytes = bytes little(0, 8) little(0, 8)        # packets, bytes
+  bytes = bytes little(now + LIFETIME_S, 4)      # lifetime
+  bytes = bytes little(SEEN_NON_SYN, 2)          # the bit field
+  bytes = bytes " " big(service) " " big(0)      # rev_nat_index, nat_port
+  bytes = bytes " " SYN_PSH_ACK " " SYN_PSH_ACK  # tx_flags_seen, rx_flags_seen
+  return bytes little(0, 12)                     # src_sec_id, last_tx_report, last_rx_report
+}
 function tell_cilium(first, second, kind, service, backend) {
-  print "map update pinned /sys/fs/bpf/tc/globals/cilium_ct4_global key " dotted(first) " " dotted(second) " " \
-    big(port(second)) " " big(port(first)) " 6 " kind " value" little(0, 8) little(backend, 8) little(0, 16) \
-    little(now + 8000, 4) " 16 0 " big(service) " 0 0 26 26" little(0, 12) > (out "/for-cilium")
+  print "map update pinned /sys/fs/bpf/tc/globals/cilium_ct4_global key " ipv4_ct_tuple(first, second, kind) \
+    " value" ct_entry(service, backend) > (out "/for-cilium")
 }
 
 function insertion(client, server, peer, backend, mark) {
@@ -93,9 +113,9 @@ $1 == "tracked" {
   leaves = is_pod(client) && !within(backend, cluster)
   if (to == "cilium") {
     is_served = is_pod(client) && (server in services) && (backend in backends) && host(backend) != host(client)
-    if (is_served) tell_cilium(server, client, 4, services[server], backends[backend])
-    if (is_pod(client)) tell_cilium(client, is_served ? backend : server, 0, is_served ? services[server] : 0, 0)
-    if (is_pod(backend)) tell_cilium(peer, backend, 1, 0, 0)
+    if (is_served) tell_cilium(server, client, TUPLE_SERVICE, services[server], backends[backend])
+    if (is_pod(client)) tell_cilium(client, is_served ? backend : server, TUPLE_OUT, is_served ? services[server] : 0, 0)
+    if (is_pod(backend)) tell_cilium(peer, backend, TUPLE_IN, 0, 0)
     # Only after the switch: until then the pod must get its answers from the Service's address.
     if (is_served && leaves)
       replace("at-switch", of_pods(server) " -r " host(backend), insertion(client, backend, peer, backend, mark))

@@ -69,13 +69,15 @@ commit() {
   [ "$(line_of "$live/network")" = cilium ] || { echo 'flannel carries the pods of this node' >&2; return 1; }
   put "$folder/committed" '' && sync -d -- "$folder" || return
   # The node's own connections to pods of other nodes have the address of flannel.1. It stays for them, until the next boot.
-  ! tracker -L -p tcp --state ESTABLISHED -s "${range%/*}" | grep -q . || ip address replace "${range%/*}/32" dev lo
+  ! tracker -L -p tcp --state ESTABLISHED -s "${range%/*}" | grep -q . || ip address replace "${range%/*}/32" dev lo || return
+  # No pod can hold the commit back. The last gate names one that keeps a route of flannel.
+  if read_mtus; then each_pod mend || :; fi
 }
 
 uncommit() {
   [ -e "$folder/committed" ] || return 0
   [ -e /sys/class/net/flannel.1 ] || { echo 'flannel.1 does not exist yet' >&2; return 1; }
-  make_bridge && locked sync_leases && each_pod join_bridge || return
+  make_bridge && locked sync_leases && each_pod join_bridge && each_pod as_in_trial || return
   ip address delete "${range%/*}/32" dev lo 2>/dev/null
   rm "$folder/committed" && sync -d -- "$folder"
 }

@@ -21,7 +21,9 @@ changes_in() {
 
 # unlike_ciliums NETNS LINK: sets `in_pod` to the commands that the pod's end needs, and `at_node` if the node's end needs an MTU.
 unlike_ciliums() {
-  read_mtus && in_pod=$(changes_in "$1" -v to=cilium -v link_mtu="$link_mtu" -v route_mtu="$route_mtu") || return
+  if [ -e "$folder/settings" ] && [ ! -e "$folder/committed" ]; then is_committed=0; else is_committed=1; fi
+  read_mtus || return
+  in_pod=$(changes_in "$1" -v to=cilium -v is_committed=$is_committed -v link_mtu="$link_mtu" -v route_mtu="$route_mtu") || return
   read -r at_node < "/sys/class/net/$2/mtu" || return
   [ "$at_node" != "$link_mtu" ] || at_node=
 }
@@ -43,6 +45,13 @@ as_flannels() {
 
 # Takes a line of list_pods. Only a pod that flannel started has an alias.
 is_moved() { [ -n "$(line_of "/sys/class/net/$(lxc_of "$1")/ifalias")" ]; }
+
+# For each_pod, when a commit is undone. It needs no agent.
+as_in_trial() {
+  is_moved "$1" || return 0
+  changes_in "$2" -v to=trial -v route_mtu="$mtu" -v address="$3" -v router="$router" -v range="$range" |
+    nsenter --net="$2" ip -force -batch -
+} 2>/dev/null
 
 # For each_pod. A pod that ends meanwhile is no failure.
 mend() {
