@@ -2,23 +2,21 @@ import { mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { maskKnownPatterns } from '../access/ssh/secrets.ts'
-import { exitCodes, MigrateError, messageOf } from '../base/errors.ts'
+import { type ErrorCode, type ErrorContext, exitCodes, MigrateError, messageOf } from '../base/errors.ts'
 import { printedJson, visible, visibleLines } from '../base/visible.ts'
 
 /** What is printed of an error, and the exit code. */
-export interface Failure {
+export interface Failure extends ErrorContext {
   exitCode: number
+  code?: ErrorCode
   message: string
-  host?: string
-  step?: string
-  command?: string
-  next?: string
 }
 
 /** Any error as a user may see it. An unexpected one is a bug: its stack trace goes to a file, never to the screen. */
 export function failureOf(error: unknown): Failure {
   if (error instanceof MigrateError) {
-    return { exitCode: error.exitCode, message: bounded(maskKnownPatterns(error.message)), ...error.context }
+    const { exitCode, code, message, context } = error
+    return { exitCode, ...(code && { code }), message: bounded(maskKnownPatterns(message)), ...context }
   }
   const message = messageOf(error)
   return {

@@ -12,7 +12,7 @@ import {
 } from './model.ts'
 import { factsSoFar, lockTargets, type Session, stopRun } from './session.ts'
 import { nextTaskId, notUndone, type TaskState } from './state.ts'
-import { allEnded, endOnTrouble, inOrder, runTask, type TaskTrouble, type Trouble } from './task.ts'
+import { allEnded, endOnTrouble, runTask, type TaskTrouble, type Trouble } from './task.ts'
 import { rollbackCommand, waysOnText } from './ways-on.ts'
 
 /** The change that a target needs now, by its latest facts. */
@@ -80,7 +80,7 @@ async function runParallel<Facts, World>(
   const ends = await allEnded(
     jobs.map(async (job) => ({ target: job.target, trouble: await makeChange(session, step, job) })),
   )
-  await endOnTrouble(session, step.id, planned.title, ends.filter(isTrouble), waysOnText(session.state()))
+  await endOnTrouble(session, step.id, planned.title, ends.filter(isTrouble))
 }
 
 async function runSerial<Facts, World>(
@@ -98,8 +98,7 @@ async function runSerial<Facts, World>(
     await stopIfAsked(session, planned)
     if (job === null) continue
     const trouble = await makeChange(session, step, job)
-    if (trouble !== null)
-      await endOnTrouble(session, step.id, planned.title, [{ target, trouble }], waysOnText(session.state()))
+    if (trouble !== null) await endOnTrouble(session, step.id, planned.title, [{ target, trouble }])
   }
 }
 
@@ -126,10 +125,9 @@ async function readFacts<Facts, World>(
     if (problem !== null) throw new FailedError(problem)
   } catch (error) {
     if (!(error instanceof MigrateError)) throw error
-    const { next, ...context } = error.context
     throw new FailedError(
       `${step.title}: facts could not be read before the change: ${messageOf(error)}`,
-      { ...context, step: step.id, next: inOrder(next, waysOnText(session.state())) },
+      { ...error.context, step: step.id, nextCommand: waysOnText(session.state()) },
       error,
     )
   }
@@ -171,7 +169,8 @@ async function findJob<Facts, World>(
   throw new BlockedError(`${planned.title}: ${target} has changed since the plan was made: ${shorten(moved)}`, {
     host: target,
     step: step.id,
-    next: inOrder('Undo that change', waysOnText(session.state())),
+    next: 'Undo that change',
+    nextCommand: waysOnText(session.state()),
   })
 }
 
@@ -227,7 +226,7 @@ async function verifyFoundDone<Facts, World>(
   )
   if (trouble === null) return await recordFoundDone(session, step, target, seq)
   await recordTrouble(session, { ...about, intent: seq }, trouble)
-  await endOnTrouble(session, step.id, planned.title, [{ target, trouble }], waysOnText(session.state()))
+  await endOnTrouble(session, step.id, planned.title, [{ target, trouble }])
 }
 
 /** Intent, apply, verify, done. Returns what went wrong, after it was written to the journal. */

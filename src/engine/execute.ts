@@ -49,7 +49,7 @@ async function runSteps<Facts, World>(session: Session<Facts, World>, until: str
   const state = session.state()
   if (state.direction === 'rollback') {
     const to = state.rollbackTo === null ? '' : ` --to ${state.rollbackTo}`
-    throw new BlockedError(`run ${context.runId} is being rolled back`, { next: `migrate rollback${to}` })
+    throw new BlockedError(`run ${context.runId} is being rolled back`, { nextCommand: `migrate rollback${to}` })
   }
   if (state.finished !== null) return state.finished === 'done' ? 'finished' : 'rolled-back'
   await requireNodes(session)

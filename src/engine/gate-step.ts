@@ -4,7 +4,6 @@ import { JournalFailure } from './journal.ts'
 import { type ChangeStep, type Finding, type GateStep, isBlocking, type PlannedStep, type Target } from './model.ts'
 import { pauses } from './pause.ts'
 import { type Session, stopRun } from './session.ts'
-import { inOrder } from './task.ts'
 import { waysOnText } from './ways-on.ts'
 
 /**
@@ -153,6 +152,7 @@ function blocked<Facts, World>(
       : ['migrate resume first runs these steps again:', ...reopened.map((title) => `  ${title}`)]
   return new BlockedError([`the check "${planned.title}" failed`, ...linesOf(findings), ...again].join('\n'), {
     step: planned.stepId,
-    next: inOrder('Fix what is listed', waysOnText(state())),
+    next: 'Fix what is listed',
+    nextCommand: waysOnText(state()),
   })
 }

@@ -314,9 +314,11 @@ function heldBy(holder: LockOwner, place: LockPlace, { owner, mayBeAlive }: Lock
   const breakIt = `run the same command with --break-lock ${nonce}`
   if (!mayBeAlive(holder))
     return new BlockedError(`${locked}. That process has ended`, {
+      code: 'locked',
       next: `Go on with that run: migrate status shows how. If it is over for good, ${breakIt}`,
     })
   return new BlockedError(`${locked}${runId === owner.runId ? ', which may still be running' : ''}`, {
+    code: 'locked',
     next: `Ask ${user}. If run ${runId} is over, ${breakIt}`,
   })
 }

@@ -7,7 +7,6 @@ import type { Target } from './model.ts'
 import type { Session } from './session.ts'
 import { notUndone } from './state.ts'
 import { allEnded, endOnTrouble, note, runTask } from './task.ts'
-import { waysOnText } from './ways-on.ts'
 
 const timeoutMs = 60_000
 
@@ -46,7 +45,7 @@ export async function renew<Facts, World>(
     if (trouble === null) continue
     const what = `renewing ${renewal.of}`
     if (ifFailed === 'end' || trouble.kind === 'abandoned')
-      await endOnTrouble(session, stepId, what, [{ target, trouble }], waysOnText(session.state()))
+      await endOnTrouble(session, stepId, what, [{ target, trouble }])
     else {
       const key = `not renewed ${stepId} ${target} ${session.context.clock.nowMs()}`
       await note(session, { stepId, target }, key, `${target}: ${what} failed: ${messageOf(trouble.error)}`)

@@ -178,7 +178,7 @@ function refuseImpossible<Facts, World>(
     if (!('impossible' in undo)) continue
     throw new BlockedError(`${title} (${targetsOf(intents).join(', ')}) can't be rolled back: ${undo.impossible}`, {
       step: stepId,
-      next: waysOnText(state),
+      nextCommand: waysOnText(state),
     })
   }
 }

@@ -95,11 +95,10 @@ async function releaseAtTheEnd(locks: HeldLocks, state: RunState): Promise<void>
     await locks.release().catch(() => locks.release())
   } catch (cause) {
     const ended = state.finished === 'done' ? 'the run has finished' : 'the rollback is done'
-    const next =
-      state.finished === null
-        ? waysOnText(state)
-        : `The next run from this folder takes the lock over. From elsewhere, add --break-lock ${locks.nonce}`
-    throw new FailedError(`${ended}, but a lock could not be released: ${messageOf(cause)}`, { next }, cause)
+    const message = `${ended}, but a lock could not be released: ${messageOf(cause)}`
+    if (state.finished === null) throw new FailedError(message, { nextCommand: waysOnText(state) }, cause)
+    const next = `The next run from this folder takes the lock over. From elsewhere, add --break-lock ${locks.nonce}`
+    throw new FailedError(message, { code: 'lock-left', next }, cause)
   }
 }
 

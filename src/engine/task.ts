@@ -2,6 +2,7 @@ import { FailedError, MigrateError, messageOf } from '../base/errors.ts'
 import { JournalFailure } from './journal.ts'
 import type { Target, TaskContext } from './model.ts'
 import { type Session, stopRun } from './session.ts'
+import { waysOnText } from './ways-on.ts'
 
 /** One change on one target: made, or undone. */
 export interface Task {
@@ -106,7 +107,6 @@ export interface TaskTrouble {
 /**
  * Ends the run when tasks did not succeed. Does nothing when all did.
  * @param what the work, such as the step's title
- * @param next what the operator can do now
  * @throws StoppedError after the second Ctrl-C, else FailedError
  */
 export async function endOnTrouble<Facts, World>(
@@ -114,30 +114,22 @@ export async function endOnTrouble<Facts, World>(
   stepId: string,
   what: string,
   tasks: readonly TaskTrouble[],
-  next: string,
+  nextCommand = waysOnText(session.state()),
 ): Promise<void> {
   const abandoned = tasks.filter(({ trouble }) => trouble.kind === 'abandoned').map(({ target }) => target)
   if (abandoned.length > 0) {
-    await stopRun(session, `stopped at once; in doubt: ${what} on ${abandoned.join(', ')}`, stepId, next)
+    await stopRun(session, `stopped at once; in doubt: ${what} on ${abandoned.join(', ')}`, stepId, nextCommand)
   }
   const failed = tasks.flatMap(({ target, trouble }) => (trouble.kind === 'abandoned' ? [] : [{ target, ...trouble }]))
   const [first] = failed
   if (first === undefined) return
-  const { command, next: hint } = first.error instanceof MigrateError ? first.error.context : {}
+  const context = first.error instanceof MigrateError ? first.error.context : {}
   const lines = failed.map(({ target, kind, error }) => {
     const how = kind === 'in-doubt' ? 'did not finish' : 'failed'
     return `${what} ${how} on ${target}: ${messageOf(error)}`
   })
-  throw new FailedError(
-    lines.join('\n'),
-    { ...(command === undefined ? {} : { command }), host: first.target, step: stepId, next: inOrder(hint, next) },
-    first.error,
-  )
+  throw new FailedError(lines.join('\n'), { ...context, host: first.target, step: stepId, nextCommand }, first.error)
 }
-
-/** Two things to do, one after the other. */
-export const inOrder = (first: string | undefined, then: string): string =>
-  first === undefined ? then : `${first.replace(/\.$/, '')}; then: ${then}`
 
 /** Waits until all have ended, then throws the first error if there is one. */
 export async function allEnded<Result>(promises: readonly Promise<Result>[]): Promise<Result[]> {

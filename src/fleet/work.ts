@@ -185,10 +185,9 @@ function cutsNodeOff(run: Run | undefined, failedStep: string | undefined): bool
 
 async function afterError(error: unknown, ticket: Ticket, { cluster }: Site, tries: Tries): Promise<Outcome> {
   const { action, member } = ticket
-  const { exitCode = exitCodes.failed, context = {} } = error instanceof MigrateError ? error : {}
+  const { exitCode = exitCodes.failed, code, fix, context = {} } = error instanceof MigrateError ? error : {}
   // The fleet has its own commands to go on with a run.
-  const advice = context.next?.replace(/(^|; then: )migrate (resume|rollback|status).*/, '')
-  const text = [Object(error).message, advice].filter(Boolean).join('\nTo do: ')
+  const text = [Object(error).message, fix].filter(Boolean).join('\nTo do: ')
   // A line that is down says nothing against the plan that the cluster has, or its approval.
   if (action === 'plan')
     return isConnectionError(error) ? held('unreachable', text) : { plan: null, run: null, ...held('blocked', text) }
@@ -196,7 +195,7 @@ async function afterError(error: unknown, ticket: Ticket, { cluster }: Site, tri
   const hasChanges = run?.hasChanges === true
   if (exitCode === exitCodes.input) return held(hasChanges ? 'failed' : 'blocked', text)
   const silent = await cluster.unreachable()
-  const isLocked = context.next?.includes('--break-lock') === true
+  const isLocked = code === 'locked' || code === 'lock-left'
   const isCutOff = silent.length > 0 || (isConnectionError(error) && !cutsNodeOff(run, context.step))
   const mayWait = hasChanges ? isCutOff || isLocked : (isCutOff || isLocked) && tries.made < triesWithoutChanges
   const mayRecover = exitCode === exitCodes.worse && tries.made < triesWithoutChanges

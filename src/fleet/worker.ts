@@ -36,7 +36,6 @@ export interface WorkerOptions {
 }
 
 const beatMs = 1000
-const never = (): Promise<never> => new Promise(() => {})
 
 /** What a worker knows. A job asks only this, so it goes on while the database is gone. */
 class Running implements Host {
@@ -74,10 +73,9 @@ class Running implements Host {
     this.#problem = problemOf(error)
   }
 
-  /** A job that comes too late stays pending, for the next start or the heir. */
   async during(job: () => Promise<void>): Promise<void> {
-    if (this.isEnding) return await never()
     this.jobs++
+    if (this.isEnding) return await this.#leavePending()
     await job().finally(() => this.jobs--)
   }
 
@@ -100,23 +98,27 @@ class Running implements Host {
     try {
       const outcome = this.replaced === null ? await this.#try(ticket, tries) : {}
       // Its heir reads the journal, and says how the cluster stands.
-      if (this.replaced !== null || this.options.abort.aborted) return await this.#leave()
+      if (this.replaced !== null || this.options.abort.aborted) return await this.#leavePending()
       const why = outcome.state === 'held' ? ` (${outcome.cause}): ${outcome.reason?.split('\n')[0]}` : ''
       this.options.say(`${name}: ${ticket.action}: ${outcome.state ?? 'as before'}${why}`)
       return outcome
     } catch (error) {
       if (!(error instanceof NotYet)) return held(ticket.action === 'plan' ? 'blocked' : 'failed', problemOf(error))
       this.options.say(`${name}: try ${tries.made} of ${tries.most} failed: ${error.message.split('\n')[0]}`)
-      if (this.isEnding) return await this.#leave()
+      if (this.isEnding) return await this.#leavePending()
       throw error
     } finally {
       this.steps.delete(name)
     }
   }
 
-  #leave(): Promise<never> {
+  /**
+   * Leaves a job to the next start or the heir. It must not settle before the process exits: DBOS would record a result or an
+   * error as final. Its own error for a lost job frees the job's slot, and this worker would then take its whole queue.
+   */
+  #leavePending(): Promise<never> {
     this.jobs--
-    return never()
+    return new Promise(() => {})
   }
 
   async #try(ticket: Ticket, tries: { made: number; most: number }): Promise<Outcome> {

@@ -72,7 +72,7 @@ function unlessUnreadable(read: () => Wanted | undefined): Wanted | undefined {
     return read()
   } catch (error) {
     const isOfFile = error instanceof MigrateError || error instanceof SyntaxError || error instanceof z.ZodError
-    if (isOfFile || 'code' in Object(error)) return undefined
+    if (isOfFile || Object(error).code !== undefined) return undefined
     throw error
   }
 }

@@ -36,3 +36,8 @@ test('an unexpected error is called a bug. Its stack trace is in a private file,
   expect(stack).toMatch(/^\s+at .*failure\.test\.ts/m)
   expect(stack).not.toContain(token)
 })
+
+test('an error has the code of its cause, also in JSON', () => {
+  const error = new FailedError('a step failed', {}, new FailedError('no answer', { code: 'unreachable' }))
+  expect(JSON.parse(failureJson(failureOf(error))).code).toBe('unreachable')
+})

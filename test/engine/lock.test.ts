@@ -34,6 +34,7 @@ test('all places are locked or none, in order', async () => {
   const refused = takeLocks({ places, owner: owner(), ...alive })
   await expect(refused).rejects.toMatchObject({
     exitCode: 3,
+    code: 'locked',
     message: 'b: locked by bob@laptop (process 1) since 2026-01-01T00:00:00Z for run r2',
     context: { next: expect.stringContaining('run the same command with --break-lock theirs') },
   })
@@ -72,6 +73,7 @@ test('the lock of a process that has ended: the error says how to go on', async 
   const place = new MemoryLock('local')
   place.holder = owner({ nonce: 'theirs', runId: 'r2' })
   await expect(takeLocks({ places: [place], owner: owner(), ...gone })).rejects.toMatchObject({
+    code: 'locked',
     message: expect.stringContaining('for run r2. That process has ended'),
     context: { next: expect.stringMatching(/^Go on with that run: migrate status.*--break-lock theirs$/) },
   })

@@ -205,6 +205,7 @@ test('P11: if a lock stays, the error says that the run has finished, and the ne
   const machine = withLostRelease(2)
   await expect(machine.run()).rejects.toMatchObject({
     exitCode: 1,
+    code: 'lock-left',
     message: 'the run has finished, but a lock could not be released: a does not answer',
     context: { next: expect.stringContaining('--break-lock n1') },
   })

@@ -1,7 +1,7 @@
 /** A job against a cluster that only tells what it was asked. The drills have the real library. */
 import { expect, test } from 'vitest'
 import { UnreachableError } from '../../src/access/ssh/errors.ts'
-import { FailedError } from '../../src/base/errors.ts'
+import { BlockedError, FailedError } from '../../src/base/errors.ts'
 import { NotYet, work } from '../../src/fleet/work.ts'
 
 const steps = ['images', 'stop-servers', 'flags', 'start-servers']
@@ -108,4 +108,14 @@ test('a step is given up when the guard of one node has fired twice in it', asyn
 test('an heir that lacks the run says that the cluster may be half moved', async () => {
   expect((await job({ runs: [] })).reason).toMatch(/^this worker lacks/)
   expect((await job({ runs: [], worker: 'gone' })).reason).toMatch(/^it may be half moved: gone was moving it/)
+})
+
+test('a lock is known by its code, whatever the texts say', async () => {
+  for (const code of ['locked', 'lock-left']) {
+    const error = new BlockedError('no', { code })
+    await expect(job({ error })).rejects.toThrow(NotYet)
+    expect(await job({ error, made: 5 })).toMatchObject({ cause: 'locked' })
+  }
+  const error = new FailedError('no', { next: 'Try --break-lock', nextCommand: 'migrate resume' })
+  expect(await job({ error })).toMatchObject({ cause: 'failed', reason: 'no\nTo do: Try --break-lock' })
 })

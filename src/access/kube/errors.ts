@@ -1,4 +1,4 @@
-import { type ErrorContext, FailedError } from '../../base/errors.ts'
+import { type ErrorCode, type ErrorContext, FailedError } from '../../base/errors.ts'
 
 /** The API answered with an error. */
 export class KubeError extends FailedError {
@@ -10,10 +10,14 @@ export class KubeError extends FailedError {
 }
 
 /** No server's API answered. A request that changes something may have been carried out. */
-export class KubeUnreachableError extends FailedError {}
+export class KubeUnreachableError extends FailedError {
+  override readonly code: ErrorCode | undefined = 'unreachable'
+}
 
 /** The connection was lost before the answer came, such as when the server's K3s restarts. */
 export class ConnectionLostError extends KubeUnreachableError {}
 
-/** An answer was given up because it was too large. */
-export class LargeAnswerError extends KubeUnreachableError {}
+/** An answer was given up because it was too large. That does not pass by itself. */
+export class LargeAnswerError extends KubeUnreachableError {
+  override readonly code = undefined
+}

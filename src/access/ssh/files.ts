@@ -164,7 +164,7 @@ async function orRefusal<T>(node: Node, path: string, act: () => Promise<T>): Pr
   try {
     return await act()
   } catch (error) {
-    const refusal = error instanceof CommandFailedError && error.code !== null ? refusals[error.code] : undefined
+    const refusal = error instanceof CommandFailedError && error.status !== null ? refusals[error.status] : undefined
     if (refusal === undefined || error instanceof UnknownOutcomeError) throw error
     throw new FailedError(`${node.name}: ${path} ${refusal}`, {
       host: node.name,

@@ -41,7 +41,7 @@ export const etcdSnapshot: Operation<Facts, World, { name: string }, SnapshotCha
     task.say(`copying ${snapshot.name} (${Math.ceil(snapshot.sizeBytes / 1024 ** 2)} MiB)`)
     const copy = await world.backups.fetch(target, `snapshot/${snapshot.name}`, node, snapshot.path)
     if (copy.sizeBytes !== snapshot.sizeBytes)
-      throw new FailedError(`${snapshot.name} changed while it was copied`, { host: target, next: 'migrate resume' })
+      throw new FailedError(`${snapshot.name} changed while it was copied`, { host: target })
     await copyToken(world, target)
   },
   async verify(world, target, change) {

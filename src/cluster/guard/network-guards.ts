@@ -84,7 +84,7 @@ async function change(node: Node, name: string, text: string, args: readonly str
   try {
     return await mustRun(node, { ...script(name, text, args), mode: 'write', timeoutMs: limitMs })
   } catch (error) {
-    if (!(error instanceof CommandFailedError) || error.code !== 95) throw error
-    throw new GuardFiredError(`${node.name}: its guard has fired`, { host: node.name, next: 'migrate resume' })
+    if (!(error instanceof CommandFailedError) || error.status !== 95) throw error
+    throw new GuardFiredError(`${node.name}: its guard has fired`, { host: node.name })
   }
 }

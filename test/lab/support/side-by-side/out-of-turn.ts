@@ -28,7 +28,7 @@ async function endOf(work: () => Promise<unknown>): Promise<string> {
     const value = await work()
     return typeof value === 'string' ? value : 'done'
   } catch (error) {
-    if (error instanceof CommandFailedError) return `${error.name} ${error.code}`
+    if (error instanceof CommandFailedError) return `${error.name} ${error.status}`
     if (error instanceof MigrateError) return error.name
     throw error
   }
