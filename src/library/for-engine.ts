@@ -66,20 +66,44 @@ function insert(lists: Listed[][], insertion: Insertion, context: RunbookContext
   const { side, stepId, place } = insertion
   const isAnchor = ({ step }: Listed): boolean => step.id === stepId
   const list = lists.find((one) => one.some(isAnchor))
-  if (list === undefined) {
-    const ids = lists.flat().map(({ step }) => step.id)
-    throw mistake(
-      place,
-      `${runbook} has no step "${stepId}" to insert ${side}`,
-      `Name one of its steps: ${ids.join(', ')}`,
-    )
+  const anchor = list?.find(isAnchor)
+  const ids = lists.flat().map(({ step }) => step.id)
+  if (list === undefined || anchor === undefined) {
+    const verb = side === 'instead' ? 'remove or replace' : `insert ${side}`
+    throw mistake(place, `${runbook} has no step "${stepId}" to ${verb}`, `Name one of its steps: ${ids.join(', ')}`)
   }
   const added = listed(insertion.steps, context, place)
-  if (side === 'before') list.splice(list.findIndex(isAnchor), 0, ...added)
-  else {
+  if (side === 'before') list.splice(list.indexOf(anchor), 0, ...added)
+  else if (side === 'instead') {
+    refuseNeeded(anchor.step, ids, place)
+    list.splice(list.indexOf(anchor), 1, ...added.map((one) => ({ ...anchor, ...one })))
+  } else {
     const last = list.findLastIndex((one) => isAnchor(one) || one.follows === stepId)
     list.splice(last + 1, 0, ...added.map((one) => ({ ...one, follows: stepId })))
   }
+}
+
+/** Steps that end what others begin. Without them, CronJobs would stay suspended, or probes go on. */
+const ends: Readonly<Record<string, readonly string[]>> = {
+  unquiet: ['quiet'],
+  'switch-measured': ['measure'],
+  measured: ['measure', 'measure-commit'],
+}
+
+const promises: Readonly<Record<EngineStep['kind'], string>> = {
+  gate: 'a run calls nothing fine that it has not checked',
+  record: 'a run that finishes has compared the cluster with how it was',
+  change: 'the steps after it and the rollback rely on it',
+}
+
+/** Our steps are proved together. So a step is needed unless it says why an operator may skip it. */
+function refuseNeeded(step: EngineStep, ids: readonly string[], place: string | undefined): void {
+  const refusal = (why: string, next: string) => mistake(place, `${step.id} can't be removed or replaced: ${why}`, next)
+  if (isAsking(step)) return
+  if (step.kind !== 'change' || step.skippable === undefined)
+    throw refusal(`${promises[step.kind]}. ${step.why}`, 'Keep it, and add your step with insertBefore or insertAfter')
+  const begun = ends[step.id]?.find((id) => ids.includes(id))
+  if (begun !== undefined) throw refusal(`it ends what ${begun} begins`, `Remove or replace ${begun} first`)
 }
 
 function refuseRepeated(steps: readonly Listed[], { name, place: defined }: RunbookParts): void {

@@ -57,12 +57,16 @@ export interface Runbook<Options = unknown> {
   insertBefore(stepId: string, ...steps: Step<Options>[]): Runbook<Options>
   /** Adds steps after the step with this id and after those added there earlier, in its phase. */
   insertAfter(stepId: string, ...steps: Step<Options>[]): Runbook<Options>
+  /** Puts steps in the place of the one with this id. Planning refuses it for a built-in step that can't be skipped. */
+  replace(stepId: string, ...steps: Step<Options>[]): Runbook<Options>
+  /** Leaves out the steps with these ids, one after the other. Refused as `replace` is. */
+  remove(...stepIds: string[]): Runbook<Options>
   /** Adds options, for the steps that you insert. */
   withOptions<More>(options: z.ZodObject & z.ZodType<More>): Runbook<Options & More>
 }
 
 export interface Insertion {
-  side: 'before' | 'after'
+  side: 'before' | 'after' | 'instead'
   stepId: string
   steps: Step
   place: string | undefined
@@ -110,6 +114,8 @@ function runbookFrom<Options>(parts: RunbookParts): Runbook<Options> {
     description: parts.description,
     insertBefore: insert('before'),
     insertAfter: insert('after'),
+    replace: insert('instead'),
+    remove: (...stepIds) => stepIds.reduce((rest, stepId) => rest.replace(stepId), runbook),
     withOptions(more) {
       const isNew = ({ shape }: z.ZodObject): boolean =>
         Object.keys(shape).every((key) => !(key in parts.options.shape))

@@ -2,6 +2,8 @@ import { z } from 'zod'
 import { createRedactor } from '../access/ssh/secrets.ts'
 import { FailedError, InputError, MigrateError, messageOf } from '../base/errors.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
+import { guarded } from '../cluster/guard/guarded.ts'
+import { rulesetNames } from '../cluster/netfilter/facts.ts'
 import type { World } from '../cluster/steps/world.ts'
 import type { Json } from '../engine/json.ts'
 import { bind, type ChangeStep, type Operation, type Target, type TaskContext } from '../engine/model.ts'
@@ -43,7 +45,13 @@ export interface StepDefinition<State> {
   order?: 'serial' | 'parallel'
   /** For each target. Default: five minutes. */
   timeoutMs?: number
+  /** A node that the step cuts off restores its own interfaces, addresses and routes, and these tables: `ip-nft filter`. */
+  guard?: boolean | { tables: readonly string[] }
+  /** What the step and its undo interrupt, and for how long on all targets together. */
+  outage?: { what: string; expectedMs: number }
 }
+
+const tableSchema = z.templateLiteral([z.enum(rulesetNames), ' ', z.enum(['filter', 'nat', 'mangle', 'raw'])])
 
 const definitionSchema = z.strictObject({
   id,
@@ -59,6 +67,12 @@ const definitionSchema = z.strictObject({
   risk: text.optional(),
   order: z.enum(['serial', 'parallel']).optional(),
   timeoutMs: timeoutSchema.optional(),
+  guard: z
+    .union([z.boolean(), z.strictObject({ tables: z.array(tableSchema).min(1) })], {
+      error: "expected true, or tables of iptables: { tables: ['ip-nft filter', 'ip6-legacy nat'] }",
+    })
+    .optional(),
+  outage: z.strictObject({ what: text, expectedMs: z.int().positive() }).optional(),
 })
 
 /** All that an undo needs. */
@@ -86,13 +100,19 @@ export function step<State>(definition: StepDefinition<State>): Step {
     risk: own.risk ?? 'The runbook does not say.',
     order: own.order ?? 'serial',
     timeoutMs: own.timeoutMs ?? 300_000,
+    ...(own.outage && { outage: own.outage }),
     unpredictable: true,
     targets,
     operation: bind(operationOf(own), () => undefined),
     place,
     question: { isPlanned: true, targets, ask: (access, target) => readState(own, access, target) },
   }
-  return made
+  if (!own.guard) return made
+  const tables = own.guard === true ? [] : own.guard.tables
+  return guarded(made, {
+    scope: () => ({ agent: false, tables }),
+    does: `restores ${tables.map((table) => `the table ${table}, `).join('')}its own interfaces, addresses and routes`,
+  })
 }
 
 type Own = StepDefinition<unknown> & { place: string | undefined }

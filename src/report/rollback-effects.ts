@@ -38,14 +38,18 @@ export function rollbackEffects(plan: Plan, state: RunState, steps: readonly Rol
   if (undone.some(({ undo }) => undo !== undefined && 'impossible' in undo))
     return { outages: [], lasting: [], open: null }
   const now = { plan, state, undone }
-  const switchBack = doing(undone, 'handover.switched').flatMap(({ outage }) => outage ?? [])
-  const all = [...apiOutages(now), ...switchBack, ...podOutages(now), ...agentOutages(now), ...stageOutages(now)]
+  const asInRun = undone.filter(interruptsAgain).flatMap(({ outage }) => outage ?? [])
+  const all = [...apiOutages(now), ...asInRun, ...podOutages(now), ...agentOutages(now), ...stageOutages(now)]
   const outages = [...Map.groupBy(all, ({ what }) => what)].map(([what, alike]) => ({
     what,
     expectedMs: alike.reduce((sum, { expectedMs }) => sum + expectedMs, 0),
   }))
   return { outages, lasting: lasting(now), open: openSpan(now) }
 }
+
+/** The undo of the switch, or of a person's step, interrupts what the step did. */
+const interruptsAgain = ({ operation = '', undo }: PlannedStep): boolean =>
+  operation === 'handover.switched' || (operation.startsWith('own.') && undo !== undefined && 'how' in undo)
 
 const doing = <Step extends PlannedStep>(steps: readonly Step[], ...operations: string[]): Step[] =>
   steps.filter(({ operation = '' }) => operations.includes(operation))

@@ -14,6 +14,7 @@ import { familyOf, withAnswers } from '../../src/library/answers.ts'
 import { askingSteps, forEngine } from '../../src/library/for-engine.ts'
 import { storeOf } from '../../src/run/jobs.ts'
 import { lockOptions } from '../../src/run/locks.ts'
+import { FakeGuards } from '../support/fake-guards.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 export async function localRun(steps, kube = {}) {
@@ -48,7 +49,8 @@ export async function localRun(steps, kube = {}) {
       await setTimeout(ms <= 1000 ? 10 : ms, undefined, { signal })
     },
   }
-  const world = { inventory, nodes, kube, clock }
+  const guards = new FakeGuards()
+  const world = { inventory, nodes, kube, clock, guards }
   const defined = defineRunbook({ name: 'ours', description: 'Ours', phases: () => [phase('all', 'All', steps)] })
   const runbook = forEngine(defined, inventory)
   const asking = askingSteps(runbook, {}, someFacts())
@@ -78,5 +80,13 @@ export async function localRun(steps, kube = {}) {
   }
   const path = (name) => join(folder, name)
   const text = (name) => readFileSync(path(name), 'utf8')
-  return { plan, context, sent, path, text, journal: () => readFileSync(join(files.dir, 'journal.jsonl'), 'utf8') }
+  return {
+    plan,
+    guards,
+    context,
+    sent,
+    path,
+    text,
+    journal: () => readFileSync(join(files.dir, 'journal.jsonl'), 'utf8'),
+  }
 }

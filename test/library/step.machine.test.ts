@@ -1,8 +1,10 @@
 import { existsSync, writeFileSync } from 'node:fs'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { execute, resume } from '../../src/engine/execute.ts'
 import { rollback } from '../../src/engine/rollback.ts'
 import { check, secret, step } from '../../src/index.ts'
+import { summarise } from '../../src/report/plan-summary.ts'
+import { rollbackEffects } from '../../src/report/rollback-effects.ts'
 import { localRun } from './local-run.ts'
 
 /** Writes a file named `value`. Without it, the state is "none". */
@@ -53,6 +55,35 @@ describe('a step', () => {
   ])('whose %s changes nothing does not count as done', async (key, said) => {
     const { context } = await localRun([write('new', { [key]: () => {}, timeoutMs: 4000 })])
     await expect(execute(await context()).then(async () => rollback(await context(), null))).rejects.toThrow(said)
+  })
+
+  test('with a guard has it armed around apply and undo, and its undo is still checked', async () => {
+    const tables = ['ip-nft filter']
+    const apply = ({ $ }) => $`printf %s ${guards.armed.has('s1')} > value`
+    const { plan, context, guards } = await localRun([
+      write('true', { guard: { tables }, apply, undo: () => {}, timeoutMs: 4000 }),
+    ])
+    const arm = vi.spyOn(guards, 'arm')
+    expect(plan.steps[0].guard).toMatchObject({ targets: ['s1'], does: expect.stringContaining(tables[0]) })
+    await execute(await context())
+    await expect(rollback(await context(), null)).rejects.toThrow('waiting for the undo to show')
+    expect(guards.acts()).toEqual(['arm s1', 'disarm s1', 'arm s1', 'disarm s1'])
+    expect(arm.mock.calls[0][2]).toEqual({ agent: false, tables })
+    expect(() => write('new', { guard: { tables: ['filter'] } })).toThrow('step: guard: expected true, or tables')
+  })
+
+  test('that fails leaves its guard to fire', async () => {
+    const { context, guards } = await localRun([write('new', { guard: true, apply: ({ $ }) => $`false` })])
+    await expect(execute(await context())).rejects.toThrow('exit code 1')
+    expect(guards.acts()).toEqual(['arm s1'])
+  })
+
+  test('has its outage announced by the plan and before the rollback', async () => {
+    const outage = { what: 'the shop', expectedMs: 30_000 }
+    const { plan } = await localRun([write('new', { outage })])
+    expect(summarise(plan).outages).toEqual([outage])
+    const undone = [{ stepId: 'write', intents: [{ target: 's1' }] }]
+    expect(rollbackEffects(plan, { steps: new Map() }, undone).outages).toEqual([outage])
   })
 
   test('that only an earlier step makes necessary is announced, and runs', async () => {

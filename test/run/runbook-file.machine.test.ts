@@ -105,6 +105,7 @@ test.each([
   ['secret(process.env.NOT_SET_ANYWHERE)', 'ours.ts:4: the secret is missing'],
   ["export default base.insertBefore('flag', up('a'))", /ours\.ts:4: .* no step "flag" .*\n.*Name one of its steps/],
   ["export default base.insertBefore('pods', up('flags'))", /ours\.ts:3: .* two steps with the id "flags"/],
+  ["export default base.remove('backup')", "ours.ts:4: backup can't be removed or replaced"],
   ["export default base.insertBefore('pods', undefined)", 'ours.ts:4: expected a step, but found undefined'],
   ["export default base.insertBefore('pods', ({ facts }) => facts.no.where)", 'ours.ts:4: Cannot read properties'],
 ])('a wrong runbook gets one error with its line: %s', async (rest, message) => {

@@ -81,7 +81,7 @@ function guardedUndo(
     }
   }
   return {
-    how: undo.how,
+    ...undo,
     async run(world, target, change, task) {
       const nodes = nodesOf(world, target)
       const agent = agentInUndo(change)
