@@ -6,12 +6,11 @@
  */
 import { defineRunbook, phase } from '../src/library/authoring.ts'
 import { builtin, isDone, onRollback } from '../src/library/steps.ts'
-import { evidenceBefore, moveChecks, safety, verification } from './shared.ts'
+import { evidenceBefore, moveChecks, moved, safety, verification } from './shared.ts'
+
+export const inPlaceChecks = [moveChecks({ besideFlannel: true }), builtin['handover-fits']()]
 
 export const inPlace = [
-  phase('checks', 'Checks', [moveChecks({ besideFlannel: true }), builtin['handover-fits']()]),
-  evidenceBefore,
-  safety,
   phase('prepare', 'Prepare', [
     builtin['policies-corrected'](),
     builtin.images(),
@@ -53,17 +52,18 @@ export const inPlace = [
     builtin['decision-gone'](),
     builtin['admission-ends'](),
   ]),
-  phase('validate', 'Validate', [
-    builtin['pods-carried'](),
-    builtin['leftovers-gone'](),
-    verification({ ifOpened: 'blocks' }),
-  ]),
 ]
 
 export const flannelToCiliumInPlace = defineRunbook({
   name: 'k3s-flannel-to-cilium-in-place',
   description: 'Move running pods from flannel and kube-router to Cilium, with their addresses and connections',
-  phases: () => inPlace,
+  phases: () => [
+    phase('checks', 'Checks', inPlaceChecks),
+    evidenceBefore,
+    safety,
+    ...inPlace,
+    phase('validate', 'Validate', [moved, verification({ ifOpened: 'blocks' })]),
+  ],
   finished: (context) =>
     isDone(context, [
       builtin['commit-flags'](),

@@ -17,9 +17,6 @@ const policiesOn = phase('policies', 'Policies on', [
 ])
 
 export const staged = [
-  phase('checks', 'Checks', moveChecks({ besideFlannel: true })),
-  evidenceBefore,
-  safety,
   quietBeforeMove,
   phase('stage', 'Stage Cilium beside flannel', [
     builtin.images(), // pull Cilium's images
@@ -53,13 +50,9 @@ export const staged = [
   phase('pods', 'Move the pods', [onRollback['mixed-way-back'](), builtin['kube-router-rules'](), builtin.pods()]),
   phase('clean', 'Clean', [builtin['flannel-rules'](), builtin['flannel-files']()]),
   policiesOn,
-  validateMove,
 ]
 
 const flannelFirst = [
-  phase('checks', 'Checks', moveChecks({ besideFlannel: false })),
-  evidenceBefore,
-  safety,
   quietBeforeMove,
   phase('stage', 'Images', [builtin.images()]),
   phase('stop', 'Stop K3s', [
@@ -89,7 +82,6 @@ const flannelFirst = [
     builtin['hostport-rules'](),
   ]),
   policiesOn,
-  validateMove,
 ]
 
 export const flannelToCilium = defineRunbook({
@@ -104,6 +96,12 @@ export const flannelToCilium = defineRunbook({
         'staged: Cilium first starts beside flannel. flannel-first: for clusters without a free tunnel port or pod range',
       ),
   }),
-  phases: ({ options }) => (options.order === 'staged' ? staged : flannelFirst),
+  phases: ({ options: { order } }) => [
+    phase('checks', 'Checks', moveChecks({ besideFlannel: order === 'staged' })),
+    evidenceBefore,
+    safety,
+    ...(order === 'staged' ? staged : flannelFirst),
+    validateMove,
+  ],
   finished: (context) => isMoved(context),
 })

@@ -1,10 +1,10 @@
 /**
- * Cilium serves Services instead of kube-proxy, on a cluster that has moved to Cilium. Both serve them for a while: Cilium takes
+ * The stage `services` of your-cilium alone, without a values file. Cilium and kube-proxy both serve for a while: Cilium takes
  * over wave by wave, and only then does K3s restart without kube-proxy, node by node. kube-proxy's rules go last.
  */
 import { defineRunbook, phase } from '../src/library/authoring.ts'
-import { builtin, isKubeProxyReplaced, onRollback, waves } from '../src/library/steps.ts'
-import { evidenceBefore, kubeProxyGone, quiet, restartWithoutKubeProxy, safety } from './shared.ts'
+import { builtin, isKubeProxyReplaced, onRollback, singleStage, waves } from '../src/library/steps.ts'
+import { evidenceBefore, kubeProxyOff, quiet, safety } from './shared.ts'
 
 const goal = 'services'
 const values = 'services'
@@ -28,7 +28,9 @@ export const kubeProxyReplacement = defineRunbook({
     phase('values', 'Prepare Cilium', [
       onRollback['sysctls-way-back']({ values }),
       onRollback['agents-way-back']({ values }),
+      onRollback['stage-devices-freed']({ stage: singleStage(context, values) }),
       builtin['services-values'](),
+      builtin['stage-operator']({ stage: singleStage(context, values) }),
     ]),
     ...waves(context).map((wave) =>
       phase(`services-${wave.number}`, `Services on ${wave.nodes.join(', ')}`, [
@@ -36,11 +38,7 @@ export const kubeProxyReplacement = defineRunbook({
         builtin.served({ wave }),
       ]),
     ),
-    phase('kube-proxy-off', 'kube-proxy off', [
-      restartWithoutKubeProxy({ again: false }),
-      kubeProxyGone,
-      builtin.strategy({ values }),
-    ]),
+    phase('kube-proxy-off', 'kube-proxy off', [kubeProxyOff({ again: false }), builtin.strategy({ values })]),
     phase('validate', 'Validate', [
       builtin.unquiet(),
       builtin.measured(),

@@ -1,8 +1,8 @@
 /**
- * Changes Cilium's routing from tunnel to native or back, whoever installed Cilium. All agents change at once. A rolling change
- * would cut pods on different nodes off from each other (cilium#9680, #36968), and one that stops half-way is the emergency that
- * cilium-revert-to-vxlan is for. kube-proxy, or its replacement, stays: native routing works with both, and a change would break
- * connections to Services (docs/facts/cilium.md#dangerous-values).
+ * One stage that changes Cilium's routing from tunnel to native or back, whoever installed Cilium. All agents restart at once:
+ * nodes in different modes exchange no pod packets (cilium#9680, #36968). With eBPF host routing, your-cilium avoids this gap.
+ * kube-proxy, or its replacement, stays: native routing works with both, and a change would break connections to Services
+ * (docs/facts/cilium.md#dangerous-values).
  */
 import { defineRunbook, phase, z } from '../src/library/authoring.ts'
 import { builtin, isRouted } from '../src/library/steps.ts'

@@ -11,8 +11,9 @@ export const datastoreBackup = [
 ]
 
 export const evidenceBefore = phase('evidence', 'Evidence before', [builtin['evidence-before']()])
-/** Backups, and probes that measure every outage from here on. */
-export const safety = phase('safety', 'Safety', [builtin.backup(), datastoreBackup, builtin.measure()])
+/** The probes measure every outage from here on. */
+export const backupsAndProbes = [builtin.backup(), datastoreBackup, builtin.measure()]
+export const safety = phase('safety', 'Safety', backupsAndProbes)
 /** CronJobs and Flux are suspended until `unquiet`. */
 export const quiet = phase('quiet', 'Quiet', [builtin.quiet()])
 
@@ -48,9 +49,10 @@ export const quietBeforeMove = phase('quiet', 'Quiet', [
   builtin['policies-corrected'](),
 ])
 
+export const moved = [builtin['pods-carried'](), builtin['leftovers-gone']()]
+
 export const validateMove = phase('validate', 'Validate', [
-  builtin['pods-carried'](),
-  builtin['leftovers-gone'](),
+  moved,
   builtin.unquiet(),
   verification({ ifOpened: 'blocks' }),
 ])
@@ -84,15 +86,17 @@ export const startWithFlannel = phase('start', 'Start K3s', [
 // From kube-proxy to Cilium
 
 /** `again`: an earlier step of the run has edited K3s' flags. */
-export const restartWithoutKubeProxy = ({ again }: { again: boolean }) => [
+export const kubeProxyOff = ({ again }: { again: boolean }) => [
+  builtin['kube-proxy-off-kept'](),
   onRollback['kube-proxy-off-agents-back'](),
   onRollback['kube-proxy-off-servers-back'](),
   builtin['kube-proxy-off-flags']({ again }),
   builtin['kube-proxy-off-servers'](),
   builtin['kube-proxy-off-agents'](),
+  builtin['kube-proxy-off-released'](),
+  builtin['kube-proxy-rules'](),
+  builtin['kube-proxy-gone'](),
 ]
-
-export const kubeProxyGone = [builtin['kube-proxy-rules'](), builtin['kube-proxy-gone']()]
 
 // From one routing mode to another
 

@@ -24,8 +24,8 @@ import { podChecks } from '../cluster/preflight/pod-steps.ts'
 import { recoverySteps } from '../cluster/recovery/steps.ts'
 import { kubeProxySteps } from '../cluster/stages/kube-proxy-steps.ts'
 import { nodesReachableSteps } from '../cluster/stages/nodes-reachable.ts'
+import { singleStageSteps } from '../cluster/stages/single.ts'
 import { stageSteps } from '../cluster/stages/steps.ts'
-import { valuesSteps } from '../cluster/stages/values-steps.ts'
 import type { Declaration, RollbackBody, StepBody, StepContext, StepTable, Wave } from '../cluster/steps/declare.ts'
 import { isDone as areDone, type Change, type Gate, type Recording } from '../cluster/steps/step.ts'
 import { stuckSteps } from '../cluster/stuck/steps.ts'
@@ -55,7 +55,7 @@ export const tables = [
   kubeRouterSteps,
   flannelSteps,
   verificationSteps,
-  valuesSteps,
+  singleStageSteps,
   nodesReachableSteps,
   kubeProxySteps,
   loadBalancerSteps,

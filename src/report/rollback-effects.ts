@@ -39,7 +39,7 @@ export function rollbackEffects(plan: Plan, state: RunState, steps: readonly Rol
     return { outages: [], lasting: [], open: null }
   const now = { plan, state, undone }
   const asInRun = undone.filter(interruptsAgain).flatMap(({ outage }) => outage ?? [])
-  const all = [...apiOutages(now), ...asInRun, ...podOutages(now), ...agentOutages(now), ...stageOutages(now)]
+  const all = [...apiOutages(now), ...asInRun, ...podOutages(now), ...agentOutages(now)]
   const outages = [...Map.groupBy(all, ({ what }) => what)].map(([what, alike]) => ({
     what,
     expectedMs: alike.reduce((sum, { expectedMs }) => sum + expectedMs, 0),
@@ -115,26 +115,22 @@ function podOutages({ plan, state, undone }: Situation): Outage[] {
   ]
 }
 
-/** Agents that have restarted with new values restart with the old ones, and that interrupts the same. */
-function agentOutages({ plan, state, undone }: Situation): Outage[] {
-  const restarts = doing(plan.steps, 'cilium.agents-restarted', 'cilium.agent-recreated')
-  return doing(undone, 'cilium.agents-way-back').flatMap((wayBack) =>
-    actedSince(state, wayBack, restarts).length === 0 ? [] : restarts.flatMap(({ outage }) => outage ?? []),
-  )
-}
-
 const backToKubeProxy: Outage = {
   what: 'LoadBalancer addresses on each node in turn, if the pod is on another node',
   expectedMs: measuredMs.backToKubeProxy,
 }
 
-/** The same for each stage on the way to the person's values. */
-function stageOutages({ plan, state, undone }: Situation): Outage[] {
-  return doing(undone, 'stage.agents-way-back').flatMap((wayBack) => {
-    const restarts = doing(plan.steps, 'stage.agent-restarted').filter(({ phaseId }) => phaseId === wayBack.phaseId)
+/** Agents that have restarted with a stage's values restart with the former ones, and that interrupts the same. */
+function agentOutages({ plan, state, undone }: Situation): Outage[] {
+  return doing(undone, 'stage.agents-way-back', 'cilium.agents-way-back').flatMap((wayBack) => {
+    const restarts =
+      wayBack.operation === 'stage.agents-way-back'
+        ? doing(plan.steps, 'stage.agent-restarted').filter(({ phaseId }) => phaseId === wayBack.phaseId)
+        : doing(plan.steps, 'cilium.agents-restarted', 'cilium.agent-recreated')
     if (actedSince(state, wayBack, restarts).length === 0) return []
     const alike = restarts.flatMap(({ outage }) => outage ?? [])
-    const hasGap = wayBack.phaseId === 'services' && doing(plan.steps, 'stage.devices-freed').length === 0
+    const isOfServices = restarts.some(({ stepId }) => stepId.startsWith('services-'))
+    const hasGap = isOfServices && doing(plan.steps, 'stage.devices-freed').length === 0
     return hasGap ? [...alike, backToKubeProxy] : alike
   })
 }

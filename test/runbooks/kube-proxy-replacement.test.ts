@@ -4,6 +4,7 @@ import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
+import { noKubeProxy, wanting } from '../support/hosts.ts'
 import { routedFacts, someValues } from '../support/routed-facts.ts'
 import { someInventory } from '../support/some-facts.ts'
 
@@ -45,32 +46,23 @@ const blockers = (facts: Facts) =>
     .findings.filter(isBlocking)
     .map(({ detail }) => detail)
 
-test('Cilium serves Services wave by wave; then K3s restarts without kube-proxy; then its rules go', () => {
+test('it has the steps of the stage services, in their order', () => {
+  const { inventory, facts } = wanting(noKubeProxy, moved())
+  const stepsOf = (name: string, phases: RegExp) =>
+    plan(runbookOf(name, inventory), {}, facts, meta)
+      .steps.filter(({ phaseId }) => phases.test(phaseId))
+      .map(({ title, targets, undo, outage }) => ({ title, targets, undo, outage }))
+  const beforeVerify = stepsOf('your-cilium', /^services$/).slice(0, -1)
+  expect(beforeVerify.length).toBeGreaterThan(20)
+  expect(stepsOf('kube-proxy-replacement', /values|services|kube-proxy/)).toEqual(beforeVerify)
+})
+
+test("Cilium serves Services wave by wave, and only kube-proxy's rules go", () => {
   const facts = moved()
   expect(blockers(facts)).toEqual([])
   const changes = planned(facts).steps.filter(({ kind, tasks }) => kind === 'change' && tasks.length > 0)
-  expect(changes.map(({ stepId, tasks }) => `${stepId}: ${tasks.map(({ target }) => target).join(' ')}`)).toEqual([
-    'backup: s1 s2 s3 a1',
-    'etcd-snapshot: s3',
-    'measure: cluster',
-    'quiet: cluster',
-    'sysctls-way-back: s1 s2 s3 a1',
-    'agents-way-back: cluster',
-    'services-values: cluster',
-    'services-1: a1',
-    'services-2: s1',
-    'services-3: s2',
-    'services-4: s3',
-    'kube-proxy-off-agents-back: a1',
-    'kube-proxy-off-servers-back: s1 s2 s3',
-    'kube-proxy-off-flags: s1 s2 s3',
-    'kube-proxy-off-servers: s1 s2 s3',
-    'kube-proxy-off-agents: a1',
-    'kube-proxy-rules: s1 s2 s3 a1',
-    'strategy: cluster',
-    'unquiet: cluster',
-    'measured: cluster',
-  ])
+  const waves = changes.filter(({ stepId }) => /^services-\d/.test(stepId))
+  expect(waves.map(({ targets }) => targets)).toEqual([['a1'], ['s1'], ['s2'], ['s3']])
   const [values, rules] = ['services-values', 'kube-proxy-rules'].map(
     (id) => changes.find(({ stepId }) => stepId === id)?.tasks[0]?.rendering.diffs?.[0]?.after,
   )

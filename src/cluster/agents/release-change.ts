@@ -4,7 +4,16 @@ import { z } from 'zod'
 import { parseYaml, rewritten } from '../../base/yaml-text.ts'
 import { CLUSTER } from '../../engine/model.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
-import { configProblem, edited, routingOf, sameValues, withRouting, withServices } from '../cilium/routing-values.ts'
+import {
+  configProblem,
+  edited,
+  markedFor,
+  markOf,
+  routingOf,
+  sameValues,
+  withRouting,
+  withServices,
+} from '../cilium/routing-values.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { plannedChart } from '../release/installers.ts'
@@ -22,8 +31,7 @@ export type Routing = z.output<typeof routing>
 export const values = z.enum([...routing.options, 'services'])
 type Values = z.output<typeof values>
 
-export interface ReleaseChange {
-  release: ReleaseRef
+interface ReleaseChange {
   before: string
   after: string
 }
@@ -55,7 +63,9 @@ export const releaseOf = ({ inventory: { cilium }, facts }: StepContext): Releas
 
 export function releaseChange(context: StepContext, wanted: Values): ReleaseChange {
   const before = context.facts.kube.cilium.chart?.values ?? ''
-  return { release: releaseOf(context), before, after: changed(before, context, wanted) }
+  const after = changed(before, context, wanted)
+  // A run that was given up has left its mark.
+  return { before, after: markOf(after) === undefined ? after : markedFor(after, undefined) }
 }
 
 /** Whether the release and its ConfigMap have these values. */

@@ -1,11 +1,13 @@
 /** Cilium's programs read their settings only when they start. */
 import { z } from 'zod'
 import type { Operation, TaskContext } from '../../engine/model.ts'
-import { recreateAgent } from '../agents/agents-restarted.ts'
-import { sameValues } from '../cilium/routing-values.ts'
+import { agentsReplaced, deleteAgents, recreateAgent } from '../agents/agents-restarted.ts'
+import { releaseOf } from '../agents/release-change.ts'
+import { routingOf, sameValues } from '../cilium/routing-values.ts'
 import type { Facts } from '../facts/facts.ts'
 import { underGuard } from '../guard/under-guard.ts'
-import { type ReleaseRef, setValues, valuesInForce } from '../release/values-set.ts'
+import { setValues, valuesInForce } from '../release/values-set.ts'
+import type { StepContext, Wave } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
@@ -50,31 +52,58 @@ export const operatorRestarted: Operation<Facts, World, undefined, object> = {
   undo: restartedLater,
 }
 
-/**
- * It stands before a stage, so a rollback does this when the former values are back, with the strategy `OnDelete`.
- * @param groups nodes whose agents restart together, in order
- */
-export const stageWayBack = (release: ReleaseRef, groups: readonly (readonly string[])[]) =>
-  onRollback({
+/** How a rollback gives the agents their former values. */
+interface Restart {
+  how: string
+  /** @param touched nodes whose agent is not the one from before the stage */
+  run(world: World, touched: readonly string[], values: string, task: TaskContext): Promise<void>
+}
+
+export const restartInWaves = (waves: readonly Wave[]): Restart => ({
+  how: 'restart the operator, and under guards the agents that this stage has restarted',
+  async run(world, touched, _values, task) {
+    const { agents } = (await readKube(world)).cilium
+    await restartOperator(world, task)
+    // First those that are down: they may be why this is rolled back.
+    const isDown = (node: string) => !agents.some((one) => one.node === node && one.ready)
+    for (const { nodes } of waves.toSorted((a, b) => Number(b.nodes.some(isDown)) - Number(a.nodes.some(isDown))))
+      await Promise.all(nodes.filter((node) => touched.includes(node)).map((node) => recreateAgent(world, node, task)))
+  },
+})
+
+/** Also for an emergency, so it needs no operator, and waits for the nodes' routes. */
+export const restartInFormerMode: Restart = {
+  how: 'restart all agents at once under guards, if any was restarted in this run',
+  async run(world, touched, values, task) {
+    if (touched.length === 0) return
+    const agents = (await readKube(world)).cilium.agents.map(({ name }) => name)
+    await deleteAgents(world, agents)
+    await agentsReplaced(world, { ...routingOf(values), agents }, task)
+  },
+}
+
+/** It stands before a stage, so a rollback does this when the former values are back, with the strategy `OnDelete`. */
+export const agentsWayBack = (context: StepContext, restart: Restart) =>
+  onRollback<{ values?: string; agents: string[] }>({
     name: 'stage.agents-way-back',
     reads: ['kube'],
     note: ({ kube: { cilium } }) => ({
       values: cilium.chart?.values ?? '',
       agents: cilium.agents.map(({ name }) => name),
     }),
-    how: "restart the operator, and under guards the agents that this stage has restarted; then restore their DaemonSet's update strategy",
-    run: (world, _target, { values, agents: before }, task) =>
+    how: `${restart.how}; then restore their DaemonSet's update strategy`,
+    run: (world, _target, note, task) =>
       underGuard(world, world.nodes.names, { agent: true, tables: [] }, task, async (own) => {
+        // Up to 0.7.0, a run with a single stage noted no values.
+        const values = note.values ?? context.facts.kube.cilium.chart?.values ?? ''
         const { chart, agents } = (await readKube(world)).cilium
-        const isTouched = (node: string) => !agents.some((one) => one.node === node && before.includes(one.name))
-        if (chart && sameValues(chart.values, values)) return await valuesInForce(world, values, own)
-        await restartOperator(world, own)
-        // First those that are down: they may be why this is rolled back.
-        const isDown = (node: string) => !agents.some((one) => one.node === node && one.ready)
-        const ordered = groups.toSorted((a, b) => Number(b.some(isDown)) - Number(a.some(isDown)))
-        for (const group of ordered)
-          await Promise.all(group.filter(isTouched).map((node) => recreateAgent(world, node, own)))
-        await setValues(world, { ...release, values }, own)
+        const untouched = agents.filter(({ name }) => note.agents.includes(name)).map(({ node }) => node)
+        const touched = world.nodes.names.filter((node) => !untouched.includes(node))
+        const isRestored = chart !== null && sameValues(chart.values, values)
+        if (isRestored && touched.length === 0) return
+        // The strategy is restored last. So it shows that the agents are done, unless it was OnDelete all along.
+        if (!isRestored || routingOf(values).strategy === 'OnDelete') await restart.run(world, touched, values, own)
+        await setValues(world, { ...releaseOf(context), values }, own)
         await valuesInForce(world, values, own)
       }),
   })

@@ -2,19 +2,28 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Finding } from '../../engine/model.ts'
 import { placeOf } from '../../inventory/values-file/wanted.ts'
+import { releaseOf } from '../agents/release-change.ts'
+import { agentsEverywhere } from '../cilium/agent-checks.ts'
 import { isMigrated } from '../cilium/health.ts'
 import { ciliumPodRange, k3sPodRange } from '../cilium/kept-range.ts'
 import { rehearseFirst, releaseThatRan } from '../cilium/releases.ts'
 import type { Facts } from '../facts/facts.ts'
 import { localApi } from '../k3s/checks.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
+import { virtualAddressMoves } from '../k3s/virtual-address.ts'
+import { nodePortsSame } from '../policies/node-ports.ts'
+import { releaseChangeable } from '../release/checks.ts'
 import type { StepContext } from '../steps/declare.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
+import { devicesFit } from '../values/device-checks.ts'
 import { isNative, ownValues, valuesAtEnd, valuesAtStart } from '../values/ends.ts'
+import { nodesSparedAtEnd } from '../values/node-addresses.ts'
 import { differences, isOn, type Values } from '../values/paths.ts'
+import { podsInRange } from '../values/pod-range-checks.ts'
 import { alwaysDangerous, dangersIn, valueAt } from '../values/value-checks.ts'
 import { inForce, settingsBetween } from './settings.ts'
-import type { Stage } from './stages.ts'
+import type { Stage } from './stage.ts'
+import { stageOrder, stagesOf } from './stages.ts'
 
 /** `values.yaml:12`, or the inventory if the key is there. */
 export function whereIs({ inventory: { cilium } }: StepContext, path: string): string {
@@ -101,7 +110,7 @@ export function valuesReachable(context: StepContext): Finding[] {
 }
 
 /** Whether every node reaches the API at the address that Cilium has at the end. */
-export function apiAtEnd(context: StepContext, now: Facts): Finding[] {
+function apiAtEnd(context: StepContext, now: Facts): Finding[] {
   const { inventory } = context
   const { k8sServiceHost, k8sServicePort } = valuesAtEnd(context)
   if (typeof k8sServiceHost !== 'string' || k8sServiceHost === '') return []
@@ -131,7 +140,7 @@ function keysChanged(before: Values, values: Values): string {
 }
 
 /** One warning for each stage that was never seen on a real cluster. */
-export function stagesProved(stages: readonly Stage[], version: string): Finding[] {
+function stagesProved(stages: readonly Stage[], version: string): Finding[] {
   const check = about('stages-proved', 'every stage is proved on a real cluster')
   const found = stages.flatMap(({ id, isProved, before, values }, at) => {
     if (isProved) return []
@@ -163,4 +172,33 @@ export function chartPodsReady({ kube }: Facts): Finding {
         `not ready: ${firstFew(unready.map(({ name, waiting }) => (waiting === null ? name : `${name} (${waiting})`)))}`,
         `read its events: kubectl -n kube-system describe pod ${unready[0]?.name}`,
       )
+}
+
+export function stagesFit(context: StepContext, now: Facts): Finding[] {
+  const { inventory, facts } = context
+  const [stages, end] = [stagesOf(context), valuesAtEnd(context)]
+  const has = (id: string) => stages.some((one) => one.id === id)
+  const needed = stageOrder.filter(({ id }) => has(id))
+  const restarts = [
+    ...(has('move') ? ['the move'] : []),
+    ...(has('services') && kubeProxyRuns(facts) ? ['the step kube-proxy-off-servers'] : []),
+  ]
+  return [
+    ...valuesReachable(context),
+    ...stagesProved(stages, releaseOf(context).version),
+    ...apiAtEnd(context, now),
+    ...virtualAddressMoves(now, restarts),
+    ...devicesFit(now, end, isMigrated(facts) ? valuesAtStart(context) : undefined),
+    ...nodesSparedAtEnd(now, inventory.cilium, end),
+    ...(isMigrated(facts)
+      ? [
+          ...releaseChangeable(now, inventory.cilium),
+          ...agentsEverywhere(now),
+          ...podsInRange(now, inventory.cilium.move),
+        ]
+      : []),
+    ...needed.flatMap(({ check }) => check?.(context, now) ?? []),
+    // The move's own checks have it.
+    ...(!has('move') && needed.some(({ changesSourceIps }) => changesSourceIps) ? nodePortsSame(now) : []),
+  ]
 }

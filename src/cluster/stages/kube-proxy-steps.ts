@@ -1,8 +1,5 @@
-/** kube-proxy replaced: Cilium takes over Services on one wave of nodes after the other while kube-proxy still runs. */
-
+/** What kube-proxy leaves behind, and whether Services still answer. */
 import { bind } from '../../engine/model.ts'
-import { ciliumAgentRecreated } from '../agents/agents-restarted.ts'
-import { guardedAgents } from '../agents/guarded-steps.ts'
 import { hasValues } from '../agents/release-change.ts'
 import { guardedRules } from '../cleanup/guarded-steps.ts'
 import { netfilterPurged } from '../cleanup/purge.ts'
@@ -19,7 +16,6 @@ import {
   rollbackOnly,
   type StepContext,
   type StepTable,
-  wave,
   withOptions,
 } from '../steps/declare.ts'
 import { about } from '../steps/finding.ts'
@@ -71,25 +67,6 @@ export const servedAsBefore: GateBody = {
 }
 
 export const kubeProxySteps = {
-  services: withOptions({ wave }, (given) => {
-    const names = given.wave.nodes.join(', ')
-    const outdated = given.facts.kube.cilium.agents.map(({ name }) => name)
-    return guardedAgents({
-      kind: 'change',
-      title: `Let Cilium serve Services on ${names}`,
-      why: 'Its agent restarts with the new values. kube-proxy still runs beside it.',
-      operation: bind(ciliumAgentRecreated, () => ({ outdated })),
-      targets: nodesFor(given),
-      order: 'parallel',
-      risk: 'an agent that crashes could cut its node off',
-      timeoutMs: minutes(10),
-      takesMs: 15_000,
-      outage: { what: `connections from outside the cluster that are open through ${names}`, expectedMs: 1_000 },
-    })
-  }),
-
-  served: withOptions({ wave }, () => servedAsBefore),
-
   'kube-proxy-rules': kubeProxyRules,
 
   'kube-proxy-gone': {

@@ -1,7 +1,9 @@
 /** Which changes of values leave the way of packets as it is. Every other change is a stage of its own, or not proved. */
 import { isDeepStrictEqual } from 'node:util'
-import { differences, isOn, isUnder, type Values } from '../values/paths.ts'
+import { isNative } from '../values/ends.ts'
+import { differences, isOn, isUnder, taken, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
+import { routesDirectly, type StageDefinition, servesServices } from './stage.ts'
 
 /** How the chart's pods are run and watched, and what the move sets and Cilium then finds by itself. */
 const harmless = [
@@ -93,3 +95,21 @@ export const settingsBetween = (now: Values, end: Values): string[] =>
       isDeepStrictEqual(inForce(now, path), inForce(end, path)) ||
       isIdle(path, now, end),
   )
+
+export const settings: StageDefinition = {
+  id: 'settings',
+  plan({ now, end }) {
+    // Before any node routes natively, so that none masquerades packets between pods.
+    const range = !isNative(now) && routesDirectly(end) ? ['ipv4NativeRoutingCIDR'] : []
+    const paths = [...settingsBetween(now, end), ...differences(now, end).filter((path) => range.includes(path))]
+    const isAtConnect =
+      servesServices(now) && isOn(now, 'socketLB.hostNamespaceOnly') && !isOn(end, 'socketLB.hostNamespaceOnly')
+    if (paths.length === 0 && !isAtConnect) return null
+    return {
+      title: 'Your settings, in place of those of the move',
+      values: taken(now, end, isAtConnect ? [...paths, 'socketLB.hostNamespaceOnly'] : paths),
+      isProved: !isAtConnect,
+      ...(isAtConnect && { outage: { what: 'open connections of pods to Services. They end', expectedMs: 1_000 } }),
+    }
+  },
+}

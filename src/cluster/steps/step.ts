@@ -1,4 +1,4 @@
-import type { ChangeStep, GateStep, RecordStep } from '../../engine/model.ts'
+import { type ChangeStep, CLUSTER, type GateStep, type RecordStep } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { World } from './world.ts'
 
@@ -11,6 +11,9 @@ export type ChangeBody = Omit<Change, 'id'>
 export type GateBody = Omit<Gate, 'id'>
 
 export const all = (facts: Facts): string[] => Object.keys(facts.nodes)
+
+/** A change that is made once, through the API. */
+export const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial' } as const
 
 export const minutes = (count: number): number => count * 60_000
 

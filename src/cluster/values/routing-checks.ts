@@ -1,5 +1,6 @@
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
 import { readAgentLog } from '../cilium/agent-checks.ts'
 import { routingProblem } from '../cilium/health.ts'
 import { configProblem, type RoutingMode } from '../cilium/routing-values.ts'
@@ -32,7 +33,7 @@ export const dangerousWithTunnel: readonly Danger[] = [
 ]
 
 /** Whether the release's own values work in the new mode. Every agent restarts with them. */
-export function routingValuesSafe(facts: Facts, mode: RoutingMode): Finding[] {
+export function routingValuesSafe(facts: Facts, inventory: Inventory, mode: RoutingMode): Finding[] {
   const check = about(
     'values-routing',
     `the release's values work with ${mode === 'native' ? 'native routing' : 'a tunnel'}`,
@@ -47,12 +48,12 @@ export function routingValuesSafe(facts: Facts, mode: RoutingMode): Finding[] {
   )
   return [
     ...orFine(found, check, 'no conflict found'),
-    mode === 'tunnel' ? runningPodsFitTunnel(chart?.version ?? null) : podAddressesAllowed(),
+    ...(mode === 'tunnel' ? [runningPodsFitTunnel(chart?.version ?? null)] : nativeRoutingWarnings(inventory)),
   ]
 }
 
 /** Always a warning: a node cannot see what the network between the nodes drops. */
-export function podAddressesAllowed(): Finding {
+function podAddressesAllowed(): Finding {
   return about('routing-pod-addresses', 'the network between the nodes accepts pod addresses').warns(
     'with native routing, packets between nodes carry pod addresses, not node addresses. Clouds drop such packets by default, and firewalls may drop them too. Nodes and policies then see the true client of what another node passes on',
     'in a cloud, switch off the source/destination check of these machines. Allow the pod range in firewalls. If pods lose connections afterwards: migrate rollback',
@@ -60,11 +61,14 @@ export function podAddressesAllowed(): Finding {
 }
 
 /** Cilium raises only the MTU of a pod's default route, and some moved pods have more (docs/traffic.md#with-native-routing). */
-export const movedPodsForward = (): Finding =>
+const movedPodsForward = (): Finding =>
   about('moved-pods-forward', 'moved pods pass on packets of the full size').warns(
     'without the tunnel, a moved pod with routes of its own, such as a VPN gateway, loses large packets that it passes on to pods or its node',
     'after the run, recreate such pods. If an earlier release of migrate moved this cluster, first: migrate run --runbook after-update',
   )
+
+export const nativeRoutingWarnings = ({ cilium }: Inventory): Finding[] =>
+  cilium.move.kind === 'in-place' ? [podAddressesAllowed(), movedPodsForward()] : [podAddressesAllowed()]
 
 /** Whether the nodes' links and routes, and the ConfigMap, are in the mode that the release's values say. */
 export function routingInForce(

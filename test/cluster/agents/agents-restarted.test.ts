@@ -1,8 +1,9 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import type { KindRef } from '../../../src/access/kube/api.ts'
-import { ciliumAgentsRestarted, ciliumAgentsWayBack } from '../../../src/cluster/agents/agents-restarted.ts'
+import { ciliumAgentsRestarted } from '../../../src/cluster/agents/agents-restarted.ts'
 import { withoutRollout } from '../../../src/cluster/cilium/routing-values.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import { agentsWayBack, restartInFormerMode } from '../../../src/cluster/stages/agents.ts'
 import type { World } from '../../../src/cluster/steps/world.ts'
 import { CLUSTER } from '../../../src/engine/model.ts'
 import { ToyClock } from '../../engine/toy/clock.ts'
@@ -68,15 +69,10 @@ describe('ciliumAgentsRestarted', () => {
   })
 })
 
-describe('ciliumAgentsWayBack', () => {
+describe.each([['as noted today', {}], ['as 0.7.0 noted it', { values: undefined }]])('the rollback of the agents, %s', (_, over) => {
   const former = someValues('tunnel')
-  const release = {
-    install: 'helm-chart-object' as const,
-    version: '1.17.6',
-    chart: { repo: 'https://helm.cilium.io' },
-  }
-  const operation = ciliumAgentsWayBack(release, former)
-  const note = () => operation.diff(routedFacts('tunnel'), CLUSTER, undefined)
+const operation = agentsWayBack({ inventory: someInventory, facts: routedFacts('tunnel') }, restartInFormerMode)
+const note = () => ({ remember: { ...operation.diff(routedFacts('tunnel'), CLUSTER, undefined).remember, ...over } })
 
   let facts: Facts
   let done: string[]

@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { routedByTunnel, routingInForce, routingValuesSafe } from '../../../src/cluster/values/routing-checks.ts'
 import type { Finding } from '../../../src/engine/model.ts'
 import { route, routedFacts, someValues } from '../../support/routed-facts.ts'
+import { someInventory } from '../../support/some-facts.ts'
 
 const levels = (findings: readonly Finding[]) => findings.map(({ level }) => level)
 
@@ -37,7 +38,7 @@ describe('routingValuesSafe', () => {
   ] as const)('blocks a change to %s with %o', (mode, over, detail) => {
     const facts = routedFacts('native')
     facts.kube.cilium.chart = { by: 'helm', version: '1.17.6', values: someValues('native', over) }
-    const found = routingValuesSafe(facts, mode).filter(({ level }) => level === 'blocks')
+    const found = routingValuesSafe(facts, someInventory, mode).filter(({ level }) => level === 'blocks')
     expect(found).toMatchObject([
       { detail: expect.stringMatching(detail), fix: expect.stringMatching(/release's values/) },
     ])
@@ -50,15 +51,15 @@ describe('routingValuesSafe', () => {
       version: '1.17.6',
       values: someValues('tunnel', { loadBalancer: { mode: 'dsr' } }),
     }
-    expect(problems(routingValuesSafe(facts, 'native'))).toMatchObject([
+    expect(problems(routingValuesSafe(facts, someInventory, 'native'))).toMatchObject([
       { level: 'warns', detail: expect.stringMatching(/Clouds drop such packets/) },
     ])
   })
 
   test('warns that agents before 1.17 do not change the MTU of running pods', () => {
     const facts = routedFacts('native')
-    expect(problems(routingValuesSafe(facts, 'tunnel'))).toEqual([])
+    expect(problems(routingValuesSafe(facts, someInventory, 'tunnel'))).toEqual([])
     facts.kube.cilium.chart = { by: 'helm', version: '1.16.8', values: someValues('native') }
-    expect(levels(problems(routingValuesSafe(facts, 'tunnel')))).toEqual(['warns'])
+    expect(levels(problems(routingValuesSafe(facts, someInventory, 'tunnel')))).toEqual(['warns'])
   })
 })

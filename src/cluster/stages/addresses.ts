@@ -1,0 +1,58 @@
+/** The values that decide who has the LoadBalancer addresses. ../load-balancer/ moves the addresses themselves. */
+import { isDeepStrictEqual } from 'node:util'
+import { releaseOf } from '../agents/release-change.ts'
+import { addressesToMove } from '../load-balancer/way.ts'
+import { claimsAddresses, dropsOtherPorts, protectingValues } from '../values/node-addresses.ts'
+import { isOn, taken, type Values, withValue } from '../values/paths.ts'
+import { type StageDefinition, servesServices } from './stage.ts'
+
+/** First, because without kube-proxy every release from 1.19 on needs it. */
+export const nodeAddresses: StageDefinition = {
+  id: 'node-addresses',
+  plan(context) {
+    const lacking = protectingValues(context.facts, { version: releaseOf(context).version, values: context.now })
+    const isWanted = context.end.defaultLBServiceIPAM === 'none' || addressesToMove(context) === 'ServiceLB'
+    if (!claimsAddresses(context.now) || !('defaultLBServiceIPAM' in lacking) || !isWanted) return null
+    const title = 'Pods reach the nodes beside ServiceLB'
+    return { title, values: { ...context.now, ...lacking }, isProved: false }
+  },
+}
+
+/** With it, the operator gives out addresses, and the agents still leave those alone that ServiceLB publishes. */
+const sparesNodes = '--default-lb-service-ipam=none'
+const argsOf = ({ extraArgs }: Values): unknown[] => (Array.isArray(extraArgs) ? extraArgs : [])
+
+/** After the others, because an agent that restarts stops announcing. */
+export const addresses: StageDefinition = {
+  id: 'addresses',
+  plan(context) {
+    if (!servesServices(context.now) || !isOn(context.end, 'l2announcements.enabled')) return null
+    const values = taken(context.now, context.end, ['l2announcements', 'defaultLBServiceIPAM', 'enableLBIPAM'])
+    const from = addressesToMove(context)
+    const isUnread = Boolean(context.facts.balancers?.error)
+    if (from === null && !isUnread && isDeepStrictEqual(values, context.now)) return null
+    return {
+      title: from === null ? 'L2 announcements' : `LoadBalancer addresses, from ${from} to Cilium`,
+      values:
+        from === 'ServiceLB' && dropsOtherPorts(releaseOf(context).version) && !argsOf(values).includes(sparesNodes)
+          ? { ...values, extraArgs: [...argsOf(values), sparesNodes] }
+          : values,
+      isProved: from === 'MetalLB',
+      ...(from !== null && { takesOver: from }),
+    }
+  },
+}
+
+export const addressesAlone: StageDefinition = {
+  id: 'addresses-alone',
+  plan({ now, end }) {
+    if (!argsOf(now).includes(sparesNodes) || argsOf(end).includes(sparesNodes)) return null
+    const args = argsOf(now).filter((one) => one !== sparesNodes)
+    return {
+      title: 'The agents lose what they needed beside ServiceLB',
+      values: withValue(now, 'extraArgs', args.length === 0 ? undefined : args),
+      isProved: false,
+      outage: { what: 'LoadBalancer addresses, while the agent that announces them restarts', expectedMs: 20_000 },
+    }
+  },
+}

@@ -1,0 +1,95 @@
+/** Cilium's programs take over from netfilter: first its masquerading, then the routing on the node. */
+import { bind, type Operation } from '../../engine/model.ts'
+import { ciliumPodRange } from '../cilium/kept-range.ts'
+import type { Facts } from '../facts/facts.ts'
+import { type StepContext, type StepTable, withOptions } from '../steps/declare.ts'
+import { all, minutes } from '../steps/step.ts'
+import type { World } from '../steps/world.ts'
+import { taken } from '../values/paths.ts'
+import { valueAt } from '../values/value-checks.ts'
+import { mergeValues } from '../values/values.ts'
+import { meanwhile } from './meanwhile.ts'
+import { devicePaths, inForce } from './settings.ts'
+import { masquerades, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
+
+export const masquerading: StageDefinition = {
+  id: 'masquerading',
+  plan({ now, end }) {
+    if (masquerades(now) || !masquerades(end)) return null
+    // Packets are then masqueraded only on Cilium's devices.
+    const values = mergeValues(taken(now, end, devicePaths(now, end)), {
+      bpf: { masquerade: valueAt(end, 'bpf.masquerade'), hostLegacyRouting: true },
+    })
+    return { title: 'eBPF masquerading', values, isProved: true }
+  },
+}
+
+export const hostRouting: StageDefinition = {
+  id: 'host-routing',
+  plan: ({ now, end }) =>
+    routesInBpf(now) || !routesInBpf(end)
+      ? null
+      : {
+          title: 'eBPF host routing',
+          values: taken(now, end, ['bpf.hostLegacyRouting']),
+          isProved: true,
+          outage: { what: 'open connections of pods to nodes and to the outside. They end', expectedMs: 1_000 },
+        },
+}
+
+interface Masquerade {
+  isThere: boolean
+  /** The pod range. */
+  pods: string
+  /** Packets to this range keep their source. */
+  notTo: string
+}
+
+const set = (world: World, node: string, { isThere, pods, notTo }: Masquerade) =>
+  meanwhile(world, node, ['masquerade', isThere ? 'add' : 'delete', pods, notTo])
+
+/** The script looks whether the rule is there, so this is always a change. */
+const masqueradeMeanwhile: Operation<Facts, World, Masquerade, Masquerade> = {
+  name: 'stage.masquerade',
+  reads: [],
+  diff: (_facts, _target, wanted) => wanted,
+  predict: (facts) => facts,
+  fingerprint: (change) => ({ ...change }),
+  render: ({ isThere, pods, notTo }) => ({
+    summary: `${isThere ? 'add' : 'delete'} the rule in nat POSTROUTING that masquerades packets from ${pods}, except to ${notTo}`,
+  }),
+  apply: (world, target, change) => set(world, target, change),
+  verify: async () => {},
+  undo: {
+    how: 'delete the rule again, or add it again if this step deleted it',
+    run: (world, target, change) => set(world, target, { ...change, isThere: !change.isThere }),
+  },
+}
+
+function masqueradeRule({ inventory, facts, stage }: StepContext & { stage: Stage }, isThere: boolean) {
+  const pods = ciliumPodRange(facts, inventory.cilium.move)
+  const notTo = String(stage.values.ipv4NativeRoutingCIDR || pods)
+  return {
+    kind: 'change',
+    operation: bind(masqueradeMeanwhile, () => ({ isThere, pods, notTo })),
+    targets: all,
+    order: 'parallel',
+    risk: 'none',
+    timeoutMs: minutes(1),
+    when: () => inForce(stage.values, 'enableIPv4Masquerade') !== false,
+  } as const
+}
+
+export const masqueradingSteps = {
+  'stage-rule-added': withOptions({ stage }, (given) => ({
+    ...masqueradeRule(given, true),
+    title: "Add a rule that masquerades the pods' packets meanwhile",
+    why: 'An agent removes its own rule seconds before its programs masquerade.',
+  })),
+
+  'stage-rule-gone': withOptions({ stage }, (given) => ({
+    ...masqueradeRule(given, false),
+    title: 'Delete the rule that masqueraded meanwhile',
+    why: "Cilium's programs masquerade on every node now.",
+  })),
+} satisfies StepTable

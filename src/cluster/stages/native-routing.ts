@@ -1,0 +1,81 @@
+/** From the tunnel to native routing: docs/facts/stages.md#native-routing-without-a-gap */
+import { oneSegment } from '../preflight/network-checks.ts'
+import { rollbackOnly, type StepContext, type StepTable, withOptions } from '../steps/declare.ts'
+import { onRollback } from '../steps/on-rollback.ts'
+import { all, minutes } from '../steps/step.ts'
+import { isNative } from '../values/ends.ts'
+import { isOn, taken, withValue } from '../values/paths.ts'
+import { nativeRoutingWarnings } from '../values/routing-checks.ts'
+import { meanwhile } from './meanwhile.ts'
+import { podsApart, routesDirectly, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
+
+/** With it, an agent that routes natively keeps its tunnel, and accepts what other nodes still send through it. */
+const keepsTunnel = 'egressGateway.enabled'
+
+export const nativeRouting: StageDefinition = {
+  id: 'native-routing',
+  plan({ now, end }) {
+    if (isNative(now) || !routesDirectly(end)) return null
+    const paths = ['routingMode', 'autoDirectNodeRoutes', 'ipv4NativeRoutingCIDR', 'directRoutingSkipUnreachable']
+    const stage = { title: 'Native routing', values: taken(now, end, paths) }
+    const canKeepTunnel =
+      routesInBpf(now) &&
+      now.enableIPv4Masquerade !== false &&
+      !isOn(now, 'ciliumEndpointSlice.enabled') &&
+      (now.identityAllocationMode ?? 'crd') === 'crd'
+    return canKeepTunnel
+      ? { ...stage, values: withValue(stage.values, keepsTunnel, true), isProved: true }
+      : { ...stage, isProved: false, isAtOnce: true, outage: podsApart }
+  },
+  check: ({ inventory }, facts) => [...oneSegment(facts), ...nativeRoutingWarnings(inventory)],
+  changesSourceIps: true,
+}
+
+export const tunnelOff: StageDefinition = {
+  id: 'tunnel-off',
+  plan({ start, now, end }) {
+    const isOurs = isOn(now, keepsTunnel) && !(isOn(start, keepsTunnel) && isOn(end, keepsTunnel))
+    if (!isNative(now) || !isNative(end) || !isOurs) return null
+    const values = taken(withValue(now, keepsTunnel, undefined), end, ['tunnelPort', 'tunnelProtocol'])
+    return { title: 'The tunnel goes', values, isProved: true }
+  },
+}
+
+const routesMeanwhile = (what: 'add' | 'delete') =>
+  onRollback({
+    name: `stage.routes-${what}`,
+    reads: [],
+    note: () => null,
+    how:
+      what === 'add'
+        ? "copy the routes to other nodes' pods into the routing table 198, and look there first"
+        : 'delete the routing table 198 and its rule',
+    run: (world, target) => meanwhile(world, target, ['routes', what]),
+  })
+
+const routesCopy = ({ stage }: StepContext & { stage: Stage }, what: 'add' | 'delete') =>
+  ({
+    operation: routesMeanwhile(what),
+    targets: all,
+    order: 'parallel',
+    timeoutMs: minutes(1),
+    when: () => !stage.isAtOnce,
+  }) as const
+
+export const nativeRoutingSteps = {
+  'stage-routes-copied': withOptions({ stage }, (given) =>
+    rollbackOnly({
+      ...routesCopy(given, 'add'),
+      title: "keep the routes to other nodes' pods while the agents restart",
+      why: 'An agent routes into its tunnel seconds before its programs carry such packets.',
+    }),
+  ),
+
+  'stage-routes-gone': withOptions({ stage }, (given) =>
+    rollbackOnly({
+      ...routesCopy(given, 'delete'),
+      title: 'delete the copy of the routes',
+      why: 'Every node uses its tunnel again.',
+    }),
+  ),
+} satisfies StepTable

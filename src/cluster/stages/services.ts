@@ -1,0 +1,103 @@
+/** Cilium takes over Services wave by wave, beside kube-proxy. kube-proxy-steps.ts then removes what that leaves. */
+import type { Finding, Outage } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../facts/facts.ts'
+import { flagsEditable } from '../k3s/flag-checks.ts'
+import { kubeProxyRuns, withoutKubeProxy } from '../k3s/service-flags.ts'
+import { hostPorts } from '../preflight/host-ports.ts'
+import { firewalldLetsCiliumServe, stickyServices } from '../preflight/kube-proxy-checks.ts'
+import { limitsWithoutKubeProxy } from '../preflight/kube-proxy-limits.ts'
+import { serviceLbBypassed } from '../preflight/local-addresses.ts'
+import { nfsThroughServices } from '../preflight/pod-checks.ts'
+import { rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
+import { onRollback } from '../steps/on-rollback.ts'
+import { all, minutes } from '../steps/step.ts'
+import { needsDevices } from '../values/devices.ts'
+import { valuesAtEnd } from '../values/ends.ts'
+import { ciliumNodePorts } from '../values/node-ports.ts'
+import { differences, isOn, taken, type Values } from '../values/paths.ts'
+import { valueAt } from '../values/value-checks.ts'
+import { mergeValues } from '../values/values.ts'
+import { meanwhile } from './meanwhile.ts'
+import { devicePaths } from './settings.ts'
+import { type StageDefinition, servesServices, stage } from './stage.ts'
+
+/** With these, Cilium serves more of what kube-proxy serves. So they can't wait for a later stage. */
+const likeKubeProxy = ['bpf.lbExternalClusterIP', 'nodePort.addresses', 'loadBalancer.serviceTopology', 'sctp.enabled']
+
+export const outsideConnectionsEnd: Outage = {
+  what: 'open connections from outside the cluster to Services and host ports. They end',
+  expectedMs: 1_000,
+}
+
+/** Whether Cilium, with these values, serves all that kube-proxy serves. */
+export function servedWithoutKubeProxy(facts: Facts, inventory: Inventory, values: Values): Finding[] {
+  const withoutProxy = { ...inventory, cilium: { ...inventory.cilium, kubeProxyReplacement: true } }
+  return [
+    ...limitsWithoutKubeProxy(facts, values),
+    ...serviceLbBypassed(facts, inventory.cilium),
+    ...hostPorts(facts, withoutProxy, ciliumNodePorts(values) ?? undefined),
+  ]
+}
+
+export const services: StageDefinition = {
+  id: 'services',
+  plan({ now, end, facts }) {
+    if (!servesServices(end) || (servesServices(now) && !kubeProxyRuns(facts))) return null
+    // Without kube-proxy, NodePorts answer only on Cilium's devices.
+    const ports = ['nodePort.range', 'nodePort.autoProtectPortRange', 'nodePort.directRoutingDevice']
+    const wanted = taken(now, end, ['kubeProxyReplacement', ...ports, ...devicePaths(now, end), ...likeKubeProxy])
+    return {
+      title: 'Cilium serves Services, and kube-proxy goes',
+      values: servesServices(now)
+        ? wanted
+        : mergeValues(
+            { k8sServiceHost: '127.0.0.1', k8sServicePort: 6444, socketLB: { hostNamespaceOnly: true } },
+            wanted,
+          ),
+      isProved: !differences(now, wanted).some((path) => likeKubeProxy.includes(path) && valueAt(end, path)),
+      outage: outsideConnectionsEnd,
+    }
+  },
+  check: (context, facts) => [
+    ...flagsEditable(facts, () => withoutKubeProxy),
+    ...firewalldLetsCiliumServe(facts),
+    ...servedWithoutKubeProxy(facts, context.inventory, valuesAtEnd(context)),
+    ...nfsThroughServices(facts),
+    ...stickyServices(facts),
+  ],
+  changesSourceIps: true,
+}
+
+const devicesFreed = onRollback({
+  name: 'stage.devices-freed',
+  reads: [],
+  note: () => null,
+  how: "take the programs that serve Services off the node's devices, so that kube-proxy gets what comes from outside",
+  run: (world, target) => meanwhile(world, target, ['devices', 'free']),
+})
+
+/** What works in the programs of devices, although the agent starts without any. */
+const useDevices = ['bandwidthManager.enabled', 'forceDeviceDetection']
+
+/** Whether a node with these values can do without Cilium's programs on its devices. Raw options may turn anything on. */
+function canFreeDevices(values: Values): boolean {
+  const raw = ['extraArgs', 'extraEnv', 'extraConfig'].flatMap((path) => Object.keys(Object(valueAt(values, path))))
+  return (
+    raw.every((key) => key === 'cni-config') && !needsDevices(values) && !useDevices.some((path) => isOn(values, path))
+  )
+}
+
+export const servicesSteps = {
+  'stage-devices-freed': withOptions({ stage }, (given) =>
+    rollbackOnly({
+      title: 'let kube-proxy serve clients outside before the agents restart',
+      why: 'An agent that starts stops translating answers seconds before it stops forwarding requests.',
+      operation: devicesFreed,
+      targets: all,
+      order: 'parallel',
+      timeoutMs: minutes(1),
+      when: () => canFreeDevices(given.stage.before),
+    }),
+  ),
+} satisfies StepTable

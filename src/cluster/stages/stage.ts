@@ -1,0 +1,62 @@
+/** What a stage is. hubble.ts is the smallest one, and stages.ts has their order. */
+import { z } from 'zod'
+import type { Finding, Outage } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import type { StepContext, Wave } from '../steps/declare.ts'
+import { waves } from '../steps/waves.ts'
+import { isNative } from '../values/ends.ts'
+import { isOn, type Values } from '../values/paths.ts'
+
+export interface Stage {
+  /** Also the id of its last step, which `--until` and `rollback --to` take. */
+  id: string
+  title: string
+  /** All values of the chart before the stage. */
+  before: Values
+  /** All values of the chart when the stage is done. */
+  values: Values
+  /** The same as YAML, where the release keeps its comments and their order. */
+  text?: string
+  /** Whether it was seen on a real cluster, with this series of Cilium. */
+  isProved: boolean
+  /** Nodes with and without it do not reach each other's pods, so all agents restart at once. */
+  isAtOnce?: true
+  /** What it interrupts when the agents restart. */
+  outage?: Outage
+  /** Whose LoadBalancer addresses Cilium takes over, once it has the values. */
+  takesOver?: 'MetalLB' | 'ServiceLB'
+}
+
+export interface StageContext extends StepContext {
+  /** The chart's values before the first stage. */
+  start: Values
+  /** After the stages before this one. */
+  now: Values
+  /** After the last stage. */
+  end: Values
+}
+
+export interface StageDefinition {
+  /** The ids of its steps begin with it. step-ids.txt lists them. */
+  id: string
+  /** Pure. null: the stage is not needed. */
+  plan(context: StageContext): Omit<Stage, 'id' | 'before'> | null
+  /** Part of the pre-flight step `stages-fit`, if the stage is needed. `facts` are the latest. */
+  check?(context: StepContext, facts: Facts): Finding[]
+  /** Policies may then see other clients behind a NodePort. */
+  changesSourceIps?: true
+}
+
+/** One of `stagesOf`. Its id takes the place of `stage` in a step's id. */
+export const stage = z.custom<Stage>((given) => typeof Object(given).id === 'string', 'one of stagesOf(context)')
+
+/** The nodes in the order in which their agents restart. */
+export const wavesOf = (context: StepContext, { isAtOnce }: Stage): Wave[] =>
+  isAtOnce ? [{ number: 1, nodes: context.inventory.nodes.map(({ name }) => name) }] : waves(context)
+
+export const podsApart: Outage = { what: 'pods on different nodes', expectedMs: 30_000 }
+
+export const servesServices = (values: Values): boolean => isOn(values, 'kubeProxyReplacement')
+export const masquerades = (values: Values): boolean => servesServices(values) && isOn(values, 'bpf.masquerade')
+export const routesInBpf = (values: Values): boolean => masquerades(values) && !isOn(values, 'bpf.hostLegacyRouting')
+export const routesDirectly = (values: Values): boolean => isNative(values) && isOn(values, 'autoDirectNodeRoutes')
