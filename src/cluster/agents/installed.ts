@@ -4,6 +4,7 @@ import { listOf } from '../../access/kube/read.ts'
 import type { Json } from '../../engine/json.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import { ciliumProblem, nodesOfAgents, tunnelProblem } from '../cilium/health.ts'
+import { withCilium } from '../cilium/predicted.ts'
 import type { Facts } from '../facts/facts.ts'
 import { type ChartRelease, chartText, type InstalledBy, installerOf } from '../release/installers.ts'
 import { isOwnKind, kindsGone, uninstallRelease } from '../release/uninstalled.ts'
@@ -43,17 +44,10 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
   },
   predict(facts, _target, change) {
     const agents = nodesOfAgents(facts, change.after.values).length
-    return {
-      ...facts,
-      kube: {
-        ...facts.kube,
-        cilium: {
-          ...facts.kube.cilium,
-          chart: { by: change.after.install, version: change.after.version, values: change.after.values },
-          daemonSet: { desired: agents, ready: agents, updated: agents, generation: 1, observed: 1 },
-        },
-      },
-    }
+    return withCilium(facts, {
+      chart: { by: change.after.install, version: change.after.version, values: change.after.values },
+      daemonSet: { desired: agents, ready: agents, updated: agents, generation: 1, observed: 1 },
+    })
   },
   fingerprint: (change) => ({
     before: change.before && meaningOf(change.before.values, change.after),

@@ -1,7 +1,7 @@
 import { bind } from '../../engine/model.ts'
 import { imagesPresent } from '../pods/images-present.ts'
 import type { StepTable } from '../steps/declare.ts'
-import { all, minutes, preflightGate } from '../steps/step.ts'
+import { minutes, onEveryNode, preflightGate } from '../steps/step.ts'
 import { valuesFit } from './checks.ts'
 import { hasOwnValues, imagesToPull } from './value-sets.ts'
 
@@ -18,12 +18,10 @@ export const chartSteps = {
   }),
 
   'stage-images': (context) => ({
-    kind: 'change',
+    ...onEveryNode,
     title: 'Pull the images that your values add, on every node',
     why: 'A registry that is down must not stop a stage half-way.',
     operation: bind(imagesPresent, () => imagesToPull(context, 'stages')),
-    targets: all,
-    order: 'parallel',
     risk: 'disk space and bandwidth',
     timeoutMs: minutes(15),
     takesMs: 60_000,

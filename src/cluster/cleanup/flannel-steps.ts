@@ -1,17 +1,15 @@
 import { bind } from '../../engine/model.ts'
 import type { StepTable } from '../steps/declare.ts'
-import { all, type ChangeBody, minutes } from '../steps/step.ts'
+import { type ChangeBody, minutes, onEveryNode } from '../steps/step.ts'
 import { flannelAbsent, leftoversGone } from './flannel.ts'
 import { guardedLinks, guardedRules } from './guarded-steps.ts'
 import { netfilterPurged } from './purge.ts'
 
 const flannelRules: ChangeBody = guardedRules({
-  kind: 'change',
+  ...onEveryNode,
   title: "Remove flannel's rules and its port mappings",
   why: 'FLANNEL-POSTRTG would rewrite the source of packets, and old host ports forward to pods that are gone.',
   operation: bind(netfilterPurged, () => ({ owner: 'flannel' as const })),
-  targets: all,
-  order: 'parallel',
   risk: 'none for pods on Cilium',
   checkedAgainBy: 'leftovers-gone',
   timeoutMs: minutes(2),
@@ -28,12 +26,10 @@ export const flannelSteps = {
   },
 
   'flannel-files': guardedLinks({
-    kind: 'change',
+    ...onEveryNode,
     title: "Remove flannel's interfaces, routes, leases and configuration files",
     why: 'They would swallow packets if the range is used again, and they name pods that are gone.',
     operation: bind(flannelAbsent, () => undefined),
-    targets: all,
-    order: 'parallel',
     risk: 'a pod that is still on flannel loses its network',
     checkedAgainBy: 'leftovers-gone',
     timeoutMs: minutes(2),

@@ -4,7 +4,7 @@ import type { Node } from '../../access/ssh/node.ts'
 import { mustRun, scriptWithInput } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Operation, TaskContext } from '../../engine/model.ts'
+import { type BoundOperation, bind, type Operation, type TaskContext } from '../../engine/model.ts'
 import type { Facts, FamilyName, NodeFacts } from '../facts/facts.ts'
 import { type RulesetName, rulesetNames } from '../netfilter/facts.ts'
 import { destroyOrder, destroyScript, parseIpsets, withoutSets } from '../netfilter/ipset.ts'
@@ -218,3 +218,7 @@ export const netfilterPurged: Operation<Facts, World, { owner: OwnerName }, Purg
   },
   undo: { notNeeded: 'K3s writes these rules again when the rollback starts it with flannel' },
 }
+
+/** For rules that a rollback does not restore. `notNeeded` says why. */
+export const purgedForGood = (owner: OwnerName, notNeeded: string): BoundOperation<Facts, World> =>
+  bind({ ...netfilterPurged, undo: { notNeeded } }, () => ({ owner }))

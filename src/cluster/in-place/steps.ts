@@ -1,12 +1,13 @@
 /** Running pods go from flannel to Cilium, with their interfaces and addresses (docs/facts/handover.md). */
-import { bind, CLUSTER } from '../../engine/model.ts'
+
+import { bind } from '../../engine/model.ts'
 import { agentsHealthy } from '../cilium/agent-checks.ts'
 import { k3sPodRange } from '../cilium/kept-range.ts'
 import type { Facts } from '../facts/facts.ts'
 import { inventoryComplete } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import type { StepContext, StepTable } from '../steps/declare.ts'
-import { all, minutes, preflightGate } from '../steps/step.ts'
+import { all, minutes, onCluster, preflightGate } from '../steps/step.ts'
 import { tunnelMtu } from '../values/values.ts'
 import { podsAdopted } from './adopted.ts'
 import { nodesFit, podsAdoptable, releaseProved, settingsFit } from './checks.ts'
@@ -20,7 +21,6 @@ import { standingBy, stoodDown } from './standby.ts'
 import { holdMs } from './switch-together.ts'
 import { switched } from './switched.ts'
 
-const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial' } as const
 const onEveryNode = { kind: 'change', targets: all, order: 'parallel' } as const
 
 /** The plugin's folder is that of the plan: after the commit, K3s names another. */

@@ -10,7 +10,7 @@ import type { Facts } from '../facts/facts.ts'
 import { flannelRuns } from '../flannel/flags.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { besideFlannel, type StepTable, withOptions } from '../steps/declare.ts'
-import { all, type Change, type ChangeBody, type GateBody, minutes } from '../steps/step.ts'
+import { all, type Change, type ChangeBody, type GateBody, minutes, onEveryNode } from '../steps/step.ts'
 
 const admit = (way: Pick<Change, 'title' | 'why' | 'targets' | 'risk'>): ChangeBody => ({
   kind: 'change',
@@ -91,12 +91,10 @@ export const admissionSteps = {
   'cilium-carries-nothing': ({ inventory }) => healthy('every node', { inventory, besideFlannel: true }),
 
   'admission-ends': {
-    kind: 'change',
+    ...onEveryNode,
     title: 'Remove the labels that allowed Cilium on some nodes only',
     why: 'It runs on every node now, also on nodes that join later.',
     operation: bind(nodeLabelsAbsent, () => ({ ...admittedLabel, ...onCiliumLabel })),
-    targets: all,
-    order: 'parallel',
     risk: 'none',
     timeoutMs: minutes(2),
   },

@@ -18,7 +18,7 @@ import { imagesPresent } from '../pods/images-present.ts'
 import { rangeChange } from '../preflight/old-range.ts'
 import { plannedChart } from '../release/installers.ts'
 import { policies, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
-import { all, minutes } from '../steps/step.ts'
+import { all, minutes, onCluster, onEveryNode } from '../steps/step.ts'
 import { safeguardKeys } from '../values/safeguards.ts'
 import { type CiliumStage, ciliumValues, type PoliciesMeanwhile, usesPortmap, valuesText } from '../values/values.ts'
 
@@ -36,9 +36,6 @@ const ciliumAt = (inventory: Inventory, stage: CiliumStage, policies: PoliciesMe
       safeguards: safeguardKeys(inventory.cilium),
     }
   })
-
-const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial' } as const
-const onEveryNode = { kind: 'change', targets: all, order: 'parallel' } as const
 
 /** Agents restart one after the other. Each needs about ten seconds. */
 const agentsInTurn = ({ nodes }: Inventory) => ({
@@ -208,12 +205,10 @@ export const installSteps = {
 
   /** Only after a move node by node, in which Cilium used K3s' own CNI directories. */
   'former-cni': {
-    kind: 'change',
+    ...onEveryNode,
     title: "Remove Cilium's files from K3s' former CNI directories",
     why: 'If K3s runs flannel again one day, it would find them before its own.',
     operation: bind(formerCniAbsent, () => undefined),
-    targets: all,
-    order: 'parallel',
     risk: 'none',
     timeoutMs: minutes(2),
   },

@@ -1,20 +1,18 @@
-import { bind, CLUSTER } from '../../engine/model.ts'
+import { bind } from '../../engine/model.ts'
 import { guardedLeftovers } from '../agents/guarded-steps.ts'
 import { ciliumAbsent } from '../cleanup/cilium.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { ciliumUninstalled } from '../release/uninstalled.ts'
 import { includeUnreachable, nodesFor, type StepTable, withOptions } from '../steps/declare.ts'
-import { minutes } from '../steps/step.ts'
+import { minutes, onCluster } from '../steps/step.ts'
 import { podsOnFlannel } from './checks.ts'
 
 export const toFlannelSteps = {
   'cilium-uninstalled': {
-    kind: 'change',
+    ...onCluster,
     title: 'Uninstall Cilium',
     why: 'Its agents would create again what is removed, and they hold what flannel needs.',
     operation: bind(ciliumUninstalled, () => undefined),
-    targets: () => [CLUSTER],
-    order: 'serial',
     risk: "running pods still talk to each other, but none can start until flannel runs. It can't be rolled back from here on",
     timeoutMs: minutes(10),
     outage: { what: 'new pods, until flannel runs', expectedMs: 120_000 },

@@ -3,13 +3,13 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { guardedAgents } from '../agents/guarded-steps.ts'
 import { podsOnCilium } from '../cilium/carried-pods.ts'
 import { guardedRules } from '../cleanup/guarded-steps.ts'
-import { netfilterPurged } from '../cleanup/purge.ts'
+import { purgedForGood } from '../cleanup/purge.ts'
 import { flannelRuns } from '../flannel/flags.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { nodeCordoned } from '../pods/node-cordoned.ts'
 import { connectivityKept, connectivityWithin } from '../probes/connectivity.ts'
 import { nodesFor, policies, type StepContext, type StepTable, type Wave, wave, withOptions } from '../steps/declare.ts'
-import { all, minutes } from '../steps/step.ts'
+import { minutes, onEveryNode } from '../steps/step.ts'
 import { waves } from '../steps/waves.ts'
 import { egressFromFlannelClosed } from './egress-closed.ts'
 import { nodeOnCilium } from './node-on-cilium.ts'
@@ -42,12 +42,10 @@ const networksApart = (inventory: Inventory) => ({
 export const waveSteps = {
   /** With closed policies, before the first pod moves. */
   'egress-closed': ({ inventory }) => ({
-    kind: 'change',
+    ...onEveryNode,
     title: 'Block pods with restricted egress from reaching pods that have moved',
     why: "kube-router's frozen rules would do it, but Cilium's rules come first and accept all traffic to Cilium's own interface.",
     operation: bind(egressFromFlannelClosed, () => ({ podCidr: inventory.cilium.podCidr })),
-    targets: all,
-    order: 'parallel',
     risk: 'none: no pod is on Cilium yet',
     timeoutMs: minutes(1),
     when: flannelRuns,
@@ -86,9 +84,7 @@ export const waveSteps = {
       kind: 'change',
       title: 'Remove the rules that blocked pods of this wave from reaching moved pods',
       why: 'These pods have moved too, and Cilium enforces their policies.',
-      operation: bind({ ...netfilterPurged, undo: { notNeeded: 'no pod has these addresses now' } }, () => ({
-        owner: 'cni-migrate' as const,
-      })),
+      operation: purgedForGood('cni-migrate', 'no pod has these addresses now'),
       targets: nodesFor(given),
       order: 'parallel',
       risk: 'none',

@@ -1,15 +1,13 @@
-import { bind, CLUSTER } from '../../engine/model.ts'
+import { bind } from '../../engine/model.ts'
 import type { StepTable } from '../steps/declare.ts'
-import { type ChangeBody, minutes } from '../steps/step.ts'
+import { type ChangeBody, minutes, onCluster } from '../steps/step.ts'
 import { cronJobsAndFluxSuspended } from './suspended.ts'
 
 const quiet: ChangeBody = {
-  kind: 'change',
+  ...onCluster,
   title: 'Suspend CronJobs and Flux',
   why: 'New pods would start on a network that is being removed, and Flux would undo changes.',
   operation: bind(cronJobsAndFluxSuspended, () => ({ suspend: true })),
-  targets: () => [CLUSTER],
-  order: 'serial',
   risk: 'jobs that are due meanwhile do not run',
   timeoutMs: minutes(2),
   skippable: 'the move works without it, but jobs that start meanwhile may fail',

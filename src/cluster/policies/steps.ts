@@ -1,19 +1,17 @@
-import { bind, CLUSTER } from '../../engine/model.ts'
+import { bind } from '../../engine/model.ts'
 import { flannelRuns } from '../flannel/flags.ts'
 import type { StepTable } from '../steps/declare.ts'
-import { minutes } from '../steps/step.ts'
+import { minutes, onCluster } from '../steps/step.ts'
 import { policiesCorrected } from './corrected.ts'
 
 export const policySteps = {
   /** Only if the inventory asks for it. */
   'policies-corrected': ({ inventory: { cilium } }) => ({
-    kind: 'change',
+    ...onCluster,
     title: 'Correct NetworkPolicies that mean something else under Cilium',
     why: 'Under kube-router nothing changes. Under Cilium they will mean what they mean today.',
     operation: bind(policiesCorrected, () => cilium),
     undoWhileDown: 'waits',
-    targets: () => [CLUSTER],
-    order: 'serial',
     risk: 'a tool that deploys your policies can undo it: correct them there too',
     timeoutMs: minutes(2),
     when: (facts) => cilium.correctPolicies && flannelRuns(facts),

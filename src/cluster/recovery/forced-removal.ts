@@ -4,6 +4,7 @@ import { visible } from '../../base/visible.ts'
 import { CLUSTER, type Operation, type TaskContext } from '../../engine/model.ts'
 import { agentErrors, keepAgentLog } from '../cilium/agent-logs.ts'
 import { admittedLabel, type Labels, labelRemoval, onCiliumLabel } from '../cilium/labels.ts'
+import { withCilium } from '../cilium/predicted.ts'
 import type { Facts } from '../facts/facts.ts'
 import { deleteChartObject, installerOf } from '../release/installers.ts'
 import { deleteOwnKinds, isOwnKind, keptKinds, releaseGone, stopOperator } from '../release/uninstalled.ts'
@@ -89,10 +90,7 @@ export const ciliumAgentsRemoved: Operation<Facts, World, { limitMinutes: number
     const exists = agents !== null || pods.length > 0 || operatorReady > 0 || chart?.by === 'helm-chart-object'
     return kube.reachable && !exists ? null : { limitMinutes, silent: Object.keys(silent) }
   },
-  predict: (facts) => ({
-    ...facts,
-    kube: { ...facts.kube, cilium: { ...facts.kube.cilium, daemonSet: null, agents: [], operatorReady: 0 } },
-  }),
+  predict: (facts) => withCilium(facts, { daemonSet: null, agents: [], operatorReady: 0 }),
   fingerprint: () => 'agents, and what starts them',
   render: ({ limitMinutes, silent }) => ({
     summary: `delete the DaemonSets ${daemonSets.join(' and ')} as soon as the API answers; try every ${everyMs / 1000} s for at most ${limitMinutes} min`,

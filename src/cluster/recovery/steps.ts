@@ -9,7 +9,7 @@ import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { dnsReached } from '../probes/state-checks.ts'
 import { includeUnreachable, nodesFor, type StepContext, type StepTable, withOptions } from '../steps/declare.ts'
 import { about } from '../steps/finding.ts'
-import { minutes, preflightGate } from '../steps/step.ts'
+import { minutes, onCluster, preflightGate } from '../steps/step.ts'
 import { ciliumAgentsRemoved, ciliumReleaseDeleted } from './forced-removal.ts'
 
 /** Long enough to walk to a power switch, or to be let into the server room. */
@@ -38,12 +38,10 @@ export const recoverySteps = {
     }),
 
   'cilium-agents': {
-    kind: 'change',
+    ...onCluster,
     title: "Remove Cilium's agents as soon as the API answers",
     why: 'They would cut off every node that comes back.',
     operation: bind(ciliumAgentsRemoved, () => ({ limitMinutes: patienceMinutes })),
-    targets: () => [CLUSTER],
-    order: 'serial',
     risk: "pods on Cilium keep their network, but no new pod can start. It can't be rolled back from here on",
     timeoutMs: minutes(patienceMinutes),
   },
@@ -68,12 +66,10 @@ export const recoverySteps = {
   },
 
   'cilium-release': {
-    kind: 'change',
+    ...onCluster,
     title: 'Delete what is left of Cilium in the API',
     why: 'An upgrade, or a retry of a failed installation, would bring the agents back.',
     operation: bind(ciliumReleaseDeleted, () => undefined),
-    targets: () => [CLUSTER],
-    order: 'serial',
     risk: 'none: Cilium no longer runs',
     timeoutMs: minutes(10),
   },

@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
+import { withCilium } from '../cilium/predicted.ts'
 import type { Facts } from '../facts/facts.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
@@ -25,21 +26,15 @@ export const ciliumUninstalled: Operation<Facts, World, undefined, UninstallChan
     // An interrupted run, and any other uninstall, leaves these kinds.
     return kinds.some(isOwnKind) ? { release: null } : null
   },
-  predict: (facts) => ({
-    ...facts,
-    kube: {
-      ...facts.kube,
-      cilium: {
-        ...facts.kube.cilium,
-        chart: null,
-        daemonSet: null,
-        config: null,
-        agents: [],
-        operatorReady: 0,
-        kinds: facts.kube.cilium.kinds.filter((kind) => !isOwnKind(kind)),
-      },
-    },
-  }),
+  predict: (facts) =>
+    withCilium(facts, {
+      chart: null,
+      daemonSet: null,
+      config: null,
+      agents: [],
+      operatorReady: 0,
+      kinds: facts.kube.cilium.kinds.filter((kind) => !isOwnKind(kind)),
+    }),
   fingerprint: ({ release }) => release && { by: release.by, version: release.version },
   render: ({ release }) => ({
     summary: release

@@ -2,6 +2,7 @@ import { readHelmRelease } from '../../access/kube/helm-release.ts'
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { Json } from '../../engine/json.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
+import { withCilium } from '../cilium/predicted.ts'
 import { configProblem, routingConfig, routingOf, sameRouting, sameValues } from '../cilium/routing-values.ts'
 import type { Facts } from '../facts/facts.ts'
 import { waitFor } from '../steps/wait-for.ts'
@@ -89,18 +90,11 @@ export const ciliumValuesSet: Operation<Facts, World, ValuesWanted, ValuesChange
     for (const [key, value] of Object.entries(routingConfig(values)))
       if (value === null) delete config[key]
       else config[key] = value
-    return {
-      ...facts,
-      kube: {
-        ...facts.kube,
-        cilium: {
-          ...cilium,
-          chart: chart && { ...chart, values },
-          config,
-          daemonSet: daemonSet && { ...daemonSet, strategy: routingOf(values).strategy },
-        },
-      },
-    }
+    return withCilium(facts, {
+      chart: chart && { ...chart, values },
+      config,
+      daemonSet: daemonSet && { ...daemonSet, strategy: routingOf(values).strategy },
+    })
   },
   fingerprint: ({ before, after }) => ({
     before: parseYaml(before) as Json,

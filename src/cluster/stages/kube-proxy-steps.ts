@@ -1,8 +1,9 @@
 /** What kube-proxy leaves behind, and whether Services still answer. */
+
 import { bind } from '../../engine/model.ts'
 import { hasValues } from '../agents/release-change.ts'
 import { guardedRules } from '../cleanup/guarded-steps.ts'
-import { netfilterPurged } from '../cleanup/purge.ts'
+import { purgedForGood } from '../cleanup/purge.ts'
 import { refusalsGone, refusalsGoneOnRollback } from '../cleanup/stale-refusals.ts'
 import { flannelRuns } from '../flannel/flags.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
@@ -19,22 +20,14 @@ import {
   withOptions,
 } from '../steps/declare.ts'
 import { about } from '../steps/finding.ts'
-import { all, type ChangeBody, type GateBody, isDone, minutes } from '../steps/step.ts'
+import { all, type ChangeBody, type GateBody, isDone, minutes, onEveryNode } from '../steps/step.ts'
 
 /** From here on nothing reads these rules. */
 const kubeProxyRules: ChangeBody = guardedRules({
-  kind: 'change',
+  ...onEveryNode,
   title: "Remove kube-proxy's rules",
   why: 'K3s leaves them, and nothing updates them. They would send connections from the node to pods that are gone.',
-  operation: bind(
-    {
-      ...netfilterPurged,
-      undo: { notNeeded: 'kube-proxy writes its rules again when the rollback restarts K3s with it' },
-    },
-    () => ({ owner: 'kube-proxy' as const }),
-  ),
-  targets: all,
-  order: 'parallel',
+  operation: purgedForGood('kube-proxy', 'kube-proxy writes its rules again when the rollback restarts K3s with it'),
   risk: 'none: Cilium serves every Service by now',
   timeoutMs: minutes(2),
 })

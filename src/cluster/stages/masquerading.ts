@@ -1,9 +1,10 @@
 /** Cilium's programs take over from netfilter: first its masquerading, then the routing on the node. */
+
 import { bind, type Operation } from '../../engine/model.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
 import type { Facts } from '../facts/facts.ts'
 import { type StepContext, type StepTable, withOptions } from '../steps/declare.ts'
-import { all, minutes } from '../steps/step.ts'
+import { minutes, onEveryNode } from '../steps/step.ts'
 import type { World } from '../steps/world.ts'
 import { taken } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
@@ -70,10 +71,8 @@ function masqueradeRule({ inventory, facts, stage }: StepContext & { stage: Stag
   const pods = ciliumPodRange(facts, inventory.cilium.move)
   const notTo = String(stage.values.ipv4NativeRoutingCIDR || pods)
   return {
-    kind: 'change',
+    ...onEveryNode,
     operation: bind(masqueradeMeanwhile, () => ({ isThere, pods, notTo })),
-    targets: all,
-    order: 'parallel',
     risk: 'none',
     timeoutMs: minutes(1),
     when: () => inForce(stage.values, 'enableIPv4Masquerade') !== false,

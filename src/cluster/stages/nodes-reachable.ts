@@ -1,13 +1,15 @@
 /** Gives an installed Cilium the value that lets pods reach the nodes beside ServiceLB. */
-import { bind, CLUSTER, type Operation, type TaskContext } from '../../engine/model.ts'
+
+import { bind, type Operation, type TaskContext } from '../../engine/model.ts'
 import { recreateAgent } from '../agents/agents-restarted.ts'
 import { guardedAgents } from '../agents/guarded-steps.ts'
 import { releaseOf } from '../agents/release-change.ts'
+import { withCilium } from '../cilium/predicted.ts'
 import { edited, markedFor, markOf, sameValues } from '../cilium/routing-values.ts'
 import type { Facts } from '../facts/facts.ts'
 import { type ReleaseRef, setValues, valuesInForce } from '../release/values-set.ts'
 import type { StepTable } from '../steps/declare.ts'
-import { minutes } from '../steps/step.ts'
+import { minutes, onCluster } from '../steps/step.ts'
 import { waves } from '../steps/waves.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { lackingValues } from '../values/node-addresses.ts'
@@ -38,10 +40,7 @@ const nodesReachable: Operation<Facts, World, ReleaseRef, Change> = {
   },
   predict(facts, _target, { after: values }) {
     const { cilium } = facts.kube
-    return {
-      ...facts,
-      kube: { ...facts.kube, cilium: { ...cilium, chart: cilium.chart && { ...cilium.chart, values } } },
-    }
+    return withCilium(facts, { chart: cilium.chart && { ...cilium.chart, values } })
   },
   fingerprint: ({ release }) => release.version,
   render: ({ release, before, after }) => ({
@@ -62,12 +61,10 @@ const nodesReachable: Operation<Facts, World, ReleaseRef, Change> = {
 export const nodesReachableSteps = {
   'nodes-reachable': (context) =>
     guardedAgents({
-      kind: 'change',
+      ...onCluster,
       title: 'Let pods reach the nodes whose addresses ServiceLB publishes',
       why: "From 1.19 on, Cilium drops packets to all other ports of a load balancer's address.",
       operation: bind(nodesReachable, () => releaseOf(context)),
-      targets: () => [CLUSTER],
-      order: 'serial',
       risk: 'its agents restart. Their pods stay connected, and policies stay enforced',
       afterwards: () => "Cilium's own pools give addresses only to Services with one of its loadBalancerClasses",
       timeoutMs: minutes(10) + context.inventory.nodes.length * 30_000,

@@ -1,17 +1,18 @@
 /** The steps of one stage: new values while the agents are held back, a restart wave by wave, and the former strategy. */
+
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { inYaml } from '../../inventory/problems.ts'
 import { guardedAgents } from '../agents/guarded-steps.ts'
 import { releaseOf } from '../agents/release-change.ts'
 import { heldBack } from '../cilium/routing-values.ts'
 import { guardedRules } from '../cleanup/guarded-steps.ts'
-import { netfilterPurged } from '../cleanup/purge.ts'
+import { purgedForGood } from '../cleanup/purge.ts'
 import { sysctlsWayBack } from '../cleanup/sysctls.ts'
 import type { Facts } from '../facts/facts.ts'
 import { apiPaths } from '../preflight/goal.ts'
 import { ciliumValuesSet } from '../release/values-set.ts'
 import { nodesFor, rollbackOnly, type StepContext, type StepTable, wave, withOptions } from '../steps/declare.ts'
-import { all, type ChangeBody, minutes, onCluster, preflightGate } from '../steps/step.ts'
+import { all, type ChangeBody, minutes, onCluster, onEveryNode, preflightGate } from '../steps/step.ts'
 import { k3sValues } from '../values/ends.ts'
 import { valuesText } from '../values/values.ts'
 import { agentRestarted, agentsWayBack, operatorRestarted, restartInWaves } from './agents.ts'
@@ -159,17 +160,10 @@ export const stageSteps = {
 
   'stage-portmap': withOptions({ stage }, (given) =>
     guardedRules({
-      kind: 'change',
+      ...onEveryNode,
       title: "Remove portmap's rules",
       why: 'Cilium serves host ports now. Nothing would remove the rules of a pod that ends.',
-      operation: bind(
-        { ...netfilterPurged, undo: { notNeeded: 'the rollback writes them later, when portmap is back' } },
-        () => ({
-          owner: 'portmap' as const,
-        }),
-      ),
-      targets: all,
-      order: 'parallel',
+      operation: purgedForGood('portmap', 'the rollback writes them later, when portmap is back'),
       risk: 'a host port on 127.0.0.1 stops answering: Cilium serves none there',
       timeoutMs: minutes(2),
       when: () => dropsPortmap(given.stage),

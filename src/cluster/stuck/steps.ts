@@ -1,7 +1,7 @@
-import { bind, CLUSTER } from '../../engine/model.ts'
+import { bind } from '../../engine/model.ts'
 import { apiAnswers } from '../guard/checks.ts'
 import type { StepContext, StepTable } from '../steps/declare.ts'
-import { all, type ChangeBody, minutes, preflightGate } from '../steps/step.ts'
+import { all, type ChangeBody, minutes, onCluster, onEveryNode, preflightGate } from '../steps/step.ts'
 import { stillStuck, stuckLeftAlone } from './checks.ts'
 import { stuckFinalizersRemoved, stuckNamespacesFinalized } from './finalizers.ts'
 import { stuckPodsDeleted, stuckSandboxesStopped } from './pods.ts'
@@ -37,12 +37,10 @@ export const stuckSteps = {
   }),
 
   'stuck-sandboxes': {
-    kind: 'change',
+    ...onEveryNode,
     title: 'Create a new sandbox for pods in ContainerCreating',
     why: 'Their sandbox belongs to a network that is gone. A new sandbox keeps the pod, its name and its node.',
     operation: bind(stuckSandboxesStopped, () => undefined),
-    targets: all,
-    order: 'parallel',
     risk: 'none: their containers do not run',
     timeoutMs: minutes(2),
     skippable,
@@ -59,24 +57,20 @@ export const stuckSteps = {
   },
 
   'stuck-finalizers': {
-    kind: 'change',
+    ...onCluster,
     title: 'Remove finalizers whose controller is gone',
     why: 'These objects are deleted and wait for that controller. Finalizers of Kubernetes itself stay.',
     operation: bind(stuckFinalizersRemoved, () => undefined),
-    targets: () => [CLUSTER],
-    order: 'serial',
     risk: 'what the controller would have cleaned up stays: a volume, a DNS record, a machine elsewhere. Make sure that the controller is gone for good',
     timeoutMs: minutes(3),
     skippable,
   },
 
   'stuck-namespaces': {
-    kind: 'change',
+    ...onCluster,
     title: 'Finalize stuck namespaces that are empty',
     why: 'Every kind of object in the API was listed, and nothing is left in them. Their controller gets the first try.',
     operation: bind(stuckNamespacesFinalized, () => undefined),
-    targets: () => [CLUSTER],
-    order: 'serial',
     risk: 'an object that is created at this very moment stays in the datastore without its namespace',
     timeoutMs: minutes(15),
     skippable,

@@ -69,10 +69,13 @@ describe('ciliumAgentsRestarted', () => {
   })
 })
 
-describe.each([['as noted today', {}], ['as 0.7.0 noted it', { values: undefined }]])('the rollback of the agents, %s', (_, over) => {
+describe.each([
+  ['as noted today', {}],
+  ['as 0.7.0 noted it', { values: undefined }],
+])('the rollback of the agents, %s', (_, over) => {
   const former = someValues('tunnel')
-const operation = agentsWayBack({ inventory: someInventory, facts: routedFacts('tunnel') }, restartInFormerMode)
-const note = () => ({ remember: { ...operation.diff(routedFacts('tunnel'), CLUSTER, undefined).remember, ...over } })
+  const operation = agentsWayBack({ inventory: someInventory, facts: routedFacts('tunnel') }, restartInFormerMode)
+  const note = () => ({ remember: { ...operation.diff(routedFacts('tunnel'), CLUSTER, undefined).remember, ...over } })
 
   let facts: Facts
   let done: string[]
