@@ -66,7 +66,7 @@ function failures(series: readonly Series[], width: number): string[] {
     .map(({ one, share }) => [
       visible(one.id),
       `${percent(share)} of ${one.attempts.length}`,
-      waysOf(one),
+      failuresText(one),
       clusteredText(clustering(one.attempts.map(failed))),
     ])
   return capped(rows, width)
@@ -96,9 +96,9 @@ function clusteredText(found: Clustering | null): string {
 }
 
 /** `refused 12, timeout 3` */
-function waysOf({ attempts }: Series): string {
-  const ways = Map.groupBy(attempts.filter(failed), ([, , outcome]) => outcome)
-  return [...ways]
+function failuresText({ attempts }: Series): string {
+  const byOutcome = Map.groupBy(attempts.filter(failed), ([, , outcome]) => outcome)
+  return [...byOutcome]
     .toSorted(([, a], [, b]) => b.length - a.length)
     .map(([outcome, list]) => `${outcome} ${list.length}`)
     .join(', ')

@@ -15,7 +15,7 @@ import { readEntrances } from '../cluster/probes/entrances.ts'
 import { readPaths } from '../cluster/probes/node-paths.ts'
 import { probeState } from '../cluster/probes/probe-state.ts'
 import { readReachability } from '../cluster/probes/reachability.ts'
-import { readWays } from '../cluster/probes/ways.ts'
+import { readTrafficPaths } from '../cluster/probes/traffic-paths.ts'
 import type { OutageProbe, World } from '../cluster/steps/world.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
 import type { Clock, FactsReader, Plan } from '../engine/model.ts'
@@ -47,7 +47,7 @@ export function clusterReader(
     reachability: (facts) => readReachability(nodes, facts, inventory.probes.externalTargets),
     paths: (facts) => readPaths(nodes, facts, inventory.cilium),
     entrances: (facts) => readEntrances(facts, connect),
-    ways: (facts) => readWays(nodes, kube, facts),
+    ways: (facts) => readTrafficPaths(nodes, kube, facts),
     datagrams: (facts) => readDatagrams(nodes, facts),
     probed: async (facts) => (isMigrated(facts) || isInTrial(facts) ? await probeState(nodes, kube, facts) : null),
   })

@@ -9,7 +9,14 @@ import type { Facts, NodeFacts, NodeFamily, NodePart } from '../facts/facts.ts'
 import { factsWithoutSecrets } from '../facts/secrets.ts'
 import { readBalancers } from '../load-balancer/read.ts'
 import { readObstacles } from '../pods/obstacles.ts'
-import type { Datagrams, EntrancesFacts, PathsFacts, ProbedState, ReachabilityFacts, Way } from '../probes/facts.ts'
+import type {
+  Datagrams,
+  EntrancesFacts,
+  PathsFacts,
+  ProbedState,
+  ReachabilityFacts,
+  TrafficPath,
+} from '../probes/facts.ts'
 import { readStuck } from '../stuck/read.ts'
 import { collect, isNodePart } from './collect.ts'
 import type { OperatorFacts } from './operator.ts'
@@ -25,8 +32,8 @@ export interface FactsSources {
   paths(facts: Facts): Promise<PathsFacts>
   /** Tries Services from the operator's machine, as clients outside the cluster do. Gets all other facts. */
   entrances(facts: Facts): Promise<EntrancesFacts>
-  /** Tries the ways into and out of the cluster from inside. Gets all other facts. */
-  ways(facts: Facts): Promise<Way[]>
+  /** Tries the paths into and out of the cluster from inside. Gets all other facts. */
+  ways(facts: Facts): Promise<TrafficPath[]>
   /** Tries small and large UDP. Gets all other facts. */
   datagrams(facts: Facts): Promise<Datagrams[]>
   /** Tries what must hold on a migrated cluster. Gets all other facts. */

@@ -30,7 +30,7 @@ import {
   pathsSchema,
   probedSchema,
   reachabilitySchema,
-  waySchema,
+  trafficPathSchema,
 } from '../probes/facts.ts'
 import { stuckSchema } from '../stuck/facts.ts'
 import { operatorSchema } from './operator.ts'
@@ -109,7 +109,7 @@ export const factsSchema = z.object({
   obstacles: obstaclesSchema.exactOptional(),
   paths: pathsSchema.exactOptional(),
   entrances: entrancesSchema.exactOptional(),
-  ways: z.array(waySchema).exactOptional(),
+  ways: z.array(trafficPathSchema).exactOptional(),
   datagrams: z.array(datagramsSchema).exactOptional(),
   probed: probedSchema.nullable().exactOptional(),
   stuck: stuckSchema.exactOptional(),

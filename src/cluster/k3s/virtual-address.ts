@@ -47,7 +47,7 @@ export function virtualAddressMoves(facts: Facts, restarts: readonly string[]): 
   )
 }
 
-/** Whether each one is still on exactly one server. Whether it answers is tried with the other ways in. */
+/** Whether each one is still on exactly one server. Whether it answers is tried with the other traffic paths. */
 export function virtualAddressKept(before: Facts, now: Facts): Finding[] {
   return [...new Set(virtualApiAddresses(before).map(({ address }) => address))].map((address) => {
     const holders = Object.values(now.nodes)

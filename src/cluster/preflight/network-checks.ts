@@ -135,7 +135,7 @@ function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
   const [first] = paths
   if (!first) return []
   const here = about('ports-open', `${nameOf(first)} is open between the nodes (${what})`)
-  const way = ({ from, to }: Path) => `${from} to ${to}`
+  const ends = ({ from, to }: Path) => `${from} to ${to}`
   const open = `allow ${nameOf(first)} from the other nodes, on every node and in every firewall between them`
   const worst = isVital(first) ? here.unknown : here.unsure
   const failed = paths.filter((path) => path.outcome !== 'not-tried' && !isThrough(path))
@@ -152,11 +152,11 @@ function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
     return isVital(first) ? itself.blocks(found, fix) : itself.warns(found, fix)
   })
   if (closed.length > 0) {
-    const found = `${closed.length} of ${paths.length} connections failed: ${firstFew(closed.map((path) => `${way(path)} (${path.outcome})`))}`
+    const found = `${closed.length} of ${paths.length} connections failed: ${firstFew(closed.map((path) => `${ends(path)} (${path.outcome})`))}`
     findings.push(isVital(first) ? here.blocks(found, open) : here.warns(found, open))
   }
   for (const [why, those] of Map.groupBy(untried, (path) => path.why ?? '')) {
-    const found = `not tried: ${firstFew(those.map(way))}: ${why}`
+    const found = `not tried: ${firstFew(those.map(ends))}: ${why}`
     const fix = first.protocol === 'icmp' ? 'install ping there, to check it. Cilium works without it' : open
     findings.push(otherEvidence(here, first, found, those, facts) ?? worst(found, fix))
   }

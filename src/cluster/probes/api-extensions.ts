@@ -5,9 +5,9 @@ import { KubeUnreachableError } from '../../access/kube/errors.ts'
 import { kinds } from '../load-balancer/names.ts'
 import { isOff } from '../load-balancer/switched.ts'
 import { compareText } from './choose-pairs.ts'
-import type { Way } from './facts.ts'
+import type { TrafficPath } from './facts.ts'
 
-export interface Extension extends Pick<Way, 'what' | 'to' | 'port'> {
+export interface Extension extends Pick<TrafficPath, 'what' | 'to' | 'port'> {
   kind: 'aggregated-api' | 'webhook'
   /** A GET of it makes the API server connect to the Service. */
   path: string
@@ -74,17 +74,17 @@ export async function readExtensions(kube: KubeApi): Promise<Extension[]> {
 /** The API server's own error, as opposed to whatever a webhook says to a GET. */
 const isStatus = (body: string): boolean => /"kind":\s*"Status"/.test(body) && /"status":\s*"Failure"/.test(body)
 
-export async function askExtension(kube: KubeApi, { path, ...extension }: Extension): Promise<Way> {
-  const way = { ...extension, from: 'api-server', fromNode: null, address: null }
+export async function askExtension(kube: KubeApi, { path, ...extension }: Extension): Promise<TrafficPath> {
+  const tried = { ...extension, from: 'api-server', fromNode: null, address: null }
   try {
     const { status, body } = await kube.raw(path)
     // A webhook that is built on the API server's library refuses the request with such an error: 401, 403.
     const isProxyError = isStatus(body) && (status >= 500 || /"kind":\s*"(services|endpoints)"/.test(body))
     const isReached = extension.kind === 'webhook' ? !isProxyError : status === 200
-    return { ...way, outcome: isReached ? 'ok' : 'other', status }
+    return { ...tried, outcome: isReached ? 'ok' : 'other', status }
   } catch (error) {
     // The API server waits longer for a Service than we wait for the API server.
-    if (error instanceof KubeUnreachableError) return { ...way, outcome: 'timeout' }
+    if (error instanceof KubeUnreachableError) return { ...tried, outcome: 'timeout' }
     throw error
   }
 }

@@ -4,7 +4,7 @@ import type { Connect } from '../../access/tcp.ts'
 import type { Facts } from '../facts/facts.ts'
 import { virtualApiAddresses } from '../k3s/virtual-address.ts'
 import { pickVaried } from './choose-pairs.ts'
-import type { EntrancesFacts, Way } from './facts.ts'
+import type { EntrancesFacts, TrafficPath } from './facts.ts'
 import { nodeAddress, podName } from './pairs.ts'
 
 /** How the name of each kind begins. Stored facts have only the name. */
@@ -27,7 +27,7 @@ export const isClosedToOthers = ({ kind, node, localPods = [] }: Entrance): bool
 
 /** At most this many are tried, all at once. */
 export const mostEntrances = 128
-/** `from` of a way that the operator's machine tried. */
+/** `from` of a path that the operator's machine tried. */
 export const outside = 'outside'
 
 function entranceAt({ kube }: Facts, kind: Kind, what: string, address: string, port: number): Entrance {
@@ -91,8 +91,8 @@ export const readEntrances = (facts: Facts, tryTo: Connect): Promise<EntrancesFa
       })),
   )
 
-/** What the operator's machine tried, in the form of the other ways. */
-export const waysFromOutside = (facts: Facts): Way[] =>
+/** What the operator's machine tried, in the form of the other paths. */
+export const pathsFromOutside = (facts: Facts): TrafficPath[] =>
   (facts.entrances ?? []).map(({ what, address, port, outcome }) => {
     const kind = (['node-port', 'host-port'] as const).find((one) => what.startsWith(names[one])) ?? 'load-balancer'
     const { node: _, localPods: __, ...entrance } = entranceAt(facts, kind, what, address, port)

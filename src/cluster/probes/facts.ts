@@ -68,14 +68,14 @@ export const entrancesSchema = z.array(
 )
 export type EntrancesFacts = z.infer<typeof entrancesSchema>
 
-export const wayKinds = [
+export const pathKinds = [
   ...(['pod-to-node', 'node-to-pod', 'host-port', 'node-port', 'load-balancer'] as const),
   ...(['ingress', 'aggregated-api', 'webhook'] as const),
 ] as const
 
-/** A way into or out of the cluster, tried from a node, a pod or the API server. */
-export const waySchema = z.object({
-  kind: z.enum(wayKinds),
+/** A path into or out of the cluster, tried from a node, a pod or the API server. */
+export const trafficPathSchema = z.object({
+  kind: z.enum(pathKinds),
   /** `namespace/pod`, `node:NAME` or `api-server`. */
   from: z.string(),
   fromNode: z.string().nullable(),
@@ -90,7 +90,7 @@ export const waySchema = z.object({
   /** Of an HTTP answer. */
   status: z.number().exactOptional(),
 })
-export type Way = z.infer<typeof waySchema>
+export type TrafficPath = z.infer<typeof trafficPathSchema>
 
 export const datagramKinds = [
   'node-to-pod',
@@ -179,8 +179,8 @@ declare module '../facts/facts.ts' {
     /** Absent until they are read. */
     paths?: PathsFacts
     entrances?: EntrancesFacts
-    /** Present only if they were asked for when these facts were read. */
-    ways?: Way[]
+    /** The traffic paths, under the key that stored facts have. Present only if they were asked for when these facts were read. */
+    ways?: TrafficPath[]
     /** The same. */
     datagrams?: Datagrams[]
     /** The same. null: the cluster is not migrated. */

@@ -1,15 +1,15 @@
-/** Ways that Cilium closes by its nature, and that the plan has named. They warn, and hold up no switch. Pure. */
+/** Paths that Cilium closes by its nature, and that the plan has named. They warn, and hold up no switch. Pure. */
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { guardedDoors } from '../policies/node-ports.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { servesBalancersBesideKubeProxy } from '../values/node-addresses.ts'
-import type { Way } from './facts.ts'
+import type { TrafficPath } from './facts.ts'
 import { nodeAddress, podName } from './pairs.ts'
 
 /** Cilium refuses what has no backend, and for such an address it counts only those of the pod's node. */
-function isLocalElsewhere({ kind, what, address, fromNode, outcome }: Way, { kube }: Facts): boolean {
+function isLocalElsewhere({ kind, what, address, fromNode, outcome }: TrafficPath, { kube }: Facts): boolean {
   const service = kube.services.find((one) => what.endsWith(` of ${podName(one)}`))
   if (kind !== 'load-balancer' || outcome !== 'refused' || !service?.localOnly) return false
   // A HelmChart object with a packed chart names no version.
@@ -22,28 +22,28 @@ function isLocalElsewhere({ kind, what, address, fromNode, outcome }: Way, { kub
 }
 
 /** The pod's own node masquerades it, and in the trial no mark carries its identity past that. */
-const isMasqueradedInTrial = ({ what, address, fromNode, outcome }: Way, now: Facts): boolean =>
+const isMasqueradedInTrial = ({ what, address, fromNode, outcome }: TrafficPath, now: Facts): boolean =>
   outcome === 'timeout' &&
   now.kube.cilium.config?.['enable-identity-mark'] === 'false' &&
   address === nodeAddress(fromNode ?? '', now) &&
   guardedDoors(now).some((name) => what.endsWith(` of ${name}`))
 
-/** Why the way fails. null: it works, or the plan did not say that it would fail. */
-export function foretold(way: Way, now: Facts): string | null {
-  if (now.kube.cilium.config === null || !way.from.includes('/')) return null
-  if (isLocalElsewhere(way, now))
+/** Why the path fails. null: it works, or the plan did not say that it would fail. */
+export function foretold(path: TrafficPath, now: Facts): string | null {
+  if (now.kube.cilium.config === null || !path.from.includes('/')) return null
+  if (isLocalElsewhere(path, now))
     return 'pods reach the addresses of a Local Service only from nodes that run one of its pods'
-  return isMasqueradedInTrial(way, now)
+  return isMasqueradedInTrial(path, now)
     ? "in the trial, policies don't know a pod that calls a port of its own node"
     : null
 }
 
 export const foretoldLosses = (now: Facts): Finding[] =>
-  [...Map.groupBy(now.ways ?? [], (way) => foretold(way, now))].flatMap(([why, ways]) =>
+  [...Map.groupBy(now.ways ?? [], (path) => foretold(path, now))].flatMap(([why, paths]) =>
     why === null
       ? []
       : about('foretold-paths', 'pods reach NodePorts, host ports and external addresses').warns(
-          `as the plan said, ${why}: ${firstFew(ways.map(({ from, what, address, port }) => `${from} -> ${what} at ${address}:${port}`))}`,
+          `as the plan said, ${why}: ${firstFew(paths.map(({ from, what, address, port }) => `${from} -> ${what} at ${address}:${port}`))}`,
           "let pods use the Service's own name: docs/traffic.md",
         ),
   )

@@ -8,7 +8,7 @@ import type { Node } from '../../access/ssh/node.ts'
 import { MigrateError } from '../../base/errors.ts'
 import type { Facts } from '../facts/facts.ts'
 import { pickVaried } from './choose-pairs.ts'
-import type { Way } from './facts.ts'
+import type { TrafficPath } from './facts.ts'
 
 export const mostIngressRequests = 64
 const answerMs = 5_000
@@ -74,7 +74,7 @@ function questionsOf(object: KubeObject, addresses: ReadonlySet<string>): Questi
   })
 }
 
-type Answer = Pick<Way, 'outcome' | 'status'>
+type Answer = Pick<TrafficPath, 'outcome' | 'status'>
 
 function head(stream: Duplex, { address, port, host, path }: Question): Promise<Answer> {
   // Nothing secret is sent, and only the status is read. So any certificate will do, such as Traefik's own.
@@ -117,7 +117,11 @@ async function ask(node: Node, question: Question): Promise<Answer> {
 }
 
 /** Sends a HEAD request from this node for each rule of each Ingress, all at the same time. */
-export async function tryIngresses(node: Node, kube: KubeApi, { kube: { nodes, services } }: Facts): Promise<Way[]> {
+export async function tryIngresses(
+  node: Node,
+  kube: KubeApi,
+  { kube: { nodes, services } }: Facts,
+): Promise<TrafficPath[]> {
   const addresses = new Set([...nodes.map((one) => one.internalIp), ...services.flatMap((one) => one.addresses ?? [])])
   const objects = await kube.list({ apiVersion: 'networking.k8s.io/v1', kind: 'Ingress' })
   const questions = objects.flatMap((object) =>
@@ -127,7 +131,7 @@ export async function tryIngresses(node: Node, kube: KubeApi, { kube: { nodes, s
     }),
   )
   return Promise.all(
-    pickVaried(questions, mostIngressRequests).map(async (question): Promise<Way> => {
+    pickVaried(questions, mostIngressRequests).map(async (question): Promise<TrafficPath> => {
       const { to, what, address, port } = question
       const from = { from: `node:${node.name}`, fromNode: node.name }
       return { kind: 'ingress', ...from, to, what, address, port, ...(await ask(node, question)) }

@@ -7,7 +7,7 @@ import { lossesOf, lostSizes } from './datagrams-kept.ts'
 import type { Drop, Drops, PacketEnd } from './drops.ts'
 import { backendsOf } from './pair-policies.ts'
 import { nodeAddress, podName } from './pairs.ts'
-import { outcomeText, sourceText, waysLost } from './ways-kept.ts'
+import { outcomeText, sourceText, trafficPathsLost } from './traffic-paths-kept.ts'
 
 export interface LostPath {
   protocol: 'TCP' | 'UDP'
@@ -22,7 +22,7 @@ export interface LostPath {
 }
 
 export function lostPaths(before: Facts, now: Facts): LostPath[] {
-  const { lost, withdrawn } = waysLost(before, now)
+  const { lost, withdrawn } = trafficPathsLost(before, now)
   return [
     ...pairsCompared(before, now, 'blocks').lost.map(
       (one): LostPath => ({

@@ -7,7 +7,7 @@ import type { ProbedState } from './facts.ts'
 import { pairAllowed } from './pair-policies.ts'
 import { pairText } from './pairs.ts'
 import type { LargePath, Tried } from './probe-state.ts'
-import type { Cause } from './ways-kept.ts'
+import type { Cause } from './traffic-paths-kept.ts'
 
 /**
  * Whether the cluster's DNS answers pods of every namespace.

@@ -10,7 +10,7 @@ import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { flagsInForce } from '../k3s/flag-checks.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { connectivityKept } from '../probes/connectivity.ts'
-import { entrancesKept } from '../probes/ways-kept.ts'
+import { entrancesKept } from '../probes/traffic-paths-kept.ts'
 import {
   includeUnreachable,
   nodesFor,

@@ -13,7 +13,7 @@ import { connectivityKept } from '../../cluster/probes/connectivity.ts'
 import { datagramsKept } from '../../cluster/probes/datagrams-kept.ts'
 import { nodeAddress } from '../../cluster/probes/pairs.ts'
 import { dnsAnswered, hostPortsLead, largePacketsCross, policiesEnforced } from '../../cluster/probes/state-checks.ts'
-import { waysKept } from '../../cluster/probes/ways-kept.ts'
+import { trafficPathsKept } from '../../cluster/probes/traffic-paths-kept.ts'
 import { chartPodsReady } from '../../cluster/stages/checks.ts'
 import { stage } from '../../cluster/stages/stage.ts'
 import { type StepTable, withOptions } from '../../cluster/steps/declare.ts'
@@ -23,7 +23,7 @@ import { nodesSparedNow } from '../../cluster/values/node-addresses.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Series } from '../baseline/evidence.ts'
-import { causesIn } from './lost-ways.ts'
+import { causesIn } from './path-causes.ts'
 
 /** What `verification` needs of the cluster as it is now. */
 export const verifiedFamilies = [
@@ -88,7 +88,7 @@ export function verification(inventory: Inventory, before: Facts, now: Facts, op
       ),
     ]
   return [
-    ...waysKept(before, now, causesIn(inventory.cilium, before, now)),
+    ...trafficPathsKept(before, now, causesIn(inventory.cilium, before, now)),
     ...(options.watched ? [] : connectivityKept(before, now, options.ifOpened)),
     ...datagramsKept(before, now),
     ...virtualAddressKept(before, now),

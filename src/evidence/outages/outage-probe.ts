@@ -9,7 +9,7 @@ import { choosePairs } from '../../cluster/probes/choose-pairs.ts'
 import { collectProbe, forgetProbe, probeContinuously } from '../../cluster/probes/continuous.ts'
 import { locate, type Pair, pair } from '../../cluster/probes/pairs.ts'
 import { measure } from '../../cluster/probes/reachability.ts'
-import { waysToFollow } from '../../cluster/probes/ways.ts'
+import { pathsToFollow } from '../../cluster/probes/traffic-paths.ts'
 import { mustAnswer, type World } from '../../cluster/steps/world.ts'
 import type { Clock, Operation } from '../../engine/model.ts'
 import { type Attachments, readAttachments, withAttachments } from './attachments.ts'
@@ -59,7 +59,7 @@ const continuousShare = 0.5
 /** What is probed during a run, if it connects at the beginning. */
 export const pairsToFollow = (facts: Facts, externalTargets: readonly string[]): Pair[] => [
   ...choosePairs(facts, externalTargets, continuousShare),
-  ...waysToFollow(facts),
+  ...pathsToFollow(facts),
 ]
 
 export interface OutageProbeOptions {

@@ -3,7 +3,7 @@ import { readDatagrams } from '../../../src/cluster/probes/datagrams.ts'
 import { datagramsKept } from '../../../src/cluster/probes/datagrams-kept.ts'
 import { noMachine } from '../collect/machine.ts'
 import { someNamespaces } from './some-namespaces.ts'
-import { twoNodesWithUdp } from './some-ways.ts'
+import { twoNodesWithUdp } from './some-paths.ts'
 
 /** Routed pods with flannel's MTU, and the translations of kube-proxy and portmap. */
 const setup = `

@@ -2,7 +2,7 @@ import { createServer } from 'node:net'
 import { expect, test } from 'vitest'
 import { connectTcp } from '../../../src/access/tcp.ts'
 import { entrancesOf, readEntrances } from '../../../src/cluster/probes/entrances.ts'
-import { entrancesKept } from '../../../src/cluster/probes/ways-kept.ts'
+import { entrancesKept } from '../../../src/cluster/probes/traffic-paths-kept.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 function exposed() {

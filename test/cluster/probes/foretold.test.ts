@@ -2,8 +2,8 @@ import { expect, test } from 'vitest'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { limitsWithoutKubeProxy } from '../../../src/cluster/preflight/kube-proxy-limits.ts'
 import { localAddressesReached, serviceLbBypassed } from '../../../src/cluster/preflight/local-addresses.ts'
-import { waysKept } from '../../../src/cluster/probes/ways-kept.ts'
-import { defaultK3s, withWays } from './some-ways.ts'
+import { trafficPathsKept } from '../../../src/cluster/probes/traffic-paths-kept.ts'
+import { defaultK3s, withPaths } from './some-paths.ts'
 
 /** Traefik runs on s2 alone. */
 function withLocal(more = {}) {
@@ -17,13 +17,13 @@ const planned = (facts, version, kubeProxyReplacement = false) =>
   warnings(localAddressesReached(facts, { version, kubeProxyReplacement }))
 
 function onCilium(before, version, fails, outcome, config = {}) {
-  const now = withWays(structuredClone(before))
-  now.ways = now.ways.map((way) => (fails(way) ? { ...way, outcome } : way))
+  const now = withPaths(structuredClone(before))
+  now.ways = now.ways.map((path) => (fails(path) ? { ...path, outcome } : path))
   Object.assign(now.kube.cilium, { config, chart: { by: 'helm', version, values: '' } })
-  const findings = waysKept(withWays(before), now, () => null)
+  const findings = trafficPathsKept(withPaths(before), now, () => null)
   return { blocks: findings.some(({ level }) => level === 'blocks'), warnings: warnings(findings) }
 }
-const fromPodOn = (node, kind) => (way) => way.kind === kind && way.fromNode === node && way.from.includes('/')
+const fromPodOn = (node, kind) => (path) => path.kind === kind && path.fromNode === node && path.from.includes('/')
 
 test('the plan names what Cilium changes for Services with Local, where it can apply', () => {
   expect(planned(withLocal(), '1.19.4')).toEqual([
@@ -52,7 +52,7 @@ test.each([
   ['a Service without Local', { localOnly: false }, '1.19.4', fromPodOn('s1', 'load-balancer'), 'refused'],
   ['a time-out', {}, '1.19.4', fromPodOn('s1', 'load-balancer'), 'timeout'],
   ['a node that runs its pod', {}, '1.19.4', fromPodOn('s2', 'load-balancer'), 'refused'],
-  ['a node as the client', {}, '1.19.4', (way) => way.kind === 'load-balancer' && way.from === 'node:s1', 'refused'],
+  ['a node as the client', {}, '1.19.4', (path) => path.kind === 'load-balancer' && path.from === 'node:s1', 'refused'],
 ])('%s still blocks', (_, service, version, fails, outcome) => {
   expect(onCilium(withLocal(service), version, fails, outcome).blocks).toBe(true)
 })
@@ -80,7 +80,7 @@ test('the plan names the ports at which policies judge differently', () => {
 
 test('in the trial, a policy may drop a pod that calls a NodePort of its own node', () => {
   const trial = { 'enable-identity-mark': 'false' }
-  const atOwnNode = (way) => fromPodOn('s2', 'node-port')(way) && way.to === 'node-port:s2'
+  const atOwnNode = (path) => fromPodOn('s2', 'node-port')(path) && path.to === 'node-port:s2'
   const blocks = (facts, fails, config) => onCilium(facts, '1.19.11', fails, 'timeout', config).blocks
   expect(blocks(withPolicy('Ingress'), atOwnNode, trial)).toBe(false)
   expect(blocks(withPolicy('Ingress'), atOwnNode, {})).toBe(true)

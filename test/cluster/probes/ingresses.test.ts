@@ -6,7 +6,7 @@ import type { KubeApi } from '../../../src/access/kube/api.ts'
 import type { Node } from '../../../src/access/ssh/node.ts'
 import { tryIngresses } from '../../../src/cluster/probes/ingresses.ts'
 import { nodeAddress } from '../../../src/cluster/probes/pairs.ts'
-import { defaultK3s } from './some-ways.ts'
+import { defaultK3s } from './some-paths.ts'
 
 test("each rule is asked with its host and path, and only at the cluster's own addresses", async () => {
   const asked: string[] = []

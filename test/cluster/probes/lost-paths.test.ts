@@ -6,8 +6,8 @@ import { datagramsKept } from '../../../src/cluster/probes/datagrams-kept.ts'
 import { parseDrops } from '../../../src/cluster/probes/drops.ts'
 import { readEntrances } from '../../../src/cluster/probes/entrances.ts'
 import { lostPaths, lostPathsText } from '../../../src/cluster/probes/lost-paths.ts'
-import { chooseWays } from '../../../src/cluster/probes/ways.ts'
-import { defaultK3s, twoNodesWithUdp, withWays } from './some-ways.ts'
+import { chooseTrafficPaths } from '../../../src/cluster/probes/traffic-paths.ts'
+import { defaultK3s, twoNodesWithUdp, withPaths } from './some-paths.ts'
 
 /** Traefik runs on s2. */
 function withLocal(): Facts {
@@ -17,7 +17,8 @@ function withLocal(): Facts {
 }
 
 test('a Service with Local is tried from nodes with and without its pod, and never where it must not answer', async () => {
-  const sourcesOf = (to: string) => chooseWays(withLocal()).flatMap((way) => (way.to === to ? [way.from] : []))
+  const sourcesOf = (to: string) =>
+    chooseTrafficPaths(withLocal()).flatMap((path) => (path.to === to ? [path.from] : []))
   expect(sourcesOf('node-port:s2')).toEqual([
     'node:s2',
     'shop/web-s2',
@@ -36,8 +37,11 @@ const drop = (reason: string, packet: string) =>
   `xx drop (${reason}) flow 0x0 to endpoint 0, ifindex 7, file bpf_lxc.c:1650, , identity 4711->unknown: ${packet}\n`
 
 test('every lost path is listed by its destination, with the drops of its own packets only', () => {
-  const before = withWays(withLocal())
-  const now = withWays(withLocal(), ({ to, from }) => (to === 'node-port:s2' && from.includes('/')) || to === 'node:a1')
+  const before = withPaths(withLocal())
+  const now = withPaths(
+    withLocal(),
+    ({ to, from }) => (to === 'node-port:s2' && from.includes('/')) || to === 'node:a1',
+  )
   const ipOf = (name: string) => now.kube.pods.find((pod) => pod.name === name)?.ip
   const answer = `${ipOf('traefik')}:8080 -> ${ipOf('web-s2')}:40000`
   const said =

@@ -1,22 +1,22 @@
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
-import type { Way } from '../../../src/cluster/probes/facts.ts'
+import type { TrafficPath } from '../../../src/cluster/probes/facts.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { verification, verified } from '../../../src/evidence/diagnosis/verification.ts'
-import { defaultK3s, withWays } from '../../cluster/probes/some-ways.ts'
+import { defaultK3s, withPaths } from '../../cluster/probes/some-paths.ts'
 import { someInventory } from '../../support/some-facts.ts'
 
 const verify = (before: Facts, now: Facts) =>
   verification(someInventory, before, now, { ifOpened: 'blocks', watched: [] })
 const notFine = (before: Facts, now: Facts) => verify(before, now).filter(({ level }) => level !== 'fine')
-const is = (kind: Way['kind']) => (way: Way) => way.kind === kind
-const before = withWays(defaultK3s())
+const is = (kind: TrafficPath['kind']) => (path: TrafficPath) => path.kind === kind
+const before = withPaths(defaultK3s())
 
-function changed(change: (facts: Facts) => void, fails?: (way: Way) => boolean): Facts {
+function changed(change: (facts: Facts) => void, fails?: (path: TrafficPath) => boolean): Facts {
   const facts = defaultK3s()
   change(facts)
-  return withWays(facts, fails)
+  return withPaths(facts, fails)
 }
 const withCilium =
   (version: string, values = '') =>
@@ -24,11 +24,11 @@ const withCilium =
     facts.kube.cilium.chart = { by: 'helm-chart-object', version, values }
   }
 
-describe('ways', () => {
+describe('traffic paths', () => {
   test('that work as before are fine, also from and to other pods', () => {
     const renamed = JSON.parse(JSON.stringify(defaultK3s()).replaceAll('"traefik"', '"traefik-2"'))
     expect(notFine(before, before)).toEqual([])
-    expect(verify(before, withWays(renamed)).filter(isBlocking)).toEqual([])
+    expect(verify(before, withPaths(renamed)).filter(isBlocking)).toEqual([])
   })
 
   test.each([
@@ -38,13 +38,13 @@ describe('ways', () => {
     'node-port',
     'load-balancer',
   ] as const)('of the kind %s block when they are lost, and no cause is guessed', (kind) => {
-    expect(notFine(before, withWays(defaultK3s(), is(kind)))).toMatchObject([
+    expect(notFine(before, withPaths(defaultK3s(), is(kind)))).toMatchObject([
       { level: 'blocks', detail: expect.stringMatching(/timeout.*The cause is not known$/) },
     ])
   })
 
   test('that failed before do not block, and are not fine', () => {
-    const broken = withWays(defaultK3s(), is('host-port'))
+    const broken = withPaths(defaultK3s(), is('host-port'))
     expect(verify(broken, broken).filter(({ title }) => title === 'host ports answer')).toMatchObject([
       { level: 'unknown', atWorst: 'warns' },
     ])
@@ -63,7 +63,7 @@ describe('ways', () => {
     [404, 'ok', 404, false],
     [200, 'ok', 302, false],
   ] as const)('an ingress that said %s and is %s with %s: blocks %s', (was, outcome, status, blocks) => {
-    const way = {
+    const path = {
       kind: 'ingress',
       from: 'node:s1',
       fromNode: 's1',
@@ -73,14 +73,14 @@ describe('ways', () => {
       port: 80,
     } as const
     const found = verify(
-      { ...before, ways: [{ ...way, outcome: 'ok', status: was }] },
-      { ...before, ways: [{ ...way, outcome, status }] },
+      { ...before, ways: [{ ...path, outcome: 'ok', status: was }] },
+      { ...before, ways: [{ ...path, outcome, status }] },
     )
     expect(found.some(isBlocking)).toBe(blocks)
   })
 
   test('that an earlier release did not record are said to be unknown, and do not block', () => {
-    const found = verify(defaultK3s(), withWays(defaultK3s(), is('pod-to-node')))
+    const found = verify(defaultK3s(), withPaths(defaultK3s(), is('pod-to-node')))
     expect(found.filter(isBlocking)).toEqual([])
     expect(found.map(({ detail }) => detail).join()).toMatch(/kubelet of s1.*an earlier release made the record/)
   })
@@ -92,8 +92,8 @@ describe('ways', () => {
 })
 
 describe('the cause', () => {
-  const cutOff = (way: Way) =>
-    (way.kind === 'pod-to-node' && way.to === 'node:s1') || (way.kind === 'host-port' && way.from === 'node:s1')
+  const cutOff = (path: TrafficPath) =>
+    (path.kind === 'pod-to-node' && path.to === 'node:s1') || (path.kind === 'host-port' && path.from === 'node:s1')
 
   test('is Cilium 1.19.4 beside ServiceLB, once for all that it cuts off', () => {
     expect(notFine(before, changed(withCilium('1.19.4'), cutOff))).toMatchObject([
@@ -108,7 +108,7 @@ describe('the cause', () => {
   test.each([
     ['an earlier release', withCilium('1.18.12'), cutOff],
     ['the value that avoids it', withCilium('1.19.4', 'defaultLBServiceIPAM: none'), cutOff],
-    ['a node whose address no Service has', withCilium('1.19.4'), (way: Way) => way.to === 'node:a1'],
+    ['a node whose address no Service has', withCilium('1.19.4'), (path: TrafficPath) => path.to === 'node:a1'],
   ])('is not that with %s', (_name, change, fails) => {
     const found = notFine(before, changed(change, fails))
     expect(found.some(isBlocking)).toBe(true)
@@ -143,7 +143,7 @@ describe('the cause', () => {
 
   test("is a policy that lets a pod reach the pod behind a host port, and not the node's address", () => {
     const toPods = { podSelector: {}, policyTypes: ['Egress'], egress: [{ to: [{ namespaceSelector: {} }] }] }
-    const now = withWays(defaultK3s(), ({ kind, from }) => kind === 'host-port' && from === 'shop/web-s1')
+    const now = withPaths(defaultK3s(), ({ kind, from }) => kind === 'host-port' && from === 'shop/web-s1')
     now.kube.policies.push({ namespace: 'shop', name: 'to-pods', spec: policySpecSchema.parse(toPods) })
     expect(notFine(before, now)).toMatchObject([{ level: 'warns', detail: expect.stringContaining('shop/to-pods') }])
   })
@@ -189,7 +189,7 @@ describe('the last gate', () => {
   })
 
   test('finds what verify finds', () => {
-    const [was, now] = [tried(before), tried(withWays(defaultK3s(), is('pod-to-node')))]
+    const [was, now] = [tried(before), tried(withPaths(defaultK3s(), is('pod-to-node')))]
     expect(gate(was, now)).toEqual(verification(someInventory, was, now, { ifOpened: 'blocks' }))
     expect(gate(was, now).some(isBlocking)).toBe(true)
   })

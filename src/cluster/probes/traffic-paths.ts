@@ -1,4 +1,4 @@
-/** The ways into and out of the cluster, tried from its nodes and pods. From the operator's machine: entrances.ts */
+/** The paths into and out of the cluster, tried from its nodes and pods. From the operator's machine: entrances.ts */
 
 import type { KubeApi } from '../../access/kube/api.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
@@ -6,13 +6,13 @@ import type { Facts } from '../facts/facts.ts'
 import { askExtension, readExtensions } from './api-extensions.ts'
 import { isServer, pickVaried, podOfEachNode, sourcesOf } from './choose-pairs.ts'
 import { chooseEntrances, type Entrance, isClosedToOthers } from './entrances.ts'
-import type { Way } from './facts.ts'
+import type { TrafficPath } from './facts.ts'
 import { tryIngresses } from './ingresses.ts'
 import { nextNode, peersOf } from './node-paths.ts'
 import { type Pair, pair, podName } from './pairs.ts'
 import { measure } from './reachability.ts'
 
-type WayPair = Pair & Pick<Way, 'fromNode' | 'what'> & { way: Way['kind'] }
+type PathPair = Pair & Pick<TrafficPath, 'fromNode' | 'what'> & { pathKind: TrafficPath['kind'] }
 
 const [kubeletPort, apiPort] = [10250, 6443]
 /** Longer than for pairs of pods, because a node may make a few hundred attempts at once. */
@@ -33,23 +33,27 @@ function nodesThatTry(entrance: Entrance, names: readonly string[]): string[] {
 }
 
 /** Pods to nodes, nodes to pods, and both to what clients outside connect to. The same facts give the same pairs. */
-export function chooseWays(facts: Facts): WayPair[] {
+export function chooseTrafficPaths(facts: Facts): PathPair[] {
   const names = Object.keys(facts.nodes)
   const servers = serversOf(facts)
   const sources = podOfEachNode(facts, sourcesOf(facts), 'Egress')
   const answering = facts.kube.pods.filter((pod) => isServer(pod, facts))
   const destinations = podOfEachNode(facts, answering, 'Ingress')
-  const fromHost = (fromNode: string, way: Way['kind'], what: string, to: string, port: number): WayPair[] => [
-    { ...pair(`node:${fromNode}`, to, port), fromNode, way, what },
-  ]
+  const fromHost = (
+    fromNode: string,
+    pathKind: TrafficPath['kind'],
+    what: string,
+    to: string,
+    port: number,
+  ): PathPair[] => [{ ...pair(`node:${fromNode}`, to, port), fromNode, pathKind, what }]
   const fromPod = (
     fromNode: string,
-    way: Way['kind'],
+    pathKind: TrafficPath['kind'],
     what: string,
     to: string,
     port: number,
     pod = sources.get(fromNode),
-  ): WayPair[] => (pod ? [{ ...pair(podName(pod), to, port), fromNode, way, what }] : [])
+  ): PathPair[] => (pod ? [{ ...pair(podName(pod), to, port), fromNode, pathKind, what }] : [])
   const between = names.flatMap((name) => {
     const near = [name, ...peersOf(names, name)]
     return [
@@ -81,14 +85,14 @@ const uniquePairs = <P extends Pair>(pairs: readonly P[]): P[] => [
 /** How many of each kind are probed during a run. Each costs a node two attempts a second. */
 const probedDuring = { 'host-port': 6, 'load-balancer': 4, 'pod-to-node': 3 } as const
 
-/** The few ways that are probed all through a run. Ports are tried from nodes, which stay while pods restart. */
-export function waysToFollow(facts: Facts): Pair[] {
-  const all = chooseWays(facts).filter(({ way, from, port }) =>
-    way === 'pod-to-node' ? port === kubeletPort : from.startsWith('node:'),
+/** The few paths that are probed all through a run. Ports are tried from nodes, which stay while pods restart. */
+export function pathsToFollow(facts: Facts): Pair[] {
+  const all = chooseTrafficPaths(facts).filter(({ pathKind, from, port }) =>
+    pathKind === 'pod-to-node' ? port === kubeletPort : from.startsWith('node:'),
   )
-  const isRemote = ({ to, fromNode }: WayPair) => !to.endsWith(`:${fromNode}`)
+  const isRemote = ({ to, fromNode }: PathPair) => !to.endsWith(`:${fromNode}`)
   return Object.entries(probedDuring).flatMap(([kind, count]) => {
-    const ofKind = all.filter(({ way }) => way === kind)
+    const ofKind = all.filter(({ pathKind }) => pathKind === kind)
     const candidates = (ofKind.some(isRemote) ? ofKind.filter(isRemote) : ofKind).map((one) => ({
       ...one,
       traits: [`from ${one.fromNode}`, one.to, `${one.port}`, `${one.to}:${one.port}`],
@@ -98,30 +102,35 @@ export function waysToFollow(facts: Facts): Pair[] {
 }
 
 /** One that fails is tried once more: a single lost packet must not decide. */
-async function tryPairs(nodes: Nodes, facts: Facts, pairs: readonly WayPair[]): Promise<Way[]> {
+async function tryPairs(nodes: Nodes, facts: Facts, pairs: readonly PathPair[]): Promise<TrafficPath[]> {
   const tryOnce = async (some: readonly Pair[]) =>
     (await measure(nodes, some, facts, attemptMs)).map((one) => [pair(one.from, one.to, one.port).id, one] as const)
   const first = new Map(await tryOnce(pairs))
   const results = new Map([...first, ...(await tryOnce(pairs.filter(({ id }) => first.get(id)?.outcome !== 'ok')))])
-  return pairs.flatMap(({ id, way: kind, from, fromNode, to, what, port }) => {
+  return pairs.flatMap(({ id, pathKind: kind, from, fromNode, to, what, port }) => {
     const result = results.get(id)
     return result ? [{ kind, from, fromNode, to, what, address: result.address, port, outcome: result.outcome }] : []
   })
 }
 
 /**
- * Tries all ways at the same time. Changes nothing.
+ * Tries all paths at the same time. Changes nothing.
  * @throws FailedError if a node or the API does not answer
  */
-export async function readWays(nodes: Nodes, kube: KubeApi, facts: Facts): Promise<Way[]> {
+export async function readTrafficPaths(nodes: Nodes, kube: KubeApi, facts: Facts): Promise<TrafficPath[]> {
   const servers = serversOf(facts)
   const extensions = await readExtensions(kube)
   // Only one API server can be asked. The others connect from their own hosts.
   const fromServers = (servers.length > 1 ? servers : []).flatMap((fromNode) =>
-    extensions.map(({ kind: way, what, to, port }) => ({ ...pair(`node:${fromNode}`, to, port), fromNode, way, what })),
+    extensions.map(({ kind: pathKind, what, to, port }) => ({
+      ...pair(`node:${fromNode}`, to, port),
+      fromNode,
+      pathKind,
+      what,
+    })),
   )
   const found = await Promise.all([
-    tryPairs(nodes, facts, uniquePairs([...chooseWays(facts), ...fromServers])),
+    tryPairs(nodes, facts, uniquePairs([...chooseTrafficPaths(facts), ...fromServers])),
     tryIngresses(nodes.get(servers[0] ?? ''), kube, facts),
     Promise.all(extensions.map((one) => askExtension(kube, one))),
   ])

@@ -3,23 +3,23 @@ import type { KubeApi } from '../../../src/access/kube/api.ts'
 import { KubeUnreachableError } from '../../../src/access/kube/errors.ts'
 import { askExtension, readExtensions } from '../../../src/cluster/probes/api-extensions.ts'
 import { locate, nodeAddress } from '../../../src/cluster/probes/pairs.ts'
-import { chooseWays } from '../../../src/cluster/probes/ways.ts'
+import { chooseTrafficPaths } from '../../../src/cluster/probes/traffic-paths.ts'
 import { pairsToFollow } from '../../../src/evidence/outages/outage-probe.ts'
 import { outagesOf } from '../../../src/evidence/outages/outages.ts'
-import { defaultK3s } from './some-ways.ts'
+import { defaultK3s } from './some-paths.ts'
 
 test('a pod of each node tries every kubelet and every API', () => {
-  const ids = chooseWays(defaultK3s()).flatMap(({ id, way, fromNode }) =>
-    way === 'pod-to-node' && fromNode === 'a1' ? [id.replace('shop/web-a1>node:', '')] : [],
+  const ids = chooseTrafficPaths(defaultK3s()).flatMap(({ id, pathKind, fromNode }) =>
+    pathKind === 'pod-to-node' && fromNode === 'a1' ? [id.replace('shop/web-a1>node:', '')] : [],
   )
   expect(ids).toEqual(['a1:10250', 's1:10250', 's2:10250', 's3:10250', 's1:6443', 's2:6443', 's3:6443'])
 })
 
 test('a host port is tried from its node, from another, and from a pod on both', () => {
   const facts = defaultK3s()
-  const ways = chooseWays(facts).filter(({ way }) => way === 'host-port')
-  expect(ways.map(({ from }) => from)).toEqual(['node:s1', 'shop/web-s1', 'node:s2', 'kube-system/traefik'])
-  const targets = [...locate(ways, facts).values()].flat()
+  const paths = chooseTrafficPaths(facts).filter(({ pathKind }) => pathKind === 'host-port')
+  expect(paths.map(({ from }) => from)).toEqual(['node:s1', 'shop/web-s1', 'node:s2', 'kube-system/traefik'])
+  const targets = [...locate(paths, facts).values()].flat()
   expect(targets.map(({ address }) => address)).toEqual(Array(4).fill(nodeAddress('s1', facts)))
 })
 
@@ -29,7 +29,7 @@ test('a run follows host ports, load balancers and pods to nodes', () => {
     expect(ids).toContainEqual(expect.stringMatching(wanted))
 })
 
-test("a stopped kubelet is no outage of a pod's way to the node; a dead host port is one", () => {
+test("a stopped kubelet is no outage of a pod's path to the node; a dead host port is one", () => {
   const attempts = (id: string) =>
     (['ok', 'refused', 'ok'] as const).map((outcome, index) => ({
       id,
@@ -74,8 +74,8 @@ test.each([
     '/apis/metrics.k8s.io/v1beta1',
     '/api/v1/namespaces/infra/services/https:ext:443/proxy/',
   ])
-  const ways = await Promise.all(extensions.map((one) => askExtension(api, one)))
-  expect(ways.map(({ outcome }) => outcome)).toEqual(outcomes)
+  const paths = await Promise.all(extensions.map((one) => askExtension(api, one)))
+  expect(paths.map(({ outcome }) => outcome)).toEqual(outcomes)
 })
 
 test.each([

@@ -1,11 +1,11 @@
 import { existsSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import type { KubeApi } from '../../../src/access/kube/api.ts'
-import { readWays } from '../../../src/cluster/probes/ways.ts'
-import { waysKept } from '../../../src/cluster/probes/ways-kept.ts'
+import { readTrafficPaths } from '../../../src/cluster/probes/traffic-paths.ts'
+import { trafficPathsKept } from '../../../src/cluster/probes/traffic-paths-kept.ts'
 import { someFacts } from '../../support/some-facts.ts'
 import { machine, noMachine } from '../collect/machine.ts'
-import { addPod } from './some-ways.ts'
+import { addPod } from './some-paths.ts'
 
 const facts = structuredClone(someFacts())
 const { s1 } = facts.nodes
@@ -39,7 +39,7 @@ ${listen(10250, 6443)}
 nsenter --net=/run/netns/web ${listen(8080)}`
   const node = machine('s1', { setup })
   const nodes = { names: ['s1'], get: () => node, close: async () => {} }
-  return { ...facts, ways: await readWays(nodes, { list: async () => [] } as unknown as KubeApi, facts) }
+  return { ...facts, ways: await readTrafficPaths(nodes, { list: async () => [] } as unknown as KubeApi, facts) }
 }
 
 test.skipIf(noMachine !== undefined || !existsSync(python))(
@@ -60,7 +60,7 @@ test.skipIf(noMachine !== undefined || !existsSync(python))(
       'shop/web>host-port:s1:80 ok',
     ])
     const blocked = (now: typeof before) =>
-      waysKept(before, now, () => null).flatMap(({ level, title }) => (level === 'blocks' ? [title] : []))
+      trafficPathsKept(before, now, () => null).flatMap(({ level, title }) => (level === 'blocks' ? [title] : []))
     expect([before, cutOff, stale].map(blocked)).toEqual([[], ['pods reach the nodes'], ['host ports answer']])
   },
 )

@@ -1,4 +1,4 @@
-/** Why a way into or out of the cluster is lost. A cause is named only if the facts show it. */
+/** Why a path into or out of the cluster is lost. A cause is named only if the facts show it. */
 
 import { podsBehind } from '../../access/kube/services.ts'
 import { isInCidr } from '../../cluster/facts/cidr.ts'
@@ -6,16 +6,16 @@ import type { Facts } from '../../cluster/facts/facts.ts'
 import { ciliumOf, kubeRouter } from '../../cluster/policies/enforcers.ts'
 import { type End, judgeOf } from '../../cluster/policies/verdict.ts'
 import { outside } from '../../cluster/probes/entrances.ts'
-import type { Way } from '../../cluster/probes/facts.ts'
+import type { TrafficPath } from '../../cluster/probes/facts.ts'
 import { type Backend, backendsOf, nodeEnd } from '../../cluster/probes/pair-policies.ts'
 import { podName } from '../../cluster/probes/pairs.ts'
-import type { Cause, Explain } from '../../cluster/probes/ways-kept.ts'
+import type { Cause, Explain } from '../../cluster/probes/traffic-paths-kept.ts'
 import { firstFew } from '../../cluster/steps/finding.ts'
 import { whyNodesCutOff } from '../../cluster/values/node-addresses.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import { staleOf } from './stale-host-ports.ts'
 
-type Finder = (way: Way, now: Facts, before: Facts) => Cause | null
+type Finder = (path: TrafficPath, now: Facts, before: Facts) => Cause | null
 
 const podOf = ({ kube }: Facts, name: string) => kube.pods.find((pod) => podName(pod) === name)
 const nodeAt = ({ kube }: Facts, address: string | null) => kube.nodes.find((node) => node.internalIp === address)?.name
@@ -24,7 +24,7 @@ const nodeAt = ({ kube }: Facts, address: string | null) => kube.nodes.find((nod
  * Whether a pod sends to a node whose address a load balancer has, at a port that is not the load balancer's. A pod
  * behind a host port does so when it answers that node.
  */
-function isAtTakenAddress({ kind, from, fromNode, address, port }: Way, now: Facts): boolean {
+function isAtTakenAddress({ kind, from, fromNode, address, port }: TrafficPath, now: Facts): boolean {
   const isAnswer = kind === 'host-port' && from.startsWith('node:')
   const node = isAnswer ? fromNode : podOf(now, from) && nodeAt(now, address)
   if (!node) return false
@@ -68,8 +68,8 @@ const firewall: Finder = ({ kind, from, address }, now, before) => {
   return { says: `${name} allows the pods' former range, and not their new one`, fix: `on these nodes: ${command}` }
 }
 
-/** The pods that answer a way. Empty: a node does, or it is not known. */
-function backendsOfWay({ kind, to, what, address, port }: Way, now: Facts): Backend[] {
+/** The pods that answer a path. Empty: a node does, or it is not known. */
+function backendsOfPath({ kind, to, what, address, port }: TrafficPath, now: Facts): Backend[] {
   const pods = kind === 'node-to-pod' ? [podOf(now, to)] : []
   if (kind === 'host-port')
     return now.kube.pods
@@ -84,15 +84,15 @@ function backendsOfWay({ kind, to, what, address, port }: Way, now: Facts): Back
   return pods.flatMap((pod) => (pod ? [{ end: { kind: 'pod', pod }, port }] : []))
 }
 
-const serviceOf = ({ to, what }: Pick<Way, 'to' | 'what'>, { kube }: Facts) =>
+const serviceOf = ({ to, what }: Pick<TrafficPath, 'to' | 'what'>, { kube }: Facts) =>
   kube.services.find(
     (one) =>
       to === `service:${podName(one)}` ||
       (/^(node-port|load-balancer):/.test(to) && what.endsWith(` of ${podName(one)}`)),
   )
 
-const noReadyPod: Finder = (way, now) => {
-  const service = serviceOf(way, now)
+const noReadyPod: Finder = (path, now) => {
+  const service = serviceOf(path, now)
   if (!service || Object.keys(service.selector).length === 0) return null
   if (podsBehind(now.kube.pods, service).some(({ ready }) => ready)) return null
   return {
@@ -102,7 +102,7 @@ const noReadyPod: Finder = (way, now) => {
 }
 
 /** Who the pod may see as the source. Our own address is not known, so one that no policy names stands for it. */
-function sourcesOfWay({ from, fromNode }: Way, now: Facts): End[] {
+function sourcesOfPath({ from, fromNode }: TrafficPath, now: Facts): End[] {
   const pod = podOf(now, from)
   if (pod) return [{ kind: 'pod', pod }]
   if (fromNode !== null) return [nodeEnd(fromNode, now)]
@@ -112,7 +112,7 @@ function sourcesOfWay({ from, fromNode }: Way, now: Facts): End[] {
     : nodes.flatMap(({ name, unit }) => (unit.role === 'server' ? [nodeEnd(name, now)] : []))
 }
 
-/** Connections of which a way needs at least one. */
+/** Connections of which a path needs at least one. */
 interface Leg {
   sources: End[]
   backends: Backend[]
@@ -122,9 +122,9 @@ interface Leg {
  * Cilium judges what a pod sends before iptables translates the address, kube-router afterwards. So a pod must be allowed to
  * reach the address itself, and from there on it may have its node's.
  */
-function legsOf(way: Way, now: Facts): Leg[] {
-  const { kind, from, fromNode, address, port } = way
-  const [sources, backends] = [sourcesOfWay(way, now), backendsOfWay(way, now)]
+function legsOf(path: TrafficPath, now: Facts): Leg[] {
+  const { kind, from, fromNode, address, port } = path
+  const [sources, backends] = [sourcesOfPath(path, now), backendsOfPath(path, now)]
   if (!podOf(now, from) || fromNode === null || address === null) return [{ sources, backends }]
   const node = nodeAt(now, address)
   const end: End = node === undefined ? { kind: 'address', address } : nodeEnd(node, now)
@@ -134,11 +134,11 @@ function legsOf(way: Way, now: Facts): Leg[] {
     : [toAddress, { sources, backends }, { sources: [nodeEnd(fromNode, now)], backends }]
 }
 
-const policies: Finder = (way, now, before) => {
+const policies: Finder = (path, now, before) => {
   const judge = judgeOf(now.kube, now.kube.cilium.config === null ? kubeRouter : ciliumOf(now))
   const isDenied = (from: End, { end, port }: Backend) =>
     judge.verdict({ from, to: end, port, protocol: 'TCP' }).allowed === false
-  const denied = legsOf(way, now).find(
+  const denied = legsOf(path, now).find(
     ({ sources, backends }) =>
       backends.length > 0 && sources.every((from) => backends.every((backend) => isDenied(from, backend))),
   )
@@ -150,7 +150,7 @@ const policies: Finder = (way, now, before) => {
   const names = [...new Set(selecting.map(podName))].sort()
   // Policies may forbid what only we try, and owners may close their applications. Clients and the API server need the rest.
   const isNew = !before.kube.policies.some((one) => names.includes(podName(one)))
-  const isHarmless = way.kind !== 'aggregated-api' && way.kind !== 'webhook' && (way.from !== outside || isNew)
+  const isHarmless = path.kind !== 'aggregated-api' && path.kind !== 'webhook' && (path.from !== outside || isNew)
   return {
     says: `NetworkPolicies forbid it: ${firstFew(names)}`,
     fix: 'if an application needs these connections, allow them. To see what changed under Cilium: migrate policies',
@@ -161,8 +161,8 @@ const policies: Finder = (way, now, before) => {
 /** A cause that blocks comes before a policy, which may only warn. */
 export function causesIn(cilium: CiliumSettings, before: Facts, now: Facts): Explain {
   const fault = whyNodesCutOff(now, cilium.version)
-  const knownFault: Finder = (way) =>
-    fault && isAtTakenAddress(way, now) ? { says: fault.detail, fix: fault.fix } : null
+  const knownFault: Finder = (path) =>
+    fault && isAtTakenAddress(path, now) ? { says: fault.detail, fix: fault.fix } : null
   const finders = [knownFault, staleRules, firewall, noReadyPod, policies]
-  return (way) => finders.reduce<Cause | null>((found, finder) => found ?? finder(way, now, before), null)
+  return (path) => finders.reduce<Cause | null>((found, finder) => found ?? finder(path, now, before), null)
 }

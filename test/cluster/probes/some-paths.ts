@@ -1,8 +1,8 @@
 import type { KubePod } from '../../../src/access/kube/facts.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
-import type { Way } from '../../../src/cluster/probes/facts.ts'
+import type { TrafficPath } from '../../../src/cluster/probes/facts.ts'
 import { nodeAddress } from '../../../src/cluster/probes/pairs.ts'
-import { chooseWays } from '../../../src/cluster/probes/ways.ts'
+import { chooseTrafficPaths } from '../../../src/cluster/probes/traffic-paths.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 /** A running pod with its sandbox. */
@@ -54,13 +54,13 @@ export function defaultK3s(): Facts {
   return facts
 }
 
-/** The facts after each of their ways was tried. */
-export function withWays(facts: Facts, fails: (way: Way) => boolean = () => false): Facts {
-  const ways = chooseWays(facts).map(({ way: kind, from, fromNode, to, what, port }): Way => {
+/** The facts after each of their paths was tried. */
+export function withPaths(facts: Facts, fails: (path: TrafficPath) => boolean = () => false): Facts {
+  const ways = chooseTrafficPaths(facts).map(({ pathKind: kind, from, fromNode, to, what, port }): TrafficPath => {
     const name = to.split(':')[1] ?? ''
     const address = kind === 'load-balancer' ? name : (nodeAddress(name, facts) ?? '10.42.9.2')
-    const way = { kind, from, fromNode, to, what, port, address, outcome: 'ok' } as const
-    return fails(way) ? { ...way, outcome: 'timeout' } : way
+    const path = { kind, from, fromNode, to, what, port, address, outcome: 'ok' } as const
+    return fails(path) ? { ...path, outcome: 'timeout' } : path
   })
   return { ...facts, ways }
 }

@@ -1,27 +1,27 @@
-/** Compares the ways into and out of the cluster, before and now. */
+/** Compares the paths into and out of the cluster, before and now. */
 
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { serviceLbRuns } from '../k3s/service-flags.ts'
 import { about, type Check, firstFew } from '../steps/finding.ts'
 import { mostExtensions } from './api-extensions.ts'
-import { entrancesOf, mostEntrances, outside, waysFromOutside } from './entrances.ts'
-import { type Way, wayKinds } from './facts.ts'
+import { entrancesOf, mostEntrances, outside, pathsFromOutside } from './entrances.ts'
+import { pathKinds, type TrafficPath } from './facts.ts'
 import { foretold, foretoldLosses } from './foretold.ts'
 import { mostIngressRequests } from './ingresses.ts'
 import { podName } from './pairs.ts'
 
-/** Why a way is lost, where the facts show it. */
+/** Why a path is lost, where the facts show it. */
 export interface Cause {
   says: string
   fix: string
   /** Only our own attempt is known to suffer, so it warns. */
   isHarmless?: boolean
 }
-export type Explain = (lost: Way) => Cause | null
+export type Explain = (lost: TrafficPath) => Cause | null
 
 /** `look`: where to begin if the cause is not known. */
-const subjects: Record<Way['kind'], { check: Check; look: string }> = {
+const subjects: Record<TrafficPath['kind'], { check: Check; look: string }> = {
   'pod-to-node': {
     check: about('way-pod-to-node', 'pods reach the nodes'),
     look: "look at the node's firewall: it must allow the pod range",
@@ -54,24 +54,24 @@ const subjects: Record<Way['kind'], { check: Check; look: string }> = {
 }
 
 /** Another pod may stand for its node by now, and another pod may have the host port. */
-function keyOf({ kind, from, fromNode, to, port, what }: Way): string {
+function keyOf({ kind, from, fromNode, to, port, what }: TrafficPath): string {
   const source = from.includes('/') ? `pod on ${fromNode}` : from
   // One Service may serve several APIs.
   return [kind, source, to, port, from === 'api-server' ? what : ''].join(' ')
 }
 
-export const sourceText = ({ from }: Pick<Way, 'from'>): string =>
+export const sourceText = ({ from }: Pick<TrafficPath, 'from'>): string =>
   from === outside ? 'your machine' : from === 'api-server' ? 'the API server' : from.replace(/^node:/, '')
 
-export function outcomeText({ kind, address, outcome, status }: Way): string {
+export function outcomeText({ kind, address, outcome, status }: TrafficPath): string {
   if (status !== undefined) return `HTTP ${status}`
   return kind === 'ingress' && address === null ? 'no address of this cluster to try' : outcome
 }
 
 /** `host port of edge/gate at 192.0.2.7:443 (timeout from s1, s2)`, once for each destination and outcome. */
-function listed(ways: readonly Way[], outcomeOf = outcomeText): string {
-  const placeOf = ({ what, address, port }: Way) => (address === null ? what : `${what} at ${address}:${port}`)
-  const groups = Map.groupBy(ways, (one) => `${placeOf(one)} ${outcomeOf(one)}`)
+function listed(paths: readonly TrafficPath[], outcomeOf = outcomeText): string {
+  const placeOf = ({ what, address, port }: TrafficPath) => (address === null ? what : `${what} at ${address}:${port}`)
+  const groups = Map.groupBy(paths, (one) => `${placeOf(one)} ${outcomeOf(one)}`)
   return firstFew(
     [...groups.values()].flatMap((group) =>
       group.slice(0, 1).map((one) => `${placeOf(one)} (${outcomeOf(one)} from ${firstFew(group.map(sourceText), 3)})`),
@@ -81,11 +81,11 @@ function listed(ways: readonly Way[], outcomeOf = outcomeText): string {
 }
 
 /** A controller that drops a route without pods answers 404. */
-const works = (now: Way, before: Way): boolean =>
+const works = (now: TrafficPath, before: TrafficPath): boolean =>
   now.outcome === 'ok' && !(now.kind === 'ingress' && now.status === 404 && before.status !== 404)
 
 /** A load balancer withdraws an address when its pods fail. That is no Service that its owner removed. */
-function isWithdrawn({ kind, what, address, port }: Way, facts: Facts): boolean {
+function isWithdrawn({ kind, what, address, port }: TrafficPath, facts: Facts): boolean {
   const { kube } = facts
   const service = kube.services.find((one) => what.endsWith(` of ${podName(one)}`))
   if (kind !== 'load-balancer' || service?.type !== 'LoadBalancer') return false
@@ -97,25 +97,25 @@ function isWithdrawn({ kind, what, address, port }: Way, facts: Facts): boolean 
   return addresses.length === 0 || (!localOnly && isOfNode(address) && !hasMoved)
 }
 
-function lostFindings(lost: readonly Way[], explain: Explain): Finding[] {
-  const explained = lost.map((way) => ({ way, cause: explain(way) }))
+function lostFindings(lost: readonly TrafficPath[], explain: Explain): Finding[] {
+  const explained = lost.map((path) => ({ path, cause: explain(path) }))
   // One cause is one finding, whatever it cuts off.
   return [
-    ...Map.groupBy(explained, ({ way, cause }) => (cause ? `${cause.says} ${cause.isHarmless}` : way.kind)).values(),
+    ...Map.groupBy(explained, ({ path, cause }) => (cause ? `${cause.says} ${cause.isHarmless}` : path.kind)).values(),
   ].flatMap((group) =>
-    group.slice(0, 1).map(({ way, cause }) => {
-      const ways = group.map((one) => one.way)
-      const here = subjects[way.kind].check
-      const detail = `${ways.length} worked before and ${ways.length === 1 ? 'does' : 'do'} not now: ${listed(ways)}`
+    group.slice(0, 1).map(({ path, cause }) => {
+      const paths = group.map((one) => one.path)
+      const here = subjects[path.kind].check
+      const detail = `${paths.length} worked before and ${paths.length === 1 ? 'does' : 'do'} not now: ${listed(paths)}`
       if (cause === null)
-        return here.blocks(`${detail}. The cause is not known`, `${subjects[way.kind].look}. Or: migrate rollback`)
+        return here.blocks(`${detail}. The cause is not known`, `${subjects[path.kind].look}. Or: migrate rollback`)
       return here[cause.isHarmless ? 'warns' : 'blocks'](`${cause.says}. ${detail}`, cause.fix)
     }),
   )
 }
 
-/** The ways that worked before, by what has become of them. */
-function outcomesOf(before: readonly Way[], now: readonly Way[], facts: Facts) {
+/** The paths that worked before, by what has become of them. */
+function outcomesOf(before: readonly TrafficPath[], now: readonly TrafficPath[], facts: Facts) {
   const tried = new Map(now.map((one) => [keyOf(one), one]))
   const worked = before.filter(({ outcome }) => outcome === 'ok')
   const missing = worked.filter((one) => !tried.has(keyOf(one)))
@@ -130,12 +130,17 @@ function outcomesOf(before: readonly Way[], now: readonly Way[], facts: Facts) {
 }
 
 /** What worked before and does not now blocks. What did not work before does not, and is not called fine. */
-function compare(before: readonly Way[], now: readonly Way[], facts: Facts, explain: Explain): Finding[] {
+function compare(
+  before: readonly TrafficPath[],
+  now: readonly TrafficPath[],
+  facts: Facts,
+  explain: Explain,
+): Finding[] {
   const { worked, withdrawn, gone, both, lost } = outcomesOf(before, now, facts)
   const workedKeys = new Set(worked.map(keyOf))
   const never = now.filter((one) => one.outcome !== 'ok' && !workedKeys.has(keyOf(one)) && !foretold(one, facts))
-  const ofKinds = wayKinds.flatMap((kind): Finding[] => {
-    const isOfKind = (one: Way) => one.kind === kind
+  const ofKinds = pathKinds.flatMap((kind): Finding[] => {
+    const isOfKind = (one: TrafficPath) => one.kind === kind
     const here = subjects[kind].check
     const kept = both.filter(({ is }) => isOfKind(is)).length
     // A machine that reaches nothing there says nothing about what the nodes reach. What policies forbid is meant to fail.
@@ -154,7 +159,7 @@ function compare(before: readonly Way[], now: readonly Way[], facts: Facts, expl
     ]
   })
   const unreached = never.filter(({ from }) => from === outside)
-  const when = (ways: readonly Way[], finding: () => Finding) => (ways.length === 0 ? [] : [finding()])
+  const when = (paths: readonly TrafficPath[], finding: () => Finding) => (paths.length === 0 ? [] : [finding()])
   return [
     ...lostFindings(lost, explain),
     ...when(withdrawn, () =>
@@ -184,7 +189,7 @@ const tryYourself = 'try them from where your clients are'
 
 /** What is beyond the limits for large clusters. */
 function beyondLimits(now: Facts): Finding[] {
-  const count = (kind: Way['kind'], from?: string) =>
+  const count = (kind: TrafficPath['kind'], from?: string) =>
     (now.ways ?? []).filter((one) => one.kind === kind && (from === undefined || one.from === from)).length
   const more = entrancesOf(now).length - mostEntrances
   const limits = [
@@ -198,14 +203,14 @@ function beyondLimits(now: Facts): Finding[] {
     : [about('ways-tried', 'every traffic path was tested').unsure(limits.join('; '), tryYourself)]
 }
 
-const all = (facts: Facts): Way[] => [...(facts.ways ?? []), ...waysFromOutside(facts)]
+const all = (facts: Facts): TrafficPath[] => [...(facts.ways ?? []), ...pathsFromOutside(facts)]
 
-/** The ways for which `waysKept` blocks. `withdrawn`: their Services no longer have the address. */
-export const waysLost = (before: Facts, now: Facts): { lost: Way[]; withdrawn: Way[] } =>
+/** The paths for which `trafficPathsKept` blocks. `withdrawn`: their Services no longer have the address. */
+export const trafficPathsLost = (before: Facts, now: Facts): { lost: TrafficPath[]; withdrawn: TrafficPath[] } =>
   outcomesOf(all(before), all(now), now)
 
-/** Compares every way. If an earlier release recorded `before`, it says what can't be compared. */
-export function waysKept(before: Facts, now: Facts, explain: Explain): Finding[] {
+/** Compares every path. If an earlier release recorded `before`, it says what can't be compared. */
+export function trafficPathsKept(before: Facts, now: Facts, explain: Explain): Finding[] {
   const unrecorded = about('ways-compared', 'every traffic path into and out of the cluster was compared').unsure(
     `an earlier release made the record. It lacks pods to nodes, ingresses, aggregated APIs, webhooks, and ports ${before.entrances ? 'from inside the cluster' : 'on nodes and load balancers'}`,
     'read what fails now, and try your applications',
@@ -223,5 +228,5 @@ export function entrancesKept(before: Facts | null, now: Facts): Finding[] {
   if (!before?.entrances || !now.entrances)
     return [fromOutside.unknown('these addresses were not tried', 'plan and run again')]
   if (before.entrances.length === 0) return [fromOutside.fine('no Service or pod has a TCP port outside the cluster')]
-  return [...compare(waysFromOutside(before), waysFromOutside(now), now, () => null), ...beyondLimits(now)]
+  return [...compare(pathsFromOutside(before), pathsFromOutside(now), now, () => null), ...beyondLimits(now)]
 }
