@@ -1,24 +1,27 @@
+import { z } from 'zod'
 import type { OwnerName } from '../cluster/cleanup/owners.ts'
 import { purgeOf } from '../cluster/cleanup/purge.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
-import { compareReachability } from '../cluster/probes/connectivity.ts'
+import { sum } from '../evidence/statistics/blocks.ts'
+import { countSchema } from '../evidence/statistics/intervals.ts'
+import { type Cell, cellsOf, fromRecord } from './matrix-cells.ts'
 
 /** Connectivity and rules of the whole cluster, in numbers. */
-export interface EvidenceCounts {
+const countsSchema = z.object({
   /** Pairs of pods that were tried, and how many of them could connect. null: none was tried. */
-  pairs: { tried: number; worked: number } | null
+  pairs: z.object({ tried: countSchema, worked: countSchema }).nullable(),
   /** Packets that kube-router's REJECT rules counted since its last sync. null: not read. */
-  rejected: number | null
+  rejected: countSchema.nullable(),
   /** Chains of kube-router and of flannel, and their rules in other chains. */
-  kubeRouter: number
-  flannel: number
+  kubeRouter: countSchema,
+  flannel: countSchema,
   /** kube-router's ipsets. */
-  ipsets: number
-}
+  ipsets: countSchema,
+})
+export type EvidenceCounts = z.infer<typeof countsSchema>
 
 export function countEvidence(facts: Facts): EvidenceCounts {
   const nodes = Object.values(facts.nodes)
-  const sum = (numbers: readonly number[]) => numbers.reduce((total, one) => total + one, 0)
   const inRulesets = (owner: OwnerName) =>
     sum(
       nodes
@@ -38,21 +41,23 @@ export function countEvidence(facts: Facts): EvidenceCounts {
 }
 
 /** The evidence before and now, and how the pairs of pods changed. */
-export interface EvidenceComparison {
-  before: EvidenceCounts
-  now: EvidenceCounts
+export const evidenceComparisonSchema = z.object({
+  before: countsSchema,
+  now: countsSchema,
   /**
    * lost: worked before, not now. opened: works now, not before. notComparable: not tried, or no result, before or now.
    */
-  pairs: { lost: number; opened: number; notComparable: number }
-}
+  pairs: z.object({ lost: countSchema, opened: countSchema, notComparable: countSchema }),
+})
+export type EvidenceComparison = z.infer<typeof evidenceComparisonSchema>
 
 export function compareEvidence(before: Facts, now: Facts): EvidenceComparison {
-  const verdicts = compareReachability(before.reachability ?? [], now.reachability ?? []).map(({ verdict }) => verdict)
-  const of = (wanted: (typeof verdicts)[number]) => verdicts.filter((verdict) => verdict === wanted).length
+  const cells = cellsOf(fromRecord(before.reachability ?? []), fromRecord(now.reachability ?? []))
+  const of = (wanted: Cell['change']) => cells.filter(({ change }) => change === wanted).length
+  const unknown = cells.filter((cell) => [cell.before, cell.after].some((seen) => !seen || seen.look === 'unknown'))
   return {
     before: countEvidence(before),
     now: countEvidence(now),
-    pairs: { lost: of('worse'), opened: of('better'), notComparable: of('unknown') },
+    pairs: { lost: of('worse'), opened: of('better'), notComparable: unknown.length },
   }
 }

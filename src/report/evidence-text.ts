@@ -1,7 +1,7 @@
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { type Evidence, pairSorts, type Series } from '../evidence/baseline/evidence.ts'
-import { burstsOf, type Clustering, clustering, summarizeBursts } from '../evidence/baseline/patterns.ts'
+import { burstsOf, clustering, summarizeBursts } from '../evidence/baseline/patterns.ts'
 import { refusedForMs } from '../evidence/diagnosis/fresh-pods.ts'
 import { blockLength, blocksOf } from '../evidence/statistics/blocks.ts'
 import { proportionOfBlocks, rateOfParts } from '../evidence/statistics/intervals.ts'
@@ -90,9 +90,9 @@ function newPods({ freshPods = [] }: Evidence, width: number): string[] {
 }
 
 /** Whether failures follow each other more often than by chance. */
-function clusteredText(found: Clustering | null): string {
-  if (found === null || found.p >= 0.05) return ''
-  return `in bursts (${found.p < 0.001 ? 'p < 0.001' : `p = ${found.p.toFixed(3)}`})`
+function clusteredText(p: number | null): string {
+  if (p === null || p >= 0.05) return ''
+  return `in bursts (${p < 0.001 ? 'p < 0.001' : `p = ${p.toFixed(3)}`})`
 }
 
 /** `refused 12, timeout 3` */

@@ -1,13 +1,13 @@
 import { z } from 'zod'
 import { printedJson } from '../base/visible.ts'
-import { attemptClasses } from '../cluster/probes/facts.ts'
 import { type Finding, isBlocking } from '../engine/model.ts'
 import { printedFindingSchema } from '../engine/records.ts'
-import { pairVerdicts } from '../evidence/baseline/compare-pairs.ts'
+import { periodsComparedSchema } from '../evidence/baseline/compare-periods.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
-import { evidenceSchema, pairSorts } from '../evidence/baseline/evidence.ts'
+import { evidenceSchema } from '../evidence/baseline/evidence.ts'
 import type { Diagnoses } from '../evidence/diagnosis/diagnose.ts'
 import { diagnosisSchema } from '../evidence/diagnosis/diagnosis.ts'
+import { evidenceComparisonSchema } from './evidence-counts.ts'
 
 /**
  * What `migrate baseline --json` prints, on one line. The file has the content of `evidence`. See schema/baseline.json.
@@ -68,73 +68,6 @@ export function preflightJson(cluster: string, findings: readonly Finding[]): Wi
 }
 
 const milliseconds = z.number()
-const count = z.int().nonnegative()
-const probability = z.number().min(0).max(1)
-const interval = z.tuple([z.number(), z.number()]).readonly()
-
-/** A share from 0 to 1 with its 95 % confidence interval, which is 0 to 1 if nothing was tried. */
-const proportionSchema = z.object({
-  hits: count,
-  tries: count,
-  share: z.number(),
-  interval,
-  effectiveTries: z.number(),
-})
-
-const rateSchema = z.object({
-  count: z.number(),
-  durationMs: milliseconds,
-  perHour: z.number(),
-  interval,
-  dispersion: z.number(),
-})
-
-const sideSchema = z.object({
-  attempts: count,
-  bad: proportionSchema,
-  usualFailure: z.enum(attemptClasses).nullable(),
-  bursts: z
-    .object({ bursts: count, longestMs: milliseconds, medianMs: milliseconds, medianGapMs: milliseconds.nullable() })
-    .nullable(),
-  clusteredP: probability.nullable(),
-  modes: z.array(
-    z.object({ medianMs: milliseconds, fromMs: milliseconds, untilMs: milliseconds, share: proportionSchema }),
-  ),
-})
-
-const pairSchema = z.object({
-  id: z.string(),
-  from: z.string(),
-  to: z.string(),
-  port: z.number(),
-  sort: z.enum(pairSorts),
-  allowed: z.boolean().nullable(),
-  before: sideSchema.nullable(),
-  after: sideSchema.nullable(),
-  verdict: z.enum(pairVerdicts),
-  p: probability.nullable(),
-  correctedP: probability.nullable(),
-  note: z.string(),
-})
-
-const figureSchema = <T extends z.ZodType>(value: T) =>
-  z
-    .object({
-      before: value,
-      after: value,
-      p: probability,
-      overlap: z.boolean(),
-      change: z.enum(['fixed', 'better', 'same', 'worse']),
-    })
-    .nullable()
-
-const countsSchema = z.object({
-  pairs: z.object({ tried: count, worked: count }).nullable(),
-  rejected: count.nullable(),
-  kubeRouter: count,
-  flannel: count,
-  ipsets: count,
-})
 
 /** What `migrate verify --json` prints, on one line. See schema/verify.json. */
 export const verifiedSchema = z.object({
@@ -147,20 +80,8 @@ export const verifiedSchema = z.object({
   /** When the pairs were watched now, and the file with the result. null: each pair was tried once. */
   watched: z.object({ fromMs: milliseconds, untilMs: milliseconds, file: z.string() }).nullable(),
   findings: z.array(printedFindingSchema),
-  evidence: z.object({
-    before: countsSchema,
-    now: countsSchema,
-    pairs: z.object({ lost: count, opened: count, notComparable: count }),
-  }),
+  evidence: evidenceComparisonSchema,
   /** null without a baseline. */
-  compared: z
-    .object({
-      pairs: z.array(pairSchema),
-      verdicts: z.record(z.enum(pairVerdicts), count),
-      failures: figureSchema(proportionSchema),
-      rejects: figureSchema(rateSchema),
-      notMeasured: z.array(z.string()),
-    })
-    .nullable(),
+  compared: periodsComparedSchema.nullable(),
 })
 export type Verified = WithFindings<typeof verifiedSchema>

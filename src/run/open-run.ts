@@ -10,11 +10,12 @@ import { clusterFamilies, nodeFamilies } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { networkGuards } from '../cluster/guard/network-guards.ts'
 import { isInTrial } from '../cluster/in-place/trial.ts'
+import { choosePairs } from '../cluster/probes/choose-pairs.ts'
 import { readDatagrams } from '../cluster/probes/datagrams.ts'
 import { readEntrances } from '../cluster/probes/entrances.ts'
 import { readPaths } from '../cluster/probes/node-paths.ts'
 import { probeState } from '../cluster/probes/probe-state.ts'
-import { readReachability } from '../cluster/probes/reachability.ts'
+import { measure } from '../cluster/probes/reachability.ts'
 import { readTrafficPaths } from '../cluster/probes/traffic-paths.ts'
 import type { OutageProbe, World } from '../cluster/steps/world.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
@@ -44,7 +45,7 @@ export function clusterReader(
   return factsReader({
     ...access,
     ...(operator === undefined ? {} : { operator }),
-    reachability: (facts) => readReachability(nodes, facts, inventory.probes.externalTargets),
+    reachability: (facts) => measure(nodes, choosePairs(facts, inventory.probes.externalTargets), facts),
     paths: (facts) => readPaths(nodes, facts, inventory.cilium),
     entrances: (facts) => readEntrances(facts, connect),
     ways: (facts) => readTrafficPaths(nodes, kube, facts),

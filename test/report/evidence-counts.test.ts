@@ -45,3 +45,22 @@ test('adds up all nodes, and counts pairs lost and opened', () => {
   expect(compared.now).toMatchObject({ rejected: null, pairs: { tried: 3, worked: 2 } })
   expect(compared.pairs).toEqual({ lost: 1, opened: 1, notComparable: 1 })
 })
+
+test.each([
+  ['ok', 'ok', {}],
+  ['refused', 'timeout', {}],
+  ['ok', 'timeout', { lost: 1 }],
+  ['ok', 'dns-failed', { lost: 1 }],
+  ['refused', 'ok', { opened: 1 }],
+  ['ok', 'no-netns', { notComparable: 1 }],
+  ['other', 'ok', { notComparable: 1 }],
+  ['ok', null, { notComparable: 1 }],
+  [null, 'ok', { notComparable: 1 }],
+])('a pair with %s before and %s now counts as %o', (before, now, counted) => {
+  const recorded = (outcome, address) => ({
+    ...someFacts(),
+    reachability: outcome && [{ from: 'a/x', to: 'b/y', port: 80, address, outcome }],
+  })
+  const { pairs } = compareEvidence(recorded(before, '10.42.0.1'), recorded(now, '10.52.0.9'))
+  expect(pairs).toEqual({ lost: 0, opened: 0, notComparable: 0, ...counted })
+})

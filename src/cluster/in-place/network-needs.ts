@@ -4,6 +4,7 @@ import { bandwidthLimit } from '../../access/kube/facts.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
+import { isOfServiceLb } from '../probes/choose-pairs.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { valueAt } from '../values/value-checks.ts'
 
@@ -67,12 +68,11 @@ function foreignSources(pods: readonly Pod[], { cilium }: Inventory): Finding[] 
 }
 
 /** ServiceLB's pods route too, and masquerade. */
-const isServiceLb = ({ labels }: Pod): boolean => 'svccontroller.k3s.cattle.io/svcname' in labels
-
 /** Says nothing where no pod has such a need. */
 export function networkNeedsMet(facts: Facts, inventory: Inventory): Finding[] {
   const pods = networkedPods(facts)
-  const managing = (how: Pod['managesNetwork']) => pods.filter((pod) => pod.managesNetwork === how && !isServiceLb(pod))
+  const managing = (how: Pod['managesNetwork']) =>
+    pods.filter((pod) => pod.managesNetwork === how && !isOfServiceLb(pod))
   return [
     ...bandwidthLimits(pods.filter(hasBandwidthLimit), inventory),
     ...subnetFirewalls(managing('gluetun'), inventory),

@@ -4,6 +4,9 @@ import type { Target } from './pairs.ts'
 /** How an attempt to connect ended. */
 export type AttemptClass = (typeof attemptClasses)[number]
 
+/** Without the source's network namespace, or after an unknown error, an attempt says nothing about the network. */
+export const isConclusive = (outcome: AttemptClass): boolean => outcome !== 'no-netns' && outcome !== 'other'
+
 export interface Attempt {
   /** Pair.id */
   id: string

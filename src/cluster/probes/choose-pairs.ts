@@ -1,6 +1,7 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../facts/facts.ts'
-import { type Direction, policiesOf } from '../policies/verdict.ts'
+import { type Direction, type Policy, policiesOf } from '../policies/verdict.ts'
+import { firstFew } from '../steps/finding.ts'
 import { externalEnd, type Pair, pair, podName, sandboxOf } from './pairs.ts'
 
 /** Where the pods of `migrate watch` run. */
@@ -24,28 +25,25 @@ export function choosePairs(facts: Facts, externalTargets: readonly string[] = [
   const quota = (kind: keyof typeof quotas) => Math.ceil(quotas[kind] * share)
   const withPolicy = new Set(facts.kube.policies.map((policy) => policy.namespace))
   const sources = representativePods(sourcesOf(facts), facts)
-  const servers = representativePods(
-    facts.kube.pods.filter((pod) => isServer(pod, facts)),
-    facts,
-  )
+  const servers = representativePods(listenersOf(facts), facts)
   const services = facts.kube.services
     .filter((service) => service.clusterIp !== null && service.clusterIp !== 'None' && service.clusterIp !== '')
     .toSorted((a, b) => compareText(podName(a), podName(b)))
   const trait = (namespace: string) => `${namespace}${withPolicy.has(namespace) ? '+policy' : ''}`
 
-  const between = sources.flatMap((from) =>
-    servers
-      .filter((to) => to !== from)
-      .map((to) => ({
-        same: from.node === to.node,
-        candidate: candidate(pair(podName(from), podName(to), to.ports[0] ?? 0), [
-          `ns ${trait(from.namespace)}>${trait(to.namespace)}`,
-          `nodes ${from.node}>${to.node}`,
-          `from ${podName(from)}`,
-          `to ${podName(to)}`,
-        ]),
-      })),
-  )
+  const between = (isSameNode: boolean) =>
+    sources.flatMap((from) =>
+      servers
+        .filter((to) => to !== from && (from.node === to.node) === isSameNode)
+        .map((to) =>
+          candidate(pair(podName(from), podName(to), to.ports[0] ?? 0), [
+            `ns ${trait(from.namespace)}>${trait(to.namespace)}`,
+            `nodes ${from.node}>${to.node}`,
+            `from ${podName(from)}`,
+            `to ${podName(to)}`,
+          ]),
+        ),
+    )
   const toServices = sources.flatMap((from) =>
     services
       .filter((service) => !isDns(service))
@@ -87,14 +85,8 @@ export function choosePairs(facts: Facts, externalTargets: readonly string[] = [
     )
   })
   return [
-    ...pickVaried(
-      between.filter((one) => one.same).map((one) => one.candidate),
-      quota('sameNode'),
-    ),
-    ...pickVaried(
-      between.filter((one) => !one.same).map((one) => one.candidate),
-      quota('crossNode'),
-    ),
+    ...pickVaried(between(true), quota('sameNode')),
+    ...pickVaried(between(false), quota('crossNode')),
     ...pickVaried(toServices, quota('service')),
     ...pickVaried(fromNodes, quota('node')),
     ...pickVaried(dns, quota('dns')),
@@ -109,6 +101,10 @@ export const isOfServiceLb = ({ labels }: KubePod): boolean => 'svccontroller.k3
 
 /** The pods from which connections can be tried. */
 export const sourcesOf = (facts: Facts): KubePod[] => facts.kube.pods.filter((pod) => isSource(pod, facts))
+
+/** The pods to which they can be tried. */
+export const listenersOf = (facts: Facts): KubePod[] =>
+  facts.kube.pods.filter((pod) => isSource(pod, facts) && pod.ready && pod.ports.length > 0)
 
 /** For each node the pod that stands for it: if possible one that no policy selects. ServiceLB's pods only pass packets on. */
 export function podOfEachNode(facts: Facts, pods: readonly KubePod[], direction: Direction): Map<string, KubePod> {
@@ -126,10 +122,6 @@ function isSource(pod: KubePod, facts: Facts): boolean {
   return pod.phase === 'Running' && Boolean(sandboxOf(pod, facts)?.netns)
 }
 
-export function isServer(pod: KubePod, facts: Facts): boolean {
-  return isSource(pod, facts) && pod.ready && pod.ports.length > 0
-}
-
 /** Pods of Jobs end by themselves, and that would look like an outage. */
 export function isShortLived(pod: KubePod): boolean {
   return pod.owner?.startsWith('Job/') ?? false
@@ -137,8 +129,6 @@ export function isShortLived(pod: KubePod): boolean {
 
 /** Choosing from more pods than this is slow on a large cluster. */
 const mostPods = 40
-/** How many names a list in a text has. */
-const namesShown = 5
 
 /** What a pod can represent: its node, its namespace, and the policies that select it. */
 interface Representative {
@@ -148,12 +138,17 @@ interface Representative {
   traits: string[]
 }
 
+/** The policies that select a pod, in either direction. */
+export const selecting = (policies: readonly Policy[], pod: KubePod): Policy[] => [
+  ...new Set([...policiesOf(policies, pod, 'Ingress'), ...policiesOf(policies, pod, 'Egress')]),
+]
+
 function representativesOf(pods: readonly KubePod[], { kube }: Facts): Representative[] {
   const byNamespace = Map.groupBy(kube.policies, ({ namespace }) => namespace)
   return pods.map((pod) => {
-    const own = byNamespace.get(pod.namespace) ?? []
-    const selecting = new Set([...policiesOf(own, pod, 'Ingress'), ...policiesOf(own, pod, 'Egress')])
-    const policies = [...selecting].map(podName).sort()
+    const policies = selecting(byNamespace.get(pod.namespace) ?? [], pod)
+      .map(podName)
+      .sort()
     const traits = [
       `${pod.namespace} on ${pod.node}`,
       pod.namespace,
@@ -179,8 +174,7 @@ export function notRepresented(pods: readonly KubePod[], facts: Facts): string[]
     const every = new Set(all.flatMap(of))
     const names = [...every].filter((name) => !met.has(name)).sort()
     if (names.length === 0) return []
-    const rest = names.length > namesShown ? ` and ${names.length - namesShown} more` : ''
-    return [`${names.length} of ${every.size} ${what} (${names.slice(0, namesShown).join(', ')}${rest})`]
+    return [`${names.length} of ${every.size} ${what} (${firstFew(names)})`]
   }
   const left = [
     ...missing('nodes', ({ pod }) => [`${pod.node}`]),

@@ -3,9 +3,8 @@ import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { cilium, ciliumOf, kubeRouter } from '../policies/enforcers.ts'
 import { about, firstFew } from '../steps/finding.ts'
-import type { AttemptClass } from './attempts.ts'
 import type { ReachabilityFacts } from './facts.ts'
-import { endsOf, isWitness, pairAllowed, policiesThatDiffer } from './pair-policies.ts'
+import { isWitness, pairAllowed, podsOf, policiesThatDiffer } from './pair-policies.ts'
 import { pairText } from './pairs.ts'
 
 type Recorded = ReachabilityFacts[number]
@@ -79,7 +78,7 @@ function whyGone(before: Facts, now: Facts, pair: Recorded): WhyGone {
   if (isForbidden && pairAllowed(now, pair, kubeRouter) === false) return 'forbidden'
   if (policiesThatDiffer(before, pair, ciliumOf(now)).length > 0) return 'foretold'
   if (hasNewCiliumPolicy(before, now, pair)) return 'unjudged'
-  return pair.to.startsWith('service:') && endsOf(before, pair) !== null && endsOf(now, pair) === null
+  return pair.to.startsWith('service:') && podsOf(before, pair).length > 0 && podsOf(now, pair).length === 0
     ? 'no-pod'
     : 'lost'
 }
@@ -99,29 +98,19 @@ function foretoldPairs(before: Facts, now: Facts, pairs: readonly Recorded[]): F
 function hasNewCiliumPolicy(before: Facts, now: Facts, pair: Recorded): boolean {
   const had = before.kube.cilium.policies ?? []
   const has = (now.kube.cilium.policies ?? []).filter((namespace) => !had.includes(namespace))
-  return (endsOf(now, pair) ?? []).some((end) => end.kind === 'pod' && has.includes(end.pod.namespace))
+  return podsOf(now, pair).some(({ namespace }) => has.includes(namespace))
 }
 
 function closedPairs(forbidden: readonly string[], unjudged: readonly string[]): Finding[] {
   const here = about('pairs-newly-denied', 'pairs that policies forbid no longer connect')
   const fix = 'make sure that no application needs these connections'
+  const closed = (pairs: readonly string[], why: string) =>
+    pairs.length === 0
+      ? []
+      : [here.warns(`${pairs.length} pairs connected before, ${why}: ${firstFew(pairs, 10)}`, fix)]
   return [
-    ...(forbidden.length === 0
-      ? []
-      : [
-          here.warns(
-            `${forbidden.length} pairs connected before, because policies were not enforced, or others were there. NetworkPolicies forbid them: ${firstFew(forbidden, 10)}`,
-            fix,
-          ),
-        ]),
-    ...(unjudged.length === 0
-      ? []
-      : [
-          here.warns(
-            `${unjudged.length} pairs connected before, and their namespaces have new CiliumNetworkPolicies: ${firstFew(unjudged, 10)}`,
-            fix,
-          ),
-        ]),
+    ...closed(forbidden, 'because policies were not enforced, or others were there. NetworkPolicies forbid them'),
+    ...closed(unjudged, 'and their namespaces have new CiliumNetworkPolicies'),
   ]
 }
 
@@ -165,53 +154,7 @@ function missingPairs(missing: readonly string[]): Finding[] {
  * networks, policies refuse connections until all pods have moved.
  */
 export function connectivityWithin(before: Facts | null, now: Facts, podCidr: string): Finding[] {
-  const isWithin = (pair: Recorded): boolean => {
-    const networks = (endsOf(now, pair) ?? []).flatMap((end) =>
-      end.kind === 'pod' ? [isInCidr(end.pod.ip, podCidr)] : [],
-    )
-    return new Set(networks).size < 2
-  }
+  const isWithin = (pair: Recorded) => new Set(podsOf(now, pair).map(({ ip }) => isInCidr(ip, podCidr))).size < 2
   const within = (facts: Facts): Facts => ({ ...facts, reachability: facts.reachability?.filter(isWithin) ?? null })
   return connectivityKept(before && within(before), within(now))
-}
-
-export interface Compared {
-  from: string
-  to: string
-  port: number
-  before: AttemptClass | null
-  after: AttemptClass | null
-  /** `unknown`: not measured before or after. */
-  verdict: 'same' | 'worse' | 'better' | 'unknown'
-  /** What changed, as text. null: nothing of interest. */
-  note: string | null
-}
-
-/** Compares two recordings pair by pair, by name because addresses may change. New pairs come last. */
-export function compareReachability(before: ReachabilityFacts, after: ReachabilityFacts): Compared[] {
-  const now = new Map(after.map((one) => [pairText(one), one]))
-  const then = new Map(before.map((one) => [pairText(one), one]))
-  const keys = new Set([...then.keys(), ...now.keys()])
-  return [...keys].flatMap((key) => {
-    const one = then.get(key) ?? now.get(key)
-    if (!one) return []
-    const [was, is] = [then.get(key)?.outcome ?? null, now.get(key)?.outcome ?? null]
-    return [{ from: one.from, to: one.to, port: one.port, before: was, after: is, ...judge(was, is) }]
-  })
-}
-
-function judge(before: AttemptClass | null, after: AttemptClass | null): Pick<Compared, 'verdict' | 'note'> {
-  if (before === null) return { verdict: 'unknown', note: 'not measured before' }
-  if (after === null) return { verdict: 'unknown', note: 'no longer exists' }
-  if (!isMeasured(before) || !isMeasured(after)) return { verdict: 'unknown', note: `${before} before, ${after} now` }
-  const [worked, works] = [before === 'ok', after === 'ok']
-  if (worked && !works) return { verdict: 'worse', note: `connected before, now: ${after}` }
-  if (!worked && works)
-    return { verdict: 'better', note: `${before} before, connects now: make sure that no policy should forbid it` }
-  // A rejected connection may look like a time-out: docs/facts/kube-router.md#refusals-can-look-like-time-outs
-  return { verdict: 'same', note: before === after ? null : `still does not connect: ${before} before, ${after} now` }
-}
-
-function isMeasured(outcome: AttemptClass): boolean {
-  return outcome !== 'no-netns' && outcome !== 'other'
 }

@@ -5,7 +5,7 @@ import type { Facts } from '../facts/facts.ts'
 import { virtualApiAddresses } from '../k3s/virtual-address.ts'
 import { pickVaried } from './choose-pairs.ts'
 import type { EntrancesFacts, TrafficPath } from './facts.ts'
-import { nodeAddress, podName } from './pairs.ts'
+import { nodeAddress, nodeAt, podName } from './pairs.ts'
 
 /** How the name of each kind begins. Stored facts have only the name. */
 const names = { 'load-balancer': 'external address', 'node-port': 'NodePort', 'host-port': 'host port' } as const
@@ -30,8 +30,8 @@ export const mostEntrances = 128
 /** `from` of a path that the operator's machine tried. */
 export const outside = 'outside'
 
-function entranceAt({ kube }: Facts, kind: Kind, what: string, address: string, port: number): Entrance {
-  const node = kube.nodes.find(({ internalIp }) => internalIp === address)?.name ?? null
+function entranceAt(facts: Facts, kind: Kind, what: string, address: string, port: number): Entrance {
+  const node = nodeAt(facts, address) ?? null
   return { kind, what, address, port, node, to: `${kind}:${kind === 'load-balancer' ? address : node}` }
 }
 

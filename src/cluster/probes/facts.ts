@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { pairSchema } from './pairs.ts'
 
 /**
  * How one connection attempt ended. A REJECT may look like a timeout:
@@ -123,14 +124,6 @@ export const datagramsSchema = z.object({
   arrivedBytes: z.array(z.number()).nullable(),
 })
 export type Datagrams = z.infer<typeof datagramsSchema>
-
-const pairSchema = z.object({
-  id: z.string(),
-  from: z.string(),
-  to: z.string(),
-  port: z.number(),
-  kind: z.enum(['tcp', 'http', 'dns']),
-})
 
 /** A pair of which the cluster's objects say whether it must connect. */
 const triedSchema = pairSchema.extend({

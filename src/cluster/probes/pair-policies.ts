@@ -1,79 +1,62 @@
 import { isIPv4 } from 'node:net'
+import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelVxlan, flannelWireguard } from '../flannel/names.ts'
 import { decidersOf } from '../policies/compare.ts'
 import { ciliumOf, type Enforcer, kubeRouter } from '../policies/enforcers.ts'
-import { type End, judgeOf, policyVerdict, type Verdict } from '../policies/verdict.ts'
-import { nodeAddress, type Pair, podName, withoutQuestion } from './pairs.ts'
+import { type End, type Flow, judgeOf, policyVerdict, type Verdict } from '../policies/verdict.ts'
+import { nodeAddress, type PairEnds, podName, podOf, withoutQuestion } from './pairs.ts'
+
+/** One flow for each pod that may answer a pair. Empty: an end does not exist, or is external. */
+export function flowsOf(facts: Facts, { from, to, port }: PairEnds): Flow[] {
+  const source = sourceOf(facts, from)
+  if (source === null) return []
+  const protocol = to.startsWith('dns:') ? 'UDP' : 'TCP'
+  return destinationsOf(facts, to, port).map((one) => ({ from: source, to: one.end, port: one.port, protocol }))
+}
 
 /**
  * What NetworkPolicies say about a pair, by its names. null: unknown, because an end does not exist or is external, or because
  * the answer differs between the backends of a Service.
  */
-export function pairAllowed(
-  facts: Facts,
-  { from, to, port }: Pick<Pair, 'from' | 'to' | 'port'>,
-  enforcer: Enforcer,
-): boolean | null {
-  const source = sourceOf(facts, from)
-  if (source === null) return null
-  const protocol = to.startsWith('dns:') ? 'UDP' : 'TCP'
-  const verdicts = destinationsOf(facts, to, port).map((one) =>
-    policyVerdict(facts.kube, { from: source, to: one.end, port: one.port, protocol }, enforcer),
-  )
-  return commonVerdict(verdicts).allowed
-}
+export const pairAllowed = (facts: Facts, pair: PairEnds, enforcer: Enforcer): boolean | null =>
+  commonVerdict(flowsOf(facts, pair).map((flow) => policyVerdict(facts.kube, flow, enforcer))).allowed
 
 /**
  * Whether the same attempt gives the same answer again. A pod that reaches itself through its Service, or a Service whose pods
  * have different policies, answers by the pod that is hit.
  */
-export function isWitness(facts: Facts, { from, to, port }: Pick<Pair, 'from' | 'to' | 'port'>): boolean {
-  if (!/^service:/.test(to)) return true
-  const [source, backends] = [sourceOf(facts, from), destinationsOf(facts, to, port)]
-  if (source === null || backends.length === 0) return true
-  if (backends.some(({ end }) => end.kind === 'pod' && source.kind === 'pod' && end.pod === source.pod)) return false
+export function isWitness(facts: Facts, pair: PairEnds): boolean {
+  if (!pair.to.startsWith('service:')) return true
+  const flows = flowsOf(facts, pair)
+  if (flows.some(({ from, to }) => from.kind === 'pod' && to.kind === 'pod' && from.pod === to.pod)) return false
   return [kubeRouter, ciliumOf(facts)].every((enforcer) => {
     const { verdict } = judgeOf(facts.kube, enforcer)
-    const answers = backends.map(
-      (one) => verdict({ from: source, to: one.end, port: one.port, protocol: 'TCP' }).allowed,
-    )
-    return new Set(answers).size === 1
+    return new Set(flows.map((flow) => verdict(flow).allowed)).size < 2
   })
 }
 
 /** Policies that allow a pair under kube-router, and not under Cilium. Empty: both decide alike. */
-export function policiesThatDiffer(
-  facts: Facts,
-  { from, to, port }: Pick<Pair, 'from' | 'to' | 'port'>,
-  later: Enforcer,
-): string[] {
-  const source = sourceOf(facts, from)
-  if (source === null) return []
+export function policiesThatDiffer(facts: Facts, pair: PairEnds, later: Enforcer): string[] {
   const judges = { today: judgeOf(facts.kube, kubeRouter), later: judgeOf(facts.kube, later) }
-  const protocol = to.startsWith('dns:') ? 'UDP' : 'TCP'
-  const policies = destinationsOf(facts, to, port).flatMap((one) => {
-    const flow = { from: source, to: one.end, port: one.port, protocol } as const
+  const policies = flowsOf(facts, pair).flatMap((flow) => {
     const differ = judges.today.verdict(flow).allowed !== false && judges.later.verdict(flow).allowed === false
     return differ ? [...decidersOf(judges, flow)] : []
   })
-  return [...new Set(policies.map(({ namespace, name }) => `${namespace}/${name}`))].sort()
+  return [...new Set(policies.map(podName))].sort()
 }
 
-/** The source of a pair and everything that may answer it. null: one end does not exist. */
-export function endsOf(facts: Facts, { from, to, port }: Pick<Pair, 'from' | 'to' | 'port'>): End[] | null {
-  const source = sourceOf(facts, from)
-  const ends = destinationsOf(facts, to, port).map(({ end }) => end)
-  return source === null || ends.length === 0 ? null : [source, ...ends]
-}
+/** The pods at both ends of a pair. Empty: one end does not exist. */
+export const podsOf = (facts: Facts, pair: PairEnds): KubePod[] =>
+  flowsOf(facts, pair).flatMap(({ from, to }) => [from, to].flatMap((end) => (end.kind === 'pod' ? [end.pod] : [])))
 
 /** A pod or a node, by its name in a pair. */
 export const sourceOf = (facts: Facts, from: string): End | null =>
   from.startsWith('node:') ? nodeEnd(from.slice('node:'.length), facts) : podEnd(facts, from)
 
 function podEnd(facts: Facts, name: string): End | null {
-  const pod = facts.kube.pods.find((one) => podName(one) === name)
+  const pod = podOf(facts, name)
   return pod ? { kind: 'pod', pod } : null
 }
 
@@ -100,6 +83,12 @@ export function nodeEnd(name: string, facts: Facts, as = name): End {
     .flatMap((link) => link.addresses.map((one) => one.split('/')[0] ?? ''))
     .filter((one) => isIPv4(one))
   return { kind: 'node', name: as, addresses: [...(own === null ? [] : [own]), ...ofLinks] }
+}
+
+/** The same with only its address in Kubernetes. */
+export function hostEnd(name: string, facts: Facts): End {
+  const own = nodeAddress(name, facts)
+  return { kind: 'node', name, addresses: own === null ? [] : [own] }
 }
 
 export interface Backend {

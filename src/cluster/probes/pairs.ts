@@ -1,24 +1,26 @@
+import { z } from 'zod'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../facts/facts.ts'
 
 /** A connection to try: who connects to whom, by name, because addresses change when pods are recreated. */
-export interface Pair {
+export const pairSchema = z.object({
   /** Unique. Printable characters without blanks. */
-  id: string
+  id: z.string(),
   /** `namespace/pod`, or `node:NAME` for the node itself. */
-  from: string
+  from: z.string(),
   /**
    * `namespace/pod`, `service:namespace/name`, `node:NODE`, `host-port:NODE`, `node-port:NODE`, `load-balancer:ADDRESS`,
    * `external:HOST` or `dns:namespace/name`. The last one may say which name to ask for,
    * `@namespace/service` or `@HOST`. Otherwise it asks for the DNS Service itself.
    */
-  to: string
-  port: number
-  kind: ProbeKind
-}
-
-/** `tcp` opens a connection. `http` also sends a request and waits for the first byte of the answer. */
-export type ProbeKind = 'tcp' | 'http' | 'dns'
+  to: z.string(),
+  port: z.number(),
+  /** `tcp` opens a connection. `http` also sends a request and waits for the first byte of the answer. */
+  kind: z.enum(['tcp', 'http', 'dns']),
+})
+export type Pair = z.infer<typeof pairSchema>
+export type ProbeKind = Pair['kind']
+export type PairEnds = Pick<Pair, 'from' | 'to' | 'port'>
 
 /** Where a pair's ends are now. */
 export interface Target {
@@ -33,12 +35,16 @@ export interface Target {
 
 export const podName = (pod: Pick<KubePod, 'namespace' | 'name'>) => `${pod.namespace}/${pod.name}`
 
+export const pairId = ({ from, to, port }: PairEnds): string => `${from}>${to}:${port}`
+
+export const uniquePairs = <P extends Pair>(all: P[]): P[] => [...new Map(all.map((one) => [one.id, one])).values()]
+
 export function pair(from: string, to: string, port: number, kind: ProbeKind = 'tcp'): Pair {
-  return { id: `${from}>${to}:${port}`, from, to, port, kind }
+  return { id: pairId({ from, to, port }), from, to, port, kind }
 }
 
 /** `a/x -> b/y:80`, for people to read. */
-export const pairText = ({ from, to, port }: Pick<Pair, 'from' | 'to' | 'port'>): string => `${from} -> ${to}:${port}`
+export const pairText = ({ from, to, port }: PairEnds): string => `${from} -> ${to}:${port}`
 
 /** Host and port of an external target: `example.org:443`, `[2001:db8::1]:443`. null: it has another form. */
 export function externalEnd(target: string): { host: string; port: number } | null {
@@ -117,3 +123,9 @@ function addressOf(pod: KubePod | undefined, facts: Facts): string | null {
 export function nodeAddress(name: string, facts: Facts): string | null {
   return facts.kube.nodes.find((node) => node.name === name)?.internalIp || null
 }
+
+/** The name of the node that has this address. */
+export const nodeAt = ({ kube }: Facts, address: string | null): string | undefined =>
+  kube.nodes.find(({ internalIp }) => internalIp === address)?.name
+
+export const podOf = ({ kube }: Facts, name: string) => kube.pods.find((pod) => podName(pod) === name)

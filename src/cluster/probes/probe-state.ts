@@ -5,14 +5,16 @@ import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../facts/facts.ts'
 import { type AttemptClass, targetLines } from './attempts.ts'
 import { largeResults, type ProbedState } from './facts.ts'
-import { locate, type Pair, type Target } from './pairs.ts'
-import { measure } from './reachability.ts'
+import { locate, type Pair, type Target, uniquePairs } from './pairs.ts'
+import { measure, measureRepeatedly } from './reachability.ts'
 import { dnsPairs, hostPortPairs, policyPairs, type StatePair, serversToTry } from './state-pairs.ts'
 
 /** A pair and the outcomes of its attempts. */
 export type Tried<P extends Pair = StatePair> = P & { outcomes: AttemptClass[] }
 export type LargeResult = (typeof largeResults)[number]
 export type LargePath = ProbedState['large'][number]
+
+export const connects = ({ outcomes }: Pick<Tried, 'outcomes'>): boolean => outcomes.at(-1) === 'ok'
 
 const mostTries = 3
 const pairsPerPath = 2
@@ -22,27 +24,17 @@ const sendScript = shellFile(import.meta.url, './send-large.sh')
 
 /** Tries connections that represent the cluster. Changes nothing. */
 export async function probeState(nodes: Nodes, kube: KubeApi, facts: Facts): Promise<ProbedState> {
-  const asked = await tryOnce(nodes, facts, serversToTry(facts))
-  const answering = new Set([...asked].flatMap(([id, outcome]) => (outcome === 'ok' ? [destinationOf(id)] : [])))
+  const asked = await measure(nodes, serversToTry(facts), facts)
+  const answering = new Set(asked.filter(({ outcome }) => outcome === 'ok').map(({ to }) => to))
   const policies = policyPairs(facts, answering)
   const dns = dnsPairs(facts)
   const hostPorts = hostPortPairs(facts)
   const direct = hostPorts.map((one) => one.direct)
-  const expected = new Map([
-    ...[...policies, ...dns].map((one) => [one.id, one.allowed] as const),
-    ...[...hostPorts, ...direct].map((one) => [one.id, true] as const),
-  ])
-  const all = [...policies, ...dns, ...hostPorts, ...direct]
-  const outcomes = new Map<string, AttemptClass[]>()
-  let left: Pair[] = [...new Map(all.map((one) => [one.id, one])).values()]
-  for (let round = 0; round < mostTries && left.length > 0; round++) {
-    const found = await tryOnce(nodes, facts, left)
-    for (const [id, outcome] of found) outcomes.set(id, [...(outcomes.get(id) ?? []), outcome])
-    left = left.filter(({ id }) => found.has(id) && (found.get(id) === 'ok') !== expected.get(id))
-  }
+  const all = uniquePairs([...policies, ...dns, ...hostPorts.map((one) => ({ ...one, allowed: true })), ...direct])
+  const tries = await measureRepeatedly(nodes, all, facts, { mostTries })
   const tried = <P extends Pair>(list: readonly P[]) =>
     list.flatMap((one): Tried<P>[] => {
-      const seen = outcomes.get(one.id)
+      const seen = tries.get(one.id)?.map(({ outcome }) => outcome)
       return seen ? [{ ...one, outcomes: seen }] : []
     })
   return {
@@ -50,12 +42,8 @@ export async function probeState(nodes: Nodes, kube: KubeApi, facts: Facts): Pro
     otherPolicies: await countOwnPolicies(kube),
     dns: tried(dns),
     hostPorts: tried(hostPorts),
-    direct: Object.fromEntries(direct.map(({ id }) => [id, outcomes.get(id)?.at(-1) === 'ok'])),
-    large: await largePaths(
-      nodes,
-      facts,
-      tried(policies).filter((one) => one.outcomes.at(-1) === 'ok'),
-    ),
+    direct: Object.fromEntries(direct.map(({ id }) => [id, tries.get(id)?.at(-1)?.outcome === 'ok'])),
+    large: await largePaths(nodes, facts, tried(policies).filter(connects)),
   }
 }
 
@@ -63,14 +51,6 @@ async function countOwnPolicies(kube: KubeApi): Promise<number> {
   const kinds = ['CiliumNetworkPolicy', 'CiliumClusterwideNetworkPolicy']
   const lists = await Promise.all(kinds.map((kind) => kube.list({ apiVersion: 'cilium.io/v2', kind })))
   return lists.flat().length
-}
-
-/** `namespace/pod` of `node:s1>namespace/pod:80`. */
-const destinationOf = (id: string) => id.replace(/^[^>]*>/, '').replace(/:\d+$/, '')
-
-async function tryOnce(nodes: Nodes, facts: Facts, pairs: readonly Pair[]): Promise<Map<string, AttemptClass>> {
-  const measured = await measure(nodes, pairs, facts)
-  return new Map(measured.map((one) => [`${one.from}>${one.to}:${one.port}`, one.outcome]))
 }
 
 /** Sends large data from each node to each other one, through pairs that connect. */

@@ -3,9 +3,8 @@ import { mustRun } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../facts/facts.ts'
 import { type Attempt, parseAttempts, targetLines } from './attempts.ts'
-import { choosePairs } from './choose-pairs.ts'
 import type { ReachabilityFacts } from './facts.ts'
-import { locate, type Pair } from './pairs.ts'
+import { locate, type Pair, pairId } from './pairs.ts'
 
 const probeScript = shellFile(import.meta.url, './probe.sh')
 
@@ -43,22 +42,31 @@ export async function measure(
       })
     }),
   )
-  const order = new Map(pairs.map((pair, index) => [`${pair.from}>${pair.to}:${pair.port}`, index]))
-  const place = (one: Measured) => order.get(`${one.from}>${one.to}:${one.port}`) ?? 0
+  const order = new Map(pairs.map(({ id }, index) => [id, index]))
+  const place = (one: Measured) => order.get(pairId(one)) ?? 0
   return results.flat().toSorted((a, b) => place(a) - place(b))
+}
+
+/** Tries a pair again while it does not do as it should: a single lost packet must not decide. Returns all tries, by Pair.id. */
+export async function measureRepeatedly(
+  nodes: Nodes,
+  pairs: readonly (Pair & { allowed?: boolean })[],
+  facts: Facts,
+  { mostTries, attemptMs }: { mostTries: number; attemptMs?: number },
+): Promise<Map<string, Measured[]>> {
+  const tries: Measured[] = []
+  let left = pairs
+  for (let round = 0; round < mostTries && left.length > 0; round++) {
+    const measured = await measure(nodes, left, facts, attemptMs)
+    const connects = new Map(measured.map((one) => [pairId(one), one.outcome === 'ok']))
+    tries.push(...measured)
+    left = left.filter(({ id, allowed = true }) => connects.get(id) !== allowed)
+  }
+  return Map.groupBy(tries, pairId)
 }
 
 async function probeOnce(nodes: Nodes, name: string, stdin: string, attemptMs: number): Promise<Attempt[]> {
   const argv = ['bash', '-c', probeScript, 'connect-probe', 'once', String(attemptMs)] as const
   const { stdout } = await mustRun(nodes.get(name), { argv, mode: 'read', stdin, timeoutMs: attemptMs + slackMs })
   return parseAttempts(stdout).attempts
-}
-
-/** Which of the pairs that represent the cluster connect now. */
-export async function readReachability(
-  nodes: Nodes,
-  facts: Facts,
-  externalTargets: readonly string[] = [],
-): Promise<Measured[]> {
-  return measure(nodes, choosePairs(facts, externalTargets), facts)
 }

@@ -2,11 +2,12 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeRouter } from '../policies/enforcers.ts'
 import { about, firstFew } from '../steps/finding.ts'
+import { isConclusive } from './attempts.ts'
 import { isDns } from './choose-pairs.ts'
 import type { ProbedState } from './facts.ts'
 import { pairAllowed } from './pair-policies.ts'
 import { pairText } from './pairs.ts'
-import type { LargePath, Tried } from './probe-state.ts'
+import { connects, type LargePath, type Tried } from './probe-state.ts'
 import type { Cause } from './traffic-paths-kept.ts'
 
 /**
@@ -21,7 +22,7 @@ export function dnsAnswered(
   if (tried.length === 0) return [check.unknown('not tried: there is no running pod, or no kube-dns Service')]
   const byNamespace = Map.groupBy(tried, ({ from }) => from.split('/')[0] ?? '')
   const findings = [...byNamespace].flatMap(([namespace, pods]): Finding[] => {
-    const unanswered = pods.filter(({ outcomes }) => outcomes.at(-1) !== 'ok')
+    const unanswered = pods.filter((one) => !connects(one))
     if (unanswered.length === 0) return []
     const which = firstFew(
       unanswered.map(({ from, outcomes }) => `${from} (${outcomes.at(-1)})`),
@@ -66,7 +67,7 @@ export function hostPortsLead(
   const check = about('host-ports', 'host ports forward to their pods')
   if (hostPorts.length === 0) return [check.fine('there is no host port that another node could try')]
   const answering = hostPorts.filter(({ direct: { id } }) => direct[id])
-  const dead = answering.filter(({ outcomes }) => outcomes.at(-1) !== 'ok')
+  const dead = answering.filter((one) => !connects(one))
   const shown = (list: typeof hostPorts) =>
     firstFew(
       list.map((one) => `${one.toNode}:${one.port} of ${one.pod} (${one.outcomes.at(-1)} from ${one.fromNode})`),
@@ -125,9 +126,6 @@ export function largePacketsCross(paths: readonly LargePath[]): Finding[] {
 const isCovered = ({ fromNode, toNode }: LargePath, passed: readonly LargePath[]): boolean =>
   passed.some((other) => other.fromNode === fromNode) && passed.some((other) => other.toNode === toNode)
 
-const connects = ({ outcomes }: Tried) => outcomes.at(-1) === 'ok'
-const isMeasured = ({ outcomes }: Tried) => outcomes.every((one) => one !== 'no-netns' && one !== 'other')
-
 /**
  * Whether pairs connect exactly if NetworkPolicies allow them.
  * @param otherPolicies number of Cilium's own policies. They decide too, and are not read here.
@@ -142,7 +140,7 @@ export function policiesEnforced(
     const detail = `not checked, because there are ${otherPolicies} policies of Cilium's own kinds. This check reads NetworkPolicies only`
     return [about('policies-enforced', 'NetworkPolicies are enforced').unknown(detail)]
   }
-  const measured = tried.filter(isMeasured)
+  const measured = tried.filter(({ outcomes }) => outcomes.every(isConclusive))
   const of = (allowed: boolean) => measured.filter((one) => one.allowed === allowed)
   const open = of(false).filter(connects)
   const shut = of(true).filter((one) => !connects(one))

@@ -3,9 +3,10 @@ import { podsBehind } from '../../access/kube/services.ts'
 import type { Facts } from '../facts/facts.ts'
 import { cilium } from '../policies/enforcers.ts'
 import { type End, policyVerdict } from '../policies/verdict.ts'
-import { isDns, isServer, pickVaried, representativePods, sourcesOf } from './choose-pairs.ts'
+import { isDns, listenersOf, pickVaried, representativePods, sourcesOf } from './choose-pairs.ts'
 import type { ProbedState } from './facts.ts'
-import { nodeAddress, type Pair, pair, podName } from './pairs.ts'
+import { hostEnd } from './pair-policies.ts'
+import { type Pair, pair, podName, uniquePairs } from './pairs.ts'
 
 export type StatePair = Omit<ProbedState['policies'][number], 'outcomes'>
 type HostPortPair = Omit<ProbedState['hostPorts'][number], 'outcomes'>
@@ -32,14 +33,13 @@ export function policyPairs(facts: Facts, answering: ReadonlySet<string>): State
   const all = servers(facts)
     .filter((pod) => answering.has(podName(pod)))
     .flatMap((to) => [
-      ...sources.filter((from) => from !== to).flatMap((from) => podToPod(facts, from, to)),
-      ...nodes.filter((name) => name !== to.node).flatMap((name) => nodeToPod(facts, name, to)),
+      ...sources.filter((from) => from !== to).flatMap((from) => toPod(facts, from, to)),
+      ...nodes.filter((name) => name !== to.node).flatMap((name) => toPod(facts, name, to)),
     ])
-  const chosen = [
+  return uniquePairs([
     ...[...Map.groupBy(all, ({ to }) => to).values()].flatMap((list) => pickBoth(list, perDestination)),
     ...[...Map.groupBy(all, ({ from }) => from).values()].flatMap((list) => pickBoth(list, perSource)),
-  ]
-  return [...new Map(chosen.map((one) => [one.id, one])).values()]
+  ])
 }
 
 /** DNS from pods of every namespace. */
@@ -54,9 +54,7 @@ export function dnsPairs(facts: Facts): StatePair[] {
       const list = pods
         .filter((from) => !backends.includes(from))
         .map((from) => {
-          const verdicts = backends.map((to) =>
-            verdictOf(facts, { kind: 'pod', pod: from }, { kind: 'pod', pod: to }, target, 'UDP'),
-          )
+          const verdicts = backends.map((to) => verdictOf(facts, { kind: 'pod', pod: from }, to, target, 'UDP'))
           return {
             ...pair(podName(from), `dns:${podName(service)}`, port.port, 'dns'),
             fromNode: from.node ?? '',
@@ -73,54 +71,42 @@ export function dnsPairs(facts: Facts): StatePair[] {
 /** Host ports, each from another node. On a single node there are none. */
 export function hostPortPairs(facts: Facts): HostPortPair[] {
   const names = Object.keys(facts.nodes)
-  return facts.kube.pods
-    .filter((pod) => isServer(pod, facts))
-    .flatMap((to) => {
-      const fromNode = names[(names.indexOf(to.node ?? '') + 1) % names.length]
-      if (fromNode === undefined || fromNode === to.node) return []
-      return (to.containerPorts ?? []).flatMap(({ port, hostPort, protocol }): HostPortPair[] => {
-        if (hostPort === null || protocol !== 'TCP') return []
-        const verdict = verdictOf(facts, nodeEnd(facts, fromNode), { kind: 'pod', pod: to }, port, 'TCP')
-        if (!verdict) return []
-        const from = `node:${fromNode}`
-        return [
-          {
-            ...pair(from, `host-port:${to.node}`, hostPort),
-            ...verdict,
-            fromNode,
-            toNode: to.node,
-            direct: pair(from, podName(to), port),
-            pod: podName(to),
-          },
-        ]
-      })
+  return listenersOf(facts).flatMap((to) => {
+    const fromNode = names[(names.indexOf(to.node ?? '') + 1) % names.length]
+    if (fromNode === undefined || fromNode === to.node) return []
+    return (to.containerPorts ?? []).flatMap(({ port, hostPort, protocol }): HostPortPair[] => {
+      if (hostPort === null || protocol !== 'TCP') return []
+      const verdict = verdictOf(facts, hostEnd(fromNode, facts), to, port, 'TCP')
+      if (!verdict) return []
+      const from = `node:${fromNode}`
+      return [
+        {
+          ...pair(from, `host-port:${to.node}`, hostPort),
+          ...verdict,
+          fromNode,
+          toNode: to.node,
+          direct: pair(from, podName(to), port),
+          pod: podName(to),
+        },
+      ]
     })
+  })
 }
 
-const servers = (facts: Facts) => facts.kube.pods.filter((pod) => isServer(pod, facts)).slice(0, mostServers)
+const servers = (facts: Facts) => listenersOf(facts).slice(0, mostServers)
 
-const nodeEnd = (facts: Facts, name: string): End => ({
-  kind: 'node',
-  name,
-  addresses: [nodeAddress(name, facts) ?? ''].filter((one) => one !== ''),
-})
-
-function podToPod(facts: Facts, from: KubePod, to: KubePod): StatePair[] {
+/** @param from a pod, or the name of a node */
+function toPod(facts: Facts, from: KubePod | string, to: KubePod): StatePair[] {
   const port = to.ports[0] ?? 0
-  const verdict = verdictOf(facts, { kind: 'pod', pod: from }, { kind: 'pod', pod: to }, port, 'TCP')
-  if (!verdict) return []
-  return [{ ...pair(podName(from), podName(to), port), ...verdict, fromNode: from.node ?? '', toNode: to.node }]
-}
-
-function nodeToPod(facts: Facts, name: string, to: KubePod): StatePair[] {
-  const port = to.ports[0] ?? 0
-  const verdict = verdictOf(facts, nodeEnd(facts, name), { kind: 'pod', pod: to }, port, 'TCP')
-  return verdict ? [{ ...pair(`node:${name}`, podName(to), port), ...verdict, fromNode: name, toNode: to.node }] : []
+  const isNode = typeof from === 'string'
+  const [name, fromNode] = isNode ? [`node:${from}`, from] : [podName(from), from.node ?? '']
+  const verdict = verdictOf(facts, isNode ? hostEnd(from, facts) : { kind: 'pod', pod: from }, to, port, 'TCP')
+  return verdict ? [{ ...pair(name, podName(to), port), ...verdict, fromNode, toNode: to.node }] : []
 }
 
 /** null: the verdict is not known. */
-function verdictOf(facts: Facts, from: End, to: End, port: number, protocol: 'TCP' | 'UDP') {
-  const flow = { from, to, port, protocol }
+function verdictOf(facts: Facts, from: End, to: KubePod, port: number, protocol: 'TCP' | 'UDP') {
+  const flow = { from, to: { kind: 'pod', pod: to }, port, protocol } as const
   const { allowed } = policyVerdict(facts.kube, flow, cilium)
   // If it depends on which of a node's addresses kube-router saw, assume that nothing changed.
   const allowedBefore = policyVerdict(facts.kube, flow).allowed ?? allowed

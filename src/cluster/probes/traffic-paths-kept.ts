@@ -9,7 +9,7 @@ import { entrancesOf, mostEntrances, outside, pathsFromOutside } from './entranc
 import { pathKinds, type TrafficPath } from './facts.ts'
 import { foretold, foretoldLosses } from './foretold.ts'
 import { mostIngressRequests } from './ingresses.ts'
-import { podName } from './pairs.ts'
+import { nodeAt, podName } from './pairs.ts'
 
 /** Why a path is lost, where the facts show it. */
 export interface Cause {
@@ -86,12 +86,11 @@ const works = (now: TrafficPath, before: TrafficPath): boolean =>
 
 /** A load balancer withdraws an address when its pods fail. That is no Service that its owner removed. */
 function isWithdrawn({ kind, what, address, port }: TrafficPath, facts: Facts): boolean {
-  const { kube } = facts
-  const service = kube.services.find((one) => what.endsWith(` of ${podName(one)}`))
+  const service = facts.kube.services.find((one) => what.endsWith(` of ${podName(one)}`))
   if (kind !== 'load-balancer' || service?.type !== 'LoadBalancer') return false
   const { addresses = [], ports, localOnly } = service
   if (addresses.includes(address ?? '') || !ports.some((one) => one.port === port)) return false
-  const isOfNode = (one: string | null) => kube.nodes.some(({ internalIp }) => internalIp === one)
+  const isOfNode = (one: string | null) => nodeAt(facts, one) !== undefined
   // The Service has moved from ServiceLB to a pool.
   const hasMoved = !serviceLbRuns(facts) && !addresses.some(isOfNode)
   return addresses.length === 0 || (!localOnly && isOfNode(address) && !hasMoved)

@@ -1,25 +1,24 @@
 /** The paths into and out of the cluster, tried from its nodes and pods. From the operator's machine: entrances.ts */
 
 import type { KubeApi } from '../../access/kube/api.ts'
+import type { KubePod } from '../../access/kube/facts.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../facts/facts.ts'
+import { serversOf } from '../k3s/flag-checks.ts'
 import { askExtension, readExtensions } from './api-extensions.ts'
-import { isServer, pickVaried, podOfEachNode, sourcesOf } from './choose-pairs.ts'
+import { listenersOf, pickVaried, podOfEachNode, sourcesOf } from './choose-pairs.ts'
 import { chooseEntrances, type Entrance, isClosedToOthers } from './entrances.ts'
 import type { TrafficPath } from './facts.ts'
 import { tryIngresses } from './ingresses.ts'
 import { nextNode, peersOf } from './node-paths.ts'
-import { type Pair, pair, podName } from './pairs.ts'
-import { measure } from './reachability.ts'
+import { type Pair, pair, podName, uniquePairs } from './pairs.ts'
+import { measureRepeatedly } from './reachability.ts'
 
 type PathPair = Pair & Pick<TrafficPath, 'fromNode' | 'what'> & { pathKind: TrafficPath['kind'] }
 
 const [kubeletPort, apiPort] = [10250, 6443]
 /** Longer than for pairs of pods, because a node may make a few hundred attempts at once. */
 const attemptMs = 2_000
-
-const serversOf = ({ nodes }: Facts): string[] =>
-  Object.values(nodes).flatMap(({ name, unit }) => (unit.role === 'server' ? [name] : []))
 
 /** An entrance's own node and the next one, because the rules differ. With `Local`, also one node with a pod of it and one without. */
 function nodesThatTry(entrance: Entrance, names: readonly string[]): string[] {
@@ -32,36 +31,29 @@ function nodesThatTry(entrance: Entrance, names: readonly string[]): string[] {
   return [...new Set([...near, ...ofLocal.filter((name) => name !== undefined)])]
 }
 
+/** Makes the paths that begin at a node, or at one of its pods. None if it has no such pod. */
+function pathsFrom(fromNode: string, source: KubePod | 'host' | undefined) {
+  const from = source === 'host' ? `node:${fromNode}` : source && podName(source)
+  return (pathKind: PathPair['pathKind'], what: string, to: string, port: number): PathPair[] =>
+    from === undefined ? [] : [{ ...pair(from, to, port), fromNode, pathKind, what }]
+}
+
 /** Pods to nodes, nodes to pods, and both to what clients outside connect to. The same facts give the same pairs. */
 export function chooseTrafficPaths(facts: Facts): PathPair[] {
   const names = Object.keys(facts.nodes)
-  const servers = serversOf(facts)
+  const servers = serversOf(facts).map(({ name }) => name)
   const sources = podOfEachNode(facts, sourcesOf(facts), 'Egress')
-  const answering = facts.kube.pods.filter((pod) => isServer(pod, facts))
+  const answering = listenersOf(facts)
   const destinations = podOfEachNode(facts, answering, 'Ingress')
-  const fromHost = (
-    fromNode: string,
-    pathKind: TrafficPath['kind'],
-    what: string,
-    to: string,
-    port: number,
-  ): PathPair[] => [{ ...pair(`node:${fromNode}`, to, port), fromNode, pathKind, what }]
-  const fromPod = (
-    fromNode: string,
-    pathKind: TrafficPath['kind'],
-    what: string,
-    to: string,
-    port: number,
-    pod = sources.get(fromNode),
-  ): PathPair[] => (pod ? [{ ...pair(podName(pod), to, port), fromNode, pathKind, what }] : [])
   const between = names.flatMap((name) => {
+    const fromPod = pathsFrom(name, sources.get(name))
     const near = [name, ...peersOf(names, name)]
     return [
-      ...near.flatMap((to) => fromPod(name, 'pod-to-node', `kubelet of ${to}`, `node:${to}`, kubeletPort)),
-      ...servers.flatMap((to) => fromPod(name, 'pod-to-node', `API of ${to}`, `node:${to}`, apiPort)),
+      ...near.flatMap((to) => fromPod('pod-to-node', `kubelet of ${to}`, `node:${to}`, kubeletPort)),
+      ...servers.flatMap((to) => fromPod('pod-to-node', `API of ${to}`, `node:${to}`, apiPort)),
       ...near.flatMap((to) => {
         const pod = destinations.get(to)
-        return pod ? fromHost(name, 'node-to-pod', podName(pod), podName(pod), pod.ports[0] ?? 0) : []
+        return pod ? pathsFrom(name, 'host')('node-to-pod', podName(pod), podName(pod), pod.ports[0] ?? 0) : []
       }),
     ]
   })
@@ -71,16 +63,12 @@ export function chooseTrafficPaths(facts: Facts): PathPair[] {
     const others = localPods.length === 0 ? [] : sourcesOf(facts).filter((pod) => !localPods.includes(pod))
     const clients = podOfEachNode(facts, others, 'Egress')
     return nodesThatTry(entrance, names).flatMap((name) => [
-      ...fromHost(name, kind, what, to, port),
-      ...fromPod(name, kind, what, to, port, clients.get(name)),
+      ...pathsFrom(name, 'host')(kind, what, to, port),
+      ...pathsFrom(name, clients.get(name) ?? sources.get(name))(kind, what, to, port),
     ])
   })
   return uniquePairs([...between, ...entering])
 }
-
-const uniquePairs = <P extends Pair>(pairs: readonly P[]): P[] => [
-  ...new Map(pairs.map((one) => [one.id, one])).values(),
-]
 
 /** How many of each kind are probed during a run. Each costs a node two attempts a second. */
 const probedDuring = { 'host-port': 6, 'load-balancer': 4, 'pod-to-node': 3 } as const
@@ -101,14 +89,10 @@ export function pathsToFollow(facts: Facts): Pair[] {
   })
 }
 
-/** One that fails is tried once more: a single lost packet must not decide. */
 async function tryPairs(nodes: Nodes, facts: Facts, pairs: readonly PathPair[]): Promise<TrafficPath[]> {
-  const tryOnce = async (some: readonly Pair[]) =>
-    (await measure(nodes, some, facts, attemptMs)).map((one) => [pair(one.from, one.to, one.port).id, one] as const)
-  const first = new Map(await tryOnce(pairs))
-  const results = new Map([...first, ...(await tryOnce(pairs.filter(({ id }) => first.get(id)?.outcome !== 'ok')))])
+  const tries = await measureRepeatedly(nodes, pairs, facts, { mostTries: 2, attemptMs })
   return pairs.flatMap(({ id, pathKind: kind, from, fromNode, to, what, port }) => {
-    const result = results.get(id)
+    const result = tries.get(id)?.at(-1)
     return result ? [{ kind, from, fromNode, to, what, address: result.address, port, outcome: result.outcome }] : []
   })
 }
@@ -118,16 +102,11 @@ async function tryPairs(nodes: Nodes, facts: Facts, pairs: readonly PathPair[]):
  * @throws FailedError if a node or the API does not answer
  */
 export async function readTrafficPaths(nodes: Nodes, kube: KubeApi, facts: Facts): Promise<TrafficPath[]> {
-  const servers = serversOf(facts)
+  const servers = serversOf(facts).map(({ name }) => name)
   const extensions = await readExtensions(kube)
   // Only one API server can be asked. The others connect from their own hosts.
   const fromServers = (servers.length > 1 ? servers : []).flatMap((fromNode) =>
-    extensions.map(({ kind: pathKind, what, to, port }) => ({
-      ...pair(`node:${fromNode}`, to, port),
-      fromNode,
-      pathKind,
-      what,
-    })),
+    extensions.flatMap(({ kind, what, to, port }) => pathsFrom(fromNode, 'host')(kind, what, to, port)),
   )
   const found = await Promise.all([
     tryPairs(nodes, facts, uniquePairs([...chooseTrafficPaths(facts), ...fromServers])),

@@ -1,7 +1,8 @@
 import { isIP } from 'node:net'
 import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
-import { pair } from '../../cluster/probes/pairs.ts'
+import type { AttemptClass } from '../../cluster/probes/attempts.ts'
+import { pair, pairId } from '../../cluster/probes/pairs.ts'
 import { type Measured, measure } from '../../cluster/probes/reachability.ts'
 import { type Answering, portsToAsk } from './matrix-candidates.ts'
 
@@ -13,17 +14,10 @@ export async function findAnswering(nodes: Nodes, facts: Facts): Promise<Answeri
   const wanted = portsToAsk(facts)
   const http = new Set(wanted.filter(({ kind }) => kind === 'http').map(nameOf))
   const first = await measure(nodes, wanted, facts)
-  const again = first.filter((one) => one.outcome === 'refused').map((one) => pair(one.from, one.to, one.port))
-  const slow = first.filter((one) => one.outcome === 'timeout' && http.has(nameOf(one)))
-  const [refused, waited] = await Promise.all([
-    measure(nodes, again, facts),
-    measure(
-      nodes,
-      slow.map((one) => pair(one.from, one.to, one.port, 'http')),
-      facts,
-      slowAnswerMs,
-    ),
-  ])
+  const endedAs = (how: AttemptClass) => first.filter(({ outcome }) => outcome === how)
+  const again = endedAs('refused').map((one) => pair(one.from, one.to, one.port))
+  const slow = wanted.filter(({ id, kind }) => kind === 'http' && endedAs('timeout').map(pairId).includes(id))
+  const [refused, waited] = await Promise.all([measure(nodes, again, facts), measure(nodes, slow, facts, slowAnswerMs)])
   const silent = new Set(refused.filter(({ outcome }) => outcome === 'refused').map(nameOf))
   const answered = new Set([...first, ...waited].filter(({ outcome }) => outcome === 'ok').map(nameOf))
   return new Map(

@@ -1,13 +1,16 @@
 import { isDeepStrictEqual } from 'node:util'
-import type { AttemptClass } from '../../cluster/probes/attempts.ts'
+import { z } from 'zod'
+import { type AttemptClass, isConclusive } from '../../cluster/probes/attempts.ts'
+import { attemptClasses } from '../../cluster/probes/facts.ts'
+import { pairSchema } from '../../cluster/probes/pairs.ts'
 import { compareShares, holm } from '../statistics/comparisons.ts'
-import type { Proportion } from '../statistics/intervals.ts'
-import type { Evidence, Series } from './evidence.ts'
+import { countSchema, type Proportion, probabilitySchema, proportionSchema } from '../statistics/intervals.ts'
+import { type Evidence, pairSorts, type Series } from './evidence.ts'
 import {
-  type BurstSummary,
+  burstSummarySchema,
   burstsOf,
   clustering,
-  type LatencyMode,
+  latencyModeSchema,
   latencyModes,
   type SeriesAttempt,
   summarizeBursts,
@@ -18,44 +21,42 @@ export const pairVerdicts = ['worse', 'fixed', 'changed-kind', 'same', 'not-comp
 export type PairVerdict = (typeof pairVerdicts)[number]
 
 /** A pair's attempts in one of the two periods. */
-export interface PairSide {
-  attempts: number
+const sideSchema = z.object({
+  attempts: countSchema,
   /** Attempts with a bad result: see isBad. */
-  bad: Proportion
+  bad: proportionSchema,
   /** The most frequent outcome of the attempts that did not connect. null: all connected. */
-  usualFailure: AttemptClass | null
-  bursts: BurstSummary | null
+  usualFailure: z.enum(attemptClasses).nullable(),
+  bursts: burstSummarySchema.nullable(),
   /** Probability that bad attempts are this close together by chance. null: there are none, or all are bad. */
-  clusteredP: number | null
+  clusteredP: probabilitySchema.nullable(),
   /** Of the attempts that connected. */
-  modes: LatencyMode[]
-}
+  modes: z.array(latencyModeSchema),
+})
+export type PairSide = z.infer<typeof sideSchema>
 
-export interface PairCompared {
-  id: string
-  from: string
-  to: string
-  port: number
-  sort: Series['sort']
+export const pairComparedSchema = z.object({
+  ...pairSchema.omit({ kind: true }).shape,
+  sort: z.enum(pairSorts),
   /** By the policies of the first period. null: unknown. */
-  allowed: boolean | null
-  before: PairSide | null
-  after: PairSide | null
-  verdict: PairVerdict
+  allowed: z.boolean().nullable(),
+  before: sideSchema.nullable(),
+  after: sideSchema.nullable(),
+  verdict: z.enum(pairVerdicts),
   /** Of the difference in bad attempts. null: the periods cannot be compared. */
-  p: number | null
+  p: probabilitySchema.nullable(),
   /** The same, corrected for the number of comparisons. */
-  correctedP: number | null
-  note: string
-}
+  correctedP: probabilitySchema.nullable(),
+  note: z.string(),
+})
+export type PairCompared = z.infer<typeof pairComparedSchema>
 
 /** If nothing changed, at most 5 % of comparisons say that something did. */
 export const level = 0.05
 /** A connection that takes this long lost its first SYN (RFC 6298: the SYN is sent again after 1 s). */
 const lateMs = 1000
 
-/** Without the source's network namespace, or after an unknown error, an attempt says nothing about the network. */
-export const isMeasured = ([, , outcome]: SeriesAttempt) => outcome !== 'no-netns' && outcome !== 'other'
+export const isMeasured = ([, , outcome]: SeriesAttempt) => isConclusive(outcome)
 
 /** If policies forbid the pair: a connection. Otherwise: a failure, or a connection that took a second or more. */
 export const isBad =
@@ -131,7 +132,7 @@ function sideOf(attempts: readonly SeriesAttempt[], bad: Proportion, allowed: bo
     bad,
     usualFailure: usual?.[0] ?? null,
     bursts: summarizeBursts(burstsOf(attempts, isBad(allowed))),
-    clusteredP: clustering(attempts.map(isBad(allowed)))?.p ?? null,
+    clusteredP: clustering(attempts.map(isBad(allowed))),
     modes: latencyModes(attempts.flatMap(([, durationMs, outcome]) => (outcome === 'ok' ? [durationMs] : []))),
   }
 }

@@ -1,6 +1,16 @@
+import { z } from 'zod'
 import { type Block, sum } from '../statistics/blocks.ts'
 import { compareCounts, sumsOf } from '../statistics/comparisons.ts'
-import { bothProportions, type Proportion, type Rate, rateOfParts } from '../statistics/intervals.ts'
+import {
+  bothProportions,
+  countSchema,
+  type Proportion,
+  probabilitySchema,
+  proportionSchema,
+  type Rate,
+  rateOfParts,
+  rateSchema,
+} from '../statistics/intervals.ts'
 import {
   comparePairs,
   isBad,
@@ -9,38 +19,41 @@ import {
   level,
   type PairCompared,
   type PairVerdict,
+  pairComparedSchema,
   pairVerdicts,
 } from './compare-pairs.ts'
 import type { Evidence } from './evidence.ts'
 
-/** `fixed`: at most 1 % is left, and the intervals do not overlap. */
-export type Change = 'fixed' | 'better' | 'same' | 'worse'
-
 /** One figure of the whole cluster in two periods. */
-export interface Compared<T> {
-  before: T
-  after: T
-  /** Corrected for all comparisons of these periods. */
-  p: number
-  /** Whether the confidence intervals overlap. */
-  overlap: boolean
-  change: Change
-}
+const comparedSchema = <T>(figure: z.ZodType<T>) =>
+  z.object({
+    before: figure,
+    after: figure,
+    /** Corrected for all comparisons of these periods. */
+    p: probabilitySchema,
+    /** Whether the confidence intervals overlap. */
+    overlap: z.boolean(),
+    /** `fixed`: at most 1 % is left, and the intervals do not overlap. */
+    change: z.enum(['fixed', 'better', 'same', 'worse']),
+  })
+export type Compared<T> = z.infer<ReturnType<typeof comparedSchema<T>>>
+export type Change = Compared<unknown>['change']
 
 /** A remaining share this small counts as none: a restarting pod or a busy node is enough for it. */
 const hardlyAny = 0.01
 
 type Found<T> = Pick<Compared<T>, 'before' | 'after' | 'p'>
 
-export interface PeriodsCompared {
-  pairs: PairCompared[]
-  verdicts: Record<PairVerdict, number>
+export const periodsComparedSchema = z.object({
+  pairs: z.array(pairComparedSchema),
+  verdicts: z.record(z.enum(pairVerdicts), countSchema),
   /** Failed or late attempts of all pairs that policies do not forbid. null: no pair was tried in both periods. */
-  failures: Compared<Proportion> | null
+  failures: comparedSchema(proportionSchema).nullable(),
   /** Packets that kube-router rejected, per hour. null: not counted in both periods. */
-  rejects: Compared<Rate> | null
-  notMeasured: string[]
-}
+  rejects: comparedSchema(rateSchema).nullable(),
+  notMeasured: z.array(z.string()),
+})
+export type PeriodsCompared = z.infer<typeof periodsComparedSchema>
 
 /** Attempts and packets are counted in parts of this length. */
 const partMs = 1000

@@ -1,18 +1,20 @@
 import { isIP } from 'node:net'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
+import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { cilium, type Enforcer, kubeRouter } from '../../cluster/policies/enforcers.ts'
 import { type End, type Flow, policyVerdict, type Verdict } from '../../cluster/policies/verdict.ts'
 import {
   compareText,
   isDns,
-  isServer,
+  isOfServiceLb,
   isShortLived,
+  listenersOf,
   representativePods,
   sourcesOf,
 } from '../../cluster/probes/choose-pairs.ts'
-import { type Backend, backendsOf, commonVerdict, nodeEnd } from '../../cluster/probes/pair-policies.ts'
-import { externalEnd, nodeAddress, type Pair, type ProbeKind, pair, podName } from '../../cluster/probes/pairs.ts'
+import { type Backend, backendsOf, commonVerdict, hostEnd, nodeEnd } from '../../cluster/probes/pair-policies.ts'
+import { externalEnd, type Pair, type ProbeKind, pair, podName } from '../../cluster/probes/pairs.ts'
 import type { Series } from './evidence.ts'
 
 /** A pair with the nodes of its ends and what policies say about it: a Series before its first attempt. */
@@ -154,26 +156,23 @@ function toServices({ facts, answering, sources, verdictOf }: View): Candidate[]
 
 /** Host ports, each from the other nodes. */
 function toHostPorts({ facts, verdictOf }: View): Candidate[] {
-  return facts.kube.pods
-    .filter((pod) => isServer(pod, facts))
-    .flatMap((pod) =>
-      (pod.containerPorts ?? []).flatMap(({ port, hostPort, protocol }) => {
-        if (hostPort === null || protocol !== 'TCP' || pod.node === null) return []
-        const toNode = pod.node
-        return nodeNames(facts).flatMap((name) => {
-          if (name === toNode) return []
-          const from: End = { kind: 'node', name, addresses: present(nodeAddress(name, facts)) }
-          const verdict = verdictOf({ from, to: { kind: 'pod', pod }, port, protocol: 'TCP' })
-          // ServiceLB's pods forward to a Service, whose pods may have policies of their own.
-          const allowed = isServiceLb(pod) && verdict.allowed ? null : verdict.allowed
-          return candidate(
-            pair(`node:${name}`, `host-port:${toNode}`, hostPort),
-            { fromNode: name, toNode, sort: 'host-port', ...verdict, allowed },
-            [`nodes ${name}>${toNode}`],
-          )
-        })
-      }),
-    )
+  return listenersOf(facts).flatMap((pod) =>
+    (pod.containerPorts ?? []).flatMap(({ port, hostPort, protocol }) => {
+      if (hostPort === null || protocol !== 'TCP' || pod.node === null) return []
+      const toNode = pod.node
+      return nodeNames(facts).flatMap((name) => {
+        if (name === toNode) return []
+        const verdict = verdictOf({ from: hostEnd(name, facts), to: { kind: 'pod', pod }, port, protocol: 'TCP' })
+        // ServiceLB's pods forward to a Service, whose pods may have policies of their own.
+        const allowed = isOfServiceLb(pod) && verdict.allowed ? null : verdict.allowed
+        return candidate(
+          pair(`node:${name}`, `host-port:${toNode}`, hostPort),
+          { fromNode: name, toNode, sort: 'host-port', ...verdict, allowed },
+          [`nodes ${name}>${toNode}`],
+        )
+      })
+    }),
+  )
 }
 
 /**
@@ -221,18 +220,12 @@ function toExternal({ sources, verdictOf }: View, externalTargets: readonly stri
 }
 
 const nodeNames = (facts: Facts) => Object.keys(facts.nodes).toSorted(compareText)
-const present = <T>(value: T | null) => (value === null ? [] : [value])
-const servers = (facts: Facts) =>
-  representativePods(
-    facts.kube.pods.filter((pod) => isServer(pod, facts)),
-    facts,
-  )
+const servers = (facts: Facts) => representativePods(listenersOf(facts), facts)
 const hostServers = (facts: Facts) =>
   facts.kube.pods
     .filter((pod) => pod.hostNetwork && pod.phase === 'Running' && pod.ready && !isShortLived(pod))
     .toSorted((a, b) => compareText(podName(a), podName(b)))
     .slice(0, mostHostPods)
-const isServiceLb = (pod: KubePod) => 'svccontroller.k3s.cattle.io/svcname' in pod.labels
 
 /** Whether a `GET /` is usual at this port. At other ports, connections are opened and nothing is sent. */
 function looksLikeHttp(pod: KubePod, port: number): boolean {
@@ -253,12 +246,10 @@ const withoutPods = ''
 
 /** The Service of the API leads to the servers themselves. */
 function apiBackends(facts: Facts): Backend[] {
-  return Object.values(facts.nodes)
-    .filter((node) => node.unit.role === 'server')
-    .map((node) => ({
-      end: { kind: 'node', name: node.name, addresses: present(nodeAddress(node.name, facts)) },
-      port: Number(node.k3s.flags['https-listen-port']?.value ?? 6443),
-    }))
+  return serversOf(facts).map((node) => ({
+    end: hostEnd(node.name, facts),
+    port: Number(node.k3s.flags['https-listen-port']?.value ?? 6443),
+  }))
 }
 
 const nodeOf = (end: End) => (end.kind === 'pod' ? end.pod.node : end.kind === 'node' ? end.name : null)

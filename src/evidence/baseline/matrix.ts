@@ -1,7 +1,7 @@
 import { isIP } from 'node:net'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { compareText, pickVaried } from '../../cluster/probes/choose-pairs.ts'
-import { pair, withoutQuestion } from '../../cluster/probes/pairs.ts'
+import { pair, uniquePairs, withoutQuestion } from '../../cluster/probes/pairs.ts'
 import type { Series } from './evidence.ts'
 import { type Answering, type Candidate, candidates, type MatrixPair } from './matrix-candidates.ts'
 
@@ -45,8 +45,8 @@ function sameAsBefore(again: readonly Series[], found: readonly Candidate[]): Ma
   })
 }
 
-function choose(found: readonly Candidate[]): MatrixPair[] {
-  const unique = [...new Map(found.map((one) => [one.id, one])).values()]
+function choose(found: Candidate[]): MatrixPair[] {
+  const unique = uniquePairs(found)
   const meant = pickEvenly(
     unique.filter((one) => one.meant),
     meantQuota,

@@ -1,5 +1,6 @@
 import jstat from 'jstat'
-import { type Proportion, proportion } from '../statistics/intervals.ts'
+import { z } from 'zod'
+import { countSchema, proportion, proportionSchema } from '../statistics/intervals.ts'
 import type { Series } from './evidence.ts'
 
 const { combinationln } = jstat.jStat
@@ -11,15 +12,12 @@ interface Burst {
   startMs: number
   /** Until the next good attempt began, or until the last failed one ended. */
   lengthMs: number
-  attempts: number
-  /** It began before the first attempt or went on after the last, so it lasted longer than measured. */
-  cut: boolean
 }
 
 export function burstsOf(attempts: readonly SeriesAttempt[], isBad: (attempt: SeriesAttempt) => boolean): Burst[] {
   const bursts: Burst[] = []
   let open: Burst | undefined
-  for (const [index, attempt] of attempts.entries()) {
+  for (const attempt of attempts) {
     const [atMs, durationMs] = attempt
     if (!isBad(attempt)) {
       if (open) open.lengthMs = atMs - open.startMs
@@ -27,23 +25,22 @@ export function burstsOf(attempts: readonly SeriesAttempt[], isBad: (attempt: Se
       continue
     }
     if (!open) {
-      open = { startMs: atMs, lengthMs: 0, attempts: 0, cut: index === 0 }
+      open = { startMs: atMs, lengthMs: 0 }
       bursts.push(open)
     }
-    open.attempts++
     open.lengthMs = atMs + durationMs - open.startMs
   }
-  if (open) open.cut = true
   return bursts
 }
 
-export interface BurstSummary {
-  bursts: number
-  longestMs: number
-  medianMs: number
+export const burstSummarySchema = z.object({
+  bursts: countSchema,
+  longestMs: z.number(),
+  medianMs: z.number(),
   /** From the end of one burst to the start of the next. null: there is only one. */
-  medianGapMs: number | null
-}
+  medianGapMs: z.number().nullable(),
+})
+export type BurstSummary = z.infer<typeof burstSummarySchema>
 
 export function summarizeBursts(bursts: readonly Burst[]): BurstSummary | null {
   if (bursts.length === 0) return null
@@ -66,26 +63,18 @@ function median(numbers: readonly number[]): number {
   return sorted[Math.floor((sorted.length - 1) / 2)] ?? Number.NaN
 }
 
-export interface Clustering {
-  /** Stretches of equal outcomes, and how many chance would give. */
-  runs: number
-  expectedRuns: number
-  /** Probability of so few runs, or fewer, in a random order. */
-  p: number
-}
-
 /**
- * Whether hits are closer together than chance explains: the runs test of Wald and Wolfowitz, one-sided and exact.
+ * The probability that hits are this close together by chance: the runs test of Wald and Wolfowitz, one-sided and exact.
  * null: all are hits, or none.
  */
-export function clustering(hits: readonly boolean[]): Clustering | null {
+export function clustering(hits: readonly boolean[]): number | null {
   const some = hits.filter(Boolean).length
   const others = hits.length - some
   if (some === 0 || others === 0) return null
   const runs = hits.filter((hit, at) => at === 0 || hit !== hits[at - 1]).length
   let p = 0
   for (let count = 2; count <= runs; count++) p += probabilityOfRuns(count, some, others)
-  return { runs, expectedRuns: 1 + (2 * some * others) / hits.length, p: Math.min(1, p) }
+  return Math.min(1, p)
 }
 
 /** The probability of exactly so many runs in a random order of `a` hits and `b` misses. */
@@ -100,12 +89,13 @@ function probabilityOfRuns(runs: number, a: number, b: number): number {
 const choose = (n: number, k: number) => (k < 0 || k > n ? Number.NEGATIVE_INFINITY : combinationln(n, k))
 
 /** A group of similar durations, apart from all others. */
-export interface LatencyMode {
-  medianMs: number
-  fromMs: number
-  untilMs: number
-  share: Proportion
-}
+export const latencyModeSchema = z.object({
+  medianMs: z.number(),
+  fromMs: z.number(),
+  untilMs: z.number(),
+  share: proportionSchema,
+})
+export type LatencyMode = z.infer<typeof latencyModeSchema>
 
 /** Two groups are apart if the gap is this wide, and the upper one begins at twice the end of the lower one. */
 const gapMs = 100

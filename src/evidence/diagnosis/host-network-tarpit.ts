@@ -1,3 +1,4 @@
+import { podName } from '../../cluster/probes/pairs.ts'
 import type { Evidence, Series } from '../baseline/evidence.ts'
 import { type LatencyMode, latencyModes } from '../baseline/patterns.ts'
 import { confidenceOf, type Detail, type Figure, notFound, point, type Rule } from './diagnosis.ts'
@@ -19,8 +20,6 @@ interface Path {
   /** Requests to the hostNetwork pods themselves. */
   entries: readonly Series[]
 }
-
-const podName = ({ namespace, name }: { namespace: string; name: string }) => `${namespace}/${name}`
 
 function pathOf(evidence: Evidence, rule: HostNetworkRule): Path {
   const nodes = new Set(rule.sources.flatMap(({ node }) => node ?? []))

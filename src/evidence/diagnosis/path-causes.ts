@@ -8,7 +8,7 @@ import { type End, judgeOf } from '../../cluster/policies/verdict.ts'
 import { outside } from '../../cluster/probes/entrances.ts'
 import type { TrafficPath } from '../../cluster/probes/facts.ts'
 import { type Backend, backendsOf, nodeEnd } from '../../cluster/probes/pair-policies.ts'
-import { podName } from '../../cluster/probes/pairs.ts'
+import { nodeAt, podName, podOf } from '../../cluster/probes/pairs.ts'
 import type { Cause, Explain } from '../../cluster/probes/traffic-paths-kept.ts'
 import { firstFew } from '../../cluster/steps/finding.ts'
 import { whyNodesCutOff } from '../../cluster/values/node-addresses.ts'
@@ -16,9 +16,6 @@ import type { CiliumSettings } from '../../inventory/schema.ts'
 import { staleOf } from './stale-host-ports.ts'
 
 type Finder = (path: TrafficPath, now: Facts, before: Facts) => Cause | null
-
-const podOf = ({ kube }: Facts, name: string) => kube.pods.find((pod) => podName(pod) === name)
-const nodeAt = ({ kube }: Facts, address: string | null) => kube.nodes.find((node) => node.internalIp === address)?.name
 
 /**
  * Whether a pod sends to a node whose address a load balancer has, at a port that is not the load balancer's. A pod

@@ -1,5 +1,7 @@
 import { additionTo, policyManifest } from '../../cluster/policies/manifests.ts'
-import { type Policy, policiesOf } from '../../cluster/policies/verdict.ts'
+import type { Policy } from '../../cluster/policies/verdict.ts'
+import { selecting } from '../../cluster/probes/choose-pairs.ts'
+import { podOf } from '../../cluster/probes/pairs.ts'
 import type { Evidence } from '../baseline/evidence.ts'
 import type { Advice } from './diagnosis.ts'
 
@@ -8,13 +10,8 @@ import type { Advice } from './diagnosis.ts'
  * @param pod `namespace/name`
  */
 export function policiesSelecting({ facts }: Evidence, pod: string): Policy[] {
-  const found = facts.kube.pods.find(({ namespace, name }) => `${namespace}/${name}` === pod)
-  if (found === undefined) return []
-  const both = [
-    ...policiesOf(facts.kube.policies, found, 'Ingress'),
-    ...policiesOf(facts.kube.policies, found, 'Egress'),
-  ]
-  return [...new Set(both)]
+  const found = podOf(facts, pod)
+  return found === undefined ? [] : selecting(facts.kube.policies, found)
 }
 
 const restrictsEgress = ({ spec }: Policy): boolean =>

@@ -1,5 +1,5 @@
 import type { Evidence, RejectSamples } from '../baseline/evidence.ts'
-import { joined, lengthMs, touches } from './coincidence.ts'
+import { joined, lengthMs, touches } from '../statistics/spans.ts'
 import { deniedPairs, selectedPods, type WatchedPair } from './watched-pairs.ts'
 
 /** The kernel counts an attempt slightly later than the prober's clock says, and a sample covers the second before it. */

@@ -1,13 +1,12 @@
 import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { z } from 'zod'
 import type { Nodes } from '../../access/ssh/node.ts'
 import { FailedError, MigrateError } from '../../base/errors.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { type Attempt, parseAttempts } from '../../cluster/probes/attempts.ts'
 import { choosePairs } from '../../cluster/probes/choose-pairs.ts'
 import { collectProbe, forgetProbe, probeContinuously } from '../../cluster/probes/continuous.ts'
-import { locate, type Pair, pair } from '../../cluster/probes/pairs.ts'
+import { locate, type Pair, pairId, pairSchema } from '../../cluster/probes/pairs.ts'
 import { measure } from '../../cluster/probes/reachability.ts'
 import { pathsToFollow } from '../../cluster/probes/traffic-paths.ts'
 import { mustAnswer, type World } from '../../cluster/steps/world.ts'
@@ -70,10 +69,6 @@ export interface OutageProbeOptions {
   externalTargets: readonly string[]
 }
 
-const pairsSchema = z.array(
-  z.object({ id: z.string(), from: z.string(), to: z.string(), port: z.number(), kind: z.enum(['tcp', 'dns']) }),
-)
-
 /** How long a node that did not answer is left alone: asking it takes up to 10 s, and moving pods waits for that. */
 const leftAloneMs = 60_000
 
@@ -115,11 +110,7 @@ export function outageProbe(options: OutageProbeOptions) {
   /** Pairs that connect now. The others cannot be interrupted, and waiting for their time-outs costs the most. */
   async function workingPairs(facts: Facts): Promise<Pair[]> {
     const chosen = pairsToFollow(facts, options.externalTargets)
-    const working = new Set(
-      (await measure(nodes, chosen, facts))
-        .filter(({ outcome }) => outcome === 'ok')
-        .map(({ from, to, port }) => pair(from, to, port).id),
-    )
+    const working = new Set((await measure(nodes, chosen, facts)).filter(({ outcome }) => outcome === 'ok').map(pairId))
     return chosen.filter(({ id }) => working.has(id))
   }
 
@@ -190,7 +181,7 @@ export async function readRecordedAttempts(folder: string): Promise<RecordedAtte
 
 async function readPairs(path: string): Promise<Pair[] | null> {
   const text = await unlessMissing(readFile(path, 'utf8'))
-  return text === null ? null : pairsSchema.parse(JSON.parse(text))
+  return text === null ? null : pairSchema.array().parse(JSON.parse(text))
 }
 
 async function savePairs(folder: string, path: string, pairs: readonly Pair[]): Promise<void> {

@@ -1,4 +1,5 @@
 import type { Attempt, AttemptClass } from '../../cluster/probes/attempts.ts'
+import { joined } from '../statistics/spans.ts'
 
 /** The first attempts, five seconds, show whether a pair works at all. Nothing is interrupted that early. */
 const firstAttempts = 10
@@ -130,33 +131,20 @@ interface OutageSummary {
   /** Pairs that worked at first. */
   working: number
   interrupted: number
-  /** The longest single outage of any pair, and the longest total. */
+  /** The longest single outage of any pair. */
   longestMs: number
-  mostTotalMs: number
   /** Pairs that worked at first and did not at the end. */
   notBack: string[]
-  /** By source: the longest of its pairs. */
-  bySource: { source: string; longestMs: number; totalMs: number; pairs: number }[]
 }
 
-/** Summarizes all pairs. Their ids are `source>destination:port`. */
 export function summarize(pairs: readonly PairOutages[]): OutageSummary {
   const working = pairs.filter((pair) => pair.workedAtFirst)
-  const most = (numbers: readonly number[]) => Math.max(0, ...numbers)
-  const bySource = Map.groupBy(working, (pair) => pair.id.split('>')[0] ?? '')
   return {
     pairs: pairs.length,
     working: working.length,
     interrupted: working.filter((pair) => pair.outages.length > 0).length,
-    longestMs: most(working.map((pair) => pair.longestMs)),
-    mostTotalMs: most(working.map((pair) => pair.totalMs)),
+    longestMs: Math.max(0, ...working.map((pair) => pair.longestMs)),
     notBack: working.filter((pair) => pair.outages.at(-1)?.endMs === null).map((pair) => pair.id),
-    bySource: [...bySource].map(([source, list]) => ({
-      source,
-      longestMs: most(list.map((pair) => pair.longestMs)),
-      totalMs: most(list.map((pair) => pair.totalMs)),
-      pairs: list.length,
-    })),
   }
 }
 
@@ -187,7 +175,8 @@ export function podOutages(pairs: readonly PairOutages[]): PodOutage[] {
 
 function ofPod(pod: string, pairs: readonly PairOutages[]): PodOutage {
   const outages = pairs.flatMap((pair) => pair.outages)
-  const lengths = merged(outages.map(({ startMs, lengthMs }) => [startMs, startMs + lengthMs] as const))
+  const spans = joined(outages.map(({ startMs, lengthMs }) => [startMs, startMs + lengthMs] as const))
+  const lengths = spans.map(([fromMs, untilMs]) => untilMs - fromMs)
   return {
     pod,
     totalMs: lengths.reduce((sum, length) => sum + length, 0),
@@ -195,15 +184,4 @@ function ofPod(pod: string, pairs: readonly PairOutages[]): PodOutage {
     failedAttempts: outages.reduce((sum, outage) => sum + outage.failedAttempts, 0),
     isBack: outages.every(({ endMs }) => endMs !== null),
   }
-}
-
-/** The lengths of intervals after overlapping ones are joined. */
-function merged(intervals: readonly (readonly [number, number])[]): number[] {
-  const found: [number, number][] = []
-  for (const [from, to] of intervals.toSorted(([a], [b]) => a - b)) {
-    const last = found.at(-1)
-    if (last && from <= last[1]) last[1] = Math.max(last[1], to)
-    else found.push([from, to])
-  }
-  return found.map(([from, to]) => to - from)
 }

@@ -1,17 +1,23 @@
 import jstat from 'jstat'
+import { z } from 'zod'
 import { type Block, sum } from './blocks.ts'
 
 const { beta, gamma, studentt } = jstat.jStat
 
+export const countSchema = z.int().nonnegative()
+export const probabilitySchema = z.number().min(0).max(1)
+const intervalSchema = z.tuple([z.number(), z.number()]).readonly()
+
 /** A share of tries, 0 to 1, with its 95 % confidence interval. */
-export interface Proportion {
-  hits: number
-  tries: number
-  share: number
-  interval: readonly [number, number]
+export const proportionSchema = z.object({
+  hits: countSchema,
+  tries: countSchema,
+  share: z.number(),
+  interval: intervalSchema,
   /** How many independent tries would say as much. Fewer than `tries` if hits come in bursts. */
-  effectiveTries: number
-}
+  effectiveTries: z.number(),
+})
+export type Proportion = z.infer<typeof proportionSchema>
 
 /** For independent tries: the exact interval of Clopper and Pearson (Biometrika 26, 1934). */
 export function proportion(hits: number, tries: number): Proportion {
@@ -65,14 +71,15 @@ function proportionOf(hits: number, tries: number, effectiveTries: number): Prop
 const hourMs = 3_600_000
 
 /** Events per hour, with their 95 % confidence interval. */
-export interface Rate {
-  count: number
-  durationMs: number
-  perHour: number
-  interval: readonly [number, number]
+export const rateSchema = z.object({
+  count: z.number(),
+  durationMs: z.number(),
+  perHour: z.number(),
+  interval: intervalSchema,
   /** Variance of the counts divided by their mean. 1: independent events. More: they come in bursts. */
-  dispersion: number
-}
+  dispersion: z.number(),
+})
+export type Rate = z.infer<typeof rateSchema>
 
 /**
  * The rate of events that were counted in consecutive parts of equal length: Garwood's exact interval (Biometrika 28, 1936).

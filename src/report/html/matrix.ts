@@ -1,8 +1,8 @@
 import * as Plot from '@observablehq/plot'
 import { duration } from '../../base/duration.ts'
+import { type Cell, cellsOf, fromRecord, fromSeries, judgedCells, type Look, type Seen } from '../matrix-cells.ts'
 import { figure, isNarrow, shortened, shownText } from './figure.ts'
 import { html, htmlTable, type Markup, notMeasured } from './html.ts'
-import { type Cell, cellsOf, fromRecord, fromSeries, judgedCells, type Look, type Seen } from './matrix-cells.ts'
 import type { Measured, ReportData } from './report-data.ts'
 import { dateAndTime } from './times.ts'
 

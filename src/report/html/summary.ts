@@ -1,7 +1,7 @@
 import { duration } from '../../base/duration.ts'
-import { compareReachability } from '../../cluster/probes/connectivity.ts'
 import { foldState, type RunState } from '../../engine/state.ts'
 import { summarize } from '../../evidence/outages/outages.ts'
+import { cellsOf, fromRecord } from '../matrix-cells.ts'
 import { stepOutages } from '../outages.ts'
 import { listedSteps } from '../plan-summary.ts'
 import { activeMs, runStory } from '../run-story.ts'
@@ -115,13 +115,13 @@ function longestOutage({ pairs, beforehand }: ReportData): KeyFigure {
 function kept({ before, after }: ReportData): KeyFigure {
   const name = 'Pairs that still connect'
   if (!before?.reachability || !after?.reachability) return missing(name, 'not recorded before and after')
-  const compared = compareReachability(before.reachability, after.reachability)
-  const worked = compared.filter((pair) => pair.before === 'ok')
-  const lost = worked.filter(({ verdict }) => verdict === 'worse').length
-  const opened = compared.filter(({ verdict }) => verdict === 'better').length
+  const compared = cellsOf(fromRecord(before.reachability), fromRecord(after.reachability))
+  const worked = compared.filter((pair) => pair.before?.look === 'works')
+  const lost = worked.filter(({ change }) => change === 'worse').length
+  const opened = compared.filter(({ change }) => change === 'better').length
   return {
     name,
-    value: `${worked.filter((pair) => pair.after === 'ok').length} of ${worked.length}`,
+    value: `${worked.filter((pair) => pair.after?.look === 'works').length} of ${worked.length}`,
     note: `${lost} lost, ${opened} new, of ${compared.length} tried`,
   }
 }

@@ -1,7 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import type { AttemptClass } from '../../../src/cluster/probes/attempts.ts'
-import { compareReachability, connectivityKept, connectivityWithin } from '../../../src/cluster/probes/connectivity.ts'
+import { connectivityKept, connectivityWithin } from '../../../src/cluster/probes/connectivity.ts'
 import type { ReachabilityFacts } from '../../../src/cluster/probes/facts.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
@@ -156,41 +155,6 @@ describe('connectivity while pods move', () => {
     ])
     expect(blocked(['ok', 'ok', 'ok'], ['ok', 'ok', 'timeout'])).toEqual([
       expect.stringMatching(/web-2 -> shop\/web-3/),
-    ])
-  })
-})
-
-describe('comparing two recordings', () => {
-  const one = (to: string, outcome: AttemptClass, address = '10.42.0.1') => ({
-    from: 'a/x',
-    to,
-    address,
-    port: 80,
-    outcome,
-    durationMs: 1,
-  })
-
-  test.each<[AttemptClass, AttemptClass, string, RegExp | null]>([
-    ['ok', 'ok', 'same', null],
-    ['refused', 'timeout', 'same', /still does not connect: refused before, timeout now/],
-    ['timeout', 'timeout', 'same', null],
-    ['ok', 'timeout', 'worse', /connected before, now: timeout/],
-    ['ok', 'dns-failed', 'worse', /dns-failed/],
-    ['refused', 'ok', 'better', /no policy should forbid it/],
-    ['ok', 'no-netns', 'unknown', /no-netns now/],
-    ['other', 'ok', 'unknown', /other before/],
-  ])('%s before and %s now is %s', (before, after, verdict, note) => {
-    const [result] = compareReachability([one('b/y', before)], [one('b/y', after, '10.52.0.9')])
-    expect(result).toMatchObject({ verdict, before, after })
-    if (note) expect(result?.note).toMatch(note)
-    else expect(result?.note).toBeNull()
-  })
-
-  test('a pair in only one of them is not judged', () => {
-    const result = compareReachability([one('b/gone', 'ok')], [one('b/new', 'ok')])
-    expect(result.map(({ to, verdict, note }) => [to, verdict, note])).toEqual([
-      ['b/gone', 'unknown', 'no longer exists'],
-      ['b/new', 'unknown', 'not measured before'],
     ])
   })
 })

@@ -23,15 +23,15 @@ describe('bursts', () => {
 
   test('a burst lasts until the next good attempt begins', () => {
     expect(burstsOf(series('ooxxxooto'), isBad)).toEqual([
-      { startMs: 1000, lengthMs: 1500, attempts: 3, cut: false },
-      { startMs: 3500, lengthMs: 500, attempts: 1, cut: false },
+      { startMs: 1000, lengthMs: 1500 },
+      { startMs: 3500, lengthMs: 500 },
     ])
   })
 
-  test('a burst at either end is marked as cut', () => {
+  test('a burst at either end lasts as long as it was seen', () => {
     expect(burstsOf(series('xoott'), isBad)).toEqual([
-      { startMs: 0, lengthMs: 500, attempts: 1, cut: true },
-      { startMs: 1500, lengthMs: 900, attempts: 2, cut: true },
+      { startMs: 0, lengthMs: 500 },
+      { startMs: 1500, lengthMs: 900 },
     ])
   })
 
@@ -48,14 +48,13 @@ describe('clustering', () => {
 
   test('gives the probabilities of Swed and Eisenhart (1943) for 5 and 5 in up to 2, 3 and 4 runs', () => {
     // 2, 10 and 42 of the 252 orders.
-    expect(clustering(series('xxxxxooooo'))?.p).toBeCloseTo(2 / 252, 9)
-    expect(clustering(series('xxoooooxxx'))?.p).toBeCloseTo(10 / 252, 9)
-    expect(clustering(series('xxoooxxxoo'))?.p).toBeCloseTo(42 / 252, 9)
+    expect(clustering(series('xxxxxooooo'))).toBeCloseTo(2 / 252, 9)
+    expect(clustering(series('xxoooooxxx'))).toBeCloseTo(10 / 252, 9)
+    expect(clustering(series('xxoooxxxoo'))).toBeCloseTo(42 / 252, 9)
   })
 
   test('hits that alternate with misses are not clustered', () => {
-    expect(clustering(series('xoxoxoxoxo'))).toMatchObject({ runs: 10, expectedRuns: 6 })
-    expect(clustering(series('xoxoxoxoxo'))?.p).toBeCloseTo(1, 9)
+    expect(clustering(series('xoxoxoxoxo'))).toBeCloseTo(1, 9)
   })
 
   test('only hits, or only misses, have no result', () => {
@@ -68,7 +67,7 @@ describe('clustering', () => {
     const random = seeded(4)
     const found = (mean: number) =>
       Array.from({ length: 1000 }, () => clustering(bursty(random, 240, 0.1, mean))).filter(
-        (one) => one !== null && one.p < 0.05,
+        (one) => one !== null && one < 0.05,
       ).length
     expect(found(1)).toBeLessThanOrEqual(60)
     expect(found(4)).toBeGreaterThan(900)

@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { coincidence, cronJobShares, joined, lengthMs, touches } from '../../../src/evidence/diagnosis/coincidence.ts'
+import { coincidence, cronJobShares } from '../../../src/evidence/diagnosis/coincidence.ts'
+import { joined, lengthMs, touches } from '../../../src/evidence/statistics/spans.ts'
 import { cronChurn, fromMs, healthy } from './support/evidence.ts'
 
 const evidence = healthy()

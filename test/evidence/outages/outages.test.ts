@@ -107,12 +107,7 @@ test('the summary has figures of all pairs and by source', () => {
     working: 3,
     interrupted: 3,
     longestMs: 1003,
-    mostTotalMs: 1003,
     notBack: ['e/v>b/y:80'],
-    bySource: [
-      { source: 'a/x', longestMs: 1000, totalMs: 1000, pairs: 2 },
-      { source: 'e/v', longestMs: 1003, totalMs: 1003, pairs: 1 },
-    ],
   })
 })
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { AttemptClass } from '../../../src/cluster/probes/attempts.ts'
-import { cellsOf, fromRecord, fromSeries } from '../../../src/report/html/matrix-cells.ts'
+import { cellsOf, fromRecord, fromSeries } from '../../../src/report/matrix-cells.ts'
 
 const tried = (outcome: AttemptClass, to = 'b') =>
   fromRecord([{ from: 'ns/a', to: `ns/${to}`, address: '10.42.0.9', port: 80, outcome, durationMs: 3 }])

@@ -1,7 +1,7 @@
-import type { AttemptClass } from '../../cluster/probes/attempts.ts'
-import type { ReachabilityFacts } from '../../cluster/probes/facts.ts'
-import type { PairCompared } from '../../evidence/baseline/compare-pairs.ts'
-import type { Series } from '../../evidence/baseline/evidence.ts'
+import { type AttemptClass, isConclusive } from '../cluster/probes/attempts.ts'
+import type { ReachabilityFacts } from '../cluster/probes/facts.ts'
+import type { PairCompared } from '../evidence/baseline/compare-pairs.ts'
+import type { Series } from '../evidence/baseline/evidence.ts'
 
 /** The result of a pair at one time. `mixed`: some attempts worked and some did not. */
 export type Look = 'works' | 'mixed' | 'refused' | 'timeout' | 'dns-failed' | 'unknown'
@@ -46,8 +46,7 @@ export function fromSeries(series: readonly Series[]): Tried {
 }
 
 function seenOf(outcomes: readonly AttemptClass[]): Seen {
-  // Without the source's network namespace, nothing was tried.
-  const tried = outcomes.filter((outcome) => outcome !== 'no-netns' && outcome !== 'other')
+  const tried = outcomes.filter(isConclusive)
   const worked = tried.filter((outcome) => outcome === 'ok').length
   const counts = [...Map.groupBy(tried, (outcome) => outcome)].toSorted(([, a], [, b]) => b.length - a.length)
   const failed = counts.filter(([outcome]) => outcome !== 'ok')
