@@ -24,7 +24,7 @@ export async function runGate<Facts, World>(
   const following = gatesAfter(session, step)
   const together = [...new Set([step, ...following].flatMap(({ reads }) => reads))]
   for (let isFirst = true; ; isFirst = false) {
-    const unread = isFirst && isRead ? null : await read(session, step, isFirst ? together : step.reads)
+    const unread = isFirst && isRead ? null : await read(session, step, isFirst ? together : step.reads, records)
     const findings = unread === null ? step.check(session.facts, records, notesOf(session)) : [unread]
     const blockers = findings.filter(isBlocking)
     if (blockers.length === 0) {
@@ -71,9 +71,10 @@ async function read<Facts, World>(
   session: Session<Facts, World>,
   step: GateStep<Facts>,
   families: readonly string[],
+  records: Record<string, Facts>,
 ): Promise<Finding | null> {
   try {
-    session.facts = await session.context.reader.read(families, step.targets ?? 'all', session.facts)
+    session.facts = await session.context.reader.read(families, step.targets ?? 'all', session.facts, records)
     return null
   } catch (error) {
     // Waiting would hide a bug, and does not help where a person must act.

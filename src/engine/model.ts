@@ -257,11 +257,7 @@ export interface GateStep<Facts> extends StepBase {
    * @param records the facts that record steps have saved, by name
    * @param notes what tasks of this run have noted, by key
    */
-  check(
-    facts: Facts,
-    records: Readonly<Record<string, Facts>>,
-    notes: Readonly<Record<string, string>>,
-  ): readonly Finding[]
+  check(facts: Facts, records: Records<Facts>, notes: Readonly<Record<string, string>>): readonly Finding[]
   readonly timeoutMs: number
   /** What to type next, when the run was asked to stop here. Absent: resume or rollback. */
   readonly waysOn?: string
@@ -374,9 +370,20 @@ export interface Plan {
  */
 export type ReadTargets = readonly Target[] | 'all' | 'answering'
 
+/** What the record steps of a run have saved, by name. */
+export type Records<Facts> = Readonly<Record<string, Facts>>
+
 export interface FactsReader<Facts> {
-  /** Reads these families of these targets. Everything else is taken from `previous`. */
-  read(families: readonly string[], targets: ReadTargets, previous: Facts | null): Promise<Facts>
+  /**
+   * Reads these families of these targets. Everything else is taken from `previous`.
+   * @param records what the result will be compared with, so that the same is looked at
+   */
+  read(
+    families: readonly string[],
+    targets: ReadTargets,
+    previous: Facts | null,
+    records?: Records<Facts>,
+  ): Promise<Facts>
   /**
    * Why some of these families are missing from the facts, or null. Missing facts do not mean that nothing is there.
    */

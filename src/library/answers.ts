@@ -44,9 +44,9 @@ export function withAnswers(reader: FactsReader<Facts>, access: Access, steps: r
   if (steps.length === 0) return reader
   return {
     problem: reader.problem,
-    async read(families, targets, previous) {
+    async read(families, targets, previous, records) {
       const asked = steps.filter(({ id }) => families.includes(familyOf(id)))
-      const facts = await reader.read(families, targets, previous)
+      const facts = await reader.read(families, targets, previous, records)
       const answers = { ...previous?.answers }
       for (const { id, question } of asked) {
         const wanted = question.targets(facts).filter((one) => typeof targets === 'string' || targets.includes(one))

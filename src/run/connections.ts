@@ -87,8 +87,8 @@ function notingTests(reader: FactsReader<Facts>, note: Person['note']): FactsRea
   let hasNoted = false
   return {
     problem: reader.problem,
-    async read(families, targets, previous) {
-      const facts = await reader.read(families, targets, previous)
+    async read(families, targets, previous, records) {
+      const facts = await reader.read(families, targets, previous, records)
       if (!hasNoted) hasNoted = noteLeftByTests(facts, note)
       return facts
     },

@@ -45,7 +45,8 @@ export function clusterReader(
   return factsReader({
     ...access,
     ...(operator === undefined ? {} : { operator }),
-    reachability: (facts) => measure(nodes, choosePairs(facts, inventory.probes.externalTargets), facts),
+    reachability: (facts, before) =>
+      measure(nodes, choosePairs(facts, inventory.probes.externalTargets, 1, before?.reachability ?? []), facts),
     paths: (facts) => readPaths(nodes, facts, inventory.cilium),
     entrances: (facts) => readEntrances(facts, connect),
     ways: (facts) => readTrafficPaths(nodes, kube, facts),

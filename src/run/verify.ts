@@ -17,7 +17,7 @@ export async function verifyRun(
 ): Promise<{ runId: string; before: Facts; now: Facts; findings: Finding[] }> {
   const { runId, facts: before } = await recordOf(await openRunStore(inventory.stateDir, inventory.cluster.name))
   await using cluster = connect(inventory, person, 'read')
-  const now = await cluster.reader.read(verifiedFamilies, 'all', null)
+  const now = await cluster.reader.read(verifiedFamilies, 'all', null, { before })
   return { runId, before, now, findings: verification(inventory, before, now, { ifOpened: 'blocks' }) }
 }
 

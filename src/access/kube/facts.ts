@@ -81,6 +81,8 @@ export const kubeSchema = z.object({
       managesNetwork: z.enum(['gluetun', 'may-route']).exactOptional(),
       /** A container has a readiness or startup probe. Absent: none, or facts of an older version. */
       probed: z.literal(true).exactOptional(),
+      /** It was deleted, and has not ended yet. Absent: it was not, or facts of an older version. */
+      terminating: z.literal(true).exactOptional(),
       /** Why a container does not run yet. */
       waiting: z.string().nullable(),
       /** Of all its containers. */

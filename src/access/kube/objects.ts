@@ -90,6 +90,7 @@ export const node = z.object({
 export const pod = z.object({
   metadata: metadata.extend({
     uid: z.string(),
+    deletionTimestamp: z.string().nullish(),
     ownerReferences: list(z.object({ kind: z.string(), name: z.string() })),
   }),
   spec: z.object({
@@ -306,6 +307,7 @@ export function podFacts(one: Pod): KubeFacts['pods'][number] {
     ...(ownNetwork === '' ? {} : { ownNetwork }),
     ...(managesNetwork && { managesNetwork }),
     ...(one.spec.containers.some((each) => each.readinessProbe || each.startupProbe) && { probed: true }),
+    ...(one.metadata.deletionTimestamp ? { terminating: true } : {}),
     waiting: waitingOf(one),
     restarts: restartsOf(one),
     startedMs: startedMs(one),

@@ -3,7 +3,7 @@ import { readKube } from '../../access/kube/read.ts'
 import { UnknownOutcomeError, UnreachableError } from '../../access/ssh/errors.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
 import { FailedError, InputError, messageOf } from '../../base/errors.ts'
-import type { Clock, FactsReader, ReadTargets } from '../../engine/model.ts'
+import type { Clock, FactsReader } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts, NodeFamily, NodePart } from '../facts/facts.ts'
 import { factsWithoutSecrets } from '../facts/secrets.ts'
@@ -26,8 +26,8 @@ export interface FactsSources {
   inventory: Pick<Inventory, 'cluster' | 'nodes'>
   nodes: Nodes
   kube: KubeApi
-  /** Tests which pods can connect to which. Gets all other facts. */
-  reachability(facts: Facts): Promise<ReachabilityFacts>
+  /** Tests which pods can connect to which. Gets all other facts, and the record that it will be compared with. */
+  reachability(facts: Facts, before?: Facts): Promise<ReachabilityFacts>
   /** Tries the ports between the nodes. Gets all other facts. */
   paths(facts: Facts): Promise<PathsFacts>
   /** Tries Services from the operator's machine, as clients outside the cluster do. Gets all other facts. */
@@ -101,7 +101,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         return `the load balancers cannot be read from the Kubernetes API: ${balancers.error}`
       return null
     },
-    async read(families: readonly string[], targets: ReadTargets, previous: Facts | null) {
+    async read(families, targets, previous, records) {
       const ofNodes = families.filter((name) => isNodeFamily(name) || isNodePart(name))
       const asked = typeof targets === 'string' ? nodeNames : targets.filter((target) => nodeNames.includes(target))
       const isWanted = (name: string) => {
@@ -155,7 +155,9 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
       }
       // Together, because each waits for attempts that time out.
       const tried = await waitForAll(
-        probes.filter((name) => families.includes(name)).map(async (name) => [name, await sources[name](facts)]),
+        probes
+          .filter((name) => families.includes(name))
+          .map(async (name) => [name, await sources[name](facts, records?.before)]),
       )
       return { ...facts, ...Object.fromEntries(tried) }
     },

@@ -2,7 +2,7 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../facts/facts.ts'
 import { type Direction, type Policy, policiesOf } from '../policies/verdict.ts'
 import { firstFew } from '../steps/finding.ts'
-import { externalEnd, type Pair, pair, podName, sandboxOf } from './pairs.ts'
+import { externalEnd, type Pair, type PairEnds, pair, pairId, podName, sandboxOf } from './pairs.ts'
 
 /** Where the pods of `migrate watch` run. */
 export const watchNamespace = 'cni-migrate'
@@ -20,12 +20,20 @@ interface Candidate extends Pair {
  * DNS, and external addresses. Pairs that policies deny are included, to see that they stay denied. The same facts give the
  * same pairs.
  * @param share how much of the quotas to use, 0 to 1
+ * @param recorded these come first where they can be tried. Otherwise one pod more or less would change most of the choice.
  */
-export function choosePairs(facts: Facts, externalTargets: readonly string[] = [], share = 1): Pair[] {
-  const quota = (kind: keyof typeof quotas) => Math.ceil(quotas[kind] * share)
+export function choosePairs(
+  facts: Facts,
+  externalTargets: readonly string[] = [],
+  share = 1,
+  recorded: readonly PairEnds[] = [],
+): Pair[] {
+  const pick = (list: readonly Candidate[], kind: keyof typeof quotas) =>
+    pickVaried(list, Math.ceil(quotas[kind] * share), recorded.map(pairId))
+  const recordedAs = (end: 'from' | 'to') => recorded.map((one) => one[end])
   const withPolicy = new Set(facts.kube.policies.map((policy) => policy.namespace))
-  const sources = representativePods(sourcesOf(facts), facts)
-  const servers = representativePods(listenersOf(facts), facts)
+  const sources = representativePods(sourcesOf(facts), facts, recordedAs('from'))
+  const servers = representativePods(listenersOf(facts), facts, recordedAs('to'))
   const services = facts.kube.services
     .filter((service) => service.clusterIp !== null && service.clusterIp !== 'None' && service.clusterIp !== '')
     .toSorted((a, b) => compareText(podName(a), podName(b)))
@@ -85,12 +93,12 @@ export function choosePairs(facts: Facts, externalTargets: readonly string[] = [
     )
   })
   return [
-    ...pickVaried(between(true), quota('sameNode')),
-    ...pickVaried(between(false), quota('crossNode')),
-    ...pickVaried(toServices, quota('service')),
-    ...pickVaried(fromNodes, quota('node')),
-    ...pickVaried(dns, quota('dns')),
-    ...pickVaried(external, quota('external')),
+    ...pick(between(true), 'sameNode'),
+    ...pick(between(false), 'crossNode'),
+    ...pick(toServices, 'service'),
+    ...pick(fromNodes, 'node'),
+    ...pick(dns, 'dns'),
+    ...pick(external, 'external'),
   ].map(({ traits: _, ...one }) => one)
 }
 
@@ -160,8 +168,8 @@ function representativesOf(pods: readonly KubePod[], { kube }: Facts): Represent
 }
 
 /** At most 40 pods, from as many nodes, namespaces and sets of selecting policies as possible. */
-export function representativePods(pods: readonly KubePod[], facts: Facts): KubePod[] {
-  return pickVaried(representativesOf(pods, facts), mostPods).map(({ pod }) => pod)
+export function representativePods(pods: readonly KubePod[], facts: Facts, firstNames?: readonly string[]): KubePod[] {
+  return pickVaried(representativesOf(pods, facts), mostPods, firstNames).map(({ pod }) => pod)
 }
 
 /** Which nodes, namespaces and policies no representative pod stands for, as text. Empty: all pods are representatives. */
@@ -191,14 +199,18 @@ export const compareText = (a: string, b: string) => (a < b ? -1 : a > b ? 1 : 0
 export function pickVaried<T extends { id: string; traits: readonly string[] }>(
   list: readonly T[],
   count: number,
+  firstIds: readonly string[] = [],
 ): T[] {
+  const first = new Set(firstIds)
   const left = list.toSorted((a, b) => compareText(a.id, b.id))
   const seen = new Map<string, number>()
   const chosen: T[] = []
   while (chosen.length < count && left.length > 0) {
     let best = 0
     let bestCost = Number.POSITIVE_INFINITY
+    const hasFirst = first.size > 0 && left.some(({ id }) => first.has(id))
     for (const [index, one] of left.entries()) {
+      if (hasFirst && !first.has(one.id)) continue
       const cost = one.traits.reduce((sum, trait) => sum + (seen.get(trait) ?? 0), 0)
       if (cost < bestCost) {
         best = index

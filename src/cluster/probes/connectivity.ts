@@ -42,23 +42,24 @@ export function pairsCompared(
   before: Facts,
   now: Facts,
   ifOpened: 'blocks' | 'warns',
-): { lost: Recorded[]; kept: number; others: Finding[] } {
+): { lost: Recorded[]; untried: Recorded[]; kept: number; others: Finding[] } {
   const after = new Map(now.reachability?.map((attempt) => [pairText(attempt), attempt]))
   const old = (before.reachability ?? []).map((attempt) => ({ ...attempt, pair: pairText(attempt) }))
   const both = old.filter((one) => after.has(one.pair) && isWitness(before, one) && isWitness(now, one))
   const gone = both.filter(({ pair, outcome }) => outcome === 'ok' && after.get(pair)?.outcome !== 'ok')
   const why = Map.groupBy(gone, (pair) => whyGone(before, now, pair))
   const opened = both.filter(({ pair, outcome }) => outcome !== 'ok' && after.get(pair)?.outcome === 'ok')
-  const missing = old.filter(({ pair }) => !after.has(pair))
+  const untried = [...old.filter(({ pair }) => !after.has(pair)), ...(why.get('no-pod') ?? [])]
   const names = (reason: WhyGone) => (why.get(reason) ?? []).map(({ pair }) => pair)
   return {
     lost: names('lost').flatMap((pair) => after.get(pair) ?? []),
+    untried,
     kept: both.filter(({ outcome }) => outcome === 'ok').length - gone.length,
     others: [
       ...foretoldPairs(before, now, why.get('foretold') ?? []),
       ...closedPairs(names('forbidden'), names('unjudged')),
       ...openedPairs(before, now, opened, ifOpened),
-      ...missingPairs([...missing.map(({ pair }) => pair), ...names('no-pod')]),
+      ...missingPairs(untried.map(pairText)),
     ],
   }
 }
@@ -143,10 +144,12 @@ function openedPairs(before: Facts, now: Facts, opened: readonly Recorded[], ifO
   return findings
 }
 
+export const allPairsTried = about('pairs-tried', 'all recorded pairs were tried again')
+
 function missingPairs(missing: readonly string[]): Finding[] {
   if (missing.length === 0) return []
   const detail = `${missing.length} pairs were not tried, because one of their pods no longer exists or is not ready: ${firstFew(missing, 10)}`
-  return [about('pairs-tried', 'all recorded pairs were tried again').warns(detail)]
+  return [allPairsTried.warns(detail)]
 }
 
 /**

@@ -204,8 +204,8 @@ function beyondLimits(now: Facts): Finding[] {
 
 const all = (facts: Facts): TrafficPath[] => [...(facts.ways ?? []), ...pathsFromOutside(facts)]
 
-/** The paths for which `trafficPathsKept` blocks. `withdrawn`: their Services no longer have the address. */
-export const trafficPathsLost = (before: Facts, now: Facts): { lost: TrafficPath[]; withdrawn: TrafficPath[] } =>
+/** Of the paths that worked. `withdrawn`: their Services no longer have the address. `gone`: they were not tried. */
+export const trafficPathsLost = (before: Facts, now: Facts): Record<'lost' | 'withdrawn' | 'gone', TrafficPath[]> =>
   outcomesOf(all(before), all(now), now)
 
 /** Compares every path. If an earlier release recorded `before`, it says what can't be compared. */

@@ -9,6 +9,7 @@ import type { Facts } from '../../cluster/facts/facts.ts'
 import { movedPodsAlike } from '../../cluster/in-place/moved-pods.ts'
 import { everyPodHasEndpoint, isInTrial, trialFinding } from '../../cluster/in-place/trial.ts'
 import { virtualAddressKept } from '../../cluster/k3s/virtual-address.ts'
+import { podsAwaited } from '../../cluster/probes/awaited-pods.ts'
 import { connectivityKept } from '../../cluster/probes/connectivity.ts'
 import { datagramsKept } from '../../cluster/probes/datagrams-kept.ts'
 import { nodeAddress } from '../../cluster/probes/pairs.ts'
@@ -126,7 +127,7 @@ export const verified = (inventory: Inventory, ifOpened: Options['ifOpened']): G
         ),
       ]
     const atStart = before.probed ? stateOf(inventory, before, before, { ifOpened }) : []
-    return forRun(verification(inventory, before, now, { ifOpened }), atStart, now)
+    return [...forRun(verification(inventory, before, now, { ifOpened }), atStart, now), ...podsAwaited(before, now)]
   },
   timeoutMs: minutes(5),
 })

@@ -232,3 +232,10 @@ test('the error for an object of unknown form names it', async () => {
   const nameless = { kind: 'Service', apiVersion: 'v1' } as KubeObject
   await expect(readKube(api([nameless]))).rejects.toThrow('Service (without a name): metadata')
 })
+
+test('a pod that was deleted is terminating', async () => {
+  const [pod] = items('k3s-1.21.3/A-running/kube/pods.yaml')
+  const deleted = { ...pod, metadata: { ...pod.metadata, name: 'deleted', deletionTimestamp: '2026-11-21T07:10:00Z' } }
+  const { pods } = await readKube(api([...cluster, deleted]))
+  expect(pods.filter(({ terminating }) => terminating).map(({ name }) => name)).toEqual(['deleted'])
+})

@@ -149,3 +149,11 @@ describe('representative pods', () => {
     expect(notRepresented(facts.kube.pods, facts)).toEqual([])
   })
 })
+
+test('recorded pairs are chosen again after another pod has started', () => {
+  const pods = Array.from({ length: 60 }, (_, at) => ({ namespace: `n${at % 4}`, name: `p${at}`, node: `s${at % 3}` }))
+  const recorded = choosePairs(clusterFacts(pods))
+  const now = clusterFacts([...pods, { namespace: 'a', name: 'new', node: 's1' }])
+  expect(new Set(choosePairs(now))).not.toEqual(new Set(recorded))
+  expect(new Set(choosePairs(now, [], 1, recorded))).toEqual(new Set(recorded))
+})

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import { choosePairs } from '../../../src/cluster/probes/choose-pairs.ts'
 import type { TrafficPath } from '../../../src/cluster/probes/facts.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { verification, verified } from '../../../src/evidence/diagnosis/verification.ts'
@@ -186,6 +187,28 @@ describe('the last gate', () => {
       }),
     ),
     probed: { policies: [], otherPolicies, dns: [], hostPorts: [], direct: {}, large: [] },
+  })
+
+  test.each([
+    ['is ready', {}, {}, false],
+    ['is not ready', {}, { ready: false }, true],
+    ['was not ready before', { ready: false }, { ready: false }, false],
+    ['is being deleted', {}, { ready: false, terminating: true }, false],
+    ['was evicted', {}, { ready: false, phase: 'Failed' }, false],
+    ['was replaced by one that is starting', {}, { ready: false, uid: 'new' }, false],
+    ['belongs to a Job', { owner: 'Job/once' }, { ready: false }, false],
+  ])('waits only for a pod that is expected back: one that %s', (_, was, is, waits) => {
+    const withPod = (state: object) => {
+      const facts = changed(({ kube }) =>
+        Object.assign(
+          kube.pods.find(({ name }) => name === 'traefik'),
+          state,
+        ),
+      )
+      return { ...facts, reachability: choosePairs(facts).map((one) => ({ ...one, outcome: 'ok' })) }
+    }
+    const awaited = { id: 'pairs-tried', detail: expect.stringMatching(/: kube-system\/traefik$/) }
+    expect(gate(withPod(was), withPod({ ...was, ...is })).filter(isBlocking)).toMatchObject(waits ? [awaited] : [])
   })
 
   test('finds what verify finds', () => {

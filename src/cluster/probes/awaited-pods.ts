@@ -1,0 +1,31 @@
+import type { KubePod } from '../../access/kube/facts.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { firstFew } from '../steps/finding.ts'
+import { isShortLived } from './choose-pairs.ts'
+import { allPairsTried, pairsCompared } from './connectivity.ts'
+import { podsOf } from './pair-policies.ts'
+import { podName, podOf, sandboxOf } from './pairs.ts'
+import { trafficPathsLost } from './traffic-paths-kept.ts'
+
+const isLeaving = (pod: KubePod): boolean =>
+  pod.terminating === true || isShortLived(pod) || pod.phase === 'Succeeded' || pod.phase === 'Failed'
+
+/**
+ * Blocks while a recorded pair or traffic path is not tried, and one of its pods is expected back: it was ready, and still exists.
+ * Pods are known by their uid, because a new one that is starting may have the old one's name.
+ */
+export function podsAwaited(before: Facts, now: Facts): Finding[] {
+  const untried = [...pairsCompared(before, now, 'warns').untried, ...trafficPathsLost(before, now).gone]
+  const ends = untried.flatMap((one) => [podOf(before, one.from), ...podsOf(before, one)])
+  const wereReady = new Set(ends.flatMap((pod) => (pod?.ready ? [pod.uid] : [])))
+  const isBack = (pod: KubePod) => pod.ready && (pod.hostNetwork || sandboxOf(pod, now) !== undefined)
+  const awaited = now.kube.pods.filter((pod) => wereReady.has(pod.uid) && !isLeaving(pod) && !isBack(pod))
+  if (awaited.length === 0) return []
+  return [
+    allPairsTried.blocks(
+      `these pods were ready before and are not now, so their connections were not tried: ${firstFew(awaited.map(podName), 10)}`,
+      'see why: kubectl describe pod -n NAMESPACE NAME. If a pod fails for a reason of its own, delete it, then: migrate resume',
+    ),
+  ]
+}
