@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
 import { Document, isCollection, isMap, isScalar, type Node, parseDocument, type Tags, visit, type YAMLMap } from 'yaml'
 import { helmScalar } from './files/helm-scalar.ts'
-import { yamlValue } from './files/yaml-value.ts'
+import { isMembers, type Members, yamlValue } from './files/yaml-value.ts'
 
 /**
  * For kubectl, helm and K3s, some of these end a line: what the `yaml` package takes for a comment or a text can be keys for them.
@@ -63,9 +63,6 @@ export const parseYaml = memoized((text): ReturnType<Document['toJS']> => {
   return asHelmReads(contents)
 })
 
-type Settings = { [key: string]: unknown }
-const isSettings = (value: unknown): value is Settings =>
-  typeof value === 'object' && value !== null && !Array.isArray(value)
 
 /** Numbers stay as they are written: the `yaml` package would write 0644 as 644. */
 const numbersAsWritten = (tags: Tags): Tags =>
@@ -76,12 +73,12 @@ const numbersAsWritten = (tags: Tags): Tags =>
   )
 
 /** Changes what differs, and nothing else. */
-function edit(map: YAMLMap<unknown, Node | null>, wanted: Settings): void {
+function edit(map: YAMLMap<unknown, Node | null>, wanted: Members): void {
   map.items = map.items.filter(({ key }) => Object.hasOwn(wanted, String(asHelmReads(key))))
   for (const [key, after] of Object.entries(wanted)) {
     const pair = map.items.find((one) => String(asHelmReads(one.key)) === key)
     if (pair !== undefined && isDeepStrictEqual(asHelmReads(pair.value), after)) continue
-    if (pair !== undefined && isMap<unknown, Node | null>(pair.value) && isSettings(after)) {
+    if (pair !== undefined && isMap<unknown, Node | null>(pair.value) && isMembers(after)) {
       edit(pair.value, after)
       continue
     }
@@ -100,7 +97,7 @@ function edit(map: YAMLMap<unknown, Node | null>, wanted: Settings): void {
 /**
  * The text, changed so that it says `wanted`. Keeps order, comments and the way of writing where nothing changes.
  */
-export function rewritten(text: string, wanted: Settings): string {
+export function rewritten(text: string, wanted: Members): string {
   const document = parseDocument(text, { customTags: numbersAsWritten })
   if (document.errors.length > 0 || !isMap<unknown, Node | null>(document.contents)) return yamlText(wanted)
   // Refuses too many aliases.

@@ -4,7 +4,7 @@ import { InputError, MigrateError, messageOf } from '../base/errors.ts'
 import { readSaved } from '../base/files/read.ts'
 import { textOf } from '../base/files/text.ts'
 import { parseJson } from '../base/nesting.ts'
-import { visible } from '../base/visible.ts'
+import { printNote } from './terminal.ts'
 import { factsSchema, parseFacts } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { writeDurably } from '../engine/durable-file.ts'
@@ -75,7 +75,7 @@ export async function savedEvidence({ stateDir, cluster }: Inventory): Promise<S
       found.push({ file, kind, evidence: await readBaseline(file, cluster.name) })
     } catch (error) {
       if (!(error instanceof InputError)) throw error
-      noteSkipped(file, 'it is damaged, or from another cluster or version of migrate')
+      printNote(`${file} is skipped: it is damaged, or from another cluster or version of migrate`)
     }
   }
   return found
@@ -91,10 +91,6 @@ export async function recordedFacts(run: RunFiles, state: RunState, name: string
   const record = state.records.get(name)
   if (record === undefined) return null
   const facts = factsSchema.safeParse(await run.records.load(record.file, record.sha256))
-  if (!facts.success) noteSkipped(join(run.dir, record.file), 'it is from another version of migrate')
+  if (!facts.success) printNote(`${join(run.dir, record.file)} is skipped: it is from another version of migrate`)
   return facts.data ?? null
-}
-
-function noteSkipped(file: string, why: string): void {
-  process.stderr.write(`note: ${visible(file)} is skipped: ${why}\n`)
 }

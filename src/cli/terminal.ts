@@ -1,7 +1,7 @@
 import { closeSync, constants, openSync, readSync } from 'node:fs'
 import { password, select } from '@inquirer/prompts'
 import type { Secrets } from '../access/ssh/secrets.ts'
-import { InputError } from '../base/errors.ts'
+import { hasErrno, InputError } from '../base/errors.ts'
 import { visible } from '../base/visible.ts'
 import type { Ask } from '../report/prompts.ts'
 import type { Person } from '../run/connections.ts'
@@ -49,7 +49,7 @@ function discardTypedAhead(): void {
     while (readSync(tty, Buffer.alloc(4096)) > 0);
   } catch (error) {
     // EAGAIN: nothing more to read.
-    if (!(error instanceof Error && 'code' in error && error.code === 'EAGAIN')) throw error
+    if (!(hasErrno(error, 'EAGAIN'))) throw error
   } finally {
     closeSync(tty)
     process.stdin.setRawMode(false)

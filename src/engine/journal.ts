@@ -1,7 +1,7 @@
 import { constants } from 'node:fs'
 import { open, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { FailedError, InputError, messageOf } from '../base/errors.ts'
+import { hasErrno, FailedError, InputError, messageOf } from '../base/errors.ts'
 import { readSaved } from '../base/files/read.ts'
 import { parseJson, untilFirstIssue } from '../base/nesting.ts'
 import { syncFolder, writeDurably, writeOnce } from './durable-file.ts'
@@ -140,7 +140,8 @@ function checkLine(name: string, chain: Chain, value: unknown): JournalEntry {
   if (!entry.success) {
     const release = lastWriter([...chain.entries, Object(value)])
     if (isLaterRelease(release)) throw ofLaterRelease(name, release)
-    return refuse(firstProblem(entry.error.issues))
+    const [issue] = entry.error.issues
+    return refuse(`${issue?.path.join('.') || 'the line'}: ${issue?.message}`)
   }
   const { seq, prev } = entry.data
   if (seq !== chain.entries.length)
@@ -152,13 +153,6 @@ function checkLine(name: string, chain: Chain, value: unknown): JournalEntry {
 /** The release that wrote the last of these lines. */
 export const lastWriter = (entries: readonly JournalEntry[]): string | undefined =>
   entries.findLast((entry) => entry.kind === 'run-started' || entry.kind === 'resumed')?.toolVersion
-
-function firstProblem(issues: readonly { path: readonly PropertyKey[]; message: string }[]): string {
-  const issue = issues[0]
-  return issue === undefined
-    ? 'not a journal record'
-    : `${issue.path.map(String).join('.') || 'the line'}: ${issue.message}`
-}
 
 class ChainedJournal implements Journal {
   readonly #store: JournalStore
@@ -221,7 +215,7 @@ function bytesOf(path: string): Uint8Array {
     return readSaved(path, refuseOthers)
   } catch (error) {
     if (error instanceof InputError) throw error
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return new Uint8Array()
+    if (hasErrno(error, 'ENOENT')) return new Uint8Array()
     throw new InputError(`${path} cannot be read: ${messageOf(error)}`, { next: 'Restore it from a copy.' }, error)
   }
 }

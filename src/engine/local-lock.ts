@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import { link, open, readFile, readlink, rm } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { dirname } from 'node:path'
-import { InputError } from '../base/errors.ts'
+import { hasErrno, InputError } from '../base/errors.ts'
 import { syncFolder } from './durable-file.ts'
 import { type LockOwner, type LockPlace, lockOwnerSchema } from './lock.ts'
 
@@ -33,7 +33,7 @@ export function localLock(path: string): LockPlace {
         await syncFolder(dirname(path))
         return 'taken'
       } catch (error) {
-        if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error
+        if (!hasErrno(error, 'EEXIST')) throw error
         // null: its owner has just released it, so it is free for the next attempt.
         return (await inspect()) ?? (await localLock(path).acquire(owner))
       } finally {
@@ -83,7 +83,7 @@ export function mayBeAlive(owner: Process, self: Process): boolean {
   try {
     process.kill(owner.pid, 0)
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ESRCH') return false
+    if (hasErrno(error, 'ESRCH')) return false
   }
   const now = startTicksOf(owner.pid)
   if (now === null) return false

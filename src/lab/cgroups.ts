@@ -1,3 +1,4 @@
+import { hasErrno } from '../base/errors.ts'
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { waitUntil } from './host.ts'
 import { cgroupOf, isCgroupOf } from './layout.ts'
@@ -46,7 +47,7 @@ async function removeTree(dir: string): Promise<void> {
       rmdirSync(dir)
       return true
     } catch (error) {
-      return (error as NodeJS.ErrnoException).code === 'EBUSY' ? undefined : true
+      return hasErrno(error, 'EBUSY') ? undefined : true
     }
   })
 }

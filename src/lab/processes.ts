@@ -1,3 +1,4 @@
+import { hasErrno } from '../base/errors.ts'
 import { readFileSync } from 'node:fs'
 import { z } from 'zod'
 import { waitUntil } from './host.ts'
@@ -49,7 +50,7 @@ export async function killProcesses(ids: readonly ProcessId[]): Promise<void> {
     try {
       if (isAlive(id)) process.kill(id.pid, 'SIGKILL')
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error
+      if (!hasErrno(error, 'ESRCH')) throw error
     }
   }
   const left = () => ids.filter(isAlive)

@@ -165,7 +165,7 @@ export function openKube(servers: readonly Node[]): KubeApi {
       const result = await orNull(() =>
         repeatable(`get ${kind.kind} ${name}`, async () => (await objects()).read(header(kind, name, namespace))),
       )
-      return result ? fromModel(plain<KubeObject>(result)) : null
+      return result ? answered(result) : null
     },
     async create(object) {
       return answered(

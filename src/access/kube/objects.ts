@@ -2,26 +2,19 @@ import { z } from 'zod'
 import { listOf } from '../../base/nesting.ts'
 import { reportedIp } from '../reported-ip.ts'
 import { bandwidthLimit, type KubeFacts, publishedAnnotation } from './facts.ts'
-import { policySpecSchema } from './policy-spec.ts'
+import { orElse, policySpecSchema } from './policy-spec.ts'
 
 /**
  * The API's objects, as far as they are used, and the facts made from them. Fields that the API may leave out are optional, and
  * unknown fields are ignored.
  */
 
-const texts = z
-  .record(z.string(), z.string())
-  .nullish()
-  .transform((value) => value ?? {})
+const texts = orElse(z
+  .record(z.string(), z.string()), {})
 /** The API leaves out empty lists. */
-export const list = <T extends z.ZodType>(item: T) =>
-  listOf(item)
-    .nullish()
-    .transform((value) => value ?? [])
-const count = z
-  .number()
-  .nullish()
-  .transform((value) => value ?? 0)
+export const list = <T extends z.ZodType>(item: T) => orElse(listOf(item), [])
+const count = orElse(z
+  .number(), 0)
 
 const clusterMetadata = z.object({ name: z.string(), labels: texts, annotations: texts })
 const metadata = clusterMetadata.extend({ namespace: z.string() })
@@ -164,27 +157,19 @@ export const deployment = z.object({ status: z.object({ readyReplicas: count }).
 export const ciliumNode = z.object({
   metadata: clusterMetadata,
   spec: z.object({
-    ipam: z
-      .object({ podCIDRs: list(z.string()) })
-      .nullish()
-      .transform((value) => value ?? { podCIDRs: [] }),
+    ipam: orElse(z
+      .object({ podCIDRs: list(z.string()) }), { podCIDRs: [] }),
   }),
 })
 export const ciliumEndpoint = z.object({
   metadata,
-  status: z
+  status: orElse(z
     .object({
-      state: z
-        .string()
-        .nullish()
-        .transform((value) => value ?? ''),
-      networking: z
-        .object({ addressing: list(z.object({ ipv4: z.string().nullish(), ipv6: z.string().nullish() })) })
-        .nullish()
-        .transform((value) => value ?? { addressing: [] }),
-    })
-    .nullish()
-    .transform((value) => value ?? { state: '', networking: { addressing: [] } }),
+      state: orElse(z
+        .string(), ''),
+      networking: orElse(z
+        .object({ addressing: list(z.object({ ipv4: z.string().nullish(), ipv6: z.string().nullish() })) }), { addressing: [] }),
+    }), { state: '', networking: { addressing: [] } }),
 })
 
 /** An object's name that is safe in API paths and file names. */

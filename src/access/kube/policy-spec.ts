@@ -1,55 +1,44 @@
 import { z } from 'zod'
 
+/** The API leaves an empty value out, or sends null for it. */
+export const orElse = <T extends z.ZodType, Absent extends z.output<T> | null>(schema: T, absent: Absent) =>
+  schema.nullish().transform((value) => (value ?? structuredClone(absent)) as z.output<T> | Extract<Absent, null>)
+
 /** The API leaves out empty lists. */
-export const list = <T extends z.ZodType>(item: T) =>
-  z
-    .array(item)
-    .nullish()
-    .transform((value) => value ?? [])
+export const list = <T extends z.ZodType>(item: T) => orElse(z
+    .array(item), [])
 
 export const selectorSchema = z.object({
-  matchLabels: z
-    .record(z.string(), z.string())
-    .nullish()
-    .transform((value) => value ?? {}),
+  matchLabels: orElse(z
+    .record(z.string(), z.string()), {}),
   matchExpressions: list(z.object({ key: z.string(), operator: z.string(), values: list(z.string()) })),
 })
 export type LabelSelector = z.infer<typeof selectorSchema>
 
 const peerSchema = z.object({
-  podSelector: selectorSchema.nullish().transform((value) => value ?? null),
-  namespaceSelector: selectorSchema.nullish().transform((value) => value ?? null),
-  ipBlock: z
-    .object({ cidr: z.string(), except: list(z.string()) })
-    .nullish()
-    .transform((value) => value ?? null),
+  podSelector: orElse(selectorSchema, null),
+  namespaceSelector: orElse(selectorSchema, null),
+  ipBlock: orElse(z
+    .object({ cidr: z.string(), except: list(z.string()) }), null),
 })
 export type PolicyPeer = z.infer<typeof peerSchema>
 
 const portSchema = z.object({
-  protocol: z
-    .string()
-    .nullish()
-    .transform((value) => value ?? 'TCP'),
+  protocol: orElse(z
+    .string(), 'TCP'),
   /** A number, or the name of a container port. null: every port. */
-  port: z
-    .union([z.number(), z.string()])
-    .nullish()
-    .transform((value) => value ?? null),
-  endPort: z
-    .number()
-    .nullish()
-    .transform((value) => value ?? null),
+  port: orElse(z
+    .union([z.number(), z.string()]), null),
+  endPort: orElse(z
+    .number(), null),
 })
 
 /** NetworkPolicy.spec (networking.k8s.io/v1). A rule without peers or ports applies to all of them. */
 export const policySpecSchema = z.object({
-  podSelector: selectorSchema.nullish().transform((value) => value ?? { matchLabels: {}, matchExpressions: [] }),
+  podSelector: orElse(selectorSchema, { matchLabels: {}, matchExpressions: [] }),
   /** null: Ingress, and also Egress if there are egress rules. */
-  policyTypes: z
-    .array(z.string())
-    .nullish()
-    .transform((value) => value ?? null),
+  policyTypes: orElse(z
+    .array(z.string()), null),
   ingress: list(z.object({ from: list(peerSchema), ports: list(portSchema) })),
   egress: list(z.object({ to: list(peerSchema), ports: list(portSchema) })),
 })

@@ -2,6 +2,7 @@ import { z } from 'zod'
 import { FailedError } from '../../base/errors.ts'
 import type { KindRef, KubeApi, KubeObject } from './api.ts'
 import { KubeError, KubeUnreachableError } from './errors.ts'
+import { orElse } from './policy-spec.ts'
 
 /** The API ends each watch after this time and a new one begins. So a dead connection is noticed. */
 const watchSeconds = 60
@@ -28,10 +29,8 @@ const object = z.looseObject({
 })
 const listSchema = z.object({
   metadata: z.object({ resourceVersion: z.string() }),
-  items: z
-    .array(object)
-    .nullish()
-    .transform((items) => items ?? []),
+  items: orElse(z
+    .array(object), []),
 })
 const eventSchema = z.union([
   z.object({ type: z.enum(['ADDED', 'MODIFIED', 'DELETED']), object }),

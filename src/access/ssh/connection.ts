@@ -17,8 +17,6 @@ export interface RawOutcome {
   code?: number
   signal?: string
   reason?: string
-  /** The outcome is unknown, but the command was not sent. */
-  neverSent?: boolean
   stdout: Buffer
   stderr: Buffer
 }
@@ -248,5 +246,5 @@ class Collector {
 
 const nothing = Buffer.alloc(0)
 const unknown = (reason: string): RawOutcome => ({ kind: 'unknown', reason, stdout: nothing, stderr: nothing })
-const neverSent = (reason: string): RawOutcome => ({ ...unknown(`${reason} (nothing was sent)`), neverSent: true })
+const neverSent = (reason: string): RawOutcome => unknown(`${reason} (nothing was sent)`)
 const leftMs = (limits: ExecLimits) => Math.max(0, limits.deadline - performance.now())

@@ -1,9 +1,11 @@
+import { syncFolder } from '../../engine/durable-file.ts'
+import { sha256 } from '../../engine/json.ts'
 import { createHash } from 'node:crypto'
 import { open, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import { CommandFailedError, UnknownOutcomeError } from './errors.ts'
+import { CommandFailedError } from './errors.ts'
 import type { Node } from './node.ts'
 import { mustRun, script, scriptWithInput } from './run.ts'
 
@@ -107,8 +109,7 @@ export async function fetchFile(
   } finally {
     await file.close()
   }
-  const folder = await open(dirname(localPath), 'r')
-  await folder.sync().finally(() => folder.close())
+  await syncFolder(dirname(localPath))
   return { sha256: expected, sizeBytes }
 }
 
@@ -156,16 +157,12 @@ export async function removeFile(node: Node, path: string, expectedSha256: strin
   )
 }
 
-export function sha256(bytes: Uint8Array): string {
-  return createHash('sha256').update(bytes).digest('hex')
-}
-
 async function orRefusal<T>(node: Node, path: string, act: () => Promise<T>): Promise<T> {
   try {
     return await act()
   } catch (error) {
     const refusal = error instanceof CommandFailedError && error.status !== null ? refusals[error.status] : undefined
-    if (refusal === undefined || error instanceof UnknownOutcomeError) throw error
+    if (refusal === undefined) throw error
     throw new FailedError(`${node.name}: ${path} ${refusal}`, {
       host: node.name,
       next: `on ${node.name}, look at the file: ls -l ${path}`,

@@ -1,6 +1,6 @@
 import { createHash, createHmac, timingSafeEqual } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
-import { InputError } from '../../base/errors.ts'
+import { hasErrno, InputError } from '../../base/errors.ts'
 import { readableCommand } from '../../base/quote.ts'
 import { HostKeyError } from './errors.ts'
 
@@ -56,7 +56,7 @@ function readIfPresent(path: string): string {
   try {
     return readFileSync(path, 'utf8')
   } catch (error) {
-    if (error instanceof Error && 'code' in error && (error.code === 'ENOENT' || error.code === 'ENOTDIR')) return ''
+    if (hasErrno(error, 'ENOENT', 'ENOTDIR')) return ''
     throw new InputError(`cannot read the host keys in ${path}`, { next: `make ${path} readable for you` }, error)
   }
 }

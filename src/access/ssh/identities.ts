@@ -8,7 +8,7 @@ import ssh2, {
   type SignCallback,
   type SigningRequestOptions,
 } from 'ssh2'
-import { FailedError, InputError } from '../../base/errors.ts'
+import { hasErrno, FailedError, InputError } from '../../base/errors.ts'
 import type { Redactor, Secrets } from './secrets.ts'
 import type { Endpoint } from './ssh-config.ts'
 
@@ -65,7 +65,7 @@ async function readKeyFile(path: string): Promise<Buffer | null> {
   try {
     return await readFile(path)
   } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return null
+    if (hasErrno(error, 'ENOENT')) return null
     throw new InputError(`cannot read the private key ${path}`, { next: `make ${path} readable for you` }, error)
   }
 }

@@ -13,8 +13,8 @@ export interface Reading {
   twice?(offset: number, key: string): void
 }
 
-type Members = Record<string, unknown>
-const isMembers = (value: unknown): value is Members =>
+export type Members = Record<string, unknown>
+export const isMembers = (value: unknown): value is Members =>
   typeof value === 'object' && value !== null && !Array.isArray(value)
 const offsetOf = (node: unknown): number => (isNode(node) ? (node.range?.[0] ?? 0) : 0)
 const isMerge = ({ key }: Pair): boolean => isScalar(key) && key.type === 'PLAIN' && key.source === '<<'

@@ -3,7 +3,7 @@ import { type ObjectPlace, objectPath } from '../../access/kube/api.ts'
 import { KubeError } from '../../access/kube/errors.ts'
 import { fetchFile, readFile } from '../../access/ssh/files.ts'
 import { bytesOf } from '../../access/ssh/text.ts'
-import { FailedError, InputError } from '../../base/errors.ts'
+import { hasErrno, FailedError, InputError } from '../../base/errors.ts'
 import { makeFolder, writeDurably } from '../../engine/durable-file.ts'
 import type { Operation, Target } from '../../engine/model.ts'
 import { readOwnFile } from '../../engine/own-file.ts'
@@ -36,7 +36,7 @@ export function fileBackups(folder: string): Backups {
       try {
         return await readOwnFile(pathOf(target, name))
       } catch (error) {
-        if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null
+        if (hasErrno(error, 'ENOENT')) return null
         throw error
       }
     },

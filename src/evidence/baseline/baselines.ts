@@ -1,7 +1,7 @@
 import { link, readdir, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
-import { InputError, messageOf } from '../../base/errors.ts'
+import { hasErrno, InputError, messageOf } from '../../base/errors.ts'
 import { readSaved } from '../../base/files/read.ts'
 import { textOf } from '../../base/files/text.ts'
 import { parseJson, untilFirstIssue } from '../../base/nesting.ts'
@@ -40,7 +40,7 @@ export function openBaselines(stateDir: string, cluster: string): Baselines {
   const all = async () => {
     await refuseWritableByOthers(folder)
     const names = await readdir(folder).catch((error: unknown) => {
-      if (isCode(error, 'ENOENT')) return []
+      if (hasErrno(error, 'ENOENT')) return []
       throw error
     })
     return names.sort().flatMap((name) => {
@@ -61,7 +61,7 @@ export function openBaselines(stateDir: string, cluster: string): Baselines {
         // Unlike a rename, a link does not replace an existing file.
         await link(newFile, path)
       } catch (cause) {
-        if (!isCode(cause, 'EEXIST')) throw cause
+        if (!hasErrno(cause, 'EEXIST')) throw cause
         throw new InputError(`${path} already exists and was not overwritten`, {}, cause)
       } finally {
         await rm(newFile)
@@ -97,5 +97,3 @@ export async function readBaseline(path: string, cluster: string): Promise<Evide
     throw new InputError(`the baseline ${path} is of the cluster ${result.data.cluster}, not of ${cluster}`, { next })
   return result.data
 }
-
-const isCode = (error: unknown, code: string) => error instanceof Error && 'code' in error && error.code === code

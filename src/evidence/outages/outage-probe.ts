@@ -1,7 +1,7 @@
 import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Nodes } from '../../access/ssh/node.ts'
-import { FailedError, MigrateError } from '../../base/errors.ts'
+import { hasErrno, FailedError, MigrateError } from '../../base/errors.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { type Attempt, parseAttempts } from '../../cluster/probes/attempts.ts'
 import { choosePairs } from '../../cluster/probes/choose-pairs.ts'
@@ -195,7 +195,7 @@ async function unlessMissing<T>(reading: Promise<T>): Promise<T | null> {
   try {
     return await reading
   } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return null
+    if (hasErrno(error, 'ENOENT')) return null
     throw error
   }
 }

@@ -1,3 +1,4 @@
+import { sha256 } from '../../../src/engine/json.ts'
 import {
   existsSync,
   lstatSync,
@@ -12,7 +13,7 @@ import {
 import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { fetchFile, readFile, removeFile, sha256, writeFileAtomic } from '../../../src/access/ssh/files.ts'
+import { fetchFile, readFile, removeFile, writeFileAtomic } from '../../../src/access/ssh/files.ts'
 import { type LocalNode, localNode } from './local-node.ts'
 
 let node: LocalNode

@@ -1,8 +1,9 @@
+import { sha256 } from '../../../src/engine/json.ts'
 import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { fetchFile, readFile, sha256 } from '../../../src/access/ssh/files.ts'
+import { fetchFile, readFile } from '../../../src/access/ssh/files.ts'
 import type { Node } from '../../../src/access/ssh/node.ts'
 
 let dir = ''

@@ -1,5 +1,5 @@
+import { sha256 } from '../../../src/engine/json.ts'
 import { expect, it } from 'vitest'
-import { sha256 } from '../../../src/access/ssh/files.ts'
 import type { Command, Node } from '../../../src/access/ssh/node.ts'
 import { describeCommand } from '../../../src/access/ssh/run.ts'
 import { textOf } from '../../../src/access/ssh/text.ts'

@@ -1,8 +1,9 @@
 /** Run on the operator's side of a lab: what the SSH layer does with real nodes. Prints one JSON object. */
+import { sha256 } from '../../../src/engine/json.ts'
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { readFile, sha256, writeFileAtomic } from '../../../src/access/ssh/files.ts'
+import { readFile, writeFileAtomic } from '../../../src/access/ssh/files.ts'
 import { CommandLog } from '../../../src/access/ssh/logging.ts'
 import type { Command } from '../../../src/access/ssh/node.ts'
 import { nodeLock } from '../../../src/access/ssh/node-lock.ts'

@@ -1,5 +1,6 @@
+import { sha256 } from '../../../../src/engine/json.ts'
 import { CommandFailedError } from '../../../../src/access/ssh/errors.ts'
-import { readFile, removeFile, sha256, writeFileAtomic } from '../../../../src/access/ssh/files.ts'
+import { readFile, removeFile, writeFileAtomic } from '../../../../src/access/ssh/files.ts'
 import type { Command } from '../../../../src/access/ssh/node.ts'
 import { nodeLock } from '../../../../src/access/ssh/node-lock.ts'
 import { scriptWithInput } from '../../../../src/access/ssh/run.ts'
