@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url'
 import type { Command } from 'commander'
 import { asCalled } from '../src/base/called.ts'
 import { toolVersion } from '../src/base/version.ts'
-import { program } from '../src/cli/program.ts'
+import { rootCommand } from '../src/cli/root-command.ts'
 import { wrap } from '../src/report/table.ts'
 
 const name = 'cni-migrate'
@@ -49,7 +49,7 @@ export const leaves = (command: Command): readonly Command[] =>
   command.commands.length === 0 ? [command] : command.commands.flatMap(leaves)
 
 export async function manPage(date: string): Promise<string> {
-  const root = await program(['fleet', 'lab', 'rehearse'])
+  const root = await rootCommand(['fleet', 'lab', 'rehearse'])
   const common = root.createHelp().visibleOptions(root)
   const known = common.map(({ flags }) => flags)
   const page = [

@@ -1,5 +1,5 @@
 import type { Command, Option } from 'commander'
-import { program } from '../../src/cli/program.ts'
+import { rootCommand } from '../../src/cli/root-command.ts'
 import { leaves } from '../man.ts'
 import { code, table } from './markdown.ts'
 
@@ -8,7 +8,7 @@ const nameOf = (command: Command): string =>
 
 /** The commands, and each option once with the commands that take it. */
 export async function commandTables(): Promise<string> {
-  const root = await program(['fleet', 'lab', 'rehearse'])
+  const root = await rootCommand(['fleet', 'lab', 'rehearse'])
   const help = root.createHelp()
   const commands = leaves(root)
   const usage = (command: Command): string => help.commandUsage(command).replace(/^\S+ | \[options\]/g, '')

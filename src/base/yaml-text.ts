@@ -63,7 +63,6 @@ export const parseYaml = memoized((text): ReturnType<Document['toJS']> => {
   return asHelmReads(contents)
 })
 
-
 /** Numbers stay as they are written: the `yaml` package would write 0644 as 644. */
 const numbersAsWritten = (tags: Tags): Tags =>
   tags.map((tag) =>

@@ -4,7 +4,6 @@ import { InputError, MigrateError, messageOf } from '../base/errors.ts'
 import { readSaved } from '../base/files/read.ts'
 import { textOf } from '../base/files/text.ts'
 import { parseJson } from '../base/nesting.ts'
-import { printNote } from './terminal.ts'
 import { factsSchema, parseFacts } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { writeDurably } from '../engine/durable-file.ts'
@@ -13,6 +12,7 @@ import type { RunState } from '../engine/state.ts'
 import { type EvidenceKind, openBaselines, readBaseline } from '../evidence/baseline/baselines.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { printNote } from './terminal.ts'
 
 /** Writes a file that the user named, such as `-o FILE`. @throws InputError when it cannot be written */
 export async function writeNamed(file: string, content: () => Promise<void>): Promise<void> {

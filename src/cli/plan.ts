@@ -18,9 +18,9 @@ import { policiesLine } from '../report/policies-text.ts'
 import { wrap } from '../report/table.ts'
 import { runbookOf } from '../run/chosen-runbook.ts'
 import { releaseOfPlan } from '../run/kept-files.ts'
+import { moveOf, movesToCompare, restartsPods } from '../run/moves.ts'
 import { OtherReleaseError } from '../run/plan-check.ts'
 import { choose, planFrom, readFacts, readPlan, withChart } from '../run/planning.ts'
-import { moveOf, restartsPods, waysToMove } from '../run/ways-to-move.ts'
 import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
 import { loadFacts, refuseToReplace, saveFacts, writeNamed } from './files.ts'
 import { policiesAfter } from './policies-after.ts'
@@ -58,13 +58,15 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
   const { saveFacts: factsFile, output } = flags
   if (factsFile !== undefined) await writeNamed(factsFile, () => saveFacts(factsFile, facts))
   if (flags.compare === true) {
-    const ways = waysToMove(inventory)
+    const moves = movesToCompare(inventory)
     const plans = await Promise.all(
-      ways.map(async (way) => planFrom(facts, way.inventory, await choose(way.inventory, way.runbook, way.options))),
+      moves.map(async (move) =>
+        planFrom(facts, move.inventory, await choose(move.inventory, move.runbook, move.options)),
+      ),
     )
-    const podCidrs = ways.map((way) => way.inventory.cilium.podCidr)
+    const podCidrs = moves.map((move) => move.inventory.cilium.podCidr)
     const outlines = plans.map((one, at) => ({ ...outlineOf(one), podCidr: podCidrs[at] }))
-    // Scripts know the three ways that restart pods by their places in the list.
+    // Scripts know the three moves that restart pods by their places in the list.
     const inJson = [...outlines.slice(1), ...outlines.slice(0, 1)]
     process.stdout.write(json ? printedJson(inJson, 2) : comparisonText(plans, podCidrs, terminal))
     return
@@ -104,7 +106,7 @@ async function showSaved(path: string, inventory: Inventory, flags: PlanFlags, o
 const needsMending = (facts: Facts, inventory: Inventory): boolean =>
   !runbookOf('after-update', inventory).finished(facts, {})
 
-const betterWay = 'Better: with cilium.podCidr: keep, no pod restarts. See migrate plan --compare'
+const betterMove = 'Better: with cilium.podCidr: keep, no pod restarts. See migrate plan --compare'
 
 /** What else is known about this move: its policies, its last rehearsal, and whether pods must restart. */
 async function notesOn(plan: Plan, facts: Facts, inventory: Inventory): Promise<string[]> {
@@ -119,7 +121,7 @@ async function notesOn(plan: Plan, facts: Facts, inventory: Inventory): Promise<
   return [
     ...(policies === null ? [] : [policiesLine(policies)]),
     rehearsedLine(rehearsal, changed),
-    ...(canKeep ? [betterWay] : []),
+    ...(canKeep ? [betterMove] : []),
   ]
 }
 

@@ -1,5 +1,5 @@
 import { asCalled } from '../base/called.ts'
-import { migrate } from './program.ts'
+import { migrate } from './root-command.ts'
 
 /** Runs the command line of this process. */
 export async function start(args: readonly string[]): Promise<void> {

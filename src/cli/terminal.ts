@@ -49,7 +49,7 @@ function discardTypedAhead(): void {
     while (readSync(tty, Buffer.alloc(4096)) > 0);
   } catch (error) {
     // EAGAIN: nothing more to read.
-    if (!(hasErrno(error, 'EAGAIN'))) throw error
+    if (!hasErrno(error, 'EAGAIN')) throw error
   } finally {
     closeSync(tty)
     process.stdin.setRawMode(false)

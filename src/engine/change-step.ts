@@ -10,10 +10,10 @@ import {
   type TaskContext,
   undoNote,
 } from './model.ts'
+import { nextCommandText, rollbackCommand } from './next-commands.ts'
 import { factsSoFar, lockTargets, type Session, stopRun } from './session.ts'
 import { nextTaskId, notUndone, type TaskState } from './state.ts'
 import { allEnded, endOnTrouble, runTask, type TaskTrouble, type Trouble } from './task.ts'
-import { rollbackCommand, waysOnText } from './ways-on.ts'
 
 /** The change that a target needs now, by its latest facts. */
 interface Job {
@@ -127,7 +127,7 @@ async function readFacts<Facts, World>(
     if (!(error instanceof MigrateError)) throw error
     throw new FailedError(
       `${step.title}: facts could not be read before the change: ${messageOf(error)}`,
-      { ...error.context, step: step.id, nextCommand: waysOnText(session.state()) },
+      { ...error.context, step: step.id, nextCommand: nextCommandText(session.state()) },
       error,
     )
   }
@@ -170,7 +170,7 @@ async function findJob<Facts, World>(
     host: target,
     step: step.id,
     next: 'Undo that change',
-    nextCommand: waysOnText(session.state()),
+    nextCommand: nextCommandText(session.state()),
   })
 }
 

@@ -82,7 +82,7 @@ async function runSteps<Facts, World>(session: Session<Facts, World>, until: str
   if (until !== undefined) {
     const step = session.steps.get(until)
     const isPast = reached >= wanted.length
-    const next = step?.kind === 'gate' && !isPast ? step.waysOn : undefined
+    const next = step?.kind === 'gate' && !isPast ? step.nextCommand : undefined
     await stopRun(session, `stopped at the checkpoint ${until}, as asked`, until, next)
   }
   await journal.append({ kind: 'run-finished' })

@@ -2,9 +2,9 @@ import { BlockedError, InputError, MigrateError, messageOf } from '../base/error
 import { visible } from '../base/visible.ts'
 import { JournalFailure } from './journal.ts'
 import { type ChangeStep, type Finding, type GateStep, isBlocking, type PlannedStep, type Target } from './model.ts'
+import { nextCommandText } from './next-commands.ts'
 import { pauses } from './pause.ts'
 import { type Session, stopRun } from './session.ts'
-import { waysOnText } from './ways-on.ts'
 
 /**
  * Checks until nothing blocks. Pre-flight gates in a row judge one reading, as they do in a plan, until one of them has to wait.
@@ -154,6 +154,6 @@ function blocked<Facts, World>(
   return new BlockedError([`the check "${planned.title}" failed`, ...linesOf(findings), ...again].join('\n'), {
     step: planned.stepId,
     next: 'Fix what is listed',
-    nextCommand: waysOnText(state()),
+    nextCommand: nextCommandText(state()),
   })
 }

@@ -1,7 +1,7 @@
 import { constants } from 'node:fs'
 import { open, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { hasErrno, FailedError, InputError, messageOf } from '../base/errors.ts'
+import { FailedError, hasErrno, InputError, messageOf } from '../base/errors.ts'
 import { readSaved } from '../base/files/read.ts'
 import { parseJson, untilFirstIssue } from '../base/nesting.ts'
 import { syncFolder, writeDurably, writeOnce } from './durable-file.ts'

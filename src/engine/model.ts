@@ -260,7 +260,7 @@ export interface GateStep<Facts> extends StepBase {
   check(facts: Facts, records: Records<Facts>, notes: Readonly<Record<string, string>>): readonly Finding[]
   readonly timeoutMs: number
   /** What to type next, when the run was asked to stop here. Absent: resume or rollback. */
-  readonly waysOn?: string
+  readonly nextCommand?: string
   /** Also checked when planning: this is what `migrate preflight` shows. */
   readonly preflight?: boolean
   when?(initial: Facts): boolean

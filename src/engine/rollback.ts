@@ -1,6 +1,7 @@
 import { BlockedError, InputError, messageOf } from '../base/errors.ts'
 import { faultPoint } from './fault-point.ts'
 import { type Plan, type PlannedStep, type Target, undoNote } from './model.ts'
+import { nextCommandText, reachableCheckpoints } from './next-commands.ts'
 import {
   acts,
   type Down,
@@ -15,7 +16,6 @@ import { noteUnrenewed, renew } from './renewal.ts'
 import { awaitLocks, changeStep, lockTargets, type RunContext, type Session, stopRun, withSession } from './session.ts'
 import { type IntentState, nextTaskId, nextUndoTaskId, notUndone, type RunState } from './state.ts'
 import { allEnded, endOnTrouble, runTask, type TaskTrouble, type Trouble } from './task.ts'
-import { reachableCheckpoints, waysOnText } from './ways-on.ts'
 
 /** What a rollback undoes of one step. */
 export interface RollbackStep {
@@ -35,7 +35,7 @@ export interface RollbackStep {
 export function rollbackSteps(plan: Plan, state: RunState, to: string | null): readonly RollbackStep[] {
   if (to !== null && !state.checkpoints.includes(to)) {
     const known = reachableCheckpoints(state)
-    const next = known.length === 0 ? waysOnText(state) : `It can go back to: ${known.join(', ')}`
+    const next = known.length === 0 ? nextCommandText(state) : `It can go back to: ${known.join(', ')}`
     throw new InputError(`--to ${to} is not a checkpoint of this run`, { next })
   }
   const kept = to === null ? 0 : plan.steps.findIndex((step) => step.stepId === to) + 1
@@ -178,7 +178,7 @@ function refuseImpossible<Facts, World>(
     if (!('impossible' in undo)) continue
     throw new BlockedError(`${title} (${targetsOf(intents).join(', ')}) can't be rolled back: ${undo.impossible}`, {
       step: stepId,
-      nextCommand: waysOnText(state),
+      nextCommand: nextCommandText(state),
     })
   }
 }

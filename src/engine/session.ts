@@ -6,10 +6,10 @@ import { type Journal, type JournalStore, lastWriter, openJournal } from './jour
 import { digestOf } from './json.ts'
 import { type HeldLocks, type LockOptions, takeLocks } from './lock.ts'
 import type { ChangeStep, Clock, FactsReader, Plan, Runbook, Step, Target } from './model.ts'
+import { nextCommandText } from './next-commands.ts'
 import { type Emit, type Interrupts, type Operator, StoppedError } from './operator.ts'
 import { stepsById } from './planner.ts'
 import { followState, hasNoChanges, notUndone, type RunState } from './state.ts'
-import { waysOnText } from './ways-on.ts'
 
 /** The facts that record steps save in the run's folder. */
 export interface RecordFiles {
@@ -96,7 +96,7 @@ async function releaseAtTheEnd(locks: HeldLocks, state: RunState): Promise<void>
   } catch (cause) {
     const ended = state.finished === 'done' ? 'the run has finished' : 'the rollback is done'
     const message = `${ended}, but a lock could not be released: ${messageOf(cause)}`
-    if (state.finished === null) throw new FailedError(message, { nextCommand: waysOnText(state) }, cause)
+    if (state.finished === null) throw new FailedError(message, { nextCommand: nextCommandText(state) }, cause)
     const next = `The next run from this folder takes the lock over. From elsewhere, add --break-lock ${locks.nonce}`
     throw new FailedError(message, { code: 'lock-left', next }, cause)
   }
@@ -162,7 +162,7 @@ function checkIdentity<Facts, World>(
   }
   if (before.planDigest !== null && before.planDigest !== planDigest) {
     throw new InputError(`run ${runId} was started with plan ${before.planId}, not with this plan (${plan.id})`, {
-      next: `To use another plan, first end this run: ${waysOnText(before)}`,
+      next: `To use another plan, first end this run: ${nextCommandText(before)}`,
     })
   }
 }
@@ -272,7 +272,7 @@ export async function stopRun<Facts, World>(
   { context, journal, state }: Session<Facts, World>,
   reason: string,
   stepId: string,
-  next = waysOnText(state()),
+  next = nextCommandText(state()),
 ): Promise<never> {
   await journal.append({ kind: 'stopped', reason })
   context.emit({ kind: 'stopped', reason })

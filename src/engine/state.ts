@@ -83,7 +83,7 @@ export interface RunState {
   readonly stopped: string | null
   /** Runs whose locks this run has broken. */
   readonly brokenRuns: ReadonlySet<string>
-  /** Whether the run can go on, and whether it can go back. For how far back, see ways-on.ts. */
+  /** Whether the run can go on, and whether it can go back. For how far back, see next-commands.ts. */
   readonly next: readonly ('resume' | 'rollback')[]
 }
 

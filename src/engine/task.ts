@@ -1,8 +1,8 @@
 import { FailedError, MigrateError, messageOf } from '../base/errors.ts'
 import { JournalFailure } from './journal.ts'
 import type { Target, TaskContext } from './model.ts'
+import { nextCommandText } from './next-commands.ts'
 import { type Session, stopRun } from './session.ts'
-import { waysOnText } from './ways-on.ts'
 
 /** One change on one target: made, or undone. */
 export interface Task {
@@ -114,7 +114,7 @@ export async function endOnTrouble<Facts, World>(
   stepId: string,
   what: string,
   tasks: readonly TaskTrouble[],
-  nextCommand = waysOnText(session.state()),
+  nextCommand = nextCommandText(session.state()),
 ): Promise<void> {
   const abandoned = tasks.filter(({ trouble }) => trouble.kind === 'abandoned').map(({ target }) => target)
   if (abandoned.length > 0) {

@@ -1,5 +1,5 @@
-import { hasErrno } from '../base/errors.ts'
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
+import { hasErrno } from '../base/errors.ts'
 import { waitUntil } from './host.ts'
 import { cgroupOf, isCgroupOf } from './layout.ts'
 

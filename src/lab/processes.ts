@@ -1,6 +1,6 @@
-import { hasErrno } from '../base/errors.ts'
 import { readFileSync } from 'node:fs'
 import { z } from 'zod'
+import { hasErrno } from '../base/errors.ts'
 import { waitUntil } from './host.ts'
 
 /** Identifies a process. A PID alone does not, because it is used again after the process has ended. */

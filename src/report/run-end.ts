@@ -2,9 +2,9 @@ import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import type { Attempt } from '../cluster/probes/attempts.ts'
 import type { Plan } from '../engine/model.ts'
+import { nextCommandText } from '../engine/next-commands.ts'
 import type { JournalEntry } from '../engine/records.ts'
 import { foldState, type RunState } from '../engine/state.ts'
-import { waysOnText } from '../engine/ways-on.ts'
 import type { PairOutages } from '../evidence/outages/outages.ts'
 import { expectedOf, isOverdue, type StepOutage, stepOutages, toTheApi } from './outages.ts'
 import { toDoText } from './status-text.ts'
@@ -28,7 +28,7 @@ export function runEndText(end: RunEnd, width: number): string {
 }
 
 function nextCommands(state: RunState): string {
-  if (state.finished === null) return `the run is unfinished: ${waysOnText(state)}`
+  if (state.finished === null) return `the run is unfinished: ${nextCommandText(state)}`
   return state.records.has('before')
     ? 'migrate verify (compares with before), migrate report (all details)'
     : 'migrate report (all details)'

@@ -3,9 +3,9 @@ import { afterTrial, trialFinding } from '../cluster/in-place/trial.ts'
 import { isRollbackNote } from '../cluster/steps/on-rollback.ts'
 import type { LockOwner } from '../engine/lock.ts'
 import { toDo } from '../engine/model.ts'
+import { nextCommands, reachableCheckpoints, toRollBack } from '../engine/next-commands.ts'
 import type { RunSummary } from '../engine/run-store.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
-import { reachableCheckpoints, toRollBack, waysOn } from '../engine/ways-on.ts'
 import { paragraph, table } from './table.ts'
 
 /** Whether a move in place has switched, and its commit has not begun. */
@@ -74,7 +74,7 @@ function runLines({ runId, state }: RunSummary, width: number): string[] {
   const rows = [
     ['state', visible(standing(state))],
     ['last checkpoint', visible(lastCheckpoint(state) ?? 'none')],
-    ['you can', (restsInTrial(state) ? afterTrial : waysOn(state)).map(visible).join('\n')],
+    ['you can', (restsInTrial(state) ? afterTrial : nextCommands(state)).map(visible).join('\n')],
   ].filter(([, text]) => text !== '')
   const started = state.startedAt === null ? '' : `, started ${timeText(state.startedAt)}`
   return [visible(`Run ${runId}${started}`), ...table(rows, width - 2).map((line) => `  ${line}`)]

@@ -15,6 +15,7 @@ import { isRunbookFile } from '../inventory/runbook-name.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { type EngineRunbook, forEngine } from '../library/for-engine.ts'
 import type { Runbook } from '../library/runbook.ts'
+import { defaultRunbookOf, refuseOtherRange } from './moves.ts'
 import {
   isUnchanged,
   loadRunbookFile,
@@ -23,7 +24,6 @@ import {
   type RunbookTexts,
   sourceOf,
 } from './runbook-file.ts'
-import { defaultRunbookOf, refuseOtherRange } from './ways-to-move.ts'
 
 /**
  * A built-in runbook.

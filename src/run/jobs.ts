@@ -9,12 +9,12 @@ import type { World } from '../cluster/steps/world.ts'
 import { execute, type RunEnd, resume } from '../engine/execute.ts'
 import { linesOf } from '../engine/gate-step.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
+import { toRollBack } from '../engine/next-commands.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
 import { type RollbackStep, rollback, rollbackSteps } from '../engine/rollback.ts'
 import { openRunStore, type RunFiles, type RunStore, type RunSummary } from '../engine/run-store.ts'
 import type { RunContext } from '../engine/session.ts'
 import type { RunState } from '../engine/state.ts'
-import { toRollBack } from '../engine/ways-on.ts'
 import type { OpenedInventory } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { fileOfRun, keepCopy } from './chosen-runbook.ts'
@@ -146,13 +146,13 @@ export async function rollbackJob(
 async function reopen(
   opened: OpenedInventory,
   { runId, state }: RunSummary,
-  way: RunState['direction'],
+  direction: RunState['direction'],
   named: string | undefined,
   note: Person['note'],
 ): Promise<Omit<Job, 'work'>> {
   const run = await (await storeOf(opened)).openRun(runId)
   const file = await run.plan()
-  const inventory = await inventoryToGoOn(opened, run, file, { way, state, note })
+  const inventory = await inventoryToGoOn(opened, run, file, { direction, state, note })
   const own = await fileOfRun(run, file.plan, named, note)
   return { inventory, run, file, own, plan: continuedPlan(file, inventory, own) }
 }

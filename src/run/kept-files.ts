@@ -95,7 +95,7 @@ export async function inventoryToGoOn(
   opened: OpenedInventory,
   run: RunFiles,
   file: PlanFile,
-  { way, state, note }: { way: 'forward' | 'rollback'; state: RunState; note(message: string): void },
+  { direction, state, note }: { direction: 'forward' | 'rollback'; state: RunState; note(message: string): void },
 ): Promise<Inventory> {
   const { plan } = file
   const inventory = inventoryOfRun(opened, run, plan)
@@ -110,7 +110,7 @@ export async function inventoryToGoOn(
   const isValuesFileGone = valuesFile !== undefined && wanted === undefined
   const gone = isValuesFileGone ? valuesFile : 'path' in chart && chart.sha256 === null ? chart.path : undefined
   if (gone === undefined || !hasSameNodes(inventory, file)) return inventory
-  if (isValuesFileGone && (way === 'forward' || hasBegunStages(plan, state))) {
+  if (isValuesFileGone && (direction === 'forward' || hasBegunStages(plan, state))) {
     throw new InputError(`${gone} can't be read, and run ${run.runId} has no copy of it. Nothing was changed`, {
       next: 'Put the file back as it was: the stages of this run follow from it',
     })

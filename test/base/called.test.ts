@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { asCalled } from '../../src/base/called.ts'
-import { program } from '../../src/cli/program.ts'
+import { rootCommand } from '../../src/cli/root-command.ts'
 
 test('every command is named as the program was called', async () => {
-  const { commands } = await program([])
+  const { commands } = await rootCommand([])
   expect(commands.length).toBeGreaterThan(15)
   for (const name of commands.map((one) => one.name()))
     expect(asCalled(`To do: migrate ${name}`, 'cni-migrate')).toBe(`To do: cni-migrate ${name}`)

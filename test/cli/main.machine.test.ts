@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, describe, expect, test, vi } from 'vitest'
-import { migrate } from '../../src/cli/program.ts'
+import { migrate } from '../../src/cli/root-command.ts'
 
 const main = new URL('../../src/cli/main.js', import.meta.url).pathname
 const example = new URL('../../inventory/example.yaml', import.meta.url).pathname

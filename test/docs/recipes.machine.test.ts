@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { program } from '../../src/cli/program.ts'
+import { rootCommand } from '../../src/cli/root-command.ts'
 import { ciliumForCluster } from '../../src/cluster/cilium/releases.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan as makePlan } from '../../src/engine/planner.ts'
@@ -96,7 +96,7 @@ test.each(
 })
 
 test('every command in the manual exists, with its options', async () => {
-  const root = await program(['fleet', 'lab', 'rehearse'])
+  const root = await rootCommand(['fleet', 'lab', 'rehearse'])
   const lines = pages.flatMap((page) =>
     [...read(page).matchAll(/(?:^|`)migrate ([a-z][^`#\n]*)/gm)].map(([, line]) => line),
   )

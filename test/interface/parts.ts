@@ -9,7 +9,7 @@ import { findingsInSource } from '../../packaging/reference/findings.ts'
 import { jsonSchemas } from '../../packaging/reference/json-schemas.ts'
 import { runbooks } from '../../runbooks/runbooks.ts'
 import { exitCodes, InputError } from '../../src/base/errors.ts'
-import { program } from '../../src/cli/program.ts'
+import { rootCommand } from '../../src/cli/root-command.ts'
 import { planSchema } from '../../src/engine/plan-file.ts'
 import * as library from '../../src/index.ts'
 import { inventorySchema } from '../../src/inventory/schema.ts'
@@ -157,7 +157,7 @@ export const libraryParts = (): string[] => [
 export async function parts(): Promise<string[]> {
   return [
     ...Object.keys(manifest.bin).map((name) => `program ${name}`),
-    ...commandParts(await program(['fleet', 'lab', 'rehearse']), 'migrate'),
+    ...commandParts(await rootCommand(['fleet', 'lab', 'rehearse']), 'migrate'),
     ...libraryParts(),
     ...Object.entries(exitCodes).map(([name, code]) => `exit ${code} ${name}`),
     ...keysOf(inventorySchema).map((key) => `inventory ${key}`),

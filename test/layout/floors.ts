@@ -6,7 +6,7 @@ export const floors = [
   'src/cli/',
   'src/fleet/',
   'src/index.ts',
-  'src/program/',
+  'src/api/',
   'src/lab/',
   'src/report/',
   'src/run/',

@@ -39,9 +39,9 @@ async function begun(runbook?: string) {
   const plan = planFrom(facts, inventory, await choose(inventory, runbook, {}))
   const { run, file } = await runJob(inventory, { plan, facts }, undefined)
   const notes: string[] = []
-  const goOn = async (way: RunState['direction'], state = foldState([])) => {
+  const goOn = async (direction: RunState['direction'], state = foldState([])) => {
     const opened = openInventory(path('inventory.yaml'), { checkFiles: true })
-    const found = await inventoryToGoOn(opened, run, file, { way, state, note: (note) => notes.push(note) })
+    const found = await inventoryToGoOn(opened, run, file, { direction, state, note: (note) => notes.push(note) })
     refuseOtherInventory(plan, found)
     return found.cilium
   }

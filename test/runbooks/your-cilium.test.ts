@@ -11,7 +11,7 @@ import { plan } from '../../src/engine/planner.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
 import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
-import { defaultRunbookOf } from '../../src/run/ways-to-move.ts'
+import { defaultRunbookOf } from '../../src/run/moves.ts'
 import { routedFacts } from '../support/routed-facts.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 

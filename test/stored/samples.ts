@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { brotliDecompressSync } from 'node:zlib'
-import { migrate } from '../../src/cli/program.ts'
+import { migrate } from '../../src/cli/root-command.ts'
 import { loadInventory, openInventory } from '../../src/inventory/load.ts'
 
 const folder = fileURLToPath(new URL('../fixtures/stored', import.meta.url))

@@ -9,12 +9,10 @@ import { orElse, policySpecSchema } from './policy-spec.ts'
  * unknown fields are ignored.
  */
 
-const texts = orElse(z
-  .record(z.string(), z.string()), {})
+const texts = orElse(z.record(z.string(), z.string()), {})
 /** The API leaves out empty lists. */
 export const list = <T extends z.ZodType>(item: T) => orElse(listOf(item), [])
-const count = orElse(z
-  .number(), 0)
+const count = orElse(z.number(), 0)
 
 const clusterMetadata = z.object({ name: z.string(), labels: texts, annotations: texts })
 const metadata = clusterMetadata.extend({ namespace: z.string() })
@@ -157,19 +155,21 @@ export const deployment = z.object({ status: z.object({ readyReplicas: count }).
 export const ciliumNode = z.object({
   metadata: clusterMetadata,
   spec: z.object({
-    ipam: orElse(z
-      .object({ podCIDRs: list(z.string()) }), { podCIDRs: [] }),
+    ipam: orElse(z.object({ podCIDRs: list(z.string()) }), { podCIDRs: [] }),
   }),
 })
 export const ciliumEndpoint = z.object({
   metadata,
-  status: orElse(z
-    .object({
-      state: orElse(z
-        .string(), ''),
-      networking: orElse(z
-        .object({ addressing: list(z.object({ ipv4: z.string().nullish(), ipv6: z.string().nullish() })) }), { addressing: [] }),
-    }), { state: '', networking: { addressing: [] } }),
+  status: orElse(
+    z.object({
+      state: orElse(z.string(), ''),
+      networking: orElse(
+        z.object({ addressing: list(z.object({ ipv4: z.string().nullish(), ipv6: z.string().nullish() })) }),
+        { addressing: [] },
+      ),
+    }),
+    { state: '', networking: { addressing: [] } },
+  ),
 })
 
 /** An object's name that is safe in API paths and file names. */

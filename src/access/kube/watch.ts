@@ -29,8 +29,7 @@ const object = z.looseObject({
 })
 const listSchema = z.object({
   metadata: z.object({ resourceVersion: z.string() }),
-  items: orElse(z
-    .array(object), []),
+  items: orElse(z.array(object), []),
 })
 const eventSchema = z.union([
   z.object({ type: z.enum(['ADDED', 'MODIFIED', 'DELETED']), object }),

@@ -3,7 +3,7 @@ import type { Duplex } from 'node:stream'
 import { Semaphore } from 'async-mutex'
 import { type Config, NodeSSH } from 'node-ssh'
 import type { AuthHandlerMiddleware, KexAlgorithm, ServerHostKeyAlgorithm } from 'ssh2'
-import { messageOf, MigrateError } from '../../base/errors.ts'
+import { MigrateError, messageOf } from '../../base/errors.ts'
 import { commandAsConnection } from '../../base/program.ts'
 import { Connection } from './connection.ts'
 import { type HostKeyError, UnreachableError } from './errors.ts'
@@ -177,9 +177,7 @@ async function handshake(endpoint: Endpoint, keys: KeyRing, channel: Duplex | un
     client?.destroy()
     if (hostKeyError !== null) throw hostKeyError
     if (keyError instanceof MigrateError) throw keyError
-    const said = timer.expired
-      ? `no answer in ${handshakeMs / 1000} s`
-      : messageOf(error)
+    const said = timer.expired ? `no answer in ${handshakeMs / 1000} s` : messageOf(error)
     const context = { host: endpoint.label, next: `try: ssh -v -p ${endpoint.port} ${endpoint.user}@${endpoint.host}` }
     if (isRefusal(error)) {
       const keysTried = offered.filter((what) => what !== noKey)

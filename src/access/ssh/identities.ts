@@ -8,7 +8,7 @@ import ssh2, {
   type SignCallback,
   type SigningRequestOptions,
 } from 'ssh2'
-import { hasErrno, FailedError, InputError } from '../../base/errors.ts'
+import { FailedError, hasErrno, InputError } from '../../base/errors.ts'
 import type { Redactor, Secrets } from './secrets.ts'
 import type { Endpoint } from './ssh-config.ts'
 

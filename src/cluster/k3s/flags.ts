@@ -1,4 +1,3 @@
-import { sha256 } from '../../engine/json.ts'
 import { dirname } from 'node:path/posix'
 import { applyPatch, structuredPatch } from 'diff'
 import { z } from 'zod'
@@ -6,6 +5,7 @@ import { readFile, removeFile, writeFileAtomic } from '../../access/ssh/files.ts
 import { mustRun } from '../../access/ssh/run.ts'
 import { bytesOf, textOf } from '../../access/ssh/text.ts'
 import { FailedError, InputError } from '../../base/errors.ts'
+import { sha256 } from '../../engine/json.ts'
 import { type Operation, type TaskContext, toDo } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { pathSchema } from '../facts/names.ts'

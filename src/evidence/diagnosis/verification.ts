@@ -143,7 +143,7 @@ export const verificationSteps = {
     ...verified(inventory, 'blocks'),
     title: 'Verify on Cilium, while flannel stands by',
     why: 'Stop here to try it for as long as you like: migrate run --until trial',
-    waysOn: 'migrate resume (or, back to flannel in seconds: migrate rollback --to proved)',
+    nextCommand: 'migrate resume (or, back to flannel in seconds: migrate rollback --to proved)',
   }),
 
   /** The last step of a stage. It has the stage's id. */

@@ -1,6 +1,6 @@
 import { duration } from '../../base/duration.ts'
+import { nextCommandText } from '../../engine/next-commands.ts'
 import { foldState, type RunState } from '../../engine/state.ts'
-import { waysOnText } from '../../engine/ways-on.ts'
 import { journalLine } from '../journal-text.ts'
 import { interruptions } from '../outages.ts'
 import { isEffective, listedSteps, rollbackOnlyIds, rollbackTitle, stepNumber, summarise } from '../plan-summary.ts'
@@ -56,7 +56,7 @@ export function liveSections(run: LiveRun): string {
 <h1>${plan.cluster}</h1>
 ${nowMs === null ? outcomeOf(state) : running}
 <p class="quiet">${plan.runbook} · run ${run.runId} · since ${dateAndTime(Date.parse(state.startedAt ?? ''))} UTC</p>
-${nowMs !== null || state.next.length === 0 ? null : notMeasured('It does not go on by itself.', 'What you can do:', waysOnText(state))}
+${nowMs !== null || state.next.length === 0 ? null : notMeasured('It does not go on by itself.', 'What you can do:', nextCommandText(state))}
 ${figuresMarkup([lastStep(run), time(run), changes(run, state), controlPlane(run)])}
 </header>
 <section><h2>Timeline</h2>

@@ -1,4 +1,3 @@
-import { sha256 } from '../../../src/engine/json.ts'
 import {
   existsSync,
   lstatSync,
@@ -14,6 +13,7 @@ import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { fetchFile, readFile, removeFile, writeFileAtomic } from '../../../src/access/ssh/files.ts'
+import { sha256 } from '../../../src/engine/json.ts'
 import { type LocalNode, localNode } from './local-node.ts'
 
 let node: LocalNode

@@ -1,10 +1,10 @@
-import { sha256 } from '../../../src/engine/json.ts'
 import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { fetchFile, readFile } from '../../../src/access/ssh/files.ts'
 import type { Node } from '../../../src/access/ssh/node.ts'
+import { sha256 } from '../../../src/engine/json.ts'
 
 let dir = ''
 beforeEach(async () => {

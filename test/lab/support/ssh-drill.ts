@@ -1,5 +1,5 @@
 /** Run on the operator's side of a lab: what the SSH layer does with real nodes. Prints one JSON object. */
-import { sha256 } from '../../../src/engine/json.ts'
+
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
@@ -12,6 +12,7 @@ import { mustRun } from '../../../src/access/ssh/run.ts'
 import { createRedactor } from '../../../src/access/ssh/secrets.ts'
 import { parseAttempts } from '../../../src/cluster/probes/attempts.ts'
 import { collectProbe, forgetProbe, probeContinuously, probeFolder } from '../../../src/cluster/probes/continuous.ts'
+import { sha256 } from '../../../src/engine/json.ts'
 import { loadInventory } from '../../../src/inventory/load.ts'
 
 const [inventoryFile = '', drill = '', nodeName = ''] = process.argv.slice(2)

@@ -1,4 +1,3 @@
-import { sha256 } from '../../../../src/engine/json.ts'
 import { CommandFailedError } from '../../../../src/access/ssh/errors.ts'
 import { readFile, removeFile, writeFileAtomic } from '../../../../src/access/ssh/files.ts'
 import type { Command } from '../../../../src/access/ssh/node.ts'
@@ -10,6 +9,7 @@ import type { NodeFacts } from '../../../../src/cluster/facts/facts.ts'
 import { isKubeRouterSet } from '../../../../src/cluster/kube-router/rules.ts'
 import { parseIpsets } from '../../../../src/cluster/netfilter/ipset.ts'
 import type { World } from '../../../../src/cluster/steps/world.ts'
+import { sha256 } from '../../../../src/engine/json.ts'
 import type { LockOwner } from '../../../../src/engine/lock.ts'
 
 const restoreScript = shellFile(import.meta.url, '../../../../src/cluster/cleanup/restore-rules.sh')

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { withPodCidr } from '../../src/inventory/move.ts'
+import { movesToCompare } from '../../src/run/moves.ts'
 import { choose, planFrom } from '../../src/run/planning.ts'
-import { waysToMove } from '../../src/run/ways-to-move.ts'
 import { keepInventory } from '../support/kept-facts.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
@@ -28,7 +28,7 @@ test.each([
   ['keep', '10.52.0.0/16'],
   ['10.60.0.0/16', '10.60.0.0/16'],
 ])('with %s every way is planned, the one in place first', async (podCidr, own) => {
-  const ways = waysToMove({ ...keepInventory, cilium: { ...keepInventory.cilium, ...withPodCidr(podCidr) } })
+  const ways = movesToCompare({ ...keepInventory, cilium: { ...keepInventory.cilium, ...withPodCidr(podCidr) } })
   expect(ways.map(({ inventory }) => inventory.cilium.podCidr)).toEqual(['keep', own, own, own])
   const plans = await Promise.all(
     ways.map(async ({ runbook, options, inventory }) =>

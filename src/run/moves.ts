@@ -1,4 +1,4 @@
-/** The ways from flannel to Cilium. `cilium.podCidr` says whether running pods move, or restart into a new range. */
+/** The moves from flannel to Cilium. `cilium.podCidr` says whether running pods move, or restart into a new range. */
 
 import { InputError } from '../base/errors.ts'
 import { withPodCidr } from '../inventory/move.ts'
@@ -38,15 +38,15 @@ export function refuseOtherRange(runbook: string, { cilium, file }: Inventory): 
   }
 }
 
-interface WayToMove {
+interface MoveToCompare {
   runbook: string
   options: object
-  /** With the pod range that this way needs. */
+  /** With the pod range that this move needs. */
   inventory: Inventory
 }
 
-/** What `plan --compare` shows, the best way first. */
-export function waysToMove(inventory: Inventory): WayToMove[] {
+/** What `plan --compare` shows, the best move first. */
+export function movesToCompare(inventory: Inventory): MoveToCompare[] {
   const withRange = (podCidr: string): Inventory => ({
     ...inventory,
     cilium: { ...inventory.cilium, ...withPodCidr(podCidr) },

@@ -1,7 +1,7 @@
 import type { LockOwner } from '../engine/lock.ts'
+import { nextCommands } from '../engine/next-commands.ts'
 import type { RunSummary } from '../engine/run-store.ts'
 import { hasNoChanges, type RunState } from '../engine/state.ts'
-import { waysOn } from '../engine/ways-on.ts'
 import { standing } from '../report/status-text.ts'
 
 /** What `migrate status --json` prints. */
@@ -46,7 +46,7 @@ export const statusOf = (cluster: string, runs: readonly RunSummary[], lock: Loc
       finished,
       stopped,
       hasChanges: !hasNoChanges(state),
-      next: waysOn(state).map((command) => command.replace('migrate ', '')),
+      next: nextCommands(state).map((command) => command.replace('migrate ', '')),
       stands: standing(state),
     }
   }),

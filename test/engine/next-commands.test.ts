@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { bind } from '../../src/engine/model.ts'
+import { nextCommands, reachableCheckpoints, toRollBack } from '../../src/engine/next-commands.ts'
 import type { Operator } from '../../src/engine/operator.ts'
-import { reachableCheckpoints, toRollBack, waysOn } from '../../src/engine/ways-on.ts'
 import { ToyMachine } from './toy/machine.ts'
 import { setKey, setStep, toyRunbook, toySteps } from './toy/runbook.ts'
 
@@ -21,7 +21,7 @@ test.each([
   }
   await expect(machine.run()).rejects.toMatchObject({ context: { next } })
   const state = await machine.state()
-  expect(waysOn(state).length > 1).toBe(canGoBack)
+  expect(nextCommands(state).length > 1).toBe(canGoBack)
   const to = /--to (.*)\)/.exec(next)?.[1] ?? null
   if (!canGoBack) return await expect(machine.rollback()).rejects.toMatchObject({ exitCode: 3 })
   machine.world.onWrite = () => undefined

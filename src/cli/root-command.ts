@@ -7,7 +7,7 @@ import { withCommonOptions } from './options.ts'
 import { addRunbookOptions } from './runbook-options.ts'
 
 /** The whole command line. @param args what was typed */
-export async function program(args: readonly string[]): Promise<Command> {
+export async function rootCommand(args: readonly string[]): Promise<Command> {
   const root = withCommonOptions(new Command(calledAs))
     .description(
       'Moves a running K3s cluster from flannel and kube-router to Cilium, over SSH. You see every step before it runs.',
@@ -68,7 +68,7 @@ function isJson(args: readonly string[]): boolean {
 /** Runs one command line and returns its exit code. Every error is printed here. */
 export async function migrate(args: readonly string[]): Promise<number> {
   try {
-    await (await program(args)).parseAsync(args, { from: 'user' })
+    await (await rootCommand(args)).parseAsync(args, { from: 'user' })
     return Number(process.exitCode ?? exitCodes.done)
   } catch (error) {
     // Commander has already printed its error or the help.

@@ -4,13 +4,13 @@ import { hasNoChanges, isUntouched, notUndone, type RunState } from './state.ts'
  * The commands with which a run can go on. Errors and `status` name only these: a rollback that would be refused is not
  * among them.
  */
-export function waysOn(state: RunState): string[] {
-  return state.next.flatMap((way) => (way === 'resume' ? ['migrate resume'] : (rollbackCommand(state) ?? [])))
+export function nextCommands(state: RunState): string[] {
+  return state.next.flatMap((verb) => (verb === 'resume' ? ['migrate resume'] : (rollbackCommand(state) ?? [])))
 }
 
 /** The same for the end of an error: `migrate resume (or: migrate rollback)`. */
-export function waysOnText(state: RunState): string {
-  const [first = 'migrate status', ...others] = waysOn(state)
+export function nextCommandText(state: RunState): string {
+  const [first = 'migrate status', ...others] = nextCommands(state)
   return others.length === 0 ? first : `${first} (or: ${others.join(', ')})`
 }
 

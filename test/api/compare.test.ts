@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
+import { driftOf, outlineOf } from '../../src/api/compare.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
-import { driftOf, outlineOf } from '../../src/program/compare.ts'
 import { choose, planFrom } from '../../src/run/planning.ts'
 
 const home = loadInventory('examples/home/inventory.yaml', { checkFiles: false })
