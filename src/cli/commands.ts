@@ -79,7 +79,7 @@ function planCommand(): Command {
     .option('--diff [step...]', 'show changes as diffs: of all steps, or of the steps you name')
     .option('--verbose', 'list the checks that passed')
     .addOption(
-      new Option('--compare', 'show the ways to move this cluster side by side, instead of one plan').conflicts([
+      new Option('--compare', 'show the kinds of move side by side, instead of one plan').conflicts([
         ...builtInOptionKeys,
         'runbook',
         'output',

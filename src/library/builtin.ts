@@ -26,7 +26,7 @@ import { kubeProxySteps } from '../cluster/stages/kube-proxy-steps.ts'
 import { nodesReachableSteps } from '../cluster/stages/nodes-reachable.ts'
 import { singleStageSteps } from '../cluster/stages/single.ts'
 import { stageSteps } from '../cluster/stages/steps.ts'
-import type { Declaration, RollbackBody, StepBody, StepContext, StepTable, Wave } from '../cluster/steps/declare.ts'
+import type { Declaration, PlanningContext, RollbackBody, StepBody, StepTable, Wave } from '../cluster/steps/declare.ts'
 import { isDone as areDone, type Change, type Gate, type Recording } from '../cluster/steps/step.ts'
 import { stuckSteps } from '../cluster/stuck/steps.ts'
 import { verificationSteps } from '../evidence/diagnosis/verification.ts'
@@ -82,7 +82,7 @@ type Options<Name extends Id> = Declared[Name] extends { options: infer Schema e
   : []
 
 /** It takes what it needs from the runbook's context. */
-export type BuiltinStep = (context: StepContext) => Change | Gate | Recording
+export type BuiltinStep = (context: PlanningContext) => Change | Gate | Recording
 
 /** Mapped over the tables' own keys, so that an editor's "go to definition" leads from an id to its declaration. */
 type ById = { readonly [Name in keyof Declared]: (...options: Options<Name>) => BuiltinStep }
@@ -123,14 +123,14 @@ function named(caller: Caller, id: string, given: unknown): BuiltinStep {
   }
 }
 
-function bodyOf(declaration: Declaration, { inventory, facts }: StepContext, options: object): StepBody {
+function bodyOf(declaration: Declaration, { inventory, facts }: PlanningContext, options: object): StepBody {
   if (typeof declaration === 'function') return declaration({ inventory, facts })
   // `named` has parsed the options with this declaration's schema.
   return 'options' in declaration ? declaration.body({ ...options, inventory, facts } as never) : declaration
 }
 
 /** Whether a plan would find nothing to change for any of these steps. */
-export const isDone = (context: StepContext, steps: readonly BuiltinStep[]): boolean =>
+export const isDone = (context: PlanningContext, steps: readonly BuiltinStep[]): boolean =>
   areDone(
     context.facts,
     steps.map((step) => step(context)).filter((step) => step.kind === 'change'),

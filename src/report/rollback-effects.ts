@@ -58,14 +58,14 @@ const named = <Step extends PlannedStep>(steps: readonly Step[], id: string) =>
 const tasksOf = (state: RunState, { stepId }: PlannedStep) => [...(state.steps.get(stepId)?.tasks.values() ?? [])]
 
 /**
- * Those of `steps` whose effect only `wayBack` takes back: they have acted since it was passed. That they count as undone
+ * Those of `steps` whose effect only `rollbackStep` takes back: they have acted since it was passed. That they count as undone
  * says nothing, because their own undo does nothing.
  */
-function actedSince(state: RunState, wayBack: PlannedStep, steps: readonly PlannedStep[]): PlannedStep[] {
-  const own = tasksOf(state, wayBack)
+function actedSince(state: RunState, rollbackStep: PlannedStep, steps: readonly PlannedStep[]): PlannedStep[] {
+  const own = tasksOf(state, rollbackStep)
   const waiting = own.flatMap(notUndone).map(({ seq }) => seq)
   // A step that the run has gained gets into the journal only when the rollback begins.
-  const since = wayBack.gained && (own.length === 0 || waiting.length > 0) ? -1 : Math.min(...waiting)
+  const since = rollbackStep.gained && (own.length === 0 || waiting.length > 0) ? -1 : Math.min(...waiting)
   return steps.filter((step) => tasksOf(state, step).some(({ intents }) => intents.some(({ seq }) => seq > since)))
 }
 
@@ -94,12 +94,12 @@ function lasting({ undone }: Situation): string[] {
 }
 
 function podOutages({ plan, state, undone }: Situation): Outage[] {
-  const waysBack = doing(undone, 'pods.way-back')
+  const rollbackSteps = doing(undone, 'pods.way-back')
   const acted = (...operations: string[]) =>
-    waysBack.flatMap((wayBack) => actedSince(state, wayBack, doing(plan.steps, ...operations)))
+    rollbackSteps.flatMap((rollbackStep) => actedSince(state, rollbackStep, doing(plan.steps, ...operations)))
   // From these steps on, new pods start on Cilium, or old ones have lost their link.
   if (acted('k3s.started', 'node.on-cilium', 'flannel.absent', 'pods.recreated').length === 0) return []
-  const nodes = waysBack.flatMap(({ on }) => on).sort()
+  const nodes = rollbackSteps.flatMap(({ on }) => on).sort()
   const which =
     acted('flannel.absent', 'pods.recreated').length > 0 ? 'each pod' : 'each pod that has started on Cilium'
   const where = doing(plan.steps, 'pods.way-back').length > 1 ? ` (${nodes.join(', ')})` : ''
@@ -122,12 +122,12 @@ const backToKubeProxy: Outage = {
 
 /** Agents that have restarted with a stage's values restart with the former ones, and that interrupts the same. */
 function agentOutages({ plan, state, undone }: Situation): Outage[] {
-  return doing(undone, 'stage.agents-way-back', 'cilium.agents-way-back').flatMap((wayBack) => {
+  return doing(undone, 'stage.agents-way-back', 'cilium.agents-way-back').flatMap((rollbackStep) => {
     const restarts =
-      wayBack.operation === 'stage.agents-way-back'
-        ? doing(plan.steps, 'stage.agent-restarted').filter(({ phaseId }) => phaseId === wayBack.phaseId)
+      rollbackStep.operation === 'stage.agents-way-back'
+        ? doing(plan.steps, 'stage.agent-restarted').filter(({ phaseId }) => phaseId === rollbackStep.phaseId)
         : doing(plan.steps, 'cilium.agents-restarted', 'cilium.agent-recreated')
-    if (actedSince(state, wayBack, restarts).length === 0) return []
+    if (actedSince(state, rollbackStep, restarts).length === 0) return []
     const alike = restarts.flatMap(({ outage }) => outage ?? [])
     const isOfServices = restarts.some(({ stepId }) => stepId.startsWith('services-'))
     const hasGap = isOfServices && doing(plan.steps, 'stage.devices-freed').length === 0

@@ -1,6 +1,6 @@
 import { stringify } from 'yaml'
 import type { Facts, NodeFacts } from '../../src/cluster/facts/facts.ts'
-import type { StepContext } from '../../src/cluster/steps/declare.ts'
+import type { PlanningContext } from '../../src/cluster/steps/declare.ts'
 import type { Link } from '../../src/cluster/values/devices.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
@@ -58,14 +58,19 @@ export function onCilium(values: object, ...changes: Change[]): Facts {
 export const noKubeProxy = { kubeProxyReplacement: true, envoy: { enabled: false } }
 
 /** With a values file, unless `values` is null. */
-export function wanting(values: object | null, facts: Facts, cilium = {}): StepContext {
+export function wanting(values: object | null, facts: Facts, cilium = {}): PlanningContext {
   const file = values && { wanted: parseValuesFile(Buffer.from(stringify(values)), 'values.yaml') }
   const settings = { ...someInventory.cilium, version: '1.19.10', ...withPodCidr('keep'), ...file, ...cilium }
   return { facts, inventory: { ...someInventory, cilium: settings } }
 }
 
 /** What the runbook's pre-flight says under these titles, unless it is fine. */
-export function told(titles: RegExp, { inventory, facts }: StepContext, name = 'your-cilium', options = {}): string[] {
+export function told(
+  titles: RegExp,
+  { inventory, facts }: PlanningContext,
+  name = 'your-cilium',
+  options = {},
+): string[] {
   const runbook = runbookOf(name, inventory)
   return runbook
     .phases(runbook.parseParams(options), facts)

@@ -18,7 +18,7 @@ import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { plannedChart } from '../release/installers.ts'
 import type { ReleaseRef } from '../release/values-set.ts'
-import type { StepContext } from '../steps/declare.ts'
+import type { PlanningContext } from '../steps/declare.ts'
 import { lackingValues } from '../values/node-addresses.ts'
 import { servicesByCilium, withServingDevices } from '../values/values.ts'
 import { ciliumAgentsRestarted } from './agents-restarted.ts'
@@ -40,7 +40,7 @@ interface ReleaseChange {
 const runsWithoutKubeProxy = (facts: Facts): boolean =>
   Object.values(facts.nodes).some(({ k3s }) => k3s.flags['disable-kube-proxy']?.value === 'true')
 
-function changed(before: string, { inventory, facts }: StepContext, wanted: Values): string {
+function changed(before: string, { inventory, facts }: PlanningContext, wanted: Values): string {
   const range = {
     podCidr: ciliumPodRange(facts, inventory.cilium.move),
     isKept: inventory.cilium.move.kind === 'in-place',
@@ -55,13 +55,13 @@ function changed(before: string, { inventory, facts }: StepContext, wanted: Valu
 }
 
 /** With the version that is installed. */
-export const releaseOf = ({ inventory: { cilium }, facts }: StepContext): ReleaseRef => ({
+export const releaseOf = ({ inventory: { cilium }, facts }: PlanningContext): ReleaseRef => ({
   install: cilium.install,
   chart: plannedChart(cilium.chart),
   version: facts.kube.cilium.chart?.version ?? cilium.version,
 })
 
-export function releaseChange(context: StepContext, wanted: Values): ReleaseChange {
+export function releaseChange(context: PlanningContext, wanted: Values): ReleaseChange {
   const before = context.facts.kube.cilium.chart?.values ?? ''
   const after = changed(before, context, wanted)
   // A run that was given up has left its mark.
@@ -69,14 +69,14 @@ export function releaseChange(context: StepContext, wanted: Values): ReleaseChan
 }
 
 /** Whether the release and its ConfigMap have these values. */
-export function hasValues(context: StepContext, wanted: Values): boolean {
+export function hasValues(context: PlanningContext, wanted: Values): boolean {
   const { before, after } = releaseChange(context, wanted)
   const { chart, config } = context.facts.kube.cilium
   return chart !== null && sameValues(before, after) && configProblem(config, after) === null
 }
 
 /** Whether release, ConfigMap, agents and nodes are all in this mode. */
-export const isRouted = (context: StepContext, wanted: Routing): boolean =>
+export const isRouted = (context: PlanningContext, wanted: Routing): boolean =>
   hasValues(context, wanted) &&
   ciliumAgentsRestarted.diff(context.facts, CLUSTER, {
     ...routingOf(releaseChange(context, wanted).after),

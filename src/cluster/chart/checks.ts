@@ -6,7 +6,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import { isValues } from '../../inventory/values-file/wanted.ts'
 import { whereIs } from '../stages/checks.ts'
-import type { StepContext } from '../steps/declare.ts'
+import type { PlanningContext } from '../steps/declare.ts'
 import { about, type Check, firstFew, orFine, readAgain } from '../steps/finding.ts'
 import { ownValues } from '../values/ends.ts'
 import { isOn, type Values } from '../values/paths.ts'
@@ -19,7 +19,7 @@ import { type ValueSet, valueSets } from './value-sets.ts'
 const isOf = (version: string, releases = '*'): boolean => semver.satisfies(semver.coerce(version) ?? '', releases)
 
 /** Keys of the person's values that this chart has lost. One that the chart refuses is reported also without helm. */
-function retiredIn(context: StepContext, version: string): Problem[] {
+function retiredIn(context: PlanningContext, version: string): Problem[] {
   const own = ownValues(context)
   const found = retiredKeys.flatMap(({ path, since, isRefused, words, instead }): Problem[] => {
     const value = valueAt(own, path) ?? null
@@ -82,7 +82,7 @@ function adviceFor(words: string, path: string | undefined, own: Values): string
   return `change ${path ?? 'your values'} as the chart says`
 }
 
-function chartAccepts(context: StepContext, sets: readonly ValueSet[], retired: readonly Problem[]): Finding[] {
+function chartAccepts(context: PlanningContext, sets: readonly ValueSet[], retired: readonly Problem[]): Finding[] {
   const {
     inventory: { cilium },
     facts,
@@ -114,12 +114,12 @@ function chartAccepts(context: StepContext, sets: readonly ValueSet[], retired: 
   })
 }
 
-const findingOf = (check: Check, context: StepContext, { path, level, what, instead }: Problem): Finding =>
+const findingOf = (check: Check, context: PlanningContext, { path, level, what, instead }: Problem): Finding =>
   check[level](`${whereIs(context, path)}: ${path} ${what}`, instead)
 
 /** @param reported the retired keys that the chart has not refused by itself */
 function keysRead(
-  context: StepContext,
+  context: PlanningContext,
   last: ValueSet,
   reported: readonly Problem[],
   retired: readonly Problem[],
@@ -151,7 +151,7 @@ function keysRead(
 
 /** One finding for each key. What only a stage on the way breaks says so. */
 function brokenIn(
-  context: StepContext,
+  context: PlanningContext,
   sets: readonly ValueSet[],
   check: Check,
   judge: (set: ValueSet) => Problem[],
@@ -182,7 +182,7 @@ function askedFor(kind: string, own: Values): [path: string | undefined, fix: st
   return [undefined, 'install its CRD first, or switch off the value that asks for it']
 }
 
-function kindsServed(context: StepContext, sets: readonly ValueSet[]): Finding[] {
+function kindsServed(context: PlanningContext, sets: readonly ValueSet[]): Finding[] {
   const here = about('values-crds', 'the cluster has the CRDs that your values need')
   const served = context.facts.chart?.apiVersions
   const isMissing = (apiVersion: string) => served?.includes(apiVersion) !== true
@@ -243,7 +243,7 @@ function releaseSame({ wanted }: CiliumSettings, version: string): Finding[] {
   return [...otherVersion(), ...second('name', name, 'cilium'), ...second('namespace', namespace, 'kube-system')]
 }
 
-export function valuesFit(context: StepContext): Finding[] {
+export function valuesFit(context: PlanningContext): Finding[] {
   const { cilium } = context.inventory
   const sets = valueSets(context)
   const last = sets.at(-1)

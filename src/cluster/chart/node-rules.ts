@@ -4,7 +4,7 @@ import { ciliumPodRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { NodeFacts } from '../facts/facts.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
-import type { StepContext } from '../steps/declare.ts'
+import type { PlanningContext } from '../steps/declare.ts'
 import { firstFew } from '../steps/finding.ts'
 import { isNamed, wordsAt } from '../values/devices.ts'
 import { isOn, type Values } from '../values/paths.ts'
@@ -27,7 +27,7 @@ const kernels: readonly [path: string, kernel: string, isUsed: (values: Values) 
 /** Drivers of small machines that are not among those with XDP in Cilium's Documentation/reference-guides/bpf/progtypes.rst. */
 const withoutXdp = /^(e1000e?|r8169|r8152|bcmgenet|macb|lan78xx|smsc95xx|tg3)$/
 
-export function nodeProblems({ facts, inventory }: StepContext, values: Values): Problem[] {
+export function nodeProblems({ facts, inventory }: PlanningContext, values: Values): Problem[] {
   const nodes = Object.values(facts.nodes)
   const deviceOf = ({ name }: NodeFacts) => clusterDevice(facts, name)
   const problems: Problem[] = []

@@ -4,7 +4,7 @@ import type { CiliumSettings } from '../../inventory/schema.ts'
 import { isMigrated } from '../cilium/health.ts'
 import { plannedChart } from '../release/installers.ts'
 import { stagesOf } from '../stages/stages.ts'
-import type { StepContext } from '../steps/declare.ts'
+import type { PlanningContext } from '../steps/declare.ts'
 import { ciliumImages } from '../values/images.ts'
 import type { Values } from '../values/paths.ts'
 import { type CiliumStage, ciliumValues } from '../values/values.ts'
@@ -31,7 +31,7 @@ const stagesOfMove = (cilium: CiliumSettings): CiliumStage[] =>
     : ['beside', 'node-by-node', 'carrying', ...(cilium.auditPolicies ? (['auditing'] as const) : []), 'enforcing']
 
 /** In the order of the run. */
-export function valueSets(context: StepContext): ValueSet[] {
+export function valueSets(context: PlanningContext): ValueSet[] {
   const { inventory, facts } = context
   const { cilium } = inventory
   const isMoved = cilium.wanted !== undefined && isMigrated(facts)
@@ -48,7 +48,7 @@ export function valueSets(context: StepContext): ValueSet[] {
 }
 
 /** The images in the manifests of the move, or of the stages after it. Without manifests: those of agent and operator. */
-export function imagesToPull(context: StepContext, of: 'move' | 'stages'): string[] {
+export function imagesToPull(context: PlanningContext, of: 'move' | 'stages'): string[] {
   const sets = context.facts.chart === undefined ? [] : valueSets(context)
   const images = sets.flatMap(({ stage, rendering }) =>
     (stage === 'move') === (of === 'move') ? (rendering?.images ?? []) : [],

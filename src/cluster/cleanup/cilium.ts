@@ -145,7 +145,7 @@ export const ciliumAbsent: Operation<Facts, World, undefined, AbsentChange> = {
 }
 
 /** Cleans the node in a rollback. It is registered before Cilium is installed, so it runs after Cilium is uninstalled. */
-export const ciliumWayBack = onRollback({
+export const ciliumRollback = onRollback({
   name: 'cilium.way-back',
   reads: ['cni', 'kernel'],
   /** Notes of an older version have no sysctls. */

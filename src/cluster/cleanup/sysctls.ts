@@ -47,7 +47,7 @@ export async function restoreSysctls(world: World, node: string, saved: Sysctls)
 }
 
 /** It stands before the way back of the agents, so a rollback does this when they have their former values. */
-export const sysctlsWayBack = (before: Values, after: Values) =>
+export const sysctlsRollback = (before: Values, after: Values) =>
   rollbackOnly({
     title: 'restore the sysctls that the agents have changed',
     why: 'An agent never takes back a sysctl, such as the ports that it has reserved.',

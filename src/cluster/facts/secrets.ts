@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { createRedactor, maskKnownPatterns } from '../../access/ssh/secrets.ts'
 import { FailedError } from '../../base/errors.ts'
+import { isMembers, type Members } from '../../base/files/yaml-value.ts'
 import { parseJson } from '../../base/nesting.ts'
 import { memoized, parseYaml, yamlText } from '../../base/yaml-text.ts'
 import { sha256 } from '../../engine/json.ts'
@@ -13,11 +14,6 @@ import type { Inventory } from '../../inventory/schema.ts'
 
 type Leaf = string | number
 type Path = readonly (string | number)[]
-type Members = Readonly<Record<string, unknown>>
-
-const isMembers = (value: unknown): value is Members =>
-  typeof value === 'object' && value !== null && !Array.isArray(value)
-
 const isLeaf = (value: unknown): value is Leaf => typeof value === 'string' || typeof value === 'number'
 const isMark = (value: unknown): boolean => typeof value === 'string' && /^\*{3}( [0-9a-f]{6})?$/.test(value)
 const markOf = (value: Leaf): string =>

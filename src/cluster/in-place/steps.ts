@@ -6,7 +6,7 @@ import { k3sPodRange } from '../cilium/kept-range.ts'
 import type { Facts } from '../facts/facts.ts'
 import { inventoryComplete } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
-import type { StepContext, StepTable } from '../steps/declare.ts'
+import type { PlanningContext, StepTable } from '../steps/declare.ts'
 import { all, minutes, onCluster, preflightGate } from '../steps/step.ts'
 import { tunnelMtu } from '../values/values.ts'
 import { podsAdopted } from './adopted.ts'
@@ -25,7 +25,7 @@ const onEveryNode = { kind: 'change', targets: all, order: 'parallel' } as const
 
 /** The plugin's folder is that of the plan: after the commit, K3s names another. */
 const layout =
-  ({ inventory, facts: planned }: StepContext) =>
+  ({ inventory, facts: planned }: PlanningContext) =>
   (facts: Facts, node: string) =>
     layoutOf({ ...facts, nodes: planned.nodes }, node, k3sPodRange(facts), tunnelMtu(inventory, facts))
 

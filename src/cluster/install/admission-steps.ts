@@ -12,9 +12,9 @@ import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { besideFlannel, type StepTable, withOptions } from '../steps/declare.ts'
 import { all, type Change, type ChangeBody, type GateBody, minutes, onEveryNode } from '../steps/step.ts'
 
-const admit = (way: Pick<Change, 'title' | 'why' | 'targets' | 'risk'>): ChangeBody => ({
+const admit = (step: Pick<Change, 'title' | 'why' | 'targets' | 'risk'>): ChangeBody => ({
   kind: 'change',
-  ...way,
+  ...step,
   operation: bind(ciliumAdmitted, () => undefined),
   undoWhileDown: 'goes-on',
   order: 'parallel',

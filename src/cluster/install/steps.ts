@@ -8,7 +8,7 @@ import { guardedAgents } from '../agents/guarded-steps.ts'
 import { ciliumInstalled } from '../agents/installed.ts'
 import { imagesToPull } from '../chart/value-sets.ts'
 import { podsOnCilium } from '../cilium/carried-pods.ts'
-import { ciliumWayBack, formerCniAbsent } from '../cleanup/cilium.ts'
+import { ciliumRollback, formerCniAbsent } from '../cleanup/cilium.ts'
 import { cniPortmap, cniSeeded } from '../cni/files.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelRuns } from '../flannel/flags.ts'
@@ -68,7 +68,7 @@ export const installSteps = {
   'cilium-way-back': rollbackOnly({
     title: 'remove what Cilium left on the nodes',
     why: 'Its interfaces, rules and files stay after it is uninstalled.',
-    operation: ciliumWayBack,
+    operation: ciliumRollback,
     undoWhileDown: 'goes-on',
     targets: all,
     order: 'parallel',

@@ -6,7 +6,7 @@ import type { Facts } from '../facts/facts.ts'
 import { withoutFlannel } from '../flannel/flags.ts'
 import { k3sFlags } from '../k3s/flags.ts'
 import { kubeProxyRuns, serviceLbRuns, withoutKubeProxy, withoutServiceLb } from '../k3s/service-flags.ts'
-import { policies, rollbackOnly, type StepContext, type StepTable, withOptions } from '../steps/declare.ts'
+import { type PlanningContext, policies, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
 import { type ChangeBody, minutes, nodesOfRole } from '../steps/step.ts'
 import { servicesKept, servicesReleased } from './services-kept.ts'
 import { k3sRestarted, k3sRestartedOnRollback } from './stop-start-restart.ts'
@@ -68,7 +68,7 @@ const inTurn = ({ flags }: Rolling, role: Role, { lifeboat }: Inventory) =>
 
 const restartOnRollback =
   (rolling: Rolling, role: Role) =>
-  ({ inventory }: StepContext) =>
+  ({ inventory }: PlanningContext) =>
     rollbackOnly({
       ...inTurn(rolling, role, inventory),
       title: `restart K3s on the ${role === 'server' && isAlone(inventory) ? role : `${role}s`} with its former flags`,
@@ -77,7 +77,7 @@ const restartOnRollback =
 
 const setFlags =
   ({ title, flags, again, pointOfNoReturn }: Rolling) =>
-  ({ inventory }: StepContext): ChangeBody => ({
+  ({ inventory }: PlanningContext): ChangeBody => ({
     kind: 'change',
     title,
     why: 'Flags go into a drop-in file, which takes precedence; an argument is edited in the unit. Agents need no change.',
@@ -107,7 +107,7 @@ const restart = (rolling: Rolling, role: Role, inventory: Inventory) =>
 
 const restartServers =
   (rolling: Rolling) =>
-  ({ inventory }: StepContext): ChangeBody => ({
+  ({ inventory }: PlanningContext): ChangeBody => ({
     ...restart(rolling, 'server', inventory),
     title: isAlone(inventory)
       ? 'Restart K3s on the server'
@@ -124,7 +124,7 @@ const restartServers =
 
 const restartAgents =
   (rolling: Rolling) =>
-  ({ inventory }: StepContext): ChangeBody => ({
+  ({ inventory }: PlanningContext): ChangeBody => ({
     ...restart(rolling, 'agent', inventory),
     title: 'Restart K3s on the agents, one after the other',
     risk: 'no new pod starts on the node meanwhile',

@@ -14,8 +14,8 @@ import { type Layout, policiesFor } from './layout.ts'
 import { servicesMarked } from './marked.ts'
 import { differences, metalLbAddressesKept, metalLbMovable } from './metallb-checks.ts'
 import { titleOf } from './names.ts'
+import { addressesToMove, layoutOf } from './origin.ts'
 import { poolFits } from './pool-checks.ts'
-import { addressesToMove, layoutOf } from './way.ts'
 
 const reached = about('addresses-reached', 'clients reach the node that announces an address')
 

@@ -1,17 +1,17 @@
 /** LoadBalancer addresses move to Cilium: from MetalLB, or from ServiceLB to a pool. Cilium serves all Services by then. */
 import { bind, CLUSTER } from '../../engine/model.ts'
-import type { StepContext, StepTable } from '../steps/declare.ts'
+import type { PlanningContext, StepTable } from '../steps/declare.ts'
 import { minutes, preflightGate } from '../steps/step.ts'
 import { addressesAnnounced } from './announced.ts'
 import { addressesCanMove, readyForAddresses, servicesReady, wantsAnnouncements } from './checks.ts'
 import { servicesMarked } from './marked.ts'
 import { metalLbOff } from './metallb-off.ts'
+import { layoutOf } from './origin.ts'
 import { poolsCreated } from './pools.ts'
-import { layoutOf } from './way.ts'
 
 const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial', timeoutMs: minutes(5) } as const
 
-const hasMetalLb = ({ facts }: StepContext): boolean => Boolean(facts.balancers?.metalLb)
+const hasMetalLb = ({ facts }: PlanningContext): boolean => Boolean(facts.balancers?.metalLb)
 
 export const loadBalancerSteps = {
   'addresses-can-move': ({ inventory }) => ({

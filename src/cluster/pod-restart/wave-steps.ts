@@ -8,7 +8,15 @@ import { flannelRuns } from '../flannel/flags.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { nodeCordoned } from '../pods/node-cordoned.ts'
 import { connectivityKept, connectivityWithin } from '../probes/connectivity.ts'
-import { nodesFor, policies, type StepContext, type StepTable, type Wave, wave, withOptions } from '../steps/declare.ts'
+import {
+  nodesFor,
+  type PlanningContext,
+  policies,
+  type StepTable,
+  type Wave,
+  wave,
+  withOptions,
+} from '../steps/declare.ts'
 import { minutes, onEveryNode } from '../steps/step.ts'
 import { waves } from '../steps/waves.ts'
 import { egressFromFlannelClosed } from './egress-closed.ts'
@@ -18,7 +26,7 @@ import { nodeOnCilium } from './node-on-cilium.ts'
 const waveMs = 45_000
 
 /** A node that was cordoned before the run stays cordoned. */
-function cordoning({ inventory, facts, wave }: StepContext & { wave: Wave }, { cordoned }: { cordoned: boolean }) {
+function cordoning({ inventory, facts, wave }: PlanningContext & { wave: Wave }, { cordoned }: { cordoned: boolean }) {
   const nodes = wave.nodes.filter((name) => !facts.kube.nodes.find((node) => node.name === name)?.unschedulable)
   return {
     kind: 'change',

@@ -7,7 +7,7 @@ import { noMoveInPlace } from '../in-place/trial.ts'
 import { k3sRunning } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { dnsReached } from '../probes/state-checks.ts'
-import { includeUnreachable, nodesFor, type StepContext, type StepTable, withOptions } from '../steps/declare.ts'
+import { includeUnreachable, nodesFor, type PlanningContext, type StepTable, withOptions } from '../steps/declare.ts'
 import { about } from '../steps/finding.ts'
 import { minutes, onCluster, preflightGate } from '../steps/step.ts'
 import { ciliumAgentsRemoved, ciliumReleaseDeleted } from './forced-removal.ts'
@@ -16,7 +16,7 @@ import { ciliumAgentsRemoved, ciliumReleaseDeleted } from './forced-removal.ts'
 const patienceMinutes = 60
 
 /** Targets that did not answer. While Cilium's agents may still start somewhere, any node can change after it was read. */
-export function unsettled({ inventory, facts }: StepContext): string[] {
+export function unsettled({ inventory, facts }: PlanningContext): string[] {
   const unreachable = [...Object.keys(facts.silent ?? {}), ...(facts.kube.reachable ? [] : [CLUSTER])]
   const isGone = ciliumAgentsRemoved.diff(facts, CLUSTER, { limitMinutes: patienceMinutes }) === null
   return isGone ? unreachable : [...inventory.nodes.map(({ name }) => name), ...unreachable]

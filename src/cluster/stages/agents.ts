@@ -7,7 +7,7 @@ import { routingOf, sameValues } from '../cilium/routing-values.ts'
 import type { Facts } from '../facts/facts.ts'
 import { underGuard } from '../guard/under-guard.ts'
 import { setValues, valuesInForce } from '../release/values-set.ts'
-import type { StepContext, Wave } from '../steps/declare.ts'
+import type { PlanningContext, Wave } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
@@ -83,7 +83,7 @@ export const restartInFormerMode: Restart = {
 }
 
 /** It stands before a stage, so a rollback does this when the former values are back, with the strategy `OnDelete`. */
-export const agentsWayBack = (context: StepContext, restart: Restart) =>
+export const agentsRollback = (context: PlanningContext, restart: Restart) =>
   onRollback<{ values?: string; agents: string[] }>({
     name: 'stage.agents-way-back',
     reads: ['kube'],

@@ -13,7 +13,7 @@ import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { virtualAddressMoves } from '../k3s/virtual-address.ts'
 import { nodePortsSame } from '../policies/node-ports.ts'
 import { releaseChangeable } from '../release/checks.ts'
-import type { StepContext } from '../steps/declare.ts'
+import type { PlanningContext } from '../steps/declare.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import { devicesFit } from '../values/device-checks.ts'
 import { isNative, ownValues, valuesAtEnd, valuesAtStart } from '../values/ends.ts'
@@ -26,13 +26,13 @@ import type { Stage } from './stage.ts'
 import { stageOrder, stagesOf } from './stages.ts'
 
 /** `values.yaml:12`, or the inventory if the key is there. */
-export function whereIs({ inventory: { cilium } }: StepContext, path: string): string {
+export function whereIs({ inventory: { cilium } }: PlanningContext, path: string): string {
   const isInFile = cilium.wanted !== undefined && valueAt(cilium.values, path) === undefined
   return isInFile && cilium.wanted ? placeOf(cilium.wanted, path) : 'cilium.values in the inventory'
 }
 
 /** What a cluster with running pods can't change, and what no stage may switch on. */
-export function valuesReachable(context: StepContext): Finding[] {
+export function valuesReachable(context: PlanningContext): Finding[] {
   const check = about('values-reachable', 'a running cluster can arrive at your values')
   const { inventory, facts } = context
   const [own, start, end] = [ownValues(context), valuesAtStart(context), valuesAtEnd(context)]
@@ -110,7 +110,7 @@ export function valuesReachable(context: StepContext): Finding[] {
 }
 
 /** Whether every node reaches the API at the address that Cilium has at the end. */
-function apiAtEnd(context: StepContext, now: Facts): Finding[] {
+function apiAtEnd(context: PlanningContext, now: Facts): Finding[] {
   const { inventory } = context
   const { k8sServiceHost, k8sServicePort } = valuesAtEnd(context)
   if (typeof k8sServiceHost !== 'string' || k8sServiceHost === '') return []
@@ -174,7 +174,7 @@ export function chartPodsReady({ kube }: Facts): Finding {
       )
 }
 
-export function stagesFit(context: StepContext, now: Facts): Finding[] {
+export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
   const { inventory, facts } = context
   const [stages, end] = [stagesOf(context), valuesAtEnd(context)]
   const has = (id: string) => stages.some((one) => one.id === id)

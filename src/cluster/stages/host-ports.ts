@@ -12,7 +12,7 @@ const againScript = shellFile(import.meta.url, './portmap-again.sh')
 export const hasPortmap = (values: Values): boolean => valueAt(values, 'cni.chainingMode') === 'portmap'
 
 /** @param values those with portmap */
-export const portmapWayBack = (values: Values) => ({
+export const portmapRollback = (values: Values) => ({
   ...onRollback({
     name: 'stage.portmap-way-back',
     reads: [],

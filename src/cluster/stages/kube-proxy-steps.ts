@@ -14,8 +14,8 @@ import { entrancesKept } from '../probes/traffic-paths-kept.ts'
 import {
   includeUnreachable,
   nodesFor,
+  type PlanningContext,
   rollbackOnly,
-  type StepContext,
   type StepTable,
   withOptions,
 } from '../steps/declare.ts'
@@ -33,7 +33,7 @@ const kubeProxyRules: ChangeBody = guardedRules({
 })
 
 /** Whether Cilium serves all Services, and nothing of kube-proxy is left. */
-export const isKubeProxyReplaced = (context: StepContext): boolean =>
+export const isKubeProxyReplaced = (context: PlanningContext): boolean =>
   hasValues(context, 'services') && !kubeProxyRuns(context.facts) && isDone(context.facts, [kubeProxyRules])
 
 const staleRefusals = {

@@ -3,7 +3,7 @@
 import { bind, type Operation } from '../../engine/model.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
 import type { Facts } from '../facts/facts.ts'
-import { type StepContext, type StepTable, withOptions } from '../steps/declare.ts'
+import { type PlanningContext, type StepTable, withOptions } from '../steps/declare.ts'
 import { minutes, onEveryNode } from '../steps/step.ts'
 import type { World } from '../steps/world.ts'
 import { taken } from '../values/paths.ts'
@@ -67,7 +67,7 @@ const masqueradeMeanwhile: Operation<Facts, World, Masquerade, Masquerade> = {
   },
 }
 
-function masqueradeRule({ inventory, facts, stage }: StepContext & { stage: Stage }, isThere: boolean) {
+function masqueradeRule({ inventory, facts, stage }: PlanningContext & { stage: Stage }, isThere: boolean) {
   const pods = ciliumPodRange(facts, inventory.cilium.move)
   const notTo = String(stage.values.ipv4NativeRoutingCIDR || pods)
   return {

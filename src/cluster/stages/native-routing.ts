@@ -1,6 +1,6 @@
 /** From the tunnel to native routing: docs/facts/stages.md#native-routing-without-a-gap */
 import { oneSegment } from '../preflight/network-checks.ts'
-import { rollbackOnly, type StepContext, type StepTable, withOptions } from '../steps/declare.ts'
+import { type PlanningContext, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { all, minutes } from '../steps/step.ts'
 import { isNative } from '../values/ends.ts'
@@ -53,7 +53,7 @@ const routesMeanwhile = (what: 'add' | 'delete') =>
     run: (world, target) => meanwhile(world, target, ['routes', what]),
   })
 
-const routesCopy = ({ stage }: StepContext & { stage: Stage }, what: 'add' | 'delete') =>
+const routesCopy = ({ stage }: PlanningContext & { stage: Stage }, what: 'add' | 'delete') =>
   ({
     operation: routesMeanwhile(what),
     targets: all,

@@ -12,18 +12,18 @@ import type { Facts } from '../facts/facts.ts'
 import { apiPaths } from '../preflight/goal.ts'
 import { apiWithoutServices, servicesSafe } from '../preflight/kube-proxy-checks.ts'
 import { releaseChangeable } from '../release/checks.ts'
-import { rollbackOnly, type StepContext, type StepTable, wave, withOptions } from '../steps/declare.ts'
+import { type PlanningContext, rollbackOnly, type StepTable, wave, withOptions } from '../steps/declare.ts'
 import { type ChangeBody, minutes, onCluster, preflightGate } from '../steps/step.ts'
 import { devicesFit } from '../values/device-checks.ts'
 import { routingInForce, routingValuesSafe } from '../values/routing-checks.ts'
-import { agentsWayBack, restartInFormerMode } from './agents.ts'
+import { agentsRollback, restartInFormerMode } from './agents.ts'
 import { servedAsBefore } from './kube-proxy-steps.ts'
 import { outsideConnectionsEnd, servedWithoutKubeProxy } from './services.ts'
 import { podsApart, type Stage } from './stage.ts'
 import { stageSteps, strategyRestored } from './steps.ts'
 
 /** The stage that makes one change to the installed release, and keeps its other values. */
-export function singleStage(context: StepContext, wanted: z.output<typeof values>): Stage {
+export function singleStage(context: PlanningContext, wanted: z.output<typeof values>): Stage {
   const { before, after } = releaseChange(context, wanted)
   const stage = { before: parseYaml(before) ?? {}, values: parseYaml(after), text: after, isProved: true }
   return wanted === 'services'
@@ -31,7 +31,7 @@ export function singleStage(context: StepContext, wanted: z.output<typeof values
     : { ...stage, id: 'routing', title: 'Another routing mode', outage: podsApart, isAtOnce: true }
 }
 
-const inStage = (context: StepContext, wanted: z.output<typeof values>) => ({
+const inStage = (context: PlanningContext, wanted: z.output<typeof values>) => ({
   ...context,
   stage: singleStage(context, wanted),
 })
@@ -90,7 +90,7 @@ export const singleStageSteps = {
             ...onCluster,
             title: 'restart the agents in their former mode',
             why: 'They read their mode only when they start, so the former values must be back first.',
-            operation: agentsWayBack(given, restartInFormerMode),
+            operation: agentsRollback(given, restartInFormerMode),
             timeoutMs: minutes(10),
           }),
     ),

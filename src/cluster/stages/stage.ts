@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import type { Finding, Outage } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
-import type { StepContext, Wave } from '../steps/declare.ts'
+import type { PlanningContext, Wave } from '../steps/declare.ts'
 import { waves } from '../steps/waves.ts'
 import { isNative } from '../values/ends.ts'
 import { isOn, type Values } from '../values/paths.ts'
@@ -27,7 +27,7 @@ export interface Stage {
   takesOver?: 'MetalLB' | 'ServiceLB'
 }
 
-export interface StageContext extends StepContext {
+export interface StageContext extends PlanningContext {
   /** The chart's values before the first stage. */
   start: Values
   /** After the stages before this one. */
@@ -42,7 +42,7 @@ export interface StageDefinition {
   /** Pure. null: the stage is not needed. */
   plan(context: StageContext): Omit<Stage, 'id' | 'before'> | null
   /** Part of the pre-flight step `stages-fit`, if the stage is needed. `facts` are the latest. */
-  check?(context: StepContext, facts: Facts): Finding[]
+  check?(context: PlanningContext, facts: Facts): Finding[]
   /** Policies may then see other clients behind a NodePort. */
   changesSourceIps?: true
 }
@@ -51,7 +51,7 @@ export interface StageDefinition {
 export const stage = z.custom<Stage>((given) => typeof Object(given).id === 'string', 'one of stagesOf(context)')
 
 /** The nodes in the order in which their agents restart. */
-export const wavesOf = (context: StepContext, { isAtOnce }: Stage): Wave[] =>
+export const wavesOf = (context: PlanningContext, { isAtOnce }: Stage): Wave[] =>
   isAtOnce ? [{ number: 1, nodes: context.inventory.nodes.map(({ name }) => name) }] : waves(context)
 
 export const podsApart: Outage = { what: 'pods on different nodes', expectedMs: 30_000 }

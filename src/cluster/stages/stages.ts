@@ -2,7 +2,7 @@
 import semver from 'semver'
 import { releaseOf } from '../agents/release-change.ts'
 import { isMigrated } from '../cilium/health.ts'
-import type { StepContext } from '../steps/declare.ts'
+import type { PlanningContext } from '../steps/declare.ts'
 import { isNative, valuesAtEnd, valuesAtStart } from '../values/ends.ts'
 import { differences, isOn, type Values } from '../values/paths.ts'
 import { addresses, addressesAlone, nodeAddresses } from './addresses.ts'
@@ -46,7 +46,7 @@ function rest(now: Values, end: Values): Stage {
  * The stages that are left, in their order. Where flannel still runs, the first is `move`. The last has `valuesAtEnd`.
  * Empty: the cluster has the person's values.
  */
-export function stagesOf(context: StepContext): Stage[] {
+export function stagesOf(context: PlanningContext): Stage[] {
   const [start, end] = [valuesAtStart(context), valuesAtEnd(context)]
   const stages: Stage[] = []
   const now = () => stages.at(-1)?.values ?? start

@@ -7,17 +7,17 @@ import { releaseOf } from '../agents/release-change.ts'
 import { heldBack } from '../cilium/routing-values.ts'
 import { guardedRules } from '../cleanup/guarded-steps.ts'
 import { purgedForGood } from '../cleanup/purge.ts'
-import { sysctlsWayBack } from '../cleanup/sysctls.ts'
+import { sysctlsRollback } from '../cleanup/sysctls.ts'
 import type { Facts } from '../facts/facts.ts'
 import { apiPaths } from '../preflight/goal.ts'
 import { ciliumValuesSet } from '../release/values-set.ts'
-import { nodesFor, rollbackOnly, type StepContext, type StepTable, wave, withOptions } from '../steps/declare.ts'
+import { nodesFor, type PlanningContext, rollbackOnly, type StepTable, wave, withOptions } from '../steps/declare.ts'
 import { all, type ChangeBody, minutes, onCluster, onEveryNode, preflightGate } from '../steps/step.ts'
 import { k3sValues } from '../values/ends.ts'
 import { valuesText } from '../values/values.ts'
-import { agentRestarted, agentsWayBack, operatorRestarted, restartInWaves } from './agents.ts'
+import { agentRestarted, agentsRollback, operatorRestarted, restartInWaves } from './agents.ts'
 import { stagesFit } from './checks.ts'
-import { hasPortmap, portmapWayBack } from './host-ports.ts'
+import { hasPortmap, portmapRollback } from './host-ports.ts'
 import { servedAsBefore } from './kube-proxy-steps.ts'
 import { masqueradingSteps } from './masquerading.ts'
 import { nativeRoutingSteps } from './native-routing.ts'
@@ -28,7 +28,7 @@ import { stagesOf } from './stages.ts'
 const dropsPortmap = ({ before, values }: Stage) => hasPortmap(before) && !hasPortmap(values)
 
 /** What the plan says first of the last stage. */
-function addedValues(context: StepContext): string {
+function addedValues(context: PlanningContext): string {
   const added = k3sValues(context).map(({ path, value, why }) => {
     const text = inYaml(value)
     return `${path}${text.length > 30 ? '' : `: ${text}`} (${why})`
@@ -40,7 +40,7 @@ function addedValues(context: StepContext): string {
 
 const textOf = ({ text, values }: Stage): string => text ?? valuesText(values)
 
-export function strategyRestored(given: StepContext & { stage: Stage }): ChangeBody {
+export function strategyRestored(given: PlanningContext & { stage: Stage }): ChangeBody {
   const values = textOf(given.stage)
   return {
     ...onCluster,
@@ -84,7 +84,7 @@ export const stageSteps = {
     rollbackOnly({
       title: 'let portmap serve host ports again',
       why: 'Beside kube-proxy, Cilium serves none.',
-      operation: portmapWayBack(given.stage.before),
+      operation: portmapRollback(given.stage.before),
       targets: all,
       order: 'parallel',
       timeoutMs: minutes(3),
@@ -92,13 +92,13 @@ export const stageSteps = {
     }),
   ),
 
-  'stage-sysctls-back': withOptions({ stage }, ({ stage }) => sysctlsWayBack(stage.before, stage.values)),
+  'stage-sysctls-back': withOptions({ stage }, ({ stage }) => sysctlsRollback(stage.before, stage.values)),
 
   'stage-agents-back': withOptions({ stage }, (given) =>
     rollbackOnly({
       title: "restart Cilium's operator and agents with their former values",
       why: 'They read their values only when they start, so the former values must be back first.',
-      operation: agentsWayBack(given, restartInWaves(wavesOf(given, given.stage))),
+      operation: agentsRollback(given, restartInWaves(wavesOf(given, given.stage))),
       targets: () => [CLUSTER],
       order: 'serial',
       timeoutMs: minutes(10) + given.inventory.nodes.length * 30_000,

@@ -9,7 +9,7 @@ import type { Facts } from '../facts/facts.ts'
 import type { Change, ChangeBody, GateBody, Recording } from './step.ts'
 import type { World } from './world.ts'
 
-export interface StepContext {
+export interface PlanningContext {
   inventory: Inventory
   /** As read for the plan. */
   facts: Facts
@@ -19,12 +19,12 @@ export type StepBody = ChangeBody | GateBody | Omit<Recording, 'id'>
 
 export interface WithOptions<Shape extends z.ZodRawShape, Body> {
   options: z.ZodObject<Shape, z.core.$strict>
-  body(given: StepContext & z.output<z.ZodObject<Shape>>): Body
+  body(given: PlanningContext & z.output<z.ZodObject<Shape>>): Body
 }
 
 export type Declaration =
   | StepBody
-  | ((context: StepContext) => StepBody)
+  | ((context: PlanningContext) => StepBody)
   | { options: z.ZodType<object>; body(given: never): StepBody }
 
 export type StepTable = Readonly<Record<string, Declaration>>

@@ -1,4 +1,4 @@
-import { type StepContext, type Wave } from './declare.ts'
+import { type PlanningContext, type Wave } from './declare.ts'
 
 const largestWave = 4
 
@@ -6,7 +6,7 @@ const largestWave = 4
  * The nodes in the order in which they move: the canary alone, then twice as many each time, agents before servers, the
  * lifeboat alone at the end. Never more servers at once than etcd can do without.
  */
-export function waves({ inventory: { nodes, canary, lifeboat } }: Pick<StepContext, 'inventory'>): Wave[] {
+export function waves({ inventory: { nodes, canary, lifeboat } }: Pick<PlanningContext, 'inventory'>): Wave[] {
   const servers = nodes.filter(({ role }) => role === 'server').length
   const spare = Math.max(1, Math.floor((servers - 1) / 2))
   const found: string[][] = [[canary]]

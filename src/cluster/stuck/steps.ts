@@ -1,6 +1,6 @@
 import { bind } from '../../engine/model.ts'
 import { apiAnswers } from '../guard/checks.ts'
-import type { StepContext, StepTable } from '../steps/declare.ts'
+import type { PlanningContext, StepTable } from '../steps/declare.ts'
 import { all, type ChangeBody, minutes, onCluster, onEveryNode, preflightGate } from '../steps/step.ts'
 import { stillStuck, stuckLeftAlone } from './checks.ts'
 import { stuckFinalizersRemoved, stuckNamespacesFinalized } from './finalizers.ts'
@@ -87,5 +87,5 @@ export const stuckSteps = {
 } satisfies StepTable
 
 /** An API that can't be read does not mean that nothing is stuck. */
-export const isNothingStuck = ({ facts }: StepContext): boolean =>
+export const isNothingStuck = ({ facts }: PlanningContext): boolean =>
   facts.kube.reachable && facts.stuck?.error === null && !isAnythingStuck(facts)

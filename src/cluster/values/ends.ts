@@ -5,7 +5,7 @@ import { ciliumPodRange } from '../cilium/kept-range.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { packetServiceUsers } from '../kube-proxy/packet-services.ts'
-import type { StepContext } from '../steps/declare.ts'
+import type { PlanningContext } from '../steps/declare.ts'
 import { canServeWith, cutsVlans, everyVlan, findsUplinks, mtuToKeep, servingDevices } from './device-values.ts'
 import { needsDevices } from './devices.ts'
 import { protectingValues } from './node-addresses.ts'
@@ -15,13 +15,13 @@ import { valueAt } from './value-checks.ts'
 import { ciliumValues, mergeValues, servicesByCilium } from './values.ts'
 
 /** The values of the installed Cilium, or those with which the move will end. */
-export const valuesAtStart = ({ inventory, facts }: StepContext): Values =>
+export const valuesAtStart = ({ inventory, facts }: PlanningContext): Values =>
   isMigrated(facts)
     ? (parseYaml(facts.kube.cilium.chart?.values ?? '') ?? {})
     : ciliumValues(inventory, facts, 'enforcing')
 
 /** The values file, and over it `cilium.values`. */
-export const ownValues = ({ inventory: { cilium } }: Pick<StepContext, 'inventory'>): Values =>
+export const ownValues = ({ inventory: { cilium } }: Pick<PlanningContext, 'inventory'>): Values =>
   mergeValues(cilium.wanted?.values ?? {}, cilium.values)
 
 /** A value that the person did not write, and that this cluster needs. */
@@ -40,14 +40,14 @@ const isEveryNodeTainted = ({ kube }: Facts): boolean =>
   )
 
 /** The devices to name, if the agents would not find those that are needed. */
-function devicesNotFound({ facts }: StepContext, start: Values, own: Values): unknown {
+function devicesNotFound({ facts }: PlanningContext, start: Values, own: Values): unknown {
   if (!needsDevices(own)) return findsUplinks(facts) ? undefined : start.devices
   if (canServeWith(facts, {})) return undefined
   return kubeProxyRuns(facts) ? servingDevices(facts) : start.devices
 }
 
 /** Each follows from those before it. None is needed where the agents choose well by themselves. */
-function deviceValues(context: StepContext, start: Values, own: Values): K3sValue[] {
+function deviceValues(context: PlanningContext, start: Values, own: Values): K3sValue[] {
   const { facts, inventory } = context
   const { devices, mtu } = inventory.cilium
   const needed: K3sValue[] = []
@@ -64,7 +64,7 @@ function deviceValues(context: StepContext, start: Values, own: Values): K3sValu
 }
 
 /** What K3s needs, as far as the person's values say nothing about it. The plan lists them. */
-export function k3sValues(context: StepContext): K3sValue[] {
+export function k3sValues(context: PlanningContext): K3sValue[] {
   const { inventory, facts } = context
   const { cilium } = inventory
   const [own, start] = [ownValues(context), valuesAtStart(context)]
@@ -123,5 +123,5 @@ export function k3sValues(context: StepContext): K3sValue[] {
 }
 
 /** What is installed when the last stage is done. */
-export const valuesAtEnd = (context: StepContext): Values =>
+export const valuesAtEnd = (context: PlanningContext): Values =>
   k3sValues(context).reduce((values, { path, value }) => withValue(values, path, value), ownValues(context))

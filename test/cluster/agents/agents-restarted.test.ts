@@ -3,7 +3,7 @@ import type { KindRef } from '../../../src/access/kube/api.ts'
 import { ciliumAgentsRestarted } from '../../../src/cluster/agents/agents-restarted.ts'
 import { withoutRollout } from '../../../src/cluster/cilium/routing-values.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
-import { agentsWayBack, restartInFormerMode } from '../../../src/cluster/stages/agents.ts'
+import { agentsRollback, restartInFormerMode } from '../../../src/cluster/stages/agents.ts'
 import type { World } from '../../../src/cluster/steps/world.ts'
 import { CLUSTER } from '../../../src/engine/model.ts'
 import { ToyClock } from '../../engine/toy/clock.ts'
@@ -74,7 +74,7 @@ describe.each([
   ['as 0.7.0 noted it', { values: undefined }],
 ])('the rollback of the agents, %s', (_, over) => {
   const former = someValues('tunnel')
-  const operation = agentsWayBack({ inventory: someInventory, facts: routedFacts('tunnel') }, restartInFormerMode)
+  const operation = agentsRollback({ inventory: someInventory, facts: routedFacts('tunnel') }, restartInFormerMode)
   const note = () => ({ remember: { ...operation.diff(routedFacts('tunnel'), CLUSTER, undefined).remember, ...over } })
 
   let facts: Facts

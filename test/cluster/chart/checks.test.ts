@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { valuesFit } from '../../../src/cluster/chart/checks.ts'
 import type { Rendering } from '../../../src/cluster/chart/facts.ts'
 import { valueSets } from '../../../src/cluster/chart/value-sets.ts'
-import type { StepContext } from '../../../src/cluster/steps/declare.ts'
+import type { PlanningContext } from '../../../src/cluster/steps/declare.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { planAgain } from '../../../src/run/plan-check.ts'
 import { choose, planFrom } from '../../../src/run/planning.ts'
@@ -10,13 +10,13 @@ import { someFacts } from '../../support/some-facts.ts'
 import { contextWith } from './context.ts'
 
 /** As if helm had said this to every set of values. */
-function answered(context: StepContext, said: Partial<Rendering> = {}, apiVersions: string[] = []) {
+function answered(context: PlanningContext, said: Partial<Rendering> = {}, apiVersions: string[] = []) {
   const rendering = { refusal: null, images: [], customKinds: [], unread: [], ...said }
   const renderings = Object.fromEntries(valueSets(context).map(({ digest }) => [digest, rendering]))
   return { ...context, facts: { ...context.facts, chart: { renderings, problems: [], apiVersions } } }
 }
 
-const problems = (context: StepContext) =>
+const problems = (context: PlanningContext) =>
   valuesFit(context)
     .filter(({ level }) => level !== 'fine')
     .map(({ level, id, detail, fix }) => `${level} ${id} ${detail} => ${fix}`)

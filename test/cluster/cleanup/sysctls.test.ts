@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { Command } from '../../../src/access/ssh/node.ts'
-import { ciliumWayBack } from '../../../src/cluster/cleanup/cilium.ts'
-import { sysctlsWayBack } from '../../../src/cluster/cleanup/sysctls.ts'
+import { ciliumRollback } from '../../../src/cluster/cleanup/cilium.ts'
+import { sysctlsRollback } from '../../../src/cluster/cleanup/sysctls.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import type { World } from '../../../src/cluster/steps/world.ts'
 import type { TaskContext, Undo } from '../../../src/engine/model.ts'
@@ -39,23 +39,23 @@ async function restored<Change>(undo: Undo<World, Change>, change: Change, ciliu
 }
 
 test("the move's rollback restores what its agents set", async () => {
-  const change = ciliumWayBack.diff(facts, 'a1', undefined) ?? { remember: { existed: [] } }
-  expect(await restored(ciliumWayBack.undo, change)).toEqual([['net.ipv4.conf.all.rp_filter 2']])
-  expect(await restored(ciliumWayBack.undo, change, { kubeProxyReplacement: true })).toEqual([
+  const change = ciliumRollback.diff(facts, 'a1', undefined) ?? { remember: { existed: [] } }
+  expect(await restored(ciliumRollback.undo, change)).toEqual([['net.ipv4.conf.all.rp_filter 2']])
+  expect(await restored(ciliumRollback.undo, change, { kubeProxyReplacement: true })).toEqual([
     ['net.ipv4.conf.all.rp_filter 2', 'net.ipv4.ip_local_reserved_ports 8080'],
   ])
 })
 
 test("a stage's rollback restores only what that stage adds: Cilium goes on needing the rest", async () => {
-  const { operation } = sysctlsWayBack({}, noKubeProxy)
+  const { operation } = sysctlsRollback({}, noKubeProxy)
   expect(await restored(operation.undo, operation.diff(facts, 'a1'))).toEqual([
     ['net.ipv4.ip_local_reserved_ports 8080'],
   ])
 })
 
 test('the rollback of an earlier release, which saved none, restores none', async () => {
-  expect(await restored(ciliumWayBack.undo, { remember: { existed: [] } })).toEqual([])
-  const { operation } = sysctlsWayBack({}, noKubeProxy)
+  expect(await restored(ciliumRollback.undo, { remember: { existed: [] } })).toEqual([])
+  const { operation } = sysctlsRollback({}, noKubeProxy)
   expect(await restored(operation.undo, operation.diff(someFacts(), 'a1'))).toEqual([])
 })
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { policiesFor } from '../../../src/cluster/load-balancer/layout.ts'
 import { policyObjects, poolObjects } from '../../../src/cluster/load-balancer/objects.ts'
-import { layoutOf } from '../../../src/cluster/load-balancer/way.ts'
+import { layoutOf } from '../../../src/cluster/load-balancer/origin.ts'
 import { addressPool, advertisement, balanced } from '../../support/metallb-objects.ts'
 import { someInventory } from '../../support/some-facts.ts'
 import { factsWith, lan, programs, usual } from './cluster.ts'

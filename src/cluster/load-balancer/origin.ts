@@ -2,7 +2,7 @@
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { serviceLbRuns } from '../k3s/service-flags.ts'
-import type { StepContext } from '../steps/declare.ts'
+import type { PlanningContext } from '../steps/declare.ts'
 import { layoutOfMetalLb } from './from-metallb.ts'
 import { type Layout, layoutOfPool } from './layout.ts'
 import { isStopped } from './metallb-off.ts'
@@ -18,7 +18,7 @@ export function layoutOf(facts: Facts, { cilium }: Inventory): Layout | null {
  * Whose addresses are still to move. Once they have, the pools and policies are the person's, whatever they say by now. So are those
  * of a Cilium that announced without us.
  */
-export function addressesToMove({ facts, inventory }: StepContext): Layout['from'] | null {
+export function addressesToMove({ facts, inventory }: PlanningContext): Layout['from'] | null {
   const { metalLb, pools = [], policies = [], isOperatorOff } = facts.balancers ?? {}
   const announces = facts.kube.cilium.config?.['enable-l2-announcements'] === 'true'
   if (announces && pools.some(({ ours }) => !ours)) return null
