@@ -1,4 +1,4 @@
-import { type PlanningContext, type Wave } from './declare.ts'
+import type { PlanningContext, Wave } from './declare.ts'
 
 const largestWave = 4
 
