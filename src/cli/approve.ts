@@ -1,11 +1,10 @@
 import type { Command } from 'commander'
 import { InputError } from '../base/errors.ts'
-import { printedJson } from '../base/visible.ts'
 import { StoppedError } from '../engine/operator.ts'
 import { planText } from '../report/plan-text.ts'
 import { approve, approversOf, defaultKey } from '../run/approvals.ts'
 import { readPlan } from '../run/planning.ts'
-import { commonOptions, inventoryOf, requireAnswers } from './call.ts'
+import { commonOptions, inventoryOf, printResult, requireAnswers } from './call.ts'
 import { namedAgain } from './runbook-options.ts'
 import { promptAsk } from './terminal.ts'
 
@@ -32,11 +31,9 @@ export async function approvePlan(
   if (!flags.yes) await confirm()
   const name = await approve(path, plan, approvals, flags.key ?? defaultKey())
   const approvers = await approversOf(path, plan, approvals)
-  process.stdout.write(
-    json
-      ? printedJson({ kind: 'approved', planId: plan.id, by: name, approvers, needed: approvals.needed })
-      : `Approved as ${name}. ${path} has ${approvers.length} of ${approvals.needed} approvals: ${approvers.join(', ')}\n`,
-  )
+  printResult(json, { kind: 'approved', planId: plan.id, by: name, approvers, needed: approvals.needed }, () => [
+    `Approved as ${name}. ${path} has ${approvers.length} of ${approvals.needed} approvals: ${approvers.join(', ')}`,
+  ])
 }
 
 async function confirm(): Promise<void> {

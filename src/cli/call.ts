@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { InputError } from '../base/errors.ts'
+import { printedJson } from '../base/visible.ts'
 import { loadInventory, type OpenedInventory, openInventory } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { DriveFlags } from './options.ts'
@@ -22,7 +23,7 @@ interface CommonFlags {
 }
 
 export function commonOptions(command: Command): CommonOptions {
-  const flags: CommonFlags = { ...command.parent?.opts<CommonFlags>(), ...definedOnly(command.opts<CommonFlags>()) }
+  const flags: CommonFlags = { ...command.parent?.opts<CommonFlags>(), ...command.opts<CommonFlags>() }
   const wantsColour = flags.color !== false && command.parent?.opts<CommonFlags>().color !== false
   return {
     inventoryFile: flags.inventory ?? defaultInventory(),
@@ -34,8 +35,9 @@ export function commonOptions(command: Command): CommonOptions {
 
 export const defaultInventory = (): string => process.env.MIGRATE_INVENTORY ?? 'inventory.yaml'
 
-function definedOnly<T extends object>(flags: T): Partial<T> {
-  return Object.fromEntries(Object.entries(flags).filter(([, value]) => value !== undefined)) as Partial<T>
+/** Prints a command's result: `value` for programs, or `lines` for people. */
+export function printResult(json: boolean, value: object, lines: () => readonly string[]): void {
+  process.stdout.write(json ? printedJson(value) : `${lines().join('\n')}\n`)
 }
 
 /** @param checkFiles whether SSH keys and known_hosts must exist. Not needed when no node is contacted. */

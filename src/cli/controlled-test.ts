@@ -1,13 +1,12 @@
-import { printedJson } from '../base/visible.ts'
 import { takeLocks } from '../engine/lock.ts'
 import { processInterrupts } from '../engine/operator.ts'
-import { controlledTest, lockName, resumeLeft, type TestResult } from '../evidence/diagnosis/controlled-test.ts'
+import { controlledTest, lockName, resumeLeft } from '../evidence/diagnosis/controlled-test.ts'
 import { diagnose } from '../evidence/diagnosis/diagnose.ts'
 import type { Inventory } from '../inventory/schema.ts'
-import { controlledTestJson, controlledTestText, stageText } from '../report/controlled-test-report.ts'
+import { controlledTestReport, controlledTestText, stageText } from '../report/controlled-test-report.ts'
 import { diagnosisText } from '../report/diagnosis-text.ts'
 import { type Connections, locksForTest, systemClock } from '../run/connections.ts'
-import type { CommonOptions } from './call.ts'
+import { type CommonOptions, printResult } from './call.ts'
 import type { WatchFlags } from './options.ts'
 import { openForTest } from './session.ts'
 import { watch } from './watching.ts'
@@ -18,8 +17,7 @@ export async function resumeCronJobs(inventory: Inventory, { json, terminal }: C
   const locks = await takeLocks(await locksForTest(inventory, cluster, lockName))
   try {
     const names = await resumeLeft(cluster.kube, serversOf(inventory, cluster))
-    if (json) process.stdout.write(printedJson({ kind: 'restored', cronJobs: names }))
-    else process.stdout.write(`${stageText({ stage: 'resumed', names })}\n`)
+    printResult(json, { kind: 'restored', cronJobs: names }, () => [stageText({ stage: 'resumed', names })])
   } finally {
     await locks.release()
   }
@@ -51,17 +49,12 @@ export async function testWithout(
         if (!options.json) process.stderr.write(`${stageText(stage)}\n`)
       },
     })
-    print(options, result)
+    printResult(options.json, controlledTestReport(result), () => [
+      ...diagnosisText(diagnose(result.before), options.terminal),
+      '',
+      ...controlledTestText(result, options.terminal),
+    ])
   } finally {
     await locks.release()
   }
-}
-
-function print({ json, terminal }: CommonOptions, result: TestResult): void {
-  if (json) {
-    process.stdout.write(controlledTestJson(result))
-    return
-  }
-  const lines = [...diagnosisText(diagnose(result.before), terminal), '', ...controlledTestText(result, terminal)]
-  process.stdout.write(`${lines.join('\n')}\n`)
 }

@@ -3,7 +3,7 @@ import { basename, dirname, resolve } from 'node:path'
 import type { Command } from 'commander'
 import { mustRun } from '../access/ssh/run.ts'
 import { exitCodes, MigrateError } from '../base/errors.ts'
-import { printedJson, visible, visibleLines } from '../base/visible.ts'
+import { visible, visibleLines } from '../base/visible.ts'
 import { ciliumForCluster } from '../cluster/cilium/releases.ts'
 import { findCluster } from '../inventory/init/cluster.ts'
 import { draftInventory, inventoryText } from '../inventory/init/draft.ts'
@@ -11,7 +11,7 @@ import { readSource } from '../inventory/init/source.ts'
 import { parseInventory } from '../inventory/parse.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { table } from '../report/table.ts'
-import { commonOptions, inventoryOf } from './call.ts'
+import { commonOptions, inventoryOf, printResult } from './call.ts'
 import { openForReading } from './session.ts'
 import { promptSecrets, type Terminal } from './terminal.ts'
 
@@ -30,11 +30,8 @@ export async function init(from: string, _flags: object, self: Command): Promise
   const inventory = inventoryOf(options, true)
   const absent = nodes.filter(({ name }) => !inventory.nodes.some((node) => node.name === name))
   const tried = await tryAll(inventory, terminal)
-  if (json) process.stdout.write(printedJson({ kind: 'inventory', file: inventory.file, isNew, nodes: tried }))
-  else {
-    const lines = resultText(inventoryFile, isNew, tried, terminal)
-    process.stdout.write(`${lines.join('\n')}\n`)
-  }
+  const result = { kind: 'inventory', file: inventory.file, isNew, nodes: tried }
+  printResult(json, result, () => resultText(inventoryFile, isNew, tried, terminal))
   for (const { name } of absent) note(`${inventoryFile} lacks the node ${name}`)
   if (tried.some(({ problem }) => problem !== null)) process.exitCode = exitCodes.failed
 }

@@ -26,18 +26,15 @@ const printLine = (line: string) => process.stderr.write(`${line}\n`)
 /** `migrate lab ...`: a practice cluster of real nodes on this machine. */
 export function labCommand(): Command {
   const lab = new Command('lab').hook('preAction', requireRoot)
-  const nameOption = () => new Option('--name <lab>', 'name of the lab').default(defaultLabName)
+  const ofOneLab = (name: string, does: string): Command =>
+    lab.command(name).description(does).option('--name <lab>', 'name of the lab', defaultLabName)
   const jsonOption = () => new Option('--json', 'print JSON')
 
-  const upCommand = lab
-    .command('up')
-    .description('make a lab: nodes, K3s and pods')
-    .addOption(nameOption())
-    .addOption(
-      new Option('--scenario <name>', 'what runs there and what is wrong with it')
-        .choices(scenarioNames)
-        .default('healthy'),
-    )
+  const upCommand = ofOneLab('up', 'make a lab: nodes, K3s and pods').addOption(
+    new Option('--scenario <name>', 'what runs there and what is wrong with it')
+      .choices(scenarioNames)
+      .default('healthy'),
+  )
   withLabOptions(upCommand, {
     servers: '3; with --datastore sqlite: 1',
     agents: "the scenario's, mostly 1",
@@ -64,32 +61,24 @@ export function labCommand(): Command {
       process.stdout.write(options.json ? toJson(labs) : statusText(labs))
     })
 
-  lab
-    .command('shell')
-    .description('open a shell on this machine that can reach the nodes')
-    .addOption(nameOption())
-    .action(async (options: { name: string }) => {
+  ofOneLab('shell', 'open a shell on this machine that can reach the nodes').action(
+    async (options: { name: string }) => {
       const found = find(options.name)
       printLine(
         `This shell reaches the nodes of lab "${found.name}". Inventory: ${found.inventoryFile}. To leave: exit`,
       )
       process.exitCode = await runFromOperator(found, [process.env.SHELL ?? '/bin/sh'])
-    })
+    },
+  )
 
-  lab
-    .command('exec')
-    .description('run one command that can reach the nodes, and return its exit code')
-    .addOption(nameOption())
+  ofOneLab('exec', 'run one command that can reach the nodes, and return its exit code')
     .argument('<command...>', 'the command, after --')
     .action(async (argv: string[], options: { name: string }) => {
       const [program = '', ...args] = argv
       process.exitCode = await runFromOperator(find(options.name), [program, ...args])
     })
 
-  lab
-    .command('break')
-    .description('switch a node off or on, or give it a fault')
-    .addOption(nameOption())
+  ofOneLab('break', 'switch a node off or on, or give it a fault')
     .argument('<node>', 'such as s2')
     .argument('[what]', 'power-off, power-on, or a fault as NAME or NAME=VALUE')
     .addOption(new Option('--mend <fault>', 'end this fault').choices(Object.keys(faults)))
@@ -98,14 +87,10 @@ export function labCommand(): Command {
       printLine(await breakOrMend(options.name, node, what, options.mend))
     })
 
-  lab
-    .command('down')
-    .description('remove a lab completely, also an incomplete one')
-    .addOption(nameOption())
-    .action(async (options: { name: string }) => {
-      await down(options.name)
-      printLine(`Removed lab "${options.name}"`)
-    })
+  ofOneLab('down', 'remove a lab completely, also an incomplete one').action(async (options: { name: string }) => {
+    await down(options.name)
+    printLine(`Removed lab "${options.name}"`)
+  })
 
   return lab
 }

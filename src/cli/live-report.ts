@@ -1,10 +1,10 @@
 import { asCalled } from '../base/called.ts'
 import { InputError } from '../base/errors.ts'
-import { printedJson } from '../base/visible.ts'
 import { readJournal } from '../engine/journal.ts'
 import type { JournalEntry } from '../engine/records.ts'
 import type { RunFiles, RunStore } from '../engine/run-store.ts'
 import { livePage, liveSections } from '../report/html/live-page.ts'
+import { printResult } from './call.ts'
 import { growing, hasEnded, isDriven } from './following.ts'
 import { servePage } from './page-server.ts'
 
@@ -24,11 +24,9 @@ export async function reportLive(store: RunStore, run: RunFiles, json: boolean):
 
   let sections = await draw(begun)
   const server = await servePage(() => asCalled(livePage(about, sections)))
-  if (json) process.stdout.write(printedJson({ kind: 'live', runId: run.runId, address: server.address }))
-  else
-    process.stdout.write(
-      `Open this address in a browser on this machine. It works until the run ends:\n  ${server.address}\n`,
-    )
+  printResult(json, { kind: 'live', runId: run.runId, address: server.address }, () => [
+    `Open this address in a browser on this machine. It works until the run ends:\n  ${server.address}`,
+  ])
   try {
     for await (const journal of growing(store, run)) {
       sections = await draw(journal)

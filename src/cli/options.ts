@@ -1,16 +1,14 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { duration, parseDuration } from '../base/duration.ts'
-import { table } from '../report/table.ts'
+import { indentedTable } from '../report/table.ts'
 
 /** Adds the common options. They can stand before or after the command's name. */
 export function withCommonOptions(command: Command): Command {
   return command
-    .addOption(
-      new Option('-i, --inventory <file>', 'inventory file (default: $MIGRATE_INVENTORY, else inventory.yaml)'),
-    )
-    .addOption(new Option('--json', 'print JSON, for programs'))
-    .addOption(new Option('--state-dir <folder>', "folder for plans and runs (default: the inventory's stateDir)"))
-    .addOption(new Option('--no-color', 'print plain lines, as in a pipe or with NO_COLOR or CI set'))
+    .option('-i, --inventory <file>', 'inventory file (default: $MIGRATE_INVENTORY, else inventory.yaml)')
+    .option('--json', 'print JSON, for programs')
+    .option('--state-dir <folder>', "folder for plans and runs (default: the inventory's stateDir)")
+    .option('--no-color', 'print plain lines, as in a pipe or with NO_COLOR or CI set')
 }
 
 /** Examples at the end of `--help`, each with what it does. */
@@ -21,9 +19,7 @@ export function withExamples(command: Command, examples: Readonly<Record<string,
 
 /** Rows under a heading of the help, as wide as the rest of it. */
 export const helpTable = (rows: readonly (readonly string[])[]): string =>
-  table(rows, (process.stdout.isTTY ? process.stdout.columns : 80) - 2)
-    .map((line) => `  ${line}`)
-    .join('\n')
+  indentedTable(rows, process.stdout.isTTY ? process.stdout.columns : 80).join('\n')
 
 /** Options of commands that change the cluster. */
 export interface DriveFlags {

@@ -1,11 +1,10 @@
 import type { Command } from 'commander'
 import { exitCodes } from '../base/errors.ts'
-import { printedJson } from '../base/visible.ts'
 import { preflightText } from '../report/findings-text.ts'
 import { preflightJson } from '../report/json-reports.ts'
 import { isBlocked } from '../report/plan-summary.ts'
 import { choose, planNow } from '../run/planning.ts'
-import { commonOptions, inventoryOf } from './call.ts'
+import { commonOptions, inventoryOf, printResult } from './call.ts'
 import { optionsOf, type RunbookFlags } from './runbook-options.ts'
 import { personAt } from './terminal.ts'
 
@@ -15,10 +14,8 @@ export async function preflight(flags: RunbookFlags & { verbose?: true }, comman
   const inventory = inventoryOf(options, true)
   const choice = await choose(inventory, flags.runbook, optionsOf(command))
   const { findings } = (await planNow(inventory, personAt(terminal), choice)).plan
-  if (json) process.stdout.write(printedJson(preflightJson(inventory.cluster.name, findings)))
-  else {
-    const lines = preflightText(findings, { ...terminal, verbose: flags.verbose === true })
-    process.stdout.write(`${lines.join('\n')}\n`)
-  }
+  printResult(json, preflightJson(inventory.cluster.name, findings), () =>
+    preflightText(findings, { ...terminal, verbose: flags.verbose === true }),
+  )
   if (isBlocked(findings)) process.exitCode = exitCodes.blocked
 }

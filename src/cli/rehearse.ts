@@ -1,6 +1,6 @@
 import { Command } from 'commander'
 import { exitCodes, InputError, MigrateError } from '../base/errors.ts'
-import { printedJson, visible } from '../base/visible.ts'
+import { visible } from '../base/visible.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { checkRelease } from '../lab/download/k3s-release.ts'
@@ -13,7 +13,7 @@ import { rehearse } from '../lab/rehearsal/rehearse.ts'
 import { twinOf } from '../lab/rehearsal/twin.ts'
 import type { Shape } from '../lab/shape.ts'
 import { checkNameIsFree } from '../lab/state.ts'
-import { commonOptions, inventoryOf } from './call.ts'
+import { commonOptions, inventoryOf, printResult } from './call.ts'
 import { loadFacts } from './files.ts'
 import { download, type K3sFlags, localK3s, onlyVersion, withLabOptions } from './lab-k3s.ts'
 import { withCommonOptions, withExamples } from './options.ts'
@@ -91,13 +91,13 @@ export function rehearseCommand(): Command {
       })
       const passed = hasPassed(rehearsal)
       if (!passed) process.exitCode = exitCodes.failed
-      if (json) {
-        process.stdout.write(printedJson(rehearsal))
-        return
-      }
       const kept = passed && flags.keep !== true ? [] : ['', ...keptText(flags.name)]
-      const lines = [...rehearsalText(rehearsal, terminal.width), '', `Saved in ${path}.json`, ...kept]
-      process.stdout.write(`${lines.join('\n')}\n`)
+      printResult(json, rehearsal, () => [
+        ...rehearsalText(rehearsal, terminal.width),
+        '',
+        `Saved in ${path}.json`,
+        ...kept,
+      ])
     })
   return withExamples(command, {
     'migrate rehearse': 'copy your cluster, with its version of K3s, and rehearse the migration',

@@ -3,7 +3,7 @@ import type { Command } from 'commander'
 import { asCalled } from '../base/called.ts'
 import { InputError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
-import { printedJson, visible } from '../base/visible.ts'
+import { visible } from '../base/visible.ts'
 import { factsSchema } from '../cluster/collect/schema.ts'
 import { writeDurably } from '../engine/durable-file.ts'
 import { readJournal } from '../engine/journal.ts'
@@ -18,7 +18,7 @@ import type { ReportData } from '../report/html/report-data.ts'
 import { failedBefore, interruptedBeforehand } from '../report/outages.ts'
 import { inventoryOfRun } from '../run/kept-files.ts'
 import { probeFolder } from '../run/probe-folder.ts'
-import { commonOptions, inventoryOfRuns } from './call.ts'
+import { commonOptions, inventoryOfRuns, printResult } from './call.ts'
 import { baselineBefore, recordedFacts, savedEvidence, writeNamed } from './files.ts'
 import { policiesAfter } from './policies-after.ts'
 
@@ -39,8 +39,9 @@ export async function report({ run: runId, output, live }: Flags, self: Command)
   const { reportPage } = await import('../report/html/page.ts')
   const page = asCalled(reportPage(await readRun(inventory, store, run)))
   await writeNamed(file, () => writeDurably(file, page))
-  if (options.json) process.stdout.write(printedJson({ kind: 'report', runId: run.runId, file }))
-  else process.stdout.write(`Saved the report of run ${run.runId} in ${visible(file)}\n`)
+  printResult(options.json, { kind: 'report', runId: run.runId, file }, () => [
+    `Saved the report of run ${run.runId} in ${visible(file)}`,
+  ])
 }
 
 async function newest(store: RunStore): Promise<string> {

@@ -1,13 +1,12 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Command } from 'commander'
 import { exitCodes, InputError } from '../base/errors.ts'
-import { printedJson } from '../base/visible.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { planText } from '../report/plan-text.ts'
 import { runbookOfPlan } from '../run/chosen-runbook.ts'
 import { admit, refuseUnsaved, runJob, storeOf } from '../run/jobs.ts'
 import { choose, type Planned, planNow, readPlan } from '../run/planning.ts'
-import { commonOptions, inventoryOf, requireAnswers } from './call.ts'
+import { commonOptions, inventoryOf, printResult, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
 import type { DriveFlags } from './options.ts'
 import { optionsOf } from './runbook-options.ts'
@@ -35,11 +34,9 @@ export async function run(planPath: string | undefined, flags: RunFlags, self: C
   const approvers = await admit(inventory, plan, planPath, flags.until)
   if (approvers.length > 0 && !json) process.stdout.write(`Approved by ${approvers.join(', ')}\n`)
   const saved = await (await storeOf(inventory)).savePlan({ plan, facts })
-  if (json) process.stdout.write(printedJson({ kind: 'planned', planId: plan.id, file: saved }))
-  else
-    process.stdout.write(
-      `${planText(plan, { ...terminal, verbose })}\nSaved the plan, with every change, in ${saved}\n`,
-    )
+  printResult(json, { kind: 'planned', planId: plan.id, file: saved }, () => [
+    `${planText(plan, { ...terminal, verbose })}\nSaved the plan, with every change, in ${saved}`,
+  ])
   if (plan.steps.length === 0) return
   const end = await drive(await runJob(inventory, planned, flags.until), options, flags)
   // The cluster works, but it was not migrated. A script must not go on.

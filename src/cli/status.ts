@@ -20,11 +20,9 @@ export async function status({ follow }: { follow?: true }, command: Command): P
   if (follow) await followNewest(store)
   const runs = await store.runs()
   const lock = await heldLock(store)
-  if (!json) {
-    process.stdout.write(statusText(inventory.cluster.name, runs, lock, terminal.width))
-    return
-  }
-  process.stdout.write(printedJson(statusOf(inventory.cluster.name, runs, lock?.owner ?? null)))
+  const { name } = inventory.cluster
+  if (json) process.stdout.write(printedJson(statusOf(name, runs, lock?.owner ?? null)))
+  else process.stdout.write(statusText(name, runs, lock, terminal.width))
 }
 
 /** Prints what the newest run does, from its start, until its command ends. */

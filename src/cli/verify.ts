@@ -1,6 +1,5 @@
 import type { Command } from 'commander'
 import { exitCodes, FailedError, InputError } from '../base/errors.ts'
-import { printedJson } from '../base/visible.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { about } from '../cluster/steps/finding.ts'
 import { type FactsReader, type Finding, isBlocking } from '../engine/model.ts'
@@ -13,7 +12,7 @@ import { compareEvidence } from '../report/evidence-counts.ts'
 import type { Verified } from '../report/json-reports.ts'
 import { verifyText } from '../report/verify-text.ts'
 import { verifyRun } from '../run/verify.ts'
-import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
+import { type CommonOptions, commonOptions, inventoryOf, printResult } from './call.ts'
 import type { WatchFlags } from './options.ts'
 import { openForReading } from './session.ts'
 import { personAt } from './terminal.ts'
@@ -30,8 +29,7 @@ export async function verify(flags: Flags, self: Command): Promise<void> {
   const verified = baseline
     ? await againstBaseline(inventory, options, flags, baseline)
     : await againstRun(inventory, options)
-  const { json, terminal } = options
-  process.stdout.write(json ? printedJson(verified) : `${verifyText(verified, terminal).join('\n')}\n`)
+  printResult(options.json, verified, () => verifyText(verified, options.terminal))
   process.exitCode = exitCodeOf(verified)
 }
 

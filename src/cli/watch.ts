@@ -1,10 +1,9 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Command } from 'commander'
-import { printedJson } from '../base/visible.ts'
 import { watchFiles } from '../evidence/watch/files.ts'
 import { table } from '../report/table.ts'
-import { commonOptions } from './call.ts'
+import { commonOptions, printResult } from './call.ts'
 import { writeNamed } from './files.ts'
 
 export async function writeWatch(folder: string, _flags: object, self: Command): Promise<void> {
@@ -15,12 +14,6 @@ export async function writeWatch(folder: string, _flags: object, self: Command):
     await mkdir(folder, { recursive: true })
     for (const { name, text } of files) await writeFile(join(folder, name), text)
   })
-  process.stdout.write(
-    json
-      ? printedJson({ kind: 'watch', folder, files: files.map(({ name }) => name) })
-      : `${table(
-          files.map(({ name, reader }) => [join(folder, name), reader]),
-          terminal.width,
-        ).join('\n')}\n`,
-  )
+  const rows = files.map(({ name, reader }) => [join(folder, name), reader])
+  printResult(json, { kind: 'watch', folder, files: files.map(({ name }) => name) }, () => table(rows, terminal.width))
 }

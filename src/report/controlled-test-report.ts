@@ -1,11 +1,11 @@
 import { createColors } from 'picocolors'
 import { z } from 'zod'
-import { printedJson, visible } from '../base/visible.ts'
+import { visible } from '../base/visible.ts'
 import { type Compared, comparePeriods } from '../evidence/baseline/compare-periods.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
 import { cronJobShares, reconcileCauses } from '../evidence/diagnosis/coincidence.ts'
 import type { TestResult, TestStage } from '../evidence/diagnosis/controlled-test.ts'
-import { table, wrap } from './table.ts'
+import { indentedTable, type TextOptions, wrap } from './table.ts'
 
 const rateSchema = z.object({
   before: z.number(),
@@ -65,7 +65,7 @@ const reconciles = (evidence: Evidence) =>
   perMinute(Math.max(0, ...evidence.rejects.map(({ reconcilesMs }) => reconcilesMs.length)), evidence)
 const changes = (evidence: Evidence) => perMinute(reconcileCauses(evidence).length, evidence)
 
-function reportOf({ cronJobs, before, during }: TestResult): Report {
+export function controlledTestReport({ cronJobs, before, during }: TestResult): Report {
   const { failures, rejects, notMeasured } = comparePeriods(before, during)
   return {
     kind: 'controlled-test',
@@ -80,8 +80,6 @@ function reportOf({ cronJobs, before, during }: TestResult): Report {
     notMeasured,
   }
 }
-
-export const controlledTestJson = (result: TestResult): string => printedJson(reportOf(result))
 
 /** The progress of a test. */
 export function stageText({ stage, names }: TestStage): string {
@@ -103,9 +101,9 @@ export function stageText({ stage, names }: TestStage): string {
 }
 
 /** The result of the test, in numbers and one sentence. */
-export function controlledTestText(result: TestResult, options: { colour: boolean; width: number }): string[] {
+export function controlledTestText(result: TestResult, options: TextOptions): string[] {
   const { bold } = createColors(options.colour)
-  const { failures, rejects, ...report } = reportOf(result)
+  const { failures, rejects, ...report } = controlledTestReport(result)
   const figure = (value: number, [low, high]: readonly [number, number], unit: string) =>
     `${value.toLocaleString('en')}${unit} (${low.toLocaleString('en')} to ${high.toLocaleString('en')})`
   const row = (what: string, rate: Rate | null, unit: string) =>
@@ -117,26 +115,22 @@ export function controlledTestText(result: TestResult, options: { colour: boolea
           figure(rate.during, rate.duringInterval, unit),
           `${rate.change}, p ${rate.p < 0.001 ? '< 0.001' : rate.p.toFixed(3)}`,
         ]
+  const counts = (what: string, { before, during }: Report['changes']) => [what, String(before), String(during), '']
   const share = cronJobShares(result.before)
     .filter(({ name }) => result.cronJobs.includes(name))
     .reduce((sum, one) => sum + one.share, 0)
   return [
     ...wrap(bold(visible(`Controlled test: ${result.cronJobs.join(', ')}`)), options.width),
-    ...table(
+    ...indentedTable(
       [
         ['', 'before', 'while suspended', 'result'],
         row('attempts that failed', failures, ' %'),
         row('packets refused per hour', rejects, ''),
-        [
-          'kube-router syncs per minute, busiest node',
-          String(report.reconciles.before),
-          String(report.reconciles.during),
-          '',
-        ],
-        ['changes in the cluster per minute', String(report.changes.before), String(report.changes.during), ''],
+        counts('kube-router syncs per minute, busiest node', report.reconciles),
+        counts('changes in the cluster per minute', report.changes),
       ].map((cells) => cells.map(visible)),
-      options.width - 2,
-    ).map((line) => `  ${line}`),
+      options.width,
+    ),
     '',
     ...wrap(visible(verdict(failures, Math.round(100 * share))), options.width),
   ]

@@ -3,17 +3,12 @@ import { duration } from '../base/duration.ts'
 import { visible, visibleLines } from '../base/visible.ts'
 import type { Diagnoses } from '../evidence/diagnosis/diagnose.ts'
 import type { Advice, Detail, Diagnosis, Figure, Point } from '../evidence/diagnosis/diagnosis.ts'
-import { type Cell, table, wrap } from './table.ts'
+import { type Cell, type TextOptions, table, wrap } from './table.ts'
 
-interface Options {
-  colour: boolean
-  /** Characters in a line. */
-  width: number
-}
 type Colours = ReturnType<typeof createColors>
 
 /** The causes that were found, the most likely first, then what was not measured. */
-export function diagnosisText({ diagnoses, notMeasured }: Diagnoses, { colour, width }: Options): string[] {
+export function diagnosisText({ diagnoses, notMeasured }: Diagnoses, { colour, width }: TextOptions): string[] {
   const colours = createColors(colour)
   const found = diagnoses.flatMap((one, index) => [
     ...(index === 0 ? [] : ['']),

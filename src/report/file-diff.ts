@@ -44,9 +44,3 @@ function replacement(before: string, after: string) {
   const lines = [...old.map((line) => `-${line}`), ...now.map((line) => `+${line}`)]
   return [{ oldStart: 1, oldLines: old.length, newStart: 1, newLines: now.length, lines }]
 }
-
-/** The first lines of a long diff, and how many were left out. */
-export function collapse(diff: DiffText, maxLines: number): { lines: string[]; hidden: number } {
-  if (diff.lines.length <= maxLines) return { lines: diff.lines, hidden: 0 }
-  return { lines: diff.lines.slice(0, maxLines), hidden: diff.lines.length - maxLines }
-}

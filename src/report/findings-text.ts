@@ -1,12 +1,9 @@
 import { createColors } from 'picocolors'
 import { visible } from '../base/visible.ts'
 import { CLUSTER, type Finding, isBlocking, type Level } from '../engine/model.ts'
-import { paragraph, wrap } from './table.ts'
+import { paragraph, type TextOptions, wrap } from './table.ts'
 
-interface FindingsOptions {
-  colour: boolean
-  /** Characters in a line. */
-  width: number
+interface FindingsOptions extends TextOptions {
   /** Lists the checks that passed. Otherwise they are counted. */
   verbose: boolean
   /** No run follows, so nothing is said about blocking one. */

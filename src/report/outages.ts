@@ -86,9 +86,8 @@ export function stepOutages(
         ? []
         : [{ stepId: step.stepId, what: 'nothing', expectedMs: 0, lasted: null, pairs: own }]
     const { what, expectedMs, lasts } = announced
-    const row = { stepId: step.stepId, what, expectedMs, pairs: own }
-    if (lasts === undefined) return [{ ...row, lasted: null }]
-    return [{ ...row, lasted: interruptions(step.stepId, lasts, journal) }]
+    const lasted = lasts === undefined ? null : interruptions(step.stepId, lasts, journal)
+    return [{ stepId: step.stepId, what, expectedMs, pairs: own, lasted }]
   })
   const backward = plan.steps.toReversed().flatMap((step): StepOutage[] => {
     const own = pairsOf(undoing(step.stepId))

@@ -4,22 +4,14 @@ import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
 import { estimateText, type PlanSummary, summarise } from './plan-summary.ts'
-import type { TextOptions } from './plan-text.ts'
-import { type Cell, table } from './table.ts'
+import { type Cell, type TextOptions, table } from './table.ts'
 
 /** What matters when choosing between plans. */
-interface PlanOutline {
-  runbook: string
-  params: Plan['params']
-  steps: number
-  changes: number
-  outages: { what: string; expectedMs: number }[]
-  open: PlanSummary['open']
-  pointsOfNoReturn: { from: string; why: string }[]
+interface PlanOutline
+  extends Pick<Plan, 'runbook' | 'params'>,
+    Pick<PlanSummary, 'steps' | 'changes' | 'outages' | 'open' | 'pointsOfNoReturn' | 'estimatedMs'> {
   /** Steps that cannot be rolled back. */
   oneWay: string[]
-  /** Without errors and without the time for answers. */
-  estimatedMs: number
   /** Number of findings that block the run. */
   blockers: number
 }
@@ -45,8 +37,6 @@ function rollback({ oneWay, pointsOfNoReturn }: PlanOutline): string[] {
   return ['possible from every step', ...pointsOfNoReturn.map(({ from, why }) => `from ${from} on: ${why}`)]
 }
 
-const orElse = (items: string[], none: string): string[] => (items.length === 0 ? [none] : items)
-
 const flags = ({ runbook, params }: PlanOutline): string =>
   [`--runbook ${runbook}`, ...Object.entries(params ?? {}).map(([key, value]) => `--${key} ${value}`)].join(' ')
 
@@ -57,29 +47,20 @@ const flags = ({ runbook, params }: PlanOutline): string =>
 export function comparisonText(
   plans: readonly Plan[],
   podCidrs: readonly string[],
-  { colour, width }: Pick<TextOptions, 'colour' | 'width'>,
+  { colour, width }: TextOptions,
 ): string {
   const { bold } = createColors(colour)
   const outlines = plans.map(outlineOf)
   /** Each item of a cell has its own line. */
-  const rows: [string, (outline: PlanOutline) => string[]][] = [
+  const rows: [name: string, items: (outline: PlanOutline) => string[], ifNone?: string][] = [
     ['', ({ runbook, params }) => [[runbook, ...Object.values(params ?? {})].join(' ')]],
     ['steps', ({ steps, changes }) => [`${steps}, with ${changes} changes`]],
-    [
-      'interrupted',
-      ({ outages }) =>
-        orElse(
-          outages.map(({ what, expectedMs }) => `${what}: ${duration(expectedMs)}`),
-          'none',
-        ),
-    ],
+    ['interrupted', ({ outages }) => outages.map(({ what, expectedMs }) => `${what}: ${duration(expectedMs)}`), 'none'],
     [
       'unprotected',
       ({ open }) =>
-        orElse(
-          open.map(({ from, to, what, lastsMs }) => `${what}, from ${from} to ${to}: about ${duration(lastsMs)}`),
-          'nothing',
-        ),
+        open.map(({ from, to, what, lastsMs }) => `${what}, from ${from} to ${to}: about ${duration(lastsMs)}`),
+      'nothing',
     ],
     ['rollback', rollback],
     ['takes', ({ estimatedMs }) => [estimateText(estimatedMs)]],
@@ -92,11 +73,11 @@ export function comparisonText(
     ['options', (outline) => [flags(outline)]],
     ['inventory', (outline) => [`cilium.podCidr: ${podCidrs[outlines.indexOf(outline)]}`]],
   ]
-  const cells = rows.map(([name, text], index) => [
+  const cells = rows.map(([name, text, ifNone = ''], index) => [
     { text: name, style: bold },
     ...outlines.map(
       (outline): Cell => ({
-        text: text(outline).map(visible).join('\n'),
+        text: text(outline).map(visible).join('\n') || ifNone,
         ...(index === 0 ? { style: bold } : {}),
       }),
     ),

@@ -112,14 +112,13 @@ function rollback(step: PlannedStep): string {
 }
 
 function stepMarkdown(plan: Plan, step: PlannedStep): string {
-  const about = [
-    `### ${stepNumber(plan, step.stepId)}. ${plain(step.title)}`,
+  const title = `### ${stepNumber(plan, step.stepId)}. ${plain(step.title)}`
+  const list = [
     `- Why: ${plain(step.why)}`,
     `- Risk: ${plain(step.risk ?? 'none named')}`,
     `- Rollback: ${rollback(step) || 'none named'}`,
     ...(step.guard === undefined ? [] : [`- Guard: ${plain(guardText(step.guard))}`]),
   ]
-  const [title = '', ...list] = about
   const unread = step.unread === undefined ? [] : [plain(unreadText(step.unread))]
   return [title, list.join('\n'), ...alike(step.tasks).map(taskMarkdown), ...unread].join('\n\n')
 }
@@ -135,10 +134,8 @@ function taskMarkdown({ targets, rendering }: ReturnType<typeof alike>[number]):
 
 /** A code block. Its fence is longer than any row of backticks inside, so the content cannot end it. */
 function fenced(lines: readonly string[]): string {
-  const longest = Math.max(
-    2,
-    ...lines.map((line) => Math.max(0, ...(line.match(/`+/g) ?? []).map((run) => run.length))),
-  )
+  const runs = lines.flatMap((line) => line.match(/`+/g) ?? [])
+  const longest = runs.reduce((most, run) => Math.max(most, run.length), 2)
   const fence = '`'.repeat(longest + 1)
   return [`${fence}diff`, ...lines, fence].join('\n')
 }

@@ -3,7 +3,7 @@ import stringWidth from 'string-width'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import type { Plan, PlannedStep } from '../engine/model.ts'
-import { collapse, unifiedDiff } from './file-diff.ts'
+import { unifiedDiff } from './file-diff.ts'
 import { findingsText, verdict } from './findings-text.ts'
 import {
   alike,
@@ -11,6 +11,7 @@ import {
   guardText,
   isEffective,
   listedSteps,
+  type PlanSummary,
   paramsText,
   placeText,
   rollbackOnlySteps,
@@ -21,13 +22,7 @@ import {
   undoText,
   unreadText,
 } from './plan-summary.ts'
-import { type Cell, padded, paragraph, shorten, table, wrap } from './table.ts'
-
-export interface TextOptions {
-  colour: boolean
-  /** Characters in a line. */
-  width: number
-}
+import { indentedTable, padded, paragraph, shorten, type TextOptions, wrap } from './table.ts'
 
 interface DiffOptions extends TextOptions {
   /** A diff with more lines is cut, and says by how many; Infinity shows all. */
@@ -73,45 +68,29 @@ function totals(plan: Plan, colours: Colours, width: number): string[] {
     summary.changesCluster ? 'in the Kubernetes API' : '',
   ].filter((part) => part !== '')
   const params = paramsText(plan.params)
-  const rows: Cell[][] = [
-    [{ text: 'runbook' }, { text: params === '' ? plan.runbook : `${plan.runbook} (${params})` }],
-    ...summary.afterwards.map((text) => [{ text: 'afterwards' }, { text, style: colours.yellow }]),
-    [
-      { text: 'changes' },
-      {
-        text: [`${summary.changes || 'none'} in ${summary.steps} steps`, where.join(' and ')]
-          .filter(Boolean)
-          .join(', '),
-      },
-    ],
-    [{ text: 'takes' }, { text: estimateText(summary.estimatedMs) }],
+  const row = (name: string, text: string) => [name, visible(text)]
+  const warning = (name: string, text: string) => [name, { text: visible(text), style: colours.yellow }]
+  const changes = `${summary.changes || 'none'} in ${summary.steps} steps`
+  const moreOutages = summary.outages.length - shownOutages
+  const rows = [
+    row('runbook', params === '' ? plan.runbook : `${plan.runbook} (${params})`),
+    ...summary.afterwards.map((text) => warning('afterwards', text)),
+    row('changes', [changes, where.join(' and ')].filter(Boolean).join(', ')),
+    row('takes', estimateText(summary.estimatedMs)),
     ...summary.outages
       .slice(0, shownOutages)
-      .map(({ what, expectedMs }) => [
-        { text: 'interrupted' },
-        { text: `${duration(expectedMs)}: ${what}`, style: colours.yellow },
-      ]),
-    ...(summary.outages.length > shownOutages
-      ? [[{ text: '' }, { text: `and ${summary.outages.length - shownOutages} more, shown at their steps` }]]
-      : []),
-    ...summary.open.map(({ from, to, what, lastsMs }) => [
-      { text: 'unprotected' },
-      {
-        text: `${what}, from ${from} ${to === null ? 'on' : `to ${to}, about ${duration(lastsMs)}`}`,
-        style: colours.yellow,
-      },
-    ]),
-    ...rollback(plan).map((text, index) => [{ text: index === 0 ? 'rollback' : '' }, { text }]),
+      .map(({ what, expectedMs }) => warning('interrupted', `${duration(expectedMs)}: ${what}`)),
+    ...(moreOutages > 0 ? [row('', `and ${moreOutages} more, shown at their steps`)] : []),
+    ...summary.open.map(({ from, to, what, lastsMs }) =>
+      warning('unprotected', `${what}, from ${from} ${to === null ? 'on' : `to ${to}, about ${duration(lastsMs)}`}`),
+    ),
+    ...rollback(summary).map((text, index) => row(index === 0 ? 'rollback' : '', text)),
   ]
-  return table(
-    rows.map((row) => row.map((cell) => ({ ...cell, text: visible(cell.text) }))),
-    width - 2,
-  ).map((line) => `  ${line}`)
+  return indentedTable(rows, width)
 }
 
 /** From which steps the run can be rolled back, and what that costs. */
-function rollback(plan: Plan): string[] {
-  const { oneWay, pointsOfNoReturn } = summarise(plan)
+function rollback({ oneWay, pointsOfNoReturn }: PlanSummary): string[] {
   return [
     ...(oneWay.length === 0 ? ['possible from every step'] : []),
     ...pointsOfNoReturn.map(({ from, why }) => `from ${from} on: ${why}`),
@@ -133,24 +112,15 @@ function stepLines(plan: Plan, width: number, colours: Colours): string[] {
     step,
     number: String(index + 1),
     id: visible(step.stepId),
+    title: visible(step.title),
     on: shorten(visible(targetsOf(step)), 20),
     note: noteOf(step),
   }))
-  const widest = (of: (row: (typeof rows)[number]) => string) => Math.max(...rows.map((row) => stringWidth(of(row))))
-  const [numbers, ids, ons, notes] = [
-    widest((r) => r.number),
-    widest((r) => r.id),
-    widest((r) => r.on),
-    widest((r) => r.note),
-  ]
+  const widest = (column: Exclude<keyof (typeof rows)[number], 'step'>) =>
+    Math.max(...rows.map((row) => stringWidth(row[column])))
+  const [numbers, ids, ons, notes] = [widest('number'), widest('id'), widest('on'), widest('note')]
   const room = width - numbers - ids - ons - notes - 8
-  const titles =
-    room < leastTitleWidth
-      ? 0
-      : Math.min(
-          room,
-          widest(({ step }) => visible(step.title)),
-        )
+  const titles = room < leastTitleWidth ? 0 : Math.min(room, widest('title'))
   const indent = ' '.repeat(numbers + 2)
   const lines = rows.flatMap(({ step, number, id, on, note }, index) => {
     const title = wrap(visible(step.title), titles || width - indent.length - 2)
@@ -174,7 +144,7 @@ function stepLines(plan: Plan, width: number, colours: Colours): string[] {
 function rollbackLines(plan: Plan, width: number, colours: Colours): string[] {
   const rows = rollbackOnlySteps(plan).map((step) => [visible(step.stepId), visible(rollbackTitle(step))])
   if (rows.length === 0) return []
-  return [colours.bold('Only on rollback, in this order'), ...table(rows, width - 2).map((line) => `  ${line}`)]
+  return [colours.bold('Only on rollback, in this order'), ...indentedTable(rows, width)]
 }
 
 /** What makes a step special: an outage, no rollback. */
@@ -217,7 +187,7 @@ export function stepText(plan: Plan, step: PlannedStep, options: DiffOptions): s
     step.unread === undefined ? [] : paragraph(visible(unreadText(step.unread)), options.width, '  ', '    ')
   return [
     colours.bold(paragraph(visible(`${place}${step.stepId}: ${step.title}`), options.width, '', '    ').join('\n')),
-    ...table(rows, options.width - 2).map((line) => `  ${line}`),
+    ...indentedTable(rows, options.width),
     ...alike(step.tasks).flatMap((task) => taskText(task, options, colours)),
     ...unread,
   ]
@@ -236,7 +206,8 @@ function taskText(
   for (const fileDiff of diffs) {
     const diff = unifiedDiff(fileDiff)
     if (diff.added + diff.removed === 0) continue
-    const { lines: shown, hidden } = collapse(diff, options.maxDiffLines)
+    const shown = diff.lines.slice(0, options.maxDiffLines)
+    const hidden = diff.lines.length - shown.length
     lines.push(`      ${diff.subject} (lines: -${diff.removed} +${diff.added})`)
     lines.push(...shown.map((line) => `      ${colourDiffLine(line, colours)}`))
     if (hidden > 0)

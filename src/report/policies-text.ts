@@ -4,7 +4,7 @@ import { visible } from '../base/visible.ts'
 import { whyDifferent } from '../cluster/policies/checks.ts'
 import type { PolicyComparison, PolicyDifference } from '../cluster/policies/compare.ts'
 import type { Correction } from '../cluster/policies/corrections.ts'
-import { wrap } from './table.ts'
+import { type TextOptions, wrap } from './table.ts'
 
 /** What `migrate policies --json` prints. See schema/policies.json. */
 export const policiesSchema = z.object({
@@ -61,7 +61,7 @@ export function policiesLine({ differences, unchanged }: PolicyComparison): stri
 const mostConnections = 6
 
 /** What opens comes first: it is the most dangerous, and nobody notices it. */
-export function policiesText(compared: Compared, { colour, width }: { colour: boolean; width: number }): string[] {
+export function policiesText(compared: Compared, { colour, width }: TextOptions): string[] {
   const { bold, red, yellow, green } = createColors(colour)
   const of = (effect: PolicyDifference['effect']) => compared.differences.filter((one) => one.effect === effect)
   const section = (heading: string, list: readonly PolicyDifference[]) =>

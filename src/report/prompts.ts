@@ -4,8 +4,9 @@ import type { Plan, PlannedStep, Target } from '../engine/model.ts'
 import type { Operator, StepAnswer, StepInfo } from '../engine/operator.ts'
 import { movedText } from './event-text.ts'
 import { listedSteps, stepNumber } from './plan-summary.ts'
-import { stepText, type TextOptions } from './plan-text.ts'
+import { stepText } from './plan-text.ts'
 import type { Renderer } from './renderer.ts'
+import type { TextOptions } from './table.ts'
 
 export interface Choice<T extends string> {
   value: T

@@ -5,10 +5,9 @@ import type { Plan } from '../engine/model.ts'
 import type { RollbackStep } from '../engine/rollback.ts'
 import type { RunState } from '../engine/state.ts'
 import { roughly, undoText } from './plan-summary.ts'
-import type { TextOptions } from './plan-text.ts'
 import { type RollbackEffects, rollbackEffects } from './rollback-effects.ts'
 import { restsInTrial } from './status-text.ts'
-import { table, wrap } from './table.ts'
+import { indentedTable, type TextOptions, wrap } from './table.ts'
 
 interface Rollback {
   runId: string
@@ -35,7 +34,7 @@ export function rollbackText({ runId, plan, state, steps, to }: Rollback, { colo
   })
   return `${[
     ...wrap(title, width).map(colours.bold),
-    ...table(effects, width - 2).map((line) => `  ${line}`),
+    ...indentedTable(effects, width),
     '',
     colours.bold('It undoes these steps, in this order:'),
     ...undone,

@@ -8,7 +8,7 @@ import { foldState, type RunState } from '../engine/state.ts'
 import type { PairOutages } from '../evidence/outages/outages.ts'
 import { expectedOf, isOverdue, type StepOutage, stepOutages, toTheApi } from './outages.ts'
 import { toDoText } from './status-text.ts'
-import { paragraph, table } from './table.ts'
+import { indentedTable, paragraph } from './table.ts'
 
 export interface RunEnd {
   plan: Plan
@@ -65,9 +65,7 @@ function interruptedLines({ plan, journal, attempts, pairs, beforehand }: RunEnd
   }
   return [
     'Interrupted:',
-    ...table([...rows, ...(probed.length === 0 ? [['connections', 'not measured']] : [])], width - 2).map(
-      (line) => `  ${line}`,
-    ),
+    ...indentedTable([...rows, ...(probed.length === 0 ? [['connections', 'not measured']] : [])], width),
     ...longestLines(connections, width),
     ...overdueLines(steps, width),
     ...failingLines(probed, beforehand, width),

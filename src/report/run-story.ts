@@ -111,10 +111,8 @@ function taskTries(journal: readonly JournalEntry[], untilMs: number): TaskTry[]
         finish(entry, entry.kind)
         break
       case 'failed':
-        finish(entry, entry.inDoubt ? 'in-doubt' : 'failed', entry.error)
-        break
       case 'undo-failed':
-        finish(entry, entry.inDoubt ? 'in-doubt' : 'undo-failed', entry.error)
+        finish(entry, entry.inDoubt ? 'in-doubt' : entry.kind, entry.error)
         break
       case 'found-done':
         // It is done, but the time is unknown.

@@ -6,7 +6,7 @@ import { toDo } from '../engine/model.ts'
 import { nextCommands, reachableCheckpoints, toRollBack } from '../engine/next-commands.ts'
 import type { RunSummary } from '../engine/run-store.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
-import { paragraph, table } from './table.ts'
+import { indentedTable, paragraph } from './table.ts'
 
 /** Whether a move in place has switched, and its commit has not begun. */
 export function restsInTrial({ direction, finished, checkpoints, steps }: RunState): boolean {
@@ -77,7 +77,7 @@ function runLines({ runId, state }: RunSummary, width: number): string[] {
     ['you can', (restsInTrial(state) ? afterTrial : nextCommands(state)).map(visible).join('\n')],
   ].filter(([, text]) => text !== '')
   const started = state.startedAt === null ? '' : `, started ${timeText(state.startedAt)}`
-  return [visible(`Run ${runId}${started}`), ...table(rows, width - 2).map((line) => `  ${line}`)]
+  return [visible(`Run ${runId}${started}`), ...indentedTable(rows, width)]
 }
 
 function checkpointLines({ runId, state }: RunSummary, width: number): string[] {

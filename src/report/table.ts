@@ -3,6 +3,12 @@ import stringWidth from 'string-width'
 import wrapAnsi from 'wrap-ansi'
 import { asCalled } from '../base/called.ts'
 
+export interface TextOptions {
+  colour: boolean
+  /** Characters in a line. */
+  width: number
+}
+
 /** Plain text of one or more lines. Its style is applied after the layout, because colour codes have no width. */
 export interface Cell {
   text: string
@@ -63,6 +69,9 @@ export function table(rows: readonly (readonly (Cell | string)[])[], width: numb
     )
   })
 }
+
+/** A table below a heading. */
+export const indentedTable: typeof table = (rows, width) => table(rows, width - 2).map((line) => `  ${line}`)
 
 function columnWidths(rows: readonly (readonly Cell[])[], widthOf: (text: string) => number): number[] {
   const widths: number[] = []

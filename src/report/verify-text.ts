@@ -8,10 +8,10 @@ import type { Proportion, Rate } from '../evidence/statistics/intervals.ts'
 import type { EvidenceComparison, EvidenceCounts } from './evidence-counts.ts'
 import { findingsText } from './findings-text.ts'
 import type { Verified } from './json-reports.ts'
-import { type Cell, paragraph, table } from './table.ts'
+import { type Cell, indentedTable, paragraph, type TextOptions, table } from './table.ts'
 
 /** What `migrate verify` prints. */
-export function verifyText(verified: Verified, options: { colour: boolean; width: number }): string[] {
+export function verifyText(verified: Verified, options: TextOptions): string[] {
   const { findings, evidence, compared, watched } = verified
   const isTrial = findings.some(({ id }) => id === trialFinding.id)
   const found = findingsText(findings, { ...options, verbose: true, afterRun: true })
@@ -65,7 +65,7 @@ const shown = (count: number | null) => (count === null ? '-' : String(count))
 const listed = 15
 
 /** Two periods side by side: the whole cluster in two lines, then the pairs that differ. */
-function periodsText(compared: PeriodsCompared, options: { colour: boolean; width: number }): string[] {
+function periodsText(compared: PeriodsCompared, options: TextOptions): string[] {
   const { verdicts, pairs, notMeasured } = compared
   const of = (verdict: PairCompared['verdict']) => pairs.filter((one) => one.verdict === verdict)
   const count = `${pairs.length} pairs: ${verdicts.worse} worse, ${verdicts.fixed} fixed, ${verdicts['changed-kind']} blocked in another way, ${verdicts.same} the same, ${verdicts['not-comparable']} not comparable`
@@ -83,7 +83,7 @@ function periodsText(compared: PeriodsCompared, options: { colour: boolean; widt
   ]
 }
 
-function figures({ failures, rejects }: PeriodsCompared, { colour, width }: { colour: boolean; width: number }) {
+function figures({ failures, rejects }: PeriodsCompared, { colour, width }: TextOptions) {
   const colours = createColors(colour)
   const style: Record<Change, (text: string) => string> = {
     fixed: colours.green,
@@ -105,7 +105,7 @@ function figures({ failures, rejects }: PeriodsCompared, { colour, width }: { co
   )
 }
 
-function section(title: string, pairs: readonly PairCompared[], { colour, width }: { colour: boolean; width: number }) {
+function section(title: string, pairs: readonly PairCompared[], { colour, width }: TextOptions) {
   if (pairs.length === 0) return []
   const colours = createColors(colour)
   const rows = pairs
@@ -118,12 +118,7 @@ function section(title: string, pairs: readonly PairCompared[], { colour, width 
       visible(one.note),
     ])
   const rest = pairs.length - listed
-  return [
-    '',
-    colours.bold(title),
-    ...table(rows, width - 2).map((line) => `  ${line}`),
-    ...(rest > 0 ? [`  and ${rest} more`] : []),
-  ]
+  return ['', colours.bold(title), ...indentedTable(rows, width), ...(rest > 0 ? [`  and ${rest} more`] : [])]
 }
 
 /** `12 of 120 bad in 3 bursts, longest 2 s` */

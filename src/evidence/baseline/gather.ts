@@ -18,7 +18,7 @@ import { watchSignals } from './node-signals.ts'
 import { watchFailingPods } from './pod-networks.ts'
 import { type RejectProgress, sampleRejects } from './reject-sampler.ts'
 import { removeAbandoned, thisOwner, watchName } from './watch-owner.ts'
-import { messageOf, pause } from './watch-time.ts'
+import { messageOf, pause, type WatchTime } from './watch-time.ts'
 
 interface GatherOptions {
   cluster: string
@@ -92,14 +92,7 @@ function whenAborted(abort: AbortSignal, over: AbortSignal): Promise<never> {
 async function watch(options: GatherOptions): Promise<Evidence> {
   const { nodes, clock } = options
   const signal = options.interrupts.stop
-  const counts: Omit<GatherProgress, 'leftMs' | 'pairs'> = {
-    attempts: 0,
-    failures: 0,
-    rejects: 0,
-    reconciles: 0,
-    churn: 0,
-  }
-  options.onProgress({ leftMs: null, pairs: 0, ...counts })
+  options.onProgress({ leftMs: null, pairs: 0, attempts: 0, failures: 0, rejects: 0, reconciles: 0, churn: 0 })
   const { facts, clusterId, matrix, answering, sources } = await prepare(options)
 
   const lifetimeMs = options.durationMs + graceMs
@@ -129,15 +122,12 @@ async function watch(options: GatherOptions): Promise<Evidence> {
     const fromMs = clock.nowMs()
     const untilMs = fromMs + options.durationMs
     await point(open, facts)
-    const fresh = watchFreshPods(nodes, options.kube, matrix, facts, {
-      clock,
-      durationMs: options.durationMs,
-      signal: stopped,
-    })
+    const wholeTime = { clock, durationMs: options.durationMs, signal: stopped }
+    const fresh = watchFreshPods(nodes, options.kube, matrix, facts, wholeTime)
     fresh.catch(() => {})
     const ends = new Set(matrix.flatMap(({ from, to }) => [from, to]))
     let hasMoved = false
-    const cluster = watchCluster(options, stopped, facts, {
+    const cluster = watchCluster(options, wholeTime, facts, {
       pods: async () => {
         known = await options.look(known)
         return known.kube.pods
@@ -158,7 +148,7 @@ async function watch(options: GatherOptions): Promise<Evidence> {
     while (!signal.aborted && clock.nowMs() < untilMs) {
       await pause(clock, Math.min(progressEveryMs, untilMs - clock.nowMs()), signal)
       if (collected.add(await connections.read())) hasMoved = true
-      Object.assign(counts, collected.counts, cluster.counts())
+      const counts = { ...collected.counts, ...cluster.counts() }
       options.onProgress({ leftMs: Math.max(0, untilMs - clock.nowMs()), pairs: matrix.length, ...counts })
       if (clock.nowMs() - fromMs >= options.durationMs * beforePods) watchPods().catch(() => {})
       if (!hasMoved || clock.nowMs() - lookedMs < lookEveryMs) continue
@@ -236,15 +226,14 @@ type Pods = Facts['kube']['pods']
  * @param hooks `pods` reads all pods, once at the end
  */
 function watchCluster(
-  { nodes, kube, clock, durationMs }: GatherOptions,
-  signal: AbortSignal,
+  { nodes, kube }: GatherOptions,
+  time: WatchTime,
   facts: Facts,
   hooks: { pods(): Promise<Pods>; onChurn(churn: Churn): void },
 ): {
   counts(): Pick<GatherProgress, 'rejects' | 'reconciles' | 'churn'>
   done: Promise<Pick<Evidence, 'rejects' | 'churn' | 'signals' | 'notMeasured'>>
 } {
-  const time = { clock, durationMs, signal }
   const rejectProgress = new Map<string, RejectProgress>()
   let churned = 0
   let pods: Promise<Pods> | undefined

@@ -40,7 +40,8 @@ export async function sampleRejects(node: Node, options: SampleRejectsOptions): 
   let cpuMs = 0
   while (!signal?.aborted && clock.nowMs() < untilMs) {
     const sentMs = clock.nowMs()
-    const result = await runSlice(node, Math.min(sliceMs, untilMs - sentMs), cpuMs, sentMs - startedMs, signal)
+    const command = commandOf(Math.min(sliceMs, untilMs - sentMs), cpuMs, sentMs - startedMs)
+    const result = await runSlice(node, command, signal)
     if (result === 'aborted') break
     const { outcome, error } = result
     const answeredMs = clock.nowMs()
@@ -82,14 +83,8 @@ function commandOf(lengthMs: number, spentMs: number, sinceMs: number): Command 
 type SliceResult = { outcome: Outcome | null; error?: string }
 
 /** After an abort, it does not wait for the node. The script there ends by itself. */
-async function runSlice(
-  node: Node,
-  lengthMs: number,
-  spentMs: number,
-  sinceMs: number,
-  signal: AbortSignal | undefined,
-): Promise<SliceResult | 'aborted'> {
-  const running = node.run(commandOf(lengthMs, spentMs, sinceMs)).then(
+async function runSlice(node: Node, command: Command, signal?: AbortSignal): Promise<SliceResult | 'aborted'> {
+  const running = node.run(command).then(
     (outcome): SliceResult => ({ outcome }),
     (error: unknown): SliceResult => ({ outcome: null, error: messageOf(error) }),
   )

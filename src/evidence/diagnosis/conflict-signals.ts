@@ -22,20 +22,10 @@ interface Signal {
   shown: string
 }
 
-const signalNames = [
-  'syncTime',
-  'syncAge',
-  'pending',
-  'lock',
-  'conntrack',
-  'rules',
-  'cniRestarts',
-  'sandboxes',
-] as const
-type SignalName = (typeof signalNames)[number]
+type SignalName = keyof typeof claims
 export type Signals = Record<SignalName, Signal> & { malformed: Signal }
 
-const claims: Record<SignalName, string> = {
+const claims = {
   syncTime: 'kube-proxy needs more than 5 s to write its rules (p99)',
   syncAge: 'kube-proxy has written no rules for more than 60 s',
   pending: 'more and more endpoint changes wait, for over 2 min',
@@ -124,7 +114,7 @@ export function worst(nodes: readonly NodeConflict[], name: keyof Signals): Node
 
 /** One point for each of the eight signals, from the node where it is worst. */
 export const signalPoints = (nodes: readonly NodeConflict[]): Point[] =>
-  signalNames.map((name) => {
+  (Object.keys(claims) as SignalName[]).map((name) => {
     const at = worst(nodes, name)
     const signal = at?.signals[name] ?? unread('no node was read')
     return point(claims[name], signal.warns, at === undefined ? signal.shown : `${at.node}: ${signal.shown}`)

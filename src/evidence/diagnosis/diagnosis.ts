@@ -84,6 +84,9 @@ interface Judgement {
 /** The evidence does not show the cause, and nothing was missing to judge it. */
 export const notFound: Judgement = { diagnosis: null, notMeasured: [] }
 
+/** The evidence shows the cause, and nothing was missing to judge it. */
+export const diagnosed = (diagnosis: Diagnosis): Judgement => ({ diagnosis, notMeasured: [] })
+
 /** A point from a measured yes or no. undefined: it could not be measured. */
 export const point = (claim: string, holds: boolean | undefined, figure: string): Point => ({
   claim,

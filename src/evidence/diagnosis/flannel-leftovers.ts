@@ -2,9 +2,7 @@ import type { NodeFacts } from '../../cluster/facts/facts.ts'
 import { isFlannelTunnel } from '../../cluster/flannel/names.ts'
 import { flannelRules } from '../../cluster/flannel/rules.ts'
 import { clusterCidrs, flannelIsOff, nodesWithRules, rulesByNode, sumOf } from './cni-traces.ts'
-import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
-
-const title = "flannel is off, but its rules still rewrite pods' addresses"
+import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
 const hasLinkUp = ({ network }: NodeFacts) => network.links.some(({ name, up }) => isFlannelTunnel(name) && up)
 
@@ -19,34 +17,31 @@ export const flannelLeftovers: Rule = {
       point('flannel is off on every server', true, 'flannel-backend: none'),
       point('rules of flannel are left', true, rulesByNode(found)),
     ]
-    return {
-      diagnosis: {
-        rule: 'flannel-leftovers',
-        title,
-        what: "Rules in the chain FLANNEL-POSTRTG replace a pod's address by its node's when it connects to a pod on another node. NetworkPolicies that allow the pod then do not match, and the connection is dropped without an error.",
-        where: found.map(({ node }) => `node ${node.name}`),
-        sinceMs: null,
-        confidence: confidenceOf(points, true) ?? 'possible',
-        figures: [
-          { what: 'rules of flannel', value: sumOf(found), unit: 'rules' },
-          {
-            what: "nodes where flannel's interface is still up",
-            value: found.filter(({ node }) => hasLinkUp(node)).length,
-            unit: 'count',
-          },
-        ],
-        points,
-        disproof: "pods on other nodes see the sending pod's own address",
-        advice: [
-          {
-            text: 'Remove these rules. The plan has a step for it.',
-            command: 'migrate plan',
-            warning: 'pods that still use flannel need these rules to connect to the outside',
-          },
-        ],
-        source: 'docs/facts/flannel.md#rewritten-addresses; tigera/docs PR#2768',
-      },
-      notMeasured: [],
-    }
+    return diagnosed({
+      rule: 'flannel-leftovers',
+      title: "flannel is off, but its rules still rewrite pods' addresses",
+      what: "Rules in the chain FLANNEL-POSTRTG replace a pod's address by its node's when it connects to a pod on another node. NetworkPolicies that allow the pod then do not match, and the connection is dropped without an error.",
+      where: found.map(({ node }) => `node ${node.name}`),
+      sinceMs: null,
+      confidence: confidenceOf(points, true) ?? 'possible',
+      figures: [
+        { what: 'rules of flannel', value: sumOf(found), unit: 'rules' },
+        {
+          what: "nodes where flannel's interface is still up",
+          value: found.filter(({ node }) => hasLinkUp(node)).length,
+          unit: 'count',
+        },
+      ],
+      points,
+      disproof: "pods on other nodes see the sending pod's own address",
+      advice: [
+        {
+          text: 'Remove these rules. The plan has a step for it.',
+          command: 'migrate plan',
+          warning: 'pods that still use flannel need these rules to connect to the outside',
+        },
+      ],
+      source: 'docs/facts/flannel.md#rewritten-addresses; tigera/docs PR#2768',
+    })
   },
 }

@@ -1,5 +1,5 @@
 import type { Evidence, FreshPod } from '../baseline/evidence.ts'
-import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
+import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
 /** How long a new pod could not connect, from its first attempt on. 0: it connected at once. null: it never connected. */
 export function refusedForMs({ attempts }: FreshPod): number | null {
@@ -46,30 +46,27 @@ export const freshPods: Rule = {
     ]
     const confidence = confidenceOf(points, rewritten > 0)
     if (confidence === null) return notFound
-    return {
-      diagnosis: {
-        rule: 'fresh-pods',
-        title: 'kube-router refuses the first connections of new pods',
-        what: 'A new pod is not yet in the sets of addresses that policies allow. Until kube-router rewrites its rules, its connections are refused. Short Jobs and CronJobs may fail entirely.',
-        where: refused.map(({ pod }) => pod.pod).slice(0, 8),
-        sinceMs: null,
-        confidence,
-        figures: [
-          { what: 'new pods that were refused at first', value: refused.length, unit: 'count' },
-          { what: 'longest time', value: Math.max(...refused.map(({ lastedMs }) => lastedMs)), unit: 'ms' },
-        ],
-        points,
-        disproof: 'new pods connect at once',
-        advice: [
-          {
-            text: 'Move to Cilium, which knows a pod before it starts. Check first whether the cluster is ready:',
-            command: 'migrate preflight',
-          },
-          { text: 'Until then: let new pods retry for some seconds, for example in an init container.' },
-        ],
-        source: 'docs/facts/kube-router.md#refusals-after-a-pod-starts; kube-router#873',
-      },
-      notMeasured: [],
-    }
+    return diagnosed({
+      rule: 'fresh-pods',
+      title: 'kube-router refuses the first connections of new pods',
+      what: 'A new pod is not yet in the sets of addresses that policies allow. Until kube-router rewrites its rules, its connections are refused. Short Jobs and CronJobs may fail entirely.',
+      where: refused.map(({ pod }) => pod.pod).slice(0, 8),
+      sinceMs: null,
+      confidence,
+      figures: [
+        { what: 'new pods that were refused at first', value: refused.length, unit: 'count' },
+        { what: 'longest time', value: Math.max(...refused.map(({ lastedMs }) => lastedMs)), unit: 'ms' },
+      ],
+      points,
+      disproof: 'new pods connect at once',
+      advice: [
+        {
+          text: 'Move to Cilium, which knows a pod before it starts. Check first whether the cluster is ready:',
+          command: 'migrate preflight',
+        },
+        { text: 'Until then: let new pods retry for some seconds, for example in an init container.' },
+      ],
+      source: 'docs/facts/kube-router.md#refusals-after-a-pod-starts; kube-router#873',
+    })
   },
 }

@@ -1,8 +1,6 @@
 import { kubeRouterRules } from '../../cluster/kube-router/rules.ts'
 import { nodesWithRules, policyControllerIsOff, rulesByNode, sumOf } from './cni-traces.ts'
-import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
-
-const title = 'the policy controller is off, but its old rules still refuse connections'
+import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
 /** docs/facts/kube-router.md#switching-it-off */
 export const frozenRules: Rule = {
@@ -27,31 +25,28 @@ export const frozenRules: Rule = {
         allSampled ? 'no change while watched' : 'not all of these nodes were watched',
       ),
     ]
-    return {
-      diagnosis: {
-        rule: 'frozen-rules',
-        title,
-        what: "K3s removes nothing when its policy controller is switched off. kube-router's rules stay as they were. They refuse new pods that they do not know. A new pod that gets a deleted pod's address also gets that pod's rules.",
-        where: found.map(({ node }) => `node ${node.name}`),
-        sinceMs: null,
-        confidence: confidenceOf(points, true) ?? 'possible',
-        figures: [
-          { what: 'rules of kube-router', value: sumOf(found), unit: 'rules' },
-          { what: 'nodes that have them', value: found.length, unit: 'count' },
-        ],
-        points,
-        disproof: 'the names of the KUBE-POD-FW chains change after a pod is created on the node',
-        advice: [
-          {
-            text: 'Remove these rules and their ipsets, and nothing else. The plan has a step for it.',
-            command: 'migrate plan',
-            warning:
-              'do not clean up with grep: `grep -v KUBE-ROUTER` leaves chains and sets, and `grep -v KUBE-` breaks kube-proxy',
-          },
-        ],
-        source: 'docs/facts/kube-router.md#switching-it-off; k3s#7244',
-      },
-      notMeasured: [],
-    }
+    return diagnosed({
+      rule: 'frozen-rules',
+      title: 'the policy controller is off, but its old rules still refuse connections',
+      what: "K3s removes nothing when its policy controller is switched off. kube-router's rules stay as they were. They refuse new pods that they do not know. A new pod that gets a deleted pod's address also gets that pod's rules.",
+      where: found.map(({ node }) => `node ${node.name}`),
+      sinceMs: null,
+      confidence: confidenceOf(points, true) ?? 'possible',
+      figures: [
+        { what: 'rules of kube-router', value: sumOf(found), unit: 'rules' },
+        { what: 'nodes that have them', value: found.length, unit: 'count' },
+      ],
+      points,
+      disproof: 'the names of the KUBE-POD-FW chains change after a pod is created on the node',
+      advice: [
+        {
+          text: 'Remove these rules and their ipsets, and nothing else. The plan has a step for it.',
+          command: 'migrate plan',
+          warning:
+            'do not clean up with grep: `grep -v KUBE-ROUTER` leaves chains and sets, and `grep -v KUBE-` breaks kube-proxy',
+        },
+      ],
+      source: 'docs/facts/kube-router.md#switching-it-off; k3s#7244',
+    })
   },
 }

@@ -5,8 +5,6 @@ import { confidenceOf, type Detail, type Figure, notFound, point, type Rule } fr
 import { fixesFor, type HostNetworkRule, hostNetworkRules, opensPort } from './host-network-policies.ts'
 import { failureRate, shareText, tally, type WatchedPair, watchedPair } from './watched-pairs.ts'
 
-const title = 'a NetworkPolicy selects hostNetwork pods by label, and that never matches'
-
 /** A request that takes longer had to wait for something. A healthy web page behind a proxy is faster. */
 const slowMs = 1_000
 
@@ -172,7 +170,7 @@ function judgePath(evidence: Evidence, path: Path) {
   if (confidence === null || first === undefined) return null
   return {
     rule: 'host-network-tarpit',
-    title,
+    title: 'a NetworkPolicy selects hostNetwork pods by label, and that never matches',
     what: `The policy ${podName(rule.policy)} allows pods by label, but all those pods use the host network. Their packets come from a node's address, so the rule never matches. They reach backends on their own node, and none on other nodes. A proxy among them waits for a backend that does not answer and then tries the next, so requests are either fast or take seconds.`,
     where: [
       `policy ${podName(rule.policy)}`,

@@ -1,5 +1,5 @@
 import { nodesSparedNow, servicesAtNodes } from '../../cluster/values/node-addresses.ts'
-import { notFound, point, type Rule } from './diagnosis.ts'
+import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
 /** docs/facts/versions.md#the-addresses-of-the-nodes */
 export const nodesCutOff: Rule = {
@@ -18,25 +18,22 @@ export const nodesCutOff: Rule = {
         ],
       }
     const isNow = found.level === 'blocks'
-    return {
-      diagnosis: {
-        rule: 'nodes-cut-off',
-        title: 'Cilium drops packets of pods to the nodes',
-        what: `${found.detail}.`,
-        where: services.map((name) => `Service ${name}`),
-        sinceMs: null,
-        confidence: isNow ? 'likely' : 'possible',
-        figures: [{ what: "LoadBalancer Services at a node's address", value: services.length, unit: 'count' }],
-        points: [
-          point("a LoadBalancer Service has a node's address", true, services.join(', ')),
-          point('Cilium takes such addresses for its own', true, 'defaultLBServiceIPAM: lbipam'),
-          point('this release does so on such a cluster', isNow, version),
-        ],
-        disproof: "`cilium-dbg bpf lb list` in an agent has no line ADDRESS:0/ANY for a node's address",
-        advice: [{ text: `Give Cilium defaultLBServiceIPAM: none. To do so, ${found.fix}` }],
-        source: 'docs/facts/versions.md#the-addresses-of-the-nodes; cilium#44430',
-      },
-      notMeasured: [],
-    }
+    return diagnosed({
+      rule: 'nodes-cut-off',
+      title: 'Cilium drops packets of pods to the nodes',
+      what: `${found.detail}.`,
+      where: services.map((name) => `Service ${name}`),
+      sinceMs: null,
+      confidence: isNow ? 'likely' : 'possible',
+      figures: [{ what: "LoadBalancer Services at a node's address", value: services.length, unit: 'count' }],
+      points: [
+        point("a LoadBalancer Service has a node's address", true, services.join(', ')),
+        point('Cilium takes such addresses for its own', true, 'defaultLBServiceIPAM: lbipam'),
+        point('this release does so on such a cluster', isNow, version),
+      ],
+      disproof: "`cilium-dbg bpf lb list` in an agent has no line ADDRESS:0/ANY for a node's address",
+      advice: [{ text: `Give Cilium defaultLBServiceIPAM: none. To do so, ${found.fix}` }],
+      source: 'docs/facts/versions.md#the-addresses-of-the-nodes; cilium#44430',
+    })
   },
 }

@@ -6,6 +6,7 @@ import {
   confidenceOf,
   type Detail,
   type Diagnosis,
+  type Figure,
   notFound,
   type Point,
   point,
@@ -27,7 +28,6 @@ import {
   type WatchedPair,
 } from './watched-pairs.ts'
 
-const title = 'one pod loses connections, and other pods on its node do not'
 const fewestFailures = 3
 /** From this share on, new connections may be dropped because the table is full. */
 const conntrackFull = 0.75
@@ -195,6 +195,9 @@ function adviceFor({ pod, node, own }: Suspect): Advice[] {
   ]
 }
 
+const counted = (what: string, list: readonly string[] | undefined): Figure[] =>
+  list === undefined ? [] : [{ what, value: list.length, unit: 'count' }]
+
 function judgeOne(suspect: Suspect, evidence: Evidence): Diagnosis | null {
   const { pod, node, own, others, fromNode, sameTargets, network } = suspect
   const failing = own.filter(isIntermittent)
@@ -228,7 +231,7 @@ function judgeOne(suspect: Suspect, evidence: Evidence): Diagnosis | null {
   const confidence = policy.holds === 'unknown' ? 'possible' : byPoints
   return {
     rule: 'process-specific',
-    title,
+    title: 'one pod loses connections, and other pods on its node do not',
     what: `Connections from ${pod} fail at times, while other pods on ${node} connect. The points below check the other causes one by one: policies, rules, conntrack, routes and ARP. If all are ruled out, a process in the pod disturbs the pod's own network namespace, and with it every process there.`,
     where: [pod, `node ${node}`],
     sinceMs: beganMs(failing, evidence),
@@ -236,20 +239,8 @@ function judgeOne(suspect: Suspect, evidence: Evidence): Diagnosis | null {
     figures: [
       failureRate(`failed attempts from ${pod}`, failing),
       failureRate('failed attempts from other pods on the node', others),
-      ...(network === undefined
-        ? []
-        : [
-            {
-              what: 'multicast groups that the pod joined',
-              value: network.multicastGroups.length,
-              unit: 'count',
-            } as const,
-            {
-              what: 'policy routing rules added in the pod',
-              value: network.foreignRules.length,
-              unit: 'count',
-            } as const,
-          ]),
+      ...counted('multicast groups that the pod joined', network?.multicastGroups),
+      ...counted('policy routing rules added in the pod', network?.foreignRules),
     ],
     points,
     details: differences(suspect, evidence),

@@ -1,5 +1,5 @@
 import { refusedServices as servicesRefusedOn } from '../../cluster/cleanup/stale-refusals.ts'
-import { notFound, point, type Rule } from './diagnosis.ts'
+import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
 /** docs/facts/kube-router.md#sync */
 export const refusedServices: Rule = {
@@ -11,26 +11,23 @@ export const refusedServices: Rule = {
     if (found.length === 0) return notFound
     const where = found.map(({ node, services }) => `node ${node}: ${services.join(', ')}`)
     const count = new Set(found.flatMap(({ services }) => services)).size
-    return {
-      diagnosis: {
-        rule: 'refused-services',
-        title: 'nodes refuse Services that have pods',
-        what: 'kube-proxy refused these Services while they had no pods. Later it deleted that rule, but kube-router wrote it back. These nodes refuse the Services until kube-proxy writes its rules again, which can take an hour.',
-        where,
-        sinceMs: null,
-        confidence: 'certain',
-        figures: [{ what: 'Services that a node refuses', value: count, unit: 'count' }],
-        points: [point("kube-proxy's other rules send the same Services to pods", true, `${count}`)],
-        disproof: 'the Services work from pods on these nodes',
-        advice: [
-          {
-            text: 'Create and delete any Service. This makes kube-proxy write its rules again, on every node.',
-            command: 'kubectl create service clusterip nudge --tcp=80 && kubectl delete service nudge',
-          },
-        ],
-        source: 'docs/facts/kube-router.md#sync',
-      },
-      notMeasured: [],
-    }
+    return diagnosed({
+      rule: 'refused-services',
+      title: 'nodes refuse Services that have pods',
+      what: 'kube-proxy refused these Services while they had no pods. Later it deleted that rule, but kube-router wrote it back. These nodes refuse the Services until kube-proxy writes its rules again, which can take an hour.',
+      where,
+      sinceMs: null,
+      confidence: 'certain',
+      figures: [{ what: 'Services that a node refuses', value: count, unit: 'count' }],
+      points: [point("kube-proxy's other rules send the same Services to pods", true, `${count}`)],
+      disproof: 'the Services work from pods on these nodes',
+      advice: [
+        {
+          text: 'Create and delete any Service. This makes kube-proxy write its rules again, on every node.',
+          command: 'kubectl create service clusterip nudge --tcp=80 && kubectl delete service nudge',
+        },
+      ],
+      source: 'docs/facts/kube-router.md#sync',
+    })
   },
 }

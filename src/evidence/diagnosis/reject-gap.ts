@@ -34,7 +34,6 @@ import {
   type WatchedPair,
 } from './watched-pairs.ts'
 
-const title = 'kube-router rejects connections while it rewrites its rules'
 /** Fewer may be a pod that was just replaced. */
 const fewestFailures = 3
 
@@ -234,7 +233,7 @@ export const rejectGap: Rule = {
     return {
       diagnosis: {
         rule: 'reject-gap',
-        title,
+        title: 'kube-router rejects connections while it rewrites its rules',
         what: "kube-router rewrites its iptables rules when a pod, an endpoint or a policy changes. For a moment, the rules that allow a pod's traffic are missing. The REJECT rule at the end of the pod's KUBE-POD-FW chain then refuses every new connection, to any target. Open connections go on.",
         where: [...pods.slice(0, 8), ...new Set(affected.map(({ series }) => `node ${series.fromNode}`))],
         sinceMs: beganMs(affected, evidence),

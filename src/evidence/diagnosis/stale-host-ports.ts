@@ -5,8 +5,6 @@ import { rulesetNames } from '../../cluster/netfilter/facts.ts'
 import { type Rule as IptablesRule, parse, wordsOf } from '../../cluster/netfilter/ruleset.ts'
 import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
 
-const title = 'host ports forward to deleted pods'
-
 /** Names of CNI networks that use portmap: flannel's, and those in Cilium's configurations. */
 const networks = [flannelNetwork, 'portmap', 'cilium']
 
@@ -61,7 +59,7 @@ export const staleHostPorts: Rule = {
     return {
       diagnosis: {
         rule: 'stale-host-ports',
-        title,
+        title: 'host ports forward to deleted pods',
         what: 'The chain CNI-HOSTPORT-DNAT still has rules of deleted pods. They stand first and send connections to an address that no longer exists. A running pod with the same port gets none.',
         where: found.map(({ node, ports: own }) => `node ${node}: ${own.join(', ')}`),
         sinceMs: null,

@@ -2,10 +2,8 @@ import type { NodeFacts } from '../../cluster/facts/facts.ts'
 import type { RuleFinder } from '../../cluster/netfilter/removal.ts'
 import { chainsOf, tablesOf } from '../../cluster/netfilter/ruleset.ts'
 import { ownedRules, sumOf } from './cni-traces.ts'
-import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
+import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 import { expectedPairs, tally } from './watched-pairs.ts'
-
-const title = 'Kubernetes rules are in both iptables backends, nft and legacy'
 
 /** Chains of kube-proxy, kubelet, kube-router, flannel, portmap, Cilium and Calico. */
 const chainName = /^(KUBE-|FLANNEL-|CNI-|CILIUM_|cali-)/
@@ -52,35 +50,32 @@ export const twoBackends: Rule = {
       ),
       point('connections fail that policies allow', tried === 0 ? undefined : failed > 0, `${failed} of ${tried}`),
     ]
-    return {
-      diagnosis: {
-        rule: 'two-backends',
-        title,
-        what: 'Every packet must pass both rule sets. What one allows, the other may still refuse. Either one set is left over from earlier, or two programs use different backends. Each iptables program shows only one of the sets.',
-        where: found.map(({ node }) => `node ${node}`),
-        sinceMs: null,
-        confidence: confidenceOf(points, true) ?? 'possible',
-        figures: [
-          { what: `nft rules on ${first.node}`, value: first.nft, unit: 'rules' },
-          { what: `legacy rules on ${first.node}`, value: first.legacy, unit: 'rules' },
-          { what: 'nodes with both', value: found.length, unit: 'count' },
-        ],
-        points,
-        disproof: 'on every node, one of the two sets has no chain of Kubernetes',
-        advice: [
-          {
-            text: 'Read both sets before you decide anything:',
-            command: 'iptables-legacy-save; iptables-nft-save',
-          },
-          {
-            text: 'Let all programs use one backend: prefer-bundled-bin in the configuration of K3s, update-alternatives on the host. Restart them, and then remove the rules from the other set.',
-            warning: 'if you remove the set that is in use, Services and pods lose their connections',
-          },
-        ],
-        source:
-          'docs/facts/kube-router.md#iptables-backends; K3s known issues (iptables); kube-proxy and CNI rule conflicts (field guide)',
-      },
-      notMeasured: [],
-    }
+    return diagnosed({
+      rule: 'two-backends',
+      title: 'Kubernetes rules are in both iptables backends, nft and legacy',
+      what: 'Every packet must pass both rule sets. What one allows, the other may still refuse. Either one set is left over from earlier, or two programs use different backends. Each iptables program shows only one of the sets.',
+      where: found.map(({ node }) => `node ${node}`),
+      sinceMs: null,
+      confidence: confidenceOf(points, true) ?? 'possible',
+      figures: [
+        { what: `nft rules on ${first.node}`, value: first.nft, unit: 'rules' },
+        { what: `legacy rules on ${first.node}`, value: first.legacy, unit: 'rules' },
+        { what: 'nodes with both', value: found.length, unit: 'count' },
+      ],
+      points,
+      disproof: 'on every node, one of the two sets has no chain of Kubernetes',
+      advice: [
+        {
+          text: 'Read both sets before you decide anything:',
+          command: 'iptables-legacy-save; iptables-nft-save',
+        },
+        {
+          text: 'Let all programs use one backend: prefer-bundled-bin in the configuration of K3s, update-alternatives on the host. Restart them, and then remove the rules from the other set.',
+          warning: 'if you remove the set that is in use, Services and pods lose their connections',
+        },
+      ],
+      source:
+        'docs/facts/kube-router.md#iptables-backends; K3s known issues (iptables); kube-proxy and CNI rule conflicts (field guide)',
+    })
   },
 }

@@ -3,9 +3,7 @@ import { ciliumLink } from '../../cluster/cilium/kept-range.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { flannelBridge } from '../../cluster/flannel/names.ts'
 import { ciliumIsOn, clusterCidrs, flannelIsOff, hasOtherCni, isIn } from './cni-traces.ts'
-import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
-
-const title = 'pods still use the network of the old CNI'
+import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
 /** Cilium's endpoint appears in the API a moment after its pod runs. */
 const settledMs = 60_000
@@ -71,30 +69,27 @@ export const unmanagedPods: Rule = {
         bridged.length > 0 ? `on ${bridged.map(({ name }) => name).join(', ')}` : 'none',
       ),
     ]
-    return {
-      diagnosis: {
-        rule: 'unmanaged-pods',
-        title,
-        what: 'These pods were created before the CNI was changed, and kept their old network. New pods cannot reach them, and no policy protects them. The API still shows them as Running and Ready.',
-        where: left.slice(0, 12).map(({ namespace, name, node }) => `${namespace}/${name} (${node ?? '-'})`),
-        sinceMs: null,
-        confidence: confidenceOf(points, true) ?? 'possible',
-        figures: [{ what: `pods on the old network, of ${pods.length}`, value: left.length, unit: 'count' }],
-        points,
-        disproof: '`kubectl get ciliumendpoints -A` lists every one of these pods',
-        advice: [
-          {
-            text: `Delete these pods. Their controllers create new ones, on the new network.${left.length > 3 ? ' The command deletes the first three.' : ''}`,
-            warning: 'each is down for a moment, and a pod without a controller does not come back',
-            command: left
-              .slice(0, 3)
-              .map(({ namespace, name }) => `kubectl -n ${namespace} delete pod ${name}`)
-              .join(' && '),
-          },
-        ],
-        source: "docs/facts/k3s.md#pods-keep-their-network; Cilium's migration guide",
-      },
-      notMeasured: [],
-    }
+    return diagnosed({
+      rule: 'unmanaged-pods',
+      title: 'pods still use the network of the old CNI',
+      what: 'These pods were created before the CNI was changed, and kept their old network. New pods cannot reach them, and no policy protects them. The API still shows them as Running and Ready.',
+      where: left.slice(0, 12).map(({ namespace, name, node }) => `${namespace}/${name} (${node ?? '-'})`),
+      sinceMs: null,
+      confidence: confidenceOf(points, true) ?? 'possible',
+      figures: [{ what: `pods on the old network, of ${pods.length}`, value: left.length, unit: 'count' }],
+      points,
+      disproof: '`kubectl get ciliumendpoints -A` lists every one of these pods',
+      advice: [
+        {
+          text: `Delete these pods. Their controllers create new ones, on the new network.${left.length > 3 ? ' The command deletes the first three.' : ''}`,
+          warning: 'each is down for a moment, and a pod without a controller does not come back',
+          command: left
+            .slice(0, 3)
+            .map(({ namespace, name }) => `kubectl -n ${namespace} delete pod ${name}`)
+            .join(' && '),
+        },
+      ],
+      source: "docs/facts/k3s.md#pods-keep-their-network; Cilium's migration guide",
+    })
   },
 }

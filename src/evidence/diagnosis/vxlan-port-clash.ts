@@ -1,7 +1,5 @@
 import type { NodeFacts } from '../../cluster/facts/facts.ts'
-import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
-
-const title = "flannel's and Cilium's tunnels use the same UDP port"
+import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
 interface Clash {
   node: string
@@ -40,29 +38,26 @@ export const vxlanPortClash: Rule = {
         holders.length === 0 ? 'none that is up; it may be gone by now' : `${holders.join(', ')} on UDP ${first.port}`,
       ),
     ]
-    return {
-      diagnosis: {
-        rule: 'vxlan-port-clash',
-        title,
-        what: `Only one tunnel on a node can use UDP port ${first.port}. The second one stays DOWN, and no error is shown. Pods and Cilium's agent look healthy, but pods cannot reach pods on other nodes.`,
-        where: found.map(({ node, down }) => `node ${node}: ${down}`),
-        sinceMs: null,
-        confidence: confidenceOf(points, true) ?? 'possible',
-        figures: [{ what: `nodes whose tunnel on UDP ${first.port} is DOWN`, value: found.length, unit: 'count' }],
-        points,
-        disproof: '`ip -d link show type vxlan` shows each tunnel UP and on its own port',
-        advice: [
-          {
-            text: "Give Cilium's tunnel another port: set cilium.tunnelPort in the inventory, for example to 8473.",
-          },
-          {
-            text: "If flannel's tunnel is gone and Cilium's is still DOWN: set it up on the node, or restart Cilium's agent there.",
-            command: 'ip link set cilium_vxlan up',
-          },
-        ],
-        source: 'docs/facts/cilium.md#tunnel-port; cilium#2925, cilium#8990',
-      },
-      notMeasured: [],
-    }
+    return diagnosed({
+      rule: 'vxlan-port-clash',
+      title: "flannel's and Cilium's tunnels use the same UDP port",
+      what: `Only one tunnel on a node can use UDP port ${first.port}. The second one stays DOWN, and no error is shown. Pods and Cilium's agent look healthy, but pods cannot reach pods on other nodes.`,
+      where: found.map(({ node, down }) => `node ${node}: ${down}`),
+      sinceMs: null,
+      confidence: confidenceOf(points, true) ?? 'possible',
+      figures: [{ what: `nodes whose tunnel on UDP ${first.port} is DOWN`, value: found.length, unit: 'count' }],
+      points,
+      disproof: '`ip -d link show type vxlan` shows each tunnel UP and on its own port',
+      advice: [
+        {
+          text: "Give Cilium's tunnel another port: set cilium.tunnelPort in the inventory, for example to 8473.",
+        },
+        {
+          text: "If flannel's tunnel is gone and Cilium's is still DOWN: set it up on the node, or restart Cilium's agent there.",
+          command: 'ip link set cilium_vxlan up',
+        },
+      ],
+      source: 'docs/facts/cilium.md#tunnel-port; cilium#2925, cilium#8990',
+    })
   },
 }

@@ -165,7 +165,6 @@ const toPod = /^[^>]*>([^/:]+\/[^/:]+):\d+$/
 /** The outage of each pod that is the destination of a pair, the longest first. Includes pods without an outage. */
 export function podOutages(pairs: readonly PairOutages[]): PodOutage[] {
   const byPod = Map.groupBy(pairs, ({ id }) => toPod.exec(id)?.[1] ?? null)
-  byPod.delete(null)
   return [...byPod]
     .flatMap(([pod, list]) =>
       pod !== null && list.some(({ workedAtFirst }) => workedAtFirst) ? [ofPod(pod, list)] : [],

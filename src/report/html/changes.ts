@@ -71,16 +71,9 @@ function diffMarkup(diff: FileDiff): Markup {
 <pre tabindex="0" aria-label="Diff of ${subject}">${lines.map(lineMarkup)}</pre></details>`
 }
 
+const lineKinds: Readonly<Record<string, string>> = { '@': 'hunk', '+': 'added', '-': 'removed' }
+
 function lineMarkup(line: string, index: number): Markup {
-  const kind =
-    index < 2
-      ? 'head'
-      : line.startsWith('@@')
-        ? 'hunk'
-        : line.startsWith('+')
-          ? 'added'
-          : line.startsWith('-')
-            ? 'removed'
-            : null
-  return kind === null ? html`${line}\n` : html`<span class="${kind}">${line}</span>\n`
+  const kind = index < 2 ? 'head' : lineKinds[line.charAt(0)]
+  return kind === undefined ? html`${line}\n` : html`<span class="${kind}">${line}</span>\n`
 }

@@ -2,7 +2,7 @@ import { duration } from '../../base/duration.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Advice, Diagnosis, Figure, Point } from '../../evidence/diagnosis/diagnosis.ts'
 import { countFindings, sortFindings } from '../plan-summary.ts'
-import { html, htmlTable, type Markup, notMeasured } from './html.ts'
+import { html, htmlTable, type Markup, notMeasured, numeric } from './html.ts'
 import type { Measured, ReportData } from './report-data.ts'
 import { dateAndTime } from './times.ts'
 
@@ -43,15 +43,9 @@ ${where.length === 0 ? null : html`<dt>Where</dt> <dd>${where.join(', ')}</dd>`}
 <dt>Not the cause if</dt> <dd>${disproof}</dd>
 <dt>Source</dt> <dd>${source}</dd>
 </dl>
-${htmlTable('Figures', [{ title: 'What' }, { title: 'Measured', isNumber: true }, { title: '95 % interval', isNumber: true }, { title: 'Bad from', isNumber: true }], figures.map(figureRow))}
-${points.length === 0 ? null : htmlTable('Evidence', [{ title: 'Result' }, { title: 'Statement' }, { title: 'Figure' }], points.map(pointRow))}
-${details.map(({ title: caption, head, rows }) =>
-  htmlTable(
-    caption,
-    head.map((one) => ({ title: one })),
-    rows,
-  ),
-)}
+${htmlTable('Figures', ['What', numeric('Measured'), numeric('95 % interval'), numeric('Bad from')], figures.map(figureRow))}
+${points.length === 0 ? null : htmlTable('Evidence', ['Result', 'Statement', 'Figure'], points.map(pointRow))}
+${details.map((detail) => htmlTable(detail.title, detail.head, detail.rows))}
 ${advice.map(adviceMarkup)}
 </article>`
 }
@@ -96,7 +90,7 @@ ${fine.length === 0 ? null : html`<details><summary>Passed: ${fine.length}</summ
 function checkTable(caption: string, findings: readonly Finding[]): Markup {
   return htmlTable(
     caption,
-    [{ title: 'Expected' }, { title: 'Level' }, { title: 'On' }, { title: 'Found' }, { title: 'To do' }],
+    ['Expected', 'Level', 'On', 'Found', 'To do'],
     findings.map((finding) => [
       finding.title,
       isBlocking(finding) ? html`<strong class="bad">${finding.level}</strong>` : finding.level,

@@ -37,15 +37,15 @@ function escaped(text: string): string {
   return visibleLines(text).replace(/[&<>"']/g, (character) => entities[character] ?? character)
 }
 
-export interface Column {
-  title: string
-  /** Aligned right, with digits of one width. */
-  isNumber?: true
-}
+type Column = string | { title: string; isNumber?: true }
+
+/** A column that is aligned right, with digits of one width. */
+export const numeric = (title: string): Column => ({ title, isNumber: true })
 
 /** A table that scrolls in its own box. The first cell of a row is its heading. */
 export function htmlTable(caption: string, columns: readonly Column[], rows: readonly (readonly Part[])[]): Markup {
-  const kind = (index: number) => (columns[index]?.isNumber ? 'number' : 'text')
+  const heads = columns.map((column) => (typeof column === 'string' ? { title: column } : column))
+  const kind = (index: number) => (heads[index]?.isNumber ? 'number' : 'text')
   const cells = (row: readonly Part[]) =>
     row.map((part, index) =>
       index === 0
@@ -54,7 +54,7 @@ export function htmlTable(caption: string, columns: readonly Column[], rows: rea
     )
   return html`<div class="scroll" tabindex="0" role="group" aria-label="${caption} (table)"><table>
 <caption>${caption}</caption>
-<thead><tr>${columns.map(({ title }, index) => html`<th scope="col" class="${kind(index)}">${title}</th>`)}</tr></thead>
+<thead><tr>${heads.map(({ title }, index) => html`<th scope="col" class="${kind(index)}">${title}</th>`)}</tr></thead>
 <tbody>${rows.map((row) => html`<tr>${cells(row)}</tr>\n`)}</tbody>
 </table></div>`
 }

@@ -111,13 +111,7 @@ ${shownLooks.filter((look) => used.has(look)).map((look) => html`<li><span class
         marks: [
           Plot.gridY({ stroke: 'var(--line)' }),
           Plot.cell(cells, { x: 'to', y: 'from', fill: 'var(--cell)', stroke: 'var(--line)' }),
-          Plot.cell(changed, {
-            x: 'to',
-            y: 'from',
-            fill: (cell) => tint(cell),
-            stroke: (cell) => edge(cell),
-            strokeWidth: 2,
-          }),
+          Plot.cell(changed, { x: 'to', y: 'from', fill: tint, stroke: edge, strokeWidth: 2 }),
           signs(-9),
           signs(9),
         ],
@@ -166,7 +160,7 @@ function cellTable(cells: readonly Cell[]): Markup {
   const verdict = { worse: html`<strong class="bad">worse</strong>`, better: html`<strong>better</strong>`, none: '' }
   return htmlTable(
     'All pairs, changed ones first',
-    [{ title: 'From' }, { title: 'To' }, { title: 'Before' }, { title: 'After' }, { title: 'Change' }],
+    ['From', 'To', 'Before', 'After', 'Change'],
     cells
       .toSorted((a, b) => order[a.change] - order[b.change])
       .map(({ from, to, before, after, change, note }) => [

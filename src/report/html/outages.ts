@@ -4,7 +4,7 @@ import { type Outage, type PairOutages, podOutages, summarize } from '../../evid
 import { expectedOf, isOverdue, type PairOutage, type StepOutage, stepOutages } from '../outages.ts'
 import { type RunStory, runStory } from '../run-story.ts'
 import { figure, isNarrow, type Picture, shortened, shownText } from './figure.ts'
-import { html, htmlTable, type Markup, notMeasured } from './html.ts'
+import { html, htmlTable, type Markup, notMeasured, numeric } from './html.ts'
 import type { ReportData } from './report-data.ts'
 import { axisOf, pauseMarks, place, timeScale } from './time-axis.ts'
 import { clockTime } from './times.ts'
@@ -53,12 +53,12 @@ function stepTable(steps: readonly StepOutage[]): Markup {
   return htmlTable(
     'Announced and measured',
     [
-      { title: 'Step' },
-      { title: 'Announced as interrupted' },
-      { title: 'Expected', isNumber: true },
-      { title: 'Lasted', isNumber: true },
-      { title: 'Longest of a pair', isNumber: true },
-      { title: 'Pairs', isNumber: true },
+      'Step',
+      'Announced as interrupted',
+      numeric('Expected'),
+      numeric('Lasted'),
+      numeric('Longest of a pair'),
+      numeric('Pairs'),
     ],
     rows,
   )
@@ -109,12 +109,7 @@ ${story.pauses.length > 0 ? html`<li><span class="swatch pause"></span>run pause
 function podTable({ pairs }: ReportData): Markup {
   return htmlTable(
     'How long each pod was unreachable',
-    [
-      { title: 'Pod' },
-      { title: 'Total', isNumber: true },
-      { title: 'Longest', isNumber: true },
-      { title: 'Failed attempts', isNumber: true },
-    ],
+    ['Pod', numeric('Total'), numeric('Longest'), numeric('Failed attempts')],
     podOutages(pairs).map(({ pod, totalMs, longestMs, failedAttempts, isBack }) => [
       html`<code>${pod}</code>`,
       totalMs === 0 ? 'never' : [duration(totalMs), isBack ? '' : html` <strong class="bad">still failing</strong>`],
@@ -195,14 +190,7 @@ const interruptionsText = (outages: readonly Outage[], beforehand: boolean) =>
 function pairTable({ pairs, beforehand }: ReportData): Markup {
   return htmlTable(
     'Pairs by their longest interruption',
-    [
-      { title: 'Pair' },
-      { title: 'Attempts', isNumber: true },
-      { title: 'Longest', isNumber: true },
-      { title: 'At most', isNumber: true },
-      { title: 'Total', isNumber: true },
-      { title: 'Interruptions' },
-    ],
+    ['Pair', numeric('Attempts'), numeric('Longest'), numeric('At most'), numeric('Total'), 'Interruptions'],
     pairs
       .toSorted((a, b) => b.longestMs - a.longestMs)
       .map(({ id, attempts, workedAtFirst, outages, longestMs, totalMs }) => [

@@ -22,7 +22,7 @@ function differenceTable(caption: string, differences: readonly PolicyDifference
   if (differences.length === 0) return html`<p>${caption}: none.</p>`
   return htmlTable(
     caption,
-    [{ title: 'Policy' }, { title: 'Why' }, { title: 'Connections' }, { title: 'To do' }],
+    ['Policy', 'Why', 'Connections', 'To do'],
     differences.map(({ policy, reason, connections }) => {
       const { why, fix } = whyDifferent(reason)
       return [policy, why, connectionList(connections), fix]

@@ -3,8 +3,8 @@ import type { Evidence } from '../../evidence/baseline/evidence.ts'
 import { type Rate, rateOfParts } from '../../evidence/statistics/intervals.ts'
 import { compareEvidence } from '../evidence-counts.ts'
 import { figure, isNarrow, type Picture } from './figure.ts'
-import { html, htmlTable, type Markup, notMeasured } from './html.ts'
-import type { ReportData } from './report-data.ts'
+import { html, htmlTable, type Markup, notMeasured, numeric } from './html.ts'
+import type { Measured, ReportData } from './report-data.ts'
 import { dateAndTime } from './times.ts'
 
 /** The highest number of bars for one measurement. */
@@ -15,15 +15,9 @@ const binsMs = [1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1800, 3600].map((seconds
 /** Packets that kube-router refused, before and after, and the times of its syncs. */
 export function rejectSection(data: ReportData): Markup {
   const { baseline, verification, comparison, before, after } = data
-  const rates = comparison?.rejects ?? null
-  const measured = [
-    ...(baseline === null
-      ? []
-      : [{ when: 'before', evidence: baseline.evidence, rate: rates?.before ?? rateOf(baseline.evidence) }]),
-    ...(verification === null
-      ? []
-      : [{ when: 'after', evidence: verification.evidence, rate: rates?.after ?? rateOf(verification.evidence) }]),
-  ]
+  const timeOf = (when: 'before' | 'after', one: Measured | null): MeasuredTime[] =>
+    one === null ? [] : [{ when, evidence: one.evidence, rate: comparison?.rejects?.[when] ?? rateOf(one.evidence) }]
+  const measured = [...timeOf('before', baseline), ...timeOf('after', verification)]
   return html`<section id="rejects"><h2>Refused packets</h2>
 ${measured.length === 0 ? null : rejectFigure(measured)}
 ${
@@ -194,13 +188,7 @@ function podTable(measured: readonly MeasuredTime[]): Markup {
   const rows = [...byPod].toSorted(([, a], [, b]) => Math.max(...b) - Math.max(...a))
   return htmlTable(
     'Refused packets by pod',
-    [
-      { title: 'Pod' },
-      ...measured.flatMap(({ when }) => [
-        { title: `Packets ${when}`, isNumber: true as const },
-        { title: 'Per hour', isNumber: true as const },
-      ]),
-    ],
+    ['Pod', ...measured.flatMap(({ when }) => [numeric(`Packets ${when}`), numeric('Per hour')])],
     rows.map(([pod, counts]) => [
       html`<code>${pod}</code>`,
       ...measured.flatMap(({ evidence }, index) => [counts[index] ?? 0, perHour(counts[index] ?? 0, evidence)]),
@@ -212,7 +200,7 @@ function countTable({ before, now }: ReturnType<typeof compareEvidence>): Markup
   const shown = (count: number | null) => count ?? 'not read'
   return htmlTable(
     'Counted by the run before its first change and at its end',
-    [{ title: 'On all nodes' }, { title: 'Before', isNumber: true }, { title: 'At the end', isNumber: true }],
+    ['On all nodes', numeric('Before'), numeric('At the end')],
     [
       ['Packets refused since kube-router’s last sync', shown(before.rejected), shown(now.rejected)],
       ['kube-router’s chains and rules', before.kubeRouter, now.kubeRouter],

@@ -1,5 +1,6 @@
 import { duration } from '../../base/duration.ts'
 import { foldState, type RunState } from '../../engine/state.ts'
+import type { Compared } from '../../evidence/baseline/compare-periods.ts'
 import { summarize } from '../../evidence/outages/outages.ts'
 import { cellsOf, fromRecord } from '../matrix-cells.ts'
 import { stepOutages } from '../outages.ts'
@@ -22,7 +23,7 @@ export function summary(data: ReportData): Markup {
 <h1>${plan.cluster}</h1>
 ${outcomeOf(state)}
 <p class="quiet">${plan.runbook} · run ${data.runId} · ${fromTo(fromMs, untilMs)} UTC${began?.kind === 'run-started' ? ` · by ${began.operator}` : ''}</p>
-${figuresMarkup(keyFigures(data))}
+${figuresMarkup([took(data), controlPlane(data), longestOutage(data), kept(data), ...compared(data)])}
 </header>`
 }
 
@@ -40,10 +41,6 @@ export interface KeyFigure {
   name: string
   value: Part
   note: Part
-}
-
-function keyFigures(data: ReportData): KeyFigure[] {
-  return [took(data), controlPlane(data), longestOutage(data), kept(data), ...compared(data)]
 }
 
 function took({ plan, journal }: ReportData): KeyFigure {
@@ -128,27 +125,15 @@ function kept({ before, after }: ReportData): KeyFigure {
 
 /** Only what was measured. The sections below say how to measure the rest. */
 function compared({ comparison }: ReportData): KeyFigure[] {
-  const { failures = null, rejects = null } = comparison ?? {}
-  const percent = (share: number) => `${(100 * share).toFixed(1)} %`
+  const figure = <T>(name: string, one: Compared<T> | null | undefined, shown: (value: T) => string): KeyFigure[] => {
+    if (!one) return []
+    return [
+      { name, value: `${shown(one.before)} → ${shown(one.after)}`, note: `before → after: ${changes[one.change]}` },
+    ]
+  }
   return [
-    ...(failures === null
-      ? []
-      : [
-          {
-            name: 'Attempts that failed',
-            value: `${percent(failures.before.share)} → ${percent(failures.after.share)}`,
-            note: `before → after: ${changes[failures.change]}`,
-          },
-        ]),
-    ...(rejects === null
-      ? []
-      : [
-          {
-            name: 'Refused packets per hour',
-            value: `${rejects.before.perHour.toFixed(0)} → ${rejects.after.perHour.toFixed(0)}`,
-            note: `before → after: ${changes[rejects.change]}`,
-          },
-        ]),
+    ...figure('Attempts that failed', comparison?.failures, ({ share }) => `${(100 * share).toFixed(1)} %`),
+    ...figure('Refused packets per hour', comparison?.rejects, ({ perHour }) => perHour.toFixed(0)),
   ]
 }
 

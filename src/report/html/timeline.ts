@@ -5,7 +5,7 @@ import { stepOutages } from '../outages.ts'
 import { isEffective, rollbackTitle, stepNumber } from '../plan-summary.ts'
 import { activeMs, type RunStory, runStory, type TaskEnd, whyEnded } from '../run-story.ts'
 import { figure } from './figure.ts'
-import { html, htmlTable, type Markup } from './html.ts'
+import { html, htmlTable, type Markup, numeric } from './html.ts'
 import type { ReportData, RunData } from './report-data.ts'
 import { awayText, type Band, ends, type Timeline, timelinePicture } from './timeline-picture.ts'
 import { clockSince, since } from './times.ts'
@@ -110,35 +110,19 @@ function stepTable(plan: Plan, story: RunStory): Markup {
     )
     const doubt = tasks.some(({ end }) => end === 'in-doubt') ? ', a task has an unknown result' : ''
     const end = one.end === 'open' ? `no checkpoint reached${doubt}` : one.end
-    return {
-      startMs: one.startMs,
-      cells: [step?.number ?? '', step?.title ?? one.stepId, tasks.map(({ target }) => target).join(' ')],
-      endMs: one.endMs,
-      end,
-    }
+    const cells = [step?.number ?? '', step?.title ?? one.stepId, tasks.map(({ target }) => target).join(' ')]
+    return { ...one, cells, end }
   })
   const undone = story.tasks
     .filter(({ end }) => end === 'undone' || end === 'undo-failed')
     .map((task) => {
       const step = stepOf.get(task.stepId)
-      return {
-        startMs: task.startMs,
-        cells: [step?.number ?? '', `Rollback: ${step ? rollbackTitle(step) : task.stepId}`, task.target],
-        endMs: task.endMs,
-        end: ends[task.end].name,
-      }
+      const cells = [step?.number ?? '', `Rollback: ${step ? rollbackTitle(step) : task.stepId}`, task.target]
+      return { ...task, cells, end: ends[task.end].name }
     })
   return htmlTable(
     'Steps in the order in which they started',
-    [
-      { title: 'No.', isNumber: true },
-      { title: 'Step' },
-      { title: 'On' },
-      { title: 'Started (UTC)', isNumber: true },
-      { title: 'Since start', isNumber: true },
-      { title: 'Took', isNumber: true },
-      { title: 'Ended' },
-    ],
+    [numeric('No.'), 'Step', 'On', numeric('Started (UTC)'), numeric('Since start'), numeric('Took'), 'Ended'],
     [...steps, ...undone]
       .toSorted((a, b) => a.startMs - b.startMs)
       .map(({ startMs, cells, endMs, end }) => [
@@ -160,11 +144,7 @@ function notableEvents(plan: Plan, journal: readonly JournalEntry[]): Markup {
     const atMs = Date.parse(entry.time)
     return said === null ? [] : [[clockSince(atMs, fromMs), since(atMs, fromMs), said]]
   })
-  return htmlTable(
-    'Events',
-    [{ title: 'UTC', isNumber: true }, { title: 'Since start', isNumber: true }, { title: 'Event' }],
-    rows,
-  )
+  return htmlTable('Events', [numeric('UTC'), numeric('Since start'), 'Event'], rows)
 }
 
 function sayings(
