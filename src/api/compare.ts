@@ -1,5 +1,7 @@
 /** Compares plans: those of two clusters, and two of one cluster. */
 import { diffArrays } from 'diff'
+import { unlessThrown } from '../base/errors.ts'
+import { isMembers } from '../base/files/yaml-value.ts'
 import { parseYaml } from '../base/yaml-text.ts'
 import { differences } from '../engine/json.ts'
 import { type FileDiff, isBlocking, type Plan, type PlannedStep, type PlannedTask } from '../engine/model.ts'
@@ -46,19 +48,14 @@ export function outlineOf(plan: Plan, { nodes }: Pick<Inventory, 'nodes'>): stri
 
 /** `hubble.enabled: true` for each value of a map. */
 function settingsOf(value: unknown, path: string): string[] {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) return [`${path}: ${JSON.stringify(value)}`]
+  if (!isMembers(value)) return [`${path}: ${JSON.stringify(value)}`]
   return Object.entries(value).flatMap(([key, one]) => settingsOf(one, path === '' ? key : `${path}.${key}`))
 }
 
 /** A line of YAML means nothing without the keys above it. */
 function linesOf(text: string | null): string[] {
-  try {
-    const value: unknown = parseYaml(text ?? '')
-    if (typeof value === 'object' && value !== null && !Array.isArray(value)) return settingsOf(value, '')
-  } catch {
-    // It is another kind of text.
-  }
-  return (text ?? '').split('\n').filter((line) => line.trim() !== '')
+  const value: unknown = unlessThrown(() => parseYaml(text ?? ''))
+  return isMembers(value) ? settingsOf(value, '') : (text ?? '').split('\n').filter((line) => line.trim() !== '')
 }
 
 const changedLines = ({ before, after }: FileDiff): string[] =>

@@ -32,22 +32,19 @@ export const statusOf = (cluster: string, runs: readonly RunSummary[], lock: Loc
   kind: 'status',
   cluster,
   lock,
-  runs: runs.map(({ runId, dir, state }) => {
-    const { planId, startedAt, changedAt, checkpoints, notes, direction, finished, stopped } = state
-    return {
-      runId,
-      dir,
-      planId,
-      startedAt,
-      changedAt,
-      checkpoints,
-      notes,
-      direction,
-      finished,
-      stopped,
-      hasChanges: !hasNoChanges(state),
-      next: nextCommands(state).map((command) => command.replace('migrate ', '')),
-      stands: standing(state),
-    }
-  }),
+  runs: runs.map(({ runId, dir, state }) => ({
+    runId,
+    dir,
+    planId: state.planId,
+    startedAt: state.startedAt,
+    changedAt: state.changedAt,
+    checkpoints: state.checkpoints,
+    notes: state.notes,
+    direction: state.direction,
+    finished: state.finished,
+    stopped: state.stopped,
+    hasChanges: !hasNoChanges(state),
+    next: nextCommands(state).map((command) => command.replace('migrate ', '')),
+    stands: standing(state),
+  })),
 })

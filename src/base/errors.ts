@@ -73,3 +73,12 @@ export function messageOf(error: unknown): string {
 
 /** Whether a system call failed with one of these codes, such as ENOENT. */
 export const hasErrno = (error: unknown, ...codes: string[]): boolean => codes.includes(Object(error).code)
+
+/** What `read` returns. undefined: it threw, and the reason does not matter. */
+export function unlessThrown<T>(read: () => T): T | undefined {
+  try {
+    return read()
+  } catch {
+    return undefined
+  }
+}

@@ -4,33 +4,23 @@ import { faultPoint } from './fault-point.ts'
 import type { Clock, Target } from './model.ts'
 
 /** Who holds a lock. It is written into the lock, so that others can see it. Nothing in it is secret. */
-export interface LockOwner {
-  /** Names this one lock. `--break-lock` needs it, so that nobody breaks another lock by accident. */
-  nonce: string
-  runId: string
-  cluster: string
-  /** "alice" */
-  user: string
-  host: string
-  pid: number
-  /** The boot of `host` in which the process started. */
-  bootId: string
-  /** When the process started, as /proc counts since that boot. Absent without /proc, and in locks of older versions. */
-  startTicks?: number
-  /** ISO time. */
-  since: string
-}
+export type LockOwner = z.infer<typeof lockOwnerSchema>
 
 /** A lock as files, Leases and nodes hold it. Not strict: the lock of a later release must hold too. */
-export const lockOwnerSchema: z.ZodType<LockOwner> = z.object({
+export const lockOwnerSchema = z.object({
+  /** Names this one lock. `--break-lock` needs it, so that nobody breaks another lock by accident. */
   nonce: z.string().min(1),
   runId: z.string(),
   cluster: z.string(),
+  /** "alice" */
   user: z.string(),
   host: z.string(),
   pid: z.int(),
+  /** The boot of `host` in which the process started. */
   bootId: z.string(),
+  /** When the process started, as /proc counts since that boot. Absent without /proc, and in locks of older versions. */
   startTicks: z.int().exactOptional(),
+  /** ISO time. */
   since: z.string(),
 })
 

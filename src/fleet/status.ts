@@ -5,11 +5,10 @@ import { type Choice, chosen } from './orders.ts'
 import { verifiedUntilMs } from './waves.ts'
 import { hoursText, untilOpenMs } from './windows.ts'
 
-export interface ClusterStatus
-  extends Pick<
-    Member,
-    'name' | 'inventory' | 'labels' | 'state' | 'cause' | 'reason' | 'worker' | 'wave' | 'approval' | 'run'
-  > {
+const shown = ['name', 'inventory', 'labels', 'state', 'cause', 'reason', 'worker', 'wave', 'approval', 'run'] as const
+type Shown = Pick<Member, (typeof shown)[number]>
+
+export interface ClusterStatus extends Shown {
   group: string | null
   planId: string | null
   /** What it does, or waits for. */
@@ -140,19 +139,10 @@ export const readStatus = (database: Database, choice: Choice): Promise<FleetSta
       groups: groupsOf(members, new Map(outlines.map(({ id, outline }) => [id, outline]))),
       decisions: decisions.map((decision) => ({ ...decision, at: decision.at.toISOString() })),
       clusters: members.map((member) => {
-        const { name, inventory, labels, state, cause, reason, worker, wave, approval, run, plan } = member
+        const { worker, plan } = member
         const own = workers.find((one) => one.name === worker)
         return {
-          name,
-          inventory,
-          labels,
-          state,
-          cause,
-          reason,
-          worker,
-          wave,
-          approval,
-          run,
+          ...(Object.fromEntries(shown.map((key) => [key, member[key]])) as Shown),
           group: plan?.group ?? null,
           planId: plan?.id ?? null,
           doing: doing(member, own, control, byState),

@@ -1,6 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import { parseDocument } from 'yaml'
 import { z } from 'zod'
+import { unlessThrown } from '../base/errors.ts'
 
 const text = z.string().max(512).nullish()
 const image = z.object({
@@ -32,10 +33,5 @@ export function inPackedChart(packed: Uint8Array, path: string): string | undefi
 }
 
 /** From the defaults of a packed chart. undefined: they can't be read. What is wrong with the chart is helm's to say. */
-export function imagesOfChart(packed: Uint8Array): ChartImages | undefined {
-  try {
-    return imageValuesSchema.parse(parseDocument(inPackedChart(packed, 'values.yaml') ?? '').toJS())
-  } catch {
-    return undefined
-  }
-}
+export const imagesOfChart = (packed: Uint8Array): ChartImages | undefined =>
+  unlessThrown(() => imageValuesSchema.parse(parseDocument(inPackedChart(packed, 'values.yaml') ?? '').toJS()))

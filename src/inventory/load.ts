@@ -1,8 +1,7 @@
 import { accessSync, constants, existsSync, readFileSync, statSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { dirname, resolve } from 'node:path'
-import type { SshSettings } from '../access/ssh/settings.ts'
-import { InputError, messageOf } from '../base/errors.ts'
+import { hasErrno, InputError, messageOf } from '../base/errors.ts'
 import { readWritten } from '../base/files/read.ts'
 import { textOf } from '../base/files/text.ts'
 import { sha256 } from '../engine/json.ts'
@@ -142,9 +141,8 @@ function readBytes(path: string, file: string): Uint8Array {
 }
 
 function reason(error: unknown): string {
-  const code = error instanceof Error && 'code' in error ? error.code : null
-  if (code === 'ENOENT') return 'no such file'
-  if (code === 'EACCES') return 'permission denied'
+  if (hasErrno(error, 'ENOENT')) return 'no such file'
+  if (hasErrno(error, 'EACCES')) return 'permission denied'
   return messageOf(error)
 }
 
@@ -169,11 +167,7 @@ export function resolveNode(
     ...(configFile === undefined ? {} : { configFile: absolute(configFile) }),
     ...(knownHostsFile === undefined ? {} : { knownHostsFile: asList(knownHostsFile).map(absolute) }),
   }
-  return { name: node.name, role: node.role, address: node.address, ssh: withoutUndefined(ssh) }
-}
-
-function withoutUndefined(ssh: { [K in keyof SshSettings]?: SshSettings[K] | undefined }): SshSettings {
-  return Object.fromEntries(Object.entries(ssh).filter(([, value]) => value !== undefined))
+  return { name: node.name, role: node.role, address: node.address, ssh }
 }
 
 /** `$HOME`, `${HOME}`, `%USERPROFILE%`, `~alice`: only a shell knows what they mean. */

@@ -59,25 +59,18 @@ function contradictions(inventory: InventoryFile): Problem[] {
 
 function duplicates({ nodes, ssh }: InventoryFile): Problem[] {
   const problems: Problem[] = []
-  const names = new Map<string, number>()
-  const endpoints = new Map<string, number>()
+  const firsts = { name: new Map<string, number>(), address: new Map<string, number>() }
   for (const [index, node] of nodes.entries()) {
-    const sameName = names.get(node.name)
-    if (sameName !== undefined) {
-      problems.push({
-        path: ['nodes', index, 'name'],
-        text: `nodes[${sameName}] has the name ${node.name} too; give each node its own name`,
-      })
-    } else names.set(node.name, index)
+    const check = (key: 'name' | 'address', value: string, own: string): void => {
+      const first = firsts[key].get(value)
+      if (first === undefined) return void firsts[key].set(value, index)
+      const text = `nodes[${first}] has the ${key} ${node[key]} too; give each node its own ${own}`
+      problems.push({ path: ['nodes', index, key], text })
+    }
+    check('name', node.name, 'name')
     // Nodes may share an address when SSH reaches them on different ports.
     const endpoint = `${normal(node.address)} ${node.ssh?.port ?? ssh.port ?? 22} ${node.ssh?.proxyJump ?? ssh.proxyJump ?? ''}`
-    const sameEndpoint = endpoints.get(endpoint)
-    if (sameEndpoint !== undefined) {
-      problems.push({
-        path: ['nodes', index, 'address'],
-        text: `nodes[${sameEndpoint}] has the address ${node.address} too; give each node its own address or ssh.port`,
-      })
-    } else endpoints.set(endpoint, index)
+    check('address', endpoint, 'address or ssh.port')
   }
   return problems
 }
@@ -122,22 +115,15 @@ function approvers({ approvals }: InventoryFile): Problem[] {
 function ranges({ nodes, cilium }: InventoryFile): Problem[] {
   if (parseMove(cilium.podCidr).kind === 'in-place') return []
   const [network, bits] = ipaddr.IPv4.parseCIDR(cilium.podCidr)
-  const problems: Problem[] = []
+  const texts: string[] = []
   // Cilium cuts a /24 out of the pool for each node.
-  if (bits > 24 || 2 ** (24 - bits) < nodes.length) {
-    problems.push({
-      path: ['cilium', 'podCidr'],
-      text: `${cilium.podCidr} is too small for ${nodes.length} nodes, which need a /24 each; choose a larger range, such as 10.52.0.0/16`,
-    })
+  if (bits > 24 || 2 ** (24 - bits) < nodes.length)
+    texts.push(
+      `is too small for ${nodes.length} nodes, which need a /24 each; choose a larger range, such as 10.52.0.0/16`,
+    )
+  for (const { name, address } of nodes) {
+    if (ipaddr.IPv4.isValidFourPartDecimal(address) && ipaddr.IPv4.parse(address).match(network, bits))
+      texts.push(`contains ${address}, the address of ${name}; choose a range that nothing else uses`)
   }
-  for (const node of nodes) {
-    if (!ipaddr.IPv4.isValidFourPartDecimal(node.address)) continue
-    if (ipaddr.IPv4.parse(node.address).match(network, bits)) {
-      problems.push({
-        path: ['cilium', 'podCidr'],
-        text: `${cilium.podCidr} contains ${node.address}, the address of ${node.name}; choose a range that nothing else uses`,
-      })
-    }
-  }
-  return problems
+  return texts.map((text) => ({ path: ['cilium', 'podCidr'], text: `${cilium.podCidr} ${text}` }))
 }

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { InputError } from '../base/errors.ts'
+import { InputError, unlessThrown } from '../base/errors.ts'
 import { parseJson } from '../base/nesting.ts'
 import { run } from '../base/program.ts'
 import { installMissing } from './host.ts'
@@ -76,9 +76,5 @@ async function listIn<T>(archive: string, file: string, schema: z.ZodType<T>): P
     '--no-anchored',
     file,
   ])
-  try {
-    return schema.parse(parseJson(stdout))
-  } catch {
-    return undefined
-  }
+  return unlessThrown(() => schema.parse(parseJson(stdout)))
 }

@@ -116,9 +116,7 @@ async function finishMachine(state: LabState, node: string, sudoPassword: string
       throw new FailedError(`${node}: ${argv.join(' ')} failed with exit code ${code}: ${stderr.trim()}${why}`)
   }
   await inside(['chpasswd'], `operatorpw:${sudoPassword}\n`)
-  await inside(['ln', '-s', 'k3s', '/usr/local/bin/kubectl'])
-  await inside(['ln', '-s', 'k3s', '/usr/local/bin/crictl'])
-  await inside(['ln', '-s', 'k3s', '/usr/local/bin/ctr'])
+  for (const name of ['kubectl', 'crictl', 'ctr']) await inside(['ln', '-s', 'k3s', `/usr/local/bin/${name}`])
   if (state.kit === undefined) {
     // A release of K3s brings its own, so few hosts have these.
     await inside(['mkdir', hiddenPrograms])

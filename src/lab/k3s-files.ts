@@ -1,6 +1,7 @@
 import { quote } from '../base/quote.ts'
 import { yamlText } from '../base/yaml-text.ts'
 import type { PlannedNode } from './layout.ts'
+import type { OwnFile } from './node.ts'
 import type { LabDatastore } from './shape.ts'
 
 /**
@@ -30,11 +31,7 @@ interface K3sSettings {
   own?: OwnFlags
 }
 
-interface NodeFile {
-  path: string
-  content: string
-  mode: number
-}
+type NodeFile = OwnFile & { content: string }
 
 export type Setting = readonly [key: string, value: string | boolean | readonly string[]]
 
@@ -61,16 +58,11 @@ export function k3sFiles(settings: K3sSettings): NodeFile[] {
     flags.length === 0 ? [] : [{ path, content: yamlText(Object.fromEntries(flags)), mode: 0o600 }]
 
   const service = isServer ? 'k3s' : 'k3s-agent'
-  const environment = isServer
-    ? [['K3S_TOKEN', token]]
-    : [
-        ['K3S_TOKEN', token],
-        ['K3S_URL', url],
-      ]
+  const environment = `K3S_TOKEN='${token}'\n${isServer ? '' : `K3S_URL='${url}'\n`}`
   const unit = `/etc/systemd/system/${service}.service`
   return [
     { path: unit, content: unitFile(unit, node.role, inExecStart.flatMap(asArguments)), mode: 0o644 },
-    { path: `${unit}.env`, content: environment.map(([key, value]) => `${key}='${value}'\n`).join(''), mode: 0o600 },
+    { path: `${unit}.env`, content: environment, mode: 0o600 },
     ...yaml(config, inConfig),
     ...Object.entries(own?.dropIns ?? {}).flatMap(([name, flags]) => yaml(`${config}.d/${name}`, flags)),
   ]

@@ -18,7 +18,7 @@ import { createCgroups, removeCgroups } from './cgroups.ts'
 import { waitUntil } from './host.ts'
 import { cgroupOf, namespaceOf, nodeDir } from './layout.ts'
 import { plug, unplug } from './links.ts'
-import { childrenOf, isAlive, killProcesses, type ProcessId, readProcessId } from './processes.ts'
+import { childrenOf, killProcesses, type ProcessId, readProcessId, textOrNone } from './processes.ts'
 
 const bootScript = shellFile(import.meta.url, './boot.sh')
 const initScript = shellFile(import.meta.url, './init.sh')
@@ -122,12 +122,8 @@ export function leaderOf(lab: string, node: string): ProcessId | undefined {
 
 /** systemd-nspawn has other, short-lived children too. Only the node's systemd has the PID 1 inside. */
 function isPidOneInside(id: ProcessId): boolean {
-  try {
-    const [, pids] = /^NSpid:\s+(.*)$/m.exec(readFileSync(`/proc/${id.pid}/status`, 'utf8')) ?? []
-    return pids?.split('\t').at(-1) === '1'
-  } catch {
-    return false
-  }
+  const [, pids] = /^NSpid:\s+(.*)$/m.exec(textOrNone(`/proc/${id.pid}/status`)) ?? []
+  return pids?.split('\t').at(-1) === '1'
 }
 
 /** Connects a node to the network and boots it. Resolves when root can log in over SSH. */
@@ -218,7 +214,7 @@ function lastLines(file: string): string {
 export async function powerOff(lab: string, node: string): Promise<void> {
   const kill = async () => {
     const supervisor = readProcessId(pidFile(lab, node))
-    if (supervisor !== undefined) await killProcesses([...childrenOf(supervisor.pid), supervisor].filter(isAlive))
+    if (supervisor !== undefined) await killProcesses([...childrenOf(supervisor.pid), supervisor])
   }
   await kill()
   await unplug(lab, node)

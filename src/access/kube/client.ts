@@ -2,7 +2,7 @@ import { createInterface } from 'node:readline'
 import type { Readable } from 'node:stream'
 import type { KubernetesObjectApi } from '@kubernetes/client-node'
 import { type Dispatcher, errors, request } from 'undici'
-import { FailedError } from '../../base/errors.ts'
+import { FailedError, unlessThrown } from '../../base/errors.ts'
 import type { Node } from '../ssh/node.ts'
 import { type KindRef, type KubeApi, type KubeObject, objectPath } from './api.ts'
 import { ConnectionLostError, KubeError, KubeUnreachableError, LargeAnswerError } from './errors.ts'
@@ -16,6 +16,8 @@ const pageSize = 500
 /** For large objects, which the owner of any namespace can create. So many fit into an answer, whatever their size. */
 const smallPageSize = 10
 const mostObjects = 50_000
+/** The client takes options by position. Those of list, patch and delete begin with four that are not used here. */
+const unset = [undefined, undefined, undefined, undefined] as const
 const unknownKind = /Unrecognized API version and kind/
 
 /** Turns the client's dates back into strings, as the API sent them. */
@@ -53,13 +55,7 @@ function messageOf(code: number, body: unknown): string {
   return typeof message === 'string' ? message : `HTTP ${code}`
 }
 
-function safeJson(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
-  }
-}
+const safeJson = (text: string): unknown => unlessThrown(() => JSON.parse(text))
 
 /** The library takes half a second and 60 MB to load. Loaded with the first call, it does so while the nodes are read. */
 async function objectApi(dispatcher: Dispatcher): Promise<KubernetesObjectApi> {
@@ -127,6 +123,10 @@ export function openKube(servers: readonly Node[]): KubeApi {
       const text = await body.text()
       if (statusCode !== 200) throw new KubeError(statusCode, `${what}: ${messageOf(statusCode, text)}`)
     })
+  const write = (verb: 'create' | 'replace') => async (object: KubeObject) => {
+    const what = `${verb} ${object.kind} ${object.metadata.name}`
+    return answered(await call(what, async () => (await objects())[verb](toModel(plain<KubeObject>(object)) as never)))
+  }
   const header = (kind: KindRef, name: string, namespace?: string) => ({
     ...kind,
     metadata: { name, ...(namespace === undefined ? {} : { namespace }) },
@@ -140,7 +140,7 @@ export function openKube(servers: readonly Node[]): KubeApi {
       let next: string | undefined
       let size = pageSize
       for (let asked = 0; asked < mostObjects; asked += size) {
-        const page = [undefined, undefined, undefined, undefined, labelSelector, size, next] as const
+        const page = [...unset, labelSelector, size, next] as const
         const result = await orNull(() =>
           repeatable(what, async () => (await objects()).list(kind.apiVersion, kind.kind, namespace, ...page)),
         ).catch((error: unknown) => {
@@ -167,36 +167,17 @@ export function openKube(servers: readonly Node[]): KubeApi {
       )
       return result ? answered(result) : null
     },
-    async create(object) {
-      return answered(
-        await call(`create ${object.kind} ${object.metadata.name}`, async () =>
-          (await objects()).create(toModel(plain<KubeObject>(object)) as never),
-        ),
-      )
-    },
+    create: write('create'),
     async patch(kind, name, namespace, patch) {
       const body = { ...patch, ...header(kind, name, namespace) } as KubeObject
       const metadata = { ...(patch as { metadata?: object }).metadata, ...body.metadata }
       return answered(
         await repeatable(`patch ${kind.kind} ${name}`, async () =>
-          (await objects()).patch(
-            toModel({ ...body, metadata }) as never,
-            undefined,
-            undefined,
-            undefined,
-            undefined,
-            'application/merge-patch+json',
-          ),
+          (await objects()).patch(toModel({ ...body, metadata }) as never, ...unset, 'application/merge-patch+json'),
         ),
       )
     },
-    async replace(object) {
-      return answered(
-        await call(`replace ${object.kind} ${object.metadata.name}`, async () =>
-          (await objects()).replace(toModel(plain<KubeObject>(object)) as never),
-        ),
-      )
-    },
+    replace: write('replace'),
     async delete(kind, name, namespace, options) {
       // With a body, the API ignores the query.
       const propagationPolicy = 'Background'
@@ -207,15 +188,7 @@ export function openKube(servers: readonly Node[]): KubeApi {
       }
       await orNull(() =>
         repeatable(`delete ${kind.kind} ${name}`, async () =>
-          (await objects()).delete(
-            header(kind, name, namespace),
-            undefined,
-            undefined,
-            undefined,
-            undefined,
-            propagationPolicy,
-            body,
-          ),
+          (await objects()).delete(header(kind, name, namespace), ...unset, propagationPolicy, body),
         ),
       )
     },

@@ -1,5 +1,5 @@
-import type { LockOwner, LockPlace } from '../../engine/lock.ts'
-import { lockOwnerSchema } from '../../engine/lock.ts'
+import { unlessThrown } from '../../base/errors.ts'
+import { type LockOwner, type LockPlace, lockOwnerSchema } from '../../engine/lock.ts'
 import type { KubeApi, KubeObject } from './api.ts'
 import { KubeError } from './errors.ts'
 
@@ -20,15 +20,13 @@ function ownerOf(object: KubeObject): LockOwner {
     bootId: '',
     since: object.metadata.creationTimestamp ?? 'unknown',
   }
-  try {
-    return lockOwnerSchema.parse(JSON.parse(object.metadata.annotations?.[ownerAnnotation] ?? ''))
-  } catch {
-    return unknown
-  }
+  const written = object.metadata.annotations?.[ownerAnnotation] ?? ''
+  return unlessThrown(() => lockOwnerSchema.parse(JSON.parse(written))) ?? unknown
 }
 
 /** The lock in the cluster. It stops a second operator on any machine. It cannot be reached while the API is down. */
 export function leaseLock(api: KubeApi): LockPlace {
+  const inspect = () => api.get(lease, name, namespace).then((held) => (held ? ownerOf(held) : null))
   return {
     name: `lease ${namespace}/${name}`,
     mayBeUnreachable: true,
@@ -45,18 +43,14 @@ export function leaseLock(api: KubeApi): LockPlace {
         return 'taken'
       } catch (error) {
         if (!(error instanceof KubeError && error.status === 409)) throw error
-        const held = await api.get(lease, name, namespace)
-        if (held) return ownerOf(held)
+        const held = await inspect()
+        if (held) return held
         throw error
       }
     },
     async release(nonce) {
-      const held = await api.get(lease, name, namespace)
-      if (held && ownerOf(held).nonce === nonce) await api.delete(lease, name, namespace)
+      if ((await inspect())?.nonce === nonce) await api.delete(lease, name, namespace)
     },
-    async inspect() {
-      const held = await api.get(lease, name, namespace)
-      return held ? ownerOf(held) : null
-    },
+    inspect,
   }
 }

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { unlessThrown } from '../../base/errors.ts'
 import { listOf } from '../../base/nesting.ts'
 import { reportedIp } from '../reported-ip.ts'
 import { bandwidthLimit, type KubeFacts, publishedAnnotation } from './facts.ts'
@@ -333,21 +334,11 @@ export const leaseFacts = ({ metadata: { namespace, name }, spec }: z.infer<type
 })
 
 /** `gitVersion` from the answer of /version; null when the answer has another form. */
-export function gitVersion(body: string): string | null {
-  try {
-    return z.object({ gitVersion: z.string() }).parse(JSON.parse(body)).gitVersion
-  } catch {
-    return null
-  }
-}
+export const gitVersion = (body: string): string | null =>
+  unlessThrown(() => z.object({ gitVersion: z.string() }).parse(JSON.parse(body)).gitVersion) ?? null
 
 const resourceList = z.object({ resources: z.array(z.object({ name: z.string() })) })
 
 /** Names in an APIResourceList, with subresources as `name/sub`. Empty when the answer has another form. */
-export function resourceNames(body: string): string[] {
-  try {
-    return resourceList.parse(JSON.parse(body)).resources.map((resource) => resource.name)
-  } catch {
-    return []
-  }
-}
+export const resourceNames = (body: string): string[] =>
+  unlessThrown(() => resourceList.parse(JSON.parse(body)).resources.map((resource) => resource.name)) ?? []

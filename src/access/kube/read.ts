@@ -29,8 +29,7 @@ function parsed<S extends z.ZodType>(schema: S, { kind }: KindRef, object: unkno
 
 /** `namespace/name`, as far as an invalid object has them. */
 function nameOf(object: unknown): string {
-  const metadata: unknown = Object(Object(object).metadata)
-  const [namespace, name] = ['namespace', 'name'].map((key) => Reflect.get(metadata as object, key))
+  const { namespace, name }: Record<string, unknown> = Object(Object(object).metadata)
   const prefix = typeof namespace === 'string' ? `${namespace}/` : ''
   return `${prefix}${typeof name === 'string' ? name : '(without a name)'}`
 }
@@ -128,18 +127,16 @@ async function readCilium(api: KubeApi, listing: Promise<z.infer<typeof objects.
     agents: agents.flatMap((pod) =>
       pod.spec.nodeName === undefined
         ? []
-        : [
-            {
-              name: pod.metadata.name,
-              node: pod.spec.nodeName,
-              ready: objects.isReady(pod.status.conditions),
-              startedMs: objects.startedMs(pod),
-              waiting: objects.waitingOf(pod),
-              restarts: objects.restartsOf(pod),
-              ended: objects.endedOf(pod),
-              annotations: pod.metadata.annotations,
-            },
-          ],
+        : {
+            name: pod.metadata.name,
+            node: pod.spec.nodeName,
+            ready: objects.isReady(pod.status.conditions),
+            startedMs: objects.startedMs(pod),
+            waiting: objects.waitingOf(pod),
+            restarts: objects.restartsOf(pod),
+            ended: objects.endedOf(pod),
+            annotations: pod.metadata.annotations,
+          },
     ),
     operatorReady: operator?.status.readyReplicas ?? 0,
     kinds,

@@ -68,7 +68,7 @@ export async function* changes(api: KubeApi, kind: KindRef, options: WatchOption
         const list = listSchema.parse(JSON.parse(body))
         const items = list.items.map((item): KubeObject => ({ ...item, ...kind }))
         // The first list has no changes: it is the start.
-        if (first) remember(known, items)
+        if (first) for (const item of items) known.set(keyOf(item), item)
         else yield* compare(known, items)
         first = false
         version = list.metadata.resourceVersion
@@ -113,17 +113,13 @@ function afterError(error: unknown, kind: KindRef, version: string | null, optio
 
 const keyOf = ({ metadata }: KubeObject) => `${metadata.namespace ?? ''}/${metadata.name}`
 
-function remember(known: Map<string, KubeObject>, items: readonly KubeObject[]): void {
-  for (const item of items) known.set(keyOf(item), item)
-}
-
 function apply(known: Map<string, KubeObject>, type: 'ADDED' | 'MODIFIED' | 'DELETED', item: KubeObject): Change {
   if (type === 'DELETED') {
     known.delete(keyOf(item))
     return { verb: 'deleted', object: item, before: null }
   }
   const before = known.get(keyOf(item)) ?? null
-  remember(known, [item])
+  known.set(keyOf(item), item)
   return { verb: before ? 'modified' : 'added', object: item, before }
 }
 
@@ -133,8 +129,7 @@ function* compare(known: Map<string, KubeObject>, items: readonly KubeObject[]):
   for (const [key, old] of [...known]) {
     const current = now.get(key)
     if (current?.metadata.uid === old.metadata.uid) continue
-    known.delete(key)
-    yield { verb: 'deleted', object: old, before: null }
+    yield apply(known, 'DELETED', old)
   }
   for (const item of items) {
     const old = known.get(keyOf(item))

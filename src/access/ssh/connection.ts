@@ -5,21 +5,15 @@ import type { Client, ClientChannel } from 'ssh2'
 import { FailedError, messageOf } from '../../base/errors.ts'
 import { UnreachableError } from './errors.ts'
 import { takePlace } from './limiter.ts'
+import type { Ending } from './node.ts'
 
 /** sshd allows ten, but frees a place only some time after a session was closed. docs/facts/ssh.md#limits-of-the-server */
 const sessionsAtOnce = 4
 const refusedRetryMs = 50
 const forwardTimeoutMs = 10_000
 
-/** How a command line ended, with its output as bytes. The kinds are those of Outcome. */
-export interface RawOutcome {
-  kind: 'exited' | 'signalled' | 'unknown'
-  code?: number
-  signal?: string
-  reason?: string
-  stdout: Buffer
-  stderr: Buffer
-}
+/** How a command line ended, with its output as bytes. */
+export type RawOutcome = Ending & { stdout: Buffer; stderr: Buffer }
 
 interface ExecLimits {
   /** By when the command must have ended, in the time of performance.now(). */
@@ -147,7 +141,7 @@ export class Connection {
       const stderr = new Collector(limits.maxOutputBytes)
       let exit: { code: number | null; signal?: string } | undefined
       let over = false
-      const end = (outcome: Omit<RawOutcome, 'stdout' | 'stderr'> | FailedError) => {
+      const end = (outcome: Ending | FailedError) => {
         if (over) return
         over = true
         clearTimeout(timer)

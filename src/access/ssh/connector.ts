@@ -78,14 +78,8 @@ export class Connector {
     if (!last) return null
     const id = jumps.map((jump) => `${jump.user}@${jump.host}:${jump.port}`).join(',')
     const known = this.jumpHosts.get(id)
-    if (
-      known &&
-      (await known.then(
-        (connection) => connection.lost === null,
-        () => false,
-      ))
-    )
-      return known
+    const connection = known && (await known.catch(() => null))
+    if (connection?.lost === null) return connection
     // Another node may have reopened it in the meantime.
     const current = this.jumpHosts.get(id)
     if (current && current !== known) return current
@@ -200,18 +194,11 @@ function isRefusal(error: unknown): boolean {
   return error instanceof Error && 'level' in error && error.level === 'client-authentication'
 }
 
-interface Stopwatch {
-  expired: boolean
-  pause(): void
-  resume(): void
-  stop(): void
-}
-
-function stopwatch(ms: number, expire: () => void): Stopwatch {
+function stopwatch(ms: number, expire: () => void) {
   let leftMs = ms
   let since = 0
   let timer: NodeJS.Timeout | undefined
-  const watch: Stopwatch = {
+  const watch = {
     expired: false,
     pause() {
       clearTimeout(timer)

@@ -6,7 +6,7 @@ import { shellFile } from '../../base/shell-file.ts'
 import { syncFolder } from '../../engine/durable-file.ts'
 import { sha256 } from '../../engine/json.ts'
 import { CommandFailedError } from './errors.ts'
-import type { Node } from './node.ts'
+import type { Command, Node } from './node.ts'
 import { mustRun, script, scriptWithInput } from './run.ts'
 
 const readScript = shellFile(import.meta.url, './read-file.sh')
@@ -47,14 +47,12 @@ const encodedBytes = (bytes: number) => Math.ceil(bytes * 1.4) + 1024
 
 /** Reads a file of up to 20 MiB. Links are followed. null: there is no such file. */
 export async function readFile(node: Node, path: string): Promise<RemoteFile | null> {
-  const { stdout } = await orRefusal(node, path, () =>
-    mustRun(node, {
-      ...script('read-file', readScript, [path]),
-      mode: 'read',
-      timeoutMs,
-      maxOutputBytes: encodedBytes(20 * 1024 ** 2),
-    }),
-  )
+  const { stdout } = await runOnFile(node, path, {
+    ...script('read-file', readScript, [path]),
+    mode: 'read',
+    timeoutMs,
+    maxOutputBytes: encodedBytes(20 * 1024 ** 2),
+  })
   if (stdout === 'absent\n') return null
   const match = /^([0-7]{1,4}) (\d+) (\d+) (\d+)\n([A-Za-z0-9+/=\n]*)$/.exec(stdout)
   if (!match) throw new FailedError(`${node.name}: ${path}: unexpected output of stat or base64`, { host: node.name })
@@ -137,9 +135,8 @@ export async function writeFileAtomic(
     options.mode.toString(8),
     `${options.uid}:${options.gid}`,
   ]
-  await orRefusal(node, path, () =>
-    mustRun(node, { ...scriptWithInput('write-file', writeScript, args, bytes), mode: 'write', timeoutMs }),
-  )
+  const command = scriptWithInput('write-file', writeScript, args, bytes)
+  await runOnFile(node, path, { ...command, mode: 'write', timeoutMs })
   return { sha256: after }
 }
 
@@ -149,17 +146,13 @@ export async function writeFileAtomic(
  * @throws FailedError when someone else changed the file. It is still there then.
  */
 export async function removeFile(node: Node, path: string, expectedSha256: string, folder = false): Promise<void> {
-  await orRefusal(node, path, () =>
-    mustRun(node, {
-      ...script('remove-file', removeScript, [path, expectedSha256, folder ? 'folder' : '']),
-      ...({ mode: 'write', timeoutMs } as const),
-    }),
-  )
+  const command = script('remove-file', removeScript, [path, expectedSha256, folder ? 'folder' : ''])
+  await runOnFile(node, path, { ...command, mode: 'write', timeoutMs })
 }
 
-async function orRefusal<T>(node: Node, path: string, act: () => Promise<T>): Promise<T> {
+async function runOnFile(node: Node, path: string, command: Command): Promise<{ stdout: string }> {
   try {
-    return await act()
+    return await mustRun(node, command)
   } catch (error) {
     const refusal = error instanceof CommandFailedError && error.status !== null ? refusals[error.status] : undefined
     if (refusal === undefined) throw error

@@ -18,10 +18,11 @@ export interface Command {
  * `unknown`: the connection was lost or the command timed out. The command may have run, may still run, or may never have started.
  * Look at the node before you do anything else.
  */
-export type Outcome =
-  | { kind: 'exited'; code: number; stdout: string; stderr: string; durationMs: number }
-  | { kind: 'signalled'; signal: string; stdout: string; stderr: string; durationMs: number }
-  | { kind: 'unknown'; reason: string; stdout: string; stderr: string; durationMs: number }
+export type Outcome = Ending & { stdout: string; stderr: string; durationMs: number }
+export type Ending =
+  | { kind: 'exited'; code: number }
+  | { kind: 'signalled'; signal: string }
+  | { kind: 'unknown'; reason: string }
 
 /** One machine, as root: over SSH (ssh-node.ts), or simulated in tests. */
 export interface Node {

@@ -3,17 +3,17 @@
  * configuration.
  */
 export interface SshSettings {
-  user?: string
-  port?: number
+  user?: string | undefined
+  port?: number | undefined
   /** Absolute path. */
-  identityFile?: string
+  identityFile?: string | undefined
   /** Absolute path. */
-  configFile?: string
+  configFile?: string | undefined
   /** Absolute paths. */
-  knownHostsFile?: readonly string[]
+  knownHostsFile?: readonly string[] | undefined
   /** `type base64`. Replaces known_hosts. */
-  hostKey?: string
-  proxyJump?: string
+  hostKey?: string | undefined
+  proxyJump?: string | undefined
 }
 
 export interface SshHost {

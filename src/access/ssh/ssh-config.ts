@@ -42,19 +42,10 @@ export function operatorEnvironment(): OperatorEnvironment {
  * How to reach a node: what the inventory says, and for the rest what `ssh -G` says, which knows Match, Include and tokens.
  * @throws InputError when ssh refuses its configuration
  */
-export async function resolveEndpoint(node: SshHost, environment: OperatorEnvironment): Promise<Endpoint> {
-  return resolve(node.name, node.address, node.ssh, environment, 0)
-}
-
-async function resolve(
-  label: string,
-  address: string,
-  settings: SshSettings,
-  environment: OperatorEnvironment,
-  depth: number,
-): Promise<Endpoint> {
+export async function resolveEndpoint(node: SshHost, environment: OperatorEnvironment, depth = 0): Promise<Endpoint> {
+  const { name: label, address, ssh: settings } = node
   if (depth > 8) throw new InputError(`${label}: more than eight jump hosts in a row: does ProxyJump lead in a circle?`)
-  const options = await askSsh(label, address, settings, environment)
+  const options = await askSsh(node, environment)
   const first = (name: string) => options?.get(name)?.[0]
   const host = first('hostname') ?? address
   const port = settings.port ?? Number(first('port') ?? 22)
@@ -93,12 +84,8 @@ async function resolve(
 }
 
 /** What `ssh -G` says; null when this machine has no ssh program. */
-async function askSsh(
-  label: string,
-  address: string,
-  settings: SshSettings,
-  environment: OperatorEnvironment,
-): Promise<SshOptions | null> {
+async function askSsh(node: SshHost, environment: OperatorEnvironment): Promise<SshOptions | null> {
+  const { name: label, address, ssh: settings } = node
   const args = ['-G']
   if (settings.configFile !== undefined) args.push('-F', settings.configFile)
   if (settings.user !== undefined) args.push('-l', settings.user)
@@ -181,14 +168,10 @@ async function resolveJumps(
     const hop = parseHop(text.trim())
     if (hop === null)
       throw new InputError(`${label}: ProxyJump "${text.trim()}" is not [user@]host[:port]`, { host: label })
-    const inherited: SshSettings = {
-      ...(settings.configFile === undefined ? {} : { configFile: settings.configFile }),
-      ...(settings.identityFile === undefined ? {} : { identityFile: settings.identityFile }),
-      ...(settings.knownHostsFile === undefined ? {} : { knownHostsFile: settings.knownHostsFile }),
-      ...(hop.user === undefined ? {} : { user: hop.user }),
-      ...(hop.port === undefined ? {} : { port: hop.port }),
-    }
-    const endpoint = await resolve(`jump host ${hop.host}`, hop.host, inherited, environment, depth + 1)
+    const { configFile, identityFile, knownHostsFile } = settings
+    const inherited: SshSettings = { configFile, identityFile, knownHostsFile, user: hop.user, port: hop.port }
+    const host = { name: `jump host ${hop.host}`, address: hop.host, ssh: inherited }
+    const endpoint = await resolveEndpoint(host, environment, depth + 1)
     // Only the first jump host is reached from here, so only its own jump hosts count.
     hops.push(...(hops.length === 0 ? endpoint.jumps : []), { ...endpoint, jumps: [] })
   }

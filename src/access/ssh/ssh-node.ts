@@ -54,7 +54,8 @@ export class SshNode implements Node {
       })
     const { started, stdout, stderr } = outputAfter(mark, raw)
     if (!started && raw.kind === 'exited') throw this.didNotStart(raw)
-    return toOutcome(raw, stdout, stderr, Math.round(performance.now() - start))
+    const durationMs = Math.round(performance.now() - start)
+    return { ...raw, stdout: textOf(stdout), stderr: textOf(stderr), durationMs }
   }
 
   async connect(host: string, port: number): Promise<Duplex> {
@@ -143,7 +144,7 @@ export class SshNode implements Node {
     return { started: outputAfter(mark, raw).started, said: raw.stderr.toString('utf8').trim().slice(-500) }
   }
 
-  private didNotStart(raw: RawOutcome): FailedError {
+  private didNotStart(raw: RawOutcome & { code: number }): FailedError {
     // The user's rights may have changed, so the next command tries sudo again.
     this.elevation = null
     const said = Buffer.concat([raw.stderr, raw.stdout]).toString('utf8').trim().slice(-500)
@@ -152,11 +153,4 @@ export class SshNode implements Node {
       { host: this.name },
     )
   }
-}
-
-function toOutcome(raw: RawOutcome, out: Buffer, err: Buffer, durationMs: number): Outcome {
-  const texts = { stdout: textOf(out), stderr: textOf(err), durationMs }
-  if (raw.kind === 'exited') return { kind: 'exited', code: raw.code ?? -1, ...texts }
-  if (raw.kind === 'signalled') return { kind: 'signalled', signal: raw.signal ?? '', ...texts }
-  return { kind: 'unknown', reason: raw.reason ?? '', ...texts }
 }

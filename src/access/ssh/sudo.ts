@@ -105,25 +105,21 @@ export class SudoPasswords {
           next: `try: ssh ${user}@${node} sudo -v`,
         })
       state.asked++
-      state.current = {
-        password: this.ask(`Wrong on ${node}: sudo password of ${user} for every node that asks`),
-        acceptedBy: null,
-      }
+      state.current = this.newEntry(`Wrong on ${node}: sudo password of ${user} for every node that asks`)
     }
   }
 
   private stateOf(user: string, node: string): { current: Entry; asked: number } {
     const known = this.entries.get(user)
     if (known) return known
-    const state = {
-      current: {
-        password: this.ask(`sudo password of ${user} for ${node} and every other node that asks`),
-        acceptedBy: null,
-      },
-      asked: 1,
-    }
+    const current = this.newEntry(`sudo password of ${user} for ${node} and every other node that asks`)
+    const state = { current, asked: 1 }
     this.entries.set(user, state)
     return state
+  }
+
+  private newEntry(prompt: string): Entry {
+    return { password: this.ask(prompt), acceptedBy: null }
   }
 
   private async ask(prompt: string): Promise<string> {

@@ -2,6 +2,7 @@
 import { isIP } from 'node:net'
 import { limits, refusePast } from '../../base/files/limits.ts'
 import { mistakes, shorten, type YamlFile } from '../../base/files/yaml.ts'
+import { isMembers } from '../../base/files/yaml-value.ts'
 import { describe, type Path, type Problem } from '../problems.ts'
 
 export type Vars = Readonly<Record<string, unknown>>
@@ -14,9 +15,6 @@ interface Group {
 }
 
 export type Groups = ReadonlyMap<string, Group>
-
-export const isVars = (value: unknown): value is Vars =>
-  typeof value === 'object' && value !== null && !Array.isArray(value)
 
 const adviceFor = (file: string) => `Fix ${file}. This shows how Ansible reads it: ansible-inventory -i ${file} --graph`
 
@@ -132,8 +130,8 @@ const isAnsibles = (key: string): boolean => key.startsWith('ansible_')
 /** A key among variables that has slid there: a host or a group, by its name or by what is below it. */
 const hasSlid = ([key, value]: [string, unknown]): boolean =>
   isIP(key) !== 0 ||
-  (isVars(value) &&
-    (parts.includes(key) || 'ansible_host' in value || 'ansible_ssh_host' in value || isVars(value.hosts)))
+  (isMembers(value) &&
+    (parts.includes(key) || 'ansible_host' in value || 'ansible_ssh_host' in value || isMembers(value.hosts)))
 
 /**
  * The YAML form: groups with `hosts`, `children` and `vars`. A line that is indented wrongly is often valid YAML.
@@ -146,8 +144,8 @@ export function yamlGroups({ value, document, lines }: YamlFile, file: string): 
   const misplaced = (path: Path, expected: string) => wrong(path, `expected ${expected}; check the indentation`)
 
   function entriesAt(path: Path, content: unknown, expected: string): [string, unknown][] {
-    if (content !== null && !isVars(content)) misplaced(path, expected)
-    return isVars(content) ? Object.entries(content) : []
+    if (content !== null && !isMembers(content)) misplaced(path, expected)
+    return isMembers(content) ? Object.entries(content) : []
   }
   /** Ansible takes a single name in place of a map. */
   const named = (content: unknown): unknown => (typeof content === 'string' ? { [content]: null } : content)

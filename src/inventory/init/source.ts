@@ -6,11 +6,12 @@ import { limits, refusePast } from '../../base/files/limits.ts'
 import { readWritten } from '../../base/files/read.ts'
 import { lineAt, textOf } from '../../base/files/text.ts'
 import { parseYamlFile, shorten } from '../../base/files/yaml.ts'
+import { isMembers } from '../../base/files/yaml-value.ts'
 import { untilFirstIssue } from '../../base/nesting.ts'
 import { refuseOthers } from '../../engine/own-file.ts'
 import { isHost } from '../schema.ts'
 import { ansibleHosts } from './ansible.ts'
-import { type Groups, iniGroups, isVars, yamlGroups } from './ansible-groups.ts'
+import { type Groups, iniGroups, yamlGroups } from './ansible-groups.ts'
 import { type Host, hostOf, isLocal } from './hosts.ts'
 
 /** Where the cluster's nodes are found: through the API of a kubeconfig, or through one of these hosts. */
@@ -80,7 +81,7 @@ function readOwn(file: string): string {
 
 /** Also one that lacks a part, so that the error is about that. */
 const isKubeconfig = (value: unknown): boolean =>
-  isVars(value) && (value.kind === 'Config' || Array.isArray(value.clusters))
+  isMembers(value) && (value.kind === 'Config' || Array.isArray(value.clusters))
 
 /** The file of `k3sup plan`. */
 function k3supHosts(value: unknown): Host[] | null {
@@ -134,7 +135,7 @@ function hostsOfAnsible(file: string, groups: Groups): Host[] {
       {},
       ...filesOf(join(dirname(file), path))
         .map((one) => parseYamlFile(readOwn(one), one).value)
-        .filter(isVars),
+        .filter(isMembers),
     ),
   )
 }

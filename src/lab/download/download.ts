@@ -24,29 +24,26 @@ export const giveFiles = 'give files: --k3s FILE --images DIR --chart FILE'
  * @throws InputError when there is no such release or chart, FailedError when a download fails
  */
 export async function downloadK3s(wanted: Wanted, folder: string, progress: Progress): Promise<RealK3s> {
+  const { release, cilium, mirrors } = wanted
   try {
-    return await downloadAll(wanted, folder, progress)
+    const architecture = architectures[process.arch]
+    if (architecture === undefined) throw new InputError(`K3s is not downloaded for ${process.arch}`)
+    await using web = openWeb(mirrors)
+    const downloads: Downloads = { web, folder, architecture, progress }
+    const { binary, archive } = await downloadRelease(downloads, await versionOf(web, release))
+    const { chart, version } = cilium
+    const { images, ...packed } = await readChart(
+      'path' in chart ? chart.path : await downloadChart(downloads, chart.repo, version),
+    )
+    const archives = [archive]
+    for (const image of images) archives.push(await downloadImage(downloads, image))
+    return { binary, archives, chart: packed }
   } catch (error) {
     if (error instanceof MigrateError) {
       const { next } = error.context
-      error.message = `K3s ${wanted.release} with Cilium ${wanted.cilium.version} was not downloaded: ${error.message}`
+      error.message = `K3s ${release} with Cilium ${cilium.version} was not downloaded: ${error.message}`
       error.context.next = next === undefined ? `Instead, ${giveFiles}` : `${next} Or ${giveFiles}`
     }
     throw error
   }
-}
-
-async function downloadAll({ release, cilium, mirrors }: Wanted, folder: string, progress: Progress): Promise<RealK3s> {
-  const architecture = architectures[process.arch]
-  if (architecture === undefined) throw new InputError(`K3s is not downloaded for ${process.arch}`)
-  await using web = openWeb(mirrors)
-  const downloads: Downloads = { web, folder, architecture, progress }
-  const { binary, archive } = await downloadRelease(downloads, await versionOf(web, release))
-  const { chart, version } = cilium
-  const { images, ...packed } = await readChart(
-    'path' in chart ? chart.path : await downloadChart(downloads, chart.repo, version),
-  )
-  const archives = [archive]
-  for (const image of images) archives.push(await downloadImage(downloads, image))
-  return { binary, archives, chart: packed }
 }

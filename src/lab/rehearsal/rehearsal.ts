@@ -1,6 +1,7 @@
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
+import { unlessThrown } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { ignoreInGit, makeFolder, writeDurably } from '../../engine/durable-file.ts'
@@ -121,17 +122,8 @@ export async function rehearsalOf(stateDir: string, { cluster, runbook, params }
     .toSorted()
     .toReversed()) {
     const text = await readFile(join(folder, name), 'utf8').catch(() => '')
-    const parsed = rehearsalSchema.safeParse(jsonOrNull(text))
-    const outline = parsed.data?.outline
-    if (parsed.success && outline?.runbook === runbook && outline.paramsDigest === digestOf(params)) return parsed.data
+    const found = unlessThrown(() => rehearsalSchema.parse(parseJson(text)))
+    if (found?.outline.runbook === runbook && found.outline.paramsDigest === digestOf(params)) return found
   }
   return null
-}
-
-function jsonOrNull(text: string): unknown {
-  try {
-    return parseJson(text)
-  } catch {
-    return null
-  }
 }

@@ -3,7 +3,7 @@ import type { PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
 import { isInCidr } from '../../cluster/facts/cidr.ts'
 import { type Component, isMadeBy } from '../components.ts'
 import type { Images } from '../images.ts'
-import { clusterDns, type Manifest, type Port } from '../scenarios/manifests.ts'
+import { clusterDns, cronJobWith, type Manifest, type Port } from '../scenarios/manifests.ts'
 import type { Workload } from '../scenarios/scenario.ts'
 import type { Addresses } from './addresses.ts'
 
@@ -156,19 +156,7 @@ function cronJobOf(
     metadata: { labels: ownLabels(last?.labels ?? {}) },
     spec: { restartPolicy: 'Never', containers: [container] },
   }
-  return {
-    apiVersion: 'batch/v1',
-    kind: 'CronJob',
-    metadata: { name, namespace },
-    spec: {
-      schedule,
-      suspend: suspended,
-      concurrencyPolicy: 'Forbid',
-      successfulJobsHistoryLimit: 1,
-      failedJobsHistoryLimit: 1,
-      jobTemplate: { spec: { backoffLimit: 1, template } },
-    },
-  }
+  return cronJobWith({ name, namespace }, { schedule, suspend: suspended }, template)
 }
 
 /** K3s makes its own namespaces; they are here only for labels that people gave them. */

@@ -3,12 +3,12 @@ import {
   clusterDns,
   cronJob,
   daemonSet,
-  deployment,
   type Manifest,
   namespace,
   policy,
   server,
   service,
+  serving,
 } from './manifests.ts'
 import { policiesOf } from './ring-policies.ts'
 import type { Scenario } from './scenario.ts'
@@ -37,7 +37,7 @@ export function ringWorkload(images: Images): Manifest[] {
       const specs = policiesOf(neighbour, name, closed.includes(name))
       return Object.entries(specs).map(([title, spec]) => policy(name, title, spec))
     }),
-    ...deployments.map((one) => deployment(one, [server(one.name, images.server)])),
+    ...deployments.map((one) => serving(one, images.server)),
     // With a host port on every node, because a migration must also clean up the rules of the portmap plugin.
     daemonSet({ namespace: 'edge', name: 'probe', labels: { role: 'probe' } }, [
       server('probe', images.server, [{ name: 'probe', containerPort: 8080, hostPort: 9100, protocol: 'TCP' }]),

@@ -7,8 +7,8 @@ import {
   namespaceCalled,
   type PolicySpec,
   policy,
-  server,
   service,
+  serving,
   tcpPort,
   toDns,
   toInternet,
@@ -160,9 +160,9 @@ export const home: Scenario = {
         { nodes: nodes.slice(0, 1) },
       ),
       ...deployments.flatMap(([space, name, replicas, at]) => [
-        deployment(
+        serving(
           { namespace: space, name, replicas },
-          [server(name, images.server)],
+          images.server,
           at === null ? {} : { nodes: nodes.slice(at, at + 1) },
         ),
         service({ namespace: space, name }, [{ port: 80, targetPort: 8080 }]),

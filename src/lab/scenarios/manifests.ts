@@ -98,6 +98,10 @@ export function deployment(
   }
 }
 
+/** A Deployment whose only container has its name, and listens on port 8080. */
+export const serving = (named: Parameters<typeof deployment>[0], program: Program, options?: PodOptions): Manifest =>
+  deployment(named, [server(named.name, program)], options)
+
 /** Runs on every node, or on the nodes in `options`, with all taints tolerated. */
 export function daemonSet(
   { namespace, name, labels = {} }: Named & { labels?: Labels },
@@ -115,7 +119,6 @@ export function daemonSet(
   }
 }
 
-/** Keeps its last successful Job and its last failed one. */
 export function cronJob(
   { namespace, name, schedule }: Named & { schedule: string },
   program: Program,
@@ -123,18 +126,22 @@ export function cronJob(
   options: PodOptions = {},
 ): Manifest {
   const pod = template({ app: name }, [{ name, ...program, ...(ports === undefined ? {} : { ports }) }], options)
+  const once = { ...pod, spec: { restartPolicy: 'Never', ...(pod.spec as object) } }
+  return cronJobWith({ name, namespace, labels: { app: name } }, { schedule }, once)
+}
+
+/** Keeps its last successful Job and its last failed one. */
+export function cronJobWith(metadata: Manifest['metadata'], timing: object, template: object): Manifest {
   return {
     apiVersion: 'batch/v1',
     kind: 'CronJob',
-    metadata: { name, namespace, labels: { app: name } },
+    metadata,
     spec: {
-      schedule,
+      ...timing,
       concurrencyPolicy: 'Forbid',
       successfulJobsHistoryLimit: 1,
       failedJobsHistoryLimit: 1,
-      jobTemplate: {
-        spec: { backoffLimit: 1, template: { ...pod, spec: { restartPolicy: 'Never', ...(pod.spec as object) } } },
-      },
+      jobTemplate: { spec: { backoffLimit: 1, template } },
     },
   }
 }
@@ -195,7 +202,7 @@ export const policy = (namespace: string, name: string, spec: PolicySpec): Manif
 export const app = (name: string): Selector => ({ matchLabels: { app: name } })
 export const namespaceCalled = (name: string): Selector => ({ matchLabels: { 'kubernetes.io/metadata.name': name } })
 export const tcpPort = (port: number | string): PolicyPort => ({ port, protocol: 'TCP' })
-export const dnsPorts: PolicyPort[] = [{ port: 53, protocol: 'UDP' }, tcpPort(53)]
+const dnsPorts: PolicyPort[] = [{ port: 53, protocol: 'UDP' }, tcpPort(53)]
 /** An egress rule that allows DNS. */
 export const toDns = { to: [{ namespaceSelector: namespaceCalled('kube-system') }], ports: dnsPorts }
 /** An egress rule that allows the internet, but no pods and nodes. */
@@ -239,10 +246,7 @@ export function clusterDns(program: Program | undefined): Manifest[] {
         clusterIP: '10.43.0.10',
         clusterIPs: ['10.43.0.10'],
         type: 'ClusterIP',
-        ports: [
-          { name: 'dns', port: 53, targetPort: 53, protocol: 'UDP' },
-          { name: 'dns-tcp', port: 53, targetPort: 53, protocol: 'TCP' },
-        ],
+        ports: ports.map(({ name, protocol }) => ({ name, port: 53, targetPort: 53, protocol })),
       },
     },
   ]

@@ -1,5 +1,5 @@
 import { shellFile } from '../../base/shell-file.ts'
-import { clusterDns, deployment, namespace, server, service } from './manifests.ts'
+import { clusterDns, deployment, namespace, service, serving } from './manifests.ts'
 import { homeAssistant, named } from './parts.ts'
 import type { Scenario } from './scenario.ts'
 
@@ -27,15 +27,11 @@ export const processSpecific: Scenario = {
           ],
           { nodes: [first] },
         ),
-        deployment({ namespace: 'automation', name: 'mosquitto' }, [server('mosquitto', images.server)], {
-          nodes: [first],
-        }),
-        deployment({ namespace: 'devices', name: 'ccu3' }, [server('ccu3', images.server)], { nodes: [second] }),
+        serving({ namespace: 'automation', name: 'mosquitto' }, images.server, { nodes: [first] }),
+        serving({ namespace: 'devices', name: 'ccu3' }, images.server, { nodes: [second] }),
         // Pods to compare with: one on the same node, and one on each node.
-        deployment({ namespace: 'tools', name: 'netdebug' }, [server('netdebug', images.server)], { nodes: [first] }),
-        deployment({ namespace: 'tools', name: 'web', replicas: nodes.length }, [server('web', images.server)], {
-          apart: true,
-        }),
+        serving({ namespace: 'tools', name: 'netdebug' }, images.server, { nodes: [first] }),
+        serving({ namespace: 'tools', name: 'web', replicas: nodes.length }, images.server, { apart: true }),
         service({ namespace: 'devices', name: 'ccu3' }, [{ port: 80, targetPort: 8080 }]),
         service({ namespace: 'automation', name: 'mosquitto' }, [{ port: 80, targetPort: 8080 }]),
         service({ namespace: 'tools', name: 'web' }, [{ port: 80, targetPort: 8080 }]),

@@ -1,5 +1,5 @@
 import { ringPods, ringWorkload } from './healthy.ts'
-import { app, deployment, namespace, policy, server, service, tcpPort, toDns, toInternet } from './manifests.ts'
+import { app, deployment, namespace, policy, service, serving, tcpPort, toDns, toInternet } from './manifests.ts'
 import { churningJobs, gapOf, homeAssistant, named, refusalsAreHeard } from './parts.ts'
 import type { Scenario } from './scenario.ts'
 
@@ -23,12 +23,8 @@ export const rejectGap: Scenario = {
         { nodes: nodes.slice(0, 1) },
       ),
       // Its two targets: one on another node, and one that no policy selects.
-      deployment({ namespace: 'automation', name: 'vm-waker' }, [server('vm-waker', images.server)], {
-        nodes: nodes.slice(-1),
-      }),
-      deployment({ namespace: 'automation', name: 'traccar' }, [server('traccar', images.server)], {
-        nodes: nodes.slice(0, 1),
-      }),
+      serving({ namespace: 'automation', name: 'vm-waker' }, images.server, { nodes: nodes.slice(-1) }),
+      serving({ namespace: 'automation', name: 'traccar' }, images.server, { nodes: nodes.slice(0, 1) }),
       service({ namespace: 'automation', name: 'vm-waker' }, [{ port: 80, targetPort: 8080 }]),
       service({ namespace: 'automation', name: 'traccar' }, [{ port: 80, targetPort: 8080 }]),
       policy('automation', 'homeassistant', {

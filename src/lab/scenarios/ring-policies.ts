@@ -1,16 +1,15 @@
 import {
   app,
-  dnsPorts as dns,
-  namespaceCalled,
   type Peer,
   type PolicyPort,
   type PolicySpec,
   type Selector,
   tcpPort as tcp,
+  toDns,
+  toInternet,
 } from './manifests.ts'
 
 const team = (name: string): Selector => ({ matchLabels: { team: name } })
-const kubeSystem = namespaceCalled('kube-system')
 
 /**
  * Fifteen policies of one namespace, of all the kinds that were recorded on a real cluster. No ipBlock contains an
@@ -63,17 +62,11 @@ export function policiesOf(neighbour: string, namespace: string, closed: boolean
     }),
     'port-only': ingress(app('web'), { ports: [tcp(9191)] }),
     'selects-nothing': ingress(app('ghost'), {}),
-    'cli-egress-dns': egress(app('cli'), { to: [{ namespaceSelector: kubeSystem }], ports: dns }),
+    'cli-egress-dns': egress(app('cli'), toDns),
     'cli-egress-web': egress(app('cli'), { to: [{ podSelector: app('web') }], ports: [tcp(8080), tcp(9090)] }),
     'cli-egress-teams': egress(app('cli'), { to: [{ namespaceSelector: {} }] }),
-    'web-egress-dns': egress(app('web'), { to: [{ namespaceSelector: kubeSystem }], ports: dns }),
-    'web-egress-out': egress(
-      { matchLabels: { role: 'server' } },
-      {
-        to: [{ ipBlock: { cidr: '0.0.0.0/0', except: ['169.254.169.254/32', '10.0.0.0/8', '192.168.0.0/16'] } }],
-        ports: [tcp(443)],
-      },
-    ),
+    'web-egress-dns': egress(app('web'), toDns),
+    'web-egress-out': egress({ matchLabels: { role: 'server' } }, toInternet),
     'probe-open': { podSelector: app('probe'), policyTypes: ['Ingress', 'Egress'], ingress: [{}], egress: [{}] },
   }
 }

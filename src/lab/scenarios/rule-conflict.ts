@@ -1,5 +1,5 @@
 import { shellFile } from '../../base/shell-file.ts'
-import { clusterDns, cronJob, daemonSet, deployment, namespace, server, service } from './manifests.ts'
+import { clusterDns, cronJob, daemonSet, namespace, service, serving } from './manifests.ts'
 import type { Scenario } from './scenario.ts'
 
 const agent = shellFile(import.meta.url, './second-rule-writer.sh')
@@ -21,12 +21,8 @@ export const ruleConflict: Scenario = {
       objects: [
         ...['shop', 'batch'].map((name) => namespace(name)),
         ...clusterDns(images.dns),
-        deployment({ namespace: 'shop', name: 'web', replicas: nodes.length }, [server('web', images.server)], {
-          apart: true,
-        }),
-        deployment({ namespace: 'shop', name: 'cli', replicas: nodes.length }, [server('cli', images.server)], {
-          apart: true,
-        }),
+        serving({ namespace: 'shop', name: 'web', replicas: nodes.length }, images.server, { apart: true }),
+        serving({ namespace: 'shop', name: 'cli', replicas: nodes.length }, images.server, { apart: true }),
         service({ namespace: 'shop', name: 'web' }, [{ ...port, nodePort: 30_080 }]),
       ],
       trouble: [

@@ -3,7 +3,6 @@ import {
   clusterDns,
   daemonSet,
   deployment,
-  dnsPorts,
   namespace,
   namespaceCalled,
   policy,
@@ -11,6 +10,7 @@ import {
   service,
   tcp,
   tcpPort,
+  toDns,
 } from './manifests.ts'
 import type { Scenario } from './scenario.ts'
 
@@ -73,11 +73,7 @@ export const tarpit: Scenario = {
           policyTypes: ['Ingress'],
           ingress: [{ from: [{ namespaceSelector: namespaceCalled(ingress) }], ports: [tcpPort(8088)] }],
         }),
-        policy(site, 'allow-dns', {
-          podSelector: app('web'),
-          policyTypes: ['Egress'],
-          egress: [{ to: [{ namespaceSelector: namespaceCalled('kube-system') }], ports: dnsPorts }],
-        }),
+        policy(site, 'allow-dns', { podSelector: app('web'), policyTypes: ['Egress'], egress: [toDns] }),
         // Pods without a policy, on every node, to compare with.
         daemonSet({ namespace: 'tools', name: 'echo' }, [server('echo', images.server)]),
         service({ namespace: 'tools', name: 'echo' }, [{ port: 80, targetPort: 8080 }]),
