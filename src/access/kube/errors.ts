@@ -21,3 +21,12 @@ export class ConnectionLostError extends KubeUnreachableError {}
 export class LargeAnswerError extends KubeUnreachableError {
   override readonly code = undefined
 }
+
+/** Sends a request for which this HTTP status is as good as a success. */
+export async function tolerating(status: number, request: () => Promise<unknown>): Promise<void> {
+  try {
+    await request()
+  } catch (error) {
+    if (!(error instanceof KubeError && error.status === status)) throw error
+  }
+}

@@ -15,6 +15,14 @@ export async function mustRun(node: Node, command: Command): Promise<{ stdout: s
   throw outcomeError(node.name, command, outcome)
 }
 
+/** `mustRun` for a program or a script that changes the node. */
+export const mustWrite = (
+  node: Node,
+  what: Command['argv'] | Pick<Command, 'argv' | 'stdin'>,
+  timeoutMs: number,
+): ReturnType<typeof mustRun> =>
+  mustRun(node, { ...('argv' in what ? what : { argv: what }), mode: 'write', timeoutMs })
+
 /**
  * Runs a command that removes something which the kubelet or the kernel may remove at the same moment. Its failure counts
  * only if something is left.

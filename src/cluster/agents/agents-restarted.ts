@@ -40,9 +40,7 @@ export const ciliumAgentsRestarted: Operation<Facts, World, AgentsWanted, Restar
   render: ({ mode, tunnelPort, agents }) => ({
     summary: `restart all ${agents.length} agents at once, ${mode === 'native' ? 'with native routing' : `with a tunnel on UDP port ${tunnelPort}`}`,
   }),
-  async apply(world, _target, { agents }) {
-    await deleteAgents(world, agents)
-  },
+  apply: (world, _target, { agents }) => deleteAgents(world, agents),
   verify: (world, _target, change, task) => agentsReplaced(world, change, task),
   undo: { notNeeded: 'the rollback restarts the agents later, after it has restored the old values (agents-way-back)' },
 }

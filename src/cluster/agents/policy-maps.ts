@@ -1,4 +1,4 @@
-import { mustRun, script } from '../../access/ssh/run.ts'
+import { mustWrite, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Finding, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -79,8 +79,7 @@ export async function settlePolicyMaps(world: World, task: TaskContext, among?: 
     const again = world.inventory.cilium.move.kind === 'in-place' ? [] : (problem?.nodes ?? [])
     await Promise.all(
       again.map((node) => {
-        const command = script('apply-policies-again', againScript, [])
-        return mustRun(world.nodes.get(node), { ...command, mode: 'write', timeoutMs: 180_000 })
+        return mustWrite(world.nodes.get(node), script('apply-policies-again', againScript, []), 180_000)
       }),
     )
     return problem?.text ?? null

@@ -115,8 +115,6 @@ export const reconnectSteps = {
     title: "restart Cilium's agents that still carry pods",
     operation: onRollback({
       name: 'cilium.reconnect-way-back',
-      reads: [],
-      note: () => null,
       how: `restart the healthy agents that carry pods, under guards; wait at most ${patienceMs / 1000} s for them`,
       run: (world, _target, _note, task) => reconnectWhatWorks(world, task),
     }),

@@ -31,21 +31,19 @@ export function agentsHealthy(facts: Facts, tunnelPort: number): Finding[] {
  * Blocks the recovery from a failing Cilium where Cilium works. A silent node or API may be the trouble itself. Beside flannel on the
  * same port all agents are ready, but their tunnels are down (docs/facts/cilium.md#tunnel-port).
  */
-export function ciliumFails({ silent = {}, kube, nodes }: Facts): Finding[] {
+export function ciliumFails({ silent = {}, kube, nodes }: Facts): Finding {
   const here = about('cilium-broken', 'Cilium does not work')
   const { daemonSet } = kube.cilium
   const isReady = daemonSet !== null && daemonSet.desired > 0 && daemonSet.ready === daemonSet.desired
   if (!kube.reachable || Object.keys(silent).length > 0 || !isReady)
-    return [here.fine('an agent is not ready, or a node or the API does not answer')]
+    return here.fine('an agent is not ready, or a node or the API does not answer')
   const withoutTunnel = Object.values(nodes).filter(({ network }) =>
     network.links.some(({ name, up }) => name === 'cilium_vxlan' && !up),
   )
   return withoutTunnel.length > 0
-    ? [here.fine(`cilium_vxlan is DOWN on ${withoutTunnel.map(({ name }) => name).join(', ')}`)]
-    : [
-        here.blocks(
-          `it works: every node answers, and all ${daemonSet.ready} agents are ready`,
-          'to leave a working Cilium, use --runbook cilium-to-flannel',
-        ),
-      ]
+    ? here.fine(`cilium_vxlan is DOWN on ${withoutTunnel.map(({ name }) => name).join(', ')}`)
+    : here.blocks(
+        `it works: every node answers, and all ${daemonSet.ready} agents are ready`,
+        'to leave a working Cilium, use --runbook cilium-to-flannel',
+      )
 }

@@ -19,8 +19,6 @@ async function admitNobody(world: World, target: string, task: TaskContext): Pro
 
 export const ciliumPodsAdmittedOnRollback = onRollback({
   name: 'policies.mixed-way-back',
-  reads: [],
-  note: () => null,
   how: 'until all pods are back, let other nodes and their pods on Cilium connect, whatever the policies say',
   async run(world, target, _note, task) {
     await admitNobody(world, target, task)
@@ -33,8 +31,6 @@ export const ciliumPodsAdmittedOnRollback = onRollback({
 
 export const nobodyAdmittedOnRollback = onRollback({
   name: 'policies.way-back',
-  reads: [],
-  note: () => null,
   how: 'remove the rules that let other nodes connect',
   run: (world, target, _note, task) => admitNobody(world, target, task),
 })

@@ -1,10 +1,10 @@
-import { mustRun, script } from '../../access/ssh/run.ts'
+import { mustWrite, script } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { CniFacts } from '../cni/facts.ts'
 import { defaultConfDir } from '../cni/files.ts'
-import type { Facts } from '../facts/facts.ts'
+import { type Facts, withNode } from '../facts/facts.ts'
 import { underGuard } from '../guard/under-guard.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { waitFor } from '../steps/wait-for.ts'
@@ -39,19 +39,15 @@ const removeEmptyTable = shellFile(import.meta.url, './remove-empty-table.sh')
 async function cleanNode(world: World, target: string, kept: readonly string[], task: TaskContext): Promise<void> {
   // An agent that is still ending may create its links again: then this fails, and is done once more.
   await waitFor(world, task, `Cilium's interfaces on ${target} to stay deleted`, async () => {
-    await mustRun(world.nodes.get(target), {
-      ...script('cilium-leftovers', removeScript, [ciliumFiles.join(' '), ...kept]),
-      mode: 'write',
-      timeoutMs: Math.min(task.remainingMs(), 60_000),
-    })
+    await mustWrite(
+      world.nodes.get(target),
+      script('cilium-leftovers', removeScript, [ciliumFiles.join(' '), ...kept]),
+      Math.min(task.remainingMs(), 60_000),
+    )
     return null
   })
   await purge(world, target, owners.cilium, task)
-  await mustRun(world.nodes.get(target), {
-    ...script('empty-raw-table', removeEmptyTable, []),
-    mode: 'write',
-    timeoutMs: 30_000,
-  })
+  await mustWrite(world.nodes.get(target), script('empty-raw-table', removeEmptyTable, []), 30_000)
 }
 
 /** Longer than a sync of kube-router with thousands of rules. */
@@ -181,12 +177,11 @@ export const formerCniAbsent: Operation<Facts, World, undefined, { paths: string
     const paths = filesInK3sDirs.filter((path) => node.cni.files[path] !== undefined)
     return paths.length === 0 ? null : { paths }
   },
-  predict(facts, target, { paths }) {
-    const node = facts.nodes[target]
-    if (!node) return facts
-    const files = Object.fromEntries(Object.entries(node.cni.files).filter(([path]) => !paths.includes(path)))
-    return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, cni: { files } } } }
-  },
+  predict: (facts, target, { paths }) =>
+    withNode(facts, target, (node) => {
+      const files = Object.fromEntries(Object.entries(node.cni.files).filter(([path]) => !paths.includes(path)))
+      return { cni: { files } }
+    }),
   // The plan is made before the agents write these files.
   fingerprint: () => 'what Cilium has where K3s looks with flannel',
   render: ({ paths }) => ({
@@ -194,7 +189,7 @@ export const formerCniAbsent: Operation<Facts, World, undefined, { paths: string
     notes: paths,
   }),
   async apply(world, target, { paths }) {
-    await mustRun(world.nodes.get(target), { argv: ['rm', '-f', '--', ...paths], mode: 'write', timeoutMs: 30_000 })
+    await mustWrite(world.nodes.get(target), ['rm', '-f', '--', ...paths], 30_000)
   },
   async verify(world, target) {
     const left = formerCniAbsent.diff(await world.look(['cni', 'k3s'], [target]), target, undefined)

@@ -1,8 +1,8 @@
-import { mustRemove, mustRun } from '../../access/ssh/run.ts'
+import { mustRemove, mustWrite } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { Finding, Operation } from '../../engine/model.ts'
 import { ciliumHasFlannelsName, isOnK3sRange } from '../cilium/kept-range.ts'
-import type { Facts } from '../facts/facts.ts'
+import { type Facts, withNode } from '../facts/facts.ts'
 import { isFlannelFile, isResultFile } from '../flannel/files.ts'
 import { flannelInterfaces } from '../flannel/names.ts'
 import { about } from '../steps/finding.ts'
@@ -32,17 +32,16 @@ export const flannelAbsent: Operation<Facts, World, undefined, FlannelChange> = 
     }
     return change.links.length + change.paths.length === 0 ? null : change
   },
-  predict(facts, target, change) {
-    const node = facts.nodes[target]
-    if (!node) return facts
-    const network = {
-      ...node.network,
-      links: node.network.links.filter((link) => !change.links.includes(link.name)),
-      routes: node.network.routes.filter((route) => !change.links.some((link) => route.includes(` dev ${link} `))),
-    }
-    const files = Object.fromEntries(Object.entries(node.cni.files).filter(([path]) => !change.paths.includes(path)))
-    return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, network, cni: { files } } } }
-  },
+  predict: (facts, target, change) =>
+    withNode(facts, target, (node) => {
+      const network = {
+        ...node.network,
+        links: node.network.links.filter((link) => !change.links.includes(link.name)),
+        routes: node.network.routes.filter((route) => !change.links.some((link) => route.includes(` dev ${link} `))),
+      }
+      const files = Object.fromEntries(Object.entries(node.cni.files).filter(([path]) => !change.paths.includes(path)))
+      return { network, cni: { files } }
+    }),
   // Links and files can change until the step runs: leases change with the pods, and after a reboot there are no links.
   fingerprint: () => null,
   render: (change) => ({
@@ -52,8 +51,7 @@ export const flannelAbsent: Operation<Facts, World, undefined, FlannelChange> = 
   async apply(world, target, change) {
     const node = world.nodes.get(target)
     // Leases first: a missing lease tells a rollback that the pod has lost its link (src/cluster/pod-restart/to-cilium.ts).
-    if (change.paths.length > 0)
-      await mustRun(node, { argv: ['rm', '-f', '--', ...change.paths], mode: 'write', timeoutMs: 60_000 })
+    if (change.paths.length > 0) await mustWrite(node, ['rm', '-f', '--', ...change.paths], 60_000)
     for (const link of change.links)
       await mustRemove(node, { argv: ['ip', 'link', 'delete', link], mode: 'write', timeoutMs: 30_000 }, async () => {
         const { network } = (await world.look(['network'], [target])).nodes[target] ?? {}

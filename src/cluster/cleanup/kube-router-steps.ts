@@ -1,7 +1,7 @@
 import { bind } from '../../engine/model.ts'
 import { flannelRuns } from '../flannel/flags.ts'
 import { nodesFor, rollbackOnly, type StepTable, wave, withOptions } from '../steps/declare.ts'
-import { all, minutes } from '../steps/step.ts'
+import { all, minutes, onNodes } from '../steps/step.ts'
 import { ciliumPodsAdmittedOnRollback, nobodyAdmittedOnRollback } from './admitted.ts'
 import { frozenRulesPurged, kubeRouterGone } from './frozen-rules.ts'
 import { guardedRules } from './guarded-steps.ts'
@@ -33,13 +33,11 @@ const onEveryNode = { targets: all, order: 'parallel', timeoutMs: minutes(2), wh
 export const kubeRouterSteps = {
   'kube-router-rules': withOptions({ wave: wave.optional() }, (given) =>
     guardedRules({
-      kind: 'change',
+      ...onNodes(nodesFor(given)),
       ...(given.inventory.cilium.move.kind === 'in-place' ? inPlace : given.wave ? inWave : everywhere),
       operation: bind({ ...netfilterPurged, reads: readsOf(owners['kube-router']) }, () => ({
         owner: 'kube-router' as const,
       })),
-      targets: nodesFor(given),
-      order: 'parallel',
       checkedAgainBy: 'leftovers-gone',
       timeoutMs: minutes(2),
     }),

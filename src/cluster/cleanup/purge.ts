@@ -1,11 +1,11 @@
 import { isDeepStrictEqual } from 'node:util'
 import { CommandFailedError } from '../../access/ssh/errors.ts'
 import type { Node } from '../../access/ssh/node.ts'
-import { mustRun, scriptWithInput } from '../../access/ssh/run.ts'
+import { mustWrite, scriptWithInput } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { type BoundOperation, bind, type Operation, type TaskContext } from '../../engine/model.ts'
-import type { Facts, FamilyName, NodeFacts } from '../facts/facts.ts'
+import { type Facts, type FamilyName, type NodeFacts, withNode } from '../facts/facts.ts'
 import { type RulesetName, rulesetNames } from '../netfilter/facts.ts'
 import { destroyOrder, destroyScript, parseIpsets, withoutSets } from '../netfilter/ipset.ts'
 import { applyRemoval, isNothing, planRemoval, type Removal, removalScript } from '../netfilter/removal.ts'
@@ -50,16 +50,13 @@ export function purgeOf(node: NodeFacts, owner: OwnerName): PurgeChange | null {
   return owned && { owner, ...owned }
 }
 
-function without(node: NodeFacts, change: PurgeChange): NodeFacts {
+function without(node: NodeFacts, change: PurgeChange): Pick<NodeFacts, 'netfilter'> {
   const rulesets = { ...node.netfilter.rulesets }
   for (const name of rulesetNames) {
     const [text, removal] = [rulesets[name], change.rulesets[name]]
     if (text && removal) rulesets[name] = print(applyRemoval(parse(text), removal))
   }
-  return {
-    ...node,
-    netfilter: { ...node.netfilter, rulesets, ipsets: withoutSets(node.netfilter.ipsets, change.ipsets) },
-  }
+  return { netfilter: { ...node.netfilter, rulesets, ipsets: withoutSets(node.netfilter.ipsets, change.ipsets) } }
 }
 
 const counted = (count: number, what: string): string => `${count} ${what}${count === 1 ? '' : 's'}`
@@ -82,16 +79,14 @@ const restoreScript = shellFile(import.meta.url, './restore-rules.sh')
  * @param lines input for `iptables-restore --noflush`
  */
 export async function changeRules(node: Node, name: string, ruleset: RulesetName, lines: string): Promise<void> {
-  const command = scriptWithInput(name, restoreScript, [ruleset], lines)
-  await mustRun(node, { ...command, mode: 'write', timeoutMs: 60_000 })
+  await mustWrite(node, scriptWithInput(name, restoreScript, [ruleset], lines), 60_000)
 }
 
 const restoreSetsScript = shellFile(import.meta.url, './restore-sets.sh')
 
 /** @param lines input for `ipset restore` */
 export async function changeSets(node: Node, lines: string): Promise<void> {
-  const command = scriptWithInput('ipset-restore', restoreSetsScript, [], lines)
-  await mustRun(node, { ...command, mode: 'write', timeoutMs: 60_000 })
+  await mustWrite(node, scriptWithInput('ipset-restore', restoreSetsScript, [], lines), 60_000)
 }
 
 async function removeRules(world: World, target: string, rulesets: Owned['rulesets']): Promise<void> {
@@ -192,10 +187,7 @@ export const netfilterPurged: Operation<Facts, World, { owner: OwnerName }, Purg
     const node = facts.nodes[target]
     return node ? purgeOf(node, wanted.owner) : null
   },
-  predict(facts, target, change) {
-    const node = facts.nodes[target]
-    return node ? { ...facts, nodes: { ...facts.nodes, [target]: without(node, change) } } : facts
-  },
+  predict: (facts, target, change) => withNode(facts, target, (node) => without(node, change)),
   // Rules come and go until the step runs. A server that has just started has none of kube-router's yet, and a sync can remove flannel's
   // until flannel writes them again: docs/facts/kube-router.md#sync
   fingerprint: () => null,

@@ -64,8 +64,6 @@ export const refusalsGone: Operation<Facts, World, undefined, object> = {
 
 export const refusalsGoneOnRollback = onRollback({
   name: 'services.way-back',
-  reads: [],
-  note: () => null,
   how: 'delete rules that refuse a Service although it has pods',
   run: (world, target, _note, task) => deleteRefusals(world, target, task),
 })

@@ -1,5 +1,5 @@
 /** The sysctls that Cilium changes get their former values in a rollback (docs/facts/cilium.md#sysctls). */
-import { mustRun, script } from '../../access/ssh/run.ts'
+import { mustWrite, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../facts/facts.ts'
 import { rollbackOnly } from '../steps/declare.ts'
@@ -39,11 +39,7 @@ export function changedBy(before: Values | null, after: Values, saved: Sysctls):
 export async function restoreSysctls(world: World, node: string, saved: Sysctls): Promise<void> {
   const args = Object.entries(saved).map(([name, value]) => `${name} ${value}`)
   if (args.length === 0) return
-  await mustRun(world.nodes.get(node), {
-    ...script('restore-sysctls', restoreScript, args),
-    mode: 'write',
-    timeoutMs: 30_000,
-  })
+  await mustWrite(world.nodes.get(node), script('restore-sysctls', restoreScript, args), 30_000)
 }
 
 /** It stands before the way back of the agents, so a rollback does this when they have their former values. */

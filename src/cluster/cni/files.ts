@@ -1,9 +1,9 @@
 import { readFile, removeFile, writeFileAtomic } from '../../access/ssh/files.ts'
-import { mustRun, script } from '../../access/ssh/run.ts'
+import { mustWrite, script } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Operation } from '../../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
+import { type Facts, withNode } from '../facts/facts.ts'
 import type { World } from '../steps/world.ts'
 
 /** Where containerd looks for CNI files if K3s runs without flannel. docs/facts/k3s.md#cni-directories */
@@ -50,14 +50,7 @@ export const cniSeeded: Operation<Facts, World, SeedWanted, SeedChange> = {
     if (node.cni.files[conflistPath]) return null
     return { conflist: { before: null, after: conflistText(wanted.portmap) } }
   },
-  predict(facts, target, change) {
-    const node = facts.nodes[target]
-    if (!node) return facts
-    const text = change.conflist.after
-    const file = { path: conflistPath, type: 'file' as const, sizeBytes: text.length, mode: 0o600, text, sha256: null }
-    const files = { ...node.cni.files, [conflistPath]: file }
-    return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, cni: { files } } } }
-  },
+  predict: (facts, target, change) => withCniFile(facts, target, conflistPath, 0o600, change.conflist.after),
   fingerprint: (change) => ({ conflist: change.conflist }),
   render: (change) => ({
     summary: `write ${conflistPath}`,
@@ -65,7 +58,7 @@ export const cniSeeded: Operation<Facts, World, SeedWanted, SeedChange> = {
   }),
   async apply(world, target, change) {
     const node = world.nodes.get(target)
-    await mustRun(node, { argv: ['mkdir', '-p', defaultConfDir, defaultBinDir], mode: 'write', timeoutMs: 30_000 })
+    await mustWrite(node, ['mkdir', '-p', defaultConfDir, defaultBinDir], 30_000)
     await writeFileAtomic(node, conflistPath, Buffer.from(change.conflist.after), {
       mode: 0o600,
       uid: 0,
@@ -110,23 +103,11 @@ export const cniPortmap: Operation<Facts, World, { needed: boolean }, CopyChange
       ? null
       : { from: `${node.k3s.cni.binDir}/portmap`, to: portmapPath }
   },
-  predict(facts, target, { to }) {
-    const node = facts.nodes[target]
-    if (!node) return facts
-    const file = { path: to, type: 'file' as const, sizeBytes: 0, mode: 0o755, text: null, sha256: null }
-    return {
-      ...facts,
-      nodes: { ...facts.nodes, [target]: { ...node, cni: { files: { ...node.cni.files, [to]: file } } } },
-    }
-  },
+  predict: (facts, target, { to }) => withCniFile(facts, target, to, 0o755, null),
   fingerprint: ({ from, to }) => ({ from, to }),
   render: ({ from, to }) => ({ summary: `copy ${from} to ${to}` }),
   async apply(world, target, { from, to }) {
-    await mustRun(world.nodes.get(target), {
-      ...script('copy-plugin', copyScript, [from, to]),
-      mode: 'write',
-      timeoutMs: 60_000,
-    })
+    await mustWrite(world.nodes.get(target), script('copy-plugin', copyScript, [from, to]), 60_000)
   },
   async verify(world, target, { to }) {
     if (!(await world.look(['cni'], [target])).nodes[target]?.cni.files[to])
@@ -142,4 +123,10 @@ export const cniPortmap: Operation<Facts, World, { needed: boolean }, CopyChange
       }
     },
   },
+}
+
+/** The facts after a file is written among a node's CNI files. */
+export function withCniFile(facts: Facts, target: string, path: string, mode: number, text: string | null): Facts {
+  const file = { path, type: 'file' as const, sizeBytes: text?.length ?? 0, mode, text, sha256: null }
+  return withNode(facts, target, ({ cni }) => ({ cni: { files: { ...cni.files, [path]: file } } }))
 }

@@ -9,14 +9,6 @@ import type { Facts, NodeFacts, NodeFamily, NodePart } from '../facts/facts.ts'
 import { factsWithoutSecrets } from '../facts/secrets.ts'
 import { readBalancers } from '../load-balancer/read.ts'
 import { readObstacles } from '../pods/obstacles.ts'
-import type {
-  Datagrams,
-  EntrancesFacts,
-  PathsFacts,
-  ProbedState,
-  ReachabilityFacts,
-  TrafficPath,
-} from '../probes/facts.ts'
 import { readStuck } from '../stuck/read.ts'
 import { collect, isNodePart } from './collect.ts'
 import type { OperatorFacts } from './operator.ts'
@@ -27,17 +19,17 @@ export interface FactsSources {
   nodes: Nodes
   kube: KubeApi
   /** Tests which pods can connect to which. Gets all other facts, and the record that it will be compared with. */
-  reachability(facts: Facts, before?: Facts): Promise<ReachabilityFacts>
+  reachability(facts: Facts, before?: Facts): Promise<NonNullable<Facts['reachability']>>
   /** Tries the ports between the nodes. Gets all other facts. */
-  paths(facts: Facts): Promise<PathsFacts>
+  paths(facts: Facts): Promise<NonNullable<Facts['paths']>>
   /** Tries Services from the operator's machine, as clients outside the cluster do. Gets all other facts. */
-  entrances(facts: Facts): Promise<EntrancesFacts>
+  entrances(facts: Facts): Promise<NonNullable<Facts['entrances']>>
   /** Tries the paths into and out of the cluster from inside. Gets all other facts. */
-  ways(facts: Facts): Promise<TrafficPath[]>
+  ways(facts: Facts): Promise<NonNullable<Facts['ways']>>
   /** Tries small and large UDP. Gets all other facts. */
-  datagrams(facts: Facts): Promise<Datagrams[]>
+  datagrams(facts: Facts): Promise<NonNullable<Facts['datagrams']>>
   /** Tries what must hold on a migrated cluster. Gets all other facts. */
-  probed(facts: Facts): Promise<ProbedState | null>
+  probed(facts: Facts): Promise<NonNullable<Facts['probed']> | null>
   /** Looks at the operator's own machine. Absent if nothing there is used. */
   operator?(): Promise<OperatorFacts>
   clock: Clock

@@ -61,34 +61,7 @@ export const nodeFactsSchema = z.object({
 }) satisfies z.ZodType<NodeFacts>
 
 /** The families that are read on each node. */
-export const nodeFamilies = [
-  ...(['host', 'unit', 'k3s', 'etcd', 'netfilter', 'network', 'cni', 'sandboxes', 'images'] as const),
-  ...([
-    'kernel',
-    'firewall',
-    'upkeep',
-    'containers',
-    'guards',
-    'endpoints',
-    'handover',
-    'moved',
-    'interfaces',
-  ] as const),
-] as const satisfies readonly NodeFamily[]
-/** The families that are read once for the whole cluster. */
-export const clusterFamilies = [
-  'kube',
-  'reachability',
-  'operator',
-  'obstacles',
-  'paths',
-  'entrances',
-  'ways',
-  'datagrams',
-  'probed',
-  'stuck',
-  'balancers',
-] as const satisfies readonly ClusterFamily[]
+export const nodeFamilies: readonly NodeFamily[] = nodeFactsSchema.keyof().exclude(['name', 'address']).options
 
 /** Everything known about a cluster at one time, as `migrate plan --facts FILE` reads it. */
 export const factsSchema = z.object({
@@ -116,6 +89,11 @@ export const factsSchema = z.object({
   chart: chartSchema.exactOptional(),
   balancers: balancersSchema.exactOptional(),
 }) satisfies z.ZodType<Facts>
+
+/** The families that are read once for the whole cluster. */
+export const clusterFamilies: readonly ClusterFamily[] = factsSchema
+  .keyof()
+  .exclude(['format', 'cluster', 'readAt', 'nodes', 'silent', 'answers', 'answersFor', 'chart']).options
 
 /**
  * Facts from a file.

@@ -48,32 +48,28 @@ const names: Readonly<Record<Datastore, string>> = {
 }
 
 /** A server with a datastore of its own is a cluster of its own. */
-export function oneDatastore(facts: Facts): Finding[] {
+export function oneDatastore(facts: Facts): Finding {
   const here = about('datastore-supported', "K3s' datastore is known")
   const servers = Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server')
   const kinds = servers.map((node) => ({ name: node.name, kind: datastoreOf({ nodes: { [node.name]: node } }) }))
   const datastore = datastoreOf(facts)
   const isShared = servers.length === 1 || kinds.every(({ kind }) => kind === datastore && kind !== 'sqlite')
-  if (isShared) return [here.fine(names[datastore])]
-  return [
-    here.blocks(
-      `the servers do not share one: ${kinds.map(({ name, kind }) => `${name} has ${names[kind]}`).join(', ')}`,
-      'list only the nodes of one cluster in the inventory',
-    ),
-  ]
+  if (isShared) return here.fine(names[datastore])
+  return here.blocks(
+    `the servers do not share one: ${kinds.map(({ name, kind }) => `${name} has ${names[kind]}`).join(', ')}`,
+    'list only the nodes of one cluster in the inventory',
+  )
 }
 
-export function databaseBackedUp({ k3s, file }: Inventory): Finding[] {
+export function databaseBackedUp({ k3s, file }: Inventory): Finding {
   const here = about('database-backup', 'the external database has a backup')
-  return [
-    k3s.databaseBackup === undefined
-      ? here.blocks(
-          'K3s uses an external database, which migrate cannot back up',
-          `back it up with its own tools, such as pg_dump or mysqldump. Then write where that backup is into ${file}, as k3s.databaseBackup`,
-        )
-      : here.warns(
-          `migrate makes no backup of it, and has not checked yours: ${k3s.databaseBackup}`,
-          'make sure that your backup is recent and can be restored',
-        ),
-  ]
+  return k3s.databaseBackup === undefined
+    ? here.blocks(
+        'K3s uses an external database, which migrate cannot back up',
+        `back it up with its own tools, such as pg_dump or mysqldump. Then write where that backup is into ${file}, as k3s.databaseBackup`,
+      )
+    : here.warns(
+        `migrate makes no backup of it, and has not checked yours: ${k3s.databaseBackup}`,
+        'make sure that your backup is recent and can be restored',
+      )
 }

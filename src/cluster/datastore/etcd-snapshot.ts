@@ -1,4 +1,4 @@
-import { mustRun } from '../../access/ssh/run.ts'
+import { mustWrite } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { Operation } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -32,11 +32,11 @@ export const etcdSnapshot: Operation<Facts, World, { name: string }, SnapshotCha
   async apply(world, target, change, task) {
     const node = world.nodes.get(target)
     task.say('saving the etcd snapshot')
-    await mustRun(node, {
-      argv: ['k3s', 'etcd-snapshot', 'save', '--name', change.name],
-      mode: 'write',
-      timeoutMs: Math.min(task.remainingMs(), 180_000),
-    })
+    await mustWrite(
+      node,
+      ['k3s', 'etcd-snapshot', 'save', '--name', change.name],
+      Math.min(task.remainingMs(), 180_000),
+    )
     const snapshot = await newSnapshot(world, target, change)
     task.say(`copying ${snapshot.name} (${Math.ceil(snapshot.sizeBytes / 1024 ** 2)} MiB)`)
     const copy = await world.backups.fetch(target, `snapshot/${snapshot.name}`, node, snapshot.path)

@@ -101,11 +101,7 @@ export const etcdFamily: Family<EtcdFacts> = {
       memberName: sections.optional('etcd.name')?.trim() || null,
       ...health(sections),
       ...(sqliteSizes && { sqliteSizeBytes: sqliteSizes.reduce((sum, size) => sum + Number(size), 0) }),
-      snapshots: sections
-        .text('etcd.snapshots')
-        .split('\n')
-        .filter((line) => line !== '')
-        .map(snapshotOf),
+      snapshots: sections.lines('etcd.snapshots').map(snapshotOf),
     }
   },
 }

@@ -1,4 +1,4 @@
-import { mustRun, script } from '../../access/ssh/run.ts'
+import { mustWrite, script } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
@@ -55,11 +55,7 @@ async function copyOnServer(world: World, target: string, task: TaskContext): Pr
   let name = ''
   await waitFor(world, task, 'a consistent copy of the database', async () => {
     const command = script('copy-sqlite', copyScript, [database, copies])
-    const { stdout } = await mustRun(world.nodes.get(target), {
-      ...command,
-      mode: 'write',
-      timeoutMs: task.remainingMs(),
-    })
+    const { stdout } = await mustWrite(world.nodes.get(target), command, task.remainingMs())
     name = stdout.trim()
     if (name === 'again') return 'SQLite began a new log during the copy. It helps to pause what writes most to the API'
     if (/^[A-Za-z0-9]{6}$/.test(name)) return null
@@ -69,5 +65,5 @@ async function copyOnServer(world: World, target: string, task: TaskContext): Pr
 }
 
 async function removeCopies(world: World, target: string): Promise<void> {
-  await mustRun(world.nodes.get(target), { argv: ['rm', '-rf', '--', copies], mode: 'write', timeoutMs: 60_000 })
+  await mustWrite(world.nodes.get(target), ['rm', '-rf', '--', copies], 60_000)
 }

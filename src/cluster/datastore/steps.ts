@@ -3,7 +3,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { backupTaken } from '../steps/backups.ts'
 import { includeUnreachable, nodesFor, type StepTable, withOptions } from '../steps/declare.ts'
-import { minutes, preflightGate } from '../steps/step.ts'
+import { minutes, onNodes, preflightGate } from '../steps/step.ts'
 import type { World } from '../steps/world.ts'
 import { databaseBackedUp } from './checks.ts'
 import { etcdSnapshot } from './etcd-snapshot.ts'
@@ -45,12 +45,10 @@ const onOneServer = ({ lifeboat }: Inventory, datastore: Datastore) =>
 
 export const backupSteps = {
   backup: withOptions({ includeUnreachable }, (given) => ({
-    kind: 'change',
+    ...onNodes(nodesFor(given)),
     title: 'Copy every file and firewall rule that will change to this machine',
     why: 'A rollback needs these copies, so they are made before anything changes.',
     operation: bind(backupTaken, () => undefined),
-    targets: nodesFor(given),
-    order: 'parallel',
     risk: 'none: it only reads',
     timeoutMs: minutes(5),
   })),
@@ -85,7 +83,7 @@ export const backupSteps = {
       title: 'You have backed up the external database',
       why: 'migrate cannot back it up.',
       reads: [],
-      check: () => databaseBackedUp(inventory),
+      check: () => [databaseBackedUp(inventory)],
     }),
     ...only('external'),
   }),

@@ -36,3 +36,9 @@ export type ClusterFamily = Exclude<
 /** The names of parts of a node's families: of `netfilter`, `etcd` and `k3s`. */
 export type NodePart = 'iptables' | 'etcd-health' | 'cni-dirs'
 export type FamilyName = NodeFamily | NodePart | ClusterFamily
+
+/** The facts after a change to some families of one node. A node without facts stays without. */
+export function withNode(facts: Facts, name: string, changed: (node: NodeFacts) => Partial<NodeFacts>): Facts {
+  const node = facts.nodes[name]
+  return node ? { ...facts, nodes: { ...facts.nodes, [name]: { ...node, ...changed(node) } } } : facts
+}

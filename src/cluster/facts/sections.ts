@@ -38,6 +38,11 @@ export class Sections {
     return section?.code === 0 ? textOf(section.stdout) : null
   }
 
+  /** The lines of `text` that are not empty. */
+  lines(name: string): string[] {
+    return this.text(name).split('\n').filter(Boolean)
+  }
+
   /** The output as fields that each end with a NUL byte. @throws FailedError when the last one is cut off */
   fields(name: string): string[] {
     const fields = this.text(name).split('\0')

@@ -21,10 +21,7 @@ export const guardsFamily: Family<GuardsFacts> = {
   script: shellFile(import.meta.url, './read-guards.sh'),
   parse(sections) {
     return {
-      runs: sections
-        .text('guards.runs')
-        .split('\n')
-        .filter((run) => run !== ''),
+      runs: sections.lines('guards.runs'),
       holdsAgent: sections.get('guards.hold')?.code === 0,
     }
   },

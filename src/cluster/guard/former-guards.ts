@@ -1,6 +1,6 @@
 import { FailedError } from '../../base/errors.ts'
 import type { Operation } from '../../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
+import { type Facts, withNode } from '../facts/facts.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import type { GuardsFacts } from './facts.ts'
@@ -17,11 +17,7 @@ export const formerGuardsEnded: Operation<Facts, World, undefined, GuardsFacts> 
     const guards = facts.nodes[target]?.guards
     return guards && (guards.runs.length > 0 || guards.holdsAgent) ? guards : null
   },
-  predict(facts, target) {
-    const node = facts.nodes[target]
-    if (!node) return facts
-    return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, guards: { runs: [], holdsAgent: false } } } }
-  },
+  predict: (facts, target) => withNode(facts, target, () => ({ guards: { runs: [], holdsAgent: false } })),
   // Another run that left a guard there changes nothing.
   fingerprint: () => 'guards of other runs',
   render: ({ runs, holdsAgent }) => ({

@@ -1,6 +1,6 @@
 import { CommandFailedError } from '../../access/ssh/errors.ts'
 import type { Node, Nodes } from '../../access/ssh/node.ts'
-import { mustRun, script } from '../../access/ssh/run.ts'
+import { mustRun, mustWrite, script } from '../../access/ssh/run.ts'
 import { runFolder, unitArguments, unitName } from '../../access/ssh/state-folder.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
@@ -82,7 +82,7 @@ function firedAtMs(record = ''): number {
 /** @throws GuardFiredError when the script ends with 95 */
 async function change(node: Node, name: string, text: string, args: readonly string[], limitMs = timeoutMs) {
   try {
-    return await mustRun(node, { ...script(name, text, args), mode: 'write', timeoutMs: limitMs })
+    return await mustWrite(node, script(name, text, args), limitMs)
   } catch (error) {
     if (!(error instanceof CommandFailedError) || error.status !== 95) throw error
     throw new GuardFiredError(`${node.name}: its guard has fired`, { host: node.name })

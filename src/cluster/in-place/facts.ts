@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Facts } from '../facts/facts.ts'
+import { type Facts, withNode } from '../facts/facts.ts'
 import type { Family } from '../facts/family.ts'
 
 export const networks = ['flannel', 'cilium'] as const
@@ -36,7 +36,7 @@ export const handoverFamily: Family<Handover | null> = {
   script: shellFile(import.meta.url, './read-handover.sh'),
   parse(sections) {
     if (sections.get('handover.state') === null) return null
-    const lines = sections.text('handover.state').split('\n').filter(Boolean)
+    const lines = sections.lines('handover.state')
     if (lines.length === 0) return null
     const all = (key: string) => lines.map((line) => line.split(' ')).filter(([first]) => first === key)
     const word = (key: string) => all(key)[0]?.[1]
@@ -55,10 +55,8 @@ export const handoverFamily: Family<Handover | null> = {
 
 export const handoverOf = (facts: Facts, node: string): Handover | null => facts.nodes[node]?.handover ?? null
 
-export function withHandover(facts: Facts, name: string, handover: Handover | null): Facts {
-  const node = facts.nodes[name]
-  return node ? { ...facts, nodes: { ...facts.nodes, [name]: { ...node, handover } } } : facts
-}
+export const withHandover = (facts: Facts, name: string, handover: Handover | null): Facts =>
+  withNode(facts, name, () => ({ handover }))
 
 /** For `predict`. A node without a handover stays as it is. */
 export function withChangedHandover(facts: Facts, name: string, changed: Partial<Handover>): Facts {

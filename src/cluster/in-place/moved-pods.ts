@@ -1,12 +1,12 @@
 /** Pods that were moved in place keep flannel's veth. It must be as Cilium's own (docs/facts/handover.md#a-moved-pod). */
 import { z } from 'zod'
-import { mustRun, script } from '../../access/ssh/run.ts'
+import { mustWrite, script } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Finding, Operation } from '../../engine/model.ts'
 import { readAgentLog } from '../cilium/agent-checks.ts'
 import { isOnK3sRange } from '../cilium/kept-range.ts'
-import type { Facts } from '../facts/facts.ts'
+import { type Facts, withNode } from '../facts/facts.ts'
 import type { Family } from '../facts/family.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import type { World } from '../steps/world.ts'
@@ -41,15 +41,13 @@ const movedPodsCheck = about('moved-pods', "moved pods have the MTU and routes o
 export function movedPodsAlike({ nodes }: Facts): Finding[] {
   return Object.values(nodes).flatMap(({ name, moved, handover }) => {
     const here = movedPodsCheck.on(name)
-    if (moved === null) return [here.unknown("Cilium's agent does not tell its MTU", readAgentLog)]
+    if (moved === null) return here.unknown("Cilium's agent does not tell its MTU", readAgentLog)
     if (moved === undefined) return []
-    if (moved.unlike.length === 0) return moved.like.length === 0 ? [] : [here.fine(`${moved.like.length} pods`)]
-    return [
-      here.blocks(
-        `large UDP packets can be lost to and from ${firstFew(moved.unlike)}, which still have flannel's`,
-        `mend them without a restart: ${handover ? 'migrate resume --until trial' : 'migrate run --runbook after-update'}`,
-      ),
-    ]
+    if (moved.unlike.length === 0) return moved.like.length === 0 ? [] : here.fine(`${moved.like.length} pods`)
+    return here.blocks(
+      `large UDP packets can be lost to and from ${firstFew(moved.unlike)}, which still have flannel's`,
+      `mend them without a restart: ${handover ? 'migrate resume --until trial' : 'migrate run --runbook after-update'}`,
+    )
   })
 }
 
@@ -64,12 +62,10 @@ export const podsMended: Operation<Facts, World, undefined, { pods: string[] | n
     if (!moved) return isOnK3sRange(facts) ? { pods: null } : null
     return moved.unlike.length === 0 ? null : { pods: moved.unlike }
   },
-  predict(facts, target, { pods }) {
-    const node = facts.nodes[target]
-    if (!node) return facts
-    const moved = { like: [...(node.moved?.like ?? []), ...(pods ?? [])], unlike: [] }
-    return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, moved } } }
-  },
+  predict: (facts, target, { pods }) =>
+    withNode(facts, target, ({ moved }) => ({
+      moved: { like: [...(moved?.like ?? []), ...(pods ?? [])], unlike: [] },
+    })),
   // Pods end at any time.
   fingerprint: () => null,
   render: ({ pods }) => ({
@@ -77,8 +73,7 @@ export const podsMended: Operation<Facts, World, undefined, { pods: string[] | n
     notes: [pods ? firstFew(pods, 10) : 'it could not be read which of them need it'],
   }),
   async apply({ nodes }, target, _change, task) {
-    const command = script('mend-pods', mendScript, [])
-    await mustRun(nodes.get(target), { ...command, mode: 'write', timeoutMs: task.remainingMs() })
+    await mustWrite(nodes.get(target), script('mend-pods', mendScript, []), task.remainingMs())
   },
   async verify(world, target) {
     const moved = (await world.look(['moved'], [target])).nodes[target]?.moved

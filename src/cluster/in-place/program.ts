@@ -1,4 +1,4 @@
-import { mustRun, script } from '../../access/ssh/run.ts'
+import { mustWrite, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { World } from '../steps/world.ts'
 
@@ -14,10 +14,6 @@ export async function tell(
   command: readonly string[],
   timeoutMs: number,
 ): Promise<string> {
-  const { stdout } = await mustRun(nodes.get(node), {
-    ...script('handover', program, command),
-    mode: 'write',
-    timeoutMs,
-  })
+  const { stdout } = await mustWrite(nodes.get(node), script('handover', program, command), timeoutMs)
   return stdout.trimEnd().split('\n').at(-1) ?? ''
 }

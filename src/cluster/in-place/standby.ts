@@ -1,5 +1,5 @@
 /** The keeper of a node: a systemd service that holds the routes, and switches back when nobody confirms a switch. */
-import { mustRun, script, scriptWithInput } from '../../access/ssh/run.ts'
+import { mustRun, mustWrite, script, scriptWithInput } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { sha256 } from '../../engine/json.ts'
@@ -19,8 +19,7 @@ const programFile = `#!/bin/sh\n${program}\n`
 const timeoutMs = 60_000
 
 async function sendProgram({ nodes }: Pick<World, 'nodes'>, target: string): Promise<void> {
-  const command = scriptWithInput('put-program', putProgram, [], programFile)
-  await mustRun(nodes.get(target), { ...command, mode: 'write', timeoutMs })
+  await mustWrite(nodes.get(target), scriptWithInput('put-program', putProgram, [], programFile), timeoutMs)
 }
 
 /**

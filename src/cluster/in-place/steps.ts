@@ -7,7 +7,7 @@ import type { Facts } from '../facts/facts.ts'
 import { inventoryComplete } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import type { PlanningContext, StepTable } from '../steps/declare.ts'
-import { all, minutes, onCluster, preflightGate } from '../steps/step.ts'
+import { all, minutes, onCluster, onEveryNode, preflightGate } from '../steps/step.ts'
 import { tunnelMtu } from '../values/values.ts'
 import { podsAdopted } from './adopted.ts'
 import { nodesFit, podsAdoptable, releaseProved, settingsFit } from './checks.ts'
@@ -20,8 +20,6 @@ import { allOnCilium, endpointsReady, tunnelsCarry } from './proof.ts'
 import { standingBy, stoodDown } from './standby.ts'
 import { holdMs } from './switch-together.ts'
 import { switched } from './switched.ts'
-
-const onEveryNode = { kind: 'change', targets: all, order: 'parallel' } as const
 
 /** The plugin's folder is that of the plan: after the commit, K3s names another. */
 const layout =

@@ -7,7 +7,7 @@ import { withoutFlannel } from '../flannel/flags.ts'
 import { k3sFlags } from '../k3s/flags.ts'
 import { kubeProxyRuns, serviceLbRuns, withoutKubeProxy, withoutServiceLb } from '../k3s/service-flags.ts'
 import { type PlanningContext, policies, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
-import { type ChangeBody, minutes, nodesOfRole } from '../steps/step.ts'
+import { type ChangeBody, minutes, nodesOfRole, onNodes } from '../steps/step.ts'
 import { servicesKept, servicesReleased } from './services-kept.ts'
 import { k3sRestarted, k3sRestartedOnRollback } from './stop-start-restart.ts'
 
@@ -78,12 +78,10 @@ const restartOnRollback =
 const setFlags =
   ({ title, flags, again, pointOfNoReturn }: Rolling) =>
   ({ inventory }: PlanningContext): ChangeBody => ({
-    kind: 'change',
+    ...onNodes((facts) => nodesOfRole(facts, 'server', inventory.lifeboat)),
     title,
     why: 'Flags go into a drop-in file, which takes precedence; an argument is edited in the unit. Agents need no change.',
     operation: bind(k3sFlags, () => ({ flags, ...(again ? { again } : {}) })),
-    targets: (facts) => nodesOfRole(facts, 'server', inventory.lifeboat),
-    order: 'parallel',
     risk: 'none until K3s restarts',
     timeoutMs: minutes(2),
     ...(pointOfNoReturn === undefined ? {} : { pointOfNoReturn }),

@@ -4,7 +4,7 @@
  * client. So it publishes them regardless, while K3s restarts.
  */
 import type { KubeApi } from '../../access/kube/api.ts'
-import { KubeError } from '../../access/kube/errors.ts'
+import { tolerating } from '../../access/kube/errors.ts'
 import { type KubeFacts, type KubePod, publishedAnnotation } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
@@ -50,11 +50,7 @@ async function publish(
     spec: { publishNotReadyAddresses: isPublished || null },
   }
   for (const { namespace, name } of services)
-    try {
-      await kube.patch({ apiVersion: 'v1', kind: 'Service' }, name, namespace, patch)
-    } catch (error) {
-      if (!(error instanceof KubeError && error.status === 404)) throw error
-    }
+    await tolerating(404, () => kube.patch({ apiVersion: 'v1', kind: 'Service' }, name, namespace, patch))
 }
 
 const keep = async (world: World): Promise<void> => publish(world.kube, servicesAtRisk(await readKube(world)), true)

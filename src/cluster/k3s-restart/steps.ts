@@ -11,7 +11,7 @@ import { clusterHealthy, controlPlaneHealthy } from '../k3s/cluster-health.ts'
 import { flagsInForce } from '../k3s/flag-checks.ts'
 import { k3sFlags } from '../k3s/flags.ts'
 import { rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
-import { minutes } from '../steps/step.ts'
+import { minutes, onNodes } from '../steps/step.ts'
 import { clusterReadyOnRollback, k3sStarted, k3sStopped } from './stop-start-restart.ts'
 
 /** From the inventory, which pre-flight compares with the cluster: a node that is unreachable keeps its steps. */
@@ -48,13 +48,11 @@ export const k3sSteps = {
   ),
 
   'stop-agents': withOptions({ flannel }, ({ inventory, flannel: { when } }) => ({
-    kind: 'change',
+    ...onNodes(() => named(inventory, 'agent')),
     title: 'Stop K3s on the agents',
     why: 'They read the new flags only when they start.',
     operation: bind(k3sStopped, () => undefined),
     undoWhileDown: 'goes-on',
-    targets: () => named(inventory, 'agent'),
-    order: 'parallel',
     risk: 'pods keep running; no new pod starts there',
     timeoutMs: minutes(3),
     when,
@@ -90,21 +88,19 @@ export const k3sSteps = {
   })),
 
   flags: withOptions({ flannel }, ({ inventory, flannel: { title, wanted } }) => ({
-    kind: 'change',
+    ...onNodes(() => serversOf(inventory)),
     title,
     why: 'Flags go into a drop-in file, which takes precedence; an argument is edited in the unit. Agents need no change.',
     operation: bind(k3sFlags, (facts, server) => ({ flags: wanted(facts, server) })),
     // An agent takes its flags from the servers when it returns. A server would start with the new ones.
     undoWhileDown: 'all-or-none',
-    targets: () => serversOf(inventory),
-    order: 'parallel',
     risk: 'none until K3s starts',
     timeoutMs: minutes(2),
     availability: membersUp((count) => `0 of ${count} (announced outage)`),
   })),
 
   'start-servers': withOptions({ flannel }, ({ inventory, flannel: { flannel } }) => ({
-    kind: 'change',
+    ...onNodes(() => serversOf(inventory)),
     ...(isAlone(inventory)
       ? {
           title: 'Start K3s on the server',
@@ -117,8 +113,6 @@ export const k3sSteps = {
           risk: 'a server may not come up. The run waits for all: repair the server, then resume',
         }),
     operation: bind(k3sStarted, () => ({ flannel })),
-    targets: () => serversOf(inventory),
-    order: 'parallel',
     timeoutMs: minutes(5),
     takesMs: 20_000,
     availability: membersUp((count) => `0, then ${count} of ${count}`),
@@ -135,12 +129,10 @@ export const k3sSteps = {
   })),
 
   'start-agents': withOptions({ flannel }, ({ inventory, flannel: { flannel } }) => ({
-    kind: 'change',
+    ...onNodes(() => named(inventory, 'agent')),
     title: 'Start K3s on the agents',
     why: 'After all servers, because an agent takes its settings from any server that answers.',
     operation: bind(k3sStarted, () => ({ flannel })),
-    targets: () => named(inventory, 'agent'),
-    order: 'parallel',
     risk: 'none for running pods',
     timeoutMs: minutes(5),
     takesMs: 10_000,

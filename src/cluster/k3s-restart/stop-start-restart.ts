@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { readHeartbeatMs } from '../../access/kube/read.ts'
-import { mustRun } from '../../access/ssh/run.ts'
+import { mustWrite } from '../../access/ssh/run.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import { datastoreProblem, hasLease, hasQuorum } from '../datastore/health.ts'
 import { etcdRuns, startingServers, startsAfter } from '../datastore/start-order.ts'
@@ -16,8 +16,7 @@ import type { World } from '../steps/world.ts'
 import { losesBackends } from './services-kept.ts'
 
 async function stop(world: World, target: string, unit: string, task: TaskContext): Promise<void> {
-  const argv = ['systemctl', 'stop', unit] as const
-  await mustRun(world.nodes.get(target), { argv, mode: 'write', timeoutMs: task.remainingMs() })
+  await mustWrite(world.nodes.get(target), ['systemctl', 'stop', unit], task.remainingMs())
 }
 
 async function waitForStop(world: World, target: string, name: string, task: TaskContext): Promise<void> {
@@ -33,8 +32,7 @@ async function waitForStop(world: World, target: string, name: string, task: Tas
  * second one is up, so a blocking start of the first would never end (docs/facts/k3s.md#starting-k3s).
  */
 async function restart(world: World, target: string, unit: string): Promise<void> {
-  const argv = ['systemctl', 'restart', '--no-block', unit] as const
-  await mustRun(world.nodes.get(target), { argv, mode: 'write', timeoutMs: 30_000 })
+  await mustWrite(world.nodes.get(target), ['systemctl', 'restart', '--no-block', unit], 30_000)
 }
 
 const flannelProblem = (node: NodeFacts, flannel: boolean): string | null =>
@@ -153,15 +151,12 @@ export const k3sStarted: Operation<Facts, World, { flannel: boolean }, StartChan
  */
 export const clusterReadyOnRollback = onRollback({
   name: 'cluster.way-back',
-  reads: [],
-  note: () => null,
   how: 'start K3s where it is still stopped; wait until the control plane and all nodes are healthy',
   async run(world, _target, _note, task) {
     const { nodes } = await world.look(['unit'])
     for (const { name, unit } of Object.values(nodes)) {
       if (!isStopped(unit)) continue
-      const argv = ['systemctl', 'start', '--no-block', unit.name] as const
-      await mustRun(world.nodes.get(name), { argv, mode: 'write', timeoutMs: 30_000 })
+      await mustWrite(world.nodes.get(name), ['systemctl', 'start', '--no-block', unit.name], 30_000)
     }
     await waitFor(world, task, 'the cluster to be healthy', async () =>
       clusterProblem(await world.look(['unit', 'etcd', 'kube']), world.clock.nowMs()),

@@ -34,9 +34,7 @@ export function inventoryComplete(
   const wrongRoles = inventory.nodes.flatMap(({ name, role: listed }) => {
     const role = facts.nodes[name]?.unit.role
     if (role === undefined || role === listed) return []
-    return [
-      check.on(name).blocks(`${name} runs as ${role}, but the inventory says ${listed}`, `set its role to ${role}`),
-    ]
+    return check.on(name).blocks(`${name} runs as ${role}, but the inventory says ${listed}`, `set its role to ${role}`)
   })
   return orFine([...unlisted, ...wrongRoles], check, `${inventory.nodes.length} nodes`)
 }

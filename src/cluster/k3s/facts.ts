@@ -3,7 +3,7 @@ import { textOf } from '../../access/ssh/text.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { defaultBinDir, defaultConfDir } from '../cni/files.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { type Facts, type NodeFacts, withNode } from '../facts/facts.ts'
 import type { Family, Part } from '../facts/family.ts'
 import { pathSchema } from '../facts/names.ts'
 import type { Sections } from '../facts/sections.ts'
@@ -171,8 +171,6 @@ export const runsFlannel = ({ k3s }: Pick<NodeFacts, 'k3s'>): boolean => k3s.cni
 
 /** The facts after K3s was started on a node, with flannel or without. */
 export function withFlannel(facts: Facts, target: string, flannel: boolean): Facts {
-  const node = facts.nodes[target]
-  if (!node) return facts
   const cni = flannel ? bundledCni : { confDir: defaultConfDir, binDir: defaultBinDir }
-  return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, k3s: { ...node.k3s, cni } } } }
+  return withNode(facts, target, (node) => ({ k3s: { ...node.k3s, cni } }))
 }

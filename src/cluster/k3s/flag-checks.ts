@@ -88,32 +88,28 @@ const harmfulAtRestart = (key: string, value: string | undefined, runningBackend
  * the move.
  */
 export function flagsInForce(facts: Facts): Finding[] {
-  return Object.values(facts.nodes).flatMap(({ name, unit, k3s: { flags } }): Finding[] => {
+  return Object.values(facts.nodes).flatMap(({ name, unit, k3s: { flags } }) => {
     if (unit.role !== 'server') return []
     const here = about('k3s-flags-applied', 'K3s runs with the flags in its files').on(name)
     const started = startedWith(facts.kube.nodes.find((one) => one.name === name)?.annotations['k3s.io/node-args'])
     if (started === null)
-      return [
-        here.unsure(
-          `the flags that K3s runs with are not known: the Node object ${name} has no annotation k3s.io/node-args`,
-          `if somebody edited the files since K3s started, restart K3s on ${name}`,
-        ),
-      ]
+      return here.unsure(
+        `the flags that K3s runs with are not known: the Node object ${name} has no annotation k3s.io/node-args`,
+        `if somebody edited the files since K3s started, restart K3s on ${name}`,
+      )
     const changed = serverOnly.filter((key) => flags[key] !== undefined && flags[key].value !== started[key]?.value)
-    if (changed.length === 0) return [here.fine('yes')]
+    if (changed.length === 0) return here.fine('yes')
     const differences = changed.map(
       (key) =>
         `${key} is ${flags[key]?.value} ${flags[key]?.from === 'default' ? 'by default' : `in ${flags[key]?.from}`}, but K3s runs with ${started[key]?.value}`,
     )
     const former = changed.map((key) => `"${key}: ${started[key]?.value}"`).join(' and ')
-    return [
-      here.blocks(
-        differences.join('; '),
-        changed.some((key) => harmfulAtRestart(key, flags[key]?.value, started['flannel-backend']?.value))
-          ? `undo the edit: write ${former} again. Do not restart K3s on ${name} before`
-          : `restart K3s on ${name}, or undo the edit`,
-      ),
-    ]
+    return here.blocks(
+      differences.join('; '),
+      changed.some((key) => harmfulAtRestart(key, flags[key]?.value, started['flannel-backend']?.value))
+        ? `undo the edit: write ${former} again. Do not restart K3s on ${name} before`
+        : `restart K3s on ${name}, or undo the edit`,
+    )
   })
 }
 
@@ -168,7 +164,7 @@ export function flagsEditable(facts: Facts, wantedOn: (server: string) => Readon
   const check = about('k3s-flags-writable', "K3s' flags can be changed")
   const found = Object.values(facts.nodes)
     .filter(({ unit }) => unit.role === 'server')
-    .flatMap(({ name, k3s }): Finding[] => {
+    .flatMap(({ name, k3s }) => {
       const here = check.on(name)
       const wanted = wantedOn(name)
       const config = k3s.config ?? defaultConfig
@@ -177,12 +173,10 @@ export function flagsEditable(facts: Facts, wantedOn: (server: string) => Readon
       )
       const asLines = (keys: readonly string[]) => keys.map((key) => `"${key}: ${k3s.flags[key]?.value}"`).join(' and ')
       if (inVariable.length > 0)
-        return [
-          here.blocks(
-            `${inVariable.join(' and ')} on ${name} is set by ${k3s.flags[inVariable[0] ?? '']?.from}`,
-            `take it out of the variable, and write ${asLines(inVariable)} into ${config}`,
-          ),
-        ]
+        return here.blocks(
+          `${inVariable.join(' and ')} on ${name} is set by ${k3s.flags[inVariable[0] ?? '']?.from}`,
+          `take it out of the variable, and write ${asLines(inVariable)} into ${config}`,
+        )
       const files = k3sFlags.diff(facts, name, { flags: wanted })?.files ?? []
       return files.flatMap(({ path, kind, edits, notPlain }) => {
         const keys = edits.map(({ key }) => key)

@@ -2,12 +2,12 @@ import { dirname } from 'node:path/posix'
 import { applyPatch, structuredPatch } from 'diff'
 import { z } from 'zod'
 import { readFile, removeFile, writeFileAtomic } from '../../access/ssh/files.ts'
-import { mustRun } from '../../access/ssh/run.ts'
+import { mustWrite } from '../../access/ssh/run.ts'
 import { bytesOf, textOf } from '../../access/ssh/text.ts'
 import { FailedError, InputError } from '../../base/errors.ts'
 import { sha256 } from '../../engine/json.ts'
 import { type Operation, type TaskContext, toDo } from '../../engine/model.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { type Facts, type NodeFacts, withNode } from '../facts/facts.ts'
 import { pathSchema } from '../facts/names.ts'
 import { backupName } from '../steps/backups.ts'
 import type { World } from '../steps/world.ts'
@@ -61,18 +61,17 @@ export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
     const files = fileEdits(facts, target, flags)
     return files.length === 0 ? null : { files, ...(again ? { again } : {}) }
   },
-  predict(facts, target, change) {
-    const node = facts.nodes[target]
-    if (!node) return facts
-    const k3s = { ...node.k3s, files: { ...node.k3s.files }, flags: { ...node.k3s.flags } }
-    for (const { path, before, edits, masked } of change.files) {
-      if (masked.after === null) delete k3s.files[path]
-      else k3s.files[path] = { ...(before ?? newFile), sha256: sha256(Buffer.from(masked.after)), text: masked.after }
-      const left = masked.after === null ? flagsWithout(k3s, path) : {}
-      for (const { key, value } of edits) k3s.flags[key] = left[key] ?? { value, from: path }
-    }
-    return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, k3s } } }
-  },
+  predict: (facts, target, change) =>
+    withNode(facts, target, (node) => {
+      const k3s = { ...node.k3s, files: { ...node.k3s.files }, flags: { ...node.k3s.flags } }
+      for (const { path, before, edits, masked } of change.files) {
+        if (masked.after === null) delete k3s.files[path]
+        else k3s.files[path] = { ...(before ?? newFile), sha256: sha256(Buffer.from(masked.after)), text: masked.after }
+        const left = masked.after === null ? flagsWithout(k3s, path) : {}
+        for (const { key, value } of edits) k3s.flags[key] = left[key] ?? { value, from: path }
+      }
+      return { k3s }
+    }),
   fingerprint: (change) =>
     change.files.map(({ path, edits, before }) => ({
       path,
@@ -106,8 +105,7 @@ export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
       }
       const text = edited(file, now ? textOf(now.bytes) : '')
       const { mode, uid, gid } = file.before ?? newFile
-      if (!file.before)
-        await mustRun(node, { argv: ['mkdir', '-p', dirname(file.path)], mode: 'write', timeoutMs: 30_000 })
+      if (!file.before) await mustWrite(node, ['mkdir', '-p', dirname(file.path)], 30_000)
       const expectedSha256Before = file.before?.sha256 ?? null
       await writeFileAtomic(node, file.path, bytesOf(text), { mode, uid, gid, expectedSha256Before })
     }
@@ -151,7 +149,7 @@ export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
             host: target,
           })
         const { mode, uid, gid } = file.before
-        if (!now) await mustRun(node, { argv: ['mkdir', '-p', dirname(file.path)], mode: 'write', timeoutMs: 30_000 })
+        if (!now) await mustWrite(node, ['mkdir', '-p', dirname(file.path)], 30_000)
         const former = (now && (await keepingLaterChanges(world, target, file, textOf(bytes), now, task))) ?? bytes
         await writeFileAtomic(node, file.path, former, { mode, uid, gid, expectedSha256Before: now?.sha256 ?? null })
       }
@@ -258,17 +256,11 @@ const edited = ({ kind, edits, path }: Pick<FileEdit, 'kind' | 'edits' | 'path'>
     : edits.reduce((now, edit) => (kind === 'unit' ? editUnit : editYaml)(now, edit, path), text)
 
 /** Whether a file still has what an edit wrote. */
-function isIn(text: string, file: FileEdit, edit: FlagEdit): boolean {
-  try {
-    return edited({ ...file, edits: [edit] }, text) === text
-  } catch (error) {
-    if (error instanceof InputError) return false
-    throw error
-  }
-}
+const isIn = (text: string, file: FileEdit, edit: FlagEdit): boolean =>
+  editedIfPlain({ ...file, edits: [edit] }, text) === text
 
 /** systemd must read a changed unit again. */
 async function reloadUnits(world: World, target: string, change: FlagsChange): Promise<void> {
   if (!change.files.some((file) => file.kind === 'unit')) return
-  await mustRun(world.nodes.get(target), { argv: ['systemctl', 'daemon-reload'], mode: 'write', timeoutMs: 60_000 })
+  await mustWrite(world.nodes.get(target), ['systemctl', 'daemon-reload'], 60_000)
 }

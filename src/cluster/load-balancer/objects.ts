@@ -1,7 +1,7 @@
 /** Cilium's pools and policies as objects of the API. */
 import semver from 'semver'
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
-import { KubeError } from '../../access/kube/errors.ts'
+import { tolerating } from '../../access/kube/errors.ts'
 import type { LabelSelector } from '../../access/kube/policy-spec.ts'
 import { addressOf } from '../../base/address-range.ts'
 import { yamlText } from '../../base/yaml-text.ts'
@@ -62,10 +62,7 @@ export const withCreated = <One extends { name: string }>(there: readonly One[],
 
 /** One that exists is of an earlier attempt. */
 export async function createAll(kube: KubeApi, objects: readonly KubeObject[]): Promise<void> {
-  for (const object of objects)
-    await kube.create(object).catch((error: unknown) => {
-      if (!(error instanceof KubeError && error.status === 409)) throw error
-    })
+  for (const object of objects) await tolerating(409, () => kube.create(object))
 }
 
 export async function deleteAll(kube: KubeApi, objects: readonly KubeObject[]): Promise<void> {

@@ -6,7 +6,7 @@ import { closedSources, closedText, closingInput } from '../cleanup/egress-chain
 import { owners } from '../cleanup/owners.ts'
 import { changeRules, purge, purgeOf } from '../cleanup/purge.ts'
 import { isInCidr } from '../facts/cidr.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { type Facts, type NodeFacts, withNode } from '../facts/facts.ts'
 import type { RulesetName } from '../netfilter/facts.ts'
 import { parse } from '../netfilter/ruleset.ts'
 import { policyVerdict } from '../policies/verdict.ts'
@@ -56,13 +56,12 @@ export const egressFromFlannelClosed: Operation<Facts, World, { podCidr: string 
     if (isDeepStrictEqual(closedSources(present).sort(), sources)) return null
     return { ruleset, sources, podCidr, input: closingInput(present, sources, podCidr) }
   },
-  predict(facts, target, { ruleset, sources, podCidr }) {
-    const node = facts.nodes[target]
-    if (!node) return facts
-    const text = closedText(node.netfilter.rulesets[ruleset] ?? '', sources, podCidr)
-    const netfilter = { ...node.netfilter, rulesets: { ...node.netfilter.rulesets, [ruleset]: text } }
-    return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, netfilter } } }
-  },
+  predict: (facts, target, { ruleset, sources, podCidr }) =>
+    withNode(facts, target, (node) => {
+      const text = closedText(node.netfilter.rulesets[ruleset] ?? '', sources, podCidr)
+      const netfilter = { ...node.netfilter, rulesets: { ...node.netfilter.rulesets, [ruleset]: text } }
+      return { netfilter }
+    }),
   // Pods can change until the step runs.
   fingerprint: () => null,
   render: ({ ruleset, sources, input }) => ({

@@ -1,11 +1,11 @@
 import { dirname } from 'node:path'
 import { z } from 'zod'
-import { mustRun, script } from '../../access/ssh/run.ts'
+import { mustWrite, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Operation } from '../../engine/model.ts'
 import { recreateAgent } from '../agents/agents-restarted.ts'
 import { hasLabels, labelRemoval, labelsOf, onCiliumLabel, withLabels } from '../cilium/labels.ts'
-import { conflistName } from '../cni/files.ts'
+import { conflistName, withCniFile } from '../cni/files.ts'
 import type { Facts } from '../facts/facts.ts'
 import { pathSchema } from '../facts/names.ts'
 import { waitFor } from '../steps/wait-for.ts'
@@ -43,17 +43,10 @@ export const nodeOnCilium: Operation<Facts, World, undefined, NodeOnCilium> = {
     )
     return { confDir, strangers }
   },
-  predict(facts, target, { confDir }) {
-    const nodeFacts = facts.nodes[target]
-    if (!nodeFacts) return facts
-    const path = `${confDir}/${conflistName}`
-    const file = { path, type: 'file' as const, sizeBytes: 0, mode: 0o600, text: null, sha256: null }
-    const labelled = withLabels(facts, target, onCiliumLabel)
-    return {
-      ...labelled,
-      nodes: { ...facts.nodes, [target]: { ...nodeFacts, cni: { files: { ...nodeFacts.cni.files, [path]: file } } } },
-    }
-  },
+  predict: (facts, target, { confDir }) =>
+    facts.nodes[target]
+      ? withCniFile(withLabels(facts, target, onCiliumLabel), target, `${confDir}/${conflistName}`, 0o600, null)
+      : facts,
   fingerprint: ({ confDir }) => confDir,
   render: ({ confDir }) => ({
     summary: `set the label ${Object.keys(onCiliumLabel)} on the node and recreate its agent, which then writes ${confDir}/${conflistName}`,
@@ -62,11 +55,10 @@ export const nodeOnCilium: Operation<Facts, World, undefined, NodeOnCilium> = {
     await world.kube.patch(node, target, undefined, { metadata: { labels: onCiliumLabel } })
     await recreateAgent(world, target, task)
   },
-  async verify(world, target, { confDir }, task) {
-    await waitFor(world, task, `Cilium's CNI configuration on ${target}`, async () =>
+  verify: (world, target, { confDir }, task) =>
+    waitFor(world, task, `Cilium's CNI configuration on ${target}`, async () =>
       cniConfProblem(await world.look(['cni'], [target]), target, confDir),
-    )
-  },
+    ),
   undoUses: z.object({ confDir: pathSchema, strangers: z.array(pathSchema) }),
   undo: {
     how: "remove the label; recreate the agent, unless a guard keeps it stopped; remove Cilium's CNI configuration and restore flannel's",
@@ -76,7 +68,7 @@ export const nodeOnCilium: Operation<Facts, World, undefined, NodeOnCilium> = {
       const { nodes } = await world.look(['guards'], [target])
       if (nodes[target]?.guards?.holdsAgent !== true) await recreateAgent(world, target, task)
       const command = script('give-cni-back', giveBackScript, [confDir, conflistName, ...strangers])
-      await mustRun(world.nodes.get(target), { ...command, mode: 'write', timeoutMs: 30_000 })
+      await mustWrite(world.nodes.get(target), command, 30_000)
     },
   },
 }

@@ -3,7 +3,7 @@
  * of the moment, so the other network's plugins never clean up (docs/facts/k3s.md#pods-deleted-after-the-cni-changed).
  */
 
-import { mustRun, script } from '../../access/ssh/run.ts'
+import { mustWrite, script } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import { goneHostPorts } from '../cleanup/owners.ts'
@@ -63,5 +63,5 @@ export async function removeLeftovers(
     // Last, because `hasLeftovers` looks for these files: after an interruption the step is done again.
     script('forget-results', removeCiliumResults, ciliumNetworks),
   ])
-    await mustRun(world.nodes.get(target), { ...command, mode: 'write', timeoutMs: task.remainingMs() })
+    await mustWrite(world.nodes.get(target), command, task.remainingMs())
 }

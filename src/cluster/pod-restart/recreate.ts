@@ -3,7 +3,7 @@
  * network of the current CNI configuration. Each pod keeps its name and its node.
  */
 
-import { mustRun, script } from '../../access/ssh/run.ts'
+import { mustWrite, script } from '../../access/ssh/run.ts'
 import { MigrateError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Rendering, TaskContext } from '../../engine/model.ts'
@@ -86,11 +86,7 @@ export async function stopSandboxes(
     if (left.length === 0) return null
     const pause = Math.min(1, allWithinSeconds / left.length).toFixed(2)
     const command = script('stop-sandboxes', stopScript, [pause, ...left.map((id) => (atOnce.has(id) ? `!${id}` : id))])
-    const { stdout } = await mustRun(world.nodes.get(target), {
-      ...command,
-      mode: 'write',
-      timeoutMs: task.remainingMs(),
-    })
+    const { stdout } = await mustWrite(world.nodes.get(target), command, task.remainingMs())
     const { sandboxes } = (await world.look(['sandboxes'], [target])).nodes[target] ?? {}
     if (!sandboxes) return `containerd on ${target} does not answer`
     const running = left.filter((id) => sandboxes.some((one) => one.id === id && one.ready))

@@ -4,7 +4,7 @@ import { ciliumAbsent } from '../cleanup/cilium.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { ciliumUninstalled } from '../release/uninstalled.ts'
 import { includeUnreachable, nodesFor, type StepTable, withOptions } from '../steps/declare.ts'
-import { minutes, onCluster } from '../steps/step.ts'
+import { minutes, onCluster, onNodes } from '../steps/step.ts'
 import { podsOnFlannel } from './checks.ts'
 
 export const toFlannelSteps = {
@@ -20,12 +20,10 @@ export const toFlannelSteps = {
 
   'cilium-leftovers': withOptions({ includeUnreachable }, (given) =>
     guardedLeftovers({
-      kind: 'change',
+      ...onNodes(nodesFor(given)),
       title: "Remove Cilium's interfaces, rules, BPF programs and files",
       why: 'They stay after Cilium is uninstalled, and its tunnel keeps flannel from starting.',
       operation: bind(ciliumAbsent, () => undefined),
-      targets: nodesFor(given),
-      order: 'parallel',
       risk: 'pods on Cilium lose their network until they are recreated',
       timeoutMs: minutes(2),
       outage: { what: 'every connection of pods, until each is recreated', expectedMs: 120_000 },

@@ -1,5 +1,5 @@
 import type { Operation, TaskContext } from '../../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
+import { type Facts, withNode } from '../facts/facts.ts'
 import { flannelDelegate } from '../flannel/files.ts'
 import type { Sandbox } from '../pods/containerd.ts'
 import { hasEnded, unreadProblem, waitingProblem } from '../pods/readiness.ts'
@@ -65,9 +65,7 @@ export const podsOnFlannel: Operation<Facts, World, undefined, PodsChange> = {
   },
   predict(facts, target, change) {
     const after = withoutSandboxes(facts, target, change)
-    const node = after.nodes[target]
-    if (!node?.sandboxes) return after
-    return { ...after, nodes: { ...after.nodes, [target]: { ...node, cni: withoutLeftovers(node.cni) } } }
+    return withNode(after, target, ({ sandboxes, cni }) => (sandboxes ? { cni: withoutLeftovers(cni) } : {}))
   },
   // Pods come and go between plan and run. That all of them move is what was planned.
   fingerprint: () => null,

@@ -17,7 +17,7 @@ import {
   wave,
   withOptions,
 } from '../steps/declare.ts'
-import { minutes, onEveryNode } from '../steps/step.ts'
+import { minutes, onEveryNode, onNodes } from '../steps/step.ts'
 import { waves } from '../steps/waves.ts'
 import { egressFromFlannelClosed } from './egress-closed.ts'
 import { nodeOnCilium } from './node-on-cilium.ts'
@@ -29,10 +29,8 @@ const waveMs = 45_000
 function cordoning({ inventory, facts, wave }: PlanningContext & { wave: Wave }, { cordoned }: { cordoned: boolean }) {
   const nodes = wave.nodes.filter((name) => !facts.kube.nodes.find((node) => node.name === name)?.unschedulable)
   return {
-    kind: 'change',
+    ...onNodes(nodesFor({ inventory, wave: { ...wave, nodes } })),
     operation: bind(nodeCordoned, () => cordoned),
-    targets: nodesFor({ inventory, wave: { ...wave, nodes } }),
-    order: 'parallel',
     timeoutMs: minutes(1),
     when: flannelRuns,
   } as const
@@ -69,12 +67,10 @@ export const waveSteps = {
   'on-cilium': withOptions({ wave, policies }, (given) =>
     guardedAgents(
       {
-        kind: 'change',
+        ...onNodes(nodesFor(given)),
         title: 'Switch the nodes of this wave to Cilium for new pods',
         why: "Cilium's agent restarts and writes the CNI configuration that new pods use.",
         operation: bind(nodeOnCilium, () => undefined),
-        targets: nodesFor(given),
-        order: 'parallel',
         risk: 'none for running pods; an agent that crashes could cut its node off',
         timeoutMs: minutes(10),
         takesMs: 15_000,
@@ -89,12 +85,10 @@ export const waveSteps = {
   /** Not undone: pods that return to flannel have other addresses. */
   'egress-open': withOptions({ wave }, (given) =>
     guardedRules({
-      kind: 'change',
+      ...onNodes(nodesFor(given)),
       title: 'Remove the rules that blocked pods of this wave from reaching moved pods',
       why: 'These pods have moved too, and Cilium enforces their policies.',
       operation: purgedForGood('cni-migrate', 'no pod has these addresses now'),
-      targets: nodesFor(given),
-      order: 'parallel',
       risk: 'none',
       checkedAgainBy: 'leftovers-gone',
       timeoutMs: minutes(2),

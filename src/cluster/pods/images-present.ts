@@ -1,8 +1,8 @@
 import { z } from 'zod'
-import { mustRemove, mustRun } from '../../access/ssh/run.ts'
+import { mustRemove, mustWrite } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { Operation } from '../../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
+import { type Facts, withNode } from '../facts/facts.ts'
 import type { World } from '../steps/world.ts'
 
 interface ImagesChange {
@@ -27,12 +27,8 @@ export const imagesPresent: Operation<Facts, World, readonly string[], ImagesCha
     const missing = missingImages(facts, target, wanted)
     return missing.length === 0 ? null : { missing }
   },
-  predict(facts, target, change) {
-    const node = facts.nodes[target]
-    if (!node) return facts
-    const images = [...(node.images ?? []), ...change.missing]
-    return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, images } } }
-  },
+  predict: (facts, target, change) =>
+    withNode(facts, target, ({ images }) => ({ images: [...(images ?? []), ...change.missing] })),
   // Plans of an older version name no digests. The chart has them, and its own checksum is compared.
   fingerprint: (change) => change.missing.map((image) => image.replace(/@.*/, '')),
   render: (change) => ({
@@ -42,8 +38,7 @@ export const imagesPresent: Operation<Facts, World, readonly string[], ImagesCha
   async apply(world, target, change, task) {
     for (const image of change.missing) {
       task.say(`pulling ${image}`)
-      const argv = ['k3s', 'crictl', 'pull', image] as const
-      await mustRun(world.nodes.get(target), { argv, mode: 'write', timeoutMs: task.remainingMs() })
+      await mustWrite(world.nodes.get(target), ['k3s', 'crictl', 'pull', image], task.remainingMs())
     }
   },
   async verify(world, target, change) {

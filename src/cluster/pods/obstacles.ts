@@ -144,9 +144,7 @@ export async function readObstacles(api: KubeApi): Promise<ObstaclesFacts> {
             kind,
             configuration: configuration.metadata.name,
             name,
-            service: clientConfig.service
-              ? { namespace: clientConfig.service.namespace, name: clientConfig.service.name }
-              : null,
+            service: clientConfig.service ?? null,
             resources: [...new Set((rules ?? []).flatMap((rule) => rule.resources ?? []))].sort(),
           })),
       ),

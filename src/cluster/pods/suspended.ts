@@ -1,10 +1,10 @@
 /** CronJobs and Flux objects are suspended by a run, and some CronJobs by the controlled test of `migrate diagnose`. */
 import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
-import { KubeError } from '../../access/kube/errors.ts'
+import { tolerating } from '../../access/kube/errors.ts'
 import { suspendedAnnotation, suspendedByTest } from '../../access/kube/facts.ts'
 import type { Node } from '../../access/ssh/node.ts'
-import { mustRun, script } from '../../access/ssh/run.ts'
+import { mustWrite, script } from '../../access/ssh/run.ts'
 import { unitArguments } from '../../access/ssh/state-folder.ts'
 import { FailedError, InputError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
@@ -52,12 +52,7 @@ function itemsLeft({ cronJobs, flux }: Facts['kube'], suspend: boolean): Suspend
 
 /** Objects that were deleted meanwhile are skipped. */
 async function setAllSuspended(kube: KubeApi, items: readonly Suspendable[], isSuspended: boolean): Promise<void> {
-  for (const item of items)
-    try {
-      await setSuspended(kube, item, isSuspended ? 'true' : null)
-    } catch (error) {
-      if (!(error instanceof KubeError && error.status === 404)) throw error
-    }
+  for (const item of items) await tolerating(404, () => setSuspended(kube, item, isSuspended ? 'true' : null))
 }
 
 /** Suspends all CronJobs and Flux objects and marks them, or resumes exactly the marked ones. */
@@ -221,10 +216,10 @@ export async function armResume(server: Node, cronJobs: readonly string[], after
   const names = cronJobs.map((title) => nameSchema.parse(title))
   const args = unitArguments([resumeScript, 'resume-cronjobs', resumePatch, ...names])
   const command = script('arm-resume', armScript, [timerUnit, String(Math.ceil(afterMs / 1000)), ...args])
-  await mustRun(server, { ...command, mode: 'write', timeoutMs })
+  await mustWrite(server, command, timeoutMs)
 }
 
 /** Removes the timer. Safe to run twice. */
 export async function disarmResume(server: Node): Promise<void> {
-  await mustRun(server, { ...script('disarm-resume', disarmScript, [timerUnit]), mode: 'write', timeoutMs })
+  await mustWrite(server, script('disarm-resume', disarmScript, [timerUnit]), timeoutMs)
 }

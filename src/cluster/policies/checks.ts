@@ -108,12 +108,10 @@ export function hostNetworkPeers(facts: Facts): Finding[] {
     })
     if (meant.length === 0) return []
     const pods = [...new Set(meant.map((pod) => `${pod.namespace}/${pod.owner?.split('/')[1] ?? pod.name}`))]
-    return [
-      check.warns(
-        `${namespace}/${name} selects ${firstFew(pods)}, which use the host network. No selector matches such pods, today or under Cilium. Their connections to or from other nodes are refused today and will time out under Cilium`,
-        'allow the nodes instead: a CiliumNetworkPolicy with the entities host and remote-node, or an ipBlock with the nodes and policyCIDRMatchMode: [nodes]',
-      ),
-    ]
+    return check.warns(
+      `${namespace}/${name} selects ${firstFew(pods)}, which use the host network. No selector matches such pods, today or under Cilium. Their connections to or from other nodes are refused today and will time out under Cilium`,
+      'allow the nodes instead: a CiliumNetworkPolicy with the entities host and remote-node, or an ipBlock with the nodes and policyCIDRMatchMode: [nodes]',
+    )
   })
   return orFine(found, check, `policies checked: ${facts.kube.policies.length}`)
 }
@@ -142,17 +140,15 @@ export function sctpGetsThrough({ kube }: Facts, { cilium }: Inventory): Finding
  * Warns that denied connections look different under Cilium: kube-router refuses them at once and answers ping since
  * 2.6, Cilium drops both (docs/facts/policies.md#differences).
  */
-export function pingUnderPolicies(facts: Facts): Finding[] {
+export function pingUnderPolicies(facts: Facts): Finding {
   const here = about('policies-denial', 'denied connections look the same under Cilium')
   const selected = facts.kube.pods.filter((pod) => policiesOf(facts.kube.policies, pod, 'Ingress').length > 0)
-  if (selected.length === 0) return [here.fine('no policy restricts ingress')]
+  if (selected.length === 0) return here.fine('no policy restricts ingress')
   const namespaces = [...new Set(selected.map(({ namespace }) => namespace))].sort()
-  return [
-    here.warns(
-      `policies restrict ingress to ${selected.length} pods in ${firstFew(namespaces)}. Denied connections are refused at once today and will time out under Cilium. Ping will be denied too`,
-      'let monitoring check a port instead of ping; shorten the timeouts of clients that expect a refusal',
-    ),
-  ]
+  return here.warns(
+    `policies restrict ingress to ${selected.length} pods in ${firstFew(namespaces)}. Denied connections are refused at once today and will time out under Cilium. Ping will be denied too`,
+    'let monitoring check a port instead of ping; shorten the timeouts of clients that expect a refusal',
+  )
 }
 
 /** kube-router marks its rules with this comment. */

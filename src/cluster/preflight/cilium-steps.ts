@@ -20,7 +20,7 @@ export const ciliumChecks = {
         ...imagesUsable(facts, inventory.cilium),
         ...noOtherCilium(facts),
         ...installerReady(facts, inventory.cilium.install),
-        ...agentsAdmitted(facts),
+        agentsAdmitted(facts),
         ...valuesSafe(inventory),
         ...routedByTunnel(facts, 'agents would be brought back to the tunnel one by one'),
       ],

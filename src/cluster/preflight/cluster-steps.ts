@@ -1,5 +1,6 @@
 import type { Inventory } from '../../inventory/schema.ts'
 import { datastoreReady, oneDatastore } from '../datastore/checks.ts'
+import type { Facts } from '../facts/facts.ts'
 import { flannelOn, withoutFlannel } from '../flannel/flags.ts'
 import { noMoveInPlace } from '../in-place/trial.ts'
 import {
@@ -39,23 +40,22 @@ const ifLeftOut: Record<Goal, string> = {
     "Pods on a node that the inventory lacks are not touched. Take a node that doesn't answer out of the inventory: every node in it must answer.",
 }
 
+const k3sCanStop = (facts: Facts) => [oneDatastore(facts), ...dataDirDefault(facts), ...containersSurviveStop(facts)]
+const flagsSettled = (facts: Facts) => [...serverFlagsAgree(facts), ...flagsInForce(facts), ...agentFlags(facts)]
+
 const k3sFor = (inventory: Inventory) =>
   ({
     cilium: {
       reads: ['unit', 'k3s', 'etcd', 'kube', 'network'],
       check: (facts) => [
-        ...oneDatastore(facts),
-        ...dataDirDefault(facts),
-        ...containersSurviveStop(facts),
+        ...k3sCanStop(facts),
         ...flagsSupported(facts, inventory.k3s.harmlessFlags),
         ...flagsEditable(facts, () => withoutFlannel),
         ...k3sInPath(facts),
         ...flannelOverVxlan(facts),
         ...onlyIpv4(facts),
         ...kubeProxyMode(facts),
-        ...serverFlagsAgree(facts),
-        ...flagsInForce(facts),
-        ...agentFlags(facts),
+        ...flagsSettled(facts),
         ...containerdOwn(facts),
         ...egressSelector(facts),
         ...k3sVersion(facts),
@@ -64,34 +64,26 @@ const k3sFor = (inventory: Inventory) =>
     flannel: {
       reads: ['unit', 'k3s', 'etcd', 'kube'],
       check: (facts) => [
-        ...oneDatastore(facts),
-        ...dataDirDefault(facts),
-        ...containersSurviveStop(facts),
+        ...k3sCanStop(facts),
         ...flagsEditable(facts, (server) => flannelOn.wanted(facts, server)),
-        ...serverFlagsAgree(facts),
-        ...flagsInForce(facts),
-        ...agentFlags(facts),
+        ...flagsSettled(facts),
         ...containerdOwn(facts),
       ],
     },
     services: {
       reads: ['unit', 'k3s', 'etcd', 'kube', 'network'],
       check: (facts) => [
-        ...oneDatastore(facts),
-        ...dataDirDefault(facts),
-        ...containersSurviveStop(facts),
+        ...k3sCanStop(facts),
         ...flagsSupported(facts, inventory.k3s.harmlessFlags),
         ...flagsEditable(facts, () => withoutKubeProxy),
         ...kubeProxyMode(facts),
-        ...serverFlagsAgree(facts),
-        ...flagsInForce(facts),
-        ...agentFlags(facts),
+        ...flagsSettled(facts),
       ],
     },
     recovery: {
       reads: ['unit', 'k3s', 'etcd'],
       check: (facts) => [
-        ...oneDatastore(facts),
+        oneDatastore(facts),
         ...dataDirDefault(facts),
         ...serverFlagsAgree(facts),
         ...agentFlags(facts),

@@ -103,15 +103,13 @@ export function noOtherPlugins(facts: Facts): Finding[] {
     const here = check.on(name)
     const plugins = first.text === null ? null : pluginsIn(first.text)
     if (plugins === null)
-      return [here.unknown(`${first.path} cannot be read as a CNI configuration`, 'look at it yourself')]
+      return here.unknown(`${first.path} cannot be read as a CNI configuration`, 'look at it yourself')
     const others = plugins.filter((type) => !expectedPlugins.includes(type))
     if (others.length === 0) return []
-    return [
-      here.blocks(
-        `${first.path} has ${others.join(' and ')}. Under Cilium, pods would start without it`,
-        'remove the plugin before the run: Istio and Linkerd can use init containers instead. After the run, install it again for /etc/cni/net.d, with cni.exclusive: false in the values of Cilium',
-      ),
-    ]
+    return here.blocks(
+      `${first.path} has ${others.join(' and ')}. Under Cilium, pods would start without it`,
+      'remove the plugin before the run: Istio and Linkerd can use init containers instead. After the run, install it again for /etc/cni/net.d, with cni.exclusive: false in the values of Cilium',
+    )
   })
   return orFine(found, check, 'no configuration that containerd uses names another')
 }

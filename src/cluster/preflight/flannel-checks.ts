@@ -44,14 +44,12 @@ export function flannelOverVxlan(facts: Facts): Finding[] {
     if (own === undefined && file === undefined) return []
     if (own === 'vxlan') return []
     const what = own === undefined ? 'flannel does not say which backend it runs' : `flannel runs ${own}`
-    return [
-      check
-        .on(name)
-        .blocks(
-          `${what} on ${name}, although flannel-backend is vxlan${file === undefined ? '' : `: it reads ${file}`}`,
-          toVxlan(facts, own, file === undefined ? 'flannel-backend' : `the backend in ${file}`),
-        ),
-    ]
+    return check
+      .on(name)
+      .blocks(
+        `${what} on ${name}, although flannel-backend is vxlan${file === undefined ? '' : `: it reads ${file}`}`,
+        toVxlan(facts, own, file === undefined ? 'flannel-backend' : `the backend in ${file}`),
+      )
   })
   return orFine(found, check, backend.from)
 }

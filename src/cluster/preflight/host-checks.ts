@@ -103,12 +103,10 @@ function upgradersInCluster({ kube }: Facts): Finding[] {
   return inCluster.flatMap(({ name, does, pause }) => {
     const pod = kube.pods.find((one) => name.test(one.name) && one.phase === 'Running')
     if (pod === undefined) return []
-    return [
-      noUpgrade.warns(
-        `${pod.namespace}/${pod.name} ${does}`,
-        `pause it until the run is done: ${pause(pod.namespace, workloadOf(pod))}`,
-      ),
-    ]
+    return noUpgrade.warns(
+      `${pod.namespace}/${pod.name} ${does}`,
+      `pause it until the run is done: ${pause(pod.namespace, workloadOf(pod))}`,
+    )
   })
 }
 

@@ -68,19 +68,17 @@ export function firewalldLetsCiliumServe(facts: Facts): Finding[] {
 }
 
 /** kube-proxy and Cilium do not know each other's clients. */
-export function stickyServices({ kube }: Facts): Finding[] {
+export function stickyServices({ kube }: Facts): Finding {
   const here = about('session-affinity', 'clients stay with their pod')
   if (kube.services.some(({ sticky }) => sticky === undefined))
-    return [here.unsure('the saved facts do not say which Services have sessionAffinity', readAgain)]
+    return here.unsure('the saved facts do not say which Services have sessionAffinity', readAgain)
   const sticky = kube.services.flatMap(({ namespace, name, sticky }) => (sticky ? [`${namespace}/${name}`] : []))
-  return [
-    sticky.length === 0
-      ? here.fine('no Service has sessionAffinity')
-      : here.warns(
-          `each client may reach another pod once, when Cilium takes over: ${firstFew(sticky)}`,
-          'if the application keeps sessions in a pod, tell its users that they may have to log in again',
-        ),
-  ]
+  return sticky.length === 0
+    ? here.fine('no Service has sessionAffinity')
+    : here.warns(
+        `each client may reach another pod once, when Cilium takes over: ${firstFew(sticky)}`,
+        'if the application keeps sessions in a pod, tell its users that they may have to log in again',
+      )
 }
 
 /**

@@ -109,14 +109,12 @@ export function rulesOfIptablesOnly(facts: Facts): Finding[] {
   const found = Object.values(facts.nodes).flatMap(({ name, netfilter: { nativeRules = [] } }) =>
     nativeRules.length === 0
       ? []
-      : [
-          check
-            .on(name)
-            .blocks(
-              `nft itself added rules on ${name}, which iptables would restore without their conditions: ${firstFew(nativeRules, 3)}`,
-              'move them into a table of their own, such as "nft add table inet mine"; that one is never touched',
-            ),
-        ],
+      : check
+          .on(name)
+          .blocks(
+            `nft itself added rules on ${name}, which iptables would restore without their conditions: ${firstFew(nativeRules, 3)}`,
+            'move them into a table of their own, such as "nft add table inet mine"; that one is never touched',
+          ),
   )
   return orFine(found, check, 'yes')
 }

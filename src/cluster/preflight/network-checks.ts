@@ -270,14 +270,12 @@ export function oneSegment(facts: Facts): Finding[] {
     )
     return far.length === 0
       ? []
-      : [
-          check
-            .on(name)
-            .blocks(
-              `${far.map((other) => `${other.name} (${other.internalIp})`).join(', ')} can be reached only through a gateway`,
-              'keep the tunnel. Native routing would need other means, such as BGP, which this runbook does not set up',
-            ),
-        ]
+      : check
+          .on(name)
+          .blocks(
+            `${far.map((other) => `${other.name} (${other.internalIp})`).join(', ')} can be reached only through a gateway`,
+            'keep the tunnel. Native routing would need other means, such as BGP, which this runbook does not set up',
+          )
   })
   return orFine(found, check, 'no node needs a gateway to reach another')
 }

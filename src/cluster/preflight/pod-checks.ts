@@ -145,22 +145,18 @@ function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
     const webhook = `the webhook ${name} of ${configuration}, served by ${podName(service)},`
     const shutOut = pods.filter((pod) => shutsOutServers(facts, pod))
     if (shutOut.length > 0)
-      return [
-        check.blocks(
-          `${webhook} will not be reached under Cilium. NetworkPolicies allow the API servers of other nodes today, and deny them then: ${firstFew(shutOut.map(({ name }) => name))}`,
-          'allow its port from everywhere (a rule without "from"), or set its failurePolicy to Ignore during the move',
-        ),
-      ]
+      return check.blocks(
+        `${webhook} will not be reached under Cilium. NetworkPolicies allow the API servers of other nodes today, and deny them then: ${firstFew(shutOut.map(({ name }) => name))}`,
+        'allow its port from everywhere (a rule without "from"), or set its failurePolicy to Ignore during the move',
+      )
     // It guards Longhorn's own objects and volumes, which `volumesSafe` speaks of.
     if (service.name === 'longhorn-admission-webhook') return []
     const affected = resources.filter((resource) => written.has(resource))
     if (affected.length === 0 || (pods.length > 0 && (!podsRestart || pods.every((pod) => pod.hostNetwork)))) return []
-    return [
-      check.warns(
-        `${webhook} ${pods.length === 0 ? 'has no running pod' : 'is down while its pods restart'}. Until it answers, the API refuses changes to ${firstFew(affected)}`,
-        `${isOneNode(facts) ? '' : 'run two replicas on different nodes, or '}set its failurePolicy to Ignore during the move`,
-      ),
-    ]
+    return check.warns(
+      `${webhook} ${pods.length === 0 ? 'has no running pod' : 'is down while its pods restart'}. Until it answers, the API refuses changes to ${firstFew(affected)}`,
+      `${isOneNode(facts) ? '' : 'run two replicas on different nodes, or '}set its failurePolicy to Ignore during the move`,
+    )
   })
   return orFine(
     found,
@@ -274,24 +270,20 @@ export function volumesSafe(facts: Facts, { cilium }: Inventory): Finding[] {
       servedByPods[kind] ??
       (isCeph(kind) ? 'Ceph: if it runs in this cluster, its monitors and OSDs are pods' : undefined)
     if (why !== undefined)
-      return [
-        check.warns(
-          `${why}. Volumes: ${claims}`,
-          `take a backup, and scale the workloads that use these volumes to 0 before the move${kind === longhorn ? untilDetached : ''}`,
-        ),
-      ]
+      return check.warns(
+        `${why}. Volumes: ${claims}`,
+        `take a backup, and scale the workloads that use these volumes to 0 before the move${kind === longhorn ? untilDetached : ''}`,
+      )
     if (isNfs(kind))
       return cilium.kubeProxyReplacement
-        ? [check.warns(nfsHangs(claims), 'set cilium.kubeProxyReplacement to false during the move')]
+        ? check.warns(nfsHangs(claims), 'set cilium.kubeProxyReplacement to false during the move')
         : []
     return servedElsewhere.has(kind)
       ? []
-      : [
-          check.unsure(
-            `migrate does not know the storage ${kind === 'other' ? 'of these volumes' : kind}. If pods serve it, its volumes can fail while they restart: ${claims}`,
-            'find out whether its servers are pods. If so, scale the workloads that use these volumes to 0 before the move',
-          ),
-        ]
+      : check.unsure(
+          `migrate does not know the storage ${kind === 'other' ? 'of these volumes' : kind}. If pods serve it, its volumes can fail while they restart: ${claims}`,
+          'find out whether its servers are pods. If so, scale the workloads that use these volumes to 0 before the move',
+        )
   })
   return orFine(
     found,
@@ -352,16 +344,14 @@ export function gitopsPaused(facts: Facts): Finding[] {
 }
 
 /** NodeLocal DNSCache answers on a link of its own, on the node (docs/facts/cilium.md#nodelocal-dnscache). */
-export function dnsCaches(facts: Facts): Finding[] {
+export function dnsCaches(facts: Facts): Finding {
   const check = about('node-local-dns', 'pods query the cluster DNS directly')
   const caching = Object.values(facts.nodes).filter(({ network }) =>
     network.links.some((link) => link.name === 'nodelocaldns'),
   )
-  if (caching.length === 0) return [check.fine('no node has the interface of a NodeLocal DNSCache')]
-  return [
-    check.unsure(
-      `NodeLocal DNSCache runs on ${firstFew(caching.map(({ name }) => name))}. The move was never tried with it`,
-      'allow DNS to the nodes in your policies: under Cilium, no ipBlock matches the address of the cache. Test DNS after the run',
-    ),
-  ]
+  if (caching.length === 0) return check.fine('no node has the interface of a NodeLocal DNSCache')
+  return check.unsure(
+    `NodeLocal DNSCache runs on ${firstFew(caching.map(({ name }) => name))}. The move was never tried with it`,
+    'allow DNS to the nodes in your policies: under Cilium, no ipBlock matches the address of the cache. Test DNS after the run',
+  )
 }

@@ -29,7 +29,7 @@ export const podChecks = {
             : []),
           ...(podsRestart ? podsCanRestart : podsKeepRunning)(facts, inventory),
           ...(goal === 'cilium'
-            ? [...networkNeedsMet(facts, inventory), ...dnsCaches(facts), ...oldRangeUnused(facts, inventory)]
+            ? [...networkNeedsMet(facts, inventory), dnsCaches(facts), ...oldRangeUnused(facts, inventory)]
             : []),
         ],
       })
@@ -43,7 +43,7 @@ export const podChecks = {
     check: (facts) => [
       ...webhooksReachable(facts),
       ...nfsThroughServices(facts),
-      ...stickyServices(facts),
+      stickyServices(facts),
       ...nodePortsSame(facts),
     ],
   }),
@@ -58,7 +58,7 @@ export const podChecks = {
         ...hostNetworkPeers(facts),
         ...nodePortsSame(facts),
         ...sctpGetsThrough(facts, inventory),
-        ...pingUnderPolicies(facts),
+        pingUnderPolicies(facts),
       ],
     }),
 

@@ -1,6 +1,6 @@
 import { fetchFile } from '../../access/ssh/files.ts'
 import type { Node } from '../../access/ssh/node.ts'
-import { mustRun, script, scriptWithInput } from '../../access/ssh/run.ts'
+import { mustWrite, script, scriptWithInput } from '../../access/ssh/run.ts'
 import { runFolder, unitArguments, unitName } from '../../access/ssh/state-folder.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
@@ -44,8 +44,7 @@ export async function probeContinuously(
   const seconds = String(Math.ceil(lifetimeMs / 1000))
   const pace = [String(intervalMs), String(attemptMs)]
   const args = [probeFolder(run), unitOf(run), seconds, ...unitArguments([probeScript]), ...pace]
-  const command = scriptWithInput('follow-targets', startScript, args, targetLines(targets))
-  await mustRun(node, { ...command, mode: 'write', timeoutMs })
+  await mustWrite(node, scriptWithInput('follow-targets', startScript, args, targetLines(targets)), timeoutMs)
 }
 
 /**
@@ -55,14 +54,12 @@ export async function probeContinuously(
 export async function finishProbe(node: Node, run: string, { intervalMs, attemptMs }: Pace): Promise<void> {
   const longestMs = intervalMs + attemptMs + 1000
   const args = [probeFolder(run), unitOf(run), String(Math.ceil(longestMs / 100))]
-  const command = script('finish-probe', finishScript, args)
-  await mustRun(node, { ...command, mode: 'write', timeoutMs: longestMs + timeoutMs })
+  await mustWrite(node, script('finish-probe', finishScript, args), longestMs + timeoutMs)
 }
 
 /** Stops the probe on a node. Its results stay there. Returns whether there are any. Can be repeated. */
 export async function stopProbe(node: Node, run: string): Promise<boolean> {
-  const command = script('stop-probe', stopScript, [probeFolder(run), unitOf(run)])
-  const { stdout } = await mustRun(node, { ...command, mode: 'write', timeoutMs })
+  const { stdout } = await mustWrite(node, script('stop-probe', stopScript, [probeFolder(run), unitOf(run)]), timeoutMs)
   if (stdout !== 'none\n' && stdout !== 'there\n')
     throw new FailedError(`${node.name}: unexpected output when the probe was stopped`)
   return stdout === 'there\n'
@@ -78,5 +75,5 @@ export async function collectProbe(node: Node, run: string, localPath: string): 
 
 /** Removes the probe's files from a node. */
 export async function forgetProbe(node: Node, run: string): Promise<void> {
-  await mustRun(node, { ...script('forget-probe', forgetScript, [probeFolder(run)]), mode: 'write', timeoutMs })
+  await mustWrite(node, script('forget-probe', forgetScript, [probeFolder(run)]), timeoutMs)
 }

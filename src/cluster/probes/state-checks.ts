@@ -21,7 +21,7 @@ export function dnsAnswered(
   const check = about('dns', 'the cluster DNS answers pods of every namespace')
   if (tried.length === 0) return [check.unknown('not tried: there is no running pod, or no kube-dns Service')]
   const byNamespace = Map.groupBy(tried, ({ from }) => from.split('/')[0] ?? '')
-  const findings = [...byNamespace].flatMap(([namespace, pods]): Finding[] => {
+  const findings = [...byNamespace].flatMap(([namespace, pods]) => {
     const unanswered = pods.filter((one) => !connects(one))
     if (unanswered.length === 0) return []
     const which = firstFew(
@@ -30,17 +30,15 @@ export function dnsAnswered(
     )
     const detail = `${unanswered.length} of ${pods.length} tried pods in ${namespace} got no answer: ${which}`
     if (unanswered.some(({ allowed }) => allowed)) {
-      return [
-        check.blocks(
-          `${detail}. No policy denies it`,
-          "see whether all pods fail or only those on one node, and what is dropped there: run cilium-dbg monitor --type drop in that node's Cilium pod",
-        ),
-      ]
+      return check.blocks(
+        `${detail}. No policy denies it`,
+        "see whether all pods fail or only those on one node, and what is dropped there: run cilium-dbg monitor --type drop in that node's Cilium pod",
+      )
     }
     const worked = answeredBefore?.has(namespace) ?? false
     const denied = `${detail}. Egress policies in ${namespace} deny it${worked ? ', but it worked before' : ''}`
     const fix = `unless this is intended, allow UDP and TCP port 53 to the namespace kube-system in an egress policy of ${namespace}`
-    return [worked ? check.blocks(denied, fix) : check.warns(denied, fix)]
+    return worked ? check.blocks(denied, fix) : check.warns(denied, fix)
   })
   if (findings.length > 0) return findings
   return [check.fine(`${tried.length} pods in ${byNamespace.size} namespaces asked, and all got an answer`)]

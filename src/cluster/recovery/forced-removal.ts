@@ -113,12 +113,11 @@ export const ciliumAgentsRemoved: Operation<Facts, World, { limitMinutes: number
     }
     await waitFor(world, { ...task, say }, `the API (at most ${limitMinutes} min)`, remove, everyMs)
   },
-  async verify(world, _target, _change, task) {
-    await waitFor(world, task, "Cilium's DaemonSets to disappear", async () => {
+  verify: (world, _target, _change, task) =>
+    waitFor(world, task, "Cilium's DaemonSets to disappear", async () => {
       const left = await Promise.all(daemonSets.map((name) => world.kube.get(daemonSet, name, namespace)))
       return left.some((one) => one !== null) ? 'something has created them again' : null
-    })
-  },
+    }),
   undo: {
     impossible:
       'the agents would cut the nodes off again. Repair the cause, then install Cilium with k3s-flannel-to-cilium',
@@ -181,19 +180,11 @@ export const ciliumReleaseDeleted: Operation<Facts, World, undefined, ReleaseCha
     if (!exists) return null
     return { byObject: chart?.by === 'helm-chart-object', version: chart?.version ?? null }
   },
-  predict: (facts) => ({
-    ...facts,
-    kube: {
-      ...facts.kube,
-      nodes: facts.kube.nodes.map((node) => ({ ...node, labels: withoutOurs(node.labels) })),
-      cilium: {
-        ...facts.kube.cilium,
-        chart: null,
-        config: null,
-        kinds: facts.kube.cilium.kinds.filter((kind) => !isOwnKind(kind)),
-      },
-    },
-  }),
+  predict(facts) {
+    const nodes = facts.kube.nodes.map((node) => ({ ...node, labels: withoutOurs(node.labels) }))
+    const kinds = facts.kube.cilium.kinds.filter((kind) => !isOwnKind(kind))
+    return withCilium({ ...facts, kube: { ...facts.kube, nodes } }, { chart: null, config: null, kinds })
+  },
   fingerprint: () => 'what is left of the release',
   render: ({ byObject, version }) => ({
     summary: `delete what is left of Cilium ${version ?? ''} in the API: ${byObject ? "K3s' helm controller uninstalls it" : "the objects of its helm release, and helm's records"}`,
@@ -208,8 +199,8 @@ export const ciliumReleaseDeleted: Operation<Facts, World, undefined, ReleaseCha
     await deleteOwnKinds(world.kube)
     await removeOurLabels(world.kube)
   },
-  async verify(world, _target, _change, task) {
-    await waitFor(world, task, "Cilium's release to disappear", async () => {
+  verify: (world, _target, _change, task) =>
+    waitFor(world, task, "Cilium's release to disappear", async () => {
       const facts = await world.look(['kube'])
       const { cilium, reachable, error } = facts.kube
       if (!reachable) return `the API does not answer: ${error ?? 'no reason given'}`
@@ -217,8 +208,7 @@ export const ciliumReleaseDeleted: Operation<Facts, World, undefined, ReleaseCha
       return left === null
         ? null
         : `some of it still exists: ${cilium.kinds.filter(isOwnKind).join(', ') || 'the release'}`
-    })
-  },
+    }),
   undo: {
     impossible: "Cilium's agents are gone. Repair the cause, then install Cilium with k3s-flannel-to-cilium",
   },

@@ -9,7 +9,7 @@ import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { dnsReached } from '../probes/state-checks.ts'
 import { includeUnreachable, nodesFor, type PlanningContext, type StepTable, withOptions } from '../steps/declare.ts'
 import { about } from '../steps/finding.ts'
-import { minutes, onCluster, preflightGate } from '../steps/step.ts'
+import { minutes, onCluster, onNodes, preflightGate } from '../steps/step.ts'
 import { ciliumAgentsRemoved, ciliumReleaseDeleted } from './forced-removal.ts'
 
 /** Long enough to walk to a power switch, or to be let into the server room. */
@@ -31,7 +31,7 @@ export const recoverySteps = {
       check: (facts) => [
         ...lifeboatAnswers(facts, inventory),
         ...silentNodes(facts),
-        ...ciliumFails(facts),
+        ciliumFails(facts),
         ...noMoveInPlace(facts),
         ...k3sRunning(facts).map((one) => (one.level === 'blocks' ? { ...one, level: 'warns' as const } : one)),
       ],
@@ -75,12 +75,10 @@ export const recoverySteps = {
   },
 
   'former-guards': withOptions({ includeUnreachable }, (given) => ({
-    kind: 'change',
+    ...onNodes(nodesFor(given)),
     title: 'End guards that an earlier run left',
     why: 'They would restore what is removed now, and keep the agents of a later run stopped.',
     operation: bind(formerGuardsEnded, () => undefined),
-    targets: nodesFor(given),
-    order: 'parallel',
     risk: 'none: Cilium is gone',
     timeoutMs: minutes(5),
   })),

@@ -66,18 +66,16 @@ const enforcedLevel = 'pod-security.kubernetes.io/enforce'
  * Pod Security Admission refuses the agents, which are privileged, where a namespace enforces another level. Defaults for all
  * namespaces and admission webhooks can refuse them too. They are not read.
  */
-export function agentsAdmitted({ kube }: Facts): Finding[] {
+export function agentsAdmitted({ kube }: Facts): Finding {
   const here = about('cilium-admitted', "kube-system admits Cilium's agents")
   const namespace = kube.namespaces.find(({ name }) => name === 'kube-system')
-  if (namespace === undefined) return [here.unknown('the namespace was not read', readAgain)]
+  if (namespace === undefined) return here.unknown('the namespace was not read', readAgain)
   const level = namespace.labels[enforcedLevel] ?? 'privileged'
-  if (level === 'privileged') return [here.fine('the namespace enforces no Pod Security Standard')]
-  return [
-    here.blocks(
-      `the namespace enforces the Pod Security Standard "${level}", which refuses privileged pods`,
-      `kubectl label namespace kube-system ${enforcedLevel}=privileged --overwrite`,
-    ),
-  ]
+  if (level === 'privileged') return here.fine('the namespace enforces no Pod Security Standard')
+  return here.blocks(
+    `the namespace enforces the Pod Security Standard "${level}", which refuses privileged pods`,
+    `kubectl label namespace kube-system ${enforcedLevel}=privileged --overwrite`,
+  )
 }
 
 /**

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
-import { KubeError } from '../../access/kube/errors.ts'
+import { tolerating } from '../../access/kube/errors.ts'
 import { withKubeconfig } from '../../access/kube/forward.ts'
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import { run } from '../../base/program.ts'
@@ -285,9 +285,5 @@ export async function deleteChartObject(kube: KubeApi): Promise<void> {
 }
 
 async function patchIfThere(kube: KubeApi, patch: object): Promise<void> {
-  try {
-    await kube.patch(helmChart, name, namespace, patch)
-  } catch (error) {
-    if (!(error instanceof KubeError && error.status === 404)) throw error
-  }
+  await tolerating(404, () => kube.patch(helmChart, name, namespace, patch))
 }

@@ -1,6 +1,6 @@
 /** Without kube-proxy, Cilium serves host ports itself, and the portmap plugin goes (docs/facts/stages.md#host-ports). */
 import { z } from 'zod'
-import { mustRun, script } from '../../access/ssh/run.ts'
+import { mustWrite, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { flannelNetwork } from '../flannel/names.ts'
 import { onRollback } from '../steps/on-rollback.ts'
@@ -19,8 +19,7 @@ export const portmapRollback = (values: Values) => ({
     note: () => ({ network: valueAt(values, 'extraConfig.cni-config') === undefined ? 'portmap' : flannelNetwork }),
     how: "write portmap's rules for every running pod with a host port, also for pods that started meanwhile",
     async run(world, target, { network }) {
-      const command = script('portmap-again', againScript, [network])
-      await mustRun(world.nodes.get(target), { ...command, mode: 'write', timeoutMs: 120_000 })
+      await mustWrite(world.nodes.get(target), script('portmap-again', againScript, [network]), 120_000)
     },
   }),
   undoUses: z.object({ remember: z.object({ network: z.enum(['portmap', flannelNetwork]) }) }),

@@ -69,12 +69,10 @@ export const kubeProxySteps = {
     reads: ['k3s', 'kube', 'netfilter', 'sandboxes'],
     check: (facts) => [
       ...flagsInForce(facts),
-      isDone(facts, [kubeProxyRules])
-        ? about('kube-proxy-gone', "no node has kube-proxy's rules").fine('yes')
-        : about('kube-proxy-gone', "no node has kube-proxy's rules").blocks(
-            'they are there again, so a kube-proxy still runs',
-            'look for one outside K3s: kubectl get daemonsets -A',
-          ),
+      about('kube-proxy-gone', "no node has kube-proxy's rules").blocksIf(
+        isDone(facts, [kubeProxyRules]) ? null : 'they are there again, so a kube-proxy still runs',
+        'look for one outside K3s: kubectl get daemonsets -A',
+      ),
     ],
     timeoutMs: minutes(2),
   },

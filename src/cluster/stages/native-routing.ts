@@ -44,8 +44,6 @@ export const tunnelOff: StageDefinition = {
 const routesMeanwhile = (what: 'add' | 'delete') =>
   onRollback({
     name: `stage.routes-${what}`,
-    reads: [],
-    note: () => null,
     how:
       what === 'add'
         ? "copy the routes to other nodes' pods into the routing table 198, and look there first"

@@ -64,15 +64,13 @@ export const services: StageDefinition = {
     ...firewalldLetsCiliumServe(facts),
     ...servedWithoutKubeProxy(facts, context.inventory, valuesAtEnd(context)),
     ...nfsThroughServices(facts),
-    ...stickyServices(facts),
+    stickyServices(facts),
   ],
   changesSourceIps: true,
 }
 
 const devicesFreed = onRollback({
   name: 'stage.devices-freed',
-  reads: [],
-  note: () => null,
   how: "take the programs that serve Services off the node's devices, so that kube-proxy gets what comes from outside",
   run: (world, target) => meanwhile(world, target, ['devices', 'free']),
 })

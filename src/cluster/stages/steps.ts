@@ -12,7 +12,7 @@ import type { Facts } from '../facts/facts.ts'
 import { apiPaths } from '../preflight/goal.ts'
 import { ciliumValuesSet } from '../release/values-set.ts'
 import { nodesFor, type PlanningContext, rollbackOnly, type StepTable, wave, withOptions } from '../steps/declare.ts'
-import { all, type ChangeBody, minutes, onCluster, onEveryNode, preflightGate } from '../steps/step.ts'
+import { all, type ChangeBody, minutes, onCluster, onEveryNode, onNodes, preflightGate } from '../steps/step.ts'
 import { k3sValues } from '../values/ends.ts'
 import { valuesText } from '../values/values.ts'
 import { agentRestarted, agentsRollback, operatorRestarted, restartInWaves } from './agents.ts'
@@ -136,7 +136,7 @@ export const stageSteps = {
   'stage-agents': withOptions({ stage, wave }, (given) =>
     guardedAgents(
       {
-        kind: 'change',
+        ...onNodes(nodesFor(given)),
         title: given.stage.isAtOnce
           ? 'Restart all agents at once'
           : `Restart Cilium's agent on ${given.wave.nodes.join(', ')}`,
@@ -144,8 +144,6 @@ export const stageSteps = {
           ? 'Nodes with the old and the new values exchange no pod packets, so all change together.'
           : 'It reads the new values. Its pods stay connected, and policies stay enforced.',
         operation: bind(agentRestarted, () => undefined),
-        targets: nodesFor(given),
-        order: 'parallel',
         risk: 'an agent that crashes could cut its node off',
         timeoutMs: minutes(10),
         takesMs: 20_000,

@@ -14,7 +14,9 @@ export const all = (facts: Facts): string[] => Object.keys(facts.nodes)
 
 /** A change that is made once, through the API. */
 export const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial' } as const
-export const onEveryNode = { kind: 'change', targets: all, order: 'parallel' } as const
+/** A change that is made on all of these nodes at once. */
+export const onNodes = (targets: Change['targets']) => ({ kind: 'change', targets, order: 'parallel' }) as const
+export const onEveryNode = onNodes(all)
 
 export const minutes = (count: number): number => count * 60_000
 

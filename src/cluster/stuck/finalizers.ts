@@ -75,15 +75,14 @@ export const stuckFinalizersRemoved: Operation<Facts, World, undefined, Finalize
       await removeFinalizers(world, object)
     }
   },
-  async verify(world, _target, change, task) {
-    await waitFor(world, task, 'the objects to be deleted', async () => {
+  verify: (world, _target, change, task) =>
+    waitFor(world, task, 'the objects to be deleted', async () => {
       const facts = await world.look(reads)
       if (facts.stuck === undefined || facts.stuck.error !== null)
         return `the API does not answer: ${facts.stuck?.error ?? ''}`
       const left = stillHeld(facts, change)
       return left.length === 0 ? null : left.map(titleOf).join(', ')
-    })
-  },
+    }),
   undo: {
     impossible:
       "a deleted object cannot be restored. Its manifest is in the run's folder, under backups/cluster/objects, so that you can create it again",
@@ -174,12 +173,11 @@ export const stuckNamespacesFinalized: Operation<Facts, World, undefined, Namesp
       if (!(await isDeletedByController(world, namespace))) await finalize(world, namespace)
     }
   },
-  async verify(world, _target, change, task) {
-    await waitFor(world, task, 'the namespaces to be deleted', async () => {
+  verify: (world, _target, change, task) =>
+    waitFor(world, task, 'the namespaces to be deleted', async () => {
       const existing = await Promise.all(change.namespaces.map((one) => exists(world, one)))
       const left = change.namespaces.filter((_one, index) => existing[index])
       return left.length === 0 ? null : left.map(({ name }) => name).join(', ')
-    })
-  },
+    }),
   undo: { impossible: 'a deleted namespace cannot be restored. It was empty: create it again if you need it' },
 }

@@ -1,4 +1,4 @@
-import { KubeError } from '../../access/kube/errors.ts'
+import { tolerating } from '../../access/kube/errors.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { Operation } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -114,22 +114,19 @@ export const stuckPodsDeleted: Operation<Facts, World, { owned: boolean }, PodsC
   async apply(world, target, change) {
     for (const { namespace, name, uid } of change.pods) {
       await backUpObject(world, target, { apiVersion: 'v1', plural: 'pods', namespace, name })
-      try {
-        await world.kube.delete({ apiVersion: 'v1', kind: 'Pod' }, name, namespace, { uid, graceSeconds: 0 })
-      } catch (error) {
-        // 409: the pod was recreated under the same name, so the stuck one is gone.
-        if (!(error instanceof KubeError && error.status === 409)) throw error
-      }
+      // 409: the pod was recreated under the same name, so the stuck one is gone.
+      await tolerating(409, () =>
+        world.kube.delete({ apiVersion: 'v1', kind: 'Pod' }, name, namespace, { uid, graceSeconds: 0 }),
+      )
     }
   },
-  async verify(world, _target, change, task) {
-    await waitFor(world, task, 'the pods to be deleted', async () => {
+  verify: (world, _target, change, task) =>
+    waitFor(world, task, 'the pods to be deleted', async () => {
       const { stuck } = await world.look(['stuck'], [])
       if (stuck === undefined || stuck.error !== null) return `the API does not answer: ${stuck?.error ?? ''}`
       const left = change.pods.filter(({ uid }) => !isDeleted(stuck.pods.find((pod) => pod.uid === uid)))
       return left.length === 0 ? null : left.map(podName).join(', ')
-    })
-  },
+    }),
   undo: {
     impossible:
       "a deleted pod cannot be restored. Its manifest is in the run's folder, under backups/<node>/objects/pods, so that you can create it again",

@@ -134,13 +134,14 @@ async function readPods(api: KubeApi): Promise<StuckPod[]> {
   return pods.map((pod) => ({ ...pod, lastEvent: events.get(`${pod.namespace} ${pod.uid}`) ?? null }))
 }
 
+const metadataSchema = z.object({
+  name: objectName,
+  uid: z.string(),
+  deletionTimestamp: z.string().nullish(),
+  finalizers: list(z.string()),
+})
 const namespaceSchema = z.object({
-  metadata: z.object({
-    name: objectName,
-    uid: z.string(),
-    deletionTimestamp: z.string().nullish(),
-    finalizers: list(z.string()),
-  }),
+  metadata: metadataSchema,
   spec: z.object({ finalizers: list(z.string()) }).nullish(),
   status: z.object({ conditions: conditionsSchema }).nullish(),
 })
@@ -189,18 +190,7 @@ const groupsSchema = z.object({
 const resourcesSchema = z.object({
   resources: list(z.object({ name: z.string(), kind: z.string(), namespaced: z.boolean(), verbs: list(z.string()) })),
 })
-const objectsSchema = z.object({
-  items: list(
-    z.object({
-      metadata: z.object({
-        name: objectName,
-        uid: z.string(),
-        deletionTimestamp: z.string().nullish(),
-        finalizers: list(z.string()),
-      }),
-    }),
-  ),
-})
+const objectsSchema = z.object({ items: list(z.object({ metadata: metadataSchema })) })
 
 /** @throws KubeError, also when the answer has an unknown format */
 async function getJson<S extends z.ZodType>(api: KubeApi, path: string, schema: S): Promise<z.infer<S>> {
@@ -213,11 +203,7 @@ async function getJson<S extends z.ZodType>(api: KubeApi, path: string, schema: 
   }
 }
 
-interface Resource {
-  apiVersion: string
-  kind: string
-  plural: string
-}
+type Resource = Pick<Remaining, 'apiVersion' | 'kind' | 'plural'>
 
 /** Resources that can be in a namespace and can be deleted, each in the version that its group prefers. */
 interface Discovery {
