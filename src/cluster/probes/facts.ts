@@ -70,8 +70,14 @@ export const entrancesSchema = z.array(
 export type EntrancesFacts = z.infer<typeof entrancesSchema>
 
 export const pathKinds = [
-  ...(['pod-to-node', 'node-to-pod', 'host-port', 'node-port', 'load-balancer'] as const),
-  ...(['ingress', 'aggregated-api', 'webhook'] as const),
+  'pod-to-node',
+  'node-to-pod',
+  'host-port',
+  'node-port',
+  'load-balancer',
+  'ingress',
+  'aggregated-api',
+  'webhook',
 ] as const
 
 /** A path into or out of the cluster, tried from a node, a pod or the API server. */

@@ -28,9 +28,22 @@ import { causesIn } from './path-causes.ts'
 
 /** What `verification` needs of the cluster as it is now. */
 export const verifiedFamilies = [
-  ...(['kube', 'k3s', 'sandboxes', 'netfilter', 'network', 'cni', 'endpoints', 'firewall', 'handover'] as const),
-  ...(['moved', 'reachability', 'entrances', 'ways', 'datagrams', 'probed'] as const),
-]
+  'kube',
+  'k3s',
+  'sandboxes',
+  'netfilter',
+  'network',
+  'cni',
+  'endpoints',
+  'firewall',
+  'handover',
+  'moved',
+  'reachability',
+  'entrances',
+  'ways',
+  'datagrams',
+  'probed',
+] as const
 
 interface Options {
   /** The level of pairs that connect although policies forbid them. `warns` if nothing has to enforce policies. */
