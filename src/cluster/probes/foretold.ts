@@ -9,9 +9,14 @@ import type { TrafficPath } from './facts.ts'
 import { nodeAddress, podName } from './pairs.ts'
 
 /** Cilium refuses what has no backend, and for such an address it counts only those of the pod's node. */
-function isLocalElsewhere({ kind, what, address, fromNode, outcome }: TrafficPath, { kube }: Facts): boolean {
-  const service = kube.services.find((one) => what.endsWith(` of ${podName(one)}`))
-  if (kind !== 'load-balancer' || outcome !== 'refused' || !service?.localOnly) return false
+function isLocalElsewhere({ address, port, fromNode, outcome }: TrafficPath, { kube }: Facts): boolean {
+  // By its address: the host port of ServiceLB's pod is the same path under another name.
+  const service = kube.services.find(
+    ({ addresses = [], externalIps = [], ports }) =>
+      [...addresses, ...externalIps].includes(address ?? '') &&
+      ports.some((one) => one.protocol === 'TCP' && one.port === port),
+  )
+  if (outcome !== 'refused' || !service?.localOnly) return false
   // A HelmChart object with a packed chart names no version.
   const version = kube.cilium.chart?.version
   const hasFault =

@@ -47,6 +47,19 @@ test('a pod that is refused at such an address only warns', () => {
   })
 })
 
+test("so does one at ServiceLB's host port, but only where that is the Service's address", () => {
+  const facts = withLocal()
+  const { internalIp } = facts.kube.nodes[1]
+  facts.kube.services[0].addresses = [internalIp]
+  const refused = (path) => fromPodOn('s1', 'host-port')(path) && path.address === internalIp
+  expect(onCilium(facts, '1.19.4', refused, 'refused')).toEqual({
+    blocks: false,
+    warnings: [expect.stringMatching(/^as the plan said.*host port of kube-system\/svclb/)],
+  })
+  facts.kube.services[0].addresses = ['198.51.100.1']
+  expect(onCilium(facts, '1.19.4', refused, 'refused').blocks).toBe(true)
+})
+
 test.each([
   ['a release without the fault', {}, '1.19.7', fromPodOn('s1', 'load-balancer'), 'refused'],
   ['a Service without Local', { localOnly: false }, '1.19.4', fromPodOn('s1', 'load-balancer'), 'refused'],
