@@ -12,9 +12,8 @@ import { nodeAddress, podName } from './pairs.ts'
 function isLocalElsewhere({ address, port, fromNode, outcome }: TrafficPath, { kube }: Facts): boolean {
   // By its address: the host port of ServiceLB's pod is the same path under another name.
   const service = kube.services.find(
-    ({ addresses = [], externalIps = [], ports }) =>
-      [...addresses, ...externalIps].includes(address ?? '') &&
-      ports.some((one) => one.protocol === 'TCP' && one.port === port),
+    ({ addresses = [], ports }) =>
+      addresses.includes(address ?? '') && ports.some((one) => one.protocol === 'TCP' && one.port === port),
   )
   if (outcome !== 'refused' || !service?.localOnly) return false
   // A HelmChart object with a packed chart names no version.

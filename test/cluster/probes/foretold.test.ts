@@ -49,9 +49,8 @@ test('a pod that is refused at such an address only warns', () => {
 
 test("so does one at ServiceLB's host port, but only where that is the Service's address", () => {
   const facts = withLocal()
-  const { internalIp } = facts.kube.nodes[1]
-  facts.kube.services[0].addresses = [internalIp]
-  const refused = (path) => fromPodOn('s1', 'host-port')(path) && path.address === internalIp
+  facts.kube.pods.find(({ name }) => name === 'traefik').node = 's1'
+  const refused = fromPodOn('s2', 'host-port')
   expect(onCilium(facts, '1.19.4', refused, 'refused')).toEqual({
     blocks: false,
     warnings: [expect.stringMatching(/^as the plan said.*host port of kube-system\/svclb/)],
