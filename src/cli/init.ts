@@ -30,8 +30,9 @@ export async function init(from: string, _flags: object, self: Command): Promise
   const inventory = inventoryOf(options, true)
   const absent = nodes.filter(({ name }) => !inventory.nodes.some((node) => node.name === name))
   const tried = await tryAll(inventory, terminal)
-  const result = { kind: 'inventory', file: inventory.file, isNew, nodes: tried }
-  printResult(json, result, () => resultText(inventoryFile, isNew, tried, terminal))
+  printResult(json, { kind: 'inventory', file: inventory.file, isNew, nodes: tried }, () =>
+    resultText(inventoryFile, isNew, tried, terminal),
+  )
   for (const { name } of absent) note(`${inventoryFile} lacks the node ${name}`)
   if (tried.some(({ problem }) => problem !== null)) process.exitCode = exitCodes.failed
 }

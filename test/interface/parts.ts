@@ -111,7 +111,8 @@ const builtinParts = (): string[] =>
 /** Short answers have no schema, and most need a cluster. Their keys stand in one line of the source. */
 function shortAnswers(): string[] {
   const source = globSync('src/cli/*.ts', { cwd: root }).map((file) => readFileSync(`${root}/${file}`, 'utf8'))
-  return [...source.join('').matchAll(/printedJson\(\{\s*kind: '([\w-]+)',([^}]*)/g)].flatMap(([, kind, rest = '']) =>
+  const answer = /(?:printedJson\(|printResult\([^,]+,\s*)\{\s*kind: '([\w-]+)',([^}]*)/g
+  return [...source.join('').matchAll(answer)].flatMap(([, kind, rest = '']) =>
     [...`,${rest}`.matchAll(/,\s*(\w+)(?=\s*[:,]|\s*$)/g)].map(([, key]) => `json ${kind} .${key}`),
   )
 }
