@@ -56,7 +56,7 @@ export const yourCilium = defineRunbook({
     const stages = stagesOf(context)
     const [first, ...later] = stages
     if (first?.id !== 'move') return withoutMove(stages)
-    return context.inventory.cilium.podCidr === 'keep' ? withMoveInPlace(first, later) : withPodRestarts(stages)
+    return context.inventory.cilium.move.kind === 'in-place' ? withMoveInPlace(first, later) : withPodRestarts(stages)
   },
   finished: (context) => stagesOf(context).length === 0,
 })
