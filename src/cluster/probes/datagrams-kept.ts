@@ -5,13 +5,15 @@ import { ciliumOf, kubeRouter } from '../policies/enforcers.ts'
 import { policyVerdict } from '../policies/verdict.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import type { Datagrams } from './facts.ts'
+import { externalIpsLeave, leavesForNetwork } from './foretold.ts'
 import { sourceOf } from './pair-policies.ts'
 
 /**
  * lost: they arrived before. Or nothing was recorded, and the path lies within one node, so no other network can be the cause.
  * doubtful: they were not seen to arrive before. forbidden: by policies, and they arrived before.
+ * foretold: the plan named the loss.
  */
-type Verdict = 'lost' | 'doubtful' | 'forbidden'
+type Verdict = 'lost' | 'doubtful' | 'forbidden' | 'foretold'
 
 export interface Loss extends Datagrams {
   lostBytes: number[]
@@ -37,6 +39,7 @@ export function lossesOf(before: Facts, now: Facts): Loss[] {
     const isWorse = lostBytes.some((bytes) => arrivedBefore?.includes(bytes))
     const isOpen = lostBytes.length < sentBytes.length
     if (!isOpen && isForbidden(path, now)) return isWorse ? [{ ...path, lostBytes, verdict: 'forbidden' }] : []
+    if (!isOpen && leavesForNetwork(path, now)) return [{ ...path, lostBytes, verdict: 'foretold' }]
     const isWithinNode = kind.endsWith('-to-pod') && receivers.every(({ node }) => node === fromNode)
     const isLost = isWorse || (arrivedBefore === null && isOpen && isWithinNode)
     return [{ ...path, lostBytes, verdict: isLost ? 'lost' : 'doubtful' }]
@@ -85,6 +88,9 @@ export function datagramsKept(before: Facts, now: Facts): Finding[] {
         `NetworkPolicies forbid ${some.length} paths that worked before: ${listed(some)}`,
         'if an application needs them, allow them. To see what changed under Cilium: migrate policies',
       ),
+    ),
+    ...of('foretold', (some) =>
+      check.warns(`as the plan said, ${externalIpsLeave}: ${listed(some)}`, 'use the ClusterIP: docs/traffic.md'),
     ),
     ...(untried.length === 0
       ? []

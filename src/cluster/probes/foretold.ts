@@ -32,8 +32,23 @@ const isMasqueradedInTrial = ({ what, address, fromNode, outcome }: TrafficPath,
   address === nodeAddress(fromNode ?? '', now) &&
   guardedDoors(now).some((name) => what.endsWith(` of ${name}`))
 
+export const externalIpsLeave = 'without kube-proxy, packets to externalIPs leave for your network'
+
+/** Those of nodes (CVE-2020-8554), and with Local also those of pods. Clients outside must still arrive. */
+export function leavesForNetwork({ from, address }: Pick<TrafficPath, 'from' | 'address'>, { kube }: Facts): boolean {
+  const { config } = kube.cilium
+  if (config?.['kube-proxy-replacement'] !== 'true') return false
+  if (kube.nodes.some(({ internalIp }) => internalIp === address)) return false
+  const services = kube.services.filter(({ externalIps = [] }) => externalIps.includes(address ?? ''))
+  if (services.length === 0) return false
+  return from.startsWith('node:')
+    ? config['disable-external-ip-mitigation'] !== 'true'
+    : from.includes('/') && services.every(({ localOnly }) => localOnly)
+}
+
 /** Why the path fails. null: it works, or the plan did not say that it would fail. */
 export function foretold(path: TrafficPath, now: Facts): string | null {
+  if (path.outcome !== 'ok' && leavesForNetwork(path, now)) return externalIpsLeave
   if (now.kube.cilium.config === null || !path.from.includes('/')) return null
   if (isLocalElsewhere(path, now))
     return 'pods reach the addresses of a Local Service only from nodes that run one of its pods'

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { limitsWithoutKubeProxy } from '../../../src/cluster/preflight/kube-proxy-limits.ts'
 import { localAddressesReached, serviceLbBypassed } from '../../../src/cluster/preflight/local-addresses.ts'
+import { datagramsKept } from '../../../src/cluster/probes/datagrams-kept.ts'
 import { trafficPathsKept } from '../../../src/cluster/probes/traffic-paths-kept.ts'
 import { defaultK3s, withPaths } from './some-paths.ts'
 
@@ -67,6 +68,24 @@ test.each([
   ['a node as the client', {}, '1.19.4', (path) => path.kind === 'load-balancer' && path.from === 'node:s1', 'refused'],
 ])('%s still blocks', (_, service, version, fails, outcome) => {
   expect(onCilium(withLocal(service), version, fails, outcome).blocks).toBe(true)
+})
+
+const noProxy = { 'kube-proxy-replacement': 'true' }
+test.each([
+  ['node:s1', false, noProxy, 'warns'],
+  ['shop/web-s1', true, noProxy, 'warns'],
+  ['shop/web-s1', false, noProxy, 'blocks'],
+  ['node:s1', false, {}, 'blocks'],
+  ['node:s1', false, { ...noProxy, 'disable-external-ip-mitigation': 'true' }, 'blocks'],
+])('%s loses an external IP (Local: %s, %j): that %s, for TCP and UDP', (from, localOnly, config, level) => {
+  const address = '192.0.2.1'
+  const facts = withLocal({ localOnly, addresses: [address], externalIps: [address] })
+  const fails = (path) => path.from === from && path.address === address
+  expect(onCilium(facts, '1.19.4', fails, 'timeout', config).blocks).toBe(level === 'blocks')
+  facts.kube.cilium.config = config
+  const path = { id: 'a', kind: 'load-balancer', from, address, receivers: [], sentBytes: [8] }
+  const arriving = (arrivedBytes) => ({ ...facts, datagrams: [{ ...path, arrivedBytes }] })
+  expect(datagramsKept(arriving([8]), arriving([]))).toMatchObject([{ level }])
 })
 
 const everyPod = { podSelector: { matchLabels: {}, matchExpressions: [] }, namespaceSelector: null, ipBlock: null }
