@@ -75,7 +75,7 @@ test('the agent is off: the server goes back, the agent follows by itself, and a
   expect(await kubectl(lab, "get node s1 -o 'jsonpath={.spec.taints}'")).toBe('')
   const [address] = before.split(' ')
   const fromAnotherPod = `-n web exec $(k3s kubectl -n web get pods -l app=shop --field-selector spec.nodeName=s1 -o name) --`
-  expect(await kubectl(lab, `${fromAnotherPod} wget -T 3 -qO- http://${address}:8080/`)).toBe('hello\n')
+  expect(await kubectl(lab, `${fromAnotherPod} timeout 3 wget -qO- http://${address}:8080/`)).toBe('hello\n')
 
   await power(name, 'a1', 'on')
   await everyWayWorks(lab)
