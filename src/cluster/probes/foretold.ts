@@ -6,7 +6,7 @@ import { guardedDoors } from '../policies/node-ports.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { servesBalancersBesideKubeProxy } from '../values/node-addresses.ts'
 import type { TrafficPath } from './facts.ts'
-import { nodeAddress, podName } from './pairs.ts'
+import { nodeAddress } from './pairs.ts'
 
 /** Cilium refuses what has no backend, and for such an address it counts only those of the pod's node. */
 function isLocalElsewhere({ address, port, fromNode, outcome }: TrafficPath, { kube }: Facts): boolean {
