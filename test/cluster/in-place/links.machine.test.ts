@@ -31,14 +31,14 @@ async function shapeOf(pod: Pod) {
 /** 0.6.0 changed nothing inside a pod, and no MTU. */
 const asEarlierRelease = (pod: Pod) =>
   pod.node.sh(`ip link set ${pod.lxc} mtu 1450
-    ip -n ${pod.name} route flush ${pod.node.router}
     ip -n ${pod.name} -batch - <<END
 link set eth0 mtu 1450
 link property del dev eth0 altname cilium_cni:eth0
 route change default via ${pod.node.router} dev eth0
 route replace ${pod.node.range} dev eth0 proto kernel scope link src ${pod.address}
 route add 10.42.0.0/16 via ${pod.node.router} dev eth0
-END`)
+END
+    ip -n ${pod.name} route flush ${pod.node.router}`)
 
 describeOnNodes("a moved pod's interface", () => {
   test('carries large datagrams at every stage', async () => {
