@@ -57,6 +57,12 @@ const withoutSysResource = `version = 3
   restrict_oom_score_adj = true
 `
 
+/** Nodes have this machine's cgroups, and a kubelet from 1.35 on refuses version 1. K3s before 1.32 ignores the file. */
+const withAnyCgroups = `apiVersion: kubelet.config.k8s.io/v1beta1
+kind: KubeletConfiguration
+failCgroupV1: false
+`
+
 /** Copies the program and the archives to a node that is off. */
 export function copyRealK3s(real: RealK3s, machine: Machine): void {
   const dir = nodeDir(machine.lab, machine.name)
@@ -70,6 +76,9 @@ export function copyRealK3s(real: RealK3s, machine: Machine): void {
     mkdirSync(settings, { recursive: true, mode: 0o755 })
     writeFileSync(`${settings}/50-lab.toml`, withoutSysResource)
   }
+  const kubelet = `${dir}/rancher/k3s/agent/etc/kubelet.conf.d`
+  mkdirSync(kubelet, { recursive: true, mode: 0o700 })
+  writeFileSync(`${kubelet}/50-lab.conf`, withAnyCgroups)
   const images = `${dir}/rancher/k3s/agent/images`
   mkdirSync(images, { recursive: true, mode: 0o755 })
   // Without this file K3s imports all archives at each start, before its kubelet runs. A K3s that pulls has no such wait.
