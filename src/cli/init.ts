@@ -4,7 +4,7 @@ import type { Command } from 'commander'
 import { mustRun } from '../access/ssh/run.ts'
 import { exitCodes, MigrateError } from '../base/errors.ts'
 import { visible, visibleLines } from '../base/visible.ts'
-import { ciliumForCluster } from '../cluster/cilium/releases.ts'
+import { bestRelease } from '../cluster/cilium/releases.ts'
 import { findCluster } from '../inventory/init/cluster.ts'
 import { draftInventory, inventoryText } from '../inventory/init/draft.ts'
 import { readSource } from '../inventory/init/source.ts'
@@ -25,11 +25,16 @@ export async function init(from: string, _flags: object, self: Command): Promise
   for (const host of hosts) if (host.note !== undefined) note(host.note)
 
   const isNew = !existsSync(inventoryFile)
-  if (isNew)
-    write(inventoryFile, inventoryText(draftInventory(clusterName(inventoryFile), nodes, hosts, ciliumForCluster)))
+  const draft = (lacksBtf: boolean) =>
+    inventoryText(
+      draftInventory(clusterName(inventoryFile), nodes, hosts, (cluster) => bestRelease({ ...cluster, lacksBtf })),
+    )
+  if (isNew) write(inventoryFile, draft(false))
   const inventory = inventoryOf(options, true)
   const absent = nodes.filter(({ name }) => !inventory.nodes.some((node) => node.name === name))
-  const tried = await tryAll(inventory, terminal)
+  const { tried, lacksBtf } = await tryAll(inventory, terminal)
+  // Kubernetes does not know that of a kernel, and the nodes can be asked only with an inventory.
+  if (isNew && lacksBtf) writeFileSync(inventoryFile, draft(true))
   printResult(json, { kind: 'inventory', file: inventory.file, isNew, nodes: tried }, () =>
     resultText(inventoryFile, isNew, tried, terminal),
   )
@@ -58,12 +63,15 @@ interface Tried {
   problem: { message: string; next?: string } | null
 }
 
-async function tryAll(inventory: Inventory, terminal: Terminal): Promise<Tried[]> {
+async function tryAll(inventory: Inventory, terminal: Terminal): Promise<{ tried: Tried[]; lacksBtf: boolean }> {
   await using cluster = openForReading(inventory, terminal)
-  return await Promise.all(
+  const argv = ['sh', '-c', '[ -e /sys/kernel/btf/vmlinux ] || echo no-btf'] as const
+  let lacksBtf = false
+  const tried = await Promise.all(
     inventory.nodes.map(async ({ name, role, address }) => {
       try {
-        await mustRun(cluster.nodes.get(name), { argv: ['true'], mode: 'read', timeoutMs: 30_000 })
+        const { stdout } = await mustRun(cluster.nodes.get(name), { argv, mode: 'read', timeoutMs: 30_000 })
+        lacksBtf ||= stdout.includes('no-btf')
         return { name, role, address, problem: null }
       } catch (error) {
         if (!(error instanceof MigrateError)) throw error
@@ -72,6 +80,7 @@ async function tryAll(inventory: Inventory, terminal: Terminal): Promise<Tried[]
       }
     }),
   )
+  return { tried, lacksBtf }
 }
 
 function resultText(file: string, isNew: boolean, tried: readonly Tried[], terminal: Terminal): string[] {

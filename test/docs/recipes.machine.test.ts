@@ -5,7 +5,7 @@ import { join, resolve } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { rootCommand } from '../../src/cli/root-command.ts'
-import { ciliumForCluster } from '../../src/cluster/cilium/releases.ts'
+import { bestRelease } from '../../src/cluster/cilium/releases.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan as makePlan } from '../../src/engine/planner.ts'
 import { draftInventory, inventoryText } from '../../src/inventory/init/draft.ts'
@@ -43,7 +43,7 @@ const nodes = Object.values(facts.nodes).map(({ name, address, unit, host, k3s }
   kernel: host.kernel,
   kubernetes: k3s.version,
 }))
-const written = draftInventory(facts.cluster, nodes, [], ciliumForCluster)
+const written = draftInventory(facts.cluster, nodes, [], bestRelease)
 
 async function expectPlanned(recipe, file?: string, given = {}) {
   const cilium = { ...written.cilium, ...recipe.cilium }

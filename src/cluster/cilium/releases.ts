@@ -1,7 +1,7 @@
 /** Which release of Cilium fits which cluster. State of December 2026: docs/facts/versions.md#cilium */
 import semver from 'semver'
 import type { Facts } from '../facts/facts.ts'
-import { isKernelEnough } from '../host/kernel-checks.ts'
+import { isKernelEnough, needsBtf } from '../host/kernel-checks.ts'
 
 interface Series {
   /** The newest release that is known here. */
@@ -10,19 +10,24 @@ interface Series {
   kubernetes: readonly [first: number, last: number]
 }
 
-/** The only release with which the move in place and the stages were run on a real K3s. */
+/** The only release that was run on a real K3s. A build of 1.20 was too, but it is no release: docs/facts/versions.md */
 export const releaseThatRan = '1.19.4'
 export const rehearseFirst = 'try it on a twin of your cluster first: migrate rehearse'
 
-/** The one to take if it fits: the series of `releaseThatRan`. */
-const preferred: Series = { newest: '1.19.11', kubernetes: [32, 35] }
+/** null: this very release was run. */
+export const neverRun = (version: string): string | null =>
+  version === releaseThatRan
+    ? null
+    : `run with Cilium ${releaseThatRan} and with a build from before 1.20.0, and never with ${version}`
 
-/** The better choice first. */
+const latest: Series = { newest: '1.20.5', kubernetes: [33, 36] }
+
+/** The newest first. */
 const series: readonly Series[] = [
-  preferred,
-  { newest: '1.20.5', kubernetes: [33, 36] },
-  { newest: '1.17.18', kubernetes: [29, 32] },
+  latest,
+  { newest: '1.19.11', kubernetes: [32, 35] },
   { newest: '1.18.12', kubernetes: [30, 33] },
+  { newest: '1.17.18', kubernetes: [29, 32] },
   { newest: '1.16.19', kubernetes: [27, 30] },
 ]
 
@@ -35,11 +40,14 @@ export const testedKubernetes = (version: string): Series['kubernetes'] | undefi
 export interface ClusterVersions {
   kubernetes: string | null
   kernels: readonly string[]
+  /** Whether a kernel is known to have no BTF. */
+  lacksBtf?: boolean
 }
 
 export const versionsOf = ({ kube, nodes }: Facts): ClusterVersions => ({
   kubernetes: kube.version,
   kernels: Object.values(nodes).map(({ host }) => host.kernel),
+  lacksBtf: Object.values(nodes).some(({ kernel }) => kernel?.btf === false),
 })
 
 /** By how many minor versions this Kubernetes is outside those that Cilium tests the series with. */
@@ -48,21 +56,12 @@ function distanceOf({ kubernetes: [first, last] }: Series, kubernetes: string | 
   return minor === undefined ? 0 : Math.max(first - minor, minor - last, 0)
 }
 
-const runsOn = ({ newest }: Series, kernels: readonly string[]): boolean =>
-  kernels.every((kernel) => isKernelEnough(kernel, newest))
+const runsOn = ({ newest }: Series, { kernels, lacksBtf }: ClusterVersions): boolean =>
+  kernels.every((kernel) => isKernelEnough(kernel, newest)) && !(lacksBtf && needsBtf(newest))
 
-/** Of the releases that run on every kernel, the one that Cilium tests with this Kubernetes, or with the nearest. */
-export function bestRelease({ kubernetes, kernels }: ClusterVersions): string {
-  const running = series.filter((one) => runsOn(one, kernels))
-  const [best = preferred] = running.toSorted((a, b) => distanceOf(a, kubernetes) - distanceOf(b, kubernetes))
+/** Of the releases that run on every kernel, the newest that Cilium tests with this Kubernetes, or with the nearest. */
+export function bestRelease(cluster: ClusterVersions): string {
+  const distance = (one: Series) => distanceOf(one, cluster.kubernetes)
+  const [best = latest] = series.filter((one) => runsOn(one, cluster)).toSorted((a, b) => distance(a) - distance(b))
   return best.newest
 }
-
-/**
- * Cilium for a new inventory. Running pods move only with the preferred series, so it is worth a Kubernetes next to those
- * that Cilium tests. Other clusters get their best release, and the default range.
- */
-export const ciliumForCluster = (cluster: ClusterVersions): { version: string; podCidr?: 'keep' } =>
-  runsOn(preferred, cluster.kernels) && distanceOf(preferred, cluster.kubernetes) <= 1
-    ? { version: preferred.newest, podCidr: 'keep' }
-    : { version: bestRelease(cluster) }

@@ -96,8 +96,10 @@ function modulesAdvice(node: NodeFacts): string {
 }
 
 /** Cilium 1.20 fails without BTF. Earlier releases read no kernel types: docs/facts/cilium.md#btf */
+export const needsBtf = (version: string): boolean => semver.gte(version, '1.20.0-0')
+
 export function kernelHasBtf(facts: Facts, { cilium }: Inventory): Finding[] {
-  const isNeeded = semver.gte(cilium.version, '1.20.0-0')
+  const isNeeded = needsBtf(cilium.version)
   return onEachNode(facts, 'kernel', about('kernel-btf', 'the kernel has BTF'), ({ btf }, here, { name }) => {
     if (btf === undefined)
       return isNeeded ? here.unknown(`the saved facts of ${name} do not say whether it has`, readAgain) : []

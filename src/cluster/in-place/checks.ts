@@ -1,26 +1,25 @@
 /** Whether running pods can be handed over. Pure. */
-import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import { rehearseFirst, releaseThatRan } from '../cilium/releases.ts'
+import { neverRun, rehearseFirst } from '../cilium/releases.ts'
 import type { Facts } from '../facts/facts.ts'
 import { installAdvice } from '../host/programs.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { layoutOf } from './layout.ts'
 import { hasBandwidthLimit, networkedPods } from './network-needs.ts'
 
-/** The agent's API is stable. Its tc priority and the layout of its connection table are not promised to be. */
-const knownReleases = '1.19.x'
-
 const orRestart = 'Or let pods restart: set cilium.podCidr to a free range, such as 10.52.0.0/16'
 
+/** Never a refusal: the step `release-tried` tries on the cluster what a list of releases could only claim. */
 export function releaseProved({ cilium: { version } }: Inventory): Finding {
   const here = about('handover-release', 'running pods were moved with this Cilium before')
-  if (version === releaseThatRan) return here.fine(version)
-  const never = `that was run with ${releaseThatRan}, and never with ${version}`
-  return semver.satisfies(version, knownReleases)
-    ? here.warns(`${never}. If a path fails at the switch, the nodes go back to flannel`, rehearseFirst)
-    : here.blocks(never, `set cilium.version to a release of 1.19, and upgrade after the move. ${orRestart}`)
+  const never = neverRun(version)
+  return never === null
+    ? here.fine(version)
+    : here.warns(
+        `that was ${never}. Before the switch, the run tries what it needs of this release, and stops if that fails. If only its connection table differs, the run goes on, and a switch may reset open connections`,
+        rehearseFirst,
+      )
 }
 
 /** Values that `trialValues` sets, and values that change how Cilium attaches to a pod. */

@@ -159,8 +159,6 @@ export function kubernetesTested(facts: Facts, cilium: CiliumSettings): Finding[
   const best = bestRelease(versionsOf(facts))
   const [from, to] = testedKubernetes(best) ?? tested
   const fits = kubernetes.minor >= from && kubernetes.minor <= to
-  // Running pods move with one series only.
-  const other =
-    fits && cilium.move.kind === 'restart' ? `set cilium.version in the inventory to ${best}, or ${tryIt}` : tryIt
+  const other = fits ? `set cilium.version in the inventory to ${best}, or ${tryIt}` : tryIt
   return [here.warns(`Cilium tests this release with ${range}, and the cluster runs ${kube.version}`, other)]
 }

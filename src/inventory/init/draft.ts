@@ -52,13 +52,13 @@ const commonOf = (all: readonly Ssh[]): Ssh =>
 /**
  * An inventory of these nodes. A node that no host matches is reached as the others are, at its internal address.
  * @param hosts how people reach them; others may be among them
- * @param ciliumFor chooses the version of Cilium, and its pod range
+ * @param releaseFor chooses the version of Cilium
  */
 export function draftInventory(
   clusterName: string,
   nodes: readonly ClusterNode[],
   hosts: readonly Host[],
-  ciliumFor: (cluster: { kubernetes: string | null; kernels: readonly string[] }) => Draft['cilium'],
+  releaseFor: (cluster: { kubernetes: string | null; kernels: readonly string[] }) => string,
 ): Draft {
   const serversFirst = nodes.toSorted(
     (a, b) => b.role.localeCompare(a.role) || a.name.localeCompare(b.name, 'en', { numeric: true }),
@@ -80,7 +80,7 @@ export function draftInventory(
         ...(Object.keys(own).length === 0 ? {} : { ssh: own }),
       }
     }),
-    cilium: ciliumFor({ kubernetes, kernels }),
+    cilium: { version: releaseFor({ kubernetes, kernels }), podCidr: 'keep' },
   }
 }
 

@@ -10,8 +10,9 @@ test.each([
   ['1.19.4', 'fine'],
   ['1.19.0', 'warns'],
   ['1.19.11', 'warns'],
-  ['1.18.6', 'blocks'],
-  ['1.20.0', 'blocks'],
+  ['1.18.6', 'warns'],
+  ['1.20.0', 'warns'],
+  ['1.23.1', 'warns'],
 ])('Cilium %s: %s', (version, level) => {
   expect(releaseProved(inventoryWith({ version })).level).toBe(level)
 })

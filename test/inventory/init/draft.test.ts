@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { node as kubeNode } from '../../../src/access/kube/objects.ts'
-import { ciliumForCluster } from '../../../src/cluster/cilium/releases.ts'
+import { bestRelease } from '../../../src/cluster/cilium/releases.ts'
 import { type ClusterNode, clusterNode, draftInventory, inventoryText } from '../../../src/inventory/init/draft.ts'
 import { parseInventory } from '../../../src/inventory/parse.ts'
 
@@ -15,7 +15,7 @@ const nodes: ClusterNode[] = parse(example).nodes.map(
   }),
 )
 
-const draftOf = (nodes, hosts) => draftInventory('home', nodes, hosts, ciliumForCluster)
+const draftOf = (nodes, hosts) => draftInventory('home', nodes, hosts, bestRelease)
 
 test("a cluster that ssh reaches without settings: the example's text", () => {
   const text = inventoryText(draftOf(nodes.toReversed(), []))
@@ -53,10 +53,12 @@ test('a node as the API shows it', () => {
 })
 
 test.each([
-  ['v1.34.10+k3s1', '6.1.0', { version: '1.19.11', podCidr: 'keep' }],
-  ['v1.36.1+k3s1', '6.1.0', { version: '1.19.11', podCidr: 'keep' }],
-  ['v1.30.4+k3s1', '6.1.0', { version: '1.17.18' }],
-  ['v1.32.9+k3s1', '5.4.0', { version: '1.17.18' }],
-])('pods keep their addresses only with Cilium 1.19: %s on Linux %s', (kubernetes, kernel, cilium) => {
-  expect(draftOf([{ ...nodes[0], kubernetes, kernel }], []).cilium).toEqual(cilium)
+  ['v1.37.1+k3s1', '6.1.0', '1.20.5'],
+  ['v1.36.1+k3s1', '6.1.0', '1.20.5'],
+  ['v1.33.4+k3s1', '6.1.0', '1.20.5'],
+  ['v1.32.9+k3s1', '6.1.0', '1.19.11'],
+  ['v1.30.4+k3s1', '6.1.0', '1.18.12'],
+  ['v1.32.9+k3s1', '5.4.0', '1.17.18'],
+])('%s on Linux %s moves in place to Cilium %s', (kubernetes, kernel, version) => {
+  expect(draftOf([{ ...nodes[0], kubernetes, kernel }], []).cilium).toEqual({ version, podCidr: 'keep' })
 })
