@@ -22,7 +22,7 @@ const work = {
 
 /** What is known of one thing. Each may use those that it names, and the ground. */
 const things = {
-  policies: ['cilium', 'flannel', 'netfilter'],
+  policies: ['cilium', 'flannel', 'cni', 'netfilter'],
   values: ['cilium', 'kube-proxy', 'flannel', 'k3s', 'pods', 'cni', 'host'],
   cilium: ['flannel', 'pods', 'netfilter', 'host'],
   'kube-proxy': ['netfilter'],

@@ -17,6 +17,8 @@ interface Known {
 const mostPeers = 100
 /** Stands for all ports that no policy names. */
 const otherPort = 1
+/** Identities that stand for many. `allPods` exists from 1.20 on: pkg/policy/aggregate.go */
+const [everybody, allPods] = [0, 11]
 
 function knownPods({ nodes, kube }: Facts): Known[] {
   const pods = new Map(kube.pods.map((pod) => [`${pod.namespace}/${pod.name}`, pod]))
@@ -43,7 +45,7 @@ function differences(judge: Judge, own: Known, direction: Direction, peers: read
   const ports = [...new Set(numbers.filter((port) => typeof port === 'number'))]
   return peers.flatMap((peer) => {
     const [from, to] = direction === 'Ingress' ? [peer.pod, own.pod] : [own.pod, peer.pod]
-    const ofPeer = entries.filter(({ identity }) => identity === 0 || identity === peer.identity)
+    const ofPeer = entries.filter(({ identity }) => [everybody, allPods, peer.identity].includes(identity))
     return ports.flatMap((port) =>
       (['TCP', 'UDP'] as const).map((protocol) => {
         const flow: Flow = { from: { kind: 'pod', pod: from }, to: { kind: 'pod', pod: to }, port, protocol }
@@ -69,6 +71,11 @@ export function policyMapsAgree(facts: Facts): Finding {
       'read its log: kubectl -n kube-system logs -l k8s-app=cilium',
     )
   const known = knownPods(facts)
+  if (known.length === 0)
+    return here.unknown(
+      "no endpoint in the agents' lists belongs to a known pod, so no map was compared",
+      'flannel still carries every packet. If pods run, this release lists them in another form: migrate rollback, and take another cilium.version',
+    )
   const judge = judgeOf(facts.kube, ciliumOf(facts))
   const peers = oneOfEach(known, ({ identity }) => identity).slice(0, mostPeers)
   const maps = oneOfEach(known, ({ identity, allows }) => JSON.stringify([identity, allows]))

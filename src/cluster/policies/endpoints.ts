@@ -12,7 +12,7 @@ export type Allowance = z.infer<typeof allowanceSchema>
 
 const endpointSchema = z.object({
   id: z.number(),
-  /** `namespace/name`. null: not a pod, such as the node itself. */
+  /** `namespace/name`, or `sandbox ID` while the pod starts or ends. null: not a pod, such as the node itself. */
   pod: z.string().nullable(),
   /** Whether the agent has applied its policies. */
   ready: z.boolean(),
@@ -46,7 +46,7 @@ const endpointList = listOf(
     status: z.object({
       state: z.string(),
       identity: z.object({ id: z.number() }).nullish(),
-      'external-identifiers': z.object({ 'pod-name': z.string().nullish() }).nullish(),
+      'external-identifiers': z.object({ 'cni-attachment-id': z.string().nullish() }).nullish(),
       policy: z
         .object({
           realized: z
@@ -88,6 +88,12 @@ function portsOf(text: string): Omit<Allowance, keyof Entry> {
   return { protocol, firstPort: Number(first ?? 0), lastPort: Number(last ?? 0) || 65_535 }
 }
 
+/** Of the lines of cni/list-pods.awk. */
+function podsBySandbox(text: string): Map<string, string> {
+  const lines = text.split('\n').map((line) => line.split(' '))
+  return new Map(lines.map(([id = '', , , namespace, name]) => [id, `${namespace}/${name}`]))
+}
+
 function without(entries: readonly Entry[], others: readonly Entry[]): Entry[] {
   const key = ({ direction, identity }: Entry) => `${direction} ${identity}`
   const known = new Set(others.map(key))
@@ -103,19 +109,21 @@ export const endpointsFamily: Family<EndpointsFacts> = {
     const allowed = allowedByKernel(maps)
     // Another version may print something else. Then nothing is known, and whoever only wants other facts gets them.
     if (allowed.size === 0 && !/^no maps found$/m.test(maps)) return null
+    // Also after an error: a pod's file may go while the others are read.
+    const pods = podsBySandbox(sections.get('endpoints.pods')?.stdout.toString() ?? '')
     return endpointList.parse(parseSectionJson('endpoints.list', list)).map(({ id, status }) => {
       const { realized } = status.policy ?? {}
       const ofPolicy = (['ingress', 'egress'] as const).flatMap((direction) =>
         (realized?.[`allowed-${direction}-identities`] ?? []).map((identity) => ({ direction, identity })),
       )
+      const sandbox = status['external-identifiers']?.['cni-attachment-id']?.split(':')[0]
       const allows = allowed.get(id) ?? []
       const ofKernel = allows
         .filter(({ protocol, firstPort }) => protocol === 'ANY' && firstPort === 0)
         .map(({ direction, identity }) => ({ direction, identity }))
       return {
         id,
-        // Cilium's own have the name `/`.
-        pod: /[^/]\/[^/]/.exec(status['external-identifiers']?.['pod-name'] ?? '')?.input ?? null,
+        pod: sandbox ? (pods.get(sandbox) ?? `sandbox ${sandbox.slice(0, 12)}`) : null,
         ready: status.state === 'ready',
         opened: without(ofKernel, ofPolicy),
         shut: without(ofPolicy, ofKernel),

@@ -8,4 +8,6 @@ if find_agent; then
   # The maps first: an entry that an agent adds meanwhile is then never taken for one that no policy has.
   emit endpoints.maps in_agent cilium-dbg bpf policy get --all -n
   emit endpoints.list in_agent cilium-dbg endpoint list -o json
+  # From 1.20 on, the list names an endpoint's sandbox, and not its pod.
+  emit endpoints.pods find /var/lib/cni/results -name '*-eth0' -exec awk "$(cat ../cni/list-pods.awk)" {} +
 fi

@@ -25,11 +25,11 @@ Path: /sys/fs/bpf/tc/globals/cilium_policy_00008
 
 Policy stats empty. Perhaps the policy enforcement is disabled?
 `
-const endpoint = (id: number, pod: string, ingress: number[], state = 'ready') => ({
+const endpoint = (id: number, attachment: string, ingress: number[], state = 'ready') => ({
   id,
   status: {
     state,
-    'external-identifiers': { 'pod-name': pod },
+    'external-identifiers': { 'cni-attachment-id': attachment },
     policy: { realized: { 'allowed-ingress-identities': ingress, 'allowed-egress-identities': [0] } },
   },
 })
@@ -42,8 +42,10 @@ const parse = (outputs: Record<string, string>) => {
 }
 
 test('an endpoint is open to peers that the kernel allows on every port, and its policies do not', () => {
-  const list = JSON.stringify([endpoint(7, 'shop/web', [1]), endpoint(8, '/', [0], 'regenerating')])
-  expect(parse({ 'endpoints.maps': maps, 'endpoints.list': list })).toEqual([
+  const list = JSON.stringify([endpoint(7, 'c0:eth0', [1]), endpoint(8, '', [0], 'regenerating')])
+  const pods = 'c0 /var/run/netns/cni-0 10.42.0.5 shop web uid\n'
+  expect(parse({ 'endpoints.maps': maps, 'endpoints.list': list })?.[0].pod).toBe('sandbox c0')
+  expect(parse({ 'endpoints.maps': maps, 'endpoints.list': list, 'endpoints.pods': pods })).toEqual([
     { id: 7, pod: 'shop/web', ready: true, opened: [{ direction: 'ingress', identity: 0 }], shut: [] },
     {
       id: 8,

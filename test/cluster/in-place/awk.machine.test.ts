@@ -5,7 +5,8 @@ import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { shellFile } from '../../../src/base/shell-file.ts'
 
-const programOf = (name: string) => shellFile(import.meta.url, `../../../src/cluster/in-place/node/${name}.awk`)
+const programOf = (name: string) =>
+  shellFile(import.meta.url, `../../../src/cluster/${name === 'list-pods' ? 'cni' : 'in-place/node'}/${name}.awk`)
 const linesOf = (text: string) => text.split('\n').filter(Boolean)
 
 describe.each([

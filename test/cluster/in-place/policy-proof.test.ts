@@ -8,10 +8,18 @@ import { about, answered } from '../collect/sections.ts'
 
 /** A node's answer for one pod. An entry is `Ingress IDENTITY PORT`. */
 function endpointsOf(pod: string, identity: number, entries: string[]) {
-  const status = { state: 'ready', identity: { id: identity }, 'external-identifiers': { 'pod-name': pod } }
+  const status = {
+    state: 'ready',
+    identity: { id: identity },
+    'external-identifiers': { 'cni-attachment-id': 'c0:eth0' },
+  }
   const maps = `Endpoint ID: 7\n${entries.map((entry) => `Allow ${entry} NONE disabled 0 0 0\n`).join('')}`
   return endpointsFamily.parse(
-    answered({ 'endpoints.maps': maps, 'endpoints.list': JSON.stringify([{ id: 7, status }]) }),
+    answered({
+      'endpoints.maps': maps,
+      'endpoints.list': JSON.stringify([{ id: 7, status }]),
+      'endpoints.pods': `c0 /var/run/netns/cni-0 10.42.0.5 ${pod.replace('/', ' ')} uid\n`,
+    }),
     about,
   )
 }
@@ -54,6 +62,7 @@ test('a map that says what the policy says is fine', () => {
 
 test.each([
   ['everybody', 'Ingress 0 ANY', 'shop/web-0 > shop/web-0:8080/TCP'],
+  ['all pods', 'Ingress 11 8080/TCP', 'shop/web-2 > shop/web-0:8080/TCP'],
   ['another peer', 'Ingress 102 8080/TCP', 'shop/web-2 > shop/web-0:8080/TCP'],
   ['another protocol', 'Ingress 101 8080/UDP', 'shop/web-1 > shop/web-0:8080/UDP'],
   ['all ports', 'Ingress 101 TCP', 'shop/web-1 > shop/web-0:1/TCP'],
@@ -83,4 +92,13 @@ test('an agent that lists nothing stops the run', () => {
   expect(policyMapsAgree(facts).level).toBe('fine')
   facts.nodes.a1.endpoints = null
   expect(isBlocking(policyMapsAgree(facts))).toBe(true)
+})
+
+test('a proof over no pod stops the run', () => {
+  const facts = factsWith({ ingress: [{}] }, open)
+  for (const node of Object.values(facts.nodes)) node.endpoints = endpointsOf('shop/unknown', 100, open)
+  expect(policyMapsAgree(facts)).toMatchObject({
+    level: 'unknown',
+    detail: expect.stringContaining('no map was compared'),
+  })
 })

@@ -117,14 +117,16 @@ export const endpointSections: SectionsOf = (state, node) => {
       const status = {
         state: 'ready',
         identity: { id: identityOf(state, pod) },
-        'external-identifiers': { 'pod-name': podKey(pod) },
+        'external-identifiers': { 'cni-attachment-id': `${at}:eth0` },
         policy: { realized: { 'allowed-ingress-identities': ingress, 'allowed-egress-identities': [0] } },
       }
       const entries = [...[...inKernel].map((identity) => allow('Ingress', identity)), allow('Egress', 0)]
-      return { id: at + 1, status, map: `Endpoint ID: ${at + 1}\n\n${entries.join('')}\n` }
+      const cached = `${at} /var/run/netns/cni-${at} ${pod.ip} ${pod.namespace} ${pod.name} uid\n`
+      return { id: at + 1, status, cached, map: `Endpoint ID: ${at + 1}\n\n${entries.join('')}\n` }
     })
   return [
     ['endpoints.maps', endpoints.map(({ map }) => map).join('') || 'no maps found\n'],
     ['endpoints.list', JSON.stringify(endpoints.map(({ id, status }) => ({ id, status })))],
+    ['endpoints.pods', endpoints.map(({ cached }) => cached).join('')],
   ]
 }

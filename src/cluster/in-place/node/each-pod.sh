@@ -14,7 +14,7 @@ lxc_of() { printf 'lxc%.12s' "$(printf %s "$1:eth0" | sha256sum)"; }
 
 # Prints `ID NETNS ADDRESS NAMESPACE NAME UID` of each pod, from what containerd remembers of its network.
 list_pods() {
-  find "$results" -name 'cbr0-*-eth0' -exec awk "$(cat ./list-pods.awk)" {} + | while read -r id netns rest; do
+  find "$results" -name 'cbr0-*-eth0' -exec awk "$(cat ../../cni/list-pods.awk)" {} + | while read -r id netns rest; do
     [ ! -e "$netns" ] || echo "$id $netns $rest"
   done
 }
