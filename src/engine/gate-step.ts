@@ -3,12 +3,13 @@ import { visible } from '../base/visible.ts'
 import { JournalFailure } from './journal.ts'
 import { type ChangeStep, type Finding, type GateStep, isBlocking, type PlannedStep, type Target } from './model.ts'
 import { nextCommandText } from './next-commands.ts'
+import { limitAfterProgress, newFindings } from './patience.ts'
 import { pauses } from './pause.ts'
 import { type Session, stopRun } from './session.ts'
 
 /**
  * Checks until nothing blocks. Pre-flight gates in a row judge one reading, as they do in a plan, until one of them has to wait.
- * @throws BlockedError with what still blocks after `timeoutMs`
+ * @throws BlockedError with what still blocks after `timeoutMs`, or later if there is progress
  */
 export async function runGate<Facts, World>(
   session: Session<Facts, World>,
@@ -17,7 +18,9 @@ export async function runGate<Facts, World>(
 ): Promise<void> {
   const { context, journal } = session
   const { clock, interrupts } = context
-  const deadlineMs = clock.nowMs() + step.timeoutMs
+  const beganMs = clock.nowMs()
+  let limitMs = step.timeoutMs
+  const isNew = newFindings()
   const records = await loadRecords(session)
   const pauseMs = pauses(clock)
   const isRead = session.readFor.includes(step.id)
@@ -33,7 +36,9 @@ export async function runGate<Facts, World>(
       session.readFor = isFirst ? following.map(({ id }) => id) : []
       return
     }
-    const remainingMs = deadlineMs - clock.nowMs()
+    const waitedMs = clock.nowMs() - beganMs
+    if (isNew(linesOf(blockers).join()) && !step.isLimitFixed) limitMs = limitAfterProgress(step.timeoutMs, waitedMs)
+    const remainingMs = limitMs - waitedMs
     if (remainingMs <= 0) {
       const reopened = await reopenSteps(session, step.id)
       await journal.append({ kind: 'stopped', reason: `blocked: the check "${planned.title}" failed` })

@@ -41,8 +41,8 @@ export interface TaskContext {
   signal: AbortSignal
   /** Milliseconds until the deadline. */
   remainingMs(): number
-  /** Shows one line under the running task ("2 of 3 are ready"). It replaces the line before. */
-  say(message: string): void
+  /** Shows one line under the running task ("2 of 3 are ready"). It replaces the line before. Progress moves the deadline: see patience.ts. */
+  say(message: string, isProgress?: boolean): void
   /**
    * Records something the operator should know later, such as a guard that fired. In the journal when it resolves;
    * shown by `status` and the report. A `key` is recorded once in a run.
@@ -259,6 +259,8 @@ export interface GateStep<Facts> extends StepBase {
    */
   check(facts: Facts, records: Records<Facts>, notes: Readonly<Record<string, string>>): readonly Finding[]
   readonly timeoutMs: number
+  /** `timeoutMs` is a person's own: progress does not extend it. */
+  readonly isLimitFixed?: true
   /** What to type next, when the run was asked to stop here. Absent: resume or rollback. */
   readonly nextCommand?: string
   /** Also checked when planning: this is what `migrate preflight` shows. */

@@ -76,6 +76,8 @@ export type EngineEvent =
   | { kind: 'lock-taken'; places: readonly string[]; unasked: readonly string[]; tookOver: boolean }
   /** These places may still answer, and what comes next needs to know. */
   | { kind: 'locks-awaited'; places: readonly string[] }
+  /** A command on this node has not ended yet. */
+  | { kind: 'node-awaited'; node: Target; what: string; waitedMs: number }
   /** The rollback goes on without these nodes. */
   | { kind: 'nodes-down'; nodes: readonly { name: Target; error: string }[] }
   /** The journal's last line was incomplete, as after a power cut. It was moved to the file `asideName`. */
@@ -89,8 +91,8 @@ export type EngineEvent =
   /** An earlier process of the run did not finish this task. Its target is read before anything is changed. */
   | { kind: 'task-in-doubt'; stepId: string; target: Target }
   | { kind: 'task-started'; stepId: string; target: Target; taskId: string; summary: string; timeoutMs: number }
-  /** TaskContext.say and TaskContext.note */
-  | { kind: 'task-said'; stepId: string; target: Target; message: string }
+  /** TaskContext.say and TaskContext.note. `remainingMs`: once progress has moved the task's deadline. */
+  | { kind: 'task-said'; stepId: string; target: Target; message: string; remainingMs?: number }
   | { kind: 'task-noted'; stepId: string; target: Target; message: string }
   | { kind: 'task-done'; stepId: string; target: Target; durationMs: number }
   /** No change was needed. */

@@ -2,6 +2,7 @@ import { FailedError, MigrateError, messageOf } from '../base/errors.ts'
 import { JournalFailure } from './journal.ts'
 import type { Target, TaskContext } from './model.ts'
 import { nextCommandText } from './next-commands.ts'
+import { limitAfterProgress } from './patience.ts'
 import { type Session, stopRun } from './session.ts'
 
 /** One change on one target: made, or undone. */
@@ -31,14 +32,21 @@ export async function runTask<Facts, World>(
   const { runId, clock, emit, interrupts } = session.context
   const { abort } = interrupts
   const journalFailure = session.journal.failure
-  const deadlineMs = clock.nowMs() + timeoutMs
+  const beganMs = clock.nowMs()
+  let limitMs = timeoutMs
+  const remainingMs = () => Math.max(0, beganMs + limitMs - clock.nowMs())
   const deadline = new AbortController()
   const over = new AbortController()
   let said = ''
   const signal = AbortSignal.any([abort, journalFailure, deadline.signal])
-  clock.sleep(timeoutMs, over.signal).then(
+  const sleepToLimit = async (sleptMs: number): Promise<void> => {
+    const untilMs = limitMs
+    await clock.sleep(untilMs - sleptMs, over.signal)
+    if (limitMs > untilMs) await sleepToLimit(untilMs)
+  }
+  sleepToLimit(0).then(
     () => {
-      const late = `not done within ${Math.round(timeoutMs / 1000)} s`
+      const late = `not done within ${Math.round(limitMs / 1000)} s`
       if (!over.signal.aborted) deadline.abort(new FailedError(said === '' ? late : `${late}: ${said}`))
     },
     () => undefined,
@@ -46,11 +54,12 @@ export async function runTask<Facts, World>(
   const context: TaskContext = {
     runId,
     signal,
-    remainingMs: () => Math.max(0, deadlineMs - clock.nowMs()),
-    say: (message) => {
+    remainingMs,
+    say: (message, isProgress) => {
       if (over.signal.aborted) return
       said = message
-      emit({ kind: 'task-said', stepId, target, message })
+      if (isProgress) limitMs = Math.max(limitMs, limitAfterProgress(timeoutMs, clock.nowMs() - beganMs))
+      emit({ kind: 'task-said', stepId, target, message, ...(limitMs > timeoutMs && { remainingMs: remainingMs() }) })
     },
     note: (key, message) => note(session, { stepId, target }, key, message),
     ...(down.length > 0 && { down }),

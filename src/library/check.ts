@@ -71,6 +71,7 @@ export function check(definition: CheckDefinition): Step {
     title,
     why,
     timeoutMs,
+    isLimitFixed: true,
     preflight,
     place,
     reads: [familyOf(id)],

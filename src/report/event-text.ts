@@ -1,3 +1,4 @@
+import { awaitedText } from '../access/ssh/run.ts'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import type { Difference } from '../engine/json.ts'
@@ -55,6 +56,8 @@ export function eventText(event: EngineEvent): string | null {
     }
     case 'locks-awaited':
       return visible(`waiting for an answer: ${event.places.join(', ')}`)
+    case 'node-awaited':
+      return visible(awaitedText(event))
     case 'nodes-down':
       return event.nodes.map(({ name, error }) => visible(`going on without ${name}: ${error}`)).join('\n')
     case 'journal-mended':

@@ -24,6 +24,7 @@ const bodies = {
   },
   'lock-taken': { places: z.array(z.string()), unasked: z.array(z.string()), tookOver: z.boolean() },
   'locks-awaited': { places: z.array(z.string()) },
+  'node-awaited': { node: target, what: z.string(), waitedMs: milliseconds },
   'nodes-down': { nodes: z.array(z.strictObject({ name: target, error: z.string() })) },
   'journal-mended': { line: z.int(), asideName: z.string() },
   'release-changed': {
@@ -39,7 +40,7 @@ const bodies = {
   'step-skipped': { stepId },
   'task-in-doubt': task,
   'task-started': { ...begun, summary: z.string() },
-  'task-said': { ...task, message: z.string() },
+  'task-said': { ...task, message: z.string(), remainingMs: milliseconds.optional() },
   'task-noted': { ...task, message: z.string() },
   'task-done': ended,
   'task-found-done': task,

@@ -68,7 +68,11 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now): Renderer {
         display?.started(event.target, visible(`${event.target}: ${event.summary}`), event.timeoutMs)
         break
       case 'task-said':
-        display?.said(event.target, visible(event.message))
+        display?.said(event.target, visible(event.message), event.remainingMs)
+        break
+      case 'node-awaited':
+        if (display === null) say(event)
+        else display.awaited(event.node, text)
         break
       case 'task-noted':
         if (display === null) say(event)

@@ -58,6 +58,7 @@ export function plainRenderer(write: (text: string) => void, now: Now): Renderer
     // No event tells the limit of a task that is only checked again.
     if (event.kind === 'task-in-doubt') deadlines.delete(event.target)
     if (event.kind === 'task-said') {
+      if (event.remainingMs !== undefined) deadlines.set(event.target, now() + event.remainingMs)
       const deadlineMs = deadlines.get(event.target)
       const text = visible(`${event.target}: ${event.message}`)
       const again = event.message.startsWith('waiting') ? visible(`${event.target}: still waiting`) : text
@@ -76,5 +77,5 @@ export function plainRenderer(write: (text: string) => void, now: Now): Renderer
 const nothing = async (): Promise<void> => {}
 
 function isWithinStep({ kind }: EngineEvent): boolean {
-  return /^(task|undo)-|^(drift|gate-passed|recorded)$/.test(kind)
+  return /^(task|undo)-|^(drift|node-awaited|gate-passed|recorded)$/.test(kind)
 }

@@ -137,12 +137,21 @@ export class StepDisplay {
     this.#draw(row)
   }
 
-  said(target: string, message: string): void {
+  /** @param remainingMs if the row's deadline has moved */
+  said(target: string, message: string, remainingMs?: number): void {
     const row = this.#rows.get(target)
     if (row === undefined) return
     row.message = message
     row.startedMs ??= this.#now()
+    if (remainingMs !== undefined) row.timeoutMs = this.#now() - row.startedMs + remainingMs
     this.#draw(row)
+  }
+
+  /** Shows it under the node's row, or else under the first that has not ended. */
+  awaited(node: string, message: string): void {
+    const open = [...this.#rows].flatMap(([target, { hasEnded }]) => (hasEnded ? [] : target))
+    const target = open.includes(node) ? node : open[0]
+    if (target !== undefined) this.said(target, message)
   }
 
   ended(target: string, text: string, failed: boolean): void {

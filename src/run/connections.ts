@@ -4,6 +4,7 @@ import { openKube, readOnlyKube } from '../access/kube/client.ts'
 import { CommandLog } from '../access/ssh/logging.ts'
 import type { Nodes } from '../access/ssh/node.ts'
 import { openNodes } from '../access/ssh/nodes.ts'
+import { awaitedText } from '../access/ssh/run.ts'
 import { createRedactor, type Secrets } from '../access/ssh/secrets.ts'
 import { connectTcp } from '../access/tcp.ts'
 import { readOperator } from '../cluster/collect/operator.ts'
@@ -50,7 +51,7 @@ export function connect(
   inventory: Inventory,
   { secrets, note }: Person,
   purpose: 'read' | 'probe' | 'change',
-  run: RunFiles | null = null,
+  run: (Pick<RunFiles, 'logDir'> & { emit: Emit }) | null = null,
 ): Connections {
   const redactor = createRedactor()
   const nodes = openNodes(inventory, {
@@ -59,6 +60,11 @@ export function connect(
     mode: purpose === 'read' ? 'read' : 'write',
     ...(run === null ? {} : { log: new CommandLog(run.logDir, redactor) }),
     note,
+    onAwaited(awaited) {
+      if (run !== null) run.emit({ kind: 'node-awaited', ...awaited })
+      // Those who watch have commands that are meant to take long, and show their own progress.
+      else if (purpose === 'read') note(awaitedText(awaited))
+    },
   })
   // The lifeboat first: it is changed last.
   const names = inventory.nodes.filter(({ role }) => role === 'server').map(({ name }) => name)
@@ -143,7 +149,7 @@ export async function connectRun(
   const initialFacts = parseFacts(facts, `the facts of plan ${plan.id}`, fix)
   const locks = await lockOptions(inventory, run.runId)
   const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
-  const cluster = connect(inventory, person, 'change', run)
+  const cluster = connect(inventory, person, 'change', { logDir: run.logDir, emit: driving.emit })
   const { nodes, kube, reader } = cluster
   const backups = fileBackups(run.backupsDir)
   const context = openRun({

@@ -8,7 +8,7 @@ import { isMigrated } from '../cluster/cilium/health.ts'
 import { type FactsSources, factsReader } from '../cluster/collect/reader.ts'
 import { clusterFamilies, nodeFamilies } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
-import { networkGuards } from '../cluster/guard/network-guards.ts'
+import { guardMsOf, networkGuards } from '../cluster/guard/network-guards.ts'
 import { isInTrial } from '../cluster/in-place/trial.ts'
 import { choosePairs } from '../cluster/probes/choose-pairs.ts'
 import { readDatagrams } from '../cluster/probes/datagrams.ts'
@@ -145,7 +145,7 @@ export function openRun(parts: RunParts): Context {
       look,
       backups,
       clock,
-      guards: networkGuards(nodes),
+      guards: networkGuards(nodes, guardMsOf(parts.initialFacts)),
       probe: withFreshSandboxes(probe, look, parts.initialFacts),
       ...(lostChart && { lostChart }),
     },

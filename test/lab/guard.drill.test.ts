@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { guardMs } from '../../src/cluster/guard/under-guard.ts'
+import { guardMs } from '../../src/cluster/guard/network-guards.ts'
 import { waitUntil } from '../../src/lab/host.ts'
 import { breakNode, find, type Lab, mendNode } from '../../src/lab/lab.ts'
 import { type ClusterState, differences, settledState } from './support/cluster-state.ts'

@@ -1,5 +1,5 @@
 import { CommandFailedError, UnreachableError } from '../../src/access/ssh/errors.ts'
-import { GuardFiredError } from '../../src/cluster/guard/network-guards.ts'
+import { GuardFiredError, guardMs } from '../../src/cluster/guard/network-guards.ts'
 import type { GuardState, NetworkGuards } from '../../src/cluster/steps/world.ts'
 import type { TaskContext } from '../../src/engine/model.ts'
 import { ToyClock } from '../engine/toy/clock.ts'
@@ -8,6 +8,7 @@ const receipt = { whole: true, done: ['set eth0 up', "hold Cilium's agent down"]
 
 /** Guards that fire when their time is up. After that the node can be reached again. */
 export class FakeGuards implements NetworkGuards {
+  timeMs = guardMs
   readonly clock = new ToyClock()
   /** All calls that reached a node, in order. */
   readonly calls: string[] = []

@@ -19,6 +19,8 @@ export const kubeSchema = z.object({
   /** Why the API is not reachable. */
   error: z.string().nullable(),
   version: z.string().nullable(),
+  /** This machine's clock when the API was asked. Absent in facts of an older version. */
+  askedMs: z.number().exactOptional(),
   nodes: z.array(
     z.object({
       name: z.string(),

@@ -15,10 +15,12 @@ const forwardTimeoutMs = 10_000
 /** How a command line ended, with its output as bytes. */
 export type RawOutcome = Ending & { stdout: Buffer; stderr: Buffer }
 
-interface ExecLimits {
+export interface ExecLimits {
   /** By when the command must have ended, in the time of performance.now(). */
   deadline: number
   maxOutputBytes: number
+  /** Gets each piece of stdout, and may move the deadline. */
+  onOutput?(chunk: Buffer): void
 }
 
 /**
@@ -150,10 +152,16 @@ export class Connection {
         else resolve({ ...outcome, stdout: stdout.bytes(), stderr: stderr.bytes() })
       }
       const lost = (reason: string) => end({ kind: 'unknown', reason })
-      const timer = setTimeout(() => {
-        end({ kind: 'unknown', reason: 'timed out' })
-        channel.close()
-      }, leftMs(limits))
+      const endWhenLate = (deadline: number): NodeJS.Timeout =>
+        setTimeout(() => {
+          if (limits.deadline > deadline) {
+            timer = endWhenLate(limits.deadline)
+            return
+          }
+          end({ kind: 'unknown', reason: 'timed out' })
+          channel.close()
+        }, leftMs(limits))
+      let timer = endWhenLate(limits.deadline)
       this.onLost.add(lost)
       const collect = (collector: Collector, name: string) => (chunk: Buffer) => {
         if (over || collector.add(chunk)) return
@@ -161,6 +169,7 @@ export class Connection {
         channel.close()
       }
       channel.on('data', collect(stdout, 'stdout'))
+      channel.on('data', (chunk: Buffer) => limits.onOutput?.(chunk))
       channel.stderr.on('data', collect(stderr, 'stderr'))
       channel.on('exit', (code: number | null, signal?: string) => {
         exit = { code, ...(signal === undefined ? {} : { signal }) }

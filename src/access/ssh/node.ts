@@ -11,6 +11,22 @@ export interface Command {
   timeoutMs: number
   /** More output than this is an error, each for stdout and stderr. Default: 1 MiB. */
   maxOutputBytes?: number
+  /** For a command that prints as it works: each output starts `timeoutMs` anew. */
+  progress?: Progress
+}
+
+export interface Progress {
+  /** The limit for all of it. */
+  mostMs: number
+  /** What the command is doing, by the end of its output so far: "reading its routes". The output is the node's, so hostile. */
+  doing(tail: string): string
+}
+
+/** A command that has not ended yet. */
+export interface Awaited {
+  node: string
+  what: string
+  waitedMs: number
 }
 
 /**

@@ -2,7 +2,7 @@ import { FailedError, InputError } from '../../base/errors.ts'
 import { Connector } from './connector.ts'
 import { KeyRing } from './identities.ts'
 import { type CommandLog, logged } from './logging.ts'
-import type { Node, Nodes } from './node.ts'
+import type { Awaited, Node, Nodes } from './node.ts'
 import { describeCommand } from './run.ts'
 import type { Redactor, Secrets } from './secrets.ts'
 import type { SshHost } from './settings.ts'
@@ -21,13 +21,20 @@ interface OpenNodesOptions {
   environment?: OperatorEnvironment
   /** Gets each note of an endpoint once. */
   note?: (message: string) => void
+  /** Hears of commands that take long. */
+  onAwaited?: ((awaited: Awaited) => void) | undefined
 }
 
 /** All nodes of an inventory. Each connects when it is first used. */
 export function openNodes(inventory: { nodes: readonly SshHost[] }, options: OpenNodesOptions): Nodes {
   const environment = options.environment ?? operatorEnvironment()
   const connector = new Connector(new KeyRing(options.secrets, options.redactor))
-  const shared = { connector, passwords: new SudoPasswords(options.secrets, options.redactor) }
+  const onAwaited = (awaited: Awaited) => {
+    // Masked before it is cut, because half a secret is not recognised.
+    const what = options.redactor.mask(awaited.what).replace(/\s+/g, ' ')
+    options.onAwaited?.({ ...awaited, what: what.length > 60 ? `${what.slice(0, 59)}…` : what })
+  }
+  const shared = { connector, passwords: new SudoPasswords(options.secrets, options.redactor), onAwaited }
   const noted = new Set<string>()
   const machines = inventory.nodes.map((node) => {
     const resolve = async () => {

@@ -1,6 +1,6 @@
 import { readableCommand } from '../../base/quote.ts'
 import { CommandFailedError, UnknownOutcomeError } from './errors.ts'
-import type { Command, Node, Outcome } from './node.ts'
+import type { Awaited, Command, Node, Outcome } from './node.ts'
 import { maskKnownPatterns } from './secrets.ts'
 
 /** How commands are run on a node. Programs of this machine: src/base/program.ts. */
@@ -89,6 +89,9 @@ export function scriptWithInput(
 ): Pick<Command, 'argv' | 'stdin'> {
   return { argv: ['sh', '-c', `${text}\n`, name, ...args], stdin: input }
 }
+
+export const awaitedText = ({ node, what, waitedMs }: Awaited): string =>
+  `waiting for ${node}, ${Math.round(waitedMs / 1000)} s so far: ${what}`
 
 /** A command for people to read: scripts by their name, secrets masked. Never run it. */
 export function describeCommand(command: Pick<Command, 'argv' | 'stdin'>): string {

@@ -1,20 +1,25 @@
 import type { Duplex } from 'node:stream'
 import { FailedError } from '../../base/errors.ts'
-import type { Connection, RawOutcome } from './connection.ts'
+import type { Connection, ExecLimits, RawOutcome } from './connection.ts'
 import type { Connector } from './connector.ts'
 import { HostKeyError, UnreachableError } from './errors.ts'
-import type { Command, Node, Outcome } from './node.ts'
+import type { Awaited, Command, Node, Outcome } from './node.ts'
+import { describeCommand } from './run.ts'
 import type { Endpoint } from './ssh-config.ts'
 import { asRoot, type Elevation, outputAfter, type SudoPasswords } from './sudo.ts'
 import { textOf } from './text.ts'
 
 const defaultMaxOutputBytes = 1024 * 1024
 const probeTimeoutMs = 15_000
+/** A command that takes this long is named, again and again. */
+const awaitedEveryMs = 15_000
+const tailBytes = 200
 
 /** What the nodes of a run share. */
 interface Shared {
   connector: Connector
   passwords: SudoPasswords
+  onAwaited?(awaited: Awaited): void
 }
 
 /** A node over SSH. It connects when it is first used. After a lost connection, the next use connects again. */
@@ -44,18 +49,36 @@ export class SshNode implements Node {
     const elevation = await this.elevationOn(connection)
     // The time starts here, because the operator may have typed a password before.
     const start = performance.now()
-    const deadline = start + command.timeoutMs
+    const { timeoutMs, progress, maxOutputBytes = defaultMaxOutputBytes } = command
+    let tail = ''
+    const limits: ExecLimits = {
+      deadline: start + timeoutMs,
+      maxOutputBytes,
+      onOutput(chunk) {
+        if (progress === undefined) return
+        tail = (tail + chunk.subarray(-tailBytes).toString('latin1')).slice(-tailBytes)
+        limits.deadline = Math.min(performance.now() + timeoutMs, start + progress.mostMs)
+      },
+    }
+    const reminder = setInterval(() => {
+      const what = progress?.doing(tail) ?? describeCommand(command)
+      this.shared.onAwaited?.({ node: this.name, what, waitedMs: Math.round(performance.now() - start) })
+    }, awaitedEveryMs)
     const { line, stdin, mark } = asRoot(command.argv, command.stdin, elevation)
     const raw = await connection
-      .exec(line, stdin, { deadline, maxOutputBytes: command.maxOutputBytes ?? defaultMaxOutputBytes })
+      .exec(line, stdin, limits)
       .catch((error: unknown) => {
         if (error instanceof FailedError) throw new FailedError(`${this.name}: ${error.message}`, { host: this.name })
         throw error
       })
+      .finally(() => clearInterval(reminder))
     const { started, stdout, stderr } = outputAfter(mark, raw)
     if (!started && raw.kind === 'exited') throw this.didNotStart(raw)
     const durationMs = Math.round(performance.now() - start)
-    return { ...raw, stdout: textOf(stdout), stderr: textOf(stderr), durationMs }
+    const where = raw.kind === 'unknown' &&
+      progress &&
+      tail !== '' && { reason: `${raw.reason} while ${progress.doing(tail)}` }
+    return { ...raw, ...where, stdout: textOf(stdout), stderr: textOf(stderr), durationMs }
   }
 
   async connect(host: string, port: number): Promise<Duplex> {

@@ -2,6 +2,7 @@ import { mustWrite, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Finding, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { apiAskedMs } from '../host/pace.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
@@ -23,10 +24,10 @@ interface Problem {
 const startingMs = 30_000
 
 /** Also a pod that the API did not list: it has just ended, or started since. */
-function isStarting({ kube, nodes, readAt }: Facts, node: string, name: string | null): boolean {
+function isStarting(facts: Facts, node: string, name: string | null): boolean {
   if (name === null) return false
-  const startedMs = kube.pods.find((pod) => `${pod.namespace}/${pod.name}` === name)?.startedMs
-  const nodeTimeMs = Date.parse(readAt) + (nodes[node]?.host.clockOffsetMs ?? 0)
+  const startedMs = facts.kube.pods.find((pod) => `${pod.namespace}/${pod.name}` === name)?.startedMs
+  const nodeTimeMs = apiAskedMs(facts) + (facts.nodes[node]?.host.clockOffsetMs ?? 0)
   return startedMs == null || nodeTimeMs - startedMs < startingMs
 }
 

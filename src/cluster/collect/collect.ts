@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import type { Node } from '../../access/ssh/node.ts'
+import type { Node, Progress } from '../../access/ssh/node.ts'
 import { mustRun, script } from '../../access/ssh/run.ts'
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
@@ -57,6 +57,16 @@ export const isNodePart = (name: string): name is NodePart => Object.hasOwn(part
 /** Nodes with 20,000 firewall rules answer with 8 MiB. */
 const maxOutputBytes = 32 * 1024 ** 2
 
+/** A node is given up when it has printed nothing for this long. The script's own limits are shorter. */
+const silenceMs = 120_000
+const progress: Progress = {
+  mostMs: 15 * 60_000,
+  doing(tail) {
+    const section = [...tail.matchAll(/@@ ([a-z0-9.-]{1,30})\n/g)].at(-1)?.[1]
+    return section === undefined ? 'reading its facts' : `reading its facts (${section})`
+  },
+}
+
 const prelude = shellFile(import.meta.url, '../facts/prelude.sh')
 const findK3s = shellFile(import.meta.url, '../facts/find-k3s.sh')
 
@@ -93,7 +103,6 @@ interface CollectOptions extends Pick<About, 'sandboxes'> {
   /** The names of all nodes. Each is resolved on this node. */
   nodeNames: readonly string[]
   clock: Clock
-  timeoutMs?: number
   /** Parts to read too, and the facts that they bring up to date. */
   update?: { parts: readonly NodePart[]; of: NodeFacts } | undefined
 }
@@ -114,7 +123,8 @@ export async function collect<F extends NodeFamily>(
   const { stdout } = await mustRun(node, {
     ...script('facts', collectScript([...partly, ...wanted]), [...known, ...options.nodeNames]),
     mode: 'read',
-    timeoutMs: options.timeoutMs ?? 120_000,
+    timeoutMs: silenceMs,
+    progress,
     maxOutputBytes,
   })
   const about = { node: node.name, address, sandboxes, sentMs, answeredMs: clock.nowMs() }

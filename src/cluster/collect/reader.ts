@@ -111,12 +111,14 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
       }
       const kubeWanted = families.includes('kube') || previous === null
       const operatorWanted = families.includes('operator') || previous === null
+      const askedMs = sources.clock.nowMs()
+      const dated = <T>(answer: T) => ({ ...factsWithoutSecrets(answer), askedMs })
       const [read, kube, operator, obstacles, stuck, balancers] = await Promise.all([
         waitForAll(names.map(readOne)),
-        previous && !kubeWanted ? previous.kube : readKube(sources.kube).then(factsWithoutSecrets),
+        previous && !kubeWanted ? previous.kube : readKube(sources.kube).then(dated),
         operatorWanted ? sources.operator?.() : previous.operator,
         families.includes('obstacles') ? readObstacles(sources.kube).then(factsWithoutSecrets) : previous?.obstacles,
-        families.includes('stuck') ? readStuck(sources.kube).then(factsWithoutSecrets) : previous?.stuck,
+        families.includes('stuck') ? readStuck(sources.kube).then(dated) : previous?.stuck,
         families.includes('balancers') ? readBalancers(sources.kube).then(factsWithoutSecrets) : previous?.balancers,
       ])
       const nodes = { ...previous?.nodes }

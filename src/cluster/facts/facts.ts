@@ -15,6 +15,7 @@ export interface NodeFacts {
 export interface Facts {
   format: 1
   cluster: string
+  /** When the last reading ended. Judge no age by it: see src/cluster/host/pace.ts. */
   readAt: string
   nodes: Record<string, NodeFacts>
   kube: KubeFacts

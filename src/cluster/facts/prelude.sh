@@ -6,7 +6,8 @@
 # unit_states UNIT...   prints each systemd unit and its state: `ufw inactive`
 # mask                  copies stdin without the values of secrets
 # known                 what need not be read again: the first argument, if it begins with a comma
-# shellcheck disable=SC2034 # known is for the scripts that follow
+# pace                  1, or up to 3 on a slow node: multiply time limits by it
+# shellcheck disable=SC2034 # known and pace are for the scripts that follow
 
 . ../../access/ssh/path.sh
 has() { command -v "$1" >/dev/null 2>&1; }
@@ -24,4 +25,11 @@ emit() {
 }
 unit_states() { for unit in "$@"; do echo "$unit $(systemctl is-active "$unit" 2>/dev/null)"; done; }
 mask() { awk "$(cat ./mask.awk)"; }
+# In hundredths of a second, without starting a program. The 1 keeps 08 from being octal.
+uptime_cs() { read -r cs _ </proc/uptime && cs=$((${cs%.*} * 100 + 1${cs#*.} - 100)) || cs=0; }
+uptime_cs
+pace=$cs
 emit begin date +%s%N
+# That were two programs.
+uptime_cs
+pace=$((cs - pace < 6 ? 1 : cs - pace < 12 ? 2 : 3))

@@ -3,7 +3,7 @@ import { hasLifeboat } from '../../inventory/roles.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { about } from '../steps/finding.ts'
-import { guardMs } from './under-guard.ts'
+import { guardMs } from './network-guards.ts'
 
 const nodesCheck = about('nodes-answer', 'every node answers')
 const apiCheck = about('api-answers', 'the Kubernetes API answers')

@@ -2,7 +2,8 @@ import { type BoundOperation, CLUSTER, type Target, type TaskContext, type Undo 
 import type { Facts } from '../facts/facts.ts'
 import type { ChangeBody } from '../steps/step.ts'
 import type { GuardScope, World } from '../steps/world.ts'
-import { armAll, guardMs, renewEveryMs, underGuard, untilDisarmed, whileRenewing } from './under-guard.ts'
+import { guardMsOf } from './network-guards.ts'
+import { armAll, renewEveryMs, underGuard, untilDisarmed, whileRenewing } from './under-guard.ts'
 
 interface Guarding {
   scope(change: unknown): GuardScope
@@ -33,7 +34,7 @@ export function guarded<Step extends ChangeBody>(step: Step, guarding: Guarding)
     operation: { ...operation, ...guardedEffects(operation, guarding) },
     guard: (facts: Facts, targets: readonly Target[]) => ({
       targets: targets.flatMap((target) => (target === CLUSTER ? Object.keys(facts.nodes) : [target])),
-      timeMs: guardMs,
+      timeMs: guardMsOf(facts),
       does: guarding.does,
     }),
   }

@@ -4,6 +4,8 @@ import { mustRun, mustWrite, script } from '../../access/ssh/run.ts'
 import { runFolder, unitArguments, unitName } from '../../access/ssh/state-folder.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
+import type { Facts } from '../facts/facts.ts'
+import { clusterPace } from '../host/pace.ts'
 import type { NetworkGuards } from '../steps/world.ts'
 
 /*
@@ -23,11 +25,11 @@ const renewScript = shellFile(import.meta.url, './renew.sh')
 const restoreScript = shellFile(import.meta.url, './restore.sh')
 const saveScript = shellFile(import.meta.url, './save.sh')
 
-const timeoutMs = 15_000
-/** Rules may have to be read several times. */
-const armingMs = 45_000
-/** A restore that takes longer is ended. */
-const restoringS = 120
+/** How long after its last renewal a guard fires, unless a node is slow. */
+export const guardMs = 120_000
+
+/** The same for this cluster. All its guards have one time, because a step that is given up waits for all. */
+export const guardMsOf = (facts: Facts): number => guardMs * clusterPace(facts)
 
 /** The guard has fired, so the node's network is no longer as the step left it. Read first what the guard did. */
 export class GuardFiredError extends FailedError {}
@@ -35,8 +37,14 @@ export class GuardFiredError extends FailedError {}
 /** The guard's folder and the name of its units, which every script gets. */
 const guardOf = (run: string) => [`${runFolder(run)}/guard`, unitName(run, 'guard')]
 
-export function networkGuards(nodes: Pick<Nodes, 'get'>): NetworkGuards {
+export function networkGuards(nodes: Pick<Nodes, 'get'>, timeMs = guardMs): NetworkGuards {
+  const timeoutMs = timeMs / 8
+  // Rules may have to be read several times.
+  const armingMs = 3 * timeoutMs
+  // A restore that takes longer is ended.
+  const restoringS = timeMs / 1000
   return {
+    timeMs,
     async arm(name, run, { agent, tables }, afterMs) {
       const [fire = ''] = unitArguments([fireScript])
       const seconds = [Math.ceil(afterMs / 1000), restoringS].map(String)
@@ -46,12 +54,12 @@ export function networkGuards(nodes: Pick<Nodes, 'get'>): NetworkGuards {
       return stdout.trim() === 'renewed' ? 'renewed' : 'armed'
     },
     async renew(name, run) {
-      await change(nodes.get(name), 'renew-guard', renewScript, guardOf(run))
+      await change(nodes.get(name), 'renew-guard', renewScript, guardOf(run), timeoutMs)
     },
     async disarm(name, run) {
       const node = nodes.get(name)
       await node.reconnect()
-      await change(node, 'disarm-guard', disarmScript, guardOf(run))
+      await change(node, 'disarm-guard', disarmScript, guardOf(run), timeoutMs)
     },
     async look(name, run) {
       const command = script('look-at-guard', lookScript, guardOf(run))
@@ -65,10 +73,10 @@ export function networkGuards(nodes: Pick<Nodes, 'get'>): NetworkGuards {
       return { kind, atMs: firedAtMs(at), whole: whole === 'yes', done: lines('done: '), failed: lines('failed: ') }
     },
     async forget(name, run) {
-      await change(nodes.get(name), 'forget-guard', forgetScript, guardOf(run))
+      await change(nodes.get(name), 'forget-guard', forgetScript, guardOf(run), timeoutMs)
     },
     async release(name) {
-      await change(nodes.get(name), 'release-agent', releaseScript, [])
+      await change(nodes.get(name), 'release-agent', releaseScript, [], timeoutMs)
     },
   }
 }
@@ -80,7 +88,7 @@ function firedAtMs(record = ''): number {
 }
 
 /** @throws GuardFiredError when the script ends with 95 */
-async function change(node: Node, name: string, text: string, args: readonly string[], limitMs = timeoutMs) {
+async function change(node: Node, name: string, text: string, args: readonly string[], limitMs: number) {
   try {
     return await mustWrite(node, script(name, text, args), limitMs)
   } catch (error) {

@@ -1,20 +1,17 @@
 import { UnknownOutcomeError } from '../../access/ssh/errors.ts'
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
-import type { GuardScope, GuardState, World } from '../steps/world.ts'
+import type { GuardScope, GuardState, NetworkGuards, World } from '../steps/world.ts'
 import { GuardFiredError } from './network-guards.ts'
 
 export const renewEveryMs = 10_000
-/** After this long without an answer from a node, the step is given up. */
-const patienceMs = 60_000
+/**
+ * After this long without an answer from a node, the step is given up. The other half of the guard's time is for commands that were
+ * sent before: each has ended when the guard fires.
+ */
+const patienceMs = ({ timeMs }: NetworkGuards): number => timeMs / 2
 /** The last try before that gets this long, even when the time seems to be over: this machine may have slept. */
 const lastTryMs = 5_000
-/** A command that was sent before may still run for this long: every command of a guarded step ends by then. */
-const inFlightMs = 60_000
-/** How long after its last renewal a guard fires. Late enough that nothing of the step still changes the node. */
-export const guardMs = patienceMs + inFlightMs
-/** How long a node may take to restore its network and answer again. */
-const answerMs = 60_000
 
 type Guarded = Pick<World, 'guards' | 'clock'>
 
@@ -47,13 +44,13 @@ export async function untilDisarmed(
 
 /** Disarms one guard. Tries again for as long as the guard surely has time: a lost connection does not fail a good step. */
 async function disarm({ guards, clock }: Guarded, node: string, task: TaskContext): Promise<void> {
-  const untilMs = clock.nowMs() + guardMs - patienceMs
+  const untilMs = clock.nowMs() + patienceMs(guards)
   for (;;) {
     try {
       return await guards.disarm(node, task.runId)
     } catch (error) {
       if (error instanceof GuardFiredError) throw error
-      if (!(error instanceof FailedError) || clock.nowMs() >= untilMs) throw withGuards(error, [node])
+      if (!(error instanceof FailedError) || clock.nowMs() >= untilMs) throw withGuards(error, guards, [node])
       task.say(`waiting for a new connection to ${node}, to disarm its guard: ${error.message}`)
     }
     await clock.sleep(2_000, task.signal)
@@ -81,7 +78,7 @@ export async function armAll(
   )
   const sentMs = world.clock.nowMs()
   const armed = await Promise.allSettled(
-    nodes.map(async (node) => await world.guards.arm(node, task.runId, scope, guardMs)),
+    nodes.map(async (node) => await world.guards.arm(node, task.runId, scope, world.guards.timeMs)),
   )
   const failed = armed.find((one) => one.status === 'rejected')
   if (failed === undefined) {
@@ -121,7 +118,7 @@ export async function whileRenewing(
   try {
     await Promise.race([work({ ...task, signal: AbortSignal.any([task.signal, lost.signal]) }), givenUp])
   } catch (error) {
-    if (!lost.signal.aborted) throw withGuards(error, nodes)
+    if (!lost.signal.aborted) throw withGuards(error, world.guards, nodes)
     throw await outcomeOfGuards(world, nodes, task, messageOf(lost.signal.reason))
   } finally {
     over.abort()
@@ -138,7 +135,7 @@ async function renew(
   renewing: AbortSignal,
   lost: AbortController,
 ): Promise<void> {
-  const lastTryAfterMs = patienceMs - lastTryMs
+  const lastTryAfterMs = patienceMs(guards) - lastTryMs
   // Added up, because the clock may be set back. Time in which this machine slept counts: the guard's time went on.
   let silentMs = Math.max(0, clock.nowMs() - armedMs)
   while (!renewing.aborted) {
@@ -182,7 +179,8 @@ async function outcomeOfGuards(
   task: TaskContext,
   why: string,
 ): Promise<UnknownOutcomeError> {
-  const untilMs = clock.nowMs() + guardMs + answerMs
+  // A node also needs time to restore its network, and to answer again.
+  const untilMs = clock.nowMs() + guards.timeMs + patienceMs(guards)
   const waiting = new Set(nodes)
   const look = async (node: string): Promise<void> => {
     while (!task.signal.aborted && clock.nowMs() < untilMs) {
@@ -209,9 +207,9 @@ async function outcomeOfGuards(
 }
 
 /** A step that fails leaves its guards to fire. The nodes then return to a network that is known to work. */
-function withGuards(error: unknown, nodes: readonly string[]): unknown {
+function withGuards(error: unknown, { timeMs }: NetworkGuards, nodes: readonly string[]): unknown {
   if (!(error instanceof MigrateError)) return error
-  const note = `guards restore the network of ${nodes.join(', ')} within ${guardMs / 1000} s, and stop Cilium's agent if the step starts it`
+  const note = `guards restore the network of ${nodes.join(', ')} within ${timeMs / 1000} s, and stop Cilium's agent if the step starts it`
   error.context.next = error.context.next === undefined ? note : `${error.context.next}; ${note}`
   return error
 }

@@ -16,6 +16,8 @@ export const hostSchema = z.object({
   /** The node's clock when it was read. Its offset from this machine's clock: see clockOffsetMs. */
   epochMs: z.number(),
   clockOffsetMs: z.number(),
+  /** How long it takes to start a program. Absent if the node's `date` knows only seconds, and in facts of an older version. */
+  startMs: z.number().exactOptional(),
   disks: z.array(z.object({ path: z.string(), freeBytes: z.number(), totalBytes: z.number() })),
   /** The network interface with the inventory's address, or else that of the default route. Never flannel's or Cilium's. */
   uplink: z.object({ name: z.string(), mtu: z.number(), address: z.string() }).nullable(),
@@ -48,6 +50,14 @@ function epochMs(sections: Sections, name: string): number {
 /** The offset of the node's clock. Every answer of a node has it, whatever was read. */
 export const clockOffsetIn = (sections: Sections, about: About): number =>
   clockOffsetMs({ beginMs: epochMs(sections, 'begin'), endMs: epochMs(sections, 'end') }, about)
+
+/** The middle one of the gaps between times in nanoseconds. */
+function startCost(text: string): Pick<HostFacts, 'startMs'> {
+  const timesMs = lines(text).flatMap((line) => (/^\d{19}$/.test(line) ? Number(line) / 1e6 : []))
+  const gaps = timesMs.slice(1).map((ms, at) => Math.max(0, Math.round(ms - (timesMs[at] ?? ms))))
+  const startMs = gaps.toSorted((a, b) => a - b)[Math.floor(gaps.length / 2)]
+  return startMs === undefined ? {} : { startMs }
+}
 
 function osRelease(text: string): HostFacts['os'] {
   const value = (key: string) => new RegExp(`^${key}=["']?([^"'\\n]*)`, 'm').exec(text)?.[1] ?? ''
@@ -94,6 +104,7 @@ export const hostFamily: Family<HostFacts> = {
       bootId: sections.text('host.boot').trim(),
       epochMs: epochMs(sections, 'end'),
       clockOffsetMs: clockOffsetIn(sections, about),
+      ...startCost(sections.optional('host.starts') ?? ''),
       disks: disks(sections.text('host.disks')),
       uplink: uplink(sections, about),
       commands: Object.fromEntries(pairs('host.commands').map(([key, value]) => [key, value === 'yes'])),

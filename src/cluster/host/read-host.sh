@@ -17,9 +17,12 @@ programs() {
 }
 # Only where images and backups go. The root file system may be read-only, and full by design.
 disks() { for path in "$k3s_data/agent/containerd" "$k3s_data"; do [ ! -d "$path" ] || df -Pk "$path" | tail -n +2; done; }
-resolve_one() { echo "$1 $(timeout 5 getent ahosts "$1" | sed -n '1s/ .*//p')"; }
+resolve_one() { echo "$1 $(timeout $((5 * pace)) getent ahosts "$1" | sed -n '1s/ .*//p')"; }
 # All at the same time, because each may wait for a name server that does not answer.
 resolve() { { for name in "$@"; do resolve_one "$name" & done; wait; } | sort; }
+# The gaps between these times are what it costs to start a program.
+starts() { for _ in 1 2 3 4; do date +%s%N; done; }
+emit host.starts starts
 emit host.hostname uname -n
 emit host.kernel uname -r
 emit host.os cat /etc/os-release

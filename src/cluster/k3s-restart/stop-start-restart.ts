@@ -159,7 +159,7 @@ export const clusterReadyOnRollback = onRollback({
       await mustWrite(world.nodes.get(name), ['systemctl', 'start', '--no-block', unit.name], 30_000)
     }
     await waitFor(world, task, 'the cluster to be healthy', async () =>
-      clusterProblem(await world.look(['unit', 'etcd', 'kube']), world.clock.nowMs()),
+      clusterProblem(await world.look(['unit', 'etcd', 'kube'])),
     )
   },
 })
@@ -221,7 +221,7 @@ async function waitForRestart(world: World, target: string, change: RestartChang
     if (!leases.isNew(await readHeartbeatMs(world.kube, target))) return 'its kubelet has sent no heartbeat yet'
     const facts = await world.look(['unit', 'etcd', 'kube', 'k3s'])
     const unreported = leases.problem(facts)
-    return flagProblem(facts, target, change) ?? clusterProblem(facts, world.clock.nowMs()) ?? unreported
+    return flagProblem(facts, target, change) ?? clusterProblem(facts) ?? unreported
   })
 }
 

@@ -1,34 +1,32 @@
 import type { Finding } from '../../engine/model.ts'
 import { datastoreHealthy, datastoreProblem, hasLease } from '../datastore/health.ts'
 import type { Facts } from '../facts/facts.ts'
+import { apiAskedMs } from '../host/pace.ts'
 import { about } from '../steps/finding.ts'
 
 /** An older heartbeat proves nothing: the kubelet renews its Lease every 10 s. */
 const freshMs = 30_000
 
 /**
- * The time on the nodes, which leases and heartbeats have. This machine's clock may be wrong, and so may be that of one
- * node: the middle one counts.
+ * The time on the nodes when the leases and heartbeats were read. This machine's clock may be wrong, and so may be that of
+ * one node: the middle one counts.
  */
-function nodesTimeMs(facts: Facts, nowMs: number): number {
+function nodesTimeMs(facts: Facts): number {
   const offsets = Object.values(facts.nodes).map(({ host }) => host.clockOffsetMs)
-  return nowMs + (offsets.toSorted((a, b) => a - b)[Math.floor(offsets.length / 2)] ?? 0)
+  return apiAskedMs(facts) + (offsets.toSorted((a, b) => a - b)[Math.floor(offsets.length / 2)] ?? 0)
 }
 
 /** When a controller of the system last renewed its lease, by its node's clock. null: never. */
 export const leaseRenewedMs = ({ leases }: Facts['kube'], name: string): number | null =>
   leases.find((one) => one.namespace === 'kube-system' && one.name === name)?.renewMs ?? null
 
-/**
- * Why the control plane is not healthy, or null. Healthy: the API answers, and its controllers renew their leases, if they have any.
- * @param nowMs this machine's clock when the facts were read
- */
-export function controlPlaneProblem(facts: Facts, nowMs: number): string | null {
+/** Why the control plane is not healthy, or null. Healthy: the API answers, and its controllers renew their leases, if they have any. */
+export function controlPlaneProblem(facts: Facts): string | null {
   if (!facts.kube.reachable) return `the API does not answer: ${facts.kube.error ?? 'no reason given'}`
   for (const name of ['kube-controller-manager', 'kube-scheduler'] as const) {
     if (!hasLease(facts, name)) continue
     const renewMs = leaseRenewedMs(facts.kube, name)
-    if (!renewMs || nodesTimeMs(facts, nowMs) - renewMs > freshMs) return `no server renews the lease ${name} yet`
+    if (!renewMs || nodesTimeMs(facts) - renewMs > freshMs) return `no server renews the lease ${name} yet`
   }
   return null
 }
@@ -37,8 +35,8 @@ export function controlPlaneProblem(facts: Facts, nowMs: number): string | null 
  * Why not every node is alive, or null. Heartbeats count, because `Ready` may be stale.
  * @param ready whether the nodes must be Ready too; without a CNI configuration they are alive and not Ready
  */
-export function nodesProblem(facts: Facts, nowMs: number, ready: boolean): string | null {
-  const timeMs = nodesTimeMs(facts, nowMs)
+export function nodesProblem(facts: Facts, ready: boolean): string | null {
+  const timeMs = nodesTimeMs(facts)
   const known = new Map(facts.kube.nodes.map((node) => [node.name, node]))
   for (const name of Object.keys(facts.nodes)) {
     const node = known.get(name)
@@ -59,18 +57,15 @@ function unitsProblem(facts: Facts): string | null {
 }
 
 /** Why the cluster is not healthy, or null: datastore, control plane, K3s on each node, nodes. */
-export const clusterProblem = (facts: Facts, nowMs: number): string | null =>
-  datastoreProblem(facts) ??
-  controlPlaneProblem(facts, nowMs) ??
-  unitsProblem(facts) ??
-  nodesProblem(facts, nowMs, true)
+export const clusterProblem = (facts: Facts): string | null =>
+  datastoreProblem(facts) ?? controlPlaneProblem(facts) ?? unitsProblem(facts) ?? nodesProblem(facts, true)
 
 /** The datastore and the control plane, without the nodes: these come back first after a restart of all servers. */
 export function controlPlaneHealthy(facts: Facts): Finding[] {
   return [
     ...datastoreHealthy(facts),
     about('control-plane-healthy', 'the control plane is healthy').blocksIf(
-      controlPlaneProblem(facts, Date.parse(facts.readAt)),
+      controlPlaneProblem(facts),
       "read K3s' log on a server: journalctl -u 'k3s*'",
     ),
   ]
@@ -83,7 +78,7 @@ export const clusterHealthy = (facts: Facts, { nodesReady = true } = {}): Findin
   ...(facts.kube.reachable
     ? [
         about('nodes-alive', 'every node is alive').blocksIf(
-          nodesProblem(facts, Date.parse(facts.readAt), nodesReady),
+          nodesProblem(facts, nodesReady),
           "read K3s' log on that node: journalctl -u 'k3s*'",
         ),
       ]

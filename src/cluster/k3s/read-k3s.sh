@@ -13,8 +13,8 @@ masked_files() {
 }
 # Any answer of the API will do. curl fails if nothing accepts, or if what accepts does not speak TLS.
 local_api() {
-  if has curl; then curl -sk --max-time 3 -o /dev/null https://127.0.0.1:6444/ping
-  else timeout 3 openssl s_client -connect 127.0.0.1:6444 </dev/null >/dev/null; fi
+  if has curl; then curl -sk --max-time $((3 * pace)) -o /dev/null https://127.0.0.1:6444/ping
+  else timeout $((3 * pace)) openssl s_client -connect 127.0.0.1:6444 </dev/null >/dev/null; fi
 }
 # Of these files, those that cannot be written. Of one that does not exist, its folder must be writable.
 read_only() {
@@ -48,7 +48,7 @@ if [ -n "$k3s_unit" ]; then
   emit k3s.readonly read_only $k3s_files "$k3s_config.d"
   emit k3s.config printf %s "$k3s_config"
   if has k3s && [ "$(command -v k3s)" != "$bundled/k3s" ]; then k3s_program=k3s; else emit k3s.program printf %s "$k3s_program"; fi
-  emit k3s.version timeout 20 "$k3s_program" --version
+  emit k3s.version timeout $((20 * pace)) "$k3s_program" --version
 . ./read-cni-dirs.sh
   emit k3s.template find "$k3s_data/agent/etc/containerd" -name 'config*.toml.tmpl'
   emit k3s.cnitemplate cni_templates

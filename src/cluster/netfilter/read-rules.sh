@@ -1,6 +1,7 @@
 # shellcheck shell=sh
 # Facts "netfilter": all rule sets, ipsets and nft tables of the node.
 # Runs after facts/prelude.sh. Changes nothing.
+# shellcheck disable=SC2154 # prelude.sh sets pace
 
 . ./read-iptables.sh
 list_tables() { printf '%s\n' "$nft_tables"; return "$nft_code"; }
@@ -9,7 +10,7 @@ list_tables() { printf '%s\n' "$nft_tables"; return "$nft_code"; }
 # nft's `tcp dport { 22, 80 }` from `-m multiport --dports 22,80`: nft prints both alike.
 native_rules() {
   list_tables | sed -nE 's/^table (ip6? (filter|nat|mangle|raw|security))$/\1/p' | while read -r family table; do
-    { timeout 20 nft -a --debug=netlink list table "$family" "$table" || echo unread; } | awk -v table="$family $table" '
+    { timeout $((20 * pace)) nft -a --debug=netlink list table "$family" "$table" || echo unread; } | awk -v table="$family $table" '
       $0 == "unread" { print table ": nft could not list this table" }
       /^ip6? / { handle = $4; next }
       /^  \[ lookup / { looks[handle] = 1; next }

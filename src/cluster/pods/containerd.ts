@@ -143,7 +143,7 @@ const psOutput = z.object({
 
 export const containersFamily: Family<ContainersFacts> = {
   script: `
-emit containers.list timeout 20 k3s crictl ps -a -o json
+emit containers.list timeout $((20 * pace)) k3s crictl ps -a -o json
 `,
   parse(sections) {
     const text = sections.optional('containers.list')
@@ -167,7 +167,7 @@ const imagesOutput = z.object({
 
 export const imagesFamily: Family<ImagesFacts> = {
   script: `
-emit images.list timeout 30 k3s crictl images -o json
+emit images.list timeout $((30 * pace)) k3s crictl images -o json
 `,
   parse(sections) {
     const text = sections.optional('images.list')

@@ -1,9 +1,10 @@
 # shellcheck shell=sh
 # Facts "endpoints": Cilium's endpoints on this node, and what their policy maps in the kernel hold.
 # Runs after facts/prelude.sh. Changes nothing.
+# shellcheck disable=SC2154 # prelude.sh sets pace
 
 . ../cilium/find-agent.sh
-in_agent() { timeout 30 k3s crictl exec -s "$agent_id" "$@"; }
+in_agent() { timeout $((30 * pace)) k3s crictl exec -s "$agent_id" "$@"; }
 if find_agent; then
   # The maps first: an entry that an agent adds meanwhile is then never taken for one that no policy has.
   emit endpoints.maps in_agent cilium-dbg bpf policy get --all -n

@@ -3,22 +3,18 @@ import ipaddr from 'ipaddr.js'
 import { z } from 'zod'
 import type { Nodes } from '../../access/ssh/node.ts'
 import { shellFile } from '../../base/shell-file.ts'
+import { allEnded } from '../../engine/task.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { apiAddress, isLoopback } from '../../inventory/schema.ts'
 import { hasEtcd } from '../datastore/kind.ts'
 import type { Facts } from '../facts/facts.ts'
+import { clusterPace } from '../host/pace.ts'
 import { type PathsFacts, pathOutcomes } from './facts.ts'
 
 const pathsScript = shellFile(import.meta.url, './try-paths.sh')
 
-const timeoutMs = 15_000
-/** A node listens longer than it tries, because nodes do not start at exactly the same time. */
-interface Window {
-  listenSeconds: number
-  trySeconds: number
-}
-const short: Window = { listenSeconds: 0.8, trySeconds: 0.5 }
-const long: Window = { listenSeconds: 3, trySeconds: 2.4 }
+/** On a node of the usual pace: for a command, for one attempt, and for listeners that nobody ends. */
+const [timeoutMs, attemptS, listenS] = [20_000, 3, 30]
 /** On large clusters, each node tries only this many others. Every node is still tried from somewhere. */
 const mostPeers = 11
 
@@ -109,17 +105,29 @@ interface Output {
   tries: Map<number, PathsFacts[number]['outcome']>
   /** UDP packets that arrived: `PORT SENDER`. */
   arrived: Set<string>
+  /** The numbers of the targets to which UDP packets were sent. */
+  sent: Set<number>
+  /** Whether the node still listened when all had tried. */
+  hasLasted: boolean
 }
 
 const outcome = z.enum(pathOutcomes)
 
 /** Reads the output of try-paths.sh. Other lines are ignored, such as a greeting at login. */
 export function parsePaths(stdout: string, token: string): Output {
-  const output: Output = { listening: new Map(), tries: new Map(), arrived: new Set() }
+  const output: Output = {
+    listening: new Map(),
+    tries: new Map(),
+    arrived: new Set(),
+    sent: new Set(),
+    hasLasted: false,
+  }
   for (const line of stdout.split('\n')) {
     const [word, first = '', second = '', third = ''] = line.split(' ')
     if (word === 'listening') output.listening.set(`${first}:${second}`, third === 'yes')
     else if (word === 'try' && outcome.safeParse(second).success) output.tries.set(Number(first), outcome.parse(second))
+    else if (word === 'sent') output.sent.add(Number(first))
+    else if (word === 'lasted') output.hasLasted = true
     else if (word === 'arrived' && second === token) output.arrived.add(`${first} ${third}`)
   }
   return output
@@ -128,18 +136,20 @@ export function parsePaths(stdout: string, token: string): Output {
 function judge(target: Target, id: number, outputs: ReadonlyMap<string, Output>): PathsFacts[number] {
   const { protocol, port, what, from, to, address } = target
   const [near, far] = [outputs.get(from), outputs.get(to)]
-  const listening = !target.ours || far?.listening.get(`${protocol}:${port}`) === true
+  const listening = !target.ours || (far?.hasLasted === true && far.listening.get(`${protocol}:${port}`) === true)
   const path = { from, to, address, protocol, port, what, listening }
   // No node's name: findings are grouped by the reason.
   const notTried = (why: string) => ({ ...path, outcome: 'not-tried' as const, why })
   if (!near) return notTried('the first node did not answer')
   if (protocol === 'udp') {
     if (far?.arrived.has(`${port} ${from}`)) return { ...path, outcome: 'open', why: null }
+    if (!far) return notTried('the second node did not answer')
+    if (!far.hasLasted) return notTried('the second node stopped listening before all nodes had tried')
     if (!listening)
       return notTried(
         'the second node could not listen there: the port is in use, or systemd-socket-activate is missing',
       )
-    return { ...path, outcome: 'lost', why: null }
+    return near.sent.has(id) ? { ...path, outcome: 'lost', why: null } : notTried('the first node reported no result')
   }
   const tried = near.tries.get(id)
   if (tried === undefined || tried === 'not-tried')
@@ -148,40 +158,38 @@ function judge(target: Target, id: number, outputs: ReadonlyMap<string, Output>)
 }
 
 /**
- * Tries the ports between all nodes at the same time. Where nothing listens yet, each node itself listens meanwhile, on its own
- * address only. Nothing stays on the nodes. A short test proves that a port is open. If one of these listeners was not reached, nodes
- * may have missed each other: then a long test decides.
+ * Tries the ports between all nodes. Where nothing listens yet, each node itself listens: from before the first attempt of any node
+ * until after the last. Nothing stays on the nodes.
  */
 export async function readPaths(nodes: Nodes, facts: Facts, cilium: Inventory['cilium']): Promise<PathsFacts> {
-  const targets = choosePaths(facts, cilium)
-  const paths = await tryPaths(nodes, facts, targets, short)
-  const isProved = targets.every(({ ours }, id) => !ours || (paths[id]?.listening && paths[id].outcome === 'open'))
-  return isProved ? paths : await tryPaths(nodes, facts, targets, long)
-}
-
-async function tryPaths(nodes: Nodes, facts: Facts, targets: readonly Target[], window: Window): Promise<PathsFacts> {
+  const targets = choosePaths(facts, cilium).map((target, id) => ({ ...target, id }))
+  if (targets.length === 0) return []
   const token = randomBytes(8).toString('hex')
-  const outputs = new Map<string, Output>()
-  await Promise.all(
-    Object.keys(facts.nodes).map(async (name) => {
-      const listen = targets
-        .filter(({ to, ours }) => to === name && ours)
-        .map(({ protocol, port }) => `${protocol}:${port}`)
-      const lines = targets.flatMap((target, id) =>
-        target.from === name
-          ? [`${id} ${target.protocol} ${target.address} ${target.port} ${target.ours ? 'again' : 'once'}\n`]
-          : [],
-      )
-      const times = [String(window.listenSeconds), String(window.trySeconds)]
-      const args = [token, name, addressOf(facts, name), ...times, ...new Set(listen)]
-      const run = await nodes.get(name).run({
-        argv: ['bash', '-c', pathsScript, 'node-paths', ...args],
-        mode: 'read',
-        stdin: lines.join(''),
-        timeoutMs,
-      })
-      if (run.kind === 'exited') outputs.set(name, parsePaths(run.stdout, token))
-    }),
+  const pace = clusterPace(facts)
+  const said = new Map(Object.keys(facts.nodes).map((name) => [name, '']))
+  const silent = new Set<string>()
+  const onAll = (mode: string, argsOf: (name: string) => (string | number)[], inputOf = (_name: string) => '') =>
+    allEnded(
+      [...said.keys()].map(async (name) => {
+        const argv = ['bash', '-c', pathsScript, 'node-paths', mode, token, ...argsOf(name).map(String)] as const
+        const run = await nodes.get(name).run({ argv, mode: 'read', stdin: inputOf(name), timeoutMs: timeoutMs * pace })
+        if (run.kind === 'exited') said.set(name, `${said.get(name)}\n${run.stdout}`)
+        else silent.add(name)
+      }),
+    )
+  const [byFrom, byTo] = [Map.groupBy(targets, ({ from }) => from), Map.groupBy(targets, ({ to }) => to)]
+  const listened = (name: string) => (byTo.get(name) ?? []).filter(({ ours }) => ours)
+  const portsOf = (name: string) => new Set(listened(name).map(({ protocol, port }) => `${protocol}:${port}`))
+  const linesOf = (name: string) =>
+    (byFrom.get(name) ?? []).map(({ id, protocol, address, port }) => `${id} ${protocol} ${address} ${port}\n`).join('')
+  try {
+    await onAll('listen', (name) => [listenS * pace, addressOf(facts, name), ...portsOf(name)])
+    await onAll('try', (name) => [attemptS * pace, name], linesOf)
+  } finally {
+    await onAll('end', (name) => [listened(name).filter(({ protocol }) => protocol === 'udp').length])
+  }
+  const outputs = new Map(
+    [...said].flatMap(([name, text]) => (silent.has(name) ? [] : [[name, parsePaths(text, token)] as const])),
   )
-  return targets.map((target, id) => judge(target, id, outputs))
+  return targets.map((target) => judge(target, target.id, outputs))
 }

@@ -2,6 +2,7 @@ import type { Nodes } from '../../access/ssh/node.ts'
 import { mustRun } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../facts/facts.ts'
+import { paceOf } from '../host/pace.ts'
 import { type Attempt, parseAttempts, targetLines } from './attempts.ts'
 import type { ReachabilityFacts } from './facts.ts'
 import { locate, type Pair, pairId } from './pairs.ts'
@@ -31,7 +32,8 @@ export async function measure(
   const byId = new Map(pairs.map((pair) => [pair.id, pair]))
   const results = await Promise.all(
     [...targets].map(async ([name, list]) => {
-      const attempts = list.length === 0 ? [] : await probeOnce(nodes, name, targetLines(list), attemptMs)
+      const attempts =
+        list.length === 0 ? [] : await probeOnce(nodes, name, targetLines(list), attemptMs, paceOf(facts, name))
       const addresses = new Map(list.map((target) => [target.id, target.address]))
       return attempts.flatMap((attempt): Measured[] => {
         const pair = byId.get(attempt.id)
@@ -65,8 +67,19 @@ export async function measureRepeatedly(
   return Map.groupBy(tries, pairId)
 }
 
-async function probeOnce(nodes: Nodes, name: string, stdin: string, attemptMs: number): Promise<Attempt[]> {
-  const argv = ['bash', '-c', probeScript, 'connect-probe', 'once', String(attemptMs)] as const
-  const { stdout } = await mustRun(nodes.get(name), { argv, mode: 'read', stdin, timeoutMs: attemptMs + slackMs })
+async function probeOnce(
+  nodes: Nodes,
+  name: string,
+  stdin: string,
+  attemptMs: number,
+  pace: number,
+): Promise<Attempt[]> {
+  const argv = ['bash', '-c', probeScript, 'connect-probe', 'once', String(attemptMs * pace)] as const
+  const { stdout } = await mustRun(nodes.get(name), {
+    argv,
+    mode: 'read',
+    stdin,
+    timeoutMs: (attemptMs + slackMs) * pace,
+  })
   return parseAttempts(stdout).attempts
 }

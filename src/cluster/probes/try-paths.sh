@@ -1,61 +1,85 @@
 # shellcheck shell=bash
-# Tries ports of other nodes, and listens on its own meanwhile. Changes nothing; all listeners end with the script.
-# $1 token   $2 own name   $3 own address   $4 seconds to listen   $5 seconds to try
-# Then the ports to listen on as PROTOCOL:PORT. stdin: `ID PROTOCOL ADDRESS PORT RETRY` a line.
-# Prints `listening PROTOCOL PORT yes|no`, `try ID OUTCOME`, `arrived PORT TOKEN NAME`.
-# systemd's own tool listens, on the node's own address only.
+# Tries the ports between nodes. Three commands follow each other on all nodes, so a slow node misses nothing of a fast one.
+# systemd's own tool listens, on the node's own address only. Nothing stays on the node.
+#
+# listen TOKEN SECONDS ADDRESS PROTOCOL:PORT...   Listens until `end`, or for SECONDS. Prints `listening PROTOCOL PORT yes|no`.
+# try TOKEN SECONDS NAME   stdin: `ID PROTOCOL ADDRESS PORT` a line. Each may take SECONDS. Prints `try ID OUTCOME`, or `sent ID`.
+# end TOKEN SENDERS        Prints `arrived PORT TOKEN NAME` for UDP, and `lasted` if the listeners still ran.
+# shellcheck disable=SC2317 # the mode and the protocol name the functions
 
 export LC_ALL=C
-token=$1 name=$2 own=$3 listen=$4 seconds=$5
-shift 5
-case $own in *:*) own="[$own]" ;; esac
-deadline=$(awk -v now="$(date +%s.%N)" -v more="$seconds" 'BEGIN { printf "%.3f", now + more }')
-over() { awk -v now="$(date +%s.%N)" -v end="$deadline" 'BEGIN { exit !(now > end) }'; }
-listeners=()
-for spec in "$@"; do
-  protocol=${spec%%:*} port=${spec#*:}
-  if ! command -v systemd-socket-activate >/dev/null; then echo "listening $protocol $port no"; continue; fi
-  if [ "$protocol" = udp ]; then
-    # One line for each datagram that has our token.
-    timeout "$listen" systemd-socket-activate -d -l "$own:$port" sh -c 'exec cat <&3' 2>/dev/null </dev/null > >(
-      while read -r said from; do [ "$said" != "$token" ] || echo "arrived $port $said $from"; done) &
-  else
-    timeout "$listen" systemd-socket-activate -l "$own:$port" sleep "$listen" >/dev/null 2>&1 </dev/null &
-  fi
-  listeners+=("$!:$protocol:$port")
-done
-try_tcp() {
-  while :; do
-    said=$(timeout 1 bash -c 'exec 3<>"/dev/tcp/$1/$2"' try "$2" "$3" 2>&1)
-    code=$?
-    case $code,$said in
-      0,*) outcome=open ;;
-      124,*) outcome=timeout ;;
-      *refused*) outcome=refused ;;
-      *) outcome=unreachable ;;
-    esac
-    if [ "$outcome" = open ] || [ "$4" = once ] || over; then echo "try $1 $outcome"; return; fi
-    sleep 0.2
+. ./until-told.sh
+token=$2 folder="/run/cni-migrate-paths.$2"
+
+listen() {
+  local spec said pid own=$2
+  case $own in *:*) own="[$own]" ;; esac
+  when_told "$folder" "$1" stop_listeners || exit 4
+  for spec in "${@:3}"; do
+    # It says that it listens, or why it can't. Later it says more, to nobody.
+    exec 3< <(
+      trap '' HUP PIPE
+      export SYSTEMD_LOG_TARGET=console SYSTEMD_LOG_LEVEL=info
+      if [ "${spec%:*}" = udp ]; then set -- -d -l "$own:${spec#*:}" sh -c 'exec cat <&3'; else set -- -l "$own:${spec#*:}" sleep "$1"; fi
+      exec systemd-socket-activate "$@" </dev/null 2>&1 >"$folder/$spec"
+    )
+    pid=$!
+    read -r said <&3
+    if [[ $said = *'Listening on'* ]] && echo "$pid" >>"$folder/pids"; then echo "listening ${spec/:/ } yes"
+    else kill "$pid" 2>/dev/null; echo "listening ${spec/:/ } no"; fi
   done
 }
+stop_listeners() { mapfile -t pids <"$folder/pids" && rm "$folder/told" && kill "${pids[@]}"; }
+
+try_tcp() {
+  said=$(timeout "$seconds" bash -c 'exec 3<>"/dev/tcp/$1/$2"' try "$2" "$3" 2>&1)
+  case $?,$said in
+    0,*) echo "try $1 open" ;;
+    124,*) echo "try $1 timeout" ;;
+    *refused*) echo "try $1 refused" ;;
+    *) echo "try $1 unreachable" ;;
+  esac
+}
+# A single lost packet must not decide.
 try_udp() {
-  until over; do
-    printf '%s %s\n' "$token" "$name" 2>/dev/null >"/dev/udp/$2/$3"
-    sleep 0.3
+  for _ in 1 2 3; do
+    printf '%s %s\n' "$token" "$name" >"/dev/udp/$2/$3"
+    read -r -t 0.03 -u 9
   done 2>/dev/null
+  echo "sent $1"
 }
 try_icmp() {
   command -v ping >/dev/null || { echo "try $1 not-tried"; return; }
-  if ping -n -c 2 -i 0.3 -W 1 "$2" >/dev/null 2>&1; then echo "try $1 open"; else echo "try $1 timeout"; fi
+  if ping -n -c 1 -w "$seconds" "$2" >/dev/null 2>&1; then echo "try $1 open"; else echo "try $1 timeout"; fi
 }
-tries=()
-while read -r id protocol address port retry; do
-  "try_$protocol" "$id" "$address" "$port" "$retry" </dev/null &
-  tries+=("$!")
-done
-sleep 0.3
-for one in "${listeners[@]}"; do
-  IFS=: read -r pid protocol port <<<"$one"
-  if kill -0 "$pid" 2>/dev/null; then echo "listening $protocol $port yes"; else echo "listening $protocol $port no"; fi
-done
-wait
+try() {
+  local seconds=$1 name=$2 id protocol address port tries=()
+  # Nothing is ever written to this pipe: reading it with a timeout waits without starting a program.
+  exec 9<> <(:)
+  while read -r id protocol address port; do
+    "try_$protocol" "$id" "$address" "$port" </dev/null &
+    tries+=("$!")
+  done
+  wait "${tries[@]}"
+}
+
+end() {
+  local file said from round
+  local -A arrived=()
+  # The listener starts two programs when the first datagram comes. A round starts one too, so it is as slow as the node.
+  for ((round = 0; round < 20; round++)); do
+    for file in "$folder"/udp:*; do
+      while read -r said from; do [ "$said" != "$token" ] || arrived["${file##*:} $token $from"]=1; done <"$file"
+    done 2>/dev/null
+    [ "${#arrived[@]}" -lt "$1" ] || break
+    sleep 0.05
+  done
+  for said in "${!arrived[@]}"; do echo "arrived $said"; done
+  [ ! -p "$folder/told" ] || echo lasted
+  tell "$folder"
+  # The next command may look whether these ports are free.
+  for ((round = 0; round < 100; round++)); do [ -d "$folder" ] || break; sleep 0.01; done
+}
+
+"$1" "${@:3}"
+exit 0

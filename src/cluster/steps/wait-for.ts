@@ -1,6 +1,7 @@
 import { BlockedError, FailedError, MigrateError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import type { TaskContext } from '../../engine/model.ts'
+import { newFindings } from '../../engine/patience.ts'
 import { pauses } from '../../engine/pause.ts'
 import type { World } from './world.ts'
 
@@ -9,7 +10,7 @@ export class HopelessError extends FailedError {}
 
 /**
  * Waits until `problem` returns null. Until then its answer is shown to the operator, and it is the error when the
- * task's time is up. A MigrateError that it throws means "not yet": the API and the nodes come and go while K3s
+ * task's time is up. A new answer is progress. A MigrateError that it throws means "not yet": the API and the nodes come and go while K3s
  * restarts. Only a HopelessError and a BlockedError end the wait.
  * @param what what is waited for, as in "waiting for WHAT"
  * @param everyMs a fixed pause between looks. Without it, the pause grows to a second
@@ -22,6 +23,7 @@ export async function waitFor(
   everyMs?: number,
 ): Promise<void> {
   const pauseMs = pauses(world.clock)
+  const isNew = newFindings()
   let last = 'not checked yet'
   while (!task.signal.aborted) {
     try {
@@ -35,7 +37,7 @@ export async function waitFor(
         throw error
       last = error.message
     }
-    task.say(`waiting for ${what}: ${last}`)
+    task.say(`waiting for ${what}: ${last}`, isNew(last))
     await world.clock.sleep(everyMs ?? pauseMs(), task.signal)
   }
   throw new FailedError(`gave up waiting for ${what}: ${last}`)

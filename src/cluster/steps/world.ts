@@ -29,6 +29,8 @@ export interface GuardScope {
 
 /** The guards of all nodes: one for each node and run. For what they do when they fire, see src/cluster/guard. */
 export interface NetworkGuards {
+  /** How long after its last renewal a guard fires. */
+  readonly timeMs: number
   /** A guard that is armed already is renewed. @throws GuardFiredError */
   arm(node: string, run: string, scope: GuardScope, afterMs: number): Promise<'armed' | 'renewed'>
   /** @throws GuardFiredError; CommandFailedError when no guard is armed */

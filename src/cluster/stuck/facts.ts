@@ -64,6 +64,8 @@ export type StuckNamespace = z.infer<typeof stuckNamespaceSchema>
  * Pods and namespaces that may be stuck, as the API has them. With an `error` the lists are empty and prove nothing.
  */
 export const stuckSchema = z.object({
+  /** This machine's clock when the API was asked. Absent in facts of an older version. */
+  askedMs: z.number().exactOptional(),
   error: z.string().nullable(),
   pods: z.array(stuckPodSchema),
   namespaces: z.array(stuckNamespaceSchema),

@@ -1,5 +1,7 @@
 /** Decides from the facts which pods and namespaces are stuck, why, and what can be done about it. */
+
 import type { Facts } from '../facts/facts.ts'
+import { apiAskedMs } from '../host/pace.ts'
 import type { Sandbox } from '../pods/containerd.ts'
 import type { Remaining, StuckNamespace, StuckPod } from './facts.ts'
 
@@ -22,7 +24,7 @@ const builtIn =
 export const isBuiltIn = (finalizer: string): boolean => builtIn.test(finalizer)
 const removable = (finalizers: readonly string[]) => finalizers.filter((one) => !isBuiltIn(one))
 
-const nowOf = (facts: Facts): number => Date.parse(facts.readAt)
+const nowOf = (facts: Facts): number => facts.stuck?.askedMs ?? apiAskedMs(facts)
 const iso = (ms: number) => new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z')
 const isOverdue = (facts: Facts, dueMs: number | null): dueMs is number =>
   dueMs !== null && nowOf(facts) - dueMs > overdueMs

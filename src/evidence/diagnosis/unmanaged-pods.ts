@@ -2,6 +2,7 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import { ciliumLink } from '../../cluster/cilium/kept-range.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { flannelBridge } from '../../cluster/flannel/names.ts'
+import { apiAskedMs } from '../../cluster/host/pace.ts'
 import { ciliumIsOn, clusterCidrs, flannelIsOff, hasOtherCni, isIn } from './cni-traces.ts'
 import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
@@ -40,7 +41,7 @@ export const unmanagedPods: Rule = {
     const pods = facts.kube.pods.filter(
       ({ phase, hostNetwork, ip }) => phase === 'Running' && !hostNetwork && ip !== null,
     )
-    const nowMs = Date.parse(facts.readAt)
+    const nowMs = apiAskedMs(facts)
     const left = pods.filter((pod) => !isManaged(facts, pod) && nowMs - (pod.startedMs ?? 0) > settledMs)
     if (left.length === 0) return notFound
     const inOldRange = left.filter(({ ip }) => isIn(ip ?? '', clusterCidrs(facts)))

@@ -7,6 +7,7 @@ import { duplexPair, Transform } from 'node:stream'
 import ssh2, { type Connection, type ServerChannel, type ServerConfig } from 'ssh2'
 import { Connector } from '../../../src/access/ssh/connector.ts'
 import { KeyRing } from '../../../src/access/ssh/identities.ts'
+import type { Awaited } from '../../../src/access/ssh/node.ts'
 import { createRedactor } from '../../../src/access/ssh/secrets.ts'
 import type { Endpoint } from '../../../src/access/ssh/ssh-config.ts'
 import { SshNode } from '../../../src/access/ssh/ssh-node.ts'
@@ -193,11 +194,14 @@ export function nodeOn(server: FakeSshd, changes: Partial<Endpoint> = {}, answer
   }
   const redactor = createRedactor()
   const connector = new Connector(new KeyRing(secrets, redactor))
-  const shared = { connector, passwords: new SudoPasswords(secrets, redactor) }
+  const awaited: Awaited[] = []
+  const onAwaited = (one: Awaited) => awaited.push(one)
+  const shared = { connector, passwords: new SudoPasswords(secrets, redactor), onAwaited }
   const node = new SshNode('n1', async () => endpointOf(server, changes), shared)
-  return Object.assign(node, { asked })
+  return Object.assign(node, { asked, awaited })
 }
 
 export interface TestNode extends SshNode {
   asked: string[]
+  awaited: Awaited[]
 }

@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import net from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { afterEach, describe, expect, test, vi } from 'vitest'
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { HostKeyError, UnreachableError } from '../../../src/access/ssh/errors.ts'
 import type { Command } from '../../../src/access/ssh/node.ts'
 import type { SshNode } from '../../../src/access/ssh/ssh-node.ts'
@@ -171,6 +171,31 @@ describe('lost connections', () => {
     const [hung, other] = await Promise.all([n.run(sh('sleep 5', { timeoutMs: 200 })), n.run(sh('echo fine'))])
     expect(hung).toMatchObject({ kind: 'unknown', reason: 'timed out' })
     expect(other).toMatchObject({ stdout: 'fine\n' })
+  })
+
+  test.each([
+    ['ends well', 'echo 5', 60_000, { kind: 'exited', code: 0 }],
+    ['falls silent', 'sleep 9', 60_000, { kind: 'unknown', reason: 'timed out while at 4' }],
+    ['reaches its outer limit', 'echo 5', 2_200, { kind: 'unknown' }],
+  ])('a command that prints goes on past its limit, and %s', async (_end, last, mostMs, outcome) => {
+    const progress = { mostMs, doing: (tail: string) => `at ${tail.trim().at(-1)}` }
+    const command = sh(`for n in 1 2 3 4; do echo $n; sleep 0.7; done; ${last}`, { timeoutMs: 2_000, progress })
+    expect(await node(await server()).run(command)).toMatchObject(outcome)
+  })
+
+  test('a command that takes long is named with its node, until it has ended', async () => {
+    const started = Promise.withResolvers<ReturnType<typeof startedChannel>>()
+    const n = node(await server({ onExec: (asked) => started.resolve(startedChannel(asked)) }))
+    await n.reconnect()
+    vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] })
+    onTestFinished(() => void vi.useRealTimers())
+    const running = n.run({ ...sh(''), argv: ['k3s', 'crictl', 'pull', 'big'] })
+    const channel = await started.promise
+    vi.advanceTimersByTime(30_000)
+    channel.close()
+    await running
+    vi.advanceTimersByTime(30_000)
+    expect(n.awaited).toMatchObject(Array(2).fill({ node: 'n1', what: 'k3s crictl pull big' }))
   })
 
   test('a session that never opens times out', async () => {

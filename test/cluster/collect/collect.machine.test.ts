@@ -3,6 +3,7 @@ import { describe, expect, test, vi } from 'vitest'
 import { collect, collectScript } from '../../../src/cluster/collect/collect.ts'
 import { nodeFamilies } from '../../../src/cluster/collect/schema.ts'
 import type { NodeFacts } from '../../../src/cluster/facts/facts.ts'
+import { parseSections } from '../../../src/cluster/facts/sections.ts'
 import { machine, noMachine } from './machine.ts'
 
 // Each fake node starts dozens of processes, and this machine may be busy.
@@ -351,6 +352,15 @@ rm /usr/sbin/iptables /usr/sbin/ip6tables; chmod 755 ${bundled}`
     const node = machine('n9', { programs: server.programs, files: { [bundled]: '#!/bin/sh\n' }, setup })
     const { host } = await collect(node, ['host'], options)
     expect(host.commands).toMatchObject({ iptables: true, ip6tables: false })
+  })
+
+  test('a node that starts programs slowly is measured so, and its programs get longer limits', async () => {
+    const log: string[] = []
+    const date = 'sleep 0.15; exec /bin/date "$@"'
+    const node = machine('n9', { programs: { ...server.programs, date, timeout: 'echo "limit $1"' }, log })
+    expect((await collect(node, ['host'], options)).host.startMs).toBeGreaterThanOrEqual(150)
+    await collect(node, ['images'], options).catch(() => undefined)
+    expect(parseSections(log.at(-2) ?? '').text('images.list')).toBe('limit 90\n')
   })
 
   test('without K3s, the error has the name of the node', async () => {

@@ -124,13 +124,21 @@ describe('the first read', () => {
     expect((await reader.read(all, 'all', null)).reachability).toEqual([])
   })
 
+  test('dates what the API said by when it was asked, however long the nodes take', async () => {
+    let nowMs = 0
+    const { reader } = setUp({ nowMs: () => (nowMs += 20_000) })
+    const facts = await reader.read([], 'all', null)
+    expect(facts.kube.askedMs).toBe(20_000)
+    expect((await reader.read(['unit'], 'all', facts)).kube.askedMs).toBe(20_000)
+  })
+
   test.each([
     // The node's clock always shows 1763708912000. The numbers are this machine's clock before and after, and the offset.
     ['ahead', 1_763_708_910_000, 1_763_708_910_300, 1_700],
     ['behind', 1_763_708_915_000, 1_763_708_915_300, -3_000],
     ['perhaps right, with a slow answer', 1_763_708_911_000, 1_763_708_913_000, 0],
   ])('finds the offset of a clock that is %s', async (_, sentMs, answeredMs, offset) => {
-    const times = [sentMs, sentMs, answeredMs]
+    const times = [sentMs, sentMs, sentMs, answeredMs]
     const { reader } = setUp({ nowMs: () => times.shift() ?? answeredMs })
     const facts = await reader.read([], 'all', null)
     expect(facts.nodes.n1?.host.clockOffsetMs).toBe(offset)

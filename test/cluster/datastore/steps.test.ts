@@ -42,9 +42,9 @@ test('a server with SQLite and an agent get a plan with a backup, and no word of
 
 test('with SQLite, a healthy cluster has no leases of controllers, but its API must answer', () => {
   const facts = defaultInstall()
-  expect(clusterProblem(facts, Date.parse(facts.readAt))).toBeNull()
+  expect(clusterProblem(facts)).toBeNull()
   facts.kube.reachable = false
-  expect(clusterProblem(facts, Date.parse(facts.readAt))).toMatch(/the API does not answer/)
+  expect(clusterProblem(facts)).toMatch(/the API does not answer/)
 })
 
 test('etcd gets its snapshot only', () => {

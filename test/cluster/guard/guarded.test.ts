@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from 'vitest'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { type AgentInUndo, guarded } from '../../../src/cluster/guard/guarded.ts'
-import { guardMs } from '../../../src/cluster/guard/under-guard.ts'
+import { guardMs } from '../../../src/cluster/guard/network-guards.ts'
 import type { World } from '../../../src/cluster/steps/world.ts'
 import { bind, type ChangeStep, CLUSTER, type Operation } from '../../../src/engine/model.ts'
 import { FakeGuards, noting } from '../../support/fake-guards.ts'

@@ -1,10 +1,12 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { UnreachableError } from '../../../src/access/ssh/errors.ts'
 import { FailedError } from '../../../src/base/errors.ts'
-import { guardMs, underGuard } from '../../../src/cluster/guard/under-guard.ts'
+import { guardMs, guardMsOf } from '../../../src/cluster/guard/network-guards.ts'
+import { underGuard } from '../../../src/cluster/guard/under-guard.ts'
 import type { TaskContext } from '../../../src/engine/model.ts'
 import { isInDoubt } from '../../../src/engine/task.ts'
 import { FakeGuards, noting } from '../../support/fake-guards.ts'
+import { someFacts } from '../../support/some-facts.ts'
 
 const nodes = ['a', 'b']
 const scope = { agent: true, tables: [] }
@@ -249,4 +251,17 @@ test('the guards of a step that the engine aborts are no longer renewed', async 
   await guards.clock.sleep(guardMs)
   guards.fireDue()
   expect([...guards.receipts.keys()]).toEqual(nodes)
+})
+
+test('guards of slow nodes get a longer time, and the step waits longer for an answer', async () => {
+  const facts = someFacts()
+  facts.nodes.a1.host.startMs = 70
+  guards.timeMs = guardMsOf(facts)
+  await under(async () => {
+    expect(guards.armed.get('b')?.afterMs).toBe(3 * guardMs)
+    guards.cut.add('a')
+    await guards.clock.sleep(guardMs)
+    guards.cut.delete('a')
+  })
+  expect(guards.receipts.size).toBe(0)
 })

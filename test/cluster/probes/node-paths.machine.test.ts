@@ -1,45 +1,65 @@
 import { spawnSync } from 'node:child_process'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
-import { shellFile } from '../../../src/base/shell-file.ts'
-import { parsePaths } from '../../../src/cluster/probes/node-paths.ts'
-import { machine, noMachine } from '../collect/machine.ts'
-
-const pathsScript = shellFile(import.meta.url, '../../../src/cluster/probes/try-paths.sh')
+import type { Command, Nodes } from '../../../src/access/ssh/node.ts'
+import { readPaths } from '../../../src/cluster/probes/node-paths.ts'
+import { someFacts, someInventory } from '../../support/some-facts.ts'
+import { noMachine } from '../collect/machine.ts'
+import { someNamespaces } from './some-namespaces.ts'
 
 const noListener = spawnSync('sh', ['-c', 'command -v systemd-socket-activate']).status !== 0
 
-/** One node that tries its own ports, through its own packet filter. */
-async function tried(setup: string, lines: readonly string[], ...listen: string[]) {
-  const outcome = await machine('s1', { setup: `ip addr add 10.99.0.11/32 dev lo\n${setup}` }).run({
-    argv: ['bash', '-c', pathsScript, 'node-paths', 'tok', 's1', '10.99.0.11', '2', '1.2', ...listen],
-    mode: 'read',
-    stdin: lines.map((line) => `${line}\n`).join(''),
-    timeoutMs: 20_000,
+/** What s1 and a1 find out about Cilium's ports. `onA1` prepares that node, and `before` comes before each of its commands. */
+async function tried(onA1: string, before = async (command: Command) => command) {
+  const facts = someFacts()
+  facts.nodes = { s1: facts.nodes.s1, a1: facts.nodes.a1 }
+  const joined = (name: string) => {
+    const address = facts.kube.nodes.find((one) => one.name === name)?.internalIp
+    return `ip -n ${name} address add ${address}/24 dev eth0; ip -n ${name} link set eth0 up; ip -n ${name} link set lo up`
+  }
+  const setup = `ip netns add s1; ip netns add a1; ip -n s1 link add eth0 type veth peer name eth0 netns a1`
+  const { nodes, sh } = await someNamespaces(['s1', 'a1'], [setup, joined('s1'), joined('a1')].join('\n'))
+  await sh('a1', onA1)
+  const get: Nodes['get'] = (name) => ({
+    ...nodes.get(name),
+    run: async (command) => nodes.get(name).run(name === 'a1' ? await before(command) : command),
   })
-  if (outcome.kind !== 'exited') throw new Error(outcome.kind)
-  return parsePaths(outcome.stdout, 'tok')
+  const paths = await readPaths({ ...nodes, get }, facts, someInventory.cilium)
+  const found = paths.map(({ to, port, outcome, why }) => [`${to}:${port}`, why ?? outcome])
+  return { found: Object.fromEntries(found), sh }
 }
 
-const lines = ['0 udp 10.99.0.11 8473 again', '1 tcp 10.99.0.11 4240 again', '2 tcp 10.99.0.11 6443 once']
+const allOpen = { 's1:8473': 'open', 'a1:8473': 'open', 's1:4240': 'open', 'a1:4240': 'open' }
 
-describe.skipIf(noMachine !== undefined || noListener)('the script on a node', () => {
-  test('it finds its own listeners, gets refused at other ports, and sees who sent a packet', async () => {
-    const said = await tried('', lines, 'udp:8473', 'tcp:4240')
-    expect(Object.fromEntries(said.listening)).toEqual({ 'udp:8473': true, 'tcp:4240': true })
-    expect(Object.fromEntries(said.tries)).toEqual({ 1: 'open', 2: 'refused' })
-    expect([...said.arrived]).toEqual(['8473 s1'])
+describe.skipIf(noMachine !== undefined || noListener)('the ports between two nodes', () => {
+  test('are open where the nodes listen, and refused elsewhere. Nothing stays', async () => {
+    const { found, sh } = await tried(':')
+    expect(found).toMatchObject({ ...allOpen, 's1:6443': 'refused' })
+    for (const node of ['s1', 'a1']) expect(await sh(node, 'ss -lntuH; find /run -maxdepth 1 -name "cni-*"')).toBe('')
   })
 
-  test('it tells dropped from rejected packets', async () => {
-    const rules = `iptables -A INPUT -p udp --dport 8473 -j DROP; iptables -A INPUT -p tcp --dport 4240 -j REJECT --reject-with tcp-reset
-iptables -A INPUT -p tcp --dport 6443 -j DROP`
-    const said = await tried(rules, lines, 'udp:8473', 'tcp:4240')
-    expect(Object.fromEntries(said.tries)).toEqual({ 1: 'refused', 2: 'timeout' })
-    expect([...said.arrived]).toEqual([])
+  test('are open although one node begins each command seconds after the other', async () => {
+    const { found } = await tried(':', (command) => sleep(3_500, command))
+    expect(found).toMatchObject(allOpen)
   })
 
-  test('it does not listen on a port that is in use', async () => {
-    const vxlan = 'ip link add vx0 type vxlan id 1 local 10.99.0.11 dstport 8473 nolearning; ip link set vx0 up'
-    expect(Object.fromEntries((await tried(vxlan, [], 'udp:8473')).listening)).toEqual({ 'udp:8473': false })
+  test('can drop or reject packets', async () => {
+    const { found } = await tried(`iptables -A INPUT -p udp --dport 8473 -j DROP
+iptables -A INPUT -p tcp --dport 4240 -j REJECT --reject-with tcp-reset; iptables -A INPUT -p tcp --dport 10250 -j DROP`)
+    expect(found).toMatchObject({ ...allOpen, 'a1:8473': 'lost', 'a1:4240': 'refused', 'a1:10250': 'timeout' })
+  })
+
+  test('are not tried where one is in use', async () => {
+    const { found } = await tried('ip link add vx0 type vxlan id 1 dstport 8473 nolearning; ip link set vx0 up')
+    expect(found).toMatchObject({ ...allOpen, 'a1:8473': expect.stringContaining('the port is in use') })
+  })
+
+  test('are not called lost when the listener has ended by itself', async () => {
+    const { found } = await tried('iptables -A INPUT -p udp -j DROP', async (command) => {
+      const [shell, ...rest] = command.argv
+      if (rest[3] === 'listen') return { ...command, argv: [shell, ...rest.with(5, '0.5')] }
+      return sleep(1_000, command)
+    })
+    expect(found['a1:8473']).toBe('the second node stopped listening before all nodes had tried')
   })
 })

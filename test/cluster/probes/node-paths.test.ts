@@ -58,11 +58,13 @@ test('other output lines and packets with another token are ignored', () => {
     listening: new Map([['udp:8473', true]]),
     tries: new Map([[3, 'open']]),
     arrived: new Set(['8473 s3']),
+    sent: new Set(),
+    hasLasted: false,
   })
 })
 
 describe('the results', () => {
-  /** Two nodes. `say` gives the output of each for its targets, `ID PROTOCOL ADDRESS PORT RETRY`. */
+  /** Two nodes. `say` gives the output of each for its targets, `ID PROTOCOL ADDRESS PORT`. */
   async function between(say: (node: string, targets: string[][], token: string) => string[] | null) {
     const facts = someFacts()
     facts.nodes = Object.fromEntries(Object.entries(facts.nodes).filter(([name]) => ['s1', 'a1'].includes(name)))
@@ -71,10 +73,10 @@ describe('the results', () => {
       async run(command: Command) {
         expect(command.mode).toBe('read')
         const targets = String(command.stdin)
-          .trim()
           .split('\n')
+          .filter((line) => line !== '')
           .map((line) => line.split(' '))
-        const lines = say(name, targets, command.argv[4] ?? '')
+        const lines = say(name, targets, command.argv[5] ?? '')
         return lines === null
           ? { kind: 'unknown', reason: 'lost', stdout: '', stderr: '', durationMs: 1 }
           : { kind: 'exited', code: 0, stdout: `${lines.join('\n')}\n`, stderr: '', durationMs: 1 }
@@ -91,6 +93,8 @@ describe('the results', () => {
 
   test('tell open, lost and refused ports apart, and say that ping is missing', async () => {
     const found = await between((name, targets, token) => [
+      'lasted',
+      ...targets.map(([id]) => `sent ${id}`),
       'listening udp 8473 yes',
       `listening tcp 4240 ${name === 's1' ? 'yes' : 'no'}`,
       ...(name === 'a1' ? [`arrived 8473 ${token} s1`] : []),
@@ -109,33 +113,10 @@ describe('the results', () => {
     })
   })
 
-  test.each([
-    { when: 'everything arrives at once', missed: 0, tests: 1 },
-    { when: 'the nodes miss each other at first', missed: 1, tests: 2 },
-  ])('come from $tests tests when $when', async ({ missed, tests }) => {
-    const asked: string[] = []
-    const found = await between((name, targets, token) => {
-      const isMissed = asked.filter((one) => one === name).length < missed
-      asked.push(name)
-      return [
-        'listening udp 8473 yes',
-        'listening tcp 4240 yes',
-        ...(isMissed ? [] : [`arrived 8473 ${token} ${name === 's1' ? 'a1' : 's1'}`]),
-        ...targets.map(([id]) => `try ${id} open`),
-      ]
-    })
-    expect(found['s1 8473/udp']).toEqual(['open', true, null])
-    expect(asked).toHaveLength(2 * tests)
-  })
-
   test('say that a port was not tried if a node did not answer', async () => {
     const found = await between((name) => (name === 'a1' ? null : []))
     expect(found['a1 10250/tcp']).toEqual(['not-tried', true, 'the first node did not answer'])
-    expect(found['s1 8473/udp']).toEqual([
-      'not-tried',
-      false,
-      expect.stringContaining('the second node could not listen there'),
-    ])
+    expect(found['s1 8473/udp']).toEqual(['not-tried', false, 'the second node did not answer'])
     expect(found['s1 10250/tcp']).toEqual(['not-tried', true, 'the first node reported no result'])
   })
 })

@@ -49,20 +49,25 @@ const largePackets: Handler = (state, node, { input }) => {
 }
 
 /** Every port between nodes that are switched on is open: the simulated network filters nothing. */
-const nodePaths: Handler = (state, node, { args, input }) => {
-  const [token, , , , , ...ports] = args
-  const spec = (one: string) => one.split(':') as [string, string]
-  const listening = ports.map((one) => `listening ${spec(one).join(' ')} yes\n`)
+const nodePaths: Handler = (state, node, { args: [mode, token, , , ...ports], input }) => {
   const others = Object.values(state.nodes).filter((other) => other !== node && isReached(other))
-  const arrived = ports
-    .filter((one) => one.startsWith('udp:'))
-    .flatMap((one) => others.map((other) => `arrived ${spec(one)[1]} ${token} ${other.name}\n`))
+  if (mode === 'listen') {
+    // Foretold, so that the simulated node has no listener to remember.
+    const udp = ports.find((one) => one.startsWith('udp:'))?.slice(4)
+    const arrived = others.map((other) => `arrived ${udp} ${token} ${other.name}\n`)
+    return said([...ports.map((one) => `listening ${one.replace(':', ' ')} yes\n`), ...arrived].join(''), 50)
+  }
+  if (mode === 'end') return said('lasted\n', 50)
   const tries = input
     .split('\n')
+    .filter((line) => line !== '')
     .map((line) => line.split(' '))
-    .filter(([, protocol]) => protocol === 'tcp' || protocol === 'icmp')
-    .map(([id, , address]) => `try ${id} ${others.some((one) => one.address === address) ? 'open' : 'timeout'}\n`)
-  return said([...listening, ...arrived, ...tries].join(''), 3_000)
+    .map(([id, protocol, address]) =>
+      protocol === 'udp'
+        ? `sent ${id}\n`
+        : `try ${id} ${others.some((one) => one.address === address) ? 'open' : 'timeout'}\n`,
+    )
+  return said(tries.join(''), 200)
 }
 
 export const probeScripts: Readonly<Record<string, Handler>> = {

@@ -1,0 +1,25 @@
+/** What follows from the time that nodes take. */
+import type { Facts } from '../facts/facts.ts'
+
+/** Our limits leave room for a node that needs this long to start a program. Most need a millisecond or two. */
+const usualStartMs = 30
+const slowestPace = 3
+
+/** How many times their usual length limits get on this node: 1, 2 or 3. */
+export const paceOf = ({ nodes }: Facts, node: string): number =>
+  Math.min(slowestPace, Math.max(1, Math.ceil((nodes[node]?.host.startMs ?? 0) / usualStartMs)))
+
+/** The same for what all nodes do together. */
+export const clusterPace = (facts: Facts): number =>
+  Object.keys(facts.nodes).reduce((pace, node) => Math.max(pace, paceOf(facts, node)), 1)
+
+/**
+ * This machine's clock when the API was asked: the moment at which its heartbeats, leases and ages are judged. `readAt` is later by
+ * as long as the slowest node took. Facts of an older version have only the times at which the nodes answered. The API had
+ * answered when the first of them did.
+ */
+export function apiAskedMs({ kube, nodes, readAt }: Facts): number {
+  if (kube.askedMs !== undefined) return kube.askedMs
+  const answers = Object.values(nodes).map(({ host }) => host.epochMs - host.clockOffsetMs)
+  return Date.parse(readAt) - (answers.length === 0 ? 0 : Math.max(...answers) - Math.min(...answers))
+}
