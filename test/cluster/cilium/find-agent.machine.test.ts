@@ -47,7 +47,7 @@ look; ${namesakes} look; ${agent}; look; echo $pid`,
   ])('endpoints are read from, and policies are switched in, %s', (_, start, entered) => {
     const k3s = `printf '#!/bin/sh\\ncase $2 in ps) echo a1 ;; exec) echo $4 >> /run/ran ;; esac\\n' > /mnt/bin/k3s; chmod +x /mnt/bin/k3s`
     for (const script of [
-      `emit() { shift; "$@"; }\n${source('policies/read-endpoints.sh')}`,
+      `pace=1; emit() { shift; "$@"; }\n${source('policies/read-endpoints.sh')}`,
       source('agents/apply-policies-again.sh'),
     ]) {
       const said = onContainerHost(`${namesakes}${start}\n${k3s}\nsh -c "$SCRIPT" || :; sort -u /run/ran`, {
