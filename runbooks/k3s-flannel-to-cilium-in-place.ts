@@ -23,9 +23,10 @@ export const inPlace = [
     builtin['cilium-on-the-rest'](),
     builtin['rest-healthy'](),
     builtin['cilium-on-the-lifeboat'](),
+    builtin['room-for-flannel'](),
     builtin.adopt(),
   ]),
-  phase('prove', 'Prove', [builtin.proved()]),
+  phase('prove', 'Prove', [builtin['release-tried'](), builtin.proved()]),
   phase('switch', 'Switch', [builtin.switch(), builtin['switch-measured']()]),
   phase('trial', 'Trial', [builtin.trial()]),
   phase('commit', 'Commit', [

@@ -19,15 +19,15 @@ jobs:
       fail-fast: false
       matrix:
         k3s: [v1.34, v1.35, v1.36]
-        # Pre-flight lets running pods move only with 1.19. So these run the files in which pods restart.
-        cilium: [1.18.12, 1.20.5]
+        # The files in which pods restart. The cells below run all files.
+        cilium: [1.18.12]
         files: [crash-loop default-k3s etcd kube-proxy-replacement migration policies power-off runbooks]
         include:
           - { k3s: v1.34, cilium: 1.19.4, files: real.test }
           - { k3s: v1.34, cilium: 1.19.11, files: real.test }
-          - { k3s: v1.35, cilium: 1.19.11, files: real.test }
-          - { k3s: v1.36, cilium: 1.19.11, files: real.test }
-          - { k3s: v1.34, cilium: 1.19.11, files: in-place, servers: 3 }
+          - { k3s: v1.35, cilium: 1.20.5, files: real.test }
+          - { k3s: v1.36, cilium: 1.20.5, files: real.test }
+          - { k3s: v1.36, cilium: 1.20.5, files: in-place, servers: 3 }
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6

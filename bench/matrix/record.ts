@@ -66,16 +66,27 @@ export async function record(lab: Lab): Promise<Recording> {
     const count = cell.affinity === 'none' ? 1 : stickyConnections
     return { cell, aims: Array<Aim>(isNamed ? count : 0).fill(aim) }
   })
-  const sent = tries.flatMap(({ aims }) => aims)
-  const first = await send(sent, waitMs.cells)
+  // A pod's connections to itself come last, and alone: with Cilium 1.20 the next packet skips policies, whichever cell it is of.
+  const batches = [false, true].map((isLast) => tries.filter(({ cell }) => (cell.from === 'the pod itself') === isLast))
+  const sent = batches.flat().flatMap(({ aims }) => aims)
+  const first: Awaited<ReturnType<typeof send>> = []
+  for (const batch of batches)
+    first.push(
+      ...(await send(
+        batch.flatMap(({ aims }) => aims),
+        waitMs.cells,
+      )),
+    )
   // Masquerading chooses the port by chance, and Cilium's rules leave answers to this one untranslated (docs/traffic.md).
   const isUnlucky = (at: number) => first[at]?.sourcePort === tunnelPort && sent[at]?.protocol === 'UDP'
   const unlucky = sent.filter((_, at) => isUnlucky(at))
   const again = unlucky.length === 0 ? [] : await send(unlucky, waitMs.cells)
   const results = first.flatMap((result, at) => (isUnlucky(at) ? again.splice(0, 1) : result))
-  const outcomes = tries.map(({ cell, aims }) => [
-    idOf(cell),
-    outcomeOf(results.splice(0, aims.length), (address) => roleOf(address, cell, addresses)),
-  ])
+  const outcomes = batches
+    .flat()
+    .map(({ cell, aims }) => [
+      idOf(cell),
+      outcomeOf(results.splice(0, aims.length), (address) => roleOf(address, cell, addresses)),
+    ])
   return { cluster, cells: Object.fromEntries(outcomes) }
 }

@@ -14,6 +14,7 @@ import { choosePairs } from '../cluster/probes/choose-pairs.ts'
 import { readDatagrams } from '../cluster/probes/datagrams.ts'
 import { readEntrances } from '../cluster/probes/entrances.ts'
 import { readPaths } from '../cluster/probes/node-paths.ts'
+import { judgedByCilium } from '../cluster/probes/pair-policies.ts'
 import { probeState } from '../cluster/probes/probe-state.ts'
 import { measure } from '../cluster/probes/reachability.ts'
 import { readTrafficPaths } from '../cluster/probes/traffic-paths.ts'
@@ -46,7 +47,11 @@ export function clusterReader(
     ...access,
     ...(operator === undefined ? {} : { operator }),
     reachability: (facts, before) =>
-      measure(nodes, choosePairs(facts, inventory.probes.externalTargets, 1, before?.reachability ?? []), facts),
+      measure(
+        nodes,
+        judgedByCilium(facts, choosePairs(facts, inventory.probes.externalTargets, 1, before?.reachability ?? [])),
+        facts,
+      ),
     paths: (facts) => readPaths(nodes, facts, inventory.cilium),
     entrances: (facts) => readEntrances(facts, connect),
     ways: (facts) => readTrafficPaths(nodes, kube, facts),

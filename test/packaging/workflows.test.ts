@@ -2,7 +2,6 @@ import { globSync, readdirSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { releaseProved } from '../../src/cluster/in-place/checks.ts'
 import config from '../../vitest.config.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
@@ -36,16 +35,11 @@ test('each test file is run by .ci/run or by a workflow', () => {
   expect(run.sort()).toEqual(all.sort())
 })
 
-test('real.yml runs each real test, and moves running pods only with releases that pre-flight allows', () => {
+test('real.yml runs each real test', () => {
   const { include, cilium, files } = jobsOf('real.yml').runbooks.strategy.matrix
   const cells = [...include, ...cilium.flatMap((cilium) => files.map((files) => ({ cilium, files })))]
   const tests = globSync('test/**/*.real.test.ts', { cwd: root })
   const versionsFor = (file: string) =>
     cells.filter(({ files }) => files.split(' ').some((name) => file.includes(name))).map(({ cilium }) => cilium)
   expect(tests.filter((file) => versionsFor(file).length === 0)).toEqual([])
-
-  const inPlace = tests.filter((file) => read(file).includes("'keep'"))
-  expect(inPlace).toContain('test/lab/in-place.real.test.ts')
-  const isBlocked = (version: string) => releaseProved({ cilium: { version } }).level === 'blocks'
-  expect(inPlace.flatMap(versionsFor).filter(isBlocked)).toEqual([])
 })

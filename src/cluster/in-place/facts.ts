@@ -21,6 +21,10 @@ export const handoverSchema = z
     bridged: z.array(z.string()),
     /** By another node's router address: whether a large packet arrives through Cilium's tunnel. Only before the switch. */
     tunnels: z.record(z.string(), z.enum(['passed', 'stuck', 'unknown'])),
+    /** Of Cilium's tc filter on cilium_host. Only before the switch. */
+    filterPriority: z.int().exactOptional(),
+    /** What try-release.sh tried, each with its results. Absent until it has run. */
+    tried: z.record(z.string(), z.array(z.string().regex(/^[-a-z]{1,20}$/))).exactOptional(),
   })
   .nullable()
 export type Handover = NonNullable<z.infer<typeof handoverSchema>>
@@ -41,6 +45,10 @@ export const handoverFamily: Family<Handover | null> = {
     const all = (key: string) => lines.map((line) => line.split(' ')).filter(([first]) => first === key)
     const word = (key: string) => all(key)[0]?.[1]
     const network = (key: string) => networks.find((one) => one === word(key)) ?? null
+    const tried = [...Map.groupBy(all('tried'), ([, what]) => what)].map(([what, said]) => [
+      what,
+      said.map((one) => one[2]),
+    ])
     return handoverSchema.parse({
       keeperRuns: word('keeper') === 'active',
       network: network('network'),
@@ -49,6 +57,8 @@ export const handoverFamily: Family<Handover | null> = {
       adoptsPods: all('plugin').length > 0,
       bridged: all('bridged').map(([, link]) => link),
       tunnels: Object.fromEntries(all('tunnel').map(([, peer, result]) => [peer, result])),
+      ...(word('priority') ? { filterPriority: Number(word('priority')) } : {}),
+      ...(tried.length > 0 ? { tried: Object.fromEntries(tried) } : {}),
     })
   },
 }

@@ -10,8 +10,10 @@ handover_state() (
   echo "decision $(line_of "$folder/decision")"
   [ ! -e "$folder/committed" ] || echo committed
   [ ! -e "$conflist" ] || echo plugin
+  [ ! -e "$folder/tried" ] || while read -r line; do echo "tried $line"; done < "$folder/tried"
   for link in $(interfaces 'cni0/brif/*'); do echo "bridged $link"; done
   [ -e /sys/class/net/cilium_vxlan ] && [ "$(line_of "$live/network")" = flannel ] || exit 0
+  tc filter show dev cilium_host egress | sed -n 's/.* pref \([0-9]*\) bpf .* handle .*/priority \1/p'
   # A packet as large as a pod's, through Cilium's tunnel to another node's router (layout.ts has the route).
   # One to its flannel.1 shows whether that node answers pings.
   read -r router _ mtu _ < "$folder/settings"

@@ -17,6 +17,8 @@ import { layoutOf } from './layout.ts'
 import { movedPodsAlike, podsMended } from './moved-pods.ts'
 import { policyMapsAgree } from './policy-proof.ts'
 import { allOnCilium, endpointsReady, tunnelsCarry } from './proof.ts'
+import { releaseHolds, roomForFlannel } from './release-proof.ts'
+import { releaseTried } from './release-tried.ts'
 import { standingBy, stoodDown } from './standby.ts'
 import { holdMs } from './switch-together.ts'
 import { switched } from './switched.ts'
@@ -62,6 +64,15 @@ export const handoverSteps = {
     timeoutMs: minutes(2),
   }),
 
+  'room-for-flannel': {
+    kind: 'gate',
+    title: 'Cilium leaves the packets to flannel',
+    why: "Our filter must stand before Cilium's program, or a pod would be on Cilium as soon as it has an endpoint.",
+    reads: ['kube', 'network', 'handover'],
+    check: roomForFlannel,
+    timeoutMs: minutes(2),
+  },
+
   adopt: {
     ...onEveryNode,
     title: 'Give every running pod a Cilium endpoint',
@@ -71,6 +82,16 @@ export const handoverSteps = {
     risk: "with Linux before 6.2, each pod's interface is down for a millisecond",
     timeoutMs: minutes(10),
     takesMs: 10_000,
+  },
+
+  'release-tried': {
+    ...onEveryNode,
+    title: 'Try what the switch needs of this release of Cilium',
+    why: 'Its connection table, its lists and its programs can change with every release.',
+    operation: bind(releaseTried, () => undefined),
+    risk: 'none: no packet is sent',
+    timeoutMs: minutes(5),
+    takesMs: 2_000,
   },
 
   proved: ({ inventory }) => ({
@@ -83,6 +104,7 @@ export const handoverSteps = {
       ...endpointsReady(facts),
       ...movedPodsAlike(facts),
       policyMapsAgree(facts),
+      ...releaseHolds(facts),
       ...tunnelsCarry(facts, inventory.cilium.tunnelPort),
     ],
     timeoutMs: minutes(5),

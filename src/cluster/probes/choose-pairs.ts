@@ -1,4 +1,5 @@
 import type { KubePod } from '../../access/kube/facts.ts'
+import { podsBehind } from '../../access/kube/services.ts'
 import type { Facts } from '../facts/facts.ts'
 import { type Direction, type Policy, policiesOf } from '../policies/verdict.ts'
 import { firstFew } from '../steps/finding.ts'
@@ -54,7 +55,8 @@ export function choosePairs(
     )
   const toServices = sources.flatMap((from) =>
     services
-      .filter((service) => !isDns(service))
+      // A pod's connection to itself proves nothing, and sets off a fault of Cilium 1.20.
+      .filter((service) => !isDns(service) && podsBehind([from], service).length === 0)
       .flatMap((service) => {
         const tcp = service.ports.find((one) => one.protocol === 'TCP')
         if (!tcp) return []

@@ -2,10 +2,11 @@ import type { Finding } from '../../engine/model.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { cilium, ciliumOf, kubeRouter } from '../policies/enforcers.ts'
+import { faultAfterItself } from '../policies/release-faults.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import type { ReachabilityFacts } from './facts.ts'
 import { isWitness, pairAllowed, podsOf, policiesThatDiffer } from './pair-policies.ts'
-import { pairText } from './pairs.ts'
+import { type PairEnds, pairText } from './pairs.ts'
 
 type Recorded = ReachabilityFacts[number]
 
@@ -59,6 +60,7 @@ export function pairsCompared(
       ...foretoldPairs(before, now, why.get('foretold') ?? []),
       ...closedPairs(names('forbidden'), names('unjudged')),
       ...openedPairs(before, now, opened, ifOpened),
+      ...halfOpenPairs(now.reachability?.filter(({ outcome }) => outcome === 'half-open') ?? []),
       ...missingPairs(untried.map(pairText)),
     ],
   }
@@ -142,6 +144,16 @@ function openedPairs(before: Facts, now: Facts, opened: readonly Recorded[], ifO
       ),
     )
   return findings
+}
+
+export function halfOpenPairs(pairs: readonly PairEnds[]): Finding[] {
+  if (pairs.length === 0) return []
+  return [
+    about('pairs-half-open', 'forbidden pairs get no answer').warns(
+      `${pairs.length} got a handshake, and no connection: ${firstFew(pairs.map(pairText), 3)}. ${faultAfterItself.what}`,
+      faultAfterItself.fix,
+    ),
+  ]
 }
 
 export const allPairsTried = about('pairs-tried', 'all recorded pairs were tried again')

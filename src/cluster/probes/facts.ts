@@ -14,6 +14,8 @@ export const attemptClasses = [
   'dns-failed',
   'no-netns',
   'other',
+  /** Only the handshake was answered. Looked for only where policies forbid the connection. */
+  'half-open',
 ] as const
 
 /** Which pods could connect to which: one new connection for each chosen pair, from the pod's own network namespace. */

@@ -6,7 +6,7 @@ import { flannelVxlan, flannelWireguard } from '../flannel/names.ts'
 import { decidersOf } from '../policies/compare.ts'
 import { ciliumOf, type Enforcer, kubeRouter } from '../policies/enforcers.ts'
 import { type End, type Flow, judgeOf, policyVerdict, type Verdict } from '../policies/verdict.ts'
-import { nodeAddress, type PairEnds, podName, podOf, withoutQuestion } from './pairs.ts'
+import { type Judged, nodeAddress, type Pair, type PairEnds, podName, podOf, withoutQuestion } from './pairs.ts'
 
 /** One flow for each pod that may answer a pair. Empty: an end does not exist, or is external. */
 export function flowsOf(facts: Facts, { from, to, port }: PairEnds): Flow[] {
@@ -22,6 +22,12 @@ export function flowsOf(facts: Facts, { from, to, port }: PairEnds): Flow[] {
  */
 export const pairAllowed = (facts: Facts, pair: PairEnds, enforcer: Enforcer): boolean | null =>
   commonVerdict(flowsOf(facts, pair).map((flow) => policyVerdict(facts.kube, flow, enforcer))).allowed
+
+/** The pairs with Cilium's verdicts, if it runs. So a handshake that Cilium lets slip is told from a connection. */
+export const judgedByCilium = (facts: Facts, pairs: readonly Pair[]): readonly Judged[] =>
+  facts.kube.cilium.daemonSet
+    ? pairs.map((one) => ({ ...one, allowed: pairAllowed(facts, one, ciliumOf(facts)) }))
+    : pairs
 
 /**
  * Whether the same attempt gives the same answer again. A pod that reaches itself through its Service, or a Service whose pods

@@ -19,6 +19,8 @@ export const pairSchema = z.object({
   kind: z.enum(['tcp', 'http', 'dns']),
 })
 export type Pair = z.infer<typeof pairSchema>
+/** With what policies say of it, where that is known. */
+export type Judged = Pair & { allowed?: boolean | null }
 export type ProbeKind = Pair['kind']
 export type PairEnds = Pick<Pair, 'from' | 'to' | 'port'>
 
@@ -29,8 +31,8 @@ export interface Target {
   netns: string
   address: string
   port: number
-  /** For DNS with the name to ask for: `dns:example.org`. */
-  kind: ProbeKind | `dns:${string}`
+  /** For DNS with the name to ask for: `dns:example.org`. `forbidden`: as `tcp`, but a handshake alone is no connection. */
+  kind: ProbeKind | 'forbidden' | `dns:${string}`
 }
 
 export const podName = (pod: Pick<KubePod, 'namespace' | 'name'>) => `${pod.namespace}/${pod.name}`
@@ -56,11 +58,11 @@ export function externalEnd(target: string): { host: string; port: number } | nu
 const harmless = /^[A-Za-z0-9_.:/>@-]{1,600}$/
 
 /** The targets of each node. Pairs with an end that does not exist now are left out. */
-export function locate(pairs: readonly Pair[], facts: Facts): Map<string, Target[]> {
+export function locate(pairs: readonly Judged[], facts: Facts): Map<string, Target[]> {
   const pods = new Map(facts.kube.pods.map((pod) => [podName(pod), pod]))
   const services = new Map(facts.kube.services.map((service) => [`${service.namespace}/${service.name}`, service]))
   const targets = new Map<string, Target[]>(Object.keys(facts.nodes).map((name) => [name, []]))
-  for (const { id, from, to, port, kind } of pairs) {
+  for (const { id, from, to, port, kind, allowed } of pairs) {
     const source = sourceOf(from, facts, pods)
     const [scheme, name] = split(to)
     const address =
@@ -72,7 +74,8 @@ export function locate(pairs: readonly Pair[], facts: Facts): Map<string, Target
             ? nodeAddress(name, facts)
             : (services.get(name)?.clusterIp ?? null)
     if (!source || !address) continue
-    const asked = kind === 'dns' ? (`dns:${questionOf(to, facts)}` as const) : kind
+    const ofTcp = kind === 'tcp' && allowed === false ? 'forbidden' : kind
+    const asked = kind === 'dns' ? (`dns:${questionOf(to, facts)}` as const) : ofTcp
     if (![id, source.netns, address, asked].every((text) => harmless.test(text))) continue
     targets.get(source.node)?.push({ id, netns: source.netns, address, port, kind: asked })
   }

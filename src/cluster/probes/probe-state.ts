@@ -30,7 +30,7 @@ export async function probeState(nodes: Nodes, kube: KubeApi, facts: Facts): Pro
   const dns = dnsPairs(facts)
   const hostPorts = hostPortPairs(facts)
   const direct = hostPorts.map((one) => one.direct)
-  const all = uniquePairs([...policies, ...dns, ...hostPorts.map((one) => ({ ...one, allowed: true })), ...direct])
+  const all = uniquePairs([...direct, ...policies, ...dns, ...hostPorts.map((one) => ({ ...one, allowed: true }))])
   const tries = await measureRepeatedly(nodes, all, facts, { mostTries })
   const tried = <P extends Pair>(list: readonly P[]) =>
     list.flatMap((one): Tried<P>[] => {

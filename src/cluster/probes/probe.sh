@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Tries to connect to targets, and prints how each attempt ended. Changes nothing but its own files.
 # Both modes read targets, one a line with tabs between:
-#   ID   NETWORK NAMESPACE, or `-` for the node's own   ADDRESS   PORT   tcp | http | dns:NAME
+#   ID   NETWORK NAMESPACE, or `-` for the node's own   ADDRESS   PORT   tcp | forbidden | http | dns:NAME
 # They make one attempt for each at the same time, inside its namespace, and give up after TIMEOUT ms.
 # Results are lines with tabs too:
 #   ID   START, ms since 1970   DURATION, ms   CLASS   what the server said, in base64   for http: ms until the first byte
@@ -26,6 +26,20 @@ printf -v seconds '%d.%03d' $((timeout_ms / 1000)) $((timeout_ms % 1000))
 export seconds
 
 . ./now.sh
+
+# Closes the connection 3. Fails if the other end does not acknowledge that, which it does at once if more than a handshake arrives.
+ends_in_order() {
+  local socket ends
+  socket=$(readlink /proc/self/fd/3)
+  ends=$(awk -v inode="${socket//[^0-9]/}" '$10 == inode { print $2, $3 }' /proc/net/tcp)
+  exec 3>&-
+  # 04 is FIN_WAIT1.
+  for _ in 1 2 3 4 5; do
+    [ -n "$ends" ] && grep -qF "$ends 04" /proc/net/tcp || return 0
+    sleep 0.1
+  done
+  return 1
+}
 
 # One attempt. $4: a file of its own. Prints what bash says about a failed connection, then END, the time and the result.
 attempt() {
@@ -60,6 +74,10 @@ attempt() {
   fi
   if ! exec 3<>"/dev/tcp/$1/$2"; then now; echo "END $at failed"; return; fi
   now
+  if [ "$3" = forbidden ]; then
+    if ends_in_order; then echo "END $at ok"; else echo "END $at half-open"; fi
+    return
+  fi
   if [ "$3" = http ]; then
     local connected=$at
     # A server that has already closed the connection would end this shell by a signal.
@@ -215,7 +233,7 @@ in_namespace() {
   rm -f "$scratch/$tag."*
   return 0
 }
-export -f now now_ms attempt worker begin_attempts end_attempt group follow_targets plan_round in_namespace
+export -f now now_ms ends_in_order attempt worker begin_attempts end_attempt group follow_targets plan_round in_namespace
 
 # All attempts of one namespace, from outside. $1: its path, or `-`. $2: the targets.
 enter() {

@@ -5,7 +5,7 @@ import type { Facts } from '../facts/facts.ts'
 import { paceOf } from '../host/pace.ts'
 import { type Attempt, parseAttempts, targetLines } from './attempts.ts'
 import type { ReachabilityFacts } from './facts.ts'
-import { locate, type Pair, pairId } from './pairs.ts'
+import { type Judged, locate, pairId } from './pairs.ts'
 
 const probeScript = shellFile(import.meta.url, './probe.sh')
 
@@ -24,7 +24,7 @@ export type Measured = ReachabilityFacts[number] & { said: string | null }
  */
 export async function measure(
   nodes: Nodes,
-  pairs: readonly Pair[],
+  pairs: readonly Judged[],
   facts: Facts,
   attemptMs = usualAttemptMs,
 ): Promise<Measured[]> {
@@ -52,7 +52,7 @@ export async function measure(
 /** Tries a pair again while it does not do as it should: a single lost packet must not decide. Returns all tries, by Pair.id. */
 export async function measureRepeatedly(
   nodes: Nodes,
-  pairs: readonly (Pair & { allowed?: boolean })[],
+  pairs: readonly Judged[],
   facts: Facts,
   { mostTries, attemptMs }: { mostTries: number; attemptMs?: number },
 ): Promise<Map<string, Measured[]>> {

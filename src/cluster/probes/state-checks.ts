@@ -4,6 +4,7 @@ import { kubeRouter } from '../policies/enforcers.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { isConclusive } from './attempts.ts'
 import { isDns } from './choose-pairs.ts'
+import { halfOpenPairs } from './connectivity.ts'
 import type { ProbedState } from './facts.ts'
 import { pairAllowed } from './pair-policies.ts'
 import { pairText } from './pairs.ts'
@@ -140,12 +141,14 @@ export function policiesEnforced(
   }
   const measured = tried.filter(({ outcomes }) => outcomes.every(isConclusive))
   const of = (allowed: boolean) => measured.filter((one) => one.allowed === allowed)
-  const open = of(false).filter(connects)
+  // One attempt that got through is a leak, whatever the later ones did.
+  const open = of(false).filter(({ outcomes }) => outcomes.includes('ok'))
   const shut = of(true).filter((one) => !connects(one))
   const narrower = of(false).filter((one) => one.allowedBefore && !connects(one))
   return [
     deniedPairs(open, of(false).length, ifOpened),
     allowedPairs(shut, of(true).length),
+    ...halfOpenPairs(measured.filter(({ outcomes }) => outcomes.includes('half-open'))),
     ...(narrower.length === 0
       ? []
       : [

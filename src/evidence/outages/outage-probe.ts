@@ -61,6 +61,19 @@ export const pairsToFollow = (facts: Facts, externalTargets: readonly string[]):
   ...pathsToFollow(facts),
 ]
 
+/** Its owner has removed the Service, as in a trial of days. That is no outage. An address that was withdrawn is one. */
+function isRemoved({ to, port }: Pair, { kube }: Facts): boolean {
+  const ports = kube.services.flatMap((service) => service.ports)
+  if (to.startsWith('node-port:')) return kube.reachable && !ports.some(({ nodePort }) => nodePort === port)
+  const isOutside = ({ type, addresses = [] }: Facts['kube']['services'][number]) =>
+    type === 'LoadBalancer' || addresses.length > 0
+  const served = kube.services.filter(isOutside).flatMap((service) => service.ports.map((one) => one.port))
+  return to.startsWith('load-balancer:') && kube.reachable && ![...served, apiPort].includes(port)
+}
+
+/** Of the API's virtual address, which no Service has. */
+const apiPort = 6443
+
 export interface OutageProbeOptions {
   nodes: Nodes
   clock: Pick<Clock, 'nowMs'>
@@ -122,8 +135,8 @@ export function outageProbe(options: OutageProbeOptions) {
     /** Chooses and saves the pairs, and starts. If the run was probed before, it goes on with the same pairs. */
     async start(runId: string, facts: Facts): Promise<void> {
       const known = await readPairs(pairsFile(runId))
-      const pairs = known ?? (await workingPairs(facts))
-      if (!known) await savePairs(folder(runId), pairsFile(runId), pairs)
+      const pairs = known?.filter((pair) => !isRemoved(pair, facts)) ?? (await workingPairs(facts))
+      if (pairs.length !== known?.length) await savePairs(folder(runId), pairsFile(runId), pairs)
       await sendTargets(runId, pairs, facts, 'start')
     },
 

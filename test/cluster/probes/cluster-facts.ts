@@ -66,9 +66,15 @@ export function clusterFacts(pods: readonly PodSpec[], options: { policies?: str
       spec: policySpecSchema.parse({}),
     })),
     services: [
-      { namespace: 'kube-system', name: 'kube-dns', clusterIp: '10.43.0.10', ports: [{ protocol: 'UDP', port: 53 }] },
-      { namespace: 'shop', name: 'web', clusterIp: '10.43.1.1', ports: [{ protocol: 'TCP', port: 80 }] },
-      { namespace: 'shop', name: 'headless', clusterIp: 'None', ports: [{ protocol: 'TCP', port: 80 }] },
+      {
+        namespace: 'kube-system',
+        name: 'kube-dns',
+        clusterIp: '10.43.0.10',
+        selector: {},
+        ports: [{ protocol: 'UDP', port: 53 }],
+      },
+      { namespace: 'shop', name: 'web', clusterIp: '10.43.1.1', selector: {}, ports: [{ protocol: 'TCP', port: 80 }] },
+      { namespace: 'shop', name: 'headless', clusterIp: 'None', selector: {}, ports: [{ protocol: 'TCP', port: 80 }] },
     ],
   }
   // Only the parts that are read.

@@ -4,9 +4,10 @@ import { mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSy
 import net from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { shellFile } from '../../../src/base/shell-file.ts'
 import { parseAttempts } from '../../../src/cluster/probes/attempts.ts'
+import { canRunNodes } from '../../../src/lab/host.ts'
 
 const probeScript = shellFile(import.meta.url, '../../../src/cluster/probes/probe.sh')
 
@@ -223,5 +224,19 @@ describe('loop', () => {
     const [first = 0, second = Number.POSITIVE_INFINITY] = startsOf('mute', 'timeout')
     expect(second - first).toBeLessThan(2000)
     expect(startsOf('mute', 'timeout')).toHaveLength(startsOf('dns', 'ok').length)
+  })
+})
+
+test.skipIf(!canRunNodes())('of a forbidden pair, a handshake alone is no connection', async () => {
+  const inPod = `ip link set lo up && iptables -A INPUT -p tcp --dport 81 ! --syn -j DROP && exec "$0" -e "$1"`
+  const listen = `let left = 2
+    for (const port of [80, 81]) require('net').createServer().listen(port, '127.0.0.1', () => --left || console.log('ready'))`
+  const pod = spawn('unshare', ['--net', 'sh', '-c', inPod, process.execPath, listen], { stdio: 'pipe' })
+  onTestFinished(() => void pod.kill())
+  await new Promise((resolve) => pod.stdout.once('data', resolve))
+  const lines = [80, 81].map((port) => `${port}\t/proc/${pod.pid}/ns/net\t127.0.0.1\t${port}\tforbidden\n`)
+  expect(byId(await once(lines.join(''), 10_000))).toMatchObject({
+    80: { outcome: 'ok' },
+    81: { outcome: 'half-open' },
   })
 })

@@ -48,6 +48,13 @@ describe('NetworkPolicies', () => {
     expect(levels([tried('shop/cli', 'shop/web', true, ['timeout', 'ok'])], 0)).toEqual(['fine', 'fine'])
   })
 
+  test('block if a forbidden pair connected once, and only warn of a handshake', () => {
+    expect(levels([tried('pay/cli', 'shop/web', false, ['ok', 'timeout'])], 0)).toEqual(['blocks', 'fine'])
+    const found = policiesEnforced([tried('pay/cli', 'shop/web', false, ['half-open'])], 0)
+    expect(found.map(({ level }) => level)).toEqual(['fine', 'fine', 'warns'])
+    expect(found[2].fix).toContain('cilium#48521')
+  })
+
   test('warn if kube-router allowed a pair that Cilium denies', () => {
     const found = policiesEnforced([tried('pay/cli', 'shop/web', false, ['timeout'], true)], 0)
     expect(found[2]).toMatchObject({

@@ -93,3 +93,19 @@ test('a node that does not answer is left alone for a minute, then gets the new 
   expect(targets()).toContain('127.0.0.2')
   await probe.stop('r1')
 })
+
+test('a Service that was deleted in the trial is not probed in the commit, and one that lost its address is', async () => {
+  const facts = factsWith([])
+  const ports = [{ protocol: 'TCP', port, nodePort: null }]
+  const service = { namespace: 'a', name: 'door', type: 'LoadBalancer', clusterIp: null, selector: {}, ports }
+  const probed = async (services: object[]) => {
+    await outageProbe(options()).start('r1', { ...facts, kube: { ...facts.kube, services } })
+    const targets = join(node.varLib, 'cni-migrate/r1/probe/targets')
+    const text = existsSync(targets) ? readFileSync(targets, 'utf8') : ''
+    await outageProbe(options()).stop('r1')
+    return text
+  }
+  expect(await probed([{ ...service, addresses: ['127.0.0.1'] }])).toContain('load-balancer:127.0.0.1')
+  expect(await probed([{ ...service, addresses: [] }])).toContain('load-balancer:127.0.0.1')
+  expect(await probed([])).not.toContain('load-balancer:127.0.0.1')
+})

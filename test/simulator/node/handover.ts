@@ -165,9 +165,18 @@ const commands: Readonly<Record<string, Command>> = {
   uncommit,
 }
 
+/** The simulated Cilium fits, and takes no dry run. The script's own tests run it. */
+const tryRelease: Handler = (state, node) => {
+  if (node.diskFull) return noSpace
+  if (!node.handover || !state.cilium.agents[node.name]?.ready) return failed("Cilium's agent does not run")
+  putFile(node, `${folder}/tried`, 'tried table same\ntried filters first', 0o600)
+  return said('', 500)
+}
+
 export const handoverScripts: Readonly<Record<string, Handler>> = {
   'put-program': putProgram,
   'read-keeper': readKeeper,
+  'try-release': tryRelease,
   handover: (state, node, { args: [name = '', ...args] }) => {
     const command = commands[name]
     if (!command) throw new Error(`the simulator does not know the command ${name} of the handover`)
@@ -192,6 +201,8 @@ export const handoverSections: SectionsOf = (state, node) => {
     ...(handover.committed ? ['committed'] : []),
     ...(files[adoptingConflist] ? ['plugin'] : []),
     ...links.filter(({ master }) => master === 'cni0').map(({ name }) => `bridged ${name}`),
+    ...(files[`${folder}/tried`]?.text.split('\n') ?? []),
+    ...(triesTunnels ? ['priority 2'] : []),
     ...(triesTunnels ? handover.peers : []).map((peer) => `tunnel ${peer} ${tunnelTo(state, node, peer)}`),
   ]
   return [['handover.state', `${lines.join('\n')}\n`]]

@@ -26,7 +26,7 @@ function little(n, count,   text) {
   return text
 }
 
-# The two structs are those of Cilium 1.19 (bpf/lib/conntrack.h).
+# The two structs are those of bpf/lib/conntrack.h. ../try-release.sh tries whether a release still has them.
 BEGIN {
   TCP = 6
   TUPLE_OUT = 0; TUPLE_IN = 1; TUPLE_SERVICE = 4

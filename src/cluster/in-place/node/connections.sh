@@ -45,11 +45,14 @@ plan_connections() {
 }
 
 list_for_cilium() { cat "$live/slots" "$live/services" 2>/dev/null; list_tracked; }
-list_for_flannel() { in_agent cilium-dbg bpf ct list global | sed -n 's/^TCP /cilium /p'; list_tracked; }
+list_for_flannel() { ! table_fits || in_agent cilium-dbg bpf ct list global | sed -n 's/^TCP /cilium /p'; list_tracked; }
+
+# A run that an earlier release planned has not tried it, and has a release of Cilium that fits.
+table_fits() { [ ! -e "$folder/tried" ] || [ "$(line_of "$folder/tried")" = 'table same' ]; }
 
 connections_to_cilium() {
   list_for_cilium | plan_connections cilium
-  [ ! -s "$live/for-cilium" ] || in_agent bpftool batch file - < "$live/for-cilium" >/dev/null
+  [ ! -s "$live/for-cilium" ] || ! table_fits || in_agent bpftool batch file - < "$live/for-cilium" >/dev/null
   begin_tracking
 }
 

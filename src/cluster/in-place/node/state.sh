@@ -4,6 +4,7 @@
 #   $folder/decision   what the cluster's ConfigMap said last: flannel or cilium
 #   $folder/committed  exists once flannel may be gone: the node stays on Cilium
 #   $folder/running    the SHA-256 of the program that the keeper and the CNI plugin run
+#   $folder/tried      what ../try-release.sh found
 #   $live/proposal     a network, and the uptime until which it overrules the decision
 #   $live/network      the network that carries the pods now
 # shellcheck disable=SC2034 # the other files use them

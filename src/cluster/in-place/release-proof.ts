@@ -1,0 +1,101 @@
+/** Judges what was tried of the release of Cilium. Pure. */
+import type { Finding } from '../../engine/model.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { faultAfterItself } from '../policies/release-faults.ts'
+import { about } from '../steps/finding.ts'
+import { routerOf } from './layout.ts'
+
+const otherRelease =
+  'no packet has taken Cilium yet. Roll back (migrate rollback), and set another cilium.version. Or let pods restart: set cilium.podCidr to a free range'
+
+/** Before any pod is adopted: a program that is not behind our filter would get the pod's packets at once. */
+export function roomForFlannel({ nodes, kube }: Facts): Finding[] {
+  return Object.values(nodes).map(({ name, handover, network }) => {
+    const here = about('handover-room', 'Cilium leaves the packets to flannel').on(name)
+    const priority = handover?.filterPriority
+    if (priority === undefined)
+      return here.blocks('Cilium has no tc filter on cilium_host. It may ignore bpf.enableTCX: false', otherRelease)
+    if (priority < 2)
+      return here.blocks(`its tc filter has priority ${priority}, so ours can't stand before it`, otherRelease)
+    const range = kube.nodes.find((node) => node.name === name)?.podCidr
+    const addresses = network.links.find((link) => link.name === 'cilium_host')?.addresses ?? []
+    const others = addresses.filter((one) => !one.includes(':') && (!range || one !== `${routerOf(range)}/32`))
+    return others.length > 0
+      ? here.blocks(`its router has taken ${others.join(', ')}, which a pod may have`, otherRelease)
+      : here.fine(`its tc filters have priority ${priority}, and its router has the address of cni0`)
+  })
+}
+
+const results = ({ handover }: NodeFacts, what: string): readonly string[] => handover?.tried?.[what] ?? []
+
+const tableProblems: Readonly<Record<string, string>> = {
+  'services-unread': "the API's Service is not in its list of Services, as migrate reads that",
+  refused: 'it does not take an entry as migrate writes it',
+  differs: 'cilium-dbg reads another entry than migrate wrote',
+}
+
+function tableFits(node: NodeFacts): Finding {
+  const here = about('handover-table', "open connections can be handed over to Cilium's connection table").on(node.name)
+  const [result = ''] = results(node, 'table')
+  if (result === 'same') return here.fine('three entries were written, and cilium-dbg read them back')
+  return here.warns(
+    `${tableProblems[result] ?? 'it could not be tried'}. Switches do without it, in both directions: open TCP connections through a Service, or of a pod with policies, may be reset`,
+    'go on if your applications connect again. Otherwise: migrate rollback, and set another cilium.version',
+  )
+}
+
+function filterFirst(node: NodeFacts): Finding[] {
+  const here = about('handover-filter', "our filter stands before Cilium's program").on(node.name)
+  const [result] = results(node, 'filters')
+  if (result === 'first') return [here.fine('on the interface of every pod')]
+  if (result === 'behind') return [here.blocks('Cilium gets the packets of a pod already', 'migrate rollback')]
+  const hasPods = node.handover?.bridged.some((link) => link.startsWith('lxc'))
+  return hasPods ? [here.unknown("tc lists Cilium's program on no pod's interface", otherRelease)] : []
+}
+
+function nodeKnown(node: NodeFacts): Finding[] {
+  const here = about('handover-mark', "Cilium lets the kubelet's probes through").on(node.name)
+  const [result] = results(node, 'from-node')
+  if (result === undefined) return []
+  return [
+    result === 'passed'
+      ? here.fine('in a dry run, to a pod that policies close')
+      : here.blocks("in a dry run, a pod's policy dropped a packet with the node's mark", otherRelease),
+  ]
+}
+
+/** One node is enough, because all run the same programs. */
+function policiesHold(nodes: readonly NodeFacts[], { kube }: Facts): Finding[] {
+  const here = about('handover-dry-run', "Cilium's programs drop what policies forbid")
+  const dropping = nodes.filter((node) => results(node, 'forbidden').includes('dropped'))
+  const open = nodes.find((node) => results(node, 'forbidden').includes('passed'))
+  const probesFollow = 'nothing: the switch tries forbidden pairs, and goes back to flannel if one connects'
+  if (open) return [here.on(open.name).warns('in a dry run, a packet passed that NetworkPolicies forbid', probesFollow)]
+  if (kube.policies.length === 0) return []
+  const tried = dropping.filter((node) => results(node, 'to-itself').includes('passed'))
+  if (tried.some((node) => results(node, 'after-itself').includes('passed')))
+    return [here.warns(`In a dry run, a forbidden packet passed. ${faultAfterItself.what}`, faultAfterItself.fix)]
+  if (tried.length > 0) return [here.fine('in a dry run, also after a pod had connected to itself through a Service')]
+  return [
+    here.unsure(
+      dropping.length > 0
+        ? 'they do in a dry run. It was not tried after a pod has connected to itself: no node has both a closed pod and the only pod of a Service'
+        : 'not tried: no node has two pods of which a policy closes one to the other, or its programs take no dry run',
+      probesFollow,
+    ),
+  ]
+}
+
+export function releaseHolds(facts: Facts): Finding[] {
+  const nodes = Object.values(facts.nodes).filter(({ handover }) => handover?.tried)
+  if (nodes.length === 0)
+    return [
+      about('handover-tried', 'this release of Cilium was tried on the nodes').unsure(
+        'an earlier release of migrate planned this run, without that step',
+      ),
+    ]
+  return [
+    ...nodes.flatMap((node) => [...filterFirst(node), tableFits(node), ...nodeKnown(node)]),
+    ...policiesHold(nodes, facts),
+  ]
+}

@@ -1,0 +1,55 @@
+/** What the move uses of Cilium and Cilium does not promise is tried on the cluster: docs/facts/handover.md#what-is-tried */
+import { mustWrite, script } from '../../access/ssh/run.ts'
+import { FailedError } from '../../base/errors.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import { linesOf } from '../../engine/gate-step.ts'
+import { type Finding, isBlocking, type Operation } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { waitFor } from '../steps/wait-for.ts'
+import { mustAnswer, type World } from '../steps/world.ts'
+import { dryPackets } from './dry-run.ts'
+import { routerOf } from './layout.ts'
+import { releaseHolds } from './release-proof.ts'
+
+const tryRelease = shellFile(import.meta.url, './try-release.sh')
+
+async function tryOn(world: World, node: string, timeoutMs: number): Promise<void> {
+  const facts = await world.look(['kube'])
+  const { nodes, services } = mustAnswer(facts.kube)
+  const api = services.find(({ namespace, name }) => namespace === 'default' && name === 'kubernetes')
+  const range = nodes.find(({ name }) => name === node)?.podCidr
+  if (!range) throw new FailedError(`Kubernetes knows no pod range of ${node}`, { host: node })
+  // Below the ports that clients get.
+  const firstPort = 10_000 + (Math.floor(world.clock.nowMs() / 100) % 20_000)
+  const packets = dryPackets(facts, node, routerOf(range), firstPort)
+  const lines = packets.map(({ name, by, frame }) => `${name} ${by} ${frame.toString('base64')}`)
+  const args = [`${api?.clusterIp}:${api?.ports[0]?.port}`, lines.join('\n')]
+  await mustWrite(world.nodes.get(node), script('try-release', tryRelease, args), timeoutMs)
+}
+
+export const releaseTried: Operation<Facts, World, undefined, Record<never, never>> = {
+  name: 'handover.release-tried',
+  reads: [],
+  diff: () => ({}),
+  predict: (facts) => facts,
+  fingerprint: () => null,
+  render: () => ({
+    summary: "write three entries into Cilium's connection table, read them back and delete them; dry-run its programs",
+  }),
+  apply: (world, target, _change, task) =>
+    waitFor(world, task, `Cilium's agent on ${target}`, () =>
+      tryOn(world, target, task.remainingMs()).then(() => null),
+    ),
+  async verify(world, target) {
+    const isOwn = (finding: Finding) => finding.target === target && isBlocking(finding)
+    const facts = await world.look(['handover'], [target])
+    if (facts.nodes[target]?.handover?.tried === undefined)
+      throw new FailedError(`${target} has kept no result`, { host: target })
+    const failed = releaseHolds(facts).filter(isOwn)
+    if (failed.length > 0)
+      throw new FailedError(['this release of Cilium does not fit a move in place', ...linesOf(failed)].join('\n'), {
+        host: target,
+      })
+  },
+  undo: { notNeeded: "the result goes with the keeper's files" },
+}
