@@ -28,6 +28,7 @@ jobs:
           - { k3s: v1.35, cilium: 1.20.5, files: real.test }
           - { k3s: v1.36, cilium: 1.20.5, files: real.test }
           - { k3s: v1.36, cilium: 1.20.5, files: in-place, servers: 3 }
+          - { k3s: v1.36, cilium: 1.20.5, files: vm.real, kernel: debian-11 }
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
@@ -48,6 +49,7 @@ jobs:
       # The nodes of a practice cluster need root.
       - run: |
           sudo env "PATH=$PATH" REAL_K3S=${{ matrix.k3s }} REAL_SERVERS=${{ matrix.servers || 1 }} \
+            REAL_KERNEL=${{ matrix.kernel || 'debian-12' }} \
             "REAL_INVENTORY=$PWD/real.yaml" "REAL_INSTALL_SH=$PWD/install-k3s.sh" "REAL_METALLB=$PWD/metallb.yaml" \
             "REAL_METALLB_IMAGES=$PWD/metallb-controller.tar:$PWD/metallb-speaker.tar" \
             npm run test:real -- ${{ matrix.files }}

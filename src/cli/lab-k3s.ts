@@ -15,6 +15,7 @@ import { places } from '../lab/layout.ts'
 import { checkRealK3s, type RealK3s } from '../lab/real-k3s.ts'
 import { labDatastores } from '../lab/shape.ts'
 import { defaultCilium } from '../lab/state.ts'
+import { addVm, debianKernels, defaultKernel } from '../lab/vm/choice.ts'
 import { liveLine } from '../report/live-line.ts'
 import { defaultInventory } from './call.ts'
 import { terminalOf } from './terminal.ts'
@@ -30,6 +31,10 @@ export interface K3sFlags {
 
 type Defaults = Readonly<Record<'servers' | 'agents' | 'datastore' | 'iptables' | 'k3s', string>>
 
+const kernelNames = Object.entries(debianKernels)
+  .map(([name, { linux }]) => `${name} (Linux ${linux})`)
+  .join(', ')
+
 /** The options that `lab up` and `rehearse` share. @param defaults as the help says them */
 export function withLabOptions(command: Command, defaults: Defaults): Command {
   return command
@@ -43,6 +48,12 @@ export function withLabOptions(command: Command, defaults: Defaults): Command {
         'nft',
         'legacy',
       ]),
+    )
+    .addOption(
+      new Option(
+        '--vm <node[=kernel]>',
+        `make this node (s1, a1, ... or all) a virtual machine. Its kernel: ${kernelNames}, or a file (default: ${defaultKernel}). Can be repeated`,
+      ).argParser(addVm),
     )
     .option(
       '--k3s <release>',
@@ -92,11 +103,11 @@ export async function localK3s({ k3s, images, chart }: K3sFlags): Promise<LabK3s
  * For `lab up`. Without options it is the project's kit, where there is one.
  * @returns a function for a K3s that must be downloaded
  */
-export async function chosenK3s(flags: K3sFlags): Promise<NonNullable<LabOptions['k3s']>> {
+export async function chosenK3s(flags: K3sFlags & Pick<LabOptions, 'vm'>): Promise<NonNullable<LabOptions['k3s']>> {
   const { k3s, inventory, mirror } = flags
   const local = await localK3s(flags)
   if (local !== undefined) return local
-  const kit = k3s === undefined ? projectKit() : undefined
+  const kit = k3s === undefined && flags.vm === undefined ? projectKit() : undefined
   if (kit !== undefined) {
     if (inventory === undefined && mirror === undefined) return kit
     throw new InputError('-i and --mirror are only for a K3s that is downloaded', {

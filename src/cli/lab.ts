@@ -5,6 +5,7 @@ import { type FaultName, faults, parseFault } from '../lab/faults.ts'
 import { requireRoot } from '../lab/host.ts'
 import {
   breakNode,
+  cable,
   down,
   find,
   type Lab,
@@ -47,7 +48,7 @@ export function labCommand(): Command {
     .addHelpText('after', `\nScenarios:\n${scenarioTable()}`)
     .action(async ({ k3s, images, chart, mirror, json, ...rest }: UpFlags, self: Command) => {
       const { inventory } = self.optsWithGlobals<K3sFlags>()
-      const chosen = await chosenK3s({ k3s, images, chart, mirror, inventory })
+      const chosen = await chosenK3s({ k3s, images, chart, mirror, inventory, vm: rest.vm })
       const made = await up({ ...rest, k3s: chosen, say: printLine })
       process.stdout.write(json ? toJson(describe(made)) : nextSteps(made, scenarios[rest.scenario].summary))
     })
@@ -80,10 +81,10 @@ export function labCommand(): Command {
 
   ofOneLab('break', 'switch a node off or on, or give it a fault')
     .argument('<node>', 'such as s2')
-    .argument('[what]', 'power-off, power-on, or a fault as NAME or NAME=VALUE')
-    .addOption(new Option('--mend <fault>', 'end this fault').choices(Object.keys(faults)))
+    .argument('[what]', 'power-off, power-on, cut-off, or a fault as NAME or NAME=VALUE')
+    .addOption(new Option('--mend <fault>', 'end this fault').choices(['cut-off', ...Object.keys(faults)]))
     .addHelpText('after', `\nFaults:\n${faultTable()}`)
-    .action(async (node: string, what: string | undefined, options: { name: string; mend?: FaultName }) => {
+    .action(async (node: string, what: string | undefined, options: { name: string; mend?: Mendable }) => {
       printLine(await breakOrMend(options.name, node, what, options.mend))
     })
 
@@ -96,15 +97,18 @@ export function labCommand(): Command {
 }
 
 type UpFlags = Required<Pick<LabOptions, 'name' | 'scenario'>> &
-  Pick<LabOptions, 'servers' | 'agents' | 'datastore' | 'iptables'> &
+  Pick<LabOptions, 'servers' | 'agents' | 'datastore' | 'iptables' | 'vm'> &
   K3sFlags & { json?: true }
 
-async function breakOrMend(lab: string, node: string, what: string | undefined, mend?: FaultName): Promise<string> {
+type Mendable = FaultName | 'cut-off'
+
+async function breakOrMend(lab: string, node: string, what: string | undefined, mend?: Mendable): Promise<string> {
   if ((what === undefined) === (mend === undefined)) {
     throw new InputError('name either a fault or --mend FAULT', { next: 'To see all faults: migrate lab break --help' })
   }
   if (mend !== undefined) {
-    mendNode(lab, node, mend)
+    if (mend === 'cut-off') await cable(lab, node, 'in')
+    else mendNode(lab, node, mend)
     return `${node}: ${mend} has ended`
   }
   if (what === 'power-off') {
@@ -114,6 +118,10 @@ async function breakOrMend(lab: string, node: string, what: string | undefined, 
   if (what === 'power-on') {
     await power(lab, node, 'on')
     return `${node} is on and answers over SSH`
+  }
+  if (what === 'cut-off') {
+    await cable(lab, node, 'out')
+    return `${node} is cut off. To end it: migrate lab break --name ${lab} ${node} --mend cut-off`
   }
   const fault = parseFault(what ?? '')
   breakNode(lab, node, fault)
@@ -126,6 +134,7 @@ function faultTable(): string {
   const rows = [
     ['power-off', 'a power cut: all processes end at once. /run, interfaces and rules are lost, files stay'],
     ['power-on', 'power is back. K3s starts by itself'],
+    ['cut-off', 'its cable is pulled: it runs, but reaches nobody'],
     ...Object.entries(faults).map(([name, fault]) => [
       fault.value === '' ? name : `${name}=${fault.value}`,
       fault.does,
@@ -151,7 +160,9 @@ function nextSteps(lab: Lab, summary: string): string {
     `Lab "${lab.name}" is ready: ${lab.nodes.map((node) => `${node.name} ${node.address}`).join(', ')}`,
     `Scenario ${lab.scenario}: ${summary}`,
     `Inventory: ${lab.inventoryFile}`,
-    'Root on a node is root on this machine: run nothing there that you would not run here.',
+    ...(lab.nodes.every(({ vm }) => vm !== undefined)
+      ? []
+      : ['Root on a node is root on this machine: run nothing there that you would not run here.']),
     '',
     'Next:',
     `  migrate lab exec${named} -- migrate plan -i ${lab.inventoryFile}    what a run would do`,
@@ -170,8 +181,9 @@ function labText(lab: LabSummary): string {
   const made = lab.createdAt === null ? 'at an unknown time' : lab.createdAt
   const state = lab.complete ? 'complete' : `incomplete. To remove it: migrate lab down --name ${lab.name}`
   const nodes = lab.nodes.map((node) => {
+    const vm = node.vm ? `  virtual machine, Linux ${node.vm.kernel}${node.vm.isEmulated ? ', emulated' : ''}` : ''
     const broken = node.faults.length > 0 ? `  faults: ${node.faults.join(', ')}` : ''
-    return `  ${node.name.padEnd(4)} ${node.role.padEnd(6)} ${node.address}  ${node.pid === null ? 'off' : 'on'}${broken}\n`
+    return `  ${node.name.padEnd(4)} ${node.role.padEnd(6)} ${node.address}  ${node.pid === null ? 'off' : 'on'}${vm}${broken}\n`
   })
   return `${lab.name}  ${lab.scenario ?? 'scenario unknown'}  made ${made}  ${state}\n${nodes.join('')}`
 }

@@ -6,6 +6,7 @@ import type { Inventory } from '../inventory/schema.ts'
 import { checkRelease } from '../lab/download/k3s-release.ts'
 import { requireRoot } from '../lab/host.ts'
 import { abilitiesOf, isKit, type LabK3s, projectKit, releaseAbilities } from '../lab/kit.ts'
+import { planNodes } from '../lab/layout.ts'
 import { stepToKill } from '../lab/rehearsal/kill.ts'
 import { rehearsalText } from '../lab/rehearsal/page.ts'
 import { hasPassed } from '../lab/rehearsal/rehearsal.ts'
@@ -13,6 +14,7 @@ import { rehearse } from '../lab/rehearsal/rehearse.ts'
 import { twinOf } from '../lab/rehearsal/twin.ts'
 import type { Shape } from '../lab/shape.ts'
 import { checkNameIsFree } from '../lab/state.ts'
+import { checkVms } from '../lab/vm/prepare.ts'
 import { commonOptions, inventoryOf, printResult } from './call.ts'
 import { loadFacts } from './files.ts'
 import { download, type K3sFlags, localK3s, onlyVersion, withLabOptions } from './lab-k3s.ts'
@@ -60,7 +62,8 @@ export function rehearseCommand(): Command {
           : await loadFacts(flags.facts, inventory)
       const plan = planFrom(facts, inventory, choice)
       // What can't be rehearsed is refused before hundreds of MB are downloaded.
-      twinOf(facts, local === undefined ? releaseAbilities : abilitiesOf(local), [], flags)
+      const twin = twinOf(facts, local === undefined ? releaseAbilities : abilitiesOf(local), [], flags)
+      checkVms(flags.vm, planNodes(twin.servers, twin.agents), local ?? releaseAbilities)
       if (stepToKill(plan) === undefined) {
         throw new InputError(
           `${plan.runbook} would change nothing on ${facts.cluster}, so there is nothing to rehearse`,
@@ -102,12 +105,13 @@ export function rehearseCommand(): Command {
   return withExamples(command, {
     'migrate rehearse': 'copy your cluster, with its version of K3s, and rehearse the migration',
     'migrate rehearse --facts facts.json': 'the same, from: migrate plan --save-facts facts.json',
+    'migrate rehearse --vm a1=debian-12': "with Debian 12's kernel on the copy's first agent",
     'migrate rehearse --k3s k3s --images images --chart cilium.tgz': 'without a download',
   })
 }
 
 /** When no option chose a K3s and the cluster's own can't be had, a project with a kit rehearses with that. */
-async function downloadedK3s({ k3s, mirror }: K3sFlags, facts: Facts, { cilium }: Inventory): Promise<LabK3s> {
+async function downloadedK3s({ k3s, mirror, vm }: RehearseFlags, facts: Facts, { cilium }: Inventory): Promise<LabK3s> {
   const versions = Object.values(facts.nodes).map((node) => node.k3s.version)
   try {
     return await download(
@@ -116,7 +120,7 @@ async function downloadedK3s({ k3s, mirror }: K3sFlags, facts: Facts, { cilium }
       mirror,
     )
   } catch (error) {
-    const kit = k3s === undefined && mirror === undefined ? projectKit() : undefined
+    const kit = k3s === undefined && mirror === undefined && vm === undefined ? projectKit() : undefined
     if (kit === undefined || !(error instanceof MigrateError)) throw error
     say(`warning: ${error.message}`)
     say(`The copy runs ${kit.summary} instead. For a real K3s: ${error.context.next}`)

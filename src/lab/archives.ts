@@ -22,7 +22,8 @@ const unpackers = [
 ] as const
 
 export const isArchive = (name: string): boolean => unpackers.some(([ending]) => ending.test(name))
-const unpackerOf = (name: string) => unpackers.find(([ending]) => ending.test(name))?.[1] ?? null
+/** null: it is not compressed. */
+export const unpackerOf = (name: string): string | null => unpackers.find(([ending]) => ending.test(name))?.[1] ?? null
 
 /** An archive lists its images as Docker does, as OCI does, or both. */
 const dockerList = z.array(z.object({ RepoTags: z.array(z.string()).nullish() }))

@@ -10,10 +10,13 @@ import { isKit, type LabK3s } from './kit.ts'
 import { labDir, type PlannedNode } from './layout.ts'
 import { createNetwork } from './links.ts'
 import { createMachine, execIn, hiddenPrograms, hostKeysOf, type Machine, type OwnFile, powerOn } from './node.ts'
-import { copyRealK3s, hasSysResource } from './real-k3s.ts'
+import { copyRealK3s, hasSysResource, type RealK3s } from './real-k3s.ts'
 import type { Scenario } from './scenarios/scenario.ts'
 import type { LabDatastore } from './shape.ts'
 import { ciliumFrom, defaultCilium, type LabState, writeInventory } from './state.ts'
+import { createDisk } from './vm/disk.ts'
+import type { Kernel } from './vm/kernel.ts'
+import { isEmulated, isVm } from './vm/qemu.ts'
 
 /** What the nodes get. */
 interface Installed {
@@ -23,6 +26,8 @@ interface Installed {
   running: readonly Component[]
   /** Digests of the images in the archives. */
   digests: readonly string[]
+  /** Of the nodes that are virtual machines. */
+  kernels: ReadonlyMap<string, Kernel>
 }
 
 /** Makes the nodes and their network, with K3s installed but not started, and the files of the operator's side. */
@@ -47,20 +52,34 @@ export async function bootMachines(
   writeMigrate(dir)
   await createNetwork(name)
   const since = performance.now()
+  const machines = nodes.map((node) => ({ node, machine: machineOf(state, node) }))
   await Promise.all(
-    nodes.map(async (node) => {
-      const machine = machineOf(state, node)
+    machines.map(({ node, machine }) => {
       const files = [...k3sOf(options, scenario, nodes, node, token), ...(scenario.files ?? [])]
-      await createMachine(machine, nodes, authorizedKey, files)
-      if (!isKit(k3s)) copyRealK3s(k3s, machine)
+      return createMachine(machine, nodes, authorizedKey, files)
+    }),
+  )
+  const knownHosts = machines.flatMap(({ machine }) => hostKeysOf(machine))
+  writeFileSync(`${dir}/known_hosts`, `${knownHosts.join('\n')}\n`, { mode: 0o600 })
+  await Promise.all(
+    machines.map(async ({ node, machine }) => {
+      const kernel = options.kernels.get(node.name)
+      if (!isKit(k3s)) await installOn(machine, k3s, kernel, say)
       await powerOn(machine)
       await finishMachine(state, node.name, sudoPassword)
+      if (isEmulated(name, node.name)) say(`${node.name} is emulated, and slow: KVM does not work on this machine`)
     }),
   )
   say(`all nodes answer SSH after ${((performance.now() - since) / 1000).toFixed(1)} s`)
-  const knownHosts = nodes.flatMap((node) => hostKeysOf(machineOf(state, node)))
-  writeFileSync(`${dir}/known_hosts`, `${knownHosts.join('\n')}\n`, { mode: 0o600 })
   writeInventory(dir, name, nodes, ciliumOf(dir, options))
+}
+
+async function installOn(machine: Machine, k3s: RealK3s, kernel: Kernel | undefined, say: (line: string) => void) {
+  if (kernel === undefined) return copyRealK3s(k3s, machine)
+  say(`writing the disk of ${machine.name}, with K3s and its images`)
+  copyRealK3s({ ...k3s, archives: [] }, machine)
+  await createDisk(machine, kernel, k3s.archives)
+  say(`waiting until ${machine.name} has booted Linux ${kernel.release}`)
 }
 
 function ciliumOf(dir: string, { k3s, digests }: Installed): { version: string } {
@@ -127,6 +146,8 @@ async function finishMachine(state: LabState, node: string, sudoPassword: string
       await inside(['update-alternatives', '--quiet', '--set', family, `/usr/sbin/${family}-legacy`])
     }
   }
+  // A virtual machine would lose these in a power failure.
+  if (isVm(state.name, node)) await inside(['sync'])
   if (state.kit === undefined) return
   const hint = `\nThis Node.js (${process.execPath}) needs libraries that Debian does not have by default. Use the Node.js that npm ci installs.`
   await inside([nodeOnNodes, '--version'], '', hint)

@@ -15,6 +15,8 @@ interface Cluster {
   fromArchives: boolean
   /** The packaged components of K3s that are not disabled. */
   running: readonly Component[]
+  /** How many times as long as containers these nodes may take. */
+  patience: number
   say: (line: string) => void
 }
 
@@ -32,20 +34,20 @@ const podObject = z.object({
 
 /** Starts K3s as install.sh does, the first server first, and waits until every node is Ready. */
 export async function startCluster(cluster: Cluster): Promise<void> {
-  const { lab, nodes, say } = cluster
+  const { lab, nodes, patience, say } = cluster
   const [first, ...others] = nodes.filter((node) => node.role === 'server')
   if (first === undefined) throw new FailedError('a cluster needs at least one server')
   say(`starting K3s on ${first.name}`)
   await start(lab, first)
-  await waitUntilActive(lab, first)
+  await waitUntilActive(cluster, first)
   const agents = nodes.filter((node) => node.role === 'agent')
   if (others.length > 0) say(`starting K3s on ${others.map((node) => node.name).join(', ')}`)
   await Promise.all(others.map((node) => start(lab, node)))
-  await Promise.all(others.map((node) => waitUntilActive(lab, node)))
+  await Promise.all(others.map((node) => waitUntilActive(cluster, node)))
   if (agents.length > 0) say(`starting K3s on ${agents.map((node) => node.name).join(', ')}`)
   await Promise.all(agents.map((node) => start(lab, node)))
 
-  const timeoutMs = 180_000
+  const timeoutMs = 180_000 * patience
   say(`waiting up to ${timeoutMs / 1000} s until every node is Ready`)
   let missing = nodes.map((node) => node.name)
   await waitUntil(
@@ -91,10 +93,10 @@ async function apply(lab: string, server: string, objects: readonly Manifest[]):
     throw new FailedError(`kubectl apply failed with exit code ${applied.code}: ${applied.stderr.trim()}`)
 }
 
-async function waitForComponents({ lab, nodes, running, say }: Cluster): Promise<void> {
+async function waitForComponents({ lab, nodes, running, patience, say }: Cluster): Promise<void> {
   const signs = signsOfServing(running)
   if (signs.length === 0) return
-  const timeoutMs = 300_000
+  const timeoutMs = 300_000 * patience
   say(`waiting up to ${timeoutMs / 1000} s until K3s' packaged components serve`)
   let waiting = signs
   const waitingFor = () =>
@@ -113,14 +115,14 @@ async function waitForComponents({ lab, nodes, running, say }: Cluster): Promise
  * K3s starts kube-router only after a Ready heartbeat that is newer than its own start (its netpol.go). A kubelet with
  * no news sends one every five minutes, but it corrects a wrong status within ten seconds.
  */
-export async function waitForKubeRouter({ lab, nodes, say }: Cluster): Promise<void> {
+export async function waitForKubeRouter({ lab, nodes, patience, say }: Cluster): Promise<void> {
   const withoutRules = async () => {
     const saved = await Promise.all(nodes.map(({ name }) => execIn(lab, name, ['iptables-save', '-t', 'filter'])))
     return nodes.filter((_, at) => !saved[at]?.stdout.includes('-j KUBE-ROUTER-FORWARD')).map(({ name }) => name)
   }
   let late = await withoutRules()
   if (late.length === 0) return
-  const timeoutMs = 360_000
+  const timeoutMs = 360_000 * patience
   say(`waiting up to ${timeoutMs / 1000} s until kube-router has its rules on ${late.join(', ')}`)
   const noImages = ['--subresource=status', '--type=merge', '--patch={"status":{"images":null}}']
   for (const name of late)
@@ -133,9 +135,9 @@ export async function waitForKubeRouter({ lab, nodes, say }: Cluster): Promise<v
   })
 }
 
-async function waitForPods({ lab, nodes, running, say }: Cluster, pods: number): Promise<void> {
+async function waitForPods({ lab, nodes, running, patience, say }: Cluster, pods: number): Promise<void> {
   const server = nodes[0]?.name ?? ''
-  const timeoutMs = 180_000
+  const timeoutMs = 180_000 * patience
   say(`waiting up to ${timeoutMs / 1000} s until its pods are ready`)
   let waiting: string[] = ['any pod']
   await waitUntil({ waitingFor: () => `${waiting.join(', ')} to be ready`, timeoutMs, everyMs: 250 }, async () => {
@@ -163,12 +165,12 @@ async function start(lab: string, node: PlannedNode): Promise<void> {
 }
 
 /** The unit has Type=notify, so it is active only when K3s is ready: with its datastore and an API. */
-async function waitUntilActive(lab: string, node: PlannedNode): Promise<void> {
+async function waitUntilActive({ lab, patience }: Cluster, node: PlannedNode): Promise<void> {
   const service = serviceOf(node)
   let state = 'not started'
   const waitingFor = () => `${service} on ${node.name} to be active (it is ${state})`
   try {
-    await waitUntil({ waitingFor, timeoutMs: 180_000, everyMs: 200 }, async () => {
+    await waitUntil({ waitingFor, timeoutMs: 180_000 * patience, everyMs: 200 }, async () => {
       state = (await execIn(lab, node.name, ['systemctl', 'is-active', service])).stdout.trim()
       return state === 'active' ? true : undefined
     })

@@ -1,7 +1,10 @@
 import { InputError } from '../base/errors.ts'
 
+/** What `migrate lab break` can do to any node. */
+export const mishaps = ['power-off', 'power-on', 'cut-off']
+
 /**
- * Faults for `migrate lab break`, besides power-off. A fault is a file in /var/lib/migrate-lab/faults on the node,
+ * Its other faults. A fault is a file in /var/lib/migrate-lab/faults on the node,
  * which a kit's K3s reads.
  */
 export const faults = {
@@ -28,7 +31,7 @@ export interface Fault {
 export function parseFault(text: string): Fault {
   const [name = '', ...value] = text.split('=')
   if (!Object.hasOwn(faults, name)) {
-    const known = ['power-off', 'power-on', ...Object.keys(faults)].join(', ')
+    const known = [...mishaps, ...Object.keys(faults)].join(', ')
     throw new InputError(`there is no fault "${name}"`, { next: `Use one of: ${known}` })
   }
   const fault = name as FaultName

@@ -68,7 +68,9 @@ export async function installMissing(
   say(`installing ${missing.join(', ')} with apt-get: ${why}`)
   const env = { DEBIAN_FRONTEND: 'noninteractive' }
   await mustRun(['apt-get', 'update', '-q'], { env })
-  await mustRun(['apt-get', 'install', '-q', '-y', '--no-install-recommends', ...missing], { env })
+  // Unattended upgrades may hold the lock.
+  const patiently = ['-o', 'DPkg::Lock::Timeout=300']
+  await mustRun(['apt-get', 'install', '-q', '-y', '--no-install-recommends', ...patiently, ...missing], { env })
 }
 
 /** Nodes cannot load kernel modules. The kernel loads others by itself when they are first used. */

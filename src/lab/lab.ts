@@ -6,7 +6,7 @@ import { bootMachines, machineOf } from './boot.ts'
 import { removeCgroups } from './cgroups.ts'
 import { applyWorkload, startCluster, waitForKubeRouter } from './cluster.ts'
 import { type Component, chooseComponents } from './components.ts'
-import type { Fault, FaultName } from './faults.ts'
+import { type Fault, type FaultName, mishaps } from './faults.ts'
 import { prepareHost } from './host.ts'
 import type { K3sConfigPlace } from './k3s-files.ts'
 import { type Abilities, abilitiesOf, archivesOf, isKit, type LabK3s, projectKit } from './kit.ts'
@@ -20,7 +20,7 @@ import {
   places,
   planNodes,
 } from './layout.ts'
-import { removeNetwork } from './links.ts'
+import { removeNetwork, setCable } from './links.ts'
 import { execIn, leaderOf, powerOff, powerOn } from './node.ts'
 import type { RealK3s } from './real-k3s.ts'
 import { ensureRootfs } from './rootfs.ts'
@@ -28,6 +28,9 @@ import type { Scenario } from './scenarios/scenario.ts'
 import { type ScenarioName, scenarios } from './scenarios/scenarios.ts'
 import { type LabDatastore, serversAndDatastore } from './shape.ts'
 import { checkLabExists, checkNameIsFree, type LabState, labNames, readState, writeState } from './state.ts'
+import type { VmChoice } from './vm/choice.ts'
+import { checkVms, prepareVms } from './vm/prepare.ts'
+import { isEmulated } from './vm/qemu.ts'
 
 export interface LabOptions {
   /** Default `lab`. */
@@ -46,6 +49,8 @@ export interface LabOptions {
   agents?: number
   /** The backend of `iptables` on the nodes. Default: the scenario's, or nft. */
   iptables?: 'nft' | 'legacy'
+  /** The nodes that are virtual machines. Default: none. */
+  vm?: VmChoice | undefined
   k3sConfig?: K3sConfigPlace
   /** Default: the project's kit. A function is called when the other options are checked. */
   k3s?: LabK3s | (() => Promise<RealK3s>)
@@ -56,8 +61,18 @@ export interface LabOptions {
 }
 
 interface LabNode extends PlannedNode {
-  /** PID on this machine of the node's systemd. null: the node is off. */
+  /** PID on this machine of the node's systemd, or of its QEMU. null: the node is off. */
   pid: number | null
+  /** Absent: it is a container. */
+  vm?: { kernel: string; isEmulated: boolean }
+}
+
+function nodesOf({ name, nodes, kernels }: LabState): LabNode[] {
+  return nodes.map((node) => {
+    const kernel = kernels?.[node.name]
+    const vm = kernel === undefined ? {} : { vm: { kernel, isEmulated: isEmulated(name, node.name) } }
+    return { ...node, pid: leaderOf(name, node.name)?.pid ?? null, ...vm }
+  })
 }
 
 export interface Lab {
@@ -68,7 +83,7 @@ export interface Lab {
   nodes: LabNode[]
   /** Network namespace of the operator's side, as `ip netns` names it. */
   operatorNamespace: string
-  /** Runs a program on a node as root, without SSH: for tests that check what the product did. */
+  /** Runs a program on a node as root, on a container without SSH: for tests that check what the product did. */
   exec(node: string, argv: readonly [string, ...string[]], options?: { stdin?: string }): Promise<Ended>
   /** Runs a program on this machine, in the network of the operator's side. `migrate` is on its PATH. */
   run(argv: readonly [string, ...string[]], options?: ProgramOptions): Promise<Ended>
@@ -87,6 +102,7 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
   const { servers, datastore } = serversAndDatastore(options, abilitiesOf(chosen))
   const nodes = planNodes(servers, options.agents ?? scenario.agents ?? 1)
   checkScenario(scenarioName, scenario, nodes.length, options, abilitiesOf(chosen))
+  const vms = checkVms(options.vm, nodes, chosen)
   const say = options.say ?? (() => {})
   checkNameIsFree(name)
   const k3s = typeof chosen === 'function' ? await chosen() : chosen
@@ -99,6 +115,7 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
     for (const { component, images } of lacking) say(`${component} is disabled: no archive has ${images.join(' or ')}`)
   }
   const rootfs = await ensureRootfs(say)
+  const kernels = await prepareVms(vms, say)
   mkdirSync(places.state, { recursive: true, mode: 0o700 })
   // Two `up` with the same name at once: the second fails here.
   mkdirSync(labDir(name), { mode: 0o700 })
@@ -110,13 +127,17 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
     scenario: scenarioName,
     complete: false,
     nodes,
+    ...(kernels.size === 0
+      ? {}
+      : { kernels: Object.fromEntries([...kernels].map(([node, { release }]) => [node, release])) }),
     ...(isKit(k3s) ? { kit: { shares: k3s.shares, faults: k3s.faults } } : {}),
   }
   writeState(state)
   try {
-    await bootMachines(state, scenario, { ...options, k3s, datastore, running, digests }, say)
+    await bootMachines(state, scenario, { ...options, k3s, datastore, running, digests, kernels }, say)
     if (options.cluster !== false) {
-      const cluster = { lab: name, nodes, fromArchives: !isKit(k3s), running, say }
+      const patience = nodes.some((node) => isEmulated(name, node.name)) ? 5 : 1
+      const cluster = { lab: name, nodes, fromArchives: !isKit(k3s), running, patience, say }
       await startCluster(cluster)
       await applyWorkload(cluster, scenario)
       if (!isKit(k3s) && scenario.withoutKubeRouter !== true) await waitForKubeRouter(cluster)
@@ -154,7 +175,7 @@ export function find(name: string = defaultLabName): Lab {
     scenario: state.scenario,
     stateDir: labDir(name),
     inventoryFile: `${labDir(name)}/inventory.yaml`,
-    nodes: state.nodes.map((node) => ({ ...node, pid: leaderOf(name, node.name)?.pid ?? null })),
+    nodes: nodesOf(state),
     operatorNamespace,
     exec: (node, argv, options) => execIn(name, nodeOf(state, node).name, argv, options),
     run: (argv, options) =>
@@ -209,9 +230,8 @@ export function list(): LabSummary[] {
       createdAt: state?.createdAt ?? null,
       complete: state?.complete ?? false,
       scenario: state?.scenario ?? null,
-      nodes: (state?.nodes ?? []).map((node) => ({
+      nodes: (state === undefined ? [] : nodesOf(state)).map((node) => ({
         ...node,
-        pid: leaderOf(name, node.name)?.pid ?? null,
         faults: faultsOf(name, node.name),
       })),
     }
@@ -239,6 +259,22 @@ export async function power(name: string, node: string, state: 'on' | 'off'): Pr
   if (isOn === (state === 'on')) throw new InputError(`${node} is already ${state}`)
   if (state === 'on') await powerOn(machineOf(lab, planned))
   else await powerOff(name, node)
+  rmSync(cutOffFile(name, node), { force: true })
+}
+
+const cutOffFile = (name: string, node: string) => `${faultsDir(name, node)}/cut-off`
+
+/** Pulls the cable of a node that runs, or puts it back. */
+export async function cable(name: string, node: string, state: 'in' | 'out'): Promise<void> {
+  nodeOf(stateOf(name), node)
+  if (leaderOf(name, node) === undefined)
+    throw new InputError(`${node} is off`, { next: `migrate lab break --name ${name} ${node} power-on` })
+  const file = cutOffFile(name, node)
+  if (existsSync(file) === (state === 'out'))
+    throw new InputError(`${node} is ${state === 'out' ? 'already' : 'not'} cut off`)
+  await setCable(name, node, state === 'in' ? 'up' : 'down')
+  if (state === 'out') writeFileSync(file, '')
+  else rmSync(file)
 }
 
 const faultsDir = (name: string, node: string) => `${nodeDir(name, node)}/faults`
@@ -252,7 +288,7 @@ export function breakNode(name: string, node: string, fault: Fault): void {
   const lab = stateOf(name)
   if (!lab.kit?.faults.includes(fault.name)) {
     throw new InputError(`the K3s of lab "${name}" has no fault "${fault.name}"`, {
-      next: `Use one of: ${['power-off', 'power-on', ...(lab.kit?.faults ?? [])].join(', ')}`,
+      next: `Use one of: ${[...mishaps, ...(lab.kit?.faults ?? [])].join(', ')}`,
     })
   }
   writeFileSync(`${faultsDir(name, nodeOf(lab, node).name)}/${fault.name}`, fault.value)

@@ -18,6 +18,10 @@ export interface PlannedNode {
   address: string
 }
 
+/** The same after a power failure, as on a real machine, so that neighbours still reach the node. */
+export const macOf = (address: string): string =>
+  ['02', '00', ...address.split('.').map((byte) => Number(byte).toString(16).padStart(2, '0'))].join(':')
+
 export function planNodes(servers: number, agents: number): PlannedNode[] {
   // Servers have the addresses .11 to .20, agents .21 to .254.
   checkCount('servers', servers, 1, 10)

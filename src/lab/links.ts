@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs'
 import { mustRun, run } from '../base/program.ts'
-import { isNamespaceOf, namespaceOf, network, places } from './layout.ts'
+import { isNamespaceOf, macOf, namespaceOf, network, places } from './layout.ts'
 
 const namespaces = '/run/netns'
 /** This file exists if there was no /run/netns before the first lab. Then the last lab removes that folder again. */
@@ -36,14 +36,24 @@ export async function plug(lab: string, node: string, address: string): Promise<
   const bridge = namespaceOf(lab, 'bridge')
   const own = namespaceOf(lab, node)
   await addNamespace(own)
-  // The MAC address is the same after a power failure, as on a real machine, so that neighbours still reach the node.
-  const mac = ['02', '00', ...address.split('.').map((byte) => Number(byte).toString(16).padStart(2, '0'))].join(':')
   const peer = ['peer', 'name', node, 'netns', bridge]
-  await mustRun(['ip', '-n', own, 'link', 'add', 'eth0', 'address', mac, 'type', 'veth', ...peer])
+  await mustRun(['ip', '-n', own, 'link', 'add', 'eth0', 'address', macOf(address), 'type', 'veth', ...peer])
   await mustRun(['ip', '-n', bridge, 'link', 'set', node, 'master', 'br0', 'up'])
   await mustRun(['ip', '-n', own, 'address', 'add', `${address}/${network.prefixLength}`, 'dev', 'eth0'])
   await mustRun(['ip', '-n', own, 'link', 'set', 'eth0', 'up'])
   await mustRun(['ip', '-n', own, 'route', 'add', 'default', 'via', network.gateway])
+}
+
+/** Creates the tap device of a virtual machine on the lab's bridge. `user` may open it. */
+export async function plugTap(lab: string, node: string, user: number): Promise<void> {
+  const bridge = namespaceOf(lab, 'bridge')
+  await mustRun(['ip', '-n', bridge, 'tuntap', 'add', node, 'mode', 'tap', 'user', String(user)])
+  await mustRun(['ip', '-n', bridge, 'link', 'set', node, 'master', 'br0', 'up'])
+}
+
+/** Pulls the cable of a node that is on, or puts it back. */
+export async function setCable(lab: string, node: string, state: 'up' | 'down'): Promise<void> {
+  await mustRun(['ip', '-n', namespaceOf(lab, 'bridge'), 'link', 'set', node, state])
 }
 
 /** Removes the namespace of a node, with all its links, routes and rules, as a power failure does. */

@@ -17,10 +17,13 @@ import { shellFile } from '../base/shell-file.ts'
 import { createCgroups, removeCgroups } from './cgroups.ts'
 import { waitUntil } from './host.ts'
 import { cgroupOf, namespaceOf, nodeDir } from './layout.ts'
-import { plug, unplug } from './links.ts'
+import { plug, plugTap, unplug } from './links.ts'
 import { childrenOf, killProcesses, type ProcessId, readProcessId, textOrNone } from './processes.ts'
+import { emulatedFile, isEmulated, isVm, qemuCommand, qemuUser, signOfLife } from './vm/qemu.ts'
+import { hangUp, overSsh } from './vm/ssh.ts'
 
 const bootScript = shellFile(import.meta.url, './boot.sh')
+const jailScript = shellFile(import.meta.url, './vm/jail.sh')
 const initScript = shellFile(import.meta.url, './init.sh')
 
 export interface Machine {
@@ -114,7 +117,7 @@ export function hostKeysOf(machine: Machine): string[] {
 
 const pidFile = (lab: string, node: string) => `${nodeDir(lab, node)}/pid`
 
-/** The node's systemd, with its PID on this machine. undefined: the node is off, or has not started to boot. */
+/** The node's systemd or QEMU, with its PID on this machine. undefined: the node is off, or has not started to boot. */
 export function leaderOf(lab: string, node: string): ProcessId | undefined {
   const supervisor = readProcessId(pidFile(lab, node))
   return supervisor === undefined ? undefined : childrenOf(supervisor.pid).find(isPidOneInside)
@@ -128,11 +131,17 @@ function isPidOneInside(id: ProcessId): boolean {
 
 /** Connects a node to the network and boots it. Resolves when root can log in over SSH. */
 export async function powerOn(machine: Machine): Promise<void> {
+  const { lab, name } = machine
+  if (readProcessId(pidFile(lab, name)) !== undefined) throw new FailedError(`${name} is already on`)
+  // A node that shut itself down has left its network behind.
+  await powerOff(lab, name)
+  await (isVm(lab, name) ? bootVm(machine) : bootContainer(machine))
+}
+
+async function bootContainer(machine: Machine): Promise<void> {
   const { lab, name, address } = machine
   const dir = nodeDir(lab, name)
-  if (readProcessId(pidFile(lab, name)) !== undefined) throw new FailedError(`${name} is already on`)
   await plug(lab, name, address)
-  const cgroups = createCgroups(lab, name)
   const binds = [
     '--bind=/dev/kmsg',
     // containerd uses overlays, and an overlay cannot be inside another one.
@@ -161,61 +170,96 @@ export async function powerOn(machine: Machine): Promise<void> {
     `${dir}/root`,
     '/usr/lib/migrate-lab/init',
   ]
-  const boot = [
-    bootScript,
-    'sh',
-    pidFile(lab, name),
-    machine.rootfs,
-    dir,
-    String(cgroups.length),
-    ...cgroups,
-    ...nspawn,
-  ]
-  rmSync(pidFile(lab, name), { force: true })
-  const console = openSync(`${dir}/console.log`, 'a', 0o600)
   // containerd needs system calls that systemd-nspawn forbids by default, such as bpf and keyctl.
-  const environment = ['env', '-i', `PATH=${process.env.PATH}`, 'SYSTEMD_SECCOMP=0'] as const
-  const unshare = ['unshare', '--mount', '--propagation', 'slave', 'sh', '-eu', '-c', ...boot]
-  const ended = startInBackground([...environment, ...unshare], console)
-  closeSync(console)
-  const failed = ended.then(({ code }) => {
-    throw new FailedError(`${name} did not boot (exit code ${code}): ${lastLines(`${dir}/console.log`)}`, {
-      host: name,
-      next: `Read ${dir}/console.log.`,
-    })
+  const waitFor = start(machine, bootScript, [machine.rootfs, dir, 'env', 'SYSTEMD_SECCOMP=0', ...nspawn])
+  await waitFor('sshd to answer with its host key', 60_000, async () => {
+    // /run/nologin exists until users may log in.
+    const leader = leaderOf(lab, name)
+    return leader !== undefined && !existsSync(`/proc/${leader.pid}/root/run/nologin`) && (await answersSsh(machine))
   })
-  await Promise.race([waitForSsh(machine), failed])
 }
 
-async function waitForSsh(machine: Machine): Promise<void> {
-  const { lab, name, address } = machine
-  const [expected] = hostKeysOf(machine)
-  const scan = ['ssh-keyscan', '-T', '2', '-t', 'ed25519', address]
-  await waitUntil(
-    { waitingFor: () => `sshd on ${name} (${address}) to answer with its host key`, timeoutMs: 60_000 },
-    async () => {
-      // /run/nologin exists until users may log in.
-      const leader = leaderOf(lab, name)
-      if (leader === undefined || existsSync(`/proc/${leader.pid}/root/run/nologin`)) return undefined
-      const { stdout } = await run(['nsenter', `--net=/run/netns/${namespaceOf(lab, 'operator')}`, '--', ...scan])
-      return stdout.trim() === expected ? true : undefined
-    },
-  )
+async function bootVm(machine: Machine): Promise<void> {
+  const { lab, name } = machine
+  const startQemu = async (emulated: boolean, timeoutMs: number) => {
+    await plugTap(lab, name, qemuUser)
+    const inLab = ['nsenter', `--net=/run/netns/${namespaceOf(lab, 'bridge')}`, '--']
+    const args = [nodeDir(lab, name), String(qemuUser), ...qemuCommand(machine, emulated)]
+    const waitFor = start(machine, jailScript, args, inLab)
+    await waitFor('the kernel to start', timeoutMs, () => consoleOf(machine).includes(signOfLife))
+    return waitFor
+  }
+  // Inside another virtual machine, KVM may open and yet run no kernel.
+  const mayHaveKvm = existsSync('/dev/kvm') && !isEmulated(lab, name)
+  let waitFor = mayHaveKvm ? await startQemu(false, 30_000).catch(() => undefined) : undefined
+  if (waitFor === undefined) {
+    await powerOff(lab, name)
+    writeFileSync(emulatedFile(lab, name), '')
+    waitFor = await startQemu(true, 300_000)
+  }
+  const mayLogIn = async () => (await overSsh(lab, name, ['test', '!', '-e', '/run/nologin'], {})).code === 0
+  await waitFor('sshd to let users in', 600_000, mayLogIn)
 }
 
-function lastLines(file: string): string {
-  return readFileSync(file, 'utf8').trim().split('\n').slice(-5).join('\n')
+const consoleFile = ({ lab, name }: Machine) => `${nodeDir(lab, name)}/console.log`
+const consoleOf = (machine: Machine) => textOrNone(consoleFile(machine))
+
+/**
+ * Runs `script` as the node's process, in a mount namespace of its own.
+ * @param before a command that enters other namespaces
+ * @returns a wait that fails as soon as that process ends
+ */
+function start(machine: Machine, script: string, args: readonly string[], before: readonly string[] = []): BootWait {
+  const { lab, name } = machine
+  const cgroups = createCgroups(lab, name)
+  const own = [pidFile(lab, name), String(cgroups.length), ...cgroups]
+  const unshare = ['unshare', '--mount', '--propagation', 'slave', 'sh', '-eu', '-c', script, 'sh', ...own, ...args]
+  const console = openSync(consoleFile(machine), 'w', 0o600)
+  let exitCode: number | undefined
+  void startInBackground(['env', '-i', `PATH=${process.env.PATH}`, ...before, ...unshare], console).then(({ code }) => {
+    exitCode = code
+  })
+  closeSync(console)
+  // The cause of a panic stands before it.
+  const lastLines = () =>
+    consoleOf(machine)
+      .replace(/(Kernel panic.*)[\s\S]*/, '$1')
+      .split('\n')
+      .slice(-5)
+      .join('\n')
+  return async (what, timeoutMs, isReady) => {
+    const waitingFor = () => `${what} on ${name}. The end of ${consoleFile(machine)}:\n${lastLines()}`
+    await waitUntil({ waitingFor, timeoutMs }, async () => {
+      if (exitCode === undefined && !consoleOf(machine).includes('Kernel panic')) return (await isReady()) || undefined
+      throw new FailedError(
+        `${name} did not boot${exitCode === undefined ? '' : ` (exit code ${exitCode})`}:\n${lastLines()}`,
+        {
+          host: name,
+          next: `Read ${consoleFile(machine)}.`,
+        },
+      )
+    })
+  }
+}
+
+type BootWait = (what: string, timeoutMs: number, isReady: () => Promise<boolean> | boolean) => Promise<void>
+
+async function answersSsh(machine: Machine): Promise<boolean> {
+  const scan = ['ssh-keyscan', '-T', '2', '-t', 'ed25519', machine.address]
+  const { stdout } = await run(['nsenter', `--net=/run/netns/${namespaceOf(machine.lab, 'operator')}`, '--', ...scan])
+  return stdout.trim() === hostKeysOf(machine)[0]
 }
 
 /**
  * Switches a node off as a power failure does: all processes end at once; /run, interfaces and rules are lost. Its files
- * stay, and so do writes that were not synced, unlike on a real machine. Works on a node in any state.
+ * stay, and a container also keeps writes that were not synced. Works on a node in any state.
  */
 export async function powerOff(lab: string, node: string): Promise<void> {
   const kill = async () => {
     const supervisor = readProcessId(pidFile(lab, node))
     if (supervisor !== undefined) await killProcesses([...childrenOf(supervisor.pid), supervisor])
   }
+  await hangUp(lab, node)
   await kill()
   await unplug(lab, node)
   // A node that had only begun to boot may have written its pid since. Without its network, none boots later.
@@ -228,7 +272,7 @@ export async function powerOff(lab: string, node: string): Promise<void> {
 export const hiddenPrograms = '/usr/lib/migrate-lab/hidden'
 const insidePath = `/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:${hiddenPrograms}`
 
-/** Runs a program on a node as root, without SSH. */
+/** Runs a program on a node as root. Only a virtual machine needs SSH and its network for that. */
 export async function execIn(
   lab: string,
   node: string,
@@ -237,6 +281,8 @@ export async function execIn(
 ): Promise<Ended> {
   const leader = leaderOf(lab, node)
   if (leader === undefined) throw new FailedError(`${node} is off`, { host: node })
+  const env = ['env', '-i', '--chdir=/', `PATH=${insidePath}`, 'HOME=/root', 'LANG=C.UTF-8']
+  if (isVm(lab, node)) return await overSsh(lab, node, [...env, ...argv], options)
   const enter = [
     'nsenter',
     `--target=${leader.pid}`,
@@ -248,6 +294,5 @@ export async function execIn(
     '--root',
     '--wd=/',
   ] as const
-  const env = ['env', '-i', '--chdir=/', `PATH=${insidePath}`, 'HOME=/root', 'LANG=C.UTF-8']
   return await run([...enter, '--', ...env, ...argv], options)
 }

@@ -1,4 +1,5 @@
 import { InputError } from '../base/errors.ts'
+import type { VmChoice } from './vm/choice.ts'
 
 export const labDatastores = ['sqlite', 'etcd'] as const
 export type LabDatastore = (typeof labDatastores)[number]
@@ -10,6 +11,7 @@ export interface Shape {
   datastore?: LabDatastore | undefined
   /** The backend of `iptables` on the nodes. */
   iptables?: 'nft' | 'legacy' | undefined
+  vm?: VmChoice | undefined
 }
 
 /**

@@ -18,6 +18,8 @@ const stateSchema = z.strictObject({
   /** Whether `up` has succeeded. */
   complete: z.boolean(),
   nodes: z.array(z.strictObject({ name: z.string(), role: z.enum(['server', 'agent']), address: z.string() })),
+  /** The releases of Linux on the nodes that are virtual machines. */
+  kernels: z.record(z.string(), z.string()).optional(),
   /** Of the kit that the nodes run. Absent: they run a release of K3s. */
   kit: z.strictObject({ shares: z.string(), faults: z.array(z.string()) }).optional(),
 })

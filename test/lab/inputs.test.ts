@@ -95,6 +95,8 @@ test.each([
   ['up', '--k3s', 'like', '-i', '/no/inventory.yaml'],
   ['up', '--images', '/tmp'],
   ['up', '--mirror', 'quay.io=https://mirror.example.org'],
+  ['up', '--vm', 'a9'],
+  ['up', '--vm', 'a1=/no/vmlinuz'],
   ['up', '--name', 'Not a name'],
   ['exec', '--name', 'no-such-lab', '--', 'true'],
   ['break', '--name', 'no-such-lab', 's1', 'no-such-fault'],

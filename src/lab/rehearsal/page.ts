@@ -8,7 +8,7 @@ const withK3s = (version: string | null) => (version === null ? 'without a real 
 
 /** What `migrate rehearse` prints at its end: the result first, then what was measured, then what is not proved. */
 export function rehearsalText(rehearsal: Rehearsal, width: number): string[] {
-  const { stages, interruptions, policies, findings, notProved, k3s } = rehearsal
+  const { stages, interruptions, policies, findings, notProved, k3s, kernels } = rehearsal
   const failed = stages.find(({ problem }) => problem !== null)
   const section = (heading: string, lines: readonly string[]) =>
     lines.length === 0 ? [] : ['', heading, ...lines.map((line) => `  ${line}`)]
@@ -18,6 +18,9 @@ export function rehearsalText(rehearsal: Rehearsal, width: number): string[] {
     duration(longestMs),
     String(pairs),
   ])
+  const kernelRows = kernels.map(({ original, originalKernel, node, kernel, machine }) =>
+    [original, originalKernel, node, kernel, machine].map(visible),
+  )
   return [
     ...wrap(
       failed === undefined
@@ -37,6 +40,10 @@ export function rehearsalText(rehearsal: Rehearsal, width: number): string[] {
       ),
     ),
     ...(failed === undefined ? [] : section('Why it failed', wrap(visibleLines(failed.problem ?? ''), width - 2))),
+    ...section(
+      'Kernels',
+      kernels.length === 0 ? [] : table([['node', 'its Linux', 'copy', 'its Linux', 'as'], ...kernelRows], width - 2),
+    ),
     ...section(
       'Interrupted on the copy',
       rows.length === 0 ? [] : table([['step', 'what', 'announced', 'longest', 'pairs'], ...rows], width - 2),

@@ -34,6 +34,18 @@ export const rehearsalSchema = z.object({
   tookMs: milliseconds,
   /** The release of K3s on the copy. null: it ran a kit, which `notProved` names. */
   k3s: z.string().nullable(),
+  /** Each node of the copy with its Linux, and its original with that of the cluster. Older files lack them. */
+  kernels: z
+    .array(
+      z.object({
+        node: z.string(),
+        kernel: z.string(),
+        machine: z.enum(['container', 'virtual machine', 'emulated machine']),
+        original: z.string(),
+        originalKernel: z.string(),
+      }),
+    )
+    .default([]),
   outline: outlineSchema,
   /** In their order. After a failure only the rollback is tried. */
   stages: z.array(

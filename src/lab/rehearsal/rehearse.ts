@@ -1,4 +1,5 @@
 import { readFileSync, writeFileSync } from 'node:fs'
+import { release } from 'node:os'
 import { join } from 'node:path'
 import { parse, stringify } from 'yaml'
 import { duration } from '../../base/duration.ts'
@@ -25,6 +26,7 @@ import { contentsOf } from '../archives.ts'
 import { abilitiesOf, archivesOf, isKit, type LabK3s } from '../kit.ts'
 import { down, type Lab, up } from '../lab.ts'
 import type { Shape } from '../shape.ts'
+import { kernelsNotTried, kernelsOfCopy } from './kernels.ts'
 import { stepToKill } from './kill.ts'
 import { outlineOf, type Rehearsal, saveRehearsal } from './rehearsal.ts'
 import { twinOf } from './twin.ts'
@@ -78,8 +80,10 @@ export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: 
     }
   }
 
-  const { scenario, differences: _, ...shape } = twin
-  const lab = await stage('copy the cluster', () => up({ name, ...shape, twin: scenario, k3s, say }))
+  const { scenario, differences: _, originals, ...shape } = twin
+  const lab = await stage('copy the cluster', () =>
+    up({ name, ...shape, vm: options.shape.vm, twin: scenario, k3s, say }),
+  )
   let version: string | null = null
   if (lab !== undefined) {
     if (!isKit(k3s)) version = (await lab.exec('s1', ['k3s', '--version'])).stdout.split(' ')[2] ?? null
@@ -114,6 +118,8 @@ export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: 
       }
     }
   }
+  const kernels = kernelsOfCopy(lab?.nodes ?? [], originals, release())
+  const ofCluster = Object.values(facts.nodes).map(({ host }) => host.kernel)
   const rehearsal: Rehearsal = {
     kind: 'rehearsal',
     format: 1,
@@ -121,12 +127,13 @@ export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: 
     startedAt: started.toISOString(),
     tookMs: Date.now() - started.getTime(),
     k3s: version,
+    kernels,
     outline: outlineOf(plan, facts),
     stages,
     interruptions,
     policies: policiesThatDiffer(facts, inventory),
     findings,
-    notProved: [...otherVersions(options, version), ...notProved],
+    notProved: [...otherVersions(options, version), ...kernelsNotTried(ofCluster, kernels), ...notProved],
   }
   const path = await saveRehearsal(inventory.stateDir, rehearsal)
   if (lab !== undefined && interruptions.length > 0) await migrate(lab, ['report', '-o', `${path}.html`])

@@ -1,6 +1,6 @@
 import { InputError } from '../../base/errors.ts'
 import { datastoreOf } from '../../cluster/datastore/kind.ts'
-import type { Facts } from '../../cluster/facts/facts.ts'
+import type { Facts, NodeFacts } from '../../cluster/facts/facts.ts'
 import { type Component, chooseComponents, components } from '../components.ts'
 import type { Abilities } from '../kit.ts'
 import { type PlannedNode, planNodes } from '../layout.ts'
@@ -20,6 +20,8 @@ export interface Twin {
   /** Packaged components of K3s that the cluster does not run. */
   disabled: Component[]
   scenario: Scenario
+  /** For each node of the copy, the node of the cluster that it stands for. */
+  originals: ReadonlyMap<string, NodeFacts>
   /** What was left out or made smaller, one sentence each. It is not proved by a rehearsal. */
   differences: string[]
 }
@@ -89,7 +91,8 @@ export function twinOf(facts: Facts, k3s: Abilities, images: readonly string[] =
     k3sFlags: (node) => flags.get(node)?.own ?? { execStart: [], config: [], dropIns: {} },
     workload: (names, images) => workload.of(names.length, images),
   }
-  return { servers: serverCount, agents: agentCount, datastore, iptables, disabled, scenario, differences }
+  const originals = new Map(pairs.map(({ node, original }) => [node.name, original]))
+  return { servers: serverCount, agents: agentCount, datastore, iptables, disabled, scenario, originals, differences }
 }
 
 /** Each node of the copy has an original. */

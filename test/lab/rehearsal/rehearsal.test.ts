@@ -1,6 +1,8 @@
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { plan as makePlan } from '../../../src/engine/planner.ts'
+import { planNodes } from '../../../src/lab/layout.ts'
+import { kernelsNotTried, kernelsOfCopy } from '../../../src/lab/rehearsal/kernels.ts'
 import { rehearsalText, rehearsedLine } from '../../../src/lab/rehearsal/page.ts'
 import { changedSince, outlineOf, type Rehearsal } from '../../../src/lab/rehearsal/rehearsal.ts'
 import { runbookOf } from '../../../src/run/chosen-runbook.ts'
@@ -25,6 +27,9 @@ const rehearsal = (problem: string | null): Rehearsal => ({
   startedAt: '2026-12-18T17:00:00.000Z',
   tookMs: 600_000,
   k3s: 'v1.34.4+k3s1',
+  kernels: [
+    { node: 'a1', kernel: '6.1.0-50-amd64', machine: 'emulated machine', original: 'pi', originalKernel: '6.1.21-v8+' },
+  ],
   outline: outline(),
   stages: [
     { name: 'copy the cluster', tookMs: 60_000, problem: null },
@@ -43,10 +48,24 @@ test('the page begins with the result and ends with what is not proved', () => {
   expect(passed[0]).toContain('was moved, killed, resumed and rolled back in 10 min, with K3s v1.34.4+k3s1')
   expect(passed.join('\n')).toMatch(/pods +each node's pods +10 s +5\.4 s +12/)
   expect(passed).toContain('  shop/office closes a -> b:80: its ranges do not match pods')
+  expect(passed.join('\n')).toMatch(/pi +6\.1\.21-v8\+ +a1 +6\.1\.0-50-amd64 +emulated machine/)
   expect(passed.at(-1)).toBe('  containers are placeholders')
   const failed = rehearsalText(rehearsal('flannel is still there\nnext line'), 100)
   expect(failed[0]).toBe('The rehearsal failed: resume.')
   expect(failed).toContain('  next line')
+})
+
+test('a series of Linux that no node of the copy had is not proved', () => {
+  const vm = { kernel: '6.1.0-50-amd64', isEmulated: false }
+  const nodes = planNodes(1, 1).map((node) => ({ ...node, pid: null, ...(node.name === 'a1' ? { vm } : {}) }))
+  const originals = new Map(nodes.map(({ name }) => [name, { name: `my-${name}`, host: { kernel: '6.1.21' } }]))
+  const copy = kernelsOfCopy(nodes, originals, '6.12.3')
+  expect(copy.map(({ original, kernel, machine }) => [original, kernel, machine])).toEqual([
+    ['my-s1', '6.12.3', 'container'],
+    ['my-a1', '6.1.0-50-amd64', 'virtual machine'],
+  ])
+  expect(kernelsNotTried(['6.1.21', '6.12.40-generic'], copy)).toEqual([])
+  expect(kernelsNotTried(['6.1.21', '5.15.0-1', '5.15.0-2'], copy).join()).toMatch(/runs Linux 5\.15, and no node/)
 })
 
 test('a plan says how it was rehearsed', () => {

@@ -1,0 +1,40 @@
+import { InputError } from '../../base/errors.ts'
+
+/** The releases of Debian whose kernels `--vm` knows by name. */
+export const debianKernels = {
+  'debian-11': { suite: 'bullseye', linux: '5.10' },
+  'debian-12': { suite: 'bookworm', linux: '6.1' },
+  'debian-13': { suite: 'trixie', linux: '6.12' },
+} as const
+export type DebianKernel = keyof typeof debianKernels
+export const defaultKernel: DebianKernel = 'debian-12'
+export const isDebianKernel = (name: string): name is DebianKernel => Object.hasOwn(debianKernels, name)
+
+/** The nodes that are to be virtual machines: for a node's name or `all`, the name of a kernel or its file. */
+export type VmChoice = ReadonlyMap<string, string>
+
+/** Adds one `--vm NODE[=KERNEL]`. @throws InputError when it has another form, or names a node again */
+export function addVm(text: string, others: VmChoice = new Map()): VmChoice {
+  const [, node, kernel = defaultKernel] = /^(all|[sa]\d{1,3})(?:=(.+))?$/.exec(text) ?? []
+  if (node === undefined) {
+    throw new InputError(`--vm ${text}: expected a node of the lab, or NODE=KERNEL`, {
+      next: 'Servers are s1, s2, ... and agents a1, a2, ... For example: --vm a1, --vm a1=debian-11, --vm all=/boot/vmlinuz',
+    })
+  }
+  if (others.has(node)) throw new InputError(`--vm names ${node} twice`, { next: 'Leave out one of them.' })
+  return new Map([...others, [node, kernel]])
+}
+
+/** The kernel of each node that is a virtual machine. @throws InputError for a node that the lab does not have */
+export function kernelsOfNodes(choice: VmChoice, nodes: readonly { name: string }[]): Map<string, string> {
+  const names = nodes.map(({ name }) => name)
+  const unknown = [...choice.keys()].find((name) => name !== 'all' && !names.includes(name))
+  if (unknown !== undefined)
+    throw new InputError(`--vm ${unknown}: the lab has no such node`, { next: `Use one of: ${names.join(', ')}, all` })
+  return new Map(
+    names.flatMap((name) => {
+      const kernel = choice.get(name) ?? choice.get('all')
+      return kernel === undefined ? [] : [[name, kernel] as const]
+    }),
+  )
+}

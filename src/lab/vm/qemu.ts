@@ -1,0 +1,42 @@
+import { existsSync } from 'node:fs'
+import { macOf, network, nodeDir } from '../layout.ts'
+
+/** QEMU's user and group. Debian and systemd give this id to no account. */
+export const qemuUser = 65_533
+export const diskSize = '20G'
+/** What initrd.sh writes to the console first. */
+export const signOfLife = 'migrate-lab: the kernel runs'
+
+/** Has `kernel`, `initrd` and `disk`. QEMU sees it as /vm. */
+export const vmDir = (lab: string, node: string): string => `${nodeDir(lab, node)}/vm`
+export const isVm = (lab: string, node: string): boolean => existsSync(vmDir(lab, node))
+/** This file exists once KVM was found missing or broken. */
+export const emulatedFile = (lab: string, node: string): string => `${vmDir(lab, node)}/emulated`
+export const isEmulated = (lab: string, node: string): boolean => existsSync(emulatedFile(lab, node))
+
+/** QEMU with a disk, a network card on the tap device of the node's name, and the console on its output. */
+export function qemuCommand({ name, address }: { name: string; address: string }, emulated: boolean): string[] {
+  const kernelArguments = [
+    'console=ttyS0 quiet',
+    // They cost much under emulation, and protect only the guest.
+    'mitigations=off init_on_alloc=0 cryptomgr.notests',
+    // On a busy machine the timers seem broken.
+    'no_timer_check tsc=reliable',
+    `lab_address=${address}/${network.prefixLength} lab_gateway=${network.gateway}`,
+  ]
+  const options = [
+    // Nehalem has x86-64-v2, but no AVX and no AES, which are slow to emulate.
+    // Two emulated CPUs spin for each other whenever this machine is busy.
+    emulated ? ['-accel', 'tcg', '-cpu', 'Nehalem', '-smp', '1'] : ['-accel', 'kvm', '-cpu', 'host', '-smp', '2'],
+    ['-m', '3G'],
+    ['-nodefaults', '-no-user-config', '-display', 'none', '-serial', 'stdio'],
+    ['-sandbox', 'on,obsolete=deny,elevateprivileges=deny,spawn=deny'],
+    ['-kernel', '/vm/kernel', '-initrd', '/vm/initrd', '-append', kernelArguments.join(' ')],
+    // What the guest has flushed survives QEMU's end in this machine's cache.
+    ['-drive', 'file=/vm/disk,format=raw,if=virtio,cache=unsafe'],
+    ['-netdev', `tap,id=lab,ifname=${name},script=no,downscript=no`],
+    ['-device', `virtio-net-pci,netdev=lab,mac=${macOf(address)},romfile=`],
+    ['-device', 'virtio-rng-pci'],
+  ]
+  return ['qemu-system-x86_64', ...options.flat()]
+}
