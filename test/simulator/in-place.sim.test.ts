@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { Command } from '../../src/access/ssh/node.ts'
-import { holdMs } from '../../src/cluster/in-place/switch-together.ts'
+import { holdMs } from '../../src/cluster/in-place/pace.ts'
 import { cutOff } from './cluster/evolve.ts'
 import { leases, runningSandboxes } from './cluster/handover.ts'
 import { differences, endStateOf } from './end-state.ts'
@@ -107,7 +107,7 @@ describe('in the switch', () => {
     await simulation.idle(3_000)
     expect(networksOf(simulation)).toEqual({ ...allOn('flannel'), s1: 'cilium' })
     await settle(simulation)
-    expect([networksOf(simulation), longestApartMs(simulation)]).toEqual([allOn('flannel'), holdMs])
+    expect([networksOf(simulation), longestApartMs(simulation)]).toEqual([allOn('flannel'), holdMs.least])
   })
 
   test('a switch back that only one node has heard of is taken back, and the next rollback finishes it', async () => {
@@ -117,6 +117,56 @@ describe('in the switch', () => {
     await settle(simulation)
     expect(networksOf(simulation)).toEqual(allOn('cilium'))
     await expectToReach(simulation, 'back', 'proved', 'rolled back')
+  })
+})
+
+describe('with a slow node', () => {
+  /** The commands of the switch reach a1 late. */
+  const slowBy =
+    (delayMs: (command: string) => number): Alter =>
+    (context) => {
+      const { nodes, clock } = context.world
+      const get = (name: string) => ({
+        ...nodes.get(name),
+        async run(command: Command) {
+          const word = command.argv[3] ?? ''
+          if (name === 'a1' && /^(clock|measure|propose|renew|ask)$/.test(word)) await clock.sleep(delayMs(word))
+          return nodes.get(name).run(command)
+        },
+      })
+      return { ...context, world: { ...context.world, nodes: { ...nodes, get } } }
+    }
+
+  test('all switch together, and its renewals get more time', async () => {
+    const simulation = at('proved')
+    const slow = slowBy((command) => (command === 'renew' ? 7_000 : 2_000))
+    expect(await go(simulation, 'forward', 'switch', slow)).toBe('arrived')
+    expect(await go(simulation, 'back', 'proved', slow)).toBe('arrived')
+    await settle(simulation)
+    expect([networksOf(simulation), broken(simulation)]).toEqual([allOn('flannel'), []])
+    expect(longestApartMs(simulation)).toBeLessThan(500)
+  })
+
+  test.each([1_000, 3_900])('that takes %d ms and then misses the order, the lease bounds the damage', async (ms) => {
+    const simulation = at('proved')
+    const slow = slowBy((command) => (command === 'propose' ? 60_000 : ms))
+    expect(await go(simulation, 'forward', 'switch', slow)).toMatch('a1 did not answer within')
+    await simulation.idle(90_000)
+    expect([networksOf(simulation), broken(simulation)]).toEqual([allOn('flannel'), []])
+  })
+
+  test('that is too slow, no node switches, and the run says which it waits for', async () => {
+    const simulation = at('proved')
+    const slow = slowBy(() => 6_000)
+    expect(await go(simulation, 'forward', 'switch', slow)).toMatch(/quick enough.*a1 takes 6(\.\d)? s to answer/)
+    expect([networksOf(simulation), longestApartMs(simulation)]).toEqual([allOn('flannel'), 0])
+  })
+
+  test('that is too slow, the way back is not refused', async () => {
+    const simulation = at('switch')
+    const slow = slowBy(() => 12_000)
+    expect(await go(simulation, 'back', 'proved', slow)).toBe('arrived')
+    expect([networksOf(simulation), broken(simulation)]).toEqual([allOn('flannel'), []])
   })
 })
 
@@ -166,7 +216,7 @@ describe('P18 catches a planted mistake', () => {
   test('a node holds a switch for a minute', async () => {
     const simulation = at('proved')
     whenSent(simulation, 'propose', kill)
-    await go(simulation, 'forward', 'switch', replacing(String(holdMs), '60000'))
+    await go(simulation, 'forward', 'switch', replacing(String(holdMs.least), '60000'))
     await simulation.idle(70_000)
     expect(broken(simulation)).toEqual(['P18: pods did not reach each other for 60 s'])
   })

@@ -37,7 +37,7 @@ adopt() { on "$1" <plug-in && again on "$1" "sh $program get-ready"; }
 both adopt
 
 now switch
-both run "sh $program propose cilium \$((\$(cut -d' ' -f1 /proc/uptime | tr -d .)0 + 500)) 10000"
+both run "sh $program propose cilium \$((\$(cut -d' ' -f1 /proc/uptime | tr -d .)0 + 500)) 10000 5000 3000"
 kubectl patch configmap cni-migrate-handover -p "'{\"data\":{\"network\":\"cilium\"}}'"
 
 now commit

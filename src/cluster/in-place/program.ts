@@ -1,19 +1,37 @@
+import { CommandFailedError } from '../../access/ssh/errors.ts'
 import { mustWrite, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
+import { sha256 } from '../../engine/json.ts'
 import type { World } from '../steps/world.ts'
 
 export const program = shellFile(import.meta.url, './node/main.sh')
+/** As a node keeps it. */
+export const programFile = `#!/bin/sh\n${program}\n`
+export const programSum = sha256(programFile)
 
-/**
- * Runs a command of node/main.sh.
- * @returns the last line that it printed
- */
-export async function tell(
-  { nodes }: Pick<World, 'nodes'>,
+const runCopy = `sum=${programSum}\n${shellFile(import.meta.url, './run-copy.sh')}`
+const noCopy = 97
+
+/** Runs a command of node/main.sh. @returns the last line that it printed */
+type Tell = (
+  world: Pick<World, 'nodes'>,
   node: string,
   command: readonly string[],
   timeoutMs: number,
-): Promise<string> {
-  const { stdout } = await mustWrite(nodes.get(node), script('handover', program, command), timeoutMs)
-  return stdout.trimEnd().split('\n').at(-1) ?? ''
-}
+) => Promise<string>
+
+const tellWith =
+  (text: string): Tell =>
+  async ({ nodes }, node, command, timeoutMs) => {
+    const { stdout } = await mustWrite(nodes.get(node), script('handover', text, command), timeoutMs)
+    return stdout.trimEnd().split('\n').at(-1) ?? ''
+  }
+
+export const tell = tellWith(program)
+
+/** For commands that go to all nodes at once: sends the program only to a node that lacks it. */
+export const tellCopy: Tell = (...order) =>
+  tellWith(runCopy)(...order).catch((error: unknown) => {
+    if (error instanceof CommandFailedError && error.status === noCopy) return tell(...order)
+    throw error
+  })

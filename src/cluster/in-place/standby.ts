@@ -2,7 +2,6 @@
 import { mustRun, mustWrite, script, scriptWithInput } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import { sha256 } from '../../engine/json.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import { routingProblem } from '../cilium/health.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -11,11 +10,10 @@ import type { World } from '../steps/world.ts'
 import { adoptingConflist } from './adopted.ts'
 import { handoverOf, type Network, withHandover } from './facts.ts'
 import { flannelRoutes, type Layout, layoutSchema, pinnedRoutes, routerOf, standByArguments } from './layout.ts'
-import { program, tell } from './program.ts'
+import { programFile, programSum, tell } from './program.ts'
 
 const putProgram = shellFile(import.meta.url, './put-program.sh')
 const readKeeper = shellFile(import.meta.url, './read-keeper.sh')
-const programFile = `#!/bin/sh\n${program}\n`
 const timeoutMs = 60_000
 
 async function sendProgram({ nodes }: Pick<World, 'nodes'>, target: string): Promise<void> {
@@ -34,7 +32,7 @@ export async function renewKeeper(
 ): Promise<boolean> {
   const command = script('read-keeper', readKeeper, [])
   const { stdout } = await mustRun(world.nodes.get(target), { ...command, mode: 'read', timeoutMs })
-  if (stdout.startsWith('none') || stdout.startsWith(sha256(programFile))) return false
+  if (stdout.startsWith('none') || stdout.startsWith(programSum)) return false
   await sendProgram(world, target)
   await tell(world, target, ['take-over', pluginFolder ?? '/opt/cni/bin'], timeoutMs)
   return true

@@ -15,12 +15,12 @@ import { committed } from './committed.ts'
 import { decisionGone, decisionMade } from './decision.ts'
 import { layoutOf } from './layout.ts'
 import { movedPodsAlike, podsMended } from './moved-pods.ts'
+import { holdMs, nodesQuick } from './pace.ts'
 import { policyMapsAgree } from './policy-proof.ts'
 import { allOnCilium, endpointsReady, tunnelsCarry } from './proof.ts'
 import { releaseHolds, roomForFlannel } from './release-proof.ts'
 import { releaseTried } from './release-tried.ts'
 import { standingBy, stoodDown } from './standby.ts'
-import { holdMs } from './switch-together.ts'
 import { switched } from './switched.ts'
 
 /** The plugin's folder is that of the plan: after the commit, K3s names another. */
@@ -39,6 +39,7 @@ export const handoverSteps = {
         releaseProved(inventory),
         settingsFit(inventory),
         ...nodesFit(facts, k3sPodRange(facts), tunnelMtu(inventory, facts)),
+        ...nodesQuick(facts),
         podsAdoptable(facts),
       ],
     }),
@@ -126,7 +127,7 @@ export const handoverSteps = {
       'denied connections and pings time out instead of being refused; no multicast, broadcast or fragmented ping for pods; pods see other source addresses and take larger packets: docs/traffic.md',
     guard: (facts) => ({
       targets: all(facts),
-      timeMs: holdMs,
+      timeMs: holdMs.most,
       does: 'switches back to flannel, unless all nodes have switched and the probes pass',
     }),
     timeoutMs: minutes(5),

@@ -1,62 +1,75 @@
 /**
  * Switches all nodes at one moment. A node holds a switch only for as long as this machine renews it. After that it follows
- * the ConfigMap, which is the same for all. So nodes differ for little more than `holdMs`, whatever becomes of this machine.
+ * the ConfigMap, which is the same for all. So nodes differ for little more than one lease, whatever becomes of this machine.
  */
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
+import { firstFew } from '../steps/finding.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { decide } from './decision.ts'
 import type { Network } from './facts.ts'
-import { tell } from './program.ts'
+import { answerMs, listingMs, type NodePace, type Timing, timingOf, whyTooSlow } from './pace.ts'
+import { tellCopy } from './program.ts'
 
-export const holdMs = 10_000
 const renewEveryMs = 2_000
-/** A node that takes longer to answer counts as lost. */
-const answerMs = 5_000
 /** For a node that has just failed: the others wait for it. */
 const secondChanceMs = 1_000
+/** For a command for which no node that has switched waits. */
+const patienceMs = 30_000
 
 type Switching = Pick<World, 'inventory' | 'nodes' | 'kube' | 'clock'>
 
 /** Also limits the time for opening a connection, which a command's own limit leaves out. */
-async function tellSoon(world: Switching, node: string, command: string[], withinMs = answerMs): Promise<string> {
+async function tellSoon(world: Switching, node: string, words: (string | number)[], withinMs: number): Promise<string> {
   const over = new AbortController()
   const late = world.clock.sleep(withinMs, over.signal).then(() => {
     throw new FailedError(`${node} did not answer within ${Math.round(withinMs / 1000)} s`, { host: node })
   })
+  const command = words.map((word) => (typeof word === 'number' ? String(Math.round(word)) : word))
   try {
-    return await Promise.race([tell(world, node, command, withinMs), late])
+    return await Promise.race([tellCopy(world, node, command, withinMs), late])
   } finally {
     over.abort()
   }
 }
 
-/** `offsetMs`: the node's uptime less this machine's time. The nodes' wall clocks need not agree. */
-async function clockOf(world: Switching, node: string, network: Network, withinMs = answerMs) {
-  const sentMs = world.clock.nowMs()
-  const said = await tellSoon(world, node, ['clock', network], withinMs)
-  if (!/^\d{1,13}$/.test(said)) throw new FailedError(`${node} did not tell its uptime`, { host: node })
-  const nowMs = world.clock.nowMs()
-  return { node, offsetMs: Number(said) - nowMs, tookMs: nowMs - sentMs }
+function timeIn(node: string, word = ''): number {
+  if (!/^\d{1,13}$/.test(word)) throw new FailedError(`${node} did not tell a time`, { host: node })
+  return Number(word)
 }
-type NodeClock = Awaited<ReturnType<typeof clockOf>>
 
-/** Each promise resolves when its node has switched. */
-function propose(world: Switching, clocks: readonly NodeClock[], network: Network) {
-  // The order must reach the slowest node, and leave it time to hand its connections over.
-  const leadMs = 250 + 2 * Math.max(0, ...clocks.map(({ tookMs }) => tookMs))
-  const atMs = world.clock.nowMs() + leadMs
-  return clocks.map(async ({ node, offsetMs }) => {
-    const command = ['propose', network, String(Math.round(atMs + offsetMs)), String(holdMs)]
-    return { node, tookMs: Number(await tellSoon(world, node, command, leadMs + answerMs)) }
+/**
+ * Times a command that does nothing, and what the node does before a switch. Each answer ends with the node's uptime.
+ * @param withinMs for the first answer
+ */
+async function paceOf(world: Switching, node: string, network: Network, withinMs: number): Promise<NodePace> {
+  const { clock } = world
+  const sentMs = clock.nowMs()
+  const firstMs = timeIn(node, await tellSoon(world, node, ['clock'], withinMs)) - clock.nowMs()
+  const commandMs = clock.nowMs() - sentMs
+  const forMs = network === 'cilium' ? patienceMs : listingMs(commandMs)
+  const [ahead, uptime] = (await tellSoon(world, node, ['measure', network, forMs], forMs + answerMs.least)).split(' ')
+  // An answer is never early, so the larger offset is the better one.
+  const offsetMs = Math.max(firstMs, timeIn(node, uptime) - clock.nowMs())
+  return { node, offsetMs, commandMs, aheadMs: timeIn(node, ahead) }
+}
+
+/** Each promise resolves when its node has switched. `lateMs`: how long after the moment that was. */
+function propose(world: Switching, paces: readonly NodePace[], network: Network, timing: Timing) {
+  const atMs = world.clock.nowMs() + timing.leadMs
+  // An offset may be too small by the time that an answer takes, but not too large: unless the node has booted since.
+  const earlyMs = timing.leadMs + timing.answerMs
+  return paces.map(async ({ node, offsetMs }) => {
+    const command = ['propose', network, atMs + offsetMs, timing.holdMs, earlyMs, timing.lateMs]
+    return { node, lateMs: timeIn(node, await tellSoon(world, node, command, earlyMs)) }
   })
 }
 
-const renew = (world: Switching, node: string, network: Network): Promise<string> =>
-  tellSoon(world, node, ['renew', network, String(holdMs)])
+const renew = (world: Switching, node: string, network: Network, timing: Timing): Promise<string> =>
+  tellSoon(world, node, ['renew', network, timing.holdMs], timing.answerMs)
 
-/** Calls `again` every few seconds until `work` ends. If it fails, `work` is given up. */
+/** Calls `again` at once and then every few seconds, until `work` ends. If it fails, `work` is given up. */
 async function meanwhile(
   { clock }: Switching,
   task: TaskContext,
@@ -67,13 +80,12 @@ async function meanwhile(
   const signal = AbortSignal.any([over.signal, task.signal])
   const repeat = async () => {
     for (;;) {
-      await clock.sleep(renewEveryMs, signal)
+      await Promise.all([again(), clock.sleep(renewEveryMs, signal)])
       signal.throwIfAborted()
-      await again()
     }
   }
   try {
-    await Promise.race([work({ ...task, signal }), repeat()])
+    await Promise.race([repeat(), work({ ...task, signal })])
   } finally {
     over.abort()
   }
@@ -97,15 +109,19 @@ async function confirm(world: Switching, nodes: readonly string[], network: Netw
     })
     return null
   })
+  const behind = new Set(nodes)
+  const ask = async (node: string) => {
+    if ((await tellSoon(world, node, ['ask'], patienceMs)) === network) behind.delete(node)
+  }
   const problem = async () => {
-    const known = await Promise.all(nodes.map((node) => tellSoon(world, node, ['ask'])))
-    const behind = nodes.filter((_node, at) => known[at] !== network)
-    return behind.length === 0 ? null : `not yet ${behind.join(', ')}`
+    await Promise.all([...behind].map(ask))
+    return behind.size === 0 ? null : `not yet ${firstFew([...behind])}`
   }
   await waitFor(world, task, 'every node to read the decision', problem, 250)
 }
 
 /**
+ * Waits until every node is quick enough, and switches them.
  * @param prove throws if the cluster does not work on Cilium. Then nothing is confirmed
  * @throws when a node is lost or has switched back. The caller must then call `switchToFlannel`
  */
@@ -115,22 +131,28 @@ export async function switchToCilium(
   prove: (task: TaskContext) => Promise<void>,
 ): Promise<void> {
   const { names } = world.nodes
-  const clocks = await Promise.all(names.map((node) => clockOf(world, node, 'cilium')))
+  let paces: NodePace[] = []
+  await waitFor(world, task, 'every node to be quick enough for a safe switch', async () => {
+    paces = await Promise.all(names.map((node) => paceOf(world, node, 'cilium', patienceMs)))
+    return whyTooSlow(paces)
+  })
   task.signal.throwIfAborted()
-  const proposals = propose(world, clocks, 'cilium')
+  const timing = timingOf(paces, 'cilium')
+  const proposals = propose(world, paces, 'cilium', timing)
   // No order may still be on its way when the caller switches back.
   await Promise.allSettled(proposals)
-  const switched = await Promise.all(proposals)
-  const renewAll = () => Promise.all(names.map((node) => renew(world, node, 'cilium')))
+  const [last] = (await Promise.all(proposals)).toSorted((a, b) => b.lateMs - a.lateMs)
+  const renewAll = () => Promise.all(names.map((node) => renew(world, node, 'cilium', timing)))
   await meanwhile(world, task, renewAll, async (own) => {
     await prove(own)
     await renewAll()
     await confirm(world, names, 'cilium', own)
   })
-  await task.note(
-    `switched at ${world.clock.nowMs()}`,
-    `the slowest node switched in ${Math.max(...switched.map(({ tookMs }) => tookMs))} ms`,
-  )
+  if (last)
+    await task.note(
+      `switched at ${world.clock.nowMs()}`,
+      `the slowest node, ${last.node}, switched in ${last.lateMs} ms`,
+    )
 }
 
 const backText = (missing: readonly string[]): string =>
@@ -138,34 +160,47 @@ const backText = (missing: readonly string[]): string =>
     ? 'flannel carries the pods again'
     : `flannel carries the pods again, except on ${missing.join(', ')}. A node that does not answer follows by itself when it reaches the API`
 
+/** The answers of those that gave one, and why the others did not. */
+async function answered<Answer>(promises: Promise<Answer>[]): Promise<[Answer[], string[]]> {
+  const settled = await Promise.allSettled(promises)
+  const errors = settled.flatMap((one): unknown[] => (one.status === 'rejected' ? [one.reason] : []))
+  for (const error of errors) if (!(error instanceof MigrateError)) throw error
+  return [settled.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : [])), errors.map(messageOf)]
+}
+
 /**
- * Switches the nodes that answer, without waiting for the others or for the API. Those that the task knows to be down are no failure.
+ * Switches the nodes that answer in time, without waiting for the others or for the API. Then each of the others switches as soon as it can.
+ * Those that the task knows to be down are no failure.
  * @param suspect the node on which the switch to Cilium failed
  * @throws FailedError with the nodes that did not answer. They follow when they read the decision
  */
 export async function switchToFlannel(world: Switching, task: TaskContext, suspect?: string): Promise<void> {
-  const failures: string[] = []
-  const answered = async <Answer>(promises: Promise<Answer>[]): Promise<Answer[]> =>
-    (await Promise.allSettled(promises)).flatMap((one) => {
-      if (one.status === 'fulfilled') return [one.value]
-      if (!(one.reason instanceof MigrateError)) throw one.reason
-      failures.push(messageOf(one.reason))
-      return []
-    })
   const { down = [] } = task
   const asked = world.nodes.names.filter((node) => !down.includes(node))
-  const clocks = await answered(
-    asked.map((node) => clockOf(world, node, 'flannel', node === suspect ? secondChanceMs : answerMs)),
+  const [paces] = await answered(
+    asked.map((node) => paceOf(world, node, 'flannel', node === suspect ? secondChanceMs : answerMs.least)),
   )
-  const nodes = (await answered(propose(world, clocks, 'flannel'))).map(({ node }) => node)
-  const renewAll = () => Promise.allSettled(nodes.map((node) => renew(world, node, 'flannel')))
-  const missing = world.nodes.names.filter((node) => !nodes.includes(node))
-  await meanwhile(world, task, renewAll, async (own) => {
-    if (nodes.length > 0) await task.note(`switched back at ${world.clock.nowMs()}`, backText(missing))
-    await confirm(world, nodes, 'flannel', own)
-  })
+  const timing = timingOf(paces, 'flannel')
+  const nodes = (await answered(propose(world, paces, 'flannel', timing)))[0].map(({ node }) => node)
+  const renewAll = () => Promise.allSettled(nodes.map((node) => renew(world, node, 'flannel', timing)))
+  const tellSwitched = (switched: readonly string[]) =>
+    task.note(
+      `switched back at ${world.clock.nowMs()}`,
+      backText(world.nodes.names.filter((node) => !switched.includes(node))),
+    )
+  const left = asked.filter((node) => !nodes.includes(node))
+  const now = ['propose', 'flannel', 0, timing.holdMs, 0, timing.lateMs]
+  const [[, failures]] = await Promise.all([
+    answered(left.map((node) => tellSoon(world, node, now, patienceMs))),
+    meanwhile(world, task, renewAll, async (own) => {
+      if (nodes.length > 0) await tellSwitched(nodes)
+      await confirm(world, nodes, 'flannel', own)
+      if (left.length > 0) task.say(`waiting for ${firstFew(left)} to switch back`)
+    }),
+  ])
   if (failures.length > 0)
     throw new FailedError(
       `${failures.join('; ')}. The other nodes are on flannel. A node that missed this follows by itself when it reaches the API`,
     )
+  if (left.length > 0) await tellSwitched(asked)
 }

@@ -9,7 +9,8 @@ import type { World } from '../steps/world.ts'
 import { nodesSparedNow, whyNodesCutOff } from '../values/node-addresses.ts'
 import { adoptAll } from './adopted.ts'
 import { handoverOf, withChangedHandover } from './facts.ts'
-import { holdMs, switchToCilium, switchToFlannel } from './switch-together.ts'
+import { holdMs } from './pace.ts'
+import { switchToCilium, switchToFlannel } from './switch-together.ts'
 
 /** The nodes that are not on Cilium, or would not stay there. */
 export const notSwitched = (facts: Facts): string[] =>
@@ -80,7 +81,7 @@ export const switched: Operation<Facts, World, undefined, Record<never, never>> 
     summary: "on all nodes at one moment: hand the open TCP connections to Cilium, and let it carry the pods' packets",
     notes: [
       'then try pairs of pods, the paths into the cluster and UDP, and write network: cilium to the ConfigMap',
-      `without that, each node switches back by itself after about ${holdMs / 1000} s`,
+      `without that, each node switches back by itself after ${holdMs.least / 1000} s; with a slow node, after up to ${holdMs.most / 1000} s`,
     ],
   }),
   apply: (world, _target, _change, task) => switchOrGoBack(world, task),

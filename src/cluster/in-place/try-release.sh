@@ -9,7 +9,6 @@ set -u
 . ./node/state.sh
 . ./node/each-pod.sh
 . ./node/connections.sh
-. ./node/switch.sh
 find_agent || { echo "Cilium's agent does not run" >&2; exit 1; }
 # Without the limit of a switch: a slow answer must not pass for a wrong one.
 in_agent() { nsenter --target "$agent_pid" --mount --pid "$@"; }

@@ -62,9 +62,14 @@ describeOnNodes('the keeper', () => {
   test('stays on Cilium from the commit on, and refuses what would cut pods off', async () => {
     const { cluster, n0, here, there } = await twoPods()
     await cluster.adopt()
-    const uptimeMs = Number(await n0.tell('clock', 'cilium'))
-    await expect(n0.tell('propose', 'cilium', `${uptimeMs - 2_000}`, '10000')).rejects.toThrow('came too late')
-    await expect(n0.tell('propose', 'cilium', `${uptimeMs + 600_000}`, '10000')).rejects.toThrow('too far ahead')
+    const uptimeMs = Number(await n0.tell('clock'))
+    const order = (network: string, inMs: number) =>
+      n0.tell('propose', network, `${uptimeMs + inMs}`, '10000', '6000', '3000')
+    await expect(order('cilium', -3_000)).rejects.toThrow('came too late')
+    await expect(order('cilium', 600_000)).rejects.toThrow('too far ahead')
+    // The way back is never refused, and does not wait for such a moment.
+    await order('flannel', -3_000)
+    await order('flannel', 600_000)
     await expect(n0.tell('commit')).rejects.toThrow('flannel carries the pods')
 
     await cluster.switchTo('cilium')

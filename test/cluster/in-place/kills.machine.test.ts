@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { describeOnNodes, eventually, twoPods } from './support/cluster.ts'
+import { anyTime, describeOnNodes, eventually, twoPods } from './support/cluster.ts'
 import { armKills, atEachChange, isKilled, killerAt } from './support/kills.ts'
 import { startPod } from './support/pods.ts'
 import { nodeState, podState } from './support/state.ts'
@@ -52,7 +52,13 @@ describeOnNodes('killed before each of its changes', () => {
     const { outside } = cluster
     const held = await Promise.all([open(here, there), open(outside, there, n0.address, service.nodePort)])
     const flannels = await nodeState(n0)
-    const orderNow = async (node, network: string) => ['propose', network, await node.tell('clock', network), '600000']
+    const orderNow = async (node, network: string) => [
+      'propose',
+      network,
+      await node.tell('clock'),
+      '600000',
+      ...anyTime,
+    ]
     const switchNode = async (node, network: string) => node.tell(...(await orderNow(node, network)))
 
     const kills = await atEachChange(n0, async (change) => {

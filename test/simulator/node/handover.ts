@@ -92,15 +92,25 @@ const releaseAll: Command = (state, node) => {
   return said('', 500)
 }
 
-const tooLateMs = 2_000
+const uptimeOf = (state: ClusterState, node: NodeState, afterMs: number): number =>
+  Math.round(state.nowMs + afterMs - node.bootedMs)
 
-const propose: Order = (state, node, handover, [word, uptimeMs, forMs]) => {
+const propose: Order = (state, node, handover, [word, uptimeMs, forMs, earlyMs, lateMs]) => {
   const network = networkOf(word)
-  const wantedMs = node.bootedMs + Number(uptimeMs)
   const lockedMs = handover.switches.at(-1)?.atMs ?? state.nowMs
-  if (network === 'cilium' && lockedMs - wantedMs >= tooLateMs) return failed('the order to switch came too late')
+  let wantedMs = node.bootedMs + Number(uptimeMs)
+  const isTooEarly = wantedMs - lockedMs > Number(earlyMs)
+  if (network === 'cilium') {
+    if (lockedMs - wantedMs >= Number(lateMs)) return failed('the order to switch came too late')
+    if (isTooEarly) return failed('the order to switch is for a moment too far ahead')
+  } else {
+    if (uptimeMs === '0' || isTooEarly) wantedMs = lockedMs
+    const { proposal, decision } = handover
+    if (proposal?.network === 'cilium' && decision === 'flannel' && proposal.untilMs > lockedMs)
+      wantedMs = Math.min(wantedMs, proposal.untilMs)
+    handover.decision = network
+  }
   handover.proposal = { network, untilMs: wantedMs + Number(forMs) }
-  if (network === 'flannel') handover.decision = network
   const atMs = Math.max(wantedMs, lockedMs)
   handover.switches.push({ network, atMs })
   wakeForSwitch(state, node, atMs)
@@ -158,7 +168,8 @@ const commands: Readonly<Record<string, Command>> = {
     return adoptAll(state, node, handover, args)
   }),
   // The uptime is read last.
-  clock: (state, node) => said(`${Math.round(state.nowMs + 50 - node.bootedMs)}\n`, 50),
+  clock: (state, node) => said(`${uptimeOf(state, node, 0)}\n`),
+  measure: (state, node) => said(`350 ${uptimeOf(state, node, 50)}\n`, 50),
   propose: order(propose),
   renew: order(renew),
   commit: order(commit),

@@ -5,13 +5,19 @@
 # shellcheck disable=SC2154 # state.sh, path.sh and main.sh set the variables
 
 . ../../cilium/find-agent.sh
-in_agent() { find_agent && timeout 5 nsenter --target "$agent_pid" --mount --pid "$@"; }
+# Ends a program at deadline_ms, which a switch sets, but gives it a second. Outside a switch it has two minutes.
+in_time() {
+  read_uptime
+  limit_s=$(((${deadline_ms:-$((now_ms + 120000))} - now_ms + 500) / 1000))
+  timeout $((limit_s > 1 ? limit_s : 1)) "$@"
+}
+in_agent() { find_agent && in_time nsenter --target "$agent_pid" --mount --pid "$@"; }
 # K3s' own, because hosts have none or one that reads no file.
-tracker() { timeout 5 "$bundled/conntrack" "$@" 2>/dev/null; }
+tracker() { in_time "$bundled/conntrack" "$@" 2>/dev/null; }
 # It stops at the first entry that exists already. One by one is slower, and goes on.
 track() {
   [ ! -s "$live/$1" ] || tracker --load-file "$live/$1" >/dev/null ||
-    grep ^-I "$live/$1" | timeout 2 xargs -r -L 1 "$bundled/conntrack" >/dev/null 2>&1
+    grep ^-I "$live/$1" | in_time xargs -r -L 1 "$bundled/conntrack" >/dev/null 2>&1
   rm -f "$live/$1"
 }
 
@@ -36,21 +42,47 @@ read_services() {
   wait
 }
 
-# plan_connections NETWORK: writes the files for-cilium, before-switch and at-switch.
+# plan_connections NETWORK [FOLDER]: writes the files for-cilium, before-switch and at-switch.
 plan_connections() {
-  rm -f "$live/for-cilium" "$live/before-switch" "$live/at-switch"
+  out=${2:-$live}
+  rm -f "$out/for-cilium" "$out/before-switch" "$out/at-switch"
   read_uptime
-  awk -v to="$1" -v out="$live" -v range="$range" -v cluster="$cluster_range" -v router="$router" \
+  awk -v to="$1" -v out="$out" -v range="$range" -v cluster="$cluster_range" -v router="$router" \
     -v now=$((now_ms / 1000)) "$(cat ./connections.awk)"
 }
 
 list_for_cilium() { cat "$live/slots" "$live/services" 2>/dev/null; list_tracked; }
-list_for_flannel() { ! table_fits || in_agent cilium-dbg bpf ct list global | sed -n 's/^TCP /cilium /p'; list_tracked; }
 
 # A run that an earlier release planned has not tried it, and has a release of Cilium that fits.
 table_fits() { [ ! -e "$folder/tried" ] || [ "$(line_of "$folder/tried")" = 'table same' ]; }
+list_carried() { ! table_fits || in_agent cilium-dbg bpf ct list global | sed -n 's/^TCP /cilium /p'; }
+
+# Where cilium-dbg takes over a second, a switch back does not wait for it twice: this list serves the next 30 s.
+read_carried_ahead() {
+  rm -f "$live/carried-at"
+  list_carried > "$live/carried"
+  read_uptime
+  [ $((now_ms - began_ms)) -gt 1000 ] || return 0
+  echo "$now_ms" > "$live/carried-at"
+  began_ms=$now_ms
+}
+list_for_flannel() {
+  carried_ms=$(line_of "$live/carried-at")
+  read_uptime
+  if [ -n "$carried_ms" ] && [ $((now_ms - carried_ms)) -lt 30000 ]; then cat "$live/carried"; else list_carried; fi
+  list_tracked
+}
+
+# rehearse_connections NETWORK: starts about as many programs as a switch does, and changes nothing.
+rehearse_connections() {
+  mkdir -p "$live/rehearsal"
+  if [ "$1" = cilium ]; then list_for_cilium; else cat "$live/carried"; list_tracked; fi | plan_connections "$1" "$live/rehearsal"
+  [ "$1" = flannel ] || in_agent bpftool version >/dev/null
+  shield -C 2>/dev/null
+}
 
 connections_to_cilium() {
+  rm -f "$live/carried-at"
   list_for_cilium | plan_connections cilium
   [ ! -s "$live/for-cilium" ] || ! table_fits || in_agent bpftool batch file - < "$live/for-cilium" >/dev/null
   begin_tracking

@@ -17,7 +17,7 @@ PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:$PATH
 . ./install.sh
 set -u
 umask 077
-mkdir -p "$live"
+[ -d "$live" ] || mkdir -p "$live"
 # shellcheck disable=SC2034 # the other files use them
 read_settings() { read -r router range mtu cluster_range < "$folder/settings"; }
 [ ! -e "$folder/settings" ] || read_settings
@@ -31,13 +31,13 @@ case $command in
   take-over) take_over "$@" ;;
   boot) make_router && add_rules && { [ -e "$folder/committed" ] || make_bridge; } && { locked converge || :; } ;;
   keep) keep ;;
-  ask) ask_cluster && line_of "$folder/decision" ;;
+  ask) ask_cluster "$longest_ask_s" && line_of "$folder/decision" ;;
   plug-in) install_plugin "$@" ;;
   adopt) read_mtus && each_pod adopt_running ;;
   release) release_pods ;;
   get-ready) add_rules && read_mtus && each_pod adopt_running && make_router_global && read_services ;;
-  # Takes as long as what comes before a switch, and prints the uptime.
-  clock) "list_for_$1" >/dev/null; read_uptime; echo "$now_ms" ;;
+  clock) read_uptime; echo "$now_ms" ;;
+  measure) measure "$@" ;;
   propose) locked propose "$@" ;;
   renew) locked renew "$@" ;;
   commit) commit ;;

@@ -1,67 +1,112 @@
 # shellcheck shell=sh
 # Switches the node between flannel and Cilium, and says which of them must carry it. Functions only.
-# shellcheck disable=SC2154 # state.sh and main.sh set the variables
+# docs/facts/handover.md#time gives the reasons for the limits.
+# shellcheck disable=SC2154,SC2034 # state.sh and main.sh set variables, and connections.sh uses deadline_ms
 
 locked() ( exec 9>"$live/lock" && flock 9 && "$@" )
-# Uptime, because a wall clock can be set.
-read_uptime() { read -r seconds _ < /proc/uptime; now_ms=$((${seconds%.*} * 1000 + (1${seconds#*.} - 100) * 10)); }
 save() { echo "$2" > "$1.$$" && mv "$1.$$" "$1"; }
 
-# to_cilium INTERFACE...: errors mean that it was done before, or that the pod has ended.
-# The interfaces stay on the bridge, which hands the node what Cilium passes up. So a switch changes no interface.
-to_cilium() {
-  for link do echo "filter delete dev $link $bypass"; done | tc -force -batch -
-  route_by cilium
-} 2>/dev/null
-
-to_flannel() {
-  route_by flannel
-  for link do echo "filter replace dev $link $bypass $accept"; done | tc -force -batch -
-} 2>/dev/null
-
-# switch_to NETWORK AT_MS: prints how many ms it took.
-switch_to() {
-  before=$(line_of "$live/network")
-  is_change=$([ -z "$before" ] || [ "$before" = "$1" ] || echo yes)
-  [ -z "$is_change" ] || "connections_to_$1"
-  read_uptime
-  left_ms=$(($2 - now_ms))
-  [ $left_ms -le 0 ] || sleep "$(printf %d.%03d $((left_ms / 1000)) $((left_ms % 1000)))"
-  read_uptime
-  began_ms=$now_ms
-  # First, so that the keeper finishes a switch that was cut short.
-  save "$live/network" switching
-  # shellcheck disable=SC2046 # one word an interface
-  "to_$1" $(interfaces 'lxc????????????')
-  read_uptime
-  end_tracking
-  save "$live/network" "$1"
-  echo $((now_ms - began_ms))
+# In two parts, because `sleep` starts late while the node is busy with what comes before a switch.
+sleep_until() {
+  while read_uptime; left_ms=$(($1 - now_ms)); [ $left_ms -gt 0 ]; do
+    [ $left_ms -le 500 ] || left_ms=$((left_ms - 300))
+    padded=$((1000 + left_ms % 1000))
+    sleep "$((left_ms / 1000)).${padded#1}"
+  done
 }
 
+# Each takes AT_MS, and prints its commands then: when its input has ended, and without starting a program.
+await() { while read -r _; do :; done; sleep_until "$1"; }
+filters_at() {
+  await "$1"
+  for path in /sys/class/net/lxc????????????; do [ ! -e "$path" ] || echo "filter $2 dev ${path##*/} $bypass ${3-}"; done
+}
+routes_at() { await "$1"; echo "$routes"; }
+# So that the keeper finishes a switch that was cut short.
+begin_at() { sleep_until "$1"; echo switching > "$live/network"; }
+
+# to_cilium AT_MS: all programs start ahead of the moment, and each waits for the end of the one before.
+# Errors mean that it was done before, or that the pod has ended.
+# The interfaces stay on the bridge, which hands the node what Cilium passes up. So a switch changes no interface.
+to_cilium() { begin_at "$1" | filters_at "$1" delete | tc -force -batch - | routes_at "$1" | ip -force -batch -; } 2>/dev/null
+to_flannel() { begin_at "$1" | routes_at "$1" | ip -force -batch - | filters_at "$1" replace "$accept" | tc -force -batch -; } 2>/dev/null
+
+# switch_to NETWORK AT_MS DEADLINE_MS: prints how many ms after the moment it had switched. AT_MS 0: now.
+# Connections that are not handed over by the deadline are given up.
+switch_to() {
+  read_uptime
+  moment_ms=$(($2 > 0 ? $2 : now_ms)) deadline_ms=$3
+  before=$(line_of "$live/network")
+  routes=$(cat "$folder/routes-$1")
+  [ -z "$before" ] || [ "$before" = "$1" ] || "connections_to_$1"
+  "to_$1" "$moment_ms"
+  read_uptime
+  late_ms=$((now_ms - moment_ms)) deadline_ms=$((now_ms + 5000))
+  end_tracking
+  save "$live/network" "$1"
+  echo $late_ms
+}
+
+# measure NETWORK FOR_MS: tries what comes before a switch. Prints how many ms ahead of the moment the node must begin, and its uptime.
+measure() {
+  read_uptime
+  deadline_ms=$((now_ms + $2)) began_ms=$now_ms
+  [ "$1" = cilium ] || read_carried_ahead
+  rehearse_connections "$1"
+  read_uptime
+  # Twice as long, because this has changed nothing.
+  ahead_ms=$((250 + 2 * (now_ms - began_ms)))
+  echo $ahead_ms > "$live/ahead"
+  echo "$ahead_ms $now_ms"
+}
+read_ahead() { ahead_ms=; [ ! -f "$live/ahead" ] || read -r ahead_ms < "$live/ahead"; : "${ahead_ms:=0}"; }
+
+# hold NETWORK FROM_MS FOR_MS. When it runs out, the switch back may take what is left of the longest lease, 13 s.
+hold() {
+  save "$live/proposal" "$1 $(($2 + $3))
+$2 $(($2 + ($3 > 13000 ? $3 : 13000)))"
+}
+
+# Sets proposed, from_ms, until_ms, latest_ms, and turn_ms, from which on the keeper prepares the switch back.
 is_proposed() {
-  [ -f "$live/proposal" ] && read -r proposed until_ms < "$live/proposal" && read_uptime && [ "$now_ms" -lt "$until_ms" ]
+  [ -f "$live/proposal" ] || return
+  # An earlier release wrote only the first line.
+  { read -r proposed until_ms; read -r from_ms latest_ms; } < "$live/proposal"
+  : "${until_ms:=0}" "${from_ms:=0}" "${latest_ms:=$((until_ms + 3000))}"
+  read_ahead
+  turn_ms=$((until_ms - 1500 - (ahead_ms < 5000 ? ahead_ms / 2 : 2500)))
+  read_uptime
+  [ "$now_ms" -lt "$until_ms" ]
 }
 
 converge() {
-  wanted=$(line_of "$folder/decision") at_ms=0
+  read_ahead
+  read_uptime
+  wanted=$(line_of "$folder/decision") at_ms=0 by_ms=$((now_ms + 5000 + (ahead_ms < 4000 ? ahead_ms : 4000)))
   if [ -e "$folder/committed" ]; then wanted=cilium
   elif is_proposed; then
     # A proposal ends at the same moment on all nodes, but their keepers look at different moments.
-    if [ $((until_ms - now_ms)) -gt 1500 ]; then wanted=$proposed; else at_ms=$until_ms; fi
+    if [ "$now_ms" -ge "$turn_ms" ]; then at_ms=$until_ms by_ms=$latest_ms
+    else wanted=$proposed; [ "$from_ms" -le "$now_ms" ] || at_ms=$from_ms by_ms=$((from_ms + 3000))
+    fi
+  # It has run out just now, unseen.
+  elif [ "${latest_ms:-0}" -gt $((now_ms - 5000)) ] && [ "$latest_ms" -lt $by_ms ]; then by_ms=$latest_ms
   fi
-  if [ "$wanted" = "$(line_of "$live/network")" ]; then route_by "$wanted" 2>/dev/null; else echo "switched to $wanted in $(switch_to "$wanted" "$at_ms") ms"; fi
+  if [ "$wanted" = "$(line_of "$live/network")" ]; then route_by "$wanted" 2>/dev/null
+  else echo "switched to $wanted in $(switch_to "$wanted" "$at_ms" "$by_ms") ms"
+  fi
 }
 
 decide() {
   [ "$1" = "$(line_of "$folder/decision")" ] || { save "$folder/decision" "$1" && sync -d -- "$folder/decision" "$folder"; }
 }
 
-# Reads the cluster's decision, as the kubelet. One object for all nodes: they can't be told different things.
+longest_ask_s=8
+# ask_cluster SECONDS: reads the cluster's decision, as the kubelet. One object for all nodes: they can't be told different things.
 ask_cluster() {
-  keys=/var/lib/rancher/k3s/agent
-  server=$(sed -n 's/^ *server: //p' "$keys/kubelet.kubeconfig")
-  answer=$(curl -q -fsS --noproxy '*' --max-time 2 --cacert "$keys/server-ca.crt" --cert "$keys/client-kubelet.crt" \
+  keys=/var/lib/rancher/k3s/agent server=
+  while read -r key value; do [ "$key" != server: ] || server=$value; done < "$keys/kubelet.kubeconfig"
+  answer=$(curl -q -fsS --noproxy '*' --max-time "$1" --cacert "$keys/server-ca.crt" --cert "$keys/client-kubelet.crt" \
     --key "$keys/client-kubelet.key" "$server/api/v1/namespaces/kube-system/configmaps/cni-migrate-handover?pretty=false") || return
   case $answer in
     *'"network":"cilium"'*) decide cilium ;;
@@ -70,22 +115,50 @@ ask_cluster() {
   esac
 }
 
-# propose NETWORK AT_MS FOR_MS
-propose() {
+# Gives the API three times as long as it took the last time, but does not sleep through the end of a proposal.
+follow_cluster() {
+  if is_proposed && [ $((now_ms + patience_s * 1000)) -gt "$turn_ms" ]; then
+    patience_s=$((turn_ms - now_ms > 1000 ? (turn_ms - now_ms) / 1000 : 1))
+  fi
   read_uptime
-  [ "$1" = flannel ] || [ $((now_ms - $2)) -lt 2000 ] || { echo 'the order to switch came too late' >&2; return 1; }
-  [ $(($2 - now_ms)) -lt 15000 ] || { echo 'the order to switch is for a moment too far ahead' >&2; return 1; }
-  save "$live/proposal" "$1 $(($2 + $3))"
+  asked_ms=$now_ms
+  ask_cluster "$patience_s"
+  read_uptime
+  patience_s=$((3 * (now_ms - asked_ms) / 1000))
+  patience_s=$((patience_s < 2 ? 2 : patience_s > longest_ask_s ? longest_ask_s : patience_s))
+}
+
+# propose NETWORK AT_MS FOR_MS EARLY_MS LATE_MS: the order may come so long before its moment, and so long after it.
+# One for flannel is never refused.
+propose() {
+  at_ms=$2
+  read_uptime
+  if [ "$1" = cilium ]; then
+    [ $((now_ms - at_ms)) -lt "$5" ] || { echo 'the order to switch came too late' >&2; return 1; }
+    [ $((at_ms - now_ms)) -le "$4" ] || { echo 'the order to switch is for a moment too far ahead' >&2; return 1; }
+    by_ms=$((at_ms + $5))
+  else
+    [ "$at_ms" -gt 0 ] && [ $((at_ms - now_ms)) -le "$4" ] || at_ms=$now_ms
+    by_ms=$(((at_ms > now_ms ? at_ms : now_ms) + $5))
+    # Other nodes may have missed the switch to Cilium: this order must not prolong its lease.
+    if is_proposed && [ "$proposed $(line_of "$folder/decision")" = 'cilium flannel' ]; then
+      at_ms=$((at_ms < until_ms ? at_ms : until_ms)) by_ms=$((by_ms < latest_ms ? by_ms : latest_ms))
+    fi
+  fi
+  hold "$1" "$at_ms" "$3"
   # Without the API, a node that was told to go back stays there.
   [ "$1" = cilium ] || decide flannel
-  switch_to "$1" "$2"
+  # The moment suits the slowest node. Connections that open after a node has begun are not handed over.
+  read_ahead
+  sleep_until $((at_ms - (ahead_ms > 1000 ? ahead_ms : 1000)))
+  switch_to "$1" "$at_ms" "$by_ms"
 }
 
 # renew NETWORK FOR_MS
 renew() {
   [ "$(line_of "$live/network")" = "$1" ] || { echo 'the node has switched back by itself' >&2; return 1; }
   read_uptime
-  save "$live/proposal" "$1 $((now_ms + $2))"
+  hold "$1" "$now_ms" "$2"
 }
 
 # An earlier release may have adopted the pods. A rollback waits for this, as for a pod that starts.
@@ -97,8 +170,9 @@ mend_adopted() {
 # What the systemd unit runs.
 keep() {
   [ ! -e "$conflist" ] || mend_adopted &
+  patience_s=2
   while :; do
-    [ -e "$folder/committed" ] || ask_cluster 2>/dev/null
+    [ -e "$folder/committed" ] || follow_cluster 2>/dev/null
     locked converge
     # A firewall's reload removes the rules.
     if [ "$(line_of "$live/network")" = flannel ]; then keep_links_up; else add_rules; fi

@@ -73,6 +73,8 @@ async function makeLan() {
 
 /** Longer than a test may take, so that only the tests of the lease see one run out. */
 const longLeaseMs = 600_000
+/** How early and how late an order may come, on a machine that may be busy. */
+export const anyTime = ['60000', '60000']
 
 /** On flannel, without pods. `uplinkPeer`: see `makeNode`. */
 export async function makeCluster({ uplinkPeer = undefined } = {}) {
@@ -121,15 +123,14 @@ export async function makeCluster({ uplinkPeer = undefined } = {}) {
     /** The command that switches a node at a moment that all can keep. */
     async order(network: string, leaseMs = longLeaseMs) {
       if (network === 'cilium') await cluster.tellAll('get-ready')
-      const sentMs = performance.now()
+      const said = (await cluster.tellAll('measure', network, '60000')).map((line) => line.split(' ').map(Number))
       // The namespaces have one uptime.
-      const uptimeMs = Math.max(...(await cluster.tellAll('clock', network)).map(Number))
-      const atMs = Math.round(uptimeMs + Math.min(2 * (performance.now() - sentMs), 10_000))
-      return ['propose', network, String(atMs), String(leaseMs)]
+      const atMs = Math.max(...said.map(([aheadMs, uptimeMs]) => uptimeMs + Math.min(aheadMs, 10_000)))
+      return ['propose', network, String(atMs), String(leaseMs), ...anyTime]
     },
     propose: async (network: string, leaseMs?: number) => cluster.tellAll(...(await cluster.order(network, leaseMs))),
     networks: () => nodes.map((node) => node.network()),
-    /** Asks until all know the decision, as a run does: a node gives the API only 2 s. */
+    /** Asks until all know the decision, as a run does. */
     hearOf: (network: string) => eventually(() => cluster.tellAll('ask')).toEqual([network, network]),
     async switchTo(network: string) {
       await cluster.propose(network)

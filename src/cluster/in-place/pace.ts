@@ -1,0 +1,88 @@
+/** The times of a switch, from what was measured on its nodes. Pure. The reasons: docs/facts/handover.md#time */
+import { duration } from '../../base/duration.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { about, firstFew, orFine } from '../steps/finding.ts'
+import type { Network } from './facts.ts'
+
+/** A node that takes longer to answer counts as lost. */
+export const answerMs = { least: 5_000, most: 8_000 }
+/** The lease. The longest leaves 2 s of P18 for the switch back; node/switch.sh knows it too. */
+export const holdMs = { least: 10_000, most: 13_000 }
+/** From the order to the moment. The way back does not wait long for a slow node, which is late then. */
+const longestLeadMs = { cilium: 30_000, flannel: 5_000 }
+
+export interface NodePace {
+  node: string
+  /** The node's uptime less this machine's time. The nodes' wall clocks need not agree. */
+  offsetMs: number
+  /** From sending a command that does nothing to its answer. */
+  commandMs: number
+  /** How long before the moment the node must begin to hand its connections over. */
+  aheadMs: number
+}
+
+export interface Timing {
+  leadMs: number
+  /** How long after the moment a node may still switch. */
+  lateMs: number
+  answerMs: number
+  holdMs: number
+}
+
+const within = (ms: number, { least, most }: typeof answerMs): number => Math.min(Math.max(ms, least), most)
+const leadOf = ({ commandMs, aheadMs }: NodePace): number => 2 * commandMs + aheadMs
+
+export function timingOf(paces: readonly NodePace[], network: Network): Timing {
+  // The probes make a node several times slower than it was just before.
+  const forAnswerMs = within(10 * Math.max(0, ...paces.map(({ commandMs }) => commandMs)), answerMs)
+  return {
+    leadMs: Math.min(Math.max(0, ...paces.map(leadOf)), longestLeadMs[network]),
+    lateMs: forAnswerMs - 2_000,
+    answerMs: forAnswerMs,
+    holdMs: holdMs.least + forAnswerMs - answerMs.least,
+  }
+}
+
+/** How long a switch back waits for a node's list of Cilium's connections. */
+export const listingMs = (commandMs: number): number => within(20 * commandMs, { least: 5_000, most: 10_000 })
+
+/** @returns null: all can switch to Cilium, and renew their leases in time */
+export function whyTooSlow(paces: readonly NodePace[]): string | null {
+  const mostCommandMs = answerMs.most / 2
+  const reasons = paces.flatMap((pace) => {
+    if (pace.commandMs > mostCommandMs)
+      return [`${pace.node} takes ${duration(pace.commandMs)} to answer, and may take ${duration(mostCommandMs)}`]
+    return leadOf(pace) > longestLeadMs.cilium
+      ? [`${pace.node} needs ${duration(leadOf(pace))} to prepare, and may take ${duration(longestLeadMs.cilium)}`]
+      : []
+  })
+  return reasons.length === 0 ? null : firstFew(reasons, 3)
+}
+
+/** To go back by itself, a node starts about 20 programs. It begins up to 4 s before its lease ends, and has 2 s after that. */
+const startMs = { slow: 30, tooSlow: 250 }
+
+export function nodesQuick(facts: Facts): Finding[] {
+  const check = about('handover-pace', 'the node is quick enough for a safe switch')
+  const found = Object.values(facts.nodes).flatMap(({ name, host: { startMs: costMs } }) => {
+    const here = check.on(name)
+    if (costMs === undefined) return [here.unsure('how long it takes to start a program is not known. The step `switch` measures the node again')]
+    const cost = `it takes ${costMs} ms to start a program`
+    if (costMs > startMs.tooSlow)
+      return [
+        here.blocks(
+          `${cost}, and may take ${startMs.tooSlow} ms. After a switch that fails, it would not be back on flannel within 15 s`,
+          `take load off ${name}, or give it more CPU, and plan again. Or let pods restart: set cilium.podCidr to a free range, such as 10.52.0.0/16`,
+        ),
+      ]
+    if (costMs < startMs.slow) return []
+    return [
+      here.warns(
+        `${cost}. At a switch, its pods may be cut off for about ${duration(10 * costMs)}, and connections through a Service that are a few seconds old may be reset`,
+        `if that is too long, take load off ${name} first`,
+      ),
+    ]
+  })
+  return orFine(found, check, `every node starts a program in less than ${startMs.slow} ms`)
+}
