@@ -21,7 +21,6 @@ export function someNode(name: string, index: number, role: 'server' | 'agent'):
       bootId: `boot-${name}`,
       epochMs: 1_000_000,
       clockOffsetMs: 3,
-      startMs: 0,
       disks: [{ path: '/var/lib/rancher', freeBytes: 20 * 1024 ** 3, totalBytes: 40 * 1024 ** 3 }],
       uplink: { name: 'eth0', mtu: 1500, address: `192.168.77.${11 + index}` },
       commands: {},

@@ -9,6 +9,8 @@ import type { Ending } from './node.ts'
 
 /** sshd allows ten, but frees a place only some time after a session was closed. docs/facts/ssh.md#limits-of-the-server */
 const sessionsAtOnce = 4
+/** Beside those. A switch renews its lease while it asks for the decision. */
+const urgentAtOnce = 2
 const refusedRetryMs = 50
 const forwardTimeoutMs = 10_000
 
@@ -19,6 +21,7 @@ export interface ExecLimits {
   /** By when the command must have ended, in the time of performance.now(). */
   deadline: number
   maxOutputBytes: number
+  isUrgent?: boolean
   /** Gets each piece of stdout, and may move the deadline. */
   onOutput?(chunk: Buffer): void
 }
@@ -32,6 +35,7 @@ export class Connection {
   private readonly client: Client
   private readonly socket: Duplex
   private readonly sessions = new Semaphore(sessionsAtOnce)
+  private readonly urgentSessions = new Semaphore(urgentAtOnce)
   private reason: string | null = null
   private readonly onLost = new Set<(reason: string) => void>()
 
@@ -70,7 +74,7 @@ export class Connection {
    * @throws FailedError when the output is larger than allowed
    */
   async exec(line: string, stdin: Uint8Array | undefined, limits: ExecLimits): Promise<RawOutcome> {
-    const release = await takePlace(this.sessions, leftMs(limits))
+    const release = await takePlace(limits.isUrgent ? this.urgentSessions : this.sessions, leftMs(limits))
     if (!release) return neverSent('timed out while it waited for a free SSH session')
     try {
       const opened = await this.open(line, limits)

@@ -11,6 +11,8 @@ export interface Command {
   timeoutMs: number
   /** More output than this is an error, each for stdout and stderr. Default: 1 MiB. */
   maxOutputBytes?: number
+  /** It does not wait for the node's other commands, which may take long. */
+  isUrgent?: boolean
   /** For a command that prints as it works: each output starts `timeoutMs` anew. */
   progress?: Progress
 }

@@ -49,11 +49,12 @@ export class SshNode implements Node {
     const elevation = await this.elevationOn(connection)
     // The time starts here, because the operator may have typed a password before.
     const start = performance.now()
-    const { timeoutMs, progress, maxOutputBytes = defaultMaxOutputBytes } = command
+    const { timeoutMs, progress, isUrgent = false, maxOutputBytes = defaultMaxOutputBytes } = command
     let tail = ''
     const limits: ExecLimits = {
       deadline: start + timeoutMs,
       maxOutputBytes,
+      isUrgent,
       onOutput(chunk) {
         if (progress === undefined) return
         tail = (tail + chunk.subarray(-tailBytes).toString('latin1')).slice(-tailBytes)

@@ -2,7 +2,7 @@
 import { duration } from '../../base/duration.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
-import { about, firstFew, orFine } from '../steps/finding.ts'
+import { about, firstFew } from '../steps/finding.ts'
 import type { Network } from './facts.ts'
 
 /** A node that takes longer to answer counts as lost. */
@@ -63,26 +63,22 @@ export function whyTooSlow(paces: readonly NodePace[]): string | null {
 /** To go back by itself, a node starts about 20 programs. It begins up to 4 s before its lease ends, and has 2 s after that. */
 const startMs = { slow: 30, tooSlow: 250 }
 
+/** Says nothing of a node whose facts lack the time: the switch measures every node again, and waits for one that is too slow. */
 export function nodesQuick(facts: Facts): Finding[] {
   const check = about('handover-pace', 'the node is quick enough for a safe switch')
-  const found = Object.values(facts.nodes).flatMap(({ name, host: { startMs: costMs } }) => {
+  return Object.values(facts.nodes).flatMap(({ name, host: { startMs: costMs } }) => {
+    if (costMs === undefined) return []
     const here = check.on(name)
-    if (costMs === undefined) return [here.unsure('how long it takes to start a program is not known. The step `switch` measures the node again')]
     const cost = `it takes ${costMs} ms to start a program`
-    if (costMs > startMs.tooSlow)
-      return [
-        here.blocks(
+    if (costMs < startMs.slow) return here.fine(`it starts a program in less than ${startMs.slow} ms`)
+    return costMs > startMs.tooSlow
+      ? here.blocks(
           `${cost}, and may take ${startMs.tooSlow} ms. After a switch that fails, it would not be back on flannel within 15 s`,
           `take load off ${name}, or give it more CPU, and plan again. Or let pods restart: set cilium.podCidr to a free range, such as 10.52.0.0/16`,
-        ),
-      ]
-    if (costMs < startMs.slow) return []
-    return [
-      here.warns(
-        `${cost}. At a switch, its pods may be cut off for about ${duration(10 * costMs)}, and connections through a Service that are a few seconds old may be reset`,
-        `if that is too long, take load off ${name} first`,
-      ),
-    ]
+        )
+      : here.warns(
+          `${cost}. At a switch, its pods may be cut off for about ${duration(10 * costMs)}, and connections through a Service that are a few seconds old may be reset`,
+          `if that is too long, take load off ${name} first`,
+        )
   })
-  return orFine(found, check, `every node starts a program in less than ${startMs.slow} ms`)
 }

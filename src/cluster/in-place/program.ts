@@ -1,5 +1,5 @@
 import { CommandFailedError } from '../../access/ssh/errors.ts'
-import { mustWrite, script } from '../../access/ssh/run.ts'
+import { mustRun, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { sha256 } from '../../engine/json.ts'
 import type { World } from '../steps/world.ts'
@@ -21,17 +21,21 @@ type Tell = (
 ) => Promise<string>
 
 const tellWith =
-  (text: string): Tell =>
+  (text: string, isUrgent: boolean): Tell =>
   async ({ nodes }, node, command, timeoutMs) => {
-    const { stdout } = await mustWrite(nodes.get(node), script('handover', text, command), timeoutMs)
+    const sent = { ...script('handover', text, command), mode: 'write', timeoutMs, isUrgent } as const
+    const { stdout } = await mustRun(nodes.get(node), sent)
     return stdout.trimEnd().split('\n').at(-1) ?? ''
   }
 
-export const tell = tellWith(program)
+export const tell = tellWith(program, false)
 
-/** For commands that go to all nodes at once: sends the program only to a node that lacks it. */
+/** For the commands of a switch: they do not wait for others, and the program is sent only to a node that lacks it. */
 export const tellCopy: Tell = (...order) =>
-  tellWith(runCopy)(...order).catch((error: unknown) => {
-    if (error instanceof CommandFailedError && error.status === noCopy) return tell(...order)
+  tellWith(
+    runCopy,
+    true,
+  )(...order).catch((error: unknown) => {
+    if (error instanceof CommandFailedError && error.status === noCopy) return tellWith(program, true)(...order)
     throw error
   })

@@ -117,6 +117,18 @@ describe('commands', () => {
     expect(s.mostSessions()).toBeLessThanOrEqual(4)
   })
 
+  test('an urgent one does not wait for the others', async () => {
+    const exec = (asked: Exec) => {
+      const channel = startedChannel(asked)
+      if (!asked.command.includes('urgent')) return
+      channel.exit(0)
+      channel.end()
+    }
+    const n = node(await server({ onExec: exec }))
+    for (let hanging = 0; hanging < 4; hanging++) void n.run(sh('true', { timeoutMs: 50_000 }))
+    expect(await n.run(sh('urgent', { isUrgent: true }))).toMatchObject({ kind: 'exited', code: 0 })
+  })
+
   test('are sent again when the server refused the session, and run once', async () => {
     const s = await server({ maxSessions: 1 })
     const n = node(s)

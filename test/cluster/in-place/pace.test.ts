@@ -7,7 +7,12 @@ const slow = (commandMs: number, aheadMs: number) => [quick, { node: 'a1', offse
 
 test('the slowest node sets the times, and the lease leaves 2 s of the promised 15', () => {
   expect(timingOf([quick], 'cilium')).toEqual({ leadMs: 390, lateMs: 3_000, answerMs: 5_000, holdMs: 10_000 })
-  expect(timingOf(slow(700, 4_000), 'cilium')).toEqual({ leadMs: 5_400, lateMs: 5_000, answerMs: 7_000, holdMs: 12_000 })
+  expect(timingOf(slow(700, 4_000), 'cilium')).toEqual({
+    leadMs: 5_400,
+    lateMs: 5_000,
+    answerMs: 7_000,
+    holdMs: 12_000,
+  })
   expect(timingOf(slow(4_000, 20_000), 'cilium')).toMatchObject({ leadMs: 28_000, holdMs: 13_000 })
 })
 
@@ -26,9 +31,15 @@ test.each([
   [10, 'fine', 'less than 30 ms'],
   [70, 'warns', 'cut off for about 700 ms'],
   [260, 'blocks', 'would not be back on flannel within 15 s'],
-  [undefined, 'unknown', 'is not known'],
 ])('pre-flight: a start of %s ms is %s', (startMs, level, detail) => {
   const facts = someFacts()
   facts.nodes.a1.host.startMs = startMs
-  expect(nodesQuick(facts)).toMatchObject([{ level, detail: expect.stringContaining(detail) }])
+  const found = nodesQuick(facts).filter(({ target }) => target === 'a1')
+  expect(found).toMatchObject([{ level, detail: expect.stringContaining(detail) }])
+})
+
+test('pre-flight calls no node quick whose saved facts lack the time', () => {
+  const facts = someFacts()
+  for (const { host } of Object.values(facts.nodes)) delete host.startMs
+  expect(nodesQuick(facts)).toEqual([])
 })

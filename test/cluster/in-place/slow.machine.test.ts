@@ -82,7 +82,9 @@ describeOnNodes('a slow node', () => {
     expect(await isProgramSent()).toBe(true)
     await cluster.standBy()
     expect(await isProgramSent()).toBe(false)
-    await n0.sh('cd /var/lib/cni-migrate/handover; echo exit 1 > other; mv other program; sha256sum < program > running')
+    await n0.sh(
+      'cd /var/lib/cni-migrate/handover; echo exit 1 > other; mv other program; sha256sum < program > running',
+    )
     expect(await isProgramSent()).toBe(true)
   })
 })
