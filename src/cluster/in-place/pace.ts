@@ -10,13 +10,13 @@ export const answerMs = { least: 5_000, most: 8_000 }
 /** The lease. The longest leaves 2 s of P18 for the switch back; node/switch.sh knows it too. */
 export const holdMs = { least: 10_000, most: 13_000 }
 /** From the order to the moment. The way back does not wait long for a slow node, which is late then. */
-const longestLeadMs = { cilium: 30_000, flannel: 5_000 }
+const longestLeadMs = { cilium: 30_000, flannel: 8_000 }
 
 export interface NodePace {
   node: string
   /** The node's uptime less this machine's time. The nodes' wall clocks need not agree. */
   offsetMs: number
-  /** From sending a command that does nothing to its answer. */
+  /** From sending a command to its answer, without the time of its work. */
   commandMs: number
   /** How long before the moment the node must begin to hand its connections over. */
   aheadMs: number

@@ -17,6 +17,8 @@ const renewEveryMs = 2_000
 const secondChanceMs = 1_000
 /** For a command for which no node that has switched waits. */
 const patienceMs = 30_000
+/** For reading the clocks of all nodes in turn. */
+const longestTurnsMs = 2_000
 
 type Switching = Pick<World, 'inventory' | 'nodes' | 'kube' | 'clock'>
 
@@ -39,20 +41,36 @@ function timeIn(node: string, word = ''): number {
   return Number(word)
 }
 
-/**
- * Times a command that does nothing, and what the node does before a switch. Each answer ends with the node's uptime.
- * @param withinMs for the first answer
- */
-async function paceOf(world: Switching, node: string, network: Network, withinMs: number): Promise<NodePace> {
+type NodeClock = Omit<NodePace, 'aheadMs'>
+
+/** Times a command that does nothing. One node after the other: an answer that waits behind others makes its clock seem slow. */
+function readClocks(world: Switching, nodes: readonly string[], withinMs: (node: string) => number) {
   const { clock } = world
-  const sentMs = clock.nowMs()
-  const firstMs = timeIn(node, await tellSoon(world, node, ['clock'], withinMs)) - clock.nowMs()
-  const commandMs = clock.nowMs() - sentMs
-  const forMs = network === 'cilium' ? patienceMs : listingMs(commandMs)
-  const [ahead, uptime] = (await tellSoon(world, node, ['measure', network, forMs], forMs + answerMs.least)).split(' ')
-  // An answer is never early, so the larger offset is the better one.
-  const offsetMs = Math.max(firstMs, timeIn(node, uptime) - clock.nowMs())
-  return { node, offsetMs, commandMs, aheadMs: timeIn(node, ahead) }
+  const stepMs = Math.min(20, longestTurnsMs / nodes.length)
+  return nodes.map(async (node, at): Promise<NodeClock> => {
+    await clock.sleep(Math.round(at * stepMs))
+    const sentMs = clock.nowMs()
+    const uptimeMs = timeIn(node, await tellSoon(world, node, ['clock'], withinMs(node)))
+    return { node, offsetMs: uptimeMs - clock.nowMs(), commandMs: clock.nowMs() - sentMs }
+  })
+}
+
+/** Times what a node does before a switch. All at once, as the order will be. */
+function rehearse(world: Switching, clocks: readonly NodeClock[], network: Network) {
+  const { clock } = world
+  return clocks.map(async ({ node, offsetMs, commandMs }): Promise<NodePace> => {
+    const forMs = network === 'cilium' ? patienceMs : listingMs(commandMs)
+    const sentMs = clock.nowMs()
+    const said = await tellSoon(world, node, ['measure', network, forMs], forMs + answerMs.least)
+    const [ahead, uptime, took] = said.split(' ')
+    return {
+      node,
+      // An answer is never early, so the larger offset is the better one.
+      offsetMs: Math.max(offsetMs, timeIn(node, uptime) - clock.nowMs()),
+      commandMs: Math.max(commandMs, clock.nowMs() - sentMs - timeIn(node, took)),
+      aheadMs: timeIn(node, ahead),
+    }
+  })
 }
 
 /** Each promise resolves when its node has switched. `lateMs`: how long after the moment that was. */
@@ -133,7 +151,8 @@ export async function switchToCilium(
   const { names } = world.nodes
   let paces: NodePace[] = []
   await waitFor(world, task, 'every node to be quick enough for a safe switch', async () => {
-    paces = await Promise.all(names.map((node) => paceOf(world, node, 'cilium', patienceMs)))
+    const clocks = await Promise.all(readClocks(world, names, () => patienceMs))
+    paces = await Promise.all(rehearse(world, clocks, 'cilium'))
     return whyTooSlow(paces)
   })
   task.signal.throwIfAborted()
@@ -177,9 +196,9 @@ async function answered<Answer>(promises: Promise<Answer>[]): Promise<[Answer[],
 export async function switchToFlannel(world: Switching, task: TaskContext, suspect?: string): Promise<void> {
   const { down = [] } = task
   const asked = world.nodes.names.filter((node) => !down.includes(node))
-  const [paces] = await answered(
-    asked.map((node) => paceOf(world, node, 'flannel', node === suspect ? secondChanceMs : answerMs.least)),
-  )
+  const withinMs = (node: string) => (node === suspect ? secondChanceMs : answerMs.least)
+  const [clocks] = await answered(readClocks(world, asked, withinMs))
+  const [paces] = await answered(rehearse(world, clocks, 'flannel'))
   const timing = timingOf(paces, 'flannel')
   const nodes = (await answered(propose(world, paces, 'flannel', timing)))[0].map(({ node }) => node)
   const renewAll = () => Promise.allSettled(nodes.map((node) => renew(world, node, 'flannel', timing)))

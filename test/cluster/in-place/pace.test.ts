@@ -17,7 +17,7 @@ test('the slowest node sets the times, and the lease leaves 2 s of the promised 
 })
 
 test('the way back waits only so long, whatever a node says', () => {
-  expect(timingOf(slow(4_000, 1e12), 'flannel').leadMs).toBe(5_000)
+  expect(timingOf(slow(4_000, 1e12), 'flannel').leadMs).toBe(8_000)
   expect([20, 400, 4_000].map(listingMs)).toEqual([5_000, 8_000, 10_000])
 })
 

@@ -169,7 +169,7 @@ const commands: Readonly<Record<string, Command>> = {
   }),
   // The uptime is read last.
   clock: (state, node) => said(`${uptimeOf(state, node, 0)}\n`),
-  measure: (state, node) => said(`350 ${uptimeOf(state, node, 50)}\n`, 50),
+  measure: (state, node) => said(`350 ${uptimeOf(state, node, 50)} 50\n`, 50),
   propose: order(propose),
   renew: order(renew),
   commit: order(commit),

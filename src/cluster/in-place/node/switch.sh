@@ -31,6 +31,9 @@ begin_at() { sleep_until "$1"; echo switching > "$live/network"; }
 to_cilium() { begin_at "$1" | filters_at "$1" delete | tc -force -batch - | routes_at "$1" | ip -force -batch -; } 2>/dev/null
 to_flannel() { begin_at "$1" | routes_at "$1" | ip -force -batch - | filters_at "$1" replace "$accept" | tc -force -batch -; } 2>/dev/null
 
+# What this subshell starts does not wait for a CPU that pods keep busy. Where that is not allowed, it does.
+go_first() { read -r own_pid _ < /proc/self/stat && chrt -f -p 1 "$own_pid"; } >/dev/null 2>&1
+
 # switch_to NETWORK AT_MS DEADLINE_MS: prints how many ms after the moment it had switched. AT_MS 0: now.
 # Connections that are not handed over by the deadline are given up.
 switch_to() {
@@ -39,25 +42,26 @@ switch_to() {
   before=$(line_of "$live/network")
   routes=$(cat "$folder/routes-$1")
   [ -z "$before" ] || [ "$before" = "$1" ] || "connections_to_$1"
-  "to_$1" "$moment_ms"
+  late_ms=$(go_first; "to_$1" "$moment_ms"; read_uptime; echo $((now_ms - moment_ms)))
   read_uptime
-  late_ms=$((now_ms - moment_ms)) deadline_ms=$((now_ms + 5000))
+  deadline_ms=$((now_ms + 5000))
   end_tracking
   save "$live/network" "$1"
-  echo $late_ms
+  echo "$late_ms"
 }
 
-# measure NETWORK FOR_MS: tries what comes before a switch. Prints how many ms ahead of the moment the node must begin, and its uptime.
+# measure NETWORK FOR_MS: tries what comes before a switch.
+# Prints how many ms ahead of the moment the node must begin, its uptime, and how many ms this took.
 measure() {
   read_uptime
-  deadline_ms=$((now_ms + $2)) began_ms=$now_ms
+  deadline_ms=$((now_ms + $2)) began_ms=$now_ms called_ms=$now_ms
   [ "$1" = cilium ] || read_carried_ahead
   rehearse_connections "$1"
   read_uptime
   # Twice as long, because this has changed nothing.
   ahead_ms=$((250 + 2 * (now_ms - began_ms)))
   echo $ahead_ms > "$live/ahead"
-  echo "$ahead_ms $now_ms"
+  echo "$ahead_ms $now_ms $((now_ms - called_ms))"
 }
 read_ahead() { ahead_ms=; [ ! -f "$live/ahead" ] || read -r ahead_ms < "$live/ahead"; : "${ahead_ms:=0}"; }
 
@@ -82,7 +86,7 @@ is_proposed() {
 converge() {
   read_ahead
   read_uptime
-  wanted=$(line_of "$folder/decision") at_ms=0 by_ms=$((now_ms + 5000 + (ahead_ms < 4000 ? ahead_ms : 4000)))
+  wanted=$(line_of "$folder/decision") at_ms=0 by_ms=$((now_ms + 5000 + (ahead_ms < 3000 ? ahead_ms : 3000)))
   if [ -e "$folder/committed" ]; then wanted=cilium
   elif is_proposed; then
     # A proposal ends at the same moment on all nodes, but their keepers look at different moments.
@@ -167,15 +171,26 @@ mend_adopted() {
   exec 8>"$live/starting" && flock -s 8 && [ -e "$conflist" ] && each_pod mend
 }
 
+# rest SINCE_MS: three times as long as the keeper has worked, so that it leaves a slow node time for its pods.
+rest() {
+  is_proposed || turn_ms=$(($1 + 60000))
+  read_uptime
+  rest_ms=$((3 * (now_ms - $1)))
+  rest_ms=$((rest_ms < turn_ms - now_ms ? rest_ms : turn_ms - now_ms))
+  sleep $((rest_ms < 1000 ? 1 : rest_ms > 3000 ? 3 : rest_ms / 1000))
+}
+
 # What the systemd unit runs.
 keep() {
   [ ! -e "$conflist" ] || mend_adopted &
   patience_s=2
   while :; do
+    read_uptime
+    round_ms=$now_ms
     [ -e "$folder/committed" ] || follow_cluster 2>/dev/null
     locked converge
     # A firewall's reload removes the rules.
     if [ "$(line_of "$live/network")" = flannel ]; then keep_links_up; else add_rules; fi
-    sleep 1
+    rest "$round_ms"
   done
 }
