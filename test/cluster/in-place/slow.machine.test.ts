@@ -44,6 +44,24 @@ describeOnNodes('a slow node', () => {
     expect(await carrier(here, there)).toBe('flannel')
   })
 
+  test('starts its programs ahead of the moment, and neither the order nor the keeper switches before it', async () => {
+    const { cluster, n0, here, there } = await twoPods()
+    await cluster.adopt()
+    await cluster.tellAll('get-ready')
+    await n0.sh('echo 600000 > /run/cni-migrate-handover/ahead')
+    const atMs = Number(await n0.tell('clock')) + 500_000
+    const notingGroup = ['sh', '-c', 'echo $$ > /run/order; exec "$@"', 'sh']
+    const order = n0.attempt(['propose', 'cilium', `${atMs}`, '10000', '600000', '3000'], notingGroup)
+    const waiting = () => n0.sh(`grep -lzxs -- - /proc/[0-9]*/cmdline | sed 's/cmdline/comm/' | xargs -r cat | sort`)
+    await eventually(waiting).toBe('ip\ntc')
+    expect(await carrier(here, there)).toBe('flannel')
+
+    await n0.sh('kill -KILL -$(cat /run/order)')
+    await order
+    await eventually(waiting).toBe('ip\ntc')
+    expect([n0.network(), await carrier(here, there)]).toEqual(['flannel', 'flannel'])
+  })
+
   test('gives the API more time when it needs that', async () => {
     const { cluster, n0 } = await twoPods()
     await cluster.standBy()
