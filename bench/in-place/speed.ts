@@ -1,11 +1,14 @@
 /**
  * Measures a move in place beside the same changes in a script (docs/measurements.md), on a real practice cluster of a server and an
- * agent that is on flannel. `migrate` goes first and rolls back; the script leaves the cluster on Cilium, with no way back.
+ * agent that is on flannel. First `migrate` goes to the trial and back while nothing else happens, which also warms the caches for
+ * both. Then it moves and rolls back. The script comes last: it leaves the cluster on Cilium, with no way back.
  * Run it as root: npx node bench/in-place/speed.ts LAB
  */
+
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
+import { exitCodes } from '../../src/base/errors.ts'
 import { commandLine } from '../../src/base/quote.ts'
 import { adoptingConflist } from '../../src/cluster/in-place/adopted.ts'
 import { decisionObjects } from '../../src/cluster/in-place/decision.ts'
@@ -15,11 +18,13 @@ import { helmChartObject } from '../../src/cluster/release/installers.ts'
 import { readPlanFile } from '../../src/engine/plan-file.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
 import { find } from '../../src/lab/lab.ts'
+import { table } from '../../src/report/table.ts'
 import { operatorOf } from '../../test/lab/support/default-k3s/operator.ts'
 import { say, sshConfig } from '../support/bench-lab.ts'
 import { sideBySide } from '../support/side-by-side.ts'
 import { observe } from './observe.ts'
 import { show } from './show.ts'
+import { stepsOf } from './steps.ts'
 import { addWorkload } from './workload.ts'
 
 const lab = find(process.argv[2])
@@ -75,9 +80,38 @@ async function backToFlannel(): Promise<void> {
   await writeFiles()
 }
 
+const seconds = (ms: number) => (ms / 1000).toFixed(1)
+
+/** Prints when the trial came, and where the time went. @returns ms until the trial */
+function profile(what: string, beganMs: number): number {
+  const steps = stepsOf(operator, beganMs)
+  const rows = [...Map.groupBy(steps, ({ phase }) => phase)].map(([phase, own]) => {
+    const lasted = own.map(({ id, fromMs, untilMs }) => ({ id, ms: untilMs - fromMs }))
+    const long = lasted.filter(({ ms }) => ms >= 500).map(({ id, ms }) => `${id} ${seconds(ms)}`)
+    return [phase, seconds(lasted.reduce((sum, { ms }) => sum + ms, 0)), long.join(', ')]
+  })
+  const { fromMs = 0, untilMs = 0 } = steps.find(({ id }) => id === 'trial') ?? {}
+  const trial = `the trial came after ${seconds(fromMs - beganMs)} s, and was verified after ${seconds(untilMs - beganMs)} s`
+  const lines = table([['phase', 's', 'steps of 0.5 s and more'], ...rows], 120)
+  process.stdout.write(`${what}: ${trial}\n${lines.join('\n')}\n\n`)
+  return fromMs - beganMs
+}
+
+async function move(): Promise<void> {
+  const beganMs = Date.now()
+  await operator.must('run', planFile, '--yes')
+  profile('under the probe', beganMs)
+}
+
+await plan()
+const idleMs = Date.now()
+await operator.ends(exitCodes.stopped, ['run', planFile, '--until', 'trial', '--yes'])
+if (profile('on an idle cluster', idleMs) > 60_000) process.exitCode = 1
+await operator.must('rollback', '--yes')
+
 await sideBySide(
   'a move in place',
-  { name: 'migrate', prepare: plan, run: () => observedMs('migrate', () => operator.must('run', planFile, '--yes')) },
-  [{ name: 'script', prepare: backToFlannel, run: () => observedMs('the script', script), most: 1.5 }],
+  { name: 'migrate', prepare: plan, run: () => observedMs('migrate', move) },
+  [{ name: 'script', prepare: backToFlannel, run: () => observedMs('the script', script), most: 1.15 }],
   { times: 1 },
 )

@@ -1,4 +1,6 @@
 const [shortestMs, longestMs] = [100, 1_000]
+/** After a look that took longer than a second, as on a slow node. That node needs its CPU for what is waited for. */
+const longestRestMs = 5_000
 
 /**
  * Gives the pause before each next look of a wait that begins now: a quarter of the wait so far, and no less than the last look
@@ -9,7 +11,8 @@ export function pauses(clock: { nowMs(): number }): () => number {
   let lookBeganMs = beganMs
   return () => {
     const nowMs = clock.nowMs()
-    const pauseMs = Math.min(longestMs, Math.ceil(Math.max(shortestMs, (nowMs - beganMs) / 4, nowMs - lookBeganMs)))
+    const [grownMs, restMs] = [Math.min(longestMs, (nowMs - beganMs) / 4), Math.min(longestRestMs, nowMs - lookBeganMs)]
+    const pauseMs = Math.ceil(Math.max(shortestMs, grownMs, restMs))
     lookBeganMs = nowMs + pauseMs
     return pauseMs
   }

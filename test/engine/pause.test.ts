@@ -21,5 +21,6 @@ test('a wait looks often at first, and once a second in the end', () => {
 
 test('slow looks are not repeated at once', () => {
   expect(pausesOf(2, 600)).toEqual([600, 600])
-  expect(pausesOf(2, 5_000)).toEqual([1_000, 1_000])
+  expect(pausesOf(2, 3_000)).toEqual([3_000, 3_000])
+  expect(pausesOf(2, 60_000)).toEqual([5_000, 5_000])
 })

@@ -24,8 +24,8 @@ export async function waitForAgents(
 ): Promise<void> {
   const failing = failingAgents()
   let starting: KubePod | undefined
-  await waitFor(world, task, what, async () => {
-    if (starting) await whileStarting(world, starting, task)
+  const look = async () => {
+    starting = undefined
     const facts = await world.look(families)
     if (isHelmJobWaiting(facts.kube)) await letHelmJobStart(world.kube)
     const found = problem(facts)
@@ -33,7 +33,14 @@ export async function waitForAgents(
     if (agent) throw await cannotStart(world, agent)
     starting = facts.kube.pods.findLast(isStarting)
     return found
-  })
+  }
+  await waitFor(
+    world,
+    task,
+    what,
+    look,
+    async () => starting !== undefined && (await whileStarting(world, starting, task)),
+  )
   if (nodes?.length !== 0) await settlePolicyMaps(world, task, nodes)
 }
 
@@ -45,13 +52,22 @@ const isStarting = ({ namespace, labels, owner, ready, phase, restarts, node }: 
     ? ['Pending', 'Running'].includes(phase)
     : labels['k8s-app'] === 'cilium' && !ready)
 
-/** A starting agent needs the CPU that the API spends on all facts. So for some seconds only its pod is asked for. */
-async function whileStarting({ kube, clock }: World, { name }: KubePod, { signal }: TaskContext): Promise<void> {
-  for (let asked = 0; asked < 16 && !signal.aborted; asked++) {
-    const now = await readSystemPod(kube, name)
-    if (now === null || !isStarting(now)) return
+/**
+ * A starting agent needs the CPU that the API spends on all facts. So for some seconds only its pod is asked for.
+ * @returns false if the API did not answer
+ */
+async function whileStarting({ kube, clock }: World, { name }: KubePod, { signal }: TaskContext): Promise<boolean> {
+  for (let asked = 0; asked < 20 && !signal.aborted; asked++) {
     await clock.sleep(250, signal)
+    try {
+      const now = await readSystemPod(kube, name)
+      if (now === null || !isStarting(now)) break
+    } catch (error) {
+      if (error instanceof MigrateError) return false
+      throw error
+    }
   }
+  return true
 }
 
 /**

@@ -23,7 +23,7 @@ emit() {
   [ -z "${said%@*}" ] || printf '%s' "${said%@*}" | head -c 400 | base64
   echo @.
 }
-unit_states() { for unit in "$@"; do echo "$unit $(systemctl is-active "$unit" 2>/dev/null)"; done; }
+unit_states() { systemctl is-active "$@" 2>/dev/null | for unit do read -r state; echo "$unit $state"; done; }
 mask() { awk "$(cat ./mask.awk)"; }
 # In hundredths of a second, without starting a program. The 1 keeps 08 from being octal.
 uptime_cs() { read -r cs _ </proc/uptime && cs=$((${cs%.*} * 100 + 1${cs#*.} - 100)) || cs=0; }

@@ -7,8 +7,8 @@ installed() { for program in "$@"; do if has "$program"; then echo "$program yes
 # Those that advice may name, where only K3s has them.
 only_of_k3s() {
   for program in conntrack ethtool ipset iptables-legacy iptables-legacy-save iptables-nft iptables-nft-save nft tc; do
-    case $(command -v "$program") in "$bundled"/*) echo "$program $(command -v "$program")" ;; esac
-  done
+    command -v "$program"
+  done | while read -r path; do case $path in "$bundled"/*) echo "${path##*/} $path" ;; esac; done
 }
 # Programs that the migration uses on a node, or that change what it does there. Those of K3s count too.
 programs() {
@@ -16,8 +16,11 @@ programs() {
     journalctl nft nsenter openssl sh sha256sum ss systemctl systemd-run tar tc timeout
 }
 # Only where images and backups go. The root file system may be read-only, and full by design.
-disks() { for path in "$k3s_data/agent/containerd" "$k3s_data"; do [ ! -d "$path" ] || df -Pk "$path" | tail -n +2; done; }
-resolve_one() { echo "$1 $(timeout $((5 * pace)) getent ahosts "$1" | sed -n '1s/ .*//p')"; }
+disks() {
+  for path in "$k3s_data/agent/containerd" "$k3s_data"; do [ ! -d "$path" ] || set -- "$@" "$path"; done
+  [ $# = 0 ] || df -Pk "$@" || :
+}
+resolve_one() { found=$(timeout $((5 * pace)) getent ahosts "$1"); echo "$1 ${found%% *}"; }
 # All at the same time, because each may wait for a name server that does not answer.
 resolve() { { for name in "$@"; do resolve_one "$name" & done; wait; } | sort; }
 # The gaps between these times are what it costs to start a program.

@@ -37,7 +37,7 @@ export async function adoptAll(
 /** Gives every pod of a node a Cilium endpoint, now and when it starts. flannel goes on carrying it. */
 export const podsAdopted: Operation<Facts, World, undefined, { pluginFolder: string }> = {
   name: 'handover.adopted',
-  reads: ['k3s'],
+  reads: ['cni-dirs'],
   // Always: only the agent knows which pods it has, and the node asks it for each.
   diff: (facts, target) => {
     const node = facts.nodes[target]

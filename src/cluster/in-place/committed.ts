@@ -17,7 +17,7 @@ const hasKubeRouter = ({ nodes }: Facts, name: string): boolean => {
 /** From here on the node never goes back to flannel by itself, because flannel may be gone. */
 export const committed: Operation<Facts, World, undefined, { hadKubeRouter: boolean }> = {
   name: 'handover.committed',
-  reads: ['handover', 'netfilter'],
+  reads: ['handover', 'iptables'],
   diff: (facts, target) =>
     handoverOf(facts, target)?.committed === false ? { hadKubeRouter: hasKubeRouter(facts, target) } : null,
   predict: (facts, target) => withChangedHandover(facts, target, { committed: true }),
@@ -35,7 +35,7 @@ export const committed: Operation<Facts, World, undefined, { hadKubeRouter: bool
     // The next undo switches to flannel, and its policies must hold by then.
     run: (world, target, { hadKubeRouter }, task) =>
       waitFor(world, task, `flannel and kube-router on ${target}`, async () => {
-        if (hadKubeRouter && !hasKubeRouter(await world.look(['netfilter'], [target]), target))
+        if (hadKubeRouter && !hasKubeRouter(await world.look(['iptables'], [target]), target))
           return 'kube-router has not written its rules yet'
         await tell(world, target, ['uncommit'], timeoutMs)
         return null

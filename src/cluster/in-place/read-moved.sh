@@ -10,8 +10,8 @@ moved_pods() (
   read_mtus || exit 1
   list_pods | while read -r id netns _ namespace name _; do
     is_moved "$id" || continue
-    # shellcheck disable=SC2154 # unlike_ciliums sets them
-    if unlike_ciliums "$netns" "$(lxc_of "$id")" && [ -z "$in_pod$at_node" ]; then echo "like $namespace/$name"
+    # shellcheck disable=SC2154 # is_moved and unlike_ciliums set them
+    if unlike_ciliums "$netns" "$lxc" && [ -z "$in_pod$at_node" ]; then echo "like $namespace/$name"
     # It may have ended meanwhile.
     elif is_moved "$id"; then echo "unlike $namespace/$name"
     fi

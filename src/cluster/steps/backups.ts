@@ -54,7 +54,7 @@ interface BackupChange {
 /** Copies every file and rule set of a node that later steps change or remove to the operator's machine. */
 export const backupTaken: Operation<Facts, World, undefined, BackupChange> = {
   name: 'backup.taken',
-  reads: ['k3s', 'cni', 'netfilter', 'network'],
+  reads: ['k3s', 'cni'],
   diff(facts, target) {
     const node = facts.nodes[target]
     if (!node) return null

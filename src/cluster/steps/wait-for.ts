@@ -13,16 +13,17 @@ export class HopelessError extends FailedError {}
  * task's time is up. A new answer is progress. A MigrateError that it throws means "not yet": the API and the nodes come and go while K3s
  * restarts. Only a HopelessError and a BlockedError end the wait.
  * @param what what is waited for, as in "waiting for WHAT"
- * @param everyMs a fixed pause between looks. Without it, the pause grows to a second
+ * @param between a fixed pause in ms. Or a cheaper wait for the next look, which gives false if it had nothing to wait for.
+ *   Without it, the pause grows to a second
  */
 export async function waitFor(
   world: Pick<World, 'clock'>,
   task: TaskContext,
   what: string,
   problem: () => Promise<string | null>,
-  everyMs?: number,
+  between?: number | (() => Promise<boolean>),
 ): Promise<void> {
-  const pauseMs = pauses(world.clock)
+  let pauseMs = pauses(world.clock)
   const isNew = newFindings()
   let last = 'not checked yet'
   while (!task.signal.aborted) {
@@ -38,7 +39,8 @@ export async function waitFor(
       last = error.message
     }
     task.say(`waiting for ${what}: ${last}`, isNew(last))
-    await world.clock.sleep(everyMs ?? pauseMs(), task.signal)
+    if (typeof between === 'function' && (await between())) pauseMs = pauses(world.clock)
+    else await world.clock.sleep(typeof between === 'number' ? between : pauseMs(), task.signal)
   }
   throw new FailedError(`gave up waiting for ${what}: ${last}`)
 }

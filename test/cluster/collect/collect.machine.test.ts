@@ -105,7 +105,7 @@ ${show}
 END
   ;;
   'is-active --quiet k3s.service') ;;
-  is-active*) echo inactive; exit 3 ;;
+  is-active*) shift; for unit do echo inactive; done; exit 3 ;;
 esac`,
     k3s: `case "$*" in
   --version) echo 'k3s version v1.21.3-rc1+k3s1 (9c981b01)'; echo 'go version go1.19.8' ;;

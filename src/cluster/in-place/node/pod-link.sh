@@ -43,8 +43,8 @@ as_flannels() {
     -v address="$3" -v router="$router" -v range="$range" -v cluster="$cluster_range" | nsenter --net="$1" ip -force -batch - || :
 }
 
-# Takes a line of list_pods. Only a pod that flannel started has an alias.
-is_moved() { [ -n "$(line_of "/sys/class/net/$(lxc_of "$1")/ifalias")" ]; }
+# Takes a line of list_pods, and sets `lxc`. Only a pod that flannel started has an alias.
+is_moved() { lxc=$(lxc_of "$1") && { read -r former < "/sys/class/net/$lxc/ifalias"; } 2>/dev/null && [ -n "$former" ]; }
 
 # For each_pod, when a commit is undone. It needs no agent.
 as_in_trial() {
@@ -56,5 +56,5 @@ as_in_trial() {
 # For each_pod. A pod that ends meanwhile is no failure.
 mend() {
   is_moved "$1" || return 0
-  why=$(as_ciliums "$2" "$(lxc_of "$1")" 2>&1) || ! is_moved "$1" || { echo "$4/$5: $why" | tr '\n' ' ' && echo; }
+  why=$(as_ciliums "$2" "$lxc" 2>&1) || ! is_moved "$1" || { echo "$4/$5: $why" | tr '\n' ' ' && echo; }
 }

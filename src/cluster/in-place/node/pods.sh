@@ -19,6 +19,7 @@ rename_link() {
 # be the node's own eth0. So such a pod's end gets another index first.
 find_link() {
   find_veth "$1" || return
+  case $links in *"@if$index:"*) ;; *) return 0 ;; esac
   ! echo "$links" | grep -q "^$inside: [^:]*@if$index:" || { renumber "$link" "$index" "$1" && find_link "$1"; }
 }
 
@@ -45,11 +46,11 @@ adopt() {
   esac
   find_link "$2" || return
   # The pod has this MAC address in its ARP cache. The kernel drops frames for another one, once they skip the bridge.
-  gateway=$(line_of /sys/class/net/cni0/address)
+  read -r gateway < /sys/class/net/cni0/address || return
   let_watchers_read
   if [ "$link" != "$lxc" ]; then
     # The alias is for the rollback.
-    ip link set "$link" alias "$link $(line_of "/sys/class/net/$link/address")" && rename_link "$link" "$lxc" || return
+    read -r former < "/sys/class/net/$link/address" && ip link set "$link" alias "$link $former" && rename_link "$link" "$lxc" || return
   fi
   # After the renaming: a rollback finds the pod by that name.
   ip link set "$lxc" address "$gateway" && as_ciliums "$2" "$lxc" || return
@@ -76,7 +77,7 @@ adopt() {
 forget_endpoint() { agent DELETE "$(endpoint_of "$1")" >/dev/null || :; }
 
 has_program() {
-  tc filter show dev "$(lxc_of "$1")" ingress | grep -q cil_from_cont || { echo 'the agent has not loaded its program yet' >&2; return 1; }
+  case $(tc filter show dev "$1" ingress) in *cil_from_cont*) ;; *) echo 'the agent has not loaded its program yet' >&2; return 1 ;; esac
 }
 
 # While flannel carries the pods, nothing that the agent does may cut one off.
@@ -88,10 +89,9 @@ keep_links_up() {
 
 # A pod that ends meanwhile is no failure.
 adopt_running() {
-  why=$(adopt "$@" false 2>&1 && has_program "$1" 2>&1)
-  adopted=$?
+  why=$(adopt "$@" false 2>&1 && has_program "$lxc" 2>&1) && [ -e "$results/cbr0-$1-eth0" ] && return
   if [ ! -e "$results/cbr0-$1-eth0" ] || ! nsenter --net="$2" ip link show eth0 >/dev/null 2>&1; then forget_endpoint "$1"
-  elif [ $adopted != 0 ]; then echo "$4/$5: $why" | tr '\n' ' ' && echo
+  else echo "$4/$5: $why" | tr '\n' ' ' && echo
   fi
 }
 
