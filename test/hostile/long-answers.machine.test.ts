@@ -32,9 +32,7 @@ async function expectQuick(what: string, work: () => unknown, withinMs = mostMs)
 const long = (part: string) => part.repeat(Math.ceil(length / part.length))
 const withSection = (name: string, text: string) => {
   const others = recordedSections.filter((one) => one.name !== name)
-  return framed([...others, { name, bytes: Buffer.from(text), tail: '@= 0\n@.\n' }])
-    .replace('\n@end\n', '\n')
-    .concat('@end\n')
+  return framed([...others, { name, bytes: Buffer.from(text), code: 0 }])
 }
 
 /** K3s' configuration file with this text, as a node sends it. */
@@ -65,7 +63,10 @@ const table = (chain: string, lines: string) => `*filter\n:${chain} - [0:0]\n${l
 test.each([
   ['bytes that are not UTF-8', () => bytesOf(textOf(Buffer.alloc(5 * length, 0xff)))],
   ['labels of metrics', () => parseMetrics(`a{${long('a')}} 1`)],
-  ['a frame without an end', () => parseSections(long('@@ a\n'))],
+  [
+    'a frame without an end',
+    () => parseSections(Buffer.from('a'.repeat(36) + long('a'.repeat(35).concat('b'))).toString('base64')),
+  ],
   ['a table in a comment', () => closedText(long('*mangle\n'), [], '10.42.0.0/16')],
   [
     'rules to restore',

@@ -22,8 +22,8 @@ export interface ExecLimits {
   deadline: number
   maxOutputBytes: number
   isUrgent?: boolean
-  /** Gets each piece of stdout, and may move the deadline. */
-  onOutput?(chunk: Buffer): void
+  /** Gets each piece of stderr, and may move the deadline. */
+  onStderr?(chunk: Buffer): void
 }
 
 /**
@@ -173,7 +173,7 @@ export class Connection {
         channel.close()
       }
       channel.on('data', collect(stdout, 'stdout'))
-      channel.on('data', (chunk: Buffer) => limits.onOutput?.(chunk))
+      channel.stderr.on('data', (chunk: Buffer) => limits.onStderr?.(chunk))
       channel.stderr.on('data', collect(stderr, 'stderr'))
       channel.on('exit', (code: number | null, signal?: string) => {
         exit = { code, ...(signal === undefined ? {} : { signal }) }

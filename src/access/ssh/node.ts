@@ -13,14 +13,14 @@ export interface Command {
   maxOutputBytes?: number
   /** It does not wait for the node's other commands, which may take long. */
   isUrgent?: boolean
-  /** For a command that prints as it works: each output starts `timeoutMs` anew. */
+  /** For a command that tells on stderr how far it is: each word of that starts `timeoutMs` anew. */
   progress?: Progress
 }
 
 export interface Progress {
   /** The limit for all of it. */
   mostMs: number
-  /** What the command is doing, by the end of its output so far: "reading its routes". The output is the node's, so hostile. */
+  /** What the command is doing, by the end of its stderr so far: "reading its routes". The output is the node's, so hostile. */
   doing(tail: string): string
 }
 

@@ -55,7 +55,7 @@ export class SshNode implements Node {
       deadline: start + timeoutMs,
       maxOutputBytes,
       isUrgent,
-      onOutput(chunk) {
+      onStderr(chunk) {
         if (progress === undefined) return
         tail = (tail + chunk.subarray(-tailBytes).toString('latin1')).slice(-tailBytes)
         limits.deadline = Math.min(performance.now() + timeoutMs, start + progress.mostMs)

@@ -8,7 +8,7 @@ import { cniFamily } from '../cni/facts.ts'
 import { etcdFamily, etcdHealthPart } from '../datastore/facts.ts'
 import type { NodeFacts, NodeFamily, NodePart } from '../facts/facts.ts'
 import type { About, Family, Part } from '../facts/family.ts'
-import { parseSections, type Sections } from '../facts/sections.ts'
+import { parseSections, type Sections, sectionsScript } from '../facts/sections.ts'
 import { guardsFamily } from '../guard/facts.ts'
 import { firewallFamily } from '../host/firewall.ts'
 import { clockOffsetIn, hostFamily } from '../host/host.ts'
@@ -67,15 +67,13 @@ const progress: Progress = {
   },
 }
 
-const prelude = shellFile(import.meta.url, '../facts/prelude.sh')
 const findK3s = shellFile(import.meta.url, '../facts/find-k3s.sh')
 
 /** The script that reads these families and parts. */
 export function collectScript(wanted: readonly (NodeFamily | NodePart)[]): string {
   const scripts = wanted.map((name) => (isNodePart(name) ? parts[name] : families[name]).script)
   // Finding K3s takes longer than reading a small family, and a run reads those again and again.
-  const first = scripts.some((text) => /\$\{?k3s_/.test(text)) ? [prelude, findK3s] : [prelude]
-  return [...first, ...scripts, 'emit end date +%s%N', 'echo @end'].join('\n').replace(/\n{2,}/g, '\n')
+  return sectionsScript(scripts.some((text) => /\$\{?k3s_/.test(text)) ? [findK3s, ...scripts] : scripts)
 }
 
 function describe(error: unknown): string {

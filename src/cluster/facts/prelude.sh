@@ -1,7 +1,6 @@
 # shellcheck shell=sh
 # Every script that reads facts begins with this. Changes nothing.
-# emit NAME COMMAND...  runs a command and frames its output, as sections.ts reads it: `@@ NAME`, stdout in base64,
-#                       `@= CODE`, the beginning of stderr in base64, `@.`
+# emit NAME COMMAND...  runs a command and frames its output, as sections.ts reads it. Names it on stderr, as progress
 # has PROGRAM           whether the node has this program
 # unit_states UNIT...   prints each systemd unit and its state: `ufw inactive`
 # mask                  copies stdin without the values of secrets
@@ -14,22 +13,25 @@ has() { command -v "$1" >/dev/null 2>&1; }
 for tool in awk base64 head sed sort stat; do has "$tool" || { echo "$tool is missing" >&2; exit 1; }; done
 has timeout || timeout() { shift; "$@"; }
 case ${1-} in ,*) known=$1 && shift ;; *) known='' ;; esac
-exec 4>&1
+read -r section_mark </proc/sys/kernel/random/uuid || exit 1
 emit() {
-  printf '@@ %s\n' "$1"
+  printf '%s%s\n' "$section_mark" "$1"
+  echo "@@ $1" >&2
   shift
-  said=$( { { "$@" 2>&3; echo "@$?" >&3; } | base64 >&4; } 3>&1 )
-  printf '@= %s\n' "${said##*@}"
-  [ -z "${said%@*}" ] || printf '%s' "${said%@*}" | head -c 400 | base64
-  echo @.
+  said=$("$@" 2>&1 >&4)
+  printf '%s%s %.400s' "$section_mark" $? "$said"
 }
 unit_states() { systemctl is-active "$@" 2>/dev/null | for unit do read -r state; echo "$unit $state"; done; }
 mask() { awk "$(cat ./mask.awk)"; }
 # In hundredths of a second, without starting a program. The 1 keeps 08 from being octal.
 uptime_cs() { read -r cs _ </proc/uptime && cs=$((${cs%.*} * 100 + 1${cs#*.} - 100)) || cs=0; }
-uptime_cs
-pace=$cs
-emit begin date +%s%N
-# That were two programs.
-uptime_cs
-pace=$((cs - pace < 6 ? 1 : cs - pace < 12 ? 2 : 3))
+begin_sections() {
+  exec 4>&1
+  uptime_cs
+  pace=$cs
+  emit begin date +%s%N
+  # That were two programs: base64 has started meanwhile.
+  uptime_cs
+  pace=$((cs - pace < 6 ? 1 : cs - pace < 12 ? 2 : 3))
+}
+end_sections() { emit end date +%s%N; printf %s. "$section_mark"; }

@@ -1,6 +1,7 @@
 import { textOf } from '../../access/ssh/text.ts'
 import { FailedError } from '../../base/errors.ts'
 import { countValues, mostValues } from '../../base/nesting.ts'
+import { shellFile } from '../../base/shell-file.ts'
 
 /** The output of one command of a script. */
 export interface Section {
@@ -51,33 +52,44 @@ export class Sections {
   }
 }
 
-const section = /@@ (.*)\n([A-Za-z0-9+/=\n]*)@= (\d+)\n([A-Za-z0-9+/=\n]*)@\.\n/y
+const prelude = shellFile(import.meta.url, './prelude.sh')
+
+/** A script whose lines may use prelude.sh. Its output is in base64, so that no log or error shows a secret in it. */
+export const sectionsScript = (lines: readonly string[]): string =>
+  [prelude, '{', 'begin_sections', ...lines, 'end_sections', '} | base64'].join('\n').replace(/\n{2,}/g, '\n')
+
+/** A UUID that the node chooses for each answer. So no output can look like the frame around it. */
+const markBytes = 36
 
 /**
- * Reads what `emit` in prelude.sh wrote. Outputs are in base64, so they cannot look like the lines around them.
+ * Reads the answer to a `sectionsScript`. A section is the mark, its name, a newline, stdout, the mark, the exit code, a space, and
+ * the beginning of stderr. The mark and a full stop end the answer.
  * @throws FailedError when the answer is incomplete, or has more values than any real node
  */
 export function parseSections(text: string): Sections {
+  const bytes = Buffer.from(text, 'base64')
+  const mark = bytes.subarray(0, markBytes)
+  if (!/^[-0-9a-f]{36}$/.test(mark.toString('latin1')))
+    throw new FailedError(`expected the facts, got ${JSON.stringify(text.slice(0, 80).split('\n')[0])}`)
+  let at = markBytes
+  const untilMark = (): Buffer => {
+    const [from, until] = [at, bytes.indexOf(mark, at)]
+    if (until < 0) throw new FailedError('the answer is cut off')
+    at = until + markBytes
+    return bytes.subarray(from, until)
+  }
   const byName = new Map<string, Section>()
-  let [at, values] = [0, 0]
-  while (!text.startsWith('@end', at)) {
-    section.lastIndex = at
-    const [all = '', name = '', stdout = '', code, stderr = ''] = section.exec(text) ?? []
-    if (all === '') {
-      if (!text.includes('\n@end')) throw new FailedError('the answer is cut off: its last line is missing')
-      const [line = ''] = text.slice(at, at + 80).split('\n')
-      throw new FailedError(`expected a section of the facts, got ${JSON.stringify(line)}`)
-    }
+  let values = 0
+  while (at !== bytes.length - 1 || bytes.toString('latin1', at) !== '.') {
+    const [output, ending] = [untilMark(), untilMark()]
+    const [line, name] = /^(.{1,80})\n/.exec(output.toString('latin1', 0, 81)) ?? []
+    const [, code, stderr = ''] = /^(\d{1,3}) (.*)$/s.exec(ending.toString('utf8', 0, 404)) ?? []
+    if (!line || !name || !code) throw new FailedError('expected a section of the facts, with its name and exit code')
     if (byName.has(name)) throw new FailedError(`expected each section once, got ${JSON.stringify(name)} again`)
-    const bytes = Buffer.from(stdout, 'base64')
-    values += 1 + countValues(bytes)
+    const stdout = output.subarray(line.length)
+    values += 1 + countValues(stdout)
     if (values > mostValues) throw new FailedError(`${name}: the answer has more than ${mostValues} values`)
-    byName.set(name, {
-      code: Number(code),
-      stdout: bytes,
-      stderr: Buffer.from(stderr, 'base64').toString('utf8').trim(),
-    })
-    at += all.length
+    byName.set(name, { code: Number(code), stdout, stderr: stderr.trim() })
   }
   return new Sections(byName)
 }

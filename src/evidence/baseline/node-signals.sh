@@ -1,8 +1,7 @@
 # shellcheck shell=sh
 # Prints signs of trouble with the node's rules: who else writes them, who waited for the lock. Changes nothing.
-# $1: since when, in seconds since 1970 by the node's clock. Prints sections, as facts do.
+# $1: since when, in seconds since 1970 by the node's clock. Runs after facts/prelude.sh, as facts do.
 
-. ../../cluster/facts/prelude.sh
 . ../../cluster/facts/find-k3s.sh
 
 since=$1
@@ -21,5 +20,3 @@ emit signals.lock-containers bash -c "$(cat ./lock-messages.sh)" lock-messages "
 [ ! -x "$k3s_data/data/current/bin/aux/iptables" ] || emit signals.iptables-k3s bundled
 emit signals.iptables-containers timeout 20 bash -c "$(cat ./rule-writers.sh)" rule-writers
 emit signals.conntrack conntrack
-emit end date +%s%N
-echo @end

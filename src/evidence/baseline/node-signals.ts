@@ -3,7 +3,7 @@ import type { Node } from '../../access/ssh/node.ts'
 import { mustRun, outcomeError, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { collect } from '../../cluster/collect/collect.ts'
-import { parseSections, type Sections } from '../../cluster/facts/sections.ts'
+import { parseSections, type Sections, sectionsScript } from '../../cluster/facts/sections.ts'
 import { type NetfilterFacts, type RulesetName, rulesetNames } from '../../cluster/netfilter/facts.ts'
 import { malformedRules, ruleCounts } from '../../cluster/preflight/netfilter-checks.ts'
 import type { NodeSignals } from './evidence.ts'
@@ -96,7 +96,7 @@ async function readKubeProxy(node: Node): Promise<Reading> {
 /** Logs and counters, read once for the whole time. */
 async function readAtEnd(node: Node, fromMs: number): Promise<Sections> {
   const { stdout } = await mustRun(node, {
-    ...script('node-signals', signalsScript, [String(Math.floor(fromMs / 1000))]),
+    ...script('node-signals', sectionsScript([signalsScript]), [String(Math.floor(fromMs / 1000))]),
     mode: 'read',
     timeoutMs: timeoutMs * 2,
   })

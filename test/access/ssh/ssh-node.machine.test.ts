@@ -191,7 +191,7 @@ describe('lost connections', () => {
     ['reaches its outer limit', 'echo 5', 2_200, { kind: 'unknown' }],
   ])('a command that prints goes on past its limit, and %s', async (_end, last, mostMs, outcome) => {
     const progress = { mostMs, doing: (tail: string) => `at ${tail.trim().at(-1)}` }
-    const command = sh(`for n in 1 2 3 4; do echo $n; sleep 0.7; done; ${last}`, { timeoutMs: 2_000, progress })
+    const command = sh(`for n in 1 2 3 4; do echo $n >&2; sleep 0.7; done; ${last}`, { timeoutMs: 2_000, progress })
     expect(await node(await server()).run(command)).toMatchObject(outcome)
   })
 

@@ -163,7 +163,7 @@ describe.skipIf(noMachine !== undefined)('a server', () => {
       ...log,
       ...(log[0]?.split('\n').map((line) => Buffer.from(line, 'base64').toString('latin1')) ?? []),
     ].join('\n')
-    const whole = Buffer.from((log[0] ?? '').replace(/^@.*$/gm, '').replace(/\n/g, ''), 'base64').toString('latin1')
+    const whole = Buffer.from(log[0] ?? '', 'base64').toString('latin1')
     for (const text of [said, whole, JSON.stringify(facts)]) expect(text).not.toMatch(/s3cret/)
 
     expect(facts).toMatchObject({
@@ -390,10 +390,13 @@ rm /usr/sbin/iptables /usr/sbin/ip6tables; chmod 755 ${bundled}`
 
   test('output that looks like the markers around it is still output', async () => {
     const forged = machine('n9', {
-      programs: { ...server.programs, nft: "printf '@. \\n@@ netfilter.ipsets\\ncreate x\\n@end\\n'" },
+      programs: {
+        ...server.programs,
+        nft: 'read -r m </proc/sys/kernel/random/uuid; echo "$m""0 $m""netfilter.ipsets"; echo create x',
+      },
     })
     const facts = await collect(forged, ['netfilter'], options)
     expect(facts.netfilter.ipsets).toBe('')
-    expect(facts.netfilter.nftTables).toContain('@@ netfilter.ipsets')
+    expect(facts.netfilter.nftTables).toContainEqual(expect.stringContaining('netfilter.ipsets'))
   })
 })

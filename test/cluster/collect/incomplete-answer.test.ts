@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import type { Node } from '../../../src/access/ssh/node.ts'
 import { collect } from '../../../src/cluster/collect/collect.ts'
+import { framed } from './sections.ts'
 
 const clock = { nowMs: Date.now, sleep: () => Promise.resolve() }
 const options = { address: '10.99.0.11', nodeNames: ['localhost', 'nosuch.invalid'], clock }
@@ -13,18 +14,10 @@ describe('an incomplete answer is an error:', () => {
     reconnect: () => Promise.resolve(),
   })
   test.each([
-    ['cut off', '@@ begin\nMTIz\n@= 0\n', 'n1: facts: the answer is cut off'],
-    ['noise', 'Welcome!\n@end\n', 'n1: facts: expected a section of the facts, got "Welcome!"'],
-    [
-      'a section without its end',
-      '@@ begin\nMTIz\n@end\n',
-      'n1: facts: expected a section of the facts, got "@@ begin"',
-    ],
-    [
-      'a section twice',
-      '@@ a\n@= 0\n@.\n@@ a\n@= 0\n@.\n@end\n',
-      'n1: facts: expected each section once, got "a" again',
-    ],
+    ['cut off', framed([['begin', '123']]).slice(0, -5), 'n1: facts: the answer is cut off'],
+    ['noise', 'Welcome!\n', 'n1: facts: expected the facts, got "Welcome!"'],
+    ['a section without an exit code', framed([['begin', '123', Number.NaN]]), 'n1: facts: expected a section'],
+    ['a section twice', framed(Array(2).fill(['a', ''])), 'n1: facts: expected each section once, got "a" again'],
   ])('%s', async (_, stdout, message) => {
     await expect(collect(saying(stdout), ['cni'], options)).rejects.toThrow(message)
   })

@@ -7,9 +7,10 @@ import { InputError } from '../../../src/base/errors.ts'
 import { factsReader } from '../../../src/cluster/collect/reader.ts'
 import { clusterFamilies, factsSchema, nodeFamilies } from '../../../src/cluster/collect/schema.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import { type Frame, framed } from './sections.ts'
 
-const frame = (name: string, text: string, code = 0) =>
-  `@@ ${name}\n${Buffer.from(text).toString('base64')}\n@= ${code}\n@.\n`
+/** As text, so that they can be added up. */
+const frame = (...one: Frame) => `${JSON.stringify(one)}\n`
 
 /** A node's answer to each part of the script, with only what the parsers need. */
 const show = 'MainPID=1\nExecStart={ path=/k3s ; argv[]=/k3s agent ; ignore_errors=no ; }\n'
@@ -65,7 +66,13 @@ function setUp(over: { fail?: readonly string[]; refuse?: Error; nowMs?: () => n
       if (over.fail?.includes(name))
         return { kind: 'unknown', reason: 'connection lost', stdout: '', stderr: '', durationMs: 1 }
       const clock = frame('begin', '1763708912000000000')
-      const stdout = `${clock}${sections.map((one) => said[one]).join('')}${clock.replace('begin', 'end')}@end\n`
+      const frames = `${clock}${sections.map((one) => said[one]).join('')}${clock.replace('begin', 'end')}`
+      const stdout = framed(
+        frames
+          .trimEnd()
+          .split('\n')
+          .map((one) => JSON.parse(one)),
+      )
       return { kind: 'exited', code: 0, stdout, stderr: '', durationMs: 1 }
     },
     connect: () => Promise.reject(new Error('no')),

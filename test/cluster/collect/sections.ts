@@ -14,3 +14,12 @@ export const answered = (texts: Readonly<Record<string, string | { code: number;
   )
 
 export const about = { node: 'n1', address: '10.99.0.11', sentMs: 1_000_000, answeredMs: 1_000_200 }
+
+export type Frame = readonly [name: string, stdout: string | Buffer, code?: number]
+
+/** What a node prints for these sections (facts/prelude.sh). */
+export function framed(sections: readonly Frame[]): string {
+  const mark = '6f1c2a9e-0b7d-4c53-9a41-d2e8f5b03c76'
+  const parts = sections.flatMap(([name, stdout, code = 0]) => [`${mark}${name}\n`, stdout, `${mark}${code} `])
+  return `${Buffer.concat([...parts, `${mark}.`].map((part) => Buffer.from(part))).toString('base64')}\n`
+}

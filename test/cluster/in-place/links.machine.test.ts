@@ -1,7 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { shellFile } from '../../../src/base/shell-file.ts'
-import { parseSections } from '../../../src/cluster/facts/sections.ts'
+import { parseSections, sectionsScript } from '../../../src/cluster/facts/sections.ts'
 import { movedFamily, podsMended } from '../../../src/cluster/in-place/moved-pods.ts'
 import { renewKeeper } from '../../../src/cluster/in-place/standby.ts'
 import { describeOnNodes, eventually, twoPods } from './support/cluster.ts'
@@ -10,9 +9,8 @@ import { type Pod, startPod } from './support/pods.ts'
 import { podState } from './support/state.ts'
 import { carrier, echo, open, proxy, service } from './support/traffic.ts'
 
-const prelude = shellFile(import.meta.url, '../../../src/cluster/facts/prelude.sh')
 const moved = async (node) =>
-  movedFamily.parse(parseSections(`${await node.must(['sh'], `${prelude}\n${movedFamily.script}\n`)}\n@end\n`))
+  movedFamily.parse(parseSections(await node.must(['sh'], sectionsScript([movedFamily.script]))))
 
 /** What two pods of one network have in common. */
 async function shapeOf(pod: Pod) {

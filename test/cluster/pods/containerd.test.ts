@@ -1,13 +1,11 @@
 import { expect, test } from 'vitest'
 import { parseSections } from '../../../src/cluster/facts/sections.ts'
 import { containersFamily } from '../../../src/cluster/pods/containerd.ts'
+import { framed } from '../collect/sections.ts'
 
 const about = { node: 'n1', address: '', sentMs: 0, answeredMs: 0 }
 const parsed = (text: string, code = 0) =>
-  containersFamily.parse(
-    parseSections(`@@ containers.list\n${Buffer.from(text).toString('base64')}\n@= ${code}\n@.\n@end\n`),
-    about,
-  )
+  containersFamily.parse(parseSections(framed([['containers.list', text, code]])), about)
 const container = (name: string, state: string, uid: string | null = `uid-${name}`) => ({
   metadata: { attempt: 0, name },
   state,

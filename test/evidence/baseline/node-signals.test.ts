@@ -3,18 +3,14 @@ import type { KubeFacts } from '../../../src/access/kube/facts.ts'
 import { UnreachableError } from '../../../src/access/ssh/errors.ts'
 import type { Command, Node, Outcome } from '../../../src/access/ssh/node.ts'
 import { watchSignals } from '../../../src/evidence/baseline/node-signals.ts'
+import { framed as framedAnswer } from '../../cluster/collect/sections.ts'
 import { fixture } from '../../cluster/netfilter/fixtures.ts'
 
 const startMs = 1_795_245_158_000
 /** The node's clock is a minute behind. */
 const behindMs = 60_000
 
-const base64 = (text: string) => Buffer.from(text).toString('base64')
-const framed = (sections: Record<string, string>) =>
-  Object.entries(sections)
-    .map(([name, text]) => `@@ ${name}\n${base64(text)}\n@= 0\n@.\n`)
-    .join('')
-    .concat('@end\n')
+const framed = (sections: Record<string, string>) => framedAnswer(Object.entries(sections))
 
 const metrics = (atMs: number, fast: number, slow: number, pending: number) =>
   [

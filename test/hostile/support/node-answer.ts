@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs'
 import type { Node } from '../../../src/access/ssh/node.ts'
 import { collect } from '../../../src/cluster/collect/collect.ts'
 import { nodeFamilies } from '../../../src/cluster/collect/schema.ts'
+import { framed as framedAnswer } from '../../cluster/collect/sections.ts'
 
 /** What a K3s server said to the script that asks for everything (collect/collect.machine.test.ts has the server). */
 export const recorded = readFileSync(new URL('../corpus/node-answer.txt', import.meta.url), 'utf8')
@@ -9,19 +10,20 @@ export const recorded = readFileSync(new URL('../corpus/node-answer.txt', import
 interface Section {
   name: string
   bytes: Buffer
-  tail: string
+  code: number
 }
 
-export const recordedSections = recorded
-  .split(/^@@ /m)
-  .slice(1)
-  .map((part): Section => {
-    const [, name = '', base64 = '', tail = ''] = /^(.*)\n([\s\S]*?)(@= \d+\n[\s\S]*)$/.exec(part) ?? []
-    return { name, bytes: Buffer.from(base64, 'base64'), tail }
-  })
+const text = Buffer.from(recorded, 'base64').toString('latin1')
+const parts = text.split(text.slice(0, 36)).slice(1, -1)
+
+export const recordedSections = parts.flatMap((part, at): Section[] => {
+  const [name = ''] = part.split('\n', 1)
+  const bytes = Buffer.from(part.slice(name.length + 1), 'latin1')
+  return at % 2 === 0 ? [{ name, bytes, code: Number.parseInt(parts[at + 1] ?? '', 10) }] : []
+})
 
 export const framed = (list: readonly Section[]): string =>
-  list.map(({ name, bytes, tail }) => `@@ ${name}\n${bytes.toString('base64')}\n${tail}`).join('')
+  framedAnswer(list.map(({ name, bytes, code }) => [name, bytes, code]))
 
 const said = (stdout: string): Node => ({
   name: 'k1',
