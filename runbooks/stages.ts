@@ -74,6 +74,8 @@ const stepsOf: Record<string, (stage: Stage) => Step> = {
     rollOut(stage),
     finish(stage),
   ],
+  bandwidth: (stage) => [usualSteps(stage), builtin['stage-paced']({ stage })],
+  envoy: (stage) => [usualSteps(stage), builtin['stage-pods']({ stage })],
   addresses: (stage) => [
     isDeepStrictEqual(stage.before, stage.values) ? [] : usualSteps(stage),
     stage.takesOver === 'MetalLB' ? fromMetalLb : [],
@@ -83,6 +85,6 @@ const stepsOf: Record<string, (stage: Stage) => Step> = {
 
 export const stagePhase = (stage: Stage): Phase =>
   phase(stage.id, `Stage ${stage.id}: ${stage.title}${stage.isProved ? '' : ' (not proved)'}`, [
-    (stepsOf[stage.id] ?? usualSteps)(stage),
+    stage.sharesWith ? [] : (stepsOf[stage.id] ?? usualSteps)(stage),
     builtin.stage({ stage }),
   ])

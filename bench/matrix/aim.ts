@@ -8,6 +8,8 @@ export interface Addresses {
   places: Record<string, string>
   /** By the Service's name. */
   clusterIps: Record<string, string>
+  /** By the Service's name, where it has an address that no node has. */
+  pooled?: Record<string, string>
   /** Whose the other addresses are. */
   roles: Record<string, string>
 }
@@ -47,7 +49,7 @@ function serviceOf(cell: Cell) {
   )
 }
 
-function targetOf(cell: Cell, { places, clusterIps }: Addresses): [address: string, port: number] {
+function targetOf(cell: Cell, { places, clusterIps, pooled }: Addresses): [address: string, port: number] {
   const at = (place: string) => (place === 'localhost' ? '127.0.0.1' : known(places[place], place))
   const service = serviceOf(cell)
   switch (cell.to) {
@@ -59,7 +61,7 @@ function targetOf(cell: Cell, { places, clusterIps }: Addresses): [address: stri
     case 'NodePort':
       return [at(cell.via), service.nodePort]
     case 'LoadBalancer':
-      return [at(cell.via), service.port]
+      return [pooled?.[service.name] ?? at(cell.via), service.port]
     case 'external IP':
       return [service.externalIp, service.port]
     case 'host port':

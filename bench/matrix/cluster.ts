@@ -17,6 +17,7 @@ async function items<Item extends z.ZodType>(lab: Lab, path: string, item: Item)
 }
 
 const metadata = z.object({ name: z.string() })
+const status = z.object({ loadBalancer: z.object({ ingress: z.array(z.object({ ip: z.string() })).default([]) }) })
 
 export function nodesOf(lab: Lab) {
   const { here, there } = sidesOf(lab)
@@ -82,11 +83,17 @@ async function networkOf(lab: Lab): Promise<{ cluster: Recording['cluster']; tun
 
 export async function readCluster(lab: Lab) {
   const pods = (await listPods(lab))?.items ?? []
-  const all = await items(lab, 'services', z.object({ metadata, spec: z.object({ clusterIP: z.string() }) }))
+  const all = await items(lab, 'services', z.object({ metadata, spec: z.object({ clusterIP: z.string() }), status }))
+  const pooled = all.flatMap(({ metadata, status }) =>
+    status.loadBalancer.ingress
+      .filter(({ ip }) => !lab.nodes.some(({ address }) => address === ip))
+      .map(({ ip }) => [metadata.name, ip]),
+  )
   const places = placesOf(lab, pods)
   const addresses: Addresses = {
     places: Object.fromEntries(Object.entries(places).map(([name, { address }]) => [name, address])),
     clusterIps: Object.fromEntries(all.map(({ metadata, spec }) => [metadata.name, spec.clusterIP])),
+    pooled: Object.fromEntries(pooled),
     roles: await rolesOf(lab, pods),
   }
   return { places, addresses, ...(await networkOf(lab)) }

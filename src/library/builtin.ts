@@ -123,10 +123,11 @@ function named(caller: Caller, id: string, given: unknown): BuiltinStep {
   }
 }
 
-function bodyOf(declaration: Declaration, { inventory, facts }: PlanningContext, options: object): StepBody {
-  if (typeof declaration === 'function') return declaration({ inventory, facts })
+function bodyOf(declaration: Declaration, { inventory, facts, begun }: PlanningContext, options: object): StepBody {
+  const context = { inventory, facts, ...(begun && { begun }) }
+  if (typeof declaration === 'function') return declaration(context)
   // `named` has parsed the options with this declaration's schema.
-  return 'options' in declaration ? declaration.body({ ...options, inventory, facts } as never) : declaration
+  return 'options' in declaration ? declaration.body({ ...options, ...context } as never) : declaration
 }
 
 /** Whether a plan would find nothing to change for any of these steps. */

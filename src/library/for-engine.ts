@@ -12,8 +12,11 @@ import { type Insertion, partsOf, type Runbook, type RunbookContext, type Runboo
 export type EngineRunbook = engine.Runbook<Facts, World, unknown>
 type EngineStep = engine.Step<Facts, World>
 
-/** A runbook as the engine takes it. It never sees the secrets in `cilium.values`, so no plan can contain them. */
-export function forEngine(runbook: Runbook, whole: Inventory): EngineRunbook {
+/**
+ * A runbook as the engine takes it. It never sees the secrets in `cilium.values`, so no plan can contain them.
+ * @param begun the plan of a run. Never that of a plan file, which nobody has checked yet
+ */
+export function forEngine(runbook: Runbook, whole: Inventory, begun?: engine.Plan): EngineRunbook {
   const parts = partsOf(runbook)
   const { name, description, unsettled } = parts
   const inventory = inventoryWithoutSecrets(whole)
@@ -22,7 +25,7 @@ export function forEngine(runbook: Runbook, whole: Inventory): EngineRunbook {
     description,
     parseParams: (input) => parseOptions(name, parts.options, input),
     finished: (facts, options) => calling(() => parts.finished?.({ inventory, facts, options }) === true),
-    phases: (options, facts) => calling(() => phasesOf(parts, { inventory, facts, options })),
+    phases: (options, facts) => calling(() => phasesOf(parts, { inventory, facts, options, ...(begun && { begun }) })),
     ...(unsettled && { unsettled: (facts: Facts) => calling(() => unsettled({ inventory, facts })) }),
   }
 }

@@ -29,9 +29,9 @@ import {
  * A built-in runbook.
  * @throws InputError when there is none of that name: a plan may be of another version
  */
-export function runbookOf(name: string, inventory: Inventory): EngineRunbook {
+export function runbookOf(name: string, inventory: Inventory, begun?: Plan): EngineRunbook {
   const runbook = Object.values(runbooks).find((one) => one.name === name)
-  if (runbook !== undefined) return forEngine(runbook as Runbook, inventory)
+  if (runbook !== undefined) return forEngine(runbook as Runbook, inventory, begun)
   throw new InputError(`there is no runbook "${name}"; expected one of ${Object.keys(runbooks).join(', ')}`, {
     next: 'A plan of another version of migrate is carried on with that version.',
   })
@@ -56,11 +56,20 @@ export async function chooseRunbook(named: string | undefined, inventory: Invent
 }
 
 /** The runbook of a plan. @param own its file, if it has one */
-export function runbookOfPlan(plan: Plan, inventory: Inventory, own: RunbookFile | undefined): EngineRunbook {
-  if (own !== undefined) return forEngine(own.runbook, inventory)
-  if (plan.source === undefined) return runbookOf(plan.runbook, inventory)
+export function runbookOfPlan(
+  plan: Plan,
+  inventory: Inventory,
+  own: RunbookFile | undefined,
+  begun?: Plan,
+): EngineRunbook {
+  if (own !== undefined) return forEngine(own.runbook, inventory, begun)
+  if (plan.source === undefined) return runbookOf(plan.runbook, inventory, begun)
   throw unnamedFile(plan)
 }
+
+/** The same for a run, which keeps the stages that its plan has. */
+export const runbookOfRun = (plan: Plan, inventory: Inventory, own: RunbookFile | undefined): EngineRunbook =>
+  runbookOfPlan(plan, inventory, own, plan)
 
 export function unnamedFile(plan: Plan): InputError {
   return new InputError(

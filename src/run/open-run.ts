@@ -25,7 +25,7 @@ import type { RunContext } from '../engine/session.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { withAnswers } from '../library/answers.ts'
 import { askingSteps } from '../library/for-engine.ts'
-import { runbookOfPlan } from './chosen-runbook.ts'
+import { runbookOfRun } from './chosen-runbook.ts'
 import type { RunbookFile } from './runbook-file.ts'
 
 /** A cluster's nodes and API: real ones, or those of a simulation. */
@@ -128,7 +128,7 @@ function withFreshSandboxes(probe: OutageProbe, look: World['look'], planned: Fa
 /** Everything that the engine needs for one run. */
 export function openRun(parts: RunParts): Context {
   const { inventory, nodes, kube, clock, backups, locks, probe, own, lostChart, ...rest } = parts
-  const runbook = runbookOfPlan(parts.plan, inventory, own)
+  const runbook = runbookOfRun(parts.plan, inventory, own)
   const asking = askingSteps(runbook, runbook.parseParams(parts.plan.params), parts.initialFacts)
   const reader = withAnswers(parts.reader, parts, asking)
   // A look at some families returns the others as last read.

@@ -8,7 +8,7 @@ import type { Plan } from '../engine/model.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
 import { plan as makePlan } from '../engine/planner.ts'
 import type { Inventory } from '../inventory/schema.ts'
-import { runbookOfPlan, unnamedFile } from './chosen-runbook.ts'
+import { runbookOfPlan, runbookOfRun, unnamedFile } from './chosen-runbook.ts'
 import type { RunbookFile } from './runbook-file.ts'
 
 export const inventoryDigest = (inventory: Inventory): string => inventory.digests[0]
@@ -105,7 +105,7 @@ function planCommand({ runbook, params, source }: Plan, path: string): string {
 export function continuedPlan({ plan, facts }: PlanFile, inventory: Inventory, own?: RunbookFile): Plan {
   if (!isEarlierRelease(plan.toolVersion)) return plan
   refuseOtherInventory(plan, inventory)
-  const runbook = runbookOfPlan(plan, inventory, own)
+  const runbook = runbookOfRun(plan, inventory, own)
   const known = parseFacts(facts, `the facts of plan ${plan.id}`, `Use migrate ${plan.toolVersion}, which made it`)
   return continued(plan, runbook.phases(runbook.parseParams(plan.params), known), known).plan
 }

@@ -28,6 +28,10 @@ test.each([
   ['plain values', plain],
   ['an umbrella chart', `other: {a: 1}\ncilium:\n${indented(2)}`],
   ["Ansible's variables", `cilium_version: 1.19.4\ncilium_values:\n${indented(2)}`],
+  [
+    "a task in Ansible's play",
+    `- hosts: all\n  tasks:\n  - debug: {}\n  - kubernetes.core.helm:\n      chart_ref: cilium/cilium\n      values:\n${indented(8)}`,
+  ],
   ['a HelmRelease', flux],
   [
     'several documents',
@@ -118,4 +122,14 @@ test('runbooks get marks for secrets, and helm gets the secrets', () => {
   const masked = inventoryWithoutSecrets(inventory)
   expect(JSON.stringify(masked)).not.toContain('made-up')
   expect(withSecrets(yamlText(masked.cilium.wanted?.values), secretSources(inventory))).toContain('key: made-up')
+})
+
+test("values in a command of Ansible's get an error that names the edit", () => {
+  const task = '- name: Install\n  ansible.builtin.command: cilium install --helm-set routingMode=native\n'
+  expect(() => parseValuesFile(Buffer.from(task), 'tasks.yml')).toThrow(
+    expect.objectContaining({
+      message: expect.stringMatching(/tasks.yml:1 this is a list, like Ansible's tasks/),
+      context: expect.objectContaining({ next: expect.stringContaining('Copy the values into a file of their own') }),
+    }),
+  )
 })

@@ -6,99 +6,150 @@ import { parse, parseAllDocuments, stringify } from 'yaml'
 import { isProven } from '../../bench/in-place/figures.ts'
 import { observe } from '../../bench/in-place/observe.ts'
 import { show } from '../../bench/in-place/show.ts'
-import { addWorkload } from '../../bench/in-place/workload.ts'
+import { addWorkload, applyAndWait, pause } from '../../bench/in-place/workload.ts'
+import type { Cell } from '../../bench/matrix/cells.ts'
+import { compare, show as showMatrix } from '../../bench/matrix/compare.ts'
+import { record } from '../../bench/matrix/record.ts'
+import { addWorkload as addMatrix, services } from '../../bench/matrix/workload.ts'
+import { exitCodes } from '../../src/base/errors.ts'
 import { mustRun } from '../../src/base/program.ts'
 import { find, type Lab, list } from '../../src/lab/lab.ts'
+import { deployment } from '../../src/lab/scenarios/manifests.ts'
 import { frontDoors } from './support/default-k3s/front-door.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 
-// From flannel to a values file, while the probe of bench/in-place judges. Each test first brings the cluster to where it
-// starts, so `-t` can choose any. REAL_LAB names a lab that stays afterwards; REAL_PODS is the size of the workload, from 16.
-const { REAL_LAB, REAL_PODS = '40' } = process.env
+// One run from flannel to a values file, killed on the way; a second one to a pool; and back to flannel. The probe of
+// bench/in-place judges while it runs, and the matrix of bench/matrix at each stop. The tests go in order.
+// REAL_LAB names a lab that stays afterwards. There, `-t` goes on with a later test.
+const { REAL_LAB } = process.env
 const name = REAL_LAB ?? 'real-your-cilium'
 const virtualAddress = '192.168.77.5'
-const stages = ['services', 'settings', 'masquerading', 'host-routing', 'native-routing', 'tunnel-off', 'hubble']
+const pods = 16
 let lab: Lab
 let operator: Operator
 let wanted: object
 
-const want = (values: object) => writeFileSync(join(operator.home, 'values.yaml'), stringify(values))
+const kept = (file: string) => readFileSync(join(operator.home, file), 'utf8')
+const keep = (file: string, text: string) => writeFileSync(join(operator.home, file), text)
+
+async function addLimitedPod(): Promise<void> {
+  const limited = deployment({ namespace: 'in-place', name: 'limited' }, [pause], { nodes: ['a1'] })
+  const annotations = { 'kubernetes.io/egress-bandwidth': '10M', 'kubernetes.io/ingress-bandwidth': '10M' }
+  Object.assign(Object(limited.spec).template.metadata, { annotations })
+  await applyAndWait(lab, [limited])
+}
 
 beforeAll(async () => {
   const isThere = REAL_LAB !== undefined && list().some((one) => one.name === name && one.complete)
   lab = isThere
     ? find(name)
-    : await freshLab({ name, servers: 1, agents: 1, twin: await frontDoors(), say: console.log })
-  await addWorkload(lab, Number(REAL_PODS))
-  // As kube-vip puts it there.
-  await onNode(lab, 's1', `ip address replace ${virtualAddress}/32 dev eth0`)
+    : await freshLab({ name, servers: 1, agents: 1, disabled: ['traefik', 'metrics-server'], twin: await frontDoors(), say: console.log })
   operator = await operatorOf(lab)
-  if (!operator.hasInventory()) await operator.init({ podCidr: 'keep', valuesFile: 'values.yaml' })
+  if (!operator.hasInventory()) {
+    await Promise.all([addWorkload(lab, pods).then(addLimitedPod), addMatrix(lab)])
+    // As kube-vip puts it there.
+    await onNode(lab, 's1', `ip address replace ${virtualAddress}/32 dev eth0`)
+    await operator.init({ podCidr: 'keep', valuesFile: 'values.yaml' })
+  }
   // The nodes reach no registry. REAL_IMAGES may have the relay.
   const hasRelay = (await onNode(lab, 's1', 'k3s crictl images')).includes('hubble-relay')
   wanted = {
     kubeProxyReplacement: true,
+    kubeProxyReplacementHealthzBindAddr: '0.0.0.0:10256',
     routingMode: 'native',
     autoDirectNodeRoutes: true,
     ipv4NativeRoutingCIDR: '10.42.0.0/16',
     ipam: { mode: 'kubernetes' },
     bpf: { masquerade: true },
+    loadBalancer: { algorithm: 'maglev', mode: 'dsr' },
     hubble: { relay: { enabled: hasRelay, image: { useDigest: false } } },
     envoy: { enabled: false },
+    externalIPs: { enabled: true },
     operator: { replicas: 1 },
     rollOutCiliumPods: true,
+    // Cilium up to 1.19.4 needs this beside a policy with an ipBlock (CVE-2026-56743).
+    clustermesh: { policyDefaultLocalCluster: false },
   }
-  want(wanted)
+  keep('values.yaml', stringify(wanted))
 })
 afterAll(() => (REAL_LAB === undefined ? takeDown(name) : undefined))
 
 const get = (what: string) => kubectl(lab, `-n kube-system get ${what} --ignore-not-found`)
-const hasCilium = async () => (await get('daemonset cilium')) !== ''
-const agentStatus = () => kubectl(lab, '-n kube-system exec daemonset/cilium -c cilium-agent -- cilium-dbg status')
+const agentStatus = () =>
+  kubectl(lab, '-n kube-system exec daemonset/cilium -c cilium-agent -- cilium-dbg status --verbose')
+const limitsWhatItSends = async () =>
+  /mirred .*bwp/.test(
+    await onNode(lab, 'a1', 'for link in $(ls /sys/class/net); do tc filter show dev $link ingress; done'),
+  )
 
-async function startAt(place: 'flannel' | 'end'): Promise<void> {
-  if (place === 'flannel' && (await hasCilium())) await operator.must('rollback', '--yes')
-  if (place === 'end' && !(await hasCilium())) await operator.must('run', '--yes')
-}
-
-/** Cilium carries no multicast. Connections between pods stay open; the plan announces which others end. */
-async function expectNoPathLost(what: string, work: () => Promise<unknown>): Promise<void> {
-  const figures = await observe(lab, work)
+/**
+ * Cilium carries no multicast. Connections between pods stay open; the plan announces which others end.
+ * @param moving the paths whose address changes
+ */
+async function expectNoPathLost(what: string, work: () => Promise<unknown>, moving: string[] = []): Promise<void> {
+  const mayBeDown = ['multicast, same node', ...moving]
+  const figures = await observe(lab, work, { mayBeDown })
   console.log(`${what}\n${show(figures)}`)
   const { paths, held, forbidden, newcomers, pods } = figures
-  const isLost = ({ name, longestGap }) => !name.startsWith('multicast') && longestGap.ms > 2_000
+  const isLost = ({ name, longestGap }) => !mayBeDown.includes(name) && longestGap.ms > 2_000
   expect.soft(paths.filter(isLost)).toEqual([])
   expect.soft(forbidden.filter(({ gotThrough }) => gotThrough > 0)).toEqual([])
   expect.soft(held.filter((one) => /^(pod to pod|Service)/.test(one.name)).flatMap(({ lost }) => lost)).toEqual([])
   expect.soft(newcomers.filter((pod) => !isProven(pod))).toEqual([])
   expect.soft([...pods.addressChanged, ...pods.givenTwice]).toEqual([])
-  const isCiliums = ({ what }: { what: string }) => /kube-system\/(cilium|hubble)-/.test(what)
-  expect.soft([...pods.restarted, ...pods.replaced].filter((pod) => !isCiliums(pod))).toEqual([])
+  const isOurs = ({ what }: { what: string }) =>
+    /kube-system\/(cilium|hubble)-/.test(what) || (moving.length > 0 && what.startsWith('kube-system/svclb-'))
+  expect.soft([...pods.restarted, ...pods.replaced].filter((pod) => !isOurs(pod))).toEqual([])
 }
 
-async function expectArrived(): Promise<void> {
+async function expectAsOnFlannel(stop: string, plan: string, isLeftOut = (_: Cell) => false): Promise<void> {
+  const recording = await record(lab)
+  keep(`matrix-${stop}.json`, JSON.stringify(recording))
+  const { named, unnamed: all } = compare(JSON.parse(kept('matrix-flannel.json')), recording, plan)
+  const unnamed = all.filter(({ cell }) => !isLeftOut(cell))
+  console.log(`${stop}: ${showMatrix({ named, unnamed })}`)
+  expect.soft(unnamed.length, stop).toBe(0)
+}
+
+const until = (command: string, step: string) => operator.ends(exitCodes.stopped, [command, '--until', step, '--yes'])
+const killedAt = (step: string) => operator.killedAt(`task.afterApply:${step}`, 'resume', '--yes')
+
+test('the move takes a pod with a bandwidth limit along', async () => {
+  keep('matrix-flannel.json', JSON.stringify(await record(lab)))
+  keep('plan.txt', await operator.must('plan'))
+  expect(kept('plan.txt')).toContain(`${virtualAddress} is on s1`)
+  expect(kept('plan.txt')).not.toContain('unproved')
+  expect(await limitsWhatItSends()).toBe(true)
+  await until('run', 'move')
+  expect(await limitsWhatItSends()).toBe(false)
+})
+
+test.each([
+  ['maglev', ['services-agents-1', 'settings-portmap'], /Backend Selection:\s+Maglev/],
+  ['host-routing', ['masquerading-rule-added'], /Host: BPF/],
+  ['dsr-ready', ['native-routing-agents-1'], /Network: Native/],
+  ['hubble', ['dsr-values'], /Mode:\s+DSR/],
+])('up to the stage %s, killed on the way, the plan named every difference', async (stage, kills, status) => {
+  await expectNoPathLost(`Up to ${stage}`, async () => {
+    for (const step of kills) await killedAt(step)
+    await until('resume', stage)
+  })
+  expect(await agentStatus()).toMatch(status)
+  await expectAsOnFlannel(stage, kept('plan.txt'))
+})
+
+test('the run ends with the values, and leaves nothing of the way', async () => {
+  await operator.must('resume', '--yes')
   const status = await agentStatus()
-  for (const line of [
-    /KubeProxyReplacement:\s+True/,
-    /Network: Native\s+Host: BPF/,
-    /Masquerading:\s+BPF/,
-    /Hubble:\s+Ok/,
-  ])
+  for (const line of [/KubeProxyReplacement:\s+True/, /Masquerading:\s+BPF/, /Hubble:\s+Ok/])
     expect(status).toMatch(line)
   for (const node of lab.nodes)
     expect(await onNode(lab, node.name, 'ip -o link; iptables-save')).not.toMatch(
       /flannel|cilium_vxlan|KUBE-SERVICES|CNI-DN|cni-migrate/,
     )
-}
-
-test('one run leads from flannel to the values', async () => {
-  await startAt('flannel')
-  expect(await operator.must('preflight')).toContain(`${virtualAddress} is on s1`)
-  await expectNoPathLost('The run', () => operator.must('run', '--yes'))
-  await expectArrived()
 })
 
 /** helm makes new certificates each time that it can't read those of the cluster. */
@@ -108,7 +159,6 @@ const objectsOf = (manifest: string) =>
     .map((object) => (object.kind === 'Secret' ? { ...object, data: Object.keys(object.data) } : object))
 
 test('helm template with the exported values gives what is installed', async () => {
-  await startAt('end')
   const [folder, { cilium }] = [
     join(operator.home, 'exported'),
     parse(readFileSync(join(operator.home, 'inventory.yaml'), 'utf8')),
@@ -143,38 +193,44 @@ test('helm template with the exported values gives what is installed', async () 
   expect(await operator.must('plan')).toMatch(/nothing to do/i)
 })
 
-test('on Cilium, more values lead to DSR and then to what is not proved, and back', async () => {
-  await startAt('end')
-  want({ ...wanted, loadBalancer: { mode: 'dsr' }, bgpControlPlane: { enabled: true } })
+test('a second run leaves ServiceLB for a pool, and its rollback brings ServiceLB back', async () => {
+  const inventory = kept('inventory.yaml')
+  const { cilium, ...rest } = parse(inventory)
+  const local = services.flatMap(({ name, kind }) => (kind === 'local' ? name : [])).join(' ')
+  const setType = (type: string) => kubectl(lab, `-n matrix patch service ${local} -p '{"spec":{"type":"${type}"}}'`)
+  const atNodes = ["LoadBalancer, pod's node", 'LoadBalancer, other node']
+  const addresses = () => kubectl(lab, "-n web get service shop -o 'jsonpath={.status.loadBalancer.ingress[*].ip}'")
+  keep(
+    'inventory.yaml',
+    stringify({ ...rest, cilium: { ...cilium, loadBalancerPool: '192.168.77.240-192.168.77.250' } }),
+  )
+  keep('values.yaml', stringify({ ...wanted, l2announcements: { enabled: true } }))
   try {
-    expect(await operator.must('preflight')).toMatch(/the stage unproved is not proved/)
-    await expectNoPathLost('DSR and BGP', () => operator.must('run', '--yes'))
-    expect(JSON.parse(await get('configmap cilium-config -o json')).data).toMatchObject({ 'bpf-lb-mode': 'dsr' })
-    await expectNoPathLost('Their rollback', () => operator.must('rollback', '--yes'))
+    // Cilium may announce an address from a node that has no pod of its Service.
+    expect((await operator.migrate(['preflight'])).said).toMatch(/has\s+externalTrafficPolicy:\s+Local/)
+    await setType('NodePort')
+    const plan = kept('plan.txt') + (await operator.must('plan'))
+    await expectNoPathLost('To the pool', () => operator.must('run', '--yes'), atNodes)
+    expect(await addresses()).toMatch(/^192\.168\.77\.24\d$/)
+    await expectAsOnFlannel('pool', plan, ({ to, traffic }) => to === 'LoadBalancer' && traffic === 'Local')
+    await expectNoPathLost('Back to ServiceLB', () => operator.must('rollback', '--yes'), atNodes)
+    expect(await addresses()).toBe(lab.nodes.map(({ address }) => address).join(' '))
   } finally {
-    want(wanted)
+    keep('inventory.yaml', inventory)
+    keep('values.yaml', stringify(wanted))
+    await setType('LoadBalancer')
   }
+  await addMatrix(lab)
 })
 
 test('from the end it rolls back to flannel, also a pod with a host port that started without portmap', async () => {
-  await startAt('end')
   await kubectl(lab, '-n in-place delete pod -l app=door')
-  await addWorkload(lab, Number(REAL_PODS))
+  await addWorkload(lab, pods)
   await expectNoPathLost('The rollback from the end', () => operator.must('rollback', '--yes'))
   for (const node of lab.nodes)
     expect(await onNode(lab, node.name, 'ip -o link; ip rule; iptables-save')).not.toMatch(
       /(?<!-)lxc|cilium|lookup 198|cni-migrate/i,
     )
-})
-
-test('killed once in each stage, it resumes', async () => {
-  await startAt('flannel')
-  const steps = ['agents-1', 'portmap', 'rule-added', 'values', 'agents-1', 'operator', 'strategy']
-  await expectNoPathLost('The run, killed in each stage', async () => {
-    await operator.killedAt('task.afterApply:commit', 'run', '--yes')
-    for (const [at, stage] of stages.entries())
-      await operator.killedAt(`task.afterApply:${stage}-${steps[at]}`, 'resume', '--yes')
-    await operator.must('resume', '--yes')
-  })
-  await expectArrived()
+  expect(await limitsWhatItSends()).toBe(true)
+  await expectAsOnFlannel('rollback', '')
 })

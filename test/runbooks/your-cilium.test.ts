@@ -1,9 +1,11 @@
 import { expect, test } from 'vitest'
 import { stringify } from 'yaml'
+import { keysIn, keysOnTheWay } from '../../src/cluster/chart/chart-keys.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { virtualAddressKept } from '../../src/cluster/k3s/virtual-address.ts'
 import { entrancesOf } from '../../src/cluster/probes/entrances.ts'
 import { valuesReachable } from '../../src/cluster/stages/checks.ts'
+import { type Stage, withOwnRestart } from '../../src/cluster/stages/stage.ts'
 import { stagesOf } from '../../src/cluster/stages/stages.ts'
 import { k3sValues } from '../../src/cluster/values/ends.ts'
 import { isBlocking } from '../../src/engine/model.ts'
@@ -25,6 +27,9 @@ const usual = {
   envoy: { enabled: false },
 }
 
+const plain = { envoy: { enabled: false }, hubble: { enabled: false } }
+const inPackets = { socketLB: { hostNamespaceOnly: true } }
+
 function wanting(values: object, facts = someFacts(), cilium = {}) {
   const wanted = parseValuesFile(Buffer.from(stringify(values)), 'values.yaml')
   const settings = { ...someInventory.cilium, version: '1.19.10', ...withPodCidr('keep'), wanted, ...cilium }
@@ -45,21 +50,27 @@ function having(values: { kubeProxyReplacement?: unknown }): Facts {
 }
 
 const idsOf = (context: ReturnType<typeof wanting>) =>
-  stagesOf(context).map(({ id, isAtOnce }) => `${id}${isAtOnce ? ' at once' : ''}`)
+  stagesOf(context).map(({ id, isAtOnce, sharesWith }) => `${sharesWith ? '+' : ''}${id}${isAtOnce ? ' at once' : ''}`)
 const meta = { id: 'p', createdAt: '2026-12-22T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
 const planned = ({ inventory, facts }: ReturnType<typeof wanting>) =>
   plan(runbookOf(defaultRunbookOf(inventory), inventory), {}, facts, meta)
 
+// A stage with + shares the restart of the one before.
 test.each([
-  [usual, 'services settings masquerading host-routing native-routing tunnel-off hubble'],
-  [{ envoy: { enabled: false }, hubble: { enabled: false } }, 'settings'],
+  [usual, 'services settings masquerading host-routing native-routing tunnel-off +hubble'],
+  [plain, 'settings'],
+  [{ ...plain, externalIPs: { enabled: true }, nodePort: { enabled: true } }, 'settings'],
+  [{ ...plain, loadBalancer: { algorithm: 'random' } }, 'settings'],
   [
-    { ...usual, loadBalancer: { mode: 'dsr' } },
-    'services settings masquerading host-routing native-routing tunnel-off dsr-ready dsr hubble',
+    { ...usual, ...inPackets, loadBalancer: { mode: 'dsr', algorithm: 'maglev' } },
+    'services settings +maglev masquerading host-routing native-routing tunnel-off +dsr-ready dsr +hubble',
   ],
-  [{ ...usual, bpf: {} }, 'services settings native-routing at once hubble'],
-  [{ kubeProxyReplacement: true, bgpControlPlane: { enabled: true } }, 'services settings hubble unproved'],
-  [{ encryption: { enabled: true, type: 'wireguard' } }, 'settings hubble unproved at once'],
+  [{ ...usual, bpf: {} }, 'services settings native-routing at once +hubble'],
+  [{ bandwidthManager: { enabled: true } }, 'settings +hubble bandwidth envoy'],
+  [{ ...plain, localRedirectPolicy: true, gatewayAPI: { enabled: true } }, 'settings envoy extras'],
+  [{ ...plain, ingressController: { enabled: true } }, 'settings unproved'],
+  [{ bgpControlPlane: { enabled: true } }, 'settings +hubble envoy unproved'],
+  [{ ...plain, encryption: { enabled: true, type: 'wireguard' } }, 'settings unproved at once'],
 ])('only the stages that %j needs', (values, ids) => {
   expect(idsOf(wanting(values)).join(' ')).toBe(`move ${ids}`)
 })
@@ -90,24 +101,60 @@ test('beside kube-proxy, portmap stays under the name that running pods have', (
 
 test('what is not proved is in no stage before the last; images and the name of the cluster are in all', () => {
   const early = { cluster: { name: 'home' }, image: { repository: 'mirror.example.org/cilium' } }
-  const stages = stagesOf(wanting({ ...usual, ...early, gatewayAPI: { enabled: true }, noSuchKey: 1 }))
-  expect(stages.filter(({ values }) => 'gatewayAPI' in values || 'noSuchKey' in values)).toEqual([stages.at(-1)])
+  const stages = stagesOf(wanting({ ...usual, ...early, bgpControlPlane: { enabled: true }, noSuchKey: 1 }))
+  expect(stages.filter(({ values }) => 'bgpControlPlane' in values || 'noSuchKey' in values)).toEqual([stages.at(-1)])
   for (const { values } of stages) expect(values).toMatchObject(early)
 })
 
 test('from the end of each stage, a new plan has the stages that are left', () => {
   const wanted = { ...usual, loadBalancer: { mode: 'dsr' } }
-  const stages = stagesOf(wanting(wanted))
+  const stages = withOwnRestart(stagesOf(wanting(wanted)))
   for (const [at, { values }] of stages.entries()) {
     const left = stagesOf(wanting(wanted, having(values)))
-    expect(left).toEqual(stages.slice(at + 1))
+    expect(withOwnRestart(left)).toEqual(stages.slice(at + 1))
   }
   expect(planned(wanting(wanted, having(stages.at(-1)?.values ?? {}))).steps).toEqual([])
 })
 
-test('the usual stages are proved, and DSR is not', () => {
-  const stages = stagesOf(wanting({ ...usual, socketLB: { hostNamespaceOnly: true }, loadBalancer: { mode: 'dsr' } }))
-  expect(stages.filter(({ isProved }) => !isProved).map(({ id }) => id)).toEqual(['dsr-ready', 'dsr'])
+test('a stage is proved only with the series that it ran with', () => {
+  const values = { ...usual, ...inPackets, loadBalancer: { mode: 'dsr', algorithm: 'maglev' } }
+  const unproved = (version: string) =>
+    stagesOf(wanting(values, someFacts(), { version })).flatMap(({ id, isProved }) => (isProved ? [] : id))
+  expect(['1.19.10', '1.20.0'].map(unproved)).toEqual([['maglev', 'dsr-ready', 'dsr'], []])
+})
+
+test('a run has the stages of its plan', () => {
+  const context = wanting({ ...usual, bpf: {}, ...inPackets, loadBalancer: { algorithm: 'maglev' }, envoy: {} })
+  const shown = (stages: Stage[]) => stages.map((one) => (one.sharesWith ? [one.id, one.sharesWith] : one))
+  const begun = planned(context)
+  expect(shown(stagesOf({ ...wanting({}), begun }))).toEqual(shown(stagesOf(context)))
+})
+
+test('what the chart ignores or has by default is no change, if the chart was asked about these values', () => {
+  const context = wanting({ ...plain, mtu: 1400, bpf: { tproxy: false } })
+  const keys = keysIn({ bpf: { tproxy: false } }, '{{ .Values.bpf }} {{ .Values.envoy }} {{ .Values.hubble }}')
+  const { unread, ...rest } = keysOnTheWay(context, keys)
+  expect(idsOf(context)).toEqual(['move', 'settings', 'unproved'])
+  expect(unread).toContain('mtu')
+  context.facts.chart = { renderings: {}, problems: [], keys: { ...rest, unread: ['mtu'] } }
+  expect(idsOf(context)).toEqual(['move', 'settings'])
+  expect(stagesOf(context).at(-1)?.values).toMatchObject({ mtu: 1400, bpf: { tproxy: false } })
+  expect(idsOf(wanting({ ...plain, mtu: 1400, bpf: { tproxy: true } }, context.facts))).toContain('unproved')
+})
+
+test('an installed Cilium that lacks only an ignored key needs no run', () => {
+  const installed = stagesOf(wanting(usual)).at(-1)?.values ?? {}
+  expect(stagesOf(wanting({ ...usual, externalIPs: { enabled: true } }, having(installed)))).toEqual([])
+})
+
+test("Envoy's stage says that it never ran, and the rollback that the plan names takes back a shared restart", () => {
+  const { findings } = planned(wanting({ hubble: { ui: { enabled: true } } }))
+  expect(findings.filter(({ id }) => id === 'stages-proved').map(({ detail, fix }) => `${detail} ${fix}`)).toEqual(
+    expect.arrayContaining([
+      expect.stringMatching(/^the stage hubble is not proved.*--to move$/),
+      expect.stringMatching(/^the stage envoy is not proved: Envoy itself never ran.*--to hubble$/),
+    ]),
+  )
 })
 
 test('with another series of Cilium, no stage is called proved', () => {
@@ -127,6 +174,14 @@ test.each([
 ])('%j is refused with its line', (values, begins) => {
   const blockers = valuesReachable(wanting(values)).filter(isBlocking)
   expect(blockers.map(({ detail }) => detail.slice(0, begins.length))).toEqual([begins])
+})
+
+test("no advice leads to a range that the file's own pool is against", () => {
+  const advice = (range: string) =>
+    valuesReachable(wanting({ ipam: { mode: 'cluster-pool', operator: { clusterPoolIPv4PodCIDRList: [range] } } }))[0]
+      ?.fix
+  expect(advice('10.42.0.0/16')).toBe('write ipam.mode: "kubernetes" there')
+  expect(advice('10.69.0.0/16')).toContain('cilium.podCidr in the inventory to 10.69.0.0/16')
 })
 
 test('every stage ends with a verify of its name, and the plan lists the values for K3s', () => {

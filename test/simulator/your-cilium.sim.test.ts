@@ -17,7 +17,7 @@ const values = {
   autoDirectNodeRoutes: true,
   envoy: { enabled: false },
 }
-const stages = ['services', 'settings', 'masquerading', 'host-routing', 'native-routing', 'tunnel-off', 'hubble']
+const stages = ['services', 'settings', 'masquerading', 'host-routing', 'native-routing', 'tunnel-off']
 
 const move = await prepare({ ...inPlace, servers: 1 })
 const wanted = { file: 'values.yaml', values, lines: {}, release: {} }

@@ -61,11 +61,9 @@ const usesIpsec = all(on('encryption.enabled'), not(is('encryption.type', 'wireg
 /** The chart switches it off beside a chained plugin. */
 const skipsConntrack = all(on('installNoConntrackIptablesRules'), not(chains))
 export const usesBbr = all(on('bandwidthManager.enabled'), on('bandwidthManager.bbr'))
-const routesInBpf = all(
-  replacesKubeProxy,
-  any(on('bpf.masquerade'), masqueradesNothing),
-  any(off('bpf.hostLegacyRouting'), not(any(on('bpf.hostLegacyRouting'), chains))),
-)
+const usesBbrInPods = all(usesBbr, not(on('bandwidthManager.bbrHostNamespaceOnly')))
+const asksForLegacyRouting = all(not(off('bpf.hostLegacyRouting')), any(on('bpf.hostLegacyRouting'), chains))
+const routesInBpf = all(replacesKubeProxy, any(on('bpf.masquerade'), masqueradesNothing), not(asksForLegacyRouting))
 
 const main = 'daemon/cmd/daemon_main.go'
 const daemon = 'daemon/cmd/daemon.go'
@@ -121,6 +119,7 @@ const idleBesideKubeProxy = (path: string, source: string, isUsed = on(path)): R
   ]
 }
 
+const bandwidth = 'pkg/datapath/linux/bandwidth/bandwidth.go'
 const bigTcp = 'pkg/datapath/linux/bigtcp/bigtcp.go'
 const withReplacement = 'kubeProxyReplacement: true'
 const withMasquerade = 'bpf.masquerade: true'
@@ -213,11 +212,14 @@ export const agentRules: readonly Rule[] = [
   ...idleBesideKubeProxy('ingressController.enabled', 'operator/pkg/ingress/cell.go'),
 
   // Speed
-  needsBpfRouting(
-    'bandwidthManager.bbr',
-    all(usesBbr, not(on('bandwidthManager.bbrHostNamespaceOnly'))),
-    'pkg/datapath/linux/bandwidth/bandwidth.go',
-  ),
+  // From 1.19 on, an agent checks this before it falls back to legacy routing by itself.
+  needsBpfRouting('bandwidthManager.bbr', all(usesBbrInPods, asksForLegacyRouting), bandwidth),
+  { ...needsBpfRouting('bandwidthManager.bbr', usesBbrInPods, bandwidth), releases: '<1.19' },
+  {
+    ...needsBpfRouting('bandwidthManager.bbr', usesBbrInPods, bandwidth),
+    level: 'warns',
+    what: 'paces no pod without eBPF host routing',
+  },
   idle(
     'bandwidthManager.bbr',
     all(on('bandwidthManager.bbr'), not(usesBbr)),

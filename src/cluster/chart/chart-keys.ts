@@ -3,7 +3,12 @@ import { parse } from 'yaml'
 import { inPackedChart } from '../../inventory/chart-images.ts'
 import { suggest } from '../../inventory/problems.ts'
 import { isValues } from '../../inventory/values-file/wanted.ts'
-import type { Rendering } from './facts.ts'
+import type { PlanningContext } from '../steps/declare.ts'
+import { valuesAtEnd, valuesAtStart } from '../values/ends.ts'
+import { keysDigest } from '../values/ignored-keys.ts'
+import { differences } from '../values/paths.ts'
+import { valueAt } from '../values/value-checks.ts'
+import type { ChartFacts, Rendering } from './facts.ts'
 
 export interface ChartKeys {
   defaults: unknown
@@ -57,4 +62,15 @@ export function unreadKeys(
     const meant = suggest(key.slice(0, 80), beside)
     return [{ path, meant: meant === null ? null : above + meant }]
   })
+}
+
+/** What the stages must know of the chart. */
+export function keysOnTheWay(context: PlanningContext, keys: ChartKeys): NonNullable<ChartFacts['keys']> {
+  const [start, end] = [valuesAtStart(context), valuesAtEnd(context)]
+  const defaults = differences(start, end).map((path) => [path, valueAt(keys.defaults, path)])
+  return {
+    digest: keysDigest(context),
+    unread: [start, end].flatMap((values) => unreadKeys(keys, values)).map(({ path }) => path),
+    defaults: Object.fromEntries(defaults.filter(([, value]) => value !== undefined)),
+  }
 }

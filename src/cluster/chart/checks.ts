@@ -10,10 +10,10 @@ import type { PlanningContext } from '../steps/declare.ts'
 import { about, type Check, firstFew, orFine, readAgain } from '../steps/finding.ts'
 import { ownValues } from '../values/ends.ts'
 import { isOn, type Values } from '../values/paths.ts'
+import { retiredKeys } from '../values/retired-keys.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { agentRules, type Problem } from './agent-rules.ts'
 import { nodeProblems } from './node-rules.ts'
-import { retiredKeys } from './retired-keys.ts'
 import { type ValueSet, valueSets } from './value-sets.ts'
 
 const isOf = (version: string, releases = '*'): boolean => semver.satisfies(semver.coerce(version) ?? '', releases)

@@ -18,6 +18,10 @@ export type Rendering = z.infer<typeof renderingSchema>
 export const chartSchema = z.object({
   /** By the digest of chart and values. */
   renderings: z.record(z.string(), renderingSchema),
+  /** What the chart makes of the keys in which the first and the last values differ. */
+  keys: z
+    .object({ digest: z.string(), unread: z.array(z.string()), defaults: z.record(z.string(), z.unknown()) })
+    .exactOptional(),
   /** Where helm ran: `this machine`, or a server. */
   renderedOn: z.string().exactOptional(),
   /** Why no helm rendered the others. */

@@ -13,7 +13,7 @@ import type { ChartSource, Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { inventoryWithoutSecrets, messageWithoutSecrets, secretSources, withSecrets } from '../facts/secrets.ts'
 import { nodesOfRole } from '../steps/step.ts'
-import { type ChartKeys, keysOfChart, unreadKeys } from './chart-keys.ts'
+import { type ChartKeys, keysOfChart, keysOnTheWay, unreadKeys } from './chart-keys.ts'
 import { type ChartFacts, chartSchema, type Rendering } from './facts.ts'
 import { type Helm, helmHere, helmOn } from './helm.ts'
 import { readManifests } from './manifests.ts'
@@ -32,8 +32,9 @@ const assumedApis = ['monitoring.coreos.com/v1']
  * @param cluster absent for saved facts: then no host is contacted
  */
 export async function withRenderings(facts: Facts, inventory: Inventory, cluster?: Cluster): Promise<Facts> {
-  const sets = valueSets({ inventory: inventoryWithoutSecrets(inventory), facts })
-  if (sets.every(({ rendering }) => rendering !== undefined)) return facts
+  const context = { inventory: inventoryWithoutSecrets(inventory), facts }
+  const before = valueSets(context)
+  if (before.every(({ rendering }) => rendering !== undefined)) return facts
   const apiVersions = cluster ? await servedApis(cluster.kube) : facts.chart?.apiVersions
   const known = { renderings: {}, ...(apiVersions && { apiVersions }) }
   const { chart } = inventory.cilium
@@ -41,7 +42,7 @@ export async function withRenderings(facts: Facts, inventory: Inventory, cluster
     return { ...facts, chart: { ...known, problems: ['a plan from saved facts downloads no chart'] } }
 
   const installed = cluster && facts.kube.cilium.chart && (await readChart(cluster.kube))?.values
-  const values = sets.map((set) => realText(set, [...secretSources(inventory), installed ?? '']))
+  const textOf = (set: ValueSet) => realText(set, [...secretSources(inventory), installed ?? ''])
   const args = [
     'template',
     'cilium',
@@ -56,12 +57,16 @@ export async function withRenderings(facts: Facts, inventory: Inventory, cluster
   const problems: string[] = []
   for (const helm of onServer ? [helmHere, onServer] : [helmHere]) {
     try {
-      const packed = await packedChart(chart, sets[0]?.version ?? '', helm)
-      const renderings = await rendered(helm, args, packed, sets, values)
-      return { ...facts, chart: { ...known, renderings, renderedOn: helm.where, problems: [] } }
+      const packed = await packedChart(chart, before[0]?.version ?? '', helm)
+      const keys = keysOfChart(packed)
+      // The stages depend on which keys the chart reads.
+      const read = { ...known, ...(keys && { keys: keysOnTheWay(context, keys) }), problems: [] }
+      const sets = valueSets({ ...context, facts: { ...facts, chart: read } })
+      const renderings = await rendered(helm, args, packed, sets, sets.map(textOf), keys)
+      return { ...facts, chart: { ...read, renderings, renderedOn: helm.where } }
     } catch (error) {
       if (!(error instanceof MigrateError)) throw error
-      problems.push(`${helm.where}: ${values.reduce(messageWithoutSecrets, messageOf(error))}`)
+      problems.push(`${helm.where}: ${before.map(textOf).reduce(messageWithoutSecrets, messageOf(error))}`)
     }
   }
   if (onServer === null) problems.push("no server has K3s' image klipper-helm")
@@ -101,12 +106,12 @@ async function rendered(
   packed: Uint8Array,
   sets: readonly ValueSet[],
   values: readonly string[],
+  keys: ChartKeys | undefined,
 ): Promise<ChartFacts['renderings']> {
   const answers = await helm.each(args, packed, values)
   // A helm that fails without any values, because it is too old or the file is no chart, has not judged these.
   const [plain] = answers.some(({ code }) => code === 0) ? [] : await helm.each(args, packed, ['{}'])
   if (plain !== undefined && plain.code !== 0) throw new FailedError(wordsOf(plain))
-  const keys = keysOfChart(packed)
   return Object.fromEntries(
     answers.map((answer, at) => [sets[at]?.digest, renderingOf(answer, sets[at]?.values, values[at] ?? '', keys)]),
   )

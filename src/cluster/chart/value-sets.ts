@@ -3,6 +3,7 @@ import { digestOf } from '../../engine/json.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import { isMigrated } from '../cilium/health.ts'
 import { plannedChart } from '../release/installers.ts'
+import { withOwnRestart } from '../stages/stage.ts'
 import { stagesOf } from '../stages/stages.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { ciliumImages } from '../values/images.ts'
@@ -40,7 +41,7 @@ export function valueSets(context: PlanningContext): ValueSet[] {
     id: 'move',
     values: ciliumValues(inventory, facts, stage),
   }))
-  const later = cilium.wanted === undefined ? [] : stagesOf(context).filter(({ id }) => id !== 'move')
+  const later = cilium.wanted === undefined ? [] : withOwnRestart(stagesOf(context)).filter(({ id }) => id !== 'move')
   return [...ofMove, ...later].map(({ id, values }) => {
     const digest = digestOf({ values, version, chart: plannedChart(cilium.chart) })
     return { stage: id, values, version, digest, rendering: facts.chart?.renderings[digest] }

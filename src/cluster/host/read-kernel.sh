@@ -10,8 +10,8 @@ kernel_built_in='BPF BPF_SYSCALL BPF_JIT NET_CLS_ACT CRYPTO_SHA1 CRYPTO_USER_API
 kernel_modules='NET_CLS_BPF=cls_bpf NET_SCH_INGRESS=sch_ingress VXLAN=vxlan IP_SET=ip_set IP_SET_HASH_IP=ip_set_hash_ip
   NETFILTER_XT_SET=xt_set NETFILTER_XT_MATCH_COMMENT=xt_comment NETFILTER_XT_MATCH_MARK=xt_mark
   NETFILTER_XT_MATCH_SOCKET=xt_socket NETFILTER_XT_TARGET_CT=xt_CT NETFILTER_XT_TARGET_TPROXY=xt_TPROXY'
-# Only Cilium without kube-proxy uses these.
-kernel_optional='INET_DIAG INET_UDP_DIAG INET_DIAG_DESTROY'
+# Only Cilium without kube-proxy uses these, or its bandwidth manager.
+kernel_optional='INET_DIAG INET_UDP_DIAG INET_DIAG_DESTROY NET_SCHED NET_SCH_FQ TCP_CONG_BBR'
 # Envoy crashes with these.
 kernel_small='ARM64_VA_BITS_36 ARM64_VA_BITS_39 ARM64_VA_BITS_42'
 kernel_config() {

@@ -6,7 +6,7 @@ import type { Facts } from '../facts/facts.ts'
 import { installAdvice } from '../host/programs.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { layoutOf } from './layout.ts'
-import { hasBandwidthLimit, networkedPods } from './network-needs.ts'
+import { needsBeyondLimit, networkedPods } from './network-needs.ts'
 
 const orRestart = 'Or let pods restart: set cilium.podCidr to a free range, such as 10.52.0.0/16'
 
@@ -81,7 +81,7 @@ function unusualOf({ nodes }: Facts, pod: Facts['kube']['pods'][number]): string
   const isMachine = pod.labels['kubevirt.io'] === 'virt-launcher'
   // Without a look at it, a machine's binding is not known. With masquerade, eth0 stays.
   if (isMachine && (changed?.includes(pod.uid) ?? true)) return 'a KubeVirt machine: stop it with virtctl stop'
-  return changed?.includes(pod.uid) ? 'it has replaced its eth0' : pod.ownNetwork
+  return changed?.includes(pod.uid) ? 'it has replaced its eth0' : needsBeyondLimit(pod)
 }
 
 export function podsAdoptable(facts: Facts): Finding {
@@ -91,13 +91,10 @@ export function podsAdoptable(facts: Facts): Finding {
     const what = unusualOf(facts, pod)
     return what === undefined ? [] : [`${pod.namespace}/${pod.name} (${what})`]
   })
-  const limitsEnd = running.some(hasBandwidthLimit)
-    ? '. Either way, bandwidth limits end until Cilium has bandwidthManager.enabled: true'
-    : ''
   return unusual.length === 0
     ? here.fine(`${running.length} pods`)
     : here.blocks(
         `these pods have more than flannel's plain interface: ${firstFew(unusual, 10)}`,
-        `scale them to 0 until the move has finished. ${orRestart}${limitsEnd}`,
+        `scale them to 0 until the move has finished. ${orRestart}`,
       )
 }

@@ -14,7 +14,14 @@ type Pod = Facts['kube']['pods'][number]
 export const networkedPods = ({ kube }: Facts): Pod[] =>
   kube.pods.filter(({ hostNetwork, phase }) => !hostNetwork && phase !== 'Succeeded' && phase !== 'Failed')
 
-export const hasBandwidthLimit = ({ ownNetwork }: Pod): boolean => ownNetwork?.includes(bandwidthLimit) ?? false
+const hasBandwidthLimit = ({ ownNetwork }: Pod): boolean => ownNetwork?.includes(bandwidthLimit) ?? false
+
+/** What a pod has beyond a plain veth. A limit is no obstacle to a move: `bandwidth-limits` says what becomes of it. */
+export const needsBeyondLimit = ({ ownNetwork }: Pod): string | undefined =>
+  ownNetwork
+    ?.split(' and ')
+    .filter((need) => need !== bandwidthLimit)
+    .join(' and ') || undefined
 
 const named = (pods: readonly Pod[]): string => firstFew(pods.map(({ namespace, name }) => `${namespace}/${name}`))
 
@@ -27,17 +34,23 @@ const whereToWrite = ({ cilium }: Inventory): string =>
 function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] {
   if (pods.length === 0) return []
   const here = about('bandwidth-limits', 'bandwidth limits keep holding')
-  const { values, version } = inventory.cilium
+  const { values, wanted, version, move } = inventory.cilium
   const limits = `the bandwidth limits of ${named(pods)}`
   const which = semver.lt(version, '1.18.0') ? 'what leaves the node' : 'what leaves or enters the node'
+  const isManaged = (those: unknown) => String(valueAt(those, 'bandwidthManager.enabled')) === 'true'
+  const between = `Cilium ${version} limits only ${which}, and nothing between pods of one node`
+  if (isManaged(values))
+    return [here.warns(`${limits} change with the move. ${between}`, 'make sure that this is enough')]
+  const from = move.kind === 'in-place' ? 'from the step adopt' : 'from the moment at which each pod moves'
+  const back = move.kind === 'in-place' ? '. A rollback restores them, but for pods that started meanwhile' : ''
   return [
-    String(valueAt(values, 'bandwidthManager.enabled')) === 'true'
+    isManaged(wanted?.values)
       ? here.warns(
-          `${limits} end between pods of one node. Cilium ${version} limits only ${which}`,
-          'make sure that this is enough',
+          `${limits} are not enforced ${from} until the stage bandwidth, which includes the trial. Then ${between}${back}`,
+          'if the network cannot bear that, scale these pods to 0 meanwhile',
         )
       : here.warns(
-          `${limits} end with the move: Cilium ignores them by default`,
+          `${limits} are not enforced ${from} on: Cilium ignores them by default${back}`,
           `to limit ${which}, write bandwidthManager.enabled: true ${whereToWrite(inventory)}`,
         ),
   ]

@@ -38,7 +38,7 @@ export const addresses: StageDefinition = {
           ? { ...values, extraArgs: [...argsOf(values), sparesNodes] }
           : values,
       isProved: from === 'MetalLB',
-      ...(from !== null && { takesOver: from }),
+      ...(from === null ? { canShare: !isUnread } : { takesOver: from }),
     }
   },
 }

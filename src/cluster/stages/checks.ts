@@ -1,6 +1,8 @@
 /** Whether the stages lead to the person's values on this cluster. Pure. */
 import { isDeepStrictEqual } from 'node:util'
+import ipaddr from 'ipaddr.js'
 import type { Finding } from '../../engine/model.ts'
+import { isLoopback } from '../../inventory/schema.ts'
 import { placeOf } from '../../inventory/values-file/wanted.ts'
 import { releaseOf } from '../agents/release-change.ts'
 import { agentsEverywhere } from '../cilium/agent-checks.ts'
@@ -17,11 +19,12 @@ import type { PlanningContext } from '../steps/declare.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import { devicesFit } from '../values/device-checks.ts'
 import { isNative, ownValues, valuesAtEnd, valuesAtStart } from '../values/ends.ts'
+import { changesRead } from '../values/ignored-keys.ts'
 import { nodesSparedAtEnd } from '../values/node-addresses.ts'
-import { differences, isOn, type Values } from '../values/paths.ts'
+import { isOn } from '../values/paths.ts'
 import { podsInRange } from '../values/pod-range-checks.ts'
 import { alwaysDangerous, dangersIn, valueAt } from '../values/value-checks.ts'
-import { inForce, settingsBetween } from './settings.ts'
+import { beyondSettings, inForce } from './settings.ts'
 import type { Stage } from './stage.ts'
 import { stageOrder, stagesOf } from './stages.ts'
 
@@ -50,13 +53,12 @@ export function valuesReachable(context: PlanningContext): Finding[] {
   const pools = [valueAt(end, list) ?? range].flat()
   const usesPool = inForce(start, 'ipam.mode') === 'cluster-pool'
   const addresses = () => {
-    const other = inventory.cilium.move.kind === 'in-place' ? 'a free range, which restarts every pod' : 'keep'
+    // Only a range that the file's own pool agrees with: the next plan would advise against any other.
+    const [pool] = [valueAt(own, list) ?? 'a free range'].flat()
+    const restarting = pool === k3sPodRange(facts) ? '' : orMove(`${pool}, which restarts every pod`)
+    const instead = inventory.cilium.move.kind === 'in-place' ? restarting : orMove('keep')
     if (changes('ipam.mode'))
-      return blocks(
-        'ipam.mode',
-        'Running pods keep their addresses only if it stays',
-        write('ipam.mode') + orMove(other),
-      )
+      return blocks('ipam.mode', 'Running pods keep their addresses only if it stays', write('ipam.mode') + instead)
     if (!pools.includes(range))
       return blocks(
         list,
@@ -123,6 +125,14 @@ function apiAtEnd(context: PlanningContext, now: Facts): Finding[] {
         fix,
       ),
     ]
+  // The move has done without it, and the first agent that gets it restarts under a guard.
+  if (k8sServiceHost !== 'auto' && !isLoopback(k8sServiceHost) && !ipaddr.isValid(k8sServiceHost))
+    return [
+      about('api-without-kube-proxy', "Cilium's agents find the API without kube-proxy").unsure(
+        `${k8sServiceHost} is a name, and was not tried. If your DNS server runs in this cluster, no agent starts after a power cut`,
+        `make sure that every node resolves it without the cluster. Or, ${fix}`,
+      ),
+    ]
   return localApi(now, { ...inventory, cilium: { ...inventory.cilium, values } }).map((finding) => {
     if (finding.level === 'unknown') return { ...finding, fix: `${finding.fix}. Or, ${fix}` }
     return finding.level === 'blocks' ? { ...finding, fix } : finding
@@ -130,29 +140,31 @@ function apiAtEnd(context: PlanningContext, now: Facts): Finding[] {
 }
 
 /** Every key that is more than a setting. None is left out: of a long list, those with a common top stand as one. */
-function keysChanged(before: Values, values: Values): string {
-  const [all, settings] = [differences(before, values), settingsBetween(before, values)]
-  const weighty = all.filter((path) => !settings.includes(path))
-  const paths = weighty.length > 0 ? weighty : all
+function keysChanged(context: PlanningContext, { before, values }: Stage): string {
+  const weighty = beyondSettings(context, before, values)
+  const paths = weighty.length > 0 ? weighty : changesRead(context, before, values)
   const groups = Map.groupBy(paths, (path) => path.split('.', 1)[0])
   const named = [...groups].flatMap(([top, those]) => (paths.length > 12 && those.length > 3 ? `${top}.*` : those))
   return named.join(', ') || 'no value'
 }
 
 /** One warning for each stage that was never seen on a real cluster. */
-function stagesProved(stages: readonly Stage[], version: string): Finding[] {
+function stagesProved(context: PlanningContext, stages: readonly Stage[]): Finding[] {
+  const { version } = releaseOf(context)
   const check = about('stages-proved', 'every stage is proved on a real cluster')
-  const found = stages.flatMap(({ id, isProved, before, values }, at) => {
+  const found = stages.flatMap((stage) => {
+    const { id, isProved, sharesWith } = stage
     if (isProved) return []
-    const earlier = stages[at - 1]?.id
+    const earlier = stages[stages.findIndex((one) => one.id === (sharesWith ?? id)) - 1]?.id
+    const { notTried } = stageOrder.find((one) => one.id === id) ?? {}
     return check.warns(
-      `the stage ${id} is not proved. It changes ${keysChanged(before, values)}. It runs under guards, and verify follows`,
+      `the stage ${id} is not proved${notTried ? `: ${notTried}` : ''}. It changes ${keysChanged(context, stage)}. It runs under guards, and verify follows`,
       `afterwards, try what you need of it. To go back: migrate rollback${earlier === undefined ? '' : ` --to ${earlier}`}`,
     )
   })
   const seen = stages.flatMap(({ id, isProved }) => (isProved ? [id] : [])).join(', ')
   if (seen !== '' && version !== releaseThatRan)
-    found.push(check.warns(`${seen}: run with Cilium ${releaseThatRan}, and never with ${version}`, rehearseFirst))
+    found.push(check.warns(`${seen}: run with another build of Cilium, and never with ${version}`, rehearseFirst))
   return orFine(found, check, seen)
 }
 
@@ -185,7 +197,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
   ]
   return [
     ...valuesReachable(context),
-    ...stagesProved(stages, releaseOf(context).version),
+    ...stagesProved(context, stages),
     ...apiAtEnd(context, now),
     ...virtualAddressMoves(now, restarts),
     ...devicesFit(now, end, isMigrated(facts) ? valuesAtStart(context) : undefined),

@@ -1,11 +1,12 @@
-import { isDeepStrictEqual } from 'node:util'
 import { isOn, taken } from '../values/paths.ts'
+import { changesUnder } from './settings.ts'
 import type { StageDefinition } from './stage.ts'
 
 export const hubble: StageDefinition = {
   id: 'hubble',
-  plan: ({ now, end }) =>
-    isDeepStrictEqual(now.hubble, end.hubble)
-      ? null
-      : { title: 'Hubble', values: taken(now, end, ['hubble']), isProved: !isOn(end, 'hubble.ui.enabled') },
+  plan(context) {
+    if (!changesUnder(context, ['hubble'])) return null
+    const values = taken(context.now, context.end, ['hubble'])
+    return { title: 'Hubble', values, isProved: !isOn(values, 'hubble.ui.enabled'), canShare: true }
+  },
 }

@@ -1,4 +1,5 @@
 /** From the tunnel to native routing: docs/facts/stages.md#native-routing-without-a-gap */
+import type { Outage } from '../../engine/model.ts'
 import { oneSegment } from '../preflight/network-checks.ts'
 import { type PlanningContext, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
@@ -12,6 +13,12 @@ import { podsApart, routesDirectly, routesInBpf, type Stage, type StageDefinitio
 /** With it, an agent that routes natively keeps its tunnel, and accepts what other nodes still send through it. */
 const keepsTunnel = 'egressGateway.enabled'
 
+/** A node gives what it passes on the address of the interface that it leaves by, and that is no longer the tunnel. */
+const forwardedEnd: Outage = {
+  what: 'open connections from outside the cluster or from a node to a pod on another node. They end',
+  expectedMs: 1_000,
+}
+
 export const nativeRouting: StageDefinition = {
   id: 'native-routing',
   plan({ now, end }) {
@@ -24,7 +31,7 @@ export const nativeRouting: StageDefinition = {
       !isOn(now, 'ciliumEndpointSlice.enabled') &&
       (now.identityAllocationMode ?? 'crd') === 'crd'
     return canKeepTunnel
-      ? { ...stage, values: withValue(stage.values, keepsTunnel, true), isProved: true }
+      ? { ...stage, values: withValue(stage.values, keepsTunnel, true), isProved: true, outage: forwardedEnd }
       : { ...stage, isProved: false, isAtOnce: true, outage: podsApart }
   },
   check: ({ inventory }, facts) => [...oneSegment(facts), ...nativeRoutingWarnings(inventory)],

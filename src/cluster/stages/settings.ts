@@ -1,9 +1,11 @@
 /** Which changes of values leave the way of packets as it is. Every other change is a stage of its own, or not proved. */
 import { isDeepStrictEqual } from 'node:util'
+import type { PlanningContext } from '../steps/declare.ts'
 import { isNative } from '../values/ends.ts'
+import { changesRead } from '../values/ignored-keys.ts'
 import { differences, isOn, isUnder, taken, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
-import { routesDirectly, type StageDefinition, servesServices } from './stage.ts'
+import { routesDirectly, type StageContext, type StageDefinition, servesServices } from './stage.ts'
 
 /** How the chart's pods are run and watched, and what the move sets and Cilium then finds by itself. */
 const harmless = [
@@ -30,6 +32,16 @@ const harmless = [
   'k8sServicePort',
   'cni.exclusive',
   'cni.uninstall',
+  'serviceAccounts',
+  'scheduling',
+  'pprof',
+  'logSystemLoad',
+  'bpf.monitorAggregation',
+  'bpf.monitorInterval',
+  'bpf.monitorFlags',
+  'bpf.events',
+  // kube-proxy has left its port by then.
+  'kubeProxyReplacementHealthzBindAddr',
 ]
 
 /** The move sets these for a time. Without them, Cilium does the same by itself. */
@@ -46,6 +58,7 @@ const defaults: Values = {
   'ipam.mode': 'cluster-pool',
   'ipam.operator.clusterPoolIPv4MaskSize': 24,
   'ipv4.enabled': true,
+  'loadBalancer.algorithm': 'random',
   'loadBalancer.mode': 'snat',
   autoDirectNodeRoutes: false,
   enableIPv4Masquerade: true,
@@ -63,6 +76,7 @@ function isIdle(path: string, now: Values, end: Values): boolean {
   const both = (isSo: (values: Values) => boolean) => isSo(now) && isSo(end)
   if (both((values) => isDeepStrictEqual(valueAt(values, path) ?? {}, {}))) return true
   if (path === 'bpf.hostLegacyRouting') return both((values) => !isOn(values, 'bpf.masquerade'))
+  if (path === 'socketLB.enabled') return both(servesServices)
   if (path === 'tunnelPort')
     return both((values) => values.routingMode === 'native' && !isOn(values, 'egressGateway.enabled'))
   if (isUnder(path, ['ipam.operator'])) return both((values) => valueAt(values, 'ipam.mode') === 'kubernetes')
@@ -87,8 +101,8 @@ const deviceSettings = (now: Values, end: Values): string[] =>
     : []
 
 /** The paths at which `now` can become `end` without a change for any packet. */
-export const settingsBetween = (now: Values, end: Values): string[] =>
-  differences(now, end).filter(
+const settingsBetween = (context: PlanningContext, now: Values, end: Values): string[] =>
+  changesRead(context, now, end).filter(
     (path) =>
       isUnder(path, [...harmless, ...deviceSettings(now, end)]) ||
       (isUnder(path, ofTheMove) && valueAt(end, path) === undefined) ||
@@ -96,12 +110,26 @@ export const settingsBetween = (now: Values, end: Values): string[] =>
       isIdle(path, now, end),
   )
 
+/** The paths at which the two differ in more than a setting. */
+export function beyondSettings(context: PlanningContext, now: Values, end: Values): string[] {
+  const plain = settingsBetween(context, now, end)
+  return changesRead(context, now, end).filter((path) => !plain.includes(path))
+}
+
+/** Whether these keys still need more than a setting. */
+export const changesUnder = (context: StageContext, paths: readonly string[]): boolean =>
+  beyondSettings(context, context.now, context.end).some((path) => isUnder(path, paths))
+
 export const settings: StageDefinition = {
   id: 'settings',
-  plan({ now, end }) {
+  plan(context) {
+    const { now, end } = context
     // Before any node routes natively, so that none masquerades packets between pods.
     const range = !isNative(now) && routesDirectly(end) ? ['ipv4NativeRoutingCIDR'] : []
-    const paths = [...settingsBetween(now, end), ...differences(now, end).filter((path) => range.includes(path))]
+    const paths = [
+      ...settingsBetween(context, now, end),
+      ...differences(now, end).filter((path) => range.includes(path)),
+    ]
     const isAtConnect =
       servesServices(now) && isOn(now, 'socketLB.hostNamespaceOnly') && !isOn(end, 'socketLB.hostNamespaceOnly')
     if (paths.length === 0 && !isAtConnect) return null

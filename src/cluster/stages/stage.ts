@@ -25,6 +25,8 @@ export interface Stage {
   outage?: Outage
   /** Whose LoadBalancer addresses Cilium takes over, once it has the values. */
   takesOver?: 'MetalLB' | 'ServiceLB'
+  /** The earlier stage whose values and restart bring its change along. It then has only its last step. */
+  sharesWith?: string
 }
 
 export interface StageContext extends PlanningContext {
@@ -36,19 +38,31 @@ export interface StageContext extends PlanningContext {
   end: Values
 }
 
+interface PlannedStage extends Omit<Stage, 'id' | 'before' | 'sharesWith'> {
+  /** It works beside any mix of old and new agents and programs, so it can share the restart of the stage before. */
+  canShare?: boolean
+}
+
 export interface StageDefinition {
   /** The ids of its steps begin with it. step-ids.txt lists them. */
   id: string
   /** Pure. null: the stage is not needed. */
-  plan(context: StageContext): Omit<Stage, 'id' | 'before'> | null
+  plan(context: StageContext): PlannedStage | null
+  /** The series of Cilium that it ran with, if not all of `stages.ts`. A range, as semver reads it. */
+  ranWith?: string
   /** Part of the pre-flight step `stages-fit`, if the stage is needed. `facts` are the latest. */
   check?(context: PlanningContext, facts: Facts): Finding[]
+  /** What the warning adds, if the stage is not proved. */
+  notTried?: string
   /** Policies may then see other clients behind a NodePort. */
   changesSourceIps?: true
 }
 
 /** One of `stagesOf`. Its id takes the place of `stage` in a step's id. */
 export const stage = z.custom<Stage>((given) => typeof Object(given).id === 'string', 'one of stagesOf(context)')
+
+/** Those that change the release's values, and restart the agents. */
+export const withOwnRestart = (stages: readonly Stage[]): Stage[] => stages.filter((one) => !one.sharesWith)
 
 /** The nodes in the order in which their agents restart. */
 export const wavesOf = (context: PlanningContext, { isAtOnce }: Stage): Wave[] =>

@@ -4,26 +4,45 @@ import { releaseOf } from '../agents/release-change.ts'
 import { isMigrated } from '../cilium/health.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { isNative, valuesAtEnd, valuesAtStart } from '../values/ends.ts'
-import { differences, isOn, type Values } from '../values/paths.ts'
+import { isOn, type Values } from '../values/paths.ts'
 import { addresses, addressesAlone, nodeAddresses } from './addresses.ts'
+import { bandwidth } from './bandwidth.ts'
+import { stagesBegun } from './begun.ts'
 import { dsr, dsrReady } from './dsr.ts'
+import { envoy } from './envoy.ts'
+import { extras } from './extras.ts'
 import { hubble } from './hubble.ts'
+import { maglev } from './maglev.ts'
 import { hostRouting, masquerading } from './masquerading.ts'
 import { nativeRouting, tunnelOff } from './native-routing.ts'
 import { services } from './services.ts'
-import { inForce, settings, settingsBetween } from './settings.ts'
-import { podsApart, type Stage, type StageDefinition } from './stage.ts'
+import { beyondSettings, inForce, settings } from './settings.ts'
+import { podsApart, type Stage, type StageContext, type StageDefinition, withOwnRestart } from './stage.ts'
 
 /** Those that were seen on a real cluster. `isProved` of a stage says whether it has a form that was tried. */
-const provedReleases = '1.19.x'
+const provedReleases = '1.19.x || 1.20.x'
 
 const tunnelOf = (values: Values) => (isNative(values) ? null : inForce(values, 'tunnelProtocol'))
+
+/** What no other stage covers. */
+const unproved: StageDefinition = {
+  id: 'unproved',
+  plan(context) {
+    const { now, end } = context
+    if (beyondSettings(context, now, end).length === 0) return null
+    const stage = { title: 'The rest of your values', values: end, isProved: false }
+    const isApart =
+      tunnelOf(now) !== tunnelOf(end) || isOn(now, 'encryption.enabled') !== isOn(end, 'encryption.enabled')
+    return isApart ? { ...stage, isAtOnce: true, outage: podsApart } : stage
+  },
+}
 
 /** Each starts from the values that those before it leave. */
 export const stageOrder: readonly StageDefinition[] = [
   nodeAddresses,
   services,
   settings,
+  maglev,
   masquerading,
   hostRouting,
   nativeRouting,
@@ -31,39 +50,39 @@ export const stageOrder: readonly StageDefinition[] = [
   dsrReady,
   dsr,
   hubble,
+  bandwidth,
+  envoy,
+  extras,
   addresses,
   addressesAlone,
+  unproved,
 ]
 
-/** What no other stage covers. */
-function rest(now: Values, end: Values): Stage {
-  const stage = { id: 'unproved', title: 'The rest of your values', before: now, values: end, isProved: false }
-  const isApart = tunnelOf(now) !== tunnelOf(end) || isOn(now, 'encryption.enabled') !== isOn(end, 'encryption.enabled')
-  return isApart ? { ...stage, isAtOnce: true, outage: podsApart } : stage
+function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
+  const version = semver.coerce(releaseOf(context).version) ?? ''
+  const stages: Stage[] = []
+  const now = () => stages.at(-1)?.values ?? context.start
+  for (const { id, plan, ranWith = provedReleases } of stageOrder) {
+    const planned = plan({ ...context, now: now() })
+    if (planned === null) continue
+    const { canShare, ...own } = planned
+    const stage = { id, ...own, before: now(), isProved: own.isProved && semver.satisfies(version, ranWith) }
+    const host = canShare ? withOwnRestart(stages).at(-1) : undefined
+    if (host) host.values = stage.values
+    stages.push(host ? { ...stage, sharesWith: host.id } : stage)
+  }
+  // What is left does nothing, such as the port of a tunnel that is gone. It needs no restart of its own.
+  for (const last of [stages.at(-1), withOwnRestart(stages).at(-1)]) if (last) last.values = context.end
+  return stages
 }
 
 /**
  * The stages that are left, in their order. Where flannel still runs, the first is `move`. The last has `valuesAtEnd`.
- * Empty: the cluster has the person's values.
+ * Empty: the cluster has the person's values, as far as its chart reads them.
  */
 export function stagesOf(context: PlanningContext): Stage[] {
   const [start, end] = [valuesAtStart(context), valuesAtEnd(context)]
-  const stages: Stage[] = []
-  const now = () => stages.at(-1)?.values ?? start
-  for (const { id, plan } of stageOrder) {
-    const stage = plan({ ...context, start, now: now(), end })
-    if (stage !== null) stages.push({ id, ...stage, before: now() })
-  }
-  const last = stages.at(-1)
-  // What the stages before have made idle, such as the port of a tunnel that is gone, needs no restart of its own.
-  if (last && settingsBetween(last.values, end).length === differences(last.values, end).length) last.values = end
-  else if (differences(now(), end).length > 0) stages.push(rest(now(), end))
-
-  const isTried = semver.satisfies(semver.coerce(releaseOf(context).version) ?? '', provedReleases)
-  return [
-    ...(isMigrated(context.facts)
-      ? []
-      : [{ id: 'move', title: 'From flannel to Cilium', before: {}, values: start, isProved: true }]),
-    ...stages.map((stage) => ({ ...stage, isProved: stage.isProved && isTried })),
-  ]
+  const move = { id: 'move', title: 'From flannel to Cilium', before: {}, values: start, isProved: true }
+  const later = (context.begun && stagesBegun(context.begun, start)) ?? afterTheMove({ ...context, start, end })
+  return isMigrated(context.facts) ? later : [move, ...later]
 }

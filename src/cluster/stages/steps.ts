@@ -16,13 +16,15 @@ import { all, type ChangeBody, minutes, onCluster, onEveryNode, onNodes, preflig
 import { k3sValues } from '../values/ends.ts'
 import { valuesText } from '../values/values.ts'
 import { agentRestarted, agentsRollback, operatorRestarted, restartInWaves } from './agents.ts'
+import { bandwidthSteps } from './bandwidth.ts'
 import { stagesFit } from './checks.ts'
+import { envoySteps } from './envoy.ts'
 import { hasPortmap, portmapRollback } from './host-ports.ts'
 import { servedAsBefore } from './kube-proxy-steps.ts'
 import { masqueradingSteps } from './masquerading.ts'
 import { nativeRoutingSteps } from './native-routing.ts'
 import { servicesSteps } from './services.ts'
-import { type Stage, stage, wavesOf } from './stage.ts'
+import { type Stage, stage, wavesOf, withOwnRestart } from './stage.ts'
 import { stagesOf } from './stages.ts'
 
 const dropsPortmap = ({ before, values }: Stage) => hasPortmap(before) && !hasPortmap(values)
@@ -60,6 +62,8 @@ export const stageSteps = {
   ...servicesSteps,
   ...masqueradingSteps,
   ...nativeRoutingSteps,
+  ...bandwidthSteps,
+  ...envoySteps,
 
   'stages-fit': (context) =>
     preflightGate({
@@ -170,6 +174,6 @@ export const stageSteps = {
 
   'stage-strategy': withOptions({ stage }, (given) => ({
     ...strategyRestored(given),
-    ...(stagesOf(given).at(-1)?.id === given.stage.id && { afterwards: () => addedValues(given) }),
+    ...(withOwnRestart(stagesOf(given)).at(-1)?.id === given.stage.id && { afterwards: () => addedValues(given) }),
   })),
 } satisfies StepTable

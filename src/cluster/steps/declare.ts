@@ -3,7 +3,7 @@
  * name.
  */
 import { z } from 'zod'
-import { bind, type Operation } from '../../engine/model.ts'
+import { bind, type Operation, type Plan } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { Change, ChangeBody, GateBody, Recording } from './step.ts'
@@ -13,6 +13,8 @@ export interface PlanningContext {
   inventory: Inventory
   /** As read for the plan. */
   facts: Facts
+  /** The plan of the run that goes on. Absent while a plan is made or checked. */
+  begun?: Plan
 }
 
 export type StepBody = ChangeBody | GateBody | Omit<Recording, 'id'>

@@ -160,8 +160,16 @@ export const verificationSteps = {
   }),
 
   /** The last step of a stage. It has the stage's id. */
-  stage: withOptions({ stage }, ({ inventory }): GateBody => {
+  stage: withOptions({ stage }, ({ inventory, stage: { sharesWith } }): GateBody => {
     const gate = verified(inventory, 'blocks')
+    if (sharesWith !== undefined)
+      return {
+        ...gate,
+        title: `Check: it came with the restart of the stage ${sharesWith}`,
+        why: `The verify of ${sharesWith} has covered it. A rollback takes both back together.`,
+        reads: ['kube'],
+        check: (now) => [chartPodsReady(now)],
+      }
     return {
       ...gate,
       why: 'Every traffic path is tested, as migrate verify does. You can stop here, or roll back to here.',

@@ -72,7 +72,37 @@ function kustomize(index: number): Holder {
 
 const indexesOf = (list: unknown): number[] => (Array.isArray(list) ? [...list.keys()] : [])
 
+/** The module of Ansible that installs a chart. Its options have two names each. */
+function ansible(task: unknown, path: Path): Holder[] {
+  const module = Object.keys(Object(task)).find((key) =>
+    /^((kubernetes\.core|community\.kubernetes)\.)?helm$/.test(key),
+  )
+  if (module === undefined) return []
+  const at = under(...path, module)
+  const hasOwnName = valueAt(task, [module, 'release_name']) !== undefined
+  return [
+    {
+      names: [at('chart_ref')],
+      values: [at('release_values'), at('values')],
+      elsewhere: [at('values_files'), at('set_values')],
+      version: at('chart_version'),
+      releaseName: at(hasOwnName ? 'release_name' : 'name'),
+      namespace: [at('release_namespace'), at('namespace')],
+    },
+  ]
+}
+
+/** In a list of plays or tasks. */
+const tasksIn = (list: unknown, above: Path = []): Holder[] =>
+  (Array.isArray(list) ? list : []).flatMap((task, index) => [
+    ...ansible(task, [...above, index]),
+    ...['pre_tasks', 'tasks', 'post_tasks', 'block'].flatMap((key) =>
+      tasksIn(Object(task)[key], [...above, index, key]),
+    ),
+  ])
+
 function holdersOf(object: unknown): Holder[] {
+  if (Array.isArray(object)) return tasksIn(object)
   switch (valueAt(object, ['kind'])) {
     case 'HelmRelease':
       return [flux]
@@ -95,6 +125,6 @@ function holdersOf(object: unknown): Holder[] {
 /** `cilium`, `cilium/cilium`, `oci://quay.io/cilium/charts/cilium`, `https://…/cilium-1.19.4.tgz`. Not `cilium-config`. */
 const isCilium = (name: unknown): boolean => typeof name === 'string' && /(^|\/)cilium(-v?\d[^/]*)?\/?$/.test(name)
 
-/** What a Kubernetes object has of Cilium's chart. */
+/** What a Kubernetes object, or a list of Ansible's tasks, has of Cilium's chart. */
 export const holdersOfCilium = (object: unknown): Holder[] =>
   holdersOf(object).filter(({ names }) => names.some((name) => isCilium(valueAt(object, name))))

@@ -60,7 +60,9 @@ const nonJson = (value: Json, path = ''): [string, string][] => {
   return Object.entries(value).flatMap(([key, one]) => nonJson(one, `${path}.${key}`))
 }
 
-const isObject = (value: unknown): boolean => isValues(value) && ('kind' in value || 'apiVersion' in value)
+const isAnsible = (value: unknown): boolean => Array.isArray(value) && value.some(isValues)
+const isObject = (value: unknown): boolean =>
+  isAnsible(value) || (isValues(value) && ('kind' in value || 'apiVersion' in value))
 
 /** Of all documents, the one with Cilium's values. */
 function chosen(file: string, sources: readonly Source[]): Omit<Wanted, 'file'> {
@@ -69,6 +71,14 @@ function chosen(file: string, sources: readonly Source[]): Omit<Wanted, 'file'> 
     isObject(source.value) ? holdersOfCilium(source.value).map((holder) => ({ source, holder })) : [{ source }],
   )
   const [first, second] = candidates
+  const tasks = written.find(({ value }) => isAnsible(value))
+  if (first === undefined && tasks !== undefined)
+    throw mistakes(
+      [
+        `${file}:${lineIn(tasks, [])} this is a list, like Ansible's tasks, and none installs the chart cilium with kubernetes.core.helm`,
+      ],
+      'Copy the values into a file of their own, and name that as cilium.valuesFile. Write each --set a.b=c there as a: { b: c }',
+    )
   if (first === undefined) {
     const what =
       written[0] === undefined

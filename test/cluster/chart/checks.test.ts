@@ -47,6 +47,11 @@ test.each([
   [
     `${replaced}bandwidthManager: {enabled: true, bbr: true}`,
     `${fast}bandwidthManager: {enabled: true, bbr: true}`,
+    /^warns .*bbr paces no pod without eBPF host routing/,
+  ],
+  [
+    `${replaced}bpf: {hostLegacyRouting: true}\nbandwidthManager: {enabled: true, bbr: true}`,
+    `${fast}bandwidthManager: {enabled: true, bbr: true}`,
     /^blocks .*bbr needs eBPF host routing/,
   ],
   ['maglev: {tableSize: 1000}', 'maglev: {tableSize: 1021}', /^blocks .*must be one of 251/],

@@ -65,9 +65,7 @@ describe('pods', () => {
 
   test.each([
     ['a second interface', { 'k8s.v1.cni.cncf.io/networks': 'macvlan' }, {}],
-    ['a bandwidth limit', limited, {}],
-    ['a bandwidth limit', { 'kubernetes.io/ingress-bandwidth': '1M' }, {}],
-    ['the runtime gvisor', {}, { runtimeClassName: 'gvisor' }],
+    ['the runtime gvisor', limited, { runtimeClassName: 'gvisor' }],
   ])('one with %s blocks, and is named', (what, annotations, spec) => {
     expect(judged(annotations, spec)).toMatchObject({
       level: 'blocks',
@@ -75,9 +73,8 @@ describe('pods', () => {
     })
   })
 
-  test('no advice loses a bandwidth limit without a word', () => {
-    expect(judged(limited).fix).toMatch(/bandwidth limits end until .*bandwidthManager.enabled/)
-    expect(judged({}, { runtimeClassName: 'gvisor' }).fix).not.toContain('bandwidth')
+  test('one with a bandwidth limit moves', () => {
+    expect(judged(limited).level).toBe('fine')
   })
 
   test.each([

@@ -99,6 +99,27 @@ describeOnNodes("a moved pod's interface", () => {
     await held.use()
   })
 
+  test('with a bandwidth limit is adopted, and has its limit again after a rollback', async () => {
+    const { cluster, n0, there } = await twoPods()
+    const bandwidth = { ingressRate: 1e7, ingressBurst: 1e6, egressRate: 1e7, egressBurst: 1e6 }
+    const limited = await startPod(n0, 'limited', { bandwidth })
+    const throughLimiter = async () =>
+      (await n0.json('ip -j -s link show type ifb')).find(({ ifname }) => /^bwp/.test(ifname)).stats64.tx.bytes
+    const before = (await podState(limited)).outside.queues.map(({ kind }) => kind)
+    await cluster.adopt()
+    await cluster.switchTo('cilium')
+    expect(await echo(there, limited, 1000)).toBe(1000)
+    await cluster.switchTo('flannel')
+    await cluster.cleanUp()
+    expect([before, (await podState(limited)).outside.queues.map(({ kind }) => kind)]).toEqual([
+      ['tbf', 'ingress'],
+      before,
+    ])
+    const bytes = await throughLimiter()
+    expect(await echo(there, limited, 1000)).toBe(1000)
+    expect(await throughLimiter()).toBeGreaterThan(bytes + 1000)
+  })
+
   test('loses the route to its subnet that 0.7.0 left, and keeps the routes that its owner has made', async () => {
     const { cluster, n0, here } = await twoPods()
     const [early, late] = [await startPod(n0, 'early'), await startPod(n0, 'late')]

@@ -18,15 +18,26 @@ const annotations = { 'kubernetes.io/egress-bandwidth': '10M', 'kubernetes.io/in
 const limited = { metadata: { annotations } }
 
 test('every move says that a bandwidth limit ends, and where to bring it back', () => {
-  expect(said(limited)).toEqual(one(/^warns .*shop\/odd end with the move.* => .*enabled: true under cilium.values/))
-  expect(said(limited, { ...withPodCidr('keep') })).toEqual(one(/end with the move.* => .*--runbook your-cilium/))
+  expect(said(limited)).toEqual(
+    one(/^warns .*shop\/odd are not enforced from the moment.* => .*enabled: true under cilium.values/),
+  )
+  expect(said(limited, { ...withPodCidr('keep') })).toEqual(one(/from the step adopt on.* => .*--runbook your-cilium/))
   expect(said({ ...limited, spec: { runtimeClassName: 'gvisor' } })).toHaveLength(1)
 })
 
 test("with Cilium's bandwidth manager, it says what is not limited", () => {
   const values = { bandwidthManager: { enabled: true } }
-  expect(said(limited, { values, version: '1.19.4' })).toEqual(one(/end between pods of one node.* leaves or enters/))
+  expect(said(limited, { values, version: '1.19.4' })).toEqual(
+    one(/leaves or enters the node, and nothing between pods of one/),
+  )
   expect(said(limited, { values, version: '1.17.6' })).toEqual(one(/limits only what leaves the node/))
+})
+
+test('with the manager in the values file, it says from when to when no limit holds', () => {
+  const wanted = { file: 'v.yaml', values: { bandwidthManager: { enabled: true } }, lines: {}, release: {} }
+  expect(said(limited, { ...withPodCidr('keep'), wanted })).toEqual(
+    one(/from the step adopt until the stage bandwidth/),
+  )
 })
 
 const netAdmin = { securityContext: { capabilities: { add: ['NET_ADMIN'] } } }

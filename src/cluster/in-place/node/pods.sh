@@ -34,6 +34,19 @@ renumber() {
   ip link delete cni-migrate && return $joined
 }
 
+add_bypass() { printf 'qdisc replace dev %s clsact\nfilter replace dev %s %s %s\n' "$1" "$1" "$bypass" "$accept" | tc -batch -; }
+
+# limit_again ID LINK: the CNI plugin `bandwidth` sends a pod's packets through an interface that limits them, which is still there.
+limit_again() {
+  set -- "$1" "$2" /sys/class/net/bwp*
+  [ -e "$3" ] || return 0
+  limiter=$(printf 'bwp%.12s' "$(printf %s "cbr0$1" | sha512sum)")
+  [ -e "/sys/class/net/$limiter" ] || return 0
+  tc qdisc delete dev "$2" ingress
+  printf 'qdisc add dev %s ingress\nfilter add dev %s ingress protocol all pref 1 u32 match u32 0 0 flowid 1:1 %s\n' \
+    "$2" "$2" "action mirred egress redirect dev $limiter" | tc -batch -
+}
+
 # adopt ID NETNS ADDRESS NAMESPACE NAME UID WAITS
 # WAITS is false for a pod that runs: when a build that was waited for fails, the agent sets the interface down.
 adopt() {
@@ -55,7 +68,8 @@ adopt() {
   # After the renaming: a rollback finds the pod by that name.
   ip link set "$lxc" address "$gateway" && as_ciliums "$2" "$lxc" || return
   echo 0 > "/proc/sys/net/ipv4/conf/$lxc/rp_filter"
-  printf 'qdisc replace dev %s clsact\nfilter replace dev %s %s %s\n' "$lxc" "$lxc" "$bypass" "$accept" | tc -batch - || return
+  # The queue for a limit on what the pod sends has the place of Cilium's.
+  add_bypass "$lxc" 2>/dev/null || { tc qdisc delete dev "$lxc" ingress 2>/dev/null; add_bypass "$lxc"; } || return
   # An earlier attempt may have got this far. If another pod has the address, the agent refuses the endpoint.
   said=$(agent POST "/ipam/$3?owner=$4/$5&pool=default")
   case $said in *200 | *'already allocated'*) ;; *) echo "the agent does not reserve $3: $said" >&2; return 1 ;; esac
@@ -123,7 +137,7 @@ give_back() {
   # A pod that Cilium's plugin started has no alias.
   read -r name mac < "/sys/class/net/$lxc/ifalias" || name=$(printf 'veth%.8s' "$1") mac=
   {
-    { [ -z "$mac" ] || ip link set "$lxc" address "$mac"; } && as_flannels "$2" "$lxc" "$3" &&
+    { [ -z "$mac" ] || ip link set "$lxc" address "$mac"; } && as_flannels "$2" "$lxc" "$3" && limit_again "$1" "$lxc" &&
       rename_link "$lxc" "$name" && as_new_interface "$name" && ip link set "$name" alias '' up
   } >/dev/null 2>&1 || [ ! -e "/sys/class/net/$lxc" ] || echo "$4/$5: $lxc can't be given back to flannel"
 }

@@ -67,7 +67,11 @@ async function ciliumCni(node: TestNode, command: string, pod) {
 }
 
 /** @param before a command that runs each plugin */
-export async function startPod(node: TestNode, name: string, { hostPort = 0, before = [] } = {}) {
+export async function startPod(
+  node: TestNode,
+  name: string,
+  { hostPort = 0, before = [], bandwidth = undefined } = {},
+) {
   const id = randomBytes(32).toString('hex')
   const lxc = `lxc${createHash('sha256').update(`${id}:eth0`).digest('hex').slice(0, 12)}`
   const netns = `/run/netns/${name}`
@@ -83,6 +87,7 @@ export async function startPod(node: TestNode, name: string, { hostPort = 0, bef
 
   async function callPlugins(command: 'ADD' | 'DEL', before: string[] = []) {
     const { plugins, ...network } = networkNow(node)
+    if (bandwidth && plugins[0].type === 'flannel') plugins.push({ type: 'bandwidth' })
     const folder = node.layout.pluginFolder
     const variables = [
       `CNI_COMMAND=${command}`,
@@ -94,7 +99,12 @@ export async function startPod(node: TestNode, name: string, { hostPort = 0, bef
     const args = `CNI_ARGS=${cniArgs.map((pair) => pair.join('=')).join(';')}`
     for (const plugin of command === 'ADD' ? plugins : plugins.toReversed()) {
       if (plugin.type === 'portmap' && !hostPort) continue
-      const input = JSON.stringify({ ...network, ...plugin, runtimeConfig: { portMappings }, prevResult: result })
+      const input = JSON.stringify({
+        ...network,
+        ...plugin,
+        runtimeConfig: { portMappings, bandwidth },
+        prevResult: result,
+      })
       const said =
         plugin.type === 'cilium-cni'
           ? await ciliumCni(node, command, { id, name, lxc, netns })

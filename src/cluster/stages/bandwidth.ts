@@ -1,0 +1,70 @@
+/** Cilium's bandwidth manager takes over the limits that K3s enforced with a CNI plugin: docs/facts/stages.md#bandwidth */
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { type StepTable, withOptions } from '../steps/declare.ts'
+import { about, onEachNode, readAgain } from '../steps/finding.ts'
+import { type GateBody, minutes } from '../steps/step.ts'
+import { valuesAtEnd } from '../values/ends.ts'
+import { isOn, taken, type Values } from '../values/paths.ts'
+import { changesUnder } from './settings.ts'
+import { type StageDefinition, stage } from './stage.ts'
+
+const enabled = 'bandwidthManager.enabled'
+/** An agent sets it to fq. One that can't read it, as in a container, runs without the manager. */
+const queue = 'net.core.default_qdisc'
+
+function kernelsFit(facts: Facts, values: Values): Finding[] {
+  const check = about('bandwidth-kernel', 'the kernel has what the bandwidth manager needs')
+  const needed = ['NET_SCH_FQ', ...(isOn(values, 'bandwidthManager.bbr') ? ['TCP_CONG_BBR'] : [])]
+  return onEachNode(facts, 'kernel', check, ({ config, sysctls }, here, { name }) => {
+    // Every kernel that runs Cilium has NET_SCHED. Facts of earlier releases have none of these options.
+    if (config?.options.NET_SCHED === undefined)
+      return here.unsure('its options are not known', config === null ? undefined : readAgain)
+    if (sysctls[queue] === undefined)
+      return here.warns(
+        `${name} has no ${queue}, as in a container. Its agent switches the manager off, and enforces no limit`,
+        'run pods that need a limit on other nodes',
+      )
+    const lacking = needed.filter((option) => config.options[option] === undefined)
+    return here.blocksIf(
+      lacking.length === 0
+        ? null
+        : `it lacks ${lacking.map((one) => `CONFIG_${one}`).join(' and ')}, so the agent would exit`,
+      'boot a kernel that has them, or remove bandwidthManager from your values',
+    )
+  })
+}
+
+/** It has a restart of its own, because an agent replaces the queue of each interface. */
+export const bandwidth: StageDefinition = {
+  id: 'bandwidth',
+  plan(context) {
+    if (!changesUnder(context, ['bandwidthManager'])) return null
+    const values = taken(context.now, context.end, ['bandwidthManager'])
+    return { title: `The bandwidth manager${isOn(values, enabled) ? '' : ' goes'}`, values, isProved: false }
+  },
+  check: (context, facts) => (isOn(valuesAtEnd(context), enabled) ? kernelsFit(facts, valuesAtEnd(context)) : []),
+}
+
+export const bandwidthSteps = {
+  'stage-paced': withOptions(
+    { stage },
+    ({ stage: { values } }): GateBody => ({
+      kind: 'gate',
+      title: 'The bandwidth manager runs on every node',
+      why: 'An agent that cannot use it only logs that, and no limit holds.',
+      reads: ['kernel'],
+      check: (facts) =>
+        onEachNode(facts, 'kernel', about('bandwidth-manager', 'the bandwidth manager runs'), ({ sysctls }, here) =>
+          sysctls[queue] === 'fq'
+            ? here.fine(`${queue} is fq`)
+            : here[sysctls[queue] === undefined ? 'warns' : 'blocks'](
+                `${queue} is ${sysctls[queue] ?? 'absent'}, so the agent has switched it off. No limit holds on this node`,
+                "look for 'bandwidth manager' in the log of its agent",
+              ),
+        ),
+      timeoutMs: minutes(1),
+      when: () => isOn(values, enabled),
+    }),
+  ),
+} satisfies StepTable

@@ -1,0 +1,44 @@
+/** A run keeps the stages of its plan, although a later release may cut the way to the same values otherwise. */
+import { z } from 'zod'
+import { parseYaml } from '../../base/yaml-text.ts'
+import type { Plan, PlannedStep } from '../../engine/model.ts'
+import type { Values } from '../values/paths.ts'
+import type { Stage } from './stage.ts'
+
+/** Of a stage's phase. Plans have had this title since the first stage. */
+const phaseTitle = /^Stage [a-z-]+: (.*?)( \(not proved\))?$/
+const valuesSet = z.object({ after: z.object({ values: z.string() }) })
+
+function stageIn(id: string, steps: readonly PlannedStep[], before: Values, restarted: string | undefined): Stage {
+  const step = (stepId: string) => steps.find((one) => one.stepId === stepId)
+  const [, title = id, isUnproved] = phaseTitle.exec(steps[0]?.phaseTitle ?? '') ?? []
+  const text = valuesSet.safeParse(step(`${id}-strategy`)?.tasks[0]?.change).data?.after.values
+  const firstWave = step(`${id}-agents-1`)
+  return {
+    id,
+    title,
+    before,
+    values: text === undefined ? before : parseYaml(text),
+    isProved: isUnproved === undefined,
+    ...(firstWave?.title === 'Restart all agents at once' && { isAtOnce: true }),
+    ...(firstWave?.outage && { outage: firstWave.outage }),
+    ...(step('metallb-off') && { takesOver: 'MetalLB' }),
+    ...(step('servicelb-off-flags') && { takesOver: 'ServiceLB' }),
+    ...(steps.length === 1 && restarted !== undefined && { sharesWith: restarted }),
+  }
+}
+
+/**
+ * The stages after the move. undefined: the plan has no phase of a stage.
+ * @param start the chart's values before the first of them
+ */
+export function stagesBegun(plan: Plan, start: Values): Stage[] | undefined {
+  const ofStages = plan.steps.filter((step) => phaseTitle.test(step.phaseTitle))
+  if (ofStages.length === 0) return undefined
+  const stages: Stage[] = []
+  for (const [id, steps] of Map.groupBy(ofStages, ({ phaseId }) => phaseId)) {
+    const last = stages.at(-1)
+    if (id !== 'move') stages.push(stageIn(id, steps, last?.values ?? start, last?.sharesWith ?? last?.id))
+  }
+  return stages
+}

@@ -1,0 +1,100 @@
+/** Envoy carries nothing until an HTTP policy, an ingress or a gateway uses it: docs/facts/stages.md#envoy */
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { type PlanningContext, type StepTable, withOptions } from '../steps/declare.ts'
+import { about, firstFew, orFine } from '../steps/finding.ts'
+import { type GateBody, minutes } from '../steps/step.ts'
+import { valuesAtEnd } from '../values/ends.ts'
+import { isOn, taken, type Values } from '../values/paths.ts'
+import { valueAt } from '../values/value-checks.ts'
+import { changesUnder, inForce } from './settings.ts'
+import { type StageDefinition, stage } from './stage.ts'
+
+/** Not `ingressController`: it creates a LoadBalancer Service, and can take the Ingresses of another controller. */
+const paths = ['envoy', 'envoyConfig', 'l7Proxy', 'gatewayAPI']
+
+const hasEnvoyPods = (values: Values): boolean =>
+  ['envoy.enabled', 'l7Proxy'].every((path) => String(inForce(values, path)) !== 'false')
+
+const isEnvoy = ({ namespace, labels }: Facts['kube']['pods'][number]) =>
+  namespace === 'kube-system' && labels['k8s-app'] === 'cilium-envoy'
+
+/** Cilium sends packets to Envoy with these, unless it has `bpf.tproxy`. */
+const redirecting = ['NETFILTER_XT_TARGET_TPROXY', 'NETFILTER_XT_MATCH_SOCKET']
+
+/** `values-nodes` has the kernels on which Envoy crashes. */
+function nodesFitEnvoy(context: PlanningContext, { nodes, kube }: Facts): Finding[] {
+  const check = about('envoy-nodes', 'every node can run Envoy')
+  const values = valuesAtEnd(context)
+  const port = Number(valueAt(values, 'envoy.prometheus.port') ?? 9964)
+  const hasPort = hasEnvoyPods(values) && String(valueAt(values, 'envoy.prometheus.enabled')) !== 'false'
+  const holders = kube.pods.filter((pod) => hasPort && !isEnvoy(pod) && pod.hostPorts.includes(port))
+  const found = Object.values(nodes).flatMap(({ name, kernel }) => {
+    const here = check.on(name)
+    const holder = holders.find(({ node }) => node === name)
+    const options = kernel?.config?.options
+    const lacking = isOn(values, 'bpf.tproxy') ? [] : redirecting.filter((one) => options && !options[one])
+    if (holder)
+      return here.blocks(
+        `${holder.namespace}/${holder.name} has the host port ${port}, so Envoy's pod would not start`,
+        'write another envoy.prometheus.port in your values',
+      )
+    if (lacking.length === 0) return []
+    return here.warns(
+      `the kernel lacks ${lacking.map((one) => `CONFIG_${one}`).join(' and ')}, so no packet would reach Envoy`,
+      'before you use HTTP policies or a gateway, boot a kernel that has them',
+    )
+  })
+  return orFine(found, check, 'nothing is known against it')
+}
+
+export const envoy: StageDefinition = {
+  id: 'envoy',
+  plan(context) {
+    // That key changes many defaults, and whether Envoy has pods is only one of them.
+    if (!changesUnder(context, paths) || changesUnder(context, ['upgradeCompatibility'])) return null
+    const values = taken(context.now, context.end, paths)
+    return {
+      title: isOn(values, 'gatewayAPI.enabled') ? 'Envoy and the Gateway API' : 'Envoy',
+      values,
+      isProved: false,
+    }
+  },
+  check: nodesFitEnvoy,
+  notTried: 'Envoy itself never ran with migrate, and no step sends a request through it',
+}
+
+export function envoyEverywhere({ kube }: Facts, values: Values): Finding[] {
+  const check = about('envoy-pods', 'Envoy is ready on every node')
+  const pods = kube.pods.filter(isEnvoy)
+  const isPlaced = ['envoy.nodeSelector', 'envoy.affinity', 'envoy.tolerations'].some((path) => valueAt(values, path))
+  const without = kube.nodes.filter(({ name }) => !pods.some(({ node }) => node === name)).map(({ name }) => name)
+  const unready = pods
+    .filter(({ ready }) => !ready)
+    .map(({ name, node, waiting }) =>
+      check
+        .on(node ?? undefined)
+        .blocks(`${name} is not ready${waiting ? `: ${waiting}` : ''}`, `kubectl -n kube-system describe pod ${name}`),
+    )
+  // The person's values may keep it off some nodes.
+  const absent = check[isPlaced && pods.length > 0 ? 'warns' : 'blocks'](
+    `no pod of Envoy runs on ${firstFew(without)}, so HTTP policies and gateways would drop packets there`,
+    'kubectl -n kube-system describe daemonset cilium-envoy',
+  )
+  return orFine([...unready, ...(without.length > 0 ? [absent] : [])], check, `${pods.length} pods`)
+}
+
+export const envoySteps = {
+  'stage-pods': withOptions(
+    { stage },
+    ({ stage: { values } }): GateBody => ({
+      kind: 'gate',
+      title: 'Envoy is ready on every node',
+      why: 'It is ready only when the agent of its node serves it. No request is sent through it.',
+      reads: ['kube'],
+      check: (facts) => envoyEverywhere(facts, values),
+      timeoutMs: minutes(5),
+      when: () => hasEnvoyPods(values),
+    }),
+  ),
+} satisfies StepTable

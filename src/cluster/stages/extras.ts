@@ -1,0 +1,19 @@
+import { taken } from '../values/paths.ts'
+import { changesUnder } from './settings.ts'
+import type { StageDefinition } from './stage.ts'
+
+/** Mutual authentication and local redirects wait for a policy that asks for them. Slices change only how agents learn of pods. */
+const paths = ['authentication', 'localRedirectPolicy', 'localRedirectPolicies', 'ciliumEndpointSlice']
+
+/** After `tunnel-off`, because the tunnel can't be kept with slices. */
+export const extras: StageDefinition = {
+  id: 'extras',
+  plan: (context) =>
+    changesUnder(context, paths)
+      ? {
+          title: "Features that change no packet's way",
+          values: taken(context.now, context.end, paths),
+          isProved: false,
+        }
+      : null,
+}
