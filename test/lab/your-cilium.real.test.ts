@@ -46,7 +46,14 @@ beforeAll(async () => {
   const isThere = REAL_LAB !== undefined && list().some((one) => one.name === name && one.complete)
   lab = isThere
     ? find(name)
-    : await freshLab({ name, servers: 1, agents: 1, disabled: ['traefik', 'metrics-server'], twin: await frontDoors(), say: console.log })
+    : await freshLab({
+        name,
+        servers: 1,
+        agents: 1,
+        disabled: ['traefik', 'metrics-server'],
+        twin: await frontDoors(),
+        say: console.log,
+      })
   operator = await operatorOf(lab)
   if (!operator.hasInventory()) {
     await Promise.all([addWorkload(lab, pods).then(addLimitedPod), addMatrix(lab)])

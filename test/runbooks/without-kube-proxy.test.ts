@@ -120,7 +120,7 @@ test.each<[string, Partial<Pod>]>([
   const facts = spoiled(onFlannel(), pod(over))
   const stages = stagesOf(wanting(noKubeProxy, facts)).slice(1)
   expect(stages.map(({ id, values, isProved }) => [id, values.socketLB, isProved])).toEqual(
-    ['services', 'settings', 'hubble'].map((id) => [id, { hostNamespaceOnly: true }, true]),
+    ['services', 'settings', 'hubble'].map((id) => [id, { hostNamespaceOnly: true }, id !== 'hubble']),
   )
   expect(saidOf(limits, { socketLB: { hostNamespaceOnly: false } }, facts)[0]).toMatch(new RegExp(`^blocks: .*${name}`))
 })
@@ -133,7 +133,9 @@ test('a pod that may route keeps Services in packets too, but a file against tha
 })
 
 test('the warning of a stage names the key that is not proved, and hides none', () => {
-  expect(saidOf(/every stage is proved/, {}, onFlannel())[0]).toContain('It changes socketLB.hostNamespaceOnly. ')
+  expect(saidOf(/every stage is proved/, {}, onFlannel())[0]).toContain(
+    'It changes hubble.enabled, socketLB.hostNamespaceOnly. ',
+  )
   const many = Object.fromEntries([...'abcdefghijklmn'].map((key) => [key, 1]))
   const all = saidOf(/every stage is proved/, { alpha: many, sctp: { a: 1 }, zeta: { b: 1 } }, onFlannel())
   expect(all.join()).toContain('It changes alpha.*, sctp.a, zeta.b. ')

@@ -116,11 +116,12 @@ test('from the end of each stage, a new plan has the stages that are left', () =
   expect(planned(wanting(wanted, having(stages.at(-1)?.values ?? {}))).steps).toEqual([])
 })
 
-test('a stage is proved only with the series that it ran with', () => {
+test('the usual stages are proved, and Maglev, DSR and a shared restart are not', () => {
   const values = { ...usual, ...inPackets, loadBalancer: { mode: 'dsr', algorithm: 'maglev' } }
   const unproved = (version: string) =>
     stagesOf(wanting(values, someFacts(), { version })).flatMap(({ id, isProved }) => (isProved ? [] : id))
-  expect(['1.19.10', '1.20.0'].map(unproved)).toEqual([['maglev', 'dsr-ready', 'dsr'], []])
+  for (const version of ['1.19.10', '1.20.0'])
+    expect(unproved(version)).toEqual(['maglev', 'dsr-ready', 'dsr', 'hubble'])
 })
 
 test('a run has the stages of its plan', () => {

@@ -25,6 +25,7 @@ const argsOf = ({ extraArgs }: Values): unknown[] => (Array.isArray(extraArgs) ?
 /** After the others, because an agent that restarts stops announcing. */
 export const addresses: StageDefinition = {
   id: 'addresses',
+  ranWith: '1.19.x',
   plan(context) {
     if (!servesServices(context.now) || !isOn(context.end, 'l2announcements.enabled')) return null
     const values = taken(context.now, context.end, ['l2announcements', 'defaultLBServiceIPAM', 'enableLBIPAM'])

@@ -7,30 +7,26 @@ import { type StageContext, type StageDefinition, servesServices } from './stage
 const returnsDirectly = (values: Values) => ['dsr', 'hybrid'].includes(String(valueAt(values, 'loadBalancer.mode')))
 const needsDsr = ({ now, end }: StageContext) =>
   isNative(now) && servesServices(now) && returnsDirectly(end) && !returnsDirectly(now)
-const isAsTried = (values: Values) =>
-  valueAt(values, 'loadBalancer.mode') === 'dsr' && (valueAt(values, 'loadBalancer.dsrDispatch') ?? 'opt') === 'opt'
 /** With it, an agent answers what another node forwards with DSR, and does not yet forward so itself. */
 const understandsDsr = 'bpf.lbModeAnnotation'
 
 export const dsrReady: StageDefinition = {
   id: 'dsr-ready',
-  ranWith: '1.20.x',
   plan(context) {
     if (!needsDsr(context) || isOn(context.now, understandsDsr)) return null
     const values = withValue(taken(context.now, context.end, ['loadBalancer.dsrDispatch']), understandsDsr, true)
-    return { title: 'Every node understands DSR', values, isProved: isAsTried(context.end), canShare: true }
+    return { title: 'Every node understands DSR', values, isProved: false, canShare: true }
   },
 }
 
 export const dsr: StageDefinition = {
   id: 'dsr',
-  ranWith: '1.20.x',
   plan: (context) =>
     needsDsr(context)
       ? {
           title: 'Direct server return (DSR)',
           values: taken(context.now, context.end, ['loadBalancer.mode', 'loadBalancer.dsrDispatch', understandsDsr]),
-          isProved: isAsTried(context.end),
+          isProved: false,
           outage: {
             what: 'open connections from outside the cluster to a pod on another node. They end',
             expectedMs: 1_000,

@@ -3,17 +3,16 @@
 import { taken } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { changesUnder } from './settings.ts'
-import { type StageDefinition, servesServices } from './stage.ts'
+import type { StageDefinition } from './stage.ts'
 
 const paths = ['loadBalancer.algorithm', 'maglev']
 
 export const maglev: StageDefinition = {
   id: 'maglev',
-  ranWith: '1.20.x',
   plan(context) {
     if (!changesUnder(context, paths)) return null
     const values = taken(context.now, context.end, paths)
     const isOn = valueAt(values, 'loadBalancer.algorithm') === 'maglev'
-    return { title: isOn ? 'Maglev' : 'Maglev goes', values, isProved: isOn && servesServices(values), canShare: true }
+    return { title: isOn ? 'Maglev' : 'Maglev goes', values, isProved: false, canShare: true }
   },
 }
