@@ -1,5 +1,6 @@
 import { CommandFailedError } from '../../access/ssh/errors.ts'
 import { mustRun, script } from '../../access/ssh/run.ts'
+import { commandLine } from '../../base/quote.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { sha256 } from '../../engine/json.ts'
 import type { World } from '../steps/world.ts'
@@ -20,22 +21,31 @@ type Tell = (
   timeoutMs: number,
 ) => Promise<string>
 
+/** Linux takes 128 KiB for the line that sshd gives the login shell. The routes of 450 nodes are more. */
+const longestLineBytes = 32 * 1024
+
+function withCommand(text: string, command: readonly string[]): ReturnType<typeof script> {
+  const line = commandLine(command)
+  return line.length > longestLineBytes
+    ? script('handover', `set -- ${line}\n${text}`, command.slice(0, 1))
+    : script('handover', text, command)
+}
+
 const tellWith =
   (text: string, isUrgent: boolean): Tell =>
   async ({ nodes }, node, command, timeoutMs) => {
-    const sent = { ...script('handover', text, command), mode: 'write', timeoutMs, isUrgent } as const
+    const sent = { ...withCommand(text, command), mode: 'write', timeoutMs, isUrgent } as const
     const { stdout } = await mustRun(nodes.get(node), sent)
     return stdout.trimEnd().split('\n').at(-1) ?? ''
   }
 
 export const tell = tellWith(program, false)
 
+const [tellByCopy, tellUrgently] = [tellWith(runCopy, true), tellWith(program, true)]
+
 /** For the commands of a switch: they do not wait for others, and the program is sent only to a node that lacks it. */
 export const tellCopy: Tell = (...order) =>
-  tellWith(
-    runCopy,
-    true,
-  )(...order).catch((error: unknown) => {
-    if (error instanceof CommandFailedError && error.status === noCopy) return tellWith(program, true)(...order)
+  tellByCopy(...order).catch((error: unknown) => {
+    if (error instanceof CommandFailedError && error.status === noCopy) return tellUrgently(...order)
     throw error
   })

@@ -1,4 +1,6 @@
 import { expect, test } from 'vitest'
+import { standByArguments } from '../../../src/cluster/in-place/layout.ts'
+import { tell } from '../../../src/cluster/in-place/program.ts'
 import { describeOnNodes, eventually, twoPods } from './support/cluster.ts'
 import { keeper } from './support/node.ts'
 import { nodeState } from './support/state.ts'
@@ -57,6 +59,14 @@ describeOnNodes('the keeper', () => {
     await n0.sh('ip route flush proto 197; iptables-save | grep -v cni-migrate | iptables-restore')
     await eventually(() => nodeState(n0)).toEqual(before)
     await open(n0, here, here.address, 9090)
+  })
+
+  test('gets the routes of 2,000 nodes, which are too many for a command line', async () => {
+    const { cluster, n0 } = await twoPods()
+    const others = Array.from({ length: 1_999 }, (_none, at) => `10.${48 + (at >> 8)}.${at & 255}.0/24`)
+    await n0.putProgram()
+    await tell(cluster.world, n0.name, ['stand-by', 'flannel', ...standByArguments({ ...n0.layout, others })], 60_000)
+    expect(await n0.sh('ip route show proto 197 | wc -l')).toBe('4000')
   })
 
   test('stays on Cilium from the commit on, and refuses what would cut pods off', async () => {
