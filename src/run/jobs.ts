@@ -5,6 +5,7 @@
 import { setMaxListeners } from 'node:events'
 import { BlockedError, InputError } from '../base/errors.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
+import { stepNamed } from '../cluster/stages/step-named.ts'
 import type { World } from '../cluster/steps/world.ts'
 import { execute, type RunEnd, resume } from '../engine/execute.ts'
 import { linesOf } from '../engine/gate-step.ts'
@@ -50,7 +51,7 @@ export async function admit(
   path: string | undefined,
   until: string | undefined,
 ): Promise<string[]> {
-  if (plan.steps.length > 0) refuseUnknownStep(plan, until)
+  if (plan.steps.length > 0) lastStep(plan, until)
   const blocking = plan.findings.filter(isBlocking)
   if (blocking.length > 0) {
     throw new BlockedError(`plan ${plan.id} is blocked. Nothing was changed:\n${linesOf(blocking).join('\n')}`, {
@@ -71,9 +72,11 @@ export function refuseUnsaved({ approvals, file }: Inventory, path: string | und
   })
 }
 
-function refuseUnknownStep({ steps }: Plan, until: string | undefined): void {
+/** @throws InputError when the plan has no such step */
+function lastStep({ steps }: Plan, until: string | undefined): string | undefined {
   const ids = steps.map(({ stepId }) => stepId)
-  if (until === undefined || ids.includes(until)) return
+  const id = until && stepNamed(steps, until)
+  if (id === undefined || ids.includes(id)) return id
   throw new InputError(`--until ${until}: the plan has no step with this id. Nothing was changed`, {
     next: `Name one of its steps: ${ids.join(', ')}`,
   })
@@ -88,7 +91,7 @@ export async function runJob(inventory: Inventory, { own, ...file }: Planned, un
   const work: Job['work'] = async (context, { note }) => {
     const { initialFacts: facts, world } = context
     await keepDownload({ plan, facts, backups: world.backups, helms: helmsOf(facts, world.nodes) }, note)
-    return await execute(context, until)
+    return await execute(context, until && stepNamed(plan.steps, until))
   }
   return { inventory, run, file, own, plan, work }
 }
@@ -115,8 +118,8 @@ export async function resumeJob(
     })
   }
   const job = await reopen(inventory, unfinished, unfinished.state.direction, runbook, note)
-  refuseUnknownStep(job.plan, until)
-  return { ...job, work: (context) => resume(context, until) }
+  const last = lastStep(job.plan, until)
+  return { ...job, work: (context) => resume(context, last) }
 }
 
 /** @param options.to the step whose checkpoint is kept */
@@ -133,9 +136,10 @@ export async function rollbackJob(
     })
   }
   const job = await reopen(inventory, newest, 'rollback', runbook, note)
-  const steps = rollbackSteps(job.plan, newest.state, to ?? null)
+  const kept = to === undefined ? null : stepNamed(job.plan.steps, to)
+  const steps = rollbackSteps(job.plan, newest.state, kept)
   const work: Job['work'] = async (context) => {
-    await rollback(context, to ?? null, async () => {
+    await rollback(context, kept, async () => {
       if (removesCilium(job.file.plan, steps)) refuseNewNodes(await context.world.look(['kube']), inventory.nodes)
     })
     return 'rolled-back'

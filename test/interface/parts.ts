@@ -10,6 +10,7 @@ import { jsonSchemas } from '../../packaging/reference/json-schemas.ts'
 import { runbooks } from '../../runbooks/runbooks.ts'
 import { exitCodes, InputError } from '../../src/base/errors.ts'
 import { rootCommand } from '../../src/cli/root-command.ts'
+import { stepNamed } from '../../src/cluster/stages/step-named.ts'
 import { planSchema } from '../../src/engine/plan-file.ts'
 import * as library from '../../src/index.ts'
 import { inventorySchema } from '../../src/inventory/schema.ts'
@@ -91,7 +92,14 @@ function stepParts(name: string): string[] {
     try {
       const steps = runbook.phases(runbook.parseParams(params), someFacts()).flatMap((phase) => phase.steps)
       const way = [name, ...Object.values(params)].join(':')
-      return steps.map((step) => `step ${way} ${step.id} ${step.kind === 'change' ? step.operation.name : step.kind}`)
+      const planned = steps.map(({ id }) => ({ stepId: id }))
+      const former = held().flatMap((line) => (line.startsWith(`step ${way} `) ? line.split(' ')[2] : []))
+      return [...steps.map(({ id }) => id), ...former].flatMap((id) => {
+        const meant = stepNamed(planned, id)
+        return steps
+          .filter((step) => step.id === meant)
+          .map((step) => `step ${way} ${id} ${step.kind === 'change' ? step.operation.name : step.kind}`)
+      })
     } catch (error) {
       // The runbook does not take these parameters.
       if (error instanceof InputError) return []

@@ -28,9 +28,9 @@ export class NodesApi {
           : { metadata: { name, namespace }, spec: { renewTime: new Date(heartbeatMs ?? 0).toISOString() } }
       },
     } as unknown as KubeApi,
-    look: async () => {
+    look: async (): Promise<Facts> => {
       this.onLook()
-      return structuredClone(this.facts)
+      return structuredClone({ ...this.facts, readAt: new Date(this.world.clock.nowMs()).toISOString() })
     },
     clock: new ToyClock(),
     inventory: someInventory,

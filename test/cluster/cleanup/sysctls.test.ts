@@ -67,7 +67,7 @@ test('only stages that set sysctls have the step, and a rollback reaches it afte
   expect(ids.flatMap((id, at) => (id.endsWith('sysctls-back') ? [id, ids[at + 1]] : []))).toEqual([
     'services-sysctls-back',
     'services-agents-back',
-    'unproved-sysctls-back',
-    'unproved-agents-back',
+    'bandwidth-sysctls-back',
+    'bandwidth-agents-back',
   ])
 })
