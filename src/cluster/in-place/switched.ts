@@ -31,6 +31,8 @@ async function pathsKept(world: World, before: Facts, task: TaskContext): Promis
     return { now, lost, opened, isKept: lost.length === 0 && opened.length === 0 }
   }
   if ((await attempt()).isKept) return
+  // The nodes may be switching back, and need their CPU.
+  task.signal.throwIfAborted()
   const [{ now, lost, opened, isKept }, drops] = await watchingDrops(world.nodes, attempt)
   if (isKept) return
   const isOfNode = ({ address }: LostPath) => now.kube.nodes.some(({ internalIp }) => internalIp === address)

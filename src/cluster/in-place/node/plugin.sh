@@ -14,7 +14,7 @@ refuse() {
 join_network() {
   converge >/dev/null
   [ "$(line_of "$live/network")" = cilium ] || { keep_links_up; return 0; }
-  [ "$1" = adopted ] && { to_cilium "$(lxc_of "$CNI_CONTAINERID")"; return 0; }
+  [ "$1" = adopted ] && { remove_bypass "$(lxc_of "$CNI_CONTAINERID")"; return 0; }
 }
 
 # As Cilium's own plugin does. After a boot, pods that failed at once would take the CPU that the agent needs to start.

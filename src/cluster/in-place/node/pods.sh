@@ -35,6 +35,8 @@ renumber() {
 }
 
 add_bypass() { printf 'qdisc replace dev %s clsact\nfilter replace dev %s %s %s\n' "$1" "$1" "$bypass" "$accept" | tc -batch -; }
+# An error means that a switch has just removed it.
+remove_bypass() { echo "filter delete dev $1 $bypass" | tc -batch - 2>/dev/null; }
 
 # limit_again ID LINK: the CNI plugin `bandwidth` sends a pod's packets through an interface that limits them, which is still there.
 limit_again() {
