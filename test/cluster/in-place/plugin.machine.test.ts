@@ -26,6 +26,8 @@ describeOnNodes('pods that start and end during the handover', () => {
       cluster.tellAll(...order),
     ])
     const late = await startPod(n0, 'late')
+    // A node that names another network refuses to renew its lease.
+    expect((await n0.sh('cat /run/cni-migrate-handover/network')).trim()).toBe('cilium')
     const carriers = () => Promise.all([first, second, late].map((pod) => carrier(pod, there)))
     await expectOnly(n0, here, first, second, late)
     expect(await carriers()).toEqual(['cilium', 'cilium', 'cilium'])
