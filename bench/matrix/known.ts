@@ -73,6 +73,12 @@ const always: Known[] = [
     of: 'fate',
     covers: (cell, before) => before.source === 'ServiceLB on the other node' && isLargeRequest(cell),
   },
+  {
+    words: "may skip a pod's ingress policies for one packet",
+    of: 'fate',
+    covers: ({ from, policy }, _, after) =>
+      from === 'the pod itself' && policy.startsWith('ingress') && after.fate === 'handshake only',
+  },
   // Never a client that the policy forbids.
   opens(policiesSeeOthers, (cell) => isAtDoor(cell) && cell.policy === 'ingress allows'),
 ]

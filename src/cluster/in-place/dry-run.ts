@@ -8,7 +8,7 @@ import { backendsOf } from '../probes/pair-policies.ts'
 
 /**
  * forbidden: from a pod to one whose policies refuse it. from-node: to the same pod, as the kubelet's probes.
- * to-itself: from the only pod of a Service to that Service. after-itself: as `forbidden`, right after it.
+ * to-itself: from that pod to a Service that has no other. after-itself: as `forbidden`, right after it.
  */
 type DryRun = 'forbidden' | 'from-node' | 'to-itself' | 'after-itself'
 
@@ -37,29 +37,33 @@ function syn(from: string, sourcePort: number, to: string, port: number): Buffer
 type Addressed = KubePod & { ip: string }
 const isIPv4 = (text: string | null): text is string => ipaddr.IPv4.isValidFourPartDecimal(text ?? '')
 
-/** Only the server's policies refuse it. */
-function forbiddenPair(facts: Facts, pods: readonly Addressed[]) {
+/** For each pod that policies close, a client that only those refuse. */
+function forbiddenPairs(facts: Facts, pods: readonly Addressed[]) {
   const { selecting, verdict } = judgeOf(facts.kube, ciliumOf(facts))
   const clients = pods.filter((pod) => selecting(pod, 'Egress').length === 0)
-  for (const server of pods) {
+  return pods.flatMap((server) => {
     const to = { kind: 'pod', pod: server } as const
     const client = clients.find(
-      (pod) => verdict({ from: { kind: 'pod', pod }, to, port: closedPort, protocol: 'TCP' }).allowed === false,
+      (pod) =>
+        pod !== server &&
+        verdict({ from: { kind: 'pod', pod }, to, port: closedPort, protocol: 'TCP' }).allowed === false,
     )
-    if (client) return { client: client.ip, server: server.ip }
-  }
-  return null
+    return client ? { client: client.ip, server: server.ip } : []
+  })
 }
 
-function ownService(facts: Facts, pods: readonly Addressed[]) {
-  for (const service of facts.kube.services) {
-    const served = service.ports.find(({ protocol }) => protocol === 'TCP')
-    if (!served || !isIPv4(service.clusterIp)) continue
-    const [only, other] = backendsOf(service, served, facts)
-    const pod = pods.find((one) => only?.end.kind === 'pod' && only.end.pod === one)
-    if (pod && !other) return { pod: pod.ip, address: service.clusterIp, port: served.port }
-  }
-  return null
+/** The Services that have one pod, by its address. */
+function ownServices(facts: Facts): Map<string | null, { address: string; port: number }> {
+  return new Map(
+    facts.kube.services.flatMap((service) => {
+      const served = service.ports.find(({ protocol }) => protocol === 'TCP')
+      if (!served || !isIPv4(service.clusterIp)) return []
+      const [only, other] = backendsOf(service, served, facts)
+      return only?.end.kind === 'pod' && !other
+        ? [[only.end.pod.ip, { address: service.clusterIp, port: served.port }] as const]
+        : []
+    }),
+  )
 }
 
 /**
@@ -70,27 +74,30 @@ export function dryPackets(facts: Facts, node: string, router: string, firstPort
   const pods = facts.kube.pods.filter(
     (pod): pod is Addressed => pod.node === node && pod.ready && !pod.hostNetwork && isIPv4(pod.ip),
   )
-  const pair = forbiddenPair(facts, pods)
-  if (pair === null) return []
-  const forbidden = (name: DryPacket['name'], port: number): DryPacket => ({
+  const [pairs, services] = [forbiddenPairs(facts, pods), ownServices(facts)]
+  const pair = pairs.find(({ server }) => services.has(server)) ?? pairs[0]
+  if (pair === undefined) return []
+  const { client, server } = pair
+  const packet = (name: DryPacket['name'], by: string, port: number): DryPacket => ({
     name,
-    by: pair.client,
-    frame: syn(pair.client, port, pair.server, closedPort),
+    by,
+    frame: syn(by === 'node' ? router : by, port, server, closedPort),
   })
-  const own = ownService(facts, pods)
-  // The fault needs a connection that is known, and one CPU. The kernel may change that between two packets, so there are three rounds.
+  const own = services.get(server)
+  // The fault is in the programs of the pod that called itself. It needs a connection that is known, and one CPU.
+  // The kernel may change that between two packets, so there are three rounds.
   const rounds = [1, 2, 3].flatMap((round): DryPacket[] => {
-    if (own === null) return []
-    const frame = syn(own.pod, firstPort + round, own.address, own.port)
-    const toItself: DryPacket = { name: 'to-itself', by: own.pod, frame }
-    return [toItself, toItself, forbidden('after-itself', firstPort + 3 + round)]
+    if (own === undefined) return []
+    const frame = syn(server, firstPort + round, own.address, own.port)
+    const toItself: DryPacket = { name: 'to-itself', by: server, frame }
+    return [toItself, toItself, packet('after-itself', client, firstPort + 3 + round)]
   })
-  // A packet of a known connection ends the fault: before the control, and at the end.
+  // A packet of a known connection to that pod ends the fault: before the control, and at the end.
   return [
-    forbidden('-', firstPort),
-    forbidden('forbidden', firstPort),
-    { name: 'from-node', by: 'node', frame: syn(router, firstPort, pair.server, closedPort) },
+    packet('-', 'node', firstPort),
+    packet('from-node', 'node', firstPort),
+    packet('forbidden', client, firstPort),
     ...rounds,
-    forbidden('-', firstPort),
+    packet('-', 'node', firstPort),
   ]
 }

@@ -18,7 +18,7 @@ export function endpointsReady(facts: Facts): Finding[] {
       return here.blocks(`not ready: ${firstFew(unready)}`, "read the log of Cilium's agent there")
     return missing.length === 0
       ? here.fine(`${ofPods.length} pods`)
-      : here.warns(`${missing.length} pods started while the agent was down`, 'nothing: the switch adopts them first')
+      : here.warns(`${missing.length} pods have no endpoint yet`, 'nothing: the switch adopts them first')
   })
 }
 

@@ -79,7 +79,7 @@ function policiesHold(nodes: readonly NodeFacts[], { kube }: Facts): Finding[] {
   return [
     here.unsure(
       dropping.length > 0
-        ? 'they do in a dry run. It was not tried after a pod has connected to itself: no node has both a closed pod and the only pod of a Service'
+        ? 'they do in a dry run. It was not tried after a pod has connected to itself: no pod that policies close is the only pod of a Service'
         : 'not tried: no node has two pods of which a policy closes one to the other, or its programs take no dry run',
       probesFollow,
     ),

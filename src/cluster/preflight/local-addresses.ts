@@ -30,7 +30,7 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
       hasFault ? balanced : [],
       (names) =>
         `with Cilium ${cilium.version} beside kube-proxy, pods will reach the load balancer addresses of Local Services only from nodes that run one of their pods (cilium#47204): ${names}. Single sign-on and cert-manager's self-check call such addresses`,
-      'set cilium.version in the inventory to 1.19.7 or later, or run a pod of each on every node',
+      'set cilium.version in the inventory to 1.19.7, 1.20.1 or a later patch release, or run a pod of each on every node',
     ),
     ...warn(
       local.filter(({ externalIps }) => externalIps !== undefined),

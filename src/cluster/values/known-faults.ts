@@ -21,6 +21,8 @@ interface Fault {
   releases: string
   what: string
   source: string
+  /** Where no release is known to lack it. */
+  fix?: string
   judge(facts: Facts, release: Release): Verdict
 }
 
@@ -67,7 +69,18 @@ const crashOnNewKernels: Fault = {
   },
 }
 
-const faults: readonly Fault[] = [namespaceAdmitted, crashOnNewKernels]
+const skipsPolicyOnce: Fault = {
+  releases: '1.20.x',
+  what: "may skip a pod's ingress policies for one packet, after that pod has connected to itself through a Service",
+  source: 'cilium#48521',
+  fix: 'go on: a move in place tries it before the switch, and says what it found. Or take a release of 1.19',
+  judge: ({ kube }) =>
+    kube.policies.length === 0
+      ? { level: 'fine', here: 'The cluster has no NetworkPolicy' }
+      : { level: 'warns', here: 'Which releases have the fix is not known' },
+}
+
+const faults: readonly Fault[] = [namespaceAdmitted, crashOnNewKernels, skipsPolicyOnce]
 
 /** A version that comes from the cluster can be any text. */
 const has = (version: string, { releases }: Fault): boolean => semver.satisfies(semver.coerce(version) ?? '', releases)
@@ -83,14 +96,14 @@ export function knownFaults(facts: Facts, cilium: CiliumSettings): Finding[] {
   const { version } = cilium
   const values = { ...protectingValues(facts, cilium), ...ownValuesOfMove(cilium) }
   const release = { version, values, replacesKubeProxy: cilium.kubeProxyReplacement || !kubeProxyRuns(facts) }
-  const fix = () =>
+  const otherRelease = () =>
     `set cilium.version in the inventory to ${releaseToTake(versionsOf(facts))}${'path' in cilium.chart ? ', and cilium.chart to its file' : ''}`
   const found = faults
     .filter((fault) => has(version, fault))
-    .map(({ what, source, judge }) => {
+    .map(({ what, source, judge, fix = otherRelease() }) => {
       const { level, here } = judge(facts, release)
       const detail = `Cilium ${version} ${what} (${source}). ${here}`
-      return level === 'fine' ? noKnownBug.fine(detail) : noKnownBug[level](detail, fix())
+      return level === 'fine' ? noKnownBug.fine(detail) : noKnownBug[level](detail, fix)
     })
   return orFine([...nodesSpared(facts, release), ...found], noKnownBug, `none is known of ${version}`)
 }

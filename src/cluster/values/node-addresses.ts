@@ -27,8 +27,11 @@ const isIn = (version: string, range: string): boolean => semver.satisfies(semve
 export const dropsOtherPorts = (version: string): boolean => isIn(version, '>=1.19.0')
 /** Later releases spare the address of the agent's own node, and no other. */
 const dropsAtOwnNode = (version: string): boolean => isIn(version, '>=1.19.0 <=1.19.4')
-/** Later releases leave a load balancer's address to kube-proxy, as long as that runs (cilium#47204). */
-export const servesBalancersBesideKubeProxy = (version: string): boolean => isIn(version, '>=1.19.0 <=1.19.6')
+/**
+ * Later releases leave a load balancer's address to kube-proxy, as long as that runs (cilium#47204).
+ * Whether 1.20.0 does is not known: a build from two weeks before it does not.
+ */
+export const servesBalancersBesideKubeProxy = (version: string): boolean => isIn(version, '>=1.19.0 <=1.19.6 || 1.20.0')
 
 /** With the chart's default, Cilium takes every load balancer's address for one that it gave out itself. */
 export const claimsAddresses = (values: unknown): boolean =>

@@ -73,7 +73,10 @@ test('each forbidden packet that follows one to itself is of a new connection', 
   facts.kube.policies = []
   expect(packets()).toEqual([])
   facts.kube.policies = [closing({ n: '1' })]
-  expect(packets()).toContain('to-itself 10.42.0.5:20001 10.43.0.9')
+  // Each pod's programs have a buffer of their own, so another pod's call would show nothing.
+  expect(packets().join()).not.toContain('itself')
+  facts.kube.services[0].selector = { n: '1' }
+  expect(packets()).toContain('to-itself 10.42.0.6:20001 10.43.0.9')
   expect(packets().filter((one) => /^(forbidden|after-itself)/.test(one))).toEqual([
     'forbidden 10.42.0.5:20000 10.42.0.6',
     ...[4, 5, 6].map((last) => `after-itself 10.42.0.5:2000${last} 10.42.0.6`),

@@ -51,7 +51,7 @@ function changed(from: string, to: string) {
 describeOnNodes('what is tried of a release', () => {
   test('one that fits passes and keeps no entry; each way not to fit is noticed', async () => {
     const { node, client, attempt, tried, table } = await adopted()
-    expect(await tried()).toEqual(['table same', 'filters first', 'forbidden dropped', 'from-node passed'])
+    expect(await tried()).toEqual(['table same', 'filters first', 'from-node passed', 'forbidden dropped'])
     expect(await table()).not.toContain('c0 00 02 07')
 
     const otherLayouts = [
