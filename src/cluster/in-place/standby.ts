@@ -1,4 +1,5 @@
 /** The keeper of a node: a systemd service that holds the routes, and switches back when nobody confirms a switch. */
+import { z } from 'zod'
 import { mustRun, mustWrite, script, scriptWithInput } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
@@ -15,6 +16,10 @@ import { programFile, programSum, tell } from './program.ts'
 const putProgram = shellFile(import.meta.url, './put-program.sh')
 const readKeeper = shellFile(import.meta.url, './read-keeper.sh')
 const timeoutMs = 60_000
+
+/** What the node has found of this release comes back with the keeper: a later switch must not trust a table that differs. */
+const keeperSchema = layoutSchema.extend({ tried: z.string().exactOptional() })
+type Keeper = z.infer<typeof keeperSchema>
 
 async function sendProgram({ nodes }: Pick<World, 'nodes'>, target: string): Promise<void> {
   await mustWrite(nodes.get(target), scriptWithInput('put-program', putProgram, [], programFile), timeoutMs)
@@ -38,9 +43,9 @@ export async function renewKeeper(
   return true
 }
 
-async function standBy(world: World, target: string, layout: Layout, network: Network): Promise<void> {
+async function standBy(world: World, target: string, keeper: Keeper, network: Network): Promise<void> {
   await sendProgram(world, target)
-  await tell(world, target, ['stand-by', network, ...standByArguments(layout)], timeoutMs)
+  await tell(world, target, ['stand-by', network, ...standByArguments(keeper), keeper.tried ?? ''], timeoutMs)
 }
 
 async function standDown(world: World, target: string, layout: Layout, network: Network): Promise<void> {
@@ -91,10 +96,15 @@ export const standingBy: Operation<Facts, World, Layout | null, Layout> = {
   },
 }
 
-export const stoodDown: Operation<Facts, World, Layout | null, Layout> = {
+export const stoodDown: Operation<Facts, World, Layout | null, Keeper> = {
   name: 'handover.stood-down',
   reads: ['handover', 'kube'],
-  diff: (facts, target, layout) => (handoverOf(facts, target) === null ? null : layout),
+  diff(facts, target, layout) {
+    const handover = handoverOf(facts, target)
+    if (handover === null || layout === null) return null
+    const lines = Object.entries(handover.tried ?? {}).flatMap(([what, said]) => said.map((one) => `${what} ${one}`))
+    return lines.length === 0 ? layout : { ...layout, tried: lines.join('\n') }
+  },
   predict: (facts, target) => withHandover(facts, target, null),
   fingerprint,
   render: () => ({ summary: 'remove cni-migrate-handover.service, its CNI plugin, its files and the pinned routes' }),
@@ -105,7 +115,7 @@ export const stoodDown: Operation<Facts, World, Layout | null, Layout> = {
     await standDown(world, target, layout, 'cilium')
   },
   verify: mustBeGone,
-  undoUses: layoutSchema,
+  undoUses: keeperSchema,
   undo: {
     how: 'install the service and its CNI plugin again, and pin the routes to Cilium',
     async run(world, target, layout) {

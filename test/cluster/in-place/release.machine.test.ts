@@ -72,9 +72,11 @@ describeOnNodes('what is tried of a release', () => {
     expect(await attempt()).toMatchObject({ code: 1, stderr: expect.stringContaining('agent does not run') })
   })
 
-  test('a switch writes nothing into a table that differs', async () => {
-    const { cluster, client, server, tried, table } = await adopted()
-    await tried(changed('little(0, 8) little(backend, 8)', 'little(backend, 8) little(0, 8)'))
+  test('a switch writes nothing into a table that differs, also with a keeper that a rollback has brought back', async () => {
+    const { cluster, node, client, server, tried, table } = await adopted()
+    const found = await tried(changed('little(0, 8) little(backend, 8)', 'little(backend, 8) little(0, 8)'))
+    await node.sh('rm /var/lib/cni-migrate/handover/tried')
+    await node.tell(...node.commands.standBy('flannel'), found.toReversed().join('\n'))
     await open(client, server)
     const before = await table()
     await cluster.switchTo('cilium')

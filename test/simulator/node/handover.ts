@@ -35,10 +35,11 @@ const restartKeeper = (state: ClusterState, node: NodeState): void => {
 const readKeeper: Handler = (_state, { handover, files }) =>
   said(`${handover ? (files[`${folder}/running`]?.text ?? '') : 'none'}\n`)
 
-const standBy: Command = (state, node, [word, settings = '', flannel = '', cilium = '', peers = '']) => {
+const standBy: Command = (state, node, [word, settings = '', flannel = '', cilium = '', peers = '', tried]) => {
   if (node.diskFull) return noSpace
   if (!node.files[`${folder}/program`]) return failed('Job for cni-migrate-handover.service failed')
   const network = networkOf(word)
+  if (tried) putFile(node, `${folder}/tried`, tried, 0o600)
   node.handover = {
     network: null,
     proposal: null,
@@ -180,7 +181,7 @@ const commands: Readonly<Record<string, Command>> = {
 const tryRelease: Handler = (state, node) => {
   if (node.diskFull) return noSpace
   if (!node.handover || !state.cilium.agents[node.name]?.ready) return failed("Cilium's agent does not run")
-  putFile(node, `${folder}/tried`, 'tried table same\ntried filters first', 0o600)
+  putFile(node, `${folder}/tried`, 'table same\nfilters first', 0o600)
   return said('', 500)
 }
 
@@ -212,7 +213,7 @@ export const handoverSections: SectionsOf = (state, node) => {
     ...(handover.committed ? ['committed'] : []),
     ...(files[adoptingConflist] ? ['plugin'] : []),
     ...links.filter(({ master }) => master === 'cni0').map(({ name }) => `bridged ${name}`),
-    ...(files[`${folder}/tried`]?.text.split('\n') ?? []),
+    ...(files[`${folder}/tried`]?.text.split('\n') ?? []).map((line) => `tried ${line}`),
     ...(triesTunnels ? ['priority 2'] : []),
     ...(triesTunnels ? handover.peers : []).map((peer) => `tunnel ${peer} ${tunnelTo(state, node, peer)}`),
   ]

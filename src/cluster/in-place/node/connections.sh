@@ -54,7 +54,7 @@ plan_connections() {
 list_for_cilium() { cat "$live/slots" "$live/services" 2>/dev/null; list_tracked; }
 
 # A run that an earlier release planned has not tried it, and has a release of Cilium that fits.
-table_fits() { [ ! -e "$folder/tried" ] || [ "$(line_of "$folder/tried")" = 'table same' ]; }
+table_fits() { [ ! -e "$folder/tried" ] || grep -qx 'table same' "$folder/tried"; }
 list_carried() { ! table_fits || in_agent cilium-dbg bpf ct list global | sed -n 's/^TCP /cilium /p'; }
 
 # Where cilium-dbg takes over a second, a switch back does not wait for it twice: this list serves the next 30 s.

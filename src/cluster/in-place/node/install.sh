@@ -5,10 +5,11 @@
 units=/etc/systemd/system
 put() { printf '%s\n' "$2" > "$1.new" && chmod "${3:-600}" "$1.new" && sync -d -- "$1.new" && mv "$1.new" "$1"; }
 
-# stand_by NETWORK SETTINGS ROUTES_OF_FLANNEL ROUTES_OF_CILIUM PEERS. The program is in the folder already.
+# stand_by NETWORK SETTINGS ROUTES_OF_FLANNEL ROUTES_OF_CILIUM PEERS [TRIED]. The program is in the folder already.
 # With cilium, this is the rollback of a run that had finished.
 stand_by() {
   put "$folder/routes-flannel" "$3" && put "$folder/routes-cilium" "$4" && put "$folder/peers" "$5" &&
+    { [ -z "${6-}" ] || put "$folder/tried" "$6"; } &&
     put "$folder/decision" "$1" && { [ "$1" = flannel ] || put "$folder/committed" ''; } &&
     put "$folder/settings" "$2" && read_settings || return
   put "$units/$unit" "[Unit]
