@@ -23,6 +23,7 @@ export function clusterFacts(pods: readonly PodSpec[], options: { policies?: str
         name,
         address: '192.0.2.1',
         unit: { role: 'agent' },
+        host: { startMs: 1 },
         sandboxes: pods.flatMap((pod, index) =>
           pod.node === name
             ? [
