@@ -2,16 +2,20 @@ import { spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { listPods, type Pod } from '../../../../bench/in-place/api.ts'
 import { namespaceOfPod } from '../../../../bench/in-place/places.ts'
-import { run } from '../../../../src/base/program.ts'
+import { mustRun, run } from '../../../../src/base/program.ts'
 import type { Lab } from '../../../../src/lab/lab.ts'
 import { app, deployment, namespace, policy, server, service } from '../../../../src/lab/scenarios/manifests.ts'
 import type { Scenario } from '../../../../src/lab/scenarios/scenario.ts'
 
 const space = 'few'
 const ports = { web: 8080, echo: 7700, node: 30_080 }
+export const doorLimitBitsPerS = 1_000_000
 const named = (name: string) => ({ namespace: space, name })
 
-/** Two pods on the agent, of which `guarded` admits only `client`. The clients are on the server, where they cost less. */
+/**
+ * Two pods on the agent: `guarded` admits only `client`, and `door` has a limit on what it sends. The clients are on the
+ * server, where they cost less.
+ */
 export const fewPods: Scenario = {
   summary: 'four pods',
   minNodes: 2,
@@ -19,7 +23,10 @@ export const fewPods: Scenario = {
     const command = ['sh', '-c', `httpd -p ${ports.web}; exec nc -lk -p ${ports.echo} -e cat`]
     const on = (node: string, name: string) =>
       deployment(named(name), [server(name, { image, command })], { nodes: [node] })
-    const pods = [on('s1', 'client'), on('s1', 'stranger'), on('a1', 'guarded'), on('a1', 'door')]
+    const door = on('a1', 'door')
+    const annotations = { 'kubernetes.io/egress-bandwidth': String(doorLimitBitsPerS) }
+    Object.assign(Object(door.spec).template.metadata, { annotations })
+    const pods = [on('s1', 'client'), on('s1', 'stranger'), on('a1', 'guarded'), door]
     const ingress = [{ from: [{ podSelector: app('client') }] }]
     const objects = [
       namespace(space),
@@ -56,6 +63,18 @@ export async function wrongWays(lab: Lab): Promise<string[]> {
     return (code === 0) === isOpen ? [] : [name]
   })
   return (await Promise.all(tried)).flat()
+}
+
+const echoer = `
+const socket = require('net').connect(${ports.echo}, process.argv[1])
+const fill = () => { while (socket.write(Buffer.alloc(16_384))); }
+socket.on('connect', fill).on('drain', fill).resume()
+setTimeout(() => { console.log((socket.bytesRead * 8) / 10); process.exit(0) }, 10_000)`
+
+/** How fast `door` echoes to `client`, over ten seconds. */
+export async function doorSendsBitsPerS(lab: Lab): Promise<number> {
+  const { address = '' } = await podCalled(lab, 'door')
+  return Number(await mustRun([...(await inPod(lab, 'client')), process.execPath, '--eval', echoer, address]))
 }
 
 const holder = `
