@@ -25,8 +25,15 @@ export interface Pace {
   lifetimeMs: number
 }
 
-/** During a run: an outage is measured to half a second. */
-const runPace: Pace = { intervalMs: 500, attemptMs: 1000, lifetimeMs: 4 * 3_600_000 }
+/**
+ * During a run, an outage is measured to half a second. That would take a third of a slow node's CPU, and time out for want of it.
+ * @param slowness as `paceOf` gives it
+ */
+export const runPace = (slowness: number): Pace => ({
+  intervalMs: 250 * 2 ** slowness,
+  attemptMs: 1000 * slowness,
+  lifetimeMs: 4 * 3_600_000,
+})
 
 export const probeFolder = (run: string) => `${runFolder(run)}/probe`
 const unitOf = (run: string) => unitName(run, 'probe')
@@ -39,7 +46,7 @@ export async function probeContinuously(
   node: Node,
   run: string,
   targets: readonly Target[],
-  { intervalMs, attemptMs, lifetimeMs }: Pace = runPace,
+  { intervalMs, attemptMs, lifetimeMs }: Pace,
 ): Promise<void> {
   const seconds = String(Math.ceil(lifetimeMs / 1000))
   const pace = [String(intervalMs), String(attemptMs)]

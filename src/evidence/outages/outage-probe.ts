@@ -3,9 +3,10 @@ import { join } from 'node:path'
 import type { Nodes } from '../../access/ssh/node.ts'
 import { FailedError, hasErrno, MigrateError } from '../../base/errors.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
+import { paceOf } from '../../cluster/host/pace.ts'
 import { type Attempt, parseAttempts } from '../../cluster/probes/attempts.ts'
 import { choosePairs } from '../../cluster/probes/choose-pairs.ts'
-import { collectProbe, forgetProbe, probeContinuously } from '../../cluster/probes/continuous.ts'
+import { collectProbe, forgetProbe, probeContinuously, runPace } from '../../cluster/probes/continuous.ts'
 import { locate, type Pair, pairId, pairSchema } from '../../cluster/probes/pairs.ts'
 import { measure } from '../../cluster/probes/reachability.ts'
 import { pathsToFollow } from '../../cluster/probes/traffic-paths.ts'
@@ -102,7 +103,7 @@ export function targetSender(nodes: Nodes, clock: Pick<Clock, 'nowMs'>) {
           return
         current.delete(name)
         try {
-          await probeContinuously(nodes.get(name), runId, targets)
+          await probeContinuously(nodes.get(name), runId, targets, runPace(paceOf(facts, name)))
           current.set(name, text)
         } catch (error) {
           if (why === 'start' || !(error instanceof MigrateError)) throw error

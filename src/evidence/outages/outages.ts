@@ -4,7 +4,7 @@ import { joined } from '../statistics/spans.ts'
 /** The first attempts, five seconds, show whether a pair works at all. Nothing is interrupted that early. */
 const firstAttempts = 10
 
-/** Attempts are half a second apart. A longer gap than this was not measured. */
+/** Attempts are half a second apart, and two on a slow node. A longer gap than this was not measured. */
 const gapMs = 2_500
 
 /** A time in which a pair did not connect, although it had before. */

@@ -11,7 +11,13 @@ import { openNodes } from '../../../src/access/ssh/nodes.ts'
 import { mustRun } from '../../../src/access/ssh/run.ts'
 import { createRedactor } from '../../../src/access/ssh/secrets.ts'
 import { parseAttempts } from '../../../src/cluster/probes/attempts.ts'
-import { collectProbe, forgetProbe, probeContinuously, probeFolder } from '../../../src/cluster/probes/continuous.ts'
+import {
+  collectProbe,
+  forgetProbe,
+  probeContinuously,
+  probeFolder,
+  runPace,
+} from '../../../src/cluster/probes/continuous.ts'
 import { sha256 } from '../../../src/engine/json.ts'
 import { loadInventory } from '../../../src/inventory/load.ts'
 
@@ -115,9 +121,9 @@ const drills: Record<string, () => Promise<unknown>> = {
         node,
         sh(`until [ $(grep -cw ${outcome} ${probeFolder('probe')}/results) -ge ${times} ]; do sleep 0.1; done`),
       )
-    await probeContinuously(node, 'probe', [target])
+    await probeContinuously(node, 'probe', [target], runPace(1))
     await untilSeen(9, 'ok')
-    await probeContinuously(node, 'probe', [{ ...target, port: 1 }])
+    await probeContinuously(node, 'probe', [{ ...target, port: 1 }], runPace(1))
     await untilSeen(1, 'refused')
     const local = join(folder, 'results')
     await collectProbe(node, 'probe', local)

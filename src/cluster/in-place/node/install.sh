@@ -19,6 +19,7 @@ Before=k3s.service k3s-agent.service
 [Service]
 ExecStartPre=/bin/sh $folder/program boot
 ExecStart=/bin/sh $folder/program keep
+CPUWeight=1000
 Restart=always
 RestartSec=1" 644 && ln -sf "$units/$unit" "$units/multi-user.target.wants/$unit" &&
     sync -d -- "$folder" "$units" "$units/multi-user.target.wants" && restart_keeper && route_by "$1"

@@ -31,7 +31,8 @@ case $command in
   take-over) take_over "$@" ;;
   boot) make_router && add_rules && { [ -e "$folder/committed" ] || make_bridge; } && { locked converge || :; } ;;
   keep) keep ;;
-  ask) ask_cluster "$longest_ask_s" && line_of "$folder/decision" ;;
+  # No lease waits for this, unlike the keeper's own request. migrate waits 30 s.
+  ask) ask_cluster 25 && line_of "$folder/decision" ;;
   plug-in) install_plugin "$@" ;;
   adopt) read_mtus && each_pod adopt_running ;;
   release) release_pods ;;
