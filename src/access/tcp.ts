@@ -1,13 +1,17 @@
-import { connect } from 'node:net'
+import { connect, isIP } from 'node:net'
+import { run } from '../base/program.ts'
+import { shellFile } from '../base/shell-file.ts'
 
-type Outcome = 'open' | 'refused' | 'unreachable' | 'timeout'
+/** `other`: nothing is known. */
+type Outcome = 'open' | 'refused' | 'unreachable' | 'timeout' | 'other'
 
-/** Opens a TCP connection and closes it. */
-export type Connect = (address: string, port: number) => Promise<Outcome>
+/** Tries a TCP port. @param isWary its server counts connections that end without a login, so it gets none */
+export type Connect = (address: string, port: number, isWary: boolean) => Promise<Outcome>
 
 const attemptMs = 2_000
 
-export const connectTcp: Connect = (address, port) =>
+/** Opens a TCP connection and closes it. */
+export const connectTcp = (address: string, port: number): Promise<Outcome> =>
   new Promise((resolve) => {
     const socket = connect({ host: address, port, timeout: attemptMs })
     const end = (outcome: Outcome) => {
@@ -21,3 +25,15 @@ export const connectTcp: Connect = (address, port) =>
       else end(error.code === 'ECONNREFUSED' ? 'refused' : 'unreachable')
     })
   })
+
+const knockOnce = shellFile(import.meta.url, './knock-once.sh')
+
+/** With a knock where this machine can: see knock.sh. */
+export const tryTcp: Connect = async (address, port, isWary) => {
+  if (process.platform === 'linux' && isIP(address) !== 0) {
+    const { stdout } = await run(['bash', '-c', knockOnce, 'knock-once', address, `${port}`, `${attemptMs / 1000}`])
+    const outcome = (['ok', 'refused', 'unreachable', 'timeout'] as const).find((one) => stdout === `${one}\n`)
+    if (outcome !== undefined) return outcome === 'ok' ? 'open' : outcome
+  }
+  return isWary ? 'other' : connectTcp(address, port)
+}

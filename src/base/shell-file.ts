@@ -4,7 +4,7 @@ import { quote } from './quote.ts'
 const texts = new Map<string, string>()
 
 /**
- * The text of a `.sh`, `.awk` or `.py` file that runs on a node. The comment at its top is for readers and is left out.
+ * The text of a `.sh`, `.awk`, `.pl` or `.py` file that runs on a node. The comment at its top is for readers and is left out.
  *
  * A file may use its neighbours as any shell script does: `. ./other.sh`, `"$(cat ./program.awk)"`. A node has none of these
  * files, so their texts are put in their place here.

@@ -284,6 +284,23 @@ export const inventorySchema = z.strictObject({
         .default([])
         .describe('Addresses outside the cluster that pods must reach before and after, as host:port.')
         .meta({ examples: [['example.org:443']] }),
+      exclude: z
+        .strictObject({
+          namespaces: z
+            .array(z.string().regex(/^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/, 'the name of a namespace'))
+            .max(1000)
+            .default([])
+            .describe('No probe comes from their pods, or goes to their pods, Services and ingresses.')
+            .meta({ examples: [['databases']] }),
+          ports: z
+            .array(z.int().min(1).max(65535))
+            .max(1000)
+            .default([])
+            .describe('No probe goes to these ports, or to a Service or host port that leads to one.')
+            .meta({ examples: [[3306]] }),
+        })
+        .exactOptional()
+        .describe('What is never probed. A run then says nothing about whether it works. Set it before the baseline.'),
     })
     .default({ externalTargets: [] })
     .describe('What is probed before and after the migration, in addition to pods and services.'),
@@ -338,7 +355,7 @@ export interface Inventory {
   canary: string
   cilium: CiliumSettings
   k3s: { harmlessFlags: readonly string[]; databaseBackup?: string }
-  probes: { externalTargets: readonly string[] }
+  probes: { externalTargets: readonly string[]; exclude?: { namespaces: string[]; ports: number[] } }
   /** Absent: no approval is needed. */
   approvals?: Approvals
   /** A built-in runbook's name, or the absolute path of a file. */

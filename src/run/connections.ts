@@ -6,7 +6,7 @@ import type { Nodes } from '../access/ssh/node.ts'
 import { openNodes } from '../access/ssh/nodes.ts'
 import { awaitedText } from '../access/ssh/run.ts'
 import { createRedactor, type Secrets } from '../access/ssh/secrets.ts'
-import { connectTcp } from '../access/tcp.ts'
+import { tryTcp } from '../access/tcp.ts'
 import { readOperator } from '../cluster/collect/operator.ts'
 import { parseFacts } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
@@ -74,7 +74,7 @@ export function connect(
   const kube = purpose === 'change' ? api : readOnlyKube(api)
   const reader = clusterReader(
     { inventory, nodes, kube, clock: systemClock },
-    connectTcp,
+    tryTcp,
     inventory.cilium.install === 'helm' ? readOperator : undefined,
   )
   return {

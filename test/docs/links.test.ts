@@ -75,7 +75,7 @@ test('every link in a page leads to a file and a heading that exist', () => {
 })
 
 test('every page that code mentions exists, with the heading', () => {
-  const dead = find('{src,runbooks,test,bench,inventory}/**/*.{ts,sh,awk,py,yaml}').flatMap((file) =>
+  const dead = find('{src,runbooks,test,bench,inventory}/**/*.{ts,sh,awk,pl,py,yaml}').flatMap((file) =>
     matchesIn(read(file), /\b(docs\/[\w./-]+\.md(?:#[\w-]+)?)/g)
       .filter(({ target }) => {
         const [page = '', anchor] = target.split('#')

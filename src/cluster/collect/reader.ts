@@ -15,7 +15,7 @@ import type { OperatorFacts } from './operator.ts'
 import { nodeFamilies } from './schema.ts'
 
 export interface FactsSources {
-  inventory: Pick<Inventory, 'cluster' | 'nodes'>
+  inventory: Pick<Inventory, 'cluster' | 'nodes' | 'probes'>
   nodes: Nodes
   kube: KubeApi
   /** Tests which pods can connect to which. Gets all other facts, and the record that it will be compared with. */
@@ -132,12 +132,14 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
           delete nodes[one.silent]
         }
       }
+      const unprobed = sources.inventory.probes.exclude
       const facts: Facts = {
         format: 1,
         cluster: sources.inventory.cluster.name,
         readAt: new Date(sources.clock.nowMs()).toISOString(),
         nodes,
         ...(Object.keys(silent).length === 0 ? {} : { silent }),
+        ...(unprobed === undefined ? {} : { unprobed }),
         kube,
         reachability: previous?.reachability ?? null,
         ...(operator === undefined ? {} : { operator }),

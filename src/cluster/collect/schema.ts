@@ -71,6 +71,7 @@ export const factsSchema = z.object({
   nodes: z.record(z.string(), nodeFactsSchema),
   /** Nodes that did not answer, with the reason, in a run that can go on without them. */
   silent: z.record(z.string(), z.string()).exactOptional(),
+  unprobed: z.object({ namespaces: z.array(z.string()), ports: z.array(z.number()) }).exactOptional(),
   answers: z.record(z.string(), z.record(z.string(), parsedJson)).exactOptional(),
   answersFor: z.string().exactOptional(),
   kube: kubeSchema,
@@ -93,7 +94,7 @@ export const factsSchema = z.object({
 /** The families that are read once for the whole cluster. */
 export const clusterFamilies: readonly ClusterFamily[] = factsSchema
   .keyof()
-  .exclude(['format', 'cluster', 'readAt', 'nodes', 'silent', 'answers', 'answersFor', 'chart']).options
+  .exclude(['format', 'cluster', 'readAt', 'nodes', 'silent', 'unprobed', 'answers', 'answersFor', 'chart']).options
 
 /**
  * Facts from a file.

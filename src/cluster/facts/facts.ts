@@ -21,6 +21,8 @@ export interface Facts {
   kube: KubeFacts
   /** Nodes that did not answer, with the reason, in a run that can go on without them. They have no facts. */
   silent?: Record<string, string>
+  /** What the inventory kept the probes from. Absent: nothing. */
+  unprobed?: { namespaces: string[]; ports: number[] }
   /** What the steps and checks of a person's runbook have read, by step and target. */
   answers?: Record<string, Record<string, Json>>
   /** Digest of the runbook and the options that `answers` were first read for. */
@@ -32,7 +34,7 @@ export type NodeFamily = Exclude<keyof NodeFacts, 'name' | 'address'>
 /** The names of the families that are read once for the whole cluster. */
 export type ClusterFamily = Exclude<
   keyof Facts,
-  'format' | 'cluster' | 'readAt' | 'nodes' | 'silent' | 'answers' | 'answersFor' | 'chart'
+  'format' | 'cluster' | 'readAt' | 'nodes' | 'silent' | 'unprobed' | 'answers' | 'answersFor' | 'chart'
 >
 /** The names of parts of a node's families: of `netfilter`, `etcd` and `k3s`. */
 export type NodePart = 'iptables' | 'etcd-health' | 'cni-dirs'

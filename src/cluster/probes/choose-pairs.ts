@@ -4,6 +4,7 @@ import type { Facts } from '../facts/facts.ts'
 import { type Direction, type Policy, policiesOf } from '../policies/verdict.ts'
 import { firstFew } from '../steps/finding.ts'
 import { externalEnd, type Pair, type PairEnds, pair, pairId, podName, sandboxOf } from './pairs.ts'
+import { isExcludedStop } from './spared.ts'
 
 /** Where the pods of `migrate watch` run. */
 export const watchNamespace = 'cni-migrate'
@@ -129,6 +130,7 @@ export function podOfEachNode(facts: Facts, pods: readonly KubePod[], direction:
 function isSource(pod: KubePod, facts: Facts): boolean {
   // Those of `migrate watch` may only reach DNS: whatever else is tried from there sets off an alert.
   if (pod.hostNetwork || isShortLived(pod) || pod.namespace === watchNamespace) return false
+  if (isExcludedStop(facts, { namespace: pod.namespace })) return false
   return pod.phase === 'Running' && Boolean(sandboxOf(pod, facts)?.netns)
 }
 

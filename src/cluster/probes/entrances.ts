@@ -6,6 +6,7 @@ import { virtualApiAddresses } from '../k3s/virtual-address.ts'
 import { pickVaried } from './choose-pairs.ts'
 import type { EntrancesFacts, TrafficPath } from './facts.ts'
 import { nodeAddress, nodeAt, podName } from './pairs.ts'
+import { isExcluded, isWary } from './spared.ts'
 
 /** How the name of each kind begins. Stored facts have only the name. */
 const names = { 'load-balancer': 'external address', 'node-port': 'NodePort', 'host-port': 'host port' } as const
@@ -59,7 +60,7 @@ export function entrancesOf(facts: Facts): Entrance[] {
   const ofApi = virtualApiAddresses(facts).map(({ address }) =>
     entranceAt(facts, 'load-balancer', 'virtual address of the API', address, 6443),
   )
-  return [...ofServices, ...ofPods, ...ofApi]
+  return [...ofServices, ...ofPods, ...ofApi].filter((one) => !isExcluded(facts, one))
 }
 
 /** All of them, or on a large cluster some of each kind, port and address. */
@@ -83,11 +84,11 @@ export const readEntrances = (facts: Facts, tryTo: Connect): Promise<EntrancesFa
   Promise.all(
     chooseEntrances(facts)
       .filter((one) => !isClosedToOthers(one))
-      .map(async ({ what, address, port }) => ({
+      .map(async ({ what, to, address, port }) => ({
         what,
         address,
         port,
-        outcome: await tryTo(address, port),
+        outcome: await tryTo(address, port, isWary(facts, { to, port })),
       })),
   )
 

@@ -66,7 +66,7 @@ export const entrancesSchema = z.array(
     what: z.string(),
     address: z.string(),
     port: z.number(),
-    outcome: z.enum(['open', 'refused', 'unreachable', 'timeout']),
+    outcome: z.enum(['open', 'refused', 'unreachable', 'timeout', 'other']),
   }),
 )
 export type EntrancesFacts = z.infer<typeof entrancesSchema>

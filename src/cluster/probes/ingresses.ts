@@ -9,6 +9,7 @@ import { MigrateError } from '../../base/errors.ts'
 import type { Facts } from '../facts/facts.ts'
 import { pickVaried } from './choose-pairs.ts'
 import type { TrafficPath } from './facts.ts'
+import { isExcluded, isExcludedStop } from './spared.ts'
 
 export const mostIngressRequests = 64
 const answerMs = 5_000
@@ -117,16 +118,15 @@ async function ask(node: Node, question: Question): Promise<Answer> {
 }
 
 /** Sends a HEAD request from this node for each rule of each Ingress, all at the same time. */
-export async function tryIngresses(
-  node: Node,
-  kube: KubeApi,
-  { kube: { nodes, services } }: Facts,
-): Promise<TrafficPath[]> {
+export async function tryIngresses(node: Node, kube: KubeApi, facts: Facts): Promise<TrafficPath[]> {
+  const { nodes, services } = facts.kube
   const addresses = new Set([...nodes.map((one) => one.internalIp), ...services.flatMap((one) => one.addresses ?? [])])
   const objects = await kube.list({ apiVersion: 'networking.k8s.io/v1', kind: 'Ingress' })
   const questions = objects.flatMap((object) =>
-    questionsOf(object, addresses).map((one) => {
+    questionsOf(object, addresses).flatMap((one) => {
       const { namespace = '', name } = object.metadata
+      const controller = { to: `load-balancer:${one.address}`, port: one.port }
+      if (isExcludedStop(facts, { namespace }) || isExcluded(facts, controller)) return []
       return { ...one, id: one.what, traits: [namespace, `${namespace}/${name}`] }
     }),
   )

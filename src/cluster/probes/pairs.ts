@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../facts/facts.ts'
+import { isExcluded, isExcludedStop, isWary } from './spared.ts'
 
 /** A connection to try: who connects to whom, by name, because addresses change when pods are recreated. */
 export const pairSchema = z.object({
@@ -15,7 +16,7 @@ export const pairSchema = z.object({
    */
   to: z.string(),
   port: z.number(),
-  /** `tcp` opens a connection. `http` also sends a request and waits for the first byte of the answer. */
+  /** `tcp` waits for the answer to its SYN. `http` connects, sends a request and waits for the first byte of the answer. */
   kind: z.enum(['tcp', 'http', 'dns']),
 })
 export type Pair = z.infer<typeof pairSchema>
@@ -31,8 +32,11 @@ export interface Target {
   netns: string
   address: string
   port: number
-  /** For DNS with the name to ask for: `dns:example.org`. `forbidden`: as `tcp`, but a handshake alone is no connection. */
-  kind: ProbeKind | 'forbidden' | `dns:${string}`
+  /**
+   * For DNS with the name to ask for: `dns:example.org`. `forbidden`: as `tcp`, but a handshake alone is no connection.
+   * `wary`: as `tcp`, but never with a whole connection.
+   */
+  kind: ProbeKind | 'forbidden' | 'wary' | `dns:${string}`
 }
 
 export const podName = (pod: Pick<KubePod, 'namespace' | 'name'>) => `${pod.namespace}/${pod.name}`
@@ -57,7 +61,7 @@ export function externalEnd(target: string): { host: string; port: number } | nu
 // Targets are written to a file of lines and tabs, and names and paths come from nodes and the API.
 const harmless = /^[A-Za-z0-9_.:/>@-]{1,600}$/
 
-/** The targets of each node. Pairs with an end that does not exist now are left out. */
+/** The targets of each node. Pairs with an end that does not exist now, or that the inventory excludes, are left out. */
 export function locate(pairs: readonly Judged[], facts: Facts): Map<string, Target[]> {
   const pods = new Map(facts.kube.pods.map((pod) => [podName(pod), pod]))
   const services = new Map(facts.kube.services.map((service) => [`${service.namespace}/${service.name}`, service]))
@@ -74,7 +78,9 @@ export function locate(pairs: readonly Judged[], facts: Facts): Map<string, Targ
             ? nodeAddress(name, facts)
             : (services.get(name)?.clusterIp ?? null)
     if (!source || !address) continue
-    const ofTcp = kind === 'tcp' && allowed === false ? 'forbidden' : kind
+    if (isExcludedStop(facts, { namespace: pods.get(from)?.namespace ?? '' }) || isExcluded(facts, { to, port }))
+      continue
+    const ofTcp = kind === 'tcp' && allowed === false ? 'forbidden' : isWary(facts, { to, port }) ? 'wary' : kind
     const asked = kind === 'dns' ? (`dns:${questionOf(to, facts)}` as const) : ofTcp
     if (![id, source.netns, address, asked].every((text) => harmless.test(text))) continue
     targets.get(source.node)?.push({ id, netns: source.netns, address, port, kind: asked })

@@ -7,6 +7,7 @@ import { type AttemptClass, targetLines } from './attempts.ts'
 import { largeResults, type ProbedState } from './facts.ts'
 import { locate, type Pair, type Target, uniquePairs } from './pairs.ts'
 import { measure, measureRepeatedly } from './reachability.ts'
+import { isWary } from './spared.ts'
 import { dnsPairs, hostPortPairs, policyPairs, type StatePair, serversToTry } from './state-pairs.ts'
 
 /** A pair and the outcomes of its attempts. */
@@ -43,7 +44,11 @@ export async function probeState(nodes: Nodes, kube: KubeApi, facts: Facts): Pro
     dns: tried(dns),
     hostPorts: tried(hostPorts),
     direct: Object.fromEntries(direct.map(({ id }) => [id, tries.get(id)?.at(-1)?.outcome === 'ok'])),
-    large: await largePaths(nodes, facts, tried(policies).filter(connects)),
+    large: await largePaths(
+      nodes,
+      facts,
+      tried(policies).filter((one) => connects(one) && !isWary(facts, one)),
+    ),
   }
 }
 
@@ -53,7 +58,7 @@ async function countOwnPolicies(kube: KubeApi): Promise<number> {
   return lists.flat().length
 }
 
-/** Sends large data from each node to each other one, through pairs that connect. */
+/** Sends large data from each node to each other one, through pairs that connect. Their servers see these connections. */
 async function largePaths(nodes: Nodes, facts: Facts, connecting: readonly StatePair[]): Promise<LargePath[]> {
   const names = Object.keys(facts.nodes)
   const paths = names.flatMap((fromNode) =>

@@ -1,19 +1,20 @@
 # shellcheck shell=bash
 # Tries to connect to targets, and prints how each attempt ended. Changes nothing but its own files.
 # Both modes read targets, one a line with tabs between:
-#   ID   NETWORK NAMESPACE, or `-` for the node's own   ADDRESS   PORT   tcp | forbidden | http | dns:NAME
+#   ID   NETWORK NAMESPACE, or `-` for the node's own   ADDRESS   PORT   tcp | wary | forbidden | http | dns:NAME
+# `tcp` is a knock (knock.sh), or a whole connection to a name and where the node can't knock. `wary` is a knock or nothing.
 # They make one attempt for each at the same time, inside its namespace, and give up after TIMEOUT ms.
 # Results are lines with tabs too:
 #   ID   START, ms since 1970   DURATION, ms   CLASS   what the server said, in base64   for http: ms until the first byte
 #
 # once TIMEOUT
-#   Reads targets from stdin, prints results. Keeps the last line that a TCP server says about itself.
+#   Reads targets from stdin, prints results. Keeps the last line of a web server's answer.
 # loop TIMEOUT FOLDER SCRATCH INTERVAL
 #   Every INTERVAL ms, reads targets from FOLDER/targets and appends results to FOLDER/results. Ends when
 #   the results reach 64 MiB or FOLDER/end exists, after the attempts that have begun. SCRATCH may be left behind if this is
 #   killed during attempts.
 #
-# Starting processes is what costs CPU. So each namespace has one bash that stays, with workers that it forks when none is
+# Starting processes is what costs CPU. So each namespace has one bash and one knocker that stay, and workers that it forks when none is
 # idle: an attempt starts no process, except for DNS. It leaves a deleted pod's namespace at the next round, which must be
 # able to go.
 
@@ -26,6 +27,7 @@ printf -v seconds '%d.%03d' $((timeout_ms / 1000)) $((timeout_ms % 1000))
 export seconds
 
 . ./now.sh
+. ../../access/knock.sh
 
 # Closes the connection 3. Fails if the other end does not acknowledge that, which it does at once if more than a handshake arrives.
 ends_in_order() {
@@ -72,6 +74,7 @@ attempt() {
     else echo "END $at dns-failed"; fi
     return
   fi
+  if [ "$3" = wary ]; then now; echo "END $at other"; return; fi
   if ! exec 3<>"/dev/tcp/$1/$2"; then now; echo "END $at failed"; return; fi
   now
   if [ "$3" = forbidden ]; then
@@ -94,7 +97,7 @@ attempt() {
     fi
     at=$connected
   fi
-  if [ "$mode" = once ]; then
+  if [ "$mode $3" = 'once http' ]; then
     last=
     for reply in {1..64}; do
       IFS= read -r -t 0.3 -n 400 line <&3 || break
@@ -116,11 +119,18 @@ worker() {
   done
 }
 
-# Gives each target of $1 to a worker.
+# Gives each target of $1 to the knocker or a worker.
 begin_attempts() {
   local id address port kind n pipe
   while IFS=$'\t' read -r id _ address port kind; do
     [ -n "$id" ] || continue
+    if [ -n "$knocks" ] && [[ $kind = tcp || $kind = wary ]] && [[ $address = *:* || $address != *[!0-9.]* ]]; then
+      now
+      n=$((workers += 1))
+      ids[n]=$id starts[n]=$at
+      echo "$n $address $port" >&"$knocks"
+      continue
+    fi
     n=
     for n in "${!idle[@]}"; do break; done
     if [ -z "$n" ]; then
@@ -136,9 +146,14 @@ begin_attempts() {
   done <<<"$1"
 }
 
-# Prints the result of worker $1, if it has one. With $2, its time is up: then no result is a time-out, and it is killed.
+# Prints the result of attempt $1, if it has one. With $2, its time is up: then no result is a time-out, and a worker is killed.
 end_attempt() {
   local n=$1 text reason='' end='' class='' said='' first='' pipe
+  if [ -z "${pids[n]:-}" ]; then
+    echo "$n" >&"$knocks"
+    print_result
+    return
+  fi
   while IFS= read -r text; do
     case $text in
       END\ *) text=${text#END } && end=${text% *} class=${text#* } ;;
@@ -155,6 +170,23 @@ end_attempt() {
     killed+=("$scratch/$tag.$n" "$scratch/$tag.$n.reply")
   elif [ -n "$end" ]; then idle[n]=1
   else return; fi
+  print_result
+}
+
+# Prints the results of the knocks that were answered.
+end_knocks() {
+  local n reason end class said='' first=''
+  while read -r -t 0 -u 7 && read -r -u 7 n reason; do
+    [ -n "${ids[n]:-}" ] || continue
+    now
+    end=$at class=failed
+    [ "$reason" != ok ] || class=ok
+    print_result
+  done
+}
+
+# Ends the attempt `n`, by the variables of its caller. Without `end`, its time is up.
+print_result() {
   if [ -z "$end" ]; then
     now
     end=$at class=timeout first=''
@@ -201,17 +233,25 @@ plan_round() {
 
 # All attempts of one namespace, inside it: one round, or in a loop until it has no targets. $1: its path. stdin: the targets.
 in_namespace() {
-  local at next n until pause workers=0 known=''
+  local at next n until pause workers=0 known='' knocks=''
   local -a ids=() starts=() idle=() pids=() pipes=() killed=()
   local -A groups=()
   exec 8<> <(:)
   IFS= read -r -d '' n
+  if [ -n "$knocker" ]; then
+    # A read that times out may lose a part of a line. So the answers have a pipe of their own, and the pipe 8 only wakes.
+    exec 7<> <(:)
+    exec {knocks}> >(knock >&7 2>&8)
+    pids[0]=$!
+    read -r -t 30 -u 7 || return 1
+  fi
   now
   next=$at
   begin_attempts "$n"
   if [ "$mode" = loop ]; then plan_round; else next=''; fi
   while [ -n "$next" ] || [ "${#ids[@]}" -gt 0 ]; do
     now
+    [ -z "$knocks" ] || end_knocks
     until=$next
     for n in "${!starts[@]}"; do
       pause=$((starts[n] + timeout_ms))
@@ -226,14 +266,15 @@ in_namespace() {
       else begin_attempts "${groups[$1]}"; plan_round; fi
     elif [ -n "$until" ]; then
       printf -v pause '%d.%03d' $(((until - at) / 1000)) $(((until - at) % 1000))
-      if read -r -t "$pause" -u 8 n && [ -n "$n" ] && [ -n "${ids[n]:-}" ]; then end_attempt "$n"; fi
+      if read -r -t "$pause" -u 8 n && [[ $n =~ ^[0-9]+$ ]] && [ -n "${ids[n]:-}" ]; then end_attempt "$n"; fi
     fi
   done
   kill -KILL "${pids[@]}"
   rm -f "$scratch/$tag."*
   return 0
 }
-export -f now now_ms ends_in_order attempt worker begin_attempts end_attempt group follow_targets plan_round in_namespace
+export -f now now_ms knock ends_in_order attempt worker begin_attempts end_attempt end_knocks print_result
+export -f group follow_targets plan_round in_namespace
 
 # All attempts of one namespace, from outside. $1: its path, or `-`. $2: the targets.
 enter() {

@@ -186,12 +186,17 @@ function compare(
 const fromOutside = about('reached-from-outside', 'clients outside the cluster reach it')
 const tryYourself = 'try them from where your clients are'
 
-/** What is beyond the limits for large clusters. */
+/** What the inventory excludes, and what is beyond the limits for large clusters. */
 function beyondLimits(now: Facts): Finding[] {
   const count = (kind: TrafficPath['kind'], from?: string) =>
     (now.ways ?? []).filter((one) => one.kind === kind && (from === undefined || one.from === from)).length
   const more = entrancesOf(now).length - mostEntrances
+  const excluded = [
+    ...(now.unprobed?.namespaces ?? []).map((name) => `the namespace ${name}`),
+    ...(now.unprobed?.ports ?? []).map((port) => `port ${port}`),
+  ]
   const limits = [
+    ...(excluded.length > 0 ? [`probes.exclude of the inventory leaves out ${firstFew(excluded, 10)}`] : []),
     ...(more > 0 ? [`${more} more addresses were not tried: at most ${mostEntrances} are`] : []),
     ...(count('ingress') < mostIngressRequests ? [] : [`at most ${mostIngressRequests} rules of ingresses are tried`]),
     ...(count('aggregated-api', 'api-server') < mostExtensions ? [] : [`at most ${mostExtensions} APIs are asked`]),
@@ -226,6 +231,7 @@ export function trafficPathsKept(before: Facts, now: Facts, explain: Explain): F
 export function entrancesKept(before: Facts | null, now: Facts): Finding[] {
   if (!before?.entrances || !now.entrances)
     return [fromOutside.unknown('these addresses were not tried', 'plan and run again')]
-  if (before.entrances.length === 0) return [fromOutside.fine('no Service or pod has a TCP port outside the cluster')]
+  if (before.entrances.length === 0 && !now.unprobed)
+    return [fromOutside.fine('no Service or pod has a TCP port outside the cluster')]
   return [...compare(pathsFromOutside(before), pathsFromOutside(now), now, () => null), ...beyondLimits(now)]
 }

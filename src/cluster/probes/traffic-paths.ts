@@ -13,6 +13,7 @@ import { tryIngresses } from './ingresses.ts'
 import { nextNode, peersOf } from './node-paths.ts'
 import { type Pair, pair, podName, uniquePairs } from './pairs.ts'
 import { measureRepeatedly } from './reachability.ts'
+import { isExcluded } from './spared.ts'
 
 type PathPair = Pair & Pick<TrafficPath, 'fromNode' | 'what'> & { pathKind: TrafficPath['kind'] }
 
@@ -103,7 +104,7 @@ async function tryPairs(nodes: Nodes, facts: Facts, pairs: readonly PathPair[]):
  */
 export async function readTrafficPaths(nodes: Nodes, kube: KubeApi, facts: Facts): Promise<TrafficPath[]> {
   const servers = serversOf(facts).map(({ name }) => name)
-  const extensions = await readExtensions(kube)
+  const extensions = (await readExtensions(kube)).filter((one) => !isExcluded(facts, one))
   // Only one API server can be asked. The others connect from their own hosts.
   const fromServers = (servers.length > 1 ? servers : []).flatMap((fromNode) =>
     extensions.flatMap(({ kind, what, to, port }) => pathsFrom(fromNode, 'host')(kind, what, to, port)),

@@ -9,6 +9,7 @@ import type { Facts } from '../../cluster/facts/facts.ts'
 import { policyVerdict } from '../../cluster/policies/verdict.ts'
 import { attemptClasses } from '../../cluster/probes/facts.ts'
 import { podName } from '../../cluster/probes/pairs.ts'
+import { isExcluded, isExcludedStop, isWary } from '../../cluster/probes/spared.ts'
 import type { FreshPod } from './evidence.ts'
 import { enforcerOf, type MatrixPair } from './matrix-candidates.ts'
 import { messageOf, pause, type WatchTime } from './watch-time.ts'
@@ -29,11 +30,13 @@ type Target = Pick<FreshPod, 'to' | 'port'> & { address: string }
  * only be kube-router's delay (docs/facts/kube-router.md#refusals-after-a-pod-starts). null: no policy matters to this pod.
  */
 export function targetOf(from: KubePod, matrix: readonly MatrixPair[], facts: Facts): Target | null {
+  if (isExcludedStop(facts, { namespace: from.namespace })) return null
   const pods = new Map(facts.kube.pods.map((pod) => [podName(pod), pod]))
   const enforcer = enforcerOf(facts)
   for (const { to, port } of matrix) {
     const pod = pods.get(to)
-    if (!pod?.ip || pod.hostNetwork) continue
+    // These are whole connections, ten a second.
+    if (!pod?.ip || pod.hostNetwork || isWary(facts, { to, port }) || isExcluded(facts, { to, port })) continue
     const flow = { from: { kind: 'pod', pod: from }, to: { kind: 'pod', pod }, port, protocol: 'TCP' } as const
     const { allowed, fromSelected, toSelected } = policyVerdict(facts.kube, flow, enforcer)
     if (allowed === true && (fromSelected || toSelected)) return { to, port, address: pod.ip }

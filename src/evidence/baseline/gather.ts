@@ -199,7 +199,7 @@ async function prepare({ nodes, kube, look, externalTargets, again }: GatherOpti
   const clusterId = await readClusterId(kube)
   const answering = await findAnswering(nodes, facts)
   const matrix = chooseMatrix(facts, answering, externalTargets, again)
-  const open = matrix.filter(({ allowed }) => allowed !== false)
+  const open = matrix.filter(({ kind, allowed }) => kind === 'http' && allowed !== false)
   return { facts, clusterId, answering, matrix, sources: sourcesSeen(await measure(nodes, open, facts)) }
 }
 

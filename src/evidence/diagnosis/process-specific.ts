@@ -1,5 +1,7 @@
 import { shellFile } from '../../base/shell-file.ts'
+import type { Facts } from '../../cluster/facts/facts.ts'
 import { manifestOf } from '../../cluster/policies/manifests.ts'
+import { isWary } from '../../cluster/probes/spared.ts'
 import type { Evidence, PodNetwork } from '../baseline/evidence.ts'
 import {
   type Advice,
@@ -159,31 +161,35 @@ const testPod = 'migrate-netdebug'
 const freshNotMeasured = ({ node }: Suspect): string =>
   `the same targets from a fresh network namespace on ${node}: diagnose changes no node. The pod ${testPod} in the advice does it`
 
-function adviceFor({ pod, node, own }: Suspect): Advice[] {
+function adviceFor({ pod, node, own }: Suspect, facts: Facts): Advice[] {
   const [namespace = 'default'] = pod.split('/')
-  const targets = own.filter(isIntermittent).map(({ series: { address, port } }) => `${address}:${port}`)
+  // The pod opens whole connections, for an hour.
+  const targets = own
+    .filter((one) => isIntermittent(one) && !isWary(facts, one.series))
+    .map(({ series: { address, port } }) => `${address}:${port}`)
+  const freshPod: Advice = {
+    text: `Test it from a fresh pod on ${node}: apply this manifest. The pod connects to what ${pod} cannot reach, and logs each failure. If it logs nothing while ${pod} fails, the cause is inside ${pod}. If it fails too, the cause is the node or the targets. Undo: kubectl -n ${namespace} delete pod ${testPod}`,
+    command: `kubectl -n ${namespace} logs -f ${testPod}`,
+    manifest: manifestOf({
+      apiVersion: 'v1',
+      kind: 'Pod',
+      metadata: { name: testPod, namespace },
+      spec: {
+        nodeName: node,
+        restartPolicy: 'Never',
+        activeDeadlineSeconds: 3600,
+        containers: [
+          {
+            name: 'netdebug',
+            image: 'busybox:1.37',
+            command: ['sh', '-c', tryTargets, 'try-targets', ...new Set(targets)],
+          },
+        ],
+      },
+    }),
+  }
   return [
-    {
-      text: `Test it from a fresh pod on ${node}: apply this manifest. The pod connects to what ${pod} cannot reach, and logs each failure. If it logs nothing while ${pod} fails, the cause is inside ${pod}. If it fails too, the cause is the node or the targets. Undo: kubectl -n ${namespace} delete pod ${testPod}`,
-      command: `kubectl -n ${namespace} logs -f ${testPod}`,
-      manifest: manifestOf({
-        apiVersion: 'v1',
-        kind: 'Pod',
-        metadata: { name: testPod, namespace },
-        spec: {
-          nodeName: node,
-          restartPolicy: 'Never',
-          activeDeadlineSeconds: 3600,
-          containers: [
-            {
-              name: 'netdebug',
-              image: 'busybox:1.37',
-              command: ['sh', '-c', tryTargets, 'try-targets', ...new Set(targets)],
-            },
-          ],
-        },
-      }),
-    },
+    ...(targets.length === 0 ? [] : [freshPod]),
     {
       text: `Restart ${pod}, and watch it again. If it works at first and then fails more and more, its own process is the cause. Switch off the process's multicast discovery (mDNS, SSDP) and its helper programs, one at a time.`,
     },
@@ -245,7 +251,7 @@ function judgeOne(suspect: Suspect, evidence: Evidence): Diagnosis | null {
     points,
     details: differences(suspect, evidence),
     disproof: 'a fresh pod on the same node fails to reach the same targets at the same time',
-    advice: adviceFor(suspect),
+    advice: adviceFor(suspect, evidence.facts),
     source: 'Home Assistant networking: root cause analysis (field report, 2026-02-15)',
   }
 }

@@ -92,6 +92,7 @@ function setUp(over: { fail?: readonly string[]; refuse?: Error; nowMs?: () => n
       { name: 'n1', role: 'agent', address: '10.0.0.1', ssh: {} },
       { name: 'n2', role: 'agent', address: '10.0.0.2', ssh: {} },
     ] as const,
+    probes: { externalTargets: [] },
   }
   const reader = factsReader({
     inventory,

@@ -144,8 +144,8 @@ describe('once', () => {
     expect(found.ok?.durationMs).toBeLessThan(2000)
   })
 
-  test('keeps the last line of the server, without control characters', async () => {
-    const found = byId(await once(`a\t-\t127.0.0.1\t${serverPort}\ttcp\n`))
+  test('keeps the last line of a web server, without control characters', async () => {
+    const found = byId(await once(`a\t-\t127.0.0.1\t${serverPort}\thttp\n`))
     expect(found.a?.said).toBe('web-1 127.0.0.1x')
   })
 

@@ -15,9 +15,11 @@ import { clusterFacts } from '../../cluster/probes/cluster-facts.ts'
 let node: LocalNode
 let server: net.Server
 let facts: Facts
+let accepted: number
 beforeEach(async () => {
   node = localNode('n1')
-  server = net.createServer((socket) => socket.on('error', () => {}).end('web 127.0.0.1\n'))
+  accepted = 0
+  server = net.createServer((socket) => socket.destroy()).on('connection', () => accepted++)
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   const port = (server.address() as net.AddressInfo).port
   const pod = (name: string) => ({
@@ -86,11 +88,12 @@ test('it tries the pairs again and again, lists what was not measured, and leave
   expect(evidence.untilMs - evidence.fromMs).toBeGreaterThanOrEqual(5_000)
   const ids = evidence.series.map(({ from, to }) => `${from}>${to}`).sort()
   expect(ids).toEqual(['a/cli>a/web', 'a/web>a/cli', 'node:n1>a/cli', 'node:n1>a/web'])
-  for (const { attempts, sourceSeen } of evidence.series) {
+  for (const { attempts } of evidence.series) {
     expect(attempts.length).toBeGreaterThan(4)
     expect(attempts.every(([atMs, , outcome]) => outcome === 'ok' && atMs >= evidence.fromMs - 1000)).toBe(true)
-    expect(sourceSeen).toBe('127.0.0.1')
   }
+  // A knock shows only if the prober waits 0.2 s for a CPU.
+  expect(accepted).toBeLessThan(evidence.series.flatMap(({ attempts }) => attempts).length / 4)
   expect(evidence.notMeasured.join()).toContain('the API is away')
   expect(reported[0]?.leftMs).toBeNull()
   expect(reported.at(-1)).toMatchObject({ leftMs: 0, pairs: 4, failures: 0 })

@@ -118,4 +118,4 @@ export function openKube([server]: (Node & { connection: string })[]): KubeApi {
   return used as KubeApi
 }
 
-export const connectTcp = async (address: string, port: number) => attemptFromOutside(baseOf(0), address, port)
+export const tryTcp = async (address: string, port: number) => attemptFromOutside(baseOf(0), address, port)
