@@ -7,7 +7,7 @@
 # It reads `TICKET ADDRESS PORT` to begin, and `TICKET` to give up. For each answer it prints `TICKET ok` or `TICKET ERROR`, and
 # an empty line on stderr. It ends when its input has ended and nothing is open.
 
-export knocker= LC_ALL=C
+export knocker='' LC_ALL=C
 if perl -e 'use Socket qw(getaddrinfo)' 2>/dev/null; then knocker=perl
 elif python3 -IS -c 'import select, socket' 2>/dev/null; then knocker=python3; fi
 

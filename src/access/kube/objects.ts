@@ -23,6 +23,7 @@ type Conditions = z.infer<typeof conditions>
 
 const containerState = z.object({
   waiting: z.object({ reason: z.string().nullish(), message: z.string().nullish() }).nullish(),
+  terminated: z.object({}).nullish(),
 })
 const lastState = z.object({
   terminated: z.object({ exitCode: count, reason: z.string().nullish(), message: z.string().nullish() }).nullish(),
@@ -188,7 +189,13 @@ export const startedMs = (one: Pod): number | null => timeMs(one.status.startTim
 export function waitingOf({ status }: Pod): string | null {
   const waiting = [...status.initContainerStatuses, ...status.containerStatuses].find((one) => one.state?.waiting)
     ?.state?.waiting
-  return waiting ? [waiting.reason, waiting.message].filter((text) => text).join(': ') || 'waiting' : null
+  if (!waiting) return null
+  const all = status.initContainerStatuses
+  const done = all.filter(({ state }) => state?.terminated).length
+  // On a slow node this takes many minutes, and a wait must see it go on.
+  const progress =
+    waiting.reason === 'PodInitializing' && done > 0 && `${done} of ${all.length} init containers are done`
+  return [waiting.reason, waiting.message || progress].filter((text) => text).join(': ') || 'waiting'
 }
 
 const mostReasonChars = 400

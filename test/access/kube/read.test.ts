@@ -161,6 +161,15 @@ test('a pod has its reason for waiting and its host ports, and Cilium agents are
   ])
 })
 
+test('a pod that starts slowly says how far its init containers are', async () => {
+  const waiting = { waiting: { reason: 'PodInitializing' } }
+  const states = [{ terminated: { exitCode: 0 } }, { running: {} }, waiting]
+  const initContainerStatuses = states.map((state, index) => ({ name: `init-${index}`, restartCount: 0, state }))
+  const pod = object('Pod', 'v1', 'a', 'b', { spec: { containers: [] }, status: { initContainerStatuses } })
+  Object.assign(pod.metadata, { uid: 'u' })
+  expect((await readKube(api([pod]))).pods[0]?.waiting).toBe('PodInitializing: 1 of 3 init containers are done')
+})
+
 test('what is no address never reaches the probes of other nodes', async () => {
   const address = '10.0.0.2 22 once\n9 tcp 10.0.0.3'
   const node = object('Node', 'v1', undefined, 'k1', {
