@@ -1,5 +1,7 @@
+import { spawn } from 'node:child_process'
 import { connect, isIP } from 'node:net'
-import { run } from '../base/program.ts'
+import { createInterface } from 'node:readline'
+import { setImmediate } from 'node:timers/promises'
 import { shellFile } from '../base/shell-file.ts'
 
 /** `other`: nothing is known. */
@@ -26,14 +28,48 @@ export const connectTcp = (address: string, port: number): Promise<Outcome> =>
     })
   })
 
-const knockOnce = shellFile(import.meta.url, './knock-once.sh')
+const knocker = shellFile(import.meta.url, './knocker.sh')
+
+function outcomeOf(said: string): Outcome {
+  if (said === 'ok') return 'open'
+  if (said.includes('refused')) return 'refused'
+  return /unreachable|No route/.test(said) ? 'unreachable' : 'other'
+}
+
+/** One outcome for each `ADDRESS PORT`. null: this machine can't knock. */
+async function knockAll(targets: readonly string[]): Promise<Outcome[] | null> {
+  const child = spawn('/bin/sh', ['-c', knocker], { stdio: ['pipe', 'pipe', 'ignore'] })
+  child.on('error', (error) => child.stdout.destroy(error))
+  child.stdin.on('error', () => {}).end(targets.map((one, ticket) => `${ticket} ${one}\n`).join(''))
+  const outcomes = targets.map((): Outcome => 'timeout')
+  let timer: NodeJS.Timeout | undefined
+  for await (const line of createInterface(child.stdout)) {
+    const [ticket, ...said] = line.split(' ')
+    if (line === 'ready') timer = setTimeout(() => child.kill(), attemptMs)
+    else outcomes[Number(ticket)] = outcomeOf(said.join(' '))
+  }
+  clearTimeout(timer)
+  return timer === undefined ? null : outcomes
+}
+
+/** Attempts that begin together share one process: starting a hundred would hold up the renewal of a switch's lease. */
+let together: { targets: string[]; outcomes: Promise<Outcome[] | null> } | undefined
+
+async function knock(address: string, port: number): Promise<Outcome | undefined> {
+  if (together === undefined) {
+    const targets: string[] = []
+    const outcomes = setImmediate().then(() => {
+      together = undefined
+      return knockAll(targets)
+    })
+    together = { targets, outcomes }
+  }
+  const ticket = together.targets.push(`${address} ${port}`) - 1
+  return (await together.outcomes)?.[ticket]
+}
 
 /** With a knock where this machine can: see knock.sh. */
 export const tryTcp: Connect = async (address, port, isWary) => {
-  if (process.platform === 'linux' && isIP(address) !== 0) {
-    const { stdout } = await run(['bash', '-c', knockOnce, 'knock-once', address, `${port}`, `${attemptMs / 1000}`])
-    const outcome = (['ok', 'refused', 'unreachable', 'timeout'] as const).find((one) => stdout === `${one}\n`)
-    if (outcome !== undefined) return outcome === 'ok' ? 'open' : outcome
-  }
-  return isWary ? 'other' : connectTcp(address, port)
+  const knocked = process.platform === 'linux' && isIP(address) !== 0 ? await knock(address, port) : undefined
+  return knocked ?? (isWary ? 'other' : connectTcp(address, port))
 }

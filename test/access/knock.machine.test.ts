@@ -41,7 +41,9 @@ function without(...programs: string[]): void {
 
 async function probed(targets: (string | number)[][], timeoutMs = 10_000) {
   const stdin = targets.map((one) => `${one.join('\t')}\n`).join('')
-  const { stdout } = await run(['bash', '-c', probeScript, 'connect-probe', 'once', String(timeoutMs)], { stdin })
+  const { stdout } = await run(['bash', '--norc', '-c', probeScript, 'connect-probe', 'once', String(timeoutMs)], {
+    stdin,
+  })
   return Object.fromEntries(parseAttempts(stdout).attempts.map(({ id, outcome }) => [id, outcome]))
 }
 
@@ -59,7 +61,8 @@ describe.each([
   })
 
   test("so does the operator's", async () => {
-    expect([await tryTcp('127.0.0.1', port, true), await tryTcp('127.0.0.1', 1, false)]).toEqual(['open', 'refused'])
+    const outcomes = await Promise.all([1, port, 1, port].map((one) => tryTcp('127.0.0.1', one, one === port)))
+    expect(outcomes).toEqual(['refused', 'open', 'refused', 'open'])
     expect(await seenByServer()).toBe(0)
   })
 
