@@ -45,9 +45,7 @@ const pair = () => ({ id: `node:n1>a/web:${port}`, from: 'node:n1', to: 'a/web',
 
 test('one connection is measured, with the address that the pod has now', async () => {
   const result = await measure(options().nodes, [pair()], factsWith([port]))
-  expect(result).toMatchObject([
-    { from: 'node:n1', to: 'a/web', address: '127.0.0.1', port, outcome: 'ok' },
-  ])
+  expect(result).toMatchObject([{ from: 'node:n1', to: 'a/web', address: '127.0.0.1', port, outcome: 'ok' }])
 })
 
 test('the probe of a run starts once, follows the pods, and leaves only its results', async () => {
