@@ -1,7 +1,7 @@
 # shellcheck shell=sh
 # A knock tries a TCP port so that the server's program sees nothing: the answer to the SYN gets a reset, not an ACK.
-# TCP_DEFER_ACCEPT makes Linux hold that ACK back for 0.2 s. No shell can set it. Debian, Ubuntu and SUSE always have perl,
-# and Red Hat's systems have python3.
+# TCP_DEFER_ACCEPT makes Linux hold that ACK back for 0.2 s. No shell can set it. Most nodes have perl or python3,
+# but not all the same one.
 #
 # Sets `knocker` to the one that is there, or to nothing. `knock` then takes the place of its shell, and prints `ready`.
 # It reads `TICKET ADDRESS PORT` to begin, and `TICKET` to give up. For each answer it prints `TICKET ok` or `TICKET ERROR`, and
