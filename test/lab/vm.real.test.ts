@@ -31,7 +31,9 @@ beforeAll(async () => {
     : await freshLab({ name, servers: 1, agents: 1, vm, twin: fewPods, disabled: components, say: console.log })
   await addVlans(lab, 'a1')
   operator = await operatorOf(lab)
-  if (!operator.hasInventory()) await operator.init({ podCidr: 'keep' })
+  // Emulated, Cilium's operator starts too slowly for its liveness probe.
+  const values = { operator: { replicas: 1, nodeSelector: { 'kubernetes.io/hostname': 's1' } } }
+  if (!operator.hasInventory()) await operator.init({ podCidr: 'keep', values })
 })
 afterAll(() => (REAL_LAB === undefined ? takeDown(name) : undefined))
 

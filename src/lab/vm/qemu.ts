@@ -20,15 +20,17 @@ export function qemuCommand({ name, address }: { name: string; address: string }
     'console=ttyS0 quiet',
     // They cost much under emulation, and protect only the guest.
     'mitigations=off init_on_alloc=0 cryptomgr.notests',
+    // QEMU translates a program anew for each address that it gets, and Go's short sleeps would each cost an interrupt.
+    ...(emulated ? ['norandmaps highres=off'] : []),
     // On a busy machine the timers seem broken.
     'no_timer_check tsc=reliable',
     `lab_address=${address}/${network.prefixLength} lab_gateway=${network.gateway}`,
   ]
   const options = [
     // Nehalem has x86-64-v2, but no AVX and no AES, which are slow to emulate.
-    // Two emulated CPUs spin for each other whenever this machine is busy.
-    emulated ? ['-accel', 'tcg', '-cpu', 'Nehalem', '-smp', '1'] : ['-accel', 'kvm', '-cpu', 'host', '-smp', '2'],
-    ['-m', '3G'],
+    emulated ? ['-accel', 'tcg', '-cpu', 'Nehalem'] : ['-accel', 'kvm', '-cpu', 'host'],
+    // One emulated CPU is too little for K3s, a run and Cilium's start together.
+    ['-smp', '2', '-m', '3G'],
     ['-nodefaults', '-no-user-config', '-display', 'none', '-serial', 'stdio'],
     ['-sandbox', 'on,obsolete=deny,elevateprivileges=deny,spawn=deny'],
     ['-kernel', '/vm/kernel', '-initrd', '/vm/initrd', '-append', kernelArguments.join(' ')],
