@@ -51,8 +51,10 @@ async function pods(node?: string) {
 async function expectNothingLost(what: string, work: () => Promise<unknown>): Promise<void> {
   expect(await wrongWays(lab)).toEqual([])
   const [before, since] = [await pods(), performance.now()]
+  // What was lost matters most when the work has failed.
+  const tried = () => work().catch((error) => expect.soft(error, what).toBeUndefined())
   const vlans = await vlansDuring(lab, 'a1', async () => {
-    const silenceMs = await heldDuring(lab, work)
+    const silenceMs = await heldDuring(lab, tried)
     const tookS = Math.round((performance.now() - since) / 1000)
     console.log(`${what} took ${tookS} s. Longest silence of a held connection: ${silenceMs} ms`)
     expect.soft(silenceMs, 'the held connection').not.toBeNull()
@@ -75,7 +77,12 @@ test('the agent has its own kernel and cgroup v2, and pre-flight blocks nothing'
 
 test('running pods move to the trial', async () => {
   await expectNothingLost('The move to the trial', () =>
-    operator.ends(exitCodes.stopped, ['run', '--until', 'trial', '--yes']),
+    operator.ends(exitCodes.stopped, [
+      operator.newestRun() === undefined ? 'run' : 'resume',
+      '--until',
+      'trial',
+      '--yes',
+    ]),
   )
   expect(await network()).toBe('cilium')
 })

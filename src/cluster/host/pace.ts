@@ -5,9 +5,18 @@ import type { Facts } from '../facts/facts.ts'
 const usualStartMs = 30
 const slowestPace = 3
 
+/** At full pace, a run's probe takes two thirds of a core on a node that needs 14 ms. */
+const quickStartMs = 5
+
+const paceBy =
+  (roomMs: number) =>
+  ({ nodes }: Facts, node: string): number =>
+    Math.min(slowestPace, Math.max(1, Math.ceil((nodes[node]?.host.startMs ?? 0) / roomMs)))
+
 /** How many times their usual length limits get on this node: 1, 2 or 3. */
-export const paceOf = ({ nodes }: Facts, node: string): number =>
-  Math.min(slowestPace, Math.max(1, Math.ceil((nodes[node]?.host.startMs ?? 0) / usualStartMs)))
+const paceOf = paceBy(usualStartMs)
+/** The same for probes, which load the node that they measure. */
+export const probePaceOf = paceBy(quickStartMs)
 
 /** The same for what all nodes do together. */
 export const clusterPace = (facts: Facts): number =>

@@ -27,7 +27,7 @@ export interface Pace {
 
 /**
  * During a run, an outage is measured to half a second. That would take a third of a slow node's CPU, and time out for want of it.
- * @param slowness as `paceOf` gives it
+ * @param slowness as `probePaceOf` gives it
  */
 export const runPace = (slowness: number): Pace => ({
   intervalMs: 250 * 2 ** slowness,

@@ -2,7 +2,7 @@ import type { Nodes } from '../../access/ssh/node.ts'
 import { mustRun } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../facts/facts.ts'
-import { paceOf } from '../host/pace.ts'
+import { probePaceOf } from '../host/pace.ts'
 import { type Attempt, parseAttempts, targetLines } from './attempts.ts'
 import type { ReachabilityFacts } from './facts.ts'
 import { type Judged, locate, pairId } from './pairs.ts'
@@ -33,7 +33,7 @@ export async function measure(
   const results = await Promise.all(
     [...targets].map(async ([name, list]) => {
       const attempts =
-        list.length === 0 ? [] : await probeOnce(nodes, name, targetLines(list), attemptMs, paceOf(facts, name))
+        list.length === 0 ? [] : await probeOnce(nodes, name, targetLines(list), attemptMs, probePaceOf(facts, name))
       const addresses = new Map(list.map((target) => [target.id, target.address]))
       return attempts.flatMap((attempt): Measured[] => {
         const pair = byId.get(attempt.id)

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import type { Nodes } from '../../access/ssh/node.ts'
 import { FailedError, hasErrno, MigrateError } from '../../base/errors.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
-import { paceOf } from '../../cluster/host/pace.ts'
+import { probePaceOf } from '../../cluster/host/pace.ts'
 import { type Attempt, parseAttempts } from '../../cluster/probes/attempts.ts'
 import { choosePairs } from '../../cluster/probes/choose-pairs.ts'
 import { collectProbe, forgetProbe, probeContinuously, runPace } from '../../cluster/probes/continuous.ts'
@@ -103,7 +103,7 @@ export function targetSender(nodes: Nodes, clock: Pick<Clock, 'nowMs'>) {
           return
         current.delete(name)
         try {
-          await probeContinuously(nodes.get(name), runId, targets, runPace(paceOf(facts, name)))
+          await probeContinuously(nodes.get(name), runId, targets, runPace(probePaceOf(facts, name)))
           current.set(name, text)
         } catch (error) {
           if (why === 'start' || !(error instanceof MigrateError)) throw error
