@@ -4,6 +4,7 @@ import type { Nodes } from '../../access/ssh/node.ts'
 import { mustRun } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../facts/facts.ts'
+import { probePaceOf } from '../host/pace.ts'
 import { chooseDatagrams, type DatagramPath } from './choose-datagrams.ts'
 import type { Datagrams } from './facts.ts'
 import { locate, pair } from './pairs.ts'
@@ -11,7 +12,7 @@ import { locate, pair } from './pairs.ts'
 const script = shellFile(import.meta.url, './datagrams.sh')
 
 /** Two of them are less than the minute for which the pods count. */
-const timeoutMs = 20_000
+const usualTimeoutMs = 20_000
 
 interface Place {
   node: string
@@ -49,6 +50,7 @@ function located(paths: readonly DatagramPath[], facts: Facts, token: string): L
 /** Gives each node its lines. Returns what they print, each line with its node's name in front. */
 async function onNodes(
   nodes: Nodes,
+  facts: Facts,
   args: [mode: string, token: string],
   lines: readonly (readonly [string, string])[],
 ) {
@@ -56,6 +58,7 @@ async function onNodes(
     [...Map.groupBy(lines, ([node]) => node)].map(async ([node, own]) => {
       const stdin = own.map(([, line]) => `${line}\n`).join('')
       const argv = ['bash', '-c', script, 'datagrams', ...args] as const
+      const timeoutMs = usualTimeoutMs * probePaceOf(facts, node)
       const { stdout } = await mustRun(nodes.get(node), { argv, mode: 'read', stdin, timeoutMs })
       return stdout.split('\n').map((line) => `${node} ${line}`)
     }),
@@ -75,16 +78,16 @@ async function tryOnce(nodes: Nodes, facts: Facts, paths: readonly DatagramPath[
   const token = randomBytes(6).toString('hex')
   const all = located(paths, facts, token)
   const counting = sinkLines(all)
-  const expecting = new Set(await onNodes(nodes, ['expect', token], counting))
+  const expecting = new Set(await onNodes(nodes, facts, ['expect', token], counting))
   const sending = all
     .filter(({ sinks }) => sinks.every(({ node, netns }) => expecting.has(`${node} expects ${netns}`)))
     .map(({ source: { node, netns, address }, path, marks }) => {
       const sizes = marks.map(({ mark, bytes }) => `${mark}:${bytes}`)
       return [node, [netns, address, path.port, ...sizes].join(' ')] as const
     })
-  const sent = new Set(await onNodes(nodes, ['send', token], sending))
+  const sent = new Set(await onNodes(nodes, facts, ['send', token], sending))
   const counted = Map.groupBy(
-    (await onNodes(nodes, ['count', token], counting)).flatMap((line) => {
+    (await onNodes(nodes, facts, ['count', token], counting)).flatMap((line) => {
       const [, mark, packets] = /^\S+ counted ([0-9a-f]{32}) (\d+)$/.exec(line) ?? []
       return mark === undefined ? [] : [{ mark, packets: Number(packets) }]
     }),

@@ -3,6 +3,7 @@ import type { Nodes } from '../../access/ssh/node.ts'
 import { mustRun } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../facts/facts.ts'
+import { probePaceOf } from '../host/pace.ts'
 import { type AttemptClass, targetLines } from './attempts.ts'
 import { largeResults, type ProbedState } from './facts.ts'
 import { locate, type Pair, type Target, uniquePairs } from './pairs.ts'
@@ -78,7 +79,7 @@ async function largePaths(nodes: Nodes, facts: Facts, connecting: readonly State
     paths.flatMap(({ pairs }) => pairs),
     facts,
   )
-  const found = await Promise.all([...targets].map(([name, list]) => sendLarge(nodes, name, list)))
+  const found = await Promise.all([...targets].map(([name, list]) => sendLarge(nodes, facts, name, list)))
   const results = new Map(found.flatMap((one) => [...one]))
   return paths.map(({ fromNode, toNode, pairs }) => ({
     fromNode,
@@ -88,13 +89,18 @@ async function largePaths(nodes: Nodes, facts: Facts, connecting: readonly State
 }
 
 /** Results by Pair.id. A target is missing if its connection hung. */
-async function sendLarge(nodes: Nodes, node: string, targets: readonly Target[]): Promise<Map<string, LargeResult>> {
+async function sendLarge(
+  nodes: Nodes,
+  facts: Facts,
+  node: string,
+  targets: readonly Target[],
+): Promise<Map<string, LargeResult>> {
   if (targets.length === 0) return new Map()
   const { stdout } = await mustRun(nodes.get(node), {
     argv: ['bash', '-c', sendScript, 'large-packets'],
     mode: 'read',
     stdin: targetLines(targets),
-    timeoutMs: largeTimeoutMs,
+    timeoutMs: largeTimeoutMs * probePaceOf(facts, node),
   })
   return parseLarge(stdout)
 }
