@@ -14,7 +14,10 @@ export function roomForFlannel({ nodes, kube }: Facts): Finding[] {
     const here = about('handover-room', 'Cilium leaves the packets to flannel').on(name)
     const priority = handover?.filterPriority
     if (priority === undefined)
-      return here.blocks('Cilium has no tc filter on cilium_host. It may ignore bpf.enableTCX: false', otherRelease)
+      return here.blocks(
+        'Cilium has no tc filter on cilium_host yet. Its agent may still be compiling, or it ignores bpf.enableTCX: false',
+        `if clang runs on ${name}, wait and resume. Otherwise ${otherRelease}`,
+      )
     if (priority < 2)
       return here.blocks(`its tc filter has priority ${priority}, so ours can't stand before it`, otherRelease)
     const range = kube.nodes.find((node) => node.name === name)?.podCidr

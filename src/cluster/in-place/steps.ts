@@ -71,7 +71,8 @@ export const handoverSteps = {
     why: "Our filter must stand before Cilium's program, or a pod would be on Cilium as soon as it has an endpoint.",
     reads: ['kube', 'network', 'handover'],
     check: roomForFlannel,
-    timeoutMs: minutes(2),
+    // An agent is ready before it has compiled its programs. `adopt` waits as long for those of the pods.
+    timeoutMs: minutes(10),
   },
 
   adopt: {

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { parse, parseDocument } from 'yaml'
 import { type Ended, mustRun } from '../../../../src/base/program.ts'
 import { commandLine } from '../../../../src/base/quote.ts'
+import type { Values } from '../../../../src/cluster/values/paths.ts'
 import { mergeValues } from '../../../../src/cluster/values/values.ts'
 import { application } from '../../../../src/lab/application.ts'
 import type { Lab } from '../../../../src/lab/lab.ts'
@@ -43,7 +44,7 @@ export async function operatorOf(lab: Lab, program = application().commandLine) 
     must: (...args: string[]) => ends(0, args),
     killedAt: (point: string, ...args: string[]) => ends(128 + 9, args, point),
     /** Then chooses the Cilium whose chart and images the lab has. */
-    async init({ values = {}, ...settings } = {}): Promise<void> {
+    async init({ values = {}, ...settings }: { values?: Values; [key: string]: unknown } = {}): Promise<void> {
       await ends(0, ['init', lab.nodes[0]?.address ?? ''])
       const inventory = parseDocument(readFileSync(inventoryFile, 'utf8'))
       const chart = { path: join(lab.stateDir, cilium.chart.path) }
