@@ -20,7 +20,8 @@ export function qemuCommand({ name, address }: { name: string; address: string }
     'console=ttyS0 quiet',
     // They cost much under emulation, and protect only the guest.
     'mitigations=off init_on_alloc=0 cryptomgr.notests',
-    // QEMU translates a program anew for each address that it gets, and Go's short sleeps would each cost an interrupt.
+    // With random addresses, QEMU translates a program again at every start.
+    // With precise timers, every short sleep of a Go program costs an interrupt.
     ...(emulated ? ['norandmaps highres=off'] : []),
     // On a busy machine the timers seem broken.
     'no_timer_check tsc=reliable',
