@@ -16,7 +16,7 @@ export function roomForFlannel({ nodes, kube }: Facts): Finding[] {
     if (priority === undefined)
       return here.blocks(
         'Cilium has no tc filter on cilium_host yet. Its agent may still be compiling, or it ignores bpf.enableTCX: false',
-        `if clang runs on ${name}, wait and resume. Otherwise ${otherRelease}`,
+        `while clang runs on ${name}, wait and then resume. If the filter never comes: ${otherRelease}`,
       )
     if (priority < 2)
       return here.blocks(`its tc filter has priority ${priority}, so ours can't stand before it`, otherRelease)
