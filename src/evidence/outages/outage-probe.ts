@@ -28,7 +28,7 @@ export const measuring: Operation<Facts, World, { running: boolean }, ProbingCha
   fingerprint: (change) => change.running,
   render: (change) => ({
     summary: change.running
-      ? 'try connections between chosen pods twice a second, until the end of the run'
+      ? 'try connections between chosen pods up to twice a second, until the end of the run'
       : 'stop trying connections and save the results',
   }),
   async apply(world, _target, change, task) {

@@ -100,7 +100,9 @@ function outagesIn(all: readonly Attempt[]): Outage[] {
     failed = []
     goneMs = null
   }
-  if (lastGood && failed.length > 0) outages.push(outage(lastGood, failed, undefined, null))
+  // A pod that ends loses its network a moment before its namespace. What failed for longer may still be broken.
+  const hasEnded = goneMs !== null && goneMs - (failed[0]?.atMs ?? 0) <= gapMs
+  if (lastGood && failed.length > 0) outages.push(outage(lastGood, failed, undefined, hasEnded ? goneMs : null))
   return outages
 }
 

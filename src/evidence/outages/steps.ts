@@ -5,7 +5,7 @@ import { measuring } from './outage-probe.ts'
 
 const measure: ChangeBody = {
   kind: 'change',
-  title: 'Probe chosen pairs of pods twice a second until the end',
+  title: 'Probe chosen pairs of pods until the end',
   why: 'The outage of each pod is measured, not guessed.',
   operation: bind(measuring, () => ({ running: true })),
   undoWhileDown: 'waits',

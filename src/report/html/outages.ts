@@ -89,7 +89,7 @@ function pairFigure(data: ReportData): Markup {
     .toSorted((a, b) => (a.outages[0]?.startMs ?? 0) - (b.outages[0]?.startMs ?? 0))
   const { pairs, working, interrupted, longestMs, notBack } = summarize(data.pairs)
   const says = [
-    `${pairs} pairs were tried twice a second. ${working} worked at first, and ${interrupted} of these were interrupted, for ${duration(longestMs)} at most.`,
+    `${pairs} pairs were tried up to twice a second. ${working} worked at first, and ${interrupted} of these were interrupted, for ${duration(longestMs)} at most.`,
     notBack.length === 0 ? 'All of them work again.' : `${notBack.length} did not work again: ${notBack.join(', ')}.`,
     interrupted > cut.length ? `The picture shows the ${cut.length} longest.` : '',
     'Times are from the clocks of the nodes.',

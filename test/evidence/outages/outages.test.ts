@@ -74,6 +74,11 @@ describe('outages of one pair', () => {
     expect(only('..rrnnnnnnr.').outages).toMatchObject([{ lengthMs: 4500, atMostMs: 5000, failedAttempts: 3 }])
   })
 
+  test('a source that fails only as it ends is not still failing', () => {
+    expect(summarize(outagesOf(series('..tnnnn'))).notBack).toEqual([])
+    expect(summarize(outagesOf(series('..ttttttnnnn'))).notBack).toEqual(['a/x>b/y:80'])
+  })
+
   test('outages of any series are in order, do not overlap, and add up', () => {
     fc.assert(
       fc.property(
