@@ -15,7 +15,7 @@ export interface Outage {
   endMs: number | null
   /** From startMs to endMs, or to the last attempt. */
   lengthMs: number
-  /** From the last good attempt before to the first one after: the longest it can have been. null: not over. */
+  /** From the last good attempt before to the first one after, or to the source's end. null: not over. */
   atMostMs: number | null
   failedAttempts: number
   outcomes: AttemptClass[]
@@ -114,7 +114,7 @@ function outage(before: Attempt, failed: readonly Attempt[], after: Attempt | un
     startMs,
     endMs,
     lengthMs: untilMs - startMs,
-    atMostMs: after ? after.atMs - before.atMs : null,
+    atMostMs: endMs === null ? null : (after?.atMs ?? endMs) - before.atMs,
     failedAttempts: failed.length,
     outcomes: [...new Set(failed.map((attempt) => attempt.outcome))],
   }
