@@ -41,6 +41,7 @@ export const moveChecks = ({ besideFlannel }: { besideFlannel: boolean }) => [
   builtin['nobody-interferes'](),
   builtin['pods-can-move'](),
   builtin['policies-same'](),
+  builtin['flows-kept'](),
 ]
 
 export const quietBeforeMove = phase('quiet', 'Quiet', [

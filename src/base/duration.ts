@@ -13,11 +13,11 @@ export function duration(ms: number): string {
 /** What is left of a time limit. Something that begins before the limit is waited for, however long it takes. */
 export const timeLeft = (ms: number): string => (ms < 1000 ? 'last try' : `at most ${duration(ms)} more`)
 
-const unitsMs: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 }
+const unitsMs: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
 
-/** `500ms`, `90s`, `10m`, `1h` or `1.5h` in milliseconds. null for anything else. */
+/** `500ms`, `90s`, `10m`, `1.5h` or `7d` in milliseconds. null for anything else. */
 export function parseDuration(text: string): number | null {
-  const [, number, unit = ''] = /^(\d{1,9}(?:\.\d{1,3})?)(ms|s|m|h)$/.exec(text) ?? []
+  const [, number, unit = ''] = /^(\d{1,9}(?:\.\d{1,3})?)(ms|s|m|h|d)$/.exec(text) ?? []
   const unitMs = unitsMs[unit]
   return number === undefined || unitMs === undefined ? null : Math.round(Number(number) * unitMs)
 }

@@ -10,10 +10,10 @@ import type { WatchFlags } from './options.ts'
 import { printNote } from './terminal.ts'
 import { watch } from './watching.ts'
 
-export async function baseline(flags: WatchFlags, self: Command): Promise<void> {
+export async function baseline(flags: WatchFlags & { flowsFor?: number }, self: Command): Promise<void> {
   const options = commonOptions(self)
   const inventory = inventoryOf(options, true)
-  const { evidence, early } = await watch(inventory, options, flags)
+  const { evidence, early } = await watch(inventory, options, flags, { flows: { forMs: flags.flowsFor } })
   noteLeftByTests(evidence.facts, printNote)
   if (evidence.series.every(({ attempts }) => attempts.length === 0)) {
     throw new FailedError('no connection was tried, so no baseline was saved', {
@@ -29,6 +29,9 @@ export async function baseline(flags: WatchFlags, self: Command): Promise<void> 
   const saved = early
     ? `Ended early. Saved the first ${watched} of ${duration(flags.duration)} in ${file}`
     : `Saved the baseline in ${file}`
-  const next = 'After the migration, compare: migrate verify'
-  process.stdout.write(`${[...evidenceText(evidence, options.terminal.width), '', saved, next].join('\n')}\n`)
+  const next = [
+    ...(evidence.flows ? ['To see which flows Cilium would stop: migrate plan'] : []),
+    'After the migration, compare: migrate verify',
+  ]
+  process.stdout.write(`${[...evidenceText(evidence, options.terminal.width), '', saved, ...next].join('\n')}\n`)
 }

@@ -54,10 +54,19 @@ function cronJobNames(text: string): string[] {
 
 function baselineCommand(): Command {
   const command = withCommonOptions(new Command('baseline'))
-    .description('watch the network before a migration, to compare with later. Changes nothing')
+    .description('watch the network before a migration, and record who talks to whom. Changes no setting')
+    .addOption(
+      durationOption(
+        '--flows-for <time>',
+        'let the nodes go on recording flows for so long, such as 1d or 7d. Plans read them there',
+        60_000,
+        14 * 86_400_000,
+      ),
+    )
     .action(async (flags, self) => (await import('./baseline.ts')).baseline(flags, self))
   return withExamples(withWatchOptions(command, 600_000, '10m'), {
     'migrate baseline --duration 1h': 'watch for one hour. Problems that come and go need a longer time',
+    'migrate baseline --flows-for 7d': 'also let the nodes record for a week, to catch the weekly backup',
   })
 }
 

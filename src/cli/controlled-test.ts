@@ -43,7 +43,7 @@ export async function testWithout(
       clock: systemClock,
       cronJobs,
       forMs: flags.for,
-      watch: (again) => watch(inventory, options, again ? { ...flags, duration: flags.for } : flags, again),
+      watch: (again) => watch(inventory, options, again ? { ...flags, duration: flags.for } : flags, { again }),
       stop: interrupts.stop,
       onStage: (stage) => {
         if (!options.json) process.stderr.write(`${stageText(stage)}\n`)

@@ -57,7 +57,7 @@ async function againstBaseline(
   flags: WatchFlags,
   { file, evidence: before }: Baseline,
 ): Promise<Verified> {
-  const { evidence: now } = await watch(inventory, options, flags, before.series)
+  const { evidence: now } = await watch(inventory, options, flags, { again: before.series })
   if (now.clusterId !== before.clusterId) {
     throw new InputError(`${file} is from another cluster with the same name (id ${before.clusterId})`, {
       next: 'Name a baseline of this cluster: migrate verify --baseline FILE',

@@ -2,6 +2,7 @@ import { clusterFamilies, nodeFamilies } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { processInterrupts } from '../engine/operator.ts'
 import type { Evidence, Series } from '../evidence/baseline/evidence.ts'
+import { withFlows } from '../evidence/baseline/flows.ts'
 import { gather } from '../evidence/baseline/gather.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { watchLine } from '../report/watch-line.ts'
@@ -14,12 +15,13 @@ import { openForProbing } from './session.ts'
  * Watches the cluster and shows the progress. Ctrl-C ends it early and keeps what was measured. A second Ctrl-C ends it
  * at once.
  * @param again the pairs of an earlier time. Without them, pairs are chosen.
+ * @param flows whether flows are recorded too, and for how long
  */
 export async function watch(
   inventory: Inventory,
   { json, terminal }: CommonOptions,
   flags: WatchFlags,
-  again: readonly Series[] = [],
+  { again = [], flows }: { again?: readonly Series[] | undefined; flows?: { forMs: number | undefined } } = {},
 ): Promise<{ evidence: Evidence; early: boolean }> {
   using interrupts = processInterrupts(process)
   const line = watchLine(process.stderr, terminal.live && process.stderr.isTTY, () => systemClock.nowMs())
@@ -30,8 +32,8 @@ export async function watch(
   const everything = [...nodeFamilies, ...clusterFamilies].filter(
     (family) => family !== 'reachability' && family !== 'probed',
   )
-  try {
-    const evidence = await gather({
+  const watched = () =>
+    gather({
       cluster: inventory.cluster.name,
       nodes: cluster.nodes,
       kube: cluster.kube,
@@ -47,6 +49,10 @@ export async function watch(
         if (!json) line.show(progress)
       },
     })
+  try {
+    const evidence = await (flows
+      ? withFlows({ ...cluster, clock: systemClock }, { ...flows, watchMs: flags.duration }, watched)
+      : watched())
     return { evidence, early: interrupts.stop.aborted }
   } finally {
     line.close()

@@ -81,6 +81,7 @@ function open(
     canary: canaryOf(parsed, lifeboat),
     k3s: parsed.k3s,
     probes: parsed.probes,
+    ...(parsed.flows === undefined ? {} : { flows: parsed.flows }),
     ...(parsed.approvals === undefined ? {} : { approvals: parsed.approvals }),
     ...(runbook === undefined ? {} : { runbook: isRunbookFile(runbook) ? absolute(runbook) : runbook }),
     stateDir: options.stateDir === undefined ? absolute(parsed.stateDir ?? '.migrate') : resolve(options.stateDir),

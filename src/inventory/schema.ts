@@ -304,6 +304,22 @@ export const inventorySchema = z.strictObject({
     })
     .default({ externalTargets: [] })
     .describe('What is probed before and after the migration, in addition to pods and services.'),
+  flows: z
+    .strictObject({
+      accept: z
+        .array(
+          z
+            .string()
+            .max(700)
+            .regex(/^\S+ -> \S+\/\w+$/, 'CLIENT -> SERVER:PORT/PROTOCOL, as the plan names it'),
+        )
+        .max(1000)
+        .default([])
+        .describe('Flows that may stop, as the plan names them. `*` stands for every client.')
+        .meta({ examples: [['home/assistant -> 224.0.0.251:5353/udp']] }),
+    })
+    .optional()
+    .describe('What you say to the flows of the baseline.'),
   approvals: approvals
     .optional()
     .describe(
@@ -356,6 +372,7 @@ export interface Inventory {
   cilium: CiliumSettings
   k3s: { harmlessFlags: readonly string[]; databaseBackup?: string }
   probes: { externalTargets: readonly string[]; exclude?: { namespaces: string[]; ports: number[] } }
+  flows?: { accept: readonly string[] }
   /** Absent: no approval is needed. */
   approvals?: Approvals
   /** A built-in runbook's name, or the absolute path of a file. */

@@ -6,6 +6,7 @@ import { chartSteps } from '../cluster/chart/steps.ts'
 import { flannelSteps } from '../cluster/cleanup/flannel-steps.ts'
 import { kubeRouterSteps } from '../cluster/cleanup/kube-router-steps.ts'
 import { backupSteps } from '../cluster/datastore/steps.ts'
+import { flowSteps } from '../cluster/flows/steps.ts'
 import { handoverSteps } from '../cluster/in-place/steps.ts'
 import { admissionSteps } from '../cluster/install/admission-steps.ts'
 import { installSteps } from '../cluster/install/steps.ts'
@@ -40,6 +41,7 @@ export const tables = [
   ciliumChecks,
   chartSteps,
   podChecks,
+  flowSteps,
   outageSteps,
   backupSteps,
   quietSteps,

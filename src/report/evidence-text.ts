@@ -1,5 +1,6 @@
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
+import { flowName } from '../cluster/flows/names.ts'
 import { type Evidence, pairSorts, type Series } from '../evidence/baseline/evidence.ts'
 import { burstsOf, clustering, summarizeBursts } from '../evidence/baseline/patterns.ts'
 import { refusedForMs } from '../evidence/diagnosis/fresh-pods.ts'
@@ -21,6 +22,7 @@ export function evidenceText(evidence: Evidence, width: number): string[] {
   return [
     head,
     ...section('Connections', connections(evidence.series, width)),
+    ...section('Flows', flows(evidence, width)),
     ...section('Failed, although no policy denies them', failures(evidence.series, width)),
     ...section('Connected, although a policy denies them', opened(evidence.series, width)),
     ...section('First connections of new pods, which policies allow', newPods(evidence, width)),
@@ -56,6 +58,21 @@ function connections(series: readonly Series[], width: number): string[] {
   })
   if (rows.length === 0) return ['No connection was tried.']
   return table([['', 'pairs', 'attempts', 'failed', '95 % interval', 'bursts', 'longest'], ...rows], width - 2)
+}
+
+function flows({ flows: recorded, untilMs }: Evidence, width: number): string[] {
+  if (recorded === undefined) return []
+  const answered = new Set(recorded.flows.filter((flow) => flow.answered).map(flowName))
+  const others = new Set(recorded.flows.map(flowName).filter((name) => !answered.has(name)))
+  const { goesOnUntilMs } = recorded
+  const until = (ms: number) => `${new Date(ms).toISOString().slice(0, 16).replace('T', ' ')} UTC`
+  return [
+    `${answered.size} answered and ${others.size} unanswered, in ${duration(recorded.untilMs - recorded.fromMs)}.`,
+    goesOnUntilMs !== null && goesOnUntilMs > untilMs
+      ? `The nodes go on recording until ${until(goesOnUntilMs)}. This machine may be off meanwhile.`
+      : 'For what runs only at night or once a week: migrate baseline --flows-for 7d',
+    ...recorded.leftOut.map((one) => `Left out: ${visible(one)}`),
+  ].flatMap((line) => wrap(line, width - 2))
 }
 
 function failures(series: readonly Series[], width: number): string[] {

@@ -73,6 +73,15 @@ export function planAgain(
   const [first] = different
   if (first === undefined) return { plan: again, facts: known }
   if (plan.toolVersion !== toolVersion) throw otherRelease()
+  // The digest leaves out flows.accept, which may change while a run has stopped.
+  const others = ({ findings, ...rest }: Plan) => ({
+    ...rest,
+    findings: findings.filter(({ id }) => id !== 'flows-kept'),
+  })
+  if (differences(asJson(others(plan)), asJson(others(again))).length === 0)
+    throw new InputError(`${path} was made with another flows.accept than ${inventory.file} has, or was changed`, {
+      next,
+    })
   // The digest covers the values, and findings also name the file and its lines.
   const { wanted } = inventory.cilium
   if (wanted !== undefined && different.every((one) => one.path.startsWith('$.findings'))) {

@@ -61,6 +61,9 @@ const askerOf = ({ runbook, own, options }: Choice): string =>
 const askedWhenPlanning = ({ runbook, options }: Choice, facts: Facts) =>
   runbook.finished(facts, options) ? [] : askingSteps(runbook, options, facts).filter((step) => step.question.isPlanned)
 
+const stepsOf = ({ runbook, options }: Choice, facts: Facts) =>
+  runbook.finished(facts, options) ? [] : runbook.phases(options, facts).flatMap((phase) => phase.steps)
+
 /**
  * The facts, with what helm says about the values of this plan, if its runbook checks them.
  * @param cluster absent for saved facts: then only helm and the chart on this machine are used
@@ -71,9 +74,7 @@ export async function withChart(
   choice: Choice,
   cluster?: Connections,
 ): Promise<Facts> {
-  const { runbook, options } = choice
-  const steps = runbook.finished(facts, options) ? [] : runbook.phases(options, facts).flatMap((phase) => phase.steps)
-  if (!steps.some(({ id, when }) => id === 'values-fit' && when?.(facts))) return facts
+  if (!stepsOf(choice, facts).some(({ id, when }) => id === 'values-fit' && when?.(facts))) return facts
   const { withRenderings } = await import('../cluster/chart/render.ts')
   return await withRenderings(facts, inventory, cluster)
 }
@@ -84,7 +85,11 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
   const { readForPlan } = await import('./open-run.ts')
   await using cluster = connect(inventory, person, 'read')
   const required = choice.runbook.unsettled === undefined ? 'all' : 'answering'
-  const facts = await withChart(await readForPlan(cluster.reader, required), inventory, choice, cluster)
+  const read = await withChart(await readForPlan(cluster.reader, required), inventory, choice, cluster)
+  const { newestFlows } = await import('../evidence/baseline/flows.ts')
+  const isJudged = stepsOf(choice, read).some(({ id }) => id === 'flows-kept')
+  const flows = isJudged ? await newestFlows(inventory, { ...cluster, clock: systemClock }, read.kube) : undefined
+  const facts = flows === undefined ? read : { ...read, flows }
   const steps = askedWhenPlanning(choice, facts)
   if (steps.length === 0) return facts
   const reader = withAnswers(cluster.reader, { ...cluster, inventory, clock: systemClock }, steps)

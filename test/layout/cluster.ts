@@ -2,10 +2,11 @@
 
 /** What is done with several things. Each may use those that it names, and all of the two tables below. */
 const work = {
-  collect: ['stuck', 'chart', 'in-place', 'probes', 'load-balancer', 'guard'],
+  collect: ['stuck', 'flows', 'chart', 'in-place', 'probes', 'load-balancer', 'guard'],
   recovery: ['in-place', 'probes', 'release', 'guard'],
   stuck: ['pod-restart', 'guard'],
   install: ['chart', 'preflight', 'pod-restart', 'agents', 'release', 'cleanup'],
+  flows: ['chart', 'stages', 'probes'],
   chart: ['stages', 'release'],
   stages: ['preflight', 'probes', 'load-balancer', 'agents', 'release', 'cleanup', 'guard'],
   preflight: ['in-place', 'probes', 'agents', 'release'],

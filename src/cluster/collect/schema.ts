@@ -8,6 +8,7 @@ import { chartSchema } from '../chart/facts.ts'
 import { cniSchema } from '../cni/facts.ts'
 import { etcdSchema } from '../datastore/facts.ts'
 import type { ClusterFamily, Facts, NodeFacts, NodeFamily } from '../facts/facts.ts'
+import { flowsSchema } from '../flows/facts.ts'
 import { guardsSchema } from '../guard/facts.ts'
 import { firewallSchema } from '../host/firewall.ts'
 import { hostSchema } from '../host/host.ts'
@@ -89,12 +90,24 @@ export const factsSchema = z.object({
   stuck: stuckSchema.exactOptional(),
   chart: chartSchema.exactOptional(),
   balancers: balancersSchema.exactOptional(),
+  flows: flowsSchema.exactOptional(),
 }) satisfies z.ZodType<Facts>
 
 /** The families that are read once for the whole cluster. */
 export const clusterFamilies: readonly ClusterFamily[] = factsSchema
   .keyof()
-  .exclude(['format', 'cluster', 'readAt', 'nodes', 'silent', 'unprobed', 'answers', 'answersFor', 'chart']).options
+  .exclude([
+    'format',
+    'cluster',
+    'readAt',
+    'nodes',
+    'silent',
+    'unprobed',
+    'answers',
+    'answersFor',
+    'chart',
+    'flows',
+  ]).options
 
 /**
  * Facts from a file.

@@ -3,7 +3,7 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import type { PolicyPeer } from '../../access/kube/policy-spec.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
 import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
 import { comparePolicies, type Reason, waitingPolicies } from './compare.ts'
@@ -153,6 +153,8 @@ export function pingUnderPolicies(facts: Facts): Finding {
 
 /** kube-router marks its rules with this comment. */
 const policyRule = /kube-router netpol - /
+export const kubeRouterEnforces = ({ netfilter }: NodeFacts): boolean =>
+  rulesetNames.some((ruleset) => policyRule.test(netfilter.rulesets[ruleset] ?? ''))
 
 /**
  * Whether policies are enforced today: `migrate verify` compares with this state. Without ipset K3s does not start its
@@ -163,9 +165,10 @@ export function policiesEnforcedNow(facts: Facts): Finding[] {
   const server = Object.values(facts.nodes).find((node) => node.unit.role === 'server')
   const isOff = server?.k3s.flags['disable-network-policy']?.value === 'true'
   const policies = facts.kube.policies.length
-  return Object.values(facts.nodes).map(({ name, netfilter, unit }) => {
+  return Object.values(facts.nodes).map((node) => {
+    const { name, unit } = node
     const here = about('policies-as-flags', "policies are enforced as K3s' flags say").on(name)
-    const hasRules = rulesetNames.some((ruleset) => policyRule.test(netfilter.rulesets[ruleset] ?? ''))
+    const hasRules = kubeRouterEnforces(node)
     if (isOff)
       return hasRules
         ? here.warns(

@@ -166,7 +166,7 @@ function* flowsOf(
 }
 
 /** Finds the one habit that makes the difference: today's program with only this habit of the other. */
-function reasonFinder(facts: Facts, later: Enforcer) {
+export function reasonFinder(facts: Facts, later: Enforcer) {
   const habits = Object.keys(kubeRouter) as (keyof Enforcer)[]
   const mixed = habits.map((habit) => ({
     habit,

@@ -21,7 +21,8 @@ export interface Flow {
   from: End
   to: End
   port: number
-  protocol: 'TCP' | 'UDP' | 'SCTP'
+  /** Only a rule without ports matches `other`. */
+  protocol: 'TCP' | 'UDP' | 'SCTP' | 'other'
 }
 
 export interface Verdict {

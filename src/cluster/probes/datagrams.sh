@@ -10,6 +10,7 @@
 set -u
 export LC_ALL=C
 . ./until-told.sh
+. ./note-probed.sh
 table="cni_migrate_$2" folder="/run/cni-migrate-datagrams.$2"
 mapfile -t lines
 
@@ -42,6 +43,7 @@ export -f send_to
 
 send_in() {
   local enter=()
+  note_probed "-"$'\t'"$1"$'\t'"$2"$'\t'"$3" "$BASHPID"
   [ "$1" = - ] || enter=(nsenter --net="$1" --)
   timeout 10 ${enter[@]+"${enter[@]}"} bash -c 'send_to "$@"' datagrams "${@:2}" 2>/dev/null
 }

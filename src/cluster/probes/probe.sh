@@ -27,6 +27,7 @@ printf -v seconds '%d.%03d' $((timeout_ms / 1000)) $((timeout_ms % 1000))
 export seconds
 
 . ./now.sh
+. ./note-probed.sh
 . ../../access/knock.sh
 
 # Closes the connection 3. Fails if the other end does not acknowledge that, which it does at once if more than a handshake arrives.
@@ -313,6 +314,7 @@ tag=0 known=''
 if [ "$mode" = once ]; then
   IFS= read -r -d '' known
   group "$known"
+  note_probed "$known"
   enter_all
   wait
   exit 0
@@ -320,9 +322,12 @@ fi
 
 cd "$3" || exit 5
 now
-next=$at count=0
+next=$at count=0 noted='' notes=0
 while [ ! -e end ]; do
   follow_targets
+  # The recorder remembers each note for minutes, so new targets get a file of their own.
+  [ "$known" = "$noted" ] || noted=$known notes=$((notes + 1))
+  note_probed "$known" "$notes"
   enter_all >>results
   count=$((count + 1))
   if [ $((count % 100)) -eq 0 ] && [ "$(stat -c %s results)" -gt 67108864 ]; then exit 0; fi

@@ -5,6 +5,7 @@
 # stdin: targets, as for probe.sh. Prints `ID<tab>passed|stuck|unknown` for each.
 
 set -u
+. ./note-probed.sh
 export LC_ALL=C
 command -v nsenter >/dev/null || { echo 'nsenter is missing' >&2; exit 3; }
 attempt() {
@@ -29,8 +30,10 @@ attempt() {
   printf '%s\tstuck\n' "$1"
 }
 export -f attempt
+notes=0
 while IFS=$'\t' read -r id netns address port _; do
   [ -n "$id" ] || continue
+  note_probed "$id"$'\t'"$netns"$'\t'"$address"$'\t'"$port" $((notes += 1))
   if [ "$netns" = - ]; then
     (timeout 10 bash -c 'attempt "$@"' large-packets "$id" "$address" "$port") </dev/null &
   else

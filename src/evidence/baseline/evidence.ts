@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { factsSchema } from '../../cluster/collect/schema.ts'
+import { flowsSchema } from '../../cluster/flows/facts.ts'
 import { attemptClasses } from '../../cluster/probes/facts.ts'
 
 /** The kinds of connections that are watched. */
@@ -153,6 +154,8 @@ export const evidenceSchema = z.object({
   podNetworks: z.array(podNetworkSchema),
   /** Absent in baselines of an older version. */
   freshPods: z.array(freshPodSchema).exactOptional(),
+  /** Only of `migrate baseline` on flannel, from 0.10.0 on. */
+  flows: flowsSchema.exactOptional(),
   /** What could not be measured, as text. */
   notMeasured: z.array(z.string()),
 })

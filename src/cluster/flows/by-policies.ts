@@ -1,0 +1,74 @@
+/** Whether Cilium's reading of the policies would drop a recorded flow. Pure. */
+import type { KubePod } from '../../access/kube/facts.ts'
+import { isInCidr } from '../facts/cidr.ts'
+import type { Facts } from '../facts/facts.ts'
+import { kubeRouterEnforces, whyDifferent } from '../policies/checks.ts'
+import { decidersOf, reasonFinder } from '../policies/compare.ts'
+import { blocksOf } from '../policies/ends.ts'
+import type { Enforcer } from '../policies/enforcers.ts'
+import { type End, type Flow, judgeOf, type Policy } from '../policies/verdict.ts'
+import { firstFew } from '../steps/finding.ts'
+import type { FlowEnd, RecordedFlow } from './facts.ts'
+
+export interface Cause {
+  why: string
+  fix: string
+}
+
+/** An address that no policy names. */
+const stranger: End = { kind: 'address', address: '203.0.113.1' }
+const protocols: Readonly<Record<string, Flow['protocol']>> = { tcp: 'TCP', udp: 'UDP', sctp: 'SCTP' }
+const named = (policies: Iterable<Policy>) => firstFew([...policies].map((one) => `${one.namespace}/${one.name}`))
+
+/** @param podsOf some pods of a workload */
+export function policyJudge(facts: Facts, cilium: Enforcer, podsOf: (workload: string) => readonly KubePod[]) {
+  const judges = { today: judgeOf(facts.kube), later: judgeOf(facts.kube, cilium) }
+  const reasonOf = reasonFinder(facts, cilium)
+  const isEnforced = Object.values(facts.nodes).some(kubeRouterEnforces)
+  const ranges = facts.kube.policies.flatMap(blocksOf).map(({ cidr }) => cidr)
+
+  function endsOf(end: FlowEnd): End[] {
+    if (end.kind === 'workload') return podsOf(end.name).map((pod) => ({ kind: 'pod', pod }))
+    if (end.kind === 'node') return [{ kind: 'node', name: '', addresses: [end.address] }]
+    // Only the network was kept. If a policy names a host of it, that is likely the one.
+    const range = ranges.find((cidr) => isInCidr(cidr, end.name)) ?? end.name
+    return [{ kind: 'address', address: range.replace(/\/.*/, '') }]
+  }
+
+  function causeOf(flow: Flow, { masqueraded, client }: RecordedFlow): Cause | null {
+    const isHidden = masqueraded && client.kind === 'network'
+    const seen = isHidden ? { ...flow, from: stranger } : flow
+    if (judges.later.verdict(seen).allowed !== false) return null
+    const selecting = [
+      ...(flow.from.kind === 'pod' ? judges.later.selecting(flow.from.pod, 'Egress') : []),
+      ...(flow.to.kind === 'pod' ? judges.later.selecting(flow.to.pod, 'Ingress') : []),
+    ]
+    const allowIt = 'allow it in a NetworkPolicy'
+    if (!isEnforced)
+      return { why: `no policy is enforced today, and Cilium will enforce ${named(selecting)}`, fix: allowIt }
+    if (flow.protocol === 'other')
+      return {
+        why: `under ${named(selecting)}, Cilium lets only TCP, UDP and SCTP to a port through, and no ping`,
+        fix: 'allow it in a rule without ports',
+      }
+    // The policies have changed since.
+    if (judges.today.verdict(flow).allowed === false) return null
+    if (isHidden)
+      return {
+        why: `the node masquerades the client, so that no ipBlock of ${named(selecting)} matches it under Cilium`,
+        fix: 'set externalTrafficPolicy: Local on its Service',
+      }
+    const { why, fix } = whyDifferent(reasonOf(flow, false))
+    return { why: `${named(decidersOf(judges, flow))} allows it today, but ${why}`, fix }
+  }
+
+  return (recorded: RecordedFlow): Cause | null => {
+    const { client, server, protocol, port } = recorded
+    // A node always reaches its own pods.
+    if (client.name === 'own-node') return null
+    const flows = endsOf(client).flatMap((from) =>
+      endsOf(server).map((to): Flow => ({ from, to, port: port ?? 0, protocol: protocols[protocol] ?? 'other' })),
+    )
+    return flows.map((flow) => causeOf(flow, recorded)).find((cause) => cause !== null) ?? null
+  }
+}

@@ -1,0 +1,50 @@
+import { duration } from '../../base/duration.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { PlanningContext } from '../steps/declare.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import type { Flows } from './facts.ts'
+import { type Loss, lossesOf } from './foresee.ts'
+import { flowName, isAccepted, serverName } from './names.ts'
+
+/** Of more clients, the finding suggests accepting all. */
+const namedClients = 3
+/** A pod's owner can make thousands. */
+const mostFindings = 50
+
+const check = about('flows-kept', 'recorded flows would work on Cilium')
+
+/** @param alike the same server, and the same cause */
+function findingOf(alike: readonly Loss[]): Finding[] {
+  const [first] = alike
+  if (first === undefined) return []
+  const { flow, stage, why, fix, doubt } = first
+  const clients = [...new Set(alike.map((one) => one.flow.client.name))]
+  const server = serverName(flow)
+  const names = (clients.length > namedClients ? ['*'] : clients).map((client) => `"${client} -> ${server}"`)
+  const what = `${firstFew(clients)} -> ${server}${flow.service === null ? '' : ` (Service ${flow.service})`}`
+  const detail = `${what} would stop${stage === 'move' ? '' : ` in the stage ${stage}`}: ${why}`
+  const remedy = `${fix}. To do without it, add to flows.accept in the inventory: ${names.join(', ')}`
+  return [doubt === undefined ? check.blocks(detail, remedy) : check.warns(`${detail}. But ${doubt}`, remedy)]
+}
+
+export function flowsKept(context: PlanningContext, recorded: Flows): Finding[] {
+  const accepted = context.inventory.flows?.accept ?? []
+  const losses = lossesOf(context, recorded)
+  const open = losses.filter(({ flow }) => !isAccepted(flow, accepted))
+  const groups = Map.groupBy(open, ({ flow, ...cause }) => JSON.stringify([serverName(flow), cause]))
+  const found = [...groups.values()].flatMap(findingOf).toSorted((a, b) => a.level.localeCompare(b.level))
+  const counted = (flows: readonly Loss['flow'][]) => new Set(flows.map(flowName)).size
+  const sure = counted(recorded.flows.filter(({ answered }) => answered))
+  const given = counted(losses.filter((loss) => !open.includes(loss)).map(({ flow }) => flow))
+  const summary = `${sure} flows were answered in ${duration(recorded.untilMs - recorded.fromMs)}; accepted as lost: ${given}`
+  return [
+    ...found.slice(0, mostFindings),
+    ...(found.length > mostFindings
+      ? [check.warns(`${found.length - mostFindings} more such findings`, 'mend or accept these first, and plan again')]
+      : []),
+    ...(recorded.leftOut.length === 0
+      ? []
+      : [check.unsure(`the recording is not whole: ${firstFew(recorded.leftOut)}`, 'see docs/flows.md#limits')]),
+    ...(found.length === 0 && recorded.leftOut.length === 0 ? [check.fine(summary)] : []),
+  ]
+}

@@ -1,0 +1,55 @@
+import { z } from 'zod'
+
+const endSchema = z.discriminatedUnion('kind', [
+  /** `namespace/name`, as `workloadOf` gives it. */
+  z.object({ kind: z.literal('workload'), name: z.string() }),
+  /** `own-node` is the node of the pod that it connects to. `address`: one that was seen. */
+  z.object({ kind: z.literal('node'), name: z.enum(['own-node', 'nodes']), address: z.string() }),
+  /** A /24 outside the cluster, or 0.0.0.0/0. `behind`: the workload that the node routes it to. */
+  z.object({ kind: z.literal('network'), name: z.string(), behind: z.string().exactOptional() }),
+  /** A multicast address, or `broadcast`. */
+  z.object({ kind: z.literal('group'), name: z.string() }),
+])
+export type FlowEnd = z.infer<typeof endSchema>
+
+const flowSchema = z.object({
+  client: endSchema,
+  /** Behind a Service, what got the packets. */
+  server: endSchema,
+  /** `tcp`, `udp`, `icmp`, `gre`, …, or the number. */
+  protocol: z.string(),
+  /** The server's. null: the protocol has none. */
+  port: z.number().nullable(),
+  /** How the client addressed the server. `node`: by a NodePort or host port. `service`: `namespace/name`. */
+  via: z.enum(['direct', 'cluster-ip', 'external-address', 'node']),
+  service: z.string().nullable(),
+  /** The server saw a node's address instead of the client's. */
+  masqueraded: z.boolean(),
+  /** Of a group: another pod of the sender's node has a socket on the port. */
+  answered: z.boolean(),
+  /** When it was seen, by the operator's clock. */
+  firstMs: z.number(),
+  lastMs: z.number(),
+})
+export type RecordedFlow = z.infer<typeof flowSchema>
+
+/** Who talked to whom on flannel. */
+export const flowsSchema = z.object({
+  fromMs: z.number(),
+  untilMs: z.number(),
+  /** Until when the nodes go on recording. null: they have removed their recorders. */
+  goesOnUntilMs: z.number().nullable(),
+  flows: z.array(flowSchema),
+  /** The labels of each CronJob's pods, by workload. Most of the time it has no pod that shows them. */
+  cronJobs: z.record(z.string(), z.record(z.string(), z.string())),
+  /** What is missing, and why. */
+  leftOut: z.array(z.string()),
+})
+export type Flows = z.infer<typeof flowsSchema>
+
+declare module '../facts/facts.ts' {
+  interface Facts {
+    /** Of the newest baseline, when the plan was made. Absent: it has none. */
+    flows?: Flows
+  }
+}

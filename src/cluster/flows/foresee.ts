@@ -1,0 +1,127 @@
+/** What Cilium would do with each recorded flow, with the values of every stage. Pure. */
+import semver from 'semver'
+import type { KubePod } from '../../access/kube/facts.ts'
+import { CLUSTER } from '../../engine/model.ts'
+import { type ValueSet, valueSets } from '../chart/value-sets.ts'
+import type { Facts } from '../facts/facts.ts'
+import { policiesCorrected } from '../policies/corrected.ts'
+import { ciliumWith } from '../policies/enforcers.ts'
+import { isOfServiceLb } from '../probes/choose-pairs.ts'
+import { servesServices } from '../stages/stage.ts'
+import type { PlanningContext } from '../steps/declare.ts'
+import { firstFew } from '../steps/finding.ts'
+import { isOn } from '../values/paths.ts'
+import { valueAt } from '../values/value-checks.ts'
+import { type Cause, policyJudge } from './by-policies.ts'
+import type { FlowEnd, Flows, RecordedFlow } from './facts.ts'
+import { workloadOf } from './names.ts'
+
+export interface Loss extends Cause {
+  flow: RecordedFlow
+  /** The first stage whose values drop it. */
+  stage: string
+  /** Why it may be no loss. Absent: it is one. */
+  doubt?: string
+}
+
+/** The move's values come from the inventory, those of later stages from the values file. */
+const write = (value: string, { stage }: ValueSet): string =>
+  `write ${value} ${stage === 'move' ? 'under cilium.values in the inventory' : 'in your values file'}`
+
+const checksSources = ({ values }: ValueSet) => String(valueAt(values, 'daemon.enableSourceIPVerification')) !== 'false'
+const foreignSource = (router: string, set: ValueSet): Cause => ({
+  why: `${router} routes it without NAT, and Cilium drops a pod's packets that have another source address`,
+  fix: `let that pod masquerade, or give it hostNetwork. Or ${write('daemon.enableSourceIPVerification: false', set)}, which lets every pod forge its source, and route without cni0`,
+})
+
+function byProtocol({ protocol }: RecordedFlow, set: ValueSet): Cause | null {
+  if (['tcp', 'udp', 'icmp'].includes(protocol)) return null
+  if (protocol === 'sctp')
+    return isOn(set.values, 'sctp.enabled')
+      ? null
+      : { why: 'Cilium drops SCTP by default', fix: write('sctp.enabled: true', set) }
+  const why = 'Cilium drops all protocols but TCP, UDP and ICMP by default'
+  const otherwise = 'carry it in UDP, or give the pods hostNetwork'
+  if (semver.lt(semver.coerce(set.version) ?? '0.0.0', '1.19.0')) return { why, fix: otherwise }
+  if (isOn(set.values, 'extraConfig.enable-extended-ip-protocols')) return null
+  return { why, fix: `${write('extraConfig.enable-extended-ip-protocols: "true"', set)}. Or ${otherwise}` }
+}
+
+/** What Cilium does not carry as flannel did, whatever the policies say. */
+function byDatapath(flow: RecordedFlow, set: ValueSet): Cause | null {
+  const { client, server, via } = flow
+  if (server.kind === 'group')
+    return {
+      why: 'Cilium carries no multicast or broadcast between pods. The trial does not show that: flannel carries them until the commit',
+      fix: 'give these pods hostNetwork, or let them find each other by a Service',
+    }
+  const router = [client, server].flatMap((end) => (end.kind === 'network' && end.behind) || [])[0]
+  if (router !== undefined && checksSources(set)) return foreignSource(router, set)
+  const isShutOut = servesServices(set.values) && !isOn(set.values, 'bpf.lbExternalClusterIP')
+  if (client.kind === 'network' && via === 'cluster-ip' && isShutOut)
+    return {
+      why: 'without kube-proxy, Cilium serves no ClusterIP to clients outside the cluster',
+      fix: write('bpf.lbExternalClusterIP: true', set),
+    }
+  return byProtocol(flow, set)
+}
+
+/** A CronJob between two runs gets a pod as it would make one. */
+function podsByWorkload({ kube }: Facts, { cronJobs }: Flows): Map<string, KubePod[]> {
+  const networked = kube.pods.filter(({ hostNetwork, ip }) => !hostNetwork && ip !== null)
+  const [sample] = networked
+  const planned = Object.entries(cronJobs).flatMap(([workload, labels]): [string, KubePod[]][] => {
+    const [namespace = '', name = ''] = workload.split('/')
+    return sample ? [[workload, [{ ...sample, namespace, name, labels, containerPorts: [] }]]] : []
+  })
+  // Two, because they may talk to each other.
+  const running = [...Map.groupBy(networked, workloadOf)].map(([name, pods]) => [name, pods.slice(0, 2)] as const)
+  return new Map([...planned, ...running])
+}
+
+/** The facts with the policies as the run leaves them. */
+function withCorrections({ facts, inventory: { cilium } }: PlanningContext): Facts {
+  const change = cilium.correctPolicies ? policiesCorrected.diff(facts, CLUSTER, cilium) : null
+  return change === null ? facts : policiesCorrected.predict(facts, CLUSTER, change)
+}
+
+/** TCP that nobody answered did not work, and neither did a group without a listener. Other protocols may go one way only. */
+const mayHaveWorked = ({ answered, protocol, server }: RecordedFlow): boolean =>
+  answered || !(['tcp', 'icmp'].includes(protocol) || (server.kind === 'group' && protocol === 'udp'))
+
+export function lossesOf(context: PlanningContext, recorded: Flows): Loss[] {
+  const facts = withCorrections(context)
+  const pods = podsByWorkload(facts, recorded)
+  const podsOf = (workload: string) => pods.get(workload) ?? []
+  const sets = valueSets(context).map((set) => {
+    const cilium = ciliumWith({ version: set.version, move: context.inventory.cilium.move, values: set.values })
+    return { set, byPolicies: policyJudge(facts, cilium, podsOf) }
+  })
+  const routers = facts.kube.pods.filter((pod) => pod.managesNetwork === 'may-route' && !isOfServiceLb(pod))
+
+  /** Pods of one node can route through each other over the bridge, and the node has no route that shows it. */
+  function throughRouter(flow: RecordedFlow, set: ValueSet): (Cause & Pick<Loss, 'doubt'>) | null {
+    if (flow.client.kind !== 'network' || flow.via !== 'direct' || !checksSources(set)) return null
+    const nodes = podsOf(flow.server.name).map(({ node }) => node)
+    const near = [...new Set(routers.filter(({ node }) => nodes.includes(node)).map(workloadOf))]
+    const doubt = 'your network may instead route it to the node'
+    return near.length === 0 ? null : { ...foreignSource(`perhaps ${firstFew(near, 3)}`, set), doubt }
+  }
+
+  function doubtOf({ answered, client, server }: RecordedFlow): Pick<Loss, 'doubt'> {
+    const owners = [client, server].flatMap((end: FlowEnd) =>
+      end.kind === 'workload' ? end.name : (end.kind === 'network' && end.behind) || [],
+    )
+    const gone = owners.find((workload) => !pods.has(workload))
+    if (gone !== undefined) return { doubt: `${gone} has no pod on the pod network now` }
+    return answered ? {} : { doubt: 'it was not answered' }
+  }
+
+  return recorded.flows.filter(mayHaveWorked).flatMap((flow) => {
+    for (const { set, byPolicies } of sets) {
+      const cause = byDatapath(flow, set) ?? byPolicies(flow) ?? throughRouter(flow, set)
+      if (cause !== null) return [{ flow, stage: set.stage, ...doubtOf(flow), ...cause }]
+    }
+    return []
+  })
+}

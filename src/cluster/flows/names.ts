@@ -1,0 +1,31 @@
+/** Names that outlive pods. Pure. */
+import type { RecordedFlow } from './facts.ts'
+
+/** Kubernetes makes random names and hashes of these. */
+const random = '[bcdfghjklmnpqrstvwxz24-9]'
+/** Some awks have no `{least,most}`. */
+const times = (one: string, least: number, most = least): string => one.repeat(least) + `${one}?`.repeat(most - least)
+
+/**
+ * What a StatefulSet, DaemonSet, Job, Deployment or CronJob appends to its name for a pod. A long name is cut, and loses the last
+ * dash with it. For awk and JavaScript alike.
+ */
+export const podSuffix = `-([0-9]+|${times(random, 5, 15)}|(${times(random, 6, 10)}|${times('[0-9]', 5, 8)})-?${times(random, 5)})$`
+const suffixPattern = new RegExp(podSuffix)
+
+/** By the pod's name alone, as a node must do it. */
+export const workloadOf = ({ namespace, name }: { namespace: string; name: string }): string =>
+  `${namespace}/${name}`.replace(suffixPattern, '')
+
+type Target = Pick<RecordedFlow, 'server' | 'port' | 'protocol'>
+
+/** `shop/db:5432/tcp` */
+export const serverName = ({ server, port, protocol }: Target): string =>
+  `${server.name}${port === null ? '' : `:${port}`}/${protocol}`
+
+/** `shop/web -> shop/db:5432/tcp` */
+export const flowName = (flow: RecordedFlow): string => `${flow.client.name} -> ${serverName(flow)}`
+
+/** `*` stands for every client. */
+export const isAccepted = (flow: RecordedFlow, accepted: readonly string[]): boolean =>
+  accepted.includes(flowName(flow)) || accepted.includes(`* -> ${serverName(flow)}`)

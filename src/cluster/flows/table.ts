@@ -1,0 +1,90 @@
+/** Reads what a node prints of its flows: node/table.awk has the form. Pure. */
+import { FailedError } from '../../base/errors.ts'
+
+export interface Row {
+  client: string
+  server: string
+  protocol: number
+  port: number
+  /** What the client addressed, if that was translated. */
+  front: { address: string; port: number } | null
+  answered: boolean
+  masqueraded: boolean
+  firstMs: number
+  lastMs: number
+}
+
+/** Times are by the operator's clock. */
+export interface Table {
+  node: string
+  fromMs: number
+  untilMs: number
+  /** Until when the node records, if it keeps the table. */
+  goesOnUntilMs: number | null
+  blindMs: number
+  beyondLimits: number
+  /** The last pod that had each address. */
+  pods: { address: string; namespace: string; name: string; sinceMs: number }[]
+  rows: Row[]
+}
+
+const [count, address] = [String.raw`(\d{1,15})`, String.raw`\d{1,3}(?:\.\d{1,3}){3}`]
+const [namespace, name] = ['[a-z0-9-]{1,63}', '[a-z0-9.-]{1,253}']
+const workload = `${namespace}/${name}`
+const end = `(pod:${workload}|at:${address}|group:(?:${address}|broadcast)|net:${address}/(?:24|0)(?::${workload})?)`
+const lines = {
+  clock: new RegExp(`^clock ${count} ${count} ${count}$`, 'm'),
+  record: new RegExp(`^record ${count} ${count} ${count} ${count}$`, 'm'),
+  pod: new RegExp(`^pod (${address}) (${namespace})/(${name}) ${count} `, 'gm'),
+  flow: new RegExp(
+    String.raw`^flow ${end} ${end} (\d{1,3}) (\d{1,5}) (?:-|(${address}):(\d{1,5})) ([01]) ([01]) ${count} ${count}$`,
+    'gm',
+  ),
+}
+
+const yearS = 365 * 86_400
+
+/**
+ * @param nowMs when the node answered
+ * @returns null: the node has no recorder
+ * @throws FailedError if the node has not read conntrack yet, or prints something else
+ */
+export function parseTable(node: string, text: string, nowMs: number): Table | null {
+  const [, clockS, endS, keepS] = lines.clock.exec(text) ?? []
+  if (clockS === undefined) return null
+  const [, firstS, lastS, blindS, beyondLimits] = lines.record.exec(text) ?? []
+  if (firstS === undefined) throw new FailedError(`${node}: its recorder has not read conntrack`, { host: node })
+  // A node without a battery boots in 1970.
+  const ms = (seconds?: string) => nowMs + Math.max(-yearS, Math.min(yearS, Number(seconds) - Number(clockS))) * 1000
+  const rows = [...text.matchAll(lines.flow)].map(
+    ([, client = '', server = '', protocol, port, front, frontPort, answered, masqueraded, first, last]): Row => ({
+      client,
+      server,
+      protocol: Number(protocol),
+      port: Number(port),
+      front: front === undefined ? null : { address: front, port: Number(frontPort) },
+      answered: answered === '1',
+      masqueraded: masqueraded === '1',
+      firstMs: ms(first),
+      lastMs: ms(last),
+    }),
+  )
+  if (rows.length !== (text.match(/^flow /gm)?.length ?? 0))
+    throw new FailedError(`${node}: its table of flows is damaged`, { host: node })
+  const pods = [...text.matchAll(lines.pod)].map(([, address = '', namespace = '', name = '', since]) => ({
+    address,
+    namespace,
+    name,
+    sinceMs: ms(since),
+  }))
+  return {
+    node,
+    fromMs: ms(firstS),
+    untilMs: ms(lastS),
+    goesOnUntilMs: keepS === '0' ? null : ms(endS),
+    blindMs: Number(blindS) * 1000,
+    beyondLimits: Number(beyondLimits),
+    pods,
+    rows,
+  }
+}

@@ -1,0 +1,71 @@
+/** The flows of a baseline: recorded while it watches, and read again for a plan. */
+import type { KubeApi } from '../../access/kube/api.ts'
+import type { KubeFacts } from '../../access/kube/facts.ts'
+import { readKube } from '../../access/kube/read.ts'
+import type { Nodes } from '../../access/ssh/node.ts'
+import { InputError, MigrateError } from '../../base/errors.ts'
+import type { Flows } from '../../cluster/flows/facts.ts'
+import { continued } from '../../cluster/flows/flows.ts'
+import { readRecording, startRecording } from '../../cluster/flows/recorder.ts'
+import { mustAnswer } from '../../cluster/steps/world.ts'
+import type { Clock } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import { openBaselines, readBaseline } from './baselines.ts'
+import type { Evidence } from './evidence.ts'
+
+interface Cluster {
+  nodes: Nodes
+  kube: KubeApi
+  clock: Clock
+}
+
+/** For reading the facts before the watch, which takes minutes on slow nodes. */
+const graceMs = 20 * 60_000
+
+/**
+ * Records flows while `watch` runs. If that fails, the recorders end by themselves.
+ * @param forMs how long the nodes go on by themselves. Absent: they end with the watch
+ */
+export async function withFlows(
+  cluster: Cluster,
+  { watchMs, forMs }: { watchMs: number; forMs?: number | undefined },
+  watch: () => Promise<Evidence>,
+): Promise<Evidence> {
+  const time =
+    forMs === undefined
+      ? { forMs: watchMs + graceMs, isKept: false }
+      : { forMs: Math.max(forMs, watchMs), isKept: true }
+  // Before the first probe, which tells only a recorder that runs what to leave out.
+  const started = await startRecording(cluster, mustAnswer(await readKube(cluster.kube)), time)
+  const evidence = await watch()
+  const without = (problems: readonly string[]) => ({
+    ...evidence,
+    notMeasured: [...evidence.notMeasured, ...problems.map((problem) => `flows: ${problem}`)],
+  })
+  if (started.recording.length === 0) return without(started.problems)
+  try {
+    return { ...evidence, flows: await readRecording(cluster, evidence.facts.kube, 'finish', started) }
+  } catch (error) {
+    if (!(error instanceof MigrateError)) throw error
+    return without([error.message])
+  }
+}
+
+async function savedFlows({ stateDir, cluster }: Inventory): Promise<Flows | undefined> {
+  try {
+    const file = await openBaselines(stateDir, cluster.name).newest()
+    return file === null ? undefined : (await readBaseline(file, cluster.name)).flows
+  } catch (error) {
+    if (!(error instanceof InputError)) throw error
+    // A plan needs no baseline, so a damaged one only warns.
+    const leftOut = error.message.split(/:?\n/, 1)
+    return { fromMs: 0, untilMs: 0, goesOnUntilMs: null, flows: [], cronJobs: {}, leftOut }
+  }
+}
+
+/** The flows of the newest baseline, and what the nodes have added since. undefined: there is no baseline, or it has none. */
+export async function newestFlows(inventory: Inventory, cluster: Cluster, kube: KubeFacts): Promise<Flows | undefined> {
+  const saved = await savedFlows(inventory)
+  if (saved === undefined || saved.goesOnUntilMs === null) return saved
+  return continued(saved, await readRecording(cluster, kube, 'read', { recording: cluster.nodes.names, problems: [] }))
+}

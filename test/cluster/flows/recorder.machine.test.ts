@@ -1,0 +1,133 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, onTestFinished, test } from 'vitest'
+import { shellFile } from '../../../src/base/shell-file.ts'
+import { flowName } from '../../../src/cluster/flows/names.ts'
+import { readRecording, startRecording } from '../../../src/cluster/flows/recorder.ts'
+import { describeOnNodes, eventually, makeCluster } from '../in-place/support/cluster.ts'
+import { type Pod, startPod } from '../in-place/support/pods.ts'
+
+const traffic = join(import.meta.dirname, 'traffic.py')
+const probe = shellFile(import.meta.url, '../../../src/cluster/probes/probe.sh')
+const unit = 'cni-migrate-flows.service'
+
+async function serve({ node, name, id }: Pod) {
+  const bundle = `/run/k3s/containerd/io.containerd.runtime.v2.task/k8s.io/${id}`
+  const spaces = ['net', 'mnt', 'pid_for_children'].map((one) => `/proc/${node.pid}/ns/${one}`)
+  const command = `mkdir -p ${bundle}; echo $$ > ${bundle}/init.pid; exec ip netns exec ${name} python3 ${traffic} serve`
+  const enter = [`--net=${spaces[0]}`, `--mount=${spaces[1]}`, `--pid=${spaces[2]}`]
+  const child = spawn('nsenter', [...enter, 'sh', '-c', command], { stdio: ['pipe', 'pipe', 'inherit'] })
+  onTestFinished(() => void child.stdin.end())
+  await once(child.stdout, 'data')
+}
+
+async function recordedCluster({ forMs = 600_000, isKept = false } = {}) {
+  const cluster = await makeCluster()
+  const [n0, n1] = cluster.nodes
+  await cluster.onAll((node) =>
+    node.sh('iptables -F KUBE-ROUTER-FORWARD; echo 1 > /proc/sys/net/bridge/bridge-nf-call-iptables'),
+  )
+  const [web, near, db] = [await startPod(n0, 'web-k7m2p'), await startPod(n0, 'near'), await startPod(n1, 'db-0')]
+  await Promise.all([near, db].map(serve))
+  const kube = {
+    nodes: cluster.nodes.map(({ name, address, range }) => ({ name, internalIp: address, podCidr: range })),
+    services: [{ namespace: 'shop', name: 'db', clusterIp: '10.43.0.9', ports: [{ port: 80, nodePort: 30_080 }] }],
+  }
+  const nodes = { ...cluster.world.nodes, names: ['n0', 'n1'] }
+  const access = { nodes, kube: { list: async () => [] }, clock: { nowMs: Date.now } }
+  const start = (time: object) => startRecording(access, kube, time)
+  const started = await start({ forMs, isKept })
+  expect(started).toEqual({ recording: ['n0', 'n1'], problems: [] })
+  const read = (how: 'read' | 'finish') => readRecording(access, kube, how, started)
+  const traces = () => n0.sh('find /run /etc/systemd/system /var/lib -name "*flows*" ! -name "*.log" ! -name "*.pid"')
+  return { cluster, n0, web, near, db, start, read, traces }
+}
+
+const send = (pod: Pod, words: string) => pod.sh(`python3 ${traffic} ${words}`)
+const answered = ({ flows }) => flows.filter((flow) => flow.answered).map(flowName)
+
+describeOnNodes('the recorder of flows', () => {
+  test('names both ends of every kind of flow, keeps no outside host, and leaves nothing', async () => {
+    const { cluster, n0, web, near, db, read, traces } = await recordedCluster()
+    await n0.sh(`for hook in '-d 10.43.0.9 --dport 80' '-d ${n0.address} --dport 30080'; do
+        iptables -t nat -A PREROUTING -p tcp $hook -j DNAT --to ${db.address}:7000
+      done
+      ip route add 10.8.0.0/24 via ${web.address}`)
+    await web.sh('ip address add 10.8.0.77/32 dev lo')
+    for (const words of [
+      'tcp 10.43.0.9 80',
+      `esp ${db.address}`,
+      'group 239.1.2.3 7001',
+      `tcp ${near.address} 7000 10.8.0.77`,
+    ])
+      await send(web, words)
+    await expect(send(web, 'group 239.1.2.3 7002')).rejects.toThrow()
+    await cluster.outside.sh(`python3 ${traffic} tcp ${n0.address} 30080`)
+    await n0.sh(`python3 ${traffic} tcp ${near.address} 7000; python3 ${traffic} tcp ${db.address} 7000`)
+
+    const recorded = await read('finish')
+    expect(answered(recorded)).toEqual([
+      '10.8.0.0/24 -> shop/near:7000/tcp',
+      '192.168.77.0/24 -> shop/db:7000/tcp',
+      'nodes -> shop/db:7000/tcp',
+      'own-node -> shop/near:7000/tcp',
+      'shop/web -> 239.1.2.3:7001/udp',
+      'shop/web -> shop/db/esp',
+      'shop/web -> shop/db:7000/tcp',
+    ])
+    expect(recorded.flows.slice(0, 2)).toMatchObject([
+      { client: { behind: 'shop/web' }, via: 'direct' },
+      { via: 'node', service: 'shop/db', masqueraded: true },
+    ])
+    expect(recorded.flows.map(flowName)).toContain('shop/web -> 239.1.2.3:7002/udp')
+    expect(JSON.stringify(recorded)).not.toMatch(/10\.8\.0\.77|192\.168\.77\.1"/)
+    expect(await traces()).toBe('')
+  })
+
+  test('counts a pod that has ended for its CronJob, and leaves out our probes', async () => {
+    const { n0, web, near, db, read } = await recordedCluster()
+    const job = await startPod(n0, 'report-29971230-b8zzq')
+    await send(job, `tcp ${db.address} 7000`)
+    await eventually(() => n0.sh('cat /run/cni-migrate-flows/*')).toContain(job.name)
+    await job.end()
+    const targets = [`1\t/run/netns/${web.name}\t${db.address}\t7000\thttp`, `2\t-\t${near.address}\t7000\ttcp`]
+    expect(await n0.must(['bash', '-c', probe, 'probe', 'once', '5000'], `${targets.join('\n')}\n`)).not.toContain(
+      'timeout',
+    )
+    expect((await read('finish')).flows.map(flowName)).toEqual(['shop/report -> shop/db:7000/tcp'])
+  })
+
+  test('lets a port scan displace nothing, and says so', async () => {
+    const { web, db, read } = await recordedCluster()
+    await send(web, `scan ${db.address}`)
+    await send(web, `tcp ${db.address} 7000`)
+    const recorded = await read('finish')
+    expect(answered(recorded)).toEqual(['shop/web -> shop/db:7000/tcp'])
+    expect(recorded.flows).toHaveLength(17)
+    expect(recorded.leftOut).toContain('n0 had more flows or ports than its table holds, as after a port scan')
+  })
+
+  test('goes on through a short baseline and a boot, and ends by itself', async () => {
+    const { n0, web, db, start, read, traces } = await recordedCluster({ forMs: 86_400_000, isKept: true })
+    await send(web, `tcp ${db.address} 7000`)
+    await start({ forMs: 1_000, isKept: false })
+    expect((await read('finish')).goesOnUntilMs).toBeGreaterThan(Date.now() + 80_000_000)
+
+    await n0.sh(`systemctl stop ${unit}; conntrack -F 2>/dev/null`)
+    rmSync(n0.path('/run/cni-migrate-flows'), { recursive: true })
+    expect(existsSync(n0.path(`/etc/systemd/system/${unit}`))).toBe(true)
+    await n0.sh(`systemctl restart ${unit}`)
+    await send(web, `esp ${db.address}`)
+    await eventually(async () => answered(await read('read'))).toEqual([
+      'shop/web -> shop/db/esp',
+      'shop/web -> shop/db:7000/tcp',
+    ])
+
+    const settings = n0.path('/var/lib/cni-migrate/flows/settings')
+    writeFileSync(settings, readFileSync(settings, 'utf8').replace(/^\d+/, '1'))
+    await n0.run(['systemctl', 'restart', unit])
+    await eventually(traces).toBe('')
+  })
+})
