@@ -20,6 +20,7 @@ const isUbuntu = existsSync('/etc/os-release') && /^ID=ubuntu$/m.test(readFileSy
 const handoverPackages = [
   ['iproute2', '/usr/sbin/tc|/sbin/tc'],
   ['curl', '/usr/bin/curl'],
+  ['python3', '/usr/bin/python3'],
   ['openssl', '/usr/bin/openssl'],
   ['systemd', '/lib/systemd/systemd-sysctl'],
   ['containernetworking-plugins', '/usr/lib/cni/bridge'],

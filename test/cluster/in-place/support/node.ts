@@ -36,7 +36,7 @@ const flannelUp = (own, other) => `
 -A POSTROUTING -j FLANNEL-POSTRTG
 -A FLANNEL-POSTRTG -s ${clusterRange} -d ${clusterRange} -j RETURN
 -A FLANNEL-POSTRTG ! -s ${clusterRange} -d ${own.range} -j RETURN
--A FLANNEL-POSTRTG -s ${clusterRange} -j MASQUERADE --random-fully
+-A FLANNEL-POSTRTG -s ${clusterRange} ! -d 224.0.0.0/4 -j MASQUERADE --random-fully
 -A FLANNEL-POSTRTG -d ${clusterRange} -j MASQUERADE --random-fully
 COMMIT
 *filter
