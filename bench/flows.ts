@@ -8,7 +8,7 @@ import { shellFile } from '../src/base/shell-file.ts'
 import { podSuffix } from '../src/cluster/flows/names.ts'
 import { table } from '../src/report/table.ts'
 
-const program = shellFile(import.meta.url, '../src/cluster/flows/node/main.sh')
+const program = shellFile(import.meta.url, '../src/cluster/flows/node/recorder.sh')
 const node = join(import.meta.dirname, 'support/flows-node.sh')
 
 /** The flows that the table ends with, new connections a second, and seconds. */

@@ -27,9 +27,10 @@ export const inPlace = [
     builtin.adopt(),
   ]),
   phase('prove', 'Prove', [builtin['release-tried'](), builtin.proved()]),
-  phase('switch', 'Switch', [builtin.switch(), builtin['switch-measured']()]),
+  phase('switch', 'Switch', [builtin['flows-watched'](), builtin.switch(), builtin['switch-measured']()]),
   phase('trial', 'Trial', [builtin.trial()]),
   phase('commit', 'Commit', [
+    builtin['flows-hold'](),
     builtin['trial-holds'](),
     builtin.commit(),
     builtin['fresh-etcd-snapshot'](),
@@ -63,7 +64,7 @@ export const flannelToCiliumInPlace = defineRunbook({
     evidenceBefore,
     safety,
     ...inPlace,
-    phase('validate', 'Validate', [moved, verification({ ifOpened: 'blocks' })]),
+    phase('validate', 'Validate', [moved, verification({ ifOpened: 'blocks' }), builtin['flows-unwatched']()]),
   ],
   finished: (context) =>
     isDone(context, [

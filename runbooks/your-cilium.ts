@@ -17,7 +17,12 @@ const begin = (checks: Step): Phase[] => [
   phase('safety', 'Safety', [backupsAndProbes, builtin['stage-images']()]),
 ]
 
-const validate = phase('validate', 'Validate', [builtin.unquiet(), builtin.measured(), builtin['evidence-after']()])
+const validate = phase('validate', 'Validate', [
+  builtin.unquiet(),
+  builtin.measured(),
+  builtin['evidence-after'](),
+  builtin['flows-unwatched'](),
+])
 
 const withMoveInPlace = (move: Stage, later: Stage[]): Phase[] => [
   ...begin(inPlaceChecks),

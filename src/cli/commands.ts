@@ -137,12 +137,21 @@ function approveCommand(): Command {
 const until = 'stop at the checkpoint after this step, with exit code 4'
 const correctedFile = "a corrected runbook file, instead of the run's copy of it"
 
+const trialFor = () =>
+  durationOption(
+    '--trial-for <time>',
+    'stay in the trial for so long, and switch back if Cilium drops a flow of the baseline',
+    60_000,
+    14 * 86_400_000,
+  )
+
 function runCommand(): Command {
   const command = withRunbookOptions(withCommonOptions(new Command('run')))
     .description('run a plan. Asks before each step, unless --yes is given')
     .addArgument(new Argument('[plan]', 'file written by `migrate plan -o`. Without it, the plan is made now'))
     .option('--verbose', 'list the checks that passed')
     .option('--until <step>', until)
+    .addOption(trialFor())
     .action(async (file, flags, self) => (await import('./run.ts')).run(file, flags, self))
   return withExamples(withDriveOptions(command, 'ask nothing. Any difference from the plan stops the run'), {
     'migrate run': 'make a plan and run it, step by step',
@@ -154,6 +163,7 @@ function resumeCommand(): Command {
   const command = withRunbookFile(withCommonOptions(new Command('resume')), correctedFile)
     .description('go on with a run or a rollback that has stopped')
     .option('--until <step>', until)
+    .addOption(trialFor())
     .action(async (flags, self) => (await import('./resume.ts')).resumeRun(flags, self))
   return withDriveOptions(command, 'ask nothing. Any difference from the plan stops the run')
 }

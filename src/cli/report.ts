@@ -16,6 +16,7 @@ import { outagesOf } from '../evidence/outages/outages.ts'
 import type { OpenedInventory } from '../inventory/load.ts'
 import type { ReportData } from '../report/html/report-data.ts'
 import { failedBefore, interruptedBeforehand } from '../report/outages.ts'
+import { lastFlows } from '../run/flows.ts'
 import { inventoryOfRun } from '../run/kept-files.ts'
 import { probeFolder } from '../run/probe-folder.ts'
 import { commonOptions, inventoryOfRuns, printResult } from './call.ts'
@@ -83,6 +84,7 @@ async function readRun(opened: OpenedInventory, store: RunStore, run: RunFiles):
     before,
     after: await recordedFacts(run, state, 'after'),
     policies: known.success ? policiesAfter(plan, known.data, inventory) : null,
+    flows: lastFlows(run),
     pairs: outagesOf(attempts, failedBefore(before)),
     beforehand: interruptedBeforehand(before, baseline?.evidence ?? null),
     baseline,

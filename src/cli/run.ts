@@ -8,12 +8,11 @@ import { admit, refuseUnsaved, runJob, storeOf } from '../run/jobs.ts'
 import { choose, type Planned, planNow, readPlan } from '../run/planning.ts'
 import { commonOptions, inventoryOf, printResult, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
-import type { DriveFlags } from './options.ts'
 import { optionsOf } from './runbook-options.ts'
 import { personAt } from './terminal.ts'
+import { driveThroughTrial, refuseUnjudged, type TrialFlags } from './timed-trial.ts'
 
-interface RunFlags extends DriveFlags {
-  until?: string
+interface RunFlags extends TrialFlags {
   verbose?: true
 }
 
@@ -30,6 +29,7 @@ export async function run(planPath: string | undefined, flags: RunFlags, self: C
       : await readPlan(planPath, inventory, flags.runbook)
   refuseOtherOptions(planned, inventory, optionsOf(self))
   const { plan, facts } = planned
+  if (plan.steps.length > 0) refuseUnjudged(plan, flags)
 
   const approvers = await admit(inventory, plan, planPath, flags.until)
   if (approvers.length > 0 && !json) process.stdout.write(`Approved by ${approvers.join(', ')}\n`)
@@ -38,6 +38,8 @@ export async function run(planPath: string | undefined, flags: RunFlags, self: C
     `${planText(plan, { ...terminal, verbose })}\nSaved the plan, with every change, in ${saved}`,
   ])
   if (plan.steps.length === 0) return
+  if (flags.trialFor !== undefined)
+    return await driveThroughTrial(await runJob(inventory, planned, 'trial'), options, flags, flags.trialFor)
   const end = await drive(await runJob(inventory, planned, flags.until), options, flags)
   // The cluster works, but it was not migrated. A script must not go on.
   if (end === 'rolled-back') process.exitCode = exitCodes.failed

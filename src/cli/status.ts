@@ -3,9 +3,11 @@ import { statusOf } from '../api/status.ts'
 import { InputError } from '../base/errors.ts'
 import { printedJson } from '../base/visible.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
+import { lastFlowsText } from '../report/flows-text.ts'
 import { journalLine } from '../report/journal-text.ts'
 import { isShown } from '../report/run-story.ts'
 import { statusText } from '../report/status-text.ts'
+import { isWatched, lastFlows } from '../run/flows.ts'
 import { heldLock } from '../run/locks.ts'
 import { commonOptions, inventoryOfRuns } from './call.ts'
 import { growing } from './following.ts'
@@ -21,8 +23,13 @@ export async function status({ follow }: { follow?: true }, command: Command): P
   const runs = await store.runs()
   const lock = await heldLock(store)
   const { name } = inventory.cluster
-  if (json) process.stdout.write(printedJson(statusOf(name, runs, lock?.owner ?? null)))
-  else process.stdout.write(statusText(name, runs, lock, terminal.width))
+  const watched = runs.find(({ state }) => isWatched(state))
+  const flows = watched === undefined ? null : lastFlows(watched)
+  if (json) process.stdout.write(printedJson({ ...statusOf(name, runs, lock?.owner ?? null), ...(flows && { flows }) }))
+  else
+    process.stdout.write(
+      statusText(name, runs, lock, terminal.width) + (watched ? lastFlowsText(flows, terminal.width) : ''),
+    )
 }
 
 /** Prints what the newest run does, from its start, until its command ends. */

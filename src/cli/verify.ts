@@ -11,6 +11,8 @@ import type { Inventory } from '../inventory/schema.ts'
 import { compareEvidence } from '../report/evidence-counts.ts'
 import type { Verified } from '../report/json-reports.ts'
 import { verifyText } from '../report/verify-text.ts'
+import { verifyFlows } from '../run/flows.ts'
+import { storeOf } from '../run/jobs.ts'
 import { verifyRun } from '../run/verify.ts'
 import { type CommonOptions, commonOptions, inventoryOf, printResult } from './call.ts'
 import type { WatchFlags } from './options.ts'
@@ -65,18 +67,20 @@ async function againstBaseline(
   }
   const saved = await openBaselines(inventory.stateDir, inventory.cluster.name).save(now, 'after')
   await using cluster = openForReading(inventory, options.terminal)
+  const { flows, findings } = await verifyFlows(inventory, await storeOf(inventory), cluster.reader, now.facts)
   return {
     kind: 'verify',
     against: { baseline: file, fromMs: before.fromMs, untilMs: before.untilMs },
     watched: { fromMs: now.fromMs, untilMs: now.untilMs, file: saved },
-    findings: await verifyAfterWatching(inventory, cluster.reader, before, now.facts),
+    findings: [...(await verifyAfterWatching(inventory, cluster.reader, before, now.facts)), ...findings],
     evidence: compareEvidence(before.facts, now.facts),
     compared: comparePeriods(before, now),
+    flows,
   }
 }
 
 async function againstRun(inventory: Inventory, { terminal }: CommonOptions): Promise<Verified> {
-  const { runId, before, now, findings } = await verifyRun(inventory, personAt(terminal))
+  const { runId, before, now, findings, flows } = await verifyRun(inventory, personAt(terminal))
   return {
     kind: 'verify',
     against: { runId, recordedAt: before.readAt },
@@ -84,6 +88,7 @@ async function againstRun(inventory: Inventory, { terminal }: CommonOptions): Pr
     findings,
     evidence: compareEvidence(before, now),
     compared: null,
+    flows,
   }
 }
 

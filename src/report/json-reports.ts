@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { printedJson } from '../base/visible.ts'
+import { judgedFlowsSchema } from '../cluster/flows/judge.ts'
 import { type Finding, isBlocking } from '../engine/model.ts'
 import { printedFindingSchema } from '../engine/records.ts'
 import { periodsComparedSchema } from '../evidence/baseline/compare-periods.ts'
@@ -83,5 +84,7 @@ export const verifiedSchema = z.object({
   evidence: evidenceComparisonSchema,
   /** null without a baseline. */
   compared: periodsComparedSchema.nullable(),
+  /** null unless the nodes watch the flows of a run. */
+  flows: judgedFlowsSchema.nullable(),
 })
 export type Verified = WithFindings<typeof verifiedSchema>

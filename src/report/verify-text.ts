@@ -7,18 +7,20 @@ import type { Change, Compared, PeriodsCompared } from '../evidence/baseline/com
 import type { Proportion, Rate } from '../evidence/statistics/intervals.ts'
 import type { EvidenceComparison, EvidenceCounts } from './evidence-counts.ts'
 import { findingsText } from './findings-text.ts'
+import { flowsText } from './flows-text.ts'
 import type { Verified } from './json-reports.ts'
 import { type Cell, indentedTable, paragraph, type TextOptions, table } from './table.ts'
 
 /** What `migrate verify` prints. */
 export function verifyText(verified: Verified, options: TextOptions): string[] {
-  const { findings, evidence, compared, watched } = verified
+  const { findings, evidence, compared, watched, flows } = verified
   const isTrial = findings.some(({ id }) => id === trialFinding.id)
   const found = findingsText(findings, { ...options, verbose: true, afterRun: true })
   return [
     ...paragraph(headOf(verified), options.width),
     ...verifyTable(evidence, options.width),
     ...(compared === null ? [] : ['', ...periodsText(compared, options)]),
+    ...(flows ? ['', ...flowsText(flows, options.width, { drops: false })] : []),
     ...(found.length === 0 ? [] : ['', ...found]),
     ...(watched === null ? [] : ['', `Saved the measurements in ${visible(watched.file)}`]),
     ...(isTrial ? ['', ...paragraph(`This is the trial: ${trialFinding.detail}.`, options.width), ...afterTrial] : []),

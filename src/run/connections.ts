@@ -20,6 +20,7 @@ import { openRunStore, type RunFiles } from '../engine/run-store.ts'
 import type { RunContext } from '../engine/session.ts'
 import { outageProbe } from '../evidence/outages/outage-probe.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { keepingFlows } from './flows.ts'
 import { helmsOf, lostChartOf } from './kept-download.ts'
 import { lockOptions, useLocks } from './locks.ts'
 import { clusterReader, lockPlaces, openRun } from './open-run.ts'
@@ -150,7 +151,8 @@ export async function connectRun(
   const locks = await lockOptions(inventory, run.runId)
   const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
   const cluster = connect(inventory, person, 'change', { logDir: run.logDir, emit: driving.emit })
-  const { nodes, kube, reader } = cluster
+  const { nodes, kube } = cluster
+  const reader = keepingFlows(cluster.reader, run, { inventory, facts: initialFacts })
   const backups = fileBackups(run.backupsDir)
   const context = openRun({
     ...driving,

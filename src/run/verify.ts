@@ -1,11 +1,13 @@
 import { InputError } from '../base/errors.ts'
 import { parseFacts } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
+import type { JudgedFlows } from '../cluster/flows/judge.ts'
 import type { Finding } from '../engine/model.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
 import { verification, verifiedFamilies } from '../evidence/diagnosis/verification.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { connect, type Person } from './connections.ts'
+import { verifyFlows } from './flows.ts'
 
 /** The name under which a run saves its facts before its first change. */
 const recordName = 'before'
@@ -14,11 +16,19 @@ const recordName = 'before'
 export async function verifyRun(
   inventory: Inventory,
   person: Person,
-): Promise<{ runId: string; before: Facts; now: Facts; findings: Finding[] }> {
-  const { runId, facts: before } = await recordOf(await openRunStore(inventory.stateDir, inventory.cluster.name))
+): Promise<{ runId: string; before: Facts; now: Facts; findings: Finding[]; flows: JudgedFlows | null }> {
+  const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
+  const { runId, facts: before } = await recordOf(store)
   await using cluster = connect(inventory, person, 'read')
   const now = await cluster.reader.read(verifiedFamilies, 'all', null, { before })
-  return { runId, before, now, findings: verification(inventory, before, now, { ifOpened: 'blocks' }) }
+  const { flows, findings } = await verifyFlows(inventory, store, cluster.reader, now)
+  return {
+    runId,
+    before,
+    now,
+    flows,
+    findings: [...verification(inventory, before, now, { ifOpened: 'blocks' }), ...findings],
+  }
 }
 
 async function recordOf(store: RunStore): Promise<{ runId: string; facts: Facts }> {

@@ -2,6 +2,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parseDocument } from 'yaml'
 import { listPods } from '../../bench/in-place/api.ts'
@@ -10,14 +11,25 @@ import { applyAndWait } from '../../bench/in-place/workload.ts'
 import { exitCodes } from '../../src/base/errors.ts'
 import { mustRun, run } from '../../src/base/program.ts'
 import { find, type Lab, list } from '../../src/lab/lab.ts'
-import { app, cronJob, deployment, namespace, policy, server, service } from '../../src/lab/scenarios/manifests.ts'
+import {
+  app,
+  cronJob,
+  deployment,
+  namespace,
+  policy,
+  server,
+  service,
+  tcpPort,
+} from '../../src/lab/scenarios/manifests.ts'
 import { frontDoors } from './support/default-k3s/front-door.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
+import { kubectl } from './support/default-k3s/ways.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 
-// Five things that work on flannel and not on Cilium, beside ordinary traffic. The tests go in order. REAL_LAB names a lab that stays.
-const { REAL_LAB } = process.env
+// Six things that work on flannel and not on Cilium, beside ordinary traffic. The tests go in order.
+// REAL_LAB names a lab that stays, REAL_TRIAL how long the last trial lasts.
+const { REAL_LAB, REAL_TRIAL = '3m' } = process.env
 const name = REAL_LAB ?? 'real-flows'
 const traffic = join(import.meta.dirname, '../cluster/flows/traffic.py')
 const image = 'docker.io/rancher/mirrored-library-busybox:1.37.0'
@@ -31,6 +43,8 @@ function objects() {
   const web = (name: string, node: string) =>
     deployment(named(name), [server(name, { image, command: ['httpd', '-f', '-p', '8080'] })], { nodes: [node] })
   const ingress = [{ from: [{ ipBlock: { cidr: '10.42.0.0/16' } }] }]
+  const visits = 'trap exit TERM; while :; do wget -q -T 2 -O- far:8080; sleep 1; done'
+  const egress = [{ to: [{ ipBlock: { cidr: `${lab.nodes[0].address}/32` } }], ports: [tcpPort(6443)] }]
   const command = [
     'sh',
     '-c',
@@ -38,10 +52,17 @@ function objects() {
   ]
   return [
     namespace('flows'),
-    ...['client', 'vpn', 'near'].map((name) => web(name, 'a1')),
+    ...['client', 'vpn', 'near', 'operator'].map((name) => web(name, 'a1')),
     ...['far', 'vault'].map((name) => web(name, 's1')),
-    service(named('vault'), [{ port: 8080, targetPort: 8080 }]),
+    ...['far', 'vault'].map((name) => service(named(name), [{ port: 8080, targetPort: 8080 }])),
+    deployment(named('visitor'), [{ name: 'visitor', image, command: ['sh', '-c', visits] }]),
+    policy('flows', 'by-label', {
+      podSelector: app('far'),
+      policyTypes: ['Ingress'],
+      ingress: [{ from: [{ podSelector: {} }] }],
+    }),
     policy('flows', 'by-address', { podSelector: app('vault'), policyTypes: ['Ingress'], ingress }),
+    policy('flows', 'to-the-api', { podSelector: app('operator'), policyTypes: ['Egress'], egress }),
     cronJob({ ...named('backup'), schedule: '* * * * *' }, { image, command }),
   ]
 }
@@ -78,6 +99,7 @@ async function working(): Promise<string[]> {
     multicast: ['client', 'group', '239.1.2.3', '7001'],
     routed: ['vpn', 'tcp', at('near'), '7000', '10.8.0.77'],
     esp: ['client', 'esp', at('far')],
+    api: ['operator', 'connect', '10.43.0.1', '443'],
     'by address': ['client', 'tcp', at('vault'), '7000'],
   }
   const tried = Object.entries(kinds).map(async ([kind, [from, ...words]]) =>
@@ -91,6 +113,7 @@ const lost = [
   '10.8.0.0/24 -> flows/near:7000/tcp',
   'flows/client -> flows/far/esp',
   'flows/client -> flows/vault:7000/tcp',
+  'flows/operator -> nodes:6443/tcp',
   'flows/backup -> flows/vault:8080/tcp',
 ]
 
@@ -101,21 +124,65 @@ async function blocked(): Promise<string[]> {
     .map(({ detail }) => detail.replace(/ (\(Service|would stop).*/, ''))
 }
 
-test('the plan names all five, also from what the nodes record after the baseline, and nothing else', async () => {
+test('the plan names all six, also from what the nodes record after the baseline, and nothing else', async () => {
   console.log(await operator.must('baseline', '--duration', '15s', '--flows-for', '1h'))
-  expect(await working()).toHaveLength(5)
+  expect(await working()).toHaveLength(6)
   await expect
     .poll(async () => (await blocked()).toSorted(), { timeout: 180_000, interval: 20_000 })
     .toEqual(lost.toSorted())
   console.log(await operator.ends(exitCodes.blocked, ['plan']))
 })
 
-test('accepted, they block no more. The one with a remedy in the values goes on working, and the others stop', async () => {
+function accept(flows: string[]): void {
   const file = join(operator.home, 'inventory.yaml')
   const inventory = parseDocument(readFileSync(file, 'utf8'))
-  inventory.set('flows', { accept: lost.filter((flow) => !flow.endsWith('esp')) })
-  inventory.setIn(['cilium', 'values', 'extraConfig', 'enable-extended-ip-protocols'], 'true')
+  inventory.set('flows', { accept: flows })
   writeFileSync(file, inventory.toString())
-  await operator.must('run', '--yes')
-  expect(await working()).toEqual(['ordinary', 'esp'])
+}
+
+async function verified(): Promise<{ name: string; state: string }[]> {
+  return JSON.parse((await operator.migrate(['verify', '--duration', '5s', '--json'])).stdout).flows.flows
+}
+const dropped = (flows) => flows.flatMap(({ name, state }) => (state.includes('drop') ? name : [])).toSorted()
+
+test('accepted unread, they block no run, and verify names all six in the trial', async () => {
+  accept(lost)
+  await operator.ends(exitCodes.stopped, ['run', '--until', 'trial', '--yes'])
+  expect(await working()).toEqual(['ordinary', 'multicast'])
+  // The CronJob sends its next packet within a minute.
+  await expect.poll(async () => dropped(await verified()), { timeout: 120_000 }).toEqual(lost.toSorted())
+  expect(await verified()).toContainEqual(
+    expect.objectContaining({ name: 'flows/client -> flows/far:7000/tcp', state: 'works' }),
+  )
+  console.log((await operator.migrate(['verify', '--duration', '5s'])).said, await operator.must('status'))
+  await operator.must('report')
+})
+
+test('one that is no longer accepted blocks the commit, and an unattended run switches back', async () => {
+  const open = 'flows/client -> flows/vault:7000/tcp'
+  accept(lost.filter((flow) => flow !== open))
+  expect(await operator.ends(exitCodes.blocked, ['resume', '--yes'])).toContain(`${open} is dropped: Policy denied`)
+  const said = await operator.ends(exitCodes.worse, ['resume', '--trial-for', '1h', '--yes'])
+  console.log(said)
+  expect(said).toMatch(/switched back to flannel.*flows\/vault:7000\/tcp is dropped/s)
+  expect(await working()).toHaveLength(6)
+})
+
+test('pods that come and go give no finding, and the move leaves no watcher', async () => {
+  accept(lost)
+  const stop = new AbortController()
+  const churn = (async () => {
+    while (!stop.signal.aborted) {
+      await kubectl(lab, '-n flows rollout restart deployment visitor')
+      await working()
+      await sleep(5_000)
+    }
+  })()
+  const said = await operator.must('resume', '--trial-for', REAL_TRIAL, '--yes', '--json').finally(() => stop.abort())
+  await churn
+  const trials = said.split('\n').filter((line) => line.includes('"kind":"trial"'))
+  const found = new Set(trials.flatMap((line) => dropped(JSON.parse(line).flows.flows)))
+  expect([...found].toSorted()).toEqual(lost.toSorted())
+  for (const { name } of lab.nodes)
+    expect(await onNode(lab, name, 'ls /run /etc/systemd/system /var/lib/cni-migrate')).not.toContain('drops')
 })

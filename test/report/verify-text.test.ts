@@ -26,6 +26,7 @@ const verified = (now: [id: string, text: string, allowed?: boolean][]): Verifie
     findings: [{ id: 'some-check', level: 'fine', title: 'host ports forward to their pods', detail: '3 of 3' }],
     evidence,
     compared: comparePeriods(before, after),
+    flows: null,
   }
 }
 

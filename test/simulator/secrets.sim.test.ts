@@ -95,7 +95,14 @@ async function keep(simulation: Simulation, { run: { runId, plan, inventory } }:
     statusText(inventory.cluster.name, [summary], disk.lock && { owner: disk.lock, mayBeAlive: true }, 200),
   )
   const nothing = { policies: null, pairs: [], beforehand: [], baseline: null, verification: null, comparison: null }
-  const data = { ...nothing, toolVersion: '0', madeAt: new Date(0).toISOString(), runId, runDir: '/simulated' }
+  const data = {
+    ...nothing,
+    flows: null,
+    toolVersion: '0',
+    madeAt: new Date(0).toISOString(),
+    runId,
+    runDir: '/simulated',
+  }
   write('the report')(reportPage({ ...data, plan, journal, before: record('before'), after: record('after') }))
 }
 

@@ -7,6 +7,7 @@ import type { Clock, FactsReader } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts, NodeFamily, NodePart } from '../facts/facts.ts'
 import { factsWithoutSecrets } from '../facts/secrets.ts'
+import { readTraffic } from '../flows/watcher.ts'
 import { readBalancers } from '../load-balancer/read.ts'
 import { readObstacles } from '../pods/obstacles.ts'
 import { readStuck } from '../stuck/read.ts'
@@ -61,7 +62,7 @@ const isNoAnswer = (error: unknown): error is Error =>
 /**
  * Reads facts from nodes and the API, all at the same time. A node without facts is read completely, whatever was asked for. A
  * node that did not answer before is read only when it is asked for. Slow families, or those that only pre-flight needs, are read
- * only when they are asked for: reachability, paths, entrances, ways, datagrams, probed, obstacles, stuck, balancers.
+ * only when they are asked for: reachability, paths, entrances, ways, datagrams, probed, obstacles, stuck, balancers, traffic.
  */
 export function factsReader(sources: FactsSources): FactsReader<Facts> {
   const nodeNames = sources.inventory.nodes.map((node) => node.name)
@@ -155,7 +156,8 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
           .filter((name) => families.includes(name))
           .map(async (name) => [name, await sources[name](facts, records?.before)]),
       )
-      return { ...facts, ...Object.fromEntries(tried) }
+      const traffic = families.includes('traffic') && kube.reachable && { traffic: await readTraffic(sources, kube) }
+      return { ...facts, ...Object.fromEntries(tried), ...traffic }
     },
   }
 }

@@ -34,7 +34,17 @@ export type NodeFamily = Exclude<keyof NodeFacts, 'name' | 'address'>
 /** The names of the families that are read once for the whole cluster. */
 export type ClusterFamily = Exclude<
   keyof Facts,
-  'format' | 'cluster' | 'readAt' | 'nodes' | 'silent' | 'unprobed' | 'answers' | 'answersFor' | 'chart' | 'flows'
+  | 'format'
+  | 'cluster'
+  | 'readAt'
+  | 'nodes'
+  | 'silent'
+  | 'unprobed'
+  | 'answers'
+  | 'answersFor'
+  | 'chart'
+  | 'flows'
+  | 'traffic'
 >
 /** The names of parts of a node's families: of `netfilter`, `etcd` and `k3s`. */
 export type NodePart = 'iptables' | 'etcd-health' | 'cni-dirs'

@@ -20,13 +20,12 @@ const stranger: End = { kind: 'address', address: '203.0.113.1' }
 const protocols: Readonly<Record<string, Flow['protocol']>> = { tcp: 'TCP', udp: 'UDP', sctp: 'SCTP' }
 const named = (policies: Iterable<Policy>) => firstFew([...policies].map((one) => `${one.namespace}/${one.name}`))
 
-/** @param podsOf some pods of a workload */
-export function policyJudge(facts: Facts, cilium: Enforcer, podsOf: (workload: string) => readonly KubePod[]) {
-  const judges = { today: judgeOf(facts.kube), later: judgeOf(facts.kube, cilium) }
-  const reasonOf = reasonFinder(facts, cilium)
-  const isEnforced = Object.values(facts.nodes).some(kubeRouterEnforces)
-  const ranges = facts.kube.policies.flatMap(blocksOf).map(({ cidr }) => cidr)
+/** Some pods of a workload. */
+type PodsOf = (workload: string) => readonly KubePod[]
 
+/** The connections that stand for a flow before the policies. */
+function connectionFinder({ policies }: Facts['kube'], podsOf: PodsOf) {
+  const ranges = policies.flatMap(blocksOf).map(({ cidr }) => cidr)
   function endsOf(end: FlowEnd): End[] {
     if (end.kind === 'workload') return podsOf(end.name).map((pod) => ({ kind: 'pod', pod }))
     if (end.kind === 'node') return [{ kind: 'node', name: '', addresses: [end.address] }]
@@ -34,6 +33,24 @@ export function policyJudge(facts: Facts, cilium: Enforcer, podsOf: (workload: s
     const range = ranges.find((cidr) => isInCidr(cidr, end.name)) ?? end.name
     return [{ kind: 'address', address: range.replace(/\/.*/, '') }]
   }
+  return ({ client, server, protocol, port }: RecordedFlow): Flow[] =>
+    // A node always reaches its own pods.
+    (client.name === 'own-node' ? [] : endsOf(client)).flatMap((from) =>
+      endsOf(server).map((to) => ({ from, to, port: port ?? 0, protocol: protocols[protocol] ?? 'other' })),
+    )
+}
+
+/** Whether kube-router would refuse a flow too. */
+export function refusalFinder(kube: Facts['kube'], podsOf: PodsOf): (flow: RecordedFlow) => boolean {
+  const [judge, connectionsOf] = [judgeOf(kube), connectionFinder(kube, podsOf)]
+  return (flow) => connectionsOf(flow).some((one) => judge.verdict(one).allowed === false)
+}
+
+export function policyJudge(facts: Facts, cilium: Enforcer, podsOf: PodsOf) {
+  const judges = { today: judgeOf(facts.kube), later: judgeOf(facts.kube, cilium) }
+  const reasonOf = reasonFinder(facts, cilium)
+  const isEnforced = Object.values(facts.nodes).some(kubeRouterEnforces)
+  const connectionsOf = connectionFinder(facts.kube, podsOf)
 
   function causeOf(flow: Flow, { masqueraded, client }: RecordedFlow): Cause | null {
     const isHidden = masqueraded && client.kind === 'network'
@@ -63,12 +80,7 @@ export function policyJudge(facts: Facts, cilium: Enforcer, podsOf: (workload: s
   }
 
   return (recorded: RecordedFlow): Cause | null => {
-    const { client, server, protocol, port } = recorded
-    // A node always reaches its own pods.
-    if (client.name === 'own-node') return null
-    const flows = endsOf(client).flatMap((from) =>
-      endsOf(server).map((to): Flow => ({ from, to, port: port ?? 0, protocol: protocols[protocol] ?? 'other' })),
-    )
-    return flows.map((flow) => causeOf(flow, recorded)).find((cause) => cause !== null) ?? null
+    const causes = connectionsOf(recorded).map((flow) => causeOf(flow, recorded))
+    return causes.find((cause) => cause !== null) ?? null
   }
 }

@@ -47,9 +47,22 @@ export const flowsSchema = z.object({
 })
 export type Flows = z.infer<typeof flowsSchema>
 
+/** What the nodes have seen on Cilium. */
+export interface Traffic {
+  fromMs: number
+  untilMs: number
+  /** `reason`: why Cilium dropped it, from `firstMs` on without a long break. null: it was answered. */
+  flows: (RecordedFlow & { reason: string | null })[]
+  /** Pods that have restarted or stopped being ready since `fromMs`. */
+  unwell: { workload: string; text: string }[]
+  leftOut: string[]
+}
+
 declare module '../facts/facts.ts' {
   interface Facts {
     /** Of the newest baseline, when the plan was made. Absent: it has none. */
     flows?: Flows
+    /** Only just after it was read, and never saved. */
+    traffic?: Traffic
   }
 }

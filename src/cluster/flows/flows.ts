@@ -7,6 +7,7 @@ import { flowName, workloadOf } from './names.ts'
 import type { Row, Table } from './table.ts'
 
 const protocols: Readonly<Record<number, string>> = {
+  0: 'other',
   1: 'icmp',
   4: 'ipip',
   6: 'tcp',
@@ -24,8 +25,8 @@ export const mostFlows = 20_000
 /** Clocks are read to the second, and a node notices a pod a second late. */
 const slackMs = 5_000
 
-function endFinder(tables: readonly Table[], kube: KubeFacts) {
-  const ofNodes = new Set(nodeEnds(kube).flatMap(({ addresses }) => addresses))
+/** @param ofNodes the name of the node of each address */
+function endFinder(tables: readonly Table[], ofNodes: ReadonlyMap<string, string>) {
   const pods = new Map(tables.flatMap((table) => table.pods).map((pod) => [pod.address, pod]))
   /** null: the address was that of a pod which is not known. */
   return (text: string, atMs: number): FlowEnd | null => {
@@ -55,6 +56,30 @@ function wayFinder({ services }: KubeFacts) {
   }
 }
 
+/** Each row as a flow. null: one of its pods is not known. */
+export function namedRows(tables: readonly Table[], kube: KubeFacts): { row: Row; flow: RecordedFlow | null }[] {
+  const ofNodes = new Map([
+    ...nodeEnds(kube).flatMap(({ name, addresses }) => addresses.map((address) => [address, name] as const)),
+    ...tables.flatMap(({ node, ownAddresses }) => ownAddresses.map((address) => [address, node] as const)),
+  ])
+  const [endOf, wayOf] = [endFinder(tables, ofNodes), wayFinder(kube)]
+  function flowOf(node: string, row: Row): RecordedFlow | null {
+    const { client: from, server: to, front, protocol, port, reason: _, ...rest } = row
+    const [client, server] = [endOf(from, rest.lastMs), endOf(to, rest.lastMs)]
+    if (client === null || server === null) return null
+    const isOwn = client.kind === 'node' && ofNodes.get(client.address) === node && to.startsWith('pod:')
+    return {
+      client: isOwn ? { ...client, name: 'own-node' } : client,
+      server,
+      protocol: protocols[protocol] ?? String(protocol),
+      port: port === 0 ? null : port,
+      ...wayOf(front),
+      ...rest,
+    }
+  }
+  return tables.flatMap(({ node, rows }) => rows.map((row) => ({ row, flow: flowOf(node, row) })))
+}
+
 /** Each flow once, those that were answered first. */
 export function merged(all: readonly RecordedFlow[]): RecordedFlow[] {
   const flows = new Map<string, RecordedFlow>()
@@ -66,10 +91,11 @@ export function merged(all: readonly RecordedFlow[]): RecordedFlow[] {
   return [...flows].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([, flow]) => flow)
 }
 
-function gapsOf({ node, blindMs, beyondLimits, fromMs, untilMs }: Table): string[] {
+/** @param share of the time, up to which it is not worth saying that flows were missed */
+export function gapsOf({ node, blindMs, beyondLimits, fromMs, untilMs }: Table, share: number): string[] {
   const blind = `${node} was off or too busy to be read for ${duration(blindMs)} of ${duration(untilMs - fromMs)}: short flows may be missing`
   return [
-    ...(blindMs > (untilMs - fromMs) / 100 ? [blind] : []),
+    ...(blindMs > (untilMs - fromMs) * share ? [blind] : []),
     ...(beyondLimits > 0 ? [`${node} had more flows or ports than its table holds, as after a port scan`] : []),
   ]
 }
@@ -81,20 +107,7 @@ export function flowsOf(
   problems: readonly string[],
   nowMs: number,
 ): Flows {
-  const [endOf, wayOf] = [endFinder(tables, cluster.kube), wayFinder(cluster.kube)]
-  const flowOf = ({ client: from, server: to, front, protocol, port, ...rest }: Row): RecordedFlow | null => {
-    const [client, server] = [endOf(from, rest.lastMs), endOf(to, rest.lastMs)]
-    if (client === null || server === null) return null
-    return {
-      client: client.kind === 'node' && to.startsWith('pod:') ? { ...client, name: 'own-node' } : client,
-      server,
-      protocol: protocols[protocol] ?? String(protocol),
-      port: port === 0 ? null : port,
-      ...wayOf(front),
-      ...rest,
-    }
-  }
-  const rows = tables.flatMap((table) => table.rows).map((row) => ({ row, flow: flowOf(row) }))
+  const rows = namedRows(tables, cluster.kube)
   const unknown = rows.filter(({ row, flow }) => flow === null && row.answered).length
   const flows = merged(rows.flatMap(({ flow }) => flow ?? []))
   const ends = tables.flatMap(({ goesOnUntilMs }) => goesOnUntilMs ?? [])
@@ -106,7 +119,7 @@ export function flowsOf(
     cronJobs: cluster.cronJobs,
     leftOut: [
       ...problems,
-      ...tables.flatMap(gapsOf),
+      ...tables.flatMap((table) => gapsOf(table, 0.01)),
       ...(unknown > 0 ? [`${unknown} flows are of pods that had ended before their address was known`] : []),
       ...(flows.length > mostFlows ? [`${flows.length - mostFlows} flows are beyond the limit of ${mostFlows}`] : []),
     ],

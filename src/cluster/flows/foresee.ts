@@ -47,12 +47,15 @@ function byProtocol({ protocol }: RecordedFlow, set: ValueSet): Cause | null {
   return { why, fix: `${write('extraConfig.enable-extended-ip-protocols: "true"', set)}. Or ${otherwise}` }
 }
 
+export const noGroups =
+  "Cilium carries no multicast or broadcast between pods. Until the commit, flannel's bridge still does"
+
 /** What Cilium does not carry as flannel did, whatever the policies say. */
 function byDatapath(flow: RecordedFlow, set: ValueSet): Cause | null {
   const { client, server, via } = flow
   if (server.kind === 'group')
     return {
-      why: 'Cilium carries no multicast or broadcast between pods. The trial does not show that: flannel carries them until the commit',
+      why: noGroups,
       fix: 'give these pods hostNetwork, or let them find each other by a Service',
     }
   const router = [client, server].flatMap((end) => (end.kind === 'network' && end.behind) || [])[0]
@@ -67,7 +70,7 @@ function byDatapath(flow: RecordedFlow, set: ValueSet): Cause | null {
 }
 
 /** A CronJob between two runs gets a pod as it would make one. */
-function podsByWorkload({ kube }: Facts, { cronJobs }: Flows): Map<string, KubePod[]> {
+export function podsByWorkload(kube: Facts['kube'], { cronJobs }: Flows): Map<string, KubePod[]> {
   const networked = kube.pods.filter(({ hostNetwork, ip }) => !hostNetwork && ip !== null)
   const [sample] = networked
   const planned = Object.entries(cronJobs).flatMap(([workload, labels]): [string, KubePod[]][] => {
@@ -86,12 +89,12 @@ function withCorrections({ facts, inventory: { cilium } }: PlanningContext): Fac
 }
 
 /** TCP that nobody answered did not work, and neither did a group without a listener. Other protocols may go one way only. */
-const mayHaveWorked = ({ answered, protocol, server }: RecordedFlow): boolean =>
+export const mayHaveWorked = ({ answered, protocol, server }: RecordedFlow): boolean =>
   answered || !(['tcp', 'icmp'].includes(protocol) || (server.kind === 'group' && protocol === 'udp'))
 
 export function lossesOf(context: PlanningContext, recorded: Flows): Loss[] {
   const facts = withCorrections(context)
-  const pods = podsByWorkload(facts, recorded)
+  const pods = podsByWorkload(facts.kube, recorded)
   const podsOf = (workload: string) => pods.get(workload) ?? []
   const sets = valueSets(context).map((set) => {
     const cilium = ciliumWith({ version: set.version, move: context.inventory.cilium.move, values: set.values })

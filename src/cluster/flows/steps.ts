@@ -1,6 +1,9 @@
+import { bind } from '../../engine/model.ts'
 import type { StepTable } from '../steps/declare.ts'
-import { preflightGate } from '../steps/step.ts'
+import { minutes, onEveryNode, preflightGate } from '../steps/step.ts'
 import { flowsKept } from './checks.ts'
+import { flowsHold, watchesFlows } from './held.ts'
+import { unwatched, watched } from './watcher.ts'
 
 export const flowSteps = {
   /** Only with a baseline that has flows. */
@@ -16,4 +19,36 @@ export const flowSteps = {
       when: () => flows !== undefined,
     }
   },
+
+  'flows-watched': (context) => ({
+    ...onEveryNode,
+    title: 'Note which flows Cilium answers, and which it drops',
+    why: 'The trial is judged by them, also while you are away.',
+    operation: bind(watched(context.facts.flows?.flows ?? []), () => undefined),
+    undoWhileDown: 'waits',
+    risk: 'up to 2 % of a core',
+    timeoutMs: minutes(2),
+    when: () => watchesFlows(context),
+  }),
+
+  'flows-hold': (context) => ({
+    kind: 'gate',
+    title: 'No flow that worked on flannel is dropped',
+    why: 'Until the commit, flannel can carry it again within seconds.',
+    reads: ['kube', 'traffic'],
+    check: (now) => flowsHold(context, now),
+    timeoutMs: minutes(1),
+    isLimitFixed: true,
+    when: () => watchesFlows(context),
+  }),
+
+  'flows-unwatched': (context) => ({
+    ...onEveryNode,
+    title: 'Stop noting flows',
+    why: 'The move leaves nothing on the nodes. The report has the last result.',
+    operation: bind(unwatched, () => undefined),
+    risk: 'none',
+    timeoutMs: minutes(2),
+    when: () => watchesFlows(context),
+  }),
 } satisfies StepTable

@@ -8,6 +8,8 @@ export interface Row {
   port: number
   /** What the client addressed, if that was translated. */
   front: { address: string; port: number } | null
+  /** Why Cilium dropped it. null: it did not. */
+  reason: string | null
   answered: boolean
   masqueraded: boolean
   firstMs: number
@@ -25,6 +27,8 @@ export interface Table {
   beyondLimits: number
   /** The last pod that had each address. */
   pods: { address: string; namespace: string; name: string; sinceMs: number }[]
+  /** Those that Cilium has given the node. */
+  ownAddresses: string[]
   rows: Row[]
 }
 
@@ -36,8 +40,9 @@ const lines = {
   clock: new RegExp(`^clock ${count} ${count} ${count}$`, 'm'),
   record: new RegExp(`^record ${count} ${count} ${count} ${count}$`, 'm'),
   pod: new RegExp(`^pod (${address}) (${namespace})/(${name}) ${count} `, 'gm'),
+  own: new RegExp(`^own (${address})$`, 'gm'),
   flow: new RegExp(
-    String.raw`^flow ${end} ${end} (\d{1,3}) (\d{1,5}) (?:-|(${address}):(\d{1,5})) ([01]) ([01]) ${count} ${count}$`,
+    String.raw`^flow ${end} ${end} (\d{1,3}) (\d{1,5}) (?:-|(${address}):(\d{1,5})|!(\w{0,60})) ([01]) ([01]) ${count} ${count}$`,
     'gm',
   ),
 }
@@ -46,23 +51,24 @@ const yearS = 365 * 86_400
 
 /**
  * @param nowMs when the node answered
- * @returns null: the node has no recorder
- * @throws FailedError if the node has not read conntrack yet, or prints something else
+ * @returns null: the node records nothing
+ * @throws FailedError if the node has no table yet, or prints something else
  */
 export function parseTable(node: string, text: string, nowMs: number): Table | null {
   const [, clockS, endS, keepS] = lines.clock.exec(text) ?? []
   if (clockS === undefined) return null
   const [, firstS, lastS, blindS, beyondLimits] = lines.record.exec(text) ?? []
-  if (firstS === undefined) throw new FailedError(`${node}: its recorder has not read conntrack`, { host: node })
+  if (firstS === undefined) throw new FailedError(`${node}: its table of flows is still empty`, { host: node })
   // A node without a battery boots in 1970.
   const ms = (seconds?: string) => nowMs + Math.max(-yearS, Math.min(yearS, Number(seconds) - Number(clockS))) * 1000
   const rows = [...text.matchAll(lines.flow)].map(
-    ([, client = '', server = '', protocol, port, front, frontPort, answered, masqueraded, first, last]): Row => ({
+    ([, client = '', server = '', protocol, port, front, frontPort, why, answered, masqueraded, first, last]): Row => ({
       client,
       server,
       protocol: Number(protocol),
       port: Number(port),
       front: front === undefined ? null : { address: front, port: Number(frontPort) },
+      reason: why?.replaceAll('_', ' ').trim() ?? null,
       answered: answered === '1',
       masqueraded: masqueraded === '1',
       firstMs: ms(first),
@@ -85,6 +91,7 @@ export function parseTable(node: string, text: string, nowMs: number): Table | n
     blindMs: Number(blindS) * 1000,
     beyondLimits: Number(beyondLimits),
     pods,
+    ownAddresses: [...text.matchAll(lines.own)].map(([, address = '']) => address),
     rows,
   }
 }

@@ -6,6 +6,7 @@ import { podsOnCilium } from '../../cluster/cilium/carried-pods.ts'
 import { isMigrated } from '../../cluster/cilium/health.ts'
 import { leftoversGone } from '../../cluster/cleanup/flannel.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
+import { flowsHold, watchesFlows } from '../../cluster/flows/held.ts'
 import { movedPodsAlike } from '../../cluster/in-place/moved-pods.ts'
 import { everyPodHasEndpoint, isInTrial, trialFinding } from '../../cluster/in-place/trial.ts'
 import { virtualAddressKept } from '../../cluster/k3s/virtual-address.ts'
@@ -17,7 +18,7 @@ import { dnsAnswered, hostPortsLead, largePacketsCross, policiesEnforced } from 
 import { trafficPathsKept } from '../../cluster/probes/traffic-paths-kept.ts'
 import { chartPodsReady } from '../../cluster/stages/checks.ts'
 import { stage } from '../../cluster/stages/stage.ts'
-import { type StepTable, withOptions } from '../../cluster/steps/declare.ts'
+import { type PlanningContext, type StepTable, withOptions } from '../../cluster/steps/declare.ts'
 import { about } from '../../cluster/steps/finding.ts'
 import { type GateBody, minutes } from '../../cluster/steps/step.ts'
 import { nodesSparedNow } from '../../cluster/values/node-addresses.ts'
@@ -145,11 +146,20 @@ export const verified = (inventory: Inventory, ifOpened: Options['ifOpened']): G
   timeoutMs: minutes(5),
 })
 
+/** With the cluster's own flows, in a run that watches them. */
+function withFlows(context: PlanningContext, gate: GateBody): GateBody {
+  if (!watchesFlows(context)) return gate
+  return {
+    ...gate,
+    reads: [...gate.reads, 'traffic'],
+    check: (now, ...rest) => [...gate.check(now, ...rest), ...flowsHold(context, now)],
+  }
+}
+
 export const verificationSteps = {
   /** The last gate of a run. `ifOpened`: what a connection counts as that was refused before and works now. */
-  'connectivity-kept': withOptions(
-    { ifOpened: z.enum(['blocks', 'warns']).default('blocks') },
-    ({ inventory, ifOpened }) => verified(inventory, ifOpened),
+  'connectivity-kept': withOptions({ ifOpened: z.enum(['blocks', 'warns']).default('blocks') }, (given) =>
+    withFlows(given, verified(given.inventory, given.ifOpened)),
   ),
 
   trial: ({ inventory }) => ({
@@ -160,8 +170,9 @@ export const verificationSteps = {
   }),
 
   /** The last step of a stage. It has the stage's id. */
-  stage: withOptions({ stage }, ({ inventory, stage: { sharesWith } }): GateBody => {
-    const gate = verified(inventory, 'blocks')
+  stage: withOptions({ stage }, (given): GateBody => {
+    const { sharesWith } = given.stage
+    const gate = withFlows(given, verified(given.inventory, 'blocks'))
     if (sharesWith !== undefined)
       return {
         ...gate,

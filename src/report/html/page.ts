@@ -1,6 +1,7 @@
 import { shortDigest } from '../plan-summary.ts'
 import { changeSection } from './changes.ts'
 import { findingSection } from './findings.ts'
+import { flowSection } from './flows.ts'
 import { frame } from './frame.ts'
 import { html, type Markup, type Part } from './html.ts'
 import { matrixSection } from './matrix.ts'
@@ -16,6 +17,7 @@ const contents = [
   ['story', 'Timeline'],
   ['outages', 'Interruptions'],
   ['connectivity', 'Connectivity'],
+  ['flows', 'Flows'],
   ['policies', 'Policies'],
   ['rejects', 'Refused packets'],
   ['findings', 'Findings'],
@@ -32,6 +34,7 @@ export function reportPage(data: ReportData): string {
 ${timelineSection(data)}
 ${outageSection(data)}
 ${matrixSection(data)}
+${flowSection(data)}
 ${policySection(data)}
 ${rejectSection(data)}
 ${findingSection(data)}

@@ -1,4 +1,5 @@
 import type { Facts } from '../../cluster/facts/facts.ts'
+import type { JudgedFlows } from '../../cluster/flows/judge.ts'
 import type { PolicyComparison } from '../../cluster/policies/compare.ts'
 import type { Plan } from '../../engine/model.ts'
 import type { JournalEntry } from '../../engine/records.ts'
@@ -30,6 +31,8 @@ export interface ReportData extends RunData {
   after: Facts | null
   /** The policies as they were planned with. null: the run does not lead from kube-router to Cilium, or its plan can't be read. */
   policies: PolicyComparison | null
+  /** As last read since the switch. null: they were not. */
+  flows: JudgedFlows | null
   /** The newest evidence from before the run, and the newest from after it. */
   baseline: Measured | null
   verification: Measured | null

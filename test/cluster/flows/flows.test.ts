@@ -1,52 +1,10 @@
 import { describe, expect, test } from 'vitest'
-import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { flowsKept } from '../../../src/cluster/flows/checks.ts'
 import { continued, flowsOf } from '../../../src/cluster/flows/flows.ts'
 import { flowName, workloadOf } from '../../../src/cluster/flows/names.ts'
 import { parseTable } from '../../../src/cluster/flows/table.ts'
 import { noKubeProxy, wanting } from '../../support/hosts.ts'
-import { someFacts } from '../../support/some-facts.ts'
-
-const nowMs = 1_800_000_000_000
-const head = 'clock 1000 2000 0\nrecord 400 1000 0 0\n'
-/** Rows as a node prints them, without their times. */
-const table = (node: string, rows: string[], more = '') =>
-  parseTable(node, `${head}${more}${rows.map((row) => `flow ${row} 500 900\n`).join('')}`, nowMs)
-
-function cluster(policies: object[] = []) {
-  const facts = someFacts()
-  const [web] = facts.kube.pods
-  const pod = (name: string, ip: string, more = {}) => ({
-    ...web,
-    name,
-    ip,
-    labels: { app: name.split('-')[0] },
-    ...more,
-  })
-  facts.kube.pods = [
-    pod('web-5d4f8b9c7-x2x4z', '10.42.0.5'),
-    pod('db-0', '10.42.1.5', { node: 's2' }),
-    pod('vpn-k7m2p', '10.42.0.6'),
-  ]
-  facts.kube.services = [
-    { namespace: 'shop', name: 'db', clusterIp: '10.43.0.9', ports: [{ port: 5432, nodePort: 30_432 }], selector: {} },
-  ]
-  facts.kube.policies = policies.map((spec, at) => ({
-    namespace: 'shop',
-    name: `policy-${at}`,
-    spec: policySpecSchema.parse({ podSelector: { matchLabels: { app: 'db' } }, ...spec }),
-  }))
-  facts.nodes.s1.netfilter.rulesets['ip-nft'] += '\n-A INPUT -m comment --comment "kube-router netpol - 4IA"'
-  return facts
-}
-
-const recorded = (rows: string[], facts = cluster(), more = '') =>
-  flowsOf(
-    [table('s1', rows, more), table('s2', [], 'pod 10.42.1.5 shop/db-0 400 id ns\n')],
-    { kube: facts.kube, cronJobs: { 'shop/report': { app: 'report' } } },
-    [],
-    nowMs,
-  )
+import { cluster, nowMs, recorded, table } from './shop.ts'
 
 test.each([
   ['web-5d4f8b9c7-x2x4z', 'web'],

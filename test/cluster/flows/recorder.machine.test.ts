@@ -6,6 +6,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { shellFile } from '../../../src/base/shell-file.ts'
 import { flowName } from '../../../src/cluster/flows/names.ts'
 import { readRecording, startRecording } from '../../../src/cluster/flows/recorder.ts'
+import { readTraffic, removeWatcher, startWatcher } from '../../../src/cluster/flows/watcher.ts'
 import { describeOnNodes, eventually, makeCluster } from '../in-place/support/cluster.ts'
 import { type Pod, startPod } from '../in-place/support/pods.ts'
 
@@ -42,7 +43,7 @@ async function recordedCluster({ forMs = 600_000, isKept = false } = {}) {
   expect(started).toEqual({ recording: ['n0', 'n1'], problems: [] })
   const read = (how: 'read' | 'finish') => readRecording(access, kube, how, started)
   const traces = () => n0.sh('find /run /etc/systemd/system /var/lib -name "*flows*" ! -name "*.log" ! -name "*.pid"')
-  return { cluster, n0, web, near, db, start, read, traces }
+  return { cluster, access, kube, n0, web, near, db, start, read, traces }
 }
 
 const send = (pod: Pod, words: string) => pod.sh(`python3 ${traffic} ${words}`)
@@ -129,5 +130,48 @@ describeOnNodes('the recorder of flows', () => {
     writeFileSync(settings, readFileSync(settings, 'utf8').replace(/^\d+/, '1'))
     await n0.run(['systemctl', 'restart', unit])
     await eventually(traces).toBe('')
+  })
+})
+
+describeOnNodes('the watcher of flows', () => {
+  test("names answers and drops in the lines of Cilium 1.19.4's monitor, through a scan, and leaves nothing", async () => {
+    const { access, kube, n0, web, near, db } = await recordedCluster()
+    const before = [7000, 5432].map((port) => ({ answered: true, protocol: 'tcp', port }))
+    for (const node of ['n0', 'n1']) await startWatcher(access, node, kube, before)
+    const [w, n, d] = [web.address, near.address, db.address]
+    const seen = (point: string, state: string, origin: string, packet: string) =>
+      `-> ${point} flow 0x9d35cd53 , identity 28389->3676 state ${state} ifindex lxc30b4 orig-ip ${origin}: ${packet}`
+    const drop = (reason: string, packet: string) =>
+      `xx drop (${reason}) flow 0xc39c0537 to endpoint 1807, ifindex 23, file bpf_lxc.c:2381, , identity 8894->507: ${packet}`
+    const lines = [
+      seen('overlay', 'new', '0.0.0.0', `${w}:40000 -> ${d}:7000 tcp SYN`),
+      seen('endpoint 1169', 'reply', d, `10.43.0.9:80 -> ${w}:40000 tcp SYN, ACK`),
+      seen('endpoint 1169', 'reply', n, `${n}:81 -> ${w}:40001 tcp ACK, RST`),
+      ...Array.from({ length: 50 }, (_, at) => drop('Policy denied', `${d}:40002 -> ${n}:${9000 + at} tcp SYN`)),
+      drop('Policy denied', `${d}:40003 -> ${n}:5432 tcp ACK`),
+      drop('Invalid source ip', `10.8.0.77:40004 -> ${n}:7000 tcp SYN`),
+      drop('CT: Unknown L4 protocol', `${w} -> ${d}`),
+      drop('Stale or unroutable IP', `${w}:40005 -> ${n}:7000 tcp SYN`),
+      drop('Unsupported L3 protocol', 'fe80::1 -> ff02::2 icmp RouterSolicitation'),
+    ]
+    const read = async () => {
+      const { flows } = await readTraffic(access, { ...kube, cilium: { config: null } })
+      return flows
+        .filter(({ port }) => port < 9000)
+        .map((flow) => `${flowName(flow)} ${flow.reason}`)
+        .toSorted()
+    }
+    await eventually(() => n0.sh('ls /run/cni-migrate-drops')).toMatch(/^table$/m)
+    await n0.must(['tee', '/run/cni-migrate-drops/events'], `${lines.join('\n')}\n`)
+    await eventually(read).toEqual([
+      '10.8.0.0/24 -> shop/near:7000/tcp Invalid source ip',
+      'shop/db -> shop/near:5432/tcp Policy denied',
+      'shop/web -> shop/db/other CT Unknown L4 protocol',
+      'shop/web -> shop/db:7000/tcp null',
+    ])
+    await removeWatcher(access, 'n0')
+    expect(await n0.sh('find /run /etc/systemd/system /var/lib -name "*drops*" ! -name "*.log" ! -name "*.pid"')).toBe(
+      '',
+    )
   })
 })

@@ -1,6 +1,6 @@
 """Traffic that a shell can't make. `serve` answers, and prints a line when it does. Any other command exits with 0 if it was answered.
 
-serve | tcp ADDRESS PORT [SOURCE] | esp ADDRESS | group ADDRESS PORT | scan ADDRESS
+serve | tcp ADDRESS PORT [SOURCE] | connect ADDRESS PORT | esp ADDRESS | group ADDRESS PORT | scan ADDRESS
 """
 import select
 import socket as s
@@ -25,6 +25,8 @@ if kind == "serve":
 elif kind == "tcp":
     source = (words[2], 0) if words[2:] else None
     sys.exit(s.create_connection((words[0], int(words[1])), source_address=source).recv(9) != b"hello")
+elif kind == "connect":
+    s.create_connection((words[0], int(words[1])))
 elif kind == "scan":
     for port in range(10_000, 13_000):
         s.socket(type=s.SOCK_DGRAM).sendto(b"", (words[0], port))

@@ -48,6 +48,34 @@ export const recordedRun: ReportData = {
   baseline: null,
   verification: null,
   comparison: null,
+  flows: null,
+}
+
+/** Workloads in namespaces of eight, each with two servers. Every 37th flow is dropped, from the third on. */
+export function someFlows(workloads: number): ReportData['flows'] {
+  const untilMs = Date.parse('2026-11-21T13:00:00Z')
+  const apps = ['web', 'api', 'db', 'cache', 'worker', 'search', 'backup', 'mail']
+  const end = (at: number) => `team-${Math.floor((at % workloads) / 8)}/${apps[at % 8]}`
+  const flows = Array.from({ length: workloads * 2 }, (_, at) => {
+    const from = Math.floor(at / 2)
+    const [client, server] = [end(from), end(at % 2 === 0 ? from + 1 : from % 5 === 0 ? from * 7 + 3 : 2)]
+    const state = at % 37 === 2 ? 'dropped' : at % 5 === 1 ? 'not-seen' : 'works'
+    const drop =
+      state === 'dropped' ? { droppedMs: untilMs, reason: 'Policy denied' } : { droppedMs: null, reason: null }
+    const times = { beforeMs: untilMs - 7_200_000, answeredMs: state === 'works' ? untilMs : null }
+    return {
+      name: `${client} -> ${server}:80/tcp`,
+      client,
+      server,
+      state,
+      accepted: false,
+      remedy: null,
+      unwell: [],
+      ...times,
+      ...drop,
+    }
+  })
+  return { fromMs: untilMs - 3_600_000, untilMs, flows, leftOut: [] }
 }
 
 /** Ten minutes of evidence: every `gapEveryMs` kube-router writes its rules and refuses some packets; 0: it is gone. */
@@ -124,6 +152,7 @@ export const measuredRun: ReportData = {
     incomplete: [],
   },
   comparison: comparePeriods(evidenceBefore, evidenceAfter),
+  flows: someFlows(8),
   baseline: {
     file: '/home/op/.migrate/ev-report/baselines/20261121-122000.json',
     evidence: evidenceBefore,

@@ -1,0 +1,76 @@
+/** What the comparison of flows says to a person. Pure. */
+import { duration } from '../../base/duration.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import type { PlanningContext } from '../steps/declare.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import { type JudgedFlow, type JudgedFlows, judgeFlows } from './judge.ts'
+
+/** A pod's owner can make thousands. */
+const mostFindings = 20
+
+const check = about('flows-hold', 'flows that worked on flannel work on Cilium')
+
+export const isBroken = ({ state, accepted }: JudgedFlow): boolean => state === 'dropped' && !accepted
+
+/** `41 of 57 flows of before were seen working on Cilium in 2 h; 14 not seen yet, 2 dropped` */
+export function flowCounts({ flows, fromMs, untilMs }: JudgedFlows): string {
+  const known = flows.filter(({ state }) => state !== 'new-drop')
+  const count = (state: JudgedFlow['state']) => known.filter((flow) => flow.state === state).length
+  const [works, unseen] = [count('works'), count('not-seen')]
+  return `${works} of ${known.length} flows of before were seen working on Cilium in ${duration(untilMs - fromMs)}; ${unseen} not seen yet, ${known.length - works - unseen} dropped`
+}
+
+export function dropText({ name, state, reason, droppedMs, unwell }: JudgedFlow, nowMs: number): string {
+  const how = state === 'partly-dropped' ? 'is dropped for some of its clients' : 'is dropped'
+  const when = droppedMs === null ? '' : `, last ${duration(Math.max(1000, nowMs - droppedMs))} ago`
+  return `${name} ${how}: ${reason}${when}${unwell.length === 0 ? '' : `. ${firstFew(unwell, 3)}`}`
+}
+
+/** @param waits whether the caller asks again, so that a drop of the last seconds can hold it up */
+export function flowFindings(judged: JudgedFlows, { waits }: { waits: boolean }): Finding[] {
+  const { flows, untilMs, leftOut } = judged
+  const open = (state: JudgedFlow['state']) => flows.filter((flow) => flow.state === state && !flow.accepted)
+  const mend = ({ name, remedy }: JudgedFlow) =>
+    `${remedy ?? 'see docs/flows.md#in-the-trial'}. It counts as mended at its next answer. To do without it, add to flows.accept in the inventory: "${name}"`
+  const dropped = [
+    ...open('dropped').map((flow) => check.blocks(dropText(flow, untilMs), mend(flow))),
+    ...open('just-dropped').map(({ name, reason }) =>
+      (waits ? check.unknown : check.unsure)(`${name} was dropped just now: ${reason}`, 'wait half a minute'),
+    ),
+    ...open('partly-dropped').map((flow) => check.warns(dropText(flow, untilMs), mend(flow))),
+    ...flows
+      .filter(({ state, accepted }) => accepted && state.endsWith('dropped'))
+      .map((flow) => check.warns(`${dropText(flow, untilMs)}. You accepted that`)),
+    ...open('new-drop').map((flow) =>
+      check.warns(`${dropText(flow, untilMs)}. The baseline has no answer to it`, 'find out whether you need it'),
+    ),
+  ]
+  const unwell = [...new Set(flows.flatMap((flow) => (flow.state.includes('drop') ? [] : flow.unwell)))]
+  const rest = dropped.length - mostFindings
+  return [
+    ...dropped.slice(0, mostFindings),
+    ...(rest > 0 ? [check.warns(`${rest} more flows are dropped`, 'for all of them: migrate report')] : []),
+    ...(unwell.length > 0 ? [check.warns(`since the switch, ${firstFew(unwell)}`, 'read their logs')] : []),
+    ...(leftOut.length > 0
+      ? [check.unsure(`drops may be missing: ${firstFew(leftOut)}`, 'see docs/flows.md#limits')]
+      : []),
+    ...(dropped.length + leftOut.length === 0 ? [check.fine(flowCounts(judged))] : []),
+  ]
+}
+
+/** Whether the nodes watch the flows in this run. */
+export const watchesFlows = ({ facts, inventory }: PlanningContext): boolean =>
+  facts.flows !== undefined && inventory.cilium.move.kind === 'in-place'
+
+/** null: the run has no flows, or `now` was read without `traffic`. */
+export function judgedNow(context: PlanningContext, { kube, traffic }: Facts): JudgedFlows | null {
+  const { flows } = context.facts
+  return flows === undefined || traffic === undefined ? null : judgeFlows(context, flows, kube, traffic)
+}
+
+/** For a gate that reads `kube` and `traffic`. */
+export function flowsHold(context: PlanningContext, now: Facts): Finding[] {
+  const judged = judgedNow(context, now)
+  return judged === null ? [] : flowFindings(judged, { waits: true })
+}

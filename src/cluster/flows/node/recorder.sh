@@ -1,0 +1,74 @@
+# shellcheck shell=bash
+# Records who talks to whom on a node, from its conntrack table. Sends no packet. docs/flows.md has the limits.
+# start SECONDS KEEP_SECONDS SUFFIX OWN_ADDRESS ADDRESS...
+#          Starts the service, which goes on with the table that the node has. The arguments: `settings` in service.sh.
+#          A recording that is kept is ended only by another that is kept. Prints `no-flannel` if flannel is not alone here.
+# read     Prints the table, if there is one.
+# finish   The same, after a last reading. Then removes everything, unless the recording is kept.
+# record   What the service runs.
+
+service=flows
+. ../../../access/ssh/path.sh
+. ./service.sh
+set -u
+umask 077
+
+# Beside Cilium, conntrack sees only a part of the packets.
+is_flannel_alone() { [ -f /run/flannel/subnet.env ] && [ -e /sys/class/net/flannel.1 ] && [ ! -e /sys/class/net/cilium_host ]; }
+
+# Prints what our probes try (../../probes/note-probed.sh). conntrack remembers a connection for two minutes.
+list_probed() {
+  local file at_s targets old=()
+  for file in "$live"/probed.*; do
+    [ -f "$file" ] || continue
+    { read -r at_s; IFS= read -r -d '' targets; } <"$file"
+    if [ $((now_s - ${at_s:-$now_s})) -le 150 ]; then echo "$targets"; else old+=("$file"); fi
+  done
+  [ ${#old[@]} = 0 ] || rm -f "${old[@]}"
+}
+
+read_conntrack() {
+  is_flannel_alone || return 0
+  {
+    list_probed
+    ip -4 route show
+    conntrack -L 2>/dev/null && echo listed
+  } | add_to_table "$(cat ./conntrack.awk)" /run/flannel/subnet.env
+}
+
+next_s=0 before_ticks=0
+read_when_rested() {
+  [ "$now_s" -ge "$next_s" ] || return 0
+  read_conntrack
+  read_used $$
+  # It rests 60 times as long as it has worked.
+  local rest_s=$(((used_ticks - before_ticks) * 60 / 100))
+  before_ticks=$used_ticks next_s=$((now_s + (rest_s < 5 ? 5 : rest_s > 600 ? 600 : rest_s + 1)))
+}
+
+start() {
+  is_flannel_alone || { echo no-flannel; return; }
+  conntrack -C >/dev/null || return
+  systemctl stop "$unit" 2>/dev/null
+  read_clock
+  if [ "$2" != 0 ] || ! read_settings || [ "$keep_s" = 0 ] || [ "$until_s" -le $((now_s + $1)) ]; then
+    until_s=$((now_s + $1)) keep_s=$2
+  fi
+  install_service 'records which pods talk to whom, and ends by itself' "$until_s" "$keep_s" "${@:3}"
+}
+
+finish() {
+  read_settings || return 0
+  systemctl stop "$unit" 2>/dev/null
+  mkdir -p "$live" && read_clock && note_pods && read_conntrack
+  print_table
+  if [ "$keep_s" = 0 ]; then remove; else systemctl restart "$unit"; fi
+}
+
+case $1 in
+  start) start "${@:2}" ;;
+  read) print_table ;;
+  finish) finish ;;
+  record) every_second read_when_rested ;;
+  *) echo "unknown command: $1" >&2; exit 2 ;;
+esac

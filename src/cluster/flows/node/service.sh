@@ -1,0 +1,83 @@
+# shellcheck shell=bash
+# What the recorder on flannel and the watcher on Cilium have in common. Functions only. Set `service` first.
+#   $folder/settings  until when it records; how many seconds it keeps the table after that; what ends a pod's name but not
+#                     its workload's, as a regular expression; the node's address; those of all nodes
+#   $live/table       see table.awk. It is copied to $folder only now and then, to spare SD cards
+#   $live/pods        the pods that were seen since the last reading
+# shellcheck disable=SC2034,SC2154 # the programs set and use them
+
+folder=/var/lib/cni-migrate/$service
+live=/run/cni-migrate-$service
+unit=cni-migrate-$service.service
+units=/etc/systemd/system
+wanted=$units/multi-user.target.wants
+
+read_clock() { printf -v now_s '%(%s)T' -1; }
+read_settings() { [ -f "$folder/settings" ] && read -r until_s keep_s suffix own nodes <"$folder/settings"; }
+remove() { rm -rf "${wanted:?}/$unit" "${units:?}/$unit" "$folder" "$live"; }
+save() { [ ! -f "$live/table" ] || { cp "$live/table" "$folder/table.new" && sync -d -- "$folder/table.new" && mv "$folder/table"{.new,}; }; }
+
+# install_service DESCRIPTION SETTING...: the node's copy of the program is this text, so it must be called with `bash -c`.
+install_service() {
+  mkdir -p "$folder" "$live" && echo "${*:2}" >"$folder/settings" &&
+    printf '%s\n' "$BASH_EXECUTION_STRING" >"$folder/program" || return
+  echo "[Unit]
+Description=cni-migrate: $1
+RequiresMountsFor=$folder
+[Service]
+ExecStart=$BASH $folder/program record
+KillMode=mixed
+Nice=10" >"$units/$unit" && chmod 644 "$units/$unit" && ln -sf "$units/$unit" "$wanted/$unit" &&
+    sync -d -- "$folder"/* "$units/$unit" && systemctl restart "$unit"
+}
+
+print_table() {
+  read_settings || return 0
+  read_clock
+  echo "clock $now_s $until_s $keep_s"
+  cat "$live/table" 2>/dev/null || cat "$folder/table" 2>/dev/null || :
+}
+
+# read_used PID: sets used_ticks, the CPU time of that process and of the programs that it has waited for, in 1/100 s.
+read_used() {
+  local stat
+  read -r -a stat 2>/dev/null <"/proc/$1/stat" && used_ticks=$((stat[13] + stat[14] + stat[15] + stat[16]))
+}
+
+# The pod of a Job may come and go between two readings, so this is called every second.
+note_pods() {
+  local id netns address namespace name results=(/var/lib/cni/results/*-eth0)
+  [ "${results[*]}" != "${known-}" ] || return 0
+  known=${results[*]}
+  grep -hs '' "${results[@]}" | awk "$(cat ../../cni/list-pods.awk)" | while read -r id netns address namespace name _; do
+    [ ! -e "$netns" ] || echo "pod $address $namespace/$name $now_s $id ${netns##*/}"
+  done >>"$live/pods"
+}
+
+# add_to_table AWK_PROGRAM FILE...: the program reads these, the table, the pods, and then stdin.
+add_to_table() {
+  [ -f "$live/table" ] || cp "$folder/table" "$live/table" 2>/dev/null || : >"$live/table"
+  : >>"$live/pods"
+  awk -v now="$now_s" -v suffix="$suffix" -v own="$own" -v nodes="$nodes" -v covered_s="${covered_s-}" "$1"$'\n'"$(cat ./table.awk)" \
+    "${@:2}" "$live/table" "$live/pods" - >"$live/table.new" && mv "$live/table"{.new,} && : >"$live/pods"
+}
+
+# every_second COMMAND: until the recording ends. Then keeps the table for its time, and removes everything.
+every_second() {
+  local saved_s
+  read_settings && mkdir -p "$live" || exit 0
+  trap 'save; exit 0' TERM
+  # Nothing is written to this pipe: reading it waits without starting a program.
+  exec 9<> <(:)
+  read_clock
+  saved_s=$now_s
+  while read_clock; [ "$now_s" -lt "$until_s" ]; do
+    note_pods
+    "$1"
+    [ $((now_s - saved_s)) -lt 300 ] || { save; saved_s=$now_s; }
+    read -r -t 1 -u 9
+  done
+  save
+  while read_clock; [ "$now_s" -lt $((until_s + keep_s)) ]; do read -r -t 60 -u 9; done
+  remove
+}

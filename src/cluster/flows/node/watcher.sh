@@ -1,0 +1,93 @@
+# shellcheck shell=bash
+# Notes which flows Cilium answers on a node and which it drops, from its monitor. docs/flows.md has the limits.
+# start SECONDS SUFFIX OWN_ADDRESS ADDRESS...
+#          Starts the service with an empty table. The arguments: `settings` in service.sh. stdin: `worked` lines for monitor.awk.
+# read     Prints the table, if there is one.
+# remove   Ends the service, and removes everything.
+# record   What the service runs.
+
+service=drops
+. ../../../access/ssh/path.sh
+. ../../cilium/find-agent.sh
+. ./service.sh
+set -u
+umask 077
+
+# CPU time, in 1/1000 s: it earns some every second, may save up ten minutes' worth, and listens only while it has some.
+earned_ms=18 most_ms=10800
+credit_ms=$most_ms spent_ms=0 ended_ticks=0 monitor_ticks=0
+monitor='' covered_s=0 last_s='' next_s=0 retry_s=0
+
+start_monitor() {
+  retry_s=$((now_s + 3))
+  find_agent || return 0
+  (
+    ulimit -f 16384
+    exec nsenter --target "$agent_pid" --mount cilium-dbg monitor --numeric --type drop --type trace
+  ) >>"$live/events" 2>/dev/null 9>&- &
+  monitor=$!
+}
+
+end_monitor() {
+  kill -KILL "$monitor"
+  wait "$monitor"
+  monitor='' ended_ticks=$((ended_ticks + monitor_ticks)) monitor_ticks=0
+} 2>/dev/null
+
+# Cilium's agent works about as long to send an event as the monitor does to print it. So the monitor counts twice.
+pay() {
+  local before_ms=$spent_ms
+  read_used $$
+  spent_ms=$(((used_ticks + ended_ticks + 2 * monitor_ticks) * 10))
+  credit_ms=$((credit_ms + $1 * earned_ms - (spent_ms - before_ms)))
+  [ "$credit_ms" -le $most_ms ] || credit_ms=$most_ms
+}
+
+read_events() {
+  {
+    ip -4 route show
+    ip -o -4 address show
+    cat "$live/events" 2>/dev/null
+    : >"$live/events"
+    printf '\nlisted\n'
+  } | add_to_table "$(cat ./monitor.awk)" "$folder/subnet.env" "$folder/worked"
+  covered_s=0
+}
+
+listen() {
+  local passed_s=$((now_s - ${last_s:-$now_s}))
+  last_s=$now_s
+  # The clock may be set.
+  [ $passed_s -ge 0 ] || passed_s=0 next_s=0 retry_s=0
+  if [ -n "$monitor" ]; then
+    if read_used "$monitor" && [ -d "/proc/$agent_pid" ]; then
+      monitor_ticks=$used_ticks covered_s=$((covered_s + passed_s))
+    else end_monitor; fi
+  fi
+  pay $passed_s
+  if [ -n "$monitor" ]; then
+    [ "$credit_ms" -gt 0 ] || end_monitor
+  elif [ "$credit_ms" -gt 1000 ] && [ "$now_s" -ge "$retry_s" ]; then start_monitor; fi
+  [ "$now_s" -ge "$next_s" ] || return 0
+  next_s=$((now_s + 10))
+  # A table that is only rewritten must not eat all that it earns.
+  [ "$credit_ms" -le 0 ] && [ ! -s "$live/events" ] || read_events
+}
+
+end() {
+  systemctl stop "$unit" 2>/dev/null
+  remove
+}
+
+start() {
+  end && mkdir -p "$folder" && cat >"$folder/worked" && cp /run/flannel/subnet.env "$folder" && read_clock &&
+    install_service 'notes what Cilium drops, until the move ends' $((now_s + $1)) 0 "${@:2}"
+}
+
+case $1 in
+  start) start "${@:2}" ;;
+  read) print_table ;;
+  remove) end ;;
+  record) every_second listen ;;
+  *) echo "unknown command: $1" >&2; exit 2 ;;
+esac

@@ -1,0 +1,111 @@
+/** Starts, reads and ends the watchers on the nodes: node/watcher.sh. */
+import { z } from 'zod'
+import type { KubeFacts } from '../../access/kube/facts.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Operation } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { readKube, type World } from '../steps/world.ts'
+import type { RecordedFlow, Traffic } from './facts.ts'
+import { gapsOf, namedRows } from './flows.ts'
+import { workloadOf } from './names.ts'
+import { type Cluster, namingArguments, readTables, tell } from './nodes.ts'
+
+const program = shellFile(import.meta.url, './node/watcher.sh')
+
+/** For a run that nobody ends. */
+const longestS = 90 * 86_400
+
+/** The monitor names no others. */
+const numbers: Readonly<Record<string, number>> = { icmp: 1, tcp: 6, udp: 17, sctp: 132 }
+
+export async function startWatcher(
+  cluster: Cluster,
+  node: string,
+  kube: KubeFacts,
+  before: readonly RecordedFlow[],
+): Promise<void> {
+  const worked = before
+    .filter(({ answered }) => answered)
+    .map(({ protocol, port }) => `worked ${numbers[protocol] ?? 0}/${port ?? 0}\n`)
+  const command = [program, 'start', String(longestS), ...namingArguments(kube, node)] as const
+  await tell(cluster, node, command, [...new Set(worked)].join(''))
+}
+
+export async function removeWatcher(cluster: Cluster, node: string): Promise<void> {
+  await tell(cluster, node, [program, 'remove'])
+}
+
+type Change = Operation<Facts, World, undefined, { watching: boolean }>
+
+const common = {
+  reads: [],
+  predict: (facts: Facts) => facts,
+  fingerprint: ({ watching }: { watching: boolean }) => watching,
+  // The check that reads the nodes' tables names a node that has none.
+  verify: async () => {},
+}
+
+export const watched = (before: readonly RecordedFlow[]): Change => ({
+  ...common,
+  name: 'flows.watched',
+  diff: () => ({ watching: true }),
+  render: () => ({ summary: 'start the service cni-migrate-drops' }),
+  apply: async (world, target) => await startWatcher(world, target, await readKube(world), before),
+  undo: { how: 'remove the service and its files', run: removeWatcher },
+})
+
+export const unwatched: Change = {
+  ...common,
+  name: 'flows.unwatched',
+  diff: () => ({ watching: false }),
+  render: () => ({ summary: 'remove the service cni-migrate-drops and its files' }),
+  apply: removeWatcher,
+  undo: { notNeeded: 'no packet depends on it' },
+}
+
+const time = z.string().transform((text) => Date.parse(text))
+const podStatus = z.object({
+  phase: z.literal('Running'),
+  startTime: time,
+  conditions: z.array(z.object({ type: z.string(), status: z.string(), lastTransitionTime: time })),
+  containerStatuses: z.array(
+    z.object({ lastState: z.object({ terminated: z.object({ finishedAt: time }).optional() }) }),
+  ),
+})
+
+async function readUnwell({ kube }: Cluster, sinceMs: number): Promise<Traffic['unwell']> {
+  return (await kube.list({ apiVersion: 'v1', kind: 'Pod' })).flatMap(({ metadata, status }) => {
+    const { data } = podStatus.safeParse(status)
+    if (data === undefined || metadata.deletionTimestamp !== undefined) return []
+    const ready = data.conditions.find(({ type }) => type === 'Ready')
+    const hasRestarted = data.containerStatuses.some(
+      ({ lastState }) => (lastState.terminated?.finishedAt ?? 0) > sinceMs,
+    )
+    // A pod that is starting has not stopped being ready.
+    const isUnready = ready?.status === 'False' && ready.lastTransitionTime > sinceMs && data.startTime < sinceMs
+    if (!hasRestarted && !isUnready) return []
+    const pod = { namespace: metadata.namespace ?? '', name: metadata.name }
+    return [{ workload: workloadOf(pod), text: `${pod.name} ${hasRestarted ? 'has restarted' : 'is no longer ready'}` }]
+  })
+}
+
+/** A node that fails is named among what is left out. */
+export async function readTraffic(cluster: Cluster, kube: KubeFacts): Promise<Traffic> {
+  const { done, problems } = await readTables(cluster, cluster.nodes.names, [program, 'read'])
+  const untilMs = cluster.clock.nowMs()
+  const fromMs = Math.min(untilMs, ...done.map((table) => table.fromMs))
+  const stopped = done.filter((table) => untilMs - table.untilMs > 15 * 60_000)
+  return {
+    fromMs,
+    untilMs,
+    flows: namedRows(done, kube).flatMap(({ row, flow }) => (flow === null ? [] : { ...flow, reason: row.reason })),
+    unwell: await readUnwell(cluster, fromMs),
+    leftOut: [
+      ...problems,
+      ...(kube.cilium.config?.['bpf-events-drop-enabled'] === 'false' ? ['bpf.events.drop.enabled is false'] : []),
+      ...stopped.map(({ node }) => `the service cni-migrate-drops on ${node} has stopped`),
+      // No agent reports while it restarts, and every stage restarts it.
+      ...done.flatMap((table) => gapsOf(table, 0.25)),
+    ],
+  }
+}

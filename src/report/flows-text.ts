@@ -1,0 +1,39 @@
+/** The flows on Cilium in a few lines. */
+import { duration } from '../base/duration.ts'
+import { visible } from '../base/visible.ts'
+import { dropText, flowCounts } from '../cluster/flows/held.ts'
+import type { JudgedFlow, JudgedFlows } from '../cluster/flows/judge.ts'
+import { paragraph } from './table.ts'
+
+const listed = 8
+
+function list(title: string, flows: readonly JudgedFlow[], textOf: (flow: JudgedFlow) => string, width: number) {
+  if (flows.length === 0) return []
+  const lines = flows.slice(0, listed).flatMap((flow) => paragraph(visible(textOf(flow)), width, '    ', '      '))
+  const rest = flows.length - listed
+  return [`  ${title}`, ...lines, ...(rest > 0 ? [`    and ${rest} more: migrate report`] : [])]
+}
+
+/** @param drops whether to list them too. `verify` has them among its findings */
+export function flowsText(judged: JudgedFlows, width: number, { drops }: { drops: boolean }): string[] {
+  const { flows, untilMs } = judged
+  const dropped = drops ? flows.filter(({ state }) => state.includes('drop')) : []
+  // What ran last should have run again first.
+  const unseen = flows
+    .filter(({ state }) => state === 'not-seen')
+    .toSorted((a, b) => Number(b.beforeMs) - Number(a.beforeMs))
+  const lastRan = ({ name, beforeMs }: JudgedFlow) => `${name}, last seen ${duration(untilMs - Number(beforeMs))} ago`
+  return [
+    ...paragraph(flowCounts(judged), width, '', '  '),
+    ...list('Dropped', dropped, (flow) => `${dropText(flow, untilMs)}${flow.accepted ? ' (accepted)' : ''}`, width),
+    ...list('Not seen yet', unseen, lastRan, width),
+  ]
+}
+
+/** For `status`, which contacts no node. */
+export function lastFlowsText(judged: JudgedFlows | null, width: number): string {
+  if (judged === null) return '\nThe nodes note which flows Cilium drops. To read them: migrate verify\n'
+  const time = new Date(judged.untilMs).toISOString().slice(0, 16).replace('T', ' ')
+  const head = paragraph(`Flows as of ${time} UTC. To read them again: migrate verify`, width)
+  return `\n${[...head, ...flowsText(judged, width, { drops: true })].join('\n')}\n`
+}

@@ -1,0 +1,97 @@
+/** How a run's flows fare on Cilium. The last result stays in the run's folder, for commands that contact no node. */
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { z } from 'zod'
+import { FailedError } from '../base/errors.ts'
+import { readSaved } from '../base/files/read.ts'
+import { parseFacts } from '../cluster/collect/schema.ts'
+import type { Facts } from '../cluster/facts/facts.ts'
+import { flowFindings, judgedNow } from '../cluster/flows/held.ts'
+import { type JudgedFlows, judgedFlowsSchema } from '../cluster/flows/judge.ts'
+import { isInTrial } from '../cluster/in-place/trial.ts'
+import type { PlanningContext } from '../cluster/steps/declare.ts'
+import { about } from '../cluster/steps/finding.ts'
+import { mustAnswer } from '../cluster/steps/world.ts'
+import { writeDurably } from '../engine/durable-file.ts'
+import type { FactsReader, Finding } from '../engine/model.ts'
+import type { RunFiles, RunStore } from '../engine/run-store.ts'
+import { notUndone, type RunState } from '../engine/state.ts'
+import type { Inventory } from '../inventory/schema.ts'
+
+const fileOf = ({ dir }: Pick<RunFiles, 'dir'>): string => join(dir, 'flows.json')
+const savedSchema = judgedFlowsSchema.extend({ format: z.literal(1) })
+
+/** null: there is none, or it is damaged. The next reading replaces it. */
+export function lastFlows(run: Pick<RunFiles, 'dir'>): JudgedFlows | null {
+  if (!existsSync(fileOf(run))) return null
+  try {
+    return savedSchema.safeParse(JSON.parse(readSaved(fileOf(run)).toString())).data ?? null
+  } catch {
+    return null
+  }
+}
+
+async function keep(run: RunFiles, context: PlanningContext, now: Facts): Promise<JudgedFlows | null> {
+  const judged = now.kube.reachable ? judgedNow(context, now) : null
+  if (judged !== null) await writeDurably(fileOf(run), JSON.stringify({ format: 1, ...judged }))
+  return judged
+}
+
+/** Keeps the result whenever a check of the run reads the flows. */
+export const keepingFlows = (
+  reader: FactsReader<Facts>,
+  run: RunFiles,
+  context: PlanningContext,
+): FactsReader<Facts> => ({
+  problem: reader.problem,
+  async read(...asked) {
+    const now = await reader.read(...asked)
+    await keep(run, context, now)
+    return now
+  },
+})
+
+const isInForce = ({ steps }: RunState, stepId: string): boolean =>
+  [...(steps.get(stepId)?.tasks.values() ?? [])].some((task) => notUndone(task).length > 0)
+
+/** Whether the nodes note flows for this run now. */
+export const isWatched = (state: RunState): boolean =>
+  isInForce(state, 'flows-watched') && !isInForce(state, 'flows-unwatched')
+
+/**
+ * Reads the nodes' tables, and keeps the result.
+ * @param known any facts of the cluster
+ * @returns null: they note flows for no run
+ */
+export async function readFlows(
+  inventory: Inventory,
+  store: RunStore,
+  reader: FactsReader<Facts>,
+  known: Facts,
+): Promise<JudgedFlows | null> {
+  const watched = (await store.runs()).find(({ state }) => isWatched(state))
+  if (watched === undefined) return null
+  const run = await store.openRun(watched.runId)
+  const next = 'Use the version of migrate that made the run.'
+  const facts = parseFacts((await run.plan()).facts, `the facts of run ${run.runId}`, next)
+  const now = await reader.read(['kube', 'traffic'], 'all', known)
+  mustAnswer(now.kube)
+  return await keep(run, { inventory, facts }, now)
+}
+
+const compared = about('flows-compared', "the cluster's own flows are compared with those before")
+
+/** For `verify`. It misses the comparison only in a trial, where the person relies on it. */
+export async function verifyFlows(
+  ...[inventory, store, reader, now]: Parameters<typeof readFlows>
+): Promise<{ flows: JudgedFlows | null; findings: Finding[] }> {
+  try {
+    const flows = await readFlows(inventory, store, reader, now)
+    if (flows !== null) return { flows, findings: flowFindings(flows, { waits: false }) }
+    const why = 'the run was planned without a baseline, or with one from before 0.10.0, which has no flows'
+    return { flows, findings: isInTrial(now) ? [compared.unsure(why, 'try your applications yourself')] : [] }
+  } catch (error) {
+    if (!(error instanceof FailedError)) throw error
+    return { flows: null, findings: [compared.unknown(error.message, 'when it answers, run migrate verify again')] }
+  }
+}

@@ -1,0 +1,79 @@
+import { expect, test } from 'vitest'
+import { namedRows } from '../../../src/cluster/flows/flows.ts'
+import { flowFindings } from '../../../src/cluster/flows/held.ts'
+import { judgeFlows } from '../../../src/cluster/flows/judge.ts'
+import { flowsText } from '../../../src/report/flows-text.ts'
+import { wanting } from '../../support/hosts.ts'
+import { cluster, nowMs, recorded, table } from './shop.ts'
+
+const toDb = 'pod:shop/web at:10.42.1.5 6 5432'
+const worked = `${toDb} - 1 0`
+/** Times are seconds on a clock that reads 1000 now. */
+const answer = (lastS: number, flow = toDb) => `flow ${flow} - 1 0 400 ${lastS}\n`
+const drop = (firstS: number, lastS: number, flow = toDb) => `flow ${flow} !Policy_denied 0 0 ${firstS} ${lastS}\n`
+
+function judged(before: string[], seen: string[], { facts = cluster(), accept = [], unwell = [] } = {}) {
+  const tables = [table('s1', [], seen.join('')), table('s2', [], 'pod 10.42.1.5 shop/db-0 400 id ns\n')]
+  const flows = namedRows(tables, facts.kube).map(({ row, flow }) => ({ ...flow, reason: row.reason }))
+  const inventory = { ...wanting(null, facts).inventory, flows: { accept } }
+  const traffic = { fromMs: nowMs - 600_000, untilMs: nowMs, flows, unwell, leftOut: [] }
+  return judgeFlows({ inventory, facts }, recorded(before, facts), facts.kube, traffic)
+}
+const states = (...given: Parameters<typeof judged>) => judged(...given).flows.map(({ state }) => state)
+const said = (...given: Parameters<typeof judged>) =>
+  flowFindings(judged(...given), { waits: true }).map(({ level, detail }) => `${level}: ${detail}`)
+
+test.each([
+  ['nothing', [], 'not-seen'],
+  ['an answer', [answer(500)], 'works'],
+  ['one drop at night', [drop(500, 500)], 'dropped'],
+  ['drops that go on', [drop(900, 1000)], 'dropped'],
+  ['drops since a later stage', [answer(800), drop(805, 1000)], 'dropped'],
+  ["a new pod's first packet", [answer(500), drop(995, 995)], 'just-dropped'],
+  ['that, and its answer', [answer(1000), drop(995, 995)], 'works'],
+  ["an old pod's last packet", [answer(800), drop(810, 810)], 'works'],
+  ['drops beside answers', [answer(1000), drop(700, 990)], 'partly-dropped'],
+  ['an answer after the repair', [answer(990), drop(500, 900)], 'works'],
+])('a flow that worked, with %s', (_, seen, state) => {
+  expect(states([worked], seen)).toEqual([state])
+})
+
+test('a drop blocks, with the pods that suffer, unless it was accepted', () => {
+  const seen = [drop(900, 990), answer(990, 'pod:shop/web pod:shop/vpn 6 80')]
+  const unwell = [{ workload: 'shop/web', text: 'web-1 has restarted' }]
+  const text = 'shop/web -> shop/db:5432/tcp is dropped: Policy denied, last 10 s ago'
+  expect(said([worked], seen, { unwell })).toEqual([`blocks: ${text}. web-1 has restarted`])
+  expect(said([worked], seen, { accept: ['* -> shop/db:5432/tcp'] })).toEqual([`warns: ${text}. You accepted that`])
+})
+
+test('what was refused before, or would be, is no finding. What the baseline missed only warns', () => {
+  expect(states([`${toDb} - 0 0`], [drop(500, 990)])).toEqual([])
+  expect(states([], [drop(500, 990)], { facts: cluster([{ policyTypes: ['Ingress'] }]) })).toEqual([])
+  expect(said([], [drop(500, 990)])).toEqual([expect.stringMatching(/^warns: .*baseline has no answer/)])
+})
+
+test('multicast is named although flannel still carries it, and other protocols although Cilium gives them no name', () => {
+  const before = ['pod:shop/web group:239.1.2.3 17 7001 - 1 0', 'pod:shop/web at:10.42.1.5 50 0 - 1 0']
+  expect(judged(before, [drop(500, 990, 'pod:shop/web at:10.42.1.5 0 0')]).flows).toMatchObject([
+    { name: 'shop/web -> 239.1.2.3:7001/udp', state: 'dropped', remedy: expect.stringContaining('hostNetwork') },
+    { name: 'shop/web -> shop/db/esp', state: 'dropped', remedy: expect.stringContaining('extended-ip-protocols') },
+  ])
+})
+
+test('a workload that is gone loses nothing', () => {
+  const gone = 'pod:shop/old at:10.42.1.5 6 5432'
+  expect(states([`${gone} - 1 0`], [drop(500, 510, gone)])).toEqual([])
+})
+
+test('a monitor that reports nothing is not fine', () => {
+  expect(said([worked], [])).toEqual([expect.stringMatching(/^unknown: .*no answer at all/)])
+})
+
+test('the summary says when a flow last ran', () => {
+  const flows = judged([worked, 'pod:shop/report at:10.42.1.5 6 5432 - 1 0'], [answer(990)])
+  expect(flowsText(flows, 120, { drops: true })).toEqual([
+    '1 of 2 flows of before were seen working on Cilium in 10 min; 1 not seen yet, 0 dropped',
+    '  Not seen yet',
+    '    shop/report -> shop/db:5432/tcp, last seen 1 min 40 s ago',
+  ])
+})
