@@ -23,9 +23,6 @@ function picture({ width, height, boxes, lines }: FlowMap): Picture {
     y: { type: 'identity', axis: null },
     color: { type: 'identity' },
     marks: [
-      lines.map(({ look, points }) =>
-        Plot.line(points, { x: 'x', y: 'y', curve: 'basis', markerEnd: 'arrow', ...strokes[look] }),
-      ),
       Plot.rect(boxes, {
         x1: ({ x, width }) => x - width / 2,
         x2: ({ x, width }) => x + width / 2,
@@ -35,6 +32,9 @@ function picture({ width, height, boxes, lines }: FlowMap): Picture {
         fill: ({ isBroken }) => (isBroken ? 'var(--worse)' : 'var(--raised)'),
         stroke: ink('var(--axis)'),
       }),
+      lines.map(({ look, points }) =>
+        Plot.line(points, { x: 'x', y: 'y', curve: 'basis', markerEnd: 'arrow', ...strokes[look] }),
+      ),
       Plot.text(boxes, { x: 'x', y: 'y', text: ({ name, width }) => shortened(name, width), fill: 'var(--ink)' }),
     ],
   }
