@@ -3,9 +3,10 @@ import { join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse, parseAllDocuments, stringify } from 'yaml'
-import { isProven } from '../../bench/in-place/figures.ts'
+import { isProven, type Newcomer } from '../../bench/in-place/figures.ts'
 import { observe } from '../../bench/in-place/observe.ts'
 import { show } from '../../bench/in-place/show.ts'
+import { stepsOf } from '../../bench/in-place/steps.ts'
 import { addWorkload, applyAndWait, pause } from '../../bench/in-place/workload.ts'
 import type { Cell } from '../../bench/matrix/cells.ts'
 import { compare, show as showMatrix } from '../../bench/matrix/compare.ts'
@@ -92,6 +93,14 @@ const limitsWhatItSends = async () =>
     await onNode(lab, 'a1', 'for link in $(ls /sys/class/net); do tc filter show dev $link ingress; done'),
   )
 
+/** The plan says so: while an agent restarts, policies on its node drop pods that start elsewhere. */
+function isUnknownElsewhere({ runningAt, reachedAfterMs, refusesAfterMs }: Newcomer): boolean {
+  const atMs = Date.parse(runningAt ?? '')
+  const restarts = stepsOf(operator, atMs).filter(({ id }) => /-agents-\d+$/.test(id))
+  const isMeanwhile = restarts.some(({ fromMs, untilMs }) => fromMs <= atMs && atMs <= untilMs)
+  return isMeanwhile && reachedAfterMs !== null && refusesAfterMs !== null
+}
+
 /**
  * Cilium carries no multicast. Connections between pods stay open; the plan announces which others end.
  * @param moving the paths whose address changes
@@ -105,7 +114,7 @@ async function expectNoPathLost(what: string, work: () => Promise<unknown>, movi
   expect.soft(paths.filter(isLost)).toEqual([])
   expect.soft(forbidden.filter(({ gotThrough }) => gotThrough > 0)).toEqual([])
   expect.soft(held.filter((one) => /^(pod to pod|Service)/.test(one.name)).flatMap(({ lost }) => lost)).toEqual([])
-  expect.soft(newcomers.filter((pod) => !isProven(pod))).toEqual([])
+  expect.soft(newcomers.filter((pod) => !isProven(pod) && !isUnknownElsewhere(pod))).toEqual([])
   expect.soft([...pods.addressChanged, ...pods.givenTwice]).toEqual([])
   const isOurs = ({ what }: { what: string }) =>
     /kube-system\/(cilium|hubble)-/.test(what) || (moving.length > 0 && what.startsWith('kube-system/svclb-'))

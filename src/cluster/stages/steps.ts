@@ -148,7 +148,7 @@ export const stageSteps = {
           ? 'Nodes with the old and the new values exchange no pod packets, so all change together.'
           : 'It reads the new values. Its pods stay connected, and policies stay enforced.',
         operation: bind(agentRestarted, () => undefined),
-        risk: 'an agent that crashes could cut its node off',
+        risk: 'an agent that crashes could cut its node off. Until it is back, policies there drop pods that start elsewhere',
         timeoutMs: minutes(10),
         takesMs: 20_000,
         ...(given.stage.outage && given.wave.number === 1 && { outage: given.stage.outage }),
