@@ -142,12 +142,30 @@ const withNativeRouting: Known[] = [
   opens(trueClient, ({ from, to, policy }) => from === 'outside' && to === 'pod' && policy === 'ingress allows'),
 ]
 
+const withDsr: Known[] = [
+  opens(
+    'pods will reach the NodePorts of other nodes as they reach the Service itself',
+    (cell) =>
+      isFromPod(cell) && cell.to === 'NodePort' && (!cell.policy.endsWith('forbids') || cell.from === 'the pod itself'),
+  ),
+  closes(
+    'UDP from outside that fills the MTU or needs fragments is lost on its way to another node',
+    (cell) =>
+      cell.from === 'outside' &&
+      isAtDoor(cell) &&
+      cell.traffic === 'Cluster' &&
+      isLargeRequest({ ...cell, size: cell.size === 'fragmented' ? "nodes' MTU" : cell.size }),
+  ),
+]
+
 /** Those whose cause the cluster has. On flannel, none. */
-export function knownDifferences({ hasCilium, ciliumServesServices, routesNatively }: Recording['cluster']): Known[] {
+export function knownDifferences(cluster: Recording['cluster']): Known[] {
+  const { hasCilium, ciliumServesServices, routesNatively, usesDsr } = cluster
   if (!hasCilium) return []
   return [
     ...always,
     ...(ciliumServesServices ? withoutKubeProxy : besideKubeProxy),
     ...(routesNatively ? withNativeRouting : []),
+    ...(usesDsr ? withDsr : []),
   ]
 }

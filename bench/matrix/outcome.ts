@@ -25,7 +25,12 @@ export type Outcome = z.infer<typeof outcomeSchema>
 
 export const recordingSchema = z.object({
   /** What the cluster had. A known difference is excused only where its cause is. */
-  cluster: z.object({ hasCilium: z.boolean(), ciliumServesServices: z.boolean(), routesNatively: z.boolean() }),
+  cluster: z.object({
+    hasCilium: z.boolean(),
+    ciliumServesServices: z.boolean(),
+    routesNatively: z.boolean(),
+    usesDsr: z.boolean(),
+  }),
   cells: z.record(z.string(), outcomeSchema),
 })
 export type Recording = z.infer<typeof recordingSchema>

@@ -6,7 +6,9 @@ import { knownDifferences } from '../../bench/matrix/known.ts'
 
 const beside = { hasCilium: true, ciliumServesServices: false }
 const without = { hasCilium: true, ciliumServesServices: true, routesNatively: true }
-const allWords = [...new Set([beside, without].flatMap(knownDifferences).map(({ words }) => words))]
+const allWords = [
+  ...new Set([beside, { ...without, usesDsr: true }].flatMap(knownDifferences).map(({ words }) => words)),
+]
 const wholePlan = allWords.join('\n')
 const seen = (source, fate = 'arrives') => ({ fate, source })
 const lost = { fate: 'lost' }

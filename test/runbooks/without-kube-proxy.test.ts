@@ -198,3 +198,13 @@ test.each<[string, object, Change, (facts: Facts) => void, RegExp | null]>([
   )
   expect(found).toEqual(said ? matching(said) : [])
 })
+
+test.each([
+  ['snat', []],
+  ['hybrid', [/NodePorts of other nodes.*shop\/it/]],
+  ['dsr', [/NodePorts of other nodes.*shop\/it/, /UDP from outside.*shop\/it/]],
+])('a NodePort for UDP, with the mode %s', (mode, said) => {
+  const facts = spoiled(onFlannel(), service([{ protocol: 'UDP', port: 9, nodePort: 30_009, targetPort: 9 }]))
+  const found = saidOf(/no limitation/, { ...quiet, loadBalancer: { mode } }, facts)
+  expect(found).toEqual(said.map((pattern) => expect.stringMatching(pattern)))
+})

@@ -116,12 +116,12 @@ test('from the end of each stage, a new plan has the stages that are left', () =
   expect(planned(wanting(wanted, having(stages.at(-1)?.values ?? {}))).steps).toEqual([])
 })
 
-test('the usual stages are proved, and Maglev, DSR and a shared restart are not', () => {
+test('the usual stages are proved, and Maglev and DSR only with Cilium 1.19', () => {
   const values = { ...usual, ...inPackets, loadBalancer: { mode: 'dsr', algorithm: 'maglev' } }
   const unproved = (version: string) =>
     stagesOf(wanting(values, someFacts(), { version })).flatMap(({ id, isProved }) => (isProved ? [] : id))
-  for (const version of ['1.19.10', '1.20.0'])
-    expect(unproved(version)).toEqual(['maglev', 'dsr-ready', 'dsr', 'hubble'])
+  expect(unproved('1.19.10')).toEqual([])
+  expect(unproved('1.20.0')).toEqual(['maglev', 'dsr-ready', 'dsr'])
 })
 
 test('a run has the stages of its plan', () => {

@@ -9,6 +9,7 @@ import { needsPacketServices, packetServiceUsers } from '../kube-proxy/packet-se
 import { guardedDoors } from '../policies/node-ports.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import { devicesOf } from '../values/devices.ts'
+import { returnsDirectly } from '../values/ends.ts'
 import { nodePortsFit } from '../values/node-ports.ts'
 import { isOn, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
@@ -124,9 +125,32 @@ const nodePortsOfOthers: Limit = (facts) => {
   )
 }
 
+/** With DSR, Cilium chooses the pod on the client's node. */
+const podsAtNodePorts: Limit = ({ kube }, values) => {
+  const doors = kube.services.filter(({ ports }) => ports.some(({ nodePort }) => nodePort !== null))
+  if (!returnsDirectly(values) || doors.length === 0) return null
+  return check.warns(
+    `with DSR, pods will reach the NodePorts of other nodes as they reach the Service itself, where Local or a policy refuses that today: ${named(doors)}`,
+    'nothing, unless you rely on that refusal. Policies then judge the two pods',
+  )
+}
+
+/** The node that passes a datagram on adds eight bytes to it. `hybrid` does that only for TCP. */
+const largeDatagrams: Limit = ({ kube }, values) => {
+  const doors = kube.services.filter(
+    ({ ports, localOnly, addresses = [] }) =>
+      !localOnly &&
+      ports.some(({ protocol, nodePort }) => protocol === 'UDP' && (nodePort !== null || addresses.length > 0)),
+  )
+  if (valueAt(values, 'loadBalancer.mode') !== 'dsr' || doors.length === 0) return null
+  return check.warns(
+    `with DSR, UDP from outside that fills the MTU or needs fragments is lost on its way to another node: ${named(doors)}`,
+    'write loadBalancer.mode: hybrid, or set externalTrafficPolicy: Local',
+  )
+}
+
 /** One finding for all, because every cluster gets it. */
 function unseen(values: Values): Finding[] {
-  const returnsDirectly = ['dsr', 'hybrid'].includes(String(valueAt(values, 'loadBalancer.mode')))
   const all: readonly [isLost: boolean, who: string, value: string][] = [
     [
       !isOn(values, 'bpf.lbExternalClusterIP'),
@@ -143,7 +167,7 @@ function unseen(values: Values): Finding[] {
       "load balancers that check kube-proxy's port 10256",
       'kubeProxyReplacementHealthzBindAddr: 0.0.0.0:10256, once kube-proxy is gone',
     ],
-    [returnsDirectly, 'clients that use TCP Fast Open', 'loadBalancer.mode: snat'],
+    [returnsDirectly(values), 'clients that use TCP Fast Open', 'loadBalancer.mode: snat'],
   ]
   const lost = all.filter(([isLost]) => isLost)
   if (lost.length === 0) return []
@@ -165,6 +189,8 @@ const limits = [
   twoTranslators,
   externalIps,
   nodePortsOfOthers,
+  podsAtNodePorts,
+  largeDatagrams,
 ]
 
 /** @param values those with which Cilium will serve Services */

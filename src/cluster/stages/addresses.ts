@@ -38,7 +38,7 @@ export const addresses: StageDefinition = {
         from === 'ServiceLB' && dropsOtherPorts(releaseOf(context).version) && !argsOf(values).includes(sparesNodes)
           ? { ...values, extraArgs: [...argsOf(values), sparesNodes] }
           : values,
-      isProved: from === 'MetalLB',
+      isProved: from !== null,
       ...(from === null ? { canShare: !isUnread } : { takesOver: from }),
     }
   },
@@ -46,13 +46,14 @@ export const addresses: StageDefinition = {
 
 export const addressesAlone: StageDefinition = {
   id: 'addresses-alone',
+  ranWith: '1.19.x',
   plan({ now, end }) {
     if (!argsOf(now).includes(sparesNodes) || argsOf(end).includes(sparesNodes)) return null
     const args = argsOf(now).filter((one) => one !== sparesNodes)
     return {
       title: 'The agents lose what they needed beside ServiceLB',
       values: withValue(now, 'extraArgs', args.length === 0 ? undefined : args),
-      isProved: false,
+      isProved: true,
       outage: { what: 'LoadBalancer addresses, while the agent that announces them restarts', expectedMs: 20_000 },
     }
   },

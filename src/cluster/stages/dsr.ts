@@ -1,32 +1,35 @@
 /** Direct server return, in two stages: docs/facts/stages.md#dsr */
-import { isNative } from '../values/ends.ts'
-import { isOn, taken, type Values, withValue } from '../values/paths.ts'
+import { isNative, returnsDirectly } from '../values/ends.ts'
+import { isOn, taken, withValue } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { type StageContext, type StageDefinition, servesServices } from './stage.ts'
 
-const returnsDirectly = (values: Values) => ['dsr', 'hybrid'].includes(String(valueAt(values, 'loadBalancer.mode')))
 const needsDsr = ({ now, end }: StageContext) =>
   isNative(now) && servesServices(now) && returnsDirectly(end) && !returnsDirectly(now)
+const wasTried = ({ end }: StageContext) =>
+  valueAt(end, 'loadBalancer.mode') === 'dsr' && (valueAt(end, 'loadBalancer.dsrDispatch') ?? 'opt') === 'opt'
 /** With it, an agent answers what another node forwards with DSR, and does not yet forward so itself. */
 const understandsDsr = 'bpf.lbModeAnnotation'
 
 export const dsrReady: StageDefinition = {
   id: 'dsr-ready',
+  ranWith: '1.19.x',
   plan(context) {
     if (!needsDsr(context) || isOn(context.now, understandsDsr)) return null
     const values = withValue(taken(context.now, context.end, ['loadBalancer.dsrDispatch']), understandsDsr, true)
-    return { title: 'Every node understands DSR', values, isProved: false, canShare: true }
+    return { title: 'Every node understands DSR', values, isProved: wasTried(context), canShare: true }
   },
 }
 
 export const dsr: StageDefinition = {
   id: 'dsr',
+  ranWith: '1.19.x',
   plan: (context) =>
     needsDsr(context)
       ? {
           title: 'Direct server return (DSR)',
           values: taken(context.now, context.end, ['loadBalancer.mode', 'loadBalancer.dsrDispatch', understandsDsr]),
-          isProved: false,
+          isProved: wasTried(context),
           outage: {
             what: 'open connections from outside the cluster to a pod on another node. They end',
             expectedMs: 1_000,

@@ -9,10 +9,11 @@ const paths = ['loadBalancer.algorithm', 'maglev']
 
 export const maglev: StageDefinition = {
   id: 'maglev',
+  ranWith: '1.19.x',
   plan(context) {
     if (!changesUnder(context, paths)) return null
     const values = taken(context.now, context.end, paths)
     const isOn = valueAt(values, 'loadBalancer.algorithm') === 'maglev'
-    return { title: isOn ? 'Maglev' : 'Maglev goes', values, isProved: false, canShare: true }
+    return { title: isOn ? 'Maglev' : 'Maglev goes', values, isProved: isOn, canShare: true }
   },
 }

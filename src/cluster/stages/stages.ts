@@ -69,8 +69,7 @@ function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
     const stage = { id, ...own, before: now(), isProved: own.isProved && semver.satisfies(version, ranWith) }
     const host = canShare ? withOwnRestart(stages).at(-1) : undefined
     if (host) host.values = stage.values
-    // No shared restart has run on a real cluster.
-    stages.push(host ? { ...stage, sharesWith: host.id, isProved: false } : stage)
+    stages.push(host ? { ...stage, sharesWith: host.id } : stage)
   }
   // What is left does nothing, such as the port of a tunnel that is gone. It needs no restart of its own.
   for (const last of [stages.at(-1), withOwnRestart(stages).at(-1)]) if (last) last.values = context.end

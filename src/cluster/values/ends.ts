@@ -32,6 +32,8 @@ export interface K3sValue {
 }
 
 export const isNative = (values: Values): boolean => values.routingMode === 'native'
+export const returnsDirectly = (values: Values): boolean =>
+  ['dsr', 'hybrid'].includes(String(valueAt(values, 'loadBalancer.mode')))
 
 /** Of the taints that nodes have for good, the chart's operator tolerates only those of the control plane. */
 const isEveryNodeTainted = ({ kube }: Facts): boolean =>

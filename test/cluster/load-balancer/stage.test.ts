@@ -41,7 +41,7 @@ test("with a pool, Cilium announces only when no Service has a node's address an
     'address-pools',
     'addresses-announced',
   ])
-  expect(steps[0].phaseTitle).toMatch(/not proved/)
+  expect(steps[0].phaseTitle).not.toMatch(/not proved/)
   expect(notesOf(steps, 'addresses-marked')).toContain("shop/web: remove ServiceLB's finalizer")
   expect(notesOf(steps, 'address-pools')).toEqual(['shop/web: 192.168.77.11 → 192.168.77.240'])
 })
