@@ -27,7 +27,13 @@ interface Situation {
 }
 
 /** Measured: docs/measurements.md#what-a-plan-announces */
-const measuredMs = { apiAway: 90_000, podAway: 20_000, noPodNetwork: 180_000, backToKubeProxy: 10_000 }
+const measuredMs = {
+  apiAway: 90_000,
+  podAway: 20_000,
+  noPodNetwork: 180_000,
+  backToKubeProxy: 10_000,
+  fromMaglev: 11_000,
+}
 
 export function rollbackEffects(plan: Plan, state: RunState, steps: readonly RollbackStep[]): RollbackEffects {
   const undone = steps.flatMap(({ stepId, intents }) => {
@@ -120,6 +126,17 @@ const backToKubeProxy: Outage = {
   expectedMs: measuredMs.backToKubeProxy,
 }
 
+const fromMaglev: Outage = {
+  what: "host ports and ServiceLB's addresses, on each node in turn",
+  expectedMs: measuredMs.fromMaglev,
+}
+
+/** The stage `maglev` may share the restart of the one before it. */
+function takesMaglevBack({ steps }: Plan, { stepId }: PlannedStep): boolean {
+  const before = steps.slice(0, steps.findIndex((step) => step.stepId === 'maglev') + 1)
+  return doing(before, 'stage.agents-way-back').at(-1)?.stepId === stepId
+}
+
 /** Agents that have restarted with a stage's values restart with the former ones, and that interrupts the same. */
 function agentOutages({ plan, state, undone }: Situation): Outage[] {
   return doing(undone, 'stage.agents-way-back', 'cilium.agents-way-back').flatMap((rollbackStep) => {
@@ -131,7 +148,11 @@ function agentOutages({ plan, state, undone }: Situation): Outage[] {
     const alike = restarts.flatMap(({ outage }) => outage ?? [])
     const isOfServices = restarts.some(({ stepId }) => stepId.startsWith('services-'))
     const hasGap = isOfServices && doing(plan.steps, 'stage.devices-freed').length === 0
-    return hasGap ? [...alike, backToKubeProxy] : alike
+    return [
+      ...alike,
+      ...(hasGap ? [backToKubeProxy] : []),
+      ...(takesMaglevBack(plan, rollbackStep) ? [fromMaglev] : []),
+    ]
   })
 }
 

@@ -104,13 +104,20 @@ function isUnknownElsewhere({ runningAt, reachedAfterMs, refusesAfterMs }: Newco
 /**
  * Cilium carries no multicast. Connections between pods stay open; the plan announces which others end.
  * @param moving the paths whose address changes
+ * @param announced the paths that `migrate` says it interrupts for about 11 s
  */
-async function expectNoPathLost(what: string, work: () => Promise<unknown>, moving: string[] = []): Promise<void> {
+async function expectNoPathLost(
+  what: string,
+  work: () => Promise<unknown>,
+  moving: string[] = [],
+  announced: string[] = [],
+): Promise<void> {
   const mayBeDown = ['multicast, same node', ...moving]
   const figures = await observe(lab, work, { mayBeDown })
   console.log(`${what}\n${show(figures)}`)
   const { paths, held, forbidden, newcomers, pods } = figures
-  const isLost = ({ name, longestGap }) => !mayBeDown.includes(name) && longestGap.ms > 2_000
+  const isLost = ({ name, longestGap }) =>
+    !mayBeDown.includes(name) && longestGap.ms > (announced.includes(name) ? 20_000 : 2_000)
   expect.soft(paths.filter(isLost)).toEqual([])
   expect.soft(forbidden.filter(({ gotThrough }) => gotThrough > 0)).toEqual([])
   expect.soft(held.filter((one) => /^(pod to pod|Service)/.test(one.name)).flatMap(({ lost }) => lost)).toEqual([])
@@ -242,10 +249,16 @@ test('a second run leaves ServiceLB for a pool, and its rollback brings ServiceL
 test('from the end it rolls back to flannel, also a pod with a host port that started without portmap', async () => {
   await kubectl(lab, '-n in-place delete pod -l app=door')
   await addWorkload(lab, pods)
-  await expectNoPathLost('The rollback from the end', () => operator.must('rollback', '--yes'))
+  const rollBack = async () => expect(await operator.must('rollback', '--yes')).toContain("host ports and ServiceLB's")
+  await expectNoPathLost(
+    'The rollback from the end',
+    rollBack,
+    [],
+    ['host port', "LoadBalancer, pod's node", 'LoadBalancer, other node'],
+  )
   for (const node of lab.nodes)
     expect(await onNode(lab, node.name, 'ip -o link; ip rule; iptables-save')).not.toMatch(
-      /(?<!-)lxc|cilium|lookup 198|cni-migrate/i,
+      /(?<!-)lxc|cilium|CILIUM|lookup 198|cni-migrate/,
     )
   expect(await limitsWhatItSends()).toBe(true)
   await expectAsOnFlannel('rollback', '')

@@ -181,3 +181,13 @@ test('a stage interrupts on the way back only if its agents have restarted', () 
   ])
   expect(effects(plan, { to: 'masquerading' })).toEqual([expect.stringMatching(/open connections of pods to nodes/)])
 })
+
+test('taking Maglev back interrupts host ports, also where it shared a restart', () => {
+  const values = { kubeProxyReplacement: true, bpf: { masquerade: true }, loadBalancer: { algorithm: 'maglev' } }
+  const wanted = { file: 'values.yaml', values, lines: {}, release: {} }
+  const inventory = { ...keepInventory, cilium: { ...keepInventory.cilium, wanted } }
+  const plan = makePlan(runbookOf('your-cilium', inventory), {}, someFacts(), meta)
+  const hostPorts = expect.stringMatching(/^interrupted {2}11 s: host ports and ServiceLB's/)
+  expect(effects(plan, { to: 'services' })).toContainEqual(hostPorts)
+  expect(effects(plan, { to: 'maglev' })).not.toContainEqual(hostPorts)
+})

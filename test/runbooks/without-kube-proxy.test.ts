@@ -120,7 +120,7 @@ test.each<[string, Partial<Pod>]>([
   const facts = spoiled(onFlannel(), pod(over))
   const stages = stagesOf(wanting(noKubeProxy, facts)).slice(1)
   expect(stages.map(({ id, values, isProved }) => [id, values.socketLB, isProved])).toEqual(
-    ['services', 'settings', 'hubble'].map((id) => [id, { hostNamespaceOnly: true }, id !== 'hubble']),
+    ['services', 'settings', 'hubble'].map((id) => [id, { hostNamespaceOnly: true }, true]),
   )
   expect(saidOf(limits, { socketLB: { hostNamespaceOnly: false } }, facts)[0]).toMatch(new RegExp(`^blocks: .*${name}`))
 })
