@@ -171,15 +171,19 @@ test('one that is no longer accepted blocks the commit, and an unattended run sw
 test('pods that come and go give no finding, and the move leaves no watcher', async () => {
   accept(lost)
   const stop = new AbortController()
+  let restarts = 0
   const churn = (async () => {
     while (!stop.signal.aborted) {
-      await kubectl(lab, '-n flows rollout restart deployment visitor')
+      // The API is down for a while at the commit.
+      restarts += await kubectl(lab, '-n flows rollout restart deployment visitor').then(() => 1, () => 0)
       await working()
       await sleep(5_000)
     }
   })()
   const said = await operator.must('resume', '--trial-for', REAL_TRIAL, '--yes', '--json').finally(() => stop.abort())
   await churn
+  console.log(`The visitor was replaced ${restarts} times`)
+  expect(restarts).toBeGreaterThan(10)
   const trials = said.split('\n').filter((line) => line.includes('"kind":"trial"'))
   const found = new Set(trials.flatMap((line) => dropped(JSON.parse(line).flows.flows)))
   expect([...found].toSorted()).toEqual(lost.toSorted())

@@ -53,6 +53,8 @@ export interface Traffic {
   untilMs: number
   /** `reason`: why Cilium dropped it, from `firstMs` on without a long break. null: it was answered. */
   flows: (RecordedFlow & { reason: string | null })[]
+  /** The ports that our probes have tried from each workload. `-`: from a node. */
+  probed: { client: string; port: number }[]
   /** Pods that have restarted or stopped being ready since `fromMs`. */
   unwell: { workload: string; text: string }[]
   leftOut: string[]

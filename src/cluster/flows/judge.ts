@@ -81,6 +81,18 @@ function seenOf(seen: Traffic['flows'], nowMs: number): Seen {
 const workloadsOf = ({ client, server }: RecordedFlow): string[] =>
   [client, server].flatMap((end) => (end.kind === 'workload' ? end.name : (end.kind === 'network' && end.behind) || []))
 
+/** Whether a flow may be one of our probes. Behind a Service, it has another port than the probe tried. */
+function probeFinder({ services, pods }: Facts['kube'], { probed }: Traffic): (flow: RecordedFlow) => boolean {
+  const named = Map.groupBy(pods.flatMap(({ containerPorts = [] }) => containerPorts), ({ name }) => name)
+  const behind = (tried: number) =>
+    services
+      .flatMap(({ ports }) => ports)
+      .filter(({ port, nodePort }) => port === tried || nodePort === tried)
+      .flatMap(({ targetPort }) => (typeof targetPort === 'string' ? (named.get(targetPort) ?? []).map(({ port }) => port) : targetPort))
+  const ours = new Set(probed.flatMap(({ client, port }) => [port, ...behind(port)].map((one) => `${client} ${one}`)))
+  return ({ client, port }) => ours.has(`${client.kind === 'node' ? '-' : client.name} ${port}`)
+}
+
 /** @param context of the run's plan */
 export function judgeFlows(
   context: PlanningContext,
@@ -129,9 +141,11 @@ export function judgeFlows(
   const settled = new Set(before.flows.filter((flow) => flow.answered || !mayHaveWorked(flow)).flatMap(keysOf))
   const wasEnforced = Object.values(context.facts.nodes).some(kubeRouterEnforces)
   const isRefused = refusalFinder(kube, (workload) => pods.get(workload) ?? [])
+  const isOurs = probeFinder(kube, traffic)
   const others = [...seen].flatMap(([key, flows]) => {
     const [flow, now] = [latest(flows), seenOf(flows, untilMs)]
-    if (flow === undefined || settled.has(key) || now.state !== 'dropped' || (wasEnforced && isRefused(flow))) return []
+    if (flow === undefined || settled.has(key) || now.state !== 'dropped' || isOurs(flow)) return []
+    if (wasEnforced && isRefused(flow)) return []
     return judged(flow, null, { ...now, state: 'new-drop' })
   })
 

@@ -29,6 +29,8 @@ export interface Table {
   pods: { address: string; namespace: string; name: string; sinceMs: number }[]
   /** Those that Cilium has given the node. */
   ownAddresses: string[]
+  /** The ports that our probes have tried from each workload. `-`: from the node. */
+  probed: { client: string; port: number }[]
   rows: Row[]
 }
 
@@ -41,6 +43,7 @@ const lines = {
   record: new RegExp(`^record ${count} ${count} ${count} ${count}$`, 'm'),
   pod: new RegExp(`^pod (${address}) (${namespace})/(${name}) ${count} `, 'gm'),
   own: new RegExp(`^own (${address})$`, 'gm'),
+  probed: new RegExp(String.raw`^probed (${workload}|-) (\d{1,5})$`, 'gm'),
   flow: new RegExp(
     String.raw`^flow ${end} ${end} (\d{1,3}) (\d{1,5}) (?:-|(${address}):(\d{1,5})|!(\w{0,60})) ([01]) ([01]) ${count} ${count}$`,
     'gm',
@@ -92,6 +95,7 @@ export function parseTable(node: string, text: string, nowMs: number): Table | n
     beyondLimits: Number(beyondLimits),
     pods,
     ownAddresses: [...text.matchAll(lines.own)].map(([, address = '']) => address),
+    probed: [...text.matchAll(lines.probed)].map(([, client = '', port]) => ({ client, port: Number(port) })),
     rows,
   }
 }

@@ -99,6 +99,7 @@ export async function readTraffic(cluster: Cluster, kube: KubeFacts): Promise<Tr
     fromMs,
     untilMs,
     flows: namedRows(done, kube).flatMap(({ row, flow }) => (flow === null ? [] : { ...flow, reason: row.reason })),
+    probed: done.flatMap(({ probed }) => probed),
     unwell: await readUnwell(cluster, fromMs),
     leftOut: [
       ...problems,

@@ -12,11 +12,11 @@ const worked = `${toDb} - 1 0`
 const answer = (lastS: number, flow = toDb) => `flow ${flow} - 1 0 400 ${lastS}\n`
 const drop = (firstS: number, lastS: number, flow = toDb) => `flow ${flow} !Policy_denied 0 0 ${firstS} ${lastS}\n`
 
-function judged(before: string[], seen: string[], { facts = cluster(), accept = [], unwell = [] } = {}) {
+function judged(before: string[], seen: string[], { facts = cluster(), accept = [], unwell = [], probed = [] } = {}) {
   const tables = [table('s1', [], seen.join('')), table('s2', [], 'pod 10.42.1.5 shop/db-0 400 id ns\n')]
   const flows = namedRows(tables, facts.kube).map(({ row, flow }) => ({ ...flow, reason: row.reason }))
   const inventory = { ...wanting(null, facts).inventory, flows: { accept } }
-  const traffic = { fromMs: nowMs - 600_000, untilMs: nowMs, flows, unwell, leftOut: [] }
+  const traffic = { fromMs: nowMs - 600_000, untilMs: nowMs, flows, unwell, probed, leftOut: [] }
   return judgeFlows({ inventory, facts }, recorded(before, facts), facts.kube, traffic)
 }
 const states = (...given: Parameters<typeof judged>) => judged(...given).flows.map(({ state }) => state)
@@ -50,6 +50,12 @@ test('what was refused before, or would be, is no finding. What the baseline mis
   expect(states([`${toDb} - 0 0`], [drop(500, 990)])).toEqual([])
   expect(states([], [drop(500, 990)], { facts: cluster([{ policyTypes: ['Ingress'] }]) })).toEqual([])
   expect(said([], [drop(500, 990)])).toEqual([expect.stringMatching(/^warns: .*baseline has no answer/)])
+})
+
+test('a probe of ours is no new drop, and hides no flow that worked', () => {
+  const probed = [{ client: 'shop/web', port: 5432 }]
+  expect(states([], [drop(500, 990)], { probed })).toEqual([])
+  expect(states([worked], [drop(500, 990)], { probed })).toEqual(['dropped'])
 })
 
 test('multicast is named although flannel still carries it, and other protocols although Cilium gives them no name', () => {

@@ -1,4 +1,4 @@
-# Goes with table.awk. Reads `worked PROTOCOL/PORT` of what was answered on flannel, `ip -o address`, and `cilium-dbg monitor`:
+# Goes with table.awk. Reads `worked PROTOCOL/PORT` of what was answered on flannel, the targets of our probes, `ip -o address`, and `cilium-dbg monitor`:
 #   -> endpoint 7 flow 0x1 , identity 1->2 state reply ifindex lxc0 orig-ip 10.42.0.9: 10.43.0.9:80 -> 10.42.1.5:4000 tcp SYN, ACK
 #   xx drop (Policy denied) flow 0x1 to endpoint 7, ifindex 9, file bpf_lxc.c:1, , identity 1->2: 10.42.1.5:4000 -> 10.42.0.9:80 tcp SYN
 # It names no protocol but these. All others count as 0.
@@ -46,5 +46,13 @@ $1 == "xx" && $2 == "drop" {
   next
 }
 
+# ID NETNS ADDRESS PORT, with tabs. Another node may drop the probe, so the operator leaves it out.
+index($0, "\t") && split($0, words, "\t") >= 4 && words[4] ~ /^[0-9]+$/ {
+  sub(/.*\//, "", words[2])
+  if (words[2] == "-") tried["- " words[4]] = 1
+  else if (words[2] in pod_in) tried[workload(pod_in[words[2]]) " " words[4]] = 1
+}
+$1 == "pod" { pod_in[$6] = $3 }
+$1 == "probed" { tried[$2 " " $3] = 1 }
 $1 == "worked" { worked[$2] = 1 }
 $2 == "cilium_host" && $3 == "inet" { is_own[substr($4, 1, index($4 "/", "/") - 1)] = 1 }

@@ -16,17 +16,6 @@ umask 077
 # Beside Cilium, conntrack sees only a part of the packets.
 is_flannel_alone() { [ -f /run/flannel/subnet.env ] && [ -e /sys/class/net/flannel.1 ] && [ ! -e /sys/class/net/cilium_host ]; }
 
-# Prints what our probes try (../../probes/note-probed.sh). conntrack remembers a connection for two minutes.
-list_probed() {
-  local file at_s targets old=()
-  for file in "$live"/probed.*; do
-    [ -f "$file" ] || continue
-    { read -r at_s; IFS= read -r -d '' targets; } <"$file"
-    if [ $((now_s - ${at_s:-$now_s})) -le 150 ]; then echo "$targets"; else old+=("$file"); fi
-  done
-  [ ${#old[@]} = 0 ] || rm -f "${old[@]}"
-}
-
 read_conntrack() {
   is_flannel_alone || return 0
   {

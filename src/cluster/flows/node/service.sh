@@ -54,6 +54,17 @@ note_pods() {
   done >>"$live/pods"
 }
 
+# Prints what our probes try (../../probes/note-probed.sh). conntrack remembers a connection for two minutes.
+list_probed() {
+  local file at_s targets old=()
+  for file in "$live"/probed.*; do
+    [ -f "$file" ] || continue
+    { read -r at_s; IFS= read -r -d '' targets; } <"$file"
+    if [ $((now_s - ${at_s:-$now_s})) -le 150 ]; then echo "$targets"; else old+=("$file"); fi
+  done
+  [ ${#old[@]} = 0 ] || rm -f "${old[@]}"
+}
+
 # add_to_table AWK_PROGRAM FILE...: the program reads these, the table, the pods, and then stdin.
 add_to_table() {
   [ -f "$live/table" ] || cp "$folder/table" "$live/table" 2>/dev/null || : >"$live/table"

@@ -2,6 +2,7 @@
 #   record FIRST LAST BLIND LEFT_OUT       the first and last reading; seconds in which a flow can have been missed; entries beyond a limit
 #   pod ADDRESS NAME SINCE SANDBOX NETNS   the last pod that had each address
 #   own ADDRESS                            an address of the node in its pods' range
+#   probed WORKLOAD PORT                   our probes have tried that port from there, or with `-` from the node
 #   flow CLIENT SERVER PROTOCOL PORT FRONT ANSWERED MASQUERADED FIRST LAST
 # SERVER and PORT are those after a translation, FRONT those before it, `-`, or `!REASON` of a drop. An end is `pod:NAMESPACE/WORKLOAD` on this node,
 # `at:ADDRESS` of a node or another pod, `group:ADDRESS`, `net:NETWORK`, or `net:NETWORK:NAMESPACE/WORKLOAD` behind a pod.
@@ -83,5 +84,6 @@ END {
   printf "record %s %s %.0f %.0f\n", first, now, blind, left_out
   for (address in pods) print pods[address]
   for (address in is_own) print "own", address
+  for (key in tried) print "probed", key
   for (key in firsts) print "flow", key, firsts[key], lasts[key]
 }

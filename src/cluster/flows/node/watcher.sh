@@ -45,6 +45,7 @@ pay() {
 
 read_events() {
   {
+    list_probed
     ip -4 route show
     ip -o -4 address show
     cat "$live/events" 2>/dev/null
