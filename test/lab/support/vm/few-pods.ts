@@ -20,7 +20,7 @@ export const fewPods: Scenario = {
   summary: 'four pods',
   minNodes: 2,
   workload(_, { server: { image } }) {
-    const command = ['sh', '-c', `httpd -p ${ports.web}; exec nc -lk -p ${ports.echo} -e cat`]
+    const command = ['sh', '-c', `httpd -p ${ports.web}; exec nc -ll -p ${ports.echo} -e cat`]
     const on = (node: string, name: string) =>
       deployment(named(name), [server(name, { image, command })], { nodes: [node] })
     const door = on('a1', 'door')
