@@ -175,7 +175,10 @@ test('pods that come and go give no finding, and the move leaves no watcher', as
   const churn = (async () => {
     while (!stop.signal.aborted) {
       // The API is down for a while at the commit.
-      restarts += await kubectl(lab, '-n flows rollout restart deployment visitor').then(() => 1, () => 0)
+      restarts += await kubectl(lab, '-n flows rollout restart deployment visitor').then(
+        () => 1,
+        () => 0,
+      )
       await working()
       await sleep(5_000)
     }

@@ -83,12 +83,17 @@ const workloadsOf = ({ client, server }: RecordedFlow): string[] =>
 
 /** Whether a flow may be one of our probes. Behind a Service, it has another port than the probe tried. */
 function probeFinder({ services, pods }: Facts['kube'], { probed }: Traffic): (flow: RecordedFlow) => boolean {
-  const named = Map.groupBy(pods.flatMap(({ containerPorts = [] }) => containerPorts), ({ name }) => name)
+  const named = Map.groupBy(
+    pods.flatMap(({ containerPorts = [] }) => containerPorts),
+    ({ name }) => name,
+  )
   const behind = (tried: number) =>
     services
       .flatMap(({ ports }) => ports)
       .filter(({ port, nodePort }) => port === tried || nodePort === tried)
-      .flatMap(({ targetPort }) => (typeof targetPort === 'string' ? (named.get(targetPort) ?? []).map(({ port }) => port) : targetPort))
+      .flatMap(({ targetPort }) =>
+        typeof targetPort === 'string' ? (named.get(targetPort) ?? []).map(({ port }) => port) : targetPort,
+      )
   const ours = new Set(probed.flatMap(({ client, port }) => [port, ...behind(port)].map((one) => `${client} ${one}`)))
   return ({ client, port }) => ours.has(`${client.kind === 'node' ? '-' : client.name} ${port}`)
 }
