@@ -23,7 +23,7 @@ test('what could not be told and would only warn does not stand in the way; ever
   const gates = moveChecks({ besideFlannel: true }).map((gate) =>
     gate({ inventory: someInventory, facts: someFacts() }),
   )
-  expect(gates.map(({ id }) => id)).toHaveLength(14)
+  expect(gates.map(({ id }) => id)).toHaveLength(15)
   const families: readonly string[] = [...nodeFamilies, ...clusterFamilies]
   for (const { reads } of gates) for (const family of reads) expect(families).toContain(family)
   const unsure = found(

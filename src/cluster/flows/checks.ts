@@ -44,7 +44,7 @@ export function flowsKept(context: PlanningContext, recorded: Flows): Finding[] 
       : []),
     ...(recorded.leftOut.length === 0
       ? []
-      : [check.unsure(`the recording is not whole: ${firstFew(recorded.leftOut)}`, 'see docs/flows.md#limits')]),
+      : [check.unsure(`flows may be missing: ${firstFew(recorded.leftOut)}`, 'see docs/flows.md#limits')]),
     ...(found.length === 0 && recorded.leftOut.length === 0 ? [check.fine(summary)] : []),
   ]
 }

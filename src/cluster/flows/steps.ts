@@ -23,7 +23,7 @@ export const flowSteps = {
   'flows-watched': (context) => ({
     ...onEveryNode,
     title: 'Note which flows Cilium answers, and which it drops',
-    why: 'The trial is judged by them, also while you are away.',
+    why: 'The trial is judged by them, also while this machine is off.',
     operation: bind(watched(context.facts.flows?.flows ?? []), () => undefined),
     undoWhileDown: 'waits',
     risk: 'up to 2 % of a core',
