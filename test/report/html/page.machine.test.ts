@@ -83,7 +83,7 @@ test('every change is there, with its whole diff', () => {
 test('every picture has alternative text and a table', () => {
   const document = documentOf(measuredRun)
   const figures = [...document.querySelectorAll('figure')]
-  expect(figures.length).toBe(4)
+  expect(figures.length).toBe(5)
   for (const figure of figures) {
     expect(figure.querySelectorAll('details.numbers tbody tr').length).toBeGreaterThan(0)
     for (const svg of figure.querySelectorAll('svg')) {
@@ -124,7 +124,7 @@ test('foreign text is never markup', () => {
   const everywhere = <T>(value: T): T =>
     JSON.parse(JSON.stringify(value), (key, one: unknown) =>
       typeof one === 'string' &&
-      /^(title|why|error|detail|summary|what|subject|after|from|to|id|pod|claim|figure|text|manifest|operator|cluster)$/.test(
+      /^(title|why|error|detail|summary|what|subject|after|from|to|id|pod|claim|figure|text|manifest|operator|cluster|client|server|reason)$/.test(
         key,
       )
         ? `${one}${evil}`
@@ -133,7 +133,7 @@ test('foreign text is never markup', () => {
   const page = reportPage(everywhere(measuredRun))
   const { document } = parseHTML(page)
   expect(document.querySelectorAll('script, img, [onerror]').length).toBe(0)
-  expect(document.querySelectorAll('section').length).toBe(7)
+  expect(document.querySelectorAll('section').length).toBe(8)
   expect(page).not.toMatch(/[\u202e\u001b]/)
   expect(page).toContain('\\u202e\\x1b[2J')
 })
