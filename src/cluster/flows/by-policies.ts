@@ -18,6 +18,8 @@ export interface Cause {
 /** An address that no policy names. */
 const stranger: End = { kind: 'address', address: '203.0.113.1' }
 const protocols: Readonly<Record<string, Flow['protocol']>> = { tcp: 'TCP', udp: 'UDP', sctp: 'SCTP' }
+const allowNodes =
+  'allow the entities host, remote-node and kube-apiserver in a CiliumNetworkPolicy, or write policyCIDRMatchMode: [nodes] in the values'
 const named = (policies: Iterable<Policy>) => firstFew([...policies].map((one) => `${one.namespace}/${one.name}`))
 
 /** Some pods of a workload. */
@@ -76,7 +78,8 @@ export function policyJudge(facts: Facts, cilium: Enforcer, podsOf: PodsOf) {
         fix: 'set externalTrafficPolicy: Local on its Service',
       }
     const { why, fix } = whyDifferent(reasonOf(flow, false))
-    return { why: `${named(decidersOf(judges, flow))} allows it today, but ${why}`, fix }
+    const isOfNode = [flow.from, flow.to].some(({ kind }) => kind === 'node')
+    return { why: `${named(decidersOf(judges, flow))} allows it today, but ${why}`, fix: isOfNode ? allowNodes : fix }
   }
 
   return (recorded: RecordedFlow): Cause | null => {

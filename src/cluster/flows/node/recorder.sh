@@ -30,8 +30,8 @@ read_when_rested() {
   [ "$now_s" -ge "$next_s" ] || return 0
   read_conntrack
   read_used $$
-  # It rests 60 times as long as it has worked.
-  local rest_s=$(((used_ticks - before_ticks) * 60 / 100))
+  # It rests 80 times as long as it has worked.
+  local rest_s=$(((used_ticks - before_ticks) * 80 / 100))
   before_ticks=$used_ticks next_s=$((now_s + (rest_s < 5 ? 5 : rest_s > 600 ? 600 : rest_s + 1)))
 }
 
