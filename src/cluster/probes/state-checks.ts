@@ -13,7 +13,7 @@ import type { Cause } from './traffic-paths-kept.ts'
 
 /**
  * Whether the cluster's DNS answers pods of every namespace.
- * @param answeredBefore namespaces that got answers before the migration. null: unknown.
+ * @param answeredBefore those of these pods that would have got an answer before the migration. null: unknown.
  */
 export function dnsAnswered(
   tried: readonly Pick<Tried, 'from' | 'outcomes' | 'allowed'>[],
@@ -36,7 +36,7 @@ export function dnsAnswered(
         "see whether all pods fail or only those on one node, and what is dropped there: run cilium-dbg monitor --type drop in that node's Cilium pod",
       )
     }
-    const worked = answeredBefore?.has(namespace) ?? false
+    const worked = unanswered.some(({ from }) => answeredBefore?.has(from))
     const denied = `${detail}. Egress policies in ${namespace} deny it${worked ? ', but it worked before' : ''}`
     const fix = `unless this is intended, allow UDP and TCP port 53 to the namespace kube-system in an egress policy of ${namespace}`
     return worked ? check.blocks(denied, fix) : check.warns(denied, fix)

@@ -9,9 +9,11 @@ import type { Facts } from '../../cluster/facts/facts.ts'
 import { movedPodsAlike } from '../../cluster/in-place/moved-pods.ts'
 import { everyPodHasEndpoint, isInTrial, trialFinding } from '../../cluster/in-place/trial.ts'
 import { virtualAddressKept } from '../../cluster/k3s/virtual-address.ts'
+import { kubeRouter } from '../../cluster/policies/enforcers.ts'
 import { podsAwaited } from '../../cluster/probes/awaited-pods.ts'
 import { connectivityKept } from '../../cluster/probes/connectivity.ts'
 import { datagramsKept } from '../../cluster/probes/datagrams-kept.ts'
+import { pairAllowed } from '../../cluster/probes/pair-policies.ts'
 import { nodeAddress } from '../../cluster/probes/pairs.ts'
 import { dnsAnswered, hostPortsLead, largePacketsCross, policiesEnforced } from '../../cluster/probes/state-checks.ts'
 import { trafficPathsKept } from '../../cluster/probes/traffic-paths-kept.ts'
@@ -68,11 +70,16 @@ function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, w
   const asked = watched
     ? watched.filter(({ sort, attempts }) => sort === 'dns' && attempts.some(([, , outcome]) => outcome === 'ok'))
     : (before.reachability ?? []).filter(({ to, outcome }) => to.startsWith('dns:') && outcome === 'ok')
+  const namespaceOf = ({ from }: { from: string }) => from.split('/')[0]
+  const answered = new Set(asked.map(namespaceOf))
+  // A policy may always have denied DNS to one pod of a namespace.
+  const asBefore = { ...now, kube: { ...now.kube, policies: before.kube.policies } }
+  const served = probed.dns.filter((one) => answered.has(namespaceOf(one)) && pairAllowed(asBefore, one, kubeRouter) !== false)
   const causeOf = causesIn(cilium, before, now)
   return [
     ...listed,
     ...policiesEnforced(probed.policies, probed.otherPolicies, ifOpened),
-    ...dnsAnswered(probed.dns, new Set(asked.map(({ from }) => from.split('/')[0] ?? ''))),
+    ...dnsAnswered(probed.dns, new Set(served.map(({ from }) => from))),
     // Without a record of host ports, their pods show which ones should answer.
     ...(before.ways
       ? []
