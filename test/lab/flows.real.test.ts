@@ -147,7 +147,7 @@ const dropped = (flows) => flows.flatMap(({ name, state }) => (state.includes('d
 
 test('accepted unread, they block no run, and verify names all six in the trial', async () => {
   accept(lost)
-  await operator.ends(exitCodes.stopped, ['run', '--until', 'trial', '--yes'])
+  await operator.ends(exitCodes.stopped, [operator.newestRun() ? 'resume' : 'run', '--until', 'trial', '--yes'])
   expect(await working()).toEqual(['ordinary', 'multicast'])
   // The CronJob sends its next packet within a minute.
   await expect.poll(async () => dropped(await verified()), { timeout: 120_000 }).toEqual(lost.toSorted())
