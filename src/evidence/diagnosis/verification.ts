@@ -74,7 +74,9 @@ function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, w
   const answered = new Set(asked.map(namespaceOf))
   // A policy may always have denied DNS to one pod of a namespace.
   const asBefore = { ...now, kube: { ...now.kube, policies: before.kube.policies } }
-  const served = probed.dns.filter((one) => answered.has(namespaceOf(one)) && pairAllowed(asBefore, one, kubeRouter) !== false)
+  const served = probed.dns.filter(
+    (one) => answered.has(namespaceOf(one)) && pairAllowed(asBefore, one, kubeRouter) !== false,
+  )
   const causeOf = causesIn(cilium, before, now)
   return [
     ...listed,

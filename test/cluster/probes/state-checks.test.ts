@@ -93,11 +93,11 @@ describe('the cluster DNS', () => {
 
   test('blocks if a policy denies it but it worked before, and otherwise warns', () => {
     const denied = [tried('pay/cli', dns, false, ['timeout'])]
-    expect(dnsAnswered(denied, new Set(['pay']))[0]).toMatchObject({
+    expect(dnsAnswered(denied, new Set(['pay/cli']))[0]).toMatchObject({
       level: 'blocks',
       detail: expect.stringMatching(/Egress policies in pay deny it, but it worked before$/),
     })
-    expect(dnsAnswered(denied, new Set(['shop']))[0]?.level).toBe('warns')
+    expect(dnsAnswered(denied, new Set(['pay/other']))[0]?.level).toBe('warns')
     expect(dnsAnswered(denied, null)[0]?.level).toBe('warns')
   })
 
