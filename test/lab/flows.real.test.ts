@@ -80,7 +80,7 @@ beforeAll(async () => {
     await once(child.stdout, 'data')
   }
   await mustRun([...pods.get('vpn').enter, 'ip', 'address', 'replace', '10.8.0.77/32', 'dev', 'lo'])
-  await onNode(lab, 'a1', `ip route replace 10.8.0.0/24 via ${pods.get('vpn').address}`)
+  await onNode(lab, 'a1', `ip route replace 10.8.0.0/24 via ${pods.get('vpn').address} dev cni0 onlink`)
   operator = await operatorOf(lab)
   // Cilium up to 1.19.4 needs this beside a policy with an ipBlock (CVE-2026-56743).
   const values = { clustermesh: { policyDefaultLocalCluster: false } }
@@ -148,7 +148,7 @@ const dropped = (flows) => flows.flatMap(({ name, state }) => (state.includes('d
 test('accepted unread, they block no run, and verify names all six in the trial', async () => {
   accept(lost)
   await operator.ends(exitCodes.stopped, [operator.newestRun() ? 'resume' : 'run', '--until', 'trial', '--yes'])
-  expect(await working()).toEqual(['ordinary', 'multicast'])
+  expect(await working()).toEqual(['ordinary'])
   // The CronJob sends its next packet within a minute.
   await expect.poll(async () => dropped(await verified()), { timeout: 120_000 }).toEqual(lost.toSorted())
   expect(await verified()).toContainEqual(
@@ -165,7 +165,8 @@ test('one that is no longer accepted blocks the commit, and an unattended run sw
   const said = await operator.ends(exitCodes.worse, ['resume', '--trial-for', '1h', '--yes'])
   console.log(said)
   expect(said).toMatch(/switched back to flannel.*flows\/vault:7000\/tcp is dropped/s)
-  expect(await working()).toHaveLength(6)
+  // Cilium's masquerading stays until a whole rollback, and misleads the answers to multicast.
+  expect(await working()).toEqual(['ordinary', 'routed', 'esp', 'api', 'by address'])
 })
 
 test('pods that come and go give no finding, and the move leaves no watcher', async () => {

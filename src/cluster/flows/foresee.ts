@@ -48,7 +48,7 @@ function byProtocol({ protocol }: RecordedFlow, set: ValueSet): Cause | null {
 }
 
 export const noGroups =
-  "Cilium carries no multicast or broadcast between pods. Until the commit, flannel's bridge still does"
+  "Cilium carries no multicast or broadcast between pods. Until the commit they still arrive over flannel's bridge, multicast with the node's address as its source"
 
 /** What Cilium does not carry as flannel did, whatever the policies say. */
 function byDatapath(flow: RecordedFlow, set: ValueSet): Cause | null {

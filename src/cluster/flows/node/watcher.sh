@@ -34,7 +34,7 @@ end_monitor() {
   monitor='' ended_ticks=$((ended_ticks + monitor_ticks)) monitor_ticks=0
 } 2>/dev/null
 
-# Cilium's agent works about as long to send an event as the monitor does to print it. So the monitor counts twice.
+# What Cilium's agent spends on sending the events can't be told from its other work. So the monitor counts twice.
 pay() {
   local before_ms=$spent_ms
   read_used $$
