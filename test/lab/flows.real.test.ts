@@ -190,6 +190,8 @@ test('pods that come and go give no finding, and the move leaves no watcher', as
   expect(restarts).toBeGreaterThan(10)
   const trials = said.split('\n').filter((line) => line.includes('"kind":"trial"'))
   const found = new Set(trials.flatMap((line) => dropped(JSON.parse(line).flows.flows)))
+  // The ipBlock also stalls the API server's open connection, until it reconnects: docs/traffic.md
+  found.delete('nodes -> web/extension:8443/tcp')
   expect([...found].toSorted()).toEqual(lost.toSorted())
   for (const { name } of lab.nodes)
     expect(await onNode(lab, name, 'ls /run /etc/systemd/system /var/lib/cni-migrate')).not.toContain('drops')
