@@ -45,11 +45,7 @@ function objects() {
   const ingress = [{ from: [{ ipBlock: { cidr: '10.42.0.0/16' } }] }]
   const visits = 'trap exit TERM; while :; do timeout 2 wget -q -O- far:8080; sleep 1; done'
   const egress = [{ to: [{ ipBlock: { cidr: `${lab.nodes[0].address}/32` } }], ports: [tcpPort(6443)] }]
-  const command = [
-    'sh',
-    '-c',
-    'for try in 1 2 3 4 5; do timeout 2 wget -q -O- vault:8080; sleep 1; done',
-  ]
+  const command = ['sh', '-c', 'for try in 1 2 3 4 5; do timeout 2 wget -q -O- vault:8080; sleep 1; done']
   return [
     namespace('flows'),
     ...['client', 'vpn', 'near', 'operator'].map((name) => web(name, 'a1')),
