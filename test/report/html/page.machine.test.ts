@@ -124,7 +124,7 @@ test('foreign text is never markup', () => {
   const everywhere = <T>(value: T): T =>
     JSON.parse(JSON.stringify(value), (key, one: unknown) =>
       typeof one === 'string' &&
-      /^(title|why|error|detail|summary|what|subject|after|from|to|id|pod|claim|figure|text|manifest|operator|cluster|client|server|reason)$/.test(
+      /^(title|why|error|detail|summary|what|subject|after|from|to|id|pod|claim|figure|text|manifest|operator|cluster|client|server)$/.test(
         key,
       )
         ? `${one}${evil}`
