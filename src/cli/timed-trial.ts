@@ -34,7 +34,7 @@ export function refuseUnjudged({ id, steps }: Plan, { trialFor, until }: TrialFl
   const ids = steps.map(({ stepId }) => stepId)
   if (!ids.includes('flows-watched') || !ids.includes(trial))
     throw new InputError(`--trial-for: plan ${id} has no trial with flows to compare. Nothing was changed`, {
-      next: 'It needs a move in place that was planned after: migrate baseline',
+      next: 'It needs a move in place. If an earlier release made the plan, plan again',
     })
   if (until !== undefined && ids.slice(0, ids.indexOf(trial)).includes(until))
     throw new InputError(`--until ${until} stops before the trial. Nothing was changed`, {

@@ -11,7 +11,7 @@ import type { Inventory } from '../inventory/schema.ts'
 import { compareEvidence } from '../report/evidence-counts.ts'
 import type { Verified } from '../report/json-reports.ts'
 import { verifyText } from '../report/verify-text.ts'
-import { verifyFlows } from '../run/flows.ts'
+import { flowsLacking, verifyFlows } from '../run/flows.ts'
 import { storeOf } from '../run/jobs.ts'
 import { verifyRun } from '../run/verify.ts'
 import { type CommonOptions, commonOptions, inventoryOf, printResult } from './call.ts'
@@ -72,7 +72,11 @@ async function againstBaseline(
     kind: 'verify',
     against: { baseline: file, fromMs: before.fromMs, untilMs: before.untilMs },
     watched: { fromMs: now.fromMs, untilMs: now.untilMs, file: saved },
-    findings: [...(await verifyAfterWatching(inventory, cluster.reader, before, now.facts)), ...findings],
+    findings: [
+      ...(await verifyAfterWatching(inventory, cluster.reader, before, now.facts)),
+      ...flowsLacking(before),
+      ...findings,
+    ],
     evidence: compareEvidence(before.facts, now.facts),
     compared: comparePeriods(before, now),
     flows,

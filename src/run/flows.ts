@@ -6,6 +6,7 @@ import { FailedError } from '../base/errors.ts'
 import { readSaved } from '../base/files/read.ts'
 import { parseFacts } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
+import type { Flows } from '../cluster/flows/facts.ts'
 import { flowFindings, judgedNow } from '../cluster/flows/held.ts'
 import { type JudgedFlows, judgedFlowsSchema } from '../cluster/flows/judge.ts'
 import { isInTrial } from '../cluster/in-place/trial.ts'
@@ -81,6 +82,17 @@ export async function readFlows(
 
 const compared = about('flows-compared', "the cluster's own flows are compared with those before")
 
+/** For `verify`, which compares with this baseline. */
+export const flowsLacking = (baseline: { flows?: Flows }): Finding[] =>
+  baseline.flows === undefined
+    ? [
+        compared.unsure(
+          'the baseline has no flows, like all from before 0.10.0: only the chosen pairs are compared with it',
+          'try your applications yourself. Before a move, make a new one: migrate baseline',
+        ),
+      ]
+    : []
+
 /** For `verify`. It misses the comparison only in a trial, where the person relies on it. */
 export async function verifyFlows(
   ...[inventory, store, reader, now]: Parameters<typeof readFlows>
@@ -88,7 +100,7 @@ export async function verifyFlows(
   try {
     const flows = await readFlows(inventory, store, reader, now)
     if (flows !== null) return { flows, findings: flowFindings(flows, { waits: false }) }
-    const why = 'the run was planned without a baseline, or with one from before 0.10.0, which has no flows'
+    const why = 'an earlier release planned the run without flows'
     return { flows, findings: isInTrial(now) ? [compared.unsure(why, 'try your applications yourself')] : [] }
   } catch (error) {
     if (!(error instanceof FailedError)) throw error

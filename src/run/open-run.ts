@@ -8,6 +8,7 @@ import { isMigrated } from '../cluster/cilium/health.ts'
 import { type FactsSources, factsReader } from '../cluster/collect/reader.ts'
 import { clusterFamilies, nodeFamilies } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
+import { talkingPairs } from '../cluster/flows/talking.ts'
 import { guardMsOf, networkGuards } from '../cluster/guard/network-guards.ts'
 import { isInTrial } from '../cluster/in-place/trial.ts'
 import { choosePairs } from '../cluster/probes/choose-pairs.ts'
@@ -49,7 +50,10 @@ export function clusterReader(
     reachability: (facts, before) =>
       measure(
         nodes,
-        judgedByCilium(facts, choosePairs(facts, inventory.probes.externalTargets, 1, before?.reachability ?? [])),
+        judgedByCilium(
+          facts,
+          choosePairs(facts, inventory.probes.externalTargets, 1, before?.reachability ?? talkingPairs(facts)),
+        ),
         facts,
       ),
     paths: (facts) => readPaths(nodes, facts, inventory.cilium),

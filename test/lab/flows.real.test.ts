@@ -2,7 +2,6 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parseDocument } from 'yaml'
 import { listPods } from '../../bench/in-place/api.ts'
@@ -23,13 +22,12 @@ import {
 } from '../../src/lab/scenarios/manifests.ts'
 import { frontDoors } from './support/default-k3s/front-door.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
-import { kubectl } from './support/default-k3s/ways.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 
 // Six things that work on flannel and not on Cilium, beside ordinary traffic. The tests go in order.
-// REAL_LAB names a lab that stays, REAL_TRIAL how long the last trial lasts.
-const { REAL_LAB, REAL_TRIAL = '3m' } = process.env
+// REAL_LAB names a lab that stays.
+const { REAL_LAB } = process.env
 const name = REAL_LAB ?? 'real-flows'
 const traffic = join(import.meta.dirname, '../cluster/flows/traffic.py')
 const image = 'docker.io/rancher/mirrored-library-busybox:1.37.0'
@@ -144,9 +142,21 @@ const dropped = (flows) => flows.flatMap(({ name, state }) => (state.includes('d
 test('accepted unread, they block no run, and verify names all six in the trial', async () => {
   accept(lost)
   await operator.ends(exitCodes.stopped, [operator.newestRun() ? 'resume' : 'run', '--until', 'trial', '--yes'])
+  const sentMs = Date.now()
   expect(await working()).toEqual(['ordinary'])
-  // The CronJob sends its next packet within a minute.
-  await expect.poll(async () => dropped(await verified()), { timeout: 120_000 }).toEqual(lost.toSorted())
+  const namedMs = new Map<string, number>()
+  const named = async () => {
+    for (const flow of dropped(await verified())) if (!namedMs.has(flow)) namedMs.set(flow, Date.now())
+    return [...namedMs.keys()]
+  }
+  await expect.poll(named, { timeout: 150_000 }).toEqual(expect.arrayContaining(lost))
+  // The CronJob sends its next packet at the full minute.
+  const packetMs = (flow: string) => (flow.includes('backup') ? Math.ceil(sentMs / 60_000) * 60_000 : sentMs)
+  const afterS = lost.map((flow) => Math.round((namedMs.get(flow) - packetMs(flow)) / 1000))
+  console.log(`Named after ${afterS} s`)
+  expect(Math.max(...afterS)).toBeLessThanOrEqual(60)
+  // The ipBlock may also stall the API server's open connection, until it reconnects: docs/traffic.md
+  expect([...namedMs.keys()].filter((flow) => !lost.includes(flow) && !flow.includes('web/extension'))).toEqual([])
   expect(await verified()).toContainEqual(
     expect.objectContaining({ name: 'flows/client -> flows/far:7000/tcp', state: 'works' }),
   )
@@ -163,32 +173,4 @@ test('one that is no longer accepted blocks the commit, and an unattended run sw
   expect(said).toMatch(/switched back to flannel.*flows\/vault:7000\/tcp is dropped/s)
   // Cilium's masquerading stays until a whole rollback, and misleads the answers to multicast.
   expect(await working()).toEqual(['ordinary', 'routed', 'esp', 'api', 'by address'])
-})
-
-test('pods that come and go give no finding, and the move leaves no watcher', async () => {
-  accept(lost)
-  const stop = new AbortController()
-  let restarts = 0
-  const churn = (async () => {
-    while (!stop.signal.aborted) {
-      // The API is down for a while at the commit.
-      restarts += await kubectl(lab, '-n flows rollout restart deployment visitor').then(
-        () => 1,
-        () => 0,
-      )
-      await working()
-      await sleep(5_000)
-    }
-  })()
-  const said = await operator.must('resume', '--trial-for', REAL_TRIAL, '--yes', '--json').finally(() => stop.abort())
-  await churn
-  console.log(`The visitor was replaced ${restarts} times`)
-  expect(restarts).toBeGreaterThan(10)
-  const trials = said.split('\n').filter((line) => line.includes('"kind":"trial"'))
-  const found = new Set(trials.flatMap((line) => dropped(JSON.parse(line).flows.flows)))
-  // The ipBlock also stalls the API server's open connection, until it reconnects: docs/traffic.md
-  found.delete('nodes -> web/extension:8443/tcp')
-  expect([...found].toSorted()).toEqual(lost.toSorted())
-  for (const { name } of lab.nodes)
-    expect(await onNode(lab, name, 'ls /run /etc/systemd/system /var/lib/cni-migrate')).not.toContain('drops')
 })

@@ -147,6 +147,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         ...(obstacles === undefined ? {} : { obstacles }),
         ...(stuck === undefined ? {} : { stuck }),
         ...(balancers === undefined ? {} : { balancers }),
+        ...(previous?.flows === undefined ? {} : { flows: previous.flows }),
         ...(previous?.paths === undefined ? {} : { paths: previous.paths }),
         ...(previous?.entrances === undefined ? {} : { entrances: previous.entrances }),
       }

@@ -62,7 +62,7 @@ export interface Traffic {
 
 declare module '../facts/facts.ts' {
   interface Facts {
-    /** Of the newest baseline, when the plan was made. Absent: it has none. */
+    /** Those known when the plan was made. Absent: flannel was not alone, or an earlier release made it. */
     flows?: Flows
     /** Only just after it was read, and never saved. */
     traffic?: Traffic

@@ -22,7 +22,7 @@ export async function tell(
   stdin = '',
 ): Promise<string> {
   const argv = ['bash', '-c', program, 'flows', ...words] as const
-  const mode = words[0] === 'read' ? 'read' : 'write'
+  const mode = words[0] === 'read' || words[0] === 'glance' ? 'read' : 'write'
   const limits = { timeoutMs: 120_000, maxOutputBytes: 8 * 1024 ** 2 }
   return (await mustRun(nodes.get(node), { argv, mode, stdin, ...limits })).stdout
 }

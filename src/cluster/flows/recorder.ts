@@ -7,6 +7,7 @@ import type { Flows } from './facts.ts'
 import { flowsOf } from './flows.ts'
 import { workloadOf } from './names.ts'
 import { type Cluster, namingArguments, onEach, readTables, tell } from './nodes.ts'
+import { parseTable } from './table.ts'
 
 const program = shellFile(import.meta.url, './node/recorder.sh')
 
@@ -54,4 +55,23 @@ export async function readRecording(
   const read = await readTables(cluster, recording, [program, how])
   const cronJobs = await readCronJobs(cluster.kube)
   return flowsOf(read.done, { kube, cronJobs }, [...problems, ...read.problems], cluster.clock.nowMs())
+}
+
+const onlyNow =
+  'no baseline has flows, so only open connections and those of the last two minutes are known. For all: migrate baseline --flows-for 1d'
+
+/** What conntrack has now. Changes nothing. undefined: flannel carries no node alone. */
+export async function glanceAtFlows(cluster: Cluster, kube: KubeFacts): Promise<Flows | undefined> {
+  const { done, problems } = await onEach(cluster.nodes.names, async (node) => {
+    const said = await tell(cluster, node, [program, 'glance', ...namingArguments(kube, node)])
+    return [parseTable(node, said, cluster.clock.nowMs()) ?? []].flat()
+  })
+  const tables = done.flat()
+  if (tables.length + problems.length === 0) return undefined
+  return flowsOf(
+    tables,
+    { kube, cronJobs: await readCronJobs(cluster.kube) },
+    [onlyNow, ...problems],
+    cluster.clock.nowMs(),
+  )
 }

@@ -6,13 +6,13 @@ import { flowsHold, watchesFlows } from './held.ts'
 import { unwatched, watched } from './watcher.ts'
 
 export const flowSteps = {
-  /** Only with a baseline that has flows. */
+  /** Only with facts that have flows. */
   'flows-kept': (context) => {
     const { flows } = context.facts
     return {
       ...preflightGate({
         title: "The cluster's own traffic would work on Cilium",
-        why: 'Our probes try only what we thought of. The baseline shows what your pods really do.',
+        why: 'Our probes try only what we thought of. The nodes know what your pods really do.',
         reads: ['kube'],
         check: (facts) => (flows === undefined ? [] : flowsKept({ ...context, facts }, flows)),
       }),

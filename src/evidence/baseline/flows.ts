@@ -6,7 +6,7 @@ import type { Nodes } from '../../access/ssh/node.ts'
 import { InputError, MigrateError } from '../../base/errors.ts'
 import type { Flows } from '../../cluster/flows/facts.ts'
 import { continued } from '../../cluster/flows/flows.ts'
-import { readRecording, startRecording } from '../../cluster/flows/recorder.ts'
+import { glanceAtFlows, readRecording, startRecording } from '../../cluster/flows/recorder.ts'
 import { mustAnswer } from '../../cluster/steps/world.ts'
 import type { Clock } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
@@ -63,9 +63,10 @@ async function savedFlows({ stateDir, cluster }: Inventory): Promise<Flows | und
   }
 }
 
-/** The flows of the newest baseline, and what the nodes have added since. undefined: there is no baseline, or it has none. */
+/** The flows of the newest baseline, and what the nodes have added since. Without them, what the nodes have now. */
 export async function newestFlows(inventory: Inventory, cluster: Cluster, kube: KubeFacts): Promise<Flows | undefined> {
   const saved = await savedFlows(inventory)
-  if (saved === undefined || saved.goesOnUntilMs === null) return saved
+  if (saved === undefined) return kube.reachable ? await glanceAtFlows(cluster, kube) : undefined
+  if (saved.goesOnUntilMs === null) return saved
   return continued(saved, await readRecording(cluster, kube, 'read', { recording: cluster.nodes.names, problems: [] }))
 }

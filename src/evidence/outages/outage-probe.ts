@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import type { Nodes } from '../../access/ssh/node.ts'
 import { FailedError, hasErrno, MigrateError } from '../../base/errors.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
+import { talkingPairs } from '../../cluster/flows/talking.ts'
 import { probePaceOf } from '../../cluster/host/pace.ts'
 import { type Attempt, parseAttempts } from '../../cluster/probes/attempts.ts'
 import { choosePairs } from '../../cluster/probes/choose-pairs.ts'
@@ -58,7 +59,7 @@ const continuousShare = 0.5
 
 /** What is probed during a run, if it connects at the beginning. */
 export const pairsToFollow = (facts: Facts, externalTargets: readonly string[]): Pair[] => [
-  ...choosePairs(facts, externalTargets, continuousShare),
+  ...choosePairs(facts, externalTargets, continuousShare, talkingPairs(facts)),
   ...pathsToFollow(facts),
 ]
 

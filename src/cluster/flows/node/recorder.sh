@@ -5,6 +5,8 @@
 #          A recording that is kept is ended only by another that is kept. Prints `no-flannel` if flannel is not alone here.
 # read     Prints the table, if there is one.
 # finish   The same, after a last reading. Then removes everything, unless the recording is kept.
+# glance SUFFIX OWN_ADDRESS ADDRESS...
+#          Prints a table of what conntrack has now, or nothing if flannel is not alone here. Changes nothing.
 # record   What the service runs.
 
 service=flows
@@ -14,15 +16,23 @@ set -u
 umask 077
 
 # Beside Cilium, conntrack sees only a part of the packets.
-is_flannel_alone() { [ -f /run/flannel/subnet.env ] && [ -e /sys/class/net/flannel.1 ] && [ ! -e /sys/class/net/cilium_host ]; }
+is_flannel_alone() { [ -f /run/flannel/subnet.env ] && [ ! -e /sys/class/net/cilium_host ]; }
+
+# with_conntrack COMMAND FILE...: make_table or add_to_table.
+with_conntrack() { "$1" "$(cat ./conntrack.awk)" /run/flannel/subnet.env "${@:2}"; }
+list_connections() { ip -4 route show; conntrack -L 2>/dev/null && echo listed; }
 
 read_conntrack() {
   is_flannel_alone || return 0
-  {
-    list_probed
-    ip -4 route show
-    conntrack -L 2>/dev/null && echo listed
-  } | add_to_table "$(cat ./conntrack.awk)" /run/flannel/subnet.env
+  { list_probed; list_connections; } | with_conntrack add_to_table
+}
+
+glance() {
+  is_flannel_alone || return 0
+  suffix=$1 own=$2 nodes=${*:3}
+  read_clock
+  echo "clock $now_s $now_s 0"
+  { print_pods; list_connections; } | with_conntrack make_table - || { echo 'conntrack lists no connections' >&2; return 1; }
 }
 
 next_s=0 before_ticks=0
@@ -58,6 +68,7 @@ case $1 in
   start) start "${@:2}" ;;
   read) print_table ;;
   finish) finish ;;
+  glance) glance "${@:2}" ;;
   record) every_second read_when_rested ;;
   *) echo "unknown command: $1" >&2; exit 2 ;;
 esac

@@ -44,14 +44,19 @@ read_used() {
   read -r -a stat 2>/dev/null <"/proc/$1/stat" && used_ticks=$((stat[13] + stat[14] + stat[15] + stat[16]))
 }
 
+print_pods() {
+  local id netns address namespace name
+  grep -hs '' /var/lib/cni/results/*-eth0 | awk "$(cat ../../cni/list-pods.awk)" | while read -r id netns address namespace name _; do
+    [ ! -e "$netns" ] || echo "pod $address $namespace/$name $now_s $id ${netns##*/}"
+  done
+}
+
 # The pod of a Job may come and go between two readings, so this is called every second.
 note_pods() {
-  local id netns address namespace name results=(/var/lib/cni/results/*-eth0)
+  local results=(/var/lib/cni/results/*-eth0)
   [ "${results[*]}" != "${known-}" ] || return 0
   known=${results[*]}
-  grep -hs '' "${results[@]}" | awk "$(cat ../../cni/list-pods.awk)" | while read -r id netns address namespace name _; do
-    [ ! -e "$netns" ] || echo "pod $address $namespace/$name $now_s $id ${netns##*/}"
-  done >>"$live/pods"
+  print_pods >>"$live/pods"
 }
 
 # Prints what our probes try (../../probes/note-probed.sh). conntrack remembers a connection for two minutes.
@@ -65,12 +70,16 @@ list_probed() {
   [ ${#old[@]} = 0 ] || rm -f "${old[@]}"
 }
 
+# make_table AWK_PROGRAM FILE...
+make_table() {
+  awk -v now="$now_s" -v suffix="$suffix" -v own="$own" -v nodes="$nodes" -v covered_s="${covered_s-}" "$1"$'\n'"$(cat ./table.awk)" "${@:2}"
+}
+
 # add_to_table AWK_PROGRAM FILE...: the program reads these, the table, the pods, and then stdin.
 add_to_table() {
   [ -f "$live/table" ] || cp "$folder/table" "$live/table" 2>/dev/null || : >"$live/table"
   : >>"$live/pods"
-  awk -v now="$now_s" -v suffix="$suffix" -v own="$own" -v nodes="$nodes" -v covered_s="${covered_s-}" "$1"$'\n'"$(cat ./table.awk)" \
-    "${@:2}" "$live/table" "$live/pods" - >"$live/table.new" && mv "$live/table"{.new,} && : >"$live/pods"
+  make_table "$@" "$live/table" "$live/pods" - >"$live/table.new" && mv "$live/table"{.new,} && : >"$live/pods"
 }
 
 # every_second COMMAND: until the recording ends. Then keeps the table for its time, and removes everything.

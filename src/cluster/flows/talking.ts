@@ -1,0 +1,24 @@
+/** Pairs to probe that really talk to each other. Pure. */
+import type { Facts } from '../facts/facts.ts'
+import { listenersOf, sourcesOf } from '../probes/choose-pairs.ts'
+import { type PairEnds, pair, pairId, podName } from '../probes/pairs.ts'
+import { workloadOf } from './names.ts'
+
+/** Of each kind: half of the smallest quota, which leaves room for pairs that must stay denied. */
+const most = 6
+
+/** Only a server's first port is probed. */
+export function talkingPairs(facts: Facts): PairEnds[] {
+  const [sources, servers] = [Map.groupBy(sourcesOf(facts), workloadOf), Map.groupBy(listenersOf(facts), workloadOf)]
+  const services = new Map(facts.kube.services.map((service) => [podName(service), service]))
+  const pairs = (facts.flows?.flows ?? []).flatMap(({ client, server, protocol, port, answered, service }) => {
+    const [from, to] = [sources.get(client.name)?.[0], servers.get(server.name)?.[0]]
+    if (!answered || protocol !== 'tcp' || from === undefined || to?.ports[0] !== port) return []
+    const front = services.get(service ?? '')?.ports.find((one) => one.protocol === 'TCP')
+    return front ? pair(podName(from), `service:${service}`, front.port) : pair(podName(from), podName(to), port)
+  })
+  const distinct = [...new Map(pairs.map((one) => [pairId(one), one])).values()]
+  return [...Map.groupBy(distinct, ({ to }) => to.startsWith('service:')).values()].flatMap((kind) =>
+    kind.slice(0, most),
+  )
+}
