@@ -24,6 +24,7 @@ const podSchema = z
     status: z.object({
       phase: z.string(),
       podIP: z.string().optional(),
+      podIPs: z.array(z.object({ ip: z.string() })).default([]),
       containerStatuses: z.array(container).default([]),
       conditions: z.array(z.object({ type: z.string(), status: z.string() })).default([]),
     }),
@@ -36,6 +37,7 @@ const podSchema = z
     node: spec.nodeName,
     isOnHostNetwork: spec.hostNetwork,
     address: status.podIP,
+    address6: status.podIPs[1]?.ip,
     isRunning: status.phase === 'Running',
     isEnding: metadata.deletionTimestamp !== undefined || ['Succeeded', 'Failed'].includes(status.phase),
     isReady: status.conditions.some((one) => one.type === 'Ready' && one.status === 'True'),

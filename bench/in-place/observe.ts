@@ -26,13 +26,13 @@ async function serviceAddresses(lab: Lab): Promise<ServiceAddresses> {
       throw new Error(
         `no server has the Service ${namespace}/${name}. Run: node bench/in-place/workload.ts ${lab.name}`,
       )
-    return z.object({ spec: z.object({ clusterIP: z.string() }) }).parse(JSON.parse(answer.text)).spec.clusterIP
+    return z
+      .object({ spec: z.object({ clusterIPs: z.tuple([z.string(), z.string().optional()]) }) })
+      .parse(JSON.parse(answer.text)).spec.clusterIPs
   }
-  return {
-    far: await addressOf(space, 'far'),
-    several: await addressOf(space, 'several'),
-    dns: await addressOf('kube-system', 'kube-dns'),
-  }
+  const [[far, far6], [several, several6]] = [await addressOf(space, 'far'), await addressOf(space, 'several')]
+  const [dns] = await addressOf('kube-system', 'kube-dns')
+  return { far, several, dns, far6, several6 }
 }
 
 /** Keeps the probe on the pods of the workload while they come, go and restart. */

@@ -1,5 +1,5 @@
 import type { Lab } from '../../src/lab/lab.ts'
-import { network } from '../../src/lab/layout.ts'
+import { ipv6Of, network } from '../../src/lab/layout.ts'
 import type { Pod } from './api.ts'
 import { isNewcomer, ports, sidesOf } from './workload.ts'
 
@@ -23,6 +23,9 @@ export interface ServiceAddresses {
   far: string
   several: string
   dns: string
+  /** Only in a dual-stack lab. */
+  far6: string | undefined
+  several6: string | undefined
 }
 
 export const controlPath = 'control: node to node'
@@ -47,10 +50,26 @@ export function lastingPaths(lab: Lab, pods: readonly Pod[], services: ServiceAd
     ...Array.from({ length: held }, () => one('held', name, from, address, port)),
   ]
   const client = place('client')
+  const at6 = (app: string) => pods.findLast((pod) => pod.app === app)?.address6 ?? ''
+  const overIpv6 = ({ far6 = '', several6 = '' }: ServiceAddresses) => [
+    ...both('IPv6: pod to pod, same node', client, at6('near')),
+    ...both('IPv6: pod to pod, other node', client, at6('far')),
+    ...both('IPv6: node to pod, other node', here.name, at6('door')),
+    ...both('IPv6: Service, three backends', client, several6, ports.echo, heldThroughSeveral),
+    ...both('IPv6: pod to outside', client, ipv6Of(network.operator)),
+    ...both('IPv6: NodePort, other node', 'outside', ipv6Of(here.address), ports.node),
+    ...both('IPv6: host port', 'outside', ipv6Of(there.address), ports.host),
+    one('udp', 'IPv6: UDP flow, other node', client, at6('far')),
+    one('forbidden', 'IPv6: ingress, same node', place('stranger'), at6('near')),
+    one('forbidden', 'IPv6: ingress, by a Service', place('stranger'), far6),
+    one('forbidden', 'IPv6: egress, other node', place('caged'), at6('door')),
+  ]
   const paths = [
+    ...(services.far6 === undefined ? [] : overIpv6(services)),
     ...both(controlPath, here.name, there.address),
     ...both('pod to pod, same node', client, at('near')),
     ...both('pod to pod, other node', client, at('far')),
+    ...both('node to pod, other node', here.name, at('door')),
     ...both('pod with egress policy to pod', place('caged'), at('near')),
     ...both('Service, one backend', client, services.far),
     ...both('Service, three backends', client, services.several, ports.echo, heldThroughSeveral),
@@ -78,7 +97,7 @@ export function lastingPaths(lab: Lab, pods: readonly Pod[], services: ServiceAd
   return Object.fromEntries([...alike].flatMap(([id, some]) => some.map((path, count) => [`${id} ${count}`, path])))
 }
 
-/** Each pod that comes and goes must reach, be reached, and refuse the stranger. */
+/** Each pod that comes and goes must reach, be reached, and refuse the stranger. If dual-stack, the last two over IPv6. */
 export function newcomerPaths(pods: readonly Pod[]): Record<string, Path> {
   const [client, stranger, far] = ['client', 'stranger', 'far'].map((app) => pods.findLast((pod) => pod.app === app))
   const paths = pods
@@ -87,7 +106,13 @@ export function newcomerPaths(pods: readonly Pod[]): Record<string, Path> {
       const { reaches, reached, refuses } = newcomerIds(pod.name)
       const path = (name: string, kind: Path['kind'], from?: Pod, to?: Pod): [string, Path] => [
         name,
-        { name, kind, from: from?.name ?? '', address: to?.address ?? '', port: ports.echo },
+        {
+          name,
+          kind,
+          from: from?.name ?? '',
+          address: (to === pod ? to?.address6 : undefined) ?? to?.address ?? '',
+          port: ports.echo,
+        },
       ]
       return [
         path(reaches, 'connect', pod, far),

@@ -1,4 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs'
+import ipaddr from 'ipaddr.js'
 import { leaderOf } from '../../src/lab/node.ts'
 import type { Pod } from './api.ts'
 
@@ -32,4 +33,9 @@ export function namespaceOfPod(lab: string, { node, uid }: Pod): string | undefi
 export function addressesOfNode(lab: string, node: string): string[] {
   const routes = orNothing(() => readFileSync(`/proc/${leaderOf(lab, node)?.pid}/net/fib_trie`, 'utf8')) ?? ''
   return [...routes.matchAll(/([\d.]+)\n(?: +\/.*\n)*? +\/32 (?:host|link) LOCAL/g)].map(([, address = '']) => address)
+}
+
+export function ipv6AddressesOfNode(lab: string, node: string): string[] {
+  const lines = orNothing(() => readFileSync(`/proc/${leaderOf(lab, node)?.pid}/net/if_inet6`, 'utf8')) ?? ''
+  return (lines.match(/^\w{32}/gm) ?? []).map((hex) => String(ipaddr.fromByteArray([...Buffer.from(hex, 'hex')])))
 }

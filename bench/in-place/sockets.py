@@ -16,6 +16,8 @@ TIMEOUT_MS = 750
 LAST_WAIT_MS = 15_000
 # For TCP: after an ICMP error a socket can stay ready, with nothing to read or send.
 ONCE_IN, ONCE_OUT = select.EPOLLIN | select.EPOLLET, select.EPOLLOUT | select.EPOLLET
+# A socket on it serves both families.
+ANY = '::' if socket.has_dualstack_ipv6() else ''
 CLONE_NEWNET = 0x40000000
 QUESTION = b'\1\0\0\1\0\0\0\0\0\0\x0akubernetes\7default\3svc\7cluster\5local\0\0\1\0\1'
 
@@ -50,23 +52,24 @@ class Place:
         self.file, self.sockets = file, set()
         self.namespace = os.open(file, os.O_RDONLY)
         for port, device in (PORT, None), (BOUND_PORT, 'eth0'):
-            self.serve(socket.SOCK_STREAM, port, device, self.accept).listen(128)
-        self.serve(socket.SOCK_DGRAM, PORT, None, self.echo_datagram)
+            self.serve(socket.SOCK_STREAM, port, device, self.accept, ANY).listen(128)
+        self.serve(socket.SOCK_DGRAM, PORT, None, self.echo_datagram, ANY)
         self.is_member = False
 
-    def socket(self, kind, device=None):
+    def socket(self, kind, device, address):
         if libc.setns(self.namespace, CLONE_NEWNET) != 0:
             raise OSError(ctypes.get_errno(), f'cannot enter {self.file}')
-        sock = socket.socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK)
-        if device:
+        sock = socket.socket(socket.AF_INET6 if ':' in address else socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+        # A pod whose node has lost its power has no interface, and its attempts fail anyway.
+        if device and device in (name for _, name in socket.if_nameindex()):
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device.encode())
         return sock
 
-    def serve(self, kind, port, device, handler):
-        sock = self.socket(kind, device)
+    def serve(self, kind, port, device, handler, address=''):
+        sock = self.socket(kind, device, address)
         if kind == socket.SOCK_STREAM:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        sock.bind(('', port))
+        sock.bind((address, port))
         self.sockets.add(sock)
         watch(sock, lambda: handler(sock))
         return sock
@@ -119,7 +122,7 @@ class Path:
         self.place, self.target = places[spec['from']], (spec['address'], spec['port'])
 
     def socket(self, kind):
-        return self.place.socket(kind, self.spec.get('device'))
+        return self.place.socket(kind, self.spec.get('device'), self.spec['address'])
 
     def end(self, key, is_answered):
         if key in self.due:

@@ -71,8 +71,14 @@ function services(): Manifest[] {
     service(named('several'), [echoPort]),
     service(named('door'), [{ ...echoPort, nodePort: ports.node }]),
     { ...balancer, spec: { ...balancer.spec, type: 'LoadBalancer' } },
-  ]
+  ].map(inBothFamilies)
 }
+
+/** Where the cluster has both. */
+export const inBothFamilies = (one: Manifest): Manifest => ({
+  ...one,
+  spec: { ...one.spec, ipFamilyPolicy: 'PreferDualStack' },
+})
 
 function policies(): Manifest[] {
   const newcomers = { matchLabels: { role: 'newcomer' } }

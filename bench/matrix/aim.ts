@@ -4,6 +4,7 @@ import type { Exchange } from './exchange.ts'
 import { headlessOf, hostPortOf, ports, type Server, services, space } from './workload.ts'
 
 export interface Addresses {
+  ipv6?: boolean
   /** By place: a pod's app, `server's node`, `other node`, `outside` and `gateway`. */
   places: Record<string, string>
   /** By the Service's name. */
@@ -49,8 +50,8 @@ function serviceOf(cell: Cell) {
   )
 }
 
-function targetOf(cell: Cell, { places, clusterIps, pooled }: Addresses): [address: string, port: number] {
-  const at = (place: string) => (place === 'localhost' ? '127.0.0.1' : known(places[place], place))
+function targetOf(cell: Cell, { places, clusterIps, pooled, ipv6 }: Addresses): [address: string, port: number] {
+  const at = (place: string) => (place === 'localhost' ? (ipv6 ? '::1' : '127.0.0.1') : known(places[place], place))
   const service = serviceOf(cell)
   switch (cell.to) {
     case 'pod':
@@ -63,7 +64,7 @@ function targetOf(cell: Cell, { places, clusterIps, pooled }: Addresses): [addre
     case 'LoadBalancer':
       return [pooled?.[service.name] ?? at(cell.via), service.port]
     case 'external IP':
-      return [service.externalIp, service.port]
+      return [ipv6 ? service.externalIp6 : service.externalIp, service.port]
     case 'host port':
       return [at(cell.via), hostPortOf(serverOf(cell))]
     case 'node':
@@ -83,7 +84,9 @@ export function aimOf(cell: Cell, addresses: Addresses): Aim {
   const { protocol, via } = cell
   const [address, port] = targetOf(cell, addresses)
   const bytesOf = (part: Cell['direction']) =>
-    packetBytes[[part, 'both'].includes(cell.direction) ? cell.size : 'small'] - headerBytes[protocol]
+    packetBytes[[part, 'both'].includes(cell.direction) ? cell.size : 'small'] -
+    headerBytes[protocol] -
+    (addresses.ipv6 ? 20 : 0)
   const mark = cell.from === 'outside' && (via === "server's node" || via === 'other node') ? routeMarks[via] : 0
   return {
     from: clientOf(cell),

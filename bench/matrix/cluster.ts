@@ -1,9 +1,9 @@
 /** Where the matrix' pods and nodes are in a lab, and which addresses they have. */
 import { z } from 'zod'
 import type { Lab } from '../../src/lab/lab.ts'
-import { namespaceOf, network } from '../../src/lab/layout.ts'
+import { ipv6Of, namespaceOf, network } from '../../src/lab/layout.ts'
 import { ask, listPods, type Pod } from '../in-place/api.ts'
-import { addressesOfNode, namespaceOfNode, namespaceOfPod } from '../in-place/places.ts'
+import { addressesOfNode, ipv6AddressesOfNode, namespaceOfNode, namespaceOfPod } from '../in-place/places.ts'
 import { sidesOf } from '../in-place/workload.ts'
 import type { Addresses } from './aim.ts'
 import type { Place } from './exchange.ts'
@@ -27,7 +27,7 @@ export function nodesOf(lab: Lab) {
   ] as const
 }
 
-function placesOf(lab: Lab, pods: readonly Pod[]): Record<string, Place> {
+function placesOf(lab: Lab, pods: readonly Pod[], inFamily: (address: string) => string): Record<string, Place> {
   const of = (what: string, namespace: string | undefined, address: string | undefined, open: number[]): Place => {
     if (namespace === undefined || address === undefined)
       throw new Error(`${what} does not run. Run: node bench/matrix/main.ts workload ${lab.name}`)
@@ -43,31 +43,41 @@ function placesOf(lab: Lab, pods: readonly Pod[]): Record<string, Place> {
     ...clientPods.map((app) => podPlace(app, [])),
     ...nodesOf(lab).map(([role, { name, address }]) => [
       role,
-      of(name, namespaceOfNode(lab.name, name), address, [ports.direct]),
+      of(name, namespaceOfNode(lab.name, name), inFamily(address), [ports.direct]),
     ]),
-    ['outside', { namespace: `/run/netns/${lab.operatorNamespace}`, address: network.operator, ports: [ports.direct] }],
+    [
+      'outside',
+      { namespace: `/run/netns/${lab.operatorNamespace}`, address: inFamily(network.operator), ports: [ports.direct] },
+    ],
     [
       'gateway',
-      { namespace: `/run/netns/${namespaceOf(lab.name, 'bridge')}`, address: network.gateway, ports: [ports.direct] },
+      {
+        namespace: `/run/netns/${namespaceOf(lab.name, 'bridge')}`,
+        address: inFamily(network.gateway),
+        ports: [ports.direct],
+      },
     ],
   ])
 }
 
 async function rolesOf(lab: Lab, pods: readonly Pod[]): Promise<Record<string, string>> {
-  const ranges = await items(lab, 'nodes', z.object({ metadata, spec: z.object({ podCIDR: z.string() }) }))
+  const ranges = await items(lab, 'nodes', z.object({ metadata, spec: z.object({ podCIDRs: z.array(z.string()) }) }))
   const roles = nodesOf(lab).flatMap(([role, { name, address }]) => {
-    const range = ranges.find((node) => node.metadata.name === name)?.spec.podCIDR ?? ''
+    const own = ranges.find((node) => node.metadata.name === name)?.spec.podCIDRs ?? []
     const balancers = pods.filter((pod) => pod.node === name && pod.name.startsWith('svclb-'))
     // The last for an address counts.
     return [
-      ...addressesOfNode(lab.name, name).map((one) => [one, `another address of the ${role}`]),
-      [address, `the ${role}`],
-      [range.replace(/0\/24$/, '0'), `flannel's address on the ${role}`],
-      [range.replace(/0\/24$/, '1'), `the pods' gateway on the ${role}`],
+      ...[...addressesOfNode(lab.name, name), ...ipv6AddressesOfNode(lab.name, name)].map((one) => [
+        one,
+        `another address of the ${role}`,
+      ]),
+      ...[address, ipv6Of(address)].map((one) => [one, `the ${role}`]),
+      ...own.map((range) => [range.replace(/\/.*/, ''), `flannel's address on the ${role}`]),
+      ...own.map((range) => [range.replace(/0?\/.*/, '1'), `the pods' gateway on the ${role}`]),
       ...balancers.map((pod) => [pod.address, `ServiceLB on the ${role}`]),
     ]
   })
-  return { ...Object.fromEntries(roles), '127.0.0.1': 'localhost' }
+  return { ...Object.fromEntries(roles), '127.0.0.1': 'localhost', '::1': 'localhost' }
 }
 
 async function networkOf(lab: Lab): Promise<{ cluster: Recording['cluster']; tunnelPort: number }> {
@@ -82,18 +92,30 @@ async function networkOf(lab: Lab): Promise<{ cluster: Recording['cluster']; tun
   return { cluster, tunnelPort: Number(config?.data['tunnel-port']) }
 }
 
-export async function readCluster(lab: Lab) {
-  const pods = (await listPods(lab))?.items ?? []
-  const all = await items(lab, 'services', z.object({ metadata, spec: z.object({ clusterIP: z.string() }), status }))
+export async function readCluster(lab: Lab, ipv6 = false) {
+  const pods = ((await listPods(lab))?.items ?? []).map((pod) => (ipv6 ? { ...pod, address: pod.address6 } : pod))
+  const inFamily = ipv6 ? ipv6Of : String
+  const spec = z.object({ clusterIPs: z.tuple([z.string(), z.string().optional()]) })
+  const all = await items(lab, 'services', z.object({ metadata, spec, status }))
   const pooled = all.flatMap(({ metadata, status }) =>
     status.loadBalancer.ingress
-      .filter(({ ip }) => !lab.nodes.some(({ address }) => address === ip))
+      .filter(({ ip }) => ip.includes(':') === ipv6 && !lab.nodes.some(({ address }) => inFamily(address) === ip))
       .map(({ ip }) => [metadata.name, ip]),
   )
-  const places = placesOf(lab, pods)
+  const places = placesOf(lab, pods, inFamily)
   const addresses: Addresses = {
+    ipv6,
     places: Object.fromEntries(Object.entries(places).map(([name, { address }]) => [name, address])),
-    clusterIps: Object.fromEntries(all.map(({ metadata, spec }) => [metadata.name, spec.clusterIP])),
+    clusterIps: Object.fromEntries(
+      all.map(
+        ({
+          metadata,
+          spec: {
+            clusterIPs: [first, second],
+          },
+        }) => [metadata.name, (ipv6 && second) || first],
+      ),
+    ),
     pooled: Object.fromEntries(pooled),
     roles: await rolesOf(lab, pods),
   }

@@ -6,7 +6,13 @@ Nothing is sent twice, but a datagram for which ICMP said "fragmentation needed"
 """
 import ctypes, errno, json, os, resource, select, socket, struct, sys, time
 
-CLONE_NEWNET, IP_RECVERR, ECHO_REQUEST, ECHO_REPLY = 0x40000000, 11, 8, 0
+CLONE_NEWNET, IP_RECVERR, IPV6_RECVERR = 0x40000000, 11, 25
+SOL_NETLINK, NETLINK_GET_STRICT_CHK, NLMSG_DONE, DUMP = 270, 12, 3, 0x301
+RTM_NEWROUTE, RTM_DELROUTE, RTM_GETROUTE, RTM_F_CLONED = 24, 25, 26, 0x200
+WANTED = json.load(sys.stdin)
+IS_IPV6 = any(':' in place['address'] for place in WANTED['places'].values())
+# A raw socket of IPv6 gets no IP header.
+ECHO_REQUEST, ECHO_REPLY, ICMP_AT = (128, 129, 0) if IS_IPV6 else (8, 0, 20)
 HEADER = struct.Struct('!8sI')
 # Tells the messages of this process from all others, also from late ones of an earlier recording.
 TOKEN = os.urandom(8)
@@ -17,7 +23,7 @@ KINDS = {
     'TCP': (socket.SOCK_STREAM, 0),
     'UDP': (socket.SOCK_DGRAM, 0),
     'DNS': (socket.SOCK_DGRAM, 0),
-    'ICMP': (socket.SOCK_RAW, socket.IPPROTO_ICMP),
+    'ICMP': (socket.SOCK_RAW, socket.IPPROTO_ICMPV6 if IS_IPV6 else socket.IPPROTO_ICMP),
 }
 
 libc = ctypes.CDLL(None, use_errno=True)
@@ -63,12 +69,14 @@ def enter(place):
     join_cgroup(cgroup_in(place['cgroups']) if 'cgroups' in place else OWN_CGROUP)
 
 
-def new_socket(protocol):
+def new_socket(protocol, address):
     kind, number = KINDS[protocol]
-    sock = socket.socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK, number)
+    sock = socket.socket(socket.AF_INET6 if ':' in address else socket.AF_INET, kind | socket.SOCK_NONBLOCK, number)
     if protocol == 'TCP':
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    elif ':' in address:
+        sock.setsockopt(socket.IPPROTO_IPV6, IPV6_RECVERR, 1)
     else:
         sock.setsockopt(socket.IPPROTO_IP, IP_RECVERR, 1)
     return sock
@@ -129,7 +137,7 @@ class Server:
         self.bound('ICMP', (place['address'], 0), self.note_pings)
 
     def bound(self, protocol, address, handler):
-        sock = new_socket(protocol)
+        sock = new_socket(protocol, address[0])
         sock.bind(address)
         watch(sock, lambda: handler(sock))
         return sock
@@ -168,8 +176,8 @@ class Server:
 
     def note_pings(self, sock):
         for packet, peer, is_too_big in datagrams(sock):
-            if not is_too_big and packet[20] == ECHO_REQUEST:
-                self.note(packet[28:], peer)
+            if not is_too_big and packet[ICMP_AT] == ECHO_REQUEST:
+                self.note(packet[ICMP_AT + 8 :], peer)
 
 
 class Exchange:
@@ -179,7 +187,7 @@ class Exchange:
         self.request, self.answer = header.ljust(spec['requestBytes'], b'?'), header.ljust(spec['answerBytes'], b'!')
 
     def open(self):
-        self.sock = new_socket(self.spec['protocol'])
+        self.sock = new_socket(self.spec['protocol'], self.spec['address'])
         self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, self.spec['mark'])
 
     def connect(self):
@@ -189,7 +197,7 @@ class Exchange:
             # A program of the node has that port. The kernel chooses another.
             if error.errno != errno.EADDRINUSE:
                 raise
-        return self.sock.connect_ex((self.spec['address'], self.spec['port'])) in (0, errno.EINPROGRESS)
+        return self.sock.connect_ex((self.spec['address'], 0 if self.spec['protocol'] == 'ICMP' else self.spec['port'])) in (0, errno.EINPROGRESS)
 
     def may_resend(self):
         self.result['wasTooBig'] = True
@@ -236,7 +244,7 @@ class Datagram(Exchange):
         for data, _, is_too_big in datagrams(self.sock):
             if not is_too_big and self.is_answer(data):
                 return self.end(True)
-            if is_too_big and self.packet().startswith(data[:8]) and self.may_resend():
+            if is_too_big and self.packet()[4:8] == data[4:8] and self.may_resend():
                 send(self.sock, self.packet())
 
     def packet(self):
@@ -253,28 +261,52 @@ class Ping(Datagram):
         return struct.pack('!BBH', ECHO_REQUEST, 0, -total % 0xFFFF) + rest
 
     def is_answer(self, packet):
-        return packet[20] == ECHO_REPLY and packet[28:] == self.request
+        return packet[ICMP_AT] == ECHO_REPLY and packet[ICMP_AT + 8 :] == self.request
 
 
 class Lookup(Datagram):
     def packet(self):
         labels = b''.join(bytes([len(label)]) + label.encode() for label in self.spec['name'].split('.'))
-        return b'id\1\0\0\1\0\0\0\0\0\0' + labels + b'\0\0\1\0\1'
+        return b'id\1\0\0\1\0\0\0\0\0\0' + labels + struct.pack('!BHH', 0, 28 if IS_IPV6 else 1, 1)
 
     def is_answer(self, data):
         if data[6:8] == b'\0\1':
-            self.result['found'] = socket.inet_ntoa(data[-4:])
+            self.result['found'] = socket.inet_ntop(socket.AF_INET6, data[-16:]) if IS_IPV6 else socket.inet_ntoa(data[-4:])
         return True
 
 
+def mtu_forgetter():
+    """For the namespace that this process is in. IPv6 has no file for it: each learnt route is listed and deleted."""
+    if not IS_IPV6:
+        flush = os.open('/proc/sys/net/ipv4/route/flush', os.O_WRONLY)
+        return lambda: os.pwrite(flush, b'1', 0)
+    sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW)
+    sock.setsockopt(SOL_NETLINK, NETLINK_GET_STRICT_CHK, 1)
+
+    def forget():
+        sock.send(struct.pack('IHHIIB7xI', 28, RTM_GETROUTE, DUMP, 0, 0, socket.AF_INET6, RTM_F_CLONED))
+        learnt, data = [], b''
+        while True:
+            data = data or sock.recv(65536)
+            length, kind = struct.unpack_from('IH', data)
+            if kind == NLMSG_DONE:
+                break
+            if kind == RTM_NEWROUTE:
+                learnt.append(data[16:length])
+            data = data[length:]
+        for route in learnt:
+            sock.send(struct.pack('IHHII', 16 + len(route), RTM_DELROUTE, 1, 0, 0) + route)
+
+    return forget
+
+
 def main():
-    wanted = json.load(sys.stdin)
     kinds = {'TCP': Stream, 'UDP': Datagram, 'ICMP': Ping, 'DNS': Lookup}
-    exchanges.extend(kinds[spec['protocol']](number, spec) for number, spec in enumerate(wanted['exchanges']))
-    caches = []
-    for name, place in wanted['places'].items():
+    exchanges.extend(kinds[spec['protocol']](number, spec) for number, spec in enumerate(WANTED['exchanges']))
+    forgetters = []
+    for name, place in WANTED['places'].items():
         enter(place)
-        caches.append(os.open('/proc/sys/net/ipv4/route/flush', os.O_WRONLY))
+        forgetters.append(mtu_forgetter())
         if place['ports']:
             Server(name, place)
         for exchange in exchanges:
@@ -284,12 +316,12 @@ def main():
     join_cgroup(OWN_CGROUP)
     for exchange in exchanges:
         # A path's MTU that one exchange has taught a sender would hide the black hole of the next.
-        for cache in caches:
-            os.pwrite(cache, b'1', 0)
+        for forget in forgetters:
+            forget()
         exchange.start()
         # Between namespaces a packet arrives within the call that sends it. So what works has ended after this.
         handle_events()
-    until = time.monotonic() + wanted['waitMs'] / 1000
+    until = time.monotonic() + WANTED['waitMs'] / 1000
     while time.monotonic() < until and any(exchange.sock.fileno() >= 0 for exchange in exchanges):
         handle_events(0.05)
     handle_events()

@@ -51,7 +51,8 @@ const always: Known[] = [
     (cell, before, after) =>
       !among(cell.to, 'node', 'outside') &&
       (isOfNode(before.source) || (isFromPod(cell) && isAtDoor(cell))) &&
-      (isOfNode(after.source) || after.source === (cell.from === 'the pod itself' ? '169.254.42.1' : 'the client')),
+      (isOfNode(after.source) ||
+        among(after.source, ...(cell.from === 'the pod itself' ? ['169.254.42.1', 'fe80::1'] : ['the client']))),
   ),
   {
     words: 'take larger packets',

@@ -2,6 +2,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { mustRun } from '../../src/base/program.ts'
 import type { Lab } from '../../src/lab/lab.ts'
+import { ipv6Of } from '../../src/lab/layout.ts'
 import { type Aim, aimOf, lookupOf, roleOf, routeMarks } from './aim.ts'
 import { cells, idOf } from './cells.ts'
 import { nodesOf, readCluster } from './cluster.ts'
@@ -33,12 +34,16 @@ function withFreshPorts(lab: Lab, aims: readonly Aim[]): Exchange[] {
 
 /** Meanwhile the client outside routes marked packets through a node, as a LAN does that has a route to the cluster. */
 async function withRoutes<Value>(lab: Lab, work: () => Promise<Value>): Promise<Value> {
-  const ip = (verb: 'add' | 'delete') => {
+  const ip = async (verb: 'add' | 'delete') => {
+    await inFamily(verb, '-4', String)
+    if (lab.isDualStack) await inFamily(verb, '-6', ipv6Of)
+  }
+  const inFamily = (verb: string, family: string, own: (address: string) => string) => {
     const lines = nodesOf(lab).flatMap(([role, { address }]) => [
       `rule ${verb} fwmark ${routeMarks[role]} lookup ${routeMarks[role]}`,
-      `route replace default via ${address} table ${routeMarks[role]}`,
+      `route replace default via ${own(address)} table ${routeMarks[role]}`,
     ])
-    return mustRun(['ip', '-n', lab.operatorNamespace, '-batch', '-'], { stdin: `${lines.join('\n')}\n` })
+    return mustRun(['ip', '-n', lab.operatorNamespace, family, '-batch', '-'], { stdin: `${lines.join('\n')}\n` })
   }
   await ip('add')
   try {
@@ -49,8 +54,8 @@ async function withRoutes<Value>(lab: Lab, work: () => Promise<Value>): Promise<
 }
 
 /** Tries every cell once, on a lab that has the workload of workload.ts. */
-export async function record(lab: Lab): Promise<Recording> {
-  const { places, addresses, cluster, tunnelPort } = await readCluster(lab)
+export async function record(lab: Lab, { ipv6 = false } = {}): Promise<Recording> {
+  const { places, addresses, cluster, tunnelPort } = await readCluster(lab, ipv6)
   const send = (aims: readonly Aim[], ms: number) =>
     withRoutes(lab, () => exchange(places, withFreshPorts(lab, aims), ms))
 

@@ -1,9 +1,9 @@
 /** The pods, Services and policies of the matrix. The pods only hold a namespace: exchange.py answers for them. */
 import type { Lab } from '../../src/lab/lab.ts'
-import { network } from '../../src/lab/layout.ts'
+import { ipv6Of, network } from '../../src/lab/layout.ts'
 import { app, deployment, type Manifest, namespace, policy, service, toDns } from '../../src/lab/scenarios/manifests.ts'
 import { onNode, serverOf } from '../../test/lab/support/lab-access.ts'
-import { applyAndWait, pause, sidesOf } from '../in-place/workload.ts'
+import { applyAndWait, inBothFamilies, pause, sidesOf } from '../in-place/workload.ts'
 
 export const space = 'matrix'
 
@@ -26,6 +26,7 @@ export const services = [...servers, 'sticky' as const]
     targetPort: 7830 + at,
     nodePort: 30_810 + at,
     externalIp: `192.0.2.${10 + at}`,
+    externalIp6: `2001:db8::${10 + at}`,
   }))
 
 export const ports = { direct: 7800, behindHostPort: 7801 }
@@ -55,15 +56,10 @@ function pods(lab: Lab): Manifest[] {
   })
 }
 
-function serviceOf({
-  name,
-  backend,
-  kind,
-  port,
-  targetPort,
-  nodePort,
-  externalIp,
-}: (typeof services)[number]): Manifest {
+function serviceOf(
+  { name, backend, kind, port, targetPort, nodePort, externalIp, externalIp6 }: (typeof services)[number],
+  { isDualStack }: Lab,
+): Manifest {
   const isExternal = kind !== 'internal'
   const made = service(
     named(name),
@@ -82,7 +78,7 @@ function serviceOf({
     ...(isExternal
       ? {
           type: 'LoadBalancer',
-          externalIPs: [externalIp],
+          externalIPs: [externalIp, ...(isDualStack ? [externalIp6] : [])],
           externalTrafficPolicy: kind === 'local' ? 'Local' : 'Cluster',
         }
       : { internalTrafficPolicy: 'Local' }),
@@ -90,13 +86,14 @@ function serviceOf({
   return { ...made, spec }
 }
 
-function policies(): Manifest[] {
-  const outside = { ipBlock: { cidr: `${network.operator}/32` } }
+function policies({ isDualStack }: Lab): Manifest[] {
+  const ranges = [`${network.operator}/32`, ...(isDualStack ? [`${ipv6Of(network.operator)}/128`] : [])]
+  const outside = ranges.map((cidr) => ({ ipBlock: { cidr } }))
   return [
     policy(space, 'guarded', {
       podSelector: app('guarded'),
       policyTypes: ['Ingress'],
-      ingress: [{ from: [{ podSelector: {} }, outside] }],
+      ingress: [{ from: [{ podSelector: {} }, ...outside] }],
     }),
     policy(space, 'closed', {
       podSelector: app('closed'),
@@ -107,7 +104,7 @@ function policies(): Manifest[] {
       policy(space, `caged-${side}`, {
         podSelector: app(`caged-${side}`),
         policyTypes: ['Egress'],
-        egress: [toDns, { to: [{ podSelector: app('open') }, outside] }],
+        egress: [toDns, { to: [{ podSelector: app('open') }, ...outside] }],
       }),
     ),
   ]
@@ -120,7 +117,12 @@ export async function addWorkload(lab: Lab): Promise<void> {
       { port: ports.direct, targetPort: ports.direct },
     ]),
   )
-  await applyAndWait(lab, [namespace(space), ...policies(), ...services.map(serviceOf), ...headless, ...pods(lab)])
+  await applyAndWait(lab, [
+    namespace(space),
+    ...policies(lab),
+    ...[...services.map((one) => serviceOf(one, lab)), ...headless].map(inBothFamilies),
+    ...pods(lab),
+  ])
   const balancers = services.filter(({ kind }) => kind !== 'internal').map(({ name }) => `service/${name}`)
   const wait = 'k3s kubectl wait --timeout=300s'
   await onNode(

@@ -103,11 +103,14 @@ export async function localK3s({ k3s, images, chart }: K3sFlags): Promise<LabK3s
  * For `lab up`. Without options it is the project's kit, where there is one.
  * @returns a function for a K3s that must be downloaded
  */
-export async function chosenK3s(flags: K3sFlags & Pick<LabOptions, 'vm'>): Promise<NonNullable<LabOptions['k3s']>> {
+export async function chosenK3s(
+  flags: K3sFlags & Pick<LabOptions, 'vm' | 'flannelBackend' | 'dualStack'>,
+): Promise<NonNullable<LabOptions['k3s']>> {
   const { k3s, inventory, mirror } = flags
   const local = await localK3s(flags)
   if (local !== undefined) return local
-  const kit = k3s === undefined && flags.vm === undefined ? projectKit() : undefined
+  const needsRelease = flags.vm !== undefined || flags.dualStack || (flags.flannelBackend ?? 'vxlan') !== 'vxlan'
+  const kit = k3s === undefined && !needsRelease ? projectKit() : undefined
   if (kit !== undefined) {
     if (inventory === undefined && mirror === undefined) return kit
     throw new InputError('-i and --mirror are only for a K3s that is downloaded', {

@@ -1,6 +1,7 @@
 import { Command, Option } from 'commander'
 import { InputError } from '../base/errors.ts'
 import { printedJson } from '../base/visible.ts'
+import { backendNames } from '../cluster/flannel/network.ts'
 import { type FaultName, faults, parseFault } from '../lab/faults.ts'
 import { requireRoot } from '../lab/host.ts'
 import {
@@ -43,12 +44,14 @@ export function labCommand(): Command {
     iptables: "the scenario's, mostly nft",
     k3s: 'stable; with -i: like; in a clone: its kit',
   })
+    .addOption(new Option('--flannel-backend <name>', 'backend of flannel (default: vxlan)').choices(backendNames))
+    .option('--dual-stack', 'give nodes, pods and Services IPv6 addresses too')
     .option('-i, --inventory <file>', "your cluster's inventory: for --k3s like, and for Cilium's version and chart")
     .addOption(jsonOption())
     .addHelpText('after', `\nScenarios:\n${scenarioTable()}`)
     .action(async ({ k3s, images, chart, mirror, json, ...rest }: UpFlags, self: Command) => {
       const { inventory } = self.optsWithGlobals<K3sFlags>()
-      const chosen = await chosenK3s({ k3s, images, chart, mirror, inventory, vm: rest.vm })
+      const chosen = await chosenK3s({ ...rest, k3s, images, chart, mirror, inventory })
       const made = await up({ ...rest, k3s: chosen, say: printLine })
       process.stdout.write(json ? toJson(describe(made)) : nextSteps(made, scenarios[rest.scenario].summary))
     })
@@ -97,7 +100,7 @@ export function labCommand(): Command {
 }
 
 type UpFlags = Required<Pick<LabOptions, 'name' | 'scenario'>> &
-  Pick<LabOptions, 'servers' | 'agents' | 'datastore' | 'iptables' | 'vm'> &
+  Pick<LabOptions, 'servers' | 'agents' | 'datastore' | 'iptables' | 'vm' | 'flannelBackend' | 'dualStack'> &
   K3sFlags & { json?: true }
 
 type Mendable = FaultName | 'cut-off'

@@ -7,6 +7,7 @@ import { checkRelease } from '../lab/download/k3s-release.ts'
 import { requireRoot } from '../lab/host.ts'
 import { abilitiesOf, isKit, type LabK3s, projectKit, releaseAbilities } from '../lab/kit.ts'
 import { planNodes } from '../lab/layout.ts'
+import { checkPodNetwork } from '../lab/pod-network.ts'
 import { stepToKill } from '../lab/rehearsal/kill.ts'
 import { rehearsalText } from '../lab/rehearsal/page.ts'
 import { hasPassed } from '../lab/rehearsal/rehearsal.ts'
@@ -63,7 +64,8 @@ export function rehearseCommand(): Command {
       const plan = planFrom(facts, inventory, choice)
       // What can't be rehearsed is refused before hundreds of MB are downloaded.
       const twin = twinOf(facts, local === undefined ? releaseAbilities : abilitiesOf(local), [], flags)
-      checkVms(flags.vm, planNodes(twin.servers, twin.agents), local ?? releaseAbilities)
+      const vms = checkVms(flags.vm, planNodes(twin.servers, twin.agents), local ?? releaseAbilities)
+      await checkPodNetwork(twin, { isKit: isKit(local ?? {}), hasContainers: vms.size < twin.servers + twin.agents })
       if (stepToKill(plan) === undefined) {
         throw new InputError(
           `${plan.runbook} would change nothing on ${facts.cluster}, so there is nothing to rehearse`,

@@ -177,6 +177,12 @@ const cilium = z.strictObject({
     .describe(
       'Adds a step in which Cilium only logs what NetworkPolicies would drop, before the step that drops it. Read the log in each agent with `hubble observe --verdict AUDIT` (needs `hubble: true`). Has no effect with `--policies closed`, and does not go with `podCidr: keep`.',
     ),
+  allowClearText: z
+    .boolean()
+    .optional()
+    .describe(
+      'For a cluster whose flannel has WireGuard: allows values with which packets that flannel encrypted cross the wire in clear text. Default: they block.',
+    ),
   correctPolicies: z
     .boolean()
     .default(false)

@@ -10,6 +10,7 @@ import { isKit, type LabK3s } from './kit.ts'
 import { labDir, type PlannedNode } from './layout.ts'
 import { createNetwork } from './links.ts'
 import { createMachine, execIn, hiddenPrograms, hostKeysOf, type Machine, type OwnFile, powerOn } from './node.ts'
+import type { PodNetwork } from './pod-network.ts'
 import { copyRealK3s, hasSysResource, type RealK3s } from './real-k3s.ts'
 import type { Scenario } from './scenarios/scenario.ts'
 import type { LabDatastore } from './shape.ts'
@@ -19,7 +20,7 @@ import type { Kernel } from './vm/kernel.ts'
 import { isEmulated, isVm } from './vm/qemu.ts'
 
 /** What the nodes get. */
-interface Installed {
+interface Installed extends PodNetwork {
   k3s: LabK3s
   k3sConfig?: K3sConfigPlace
   datastore: LabDatastore
@@ -50,7 +51,7 @@ export async function bootMachines(
   if (!isKit(k3s) && !hasSysResource())
     say('this machine lacks CAP_SYS_RESOURCE: containerd and Cilium get settings that do without it')
   writeMigrate(dir)
-  await createNetwork(name)
+  await createNetwork(name, state.dualStack === true)
   const since = performance.now()
   const machines = nodes.map((node) => ({ node, machine: machineOf(state, node) }))
   await Promise.all(
@@ -101,6 +102,7 @@ export const machineOf = (state: LabState, node: PlannedNode): Machine => ({
   lab: state.name,
   name: node.name,
   address: node.address,
+  dualStack: state.dualStack === true,
   rootfs: state.rootfs,
   binds: bindsOf(state.kit?.shares),
 })
@@ -118,6 +120,7 @@ function k3sOf(
     firstServer: nodes[0]?.address ?? node.address,
     token,
     datastore: options.datastore,
+    network: options,
     place: options.k3sConfig ?? 'default',
     // With a kit, CoreDNS is part of the workload.
     disable: isKit(options.k3s) ? [...off, 'coredns'] : off,

@@ -1,7 +1,8 @@
 import { quote } from '../base/quote.ts'
 import { yamlText } from '../base/yaml-text.ts'
-import type { PlannedNode } from './layout.ts'
+import { ipv6Of, type PlannedNode } from './layout.ts'
 import type { OwnFile } from './node.ts'
+import type { PodNetwork } from './pod-network.ts'
 import type { LabDatastore } from './shape.ts'
 
 /**
@@ -25,6 +26,7 @@ interface K3sSettings {
   firstServer: string
   token: string
   datastore: LabDatastore
+  network?: PodNetwork
   place: K3sConfigPlace
   /** Components of K3s that it must not deploy. */
   disable: readonly string[]
@@ -35,6 +37,12 @@ type NodeFile = OwnFile & { content: string }
 
 export type Setting = readonly [key: string, value: string | boolean | readonly string[]]
 
+const dualStackFlags: Setting[] = [
+  ['cluster-cidr', '10.42.0.0/16,fd00:42::/56'],
+  ['service-cidr', '10.43.0.0/16,fd00:43::/112'],
+  ['flannel-ipv6-masq', true],
+]
+
 /** The files that install.sh and an operator write (install.sh: create_systemd_service_file, create_env_file). */
 export function k3sFiles(settings: K3sSettings): NodeFile[] {
   const { node, firstServer, token, place, own } = settings
@@ -43,11 +51,17 @@ export function k3sFiles(settings: K3sSettings): NodeFile[] {
   const url = `https://${firstServer}:6443`
   const hasEtcd = isServer && settings.datastore === 'etcd'
   const joining: Setting[] = !hasEtcd ? [] : isFirst ? [['cluster-init', true]] : [['server', url]]
+  const { flannelBackend = 'vxlan', dualStack } = settings.network ?? {}
   const network: Setting[] = [
-    ['flannel-backend', 'vxlan'],
+    ['flannel-backend', flannelBackend],
     ['disable-network-policy', false],
   ]
-  const common: Setting[] = [['node-ip', node.address]]
+  const common: Setting[] = [['node-ip', dualStack ? `${node.address},${ipv6Of(node.address)}` : node.address]]
+  // A copy of a cluster has that cluster's flags.
+  if (isServer && own === undefined) {
+    if (place === 'default' && flannelBackend !== 'vxlan') common.push(['flannel-backend', flannelBackend])
+    if (dualStack) common.push(...dualStackFlags)
+  }
   if (isServer && settings.disable.length > 0) common.push(['disable', settings.disable])
 
   const all = isServer ? [...joining, ...common, ...network] : common

@@ -22,6 +22,7 @@ import {
 } from './layout.ts'
 import { removeNetwork, setCable } from './links.ts'
 import { execIn, leaderOf, powerOff, powerOn } from './node.ts'
+import { checkPodNetwork, type PodNetwork } from './pod-network.ts'
 import type { RealK3s } from './real-k3s.ts'
 import { ensureRootfs } from './rootfs.ts'
 import type { Scenario } from './scenarios/scenario.ts'
@@ -32,7 +33,7 @@ import type { VmChoice } from './vm/choice.ts'
 import { checkVms, prepareVms } from './vm/prepare.ts'
 import { isEmulated } from './vm/qemu.ts'
 
-export interface LabOptions {
+export interface LabOptions extends PodNetwork {
   /** Default `lab`. */
   name?: string
   /** Default 3; with SQLite 1. */
@@ -78,6 +79,7 @@ function nodesOf({ name, nodes, kernels }: LabState): LabNode[] {
 export interface Lab {
   name: string
   scenario: LabState['scenario']
+  isDualStack: boolean
   stateDir: string
   inventoryFile: string
   nodes: LabNode[]
@@ -103,6 +105,7 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
   const nodes = planNodes(servers, options.agents ?? scenario.agents ?? 1)
   checkScenario(scenarioName, scenario, nodes.length, options, abilitiesOf(chosen))
   const vms = checkVms(options.vm, nodes, chosen)
+  await checkPodNetwork(options, { isKit: isKit(chosen), hasContainers: vms.size < nodes.length })
   const say = options.say ?? (() => {})
   checkNameIsFree(name)
   const k3s = typeof chosen === 'function' ? await chosen() : chosen
@@ -124,6 +127,7 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
     createdAt: new Date().toISOString(),
     rootfs,
     iptables: options.iptables ?? scenario.iptables ?? 'nft',
+    ...(options.dualStack && { dualStack: true }),
     scenario: scenarioName,
     complete: false,
     nodes,
@@ -173,6 +177,7 @@ export function find(name: string = defaultLabName): Lab {
   return {
     name,
     scenario: state.scenario,
+    isDualStack: state.dualStack === true,
     stateDir: labDir(name),
     inventoryFile: `${labDir(name)}/inventory.yaml`,
     nodes: nodesOf(state),

@@ -11,6 +11,9 @@ export const places = {
 /** All labs have the same addresses. Network namespaces keep them apart. */
 export const network = { prefixLength: 24, gateway: '192.168.77.1', operator: '192.168.77.2' } as const
 
+/** In a dual-stack lab, everything with an address has this one too. Its network is a /64. */
+export const ipv6Of = (address: string): string => `fd00:77::${address.split('.').at(-1)}`
+
 export interface PlannedNode {
   /** s1, s2, ... for servers; a1, a2, ... for agents. */
   name: string

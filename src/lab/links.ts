@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs'
 import { mustRun, run } from '../base/program.ts'
-import { isNamespaceOf, macOf, namespaceOf, network, places } from './layout.ts'
+import { ipv6Of, isNamespaceOf, macOf, namespaceOf, network, places } from './layout.ts'
 
 const namespaces = '/run/netns'
 /** This file exists if there was no /run/netns before the first lab. Then the last lab removes that folder again. */
@@ -15,7 +15,7 @@ async function addNamespace(name: string): Promise<void> {
 /**
  * Creates the lab's bridge and the operator's side, each in its own namespace. This machine's own network is not used.
  */
-export async function createNetwork(lab: string): Promise<void> {
+export async function createNetwork(lab: string, dualStack: boolean): Promise<void> {
   const bridge = namespaceOf(lab, 'bridge')
   await addNamespace(bridge)
   const gateway = `${network.gateway}/${network.prefixLength}`
@@ -28,11 +28,12 @@ export async function createNetwork(lab: string): Promise<void> {
   // iptables of this namespace must not filter packets between nodes.
   const calls = ['iptables', 'ip6tables', 'arptables'].map((table) => `net.bridge.bridge-nf-call-${table}=0`)
   await mustRun(['ip', 'netns', 'exec', bridge, 'sysctl', '-q', '-w', ...calls])
-  await plug(lab, 'operator', network.operator)
+  if (dualStack) await addIpv6(bridge, 'br0', network.gateway)
+  await plug(lab, 'operator', network.operator, dualStack)
 }
 
 /** Creates the namespace of a node, with an eth0 that is connected to the lab's bridge. */
-export async function plug(lab: string, node: string, address: string): Promise<void> {
+export async function plug(lab: string, node: string, address: string, dualStack: boolean): Promise<void> {
   const bridge = namespaceOf(lab, 'bridge')
   const own = namespaceOf(lab, node)
   await addNamespace(own)
@@ -42,7 +43,13 @@ export async function plug(lab: string, node: string, address: string): Promise<
   await mustRun(['ip', '-n', own, 'address', 'add', `${address}/${network.prefixLength}`, 'dev', 'eth0'])
   await mustRun(['ip', '-n', own, 'link', 'set', 'eth0', 'up'])
   await mustRun(['ip', '-n', own, 'route', 'add', 'default', 'via', network.gateway])
+  if (!dualStack) return
+  await addIpv6(own, 'eth0', address)
+  await mustRun(['ip', '-n', own, 'route', 'add', 'default', 'via', ipv6Of(network.gateway)])
 }
+
+const addIpv6 = (namespace: string, link: string, address: string) =>
+  mustRun(['ip', '-n', namespace, 'address', 'add', `${ipv6Of(address)}/64`, 'dev', link, 'nodad'])
 
 /** Creates the tap device of a virtual machine on the lab's bridge. `user` may open it. */
 export async function plugTap(lab: string, node: string, user: number): Promise<void> {

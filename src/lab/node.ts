@@ -30,6 +30,7 @@ export interface Machine {
   lab: string
   name: string
   address: string
+  dualStack: boolean
   /** Folder of the root file system that all nodes share. */
   rootfs: string
   /** What it can read of this machine: [path here, path in the node]. */
@@ -141,7 +142,7 @@ export async function powerOn(machine: Machine): Promise<void> {
 async function bootContainer(machine: Machine): Promise<void> {
   const { lab, name, address } = machine
   const dir = nodeDir(lab, name)
-  await plug(lab, name, address)
+  await plug(lab, name, address, machine.dualStack)
   const binds = [
     '--bind=/dev/kmsg',
     // containerd uses overlays, and an overlay cannot be inside another one.

@@ -14,6 +14,7 @@ const stateSchema = z.strictObject({
   createdAt: z.string(),
   rootfs: z.string(),
   iptables: z.enum(['nft', 'legacy']),
+  dualStack: z.literal(true).optional(),
   scenario: z.enum([...scenarioNames, 'twin']),
   /** Whether `up` has succeeded. */
   complete: z.boolean(),

@@ -1,5 +1,5 @@
 import type { Facts } from '../cluster/facts/facts.ts'
-import { pair } from '../cluster/probes/pairs.ts'
+import { pairId } from '../cluster/probes/pairs.ts'
 import type { OutageSpan, Plan } from '../engine/model.ts'
 import type { JournalEntry } from '../engine/records.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
@@ -152,11 +152,7 @@ export function interruptions(stepId: string, span: OutageSpan, journal: readonl
 
 /** Ids of the pairs that did not connect when the run recorded them, before its first change. */
 export const failedBefore = (before: Pick<Facts, 'reachability'> | null): ReadonlySet<string> =>
-  new Set(
-    (before?.reachability ?? [])
-      .filter(({ outcome }) => outcome !== 'ok')
-      .map(({ from, to, port }) => pair(from, to, port).id),
-  )
+  new Set((before?.reachability ?? []).filter(({ outcome }) => outcome !== 'ok').map(pairId))
 
 /**
  * Pairs that already failed before a run: sometimes in the baseline, or in what the run recorded before its first

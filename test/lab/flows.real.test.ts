@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parseDocument } from 'yaml'
@@ -173,4 +173,19 @@ test('one that is no longer accepted blocks the commit, and an unattended run sw
   expect(said).toMatch(/switched back to flannel.*flows\/vault:7000\/tcp is dropped/s)
   // Cilium's masquerading stays until a whole rollback, and misleads the answers to multicast.
   expect(await working()).toEqual(['ordinary', 'routed', 'esp', 'api', 'by address'])
+})
+
+test('verify says what a baseline without flows lacks', async () => {
+  const folder = join(operator.home, '.migrate/home-cluster/baselines')
+  const [first] = readdirSync(folder).sort()
+  const { flows: _, ...earlier } = JSON.parse(readFileSync(join(folder, first), 'utf8'))
+  writeFileSync(join(operator.home, 'earlier.json'), JSON.stringify(earlier))
+  const { said } = await operator.migrate([
+    'verify',
+    '--duration',
+    '5s',
+    '--baseline',
+    join(operator.home, 'earlier.json'),
+  ])
+  expect(said.replaceAll(/\s+/g, ' ')).toContain('the baseline has no flows')
 })

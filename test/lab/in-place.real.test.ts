@@ -2,9 +2,6 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync }
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { type Figures, isProven } from '../../bench/in-place/figures.ts'
-import { observe } from '../../bench/in-place/observe.ts'
-import { show } from '../../bench/in-place/show.ts'
 import { addWorkload, fillNode, sidesOf } from '../../bench/in-place/workload.ts'
 import { exitCodes } from '../../src/base/errors.ts'
 import { mustRun } from '../../src/base/program.ts'
@@ -17,6 +14,7 @@ import { kubectl } from './support/default-k3s/ways.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { addNamesakes, expectNamesakesUntouched, removeNamesakes } from './support/namesakes.ts'
+import { expectUnnoticed, observed } from './support/observed.ts'
 import { traces } from './support/traces.ts'
 
 // Running pods move, while the probe of bench/in-place judges. One cluster for all tests; each first brings it to where it
@@ -54,30 +52,11 @@ async function startAt(place: 'flannel' | 'proved' | 'trial'): Promise<void> {
   else if (place === 'trial' && now === 'flannel') await until('resume', 'trial')
 }
 
-async function observed(what: string, work: () => Promise<unknown>): Promise<Figures> {
-  const figures = await observe(lab, work)
-  console.log(`${what}\n${show(figures)}`)
-  expect.soft(figures.forbidden.filter(({ gotThrough }) => gotThrough > 0)).toEqual([])
-  expect.soft(figures.pods.givenTwice).toEqual([])
-  return figures
-}
-
-/** Cilium carries no multicast. Busy cores delay every path, also the control path, which no move touches. */
-async function expectUnnoticed(what: string, work: () => Promise<unknown>): Promise<void> {
-  const { paths, held, newcomers, pods } = await observed(what, work)
-  const controlMs = paths.find((path) => path.name.startsWith('control'))?.longestGap.ms ?? 0
-  const slow = paths.filter((path) => !path.name.startsWith('multicast') && path.longestGap.ms > 500 + controlMs)
-  expect.soft(slow).toEqual([])
-  expect.soft(held.flatMap(({ lost }) => lost)).toEqual([])
-  expect.soft(newcomers.filter((pod) => !isProven(pod))).toEqual([])
-  expect.soft([...pods.restarted, ...pods.replaced, ...pods.addressChanged]).toEqual([])
-}
-
 /** The node that a test takes away. Of three, it is the one without the probe's pods, so that those show what the others do. */
 const victim = () => lab.nodes[1]?.name ?? ''
 
 async function expectOthersConnected(what: string, work: () => Promise<unknown>): Promise<void> {
-  const { paths } = await observed(what, work)
+  const { paths } = await observed(lab, what, work)
   // Of two nodes, only the server is left, with the ways from outside to its pods.
   const between = victim() === sidesOf(lab).here.name ? [] : ['pod to pod, other node']
   for (const way of ['host port', "NodePort, pod's node", ...between])
@@ -88,10 +67,10 @@ test('a whole move goes unnoticed, and so does its rollback from the end', async
   await startAt('flannel')
   await addNamesakes(lab)
   onTestFinished(async () => void (await removeNamesakes(lab)), 300_000)
-  await expectUnnoticed('The move', () => operator.must('run', '--yes'))
+  await expectUnnoticed(lab, 'The move', () => operator.must('run', '--yes'))
   expect(await onNode(lab, 's1', 'ip -brief link')).not.toMatch(/^(flannel\.1|cni0)/m)
   await expectNamesakesUntouched(lab)
-  await expectUnnoticed('The rollback from the end', () => operator.must('rollback', '--yes'))
+  await expectUnnoticed(lab, 'The rollback from the end', () => operator.must('rollback', '--yes'))
   await expectNamesakesUntouched(lab)
   for (const { name } of lab.nodes) expect(await traces(lab, name)).toBe('')
   expect(await kubectl(lab, 'get services -A -o json')).not.toMatch(/publishNotReadyAddresses|cni-migrate/)
@@ -126,7 +105,7 @@ test("a wrong layout of Cilium's connection table is noticed before the switch",
 
 test('in the trial, K3s and the agents restart, and a switch back goes unnoticed', async () => {
   await startAt('trial')
-  await expectUnnoticed('Restarts in the trial', async () => {
+  await expectUnnoticed(lab, 'Restarts in the trial', async () => {
     await onNode(
       lab,
       sidesOf(lab).here.name,
@@ -135,7 +114,7 @@ test('in the trial, K3s and the agents restart, and a switch back goes unnoticed
     await kubectl(lab, '-n kube-system rollout restart daemonset cilium')
     await kubectl(lab, '-n kube-system rollout status daemonset cilium --timeout=300s')
   })
-  await expectUnnoticed('The switch back', () => operator.must('rollback', '--to', 'proved', '--yes'))
+  await expectUnnoticed(lab, 'The switch back', () => operator.must('rollback', '--to', 'proved', '--yes'))
   expect(await networkOn('s1')).toBe('flannel')
 })
 
@@ -176,7 +155,7 @@ test('a node that loses its power in the trial comes back on Cilium, and its pod
     await until('resume', 'trial-holds')
   })
   expect(await networkOn(lost)).toBe('cilium')
-  await expectUnnoticed('The rollback from the trial', () => operator.must('rollback', '--yes'))
+  await expectUnnoticed(lab, 'The rollback from the trial', () => operator.must('rollback', '--yes'))
   for (const { name } of lab.nodes) expect(await traces(lab, name)).toBe('')
 })
 
@@ -194,12 +173,12 @@ test('killed in each step of the handover, and of its rollback, it goes on', asy
     'keeper-gone',
     'decision-gone',
   ]
-  await expectUnnoticed('The move, killed in each step', async () => {
+  await expectUnnoticed(lab, 'The move, killed in each step', async () => {
     await operator.killedAt('task.afterApply:decision', 'run', '--yes')
     for (const step of steps) await operator.killedAt(`task.afterApply:${step}`, 'resume', '--yes')
     await operator.must('resume', '--yes')
   })
-  await expectUnnoticed('The rollback, killed in each step', async () => {
+  await expectUnnoticed(lab, 'The rollback, killed in each step', async () => {
     for (const step of [...steps.toReversed(), 'decision'])
       await operator.killedAt(`task.afterUndo:${step}`, 'rollback', '--yes')
     await operator.must('rollback', '--yes')
@@ -210,12 +189,12 @@ test('a node with 110 pods switches, and says how long it took', async () => {
   await startAt('proved')
   await fillNode(lab, sidesOf(lab).here.name)
   try {
-    await observed('The switch of a full node', () => until('resume', 'switch'))
+    await observed(lab, 'The switch of a full node', () => until('resume', 'switch'))
     const journal = join(operator.newestRun() ?? '', 'journal.jsonl')
     const times = [...readFileSync(journal, 'utf8').matchAll(/switched in (\d+) ms/g)]
     console.log(times.at(-1)?.[0])
     expect(times).not.toEqual([])
-    await observed('The switch back of a full node', () => operator.must('rollback', '--to', 'proved', '--yes'))
+    await observed(lab, 'The switch back of a full node', () => operator.must('rollback', '--to', 'proved', '--yes'))
   } finally {
     await kubectl(lab, '-n in-place delete deployment fill')
   }

@@ -111,5 +111,7 @@ test('a later stage ends with the same judgement, and the run leaves no watcher'
   await expect.poll(state, { timeout: 180_000 }).toBe('works')
   await operator.must('resume', '--yes')
   for (const { name } of lab.nodes)
-    expect(await onNode(lab, name, 'ls /run /etc/systemd/system /var/lib/cni-migrate')).not.toContain('drops')
+    expect(
+      await onNode(lab, name, 'find /run /etc/systemd/system /var/lib -maxdepth 2 -path "*cni-migrate*"'),
+    ).not.toContain('drops')
 })

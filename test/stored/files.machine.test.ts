@@ -7,6 +7,7 @@ import { sha256 } from '../../src/engine/json.ts'
 import { readPlanFile } from '../../src/engine/plan-file.ts'
 import { readBaseline } from '../../src/evidence/baseline/baselines.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
+import { flowsLacking } from '../../src/run/flows.ts'
 import { releases, unpack } from './samples.ts'
 
 const json = (path: string) => JSON.parse(readFileSync(path, 'utf8'))
@@ -26,6 +27,8 @@ describe.each(releases)('what %s stored', (release) => {
 
   test.runIf(existsSync(path('baseline.json')))('its baseline opens whole, and can be diagnosed', async () => {
     expect(await readBaseline(path('baseline.json'), 'rely')).toMatchObject(json(path('baseline.json')))
+    const baseline = await readBaseline(path('baseline.json'), 'rely')
+    expect(flowsLacking(baseline)).toMatchObject(baseline.flows ? [] : [{ id: 'flows-compared', atWorst: 'warns' }])
     const { stdout, stderr } = await migrate('diagnose', '--baseline', path('baseline.json'), '--json')
     expect([JSON.parse(stdout).kind, stderr]).toEqual(['diagnose', ''])
   })

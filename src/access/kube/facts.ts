@@ -26,6 +26,9 @@ export const kubeSchema = z.object({
       name: z.string(),
       internalIp: z.string(),
       podCidr: z.string().nullable(),
+      /** Only in a dual-stack cluster, like `ip6` of a pod and `clusterIp6` of a Service. */
+      internalIp6: z.string().exactOptional(),
+      podCidr6: z.string().exactOptional(),
       ready: z.boolean(),
       readyMessage: z.string(),
       /**
@@ -52,6 +55,7 @@ export const kubeSchema = z.object({
       node: z.string().nullable(),
       phase: z.string(),
       ip: z.string().nullable(),
+      ip6: z.string().exactOptional(),
       hostNetwork: z.boolean(),
       ready: z.boolean(),
       owner: z.string().nullable(),
@@ -100,6 +104,7 @@ export const kubeSchema = z.object({
       name: z.string(),
       type: z.string(),
       clusterIp: z.string().nullable(),
+      clusterIp6: z.string().exactOptional(),
       ports: z.array(
         z.object({
           protocol: z.string(),

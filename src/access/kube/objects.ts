@@ -69,6 +69,7 @@ export const node = z.object({
   metadata: clusterMetadata,
   spec: z.object({
     podCIDR: z.string().nullish(),
+    podCIDRs: list(z.string()),
     unschedulable: z.boolean().nullish(),
     taints: list(z.object({ key: z.string(), value: z.string().nullish(), effect: z.string() })),
   }),
@@ -99,6 +100,7 @@ export const pod = z.object({
   status: z.object({
     phase: z.string().nullish(),
     podIP: z.string().nullish(),
+    podIPs: list(z.object({ ip: z.string().nullish() })),
     startTime: z.string().nullish(),
     conditions,
     containerStatuses,
@@ -112,6 +114,7 @@ export const service = z.object({
   spec: z.object({
     type: z.string().nullish(),
     clusterIP: z.string().nullish(),
+    clusterIPs: list(z.string()),
     selector: texts,
     externalIPs: list(z.string()),
     sessionAffinity: z.string().nullish(),
@@ -224,16 +227,22 @@ function countOf(quantity: string | null | undefined): number | null {
   return digits === undefined ? null : Number(digits) * (thousands === 'k' ? 1000 : 1)
 }
 
+const ipv6Among = (addresses: readonly (string | null | undefined)[]): string | undefined =>
+  addresses.flatMap((one) => reportedIp(one) ?? []).find((one) => one.includes(':'))
+
 export function nodeFacts(
   one: z.infer<typeof node>,
   own: z.infer<typeof lease> | undefined,
 ): KubeFacts['nodes'][number] {
   const ready = one.status.conditions.find((condition) => condition.type === 'Ready')
   const mostPods = countOf(one.status.capacity?.pods)
+  const internal = one.status.addresses.filter(({ type }) => type === 'InternalIP').map(({ address }) => address)
+  const [internalIp6, podCidr6] = [ipv6Among(internal), one.spec.podCIDRs.slice(1).find((cidr) => cidr.includes(':'))]
   return {
     name: one.metadata.name,
-    internalIp: reportedIp(one.status.addresses.find((address) => address.type === 'InternalIP')?.address) ?? '',
+    internalIp: reportedIp(internal[0]) ?? '',
     podCidr: one.spec.podCIDR ?? null,
+    ...(podCidr6 && { podCidr6, ...(internalIp6 && { internalIp6 }) }),
     ready: ready?.status === 'True',
     readyMessage: ready?.message ?? '',
     heartbeatMs: timeMs(own?.spec?.renewTime),
@@ -275,6 +284,7 @@ export function podFacts(one: Pod): KubeFacts['pods'][number] {
   const owner = one.metadata.ownerReferences[0]
   const ownNetwork = ownNetworkOf(one)
   const managesNetwork = managesNetworkOf(one)
+  const ip6 = ipv6Among(one.status.podIPs.map(({ ip }) => ip))
   return {
     namespace: one.metadata.namespace,
     name: one.metadata.name,
@@ -282,6 +292,7 @@ export function podFacts(one: Pod): KubeFacts['pods'][number] {
     node: one.spec.nodeName ?? null,
     phase: one.status.phase ?? '',
     ip: reportedIp(one.status.podIP),
+    ...(ip6 && { ip6 }),
     hostNetwork: one.spec.hostNetwork ?? false,
     ready: isReady(one.status.conditions),
     owner: owner ? `${owner.kind}/${owner.name}` : null,
@@ -310,11 +321,13 @@ export function podFacts(one: Pod): KubeFacts['pods'][number] {
 export function serviceFacts({ metadata: { namespace, name, annotations }, spec, status }: z.infer<typeof service>) {
   const balanced = status?.loadBalancer?.ingress ?? []
   const addresses = [...new Set([...spec.externalIPs, ...balanced.flatMap(({ ip }) => reportedIp(ip) ?? [])])]
+  const clusterIp6 = ipv6Among(spec.clusterIPs)
   return {
     namespace,
     name,
     type: spec.type ?? 'ClusterIP',
     clusterIp: reportedIp(spec.clusterIP),
+    ...(clusterIp6 && { clusterIp6 }),
     ports: spec.ports.map(({ protocol, port, nodePort, targetPort }) => ({
       protocol: protocol ?? 'TCP',
       port,

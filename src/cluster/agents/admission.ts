@@ -1,6 +1,6 @@
 import { FailedError } from '../../base/errors.ts'
 import type { Operation } from '../../engine/model.ts'
-import { agentProblem, tunnelProblem } from '../cilium/health.ts'
+import { agentProblem, linksProblem } from '../cilium/health.ts'
 import { admittedLabel, hasLabels, type Labels, labelRemoval, labelsOf, withLabels } from '../cilium/labels.ts'
 import type { Facts } from '../facts/facts.ts'
 import { unmarkNode } from '../release/uninstalled.ts'
@@ -35,7 +35,7 @@ export const ciliumAdmitted: Operation<Facts, World, undefined, Record<never, ne
     const problem = (facts: Facts) => agentProblem(facts, target, values)
     await waitForAgents(world, task, `Cilium on ${target}`, ['kube'], problem, mapsToSettle(world, [target]))
     await waitFor(world, task, `Cilium's tunnel on ${target}`, async () =>
-      tunnelProblem(await world.look(['network'], [target]), world.inventory.cilium.tunnelPort, [target]),
+      linksProblem(await world.look(['network'], [target]), world.inventory.cilium.tunnelPort, [target]),
     )
   },
   undo: {

@@ -3,7 +3,7 @@ import { z } from 'zod'
 import { listOf } from '../../access/kube/read.ts'
 import type { Json } from '../../engine/json.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
-import { ciliumProblem, nodesOfAgents, tunnelProblem } from '../cilium/health.ts'
+import { ciliumProblem, linksProblem, nodesOfAgents } from '../cilium/health.ts'
 import { withCilium } from '../cilium/predicted.ts'
 import type { Facts } from '../facts/facts.ts'
 import { type ChartRelease, chartText, type InstalledBy, installerOf } from '../release/installers.ts'
@@ -74,7 +74,7 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
     await waitForAgents(world, task, 'Cilium', ['kube'], problem, mapsToSettle(world))
     await waitFor(world, task, "Cilium's tunnel", async () => {
       const facts = await world.look(['network'])
-      return tunnelProblem(facts, change.after.tunnelPort, nodesOfAgents(facts, change.after.values))
+      return linksProblem(facts, change.after.tunnelPort, nodesOfAgents(facts, change.after.values))
     })
   },
   undo: {

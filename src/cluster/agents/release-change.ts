@@ -15,6 +15,7 @@ import {
   withServices,
 } from '../cilium/routing-values.ts'
 import type { Facts } from '../facts/facts.ts'
+import { ipv6PodRange } from '../flannel/network.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { plannedChart } from '../release/installers.ts'
 import type { ReleaseRef } from '../release/values-set.ts'
@@ -43,6 +44,7 @@ const runsWithoutKubeProxy = (facts: Facts): boolean =>
 function changed(before: string, { inventory, facts }: PlanningContext, wanted: Values): string {
   const range = {
     podCidr: ciliumPodRange(facts, inventory.cilium.move),
+    podCidr6: ipv6PodRange(facts),
     isKept: inventory.cilium.move.kind === 'in-place',
   }
   if (wanted === 'services') {

@@ -1,8 +1,10 @@
 /** Values that these nodes' kernels or network can't carry. */
+
 import semver from 'semver'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { NodeFacts } from '../facts/facts.ts'
+import { ipv6PodRange } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { firstFew } from '../steps/finding.ts'
@@ -81,8 +83,8 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
     )
   }
 
-  // pkg/option/config.go. migrate moves no dual-stack cluster.
-  if (isOn(values, 'ipv6.enabled') && valueAt(values, 'ipam.mode') === 'kubernetes' && !hasIpv6Range(nodes))
+  // pkg/option/config.go
+  if (isOn(values, 'ipv6.enabled') && valueAt(values, 'ipam.mode') === 'kubernetes' && !ipv6PodRange(facts))
     add(
       'blocks',
       'ipv6.enabled',
@@ -117,6 +119,3 @@ function envoyAskedBy(values: Values): string | undefined {
   if (String(valueAt(values, 'envoy.enabled') ?? isDefault) === 'true') return 'envoy.enabled'
   return ['ingressController.enabled', 'gatewayAPI.enabled', 'envoyConfig.enabled'].find((path) => isOn(values, path))
 }
-
-const hasIpv6Range = (nodes: readonly NodeFacts[]): boolean =>
-  nodes.some(({ k3s }) => String(k3s.flags['cluster-cidr']?.value).includes(':'))

@@ -1,7 +1,7 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { about } from '../steps/finding.ts'
-import { ciliumProblem, nodesOfAgents, tunnelProblem } from './health.ts'
+import { ciliumProblem, linksProblem, nodesOfAgents } from './health.ts'
 
 /** Whether Cilium's DaemonSet covers every node. A node without an agent would keep its old routes. */
 export function agentsEverywhere({ kube, nodes }: Facts): Finding[] {
@@ -23,7 +23,7 @@ export function agentsHealthy(facts: Facts, tunnelPort: number): Finding[] {
   const here = about('cilium-healthy', 'Cilium is healthy where it runs')
   const values = facts.kube.cilium.chart?.values ?? ''
   const names = nodesOfAgents(facts, values)
-  const problem = ciliumProblem(facts, values) ?? tunnelProblem(facts, tunnelPort, names)
+  const problem = ciliumProblem(facts, values) ?? linksProblem(facts, tunnelPort, names)
   return [problem === null ? here.fine(names.join(', ')) : here.blocks(problem, readAgentLog)]
 }
 

@@ -8,7 +8,7 @@ import { hasEnded, unreadProblem, waitingProblem } from '../pods/readiness.ts'
 import { type Pod, podName } from '../pods/turns.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { readAgentLog } from './agent-checks.ts'
-import { routingProblem, tunnelProblem } from './health.ts'
+import { linksProblem, routingProblem } from './health.ts'
 import { networkOf } from './kept-range.ts'
 
 export type Network = 'cilium' | 'flannel'
@@ -105,7 +105,7 @@ function nodesConnected(facts: Facts, tunnelPort: number): Finding {
     )
     return down ? here.blocks(`${down.name}: cilium_geneve is missing or DOWN`, readAgentLog) : here.fine('Geneve')
   }
-  const problem = tunnelProblem(facts, tunnelPort)
+  const problem = linksProblem(facts, tunnelPort)
   return problem === null
     ? here.fine(`UDP ${tunnelPort}`)
     : here.blocks(

@@ -120,6 +120,16 @@ export function tunnelProblem(facts: Facts, tunnelPort: number, names = Object.k
   return null
 }
 
+/** Whether the nodes have the interfaces that the installed Cilium's ConfigMap asks for. */
+export function linksProblem(facts: Facts, tunnelPort: number, names = Object.keys(facts.nodes)): string | null {
+  const { config } = facts.kube.cilium
+  const hasWireguard = (name: string) =>
+    facts.nodes[name]?.network.links.some((link) => link.name === 'cilium_wg0' && link.up) ?? true
+  const without = config?.['enable-wireguard'] === 'true' ? names.find((name) => !hasWireguard(name)) : undefined
+  if (without !== undefined) return `${without}: the interface cilium_wg0 is missing or DOWN`
+  return config?.['routing-mode'] === 'native' ? null : tunnelProblem(facts, tunnelPort, names)
+}
+
 /**
  * Whether every node routes to the other nodes' pods in this mode. Looks at links and routes, which an agent makes when
  * it starts, not at values. Routes of the other mode must be gone: some agents leave them (cilium#41811).
@@ -138,8 +148,9 @@ export function routingProblem(facts: Facts, mode: RoutingMode, tunnelPort: numb
 
 function routesProblem(facts: Facts, { name, network }: NodeFacts, mode: RoutingMode): string | null {
   for (const other of facts.kube.cilium.nodes.filter((one) => one.name !== name)) {
-    const address = facts.kube.nodes.find((one) => one.name === other.name)?.internalIp
+    const node = facts.kube.nodes.find((one) => one.name === other.name)
     for (const range of other.podCidrs) {
+      const address = range.includes(':') ? node?.internalIp6 : node?.internalIp
       const routes = network.routes.filter((route) => route.startsWith(`${range} `))
       const wanted =
         mode === 'tunnel'

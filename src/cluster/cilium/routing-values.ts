@@ -46,6 +46,7 @@ export interface RoutingWanted {
   mode: RoutingMode
   /** Cilium's pod range. With native routing, packets to it keep their source address. */
   podCidr: string
+  podCidr6?: string | undefined
   /** The range was flannel's. Then the release may name it with a tunnel too, and that stays. */
   isKept?: boolean
   /** Absent: stays as it is in the release. */
@@ -56,12 +57,16 @@ export interface RoutingWanted {
  * The values with another routing mode, and everything else as it is. For a tunnel, autoDirectNodeRoutes must go too: an
  * agent with both exits (docs/facts/cilium.md#changing-the-routing-mode).
  */
-export function withRouting(values: string, { mode, podCidr, isKept, kubeProxyReplacement }: RoutingWanted): string {
+export function withRouting(
+  values: string,
+  { mode, podCidr, podCidr6, isKept, kubeProxyReplacement }: RoutingWanted,
+): string {
   const isOther = kubeProxyReplacement !== undefined && kubeProxyReplacement !== replacesKubeProxy(read(values))
   return edited(values, {
     routingMode: mode,
     autoDirectNodeRoutes: mode === 'native' ? true : undefined,
     ipv4NativeRoutingCIDR: mode === 'native' ? podCidr : isKept ? read(values).ipv4NativeRoutingCIDR : undefined,
+    ...(mode === 'native' && podCidr6 && { ipv6NativeRoutingCIDR: podCidr6 }),
     ...(mode === 'tunnel' && { tunnelProtocol: 'vxlan' }),
     ...(isOther && { kubeProxyReplacement }),
   })

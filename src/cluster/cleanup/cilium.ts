@@ -5,6 +5,7 @@ import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { CniFacts } from '../cni/facts.ts'
 import { defaultConfDir } from '../cni/files.ts'
 import { type Facts, withNode } from '../facts/facts.ts'
+import { ipv6PodRange } from '../flannel/network.ts'
 import { underGuard } from '../guard/under-guard.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { waitFor } from '../steps/wait-for.ts'
@@ -145,7 +146,8 @@ export const ciliumRollback = onRollback({
   name: 'cilium.way-back',
   reads: ['cni', 'kernel'],
   /** Notes of an older version have no sysctls. */
-  note: (facts, target): { existed: string[]; sysctls?: Record<string, string> } => ({
+  note: (facts, target): { existed: string[]; sysctls?: Record<string, string>; hasIpv6?: true } => ({
+    ...(ipv6PodRange(facts) && { hasIpv6: true }),
     sysctls: sysctlsOf(facts, target),
     existed: Object.keys(facts.nodes[target]?.cni.files ?? {}).filter((path) => !/\s/.test(path)),
   }),
@@ -157,7 +159,8 @@ export const ciliumRollback = onRollback({
       )
       await cleanNode(world, target, kept, own)
       const { values, kubeProxyReplacement } = world.inventory.cilium
-      await restoreSysctls(world, target, changedBy(null, { ...values, kubeProxyReplacement }, note.sysctls ?? {}))
+      const installed = { ...values, kubeProxyReplacement, ...(note.hasIpv6 && { ipv6: { enabled: true } }) }
+      await restoreSysctls(world, target, changedBy(null, installed, note.sysctls ?? {}))
       await keepRulesRemoved(world, target, own)
     }),
 })

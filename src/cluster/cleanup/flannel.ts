@@ -3,8 +3,9 @@ import { FailedError } from '../../base/errors.ts'
 import type { Finding, Operation } from '../../engine/model.ts'
 import { ciliumHasFlannelsName, isOnK3sRange } from '../cilium/kept-range.ts'
 import { type Facts, withNode } from '../facts/facts.ts'
-import { isFlannelFile, isResultFile } from '../flannel/files.ts'
+import { flannelKey, isFlannelFile, isResultFile } from '../flannel/files.ts'
 import { flannelInterfaces } from '../flannel/names.ts'
+import { backendOf } from '../flannel/network.ts'
 import { about } from '../steps/finding.ts'
 import type { World } from '../steps/world.ts'
 import { netfilterPurged, purgeOf } from './purge.ts'
@@ -30,7 +31,8 @@ export const flannelAbsent: Operation<Facts, World, undefined, FlannelChange> = 
         .map((file) => file.path)
         .sort(),
     }
-    return change.links.length + change.paths.length === 0 ? null : change
+    if (change.links.length + change.paths.length === 0) return null
+    return backendOf(facts) === 'wireguard-native' ? { ...change, paths: [flannelKey, ...change.paths] } : change
   },
   predict: (facts, target, change) =>
     withNode(facts, target, (node) => {

@@ -3,6 +3,8 @@
 # the node. Safe to run twice.
 
 command -v nft >/dev/null || exit 0
-content=$(nft list table ip raw 2>/dev/null) || exit 0
-empty='(#.*|table ip raw \{|[[:space:]]*(chain (PREROUTING|OUTPUT) \{|type filter hook .* policy accept;|\})?)'
-printf '%s\n' "$content" | grep -Eqvx "$empty" || nft delete table ip raw
+empty='(#.*|table ip6? raw \{|[[:space:]]*(chain (PREROUTING|OUTPUT) \{|type filter hook .* policy accept;|\})?)'
+for family in ip ip6; do
+  content=$(nft list table $family raw 2>/dev/null) || continue
+  printf '%s\n' "$content" | grep -Eqvx "$empty" || nft delete table $family raw || exit
+done

@@ -18,16 +18,20 @@ done
 list_filters | while read -r link direction protocol priority handle; do
   tc filter delete dev "$link" "$direction" protocol "$protocol" pref "$priority" handle "$handle" bpf
 done
-# The rule for local addresses must be first again before Cilium's copy of it goes: without it the node is unreachable.
-if ip rule show | grep -q '^100:.*from all lookup local'; then
-  ip rule show | grep -q '^0:' || ip rule add from all lookup local priority 0
-fi
-ip rule show | ciliums_rules | while read -r priority selector; do
-  # shellcheck disable=SC2086 # $selector is several words
-  ip rule delete priority "$priority" $selector
+# A kernel may have no IPv6.
+rules() { ip "$family" rule show 2>/dev/null; }
+for family in -4 -6; do
+  # The rule for local addresses must be first again before Cilium's copy of it goes: without it the node is unreachable.
+  if rules | grep -q '^100:.*from all lookup local'; then
+    rules | grep -q '^0:' || ip $family rule add from all lookup local priority 0
+  fi
+  rules | ciliums_rules | while read -r priority selector; do
+    # shellcheck disable=SC2086 # $selector is several words
+    ip $family rule delete priority "$priority" $selector
+  done
+  # The routes of tables 200 and 202 go with Cilium's links. An operator may have other routes in these tables.
+  for table in 2004 2005; do ip $family route flush table "$table" 2>/dev/null; done
 done
-# The routes of tables 200 and 202 go with Cilium's links. An operator may have other routes in these tables.
-for table in 2004 2005; do ip route flush table "$table" 2>/dev/null; done
 if command -v bpftool >/dev/null; then
   for program in /sys/fs/bpf/cilium/socketlb/links/cgroup/*; do [ -e "$program" ] && rm -f "$program"; done
 fi

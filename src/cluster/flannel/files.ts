@@ -11,6 +11,9 @@ const configuration = [
   `${agentDir}/flannel/net-conf.json`,
 ]
 
+/** Its private key for WireGuard. It is never read, so no fact says whether it is there. */
+export const flannelKey = '/run/flannel/wgkey'
+
 // How the paths begin. The name of a lease is an address; the others go on with the id of a container.
 const leases = `/var/lib/cni/networks/${flannelNetwork}/`
 const delegates = '/var/lib/cni/flannel/'

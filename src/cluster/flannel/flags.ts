@@ -1,6 +1,7 @@
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { k3sFlags } from '../k3s/flags.ts'
 import { nodesOfRole } from '../steps/step.ts'
+import { backendOf } from './network.ts'
 
 /** Flannel and the policy controller switched off or on: flags of the servers, set while K3s is stopped everywhere. */
 export interface FlannelSwitch {
@@ -29,13 +30,13 @@ export const flannelOff: FlannelSwitch = {
 }
 
 /**
- * Switches on only what is off: the cluster may have another flannel backend. kube-proxy comes back too, because Services need it
+ * Switches on only what is off, with the backend that flannel had. kube-proxy comes back too, because Services need it
  * once Cilium is gone.
  */
 function on(facts: Facts, server: string): Readonly<Record<string, string>> {
   const isOff = (key: string, value: string) => facts.nodes[server]?.k3s.flags[key]?.value === value
   return {
-    ...(isOff('flannel-backend', 'none') && { 'flannel-backend': 'vxlan' }),
+    ...(isOff('flannel-backend', 'none') && { 'flannel-backend': backendOf(facts) }),
     ...(isOff('disable-network-policy', 'true') && { 'disable-network-policy': 'false' }),
     ...(isOff('disable-kube-proxy', 'true') && { 'disable-kube-proxy': 'false' }),
   }

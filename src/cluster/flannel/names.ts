@@ -1,6 +1,5 @@
 /** What flannel calls its interfaces and its network: docs/facts/flannel.md */
 
-/** The VXLAN interface, the only backend that is supported. */
 export const flannelVxlan = 'flannel.1'
 export const flannelWireguard = 'flannel-wg'
 /** The bridge that a node's pods are attached to. */

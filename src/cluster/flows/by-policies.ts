@@ -28,17 +28,18 @@ type PodsOf = (workload: string) => readonly KubePod[]
 /** The connections that stand for a flow before the policies. */
 function connectionFinder({ policies }: Facts['kube'], podsOf: PodsOf) {
   const ranges = policies.flatMap(blocksOf).map(({ cidr }) => cidr)
-  function endsOf(end: FlowEnd): End[] {
-    if (end.kind === 'workload') return podsOf(end.name).map((pod) => ({ kind: 'pod', pod }))
+  function endsOf(end: FlowEnd, ipv6?: true): End[] {
+    if (end.kind === 'workload')
+      return podsOf(end.name).map((pod) => ({ kind: 'pod', pod: ipv6 ? { ...pod, ip: pod.ip6 ?? null } : pod }))
     if (end.kind === 'node') return [{ kind: 'node', name: '', addresses: [end.address] }]
     // Only the network was kept. If a policy names a host of it, that is likely the one.
     const range = ranges.find((cidr) => isInCidr(cidr, end.name)) ?? end.name
     return [{ kind: 'address', address: range.replace(/\/.*/, '') }]
   }
-  return ({ client, server, protocol, port }: RecordedFlow): Flow[] =>
+  return ({ client, server, protocol, port, ipv6 }: RecordedFlow): Flow[] =>
     // A node always reaches its own pods.
-    (client.name === 'own-node' ? [] : endsOf(client)).flatMap((from) =>
-      endsOf(server).map((to) => ({ from, to, port: port ?? 0, protocol: protocols[protocol] ?? 'other' })),
+    (client.name === 'own-node' ? [] : endsOf(client, ipv6)).flatMap((from) =>
+      endsOf(server, ipv6).map((to) => ({ from, to, port: port ?? 0, protocol: protocols[protocol] ?? 'other' })),
     )
 }
 

@@ -5,7 +5,7 @@ const endSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('workload'), name: z.string() }),
   /** `own-node` is the node of the pod that it connects to. `address`: one that was seen. */
   z.object({ kind: z.literal('node'), name: z.enum(['own-node', 'nodes']), address: z.string() }),
-  /** A /24 outside the cluster, or 0.0.0.0/0. `behind`: the workload that the node routes it to. */
+  /** A /24 or /48 outside the cluster, or everything. `behind`: the workload that the node routes it to. */
   z.object({ kind: z.literal('network'), name: z.string(), behind: z.string().exactOptional() }),
   /** A multicast address, or `broadcast`. */
   z.object({ kind: z.literal('group'), name: z.string() }),
@@ -18,6 +18,7 @@ const flowSchema = z.object({
   server: endSchema,
   /** `tcp`, `udp`, `icmp`, `gre`, …, or the number. */
   protocol: z.string(),
+  ipv6: z.literal(true).exactOptional(),
   /** The server's. null: the protocol has none. */
   port: z.number().nullable(),
   /** How the client addressed the server. `node`: by a NodePort or host port. `service`: `namespace/name`. */

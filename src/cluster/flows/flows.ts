@@ -1,6 +1,7 @@
 /** Makes the cluster's flows of the nodes' tables. Pure. */
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import { duration } from '../../base/duration.ts'
+import { isDualStack, kubeOverIpv6 } from '../facts/ipv6.ts'
 import { nodeEnds } from '../policies/ends.ts'
 import type { FlowEnd, Flows, RecordedFlow } from './facts.ts'
 import { flowName, workloadOf } from './names.ts'
@@ -30,7 +31,7 @@ function endFinder(tables: readonly Table[], ofNodes: ReadonlyMap<string, string
   const pods = new Map(tables.flatMap((table) => table.pods).map((pod) => [pod.address, pod]))
   /** null: the address was that of a pod which is not known. */
   return (text: string, atMs: number): FlowEnd | null => {
-    const [kind, name = '', behind] = text.split(':')
+    const [, kind, name = '', behind] = /^(net):([^/]+\/\d+)(?::(.+))?$/.exec(text) ?? /^(\w+):(.+)$/.exec(text) ?? []
     if (kind === 'pod') return { kind: 'workload', name }
     if (kind === 'group') return { kind: 'group', name }
     if (kind === 'net') return { kind: 'network', name, ...(behind !== undefined && { behind }) }
@@ -42,10 +43,10 @@ function endFinder(tables: readonly Table[], ofNodes: ReadonlyMap<string, string
 
 function wayFinder({ services }: KubeFacts) {
   const ways = new Map<string, Pick<RecordedFlow, 'via' | 'service'>>()
-  for (const { namespace, name, clusterIp, addresses = [], ports } of services) {
+  for (const { namespace, name, clusterIp, clusterIp6, addresses = [], ports } of services) {
     const service = `${namespace}/${name}`
     for (const { port, nodePort } of ports) {
-      ways.set(`${clusterIp}:${port}`, { via: 'cluster-ip', service })
+      for (const address of [clusterIp, clusterIp6]) ways.set(`${address}:${port}`, { via: 'cluster-ip', service })
       ways.set(`${nodePort}`, { via: 'node', service })
       for (const address of addresses) ways.set(`${address}:${port}`, { via: 'external-address', service })
     }
@@ -59,7 +60,9 @@ function wayFinder({ services }: KubeFacts) {
 /** Each row as a flow. null: one of its pods is not known. */
 export function namedRows(tables: readonly Table[], kube: KubeFacts): { row: Row; flow: RecordedFlow | null }[] {
   const ofNodes = new Map([
-    ...nodeEnds(kube).flatMap(({ name, addresses }) => addresses.map((address) => [address, name] as const)),
+    ...[kube, ...(isDualStack(kube) ? [kubeOverIpv6(kube)] : [])]
+      .flatMap(nodeEnds)
+      .flatMap(({ name, addresses }) => addresses.map((address) => [address, name] as const)),
     ...tables.flatMap(({ node, ownAddresses }) => ownAddresses.map((address) => [address, node] as const)),
   ])
   const [endOf, wayOf] = [endFinder(tables, ofNodes), wayFinder(kube)]

@@ -126,8 +126,16 @@ export function judgeFlows(
     }
   }
 
+  const wasEnforced = Object.values(context.facts.nodes).some(kubeRouterEnforces)
+  const podsBefore = podsByWorkload(context.facts.kube, before)
+  const wasForbidden = refusalFinder(context.facts.kube, (workload) => podsBefore.get(workload) ?? [])
+  // kube-router leaves a new pod open for a moment. What got through then was never meant to work.
+  const hasSlipped = (flow: RecordedFlow) =>
+    wasEnforced && flow.client.kind === 'workload' && flow.server.kind === 'workload' && wasForbidden(flow)
   // A workload that is gone loses nothing.
-  const worked = before.flows.filter((flow) => flow.answered && workloadsOf(flow).every((name) => pods.has(name)))
+  const worked = before.flows.filter(
+    (flow) => flow.answered && workloadsOf(flow).every((name) => pods.has(name)) && !hasSlipped(flow),
+  )
   const known = [...Map.groupBy(worked, flowName).values()].flatMap((ways) => {
     const flow = latest(ways)
     if (flow === undefined) return []
@@ -144,7 +152,6 @@ export function judgeFlows(
   })
 
   const settled = new Set(before.flows.filter((flow) => flow.answered || !mayHaveWorked(flow)).flatMap(keysOf))
-  const wasEnforced = Object.values(context.facts.nodes).some(kubeRouterEnforces)
   const isRefused = refusalFinder(kube, (workload) => pods.get(workload) ?? [])
   const isOurs = probeFinder(kube, traffic)
   const others = [...seen].flatMap(([key, flows]) => {

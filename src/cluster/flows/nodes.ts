@@ -43,7 +43,8 @@ export function namingArguments({ nodes }: KubeFacts, node: string): string[] {
   const known = nodes.filter(({ internalIp }) => z.ipv4().safeParse(internalIp).success)
   const own = known.find(({ name }) => name === node)
   if (own === undefined) throw new FailedError(`${node} has no IPv4 address in the API`, { host: node })
-  return [podSuffix, own.internalIp, ...known.map(({ internalIp }) => internalIp)]
+  const addressesOf = ({ internalIp, internalIp6 }: typeof own) => [internalIp, ...(internalIp6 ? [internalIp6] : [])]
+  return [podSuffix, addressesOf(own).join(), ...known.flatMap(addressesOf)]
 }
 
 /** @param command one that prints the node's table */

@@ -5,6 +5,7 @@ export interface Row {
   client: string
   server: string
   protocol: number
+  ipv6?: true
   port: number
   /** What the client addressed, if that was translated. */
   front: { address: string; port: number } | null
@@ -34,10 +35,13 @@ export interface Table {
   rows: Row[]
 }
 
-const [count, address] = [String.raw`(\d{1,15})`, String.raw`\d{1,3}(?:\.\d{1,3}){3}`]
+const [count, address] = [
+  String.raw`(\d{1,15})`,
+  String.raw`(?:\d{1,3}(?:\.\d{1,3}){3}|[0-9a-f]{0,4}(?::[0-9a-f]{0,4}){2,7})`,
+]
 const [namespace, name] = ['[a-z0-9-]{1,63}', '[a-z0-9.-]{1,253}']
 const workload = `${namespace}/${name}`
-const end = `(pod:${workload}|at:${address}|group:(?:${address}|broadcast)|net:${address}/(?:24|0)(?::${workload})?)`
+const end = `(pod:${workload}|at:${address}|group:(?:${address}|broadcast)|net:${address}/(?:24|48|0)(?::${workload})?)`
 const lines = {
   clock: new RegExp(`^clock ${count} ${count} ${count}$`, 'm'),
   record: new RegExp(`^record ${count} ${count} ${count} ${count}$`, 'm'),
@@ -45,7 +49,7 @@ const lines = {
   own: new RegExp(`^own (${address})$`, 'gm'),
   probed: new RegExp(String.raw`^probed (${workload}|-) (\d{1,5})$`, 'gm'),
   flow: new RegExp(
-    String.raw`^flow ${end} ${end} (\d{1,3}) (\d{1,5}) (?:-|(${address}):(\d{1,5})|!(\w{0,60})) ([01]) ([01]) ${count} ${count}$`,
+    String.raw`^flow ${end} ${end} (\d{1,3}(?:v6)?) (\d{1,5}) (?:-|(${address}):(\d{1,5})|!(\w{0,60})) ([01]) ([01]) ${count} ${count}$`,
     'gm',
   ),
 }
@@ -68,7 +72,8 @@ export function parseTable(node: string, text: string, nowMs: number): Table | n
     ([, client = '', server = '', protocol, port, front, frontPort, why, answered, masqueraded, first, last]): Row => ({
       client,
       server,
-      protocol: Number(protocol),
+      protocol: Number.parseInt(protocol ?? '', 10),
+      ...(protocol?.endsWith('v6') && { ipv6: true }),
       port: Number(port),
       front: front === undefined ? null : { address: front, port: Number(frontPort) },
       reason: why?.replaceAll('_', ' ').trim() ?? null,

@@ -1,10 +1,13 @@
 /** Whether running pods can be handed over. Pure. */
+import { isDeepStrictEqual } from 'node:util'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { neverRun, rehearseFirst } from '../cilium/releases.ts'
+import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { installAdvice } from '../host/programs.ts'
 import { about, firstFew } from '../steps/finding.ts'
+import { likeFlannel } from '../values/like-flannel.ts'
 import { layoutOf } from './layout.ts'
 import { needsBeyondLimit, networkedPods } from './network-needs.ts'
 
@@ -25,13 +28,14 @@ export function releaseProved({ cilium: { version } }: Inventory): Finding {
 /** Values that `trialValues` sets, and values that change how Cilium attaches to a pod. */
 const ownValues = ['enableIdentityMark', 'apiRateLimit', 'endpointRoutes', 'bandwidthManager', 'encryption']
 
-export function settingsFit({ cilium }: Inventory): Finding {
+export function settingsFit({ cilium }: Inventory, facts: Facts): Finding {
   const here = about('handover-settings', 'the settings of Cilium fit a move in place')
   const bpf = Object(cilium.values.bpf)
+  const isAsTheMove = (key: string) => isDeepStrictEqual(cilium.values[key], likeFlannel(facts, cilium.tunnelPort)[key])
   const unfit = [
     ...(cilium.kubeProxyReplacement ? ['cilium.kubeProxyReplacement'] : []),
     ...(cilium.auditPolicies ? ['cilium.auditPolicies'] : []),
-    ...ownValues.filter((key) => key in cilium.values).map((key) => `cilium.values.${key}`),
+    ...ownValues.filter((key) => key in cilium.values && !isAsTheMove(key)).map((key) => `cilium.values.${key}`),
     ...['enableTCX', 'datapathMode', 'masquerade'].filter((key) => key in bpf).map((key) => `cilium.values.bpf.${key}`),
   ]
   return unfit.length === 0
@@ -44,7 +48,7 @@ export function settingsFit({ cilium }: Inventory): Finding {
 
 const packages = { curl: 'curl', flock: 'util-linux', tc: 'iproute2' }
 
-export function nodesFit(facts: Facts, cluster: string, uplinkMtu: number): Finding[] {
+export function nodesFit(facts: Facts, inventory: Inventory): Finding[] {
   return Object.values(facts.nodes).map((node) => {
     const here = about('handover-node', 'the node can hand its pods over').on(node.name)
     const { commands, bundled = {} } = node.host
@@ -65,7 +69,7 @@ export function nodesFit(facts: Facts, cluster: string, uplinkMtu: number): Find
         'another run has begun to move its pods',
         'finish that run with migrate resume or migrate rollback, on the machine that has its folder',
       )
-    const layout = layoutOf(facts, node.name, cluster, uplinkMtu)
+    const layout = layoutOf(facts, node.name, inventory)
     return layout === null
       ? here.blocks(
           'Kubernetes has given it no IPv4 pod range',
@@ -97,4 +101,21 @@ export function podsAdoptable(facts: Facts): Finding {
         `these pods have more than flannel's plain interface: ${firstFew(unusual, 10)}`,
         `scale them to 0 until the move has finished. ${orRestart}`,
       )
+}
+
+/** flannel gives a node's pods one address after the other, and Cilium takes only the first 65,535 of a range. */
+export function addressesInReach(facts: Facts): Finding[] {
+  const here = about('handover-ipv6', "Cilium takes every pod's IPv6 address")
+  const far = networkedPods(facts).filter(({ ip6, node }) => {
+    const range = facts.kube.nodes.find(({ name }) => name === node)?.podCidr6
+    if (ip6 === undefined || range === undefined) return false
+    return !isInCidr(ip6, range.replace(/\d+$/, '112'))
+  })
+  if (far.length === 0) return []
+  return [
+    here.blocks(
+      `their nodes have started over 65,535 pods, and these have addresses beyond that: ${firstFew(far.map(({ namespace, name }) => `${namespace}/${name}`))}`,
+      'on these nodes, let flannel count anew: rm /var/lib/cni/networks/cbr0/last_reserved_ip.*. Then recreate these pods',
+    ),
+  ]
 }

@@ -19,8 +19,8 @@ export const handoverSchema = z
     adoptsPods: z.boolean(),
     /** The ports of flannel's bridge. */
     bridged: z.array(z.string()),
-    /** By another node's router address: whether a large packet arrives through Cilium's tunnel. Only before the switch. */
-    tunnels: z.record(z.string(), z.enum(['passed', 'stuck', 'unknown'])),
+    /** By another node's router address: whether a large packet arrives through Cilium's tunnel. `clear`: but not through its WireGuard. Only before the switch. */
+    tunnels: z.record(z.string(), z.enum(['passed', 'stuck', 'unknown', 'clear'])),
     /** Of Cilium's tc filter on cilium_host. Only before the switch. */
     filterPriority: z.int().exactOptional(),
     /** What try-release.sh tried, each with its results. Absent until it has run. */

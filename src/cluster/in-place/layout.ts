@@ -1,86 +1,138 @@
 /** A node's addresses and routes during the handover. Pure. */
 import ipaddr from 'ipaddr.js'
 import { z } from 'zod'
+import type { Inventory } from '../../inventory/schema.ts'
+import { k3sPodRange } from '../cilium/kept-range.ts'
 import type { Facts } from '../facts/facts.ts'
+import { kubeOverIpv6 } from '../facts/ipv6.ts'
 import { pathSchema } from '../facts/names.ts'
+import { backendNames, backendOf, backends, ipv6PodRange } from '../flannel/network.ts'
+import { clusterDevice } from '../host/cluster-device.ts'
+import { ciliumOverheadBytes } from '../values/like-flannel.ts'
+import { tunnelMtu } from '../values/values.ts'
 import type { Network } from './facts.ts'
 
-const range = z.cidrv4()
+const familyOf = (range: z.ZodType<string>, address: z.ZodType<string>) =>
+  z.object({
+    /** The node's pod range, and those of the other nodes. */
+    own: range,
+    others: z.array(range),
+    cluster: range,
+    /** With host-gw: the nodes' addresses, in the order of `others`. */
+    gateways: z.array(address).exactOptional(),
+  })
+type Family = z.infer<ReturnType<typeof familyOf>>
 
-export const layoutSchema = z.object({
-  /** The node's pod range, and those of the other nodes. */
-  own: range,
-  others: z.array(range),
-  cluster: range,
-  /** Of packets between pods on different nodes. */
+export const layoutSchema = familyOf(z.cidrv4(), z.ipv4()).extend({
+  /** Of packets between pods on different nodes, on flannel. */
   mtu: z.int(),
   /** Where K3s has its CNI plugins while it runs flannel. */
   pluginFolder: pathSchema,
+  /** Absent: vxlan. */
+  backend: z.enum(backendNames).exactOptional(),
+  ipv6: familyOf(z.cidrv6(), z.ipv6()).exactOptional(),
+  /** With WireGuard: the UDP port of Cilium's tunnel, whose packets must not leave by this interface. */
+  fence: z.object({ device: z.string().regex(/^[\w.@:-]{1,15}$/), port: z.int() }).exactOptional(),
 })
 export type Layout = z.infer<typeof layoutSchema>
 
-/** What VXLAN adds to a packet. */
-const tunnelBytes = 50
-
-/** null: Kubernetes has not given the node an IPv4 range. Pre-flight blocks then. */
-export function layoutOf(facts: Facts, name: string, cluster: string, uplinkMtu: number): Layout | null {
-  const ranges = facts.kube.nodes
-    .filter(({ podCidr }) => range.safeParse(podCidr).success)
-    .toSorted((a, b) => a.name.localeCompare(b.name))
-  const at = ranges.findIndex((node) => node.name === name)
-  const layout = layoutSchema.safeParse({
-    own: ranges[at]?.podCidr,
+/** null: Kubernetes has not given the node its ranges. Pre-flight blocks then. */
+export function layoutOf(facts: Facts, name: string, inventory: Inventory): Layout | null {
+  const [backend, ipv6] = [backendOf(facts), ipv6PodRange(facts)]
+  function family({ nodes }: Facts['kube'], cluster: string, range: z.ZodType) {
+    const all = nodes
+      .filter(({ podCidr }) => range.safeParse(podCidr).success)
+      .toSorted((a, b) => a.name.localeCompare(b.name))
+    const at = all.findIndex((node) => node.name === name)
     // Beginning with the next node, so that every node is the first of one other.
-    others: [...ranges.slice(at + 1), ...ranges.slice(0, at)].map(({ podCidr }) => podCidr),
-    cluster,
-    mtu: uplinkMtu - tunnelBytes,
+    const others = [...all.slice(at + 1), ...all.slice(0, at)]
+    const gateways = backend === 'host-gw' && { gateways: others.map(({ internalIp }) => internalIp) }
+    return { own: all[at]?.podCidr, others: others.map(({ podCidr }) => podCidr), cluster, ...gateways }
+  }
+  const fence = { device: clusterDevice(facts, name)?.name, port: inventory.cilium.tunnelPort }
+  const layout = layoutSchema.safeParse({
+    ...family(facts.kube, k3sPodRange(facts), z.cidrv4()),
+    mtu: tunnelMtu(inventory, facts) - backends[backend].overheadBytes,
     pluginFolder: facts.nodes[name]?.k3s.cni.binDir,
+    ...(backend !== 'vxlan' && { backend }),
+    ...(ipv6 && { ipv6: family(kubeOverIpv6(facts.kube), ipv6, z.cidrv6()) }),
+    ...(backend === 'wireguard-native' && { fence }),
   })
   return layout.data ?? null
 }
 
-function addressAt(cidr: string, offset: number): string {
-  const number = ipaddr.IPv4.networkAddressFromCIDR(cidr).octets.reduce((sum, octet) => sum * 256 + octet) + offset
-  return [24, 16, 8, 0].map((shift) => (number >>> shift) & 255).join('.')
+/** The range's first address, with one bit set. Bit 0 is the highest. */
+function withBit(cidr: string, bit: (length: number, all: number) => number): string {
+  const [address, length] = ipaddr.parseCIDR(cidr)
+  const bytes = address.toByteArray()
+  const at = bit(length, bytes.length * 8)
+  return String(ipaddr.fromByteArray(bytes.map((byte, index) => (index === at >> 3 ? byte | (128 >> (at & 7)) : byte))))
 }
+
+/** flannel's interface has it. */
+const firstOf = (cidr: string): string => cidr.replace(/\/.*/, '')
 
 /** The pods' gateway: the address of flannel's bridge, and of Cilium's router too. */
-export const routerOf = (cidr: string): string => addressAt(cidr, 1)
+export const routerOf = (cidr: string): string => withBit(cidr, (_, all) => all - 1)
 
-function halvesOf(cidr: string): string[] {
-  const bits = ipaddr.IPv4.parseCIDR(cidr)[1] + 1
-  return [0, 2 ** (32 - bits)].map((offset) => `${addressAt(cidr, offset)}/${bits}`)
-}
+const halvesOf = (cidr: string): string[] =>
+  [firstOf(cidr), withBit(cidr, (length) => length)].map((start) => `${start}/${ipaddr.parseCIDR(cidr)[1] + 1}`)
 
-function nextHop({ own, mtu }: Layout, network: Network, to: string): string {
-  if (network === 'cilium') return `dev cilium_host src ${routerOf(own)}${to === own ? '' : ` mtu ${mtu}`}`
-  return to === own ? `dev cni0 src ${routerOf(own)}` : `via ${addressAt(to, 0)} dev flannel.1 onlink`
+const familiesOf = (layout: Layout): Family[] => [layout, ...(layout.ipv6 ? [layout.ipv6] : [])]
+const ciliumMtu = ({ mtu, backend = 'vxlan' }: Layout): number =>
+  mtu + backends[backend].overheadBytes - ciliumOverheadBytes[backend]
+
+function nextHop(layout: Layout, { own, others, gateways }: Family, network: Network, to: string): string {
+  const { backend = 'vxlan' } = layout
+  if (to === own) return `dev ${network === 'cilium' ? 'cilium_host' : 'cni0'} src ${routerOf(own)}`
+  if (gateways) return `via ${gateways[others.indexOf(to)]}`
+  if (network === 'cilium') return `dev cilium_host src ${routerOf(own)} mtu ${ciliumMtu(layout)}`
+  const link = backends[backend].links?.[Number(to.includes(':'))]
+  return backend === 'vxlan' ? `via ${firstOf(to)} dev ${link} onlink` : `dev ${link}`
 }
 
 /** For `ip -batch`. node/install.sh removes them by their protocol number. */
 export const pinnedRoutes = (layout: Layout, network: Network): string =>
-  [layout.own, ...layout.others]
-    .flatMap((to) => halvesOf(to).map((half) => `route replace ${half} proto 197 ${nextHop(layout, network, to)}`))
+  familiesOf(layout)
+    .flatMap((family) =>
+      [family.own, ...family.others].flatMap((to) =>
+        halvesOf(to).map((half) => `route replace ${half} proto 197 ${nextHop(layout, family, network, to)}`),
+      ),
+    )
     .join('\n')
 
 /** For `ip -batch`: the routes that the kernel and flannel had, and that Cilium's agent replaces. */
-export const flannelRoutes = (layout: Layout): string =>
-  [layout.own, ...layout.others]
-    .map((to) => `route replace ${to}${to === layout.own ? ' proto kernel' : ''} ${nextHop(layout, 'flannel', to)}`)
-    .join('\n')
+export function flannelRoutes(layout: Layout): string {
+  // In IPv6 the kernel's route has another metric than Cilium's. With WireGuard, flannel has one for the whole cluster.
+  const own = `route replace ${layout.own} proto kernel ${nextHop(layout, layout, 'flannel', layout.own)}`
+  const others = (layout.backend === 'wireguard-native' ? [] : familiesOf(layout)).flatMap((family) =>
+    family.others.map((to) => `route replace ${to} ${nextHop(layout, family, 'flannel', to)}`),
+  )
+  return [own, ...others].join('\n')
+}
 
-/** Each node tries its tunnel to so many others. */
+/** Each node tries its tunnel to so many others. WireGuard has keys for each pair, so it is tried to all. */
 const mostPeers = 8
+
+/** node/state.sh has the form. */
+function settingsOf(layout: Layout): string {
+  const { own, mtu, cluster, backend = 'vxlan', fence, ipv6 } = layout
+  return [
+    `${routerOf(own)} ${own} ${mtu} ${cluster}`,
+    `${backends[backend].links?.[0] ?? '-'} ${ciliumMtu(layout)}${fence ? ` ${fence.device} ${fence.port}` : ''}`,
+    ...(ipv6 ? [`${routerOf(ipv6.own)} ${ipv6.own} ${ipv6.cluster}`] : []),
+  ].join('\n')
+}
 
 /** The arguments of `stand-by` in node/main.sh, after the network. */
 export function standByArguments(layout: Layout): string[] {
-  const peers = layout.others.slice(0, mostPeers)
+  const peers = layout.gateways ? [] : layout.others.slice(0, layout.fence ? undefined : mostPeers)
   // Only the node's own pings look at this table, so they can try the tunnel before anything depends on it.
   const pings = peers.map((peer) => `route replace ${routerOf(peer)} proto 197 table 197 dev cilium_host`)
   return [
-    `${routerOf(layout.own)} ${layout.own} ${layout.mtu} ${layout.cluster}`,
+    settingsOf(layout),
     [pinnedRoutes(layout, 'flannel'), ...pings].join('\n'),
     pinnedRoutes(layout, 'cilium'),
-    peers.map((peer) => `${routerOf(peer)} ${addressAt(peer, 0)}`).join('\n'),
+    peers.map((peer) => `${routerOf(peer)} ${firstOf(peer)}`).join('\n'),
   ]
 }

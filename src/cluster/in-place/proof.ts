@@ -1,7 +1,10 @@
 /** What must hold before the switch, and before the commit. Pure. */
+
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { backendOf } from '../flannel/network.ts'
 import { about, firstFew } from '../steps/finding.ts'
+import { wireguardPort } from '../values/like-flannel.ts'
 import { notAdopted } from './adopted.ts'
 import { notSwitched } from './switched.ts'
 
@@ -23,24 +26,37 @@ export function endpointsReady(facts: Facts): Finding[] {
 }
 
 export function tunnelsCarry(facts: Facts, tunnelPort: number): Finding[] {
+  const isEncrypted = backendOf(facts) === 'wireguard-native'
   const judge = ({ name, handover }: NodeFacts): Finding => {
     const here = about('handover-tunnel', "Cilium's tunnel carries large packets").on(name)
     const peers = (wanted: string) =>
       Object.entries(handover?.tunnels ?? {}).flatMap(([peer, result]) => (result === wanted ? [peer] : []))
     const [passed, stuck, unknown] = [peers('passed'), peers('stuck'), peers('unknown')]
+    if (peers('clear').length > 0)
+      return here.blocks(
+        `a ping reached ${firstFew(peers('clear'))}, but not through Cilium's WireGuard`,
+        'flannel still encrypts every packet of a pod. Roll back (migrate rollback), and set another cilium.version',
+      )
     if (stuck.length > 0)
       return here.blocks(
         `a ping of a pod's MTU does not reach ${firstFew(stuck)}, and a small one through flannel does`,
-        `open UDP ${tunnelPort} between the nodes, or roll back and set a lower cilium.mtu`,
+        `open UDP ${isEncrypted ? `${wireguardPort} between the nodes and ${tunnelPort} on cilium_wg0` : `${tunnelPort} between the nodes`}, or roll back and set a lower cilium.mtu`,
       )
     return unknown.length > 0 || passed.length === 0
-      ? here.unsure(
-          'the other nodes answer no ping, through flannel either',
-          'nothing: large packets between pods are tried right after the switch',
-        )
+      ? isEncrypted
+        ? here.unknown(
+            'not every node answers pings, so WireGuard is not proved',
+            'let the nodes answer pings from the pod range',
+          )
+        : here.unsure(
+            'the other nodes answer no ping, through flannel either',
+            'nothing: large packets between pods are tried right after the switch',
+          )
       : here.fine(`to ${passed.length} nodes`)
   }
-  return Object.keys(facts.nodes).length < 2 ? [] : Object.values(facts.nodes).map(judge)
+  return Object.keys(facts.nodes).length < 2 || backendOf(facts) === 'host-gw'
+    ? []
+    : Object.values(facts.nodes).map(judge)
 }
 
 export function allOnCilium(facts: Facts): Finding {

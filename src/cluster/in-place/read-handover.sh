@@ -12,15 +12,20 @@ handover_state() (
   [ ! -e "$conflist" ] || echo plugin
   [ ! -e "$folder/tried" ] || while read -r line; do echo "tried $line"; done < "$folder/tried"
   for link in $(interfaces 'cni0/brif/*'); do echo "bridged $link"; done
-  [ -e /sys/class/net/cilium_vxlan ] && [ "$(line_of "$live/network")" = flannel ] || exit 0
+  [ -e /sys/class/net/cilium_host ] && [ "$(line_of "$live/network")" = flannel ] || exit 0
   tc filter show dev cilium_host egress | sed -n 's/.* pref \([0-9]*\) bpf .* handle .*/priority \1/p'
+  [ -e /sys/class/net/cilium_vxlan ] || exit 0
   # A packet as large as a pod's, through Cilium's tunnel to another node's router (layout.ts has the route).
-  # One to its flannel.1 shows whether that node answers pings.
-  read -r router _ mtu _ < "$folder/settings"
+  # One to its address on flannel shows whether that node answers pings.
+  read_encrypted() { encrypted=$(line_of /sys/class/net/cilium_wg0/statistics/tx_bytes); }
+  read_encrypted
+  before=${encrypted:-0}
   answers() { ping -c 1 -W 1 "$@" >/dev/null 2>&1; }
   while read -r peer flannel_peer; do
     [ -n "$peer" ] || continue
-    if answers -I "$router" -s $((mtu - 28)) "$peer"; then echo "tunnel $peer passed"
+    if answers -I "$router" -s $((cilium_mtu - 28)) "$peer"; then
+      read_encrypted
+      if [ -z "$tunnel_port" ] || [ "${encrypted:-0}" -ge $((before + cilium_mtu)) ]; then echo "tunnel $peer passed"; else echo "tunnel $peer clear"; fi
     elif answers "$flannel_peer"; then echo "tunnel $peer stuck"
     else echo "tunnel $peer unknown"
     fi &

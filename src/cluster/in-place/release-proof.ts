@@ -20,9 +20,12 @@ export function roomForFlannel({ nodes, kube }: Facts): Finding[] {
       )
     if (priority < 2)
       return here.blocks(`its tc filter has priority ${priority}, so ours can't stand before it`, otherRelease)
-    const range = kube.nodes.find((node) => node.name === name)?.podCidr
+    const { podCidr, podCidr6 } = kube.nodes.find((node) => node.name === name) ?? {}
+    const routers = [podCidr, podCidr6].flatMap((range) => (range ? routerOf(range) : []))
     const addresses = network.links.find((link) => link.name === 'cilium_host')?.addresses ?? []
-    const others = addresses.filter((one) => !one.includes(':') && (!range || one !== `${routerOf(range)}/32`))
+    const others = addresses.filter(
+      (one) => !one.startsWith('fe80:') && !routers.includes(one.replace(/\/(32|128)$/, '')),
+    )
     return others.length > 0
       ? here.blocks(`its router has taken ${others.join(', ')}, which a pod may have`, otherRelease)
       : here.fine(`its tc filters have priority ${priority}, and its router has the address of cni0`)

@@ -65,7 +65,12 @@ const readsDecision = (world: World, target: string, task: TaskContext): Promise
     return null
   })
 
-const fingerprint = ({ own, others, mtu }: Layout) => ({ own, others: [...others], mtu })
+const fingerprint = ({ own, others, mtu, gateways }: Layout) => ({
+  own,
+  others: [...others],
+  mtu,
+  ...(gateways && { gateways }),
+})
 
 export const standingBy: Operation<Facts, World, Layout | null, Layout> = {
   name: 'handover.standing-by',
@@ -110,7 +115,11 @@ export const stoodDown: Operation<Facts, World, Layout | null, Keeper> = {
   render: () => ({ summary: 'remove cni-migrate-handover.service, its CNI plugin, its files and the pinned routes' }),
   async apply(world, target, layout, task) {
     await waitFor(world, task, "Cilium's own routes", async () =>
-      routingProblem(await world.look(['network']), 'tunnel', world.inventory.cilium.tunnelPort),
+      routingProblem(
+        await world.look(['network']),
+        layout.backend === 'host-gw' ? 'native' : 'tunnel',
+        world.inventory.cilium.tunnelPort,
+      ),
     )
     await standDown(world, target, layout, 'cilium')
   },

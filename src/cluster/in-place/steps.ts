@@ -2,15 +2,13 @@
 
 import { bind } from '../../engine/model.ts'
 import { agentsHealthy } from '../cilium/agent-checks.ts'
-import { k3sPodRange } from '../cilium/kept-range.ts'
 import type { Facts } from '../facts/facts.ts'
 import { inventoryComplete } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import type { PlanningContext, StepTable } from '../steps/declare.ts'
 import { all, minutes, onCluster, onEveryNode, preflightGate } from '../steps/step.ts'
-import { tunnelMtu } from '../values/values.ts'
 import { podsAdopted } from './adopted.ts'
-import { nodesFit, podsAdoptable, releaseProved, settingsFit } from './checks.ts'
+import { addressesInReach, nodesFit, podsAdoptable, releaseProved, settingsFit } from './checks.ts'
 import { committed } from './committed.ts'
 import { decisionGone, decisionMade } from './decision.ts'
 import { layoutOf } from './layout.ts'
@@ -23,11 +21,11 @@ import { releaseTried } from './release-tried.ts'
 import { standingBy, stoodDown } from './standby.ts'
 import { switched } from './switched.ts'
 
-/** The plugin's folder is that of the plan: after the commit, K3s names another. */
+/** The nodes are those of the plan: after the commit, K3s names no backend, and another folder for plugins. */
 const layout =
   ({ inventory, facts: planned }: PlanningContext) =>
   (facts: Facts, node: string) =>
-    layoutOf({ ...facts, nodes: planned.nodes }, node, k3sPodRange(facts), tunnelMtu(inventory, facts))
+    layoutOf({ ...facts, nodes: planned.nodes }, node, inventory)
 
 export const handoverSteps = {
   'handover-fits': ({ inventory }) =>
@@ -37,10 +35,11 @@ export const handoverSteps = {
       reads: ['kube', 'host', 'k3s', 'network', 'handover', 'interfaces'],
       check: (facts) => [
         releaseProved(inventory),
-        settingsFit(inventory),
-        ...nodesFit(facts, k3sPodRange(facts), tunnelMtu(inventory, facts)),
+        settingsFit(inventory, facts),
+        ...nodesFit(facts, inventory),
         ...nodesQuick(facts),
         podsAdoptable(facts),
+        ...addressesInReach(facts),
       ],
     }),
 

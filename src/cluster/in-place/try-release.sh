@@ -16,10 +16,11 @@ in_agent() { nsenter --target "$agent_pid" --mount --pid "$@"; }
 live=$(mktemp -d /run/cilium/cni-migrate.XXXXXX) || exit
 trap 'rm -rf "$live"' EXIT
 
-# Hands over two connections as a switch would, and reads them back. No machine has these addresses (RFC 5737).
+# Hands over two connections as a switch would, and reads them back. No machine has these addresses (RFC 5737, RFC 3849).
 # shellcheck disable=SC2034 # plan_connections uses the ranges
 try_table() (
-  range=192.0.2.0/24 router=192.0.2.1 cluster_range=0.0.0.0/0 pod=192.0.2.7 stranger=198.51.100.7
+  range=192.0.2.0/24 cluster_range=0.0.0.0/0 pod=192.0.2.7 stranger=198.51.100.7
+  range6=2001:db8::/64 cluster_range6=::/0 pod6=2001:db8::7 stranger6=2001:db8:1::7
   read_services
   first_slot() { awk -v front="$2/TCP" '$2 == front && $3 == "(1)" { gsub(/\/TCP|[()]/, ""); print $4, $5 }' "$live/$1"; }
   read -r backend service <<END
@@ -28,10 +29,15 @@ END
   backend_id=$(first_slot slots "$1") && backend_id=${backend_id%% *}
   case $backend,$service,$backend_id in *.*:*,[1-9]*,[1-9]*) ;; *) echo 'table services-unread'; return ;; esac
 
-  tracked() { echo "tracked tcp 6 9 ESTABLISHED src=$1 dst=${2%:*} sport=40000 dport=${2#*:} src=${3%:*} dst=$1 sport=${3#*:} dport=40000 [ASSURED]"; }
-  { cat "$live/slots" "$live/services"; tracked $pod "$1" "$backend"; tracked $stranger $pod:80 $pod:80; } | plan_connections cilium
+  tracked() { echo "tracked tcp 6 9 ESTABLISHED src=$1 dst=${2%:*} sport=40000 dport=${2##*:} src=${3%:*} dst=$1 sport=${3##*:} dport=40000 [ASSURED]"; }
+  {
+    cat "$live/slots" "$live/services"
+    tracked $pod "$1" "$backend"
+    tracked $stranger $pod:80 $pod:80
+    [ -z "$router6" ] || tracked $stranger6 $pod6:80 $pod6:80
+  } | plan_connections cilium
   in_agent bpftool batch file - < "$live/for-cilium" >/dev/null 2>&1 || { echo 'table refused'; return; }
-  listed=$(in_agent cilium-dbg bpf ct list global | grep -F $pod)
+  listed=$(in_agent cilium-dbg bpf ct list global | grep -F -e $pod -e $pod6)
   sed 's/^map update/map delete/; s/ value .*//' "$live/for-cilium" | in_agent bpftool batch file - >/dev/null
 
   has_entry() {
@@ -43,13 +49,14 @@ END
   }
   read_uptime
   if has_entry "SVC $pod:40000 -> $1" "$service" "$backend_id" && has_entry "OUT $pod:40000 -> $backend" "$service" 0 &&
-    has_entry "IN $stranger:40000 -> $pod:80" 0 0; then echo 'table same'; else echo 'table differs'; fi
+    has_entry "IN $stranger:40000 -> $pod:80" 0 0 && { [ -z "$router6" ] || has_entry "IN $stranger6:40000 -> $pod6:80" 0 0; }
+  then echo 'table same'; else echo 'table differs'; fi
 )
 
 # Prints `ADDRESS PROGRAM` of each pod, with `-` if Cilium's program would get its packets before our filter.
 list_programs() {
   list_pods | while read -r id _ address _; do
-    tc filter show dev "$(lxc_of "$id")" ingress 2>/dev/null | awk -v address="$address" '
+    tc filter show dev "$(lxc_of "$id")" ingress 2>/dev/null | awk -v address="${address%,*}" '
       / handle 0xc1 / { is_bypassed = 1 }
       /cil_from_cont/ && match($0, / id [0-9]+/) { print address, is_bypassed ? substr($0, RSTART + 4, RLENGTH - 4) : "-"; exit }'
   done

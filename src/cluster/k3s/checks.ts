@@ -123,21 +123,6 @@ export function containerdOwn(facts: Facts): Finding[] {
   })
 }
 
-/** Cilium would give pods and Services only IPv4 addresses: this move was never tried with two families. */
-export function onlyIpv4(facts: Facts): Finding[] {
-  const check = about('ipv4-only', 'pods and Services have only IPv4 addresses')
-  const found = Object.values(facts.nodes).flatMap(({ name, k3s }) =>
-    ['cluster-cidr', 'service-cidr'].flatMap((key) => {
-      const flag = k3s.flags[key]
-      if (!flag?.value.includes(':')) return []
-      const detail = `${key} is ${flag.value} (${flag.from}): pods would lose their IPv6 addresses`
-      return [check.on(name).blocks(detail, 'this cluster cannot be moved yet: IPv6 is not supported')]
-    }),
-  )
-  // Every server has both ranges: one cause.
-  return orFine(found.slice(0, 1), check, 'yes')
-}
-
 /**
  * Cilium works beside kube-proxy in iptables mode. With IPVS, NodePorts do not reach pods on other nodes (cilium#18610).
  * K3s itself always chooses iptables; only a person's kube-proxy-arg changes that.

@@ -17,6 +17,7 @@ export interface Flag {
 /** Flags that a check judges, or that the move changes. */
 export const judged: Readonly<Record<string, Flag>> = {
   'flannel-backend': { kind: 'text', default: 'vxlan' },
+  'flannel-ipv6-masq': { kind: 'boolean', default: null },
   'disable-network-policy': { kind: 'boolean', default: 'false' },
   'disable-kube-proxy': { kind: 'boolean', default: 'false' },
   'cluster-cidr': { kind: 'list', default: '10.42.0.0/16' },
@@ -60,7 +61,7 @@ export const unsupported: Readonly<Record<string, Unsupported>> = {
   'vpn-auth': { why: withTailscale, env: 'K3S_VPN_AUTH', stays: true },
   'vpn-auth-file': { why: withTailscale, env: 'K3S_VPN_AUTH_FILE', stays: true },
   'flannel-external-ip': {
-    why: 'nodes reach each other by their external addresses, and Cilium uses the internal ones',
+    why: "nodes reach each other by their external addresses, and Cilium's tunnel and WireGuard go to their InternalIP. It works once that is the address at which the others reach a node, as in a VPN",
     isBoolean: true,
     stays: true,
   },
@@ -96,7 +97,6 @@ const harmlessBooleans = [
   'etcd-s3-insecure',
   'etcd-s3-skip-ssl-verify',
   'etcd-snapshot-compress',
-  'flannel-ipv6-masq',
   'kine-tls',
   'nonroot-devices',
   'protect-kernel-defaults',

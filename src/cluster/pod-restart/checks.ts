@@ -2,23 +2,25 @@ import type { Finding } from '../../engine/model.ts'
 import { seeEvents } from '../cilium/carried-pods.ts'
 import { ciliumAbsent } from '../cleanup/cilium.ts'
 import type { Facts } from '../facts/facts.ts'
-import { flannelVxlan } from '../flannel/names.ts'
+import { flannelBridge } from '../flannel/names.ts'
+import { backendOf, backends } from '../flannel/network.ts'
 import { about } from '../steps/finding.ts'
 import { podsOnFlannelProblem } from './to-flannel.ts'
 
 /** Per node: whether flannel's tunnel is up, every pod is on flannel, and nothing of Cilium is left. */
 export function podsOnFlannel(facts: Facts): Finding[] {
+  const [own = flannelBridge] = backends[backendOf(facts)].links ?? []
   return Object.values(facts.nodes).flatMap(({ name, network }) => {
     const tunnel = about('flannel-tunnel', "flannel's tunnel is up").on(name)
     const pods = about('pods-on-flannel', 'every pod is on flannel').on(name)
     const leftovers = about('cilium-gone', 'nothing of Cilium is left').on(name)
-    const isUp = network.links.some((link) => link.name === flannelVxlan && link.up)
+    const isUp = network.links.some((link) => link.name === own && link.up)
     const problem = podsOnFlannelProblem(facts, name, [])
     const left = ciliumAbsent.diff(facts, name, undefined)
     return [
       isUp
-        ? tunnel.fine(flannelVxlan)
-        : tunnel.blocks(`${flannelVxlan} does not exist or is DOWN`, "read K3s' log on the node: journalctl -u 'k3s*'"),
+        ? tunnel.fine(own)
+        : tunnel.blocks(`${own} does not exist or is DOWN`, "read K3s' log on the node: journalctl -u 'k3s*'"),
       problem === null ? pods.fine('yes') : pods.blocks(problem, seeEvents),
       left === null
         ? leftovers.fine('no interfaces, rules or files')

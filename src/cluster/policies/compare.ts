@@ -1,6 +1,7 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
+import { inFamilyOf, isDualStack } from '../facts/ipv6.ts'
 import { blocksOf, endsOf, flowText, isAlive, peersOf, portsAt, selectorKeys } from './ends.ts'
 import { type Enforcer, kubeRouter } from './enforcers.ts'
 import { type Direction, type End, type Flow, type Judge, judgeOf, type Policy, typesOf } from './verdict.ts'
@@ -53,6 +54,21 @@ function isSuspect({ spec }: Policy, later: Enforcer): boolean {
  * addresses that no policy can tell apart are tried once.
  */
 export function comparePolicies(facts: Facts, later: Enforcer): PolicyComparison {
+  const first = compareFamily(facts, later)
+  // Only ranges tell the families apart.
+  const hasRange = facts.kube.policies.flatMap(blocksOf).some(({ cidr }) => cidr.includes(':'))
+  if (!hasRange || !isDualStack(facts.kube)) return first
+  const second = compareFamily(inFamilyOf(facts, { ipv6: true }), later)
+  const key = ({ policy, effect, reason }: PolicyDifference) => `${policy} ${effect} ${reason}`
+  const known = new Set(first.differences.map(key))
+  return {
+    differences: [...first.differences, ...second.differences.filter((one) => !known.has(key(one)))],
+    unchanged: first.unchanged + second.unchanged,
+    incomplete: [...new Set([...first.incomplete, ...second.incomplete])],
+  }
+}
+
+function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
   const { policies } = facts.kube
   const ends = endsOf(facts)
   const judges = { today: judgeOf(facts.kube, kubeRouter), later: judgeOf(facts.kube, later) }

@@ -1,4 +1,4 @@
-import ipaddr from 'ipaddr.js'
+import { isIP } from 'node:net'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
 import { isInCidr } from '../facts/cidr.ts'
@@ -50,13 +50,12 @@ function representatives({ policies, pods }: Facts['kube']): KubePod[] {
 export function nodeEnds({ nodes }: Facts['kube']): Extract<End, { kind: 'node' }>[] {
   return nodes.map(({ name, internalIp, podCidr }) => {
     const base = podCidr?.split('/')[0]
-    const gateways =
-      base !== undefined && ipaddr.IPv4.isValidFourPartDecimal(base) ? [base, base.replace(/\d+$/, '1')] : []
+    const gateways = base !== undefined && isIP(base) ? [base, base.replace(/\d*$/, '1')] : []
     return { kind: 'node', name, addresses: [internalIp, ...gateways].filter((address) => address !== '') }
   })
 }
 
-const outside = '203.0.113.1'
+const [outside, outside6] = ['203.0.113.1', '2001:db8::1']
 /** Of more ranges, not every exception is tried. */
 const mostRanges = 50
 
@@ -66,7 +65,10 @@ function otherEnds({ policies, nodes }: Facts['kube']): End[] {
   const isOfCluster = (cidr: string) =>
     nodes.some(({ internalIp, podCidr }) => isInCidr(internalIp, cidr) || isInCidr(podCidr, cidr))
   const inside = [...exceptions].filter((cidr) => !isOfCluster(cidr)).slice(0, mostRanges)
-  return [outside, ...inside.flatMap((cidr) => cidr.split('/')[0] ?? [])].map((address) => ({
+  return [
+    nodes[0]?.internalIp.includes(':') ? outside6 : outside,
+    ...inside.flatMap((cidr) => cidr.split('/')[0] ?? []),
+  ].map((address) => ({
     kind: 'address',
     address,
   }))
@@ -100,7 +102,7 @@ export function portsAt(facts: Facts, to: End, { spec }: Policy): Port[] {
 
 /** Pods are named by their owner, as their own names change. */
 function nameOf(facts: Facts, end: End, port: number | null): string {
-  if (end.kind === 'address') return end.address === outside ? 'other machines' : end.address
+  if (end.kind === 'address') return [outside, outside6].includes(end.address) ? 'other machines' : end.address
   if (end.kind === 'node') return port === 6443 && isServer(facts, end.name) ? 'the API servers' : 'nodes'
   const { namespace, name, owner, labels } = end.pod
   const hash = labels['pod-template-hash']

@@ -1,3 +1,4 @@
+import { backendOf } from '../flannel/network.ts'
 import { agentsAdmitted, ciliumRemovable, installerReady, kubernetesTested, noOtherCilium } from '../release/checks.ts'
 import type { StepTable } from '../steps/declare.ts'
 import { preflightGate } from '../steps/step.ts'
@@ -21,8 +22,10 @@ export const ciliumChecks = {
         ...noOtherCilium(facts),
         ...installerReady(facts, inventory.cilium.install),
         agentsAdmitted(facts),
-        ...valuesSafe(inventory),
-        ...routedByTunnel(facts, 'agents would be brought back to the tunnel one by one'),
+        ...valuesSafe(inventory, facts),
+        ...(backendOf(facts) === 'host-gw'
+          ? []
+          : routedByTunnel(facts, 'agents would be brought back to the tunnel one by one')),
       ],
     }),
 

@@ -15,7 +15,6 @@ import {
   kubeProxyMode,
   localApi,
   nodeIpSet,
-  onlyIpv4,
   virtualAddresses,
 } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
@@ -24,7 +23,7 @@ import { withoutKubeProxy } from '../k3s/service-flags.ts'
 import { controllerOff } from '../kube-router/checks.ts'
 import { type StepTable, withOptions } from '../steps/declare.ts'
 import { type Gate, preflightGate } from '../steps/step.ts'
-import { flannelOverVxlan } from './flannel-checks.ts'
+import { backendKnown, familiesKnown } from './flannel-checks.ts'
 import { apiPaths, type Goal, goal, goals, timed } from './goal.ts'
 import { filesLeftAlone, networkdKeepsRoutes, noAutomaticUpgrades } from './host-checks.ts'
 import { gitopsPaused } from './pod-checks.ts'
@@ -52,8 +51,8 @@ const k3sFor = (inventory: Inventory) =>
         ...flagsSupported(facts, inventory.k3s.harmlessFlags),
         ...flagsEditable(facts, () => withoutFlannel),
         ...k3sInPath(facts),
-        ...flannelOverVxlan(facts),
-        ...onlyIpv4(facts),
+        ...backendKnown(facts, inventory.cilium.move),
+        ...familiesKnown(facts, inventory.cilium.move),
         ...kubeProxyMode(facts),
         ...flagsSettled(facts),
         ...containerdOwn(facts),

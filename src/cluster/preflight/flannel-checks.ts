@@ -1,57 +1,72 @@
 import { type Finding, isBlocking } from '../../engine/model.ts'
+import type { Move } from '../../inventory/move.ts'
 import { isInstalledByRun } from '../cilium/health.ts'
 import type { Facts } from '../facts/facts.ts'
-import { flannelAnnotations } from '../flannel/names.ts'
+import { backendAnnotation, backendNames, backendOf, backends, ipv6PodRange } from '../flannel/network.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { flagsInForce, onServers } from '../k3s/flag-checks.ts'
-import { type About, about, orFine } from '../steps/finding.ts'
+import { type About, about, firstFew, orFine } from '../steps/finding.ts'
 
-/** How to get a backend that is supported, and what that costs. */
-function toVxlan(facts: Facts, backend: string | undefined, where = 'flannel-backend'): string {
-  if (backend === 'tailscale' || backend === 'extension') return 'stay with flannel'
-  const cost = backend?.startsWith('wireguard') ? '. Pod traffic between nodes is then not encrypted' : ''
-  return `set ${where} to vxlan and restart K3s ${onServers(facts)}, then on any agents${cost}. Or stay with flannel`
-}
-
-/** Why other backends of flannel are not supported (docs/facts/flannel.md#backends). */
-const unsupportedBackends: Readonly<Record<string, string>> = {
-  'wireguard-native':
-    'its interfaces are deleted when K3s stops, and pods on different nodes can no longer reach each other',
-  'host-gw': 'its routes have no interface of their own, so they could not be found and removed',
-  tailscale: 'its routes belong to Tailscale',
-}
-
-/**
- * Only VXLAN's links and routes survive a stop of K3s, and can be removed at the end. Flannel says itself which backend it
- * runs: a file of its own (flannel-conf) or a VPN can replace what the flag says.
- */
-export function flannelOverVxlan(facts: Facts): Finding[] {
-  const check = about('flannel-vxlan', 'flannel uses VXLAN')
-  const backend = Object.values(facts.nodes).find((node) => node.unit.role === 'server')?.k3s.flags['flannel-backend']
-  if (backend === undefined) return [check.unknown('no server has a flannel-backend', 'check the flags of the servers')]
-  const kind = backend.value.split('=')[0] ?? ''
+/** flannel says itself which backend it runs: a file of its own (flannel-conf) or a VPN can replace what the flag says. */
+export function backendKnown(facts: Facts, move: Move): Finding[] {
+  const check = about('flannel-vxlan', "flannel's backend can be moved")
+  const flag = Object.values(facts.nodes).find((node) => node.unit.role === 'server')?.k3s.flags['flannel-backend']
+  if (flag === undefined) return [check.unknown('no server has a flannel-backend', 'check the flags of the servers')]
+  const kind = flag.value.split('=')[0] ?? ''
   if (kind === 'none') return flannelOffByRun(facts, check)
-  if (kind !== 'vxlan')
-    return [
-      check.blocks(
-        `flannel-backend is ${kind}, which is not supported: ${unsupportedBackends[kind] ?? 'it is not known here'}`,
-        toVxlan(facts, kind),
-      ),
-    ]
+  const backend = backendNames.find((name) => name === flag.value)
+  if (backend === undefined)
+    return [check.blocks(`flannel-backend is ${flag.value}, and only ${backendNames.join(', ')} can be moved`, stay)]
+  if (backend !== 'vxlan' && move.kind === 'restart')
+    return [check.blocks(`flannel-backend is ${backend}, which moves only in place`, inPlace)]
   const found = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
     const own = facts.kube.nodes.find((one) => one.name === name)?.annotations[backendAnnotation]
     const file = k3s.flags['flannel-conf']?.value
-    if (own === undefined && file === undefined) return []
-    if (own === 'vxlan') return []
+    const here = check.on(name)
+    // Such a file can also set the MTU, the port and a pre-shared key.
+    if (file !== undefined && backend !== 'vxlan')
+      return here.blocks(`flannel on ${name} reads ${file}, and that was never tried with ${backend}`, withoutFile)
+    if (own === backends[backend].type || (own === undefined && file === undefined)) return []
     const what = own === undefined ? 'flannel does not say which backend it runs' : `flannel runs ${own}`
-    return check
-      .on(name)
-      .blocks(
-        `${what} on ${name}, although flannel-backend is vxlan${file === undefined ? '' : `: it reads ${file}`}`,
-        toVxlan(facts, own, file === undefined ? 'flannel-backend' : `the backend in ${file}`),
-      )
+    return here.blocks(
+      `${what} on ${name}, although flannel-backend is ${backend}${file === undefined ? '' : `: it reads ${file}`}`,
+      file === undefined ? `restart K3s ${onServers(facts)}, then on any agents. Or ${stay}` : withoutFile,
+    )
   })
-  return orFine(found, check, backend.from)
+  return orFine(found, check, `${backend} (${flag.from})`)
+}
+
+const stay = 'stay with flannel'
+const inPlace = 'set cilium.podCidr in the inventory to keep'
+const withoutFile = `choose the backend by flannel-backend alone, remove flannel-conf, and restart K3s. Or ${stay}`
+
+export function familiesKnown(facts: Facts, move: Move): Finding[] {
+  const check = about('ipv4-only', 'pods and Services have IPv4 addresses first')
+  const ranges = Object.values(facts.nodes).flatMap(({ name, k3s }) =>
+    ['cluster-cidr', 'service-cidr'].flatMap((key) => {
+      const flag = k3s.flags[key]
+      return flag?.value.includes(':') ? [{ name, what: `${key} is ${flag.value} (${flag.from})`, ...flag }] : []
+    }),
+  )
+  const [any, first] = [ranges[0], ranges.find(({ value }) => value.split(',')[0]?.includes(':'))]
+  if (any === undefined) return [check.fine('yes')]
+  if (first !== undefined)
+    return [check.on(first.name).blocks(`${first.what}: the move's tunnel, proofs and guards rely on IPv4`, stay)]
+  if (move.kind === 'restart')
+    return [check.on(any.name).blocks(`${any.what}: dual-stack moves only in place`, inPlace)]
+  const lacking = facts.kube.nodes.filter(({ internalIp6, podCidr6 }) => !internalIp6 || !podCidr6)
+  if (lacking.length > 0)
+    return [
+      check.blocks(
+        `${firstFew(lacking.map(({ name }) => name))} has no IPv6 address or pod range in Kubernetes`,
+        'give K3s both addresses as node-ip. A node gets its ranges only when it joins',
+      ),
+    ]
+  return [
+    backendOf(facts) === 'vxlan'
+      ? check.fine(`dual-stack: pods keep ${ipv6PodRange(facts)} too`)
+      : check.warns(`dual-stack was never tried with ${backendOf(facts)}`, 'try it on a copy first: migrate rehearse'),
+  ]
 }
 
 /**
@@ -67,7 +82,7 @@ function flannelOffByRun(facts: Facts, here: About): Finding[] {
     return [
       here.blocks(
         `flannel-backend is none in ${running.k3s.flags['flannel-backend']?.from}, but K3s on ${running.name} still runs flannel`,
-        `undo the edit, for example "flannel-backend: vxlan". Do not restart K3s before: pods would have no network`,
+        `undo the edit, for example "flannel-backend: ${backendOf(facts)}". Do not restart K3s before: pods would have no network`,
       ),
     ]
   const { chart, daemonSet } = facts.kube.cilium
@@ -83,6 +98,3 @@ function flannelOffByRun(facts: Facts, here: About): Finding[] {
         ),
   ]
 }
-
-/** Flannel writes it at each start (docs/facts/flannel.md#backends). */
-const backendAnnotation = `${flannelAnnotations}backend-type`

@@ -1,7 +1,9 @@
 /** The paths on which UDP is tried, and with which sizes. Pure: docs/diagnose-and-verify.md#udp */
+
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Facts } from '../facts/facts.ts'
+import { backendOf, backends } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { compareText, isOfServiceLb, podOfEachNode, sourcesOf } from './choose-pairs.ts'
 import type { Datagrams } from './facts.ts'
@@ -15,7 +17,6 @@ type Receiver = Datagrams['receivers'][number]
 const smallBytes = 32
 /** Of IP and UDP. */
 const headerBytes = 28
-const vxlanBytes = 50
 /** For a pod that has no UDP port. */
 const discardPort = 9
 const mostPorts = 16
@@ -30,9 +31,10 @@ const mostReceivers = 8
 function sizesOf(facts: Facts): { all: number[]; forPorts: number[] } {
   const mtus = Object.keys(facts.nodes).map((name) => clusterDevice(facts, name)?.mtu ?? 1500)
   const whole = Math.min(...mtus) - headerBytes
+  const ofPods = whole - backends[backendOf(facts)].overheadBytes
   const fragmented = Math.min(Math.max(4000, ...mtus.map((mtu) => mtu + 1000)), 65_000)
   return {
-    all: [smallBytes, whole - vxlanBytes, whole - 32, whole, fragmented].filter((bytes) => bytes <= fragmented),
+    all: [...new Set([smallBytes, ofPods, whole - 32, whole, fragmented])].filter((bytes) => bytes <= fragmented),
     forPorts: [smallBytes, fragmented],
   }
 }

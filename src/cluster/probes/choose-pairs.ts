@@ -1,9 +1,11 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Facts } from '../facts/facts.ts'
+import { isDualStack } from '../facts/ipv6.ts'
 import { type Direction, type Policy, policiesOf } from '../policies/verdict.ts'
 import { firstFew } from '../steps/finding.ts'
-import { externalEnd, type Pair, type PairEnds, pair, pairId, podName, sandboxOf } from './pairs.ts'
+import { nextNode } from './node-paths.ts'
+import { externalEnd, overIpv6, type Pair, type PairEnds, pair, pairId, podName, sandboxOf } from './pairs.ts'
 import { isExcludedStop } from './spared.ts'
 
 /** Where the pods of `migrate watch` run. */
@@ -95,7 +97,7 @@ export function choosePairs(
       candidate(pair(podName(from), `external:${end.host}`, end.port), [`to ${target}`, `node ${from.node}`]),
     )
   })
-  return [
+  const chosen = [
     ...pick(between(true), 'sameNode'),
     ...pick(between(false), 'crossNode'),
     ...pick(toServices, 'service'),
@@ -103,7 +105,38 @@ export function choosePairs(
     ...pick(dns, 'dns'),
     ...pick(external, 'external'),
   ].map(({ traits: _, ...one }) => one)
+  if (!isDualStack(facts.kube)) return chosen
+
+  // Most Services have no second address, so those that have one are chosen anew.
+  const dual = services.filter(({ clusterIp6 }) => clusterIp6 !== undefined)
+  const isToDual = ({ to }: Pair) => dual.some((service) => to === `service:${podName(service)}`)
+  const names = Object.keys(facts.nodes).toSorted(compareText)
+  const toNodes = sources.flatMap((from) =>
+    names.map((name) => candidate(pair(podName(from), `node:${name}`, kubeletPort), [`${from.node}>${name}`])),
+  )
+  const toNodePorts = dual
+    .flatMap(({ ports }) => ports.flatMap(({ protocol, nodePort }) => (protocol === 'TCP' && nodePort) || []))
+    .flatMap((port) =>
+      names.map((name) =>
+        candidate(pair(`node:${nextNode(names, name)}`, `node-port:${name}`, port), [name, `${port}`]),
+      ),
+    )
+  const again = (list: readonly Candidate[], kind: keyof typeof quotas) =>
+    pickVaried(
+      list.map((one) => ({ ...overIpv6(one), traits: one.traits })),
+      Math.ceil((quotas[kind] * share) / 2),
+      recorded.map(pairId),
+    ).map(({ traits: _, ...one }) => one)
+  return [
+    ...chosen,
+    ...again(between(true), 'sameNode'),
+    ...again(between(false), 'crossNode'),
+    ...again(toServices.filter(isToDual), 'service'),
+    ...[fromNodes, toNodes, toNodePorts].flatMap((list) => again(list, 'node')),
+  ]
 }
+
+const kubeletPort = 10_250
 
 const candidate = (one: Pair, traits: readonly string[]): Candidate => ({ ...one, traits })
 export const isDns = (service: { namespace: string; name: string }) => podName(service) === 'kube-system/kube-dns'

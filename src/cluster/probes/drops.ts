@@ -27,15 +27,18 @@ export interface Drops {
   unwatched: string[]
 }
 
-const end = String.raw`(\d{1,3}(?:\.\d{1,3}){3})(?::(\d{1,5}))?`
+const end = String.raw`(\d{1,3}(?:\.\d{1,3}){3}|\[[0-9a-f:]{2,39}\])(?::(\d{1,5}))?`
 /** The format is that of `DumpInfo` in Cilium's pkg/monitor/datapath_drop.go. */
 const dropLine = new RegExp(String.raw`^xx drop \(([ -~]{1,80}?)\) flow .{0,200}?: ${end} -> ${end}(?: |$)`)
 
-/** Other lines are ignored, and so are packets that are not IPv4. */
+/** Other lines are ignored, and so is IPv6 without ports. */
 export const parseDrops = (node: string, text: string): Drop[] =>
   text.split('\n').flatMap((line) => {
     const [, reason, from, fromPort, to, toPort] = dropLine.exec(line) ?? []
-    const endOf = (address = '', port?: string) => ({ address, port: port === undefined ? null : Number(port) })
+    const endOf = (address = '', port?: string) => ({
+      address: address.replace(/[[\]]/g, ''),
+      port: port === undefined ? null : Number(port),
+    })
     return reason === undefined ? [] : [{ node, reason, source: endOf(from, fromPort), destination: endOf(to, toPort) }]
   })
 

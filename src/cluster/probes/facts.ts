@@ -27,6 +27,7 @@ export const reachabilitySchema = z.array(
     to: z.string(),
     address: z.string(),
     port: z.number(),
+    ipv6: pairSchema.shape.ipv6,
     outcome: z.enum(attemptClasses),
     durationMs: z.number(),
   }),

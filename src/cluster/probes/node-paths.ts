@@ -8,7 +8,9 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { apiAddress, isLoopback } from '../../inventory/schema.ts'
 import { hasEtcd } from '../datastore/kind.ts'
 import type { Facts } from '../facts/facts.ts'
+import { type Backend, backendOf } from '../flannel/network.ts'
 import { clusterPace } from '../host/pace.ts'
+import { wireguardPort } from '../values/like-flannel.ts'
 import { type PathsFacts, pathOutcomes } from './facts.ts'
 
 const pathsScript = shellFile(import.meta.url, './try-paths.sh')
@@ -44,10 +46,22 @@ interface Target extends Port {
 }
 
 /** The ports between two nodes, of K3s and of Cilium: docs/facts/k3s.md#ports, docs/facts/cilium.md#ports */
-function portsFor(fromMember: boolean, toServer: boolean, { tunnelPort, hubble }: Inventory['cilium']): Port[] {
+function portsFor(
+  fromMember: boolean,
+  toServer: boolean,
+  backend: Backend,
+  { tunnelPort, hubble }: Inventory['cilium'],
+): Port[] {
   const tcp = (port: number, what: string): Port => ({ protocol: 'tcp', port, what, ours: false })
+  const udp = (port: number, what: string): Port => ({ protocol: 'udp', port, what, ours: true })
+  const between = {
+    vxlan: [udp(tunnelPort, "Cilium's tunnel")],
+    'host-gw': [],
+    // A firewall between the nodes never sees the tunnel. The step `proved` tries it.
+    'wireguard-native': [udp(wireguardPort, "Cilium's WireGuard")],
+  }
   return [
-    { protocol: 'udp', port: tunnelPort, what: "Cilium's tunnel", ours: true },
+    ...between[backend],
     { protocol: 'tcp', port: 4240, what: "Cilium's health checks", ours: true },
     { protocol: 'icmp', port: 0, what: "Cilium's health checks", ours: false },
     tcp(10250, 'kubelet'),
@@ -74,7 +88,7 @@ export function apisToTry(cilium: Inventory['cilium']): { host: string; port: nu
 export function choosePaths(facts: Facts, cilium: Inventory['cilium']): Target[] {
   const names = Object.keys(facts.nodes)
   const isServer = (name: string) => facts.nodes[name]?.unit.role === 'server'
-  const isEtcd = hasEtcd(facts)
+  const [isEtcd, backend] = [hasEtcd(facts), backendOf(facts)]
   const api = apisToTry(cilium).flatMap(({ host, port }): Target[] =>
     !ipaddr.isValid(host)
       ? []
@@ -91,7 +105,12 @@ export function choosePaths(facts: Facts, cilium: Inventory['cilium']): Target[]
   const between = names.flatMap((from) =>
     peersOf(names, from).flatMap((to) => {
       const address = addressOf(facts, to)
-      return portsFor(isEtcd && isServer(from), isServer(to), cilium).map((one) => ({ ...one, from, to, address }))
+      return portsFor(isEtcd && isServer(from), isServer(to), backend, cilium).map((one) => ({
+        ...one,
+        from,
+        to,
+        address,
+      }))
     }),
   )
   return [...between, ...api]

@@ -1,15 +1,17 @@
-import { isIPv4 } from 'node:net'
+import { isIPv6 } from 'node:net'
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Facts } from '../facts/facts.ts'
-import { flannelVxlan, flannelWireguard } from '../flannel/names.ts'
+import { inFamilyOf } from '../facts/ipv6.ts'
+import { isFlannelTunnel } from '../flannel/names.ts'
 import { decidersOf } from '../policies/compare.ts'
 import { ciliumOf, type Enforcer, kubeRouter } from '../policies/enforcers.ts'
 import { type End, type Flow, judgeOf, policyVerdict, type Verdict } from '../policies/verdict.ts'
 import { type Judged, nodeAddress, type Pair, type PairEnds, podName, podOf, withoutQuestion } from './pairs.ts'
 
 /** One flow for each pod that may answer a pair. Empty: an end does not exist, or is external. */
-export function flowsOf(facts: Facts, { from, to, port }: PairEnds): Flow[] {
+export function flowsOf(both: Facts, pair: PairEnds): Flow[] {
+  const [facts, { from, to, port }] = [inFamilyOf(both, pair), pair]
   const source = sourceOf(facts, from)
   if (source === null) return []
   const protocol = to.startsWith('dns:') ? 'UDP' : 'TCP'
@@ -43,10 +45,20 @@ export function isWitness(facts: Facts, pair: PairEnds): boolean {
   })
 }
 
+/** The API's Service has no pods: the servers answer. */
+function flowsToApi(facts: Facts, { from, to }: PairEnds): Flow[] {
+  const source = to === 'service:default/kubernetes' ? sourceOf(facts, from) : null
+  const servers = Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server')
+  return servers.flatMap(({ name, k3s }) => {
+    const port = Number(k3s.flags['https-listen-port']?.value ?? 6443)
+    return source ? { from: source, to: hostEnd(name, facts), port, protocol: 'TCP' as const } : []
+  })
+}
+
 /** Policies that allow a pair under kube-router, and not under Cilium. Empty: both decide alike. */
 export function policiesThatDiffer(facts: Facts, pair: PairEnds, later: Enforcer): string[] {
   const judges = { today: judgeOf(facts.kube, kubeRouter), later: judgeOf(facts.kube, later) }
-  const policies = flowsOf(facts, pair).flatMap((flow) => {
+  const policies = [...flowsOf(facts, pair), ...flowsToApi(facts, pair)].flatMap((flow) => {
     const differ = judges.today.verdict(flow).allowed !== false && judges.later.verdict(flow).allowed === false
     return differ ? [...decidersOf(judges, flow)] : []
   })
@@ -85,9 +97,9 @@ function destinationsOf(facts: Facts, to: string, port: number): Backend[] {
 export function nodeEnd(name: string, facts: Facts, as = name): End {
   const own = nodeAddress(name, facts)
   const ofLinks = (facts.nodes[name]?.network.links ?? [])
-    .filter((link) => link.up && [flannelVxlan, flannelWireguard, 'cilium_host'].includes(link.name))
+    .filter((link) => link.up && (isFlannelTunnel(link.name) || link.name === 'cilium_host'))
     .flatMap((link) => link.addresses.map((one) => one.split('/')[0] ?? ''))
-    .filter((one) => isIPv4(one))
+    .filter((one) => isIPv6(one) === isIPv6(own ?? '') && !one.startsWith('fe80:'))
   return { kind: 'node', name: as, addresses: [...(own === null ? [] : [own]), ...ofLinks] }
 }
 

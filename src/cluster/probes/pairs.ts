@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../facts/facts.ts'
+import { inFamilyOf } from '../facts/ipv6.ts'
 import { isExcluded, isExcludedStop, isWary } from './spared.ts'
 
 /** A connection to try: who connects to whom, by name, because addresses change when pods are recreated. */
@@ -18,12 +19,14 @@ export const pairSchema = z.object({
   port: z.number(),
   /** `tcp` waits for the answer to its SYN. `http` connects, sends a request and waits for the first byte of the answer. */
   kind: z.enum(['tcp', 'http', 'dns']),
+  /** To the second address of a dual-stack destination. */
+  ipv6: z.literal(true).exactOptional(),
 })
 export type Pair = z.infer<typeof pairSchema>
 /** With what policies say of it, where that is known. */
 export type Judged = Pair & { allowed?: boolean | null }
 export type ProbeKind = Pair['kind']
-export type PairEnds = Pick<Pair, 'from' | 'to' | 'port'>
+export type PairEnds = Pick<Pair, 'from' | 'to' | 'port' | 'ipv6'>
 
 /** Where a pair's ends are now. */
 export interface Target {
@@ -41,7 +44,7 @@ export interface Target {
 
 export const podName = (pod: Pick<KubePod, 'namespace' | 'name'>) => `${pod.namespace}/${pod.name}`
 
-export const pairId = ({ from, to, port }: PairEnds): string => `${from}>${to}:${port}`
+export const pairId = ({ from, to, port, ipv6 }: PairEnds): string => `${from}>${to}:${port}${ipv6 ? '/ipv6' : ''}`
 
 export const uniquePairs = <P extends Pair>(all: P[]): P[] => [...new Map(all.map((one) => [one.id, one])).values()]
 
@@ -49,8 +52,11 @@ export function pair(from: string, to: string, port: number, kind: ProbeKind = '
   return { id: pairId({ from, to, port }), from, to, port, kind }
 }
 
+export const overIpv6 = (one: Pair): Pair => ({ ...one, ipv6: true, id: pairId({ ...one, ipv6: true }) })
+
 /** `a/x -> b/y:80`, for people to read. */
-export const pairText = ({ from, to, port }: PairEnds): string => `${from} -> ${to}:${port}`
+export const pairText = ({ from, to, port, ipv6 }: PairEnds): string =>
+  `${from} -> ${to}:${port}${ipv6 ? ' over IPv6' : ''}`
 
 /** Host and port of an external target: `example.org:443`, `[2001:db8::1]:443`. null: it has another form. */
 export function externalEnd(target: string): { host: string; port: number } | null {
@@ -66,17 +72,20 @@ export function locate(pairs: readonly Judged[], facts: Facts): Map<string, Targ
   const pods = new Map(facts.kube.pods.map((pod) => [podName(pod), pod]))
   const services = new Map(facts.kube.services.map((service) => [`${service.namespace}/${service.name}`, service]))
   const targets = new Map<string, Target[]>(Object.keys(facts.nodes).map((name) => [name, []]))
-  for (const { id, from, to, port, kind, allowed } of pairs) {
+  for (const one of pairs) {
+    const { id, from, to, port, kind, allowed, ipv6 } = one
     const source = sourceOf(from, facts, pods)
     const [scheme, name] = split(to)
     const address =
       scheme === 'external' || scheme === 'load-balancer'
         ? name
         : scheme === 'pod'
-          ? addressOf(pods.get(name), facts)
+          ? ipv6
+            ? pods.get(name)?.ip6
+            : addressOf(pods.get(name), facts)
           : ['node', 'host-port', 'node-port'].includes(scheme)
-            ? nodeAddress(name, facts)
-            : (services.get(name)?.clusterIp ?? null)
+            ? nodeAddress(name, inFamilyOf(facts, one))
+            : services.get(name)?.[ipv6 ? 'clusterIp6' : 'clusterIp']
     if (!source || !address) continue
     if (isExcludedStop(facts, { namespace: pods.get(from)?.namespace ?? '' }) || isExcluded(facts, { to, port }))
       continue

@@ -34,11 +34,11 @@ export seconds
 ends_in_order() {
   local socket ends
   socket=$(readlink /proc/self/fd/3)
-  ends=$(awk -v inode="${socket//[^0-9]/}" '$10 == inode { print $2, $3 }' /proc/net/tcp)
+  ends=$(awk -v inode="${socket//[^0-9]/}" '$10 == inode { print $2, $3 }' /proc/net/tcp*)
   exec 3>&-
   # 04 is FIN_WAIT1.
   for _ in 1 2 3 4 5; do
-    [ -n "$ends" ] && grep -qF "$ends 04" /proc/net/tcp || return 0
+    [ -n "$ends" ] && grep -qF "$ends 04" /proc/net/tcp* || return 0
     sleep 0.1
   done
   return 1

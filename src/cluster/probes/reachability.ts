@@ -40,7 +40,8 @@ export async function measure(
         const address = addresses.get(attempt.id)
         if (!pair || address === undefined) return []
         const { outcome, durationMs, said } = attempt
-        return [{ from: pair.from, to: pair.to, address, port: pair.port, outcome, durationMs, said }]
+        const { from, to, port, ipv6 } = pair
+        return [{ from, to, address, port, ...(ipv6 && { ipv6 }), outcome, durationMs, said }]
       })
     }),
   )

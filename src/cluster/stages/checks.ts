@@ -1,4 +1,5 @@
 /** Whether the stages lead to the person's values on this cluster. Pure. */
+
 import { isDeepStrictEqual } from 'node:util'
 import ipaddr from 'ipaddr.js'
 import type { Finding } from '../../engine/model.ts'
@@ -20,6 +21,7 @@ import { about, firstFew, orFine } from '../steps/finding.ts'
 import { devicesFit } from '../values/device-checks.ts'
 import { isNative, ownValues, valuesAtEnd, valuesAtStart } from '../values/ends.ts'
 import { changesRead } from '../values/ignored-keys.ts'
+import { encryptionKept } from '../values/like-flannel.ts'
 import { nodesSparedAtEnd } from '../values/node-addresses.ts'
 import { isOn } from '../values/paths.ts'
 import { podsInRange } from '../values/pod-range-checks.ts'
@@ -75,6 +77,9 @@ export function valuesReachable(context: PlanningContext): Finding[] {
       ...addresses(),
       ...(changes('bpf.datapathMode')
         ? blocks('bpf.datapathMode', 'Running pods keep the kind of interface that they have', 'remove the line')
+        : []),
+      ...(isOn(start, 'ipv6.enabled') && !isOn(end, 'ipv6.enabled')
+        ? blocks('ipv6.enabled', 'The pods have IPv6 addresses', 'remove the line')
         : []),
       ...['cluster.name', 'cluster.id'].flatMap((path) =>
         changes(path)
@@ -197,6 +202,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
   ]
   return [
     ...valuesReachable(context),
+    ...encryptionKept(facts, inventory, valuesAtStart(context), end),
     ...stagesProved(context, stages),
     ...apiAtEnd(context, now),
     ...virtualAddressMoves(now, restarts),

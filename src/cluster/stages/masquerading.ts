@@ -3,6 +3,7 @@
 import { bind, type Operation } from '../../engine/model.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
 import type { Facts } from '../facts/facts.ts'
+import { ipv6PodRange } from '../flannel/network.ts'
 import { type PlanningContext, type StepTable, withOptions } from '../steps/declare.ts'
 import { minutes, onEveryNode } from '../steps/step.ts'
 import type { World } from '../steps/world.ts'
@@ -44,10 +45,14 @@ interface Masquerade {
   pods: string
   /** Packets to this range keep their source. */
   notTo: string
+  /** The pods' other range, if it is masqueraded. */
+  ipv6?: string
 }
 
-const set = (world: World, node: string, { isThere, pods, notTo }: Masquerade) =>
-  meanwhile(world, node, ['masquerade', isThere ? 'add' : 'delete', pods, notTo])
+async function set(world: World, node: string, { isThere, pods, notTo, ipv6 }: Masquerade): Promise<void> {
+  for (const ranges of [[pods, notTo], ...(ipv6 ? [[ipv6, ipv6]] : [])])
+    await meanwhile(world, node, ['masquerade', isThere ? 'add' : 'delete', ...ranges])
+}
 
 /** The script looks whether the rule is there, so this is always a change. */
 const masqueradeMeanwhile: Operation<Facts, World, Masquerade, Masquerade> = {
@@ -70,9 +75,10 @@ const masqueradeMeanwhile: Operation<Facts, World, Masquerade, Masquerade> = {
 function masqueradeRule({ inventory, facts, stage }: PlanningContext & { stage: Stage }, isThere: boolean) {
   const pods = ciliumPodRange(facts, inventory.cilium.move)
   const notTo = String(stage.values.ipv4NativeRoutingCIDR || pods)
+  const ipv6 = inForce(stage.values, 'enableIPv6Masquerade') === false ? undefined : ipv6PodRange(facts)
   return {
     ...onEveryNode,
-    operation: bind(masqueradeMeanwhile, () => ({ isThere, pods, notTo })),
+    operation: bind(masqueradeMeanwhile, () => ({ isThere, pods, notTo, ...(ipv6 && { ipv6 }) })),
     risk: 'none',
     timeoutMs: minutes(1),
     when: () => inForce(stage.values, 'enableIPv4Masquerade') !== false,

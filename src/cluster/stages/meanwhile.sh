@@ -12,7 +12,8 @@ set -eu
 case "$1 $2" in
   masquerade*)
     pods=$3 not_to=$4
-    rule() { iptables -w 10 -t nat "$1" POSTROUTING -s "$pods" ! -d "$not_to" ! -o cilium_+ -m comment --comment cni-migrate -j MASQUERADE; }
+    case $pods in *:*) xtables=ip6tables ;; *) xtables=iptables ;; esac
+    rule() { $xtables -w 10 -t nat "$1" POSTROUTING -s "$pods" ! -d "$not_to" ! -o cilium_+ -m comment --comment cni-migrate -j MASQUERADE; }
     # 1: there is no such rule.
     rule -C 2>/dev/null && found=0 || found=$?
     case "$2 $found" in
@@ -23,16 +24,24 @@ case "$1 $2" in
     esac
     ;;
   'routes add')
-    # The kernel's own routes have no gateway, so these are Cilium's.
-    ip -4 route show proto kernel | awk '$2 == "via" && $5 !~ /^cilium_/ { print "route replace", $1, $2, $3, $4, $5, "table 198" }' | ip -batch -
-    ip -4 rule show | grep -q '^198:.*lookup 198' || ip -4 rule add priority 198 lookup 198
+    for family in -4 -6; do
+      # The kernel's own routes have no gateway, so these are Cilium's.
+      copies=$(ip $family route show proto kernel 2>/dev/null | awk '$2 == "via" && $5 !~ /^cilium_/ { print "route replace", $1, $2, $3, $4, $5, "table 198" }')
+      [ $family = -4 ] || [ -n "$copies" ] || continue
+      echo "$copies" | ip -batch -
+      ip $family rule show | grep -q '^198:.*lookup 198' || ip $family rule add priority 198 lookup 198
+    done
     ;;
   'routes delete')
-    ! ip -4 rule show | grep -q '^198:.*lookup 198' || ip -4 rule delete priority 198 lookup 198
-    # Fails if the table never had a route.
-    ip -4 route flush table 198 2>/dev/null || :
+    for family in -4 -6; do
+      ! ip $family rule show 2>/dev/null | grep -q '^198:.*lookup 198' || ip $family rule delete priority 198 lookup 198
+      # Fails if the table never had a route.
+      ip $family route flush table 198 2>/dev/null || :
+    done
     ;;
   'devices free')
+    # With WireGuard every agent has these programs. Without them, the tunnel would be in clear text.
+    [ ! -e /sys/class/net/cilium_wg0 ] || exit 0
     # Only an agent that serves Services has cil_to_netdev. So that goes last, and the programs of another agent stay.
     for pin in /sys/fs/bpf/cilium/devices/*/links/cil_to_netdev; do
       [ ! -e "$pin" ] || rm -f -- "${pin%/*}/cil_from_netdev" "$pin"

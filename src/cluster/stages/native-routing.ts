@@ -1,4 +1,5 @@
 /** From the tunnel to native routing: docs/facts/stages.md#native-routing-without-a-gap */
+
 import type { Outage } from '../../engine/model.ts'
 import { oneSegment } from '../preflight/network-checks.ts'
 import { type PlanningContext, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
@@ -8,6 +9,7 @@ import { isNative } from '../values/ends.ts'
 import { isOn, taken, withValue } from '../values/paths.ts'
 import { nativeRoutingWarnings } from '../values/routing-checks.ts'
 import { meanwhile } from './meanwhile.ts'
+import { rangePaths } from './settings.ts'
 import { podsApart, routesDirectly, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
 
 /** With it, an agent that routes natively keeps its tunnel, and accepts what other nodes still send through it. */
@@ -23,7 +25,7 @@ export const nativeRouting: StageDefinition = {
   id: 'native-routing',
   plan({ now, end }) {
     if (isNative(now) || !routesDirectly(end)) return null
-    const paths = ['routingMode', 'autoDirectNodeRoutes', 'ipv4NativeRoutingCIDR', 'directRoutingSkipUnreachable']
+    const paths = ['routingMode', 'autoDirectNodeRoutes', ...rangePaths, 'directRoutingSkipUnreachable']
     const stage = { title: 'Native routing', values: taken(now, end, paths) }
     const canKeepTunnel =
       routesInBpf(now) &&

@@ -120,12 +120,14 @@ export function beyondSettings(context: PlanningContext, now: Values, end: Value
 export const changesUnder = (context: StageContext, paths: readonly string[]): boolean =>
   beyondSettings(context, context.now, context.end).some((path) => isUnder(path, paths))
 
+export const rangePaths = ['ipv4NativeRoutingCIDR', 'ipv6NativeRoutingCIDR']
+
 export const settings: StageDefinition = {
   id: 'settings',
   plan(context) {
     const { now, end } = context
     // Before any node routes natively, so that none masquerades packets between pods.
-    const range = !isNative(now) && routesDirectly(end) ? ['ipv4NativeRoutingCIDR'] : []
+    const range = !isNative(now) && routesDirectly(end) ? rangePaths : []
     const paths = [
       ...settingsBetween(context, now, end),
       ...differences(now, end).filter((path) => range.includes(path)),

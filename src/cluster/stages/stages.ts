@@ -1,7 +1,9 @@
 /** The stages from the cluster as it is to the person's values. Pure. docs/facts/stages.md has the reasons for the order. */
+
 import semver from 'semver'
 import { releaseOf } from '../agents/release-change.ts'
 import { isMigrated } from '../cilium/health.ts'
+import { unusualNetwork } from '../flannel/network.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { isNative, valuesAtEnd, valuesAtStart } from '../values/ends.ts'
 import { isOn, type Values } from '../values/paths.ts'
@@ -66,7 +68,9 @@ function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
     const planned = plan({ ...context, now: now() })
     if (planned === null) continue
     const { canShare, ...own } = planned
-    const stage = { id, ...own, before: now(), isProved: own.isProved && semver.satisfies(version, ranWith) }
+    const hasRun =
+      semver.satisfies(version, ranWith) && (id === 'settings' || unusualNetwork(context.facts).length === 0)
+    const stage = { id, ...own, before: now(), isProved: own.isProved && hasRun }
     const host = canShare ? withOwnRestart(stages).at(-1) : undefined
     if (host) host.values = stage.values
     stages.push(host ? { ...stage, sharesWith: host.id } : stage)

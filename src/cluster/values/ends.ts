@@ -1,8 +1,10 @@
 /** Where the way begins, and where it ends: at the person's values, and the few that K3s needs. */
+
 import { parseYaml } from '../../base/yaml-text.ts'
 import { isMigrated } from '../cilium/health.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
 import type { Facts } from '../facts/facts.ts'
+import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { packetServiceUsers } from '../kube-proxy/packet-services.ts'
 import type { PlanningContext } from '../steps/declare.ts'
@@ -82,6 +84,10 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
   const packetUsers = packetServiceUsers(facts)
   const version = facts.kube.cilium.chart?.version ?? cilium.version
   const [api, range] = ['K3s serves the API there on every node', 'the pods have their addresses from it']
+  const [backend, ipv6] = [backendOf(facts), ipv6PodRange(facts)]
+  const staysNative = backend === 'host-gw' && isNative(start) && own.routingMode !== 'tunnel'
+  const endsNative = staysNative || isNative(own)
+  const staysEncrypted = backend === 'wireguard-native' && valueAt(own, 'encryption.enabled') !== false
   const name = "portmap finds a running pod's rules by the name of its network"
   return [
     ...need(!kubeProxyRuns(facts), 'kubeProxyReplacement', 'K3s runs without kube-proxy', true),
@@ -94,8 +100,13 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
       'ipam.operator.clusterPoolIPv4MaskSize',
       range,
     ),
-    ...need(isNative(own), 'ipv4NativeRoutingCIDR', range, ciliumPodRange(facts, cilium.move)),
-    ...need(!isNative(own) && own.tunnelProtocol !== 'geneve', 'tunnelPort', 'the tunnel runs on this port'),
+    ...['routingMode', 'autoDirectNodeRoutes'].flatMap((path) => need(staysNative, path, 'flannel had host-gw')),
+    ...['encryption.enabled', 'encryption.type'].flatMap((path) => need(staysEncrypted, path, 'flannel had WireGuard')),
+    ...need(ipv6 !== undefined, 'ipv6.enabled', 'the pods have IPv6 addresses'),
+    ...need(ipv6 !== undefined, 'enableIPv6Masquerade', "K3s' flannel-ipv6-masq"),
+    ...need(endsNative, 'ipv4NativeRoutingCIDR', range, ciliumPodRange(facts, cilium.move)),
+    ...need(endsNative && ipv6 !== undefined, 'ipv6NativeRoutingCIDR', range, ipv6),
+    ...need(!endsNative && own.tunnelProtocol !== 'geneve', 'tunnelPort', 'the tunnel runs on this port'),
     ...deviceValues(context, start, servesServices ? { ...own, kubeProxyReplacement: true } : own),
     ...need(inventory.nodes.length === 1, 'operator.replicas', 'two replicas never run on one node', 1),
     ...need(isEveryNodeTainted(facts), 'operator.tolerations', 'every node has a taint'),

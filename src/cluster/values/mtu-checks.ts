@@ -2,12 +2,12 @@ import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
+import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { about } from '../steps/finding.ts'
 import { isNamed } from './devices.ts'
+import { ciliumOverheadBytes } from './like-flannel.ts'
 
-/** What VXLAN adds to each packet, over IPv4. */
-const overheadBytes = 50
 /** Cilium gives its own devices this MTU, and the kernel takes IPv6 off a device with less. Only pods' routes get the overhead less. */
 const leastBytes = 1280
 
@@ -60,12 +60,21 @@ function mtuInRange(facts: Facts, { cilium }: Inventory): Finding {
       `a node's network interface has an MTU below ${leastBytes} (${all}). Cilium was never tried with that`,
       `raise it to ${leastBytes} or more where the interface is configured, and restart K3s there`,
     )
+  const backend = backendOf(facts)
+  const ofPods = mtu - ciliumOverheadBytes[backend]
+  if (ipv6PodRange(facts) && ofPods < leastBytes)
+    return here.blocks(
+      `pods would get an MTU of ${ofPods} (${all}), and IPv6 needs ${leastBytes}`,
+      "raise the MTU of the nodes' interfaces, or stay with flannel",
+    )
   return new Set(mtus.map((one) => one.mtu)).size > 1
     ? here.warns(
         `the nodes' network interfaces have different MTUs (${all}). Cilium will use ${mtu}`,
         'if the nodes are in one network, give their interfaces the same MTU',
       )
-    : here.fine(`${mtu}, and ${mtu - overheadBytes} for pods inside the tunnel`)
+    : here.fine(
+        backend === 'vxlan' ? `${mtu}, and ${mtu - ciliumOverheadBytes[backend]} for pods inside the tunnel` : `${mtu}`,
+      )
 }
 
 /** Agents before 1.17 do not change the MTU of running pods (Cilium's pkg/mtu/endpoint_updater.go). */

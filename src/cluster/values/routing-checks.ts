@@ -6,6 +6,7 @@ import { routingProblem } from '../cilium/health.ts'
 import { configProblem, type RoutingMode } from '../cilium/routing-values.ts'
 import type { Facts } from '../facts/facts.ts'
 import { about, orFine } from '../steps/finding.ts'
+import { encryptionKept } from './like-flannel.ts'
 import { runningPodsFitTunnel } from './mtu-checks.ts'
 import { alwaysDangerous, type Danger, dangersIn } from './value-checks.ts'
 
@@ -40,14 +41,16 @@ export function routingValuesSafe(facts: Facts, inventory: Inventory, mode: Rout
   )
   const { chart } = facts.kube.cilium
   const dangers = mode === 'tunnel' ? [...alwaysDangerous, ...dangerousWithTunnel] : alwaysDangerous
+  const values = parseYaml(chart?.values ?? '') ?? {}
   const found = dangersIn(
-    parseYaml(chart?.values ?? ''),
+    values,
     dangers,
     check,
     (path) => `remove ${path} from the release's values first. This restarts the agents too`,
   )
   return [
     ...orFine(found, check, 'no conflict found'),
+    ...encryptionKept(facts, inventory, values, { ...values, routingMode: mode }),
     ...(mode === 'tunnel' ? [runningPodsFitTunnel(chart?.version ?? null)] : nativeRoutingWarnings(inventory)),
   ]
 }

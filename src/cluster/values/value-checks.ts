@@ -1,6 +1,8 @@
 import { z } from 'zod'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../facts/facts.ts'
+import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { about, type Check, orFine } from '../steps/finding.ts'
 
 /** A value of the chart that does harm: its path, when it does, and what happens then. */
@@ -24,8 +26,6 @@ export const alwaysDangerous: readonly Danger[] = [
 /** Values in the inventory that would break the migration. They override those that the runbook sets. */
 const dangerous: readonly Danger[] = [
   ...alwaysDangerous,
-  ['routingMode', 'blocks', (value) => value !== 'tunnel', 'this runbook needs the mode tunnel'],
-  ['autoDirectNodeRoutes', 'blocks', Boolean, 'an agent with a tunnel exits with it'],
   ['tunnelProtocol', 'blocks', (value) => value !== 'vxlan', 'this runbook checks the ports of vxlan only'],
   ['tunnelPort', 'blocks', always, 'set cilium.tunnelPort in the inventory instead, which is checked'],
   ['kubeProxyReplacement', 'blocks', always, 'set cilium.kubeProxyReplacement in the inventory instead'],
@@ -57,12 +57,6 @@ const dangerous: readonly Danger[] = [
     'if the operator cannot run on tainted and cordoned nodes, no node gets a pod range',
   ],
   [
-    'encryption.enabled',
-    'warns',
-    Boolean,
-    'its port (UDP 51871 for WireGuard) and what it adds to each packet are not checked',
-  ],
-  [
     'bpf.hostLegacyRouting',
     'blocks',
     (value) => value === false,
@@ -81,15 +75,36 @@ const dangerousInPlace: readonly Danger[] = [
   ['endpointHealthChecking.enabled', 'blocks', Boolean, 'each agent would take an address that a pod may have'],
 ]
 
+function unlikeFlannel(facts: Facts): Danger[] {
+  const [isDirect, isEncrypted] = [backendOf(facts) === 'host-gw', backendOf(facts) === 'wireguard-native']
+  const mode = isDirect ? 'native' : 'tunnel'
+  const ofIpv6 = ['ipv6.enabled', 'enableIPv6Masquerade', 'ipv6NativeRoutingCIDR']
+  return [
+    ['routingMode', 'blocks', (value) => value !== mode, `this runbook needs the mode ${mode}`],
+    isDirect
+      ? ['autoDirectNodeRoutes', 'blocks', (value) => !value, 'no node would have routes to the pods of the others']
+      : ['autoDirectNodeRoutes', 'blocks', Boolean, 'an agent with a tunnel exits with it'],
+    [
+      'encryption.enabled',
+      'warns',
+      (value) => Boolean(value) && !isEncrypted,
+      'its port (UDP 51871 for WireGuard) and what it adds to each packet are not checked',
+    ],
+    ...(ipv6PodRange(facts) ? ofIpv6 : []).map(
+      (path): Danger => [path, 'blocks', always, "the runbook sets it by K3s' flags"],
+    ),
+  ]
+}
+
 /** Whether the inventory's chart values leave alone what the runbook relies on. */
-export function valuesSafe({ cilium, nodes }: Inventory): Finding[] {
+export function valuesSafe({ cilium, nodes }: Inventory, facts: Facts): Finding[] {
   const { values } = cilium
   const check = about('values-safe', 'cilium.values do not break the migration')
   const isTooMany = (replicas: unknown) => Number(replicas) > nodes.length
   const replicas: Danger = ['operator.replicas', 'warns', isTooMany, 'two replicas never run on one node']
   const found = dangersIn(
     values,
-    [...dangerous, ...(cilium.move.kind === 'in-place' ? dangerousInPlace : []), replicas],
+    [...unlikeFlannel(facts), ...dangerous, ...(cilium.move.kind === 'in-place' ? dangerousInPlace : []), replicas],
     check,
     (path) => `remove ${path} from cilium.values in the inventory`,
   )

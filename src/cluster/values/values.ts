@@ -2,7 +2,6 @@ import { isDeepStrictEqual } from 'node:util'
 import { InputError } from '../../base/errors.ts'
 import { parseYaml, yamlText } from '../../base/yaml-text.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import { k3sPodRange } from '../cilium/kept-range.ts'
 import { admittedLabel, stageAnnotation } from '../cilium/labels.ts'
 import type { ServiceValues } from '../cilium/routing-values.ts'
 import { conflistText } from '../cni/files.ts'
@@ -12,6 +11,7 @@ import { clusterDevice, type Device } from '../host/cluster-device.ts'
 import { defaultNodePorts, kubeProxyRuns, nodePortsOf } from '../k3s/service-flags.ts'
 import { canServeWith, mtuToKeep, servingDevices, withVlansKept } from './device-values.ts'
 import { ownValuesOfMove } from './from-the-start.ts'
+import { likeFlannel, nativeRanges } from './like-flannel.ts'
 import { withValue } from './paths.ts'
 import { safeguards, withPortmapLink } from './safeguards.ts'
 
@@ -143,7 +143,7 @@ const underFlannelsName = {
 
 /** docs/facts/handover.md#values has the reason for each. */
 const besideRunningPods = (facts: Facts): Values => ({
-  ipv4NativeRoutingCIDR: k3sPodRange(facts),
+  ...nativeRanges(facts),
   endpointHealthChecking: { enabled: false },
   enableIdentityMark: false,
   bpf: { enableTCX: false },
@@ -180,9 +180,7 @@ export function ciliumValues(
     k8sServiceHost: '127.0.0.1',
     k8sServicePort: 6444,
     ...(replacesKubeProxy ? servicesByCilium(facts) : { kubeProxyReplacement: false }),
-    routingMode: 'tunnel',
-    tunnelProtocol: 'vxlan',
-    tunnelPort: cilium.tunnelPort,
+    ...likeFlannel(facts, cilium.tunnelPort),
     ipam: {
       mode: 'cluster-pool',
       operator: { clusterPoolIPv4PodCIDRList: [cilium.podCidr], clusterPoolIPv4MaskSize: nodeRangeBits(facts) },

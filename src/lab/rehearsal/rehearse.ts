@@ -230,9 +230,18 @@ const lastLines = (text: string) => text.trim().split('\n').slice(-12).join('\n'
 /** Cilium as the cluster will have it, with what the lab needs: its addresses, its copy of the chart, and values. */
 function writeInventory(lab: Lab, { cilium, k3s }: Inventory): void {
   const own = parse(readFileSync(lab.inventoryFile, 'utf8'))
-  const { podCidr, tunnelPort, kubeProxyReplacement, hubble, auditPolicies, correctPolicies } = cilium
+  const { podCidr, tunnelPort, kubeProxyReplacement, hubble, auditPolicies, correctPolicies, allowClearText } = cilium
   const values = mergeValues(cilium.values, own.cilium.values ?? {})
-  const settings = { podCidr, tunnelPort, kubeProxyReplacement, hubble, auditPolicies, correctPolicies, values }
+  const settings = {
+    podCidr,
+    tunnelPort,
+    kubeProxyReplacement,
+    hubble,
+    auditPolicies,
+    correctPolicies,
+    allowClearText,
+    values,
+  }
   const valuesFile = cilium.wanted && join(lab.stateDir, 'values.yaml')
   if (valuesFile) writeFileSync(valuesFile, valuesText(cilium.wanted?.values ?? {}), { mode: 0o600 })
   const whole = { ...own, k3s, cilium: { ...own.cilium, ...settings, valuesFile } }

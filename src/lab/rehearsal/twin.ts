@@ -1,9 +1,11 @@
 import { InputError } from '../../base/errors.ts'
 import { datastoreOf } from '../../cluster/datastore/kind.ts'
 import type { Facts, NodeFacts } from '../../cluster/facts/facts.ts'
+import { backendOf, ipv6PodRange } from '../../cluster/flannel/network.ts'
 import { type Component, chooseComponents, components } from '../components.ts'
 import type { Abilities } from '../kit.ts'
 import { type PlannedNode, planNodes } from '../layout.ts'
+import type { PodNetwork } from '../pod-network.ts'
 import type { Scenario } from '../scenarios/scenario.ts'
 import { type LabDatastore, type Shape, serversAndDatastore } from '../shape.ts'
 import { addressesOf } from './addresses.ts'
@@ -12,7 +14,7 @@ import { disabledOn, k3sFlagsOf } from './k3s-flags.ts'
 import { workloadOf } from './workload.ts'
 
 /** A lab that is like a cluster, and everything in which it is not. */
-export interface Twin {
+export interface Twin extends PodNetwork {
   servers: number
   agents: number
   datastore: LabDatastore
@@ -92,7 +94,18 @@ export function twinOf(facts: Facts, k3s: Abilities, images: readonly string[] =
     workload: (names, images) => workload.of(names.length, images),
   }
   const originals = new Map(pairs.map(({ node, original }) => [node.name, original]))
-  return { servers: serverCount, agents: agentCount, datastore, iptables, disabled, scenario, originals, differences }
+  const network = { flannelBackend: backendOf(facts), dualStack: ipv6PodRange(facts) !== undefined }
+  return {
+    servers: serverCount,
+    agents: agentCount,
+    ...network,
+    datastore,
+    iptables,
+    disabled,
+    scenario,
+    originals,
+    differences,
+  }
 }
 
 /** Each node of the copy has an original. */

@@ -178,7 +178,7 @@ function typeOf({ type, ports }: Pick<ServiceFacts, 'type' | 'ports'>, hasServic
 }
 
 const serviceOf = (
-  { namespace, name, type, clusterIp, ports, selector }: ServiceFacts,
+  { namespace, name, type, clusterIp, clusterIp6, ports, selector }: ServiceFacts,
   hasServiceLb: boolean,
 ): Manifest => ({
   apiVersion: 'v1',
@@ -187,6 +187,7 @@ const serviceOf = (
   spec: {
     type: typeOf({ type, ports }, hasServiceLb),
     ...(clusterIp === null ? { clusterIP: 'None' } : {}),
+    ...(clusterIp6 === undefined ? {} : { ipFamilyPolicy: 'PreferDualStack' }),
     selector,
     ports: ports.map(({ protocol, port, nodePort, targetPort }, at) => ({
       name: `port-${at}`,

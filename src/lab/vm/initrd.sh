@@ -9,4 +9,5 @@ mount --no-mtab -t ext4 -o noinit_itable /dev/vda /root
 exec switch_root /root /bin/sh -euc "ip address add ${lab_address:?} dev eth0
   ip link set eth0 up
   ip route add default via ${lab_gateway:?}
+  ${lab_address6:+ip address add $lab_address6 dev eth0 nodad; ip route add default via ${lab_gateway6:?}}
   exec /lib/systemd/systemd"

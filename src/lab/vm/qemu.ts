@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import { macOf, network, nodeDir } from '../layout.ts'
+import { ipv6Of, macOf, network, nodeDir } from '../layout.ts'
 
 /** QEMU's user and group. Debian and systemd give this id to no account. */
 export const qemuUser = 65_533
@@ -15,7 +15,10 @@ export const emulatedFile = (lab: string, node: string): string => `${vmDir(lab,
 export const isEmulated = (lab: string, node: string): boolean => existsSync(emulatedFile(lab, node))
 
 /** QEMU with a disk, a network card on the tap device of the node's name, and the console on its output. */
-export function qemuCommand({ name, address }: { name: string; address: string }, emulated: boolean): string[] {
+export function qemuCommand(
+  { name, address, dualStack }: { name: string; address: string; dualStack: boolean },
+  emulated: boolean,
+): string[] {
   const kernelArguments = [
     'console=ttyS0 quiet',
     // They cost much under emulation, and protect only the guest.
@@ -26,6 +29,7 @@ export function qemuCommand({ name, address }: { name: string; address: string }
     // On a busy machine the timers seem broken.
     'no_timer_check tsc=reliable',
     `lab_address=${address}/${network.prefixLength} lab_gateway=${network.gateway}`,
+    ...(dualStack ? [`lab_address6=${ipv6Of(address)}/64 lab_gateway6=${ipv6Of(network.gateway)}`] : []),
   ]
   const options = [
     // Nehalem has x86-64-v2, but no AVX and no AES, which are slow to emulate.

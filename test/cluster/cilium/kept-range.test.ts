@@ -176,7 +176,8 @@ describe('pre-flight with keep', () => {
 
   test('refuses values that would disturb flannel', () => {
     const values = { endpointHealthChecking: { enabled: true }, ipv4NativeRoutingCIDR: '10.0.0.0/8' }
-    const judged = (inventory) => problems(valuesSafe({ ...inventory, cilium: { ...inventory.cilium, values } }))
+    const judged = (inventory) =>
+      problems(valuesSafe({ ...inventory, cilium: { ...inventory.cilium, values } }, someFacts()))
     expect([judged(keepInventory).length, judged(someInventory).length]).toEqual([2, 0])
   })
 })

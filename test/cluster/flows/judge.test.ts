@@ -52,6 +52,10 @@ test('what was refused before, or would be, is no finding. What the baseline mis
   expect(said([], [drop(500, 990)])).toEqual([expect.stringMatching(/^warns: .*baseline has no answer/)])
 })
 
+test('what slipped through while kube-router had no rules for a new pod has not worked', () => {
+  expect(states([worked], [drop(500, 990)], { facts: cluster([{ policyTypes: ['Ingress'] }]) })).toEqual([])
+})
+
 test('a probe of ours is no new drop, and hides no flow that worked', () => {
   const probed = [{ client: 'shop/web', port: 5432 }]
   expect(states([], [drop(500, 990)], { probed })).toEqual([])

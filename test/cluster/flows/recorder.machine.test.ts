@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { shellFile } from '../../../src/base/shell-file.ts'
 import { flowName } from '../../../src/cluster/flows/names.ts'
-import { readRecording, startRecording } from '../../../src/cluster/flows/recorder.ts'
+import { glanceAtFlows, readRecording, startRecording } from '../../../src/cluster/flows/recorder.ts'
 import { readTraffic, removeWatcher, startWatcher } from '../../../src/cluster/flows/watcher.ts'
 import { describeOnNodes, eventually, makeCluster } from '../in-place/support/cluster.ts'
 import { type Pod, startPod } from '../in-place/support/pods.ts'
@@ -84,6 +84,16 @@ describeOnNodes('the recorder of flows', () => {
     ])
     expect(recorded.flows.map(flowName)).toContain('shop/web -> 239.1.2.3:7002/udp')
     expect(JSON.stringify(recorded)).not.toMatch(/10\.8\.0\.77|192\.168\.77\.1"/)
+    expect(await traces()).toBe('')
+  })
+
+  test('without a baseline, a glance has what conntrack remembers, and writes nothing', async () => {
+    const { access, kube, web, db, read, traces } = await recordedCluster()
+    await read('finish')
+    await send(web, `tcp ${db.address} 7000`)
+    const glanced = await glanceAtFlows(access, kube)
+    expect(answered(glanced)).toEqual(['shop/web -> shop/db:7000/tcp'])
+    expect(glanced.leftOut).toEqual([expect.stringContaining('migrate baseline')])
     expect(await traces()).toBe('')
   })
 

@@ -2,11 +2,14 @@ import { execFileSync } from 'node:child_process'
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import ipaddr from 'ipaddr.js'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { shellFile } from '../../../src/base/shell-file.ts'
 
 const programOf = (name: string) =>
-  shellFile(import.meta.url, `../../../src/cluster/${name === 'list-pods' ? 'cni' : 'in-place/node'}/${name}.awk`)
+  (name === 'list-pods' ? ['cni/list-pods'] : ['host/address', `in-place/node/${name}`])
+    .map((file) => shellFile(import.meta.url, `../../../src/cluster/${file}.awk`))
+    .join('\n')
 const linesOf = (text: string) => text.split('\n').filter(Boolean)
 
 describe.each([
@@ -49,6 +52,13 @@ describe.each([
       ])
     })
 
+    test('prints both addresses of a dual-stack pod, IPv4 first', () => {
+      const ips = [{ address: 'fd00:42:0:1::8/64', gateway: 'fd00:42:0:1::1' }, ...result.ips]
+      expect(run('list-pods', [cached({}, { result: { ...result, ips } })])).toEqual([
+        listed.replace('10.42.1.8', '10.42.1.8,fd00:42:0:1::8'),
+      ])
+    })
+
     test("a pod's annotations can't give it another address, namespace or name", () => {
       const other = { sandbox: '/proc/1/ns/net', address: '10.42.1.99/24' }
       const forged = [
@@ -77,9 +87,13 @@ describe.each([
         .split(/ key | value /)
         .slice(1)
         .map((bytes) => Buffer.from(bytes.split(' ').map(Number)))
-      expect([key.length, key[12], value.length, value.readUInt32LE(32)]).toEqual([14, 6, 56, 70_000 + 8_000])
-      const ends = `${key.subarray(0, 4).join('.')}:${key.readUInt16BE(10)} ${key.subarray(4, 8).join('.')}:${key.readUInt16BE(8)}`
-      const kind = { 0: 'out', 1: 'in', 4: 'service' }[key[13]]
+      const size = line.includes('cilium_ct6_global') ? 16 : 4
+      const rest = key.subarray(2 * size)
+      expect([rest.length, rest[4], value.length, value.readUInt32LE(32)]).toEqual([6, 6, 56, 70_000 + 8_000])
+      const address = (at: number) =>
+        String(ipaddr.fromByteArray([...key.subarray(at, at + size)])).replace(/.*:.*/, '[$&]')
+      const ends = `${address(0)}:${rest.readUInt16BE(2)} ${address(size)}:${rest.readUInt16BE(0)}`
+      const kind = { 0: 'out', 1: 'in', 4: 'service' }[rest[5]]
       return `${kind} ${ends} service ${value.readUInt16BE(38)} backend ${value.readUInt32LE(8)}`
     }
 
@@ -91,7 +105,8 @@ describe.each([
         out,
         range: '10.42.0.0/24',
         cluster: '10.42.0.0/16',
-        router: '10.42.0.1',
+        range6: 'fd00:42::/64',
+        cluster6: 'fd00:42::/56',
         now: '70000',
       })
       const read = (name: string) => (existsSync(join(out, name)) ? linesOf(readFileSync(join(out, name), 'utf8')) : [])
@@ -99,13 +114,15 @@ describe.each([
     }
 
     const way = (from: string, to: string) => {
-      const [[source, sourcePort], [target, targetPort]] = [from.split(':'), to.split(':')]
+      const [[source, sourcePort], [target, targetPort]] = [from, to].map((end) =>
+        end.replace(/[[\]]/g, '').split(/:(?=\d+$)/),
+      )
       return `src=${source} dst=${target} sport=${sourcePort} dport=${targetPort}`
     }
     const tracked = (client: string, server: string, backend = server, peer = client) =>
       `tracked tcp      6 86399 ESTABLISHED ${way(client, server)} ${way(backend, peer)} [ASSURED] mark=0 use=1`
     const carried = (kind: string, from: string, to: string, service = 0, flags = '0x1a') =>
-      `cilium ${kind} ${from} -> ${to} expires=9000 RxFlagsSeen=${flags} TxFlagsSeen=0x1a Flags=0x0010 [ SeenNonSyn ] RevNAT=${service} SourceSecurityID=7`
+      `cilium ${kind} ${`${from} -> ${to}`.replace(/[[\]]/g, '')} expires=9000 RxFlagsSeen=${flags} TxFlagsSeen=0x1a Flags=0x0010 [ SeenNonSyn ] RevNAT=${service} SourceSecurityID=7`
     const service = (front: string, id: number, backend: string, backendId: number) => [
       `slot ${front}/TCP (1)    ${backendId} 0[0] (${id}) [0x0 0x0]`,
       `service ${front}/TCP (0)    0.0.0.0:0 (${id}) (0) [ClusterIP]`,
@@ -133,6 +150,19 @@ describe.each([
         ...nothing,
         cilium: [`service ${web} ${pod} service 260 backend 300`, `out ${pod} ${far} service 260 backend 0`],
       })
+    })
+
+    test('over IPv6, it is the same in both directions', () => {
+      const [pod, far, web] = ['[fd00:42::1a7]:40000', '[fd00:42:0:1::5]:8080', '[fd00:43::b]:80']
+      expect(
+        planned('cilium', [...service(web, 260, far, 300), tracked(pod, web, far), tracked('[fd00:42::1]:9', far)]),
+      ).toEqual({
+        ...nothing,
+        cilium: [`service ${web} ${pod} service 260 backend 300`, `out ${pod} ${far} service 260 backend 0`],
+      })
+      expect(planned('flannel', [carried('OUT', pod, far, 260), carried('SVC', pod, web, 260)]).before).toEqual([
+        `-I -p tcp -s fd00:42::1a7 --sport 40000 -d fd00:43::b --dport 80 --dst-nat ${far} ${established}`,
+      ])
     })
 
     test('to Cilium: one to the API is tracked with its backend, but only from the switch on', () => {

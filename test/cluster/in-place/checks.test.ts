@@ -23,16 +23,21 @@ test.each([
   [{ values: { encryption: { enabled: true } } }, 'cilium.values.encryption'],
   [{ values: { bpf: { datapathMode: 'netkit' } } }, 'cilium.values.bpf.datapathMode'],
 ])('%j blocks, and is named', (cilium, key) => {
-  expect(settingsFit(inventoryWith(cilium))).toMatchObject({ level: 'blocks', detail: expect.stringContaining(key) })
+  expect(settingsFit(inventoryWith(cilium), someFacts())).toMatchObject({
+    level: 'blocks',
+    detail: expect.stringContaining(key),
+  })
 })
 
 test('other values are fine', () => {
-  expect(settingsFit(inventoryWith({ values: { debug: { enabled: true }, bpf: { lbMapMax: 1 } } })).level).toBe('fine')
+  expect(
+    settingsFit(inventoryWith({ values: { debug: { enabled: true }, bpf: { lbMapMax: 1 } } }), someFacts()).level,
+  ).toBe('fine')
 })
 
 describe('nodes', () => {
   const blocked = (facts = someFacts()) =>
-    nodesFit(facts, '10.42.0.0/16', 1500).flatMap(({ level, target, detail, fix }) =>
+    nodesFit(facts, inventoryWith({})).flatMap(({ level, target, detail, fix }) =>
       level === 'fine' ? [] : [`${level} ${target}: ${detail}; ${fix}`],
     )
 

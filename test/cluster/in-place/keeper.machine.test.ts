@@ -9,6 +9,22 @@ import { carrier, open } from './support/traffic.ts'
 const both = (network: string) => [network, network]
 
 describeOnNodes('the keeper', () => {
+  test("with WireGuard, keeps the tunnel's packets off an uplink that lacks Cilium's program", async () => {
+    const { n0, n1 } = await twoPods()
+    // A closed port answers at once, if the packet gets there.
+    const arrives = async (port: number) => {
+      const send = `import socket as s; one = s.socket(type=s.SOCK_DGRAM); one.settimeout(1); one.connect(('${n1.address}', ${port})); one.send(b'?'); one.recv(1)`
+      return (await n0.run(['python3', '-c', send])).stderr.includes('ConnectionRefusedError')
+    }
+    await n0.putProgram()
+    await n0.tell('stand-by', 'flannel', ...standByArguments({ ...n0.layout, fence: { device: 'eth0', port: 8473 } }))
+    expect([await arrives(8473), await arrives(8474)]).toEqual([false, true])
+    await n0.sh('tc qdisc delete dev eth0 clsact')
+    await eventually(() => arrives(8473)).toBe(false)
+    await n0.tell(...n0.commands.standDown('flannel'))
+    expect(await arrives(8473)).toBe(true)
+  })
+
   test('switches back when a lease runs out, and open connections follow', async () => {
     const { cluster, n0, here, there } = await twoPods()
     await cluster.adopt()

@@ -1,12 +1,14 @@
 import { expect, test } from 'vitest'
 import { flannelRoutes, layoutOf, pinnedRoutes, standByArguments } from '../../../src/cluster/in-place/layout.ts'
+import { onNetwork } from '../../support/on-network.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 const cluster = '10.42.0.0/16'
+const withMtu = (mtu: number) => ({ cilium: { mtu, tunnelPort: 8473 } })
 const layout = { own: '10.42.2.0/23', others: ['10.42.4.0/23'], cluster, mtu: 1450, pluginFolder: '/plugins' }
 
 test("a node's layout lists the others from the next by name on, and leaves room for the tunnel", () => {
-  expect(layoutOf(someFacts(), 's2', cluster, 9000)).toEqual({
+  expect(layoutOf(someFacts(), 's2', withMtu(9000))).toEqual({
     own: '10.42.1.0/24',
     others: ['10.42.2.0/24', '10.42.3.0/24', '10.42.0.0/24'],
     cluster,
@@ -22,8 +24,8 @@ test.each([
 ])('a node with the range %s has none, and is in no route', (range) => {
   const facts = someFacts()
   facts.kube.nodes[0].podCidr = range
-  expect(layoutOf(facts, 's1', cluster, 1500)).toBeNull()
-  expect(layoutOf(facts, 's2', cluster, 1500)?.others).toEqual(['10.42.2.0/24', '10.42.3.0/24'])
+  expect(layoutOf(facts, 's1', withMtu(1500))).toBeNull()
+  expect(layoutOf(facts, 's2', withMtu(1500))?.others).toEqual(['10.42.2.0/24', '10.42.3.0/24'])
 })
 
 test('pinned routes are the two halves of each range, the same for both networks', () => {
@@ -52,7 +54,41 @@ test("a rollback gives back the whole ranges, without our protocol's number", ()
 test('in a large cluster a node has routes to all others, and tries its tunnel to eight', () => {
   const others = Array.from({ length: 30 }, (_, at) => `10.42.${10 + at}.0/24`)
   const [settings, , cilium, peers] = standByArguments({ ...layout, others })
-  expect(settings).toBe('10.42.2.1 10.42.2.0/23 1450 10.42.0.0/16')
+  expect(settings).toBe('10.42.2.1 10.42.2.0/23 1450 10.42.0.0/16\nflannel.1 1450')
   expect(cilium.split('\n')).toHaveLength(62)
   expect(peers.split('\n')).toEqual([10, 11, 12, 13, 14, 15, 16, 17].map((n) => `10.42.${n}.1 10.42.${n}.0`))
+})
+
+test('with host-gw, both networks route through the other nodes, and pods keep the MTU', () => {
+  const direct = layoutOf(onNetwork('host-gw'), 's1', withMtu(1500))
+  const address = someFacts().kube.nodes[1].internalIp
+  for (const network of ['flannel', 'cilium'])
+    expect(pinnedRoutes(direct, network)).toContain(`route replace 10.42.1.128/25 proto 197 via ${address}\n`)
+  expect(flannelRoutes(direct)).toContain(`route replace 10.42.1.0/24 via ${address}`)
+  expect(standByArguments(direct)).toEqual([
+    expect.stringMatching(/ 1500 .*\n- 1500$/),
+    expect.anything(),
+    expect.anything(),
+    '',
+  ])
+})
+
+test('with WireGuard, a node fences its uplink, and tries its tunnel to all others', () => {
+  const others = Array.from({ length: 30 }, (_, at) => `10.42.${10 + at}.0/24`)
+  const encrypted = { ...layoutOf(onNetwork('wireguard-native'), 's1', withMtu(1500)), others }
+  const [settings, flannel, cilium, peers] = standByArguments(encrypted)
+  expect(settings).toBe('10.42.0.1 10.42.0.0/24 1420 10.42.0.0/16\nflannel-wg 1355 eth0 8473')
+  expect(flannel).toContain('10.42.10.0/25 proto 197 dev flannel-wg\n')
+  expect(cilium).toContain('10.42.10.0/25 proto 197 dev cilium_host src 10.42.0.1 mtu 1355\n')
+  expect(peers.split('\n')).toHaveLength(30)
+  expect(flannelRoutes(encrypted)).not.toContain('flannel-wg')
+})
+
+test('if dual-stack, the ranges of IPv6 are pinned too', () => {
+  const both = layoutOf(onNetwork('vxlan', { dualStack: true }), 's1', withMtu(1500))
+  expect(standByArguments(both)[0]).toMatch(/\nfd00:42::1 fd00:42::\/64 fd00:42::\/56$/)
+  expect(pinnedRoutes(both, 'flannel')).toContain(
+    'fd00:42:0:1:8000::/65 proto 197 via fd00:42:0:1:: dev flannel-v6.1 onlink',
+  )
+  expect(pinnedRoutes(both, 'cilium')).toContain('fd00:42::/65 proto 197 dev cilium_host src fd00:42::1\n')
 })

@@ -2,16 +2,18 @@ import { expect, test, vi } from 'vitest'
 import { collect } from '../../../src/cluster/collect/collect.ts'
 import type { Facts, NodeFacts } from '../../../src/cluster/facts/facts.ts'
 import { withoutFlannel } from '../../../src/cluster/flannel/flags.ts'
-import { kubeProxyMode, onlyIpv4 } from '../../../src/cluster/k3s/checks.ts'
+import { kubeProxyMode } from '../../../src/cluster/k3s/checks.ts'
 import { flagsEditable, flagsSupported } from '../../../src/cluster/k3s/flag-checks.ts'
 import { k3sFlags } from '../../../src/cluster/k3s/flags.ts'
-import { flannelOverVxlan } from '../../../src/cluster/preflight/flannel-checks.ts'
+import { backendKnown, familiesKnown } from '../../../src/cluster/preflight/flannel-checks.ts'
 import { type Finding, isBlocking } from '../../../src/engine/model.ts'
 import { plan } from '../../../src/engine/planner.ts'
 import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 import { onSqlite } from '../../support/sqlite.ts'
 import { machine, noMachine } from '../collect/machine.ts'
+
+const restarting = { kind: 'restart' }
 
 // Configurations from public reports and repositories, read by the scripts that run on nodes.
 vi.setConfig({ testTimeout: 60_000 })
@@ -71,12 +73,12 @@ const inConfig = (text: string): Cluster => ({ files: { [config]: text } })
 
 test.skipIf(noMachine)('flannel-conf replaces the backend of the flag', async () => {
   const facts = await clusterOf(inConfig('cluster-init: true\nflannel-conf: /etc/rancher/k3s/flannel.json\n'))
-  expect(blocking(flannelOverVxlan(facts))[0]).toMatch(/^blocks: flannel does not say .* reads .*flannel\.json/)
+  expect(blocking(backendKnown(facts, restarting))[0]).toMatch(/^blocks: flannel does not say .* reads .*flannel\.json/)
   const node = facts.kube.nodes.find(({ name }) => name === 's1')
   if (node) node.annotations['flannel.alpha.coreos.com/backend-type'] = 'host-gw'
-  expect(blocking(flannelOverVxlan(facts))[0]).toContain('flannel runs host-gw on s1')
+  expect(blocking(backendKnown(facts, restarting))[0]).toContain('flannel runs host-gw on s1')
   if (node) node.annotations['flannel.alpha.coreos.com/backend-type'] = 'vxlan'
-  expect(blocking(flannelOverVxlan(facts))).toEqual([])
+  expect(blocking(backendKnown(facts, restarting))).toEqual([])
 })
 
 test.skipIf(noMachine).each<[string, Cluster, RegExp]>([
@@ -101,7 +103,9 @@ test.skipIf(noMachine)('a flag that the inventory calls harmless does not', asyn
 
 test.skipIf(noMachine)('dual-stack and IPVS', async () => {
   const dual = await clusterOf(inConfig('cluster-cidr: 10.42.0.0/16,fd00:42::/56\nservice-cidr: 10.43.0.0/16\n'))
-  expect(blocking(onlyIpv4(dual))).toEqual([expect.stringContaining('cluster-cidr is 10.42.0.0/16,fd00:42::/56')])
+  expect(blocking(familiesKnown(dual, restarting))).toEqual([
+    expect.stringContaining('cluster-cidr is 10.42.0.0/16,fd00:42::/56'),
+  ])
   const ipvs = await clusterOf(inConfig('kube-proxy-arg:\n  - proxy-mode=ipvs\n  - ipvs-strict-arp=true\n'))
   expect(blocking(kubeProxyMode(ipvs))).toEqual([expect.stringContaining('kube-proxy uses ipvs')])
 })

@@ -1,14 +1,16 @@
 import { expect, test } from 'vitest'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
-import { egressSelector, kubeProxyMode, localApi, onlyIpv4 } from '../../../src/cluster/k3s/checks.ts'
+import { egressSelector, kubeProxyMode, localApi } from '../../../src/cluster/k3s/checks.ts'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
 import { flagsInForce, flagsSupported, serverFlagsAgree } from '../../../src/cluster/k3s/flag-checks.ts'
 import { controllerOff } from '../../../src/cluster/kube-router/checks.ts'
-import { flannelOverVxlan } from '../../../src/cluster/preflight/flannel-checks.ts'
+import { backendKnown, familiesKnown } from '../../../src/cluster/preflight/flannel-checks.ts'
 import { plan } from '../../../src/engine/planner.ts'
 import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { both, eachIsTold, flag, on, onServers } from '../../runbooks/spoiled.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
+
+const restarting = { kind: 'restart' }
 
 const flannelOff = onServers(flag('flannel-backend', 'none'))
 const withoutFlannel = both(flannelOff, (facts) => {
@@ -23,7 +25,7 @@ eachIsTold([
     'flannel with WireGuard',
     onServers(flag('flannel-backend', 'wireguard-native')),
     'blocks',
-    /its interfaces are deleted.*not encrypted/,
+    /moves only in place.*podCidr in the inventory to keep/,
   ],
   [
     'Calico or kube-flannel instead',
@@ -78,7 +80,7 @@ eachIsTold([
 test('a cluster that an earlier run has moved goes on', () => {
   const facts = someFacts()
   both(withoutFlannel, ciliumWith('podAnnotations: { cni-migrate.io/stage: carrying }'))(facts, someInventory)
-  expect(flannelOverVxlan(facts)).toMatchObject([{ level: 'fine' }])
+  expect(backendKnown(facts, restarting)).toMatchObject([{ level: 'fine' }])
 })
 
 const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
@@ -139,16 +141,18 @@ test('no restart is advised that would start flannel under Cilium', () => {
 })
 
 test('one cause is one blocker', () => {
-  expect(onlyIpv4(spoiled(onServers(flag('cluster-cidr', '10.42.0.0/16,fd00::/56'))))).toHaveLength(1)
+  expect(familiesKnown(spoiled(onServers(flag('cluster-cidr', '10.42.0.0/16,fd00::/56'))), restarting)).toHaveLength(1)
   expect(controllerOff(someFacts())).toHaveLength(1)
   const onlyEtcd = on('s1', ({ k3s }) => {
     k3s.otherFlags = ['disable-apiserver', 'disable-scheduler'].map((name) => ({ name, from: '/c' }))
   })
   expect(flagsSupported(spoiled(onlyEtcd), [])).toHaveLength(1)
   const edited = spoiled(flannelOff)
-  expect(flannelOverVxlan(edited)).toEqual([])
+  expect(backendKnown(edited, restarting)).toEqual([])
   for (const node of edited.kube.nodes) node.annotations = {}
-  expect(flannelOverVxlan(edited)).toMatchObject([{ level: 'blocks', detail: expect.stringMatching(/still runs/) }])
+  expect(backendKnown(edited, restarting)).toMatchObject([
+    { level: 'blocks', detail: expect.stringMatching(/still runs/) },
+  ])
   const stopped = on('a1', ({ unit, k3s }) => {
     Object.assign(unit, { activeState: 'inactive', subState: 'dead', mainPid: 0 })
     k3s.localApi = false
@@ -166,7 +170,9 @@ test('with one server, no finding speaks of several', () => {
   on('s1', flag('egress-selector-mode', 'pod'))(facts)
   delete facts.nodes.s2
   delete facts.nodes.s3
-  const findings = [serverFlagsAgree, flannelOverVxlan, egressSelector, controllerOff].flatMap((check) => check(facts))
+  const findings = [serverFlagsAgree, (one) => backendKnown(one, restarting), egressSelector, controllerOff].flatMap(
+    (check) => check(facts),
+  )
   expect(findings).toHaveLength(3)
   expect(JSON.stringify(findings)).not.toMatch(/servers|every server/)
 })

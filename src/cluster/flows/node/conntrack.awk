@@ -5,7 +5,7 @@ BEGIN { covered_s = 10 }
 
 # Whether a pod of this node other than the sender has a UDP socket on the port. Nothing answers from a group's address.
 function is_heard(sender, port,   address, file, pid, line, column) {
-  if (!has_read_sockets++) for (address in sandboxes) {
+  if (!has_read_sockets++) for (address in sandboxes) if (!index(address, ":")) {
     file = "/run/k3s/containerd/io.containerd.runtime.v2.task/k8s.io/" sandboxes[address] "/init.pid"
     if ((getline pid < file) <= 0) continue
     close(file)
@@ -17,12 +17,12 @@ function is_heard(sender, port,   address, file, pid, line, column) {
     close(file)
   }
   port = sprintf("%04X", port)
-  return (port in listener) && listener[port] != sender
+  return (port in listener) && listener[port] != (sender in sandboxes ? sandboxes[sender] : "")
 }
 function listen(address, socket) {
   sub(/.*:/, "", socket)
-  if (!(socket in listener)) listener[socket] = address
-  else if (listener[socket] != address) listener[socket] = "several"
+  if (!(socket in listener)) listener[socket] = sandboxes[address]
+  else if (listener[socket] != sandboxes[address]) listener[socket] = "several"
 }
 
 # tcp 6 86399 ESTABLISHED src= dst= sport= dport= [UNREPLIED] src= dst= sport= dport= [ASSURED] mark=0 use=1
@@ -35,8 +35,8 @@ $2 ~ /^[0-9]+$/ && index($0, " src=") {
   }
   if (substr($i, 1, 6) == "sport=") port = substr($i, 7)
   from = addresses[1]; front = addresses[2]; to = addresses[3]
-  # IGMP only manages groups.
-  if (index(from, ":") || $2 == 2) next
+  # IGMP only manages groups, and a link-local address is no pod's.
+  if ($2 == 2 || from ~ /^fe80:/) next
   client = end_of(from); server = end_of(to)
   # The client's node records a flow, because it knows the client.
   if (kind[from] == "there" || kind[from] == "node") next
@@ -48,7 +48,7 @@ $2 ~ /^[0-9]+$/ && index($0, " src=") {
   key = (kind[from] == "own" ? "-" : (from in namespaces) ? namespaces[from] : "") SUBSEP front SUBSEP front_port
   if (key in probed && (probed[key] == "whole" || !answered)) next
   if (kind[to] == "group") answered = $2 == 17 && is_heard(from, port)
-  add(client, server, $2, port, front == to && front_port == port ? "-" : front ":" front_port, answered,
+  add(client, server, in_family($2, from), port, front == to && front_port == port ? "-" : front ":" front_port, answered,
     addresses[4] != from && (kind[to] == "here" || kind[to] == "there"), now, now)
   next
 }

@@ -5,14 +5,23 @@
 
 BEGIN { numbers["icmp"] = 1; numbers["igmp"] = 2; numbers["tcp"] = 6; numbers["udp"] = 17; numbers["sctp"] = 132 }
 
-# Sets the packet's ends, its protocol, and `origin`: its source before a translation. Fails for all but IPv4.
+# Sets part[1] and part[2] to the address and the port of `ADDRESS`, `ADDRESS:PORT` or `[ADDRESS]:PORT`.
+function read_end(text, part) {
+  if (text ~ /^[0-9]+\.[0-9.]+(:[0-9]+)?$/) return split(text, part, ":")
+  if (own_in["b"] == "" || text ~ /^\[?(fe80:|::)/) return 0
+  if (text ~ /^[0-9a-f]+:[0-9a-f:]+$/) return split(text, part, " ")
+  return text ~ /^\[[0-9a-f:]+\]:[0-9]+$/ && sub(/\]:/, " ", text) && split(substr(text, 2), part, " ")
+}
+
+# Sets the packet's ends, its protocol, and `origin`: its source before a translation.
 function read_packet(   i, part) {
   for (i = 3; i < NF && $i != "->"; i++);
-  if ($(i - 1) !~ /^[0-9]+\.[0-9.]+(:[0-9]+)?$/ || $(i + 1) !~ /^[0-9]+\.[0-9.]+(:[0-9]+)?$/) return 0
-  split($(i - 1), part, ":"); from = part[1]; from_port = part[2] + 0
-  split($(i + 1), part, ":"); to = part[1]; to_port = part[2] + 0
+  if (!read_end($(i - 1), part)) return 0
+  from = part[1]; from_port = part[2] + 0
+  if (!read_end($(i + 1), part)) return 0
+  to = part[1]; to_port = part[2] + 0
   protocol = ($(i + 2) in numbers) ? numbers[$(i + 2)] : 0
-  origin = $(i - 2) ~ /^[1-9][0-9]*\.[0-9.]+:$/ ? substr($(i - 2), 1, length($(i - 2)) - 1) : from
+  origin = $(i - 3) == "orig-ip" && $(i - 2) ~ /^[1-9a-f][0-9a-f.:]+:$/ ? substr($(i - 2), 1, length($(i - 2)) - 1) : from
   return protocol != 2 && (protocol != 1 || $(i + 3) ~ /^Echo/)
 }
 
@@ -21,7 +30,7 @@ function count(client_address, server_address, port, reason,   client, server) {
   if (kind[client_address] !~ /here/ && kind[server_address] !~ /here/) return
   # The client's node sees the answer too, and knows the client.
   if (reason == "-" && kind[client_address] == "there") return
-  add(client, server, protocol, port, reason, reason == "-", 0, now, now)
+  add(client, server, in_family(protocol, client_address), port, reason, reason == "-", 0, now, now)
 }
 
 $1 == "->" {
@@ -55,4 +64,4 @@ index($0, "\t") && split($0, words, "\t") >= 4 && words[4] ~ /^[0-9]+$/ {
 $1 == "pod" { pod_in[$6] = $3 }
 $1 == "probed" { tried[$2 " " $3] = 1 }
 $1 == "worked" { worked[$2] = 1 }
-$2 == "cilium_host" && $3 == "inet" { is_own[substr($4, 1, index($4 "/", "/") - 1)] = 1 }
+$2 == "cilium_host" && $3 ~ /^inet/ && $4 !~ /^fe80:/ { is_own[substr($4, 1, index($4 "/", "/") - 1)] = 1 }

@@ -20,7 +20,7 @@ is_flannel_alone() { [ -f /run/flannel/subnet.env ] && [ ! -e /sys/class/net/cil
 
 # with_conntrack COMMAND FILE...: make_table or add_to_table.
 with_conntrack() { "$1" "$(cat ./conntrack.awk)" /run/flannel/subnet.env "${@:2}"; }
-list_connections() { ip -4 route show; conntrack -L 2>/dev/null && echo listed; }
+list_connections() { list_routes; conntrack -L -f ipv4 && { ! is_dual_stack || conntrack -L -f ipv6; } && echo listed; } 2>/dev/null
 
 read_conntrack() {
   is_flannel_alone || return 0

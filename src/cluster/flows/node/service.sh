@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # What the recorder on flannel and the watcher on Cilium have in common. Functions only. Set `service` first.
 #   $folder/settings  until when it records; how many seconds it keeps the table after that; what ends a pod's name but not
-#                     its workload's, as a regular expression; the node's address; those of all nodes
+#                     its workload's, as a regular expression; the node's addresses, with a comma between them; those of all nodes
 #   $live/table       see table.awk. It is copied to $folder only now and then, to spare SD cards
 #   $live/pods        the pods that were seen since the last reading
 # shellcheck disable=SC2034,SC2154 # the programs set and use them
@@ -45,9 +45,9 @@ read_used() {
 }
 
 print_pods() {
-  local id netns address namespace name
-  grep -hs '' /var/lib/cni/results/*-eth0 | awk "$(cat ../../cni/list-pods.awk)" | while read -r id netns address namespace name _; do
-    [ ! -e "$netns" ] || echo "pod $address $namespace/$name $now_s $id ${netns##*/}"
+  local id netns addresses address namespace name
+  grep -hs '' /var/lib/cni/results/*-eth0 | awk "$(cat ../../cni/list-pods.awk)" | while read -r id netns addresses namespace name _; do
+    for address in ${addresses/,/ }; do [ ! -e "$netns" ] || echo "pod $address $namespace/$name $now_s $id ${netns##*/}"; done
   done
 }
 
@@ -70,9 +70,12 @@ list_probed() {
   [ ${#old[@]} = 0 ] || rm -f "${old[@]}"
 }
 
+is_dual_stack() { [[ $own = *,* ]]; }
+list_routes() { ip -4 route show; ! is_dual_stack || ip -6 route show; }
+
 # make_table AWK_PROGRAM FILE...
 make_table() {
-  awk -v now="$now_s" -v suffix="$suffix" -v own="$own" -v nodes="$nodes" -v covered_s="${covered_s-}" "$1"$'\n'"$(cat ./table.awk)" "${@:2}"
+  awk -v now="$now_s" -v suffix="$suffix" -v own="$own" -v nodes="$nodes" -v covered_s="${covered_s-}" "$1"$'\n'"$(cat ../../host/address.awk)"$'\n'"$(cat ./table.awk)" "${@:2}"
 }
 
 # add_to_table AWK_PROGRAM FILE...: the program reads these, the table, the pods, and then stdin.

@@ -4,7 +4,7 @@
 #   own ADDRESS                            an address of the node in its pods' range
 #   probed WORKLOAD PORT                   our probes have tried that port from there, or with `-` from the node
 #   flow CLIENT SERVER PROTOCOL PORT FRONT ANSWERED MASQUERADED FIRST LAST
-# SERVER and PORT are those after a translation, FRONT those before it, `-`, or `!REASON` of a drop. An end is `pod:NAMESPACE/WORKLOAD` on this node,
+# PROTOCOL is a number, with `v6` behind it for IPv6. SERVER and PORT are those after a translation, FRONT those before it, `-`, or `!REASON` of a drop. An end is `pod:NAMESPACE/WORKLOAD` on this node,
 # `at:ADDRESS` of a node or another pod, `group:ADDRESS`, `net:NETWORK`, or `net:NETWORK:NAMESPACE/WORKLOAD` behind a pod.
 # Reads flannel's subnet.env, the old table, new pods, `ip route` and `listed`. covered_s: how much of the time since the last reading this one covers.
 
@@ -13,51 +13,55 @@ BEGIN {
   MOST_PORTS[1] = 100; MOST_PORTS[0] = 16
   first = now
   for (i = split(nodes, words, " "); i > 0; i--) is_node[words[i]] = 1
+  split(own, words, ","); own_in["a"] = words[1]; own_in["b"] = words[2]
 }
 
-function number(address,   part) { split(address, part, "."); return ((part[1] * 256 + part[2]) * 256 + part[3]) * 256 + part[4] }
-function size_of(cidr,   part, size) {
-  if (split(cidr, part, "/") < 2) return 1
-  for (size = 1; part[2]++ < 32;) size *= 2
-  return size
-}
-function start_of(cidr,   n) { n = number(substr(cidr, 1, index(cidr "/", "/") - 1)); return n - n % size_of(cidr) }
 function workload(name) { sub(suffix, "", name); return name }
 
+# A /24, or of IPv6 a /48: what one customer gets.
+function network_of(address,   byte, text) {
+  if (split_bytes(address, byte) == 4) return byte[1] "." byte[2] "." byte[3] ".0/24"
+  text = sprintf("%x:%x:%x", byte[1] * 256 + byte[2], byte[3] * 256 + byte[4], byte[5] * 256 + byte[6])
+  sub(/(:0)+$/, "", text)
+  return text "::/48"
+}
+
 # Sets kind[address]: here, there (pods), own, node, group or outside. Returns the end.
-function end_of(address,   n, offset, i, network) {
+function end_of(address,   all, family, in_node, is_here, i, network) {
   if (address in ends) return ends[address]
-  n = number(address)
-  offset = n % node_size
-  if (address == "255.255.255.255" || n == node_start + node_size - 1) { kind[address] = "group"; return ends[address] = "group:broadcast" }
-  if (n >= 3758096384) { kind[address] = "group"; return ends[address] = "group:" address }
-  if (n >= cluster_start && n < cluster_start + cluster_size) {
+  all = bits(address); family = substr(all, 1, 1)
+  is_here = family in node_bits && index(all, node_bits[family]) == 1
+  in_node = family in node_bits ? substr(all, length(node_bits[family]) + 1) : ""
+  if (all ~ /^a1+$/ || (is_here && family == "a" && in_node !~ /0/)) { kind[address] = "group"; return ends[address] = "group:broadcast" }
+  if (all ~ /^(a111|b11111111)/) { kind[address] = "group"; return ends[address] = "group:" address }
+  if (family in cluster_bits && index(all, cluster_bits[family]) == 1) {
     # The first two addresses of a node's range are its own.
-    if (n - offset == node_start) kind[address] = offset < 2 || address in is_own ? "own" : "here"
-    else kind[address] = offset < 2 ? "node" : "there"
+    if (is_here) kind[address] = in_node ~ /^0*.$/ || address in is_own ? "own" : "here"
+    else kind[address] = in_node ~ /^0*.$/ ? "node" : "there"
     return ends[address] = (address in names) && kind[address] == "here" ? "pod:" workload(names[address]) : "at:" address
   }
-  if (address == own || address ~ /^127\./) { kind[address] = "own"; return ends[address] = "at:" own }
+  if (address == own_in[family] || address ~ /^127\./ || address == "::1") { kind[address] = "own"; return ends[address] = "at:" own_in[family] }
   if (address in is_node) { kind[address] = "node"; return ends[address] = "at:" address }
   kind[address] = "outside"
-  network = address
-  sub(/[0-9]+$/, "0/24", network)
-  for (i = 1; i <= routes; i++)
-    if (n >= route_start[i] && n < route_start[i] + route_size[i]) { kind[address] = "here"; network = network ":" route_pod[i]; break }
+  network = network_of(address)
+  for (i = 1; i <= routes; i++) if (index(all, route_bits[i]) == 1) { kind[address] = "here"; network = network ":" route_pod[i]; break }
   return ends[address] = "net:" network
 }
 
 # A busy server has clients everywhere. Beyond its limit, they count as one network.
-function limited(end, other,   part) {
-  if (end !~ /^net:.*\/24/ || (other, end) in has_network) return end
+function limited(end, other) {
+  if (end !~ /^net:[^\/]*\/[24]/ || (other, end) in has_network) return end
   if (networks[other] < MOST_NETWORKS) { networks[other]++; has_network[other, end] = 1; return end }
-  return split(end, part, ":") == 3 ? "net:0.0.0.0/0:" part[3] : "net:0.0.0.0/0"
+  if (!sub(/^net:[0-9.]*\/24/, "net:0.0.0.0/0", end)) sub(/^net:[^\/]*\/48/, "net:::/0", end)
+  return end
 }
+
+function in_family(protocol, address) { return index(address, ":") ? (protocol == 58 ? 1 : protocol) "v6" : protocol }
 
 # What nobody answers has limits of its own, so that a port scan displaces nothing that works, or has worked.
 # FIRST of a drop is where its latest series began.
 function add(client, server, protocol, port, front, answered, masqueraded, from, to,   pair, key, is_sure) {
-  is_sure = answered || (protocol "/" port) in worked
+  is_sure = answered || ((protocol + 0) "/" port) in worked
   pair = limited(client, server) " " limited(server, client)
   key = pair " " protocol " " port " " front " " answered " " masqueraded
   if (!(key in firsts)) {
@@ -68,18 +72,20 @@ function add(client, server, protocol, port, front, answered, masqueraded, from,
   lasts[key] = to
 }
 
-/^FLANNEL_NETWORK=/ { cluster_start = start_of(substr($0, 17)); cluster_size = size_of($0) }
-/^FLANNEL_SUBNET=/ { node_start = start_of(substr($0, 16)); node_size = size_of($0) }
+/^FLANNEL_(IPV6_)?(NETWORK|SUBNET)=/ {
+  prefix = bits(substr($0, index($0, "=") + 1))
+  if (/NETWORK=/) cluster_bits[substr(prefix, 1, 1)] = prefix; else node_bits[substr(prefix, 1, 1)] = prefix
+}
 $1 == "record" { first = $2; last = $3; blind = $4; left_out = $5 }
 $1 == "pod" && sandboxes[$2] != $5 { pods[$2] = $0; names[$2] = $3; sandboxes[$2] = $5; namespaces[$2] = $6 }
 $1 == "flow" { add($2, $3, $4, $5, $6, $7 + 0, $8, $9, $10) }
 $2 == "via" && $1 != "default" && ($3 in names) {
-  routes++; route_start[routes] = start_of($1); route_size[routes] = size_of($1); route_pod[routes] = workload(names[$3])
+  routes++; route_bits[routes] = bits($1); route_pod[routes] = workload(names[$3])
 }
 $1 == "listed" { is_listed = 1 }
 
 END {
-  if (!is_listed || !node_size) exit 1
+  if (!is_listed || !("a" in node_bits)) exit 1
   if (last && now - last > covered_s) blind += now - last - covered_s
   printf "record %s %s %.0f %.0f\n", first, now, blind, left_out
   for (address in pods) print pods[address]

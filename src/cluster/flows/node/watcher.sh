@@ -46,8 +46,8 @@ pay() {
 read_events() {
   {
     list_probed
-    ip -4 route show
-    ip -o -4 address show
+    list_routes
+    ip -o address show
     cat "$live/events" 2>/dev/null
     : >"$live/events"
     printf '\nlisted\n'

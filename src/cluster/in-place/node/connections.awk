@@ -3,23 +3,26 @@
 #   cilium         cilium-dbg bpf ct list global
 #   tracked        conntrack -L
 # Writes into the folder `out`: for-cilium (commands of bpftool), before-switch and at-switch (commands of conntrack).
-# An end is ADDRESS:PORT. A connection is its client and server, and the two as the server sees them: peer and backend.
+# Goes with ../../host/address.awk. An end is ADDRESS:PORT or [ADDRESS]:PORT. A connection is its client and server, and the two as the server sees them: peer and backend.
 
-function host(end) { sub(/:.*/, "", end); return end }
+function is_ipv6(end) { return index(end, "[") }
+function end_of(address, number) { return (index(address, ":") ? "[" address "]" : address) ":" number }
+function host(end) { sub(/:[0-9]*$/, "", end); gsub(/[][]/, "", end); return end }
 function port(end) { sub(/.*:/, "", end); return end }
-function number(address,   part) { split(address, part, "."); return ((part[1] * 256 + part[2]) * 256 + part[3]) * 256 + part[4] }
-function within(end, cidr,   part, size) {
-  split(cidr, part, "/")
-  # BusyBox's awk may have no powers.
-  for (size = 1; part[2]++ < 32;) size *= 2
-  return int(number(host(end)) / size) == int(number(part[1]) / size)
-}
+function bits_of(text) { if (!(text in known_bits)) known_bits[text] = bits(text); return known_bits[text] }
+function within(end, cidr) { return cidr != "" && index(bits_of(host(end)), bits_of(cidr)) == 1 }
+function range_of(end) { return is_ipv6(end) ? range6 : range }
+function in_cluster(end) { return within(end, is_ipv6(end) ? cluster6 : cluster) }
 # The first two addresses of a node's range are its own.
-function is_node(end) { return within(end, range) && number(host(end)) <= number(router) }
-function is_pod(end) { return within(end, range) && !is_node(end) }
+function is_node(end) { return within(end, range_of(end)) && substr(bits_of(host(end)), length(bits_of(range_of(end))) + 1) ~ /^0*.$/ }
+function is_pod(end) { return within(end, range_of(end)) && !is_node(end) }
 function value(word) { sub(/^[^=]*=/, "", word); return word }
 
-function dotted(end,   text) { text = host(end); gsub(/\./, " ", text); return text }
+function bytes_of(end,   byte, count, i, text) {
+  count = split_bytes(host(end), byte)
+  for (i = 1; i <= count; i++) text = text byte[i] " "
+  return text
+}
 function big(n) { return int(n / 256) " " n % 256 }
 function little(n, count,   text) {
   for (text = ""; count > 0; count--) { text = text " " n % 256; n = int(n / 256) }
@@ -35,8 +38,8 @@ BEGIN {
   # As long as Cilium's own entries last.
   LIFETIME_S = 8000
 }
-function ipv4_ct_tuple(first, second, kind) {
-  return dotted(first) " " dotted(second) " " big(port(second)) " " big(port(first)) " " TCP " " kind
+function ct_tuple(first, second, kind) {
+  return bytes_of(first) bytes_of(second) big(port(second)) " " big(port(first)) " " TCP " " kind
 }
 function ct_entry(service, backend,   bytes) {
   bytes = little(0, 8) little(backend, 8)        # reserved0, backend_id
@@ -48,7 +51,7 @@ function ct_entry(service, backend,   bytes) {
   return bytes little(0, 12)                     # src_sec_id, last_tx_report, last_rx_report
 }
 function tell_cilium(first, second, kind, service, backend) {
-  print "map update pinned /sys/fs/bpf/tc/globals/cilium_ct4_global key " ipv4_ct_tuple(first, second, kind) \
+  print "map update pinned /sys/fs/bpf/tc/globals/cilium_ct" (is_ipv6(first) ? 6 : 4) "_global key " ct_tuple(first, second, kind) \
     " value" ct_entry(service, backend) > (out "/for-cilium")
 }
 
@@ -62,7 +65,7 @@ function replace(file, which, entry) {
   if (!((file, which) in deleted)) { deleted[file, which] = 1; deletions[file] = deletions[file] "-D -p tcp " which "\n" }
   insertions[file, ++count[file]] = entry
 }
-function of_pods(server) { return "--state ESTABLISHED -s " range " -d " host(server) " --dport " port(server) }
+function of_pods(server) { return "--state ESTABLISHED -s " range_of(server) " -d " host(server) " --dport " port(server) }
 # The Service through which Cilium sent a client to this backend. Without one: the backend.
 function front_of(client, backend) {
   return (client, backend) in carried && (client, carried[client, backend]) in fronts ? fronts[client, carried[client, backend]] : backend
@@ -85,6 +88,8 @@ $1 == "service" && $2 ~ /\/TCP$/ && $3 != "(0)" && ($2, $3) in slots {
 
 # cilium OUT 10.42.0.7:40000 -> 10.42.1.5:80 expires=… RxFlagsSeen=0x1a … [ SeenNonSyn ] RevNAT=7 …
 $1 == "cilium" && !/Closing/ {
+  # This list has no brackets.
+  $3 = end_of(host($3), port($3)); $5 = end_of(host($5), port($5))
   for (i = 6; i <= NF; i++) if ($i ~ /^RevNAT=/) id = value($i)
   if ($2 == "SVC") fronts[$3, id] = $5
   # Only with packets in both directions: a policy may have dropped the first one.
@@ -98,19 +103,21 @@ $1 == "tracked" {
     if ($i ~ /^(src|dst|sport|dport)=/) field[++fields] = value($i)
     if ($i ~ /^mark=/) mark = value($i)
   }
-  client = field[1] ":" field[3]; server = field[2] ":" field[4]
-  backend = field[5] ":" field[7]; peer = field[6] ":" field[8]
+  client = end_of(field[1], field[3]); server = end_of(field[2], field[4])
+  backend = end_of(field[5], field[7]); peer = end_of(field[6], field[8])
   known[client, server] = known[peer, backend] = 1
   if ($5 != "ESTABLISHED" || !/ASSURED/ || /zone/) next
 
   # The kernel drops a masqueraded entry when its route takes another interface. One that was inserted stays.
-  if (peer != client && within(backend, cluster)) {
+  if (peer != client && in_cluster(backend)) {
     which = "--state ESTABLISHED --src-nat " host(peer) (is_node(peer) ? "" : " -r " host(backend))
+    # conntrack compares the address of --src-nat only for IPv4.
+    if (is_ipv6(peer)) which = which " -q " host(peer)
     replace("before-switch", which, insertion(client, server, peer, backend, mark))
   }
 
   # Cilium translates a Service's address before conntrack sees it. It still sees packets to a backend that is no pod.
-  leaves = is_pod(client) && !within(backend, cluster)
+  leaves = is_pod(client) && !in_cluster(backend)
   if (to == "cilium") {
     is_served = is_pod(client) && (server in services) && (backend in backends) && host(backend) != host(client)
     if (is_served) tell_cilium(server, client, TUPLE_SERVICE, services[server], backends[backend])
@@ -134,7 +141,7 @@ END {
   for (pass = 1; pass <= 2; pass++) for (pair in carried) {
     split(pair, ends, SUBSEP)
     client = ends[1]; backend = ends[2]; server = front_of(client, backend)
-    if ((pass == 1) == (server == backend) || !within(client, cluster) || !within(backend, cluster)) continue
+    if ((pass == 1) == (server == backend) || !in_cluster(client) || !in_cluster(backend)) continue
     if (pair in known || (backend, client) in known || (client, server) in known) continue
     known[pair] = 1
     insertions["before-switch", ++count["before-switch"]] = insertion(client, server, client, backend, 0)

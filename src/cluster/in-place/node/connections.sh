@@ -22,8 +22,9 @@ track() {
 }
 
 # An entry is replaced by deleting and inserting it. A packet in between would be answered with a reset: drop it instead.
-shield() {
-  iptables -w 2 -t mangle "$1" PREROUTING -p tcp ! --syn -m conntrack --ctstate NEW,INVALID -m comment --comment cni-migrate -j DROP
+shield() { in_each_family shield_family "$1"; }
+shield_family() {
+  $xtables -w 2 -t mangle "$1" PREROUTING -p tcp ! --syn -m conntrack --ctstate NEW,INVALID -m comment --comment cni-migrate -j DROP
 }
 begin_tracking() {
   if [ ! -e "$live/shielded" ] && grep -qs ^-D "$live/before-switch" "$live/at-switch"; then : > "$live/shielded" && shield -I; fi
@@ -33,7 +34,8 @@ end_tracking() {
   track at-switch
   [ ! -e "$live/shielded" ] || { shield -D; rm "$live/shielded"; }
 }
-list_tracked() { tracker -L -p tcp | sed 's/^/tracked /'; }
+list_tracked() { in_each_family tracked_in_family; }
+tracked_in_family() { tracker -L -f ipv$family -p tcp | sed 's/^/tracked /'; }
 
 # The slow part of a switch to Cilium, done ahead of it.
 read_services() {
@@ -47,8 +49,9 @@ plan_connections() {
   out=${2:-$live}
   rm -f "$out/for-cilium" "$out/before-switch" "$out/at-switch"
   read_uptime
-  awk -v to="$1" -v out="$out" -v range="$range" -v cluster="$cluster_range" -v router="$router" \
-    -v now=$((now_ms / 1000)) "$(cat ./connections.awk)"
+  awk -v to="$1" -v out="$out" -v range="$range" -v range6="$range6" -v cluster="$cluster_range" -v cluster6="$cluster_range6" \
+    -v now=$((now_ms / 1000)) "$(cat ../../host/address.awk)"'
+'"$(cat ./connections.awk)"
 }
 
 list_for_cilium() { cat "$live/slots" "$live/services" 2>/dev/null; list_tracked; }

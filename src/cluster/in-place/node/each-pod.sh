@@ -12,7 +12,7 @@ endpoint_of() { echo "/endpoint/cni-attachment-id:$1:eth0"; }
 # As Cilium's plugin names it. Cilium's iptables rules go by this name.
 lxc_of() { printf 'lxc%.12s' "$(printf %s "$1:eth0" | sha256sum)"; }
 
-# Prints `ID NETNS ADDRESS NAMESPACE NAME UID` of each pod, from what containerd remembers of its network.
+# Prints `ID NETNS ADDRESSES NAMESPACE NAME UID` of each pod, from what containerd remembers of its network.
 list_pods() {
   find "$results" -name 'cbr0-*-eth0' -exec awk "$(cat ../../cni/list-pods.awk)" {} + | while read -r id netns rest; do
     [ ! -e "$netns" ] || echo "$id $netns $rest"

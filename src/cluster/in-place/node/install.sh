@@ -11,7 +11,7 @@ stand_by() {
   put "$folder/routes-flannel" "$3" && put "$folder/routes-cilium" "$4" && put "$folder/peers" "$5" &&
     { [ -z "${6-}" ] || put "$folder/tried" "$6"; } &&
     put "$folder/decision" "$1" && { [ "$1" = flannel ] || put "$folder/committed" ''; } &&
-    put "$folder/settings" "$2" && read_settings || return
+    put "$folder/settings" "$2" && read_settings && fence || return
   put "$units/$unit" "[Unit]
 Description=cni-migrate: keeps this node on the pod network that the cluster has chosen
 RequiresMountsFor=$folder
@@ -48,6 +48,8 @@ stand_down() {
     [ ! -e "$folder/settings" ] || echo "$3" | ip -batch - || return
   fi
   ip route flush table all proto 197
+  [ -z "$router6" ] || ip -6 route flush table all proto 197
+  remove_fence
   ping_rule delete 2>/dev/null
   [ ! -e "$folder/settings" ] || remove_rules
   rm -rf "$folder" "$live"
@@ -64,22 +66,28 @@ release_pods() {
   each_pod release && finish_renamings
 }
 
+# The node's own connections to pods of other nodes have the address of flannel's interface. It stays for them, until the next boot.
+keep_address() {
+  ! tracker -L -p tcp --state ESTABLISHED -s "${range%/*}" | grep -q . || ip address replace "${range%/*}/$host_bits" dev lo
+}
+drop_address() { ip address delete "${range%/*}/$host_bits" dev lo 2>/dev/null || :; }
+
 commit() {
   for file in /etc/cni/net.d/05-cilium.conflist /opt/cni/bin/cilium-cni /opt/cni/bin/loopback /opt/cni/bin/portmap; do
     [ -e "$file" ] || { echo "$file is missing: without flannel, no pod could start" >&2; return 1; }
   done
   [ "$(line_of "$live/network")" = cilium ] || { echo 'flannel carries the pods of this node' >&2; return 1; }
   put "$folder/committed" '' && sync -d -- "$folder" || return
-  # The node's own connections to pods of other nodes have the address of flannel.1. It stays for them, until the next boot.
-  ! tracker -L -p tcp --state ESTABLISHED -s "${range%/*}" | grep -q . || ip address replace "${range%/*}/32" dev lo || return
+  in_each_family keep_address || return
   # No pod can hold the commit back. The last gate names one that keeps a route of flannel.
   if read_mtus; then each_pod mend || :; fi
 }
 
 uncommit() {
   [ -e "$folder/committed" ] || return 0
-  [ -e /sys/class/net/flannel.1 ] || { echo 'flannel.1 does not exist yet' >&2; return 1; }
+  if [ "$flannel_link" = - ]; then sign=/run/flannel/subnet.env; else sign=/sys/class/net/$flannel_link; fi
+  [ -e "$sign" ] || { echo "${sign##*/} does not exist yet" >&2; return 1; }
   make_bridge && locked sync_leases && each_pod join_bridge && each_pod as_in_trial || return
-  ip address delete "${range%/*}/32" dev lo 2>/dev/null
+  in_each_family drop_address
   rm "$folder/committed" && sync -d -- "$folder"
 }

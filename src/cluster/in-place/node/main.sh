@@ -18,9 +18,6 @@ PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:$PATH
 set -u
 umask 077
 [ -d "$live" ] || mkdir -p "$live"
-# shellcheck disable=SC2034 # the other files use them
-read_settings() { read -r router range mtu cluster_range < "$folder/settings"; }
-[ ! -e "$folder/settings" ] || read_settings
 [ -z "${CNI_COMMAND-}" ] || { plugin; exit; }
 
 command=$1
@@ -29,7 +26,7 @@ case $command in
   stand-by) stand_by "$@" ;;
   stand-down) stand_down "$@" ;;
   take-over) take_over "$@" ;;
-  boot) make_router && add_rules && { [ -e "$folder/committed" ] || make_bridge; } && { locked converge || :; } ;;
+  boot) fence; make_router && add_rules && { [ -e "$folder/committed" ] || make_bridge; } && { locked converge || :; } ;;
   keep) keep ;;
   # No lease waits for this, unlike the keeper's own request. migrate waits 30 s.
   ask) ask_cluster 25 && line_of "$folder/decision" ;;

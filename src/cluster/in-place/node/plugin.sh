@@ -35,9 +35,10 @@ add_pod() {
   [ ! -e "$folder/committed" ] || { locked make_bridge; locked sync_leases; }
   result=$(flannel) || { printf %s "$result"; exit 1; }
   if [ -e "$conflist" ]; then
-    address=$(echo "$result" | sed -n 's/.*"address": *"\([0-9.]*\)\/.*/\1/p' | head -n 1)
+    addresses=$(echo "$result" | sed -n 's/.*"address": *"\([0-9.]*\)\/.*/\1/p' | head -n 1)
+    [ -z "$router6" ] || addresses=$addresses,$(echo "$result" | sed -n 's/.*"address": *"\([0-9a-f]*:[0-9a-f:]*\)\/.*/\1/p' | head -n 1)
     state=adopted
-    why=$(adopt "$CNI_CONTAINERID" "$CNI_NETNS" "$address" \
+    why=$(adopt "$CNI_CONTAINERID" "$CNI_NETNS" "$addresses" \
       "$(argument K8S_POD_NAMESPACE)" "$(argument K8S_POD_NAME)" "$(argument K8S_POD_UID)" true 2>&1) || state=failed
     # While flannel carries the pods, they start without the agent too. They are adopted before the switch.
     locked join_network $state || refuse "$why"

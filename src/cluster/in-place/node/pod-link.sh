@@ -12,18 +12,24 @@ read_mtus() {
   [ -n "$route_mtu" ] || { echo "Cilium's agent does not tell its MTU" >&2; return 1; }
 }
 
-# changes_in NETNS AWK_OPTION...
+# changes_in NETNS AWK_OPTION...: for the way back, set pod_addresses first.
 changes_in() {
   inside_of=$1
   shift
-  printf 'link show eth0\nroute show\nrule show\n' | nsenter --net="$inside_of" ip -4 -batch - | awk "$@" "$(cat ./pod-link.awk)"
+  # All are read before the first is made. IPv6 comes last: a link's new MTU changes that of its routes.
+  changes=$(in_each_family changes_of_family "$@") && echo "$changes"
+}
+changes_of_family() {
+  address_in "${pod_addresses-}"
+  printf 'link show eth0\nroute show\nrule show\n' | nsenter --net="$inside_of" ip -$family -batch - |
+    awk -v family=$family -v address="$address" -v router="${router-}" -v range="${range-}" -v cluster="${cluster_range-}" "$@" "$(cat ./pod-link.awk)"
 }
 
 # unlike_ciliums NETNS LINK: sets `in_pod` to the commands that the pod's end needs, and `at_node` if the node's end needs an MTU.
 unlike_ciliums() {
   if [ -e "$folder/settings" ] && [ ! -e "$folder/committed" ]; then is_committed=0; else is_committed=1; fi
   read_mtus || return
-  in_pod=$(changes_in "$1" -v to=cilium -v is_committed=$is_committed -v link_mtu="$link_mtu" -v route_mtu="$route_mtu") || return
+  in_pod=$(changes_in "$1" -v to=cilium -v router= -v is_committed=$is_committed -v link_mtu="$link_mtu" -v route_mtu="$route_mtu") || return
   read -r at_node < "/sys/class/net/$2/mtu" || return
   [ "$at_node" != "$link_mtu" ] || at_node=
 }
@@ -35,12 +41,11 @@ as_ciliums() {
   [ -z "$at_node" ] || { let_watchers_read; ip link set "$2" mtu "$link_mtu"; }
 }
 
-# as_flannels NETNS LINK ADDRESS: what a pod has done to its own end can't keep the rollback from ending.
+# as_flannels NETNS LINK ADDRESSES: what a pod has done to its own end can't keep the rollback from ending.
 as_flannels() {
-  flannels=$(line_of /sys/class/net/flannel.1/mtu)
+  flannels=$(line_of "/sys/class/net/$flannel_link/mtu") pod_addresses=$3
   ip link set "$2" mtu "${flannels:=$mtu}" || return
-  changes_in "$1" -v to=flannel -v link_mtu="$flannels" -v route_mtu="$mtu" \
-    -v address="$3" -v router="$router" -v range="$range" -v cluster="$cluster_range" | nsenter --net="$1" ip -force -batch - || :
+  changes_in "$1" -v to=flannel -v link_mtu="$flannels" -v route_mtu="$cilium_mtu" | nsenter --net="$1" ip -force -batch - || :
 }
 
 # Takes a line of list_pods, and sets `lxc`. Only a pod that flannel started has an alias.
@@ -49,8 +54,8 @@ is_moved() { lxc=$(lxc_of "$1") && { read -r former < "/sys/class/net/$lxc/ifali
 # For each_pod, when a commit is undone. It needs no agent.
 as_in_trial() {
   is_moved "$1" || return 0
-  changes_in "$2" -v to=trial -v route_mtu="$mtu" -v address="$3" -v router="$router" -v range="$range" |
-    nsenter --net="$2" ip -force -batch -
+  pod_addresses=$3
+  changes_in "$2" -v to=trial -v route_mtu="$cilium_mtu" | nsenter --net="$2" ip -force -batch -
 } 2>/dev/null
 
 # For each_pod. A pod that ends meanwhile is no failure.

@@ -49,7 +49,17 @@ limit_again() {
     "$2" "$2" "action mirred egress redirect dev $limiter" | tc -batch -
 }
 
-# adopt ID NETNS ADDRESS NAMESPACE NAME UID WAITS
+# reserve ADDRESSES POD. An earlier attempt may have got this far. If another pod has the address, the agent refuses the endpoint.
+reserve() {
+  address_in "$1"
+  [ -n "$address" ] || return 0
+  said=$(agent POST "/ipam/$address?owner=$2&pool=default")
+  case $said in *200 | *'already allocated'*) ;; *) echo "the agent does not reserve $address: $said" >&2; return 1 ;; esac
+}
+unreserve() { address_in "$1"; [ -z "$address" ] || agent DELETE "/ipam/$address?pool=default" >/dev/null || :; }
+addressing() { address_in "$1"; [ -z "$address" ] || printf ', "ipv%s": "%s", "ipv%s-pool-name": "default"' $family "$address" $family; }
+
+# adopt ID NETNS ADDRESSES NAMESPACE NAME UID WAITS
 # WAITS is false for a pod that runs: when a build that was waited for fails, the agent sets the interface down.
 adopt() {
   lxc=$(lxc_of "$1")
@@ -72,19 +82,18 @@ adopt() {
   echo 0 > "/proc/sys/net/ipv4/conf/$lxc/rp_filter"
   # The queue for a limit on what the pod sends has the place of Cilium's.
   add_bypass "$lxc" 2>/dev/null || { tc qdisc delete dev "$lxc" ingress 2>/dev/null; add_bypass "$lxc"; } || return
-  # An earlier attempt may have got this far. If another pod has the address, the agent refuses the endpoint.
-  said=$(agent POST "/ipam/$3?owner=$4/$5&pool=default")
-  case $said in *200 | *'already allocated'*) ;; *) echo "the agent does not reserve $3: $said" >&2; return 1 ;; esac
+  in_each_family reserve "$3" "$4/$5" || return
+  addressed=$(in_each_family addressing "$3")
   said=$(agent PUT /endpoint/cilium-local:0 "{
     \"container-id\": \"$1\", \"container-interface-name\": \"eth0\", \"container-netns-path\": \"/var/run/cilium/netns/${2##*/}\",
     \"mac\": \"$mac\",
     \"interface-name\": \"$lxc\", \"interface-index\": $index, \"host-mac\": \"$gateway\",
-    \"addressing\": {\"ipv4\": \"$3\", \"ipv4-pool-name\": \"default\"},
+    \"addressing\": {${addressed#, }},
     \"k8s-namespace\": \"$4\", \"k8s-pod-name\": \"$5\", \"k8s-uid\": \"$6\",
     \"state\": \"waiting-for-identity\", \"sync-build-endpoint\": $7, \"datapath-configuration\": {}}")
   case $said in *201) return 0 ;; esac
   # The agent keeps an address that an endpoint has.
-  agent DELETE "/ipam/$3?pool=default" >/dev/null
+  in_each_family unreserve "$3"
   echo "the agent refuses the endpoint: $said" >&2
   return 1
 }
@@ -156,15 +165,19 @@ join_bridge() {
 # Tells flannel's IPAM of the pods that started and ended while Cilium's gave out the addresses.
 sync_leases() {
   mkdir -p "$leases" /var/lib/cni/flannel
-  for lease in "$leases"/[0-9]*; do
+  for lease in "$leases"/[0-9a-f]*[.:]*; do
     id=$(line_of "$lease" | tr -d '\r')
     [ -e "$results/cbr0-$id-eth0" ] || [ -e "$live/started/$id" ] || rm -f "$lease" ${id:+"/var/lib/cni/flannel/$id"}
   done
-  list_pods | while read -r id _ address _; do
-    grep -qs "^$id" "$leases/$address" || printf '%s\r\neth0' "$id" > "$leases/$address"
+  # shellcheck disable=SC2086 # $range6 may be none
+  subnets=$(printf ',[{"subnet":"%s"}]' "$range" $range6)
+  list_pods | while read -r id _ addresses _; do
+    for address in "${addresses%,*}" "${addresses#*,}"; do
+      grep -qs "^$id" "$leases/$address" || printf '%s\r\neth0' "$id" > "$leases/$address"
+    done
     # With it, flannel's plugin frees the address when the pod ends.
     [ -e "/var/lib/cni/flannel/$id" ] ||
-      printf '{"cniVersion":"1.0.0","name":"cbr0","type":"bridge","ipam":{"type":"host-local","ranges":[[{"subnet":"%s"}]]}}' \
-        "$range" > "/var/lib/cni/flannel/$id"
+      printf '{"cniVersion":"1.0.0","name":"cbr0","type":"bridge","ipam":{"type":"host-local","ranges":[%s]}}' \
+        "${subnets#,}" > "/var/lib/cni/flannel/$id"
   done
 }

@@ -191,6 +191,7 @@ keep() {
     locked converge
     # A firewall's reload removes the rules.
     if [ "$(line_of "$live/network")" = flannel ]; then keep_links_up; else add_rules; fi
+    fence
     rest "$round_ms"
   done
 }

@@ -3,7 +3,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { script, scriptWithInput } from '../../../../src/access/ssh/run.ts'
 import { shellFile } from '../../../../src/base/shell-file.ts'
 import { adoptingConflist } from '../../../../src/cluster/in-place/adopted.ts'
-import { flannelRoutes, layoutOf, routerOf, standByArguments } from '../../../../src/cluster/in-place/layout.ts'
+import { flannelRoutes, routerOf, standByArguments } from '../../../../src/cluster/in-place/layout.ts'
 import { program } from '../../../../src/cluster/in-place/program.ts'
 import { containerFunctions } from '../../../support/containers.ts'
 import { type Host, makeHost, support } from './host.ts'
@@ -58,11 +58,7 @@ const flannelDown = `
 /** @param uplinkPeer the index of the other end of the node's eth0 */
 export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPeer = 100 + number) {
   const [own, other] = [placeOf(number), placeOf(1 - number)]
-  const facts = {
-    kube: { nodes: [own, other].map(({ name, range }) => ({ name, podCidr: range })) },
-    nodes: { [own.name]: { k3s: { cni: { binDir: pluginFolder } } } },
-  }
-  const layout = layoutOf(facts, own.name, clusterRange, uplinkMtu)
+  const layout = { own: own.range, others: [other.range], cluster: clusterRange, mtu: uplinkMtu - 50, pluginFolder }
   const host = await makeHost(built)
   await host.must(['sh', `${support}/boot.sh`, support, built, pluginFolder, `https://${lanAddress}:6443`])
   await lan.plugIn(host, own.name, uplinkPeer)

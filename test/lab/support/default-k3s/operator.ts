@@ -1,12 +1,28 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parse, parseDocument } from 'yaml'
+import { multicastGroup } from '../../../../bench/in-place/paths.ts'
+import { ports as probePorts } from '../../../../bench/in-place/workload.ts'
+import { ports, services } from '../../../../bench/matrix/workload.ts'
 import { type Ended, mustRun } from '../../../../src/base/program.ts'
 import { commandLine } from '../../../../src/base/quote.ts'
 import type { Values } from '../../../../src/cluster/values/paths.ts'
 import { mergeValues } from '../../../../src/cluster/values/values.ts'
 import { application } from '../../../../src/lab/application.ts'
 import type { Lab } from '../../../../src/lab/lab.ts'
+
+/** The benches send what Cilium is known to drop, and judge that themselves. */
+const lossesOfBenches = [
+  `* -> ${multicastGroup}:${probePorts.group}/udp`,
+  ...['open', 'guarded', 'closed', 'sticky', 'sticky-far'].flatMap((server) =>
+    ['', '6'].flatMap((family) => [
+      `* -> matrix/${server}/icmp${family}`,
+      ...[...Object.values(ports), ...services.map(({ targetPort }) => targetPort)].flatMap((port) =>
+        ['tcp', 'udp'].map((protocol) => `* -> matrix/${server}:${port}/${protocol}${family}`),
+      ),
+    ]),
+  ),
+]
 
 /** A person with a folder for the cluster, whose `ssh` reaches the nodes. The lab's inventory is not theirs. */
 export async function operatorOf(lab: Lab, program = application().commandLine) {
@@ -49,6 +65,7 @@ export async function operatorOf(lab: Lab, program = application().commandLine) 
       const inventory = parseDocument(readFileSync(inventoryFile, 'utf8'))
       const chart = { path: join(lab.stateDir, cilium.chart.path) }
       inventory.set('cilium', { ...cilium, chart, values: mergeValues(cilium.values ?? {}, values), ...settings })
+      inventory.set('flows', { accept: lossesOfBenches })
       writeFileSync(inventoryFile, inventory.toString())
     },
     hasInventory: () => existsSync(inventoryFile),

@@ -1,0 +1,63 @@
+/** The values with which Cilium does what flannel's backend and address families did: docs/networks.md */
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import { k3sPodRange } from '../cilium/kept-range.ts'
+import type { Facts } from '../facts/facts.ts'
+import { type Backend, backendOf, ipv6PodRange, masqueradesIpv6 } from '../flannel/network.ts'
+import { about } from '../steps/finding.ts'
+import { isOn, type Values } from './paths.ts'
+import { valueAt } from './value-checks.ts'
+
+export const wireguardPort = 51_871
+export const withWireguard = { enabled: true, type: 'wireguard' }
+
+/** What Cilium takes off the uplink's MTU at most: VXLAN's 50 bytes, and WireGuard's 80 with up to 15 of padding. */
+export const ciliumOverheadBytes: Readonly<Record<Backend, number>> = {
+  vxlan: 50,
+  'host-gw': 0,
+  'wireguard-native': 145,
+}
+
+/** Packets to these ranges keep their source. */
+export function nativeRanges(facts: Facts): Values {
+  const ipv6 = ipv6PodRange(facts)
+  return { ipv4NativeRoutingCIDR: k3sPodRange(facts), ...(ipv6 && { ipv6NativeRoutingCIDR: ipv6 }) }
+}
+
+export function likeFlannel(facts: Facts, tunnelPort: number): Values {
+  const backend = backendOf(facts)
+  return {
+    ...(backend === 'host-gw'
+      ? { routingMode: 'native', autoDirectNodeRoutes: true, ...nativeRanges(facts) }
+      : { routingMode: 'tunnel', tunnelProtocol: 'vxlan', tunnelPort }),
+    ...(backend === 'wireguard-native' && { encryption: withWireguard }),
+    ...(ipv6PodRange(facts) && { ipv6: { enabled: true }, enableIPv6Masquerade: masqueradesIpv6(facts) }),
+  }
+}
+
+export const encrypts = (values: Values): boolean =>
+  isOn(values, 'encryption.enabled') && valueAt(values, 'encryption.type') === 'wireguard'
+
+function inClearText(values: Values): string | null {
+  if (!encrypts(values)) return "without Cilium's WireGuard, all packets of pods"
+  return values.routingMode === 'native'
+    ? 'with native routing, packets between nodes and pods of other nodes, and those that a node passes on from a NodePort,'
+    : null
+}
+
+/** Says nothing unless flannel had WireGuard, and Cilium has it at the start. */
+export function encryptionKept(facts: Facts, { cilium }: Inventory, start: Values, end: Values): Finding[] {
+  if (backendOf(facts) !== 'wireguard-native' || inClearText(start) !== null) return []
+  const here = about('encryption-kept', 'what flannel encrypted stays encrypted')
+  const what = inClearText(end)
+  if (what === null) return [here.fine("Cilium's tunnel goes through its WireGuard")]
+  const detail = `${what} would cross the wire in clear text`
+  return [
+    cilium.allowClearText
+      ? here.warns(`${detail}. You allowed that`)
+      : here.blocks(
+          detail,
+          'keep the tunnel, and encryption with the type wireguard. If you mean it, set cilium.allowClearText: true in the inventory',
+        ),
+  ]
+}

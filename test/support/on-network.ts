@@ -1,0 +1,18 @@
+import { someFacts } from './some-facts.ts'
+
+/** The usual facts, with another of K3s' networks. */
+export function onNetwork(backend: string, { dualStack = false } = {}, facts = someFacts()) {
+  const flag = (value: string) => ({ value, from: '/etc/rancher/k3s/config.yaml' })
+  for (const { unit, k3s } of Object.values(facts.nodes)) {
+    if (unit.role !== 'server') continue
+    k3s.flags['flannel-backend'] = flag(backend)
+    if (dualStack) k3s.flags['cluster-cidr'] = flag('10.42.0.0/16,fd00:42::/56')
+  }
+  for (const [at, node] of facts.kube.nodes.entries()) {
+    node.annotations['flannel.alpha.coreos.com/backend-type'] = backend.replace('-native', '')
+    if (dualStack)
+      Object.assign(node, { internalIp6: `fd00:77::${at + 1}`, podCidr6: `fd00:42:${at ? `0:${at}:` : ''}:/64` })
+  }
+  if (dualStack) for (const pod of facts.kube.pods) pod.ip6 = pod.ip?.replace(/10\.42\.(\d+)\./, 'fd00:42:0:$1::')
+  return facts
+}
