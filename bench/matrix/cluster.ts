@@ -87,6 +87,7 @@ async function networkOf(lab: Lab): Promise<{ cluster: Recording['cluster']; tun
     hasCilium: config !== undefined,
     ciliumServesServices: config?.data['kube-proxy-replacement'] === 'true',
     routesNatively: config?.data['routing-mode'] === 'native',
+    encrypts: config?.data['enable-wireguard'] === 'true',
     usesDsr: ['dsr', 'hybrid'].includes(config?.data['bpf-lb-mode'] ?? ''),
   }
   return { cluster, tunnelPort: Number(config?.data['tunnel-port']) }

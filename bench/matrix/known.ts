@@ -45,6 +45,8 @@ const otherSource = (covers: Covers): Known => ({ words: 'pods see other source 
 const policiesSeeOthers = 'may be refused or let in where they are not today, because policies see another source'
 const clusterIpsFromOutside = 'outside the cluster that reach ClusterIPs through a node'
 
+const serviceLbLoses = 'ServiceLB can lose large UDP packets on a node that runs no pod of a Local Service'
+
 const always: Known[] = [
   // A client outside that was seen stays seen: that is what `Local` is for.
   otherSource(
@@ -70,7 +72,7 @@ const always: Known[] = [
       protocol === 'ICMP' && (policy.endsWith('forbids') || (policy === 'ingress allows' && via === 'other node')),
   ),
   {
-    words: 'ServiceLB can lose large UDP packets on a node that runs no pod of a Local Service',
+    words: serviceLbLoses,
     of: 'fate',
     covers: (cell, before) => before.source === 'ServiceLB on the other node' && isLargeRequest(cell),
   },
@@ -136,12 +138,38 @@ const withoutKubeProxy: Known[] = [
   ),
 ]
 
+/** There, the size that fits VXLAN is beyond the pods' MTU too. */
+const withWireguard: Known[] = [
+  closes('or fragmented ping for pods', ({ protocol, size }) => protocol === 'ICMP' && size === "pods' MTU"),
+  closes(
+    serviceLbLoses,
+    (cell, before) =>
+      before.source === 'ServiceLB on the other node' &&
+      isLargeRequest({ ...cell, size: cell.size === "pods' MTU" ? "nodes' MTU" : 'small' }),
+  ),
+]
+
 const trueClient = 'Nodes and policies then see the true client of what another node passes on'
 
 const withNativeRouting: Known[] = [
   { words: trueClient, of: 'source', covers: (cell, _, after) => cell.to === 'node' && after.source === 'the client' },
-  opens(trueClient, ({ from, to, policy }) => from === 'outside' && to === 'pod' && policy === 'ingress allows'),
+  opens(
+    trueClient,
+    ({ from, to, policy }) => from === 'outside' && among(to, 'pod', 'headless') && policy === 'ingress allows',
+  ),
 ]
+
+/** kube-proxy takes a pod's address for a client inside the cluster, which may get any pod. */
+const nativeBesideKubeProxy: Known = {
+  words: "pods may get no answer at another node's NodePort of a Local Service",
+  of: 'fate',
+  covers: (cell) =>
+    isFromPod(cell) &&
+    cell.to === 'NodePort' &&
+    cell.traffic === 'Local' &&
+    !cell.policy.endsWith('forbids') &&
+    cell.via === (cell.from === 'pod on another node' ? "server's node" : 'other node'),
+}
 
 const withDsr: Known[] = [
   opens(
@@ -161,12 +189,14 @@ const withDsr: Known[] = [
 
 /** Those whose cause the cluster has. On flannel, none. */
 export function knownDifferences(cluster: Recording['cluster']): Known[] {
-  const { hasCilium, ciliumServesServices, routesNatively, usesDsr } = cluster
+  const { hasCilium, ciliumServesServices, routesNatively, usesDsr, encrypts } = cluster
   if (!hasCilium) return []
   return [
     ...always,
     ...(ciliumServesServices ? withoutKubeProxy : besideKubeProxy),
     ...(routesNatively ? withNativeRouting : []),
+    ...(routesNatively && !ciliumServesServices ? [nativeBesideKubeProxy] : []),
+    ...(encrypts ? withWireguard : []),
     ...(usesDsr ? withDsr : []),
   ]
 }

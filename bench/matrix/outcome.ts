@@ -30,6 +30,7 @@ export const recordingSchema = z.object({
     ciliumServesServices: z.boolean(),
     routesNatively: z.boolean(),
     usesDsr: z.boolean(),
+    encrypts: z.boolean(),
   }),
   cells: z.record(z.string(), outcomeSchema),
 })

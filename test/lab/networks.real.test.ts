@@ -122,8 +122,8 @@ describe.each(Object.entries(networks))('%s', (kind, network) => {
         Number(await onNode(lab, 'a1', 'ip -o link | grep -c lxc || :')) > 15 ? true : undefined,
       )
       await kubectl(lab, 'wait -A --for=condition=Available deployments --all --timeout=300s')
+      await operator.ends(exitCodes.stopped, ['resume', '--until', 'trial-holds', '--yes'])
     })
-    await operator.must('verify')
   })
 
   test('comes back from the trial unnoticed', async () => {
@@ -132,14 +132,16 @@ describe.each(Object.entries(networks))('%s', (kind, network) => {
   })
 
   test('moves, and comes back from the end, unnoticed', async () => {
-    await expectUnnoticed(lab, 'The move', () => operator.must('run', '--yes'))
+    // As the plan says, for pods that start while K3s restarts.
+    const withRestarts = { newPodsWait: kind === 'host-gw' }
+    await expectUnnoticed(lab, 'The move', () => operator.must('run', '--yes'), withRestarts)
     const links = await onNode(lab, 'a1', 'ip -brief link')
     expect.soft(links).not.toMatch(/^(flannel|cni0)/m)
     expect.soft(links.includes('cilium_vxlan')).toBe(kind !== 'host-gw')
     // Only flannel's routes to other nodes have no protocol.
     expect.soft(await routes()).not.toMatch(/^(10\.42|fd00:42)\S* via (?!.* proto kernel)/m)
     await expectAsOnFlannel('move')
-    await expectUnnoticed(lab, 'The rollback from the end', () => operator.must('rollback', '--yes'))
+    await expectUnnoticed(lab, 'The rollback from the end', () => operator.must('rollback', '--yes'), withRestarts)
     await expectAsBefore()
     await expectAsOnFlannel('rollback', '')
   })

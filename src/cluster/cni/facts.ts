@@ -50,7 +50,8 @@ export const cniFamily: Family<CniFacts> = {
       const [, kind, mode, sizeBytes] = /^(\S) ([0-7]+) (\d+)$/.exec(fields[at] ?? '') ?? []
       if (sizeBytes === undefined) throw new FailedError(`cni.list: expected type, mode and size of ${path}`)
       const type = types[kind ?? '']
-      if (type === undefined) continue
+      // The private keys of WireGuard, flannel's and Cilium's, are none of our business.
+      if (type === undefined || path.endsWith('key')) continue
       const text = texts.get(path)
       files[path] = {
         path,

@@ -24,10 +24,10 @@ cni_describe() {
   done' sh {} +; fi
 }
 cni_describe_top() { cni_describe "$@" -maxdepth 1; }
-# Not of the plugins: they are hundreds of megabytes.
+# Not of private keys, nor of the plugins: they are hundreds of megabytes.
 cni_digest() {
-  if sha256sum -z /dev/null >/dev/null 2>&1; then find "$@" -type f -size -65537c -exec sha256sum -z -- {} +
-  else find "$@" -type f -size -65537c -exec sh -c 'for file do sum=$(sha256sum <"$file") && printf "%.64s  %s\0" "$sum" "$file"; done' sh {} +; fi
+  if sha256sum -z /dev/null >/dev/null 2>&1; then find "$@" -type f ! -name '*key' -size -65537c -exec sha256sum -z -- {} +
+  else find "$@" -type f ! -name '*key' -size -65537c -exec sh -c 'for file do sum=$(sha256sum <"$file") && printf "%.64s  %s\0" "$sum" "$file"; done' sh {} +; fi
 }
 cni_text() {
   find "$@" -type f -size -65537c \( -name '*.conf' -o -name '*.conflist' -o -name '*.json' -o -name '*.cilium_bak' -o -name '*.env' \) \

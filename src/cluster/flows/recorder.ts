@@ -58,7 +58,7 @@ export async function readRecording(
 }
 
 const onlyNow =
-  'no baseline has flows, so only open connections and those of the last two minutes are known. For all: migrate baseline --flows-for 1d'
+  'no baseline has flows, so only open connections and those of the last two minutes are known (for all: migrate baseline --flows-for 1d)'
 
 /** What conntrack has now. Changes nothing. undefined: flannel carries no node alone. */
 export async function glanceAtFlows(cluster: Cluster, kube: KubeFacts): Promise<Flows | undefined> {

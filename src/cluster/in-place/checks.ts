@@ -5,13 +5,18 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { neverRun, rehearseFirst } from '../cilium/releases.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
+import { backendOf, unusualNetwork } from '../flannel/network.ts'
 import { installAdvice } from '../host/programs.ts'
 import { about, firstFew } from '../steps/finding.ts'
-import { likeFlannel } from '../values/like-flannel.ts'
+import { encryptionOverrides, likeFlannel } from '../values/like-flannel.ts'
 import { layoutOf } from './layout.ts'
 import { needsBeyondLimit, networkedPods } from './network-needs.ts'
 
-const orRestart = 'Or let pods restart: set cilium.podCidr to a free range, such as 10.52.0.0/16'
+/** The moves that restart pods take only VXLAN with IPv4. */
+const orRestart = (facts: Facts): string =>
+  unusualNetwork(facts).length === 0
+    ? '. Or let pods restart: set cilium.podCidr to a free range, such as 10.52.0.0/16'
+    : ''
 
 /** Never a refusal: the step `release-tried` tries on the cluster what a list of releases could only claim. */
 export function releaseProved({ cilium: { version } }: Inventory): Finding {
@@ -37,12 +42,15 @@ export function settingsFit({ cilium }: Inventory, facts: Facts): Finding {
     ...(cilium.auditPolicies ? ['cilium.auditPolicies'] : []),
     ...ownValues.filter((key) => key in cilium.values && !isAsTheMove(key)).map((key) => `cilium.values.${key}`),
     ...['enableTCX', 'datapathMode', 'masquerade'].filter((key) => key in bpf).map((key) => `cilium.values.bpf.${key}`),
+    ...(backendOf(facts) === 'wireguard-native' ? encryptionOverrides(cilium.values) : []).map(
+      (key) => `cilium.values.${key}`,
+    ),
   ]
   return unfit.length === 0
     ? here.fine('kube-proxy stays, and policies are enforced from the start')
     : here.blocks(
         `flannel can't stand by beside ${unfit.join(', ')}`,
-        `take that out of the inventory, and switch it on after the move (for kube-proxy: --runbook kube-proxy-replacement). ${orRestart}`,
+        `take that out of the inventory, and write it into a values file, which is applied after the move: cilium.valuesFile${orRestart(facts)}`,
       )
 }
 
@@ -62,7 +70,7 @@ export function nodesFit(facts: Facts, inventory: Inventory): Finding[] {
         `${installAdvice(
           node,
           missing.map(([, name]) => name),
-        )}. ${orRestart}`,
+        )}${orRestart(facts)}`,
       )
     if (node.handover)
       return here.blocks(
@@ -99,7 +107,7 @@ export function podsAdoptable(facts: Facts): Finding {
     ? here.fine(`${running.length} pods`)
     : here.blocks(
         `these pods have more than flannel's plain interface: ${firstFew(unusual, 10)}`,
-        `scale them to 0 until the move has finished. ${orRestart}`,
+        `scale them to 0 until the move has finished${orRestart(facts)}`,
       )
 }
 

@@ -4,6 +4,7 @@ import { bandwidthLimit } from '../../access/kube/facts.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
+import { backendOf } from '../flannel/network.ts'
 import { isOfServiceLb } from '../probes/choose-pairs.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { valueAt } from '../values/value-checks.ts'
@@ -23,7 +24,8 @@ export const needsBeyondLimit = ({ ownNetwork }: Pod): string | undefined =>
     .filter((need) => need !== bandwidthLimit)
     .join(' and ') || undefined
 
-const named = (pods: readonly Pod[]): string => firstFew(pods.map(({ namespace, name }) => `${namespace}/${name}`))
+const named = (pods: readonly { namespace: string; name: string }[]): string =>
+  firstFew(pods.map(({ namespace, name }) => `${namespace}/${name}`))
 
 /** A move in place can't begin with every value. */
 const whereToWrite = ({ cilium }: Inventory): string =>
@@ -80,14 +82,41 @@ function foreignSources(pods: readonly Pod[], { cilium }: Inventory): Finding[] 
   ]
 }
 
-/** ServiceLB's pods route too, and masquerade. */
-/** Says nothing where no pod has such a need. */
+/** What native routing beside kube-proxy does otherwise than host-gw: docs/networks.md#host-gw */
+function directRouting(facts: Facts): Finding[] {
+  if (backendOf(facts) !== 'host-gw' || facts.kube.nodes.length < 2) return []
+  const here = about('native-like-host-gw', 'native routing does what host-gw did')
+  const local = facts.kube.services.filter(
+    ({ localOnly, ports }) => localOnly && ports.some(({ nodePort }) => nodePort),
+  )
+  return [
+    here.warns(
+      "Cilium masquerades nothing between nodes. Nodes and policies then see the true client of what another node passes on, and of a pod's own packets",
+      "allow the pod range in the nodes' firewalls",
+    ),
+    here.warns(
+      'without a tunnel, other nodes learn of a new pod only from the API. While K3s restarts, their policies refuse it',
+      'start no pods during the commit',
+    ),
+    ...(local.length === 0
+      ? []
+      : [
+          here.warns(
+            `pods may get no answer at another node's NodePort of a Local Service: ${named(local)}`,
+            "let pods use the Service's own name",
+          ),
+        ]),
+  ]
+}
+
+/** Says nothing where no pod has such a need. ServiceLB's pods route too, and masquerade. */
 export function networkNeedsMet(facts: Facts, inventory: Inventory): Finding[] {
   const pods = networkedPods(facts)
   const managing = (how: Pod['managesNetwork']) =>
     pods.filter((pod) => pod.managesNetwork === how && !isOfServiceLb(pod))
   return [
     ...bandwidthLimits(pods.filter(hasBandwidthLimit), inventory),
+    ...directRouting(facts),
     ...subnetFirewalls(managing('gluetun'), inventory),
     ...foreignSources(managing('may-route'), inventory),
   ]

@@ -5,14 +5,22 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { k3sPodRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
+import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { mostSearched, rangesIn } from '../pods/range-holders.ts'
 import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
+import { wireguardPort } from '../values/like-flannel.ts'
+
+const ofBackend = {
+  vxlan: '',
+  'host-gw': '; the move ends in native routing, without a tunnel',
+  'wireguard-native': `; in the move, Cilium's WireGuard (UDP ${wireguardPort}) encrypts what flannel's did, and a tc filter on each uplink drops what would leave without it. The pods' MTU between nodes is up to 65 bytes less: docs/networks.md`,
+}
 
 /** For the head of a plan. */
 export const rangeChange = (facts: Facts, { cilium }: Inventory): string =>
   cilium.move.kind === 'in-place'
-    ? `pods keep running, with their addresses from ${k3sPodRange(facts)}`
+    ? `pods keep running, with their addresses from ${[k3sPodRange(facts), ipv6PodRange(facts) ?? []].flat().join(' and ')}${ofBackend[backendOf(facts)]}`
     : `pods get addresses from ${cilium.podCidr}, no longer from ${k3sPodRange(facts)}`
 
 /** K3s adds its own cluster-cidr to NO_PROXY, so a proxy matters even if no file names the old range. */

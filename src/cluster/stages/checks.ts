@@ -11,6 +11,7 @@ import { isMigrated } from '../cilium/health.ts'
 import { ciliumPodRange, k3sPodRange } from '../cilium/kept-range.ts'
 import { rehearseFirst, releaseThatRan } from '../cilium/releases.ts'
 import type { Facts } from '../facts/facts.ts'
+import { backendOf } from '../flannel/network.ts'
 import { localApi } from '../k3s/checks.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { virtualAddressMoves } from '../k3s/virtual-address.ts'
@@ -80,6 +81,13 @@ export function valuesReachable(context: PlanningContext): Finding[] {
         : []),
       ...(isOn(start, 'ipv6.enabled') && !isOn(end, 'ipv6.enabled')
         ? blocks('ipv6.enabled', 'The pods have IPv6 addresses', 'remove the line')
+        : []),
+      ...(isNative(end) &&
+      isOn(start, 'autoDirectNodeRoutes') &&
+      backendOf(facts) === 'host-gw' &&
+      changes('autoDirectNodeRoutes') &&
+      !isOn(end, 'bgpControlPlane.enabled')
+        ? blocks('autoDirectNodeRoutes', 'No node would have routes to the pods of the others', 'write true there')
         : []),
       ...['cluster.name', 'cluster.id'].flatMap((path) =>
         changes(path)
@@ -202,7 +210,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
   ]
   return [
     ...valuesReachable(context),
-    ...encryptionKept(facts, inventory, valuesAtStart(context), end),
+    ...encryptionKept(context, valuesAtStart(context), end, (path) => whereIs(context, path)),
     ...stagesProved(context, stages),
     ...apiAtEnd(context, now),
     ...virtualAddressMoves(now, restarts),

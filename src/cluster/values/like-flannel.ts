@@ -24,36 +24,54 @@ export function nativeRanges(facts: Facts): Values {
   return { ipv4NativeRoutingCIDR: k3sPodRange(facts), ...(ipv6 && { ipv6NativeRoutingCIDR: ipv6 }) }
 }
 
+/** @param tunnelPort also with native routing, for a later change to a tunnel */
 export function likeFlannel(facts: Facts, tunnelPort: number): Values {
   const backend = backendOf(facts)
   return {
     ...(backend === 'host-gw'
-      ? { routingMode: 'native', autoDirectNodeRoutes: true, ...nativeRanges(facts) }
+      ? { routingMode: 'native', autoDirectNodeRoutes: true, ...nativeRanges(facts), tunnelPort }
       : { routingMode: 'tunnel', tunnelProtocol: 'vxlan', tunnelPort }),
     ...(backend === 'wireguard-native' && { encryption: withWireguard }),
     ...(ipv6PodRange(facts) && { ipv6: { enabled: true }, enableIPv6Masquerade: masqueradesIpv6(facts) }),
   }
 }
 
-export const encrypts = (values: Values): boolean =>
-  isOn(values, 'encryption.enabled') && valueAt(values, 'encryption.type') === 'wireguard'
+/** The keys that set one of the agent's flags for encryption behind the chart's back. They win over its values. */
+export const encryptionOverrides = (values: Values): string[] =>
+  ['extraConfig', 'extraArgs', 'extraEnv'].filter((key) =>
+    /enable[-_]wireguard(?![-_])|routing[-_]mode/i.test(JSON.stringify(values[key] ?? '')),
+  )
 
-function inClearText(values: Values): string | null {
-  if (!encrypts(values)) return "without Cilium's WireGuard, all packets of pods"
-  return values.routingMode === 'native'
-    ? 'with native routing, packets between nodes and pods of other nodes, and those that a node passes on from a NodePort,'
-    : null
+/** The key that leaves packets unencrypted, and what follows from it. */
+function inClearText(values: Values): { path: string; what: string } | null {
+  const all = "without Cilium's WireGuard, all packets of pods would cross the wire in clear text"
+  if (!isOn(values, 'encryption.enabled')) return { path: 'encryption.enabled', what: all }
+  if (valueAt(values, 'encryption.type') !== 'wireguard') return { path: 'encryption.type', what: all }
+  if (values.routingMode === 'native')
+    return {
+      path: 'routingMode',
+      what: 'with native routing, packets between nodes and pods of other nodes, and those that a node passes on from a NodePort, would cross the wire in clear text',
+    }
+  const [path] = encryptionOverrides(values)
+  return path === undefined
+    ? null
+    : { path, what: 'it overrides enable-wireguard or routing-mode, so packets may cross the wire in clear text' }
 }
 
-/** Says nothing unless flannel had WireGuard, and Cilium has it at the start. */
-export function encryptionKept(facts: Facts, { cilium }: Inventory, start: Values, end: Values): Finding[] {
+/** Says nothing unless flannel had WireGuard, and Cilium has it at the start. @param placeOf where a key was set */
+export function encryptionKept(
+  { facts, inventory }: { facts: Facts; inventory: Inventory },
+  start: Values,
+  end: Values,
+  placeOf: (path: string) => string,
+): Finding[] {
   if (backendOf(facts) !== 'wireguard-native' || inClearText(start) !== null) return []
   const here = about('encryption-kept', 'what flannel encrypted stays encrypted')
-  const what = inClearText(end)
-  if (what === null) return [here.fine("Cilium's tunnel goes through its WireGuard")]
-  const detail = `${what} would cross the wire in clear text`
+  const cause = inClearText(end)
+  if (cause === null) return [here.fine("Cilium's tunnel goes through its WireGuard")]
+  const detail = `${placeOf(cause.path)}: ${cause.path}: ${cause.what}`
   return [
-    cilium.allowClearText
+    inventory.cilium.allowClearText
       ? here.warns(`${detail}. You allowed that`)
       : here.blocks(
           detail,

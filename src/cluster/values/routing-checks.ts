@@ -50,7 +50,7 @@ export function routingValuesSafe(facts: Facts, inventory: Inventory, mode: Rout
   )
   return [
     ...orFine(found, check, 'no conflict found'),
-    ...encryptionKept(facts, inventory, values, { ...values, routingMode: mode }),
+    ...encryptionKept({ facts, inventory }, values, { ...values, routingMode: mode }, () => `--to ${mode}`),
     ...(mode === 'tunnel' ? [runningPodsFitTunnel(chart?.version ?? null)] : nativeRoutingWarnings(inventory)),
   ]
 }

@@ -97,7 +97,7 @@ describe.each([
       return `${kind} ${ends} service ${value.readUInt16BE(38)} backend ${value.readUInt32LE(8)}`
     }
 
-    function planned(to: string, lines: string[]) {
+    function planned(to: string, lines: string[], flannel_link = 'flannel.1') {
       const out = mkdtempSync(join(tmpdir(), 'connections-'))
       onTestFinished(() => rmSync(out, { recursive: true }))
       run('connections', lines, {
@@ -107,6 +107,7 @@ describe.each([
         cluster: '10.42.0.0/16',
         range6: 'fd00:42::/64',
         cluster6: 'fd00:42::/56',
+        flannel_link,
         now: '70000',
       })
       const read = (name: string) => (existsSync(join(out, name)) ? linesOf(readFileSync(join(out, name), 'utf8')) : [])
@@ -163,6 +164,17 @@ describe.each([
       expect(planned('flannel', [carried('OUT', pod, far, 260), carried('SVC', pod, web, 260)]).before).toEqual([
         `-I -p tcp -s fd00:42::1a7 --sport 40000 -d fd00:43::b --dport 80 --dst-nat ${far} ${established}`,
       ])
+    })
+
+    test("without a tunnel, conntrack sees those to other nodes' pods, so their entries change in both directions", () => {
+      const insertion = `-I -p tcp -s 10.42.0.7 --sport 40000 -d`
+      expect(planned('cilium', [...service(web, 260, far, 300), tracked(pod, web, far)], '-').at.at(-1)).toBe(
+        `${insertion} 10.42.1.5 --dport 8080 ${established}`,
+      )
+      const lines = [carried('OUT', pod, far, 260), carried('SVC', pod, web, 260), tracked(pod, far)]
+      expect(planned('flannel', lines, '-').before.at(-1)).toBe(
+        `${insertion} 10.43.7.1 --dport 80 --dst-nat ${far} ${established}`,
+      )
     })
 
     test('to Cilium: one to the API is tracked with its backend, but only from the switch on', () => {

@@ -53,16 +53,35 @@ test.each([
   [{ encryption: { enabled: false } }, {}, 'blocks'],
   [{ encryption: { enabled: true, type: 'ipsec' } }, {}, 'blocks'],
   [{ routingMode: 'native', autoDirectNodeRoutes: true }, {}, 'blocks'],
+  [{ extraConfig: { 'enable-wireguard': 'false' } }, {}, 'blocks'],
+  [{ extraArgs: ['--routing-mode=native'] }, {}, 'blocks'],
+  [{ extraEnv: [{ name: 'CILIUM_ENABLE_WIREGUARD', value: 'false' }] }, {}, 'blocks'],
+  [{ extraArgs: ['--debug'] }, {}, 'fine'],
   [{ encryption: { enabled: false } }, { allowClearText: true }, 'warns'],
 ])('after WireGuard, %j with %j: %s', (values, cilium, level) => {
   const context = wanting(onNetwork('wireguard-native'), values, cilium)
   expect(stagesFit(context, context.facts).filter(({ id }) => id === 'encryption-kept')).toMatchObject([{ level }])
 })
 
+test('the block names the line that leaves packets in clear text', () => {
+  const context = wanting(onNetwork('wireguard-native'), { debug: { enabled: true }, routingMode: 'native' })
+  const { detail } = stagesFit(context, context.facts).find(({ id }) => id === 'encryption-kept')
+  expect(detail).toMatch(/^values.yaml:3: routingMode: /)
+})
+
+test('after host-gw, values without routes to the other nodes block', () => {
+  const context = wanting(onNetwork('host-gw'), { autoDirectNodeRoutes: false })
+  expect(stagesFit(context, context.facts).filter(({ id }) => id === 'values-reachable')).toMatchObject([
+    { level: 'blocks', detail: expect.stringContaining('values.yaml:1: autoDirectNodeRoutes') },
+  ])
+})
+
 test('the move itself takes no other encryption than its own', () => {
   const facts = onNetwork('wireguard-native')
-  const judged = (own) => settingsFit(wanting(facts, undefined, { values: { encryption: own } }).inventory, facts).level
-  expect([encryption, { enabled: false }].map(judged)).toEqual(['fine', 'blocks'])
+  const judged = (values) => settingsFit(wanting(facts, undefined, { values }).inventory, facts)
+  expect(judged({ encryption }).level).toBe('fine')
+  for (const values of [{ encryption: { enabled: false } }, { extraArgs: ['--enable-wireguard=false'] }])
+    expect(judged(values)).toMatchObject({ level: 'blocks', fix: expect.not.stringContaining('podCidr') })
 })
 
 test.each([

@@ -13,12 +13,18 @@ export async function observed(lab: Lab, what: string, work: () => Promise<unkno
 }
 
 /** Cilium carries no multicast. Busy cores delay every path, also the control path, which no move touches. */
-export async function expectUnnoticed(lab: Lab, what: string, work: () => Promise<unknown>): Promise<void> {
+export async function expectUnnoticed(
+  lab: Lab,
+  what: string,
+  work: () => Promise<unknown>,
+  { newPodsWait = false } = {},
+): Promise<void> {
   const { paths, held, newcomers, pods } = await observed(lab, what, work)
   const controlMs = paths.find((path) => path.name.startsWith('control'))?.longestGap.ms ?? 0
   const slow = paths.filter((path) => !path.name.startsWith('multicast') && path.longestGap.ms > 500 + controlMs)
   expect.soft(slow).toEqual([])
   expect.soft(held.flatMap(({ lost }) => lost)).toEqual([])
-  expect.soft(newcomers.filter((pod) => !isProven(pod))).toEqual([])
+  // Those that start last must work in any case.
+  expect.soft(newcomers.slice(newPodsWait ? -4 : 0).filter((pod) => !isProven(pod))).toEqual([])
   expect.soft([...pods.restarted, ...pods.replaced, ...pods.addressChanged]).toEqual([])
 }

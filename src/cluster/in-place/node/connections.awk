@@ -116,8 +116,9 @@ $1 == "tracked" {
     replace("before-switch", which, insertion(client, server, peer, backend, mark))
   }
 
-  # Cilium translates a Service's address before conntrack sees it. It still sees packets to a backend that is no pod.
-  leaves = is_pod(client) && !in_cluster(backend)
+  # Cilium translates a Service's address before conntrack sees it. It still sees packets to a backend that is no pod, and
+  # without a tunnel those to other nodes' pods.
+  leaves = is_pod(client) && (!in_cluster(backend) || (flannel_link == "-" && !within(backend, range_of(backend))))
   if (to == "cilium") {
     is_served = is_pod(client) && (server in services) && (backend in backends) && host(backend) != host(client)
     if (is_served) tell_cilium(server, client, TUPLE_SERVICE, services[server], backends[backend])

@@ -35,7 +35,7 @@ end_tracking() {
   [ ! -e "$live/shielded" ] || { shield -D; rm "$live/shielded"; }
 }
 list_tracked() { in_each_family tracked_in_family; }
-tracked_in_family() { tracker -L -f ipv$family -p tcp | sed 's/^/tracked /'; }
+tracked_in_family() { tracker -L -f "ipv$family" -p tcp | sed 's/^/tracked /'; }
 
 # The slow part of a switch to Cilium, done ahead of it.
 read_services() {
@@ -50,7 +50,7 @@ plan_connections() {
   rm -f "$out/for-cilium" "$out/before-switch" "$out/at-switch"
   read_uptime
   awk -v to="$1" -v out="$out" -v range="$range" -v range6="$range6" -v cluster="$cluster_range" -v cluster6="$cluster_range6" \
-    -v now=$((now_ms / 1000)) "$(cat ../../host/address.awk)"'
+    -v flannel_link="${flannel_link-}" -v now=$((now_ms / 1000)) "$(cat ../../host/address.awk)"'
 '"$(cat ./connections.awk)"
 }
 

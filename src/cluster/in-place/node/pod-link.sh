@@ -21,8 +21,8 @@ changes_in() {
 }
 changes_of_family() {
   address_in "${pod_addresses-}"
-  printf 'link show eth0\nroute show\nrule show\n' | nsenter --net="$inside_of" ip -$family -batch - |
-    awk -v family=$family -v address="$address" -v router="${router-}" -v range="${range-}" -v cluster="${cluster_range-}" "$@" "$(cat ./pod-link.awk)"
+  printf 'link show eth0\nroute show\nrule show\n' | nsenter --net="$inside_of" ip "-$family" -batch - |
+    awk -v family="$family" -v address="$address" -v router="${router-}" -v range="${range-}" -v cluster="${cluster_range-}" "$@" "$(cat ./pod-link.awk)"
 }
 
 # unlike_ciliums NETNS LINK: sets `in_pod` to the commands that the pod's end needs, and `at_node` if the node's end needs an MTU.

@@ -57,7 +57,7 @@ reserve() {
   case $said in *200 | *'already allocated'*) ;; *) echo "the agent does not reserve $address: $said" >&2; return 1 ;; esac
 }
 unreserve() { address_in "$1"; [ -z "$address" ] || agent DELETE "/ipam/$address?pool=default" >/dev/null || :; }
-addressing() { address_in "$1"; [ -z "$address" ] || printf ', "ipv%s": "%s", "ipv%s-pool-name": "default"' $family "$address" $family; }
+addressing() { address_in "$1"; [ -z "$address" ] || printf ', "ipv%s": "%s", "ipv%s-pool-name": "default"' "$family" "$address" "$family"; }
 
 # adopt ID NETNS ADDRESSES NAMESPACE NAME UID WAITS
 # WAITS is false for a pod that runs: when a build that was waited for fails, the agent sets the interface down.
@@ -120,18 +120,24 @@ adopt_running() {
   fi
 }
 
-# Of a pod that has an endpoint. The agent does not notice that its program is gone.
+# Of a pod that has an endpoint. The agent does not notice that its interface has another name, address or no program.
 is_half_released() {
   [ "$(line_of "$live/network")" = flannel ] || return
   [ -e "/sys/class/net/$1" ] || return 0
+  case $(line_of "/sys/class/net/$1/ifalias") in *" $(line_of "/sys/class/net/$1/address")") return 0 ;; esac
   queues=$(tc qdisc show dev "$1") && case $queues in *clsact*) false ;; esac
 }
 
 release() {
   lxc=$(lxc_of "$1")
-  [ ! -e "/sys/class/net/$lxc" ] || give_back "$@"
-  # Last: the agent sets the interface down, if it finds it by its name.
-  [ -e "/sys/class/net/$lxc" ] || forget_endpoint "$1"
+  if [ -e "/sys/class/net/$lxc" ]; then give_back "$@"; link=$name; else find_veth "$2" 2>/dev/null; fi
+  # After the renaming: the agent sets the interface down, if it finds it by its name.
+  [ ! -e "/sys/class/net/$lxc" ] || return 0
+  forget_endpoint "$1"
+  [ -n "$link" ] || return 0
+  # Cilium's filter and the bypass go at once, with their queue. Last: until now the agent could attach its program again.
+  tc qdisc delete dev "$link" clsact 2>/dev/null
+  limit_again "$1" "$link" >/dev/null 2>&1 || [ ! -e "/sys/class/net/$link" ] || echo "$4/$5: its bandwidth limit can't be restored"
 }
 
 # A release or an adoption that was cut short beside the renaming has left the alias.
@@ -141,14 +147,12 @@ finish_renamings() {
   done 2>/dev/null || :
 }
 
-# Cilium's filter and the bypass go at once, with their queue.
 give_back() {
-  tc qdisc delete dev "$lxc" clsact 2>/dev/null
   let_watchers_read
   # A pod that Cilium's plugin started has no alias.
   read -r name mac < "/sys/class/net/$lxc/ifalias" || name=$(printf 'veth%.8s' "$1") mac=
   {
-    { [ -z "$mac" ] || ip link set "$lxc" address "$mac"; } && as_flannels "$2" "$lxc" "$3" && limit_again "$1" "$lxc" &&
+    { [ -z "$mac" ] || ip link set "$lxc" address "$mac"; } && as_flannels "$2" "$lxc" "$3" &&
       rename_link "$lxc" "$name" && as_new_interface "$name" && ip link set "$name" alias '' up
   } >/dev/null 2>&1 || [ ! -e "/sys/class/net/$lxc" ] || echo "$4/$5: $lxc can't be given back to flannel"
 }

@@ -19,7 +19,9 @@ conflist=/var/lib/rancher/k3s/agent/etc/cni/net.d/00-cni-migrate.conflist
 # Prints a file's first line, or nothing.
 line_of() { first=; [ ! -f "$1" ] || read -r first < "$1"; echo "$first"; }
 read_settings() {
-  { read -r router range mtu cluster_range; read -r flannel_link cilium_mtu uplink tunnel_port; read -r router6 range6 cluster_range6; } < "$folder/settings"
+  {
+    read -r router range mtu cluster_range && read -r flannel_link cilium_mtu uplink tunnel_port && read -r router6 range6 cluster_range6 || :
+  } < "$folder/settings"
   # An earlier release wrote only the first line.
   : "${flannel_link:=flannel.1}" "${cilium_mtu:=$mtu}"
 }
@@ -27,12 +29,10 @@ family=4 xtables=iptables host_bits=32 nodad='' router6='' range6='' cluster_ran
 [ ! -e "$folder/settings" ] || read_settings
 # in_each_family COMMAND: if dual-stack, runs it again with the variables of IPv6.
 in_each_family() { "$@" && { [ -z "$router6" ] || in_ipv6 "$@"; }; }
-in_ipv6() (
-  family=6 xtables=ip6tables host_bits=128 nodad=nodad router=$router6 range=$range6 cluster_range=$cluster_range6
-  "$@"
-)
+in_ipv6() ( use_ipv6; "$@" )
+use_ipv6() { family=6 xtables=ip6tables host_bits=128 nodad=nodad router=$router6 range=$range6 cluster_range=$cluster_range6; }
 # address_in ADDRESSES: of a pod's, which have a comma between them, sets `address` to that of the family.
-address_in() { if [ $family = 4 ]; then address=${1%,*}; else address=${1#"${1%,*}"} address=${address#,}; fi; }
+address_in() { if [ "$family" = 4 ]; then address=${1%,*}; else address=${1#"${1%,*}"} address=${address#,}; fi; }
 # Sets now_ms. Uptime, because a wall clock can be set.
 read_uptime() { read -r seconds _ < /proc/uptime; now_ms=$((${seconds%.*} * 1000 + (1${seconds#*.} - 100) * 10)); }
 # hold_sysctl NAME KEY VALUE: until the next boot. systemd-sysctl runs again when Cilium is installed, and for every new interface.

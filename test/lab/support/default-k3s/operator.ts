@@ -14,6 +14,7 @@ import type { Lab } from '../../../../src/lab/lab.ts'
 /** The benches send what Cilium is known to drop, and judge that themselves. */
 const lossesOfBenches = [
   `* -> ${multicastGroup}:${probePorts.group}/udp`,
+  ...['nodes/icmp', 'nodes/icmp6', '192.168.77.0/24/icmp', 'fd00:77::/48/icmp6'].map((server) => `* -> ${server}`),
   ...['open', 'guarded', 'closed', 'sticky', 'sticky-far'].flatMap((server) =>
     ['', '6'].flatMap((family) => [
       `* -> matrix/${server}/icmp${family}`,
