@@ -26,7 +26,7 @@ export const flowSteps = {
     why: 'The trial is judged by them, also while this machine is off.',
     operation: bind(watched(context.facts.flows?.flows ?? []), () => undefined),
     undoWhileDown: 'waits',
-    risk: 'up to 2 % of a core',
+    risk: "some % of a core on each node, also in Cilium's agent",
     timeoutMs: minutes(2),
     when: () => watchesFlows(context),
   }),
