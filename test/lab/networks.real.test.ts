@@ -97,7 +97,7 @@ describe.each(Object.entries(networks))('%s', (kind, network) => {
     }
   })
 
-  test('comes to the trial through a kill, unnoticed', async () => {
+  test('is killed and resumed up to the trial, unnoticed', async () => {
     await expectUnnoticed(lab, 'To the trial', async () => {
       await operator.killedAt('task.afterApply:adopt', 'run', '--yes')
       await operator.ends(exitCodes.stopped, ['resume', '--until', 'trial', '--yes'])

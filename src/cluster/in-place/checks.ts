@@ -123,7 +123,7 @@ export function addressesInReach(facts: Facts): Finding[] {
   return [
     here.blocks(
       `their nodes have started over 65,535 pods, and these have addresses beyond that: ${firstFew(far.map(({ namespace, name }) => `${namespace}/${name}`))}`,
-      'on these nodes, let flannel count anew: rm /var/lib/cni/networks/cbr0/last_reserved_ip.*. Then recreate these pods',
+      'on these nodes, make flannel start at the first address again: rm /var/lib/cni/networks/cbr0/last_reserved_ip.*. Then recreate these pods',
     ),
   ]
 }

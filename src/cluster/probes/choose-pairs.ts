@@ -107,7 +107,7 @@ export function choosePairs(
   ].map(({ traits: _, ...one }) => one)
   if (!isDualStack(facts.kube)) return chosen
 
-  // Most Services have no second address, so those that have one are chosen anew.
+  // Most Services have no second address, so choose among those that have one.
   const dual = services.filter(({ clusterIp6 }) => clusterIp6 !== undefined)
   const isToDual = ({ to }: Pair) => dual.some((service) => to === `service:${podName(service)}`)
   const names = Object.keys(facts.nodes).toSorted(compareText)
