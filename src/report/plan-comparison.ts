@@ -37,6 +37,13 @@ function rollback({ oneWay, pointsOfNoReturn }: PlanOutline): string[] {
   return ['possible from every step', ...pointsOfNoReturn.map(({ from, why }) => `from ${from} on: ${why}`)]
 }
 
+/** Named, because `preflight` shows only those of the inventory's own move. */
+function blockersOf(plan: Plan | undefined): string[] {
+  const [first, ...others] = plan?.findings.filter(isBlocking) ?? []
+  if (first === undefined) return []
+  return [first.detail, ...(others.length === 0 ? [] : [`and ${others.length} more: migrate preflight`])]
+}
+
 const flags = ({ runbook, params }: PlanOutline): string =>
   [`--runbook ${runbook}`, ...Object.entries(params ?? {}).map(([key, value]) => `--${key} ${value}`)].join(' ')
 
@@ -64,12 +71,7 @@ export function comparisonText(
     ],
     ['rollback', rollback],
     ['takes', ({ estimatedMs }) => [estimateText(estimatedMs)]],
-    [
-      'blocked by',
-      ({ blockers }) => [
-        blockers === 0 ? 'nothing' : `${blockers} ${blockers === 1 ? 'finding' : 'findings'}: migrate preflight`,
-      ],
-    ],
+    ['blocked by', (outline) => blockersOf(plans[outlines.indexOf(outline)]), 'nothing'],
     ['options', (outline) => [flags(outline)]],
     ['inventory', (outline) => [`cilium.podCidr: ${podCidrs[outlines.indexOf(outline)]}`]],
   ]

@@ -44,14 +44,14 @@ test('plans side by side: outage, rollback, blockers and options', () => {
     ...plan([step('turn', { pointOfNoReturn: 'it takes a restart' }), step('burn', { undo: { impossible: 'gone' } })]),
     runbook: 'other',
     params: {},
-    findings: [{ level: 'blocks', title: 'a member is down', detail: 's1' }],
+    findings: ['s1', 's2'].map((name) => ({ level: 'blocks', title: 'etcd is healthy', detail: `${name} is down` })),
   }
   const lines = comparisonText([one, other], ['keep', '10.52.0.0/16'], { colour: false, width: 120 }).split('\n')
   const row = (name: string) => lines.find((line) => line.startsWith(name)) ?? ''
   expect(lines[0]).toMatch(/^ +way staged +other$/)
   expect(row('interrupted')).toMatch(/the API: 1 min +none/)
   expect(row('rollback')).toMatch(/possible from every step +impossible from burn on/)
-  expect(row('blocked by')).toMatch(/nothing +1 finding: migrate preflight/)
+  expect(lines.join('\n')).toMatch(/blocked by +nothing +s1 is down\n +and 1 more: migrate preflight/)
   expect(row('inventory')).toMatch(/cilium.podCidr: keep +cilium.podCidr: 10.52.0.0\/16/)
   expect(row('options')).toMatch(/--runbook way --order staged +--runbook other/)
   expect(
