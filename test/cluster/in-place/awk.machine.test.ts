@@ -111,7 +111,8 @@ describe.each([
         now: '70000',
       })
       const read = (name: string) => (existsSync(join(out, name)) ? linesOf(readFileSync(join(out, name), 'utf8')) : [])
-      return { cilium: read('for-cilium').map(decoded), before: read('before-switch'), at: read('at-switch') }
+      const [before, last, at] = ['before-switch', 'last-moment', 'at-switch'].map(read)
+      return { cilium: read('for-cilium').map(decoded), before, last, at }
     }
 
     const way = (from: string, to: string) => {
@@ -130,7 +131,7 @@ describe.each([
       `service ${front}/TCP (1)    ${backend}/TCP (${id}) (1)`,
     ]
     const established = '--state ESTABLISHED -u SEEN_REPLY,ASSURED -t 86400 -m 0'
-    const nothing = { cilium: [], before: [], at: [] }
+    const nothing = { cilium: [], before: [], last: [], at: [] }
     const [pod, far, web] = ['10.42.0.7:40000', '10.42.1.5:8080', '10.43.7.1:80']
 
     test("to Cilium: it learns of a connection at each end that is one of the node's pods", () => {
@@ -172,9 +173,13 @@ describe.each([
         `${insertion} 10.42.1.5 --dport 8080 ${established}`,
       )
       const lines = [carried('OUT', pod, far, 260), carried('SVC', pod, web, 260), tracked(pod, far)]
-      expect(planned('flannel', lines, '-').before.at(-1)).toBe(
-        `${insertion} 10.43.7.1 --dport 80 --dst-nat ${far} ${established}`,
-      )
+      expect(planned('flannel', lines, '-')).toEqual({
+        ...nothing,
+        last: [
+          '-D -p tcp --state ESTABLISHED -s 10.42.0.0/24 -d 10.42.1.5 --dport 8080',
+          `${insertion} 10.43.7.1 --dport 80 --dst-nat ${far} ${established}`,
+        ],
+      })
     })
 
     test('to Cilium: one to the API is tracked with its backend, but only from the switch on', () => {

@@ -2,7 +2,7 @@
 #   slot, service  cilium-dbg bpf lb list --frontends, and then the same without the option
 #   cilium         cilium-dbg bpf ct list global
 #   tracked        conntrack -L
-# Writes into the folder `out`: for-cilium (commands of bpftool), before-switch and at-switch (commands of conntrack).
+# Writes into the folder `out`: for-cilium (commands of bpftool), before-switch, last-moment and at-switch (commands of conntrack).
 # Goes with ../../host/address.awk. An end is ADDRESS:PORT or [ADDRESS]:PORT. A connection is its client and server, and the two as the server sees them: peer and backend.
 
 function is_ipv6(end) { return index(end, "[") }
@@ -136,7 +136,8 @@ $1 == "tracked" {
 END {
   for (pair in leaving) {
     split(pair, ends, SUBSEP)
-    if (ends[2] in is_backend) replace("before-switch", of_pods(ends[2]), leaving[pair])
+    # From then until the switch, what Cilium has translated is dropped. Any later, the pod would reset the answers.
+    if (ends[2] in is_backend) replace(in_cluster(ends[2]) ? "last-moment" : "before-switch", of_pods(ends[2]), leaving[pair])
   }
   # Those through a Service first: Cilium may know a connection in both directions, and only one can be inserted.
   for (pass = 1; pass <= 2; pass++) for (pair in carried) {
@@ -148,5 +149,6 @@ END {
     insertions["before-switch", ++count["before-switch"]] = insertion(client, server, client, backend, 0)
   }
   write("before-switch")
+  write("last-moment")
   write("at-switch")
 }

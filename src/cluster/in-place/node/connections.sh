@@ -27,9 +27,13 @@ shield_family() {
   $xtables -w 2 -t mangle "$1" PREROUTING -p tcp ! --syn -m conntrack --ctstate NEW,INVALID -m comment --comment cni-migrate -j DROP
 }
 begin_tracking() {
-  if [ ! -e "$live/shielded" ] && grep -qs ^-D "$live/before-switch" "$live/at-switch"; then : > "$live/shielded" && shield -I; fi
+  if [ ! -e "$live/shielded" ] && grep -qs ^-D "$live/before-switch" "$live/last-moment" "$live/at-switch"; then
+    : > "$live/shielded" && shield -I
+  fi
   track before-switch
 }
+# track_last AT_MS: only a node without a tunnel has such entries. If they take longer, it switches late, which its routes forgive.
+track_last() { [ ! -s "$live/last-moment" ] || { sleep_until $(($1 - 50)); track last-moment; }; }
 end_tracking() {
   track at-switch
   [ ! -e "$live/shielded" ] || { shield -D; rm "$live/shielded"; }
@@ -44,10 +48,10 @@ read_services() {
   wait
 }
 
-# plan_connections NETWORK [FOLDER]: writes the files for-cilium, before-switch and at-switch.
+# plan_connections NETWORK [FOLDER]: writes the files for-cilium, before-switch, last-moment and at-switch.
 plan_connections() {
   out=${2:-$live}
-  rm -f "$out/for-cilium" "$out/before-switch" "$out/at-switch"
+  rm -f "$out/for-cilium" "$out/before-switch" "$out/last-moment" "$out/at-switch"
   read_uptime
   awk -v to="$1" -v out="$out" -v range="$range" -v range6="$range6" -v cluster="$cluster_range" -v cluster6="$cluster_range6" \
     -v flannel_link="${flannel_link-}" -v now=$((now_ms / 1000)) "$(cat ../../host/address.awk)"'

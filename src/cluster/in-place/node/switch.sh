@@ -42,7 +42,7 @@ switch_to() {
   before=$(line_of "$live/network")
   routes=$(cat "$folder/routes-$1")
   [ -z "$before" ] || [ "$before" = "$1" ] || "connections_to_$1"
-  late_ms=$(go_first; "to_$1" "$moment_ms"; read_uptime; echo $((now_ms - moment_ms)))
+  late_ms=$(go_first; track_last "$moment_ms"; "to_$1" "$moment_ms"; read_uptime; echo $((now_ms - moment_ms)))
   read_uptime
   deadline_ms=$((now_ms + 5000))
   end_tracking
