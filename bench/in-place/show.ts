@@ -8,7 +8,7 @@ const gapCells = ({ ms, at }: Gap) => [`${ms} ms`, clock(at)]
 export function show(figures: Figures): string {
   const { paths, held, forbidden, newcomers, pods, startedAt, tookMs, probeCpuMs, probePause } = figures
   const slowest = (key: 'reachesAfterMs' | 'reachedAfterMs' | 'refusesAfterMs') =>
-    `${Math.max(0, ...newcomers.map((pod) => pod[key] ?? 0))} ms`
+    gapCells(longestOf(newcomers.map((pod) => ({ ms: pod[key] ?? 0, at: pod.runningAt })))).join(' from ')
   const unproven = newcomers.filter((pod) => !isProven(pod))
   const noted = (notes: Figures['pods']['restarted']) =>
     notes.map(({ what, at }) => `${clock(at)} ${what}`).join('\n') || 'none'

@@ -80,7 +80,7 @@ async function rolesOf(lab: Lab, pods: readonly Pod[]): Promise<Record<string, s
   return { ...Object.fromEntries(roles), '127.0.0.1': 'localhost', '::1': 'localhost' }
 }
 
-async function networkOf(lab: Lab): Promise<{ cluster: Recording['cluster']; tunnelPort: number }> {
+async function networkOf(lab: Lab, isIpv6: boolean): Promise<{ cluster: Recording['cluster']; tunnelPort: number }> {
   const path = 'namespaces/kube-system/configmaps?fieldSelector=metadata.name%3Dcilium-config'
   const [config] = await items(lab, path, z.object({ data: z.record(z.string(), z.string()) }))
   const cluster = {
@@ -88,6 +88,7 @@ async function networkOf(lab: Lab): Promise<{ cluster: Recording['cluster']; tun
     ciliumServesServices: config?.data['kube-proxy-replacement'] === 'true',
     routesNatively: config?.data['routing-mode'] === 'native',
     encrypts: config?.data['enable-wireguard'] === 'true',
+    isIpv6,
     usesDsr: ['dsr', 'hybrid'].includes(config?.data['bpf-lb-mode'] ?? ''),
   }
   return { cluster, tunnelPort: Number(config?.data['tunnel-port']) }
@@ -120,5 +121,5 @@ export async function readCluster(lab: Lab, ipv6 = false) {
     pooled: Object.fromEntries(pooled),
     roles: await rolesOf(lab, pods),
   }
-  return { places, addresses, ...(await networkOf(lab)) }
+  return { places, addresses, ...(await networkOf(lab, ipv6)) }
 }

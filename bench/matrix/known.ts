@@ -149,6 +149,26 @@ const withWireguard: Known[] = [
   ),
 ]
 
+const overIpv6: Known[] = [
+  {
+    words: "large IPv6 packets no longer meet flannel's smaller tunnel",
+    of: 'fate',
+    // What arrived still does. A ping that had no answer may be dropped earlier.
+    covers: ({ size, policy, protocol }, before, after) =>
+      size !== 'small' && (arrives(after) ? !policy.endsWith('forbids') : protocol === 'ICMP' && !arrives(before)),
+  },
+  {
+    words: 'UDP to a host port at ::1 reaches its pod',
+    of: 'fate',
+    covers: ({ to, via, protocol }, before, after) =>
+      to === 'host port' &&
+      via === 'localhost' &&
+      protocol === 'UDP' &&
+      before.fate === 'lost' &&
+      after.fate === 'answer lost',
+  },
+]
+
 const trueClient = 'Nodes and policies then see the true client of what another node passes on'
 
 const withNativeRouting: Known[] = [
@@ -189,7 +209,7 @@ const withDsr: Known[] = [
 
 /** Those whose cause the cluster has. On flannel, none. */
 export function knownDifferences(cluster: Recording['cluster']): Known[] {
-  const { hasCilium, ciliumServesServices, routesNatively, usesDsr, encrypts } = cluster
+  const { hasCilium, ciliumServesServices, routesNatively, usesDsr, encrypts, isIpv6 } = cluster
   if (!hasCilium) return []
   return [
     ...always,
@@ -197,6 +217,7 @@ export function knownDifferences(cluster: Recording['cluster']): Known[] {
     ...(routesNatively ? withNativeRouting : []),
     ...(routesNatively && !ciliumServesServices ? [nativeBesideKubeProxy] : []),
     ...(encrypts ? withWireguard : []),
+    ...(isIpv6 ? overIpv6 : []),
     ...(usesDsr ? withDsr : []),
   ]
 }

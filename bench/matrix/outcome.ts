@@ -31,6 +31,7 @@ export const recordingSchema = z.object({
     routesNatively: z.boolean(),
     usesDsr: z.boolean(),
     encrypts: z.boolean(),
+    isIpv6: z.boolean(),
   }),
   cells: z.record(z.string(), outcomeSchema),
 })

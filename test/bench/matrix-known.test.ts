@@ -6,8 +6,9 @@ import { knownDifferences } from '../../bench/matrix/known.ts'
 
 const beside = { hasCilium: true, ciliumServesServices: false }
 const without = { hasCilium: true, ciliumServesServices: true, routesNatively: true }
+const overIpv6 = { ...beside, isIpv6: true }
 const allWords = [
-  ...new Set([beside, { ...without, usesDsr: true }].flatMap(knownDifferences).map(({ words }) => words)),
+  ...new Set([overIpv6, { ...without, usesDsr: true }].flatMap(knownDifferences).map(({ words }) => words)),
 ]
 const wholePlan = allWords.join('\n')
 const seen = (source, fate = 'arrives') => ({ fate, source })
@@ -38,7 +39,7 @@ test('a new fate and a new source each need their words', () => {
   expect(named(before, after, beside, 'take larger packets; pods see other source addresses')).not.toEqual([])
 })
 
-test.each([beside, without])('no words excuse the faults that matter most: %o', (cluster) => {
+test.each([beside, without, overIpv6])('no words excuse the faults that matter most: %o', (cluster) => {
   const forbidden = named(lost, seen('the client'), cluster).filter(({ policy }) => policy.endsWith('forbids'))
   expect(forbidden.filter(({ from }) => from !== 'its node')).toEqual([])
 

@@ -3,6 +3,7 @@
 import { bind } from '../../engine/model.ts'
 import { agentsHealthy } from '../cilium/agent-checks.ts'
 import type { Facts } from '../facts/facts.ts'
+import { ipv6PodRange } from '../flannel/network.ts'
 import { inventoryComplete } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import type { PlanningContext, StepTable } from '../steps/declare.ts'
@@ -26,6 +27,16 @@ const layout =
   ({ inventory, facts: planned }: PlanningContext) =>
   (facts: Facts, node: string) =>
     layoutOf({ ...facts, nodes: planned.nodes }, node, inventory)
+
+const differences = [
+  'denied connections and pings time out instead of being refused',
+  'no multicast, broadcast or fragmented ping for pods',
+  'pods see other source addresses and take larger packets',
+]
+const differencesOfIpv6 = [
+  "large IPv6 packets no longer meet flannel's smaller tunnel",
+  'UDP to a host port at ::1 reaches its pod',
+]
 
 export const handoverSteps = {
   'handover-fits': ({ inventory }) =>
@@ -123,8 +134,8 @@ export const handoverSteps = {
       what: 'packets between nodes. Open TCP connections survive, but for two kinds: one through a Service or NodePort that is less than a second old, and one of a pod to itself through a Service, or to a NodePort with externalTrafficPolicy: Local',
       expectedMs: 500,
     },
-    afterwards: () =>
-      'denied connections and pings time out instead of being refused; no multicast, broadcast or fragmented ping for pods; pods see other source addresses and take larger packets: docs/traffic.md',
+    afterwards: (facts) =>
+      `${[...differences, ...(ipv6PodRange(facts) ? differencesOfIpv6 : [])].join('; ')}: docs/traffic.md`,
     guard: (facts) => ({
       targets: all(facts),
       timeMs: holdMs.most,

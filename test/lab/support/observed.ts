@@ -24,6 +24,8 @@ export async function expectUnnoticed(
   const slow = paths.filter((path) => !path.name.startsWith('multicast') && path.longestGap.ms > 500 + controlMs)
   expect.soft(slow).toEqual([])
   expect.soft(held.flatMap(({ lost }) => lost)).toEqual([])
+  expect.soft(held.filter(({ longestStall }) => longestStall.ms > 500 + controlMs)).toEqual([])
+  expect.soft(newcomers.filter(({ gotThrough }) => gotThrough > 0)).toEqual([])
   // Those that start last must work in any case.
   expect.soft(newcomers.slice(newPodsWait ? -4 : 0).filter((pod) => !isProven(pod))).toEqual([])
   expect.soft([...pods.restarted, ...pods.replaced, ...pods.addressChanged]).toEqual([])
