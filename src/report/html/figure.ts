@@ -21,6 +21,7 @@ export interface Figure {
 
 const wideWidth = 1100
 const narrowWidth = 350
+const leastScale = 0.85
 
 export const isNarrow = (width: number) => width <= narrowWidth
 
@@ -59,6 +60,9 @@ function draw(picture: Picture, alternative: string, size: 'wide' | 'narrow' | '
   const { document } = parseHTML('<!doctype html><html lang="en"></html>')
   const svg = Plot.plot({ ...picture, document, className: 'plot', ariaLabel: visible(alternative) })
   svg.setAttribute('role', 'img')
+  // A little smaller is easier to read than cut off.
+  const width = Number(svg.getAttribute('width'))
+  if (width > wideWidth && width * leastScale <= wideWidth) svg.setAttribute('width', String(wideWidth))
   svg.setAttribute('class', `plot ${size}`.trimEnd())
   // style.ts has the same rules, and the page's policy allows no other style.
   for (const style of svg.querySelectorAll('style')) style.remove()
