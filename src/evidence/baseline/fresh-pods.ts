@@ -35,7 +35,7 @@ export function targetOf(from: KubePod, matrix: readonly MatrixPair[], facts: Fa
   const enforcer = enforcerOf(facts)
   for (const { to, port } of matrix) {
     const pod = pods.get(to)
-    // These are whole connections, ten a second.
+    // A node that can't knock makes whole connections, ten a second.
     if (!pod?.ip || pod.hostNetwork || isWary(facts, { to, port }) || isExcluded(facts, { to, port })) continue
     const flow = { from: { kind: 'pod', pod: from }, to: { kind: 'pod', pod }, port, protocol: 'TCP' } as const
     const { allowed, fromSelected, toSelected } = policyVerdict(facts.kube, flow, enforcer)

@@ -7,6 +7,8 @@
 set -u
 export LC_ALL=C
 . ../../cluster/probes/now.sh
+. ../../cluster/probes/note-probed.sh
+. ../../access/knock.sh
 # Nothing is ever written to this pipe: reading it with a timeout waits without starting a program.
 exec 9<> <(:)
 now
@@ -20,16 +22,40 @@ while [ -z "$netns" ]; do
   [ "$at" -lt "$until" ] || exit 0
   [ -n "$netns" ] || read -r -t 0.1 -u 9
 done
+address=$2 port=$3
+
+# Each sets `said`. A knock reaches neither the server's program nor the recorder of flows.
+knock_once() {
+  local ticket
+  echo "$start $address $port" >&"$knocks"
+  while read -r -t 1 -u "$answers" ticket said; do [ "$ticket" != "$start" ] || return 0; done
+  echo "$start" >&"$knocks"
+  said=timeout
+}
+connect_once() {
+  # shellcheck disable=SC2016 # these are the inner shell's arguments
+  said=$(timeout 1 nsenter --net="$netns" -- bash -c 'exec 3<>"/dev/tcp/$1/$2"' connect "$address" "$port" 2>&1)
+  case $? in 0) said=ok ;; 124) said=timeout ;; esac
+}
+if [ -n "$knocker" ]; then
+  export -f knock
+  exec {answers}<> <(:)
+  exec {knocks}> >(exec nsenter --net="$netns" -- bash -c knock 1>&"$answers" 2>/dev/null)
+  read -r -t 3 -u "$answers" || exit 0
+  kind=tcp
+else kind=whole
+fi
+note_probed "-"$'\t'"$netns"$'\t'"$address"$'\t'"$port"$'\t'"$kind"
+
+now
 until=$((at + $5)) connected=0
 while [ "$at" -lt "$until" ] && [ "$connected" -lt 10 ] && [ -e "$netns" ]; do
   start=$at
-  # shellcheck disable=SC2016 # these are the inner shell's arguments
-  said=$(timeout 1 nsenter --net="$netns" -- bash -c 'exec 3<>"/dev/tcp/$1/$2"' connect "$2" "$3" 2>&1)
-  case $?:$said in
-    0:*) how=ok ;;
+  if [ -n "$knocker" ]; then knock_once; else connect_once; fi
+  case $said in
+    ok | timeout) how=$said ;;
     *refused*) how=refused ;;
     *unreachable* | *'No route to host'*) how=unreachable ;;
-    124:*) how=timeout ;;
     *) how=other ;;
   esac
   now

@@ -12,6 +12,7 @@ import { type Pod, startPod } from '../in-place/support/pods.ts'
 
 const traffic = join(import.meta.dirname, 'traffic.py')
 const probe = shellFile(import.meta.url, '../../../src/cluster/probes/probe.sh')
+const tryFresh = shellFile(import.meta.url, '../../../src/evidence/baseline/try-fresh-pod.sh')
 const unit = 'cni-migrate-flows.service'
 
 async function serve({ node, name, id }: Pod) {
@@ -108,6 +109,16 @@ describeOnNodes('the recorder of flows', () => {
       'timeout',
     )
     expect((await read('finish')).flows.map(flowName)).toEqual(['shop/report -> shop/db:7000/tcp'])
+  })
+
+  test("leaves out what we try from a new pod, but not that pod's own connection to the same port", async () => {
+    const { n0, web, near, db, read } = await recordedCluster()
+    const tried = async (pod: Pod, port: string) =>
+      (await n0.must(['bash', '-c', tryFresh, 'try', pod.uid, db.address, port, '5000', '3000'])).match(/[a-z]+/g)
+    for (const pod of [web, near]) expect(await tried(pod, '7000')).toEqual(Array(10).fill('ok'))
+    expect(new Set(await tried(web, '7999'))).toEqual(new Set(['refused']))
+    await send(near, `tcp ${db.address} 7000`)
+    expect((await read('finish')).flows.map(flowName)).toEqual(['shop/near -> shop/db:7000/tcp'])
   })
 
   test('lets a port scan displace nothing, and says so', async () => {

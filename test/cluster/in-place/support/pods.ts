@@ -75,12 +75,13 @@ export async function startPod(
   const id = randomBytes(32).toString('hex')
   const lxc = `lxc${createHash('sha256').update(`${id}:eth0`).digest('hex').slice(0, 12)}`
   const netns = `/run/netns/${name}`
+  const uid = randomUUID()
   const cache = node.path(`/var/lib/cni/results/cbr0-${id}-eth0`)
   const cniArgs = Object.entries({
     IgnoreUnknown: '1',
     K8S_POD_NAMESPACE: 'shop',
     K8S_POD_NAME: name,
-    K8S_POD_UID: randomUUID(),
+    K8S_POD_UID: uid,
   })
   const portMappings = hostPort ? ['tcp', 'udp'].map((protocol) => ({ hostPort, containerPort: 8080, protocol })) : []
   let result: object | undefined
@@ -140,6 +141,7 @@ export async function startPod(
   const pod = {
     name,
     id,
+    uid,
     lxc,
     node,
     address: result.ips[0].address.split('/')[0],
