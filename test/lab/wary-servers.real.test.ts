@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { listPods } from '../../bench/in-place/api.ts'
 import { namespaceOfPod } from '../../bench/in-place/places.ts'
 import { applyAndWait, pause } from '../../bench/in-place/workload.ts'
@@ -86,7 +86,10 @@ describe.runIf(REAL_SSHD)('OpenSSH and MariaDB behind ServiceLB', () => {
     await applyAndWait(lab, [namespace('wary'), ...objects])
     await Promise.all([startSshd(), startMariadb()])
     for (const login of Object.values(logins))
-      await expect.poll(login, { timeout: 90_000, interval: 2_000 }).toMatchObject({ code: 0 })
+      await vi.waitFor(async () => expect(await login(), sshdLog).toMatchObject({ code: 0 }), {
+        timeout: 60_000,
+        interval: 2_000,
+      })
   })
   afterAll(async () => {
     ended.abort()
