@@ -20,6 +20,7 @@ const { REAL_SSHD } = process.env
 const name = 'real-wary'
 /** sshd's does not give it away. */
 const ports = { git: 7022, db: 3306 }
+const penalty = /activating \S+ penalty/
 
 describe.runIf(REAL_SSHD)('OpenSSH and MariaDB behind ServiceLB', () => {
   const ended = new AbortController()
@@ -97,7 +98,7 @@ describe.runIf(REAL_SSHD)('OpenSSH and MariaDB behind ServiceLB', () => {
     rmSync(folder, { recursive: true })
   })
 
-  test('serve a client outside throughout a baseline, a move and a verify, and see nobody else', async () => {
+  test('serve a client outside throughout a baseline, a move and a verify', async () => {
     const operator = await operatorOf(lab)
     await operator.init({ podCidr: 'keep', values: { clustermesh: { policyDefaultLocalCluster: false } } })
     const aborted = async () => (await sql("show global status like 'Aborted_connects'")).stdout
@@ -117,9 +118,11 @@ describe.runIf(REAL_SSHD)('OpenSSH and MariaDB behind ServiceLB', () => {
       stop.abort()
     }
     const [git, db] = await Promise.all(clients)
-    console.log(`${git.length} logins to sshd, ${db.length} to MariaDB`)
+    // The probe of the MTU can't know sshd by its port: docs/diagnose-and-verify.md#what-servers-see
+    const others = sshdLog.match(/^Connection from/gm).length - git.length
+    console.log(`${git.length} logins to sshd, which saw ${others} other connections; ${db.length} to MariaDB`)
     expect([...git, ...db].filter(({ code }) => code !== 0)).toEqual([])
-    expect(sshdLog.match(/^Connection from/gm)).toHaveLength(git.length)
+    expect(sshdLog).not.toMatch(penalty)
     expect(await aborted()).toMatch(/\d/)
     expect(await aborted()).toBe(abortedBefore)
   })
@@ -130,5 +133,6 @@ describe.runIf(REAL_SSHD)('OpenSSH and MariaDB behind ServiceLB', () => {
   ])('%s would have locked the client out for whole connections', async (app, refusal) => {
     await lab.run(['bash', '-c', `for _ in $(seq 150); do head -c 1 </dev/tcp/${door()}/${ports[app]}; done`])
     expect((await logins[app]()).stderr).toMatch(refusal)
+    if (app === 'git') expect(sshdLog).toMatch(penalty)
   })
 })

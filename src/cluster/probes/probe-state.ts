@@ -8,7 +8,7 @@ import { type AttemptClass, targetLines } from './attempts.ts'
 import { largeResults, type ProbedState } from './facts.ts'
 import { locate, type Pair, type Target, uniquePairs } from './pairs.ts'
 import { measure, measureRepeatedly } from './reachability.ts'
-import { isWary } from './spared.ts'
+import { isWary, looksLikeHttp } from './spared.ts'
 import { dnsPairs, hostPortPairs, policyPairs, type StatePair, serversToTry } from './state-pairs.ts'
 
 /** A pair and the outcomes of its attempts. */
@@ -62,6 +62,8 @@ async function countOwnPolicies(kube: KubeApi): Promise<number> {
 /** Sends large data from each node to each other one, through pairs that connect. Their servers see these connections. */
 async function largePaths(nodes: Nodes, facts: Facts, connecting: readonly StatePair[]): Promise<LargePath[]> {
   const names = Object.keys(facts.nodes)
+  // Pods first: the node itself uses the same tunnel and will do if there are none. Then web servers, which expect strangers.
+  const rank = (one: StatePair) => 2 * Number(one.from.startsWith('node:')) + Number(!looksLikeHttp(facts, one))
   const paths = names.flatMap((fromNode) =>
     names
       .filter((toNode) => toNode !== fromNode)
@@ -70,8 +72,7 @@ async function largePaths(nodes: Nodes, facts: Facts, connecting: readonly State
         toNode,
         pairs: connecting
           .filter((one) => one.fromNode === fromNode && one.toNode === toNode)
-          // Pods first. The node itself uses the same tunnel and will do if there are none.
-          .toSorted((a, b) => Number(a.from.startsWith('node:')) - Number(b.from.startsWith('node:')))
+          .toSorted((a, b) => rank(a) - rank(b))
           .slice(0, pairsPerPath),
       })),
   )

@@ -77,6 +77,13 @@ const stopsOf = (facts: Facts, { to, port }: Destination): Stop[] => [{ port }, 
 export const isWary = (facts: Facts, destination: Destination): boolean =>
   stopsOf(facts, destination).some(({ port, name }) => waryPorts.includes(port) || waryName.test(name ?? ''))
 
+const httpPorts = [80, 3000, 5000, 8000, 8080, 8081, 8123, 9090]
+const httpName = /^(http|web|ui|api|metrics)(-|$)/
+
+/** A `GET /` is usual there, by what its ports are called. */
+export const looksLikeHttp = (facts: Facts, destination: Destination): boolean =>
+  stopsOf(facts, destination).some(({ port, name }) => httpPorts.includes(port) || httpName.test(name ?? ''))
+
 export const isExcludedStop = ({ unprobed }: Facts, { namespace = '', port = 0 }: Partial<Stop>): boolean =>
   unprobed !== undefined && (unprobed.namespaces.includes(namespace) || unprobed.ports.includes(port))
 

@@ -15,6 +15,7 @@ import {
 } from '../../cluster/probes/choose-pairs.ts'
 import { type Backend, backendsOf, commonVerdict, hostEnd, nodeEnd } from '../../cluster/probes/pair-policies.ts'
 import { externalEnd, type Pair, type ProbeKind, pair, podName } from '../../cluster/probes/pairs.ts'
+import { looksLikeHttp } from '../../cluster/probes/spared.ts'
 import type { Series } from './evidence.ts'
 
 /** A pair with the nodes of its ends and what policies say about it: a Series before its first attempt. */
@@ -44,7 +45,9 @@ export function portsToAsk(facts: Facts): Pair[] {
   return [...servers(facts), ...hostServers(facts)].flatMap((pod) =>
     pod.ports
       .slice(0, portsOfPod)
-      .map((port) => pair(`node:${pod.node}`, podName(pod), port, looksLikeHttp(pod, port) ? 'http' : 'tcp')),
+      .map((port) =>
+        pair(`node:${pod.node}`, podName(pod), port, looksLikeHttp(facts, { to: podName(pod), port }) ? 'http' : 'tcp'),
+      ),
   )
 }
 
@@ -226,12 +229,6 @@ const hostServers = (facts: Facts) =>
     .filter((pod) => pod.hostNetwork && pod.phase === 'Running' && pod.ready && !isShortLived(pod))
     .toSorted((a, b) => compareText(podName(a), podName(b)))
     .slice(0, mostHostPods)
-
-/** Whether a `GET /` is usual at this port. At other ports, connections are opened and nothing is sent. */
-function looksLikeHttp(pod: KubePod, port: number): boolean {
-  const name = pod.containerPorts?.find((one) => one.port === port && one.protocol === 'TCP')?.name ?? ''
-  return /^(http|web|ui|api|metrics)(-|$)/.test(name) || [80, 3000, 5000, 8000, 8080, 8081, 8123, 9090].includes(port)
-}
 
 /** kube-router enforces policies as long as any node has it switched on. */
 export function enforcerOf(facts: Facts): Enforcer {

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { choosePairs } from '../../../src/cluster/probes/choose-pairs.ts'
 import { entrancesOf, readEntrances } from '../../../src/cluster/probes/entrances.ts'
 import { locate, pair } from '../../../src/cluster/probes/pairs.ts'
+import { looksLikeHttp } from '../../../src/cluster/probes/spared.ts'
 import { entrancesKept } from '../../../src/cluster/probes/traffic-paths-kept.ts'
 import { clusterFacts } from './cluster-facts.ts'
 
@@ -45,6 +46,14 @@ test('every way to an SSH server is wary, and no other', async () => {
   expect(targets(cluster()).map(({ kind }) => kind)).toEqual([...toForge.map(() => 'wary'), 'tcp', 'tcp'])
   const entrances = await readEntrances(cluster(), async (_address, _port, isWary) => (isWary ? 'other' : 'open'))
   expect(entrances.map(({ outcome }) => outcome)).toEqual(['other', 'other', 'other'])
+})
+
+test('a server is taken for a web server by the name of its port, on every way to it', () => {
+  const facts = cluster()
+  const web = () => [...toForge, toWeb].filter((one) => looksLikeHttp(facts, one))
+  expect(web()).toEqual([toWeb])
+  facts.kube.pods[0].containerPorts[0].name = facts.kube.services[0].ports[0].targetPort = 'http-git'
+  expect(web()).toEqual([...toForge, toWeb])
 })
 
 test("a pod's port that is excluded is probed by no way", () => {
