@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { addWorkload } from '../../bench/in-place/workload.ts'
+import { addWorkload, ports } from '../../bench/in-place/workload.ts'
 import { compare, show } from '../../bench/matrix/compare.ts'
 import { record } from '../../bench/matrix/record.ts'
 import { addWorkload as addMatrix } from '../../bench/matrix/workload.ts'
@@ -26,6 +26,7 @@ import { traces } from './support/traces.ts'
 // The move in place on K3s' other networks. The tests of each go in order: choose one network with `-t`.
 // With REAL_KEEP, its lab stays afterwards, and is used again.
 const { REAL_KEEP } = process.env
+const conntrack = '/var/lib/rancher/k3s/data/current/bin/conntrack'
 const networks = {
   'host-gw': { flannelBackend: 'host-gw' },
   wireguard: { flannelBackend: 'wireguard-native', ...(!(await hasWireguard()) && { vm: addVm('all') }) },
@@ -124,6 +125,9 @@ describe.each(Object.entries(networks))('%s', (kind, network) => {
       await kubectl(lab, 'wait -A --for=condition=Available deployments --all --timeout=300s')
       await operator.ends(exitCodes.stopped, ['resume', '--until', 'trial-holds', '--yes'])
     })
+    // conntrack keeps the attempts that failed for two minutes, and a client that takes such a port again loses its first SYN.
+    const failed = () => onNode(lab, 'a1', `${conntrack} -L -p tcp --state SYN_SENT --dport ${ports.node}`)
+    await expect.poll(failed, { timeout: 150_000, interval: 3_000 }).toBe('')
   })
 
   test('comes back from the trial unnoticed', async () => {

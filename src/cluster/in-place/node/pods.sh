@@ -152,7 +152,8 @@ give_back() {
   # A pod that Cilium's plugin started has no alias.
   read -r name mac < "/sys/class/net/$lxc/ifalias" || name=$(printf 'veth%.8s' "$1") mac=
   {
-    { [ -z "$mac" ] || ip link set "$lxc" address "$mac"; } && as_flannels "$2" "$lxc" "$3" &&
+    # The pod forgets its neighbours first. After a commit they have the MAC address of a bridge that is gone, and of this interface.
+    as_flannels "$2" "$lxc" "$3" && { [ -z "$mac" ] || ip link set "$lxc" address "$mac"; } &&
       rename_link "$lxc" "$name" && as_new_interface "$name" && ip link set "$name" alias '' up
   } >/dev/null 2>&1 || [ ! -e "/sys/class/net/$lxc" ] || echo "$4/$5: $lxc can't be given back to flannel"
 }
