@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { addWorkload, ports } from '../../bench/in-place/workload.ts'
+import { isFromPod } from '../../bench/matrix/cells.ts'
 import { compare, show } from '../../bench/matrix/compare.ts'
 import { record } from '../../bench/matrix/record.ts'
 import { addWorkload as addMatrix } from '../../bench/matrix/workload.ts'
@@ -77,7 +78,10 @@ describe.each(Object.entries(networks))('%s', (kind, network) => {
       writeFileSync(kept(`matrix-${stop}-${ipv6}.json`), JSON.stringify(now))
       const comparison = compare(JSON.parse(readFileSync(kept(`matrix-${ipv6}.json`), 'utf8')), now, plan)
       console.log(`${stop}, IPv${ipv6 ? 6 : 4}: ${show(comparison)}`)
-      expect.soft(comparison.unnamed.length, stop).toBe(0)
+      // In these, two recordings on flannel differ too, by up to two cells: docs/measurements.md#other-networks
+      const isChancy = ({ cell }) => ipv6 && !now.cluster.hasCilium && cell.size !== 'small' && !isFromPod(cell)
+      expect.soft(comparison.unnamed.filter((one) => !isChancy(one)).length, stop).toBe(0)
+      expect.soft(comparison.unnamed.length, stop).toBeLessThanOrEqual(2)
     }
   }
 
