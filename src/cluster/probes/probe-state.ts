@@ -6,7 +6,7 @@ import type { Facts } from '../facts/facts.ts'
 import { probePaceOf } from '../host/pace.ts'
 import { type AttemptClass, targetLines } from './attempts.ts'
 import { largeResults, type ProbedState } from './facts.ts'
-import { locate, type Pair, type Target, uniquePairs } from './pairs.ts'
+import { locate, type Pair, podName, type Target, uniquePairs } from './pairs.ts'
 import { measure, measureRepeatedly } from './reachability.ts'
 import { isWary, looksLikeHttp } from './spared.ts'
 import { dnsPairs, hostPortPairs, policyPairs, type StatePair, serversToTry } from './state-pairs.ts'
@@ -34,10 +34,13 @@ export async function probeState(nodes: Nodes, kube: KubeApi, facts: Facts): Pro
   const direct = hostPorts.map((one) => one.direct)
   const all = uniquePairs([...direct, ...policies, ...dns, ...hostPorts.map((one) => ({ ...one, allowed: true }))])
   const tries = await measureRepeatedly(nodes, all, facts, { mostTries })
+  const ended = await endedPods(kube, facts)
   const tried = <P extends Pair>(list: readonly P[]) =>
     list.flatMap((one): Tried<P>[] => {
-      const seen = tries.get(one.id)?.map(({ outcome }) => outcome)
-      return seen ? [{ ...one, outcomes: seen }] : []
+      const outcomes = tries.get(one.id)?.map(({ outcome }) => outcome)
+      // Silence says nothing of the network, if a pod has ended meanwhile.
+      const counts = outcomes && (connects({ outcomes }) || !(ended.has(one.from) || ended.has(one.to)))
+      return counts ? [{ ...one, outcomes }] : []
     })
   return {
     policies: tried(policies),
@@ -51,6 +54,13 @@ export async function probeState(nodes: Nodes, kube: KubeApi, facts: Facts): Pro
       tried(policies).filter((one) => connects(one) && !isWary(facts, one)),
     ),
   }
+}
+
+/** `namespace/pod` of those that were deleted since the facts were read. */
+async function endedPods(kube: KubeApi, facts: Facts): Promise<Set<string>> {
+  const now = await kube.list({ apiVersion: 'v1', kind: 'Pod' })
+  const living = new Set(now.flatMap(({ metadata }) => (metadata.deletionTimestamp ? [] : metadata.uid)))
+  return new Set(facts.kube.pods.filter(({ uid }) => !living.has(uid)).map(podName))
 }
 
 async function countOwnPolicies(kube: KubeApi): Promise<number> {

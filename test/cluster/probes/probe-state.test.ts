@@ -1,0 +1,19 @@
+import { expect, test } from 'vitest'
+import { connects, probeState } from '../../../src/cluster/probes/probe-state.ts'
+import { clusterFacts } from './cluster-facts.ts'
+
+test('a pod that ends while it is probed is no failure, and one that goes silent is', async () => {
+  const names = ['client', 'silent', 'deleted', 'ending']
+  const facts = clusterFacts(names.map((name) => ({ namespace: 'shop', name, node: 'n1' })))
+  Object.assign(facts.kube, { services: [], cilium: { config: {} } })
+  const answer = (id: string) => {
+    const outcome = id.startsWith('node:') || id.includes('>shop/client') ? 'ok' : 'timeout'
+    return `${id}\t1700000000000\t1\t${outcome}\t\n`
+  }
+  const run = async ({ stdin }) => ({ kind: 'exited', code: 0, stdout: stdin.match(/^\S+/gm).map(answer).join('') })
+  const pods = [{ uid: 'u0' }, { uid: 'u1' }, { uid: 'u3', deletionTimestamp: '2026-01-01T00:00:00Z' }]
+  const list = async ({ kind }) => (kind === 'Pod' ? pods.map((metadata) => ({ metadata })) : [])
+  const { policies } = await probeState({ get: () => ({ run }) }, { list }, facts)
+  expect(policies.filter((one) => !connects(one)).map(({ id }) => id)).toEqual(['shop/client>shop/silent:8080'])
+  expect(policies.filter(connects)).not.toEqual([])
+})
