@@ -111,8 +111,8 @@ describe.each([
         now: '70000',
       })
       const read = (name: string) => (existsSync(join(out, name)) ? linesOf(readFileSync(join(out, name), 'utf8')) : [])
-      const [before, marks, last, at] = ['before-switch', 'to-mark', 'last-moment', 'at-switch'].map(read)
-      return { cilium: read('for-cilium').map(decoded), before, marks, last, at }
+      const [before, last, at] = ['before-switch', 'last-moment', 'at-switch'].map(read)
+      return { cilium: read('for-cilium').map(decoded), before, last, at }
     }
 
     const way = (from: string, to: string) => {
@@ -131,7 +131,7 @@ describe.each([
       `service ${front}/TCP (1)    ${backend}/TCP (${id}) (1)`,
     ]
     const established = '--state ESTABLISHED -u SEEN_REPLY,ASSURED -t 86400 -m 0'
-    const nothing = { cilium: [], before: [], marks: [], last: [], at: [] }
+    const nothing = { cilium: [], before: [], last: [], at: [] }
     const [pod, far, web] = ['10.42.0.7:40000', '10.42.1.5:8080', '10.43.7.1:80']
 
     test("to Cilium: it learns of a connection at each end that is one of the node's pods", () => {
@@ -168,28 +168,31 @@ describe.each([
     })
 
     test("without a tunnel, conntrack sees those to other nodes' pods, so their entries change in both directions", () => {
-      const [other, front] = ['10.42.1.6:5432', '10.43.7.2:5432']
-      const insertion = '-I -p tcp -s 10.42.0.7 --sport 40000 -d'
-      const bit = '-m 0x1000000/0x1000000'
-      const deletion = `-D -p tcp --state ESTABLISHED ${bit}`
-      const services = [...service(web, 260, far, 300), ...service(front, 261, other, 301)]
-      expect(planned('cilium', [...services, tracked(pod, web, far), tracked(pod, front, other)], '-')).toMatchObject({
-        marks: [
-          `-U -p tcp -s 10.42.0.0/24 -d 10.43.7.1 --dport 80 -r 10.42.1.5 ${bit}`,
-          `-U -p tcp -s 10.42.0.0/24 -d 10.43.7.2 --dport 5432 -r 10.42.1.6 ${bit}`,
-        ],
-        at: [
-          deletion,
-          `${insertion} 10.42.1.5 --dport 8080 ${established}`,
-          `${insertion} 10.42.1.6 --dport 5432 ${established}`,
-        ],
-      })
+      const insertion = `-I -p tcp -s 10.42.0.7 --sport 40000 -d`
+      expect(planned('cilium', [...service(web, 260, far, 300), tracked(pod, web, far)], '-').at.at(-1)).toBe(
+        `${insertion} 10.42.1.5 --dport 8080 ${established}`,
+      )
       const lines = [carried('OUT', pod, far, 260), carried('SVC', pod, web, 260), tracked(pod, far)]
       expect(planned('flannel', lines, '-')).toEqual({
         ...nothing,
-        marks: [`-U -p tcp -s 10.42.0.0/24 -d 10.42.1.5 --dport 8080 ${bit}`],
-        last: [deletion, `${insertion} 10.43.7.1 --dport 80 --dst-nat ${far} ${established}`],
+        last: [
+          '-D -p tcp --state ESTABLISHED -s 10.42.0.0/24 -d 10.42.1.5 --dport 8080',
+          `${insertion} 10.43.7.1 --dport 80 --dst-nat ${far} ${established}`,
+        ],
       })
+    })
+
+    test('without a tunnel, one deletion serves a Service, and those to a pod of this node come back as they were', () => {
+      const lines = [
+        ...service(web, 260, far, 300),
+        tracked(pod, web, far),
+        tracked('10.42.0.7:1', web, '10.42.0.8:80'),
+      ]
+      expect(planned('cilium', lines, '-').at.toSorted()).toEqual([
+        '-D -p tcp --state ESTABLISHED -s 10.42.0.0/24 -d 10.43.7.1 --dport 80',
+        `-I -p tcp -s 10.42.0.7 --sport 1 -d 10.43.7.1 --dport 80 --dst-nat 10.42.0.8:80 ${established}`,
+        `-I -p tcp -s 10.42.0.7 --sport 40000 -d 10.42.1.5 --dport 8080 ${established}`,
+      ])
     })
 
     test('to Cilium: one to the API is tracked with its backend, but only from the switch on', () => {
@@ -197,7 +200,7 @@ describe.each([
       expect(planned('cilium', [...service(api, 1, server, 2), tracked(pod, api, server)])).toMatchObject({
         before: [],
         at: [
-          '-D -p tcp --state ESTABLISHED -s 10.42.0.0/24 -d 10.43.0.1 --dport 443 -r 192.168.77.11',
+          '-D -p tcp --state ESTABLISHED -s 10.42.0.0/24 -d 10.43.0.1 --dport 443',
           `-I -p tcp -s 10.42.0.7 --sport 40000 -d 192.168.77.11 --dport 6443 ${established}`,
         ],
       })

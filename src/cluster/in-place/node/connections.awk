@@ -2,7 +2,7 @@
 #   slot, service  cilium-dbg bpf lb list --frontends, and then the same without the option
 #   cilium         cilium-dbg bpf ct list global
 #   tracked        conntrack -L
-# Writes into the folder `out`: for-cilium (commands of bpftool), before-switch, to-mark, last-moment and at-switch (commands of conntrack).
+# Writes into the folder `out`: for-cilium (commands of bpftool), before-switch, last-moment and at-switch (commands of conntrack).
 # Goes with ../../host/address.awk. An end is ADDRESS:PORT or [ADDRESS]:PORT. A connection is its client and server, and the two as the server sees them: peer and backend.
 
 function is_ipv6(end) { return index(end, "[") }
@@ -37,8 +37,6 @@ BEGIN {
   SYN_PSH_ACK = 26
   # As long as Cilium's own entries last.
   LIFETIME_S = 8000
-  # One bit, and its mask.
-  OUR_MARK = "0x1000000/0x1000000"
 }
 function ct_tuple(first, second, kind) {
   return bytes_of(first) bytes_of(second) big(port(second)) " " big(port(first)) " " TCP " " kind
@@ -67,14 +65,7 @@ function replace(file, which, entry) {
   if (!((file, which) in deleted)) { deleted[file, which] = 1; deletions[file] = deletions[file] "-D -p tcp " which "\n" }
   insertions[file, ++count[file]] = entry
 }
-# Without a tunnel there is a group for each Service, and its connections stall until all are replaced. So the groups get a mark
-# ahead of the moment: one deletion then serves all, and the kernel itself filters by marks.
-function replace_for(backend, file, group, entry) {
-  if (!in_cluster(backend)) return replace(file, "--state ESTABLISHED " group, entry)
-  if (!marked[group]++) print "-U -p tcp " group " -m " OUR_MARK > (out "/to-mark")
-  replace(file, "--state ESTABLISHED -m " OUR_MARK, entry)
-}
-function of_pods(server) { return "-s " range_of(server) " -d " host(server) " --dport " port(server) }
+function of_pods(server) { return "--state ESTABLISHED -s " range_of(server) " -d " host(server) " --dport " port(server) }
 # The Service through which Cilium sent a client to this backend. Without one: the backend.
 function front_of(client, backend) {
   return (client, backend) in carried && (client, carried[client, backend]) in fronts ? fronts[client, carried[client, backend]] : backend
@@ -134,8 +125,8 @@ $1 == "tracked" {
     if (is_pod(client)) tell_cilium(client, is_served ? backend : server, TUPLE_OUT, is_served ? services[server] : 0, 0)
     if (is_pod(backend)) tell_cilium(peer, backend, TUPLE_IN, 0, 0)
     # Only after the switch: until then the pod must get its answers from the Service's address.
-    if (is_served && leaves)
-      replace_for(backend, "at-switch", of_pods(server) " -r " host(backend), insertion(client, backend, peer, backend, mark))
+    if (is_served && leaves) is_front[server] = 1
+    if (is_pod(client)) made[client, server] = insertion(client, is_served && leaves ? backend : server, peer, backend, mark)
   } else if (leaves) {
     leaving[client, server] = insertion(client, front_of(client, server), peer, backend, mark)
     if (front_of(client, server) != server) is_backend[server] = 1
@@ -143,10 +134,14 @@ $1 == "tracked" {
 }
 
 END {
+  for (pair in made) {
+    split(pair, ends, SUBSEP)
+    if (ends[2] in is_front) replace("at-switch", of_pods(ends[2]), made[pair])
+  }
   for (pair in leaving) {
     split(pair, ends, SUBSEP)
     # From then until the switch, what Cilium has translated is dropped. Any later, the pod would reset the answers.
-    if (ends[2] in is_backend) replace_for(ends[2], in_cluster(ends[2]) ? "last-moment" : "before-switch", of_pods(ends[2]), leaving[pair])
+    if (ends[2] in is_backend) replace(in_cluster(ends[2]) ? "last-moment" : "before-switch", of_pods(ends[2]), leaving[pair])
   }
   # Those through a Service first: Cilium may know a connection in both directions, and only one can be inserted.
   for (pass = 1; pass <= 2; pass++) for (pair in carried) {

@@ -14,10 +14,10 @@ in_time() {
 in_agent() { find_agent && in_time nsenter --target "$agent_pid" --mount --pid "$@"; }
 # K3s' own, because hosts have none or one that reads no file.
 tracker() { in_time "$bundled/conntrack" "$@" 2>/dev/null; }
-one_by_one() { in_time xargs -r -L 1 "$bundled/conntrack" >/dev/null 2>&1; }
 # It stops at the first entry that exists already. One by one is slower, and goes on.
 track() {
-  [ ! -s "$live/$1" ] || tracker --load-file "$live/$1" >/dev/null || grep ^-I "$live/$1" | one_by_one
+  [ ! -s "$live/$1" ] || tracker --load-file "$live/$1" >/dev/null ||
+    grep ^-I "$live/$1" | in_time xargs -r -L 1 "$bundled/conntrack" >/dev/null 2>&1
   rm -f "$live/$1"
 }
 
@@ -31,13 +31,12 @@ begin_tracking() {
     : > "$live/shielded" && shield -I
   fi
   track before-switch
-  # conntrack 1.4.7 fails at the second update in a file.
-  [ ! -s "$live/to-mark" ] || one_by_one < "$live/to-mark" || :
 }
 # track_last AT_MS: only a node without a tunnel has such entries. If they take longer, it switches late, which its routes forgive.
 track_last() { [ ! -s "$live/last-moment" ] || { sleep_until $(($1 - 50)); track last-moment; }; }
 end_tracking() {
-  track at-switch
+  # Their connections stall meanwhile.
+  [ ! -s "$live/at-switch" ] || (go_first; track at-switch)
   [ ! -e "$live/shielded" ] || { shield -D; rm "$live/shielded"; }
 }
 list_tracked() { in_each_family tracked_in_family; }
@@ -50,10 +49,10 @@ read_services() {
   wait
 }
 
-# plan_connections NETWORK [FOLDER]: writes the files for-cilium, before-switch, to-mark, last-moment and at-switch.
+# plan_connections NETWORK [FOLDER]: writes the files for-cilium, before-switch, last-moment and at-switch.
 plan_connections() {
   out=${2:-$live}
-  rm -f "$out/for-cilium" "$out/before-switch" "$out/to-mark" "$out/last-moment" "$out/at-switch"
+  rm -f "$out/for-cilium" "$out/before-switch" "$out/last-moment" "$out/at-switch"
   read_uptime
   awk -v to="$1" -v out="$out" -v range="$range" -v range6="$range6" -v cluster="$cluster_range" -v cluster6="$cluster_range6" \
     -v flannel_link="${flannel_link-}" -v now=$((now_ms / 1000)) "$(cat ../../host/address.awk)"'
