@@ -99,6 +99,18 @@ describeOnNodes("a moved pod's interface", () => {
     await held.use()
   })
 
+  test("that had the bridge's MAC address is adopted only once", async () => {
+    const { cluster, n0, here } = await twoPods()
+    await n0.sh(
+      `for link in /sys/class/net/veth*; do ip link set "$(basename $link)" address "$(cat /sys/class/net/cni0/address)"; done`,
+    )
+    await cluster.adopt()
+    // A release would take it along.
+    await n0.sh(`tc filter add dev ${here.lxc} egress pref 9 bpf direct-action bytecode '1,6 0 0 0'`)
+    await n0.sh('sh /var/lib/cni-migrate/handover/program adopt')
+    expect(await n0.sh(`tc filter show dev ${here.lxc} egress`)).toContain('pref 9')
+  })
+
   test('with a bandwidth limit is adopted, and has its limit again after a rollback', async () => {
     const { cluster, n0, there } = await twoPods()
     const bandwidth = { ingressRate: 1e7, ingressBurst: 1e6, egressRate: 1e7, egressBurst: 1e6 }

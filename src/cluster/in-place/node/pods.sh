@@ -124,7 +124,9 @@ adopt_running() {
 is_half_released() {
   [ "$(line_of "$live/network")" = flannel ] || return
   [ -e "/sys/class/net/$1" ] || return 0
-  case $(line_of "/sys/class/net/$1/ifalias") in *" $(line_of "/sys/class/net/$1/address")") return 0 ;; esac
+  # Its former address may be the bridge's, which an adoption gives it too.
+  own_mac=$(line_of "/sys/class/net/$1/address")
+  case $(line_of "/sys/class/net/$1/ifalias") in *" $own_mac") [ "$own_mac" = "$(line_of /sys/class/net/cni0/address)" ] || return 0 ;; esac
   queues=$(tc qdisc show dev "$1") && case $queues in *clsact*) false ;; esac
 }
 
