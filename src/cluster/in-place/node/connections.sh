@@ -32,7 +32,7 @@ begin_tracking() {
   fi
   track before-switch
 }
-# track_last AT_MS: only a node without a tunnel has such entries. If they take longer, it switches late, which its routes forgive.
+# track_last AT_MS: only a node without a tunnel has such entries. If they take longer, it switches late.
 track_last() { [ ! -s "$live/last-moment" ] || { sleep_until $(($1 - 50)); track last-moment; }; }
 end_tracking() {
   # Their connections stall meanwhile.
