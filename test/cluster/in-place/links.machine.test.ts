@@ -203,7 +203,11 @@ describeOnNodes("a moved pod's interface", () => {
     const indexes = () => Promise.all([here, there].map(async (pod) => (await podState(pod)).outside.link.ifindex))
     const held = await open(there, here)
     expect(await indexes()).toEqual([uplinkPeer, uplinkPeer])
-    await cluster.adopt()
+    // It sends all the time, and would ask only once for its gateway: a question without an answer cuts it off for good.
+    const sending = here.node.sh(`ip -n ${here.name} ntable change name arp_cache dev eth0 retrans 600000
+      ip netns exec ${here.name} bash -c 'until [ -e /run/adopted ]; do echo >/dev/udp/${there.address}/9 || :; done' 2>/dev/null`)
+    await cluster.adopt().finally(() => here.node.sh('touch /run/adopted'))
+    await sending
     const [renumbered, kept] = await indexes()
     expect([renumbered === uplinkPeer, kept]).toEqual([false, uplinkPeer])
     await held.use()

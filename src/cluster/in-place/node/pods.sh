@@ -8,10 +8,13 @@ leases=/var/lib/cni/networks/cbr0
 bypass='ingress protocol all pref 1 handle 0xc1 bpf'
 accept='direct-action bytecode "1,6 0 0 0"'
 
-# Kernels before 6.2 rename only an interface that is down. That takes a millisecond.
+# ask_again NETNS: a pod that loses its link forgets its neighbours. If it asks for one meanwhile, it would wait a second for the answer.
+ask_again() { nsenter --net="$1" ip neigh flush dev eth0 nud incomplete 2>/dev/null || :; }
+
+# rename_link FROM TO NETNS: kernels before 6.2 rename only an interface that is down. That takes a millisecond.
 rename_link() {
   [ "$1" = "$2" ] || ip link set "$1" name "$2" 2>/dev/null ||
-    printf 'link set %s down\nlink set %s name %s\nlink set %s up\n' "$1" "$1" "$2" "$2" | ip -batch -
+    { printf 'link set %s down\nlink set %s name %s\nlink set %s up\n' "$1" "$1" "$2" "$2" | ip -batch - && ask_again "$3"; }
 }
 
 # find_link NETNS: as find_veth, for an adoption.
@@ -31,6 +34,7 @@ renumber() {
   nsenter --net="$3" ip link set "$1" netns $$
   printf 'link set %s master cni0 up\nlink set %s type bridge_slave hairpin on\n' "$1" "$1" | ip -batch -
   joined=$?
+  ask_again "$3"
   ip link delete cni-migrate && return $joined
 }
 
@@ -75,7 +79,7 @@ adopt() {
   let_watchers_read
   if [ "$link" != "$lxc" ]; then
     # The alias is for the rollback.
-    read -r former < "/sys/class/net/$link/address" && ip link set "$link" alias "$link $former" && rename_link "$link" "$lxc" || return
+    read -r former < "/sys/class/net/$link/address" && ip link set "$link" alias "$link $former" && rename_link "$link" "$lxc" "$2" || return
   fi
   # After the renaming: a rollback finds the pod by that name.
   ip link set "$lxc" address "$gateway" && as_ciliums "$2" "$lxc" || return
@@ -156,7 +160,7 @@ give_back() {
   {
     # The pod forgets its neighbours first. After a commit they have the MAC address of a bridge that is gone, and of this interface.
     as_flannels "$2" "$lxc" "$3" && { [ -z "$mac" ] || ip link set "$lxc" address "$mac"; } &&
-      rename_link "$lxc" "$name" && as_new_interface "$name" && ip link set "$name" alias '' up
+      rename_link "$lxc" "$name" "$2" && as_new_interface "$name" && ip link set "$name" alias '' up
   } >/dev/null 2>&1 || [ ! -e "/sys/class/net/$lxc" ] || echo "$4/$5: $lxc can't be given back to flannel"
 }
 
