@@ -18,15 +18,17 @@ for file in "$network"-*-eth0; do
   id=${id%-eth0}
   # A pod's annotations are in there too. Their values are texts, so none can look like these keys.
   result=${text##*\"result\":\{}
-  netns=${result#*\"sandbox\":\"} address=${result#*\"address\":\"}
-  netns=${netns%%\"*} address=${address%%\"*}
+  netns=${result#*\"sandbox\":\"}
+  netns=${netns%%\"*}
   # The pod has ended under the other name.
   [ -e "$netns" ] || { rm -f "$file"; continue; }
   case $text in *'"portMappings":[{'*) ;; *) continue ;; esac
   ports=${text##*\"portMappings\":\[}
+  # One of each family.
+  ips=$(printf %s "$result" | grep -o '"address":"[0-9a-f.:/]*"' | awk '{ printf "%s{\"version\":\"%d\",%s}", (NR > 1 ? "," : ""), (/[.]/ ? 4 : 6), $0 }')
   said=$(
-    printf '{"cniVersion":"0.3.1","name":"%s","type":"portmap","runtimeConfig":{"portMappings":[%s]},"prevResult":{"cniVersion":"0.3.1","ips":[{"version":"4","address":"%s"}]}}' \
-      "$network" "${ports%%\]*}" "$address" |
+    printf '{"cniVersion":"0.3.1","name":"%s","type":"portmap","runtimeConfig":{"portMappings":[%s]},"prevResult":{"cniVersion":"0.3.1","ips":[%s]}}' \
+      "$network" "${ports%%\]*}" "$ips" |
       CNI_COMMAND=ADD CNI_CONTAINERID=$id CNI_NETNS=$netns CNI_IFNAME=eth0 CNI_PATH=/opt/cni/bin /opt/cni/bin/portmap
   ) || { echo "portmap refuses the sandbox $id: $said" >&2; exit 1; }
 done

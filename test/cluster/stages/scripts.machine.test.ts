@@ -71,11 +71,12 @@ END
   ])
 })
 
-test.skipIf(!canRun)("portmap gets each running pod's own ports, whatever its annotations say", () => {
+test.skipIf(!canRun)("portmap gets each running pod's own ports and addresses, whatever its annotations say", () => {
   const port = { HostPort: 80, ContainerPort: 8080, Protocol: 'tcp', HostIP: '' }
   const annotations = { portMappings: '"portMappings":[{"HostPort":22}]', address: '10.9.9.9/32', result: '"result":{' }
+  const ips = [{ address: 'fd00:42::7/128' }, { address: '10.42.0.7/32' }]
   const cached = (file: string, sandbox: string, portMappings: object[] | null) => {
-    const result = { interfaces: [{ name: 'eth0', sandbox }], ips: [{ address: '10.42.0.7/32' }] }
+    const result = { interfaces: [{ name: 'eth0', sandbox }], ips }
     const text = JSON.stringify({ capabilityArgs: { annotations, portMappings }, result })
     return `printf %s ${quote(text)} > /var/lib/cni/results/${file}-eth0`
   }
@@ -95,6 +96,11 @@ test.skipIf(!canRun)("portmap gets each running pod's own ports, whatever its an
   expect(JSON.parse(config)).toMatchObject({
     name: 'cbr0',
     runtimeConfig: { portMappings: [port] },
-    prevResult: { ips: [{ address: '10.42.0.7/32' }] },
+    prevResult: {
+      ips: [
+        { ...ips[0], version: '6' },
+        { ...ips[1], version: '4' },
+      ],
+    },
   })
 })
