@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { parseDocument, stringify } from 'yaml'
 import { addWorkload, ports } from '../../bench/in-place/workload.ts'
 import { isFromPod } from '../../bench/matrix/cells.ts'
 import { compare, show } from '../../bench/matrix/compare.ts'
@@ -21,7 +22,7 @@ import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
-import { expectUnnoticed, observed } from './support/observed.ts'
+import { expectNoPathLost, expectUnnoticed, observed } from './support/observed.ts'
 import { traces } from './support/traces.ts'
 
 // The move in place on K3s' other networks. The tests of each go in order: choose one network with `-t`.
@@ -32,6 +33,15 @@ const networks = {
   'host-gw': { flannelBackend: 'host-gw' },
   wireguard: { flannelBackend: 'wireguard-native', ...(!(await hasWireguard()) && { vm: addVm('all') }) },
   'dual-stack': { dualStack: true },
+}
+
+const laterValues = { kubeProxyReplacement: true, bpf: { masquerade: true }, envoy: { enabled: false } }
+/** host-gw has it from the start, and WireGuard needs its tunnel. */
+const nativeRouting = {
+  routingMode: 'native',
+  autoDirectNodeRoutes: true,
+  ipv4NativeRoutingCIDR: '10.42.0.0/16',
+  ipv6NativeRoutingCIDR: 'fd00:42::/56',
 }
 
 async function tapWire({ name, nodes }: Lab) {
@@ -152,6 +162,28 @@ describe.each(Object.entries(networks))('%s', (kind, network) => {
     await expectUnnoticed(lab, 'The rollback from the end', () => operator.must('rollback', '--yes'), withRestarts)
     await expectAsBefore()
     await expectAsOnFlannel('rollback', '')
+  })
+
+  test('goes through the later stages', async () => {
+    writeFileSync(kept('values.yaml'), stringify({ ...laterValues, ...(lab.isDualStack && nativeRouting) }))
+    const inventory = parseDocument(readFileSync(kept('inventory.yaml'), 'utf8'))
+    inventory.setIn(['cilium', 'valuesFile'], 'values.yaml')
+    writeFileSync(kept('inventory.yaml'), String(inventory))
+    const plan = await operator.must('plan')
+    await operator.ends(exitCodes.stopped, ['run', '--until', 'move', '--yes'])
+    await expectNoPathLost(lab, operator, 'The later stages', () => operator.must('resume', '--yes'))
+    const status = await kubectl(lab, '-n kube-system exec daemonset/cilium -c cilium-agent -- cilium-dbg status')
+    expect.soft(status).toMatch(/KubeProxyReplacement:\s+True/)
+    expect.soft(status).toMatch(kind === 'wireguard' ? /Network: Tunnel.*Host: BPF/ : /Network: Native.*Host: BPF/)
+    await expectAsOnFlannel('stages', plan)
+  })
+
+  test('comes back from the later stages, also a pod with a host port that started without portmap', async () => {
+    await kubectl(lab, '-n in-place delete pod -l app=door')
+    await addWorkload(lab, 16)
+    await expectNoPathLost(lab, operator, 'The rollback from the stages', () => operator.must('rollback', '--yes'))
+    await expectAsBefore()
+    await expectAsOnFlannel('rollback-from-stages', '')
   })
 
   test("the wire shows the pods' payload, unless flannel had WireGuard", async () => {

@@ -3,10 +3,6 @@ import { join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse, parseAllDocuments, stringify } from 'yaml'
-import { isProven, type Newcomer } from '../../bench/in-place/figures.ts'
-import { observe } from '../../bench/in-place/observe.ts'
-import { show } from '../../bench/in-place/show.ts'
-import { stepsOf } from '../../bench/in-place/steps.ts'
 import { addWorkload, applyAndWait, pause } from '../../bench/in-place/workload.ts'
 import type { Cell } from '../../bench/matrix/cells.ts'
 import { compare, show as showMatrix } from '../../bench/matrix/compare.ts'
@@ -21,6 +17,7 @@ import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
+import { expectNoPathLost } from './support/observed.ts'
 
 // One run from flannel to a values file, killed on the way; a second one to a pool; and back to flannel. The probe of
 // bench/in-place judges while it runs, and the matrix of bench/matrix at each stop. The tests go in order.
@@ -93,41 +90,6 @@ const limitsWhatItSends = async () =>
     await onNode(lab, 'a1', 'for link in $(ls /sys/class/net); do tc filter show dev $link ingress; done'),
   )
 
-/** The plan says so: while an agent restarts, policies on its node drop pods that start elsewhere. */
-function isUnknownElsewhere({ runningAt, reachedAfterMs, refusesAfterMs }: Newcomer): boolean {
-  const atMs = Date.parse(runningAt ?? '')
-  const restarts = stepsOf(operator, atMs).filter(({ id }) => /-agents-\d+$/.test(id))
-  const isMeanwhile = restarts.some(({ fromMs, untilMs }) => fromMs <= atMs && atMs <= untilMs)
-  return isMeanwhile && reachedAfterMs !== null && refusesAfterMs !== null
-}
-
-/**
- * Cilium carries no multicast. Connections between pods stay open; the plan announces which others end.
- * @param moving the paths whose address changes
- * @param announced the paths that `migrate` says it interrupts for about 11 s
- */
-async function expectNoPathLost(
-  what: string,
-  work: () => Promise<unknown>,
-  moving: string[] = [],
-  announced: string[] = [],
-): Promise<void> {
-  const mayBeDown = ['multicast, same node', ...moving]
-  const figures = await observe(lab, work, { mayBeDown })
-  console.log(`${what}\n${show(figures)}`)
-  const { paths, held, forbidden, newcomers, pods } = figures
-  const isLost = ({ name, longestGap }) =>
-    !mayBeDown.includes(name) && longestGap.ms > (announced.includes(name) ? 20_000 : 2_000)
-  expect.soft(paths.filter(isLost)).toEqual([])
-  expect.soft(forbidden.filter(({ gotThrough }) => gotThrough > 0)).toEqual([])
-  expect.soft(held.filter((one) => /^(pod to pod|Service)/.test(one.name)).flatMap(({ lost }) => lost)).toEqual([])
-  expect.soft(newcomers.filter((pod) => !isProven(pod) && !isUnknownElsewhere(pod))).toEqual([])
-  expect.soft([...pods.addressChanged, ...pods.givenTwice]).toEqual([])
-  const isOurs = ({ what }: { what: string }) =>
-    /kube-system\/(cilium|hubble)-/.test(what) || (moving.length > 0 && what.startsWith('kube-system/svclb-'))
-  expect.soft([...pods.restarted, ...pods.replaced].filter((pod) => !isOurs(pod))).toEqual([])
-}
-
 async function expectAsOnFlannel(stop: string, plan: string, isLeftOut = (_: Cell) => false): Promise<void> {
   const recording = await record(lab)
   keep(`matrix-${stop}.json`, JSON.stringify(recording))
@@ -156,7 +118,7 @@ test.each([
   ['dsr-ready', ['native-routing-agents-1'], /Network: Native/],
   ['hubble', ['dsr-values'], /Mode:\s+DSR/],
 ])('up to the stage %s, killed on the way, the plan named every difference', async (stage, kills, status) => {
-  await expectNoPathLost(`Up to ${stage}`, async () => {
+  await expectNoPathLost(lab, operator, `Up to ${stage}`, async () => {
     for (const step of kills) await killedAt(step)
     await until('resume', stage)
   })
@@ -233,10 +195,10 @@ test('a second run leaves ServiceLB for a pool, and its rollback brings ServiceL
     expect((await operator.migrate(['preflight'])).said).toMatch(/has\s+externalTrafficPolicy:\s+Local/)
     await setType('NodePort')
     const plan = kept('plan.txt') + (await operator.must('plan'))
-    await expectNoPathLost('To the pool', () => operator.must('run', '--yes'), atNodes)
+    await expectNoPathLost(lab, operator, 'To the pool', () => operator.must('run', '--yes'), atNodes)
     expect(await addresses()).toMatch(/^192\.168\.77\.24\d$/)
     await expectAsOnFlannel('pool', plan, ({ to, traffic }) => to === 'LoadBalancer' && traffic === 'Local')
-    await expectNoPathLost('Back to ServiceLB', () => operator.must('rollback', '--yes'), atNodes)
+    await expectNoPathLost(lab, operator, 'Back to ServiceLB', () => operator.must('rollback', '--yes'), atNodes)
     expect(await addresses()).toBe(lab.nodes.map(({ address }) => address).join(' '))
   } finally {
     keep('inventory.yaml', inventory)
@@ -251,6 +213,8 @@ test('from the end it rolls back to flannel, also a pod with a host port that st
   await addWorkload(lab, pods)
   const rollBack = async () => expect(await operator.must('rollback', '--yes')).toContain("host ports and ServiceLB's")
   await expectNoPathLost(
+    lab,
+    operator,
     'The rollback from the end',
     rollBack,
     [],
