@@ -1,5 +1,6 @@
 import { type AttemptClass, isConclusive } from '../cluster/probes/attempts.ts'
 import type { ReachabilityFacts } from '../cluster/probes/facts.ts'
+import { destinationText, type PairEnds, pairText } from '../cluster/probes/pairs.ts'
 import type { PairCompared } from '../evidence/baseline/compare-pairs.ts'
 import type { Series } from '../evidence/baseline/evidence.ts'
 
@@ -27,23 +28,14 @@ export interface Cell {
 
 export type Tried = ReadonlyMap<string, { from: string; to: string; seen: Seen }>
 
-export function fromRecord(attempts: ReachabilityFacts): Tried {
-  return new Map(
-    attempts.map(({ from, to, port, outcome }) => [
-      `${from} ${to}:${port}`,
-      { from, to: `${to}:${port}`, seen: { look: lookOf(outcome), text: outcome } },
-    ]),
-  )
-}
+const triedBy = <P extends PairEnds>(pairs: readonly P[], seen: (pair: P) => Seen): Tried =>
+  new Map(pairs.map((one) => [pairText(one), { from: one.from, to: destinationText(one), seen: seen(one) }]))
 
-export function fromSeries(series: readonly Series[]): Tried {
-  return new Map(
-    series.map(({ from, to, port, attempts }) => [
-      `${from} ${to}:${port}`,
-      { from, to: `${to}:${port}`, seen: seenOf(attempts.map(([, , outcome]) => outcome)) },
-    ]),
-  )
-}
+export const fromRecord = (attempts: ReachabilityFacts): Tried =>
+  triedBy(attempts, ({ outcome }) => ({ look: lookOf(outcome), text: outcome }))
+
+export const fromSeries = (series: readonly Series[]): Tried =>
+  triedBy(series, ({ attempts }) => seenOf(attempts.map(([, , outcome]) => outcome)))
 
 function seenOf(outcomes: readonly AttemptClass[]): Seen {
   const tried = outcomes.filter(isConclusive)
@@ -97,7 +89,7 @@ export function cellsOf(before: Tried, after: Tried): Cell[] {
 
 /** The same, with the verdicts of the statistics: a difference that may be chance is not a change. */
 export function judgedCells(before: Tried, after: Tried, pairs: readonly PairCompared[]): Cell[] {
-  const verdicts = new Map(pairs.map((pair) => [`${pair.from} ${pair.to}:${pair.port}`, pair]))
+  const verdicts = new Map(pairs.map((pair) => [`${pair.from} ${destinationText(pair)}`, pair]))
   return cellsOf(before, after).map((cell) => {
     const pair = verdicts.get(`${cell.from} ${cell.to}`)
     if (pair === undefined) return cell

@@ -2,6 +2,7 @@ import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { afterTrial, trialFinding } from '../cluster/in-place/trial.ts'
+import { pairText } from '../cluster/probes/pairs.ts'
 import { level, type PairCompared, type PairSide } from '../evidence/baseline/compare-pairs.ts'
 import type { Change, Compared, PeriodsCompared } from '../evidence/baseline/compare-periods.ts'
 import type { Proportion, Rate } from '../evidence/statistics/intervals.ts'
@@ -113,7 +114,7 @@ function section(title: string, pairs: readonly PairCompared[], { colour, width 
   const rows = pairs
     .slice(0, listed)
     .map((one) => [
-      visible(`${one.from} -> ${one.to}:${one.port}`),
+      visible(pairText(one)),
       sideText(one.before),
       sideText(one.after),
       one.correctedP === null || one.verdict === 'changed-kind' ? '' : probability(one.correctedP),

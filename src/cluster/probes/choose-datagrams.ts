@@ -3,6 +3,7 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Facts } from '../facts/facts.ts'
+import { inFamilyOf, isDualStack } from '../facts/ipv6.ts'
 import { backendOf, backends } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { compareText, isOfServiceLb, podOfEachNode, sourcesOf } from './choose-pairs.ts'
@@ -17,6 +18,7 @@ type Receiver = Datagrams['receivers'][number]
 const smallBytes = 32
 /** Of IP and UDP. */
 const headerBytes = 28
+const moreBytesOfIpv6 = 20
 /** For a pod that has no UDP port. */
 const discardPort = 9
 const mostPorts = 16
@@ -140,9 +142,25 @@ function throughPorts(facts: Facts, pods: readonly KubePod[]): DatagramPath[] {
   })
 }
 
-/** The same facts give the same paths. */
-export function chooseDatagrams(facts: Facts): DatagramPath[] {
+function pathsOf(facts: Facts): DatagramPath[] {
   // In gVisor or Kata, the node's kernel does not deliver the pod's packets.
   const pods = sourcesOf(facts).filter(({ ownNetwork }) => ownNetwork === undefined)
   return [...direct(facts, pods), ...throughPorts(facts, pods)]
 }
+
+/** The paths to pods and dual-stack Services again. A node's ports get only the small size, because no router fragments IPv6. */
+function pathsOverIpv6(both: Facts): DatagramPath[] {
+  const { kube } = inFamilyOf(both, { ipv6: true })
+  const services = kube.services.flatMap((one) => (one.clusterIp ? [{ ...one, addresses: [] }] : []))
+  return pathsOf({ ...both, kube: { ...kube, services } }).map((path) => {
+    const large = path.kind.endsWith('-port') ? [] : path.sentBytes.slice(1)
+    const sentBytes = [smallBytes, ...large.map((bytes) => bytes - moreBytesOfIpv6)]
+    return { ...path, id: `${path.id} over IPv6`, ipv6: true, sentBytes }
+  })
+}
+
+/** The same facts give the same paths. */
+export const chooseDatagrams = (facts: Facts): DatagramPath[] => [
+  ...pathsOf(facts),
+  ...(isDualStack(facts.kube) ? pathsOverIpv6(facts) : []),
+]

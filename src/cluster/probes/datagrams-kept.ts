@@ -1,12 +1,14 @@
 /** Judges which UDP datagrams arrive, by themselves and against those of before. Pure. */
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { inFamilyOf } from '../facts/ipv6.ts'
 import { ciliumOf, kubeRouter } from '../policies/enforcers.ts'
 import { policyVerdict } from '../policies/verdict.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import type { Datagrams } from './facts.ts'
 import { externalIpsLeave, leavesForNetwork } from './foretold.ts'
 import { sourceOf } from './pair-policies.ts'
+import { socketText } from './pairs.ts'
 
 /**
  * lost: they arrived before. Or nothing was recorded, and the path lies within one node, so no other network can be the cause.
@@ -20,7 +22,8 @@ export interface Loss extends Datagrams {
   verdict: Verdict
 }
 
-function isForbidden({ from, receivers }: Datagrams, now: Facts): boolean {
+function isForbidden(path: Datagrams, both: Facts): boolean {
+  const [now, { from, receivers }] = [inFamilyOf(both, path), path]
   const enforcer = now.kube.cilium.config === null ? kubeRouter : ciliumOf(now)
   return receivers.some(({ pod, port }) => {
     const [source, to] = [sourceOf(now, from), sourceOf(now, pod)]
@@ -52,7 +55,8 @@ export const lostSizes = ({ lostBytes, sentBytes }: Loss): string =>
 const listed = (losses: readonly Loss[]): string =>
   firstFew(
     losses.map(
-      (one) => `${one.from.replace(/^node:/, '')} -> ${one.what} at ${one.address}:${one.port} (${lostSizes(one)})`,
+      (one) =>
+        `${one.from.replace(/^node:/, '')} -> ${one.what} at ${socketText(one.address, one.port)} (${lostSizes(one)})`,
     ),
     8,
   )

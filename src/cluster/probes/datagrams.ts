@@ -7,12 +7,15 @@ import type { Facts } from '../facts/facts.ts'
 import { probePaceOf } from '../host/pace.ts'
 import { chooseDatagrams, type DatagramPath } from './choose-datagrams.ts'
 import type { Datagrams } from './facts.ts'
-import { locate, pair } from './pairs.ts'
+import { locate, overIpv6, pair, pairId } from './pairs.ts'
 
 const script = shellFile(import.meta.url, './datagrams.sh')
 
 /** Two of them are less than the minute for which the pods count. */
 const usualTimeoutMs = 20_000
+
+/** As nft names it. */
+type Family = 'ip' | 'ip6'
 
 interface Place {
   node: string
@@ -31,8 +34,8 @@ const hex = (mark: string): string => Buffer.from(mark).toString('hex')
 
 /** Paths with an end that does not exist now are left out. */
 function located(paths: readonly DatagramPath[], facts: Facts, token: string): Located[] {
-  const pairs = paths.flatMap(({ from, to, port, receivers }) => [
-    pair(from, to, port),
+  const pairs = paths.flatMap(({ from, to, port, receivers, ipv6 }) => [
+    ipv6 ? overIpv6(pair(from, to, port)) : pair(from, to, port),
     ...receivers.map(({ pod }) => pair(pod, pod, 0)),
   ])
   const places = new Map(
@@ -40,7 +43,7 @@ function located(paths: readonly DatagramPath[], facts: Facts, token: string): L
   )
   let count = 0
   return paths.flatMap((path) => {
-    const source = places.get(pair(path.from, path.to, path.port).id)
+    const source = places.get(pairId(path))
     const sinks = path.receivers.flatMap(({ pod }) => places.get(pair(pod, pod, 0).id) ?? [])
     const marks = path.sentBytes.map((bytes) => ({ bytes, mark: `${token}${(count++).toString(16).padStart(4, '0')}` }))
     return source && sinks.length === path.receivers.length ? [{ path, source, sinks, marks }] : []
@@ -51,7 +54,7 @@ function located(paths: readonly DatagramPath[], facts: Facts, token: string): L
 async function onNodes(
   nodes: Nodes,
   facts: Facts,
-  args: [mode: string, token: string],
+  args: [mode: string, token: string, family: Family],
   lines: readonly (readonly [string, string])[],
 ) {
   const said = await Promise.all(
@@ -74,20 +77,25 @@ function sinkLines(all: readonly Located[]): [node: string, line: string][] {
   })
 }
 
-async function tryOnce(nodes: Nodes, facts: Facts, paths: readonly DatagramPath[]): Promise<Datagrams[]> {
+async function tryFamily(
+  nodes: Nodes,
+  facts: Facts,
+  family: Family,
+  paths: readonly DatagramPath[],
+): Promise<Datagrams[]> {
   const token = randomBytes(6).toString('hex')
   const all = located(paths, facts, token)
   const counting = sinkLines(all)
-  const expecting = new Set(await onNodes(nodes, facts, ['expect', token], counting))
+  const expecting = new Set(await onNodes(nodes, facts, ['expect', token, family], counting))
   const sending = all
     .filter(({ sinks }) => sinks.every(({ node, netns }) => expecting.has(`${node} expects ${netns}`)))
     .map(({ source: { node, netns, address }, path, marks }) => {
       const sizes = marks.map(({ mark, bytes }) => `${mark}:${bytes}`)
       return [node, [netns, address, path.port, ...sizes].join(' ')] as const
     })
-  const sent = new Set(await onNodes(nodes, facts, ['send', token], sending))
+  const sent = new Set(await onNodes(nodes, facts, ['send', token, family], sending))
   const counted = Map.groupBy(
-    (await onNodes(nodes, facts, ['count', token], counting)).flatMap((line) => {
+    (await onNodes(nodes, facts, ['count', token, family], counting)).flatMap((line) => {
       const [, mark, packets] = /^\S+ counted ([0-9a-f]{32}) (\d+)$/.exec(line) ?? []
       return mark === undefined ? [] : [{ mark, packets: Number(packets) }]
     }),
@@ -101,6 +109,11 @@ async function tryOnce(nodes: Nodes, facts: Facts, paths: readonly DatagramPath[
     const arrived = marks.filter(({ mark }) => countsOf(mark).some(({ packets }) => packets > 0))
     return { ...path, address: source.address, arrivedBytes: isKnown ? arrived.map(({ bytes }) => bytes) : null }
   })
+}
+
+async function tryOnce(nodes: Nodes, facts: Facts, paths: readonly DatagramPath[]): Promise<Datagrams[]> {
+  const families = Map.groupBy(paths, ({ ipv6 }): Family => (ipv6 ? 'ip6' : 'ip'))
+  return (await Promise.all([...families].map(([family, own]) => tryFamily(nodes, facts, family, own)))).flat()
 }
 
 /**

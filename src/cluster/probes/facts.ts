@@ -125,6 +125,7 @@ export const datagramsSchema = z.object({
   what: z.string(),
   address: z.string(),
   port: z.number(),
+  ipv6: pairSchema.shape.ipv6,
   /** The pods of which one gets them, each with its own port. */
   receivers: z.array(z.object({ pod: z.string(), node: z.string(), port: z.number() })),
   /** Their payloads, the smallest first. */

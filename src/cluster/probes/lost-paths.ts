@@ -1,12 +1,13 @@
 /** Every path that worked before and does not now, with what Cilium dropped on it. Pure. */
 import type { Facts } from '../facts/facts.ts'
+import { inFamilyOf } from '../facts/ipv6.ts'
 import { firstFew } from '../steps/finding.ts'
 import { isOfServiceLb } from './choose-pairs.ts'
 import { pairsCompared } from './connectivity.ts'
 import { lossesOf, lostSizes } from './datagrams-kept.ts'
 import type { Drop, Drops, PacketEnd } from './drops.ts'
 import { backendsOf } from './pair-policies.ts'
-import { nodeAddress, podName } from './pairs.ts'
+import { nodeAddress, podName, socketText } from './pairs.ts'
 import { outcomeText, sourceText, trafficPathsLost } from './traffic-paths-kept.ts'
 
 export interface LostPath {
@@ -17,6 +18,7 @@ export interface LostPath {
   what: string
   address: string | null
   port: number
+  ipv6?: true
   /** How it fails. */
   how: string
 }
@@ -82,7 +84,7 @@ function dropsOn(path: LostPath, drops: readonly Drop[], now: Facts): Drop[] {
   return drops.filter(({ source, destination }) => isOn(source, destination) || isOn(destination, source))
 }
 
-const endText = ({ address, port }: PacketEnd): string => (port === null ? address : `${address}:${port}`)
+const endText = ({ address, port }: PacketEnd): string => (port === null ? address : socketText(address, port))
 
 const dropsText = (drops: readonly Drop[]): string[] =>
   [...Map.groupBy(drops, ({ node, reason }) => `on ${node}: ${reason}`)].flatMap(([why, group]) =>
@@ -96,15 +98,15 @@ const dropsText = (drops: readonly Drop[]): string[] =>
 function placeOf(path: LostPath, now: Facts): string {
   const { protocol, what, address, port } = path
   const isLocal = servicesOf(path, now).some(({ service }) => service.localOnly && service.clusterIp !== address)
-  return `${protocol} to ${what}${address === null ? '' : ` at ${address}:${port}`}${isLocal ? ' (externalTrafficPolicy: Local)' : ''}`
+  return `${protocol} to ${what}${address === null ? '' : ` at ${socketText(address, port)}`}${isLocal ? ' (externalTrafficPolicy: Local)' : ''}`
 }
 
 /** One line for each destination, with all its sources, and under it what Cilium dropped. */
 export function lostPathsText(paths: readonly LostPath[], { drops, unwatched }: Drops, now: Facts): string[] {
-  const groups = [...Map.groupBy(paths, (path) => placeOf(path, now))].map(([place, group]) => ({
+  const groups = [...Map.groupBy(paths, (path) => placeOf(path, inFamilyOf(now, path)))].map(([place, group]) => ({
     place,
     group,
-    dropped: [...new Set(group.flatMap((path) => dropsOn(path, drops, now)))],
+    dropped: [...new Set(group.flatMap((path) => dropsOn(path, drops, inFamilyOf(now, path))))],
   }))
   const lines = groups.flatMap(({ place, group, dropped }) => {
     const hows = [...Map.groupBy(group, ({ how }) => how)].map(

@@ -52,11 +52,16 @@ export function pair(from: string, to: string, port: number, kind: ProbeKind = '
   return { id: pairId({ from, to, port }), from, to, port, kind }
 }
 
-export const overIpv6 = (one: Pair): Pair => ({ ...one, ipv6: true, id: pairId({ ...one, ipv6: true }) })
+export const overIpv6 = <P extends Pair>(one: P): P => ({ ...one, ipv6: true, id: pairId({ ...one, ipv6: true }) })
+
+export const socketText = (address: string, port: number): string =>
+  address.includes(':') ? `[${address}]:${port}` : `${address}:${port}`
+
+export const destinationText = ({ to, port, ipv6 }: Omit<PairEnds, 'from'>): string =>
+  `${to}:${port}${ipv6 ? ' over IPv6' : ''}`
 
 /** `a/x -> b/y:80`, for people to read. */
-export const pairText = ({ from, to, port, ipv6 }: PairEnds): string =>
-  `${from} -> ${to}:${port}${ipv6 ? ' over IPv6' : ''}`
+export const pairText = (one: PairEnds): string => `${one.from} -> ${destinationText(one)}`
 
 /** Host and port of an external target: `example.org:443`, `[2001:db8::1]:443`. null: it has another form. */
 export function externalEnd(target: string): { host: string; port: number } | null {

@@ -2,7 +2,7 @@ import { isIP } from 'node:net'
 import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import type { AttemptClass } from '../../cluster/probes/attempts.ts'
-import { pair, pairId } from '../../cluster/probes/pairs.ts'
+import { destinationText, pairId } from '../../cluster/probes/pairs.ts'
 import { type Measured, measure } from '../../cluster/probes/reachability.ts'
 import { type Answering, portsToAsk } from './matrix-candidates.ts'
 
@@ -12,23 +12,22 @@ const slowAnswerMs = 7_000
 /** Finds out which ports of pods answer. A refusal counts only if it comes twice. Slow web servers get a second try. */
 export async function findAnswering(nodes: Nodes, facts: Facts): Promise<Answering> {
   const wanted = portsToAsk(facts)
-  const http = new Set(wanted.filter(({ kind }) => kind === 'http').map(nameOf))
+  const http = new Set(wanted.filter(({ kind }) => kind === 'http').map(destinationText))
   const first = await measure(nodes, wanted, facts)
-  const endedAs = (how: AttemptClass) => first.filter(({ outcome }) => outcome === how)
-  const again = endedAs('refused').map((one) => pair(one.from, one.to, one.port))
-  const slow = wanted.filter(({ id, kind }) => kind === 'http' && endedAs('timeout').map(pairId).includes(id))
+  const outcomes = new Map(first.map((one) => [pairId(one), one.outcome]))
+  const endedAs = (how: AttemptClass) => wanted.filter(({ id }) => outcomes.get(id) === how)
+  const again = endedAs('refused').map((one) => ({ ...one, kind: 'tcp' as const }))
+  const slow = endedAs('timeout').filter(({ kind }) => kind === 'http')
   const [refused, waited] = await Promise.all([measure(nodes, again, facts), measure(nodes, slow, facts, slowAnswerMs)])
-  const silent = new Set(refused.filter(({ outcome }) => outcome === 'refused').map(nameOf))
-  const answered = new Set([...first, ...waited].filter(({ outcome }) => outcome === 'ok').map(nameOf))
+  const silent = new Set(refused.filter(({ outcome }) => outcome === 'refused').map(destinationText))
+  const answered = new Set([...first, ...waited].filter(({ outcome }) => outcome === 'ok').map(destinationText))
   return new Map(
     first.map((one) => {
-      const name = nameOf(one)
+      const name = destinationText(one)
       return [name, silent.has(name) ? null : { http: http.has(name) && answered.has(name) }]
     }),
   )
 }
-
-const nameOf = ({ to, port }: { to: string; port: number }) => `${to}:${port}`
 
 /** The declared ports where nothing answers, as text. */
 export function silentPorts(answering: Answering): string[] {
@@ -39,10 +38,10 @@ export function silentPorts(answering: Answering): string[] {
 /** The source address of each pair, if the server's answer has exactly one address. Echo servers answer like that. */
 export function sourcesSeen(measured: readonly Measured[]): Map<string, string> {
   return new Map(
-    measured.flatMap(({ from, to, port, said }) => {
+    measured.flatMap(({ said, ...one }) => {
       const addresses = (said ?? '').split(/[^0-9A-Fa-f.:]+/).filter((word) => isIP(word) !== 0)
       const [only, second] = new Set(addresses)
-      return only !== undefined && second === undefined ? [[pair(from, to, port).id, only] as const] : []
+      return only !== undefined && second === undefined ? [[pairId(one), only] as const] : []
     }),
   )
 }

@@ -96,12 +96,12 @@ function policiesAt({ from, to }: Series, { facts }: Evidence) {
 }
 
 function comparePair(
-  { id, from, to, port, sort, allowed }: Series,
+  { id, from, to, port, ipv6, sort, allowed }: Series,
   one: Series | undefined,
   other: Series | undefined,
   why: string | null,
 ): PairCompared {
-  const named = { id, from, to, port, sort, allowed }
+  const named = { id, from, to, port, ...(ipv6 && { ipv6 }), sort, allowed }
   const notComparable = { verdict: 'not-comparable' as const, p: null, correctedP: null }
   if (!one || !other) {
     const note = one ? 'not tried now: one end no longer exists' : 'not tried before'

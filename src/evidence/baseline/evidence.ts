@@ -2,6 +2,7 @@ import { z } from 'zod'
 import { factsSchema } from '../../cluster/collect/schema.ts'
 import { flowsSchema } from '../../cluster/flows/facts.ts'
 import { attemptClasses } from '../../cluster/probes/facts.ts'
+import { pairSchema } from '../../cluster/probes/pairs.ts'
 
 /** The kinds of connections that are watched. */
 export const pairSorts = ['same-node', 'cross-node', 'service', 'node', 'host-port', 'dns', 'api', 'external'] as const
@@ -21,7 +22,8 @@ const seriesSchema = z.object({
   toNode: z.string().nullable(),
   address: z.string(),
   port: z.number(),
-  kind: z.enum(['tcp', 'http', 'dns']),
+  kind: pairSchema.shape.kind,
+  ipv6: pairSchema.shape.ipv6,
   sort: z.enum(pairSorts),
   /** Whether a NetworkPolicy selects this end in its direction: the source for egress, the destination for ingress. */
   fromSelected: z.boolean(),

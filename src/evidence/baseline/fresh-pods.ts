@@ -33,7 +33,7 @@ export function targetOf(from: KubePod, matrix: readonly MatrixPair[], facts: Fa
   if (isExcludedStop(facts, { namespace: from.namespace })) return null
   const pods = new Map(facts.kube.pods.map((pod) => [podName(pod), pod]))
   const enforcer = enforcerOf(facts)
-  for (const { to, port } of matrix) {
+  for (const { to, port } of matrix.filter(({ ipv6 }) => !ipv6)) {
     const pod = pods.get(to)
     // A node that can't knock makes whole connections, ten a second.
     if (!pod?.ip || pod.hostNetwork || isWary(facts, { to, port }) || isExcluded(facts, { to, port })) continue

@@ -1,6 +1,7 @@
 import { isIP } from 'node:net'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
+import { inFamilyOf, isDualStack } from '../../cluster/facts/ipv6.ts'
 import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { cilium, type Enforcer, kubeRouter } from '../../cluster/policies/enforcers.ts'
 import { type End, type Flow, policyVerdict, type Verdict } from '../../cluster/policies/verdict.ts'
@@ -14,7 +15,15 @@ import {
   sourcesOf,
 } from '../../cluster/probes/choose-pairs.ts'
 import { type Backend, backendsOf, commonVerdict, hostEnd, nodeEnd } from '../../cluster/probes/pair-policies.ts'
-import { externalEnd, type Pair, type ProbeKind, pair, podName } from '../../cluster/probes/pairs.ts'
+import {
+  destinationText,
+  externalEnd,
+  overIpv6,
+  type Pair,
+  type ProbeKind,
+  pair,
+  podName,
+} from '../../cluster/probes/pairs.ts'
 import { looksLikeHttp } from '../../cluster/probes/spared.ts'
 import type { Series } from './evidence.ts'
 
@@ -23,7 +32,7 @@ export type MatrixPair = Pair &
   Pick<Series, 'fromNode' | 'toNode' | 'sort' | 'fromSelected' | 'toSelected'> & { allowed: boolean | null }
 
 /**
- * What answers at `namespace/pod:port`, tried from the pod's own node, which policies never stop. null: nothing.
+ * What answers at a `destinationText`, tried from the pod's own node, which policies never stop. null: nothing.
  * A port that is missing here was not tried.
  */
 export type Answering = ReadonlyMap<string, { http: boolean } | null>
@@ -42,38 +51,47 @@ export interface Candidate extends MatrixPair {
 
 /** The ports of pods that can be destinations. It must be tried first whether anything answers there. */
 export function portsToAsk(facts: Facts): Pair[] {
-  return [...servers(facts), ...hostServers(facts)].flatMap((pod) =>
+  const portsOf = (pod: KubePod) =>
     pod.ports
       .slice(0, portsOfPod)
       .map((port) =>
         pair(`node:${pod.node}`, podName(pod), port, looksLikeHttp(facts, { to: podName(pod), port }) ? 'http' : 'tcp'),
-      ),
-  )
+      )
+  const ofPods = servers(facts).flatMap(portsOf)
+  // Many servers listen on IPv4 alone.
+  return [...ofPods, ...hostServers(facts).flatMap(portsOf), ...(isDualStack(facts.kube) ? ofPods.map(overIpv6) : [])]
 }
 
 /** All pairs that can be chosen. Services are left out if policies allow some of their backends and deny others. */
 export function candidates(facts: Facts, answering: Answering, externalTargets: readonly string[]): Candidate[] {
-  const enforcer = enforcerOf(facts)
-  const view: View = {
-    facts,
-    answering,
-    sources: representativePods(sourcesOf(facts), facts),
-    verdictOf: (flow) => policyVerdict(facts.kube, flow, enforcer),
-  }
+  const view = viewOf(facts, answering, {})
+  const view6 = isDualStack(facts.kube) ? viewOf(facts, answering, { ipv6: true }) : null
   return [
     ...toPods(view),
     ...toServices(view),
     ...toHostPorts(view),
     ...toHostNetwork(view),
     ...toExternal(view, externalTargets),
+    ...(view6 ? [...toPods(view6), ...toServices(view6)].map(overIpv6) : []),
   ]
 }
 
+/** The cluster over one address family. */
 interface View {
   facts: Facts
-  answering: Answering
   sources: readonly KubePod[]
+  answerAt(pod: KubePod, port: number): ReturnType<Answering['get']>
   verdictOf(flow: Flow): Verdict
+}
+
+function viewOf(both: Facts, answering: Answering, family: Pick<Pair, 'ipv6'>): View {
+  const [facts, enforcer] = [inFamilyOf(both, family), enforcerOf(both)]
+  return {
+    facts,
+    sources: representativePods(sourcesOf(facts), facts),
+    answerAt: (pod, port) => answering.get(destinationText({ to: podName(pod), port, ...family })),
+    verdictOf: (flow) => policyVerdict(facts.kube, flow, enforcer),
+  }
 }
 
 function candidate(one: Pair, rest: Omit<MatrixPair, keyof Pair>, traits: readonly string[]): Candidate {
@@ -81,18 +99,18 @@ function candidate(one: Pair, rest: Omit<MatrixPair, keyof Pair>, traits: readon
 }
 
 /** Ports of pods where something answers, or was not tried. */
-function destinations(pods: readonly KubePod[], answering: Answering) {
+function destinations(pods: readonly KubePod[], answerAt: View['answerAt']) {
   return pods.flatMap((pod) =>
     pod.ports.slice(0, portsOfPod).flatMap((port) => {
-      const answer = answering.get(`${podName(pod)}:${port}`)
+      const answer = answerAt(pod, port)
       return answer === null ? [] : [{ pod, port, kind: answer?.http ? ('http' as const) : ('tcp' as const) }]
     }),
   )
 }
 
-function toPods({ facts, answering, sources, verdictOf }: View): Candidate[] {
+function toPods({ facts, answerAt, sources, verdictOf }: View): Candidate[] {
   const hostPods = facts.kube.pods.filter((pod) => pod.hostNetwork && pod.phase === 'Running')
-  return destinations(servers(facts), answering).flatMap(({ pod, port, kind }) => {
+  return destinations(servers(facts), answerAt).flatMap(({ pod, port, kind }) => {
     const to: End = { kind: 'pod', pod }
     const toNode = pod.node
     const fromPods = sources.flatMap((from) => {
@@ -127,7 +145,7 @@ function toPods({ facts, answering, sources, verdictOf }: View): Candidate[] {
   })
 }
 
-function toServices({ facts, answering, sources, verdictOf }: View): Candidate[] {
+function toServices({ facts, answerAt, sources, verdictOf }: View): Candidate[] {
   return facts.kube.services.flatMap((service) => {
     const name = podName(service)
     const sort = isDns(service) ? ('dns' as const) : name === 'default/kubernetes' ? ('api' as const) : 'service'
@@ -135,7 +153,7 @@ function toServices({ facts, answering, sources, verdictOf }: View): Candidate[]
     const port = service.ports.find((one) => one.protocol === protocol)
     if (!service.clusterIp || service.clusterIp === 'None' || !port) return []
     const backends = sort === 'api' ? apiBackends(facts) : backendsOf(service, port, facts)
-    const answers = backends.map((one) => answerOf(one, answering))
+    const answers = backends.map(({ end, port }) => (end.kind === 'pod' ? answerAt(end.pod, port) : undefined))
     if (backends.length === 0 || (sort === 'service' && answers.includes(null))) return []
     const kind: ProbeKind = sort === 'dns' ? 'dns' : answers.every((one) => one?.http) ? 'http' : 'tcp'
     const [first, second] = backends
@@ -182,8 +200,8 @@ function toHostPorts({ facts, verdictOf }: View): Candidate[] {
  * Requests to hostNetwork pods, from other nodes. One of them may be a proxy, such as an ingress controller. If it cannot
  * reach its backends, its answers take longer.
  */
-function toHostNetwork({ facts, answering }: View): Candidate[] {
-  return destinations(hostServers(facts), answering).flatMap(({ pod, port, kind }) =>
+function toHostNetwork({ facts, answerAt }: View): Candidate[] {
+  return destinations(hostServers(facts), answerAt).flatMap(({ pod, port, kind }) =>
     nodeNames(facts).flatMap((name) => {
       if (name === pod.node) return []
       return candidate(
@@ -250,6 +268,3 @@ function apiBackends(facts: Facts): Backend[] {
 }
 
 const nodeOf = (end: End) => (end.kind === 'pod' ? end.pod.node : end.kind === 'node' ? end.name : null)
-
-const answerOf = ({ end, port }: Backend, answering: Answering) =>
-  end.kind === 'pod' ? answering.get(`${podName(end.pod)}:${port}`) : undefined

@@ -1,11 +1,11 @@
 import { isIP } from 'node:net'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { compareText, pickVaried } from '../../cluster/probes/choose-pairs.ts'
-import { pair, uniquePairs, withoutQuestion } from '../../cluster/probes/pairs.ts'
+import { pairId, uniquePairs, withoutQuestion } from '../../cluster/probes/pairs.ts'
 import type { Series } from './evidence.ts'
 import { type Answering, type Candidate, candidates, type MatrixPair } from './matrix-candidates.ts'
 
-/** At most this many pairs of each sort, by whether policies allow or deny them. About 60 in total. */
+/** At most this many pairs of each sort, by whether policies allow or deny them. About 60 in total, and half as many again over IPv6. */
 const quotas: Record<Series['sort'], { allowed: number; denied: number }> = {
   'same-node': { allowed: 8, denied: 3 },
   'cross-node': { allowed: 12, denied: 5 },
@@ -32,24 +32,26 @@ export function chooseMatrix(
   again: readonly Series[] = [],
 ): MatrixPair[] {
   const found = candidates(facts, answering, externalTargets)
-  return again.length === 0 ? withQuestions(choose(found), externalTargets) : sameAsBefore(again, found)
+  if (again.length > 0) return sameAsBefore(again, found)
+  const [first, second] = [found.filter(({ ipv6 }) => !ipv6), found.filter(({ ipv6 }) => ipv6)]
+  return withQuestions([...choose(first, 1), ...choose(second, 1 / 2)], externalTargets)
 }
 
 /** The same pairs, with what policies say now. A pair that is no candidate any longer keeps its earlier verdict. */
 function sameAsBefore(again: readonly Series[], found: readonly Candidate[]): MatrixPair[] {
   const now = new Map(found.map((one) => [one.id, pairOf(one)]))
-  return again.map(({ id, from, to, port, kind, fromNode, toNode, sort, fromSelected, toSelected, allowed }) => {
-    const then = { id, from, to, port, kind, fromNode, toNode, sort, fromSelected, toSelected, allowed }
-    const same = now.get(pair(from, withoutQuestion(to), port).id)
+  return again.map(({ address: _, attempts: __, sourceSeen: ___, ...then }) => {
+    const { id, to, kind } = then
+    const same = now.get(pairId({ ...then, to: withoutQuestion(to) }))
     return same ? { ...then, ...same, id, to, kind } : then
   })
 }
 
-function choose(found: Candidate[]): MatrixPair[] {
+function choose(found: Candidate[], share: number): MatrixPair[] {
   const unique = uniquePairs(found)
   const meant = pickEvenly(
     unique.filter((one) => one.meant),
-    meantQuota,
+    Math.ceil(meantQuota * share),
     (one) => String(one.allowed),
   )
   const bySort = Map.groupBy(
@@ -60,10 +62,13 @@ function choose(found: Candidate[]): MatrixPair[] {
     const list = bySort.get(sort as Series['sort']) ?? []
     const undecided = sort === 'node' ? [] : list.filter(({ allowed }) => allowed === null)
     return [
-      ...pickEvenly([...list.filter(({ allowed }) => allowed === true), ...undecided], quota.allowed),
+      ...pickEvenly(
+        [...list.filter(({ allowed }) => allowed === true), ...undecided],
+        Math.ceil(quota.allowed * share),
+      ),
       ...pickEvenly(
         list.filter(({ allowed }) => allowed === false),
-        quota.denied,
+        Math.ceil(quota.denied * share),
       ),
     ]
   })
@@ -81,7 +86,7 @@ function withQuestions(chosen: readonly MatrixPair[], externalTargets: readonly 
   return chosen.map((one) => {
     if (one.sort !== 'dns') return one
     const to = `${one.to}${questions[turn++ % questions.length]}`
-    return { ...one, ...pair(one.from, to, one.port, one.kind) }
+    return { ...one, to, id: pairId({ ...one, to }) }
   })
 }
 

@@ -1,6 +1,7 @@
 import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { manifestOf } from '../../cluster/policies/manifests.ts'
+import { destinationText, socketText } from '../../cluster/probes/pairs.ts'
 import { isWary } from '../../cluster/probes/spared.ts'
 import type { Evidence, PodNetwork } from '../baseline/evidence.ts'
 import {
@@ -47,7 +48,7 @@ interface Suspect {
   network: PodNetwork | undefined
 }
 
-const targetOf = ({ series }: WatchedPair) => `${series.to}:${series.port}`
+const targetOf = ({ series }: WatchedPair) => destinationText(series)
 
 /** External targets fail for reasons of their own. They count only if another pod on the node tries the same one. */
 function comparable(pairs: readonly WatchedPair[]): WatchedPair[] {
@@ -166,7 +167,7 @@ function adviceFor({ pod, node, own }: Suspect, facts: Facts): Advice[] {
   // The pod opens whole connections, for an hour.
   const targets = own
     .filter((one) => isIntermittent(one) && !isWary(facts, one.series))
-    .map(({ series: { address, port } }) => `${address}:${port}`)
+    .map(({ series: { address, port } }) => socketText(address, port))
   const freshPod: Advice = {
     text: `Test it from a fresh pod on ${node}: apply this manifest. The pod connects to what ${pod} cannot reach, and logs each failure. If it logs nothing while ${pod} fails, the cause is inside ${pod}. If it fails too, the cause is the node or the targets. Undo: kubectl -n ${namespace} delete pod ${testPod}`,
     command: `kubectl -n ${namespace} logs -f ${testPod}`,

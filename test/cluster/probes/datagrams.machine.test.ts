@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { readDatagrams } from '../../../src/cluster/probes/datagrams.ts'
 import { datagramsKept } from '../../../src/cluster/probes/datagrams-kept.ts'
+import { onNetwork } from '../../support/on-network.ts'
 import { noMachine } from '../collect/machine.ts'
 import { someNamespaces } from './some-namespaces.ts'
 import { twoNodesWithUdp } from './some-paths.ts'
@@ -31,9 +32,36 @@ pod() {
 }
 pod s1 web-s1 10.42.0.2; pod a1 web-a1 10.42.1.2; pod a1 dns 10.42.1.3`
 
-async function cluster() {
+/** The same over IPv6. */
+const secondFamily = `
+node6() {
+  ip -n $1 addr add $2/64 dev eth0 nodad
+  ip netns exec $1 sysctl -qw net.ipv6.conf.all.forwarding=1
+  ip -n $1 route add $3 via $4 mtu 1450
+  ip netns exec $1 nft -f /dev/stdin <<END
+table ip6 nat {
+  chain pre {
+    type nat hook prerouting priority -100
+    ip6 daddr fd00:43::53 udp dport 53 dnat to [fd00:42:0:1::3]:5353
+    fib daddr type local udp dport { 30053, 5353 } dnat to [fd00:42:0:1::3]:5353
+  }
+}
+END
+}
+node6 s1 fd00:77::1 fd00:42:0:1::/64 fd00:77::2; node6 a1 fd00:77::2 fd00:42::/64 fd00:77::1
+pod6() {
+  ip -n $1 addr add \${3%:*}:1/128 dev $2 nodad; ip -n $1 route add $3 dev $2
+  ip -n $2 addr add $3/128 dev eth0 nodad; ip -n $2 route add default via \${3%:*}:1 dev eth0 onlink
+}
+pod6 s1 web-s1 fd00:42::2; pod6 a1 web-a1 fd00:42:0:1::2; pod6 a1 dns fd00:42:0:1::3`
+
+async function cluster({ dualStack = false } = {}) {
   const facts = twoNodesWithUdp()
-  const { nodes, sh } = await someNamespaces(['s1', 'a1'], setup)
+  if (dualStack) onNetwork('vxlan', { dualStack }, facts).kube.services[0].clusterIp6 = 'fd00:43::53'
+  const { nodes, sh } = await someNamespaces(['s1', 'a1'], setup + (dualStack ? secondFamily : ''))
+  // A node asks for its neighbours only once its link-local addresses are proved.
+  for (const node of ['s1', 'a1'])
+    if (dualStack) await expect.poll(() => sh(node, 'ip -6 addr show tentative'), { timeout: 10_000 }).toBe('')
   return { sh, read: async () => ({ ...facts, datagrams: await readDatagrams(nodes, facts) }) }
 }
 
@@ -66,6 +94,23 @@ describe.skipIf(noMachine !== undefined)('datagrams', () => {
     expect(found?.detail).toContain('s1 -> NodePort of shop/dns at 192.168.77.14:30053 (4000 bytes lost)')
     expect(found?.detail).toContain('s1 -> host port of shop/dns at 192.168.77.14:5353 (4000 bytes lost)')
     expect(datagramsKept(twoNodesWithUdp(), now).map(({ level }) => level)).toEqual(['blocks', 'unknown'])
+  })
+
+  test('are tried over IPv6 too, and count only with all their fragments', async () => {
+    const { read, sh } = await cluster({ dualStack: true })
+    const before = await read()
+    const kinds = (isIpv6) => before.datagrams.filter(({ ipv6 }) => ipv6 === isIpv6).map(({ kind }) => kind)
+    expect(kinds(true)).toEqual(kinds(undefined))
+    expect(datagramsKept(before, before).map(({ level }) => level)).toEqual(['fine'])
+    expect(await sh('dns', 'grep -E "^Udp6(InDatagrams|NoPorts)" /proc/net/snmp6')).not.toMatch(/\s[1-9]/)
+    await sh(
+      'web-a1',
+      `echo 'table ip6 wall { chain pre { type filter hook prerouting priority -500; frag frag-off > 0 drop; }; }' | nft -f /dev/stdin`,
+    )
+    const [found, ...others] = datagramsKept(before, await read())
+    expect([found?.level, others]).toEqual(['blocks', []])
+    expect(found?.detail).toContain('a1 -> shop/web-a1 at [fd00:42:0:1::2]:9 (1420, 1452, 3980 bytes lost)')
+    expect(found?.detail).not.toContain('10.42.')
   })
 
   test('are not sent where they cannot be counted, and that is not fine', async () => {

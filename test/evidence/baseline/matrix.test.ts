@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
-import { locate } from '../../../src/cluster/probes/pairs.ts'
+import { destinationText, locate } from '../../../src/cluster/probes/pairs.ts'
 import { targetOf } from '../../../src/evidence/baseline/fresh-pods.ts'
 import { chooseMatrix } from '../../../src/evidence/baseline/matrix.ts'
 import { type Answering, type MatrixPair, portsToAsk } from '../../../src/evidence/baseline/matrix-candidates.ts'
@@ -57,8 +57,7 @@ function cluster(list = pods): Facts {
   for (const [index, pod] of kube.pods.entries()) Object.assign(pod, { labels: list[index]?.labels ?? {} })
   return facts
 }
-const all = (facts: Facts): Answering =>
-  new Map(portsToAsk(facts).map(({ to, port }) => [`${to}:${port}`, { http: true }]))
+const all = (facts: Facts): Answering => new Map(portsToAsk(facts).map((one) => [destinationText(one), { http: true }]))
 
 describe('the matrix', () => {
   const facts = cluster()
@@ -277,4 +276,38 @@ test('a new pod connects where a policy lets it, and not where policies do not m
   }
   expect(targetOf(like('cli-0'), matrix, facts)?.to).toMatch(/^shop\/web-/)
   expect(targetOf(like('any-0'), matrix, facts)).toBeNull()
+})
+
+describe('the matrix of a dual-stack cluster', () => {
+  const facts = cluster()
+  for (const [at, node] of facts.kube.nodes.entries())
+    Object.assign(node, { internalIp6: `fd00:77::${at + 1}`, podCidr6: `fd00:42:0:${at}::/64` })
+  for (const [at, pod] of facts.kube.pods.entries()) pod.ip6 = `fd00:42::${at + 1}`
+  for (const at of [0, 4]) facts.kube.services[at].clusterIp6 = `fd00:43::${at + 1}`
+  const matrix = chooseMatrix(facts, all(facts))
+  const overIpv6 = (pairs: MatrixPair[]) => pairs.filter(({ ipv6 }) => ipv6)
+
+  test('has the pairs of IPv4, and others to the second addresses of pods and Services', () => {
+    expect(matrix.filter(({ ipv6 }) => !ipv6)).toEqual(chooseMatrix(cluster(), all(cluster())))
+    const second = overIpv6(matrix)
+    expect(new Set(second.map(({ sort }) => sort))).toEqual(
+      new Set(['same-node', 'cross-node', 'service', 'node', 'dns']),
+    )
+    expect(new Set(second.map(({ allowed }) => allowed))).toEqual(new Set([true, false]))
+    expect(new Set(matrix.map(({ id }) => id)).size).toBe(matrix.length)
+    const targets = [...locate(second, facts).values()].flat()
+    expect(targets.map(({ address }) => address.slice(0, 5))).toEqual(second.map(() => 'fd00:'))
+  })
+
+  test('leaves out servers that listen on IPv4 alone', () => {
+    const answering = new Map(
+      portsToAsk(facts).map((one) => [destinationText(one), one.ipv6 ? null : { http: true }] as const),
+    )
+    expect(new Set(overIpv6(chooseMatrix(facts, answering)).map(({ sort }) => sort))).toEqual(new Set(['dns']))
+  })
+
+  test('is the same when it is watched again', () => {
+    const series = matrix.map((one) => ({ ...one, address: '', attempts: [], sourceSeen: null }))
+    expect(chooseMatrix(facts, all(facts), [], series)).toEqual(matrix)
+  })
 })

@@ -56,3 +56,13 @@ test('many attempts: what failed is counted, by how it failed; what was not trie
   expect(cell?.change).toBe('better')
   expect([...series('no-netns').values()][0]?.seen).toEqual({ look: 'unknown', text: 'not tried' })
 })
+
+test('a pair over IPv6 has a cell of its own', () => {
+  const first = { from: 'ns/a', to: 'ns/b', address: '10.42.0.9', port: 80, outcome: 'ok', durationMs: 3 } as const
+  const second = { ...first, address: 'fd00:42::9', ipv6: true } as const
+  const cells = cellsOf(fromRecord([first, second]), fromRecord([{ ...first, outcome: 'timeout' }, second]))
+  expect(cells.map(({ to, change }) => [to, change])).toEqual([
+    ['ns/b:80', 'worse'],
+    ['ns/b:80 over IPv6', 'none'],
+  ])
+})
