@@ -115,6 +115,7 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
   if (isKit(k3s)) say(`the nodes run ${k3s.summary}. For a release of K3s: --k3s stable`)
   else {
     say(`K3s gets the datastore ${datastore}, and ${running.join(', ') || 'no packaged component but CoreDNS'}`)
+    say(`flannel gets ${options.flannelBackend ?? 'vxlan'}, with ${options.dualStack ? 'IPv4 and IPv6' : 'IPv4'}`)
     for (const { component, images } of lacking) say(`${component} is disabled: no archive has ${images.join(' or ')}`)
   }
   const rootfs = await ensureRootfs(say)
