@@ -35,7 +35,12 @@ const networks = {
   'dual-stack': { dualStack: true },
 }
 
-const laterValues = { kubeProxyReplacement: true, bpf: { masquerade: true }, envoy: { enabled: false } }
+const laterValues = {
+  kubeProxyReplacement: true,
+  // The matrix calls ClusterIPs from outside, so the plan asks for the second.
+  bpf: { masquerade: true, lbExternalClusterIP: true },
+  envoy: { enabled: false },
+}
 /** host-gw has it from the start, and WireGuard needs its tunnel. */
 const nativeRouting = {
   routingMode: 'native',

@@ -68,7 +68,8 @@ beforeAll(async () => {
     autoDirectNodeRoutes: true,
     ipv4NativeRoutingCIDR: '10.42.0.0/16',
     ipam: { mode: 'kubernetes' },
-    bpf: { masquerade: true },
+    // The matrix calls ClusterIPs from outside, so the plan asks for the second.
+    bpf: { masquerade: true, lbExternalClusterIP: true },
     loadBalancer: { algorithm: 'maglev', mode: 'dsr' },
     hubble: { relay: { enabled: hasRelay, image: { useDigest: false } } },
     envoy: { enabled: false },
