@@ -8,13 +8,20 @@ leases=/var/lib/cni/networks/cbr0
 bypass='ingress protocol all pref 1 handle 0xc1 bpf'
 accept='direct-action bytecode "1,6 0 0 0"'
 
-# ask_again NETNS: a pod that loses its link forgets its neighbours. If it asks for one meanwhile, it would wait a second for the answer.
-ask_again() { nsenter --net="$1" ip neigh flush dev eth0 nud incomplete 2>/dev/null || :; }
+# ask_again LINK NETNS: a pod that loses its link forgets its neighbours. If it asks for one before both ends carry packets again,
+# it would wait a second for the answer.
+ask_again() {
+  for _ in 1 2 3 4 5 6 7 8 9 10; do
+    case $(ip link show "$1" && nsenter --net="$2" ip link show eth0) in *'state UP'*'state UP'*) break ;; esac
+    sleep 0.02
+  done
+  nsenter --net="$2" ip neigh flush dev eth0 nud incomplete || :
+} 2>/dev/null
 
 # rename_link FROM TO NETNS: kernels before 6.2 rename only an interface that is down. That takes a millisecond.
 rename_link() {
   [ "$1" = "$2" ] || ip link set "$1" name "$2" 2>/dev/null ||
-    { printf 'link set %s down\nlink set %s name %s\nlink set %s up\n' "$1" "$1" "$2" "$2" | ip -batch - && ask_again "$3"; }
+    { printf 'link set %s down\nlink set %s name %s\nlink set %s up\n' "$1" "$1" "$2" "$2" | ip -batch - && ask_again "$2" "$3"; }
 }
 
 # find_link NETNS: as find_veth, for an adoption.
@@ -23,7 +30,7 @@ rename_link() {
 find_link() {
   find_veth "$1" || return
   case $links in *"@if$index:"*) ;; *) return 0 ;; esac
-  ! echo "$links" | grep -q "^$inside: [^:]*@if$index:" || { renumber "$link" "$index" "$1" && find_link "$1"; }
+  ! echo "$links" | grep -q "^$inside: [^:]*@if$index:" || { (go_first; renumber "$link" "$index" "$1") && find_link "$1"; }
 }
 
 # renumber LINK INDEX NETNS: gives a port of the bridge another index. A visit to another namespace does that, if its own is taken
@@ -34,7 +41,7 @@ renumber() {
   nsenter --net="$3" ip link set "$1" netns $$
   printf 'link set %s master cni0 up\nlink set %s type bridge_slave hairpin on\n' "$1" "$1" | ip -batch -
   joined=$?
-  ask_again "$3"
+  ask_again "$1" "$3"
   ip link delete cni-migrate && return $joined
 }
 
