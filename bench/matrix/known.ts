@@ -108,6 +108,12 @@ const besideKubeProxy: Known[] = [
 
 const throughServiceLb = "may send clients through ServiceLB's pod"
 
+const largeThroughServiceLb = (isLarge: (cell: Cell) => boolean): Known => ({
+  words: throughServiceLb,
+  of: 'fate',
+  covers: (cell, before) => cell.to === 'LoadBalancer' && isLarge(cell) && arrives(before),
+})
+
 const withoutKubeProxy: Known[] = [
   {
     words: throughServiceLb,
@@ -115,11 +121,7 @@ const withoutKubeProxy: Known[] = [
     covers: ({ to }, _, after) => to === 'LoadBalancer' && /^ServiceLB/.test(after.source ?? ''),
   },
   closes(throughServiceLb, ({ to, policy }) => to === 'LoadBalancer' && policy !== 'none'),
-  {
-    words: throughServiceLb,
-    of: 'fate',
-    covers: (cell, before) => cell.to === 'LoadBalancer' && isLargeRequest(cell) && arrives(before),
-  },
+  largeThroughServiceLb(isLargeRequest),
   otherSource((cell, _, after) => isFromHost(cell) && isAtDoor(cell) && isOfNode(after.source)),
   closes(clusterIpsFromOutside, ({ from, to }) => from === 'outside' && to === 'ClusterIP'),
   // DNS has a ClusterIP too.
@@ -139,14 +141,11 @@ const withoutKubeProxy: Known[] = [
 ]
 
 /** There, the size that fits VXLAN is beyond the pods' MTU too. */
+const isLargeInWireguard = (cell: Cell) => cell.size === "pods' MTU" && isLargeRequest({ ...cell, size: "nodes' MTU" })
+
 const withWireguard: Known[] = [
   closes('or fragmented ping for pods', ({ protocol, size }) => protocol === 'ICMP' && size === "pods' MTU"),
-  closes(
-    serviceLbLoses,
-    (cell, before) =>
-      before.source === 'ServiceLB on the other node' &&
-      isLargeRequest({ ...cell, size: cell.size === "pods' MTU" ? "nodes' MTU" : 'small' }),
-  ),
+  closes(serviceLbLoses, (cell, before) => before.source === 'ServiceLB on the other node' && isLargeInWireguard(cell)),
 ]
 
 const overIpv6: Known[] = [
@@ -217,6 +216,7 @@ export function knownDifferences(cluster: Recording['cluster']): Known[] {
     ...(routesNatively ? withNativeRouting : []),
     ...(routesNatively && !ciliumServesServices ? [nativeBesideKubeProxy] : []),
     ...(encrypts ? withWireguard : []),
+    ...(encrypts && ciliumServesServices ? [largeThroughServiceLb(isLargeInWireguard)] : []),
     ...(isIpv6 ? overIpv6 : []),
     ...(usesDsr ? withDsr : []),
   ]
