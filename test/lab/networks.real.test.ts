@@ -186,7 +186,12 @@ describe.each(Object.entries(networks))('%s', (kind, network) => {
   test('comes back from the later stages, also a pod with a host port that started without portmap', async () => {
     await kubectl(lab, '-n in-place delete pod -l app=door')
     await addWorkload(lab, 16)
-    await expectNoPathLost(lab, operator, 'The rollback from the stages', () => operator.must('rollback', '--yes'))
+    const announced = kind === 'wireguard' ? ['LoadBalancer, other node'] : []
+    const rollBack = async () => {
+      const said = await operator.must('rollback', '--yes')
+      expect.soft(said.includes('LoadBalancer addresses on each node in turn')).toBe(announced.length > 0)
+    }
+    await expectNoPathLost(lab, operator, 'The rollback from the stages', rollBack, [], announced)
     await expectAsBefore()
     await expectAsOnFlannel('rollback-from-stages', '')
   })
