@@ -41,7 +41,10 @@ test('a rollback from the trial says at once that flannel carries the pods', asy
   const simulation = at('trial-holds')
   const { notes, alter } = listening(simulation)
   expect(await go(simulation, 'back', undefined, alter)).toBe('arrived')
-  expect(notes).toMatchObject([{ message: 'flannel carries the pods again' }])
+  expect(notes).toMatchObject([
+    { message: 'flannel carries the pods again' },
+    { message: expect.stringMatching(/^the slowest node, \w+, switched in \d+ ms$/) },
+  ])
   expect(notes[0]?.afterMs).toBeLessThan(2_000)
 })
 

@@ -84,6 +84,11 @@ function propose(world: Switching, paces: readonly NodePace[], network: Network,
   })
 }
 
+async function noteSlowest(task: TaskContext, key: string, switched: readonly { node: string; lateMs: number }[]) {
+  const [last] = switched.toSorted((a, b) => b.lateMs - a.lateMs)
+  if (last) await task.note(key, `the slowest node, ${last.node}, switched in ${last.lateMs} ms`)
+}
+
 const renew = (world: Switching, node: string, network: Network, timing: Timing): Promise<string> =>
   tellSoon(world, node, ['renew', network, timing.holdMs], timing.answerMs)
 
@@ -160,18 +165,14 @@ export async function switchToCilium(
   const proposals = propose(world, paces, 'cilium', timing)
   // No order may still be on its way when the caller switches back.
   await Promise.allSettled(proposals)
-  const [last] = (await Promise.all(proposals)).toSorted((a, b) => b.lateMs - a.lateMs)
+  const switched = await Promise.all(proposals)
   const renewAll = () => Promise.all(names.map((node) => renew(world, node, 'cilium', timing)))
   await meanwhile(world, task, renewAll, async (own) => {
     await prove(own)
     await renewAll()
     await confirm(world, names, 'cilium', own)
   })
-  if (last)
-    await task.note(
-      `switched at ${world.clock.nowMs()}`,
-      `the slowest node, ${last.node}, switched in ${last.lateMs} ms`,
-    )
+  await noteSlowest(task, `switched at ${world.clock.nowMs()}`, switched)
 }
 
 const backText = (missing: readonly string[]): string =>
@@ -200,7 +201,8 @@ export async function switchToFlannel(world: Switching, task: TaskContext, suspe
   const [clocks] = await answered(readClocks(world, asked, withinMs))
   const [paces] = await answered(rehearse(world, clocks, 'flannel'))
   const timing = timingOf(paces, 'flannel')
-  const nodes = (await answered(propose(world, paces, 'flannel', timing)))[0].map(({ node }) => node)
+  const [inTime] = await answered(propose(world, paces, 'flannel', timing))
+  const nodes = inTime.map(({ node }) => node)
   const renewAll = () => Promise.allSettled(nodes.map((node) => renew(world, node, 'flannel', timing)))
   const tellSwitched = (switched: readonly string[]) =>
     task.note(
@@ -213,6 +215,7 @@ export async function switchToFlannel(world: Switching, task: TaskContext, suspe
     answered(left.map((node) => tellSoon(world, node, now, patienceMs))),
     meanwhile(world, task, renewAll, async (own) => {
       if (nodes.length > 0) await tellSwitched(nodes)
+      if (left.length === 0) await noteSlowest(task, `timed at ${world.clock.nowMs()}`, inTime)
       await confirm(world, nodes, 'flannel', own)
       if (left.length > 0) task.say(`waiting for ${firstFew(left)} to switch back`)
     }),

@@ -86,6 +86,8 @@ rehearse_connections() {
   mkdir -p "$live/rehearsal"
   if [ "$1" = cilium ]; then list_for_cilium; else cat "$live/carried"; list_tracked; fi | plan_connections "$1" "$live/rehearsal"
   [ "$1" = flannel ] || in_agent bpftool version >/dev/null
+  # Each deletion reads the whole table, and so does a list of what it would delete.
+  sed -n 's/^-D/-L/p' "$live/rehearsal/before-switch" 2>/dev/null | in_time xargs -r -L 1 "$bundled/conntrack" >/dev/null 2>&1
   shield -C 2>/dev/null
 }
 
