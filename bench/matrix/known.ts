@@ -168,6 +168,11 @@ const overIpv6: Known[] = [
   },
 ]
 
+const atIpv6Loopback = opens(
+  'NodePorts and host ports will answer a node at ::1',
+  (cell) => isAtNodesPort(cell) && cell.via === 'localhost',
+)
+
 const trueClient = 'Nodes and policies then see the true client of what another node passes on'
 
 const withNativeRouting: Known[] = [
@@ -218,6 +223,7 @@ export function knownDifferences(cluster: Recording['cluster']): Known[] {
     ...(encrypts ? withWireguard : []),
     ...(encrypts && ciliumServesServices ? [largeThroughServiceLb(isLargeInWireguard)] : []),
     ...(isIpv6 ? overIpv6 : []),
+    ...(isIpv6 && ciliumServesServices ? [atIpv6Loopback] : []),
     ...(usesDsr ? withDsr : []),
   ]
 }

@@ -5,6 +5,7 @@
 import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { isDualStack } from '../facts/ipv6.ts'
 import { needsPacketServices, packetServiceUsers } from '../kube-proxy/packet-services.ts'
 import { guardedDoors } from '../policies/node-ports.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
@@ -55,6 +56,19 @@ const loopbackHostPorts: Limit = ({ kube }) => {
   return check.warns(
     `Cilium does not support host ports with a hostIP on loopback: ${named(pods)}`,
     'try them afterwards. If they fail, let their clients on the node use a Service',
+  )
+}
+
+/** kube-proxy and portmap can do that only for IPv4. */
+const ipv6Loopback: Limit = ({ kube }) => {
+  const open = [
+    ...kube.services.filter(({ clusterIp6, ports }) => clusterIp6 && ports.some(({ nodePort }) => nodePort !== null)),
+    ...kube.pods.filter(({ hostNetwork, hostPorts }) => !hostNetwork && hostPorts.length > 0),
+  ]
+  if (!isDualStack(kube) || open.length === 0) return null
+  return check.warns(
+    `NodePorts and host ports will answer a node at ::1, as they do at 127.0.0.1: ${named(open)}`,
+    'nothing, unless a program on a node expects that they do not',
   )
 }
 
@@ -183,6 +197,7 @@ const limits = [
   servicesInPackets,
   sctp,
   loopbackHostPorts,
+  ipv6Loopback,
   cephPeers,
   staleUdpSockets,
   neighbours,

@@ -7,22 +7,26 @@ import { ipv6PodRange } from '../flannel/network.ts'
 import { type PlanningContext, type StepTable, withOptions } from '../steps/declare.ts'
 import { minutes, onEveryNode } from '../steps/step.ts'
 import type { World } from '../steps/world.ts'
-import { taken } from '../values/paths.ts'
+import { taken, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { mergeValues } from '../values/values.ts'
 import { meanwhile } from './meanwhile.ts'
 import { devicePaths, inForce } from './settings.ts'
 import { masquerades, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
 
+const masqueradedIpv6 = (facts: Facts, values: Values): string | undefined =>
+  inForce(values, 'enableIPv6Masquerade') === false ? undefined : ipv6PodRange(facts)
+
 export const masquerading: StageDefinition = {
   id: 'masquerading',
-  plan({ now, end }) {
+  plan({ now, end, facts }) {
     if (masquerades(now) || !masquerades(end)) return null
     // Packets are then masqueraded only on Cilium's devices.
     const values = mergeValues(taken(now, end, devicePaths(now, end)), {
       bpf: { masquerade: valueAt(end, 'bpf.masquerade'), hostLegacyRouting: true },
     })
-    return { title: 'eBPF masquerading', values, isProved: true }
+    const outage = { what: 'open connections of pods to the outside over IPv6. They end', expectedMs: 1_000 }
+    return { title: 'eBPF masquerading', values, isProved: true, ...(masqueradedIpv6(facts, values) && { outage }) }
   },
 }
 
@@ -75,7 +79,7 @@ const masqueradeMeanwhile: Operation<Facts, World, Masquerade, Masquerade> = {
 function masqueradeRule({ inventory, facts, stage }: PlanningContext & { stage: Stage }, isThere: boolean) {
   const pods = ciliumPodRange(facts, inventory.cilium.move)
   const notTo = String(stage.values.ipv4NativeRoutingCIDR || pods)
-  const ipv6 = inForce(stage.values, 'enableIPv6Masquerade') === false ? undefined : ipv6PodRange(facts)
+  const ipv6 = masqueradedIpv6(facts, stage.values)
   return {
     ...onEveryNode,
     operation: bind(masqueradeMeanwhile, () => ({ isThere, pods, notTo, ...(ipv6 && { ipv6 }) })),

@@ -4,10 +4,12 @@ import { flannelOn } from '../../../src/cluster/flannel/flags.ts'
 import { backendOf } from '../../../src/cluster/flannel/network.ts'
 import { addressesInReach, settingsFit } from '../../../src/cluster/in-place/checks.ts'
 import { backendKnown, familiesKnown } from '../../../src/cluster/preflight/flannel-checks.ts'
+import { limitsWithoutKubeProxy } from '../../../src/cluster/preflight/kube-proxy-limits.ts'
 import { choosePairs } from '../../../src/cluster/probes/choose-pairs.ts'
 import { choosePaths } from '../../../src/cluster/probes/node-paths.ts'
 import { locate } from '../../../src/cluster/probes/pairs.ts'
 import { stagesFit } from '../../../src/cluster/stages/checks.ts'
+import { stagesOf } from '../../../src/cluster/stages/stages.ts'
 import { valuesAtEnd } from '../../../src/cluster/values/ends.ts'
 import { ciliumValues } from '../../../src/cluster/values/values.ts'
 import { withPodCidr } from '../../../src/inventory/move.ts'
@@ -114,4 +116,15 @@ test('if dual-stack, pairs are tried to both addresses', () => {
   expect(new Set(targets.map(({ id, address }) => `${id.endsWith('/ipv6')} ${address.includes(':')}`))).toEqual(
     new Set(['false false', 'true true']),
   )
+})
+
+test.each([false, true])('the plan names what the later stages change for IPv6. Dual-stack: %s', (dualStack) => {
+  const facts = onNetwork('vxlan', { dualStack })
+  facts.kube.pods.find(({ hostNetwork }) => !hostNetwork).hostPorts = [8080]
+  const values = { kubeProxyReplacement: true, bpf: { masquerade: true }, enableIPv6Masquerade: true }
+  const outageWith = (more) =>
+    stagesOf(wanting(facts, { ...values, ...more })).find(({ id }) => id === 'masquerading').outage
+  expect(outageWith({})?.what.includes('over IPv6') ?? false).toBe(dualStack)
+  expect(outageWith({ enableIPv6Masquerade: false })).toBeUndefined()
+  expect(limitsWithoutKubeProxy(facts, values).some(({ detail }) => detail.includes('at ::1'))).toBe(dualStack)
 })
