@@ -18,14 +18,23 @@ const entrySchema = z.object({
   phaseId: z.string().optional(),
 })
 
-/** Each lasts from the checkpoint before it to its own. The first one begins at `beganMs`. */
-export function stepsOf(operator: Operator, beganMs: number): StepSpan[] {
-  const lines = readFileSync(join(operator.newestRun() ?? '', 'journal.jsonl'), 'utf8')
+const entriesOf = (operator: Operator) =>
+  readFileSync(join(operator.newestRun() ?? '', 'journal.jsonl'), 'utf8')
     .trimEnd()
     .split('\n')
+    .map((line) => entrySchema.parse(JSON.parse(line)))
+
+/** The step that a rollback was undoing at that time. */
+export function undoneAt(operator: Operator, atMs: number): string | undefined {
+  const last = entriesOf(operator).findLast(({ kind, time }) => kind.startsWith('undo') && Date.parse(time) <= atMs)
+  return last?.kind === 'undo-intent' ? last.stepId : undefined
+}
+
+/** Each lasts from the checkpoint before it to its own. The first one begins at `beganMs`. */
+export function stepsOf(operator: Operator, beganMs: number): StepSpan[] {
   const steps: StepSpan[] = []
   let phase = ''
-  for (const { kind, time, stepId = '', phaseId } of lines.map((line) => entrySchema.parse(JSON.parse(line)))) {
+  for (const { kind, time, stepId = '', phaseId } of entriesOf(operator)) {
     phase = phaseId ?? phase
     if (kind === 'checkpoint')
       steps.push({ id: stepId, phase, fromMs: steps.at(-1)?.untilMs ?? beganMs, untilMs: Date.parse(time) })

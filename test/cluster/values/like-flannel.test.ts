@@ -121,10 +121,11 @@ test('if dual-stack, pairs are tried to both addresses', () => {
 test.each([false, true])('the plan names what the later stages change for IPv6. Dual-stack: %s', (dualStack) => {
   const facts = onNetwork('vxlan', { dualStack })
   facts.kube.pods.find(({ hostNetwork }) => !hostNetwork).hostPorts = [8080]
-  const values = { kubeProxyReplacement: true, bpf: { masquerade: true }, enableIPv6Masquerade: true }
-  const outageWith = (more) =>
-    stagesOf(wanting(facts, { ...values, ...more })).find(({ id }) => id === 'masquerading').outage
-  expect(outageWith({})?.what.includes('over IPv6') ?? false).toBe(dualStack)
-  expect(outageWith({ enableIPv6Masquerade: false })).toBeUndefined()
+  const values = { kubeProxyReplacement: true, bpf: { masquerade: true } }
+  const outage = () => stagesOf(wanting(facts, values)).find(({ id }) => id === 'masquerading').outage
+  expect(outage()).toBeUndefined()
+  for (const { k3s } of Object.values(facts.nodes))
+    k3s.flags['flannel-ipv6-masq'] = { value: 'true', from: 'config.yaml' }
+  expect(outage()?.what.includes('over IPv6') ?? false).toBe(dualStack)
   expect(limitsWithoutKubeProxy(facts, values).some(({ detail }) => detail.includes('at ::1'))).toBe(dualStack)
 })

@@ -2,7 +2,7 @@ import { expect } from 'vitest'
 import { type Figures, isProven, type Newcomer } from '../../../bench/in-place/figures.ts'
 import { observe } from '../../../bench/in-place/observe.ts'
 import { show } from '../../../bench/in-place/show.ts'
-import { stepsOf } from '../../../bench/in-place/steps.ts'
+import { stepsOf, undoneAt } from '../../../bench/in-place/steps.ts'
 import type { Lab } from '../../../src/lab/lab.ts'
 import type { Operator } from './default-k3s/operator.ts'
 
@@ -37,7 +37,9 @@ export async function expectUnnoticed(
 function isUnknownElsewhere(operator: Operator, { runningAt, reachedAfterMs, refusesAfterMs }: Newcomer): boolean {
   const atMs = Date.parse(runningAt ?? '')
   const restarts = stepsOf(operator, atMs).filter(({ id }) => /-agents-\d+$/.test(id))
-  const isMeanwhile = restarts.some(({ fromMs, untilMs }) => fromMs <= atMs && atMs <= untilMs)
+  const isMeanwhile =
+    restarts.some(({ fromMs, untilMs }) => fromMs <= atMs && atMs <= untilMs) ||
+    /(?<!commit|-off)-agents-back$/.test(undoneAt(operator, atMs) ?? '')
   return isMeanwhile && reachedAfterMs !== null && refusesAfterMs !== null
 }
 
