@@ -89,6 +89,7 @@ export const standingBy: Operation<Facts, World, Layout | null, Layout> = {
   fingerprint,
   render: (layout) => ({
     summary: `start cni-migrate-handover.service; pin flannel's routes; give Cilium's router ${routerOf(layout.own)}`,
+    notes: ['until the pods are adopted, K3s and system.slice get four times their CPU weight'],
     diffs: [{ subject: 'routes', before: null, after: `${pinnedRoutes(layout, 'flannel')}\n` }],
   }),
   apply: (world, target, layout) => standBy(world, target, layout, 'flannel'),

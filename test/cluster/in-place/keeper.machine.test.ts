@@ -25,6 +25,28 @@ describeOnNodes('the keeper', () => {
     expect(await arrives(8473)).toBe(true)
   })
 
+  test.each([
+    ['v2', 'system.slice', 'k3s.service', 'cpu.weight', 100],
+    ['v1', 'cpu/system.slice', 'k3s-agent.service', 'cpu.shares', 1024],
+  ])('with cgroup %s, K3s goes first until the pods are adopted', async (_version, slice, unit, file, usual) => {
+    const { cluster, n0 } = await twoPods()
+    const files = ['.', unit, 'ssh.service'].map((group) => `/sys/fs/cgroup/${slice}/${group}/${file}`)
+    const weights = async () => (await n0.sh(`cat ${files.join(' ')}`)).split('\n').map(Number)
+    await n0.sh(`mount -t tmpfs none /sys/fs/cgroup
+      for file in ${files.join(' ')}; do mkdir -p $(dirname $file); echo ${usual} > $file; done`)
+
+    await n0.putProgram()
+    await n0.tell(...n0.commands.standBy('flannel'))
+    await n0.tell(...n0.commands.standBy('flannel'))
+    expect(await weights()).toEqual([4 * usual, 4 * usual, usual])
+    await n0.sh(`echo 77 > ${files[1]}`)
+    await n0.tell(...n0.commands.standDown('flannel'))
+    expect(await weights()).toEqual([usual, 77, usual])
+
+    await cluster.adopt()
+    expect(await weights()).toEqual([usual, 77, usual])
+  })
+
   test('switches back when a lease runs out, and open connections follow', async () => {
     const { cluster, n0, here, there } = await twoPods()
     await cluster.adopt()

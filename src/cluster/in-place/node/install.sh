@@ -22,7 +22,8 @@ ExecStart=/bin/sh $folder/program keep
 CPUWeight=1000
 Restart=always
 RestartSec=1" 644 && ln -sf "$units/$unit" "$units/multi-user.target.wants/$unit" &&
-    sync -d -- "$folder" "$units" "$units/multi-user.target.wants" && restart_keeper && route_by "$1"
+    sync -d -- "$folder" "$units" "$units/multi-user.target.wants" && restart_keeper && route_by "$1" || return
+  [ "$1" = cilium ] || put_k3s_first
 }
 
 restart_keeper() { systemctl restart "$unit" && put "$folder/running" "$(sha256sum < "$folder/program")"; }
@@ -50,6 +51,7 @@ stand_down() {
   ip route flush table all proto 197
   [ -z "$router6" ] || ip -6 route flush table all proto 197
   remove_fence
+  restore_weights
   ping_rule delete 2>/dev/null
   [ ! -e "$folder/settings" ] || remove_rules
   rm -rf "$folder" "$live"

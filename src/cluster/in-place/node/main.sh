@@ -14,6 +14,7 @@ PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:$PATH
 . ./connections.sh
 . ./switch.sh
 . ./plugin.sh
+. ./weights.sh
 . ./install.sh
 set -u
 umask 077
@@ -31,7 +32,7 @@ case $command in
   # No lease waits for this, unlike the keeper's own request. migrate waits 30 s.
   ask) ask_cluster 25 && line_of "$folder/decision" ;;
   plug-in) install_plugin "$@" ;;
-  adopt) read_mtus && each_pod adopt_running ;;
+  adopt) read_mtus && each_pod adopt_running && restore_weights ;;
   release) release_pods ;;
   get-ready) add_rules && read_mtus && each_pod adopt_running && make_router_global && read_services ;;
   clock) read_uptime; echo "$now_ms" ;;
