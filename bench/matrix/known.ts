@@ -140,6 +140,11 @@ const withoutKubeProxy: Known[] = [
   ),
 ]
 
+const routedIntoTunnel = closes(
+  "a client outside that an ipBlock names may not reach a pod's address through another node",
+  ({ from, to, via }) => from === 'outside' && among(to, 'pod', 'headless') && via === 'other node',
+)
+
 /** There, the size that fits VXLAN is beyond the pods' MTU too. */
 const isLargeInWireguard = (cell: Cell) => cell.size === "pods' MTU" && isLargeRequest({ ...cell, size: "nodes' MTU" })
 
@@ -220,6 +225,7 @@ export function knownDifferences(cluster: Recording['cluster']): Known[] {
     ...(ciliumServesServices ? withoutKubeProxy : besideKubeProxy),
     ...(routesNatively ? withNativeRouting : []),
     ...(routesNatively && !ciliumServesServices ? [nativeBesideKubeProxy] : []),
+    ...(!routesNatively && ciliumServesServices ? [routedIntoTunnel] : []),
     ...(encrypts ? withWireguard : []),
     ...(encrypts && ciliumServesServices ? [largeThroughServiceLb(isLargeInWireguard)] : []),
     ...(isIpv6 ? overIpv6 : []),

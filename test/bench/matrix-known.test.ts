@@ -8,7 +8,11 @@ const beside = { hasCilium: true, ciliumServesServices: false }
 const without = { hasCilium: true, ciliumServesServices: true, routesNatively: true }
 const overIpv6 = { ...beside, isIpv6: true }
 const allWords = [
-  ...new Set([overIpv6, { ...without, usesDsr: true }].flatMap(knownDifferences).map(({ words }) => words)),
+  ...new Set(
+    [overIpv6, { ...without, usesDsr: true }, { ...without, routesNatively: false }]
+      .flatMap(knownDifferences)
+      .map(({ words }) => words),
+  ),
 ]
 const wholePlan = allWords.join('\n')
 const seen = (source, fate = 'arrives') => ({ fate, source })

@@ -7,10 +7,11 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { isDualStack } from '../facts/ipv6.ts'
 import { needsPacketServices, packetServiceUsers } from '../kube-proxy/packet-services.ts'
+import { blocksOf } from '../policies/ends.ts'
 import { guardedDoors } from '../policies/node-ports.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import { devicesOf } from '../values/devices.ts'
-import { returnsDirectly } from '../values/ends.ts'
+import { isNative, returnsDirectly } from '../values/ends.ts'
 import { nodePortsFit } from '../values/node-ports.ts'
 import { isOn, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
@@ -112,6 +113,16 @@ const twoTranslators: Limit = (_facts, values) =>
         'if that happens, write bpf.masquerade: true in a values file, and run migrate again',
       )
 
+/** Such a client keeps its source, and so the identity of the ipBlock. That does not fit into the tunnel's header. */
+const routedClients: Limit = ({ kube }, values) => {
+  const ranged = kube.policies.filter((policy) => blocksOf(policy).length > 0)
+  if (!isOn(values, 'bpf.masquerade') || isNative(values) || kube.nodes.length === 1 || ranged.length === 0) return null
+  return check.warns(
+    `with eBPF masquerading, a client outside that an ipBlock names may not reach a pod's address through another node: ${named(ranged)}`,
+    "if your network has a route to the pods' range, route each node's range to that node. Or leave bpf.masquerade off",
+  )
+}
+
 /** Cilium leaves a node's packets to such an address alone (CVE-2020-8554), and with Local it has no entry for pods. */
 const externalIps: Limit = ({ kube }, values) => {
   const isOfNode = (address: string) => kube.nodes.some(({ internalIp }) => internalIp === address)
@@ -202,6 +213,7 @@ const limits = [
   staleUdpSockets,
   neighbours,
   twoTranslators,
+  routedClients,
   externalIps,
   nodePortsOfOthers,
   podsAtNodePorts,

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { stringify } from 'yaml'
+import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { flannelOn } from '../../../src/cluster/flannel/flags.ts'
 import { backendOf } from '../../../src/cluster/flannel/network.ts'
 import { addressesInReach, settingsFit } from '../../../src/cluster/in-place/checks.ts'
@@ -116,6 +117,22 @@ test('if dual-stack, pairs are tried to both addresses', () => {
   expect(new Set(targets.map(({ id, address }) => `${id.endsWith('/ipv6')} ${address.includes(':')}`))).toEqual(
     new Set(['false false', 'true true']),
   )
+})
+
+test("the plan names the clients outside that eBPF masquerading may lose in WireGuard's tunnel", () => {
+  const facts = onNetwork('wireguard-native')
+  const values = { kubeProxyReplacement: true, bpf: { masquerade: true } }
+  const isNamed = (more = {}) =>
+    limitsWithoutKubeProxy(facts, { ...values, ...more }).some(({ detail }) =>
+      /through another node: shop\/lan/.test(detail),
+    )
+  const allowing = (peer) => [
+    { namespace: 'shop', name: 'lan', spec: policySpecSchema.parse({ ingress: [{ from: [peer] }] }) },
+  ]
+  facts.kube.policies = allowing({ podSelector: {} })
+  expect(isNamed()).toBe(false)
+  facts.kube.policies = allowing({ ipBlock: { cidr: '192.0.2.0/24' } })
+  expect([isNamed(), isNamed({ routingMode: 'native' }), isNamed({ bpf: {} })]).toEqual([true, false, false])
 })
 
 test.each([false, true])('the plan names what the later stages change for IPv6. Dual-stack: %s', (dualStack) => {
