@@ -32,7 +32,7 @@ case $command in
   # No lease waits for this, unlike the keeper's own request. migrate waits 30 s.
   ask) ask_cluster 25 && line_of "$folder/decision" ;;
   plug-in) install_plugin "$@" ;;
-  adopt) read_mtus && each_pod adopt_running && restore_weights ;;
+  adopt) read_mtus && renumber_ahead && each_pod adopt_running && restore_weights ;;
   release) release_pods ;;
   get-ready) add_rules && read_mtus && each_pod adopt_running && make_router_global && read_services ;;
   clock) read_uptime; echo "$now_ms" ;;

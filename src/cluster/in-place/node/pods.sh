@@ -33,6 +33,15 @@ find_link() {
   ! echo "$links" | grep -q "^$inside: [^:]*@if$index:" || { (go_first; renumber "$link" "$index" "$1") && find_link "$1"; }
 }
 
+# Before the first pod is adopted: beside adoptions, the kernel kept such a pod without its link for half a second.
+# What fails here, its adoption tries again and reports.
+renumber_ahead() {
+  ip -o link show type veth | grep -qvE '^[0-9]+: (veth|lxc|cilium_)' || return 0
+  list_pods | while read -r id netns _; do
+    [ -e "/sys/class/net/$(lxc_of "$id")" ] || find_link "$netns" </dev/null >/dev/null 2>&1 || :
+  done
+}
+
 # renumber LINK INDEX NETNS: gives a port of the bridge another index. A visit to another namespace does that, if its own is taken
 # when it returns. The pod is without a link for some milliseconds.
 renumber() {
