@@ -43,7 +43,7 @@ renumber_ahead() {
 }
 
 # renumber LINK INDEX NETNS: gives a port of the bridge another index. A visit to another namespace does that, if its own is taken
-# when it returns. The pod is without a link for some milliseconds.
+# when it returns. The pod is without a link for about 0.1 s.
 renumber() {
   ip link set "$1" netns "$3" || return
   ip link add cni-migrate index "$2" type bridge
