@@ -33,7 +33,7 @@ find_link() {
   ! echo "$links" | grep -q "^$inside: [^:]*@if$index:" || { (go_first; renumber "$link" "$index" "$1") && find_link "$1"; }
 }
 
-# Before the first pod is adopted: beside adoptions, the kernel kept such a pod without its link for half a second.
+# Before the first pod is adopted: beside adoptions, such a pod can be cut off for half a second.
 # What fails here, its adoption tries again and reports.
 renumber_ahead() {
   ip -o link show type veth | grep -qvE '^[0-9]+: (veth|lxc|cilium_)' || return 0
