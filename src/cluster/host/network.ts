@@ -1,16 +1,21 @@
 import { z } from 'zod'
+import { FailedError } from '../../base/errors.ts'
 import { listOf } from '../../base/nesting.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Family } from '../facts/family.ts'
-import { parseSectionJson } from '../facts/sections.ts'
+import { parseSectionJson, type Sections } from '../facts/sections.ts'
+
+/** Those that checks tell apart. */
+export const linkKinds = 'bond bridge dummy ipoib openvswitch tun veth vlan vrf vxlan wireguard'.split(' ')
 
 const linkSchema = z.object({
   name: z.string(),
-  /** vxlan, bridge, veth and so on; empty for a plain device. */
+  /** One of `linkKinds`; empty for another device. Facts of an older version name every kind. */
   kind: z.string(),
   up: z.boolean(),
   mtu: z.number(),
   master: z.string().nullable(),
+  /** null: no VXLAN, or the node's `ip` does not tell. */
   vxlanPort: z.number().nullable(),
   addresses: z.array(z.string()),
   /** Its tag, and the interface that it is on. Absent: no VLAN, or facts of an older version. */
@@ -37,7 +42,7 @@ declare module '../facts/facts.ts' {
 /** As the kernel allows them. They become values of Cilium's chart. */
 const linkName = z.string().regex(/^[^\s/:\u0085]{1,15}$/, 'expected the name of a network interface')
 
-/** The output of `ip -j [-d] addr show`, as far as it is used. */
+/** The output of `ip -j addr show`, as far as it is used. */
 export const addressesSchema = listOf(
   z.object({
     ifname: linkName,
@@ -45,13 +50,6 @@ export const addressesSchema = listOf(
     mtu: z.number(),
     master: z.string().optional(),
     link: z.string().nullish(),
-    linkinfo: z
-      .object({
-        info_kind: z.string().optional(),
-        info_data: z.object({ port: z.number().optional(), id: z.unknown().optional() }).loose().optional(),
-      })
-      .loose()
-      .optional(),
     addr_info: listOf(
       z.object({
         family: z.string().optional(),
@@ -63,10 +61,28 @@ export const addressesSchema = listOf(
   }),
 )
 
-function vlanOf({ link, linkinfo }: z.infer<typeof addressesSchema>[number]) {
-  const id = linkinfo?.info_data?.id
-  return linkinfo?.info_kind === 'vlan' && typeof id === 'number' && link ? { vlan: { id, parent: link } } : {}
+/** `ip` prints `{}` for a link that is not of the kind. */
+const namesSchema = listOf(z.object({ ifname: linkName.optional() }))
+
+/** By the link's name. */
+function kindsOf(sections: Sections): Map<string | undefined, string> {
+  const lists = sections.lines('network.kinds')
+  if (lists.length !== linkKinds.length) throw new FailedError(`network.kinds: expected ${linkKinds.length} lists`)
+  return new Map(
+    linkKinds.flatMap((kind, at) =>
+      namesSchema.parse(parseSectionJson('network.kinds', lists[at] ?? '')).map(({ ifname }) => [ifname, kind]),
+    ),
+  )
 }
+
+/** One number of each line of `ip -d -o link show`, by the link's name. */
+const detailOf = (text: string, detail: RegExp): Map<string | undefined, number> =>
+  new Map(
+    text.split('\n').flatMap((line) => {
+      const [, number] = detail.exec(line) ?? []
+      return number === undefined ? [] : [[/^\d+: ([^:@]{1,15})/.exec(line)?.[1], Number(number)]]
+    }),
+  )
 
 /** The lines of the output of `ip`, without spaces at their ends. */
 const trimmed = (text: string) =>
@@ -82,23 +98,27 @@ const udpPorts = (text: string) => {
 }
 
 export const networkFamily: Family<NetworkFacts> = {
-  script: shellFile(import.meta.url, './read-network.sh'),
+  script: `link_kinds='${linkKinds.join(' ')}'\n${shellFile(import.meta.url, './read-network.sh')}`,
   parse(sections) {
     const both = (name: string) => [...trimmed(sections.text(name)), ...trimmed(sections.optional(`${name}6`) ?? '')]
     const links = addressesSchema.parse(parseSectionJson('network.links', sections.text('network.links')))
+    const kinds = kindsOf(sections)
+    const tags = detailOf(sections.text('network.vlans'), / vlan protocol \S{1,20} id (\d{1,4}) /)
+    const ports = detailOf(sections.optional('network.vxlans') ?? '', / dstport (\d{1,5}) /)
     return {
-      links: links.map((link) => ({
-        name: link.ifname,
-        kind: link.linkinfo?.info_kind ?? '',
-        up: link.flags.includes('UP'),
-        mtu: link.mtu,
-        master: link.master ?? null,
-        vxlanPort: link.linkinfo?.info_kind === 'vxlan' ? (link.linkinfo.info_data?.port ?? null) : null,
-        addresses: link.addr_info.flatMap((one) =>
-          one.local === undefined ? [] : [`${one.local}/${one.prefixlen ?? ''}`],
-        ),
-        ...vlanOf(link),
-      })),
+      links: links.map(({ ifname: name, flags, mtu, master, link: parent, addr_info }) => {
+        const id = tags.get(name)
+        return {
+          name,
+          kind: kinds.get(name) ?? '',
+          up: flags.includes('UP'),
+          mtu,
+          master: master ?? null,
+          vxlanPort: ports.get(name) ?? null,
+          addresses: addr_info.flatMap(({ local, prefixlen }) => (local ? [`${local}/${prefixlen ?? ''}`] : [])),
+          ...(id !== undefined && parent ? { vlan: { id, parent } } : {}),
+        }
+      }),
       routes: both('network.routes'),
       rules: both('network.rules'),
       udpPorts: udpPorts(sections.optional('network.udp') ?? ''),

@@ -179,6 +179,6 @@ function allowedPairs(shut: readonly Tried[], allowed: number): Finding {
   )
   return here.blocks(
     `${shut.length} of ${allowed} allowed pairs do not connect in ${shut[0]?.outcomes.length} attempts: ${which}`,
-    "see what is dropped: run cilium-dbg monitor --type drop in the Cilium pod of the destination's node. If all pods on a node fail, look at its tunnel: ip -d link show cilium_vxlan",
+    "see what is dropped: run cilium-dbg monitor --type drop in the Cilium pod of the destination's node. If all pods on a node fail, look at its tunnel: ip -s link show cilium_vxlan",
   )
 }

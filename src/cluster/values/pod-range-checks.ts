@@ -96,9 +96,12 @@ function overlap(a: string, b: string): boolean {
 
 function portTaken({ name, network }: NodeFacts, cilium: Inventory['cilium'], beside: boolean): Finding[] {
   const { tunnelPort } = cilium
-  const hasPort = (link: string) => network.links.some((one) => one.name === link && one.vxlanPort === tunnelPort)
-  const isFlannels = hasPort(flannelVxlan)
-  if (hasPort('cilium_vxlan') || !network.udpPorts.includes(tunnelPort) || (isFlannels && !beside)) return []
+  // Where the node does not tell: a VXLAN is up only if its port was free.
+  const hasPort = (link: string, usual: number) =>
+    network.links.some(({ name, up, vxlanPort }) => name === link && (vxlanPort ?? (up && usual)) === tunnelPort)
+  const isFlannels = hasPort(flannelVxlan, 8472)
+  if (hasPort('cilium_vxlan', tunnelPort) || !network.udpPorts.includes(tunnelPort) || (isFlannels && !beside))
+    return []
   return [
     about('ranges-free', `UDP port ${tunnelPort} is free for Cilium's tunnel`)
       .on(name)

@@ -7,6 +7,7 @@ import { InputError } from '../../../src/base/errors.ts'
 import { factsReader } from '../../../src/cluster/collect/reader.ts'
 import { clusterFamilies, factsSchema, nodeFamilies } from '../../../src/cluster/collect/schema.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import { linkKinds } from '../../../src/cluster/host/network.ts'
 import { type Frame, framed } from './sections.ts'
 
 /** As text, so that they can be added up. */
@@ -33,7 +34,12 @@ const said: Readonly<Record<string, string>> = {
     frame('k3s.version', 'k3s version v1.34.4+k3s1 (x)'),
   'etcd.role': frame('etcd.role', 'agent'),
   'netfilter.version': '',
-  'network.links': frame('network.links', '[]') + frame('network.routes', '') + frame('network.rules', ''),
+  'network.links':
+    frame('network.links', '[]') +
+    frame('network.kinds', '[]\n'.repeat(linkKinds.length)) +
+    frame('network.vlans', '') +
+    frame('network.routes', '') +
+    frame('network.rules', ''),
   'cni.list': frame('cni.list', '') + frame('cni.digests', '') + frame('cni.texts', ''),
   'sandboxes.list': frame('sandboxes.list', '', 1),
   'images.list': frame('images.list', '', 1),

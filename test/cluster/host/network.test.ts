@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { addressesSchema, networkFamily } from '../../../src/cluster/host/network.ts'
+import { addressesSchema, linkKinds, networkFamily } from '../../../src/cluster/host/network.ts'
 import { sameUplink } from '../../../src/cluster/preflight/network-checks.ts'
 import { found } from '../../runbooks/spoiled.ts'
 import { someFacts } from '../../support/some-facts.ts'
@@ -12,15 +12,15 @@ test('a link has a name as the kernel allows it: it becomes a value of Cilium’
 })
 
 test('a VLAN has its tag and its interface; the id of a VXLAN is no tag', () => {
-  const link = (ifname: string, info_kind: string) => ({
-    ifname,
-    link: 'eth0',
-    flags: ['UP'],
-    mtu: 1500,
-    linkinfo: { info_kind, info_data: { id: 20 } },
+  const link = (ifname: string) => ({ ifname, link: 'eth0', flags: ['UP'], mtu: 1500 })
+  const said = answered({
+    'network.links': JSON.stringify([link('eth0.20'), link('flannel.1')]),
+    'network.kinds': '[]\n'.repeat(linkKinds.length),
+    'network.vlans': '5: eth0.20@eth0: <UP> mtu 1500\\    vlan protocol 802.1Q id 20 <REORDER_HDR> addrgenmode eui64\n',
+    'network.vxlans': '6: flannel.1: <UP> mtu 1450\\    vxlan id 20 dev eth0 srcport 0 0 dstport 8472 nolearning\n',
+    'network.routes': '',
+    'network.rules': '',
   })
-  const links = JSON.stringify([link('eth0.20', 'vlan'), link('flannel.1', 'vxlan')])
-  const said = answered({ 'network.links': links, 'network.routes': '', 'network.rules': '' })
   expect(networkFamily.parse(said, about).links.map(({ vlan }) => vlan)).toEqual([
     { id: 20, parent: 'eth0' },
     undefined,

@@ -31,6 +31,19 @@ eachIsTold([
   ],
 ])
 
+test("a node that does not tell its VXLANs' ports is judged by which of them are up", () => {
+  const judged = (up: boolean) =>
+    found(
+      on('s2', ({ network }) => {
+        const link = { kind: 'vxlan', mtu: 1500, master: null, vxlanPort: null, addresses: [] }
+        network.links.push({ ...link, name: 'cilium_vxlan', up })
+        network.udpPorts.push(8473)
+      }),
+    ).filter(({ id }) => id === 'ranges-free')
+  expect(judged(true)).toEqual([])
+  expect(judged(false)).toMatchObject([{ level: 'blocks', detail: expect.stringContaining('another program') }])
+})
+
 test("allows flannel's port with --order flannel-first, because flannel is gone before Cilium starts", () => {
   expect(found(cilium({ tunnelPort: 8472 }), 'flannel-first')).toEqual([])
 })

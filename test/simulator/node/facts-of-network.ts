@@ -1,3 +1,4 @@
+import { linkKinds } from '../../../src/cluster/host/network.ts'
 import { sha256 } from '../../../src/engine/json.ts'
 import { agentConfDir, bundledBinDir, defaultConfDir } from '../cluster/k3s.ts'
 import { syncPolicies } from '../cluster/kube-router.ts'
@@ -9,14 +10,11 @@ const lines = (list: readonly string[]) => list.map((line) => `${line}\n`).join(
 
 export const addressesJson = (node: NodeState): string =>
   JSON.stringify(
-    node.links.map(({ name, kind, up, mtu, master, vxlanPort, addresses }) => ({
+    node.links.map(({ name, up, mtu, master, addresses }) => ({
       ifname: name,
       flags: up ? ['BROADCAST', 'UP', 'LOWER_UP'] : ['BROADCAST'],
       mtu,
       ...(master === undefined ? {} : { master }),
-      ...(kind === ''
-        ? {}
-        : { linkinfo: { info_kind: kind, ...(vxlanPort === undefined ? {} : { info_data: { port: vxlanPort } }) } }),
       addr_info: addresses.map((address) => ({
         family: 'inet',
         local: address.split('/')[0],
@@ -28,8 +26,16 @@ export const addressesJson = (node: NodeState): string =>
 
 export const networkSections: SectionsOf = (_state, node) => {
   const ports = node.links.flatMap((link) => (link.up && link.vxlanPort !== undefined ? [link.vxlanPort] : []))
+  const ofKind = (kind: string) => node.links.filter((link) => link.kind === kind)
+  const vxlans = ofKind('vxlan').map(({ name, vxlanPort }, at) => `${at}: ${name}: vxlan id 1 dstport ${vxlanPort} ttl`)
   return [
     ['network.links', addressesJson(node)],
+    [
+      'network.kinds',
+      lines(linkKinds.map((kind) => JSON.stringify(ofKind(kind).map(({ name }) => ({ ifname: name }))))),
+    ],
+    ['network.vlans', ''],
+    ['network.vxlans', lines(vxlans)],
     ['network.routes', lines(node.routes)],
     ['network.routes6', ''],
     ['network.rules', lines(node.rules)],
