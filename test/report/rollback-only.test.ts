@@ -61,7 +61,7 @@ describe('a run', () => {
 
 test.each(releases)('status offers none as a checkpoint of a run of %s', async (release) => {
   using sample = unpack(release)
-  const status = ['status', '--state-dir', sample.path('killed')]
+  const status = ['status', '--state-dir', sample.path(sample.unfinished)]
   expect((await sample.migrate(...status, '--json')).stdout).toContain('way-back')
   const { stdout } = await sample.migrate(...status)
   expect(stdout).toMatch(/backup, (etcd-snapshot|sqlite-backup), measure/)

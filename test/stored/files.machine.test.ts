@@ -15,7 +15,7 @@ const journalIn = (stateDir: string) => `${stateDir}/rely/runs/${readdirSync(`${
 
 describe.each(releases)('what %s stored', (release) => {
   const sample = unpack(release)
-  const { path, migrate } = sample
+  const { path, migrate, cluster, unfinished } = sample
   afterAll(() => sample[Symbol.dispose]())
 
   test('its facts open whole, and give a plan', async () => {
@@ -26,8 +26,8 @@ describe.each(releases)('what %s stored', (release) => {
   })
 
   test.runIf(existsSync(path('baseline.json')))('its baseline opens whole, and can be diagnosed', async () => {
-    expect(await readBaseline(path('baseline.json'), 'rely')).toMatchObject(json(path('baseline.json')))
-    const baseline = await readBaseline(path('baseline.json'), 'rely')
+    expect(await readBaseline(path('baseline.json'), cluster)).toMatchObject(json(path('baseline.json')))
+    const baseline = await readBaseline(path('baseline.json'), cluster)
     expect(flowsLacking(baseline)).toMatchObject(baseline.flows ? [] : [{ id: 'flows-compared', atWorst: 'warns' }])
     const { stdout, stderr } = await migrate('diagnose', '--baseline', path('baseline.json'), '--json')
     expect([JSON.parse(stdout).kind, stderr]).toEqual(['diagnose', ''])
@@ -41,7 +41,7 @@ describe.each(releases)('what %s stored', (release) => {
   })
 
   test.each([
-    ['killed', ['resume', 'rollback']],
+    [unfinished, ['resume', 'rollback']],
     ['finished', ['rollback']],
   ])('its %s run has a status and a report', async (run, next) => {
     const status = await migrate('status', '--json', '--state-dir', path(run))

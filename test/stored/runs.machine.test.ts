@@ -25,9 +25,9 @@ import { ToyMachine } from '../engine/toy/machine.ts'
 import { MemoryJournal, MemoryRecords } from '../engine/toy/memory-store.ts'
 import { releases, unpack } from './samples.ts'
 
-async function open(release: string, name: string) {
+async function open(release: string, name: 'unfinished' | 'finished') {
   using sample = unpack(release)
-  const store = await openRunStore(sample.path(name), sample.cluster)
+  const store = await openRunStore(sample.path(name === 'finished' ? name : sample.unfinished), sample.cluster)
   const run = await store.openRun((await store.runs())[0]?.runId ?? '')
   const file = await run.plan()
   const inventory = inventoryOfRun(sample.opened(), run, file.plan)
@@ -86,8 +86,8 @@ async function open(release: string, name: string) {
 }
 
 describe.each(releases)('a run of %s', (release) => {
-  test('that was killed is resumed to its end, without drift, and then rolled back', async () => {
-    const { context, events, state } = await open(release, 'killed')
+  test('that is unfinished is resumed to its end, without drift, and then rolled back', async () => {
+    const { context, events, state } = await open(release, 'unfinished')
     expect(await resume(context)).toBe('finished')
     expect(events.filter(({ kind }) => kind === 'drift')).toEqual([])
     const planned = context.plan.steps.map(({ stepId }) => stepId)
@@ -97,9 +97,9 @@ describe.each(releases)('a run of %s', (release) => {
   })
 
   test.each([
-    'killed',
+    'unfinished',
     'finished',
-  ])('that was %s is rolled back as the preview says, in reverse order', async (name) => {
+  ] as const)('that is %s is rolled back as the preview says, in reverse order', async (name) => {
     const { context, state, undone, preview } = await open(release, name)
     const made = rollbackSteps(context.plan, await state(), null).map(({ stepId }) => stepId)
     const shown = await preview()
@@ -114,7 +114,7 @@ describe.each(releases)('a run of %s', (release) => {
     const file = sample.path('inventory.yaml')
     writeFileSync(file, readFileSync(file, 'utf8').replace(/version: 1\.\d+\.\d+/, 'version: 1.17.7'))
     for (const command of ['resume', 'rollback']) {
-      const { code, stderr } = await sample.migrate(command, '--yes', '--state-dir', sample.path('killed'))
+      const { code, stderr } = await sample.migrate(command, '--yes', '--state-dir', sample.path(sample.unfinished))
       expect([code, stderr]).toEqual([2, expect.stringContaining('has changed since plan')])
     }
   })
@@ -129,7 +129,7 @@ test.each(
 })
 
 test('the rollback of an old run has the steps that rollbacks have gained since', async () => {
-  const { context, undone } = await open('0.1.0-35bf5ba', 'killed')
+  const { context, undone } = await open('0.1.0-35bf5ba', 'unfinished')
   await rollback(context, null)
   expect(undone()).toEqual(expect.arrayContaining(['services-way-back', 'reconnect-way-back']))
   // The run was killed before this one's place.

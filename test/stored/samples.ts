@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -23,7 +23,9 @@ export function unpack(release: string) {
     path,
     inventory: () => loadInventory(path('inventory.yaml'), { checkFiles: false }),
     opened: () => openInventory(path('inventory.yaml'), { checkFiles: false }),
-    cluster: readdirSync(path('killed'))[0] ?? '',
+    cluster: readdirSync(path('finished'))[0] ?? '',
+    /** The state folder of the run before its end. */
+    unfinished: existsSync(path('trial')) ? 'trial' : 'killed',
     /** For commands that contact no node. */
     migrate: (...args: string[]) => typed([...args, '-i', path('inventory.yaml')]),
     [Symbol.dispose]: () => rmSync(dir, { recursive: true }),
