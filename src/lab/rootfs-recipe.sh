@@ -5,6 +5,9 @@
 # A K3s node has neither etcd nor etcdctl on its PATH, and the distribution's etcd does not run.
 mkdir -p /usr/lib/migrate-lab/etcd /usr/lib/migrate-lab/bin /usr/lib/migrate-lab/app /usr/lib/migrate-lab/node_modules
 mv /usr/bin/etcd /usr/bin/etcdctl /usr/lib/migrate-lab/etcd/
+# Nor need it have these: K3s brings a ping, and Cilium's image a bpftool. A kit finds them here.
+mv /usr/sbin/bpftool /usr/bin/ping /usr/lib/migrate-lab/bin/
+rm -f /usr/bin/ping4 /usr/bin/ping6
 update-rc.d etcd remove
 rm -f /etc/init.d/etcd /lib/systemd/system/etcd*.service /etc/systemd/system/multi-user.target.wants/etcd* /etc/systemd/system/etcd*.service
 rm -rf /etc/default/etcd /var/lib/etcd

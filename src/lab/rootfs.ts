@@ -23,6 +23,8 @@ const packages = [
   'ipset',
   'conntrack',
   'nftables',
+  'bpftool',
+  'iputils-ping',
   'etcd-server',
   'etcd-client',
 ]
