@@ -55,6 +55,26 @@ const meta = { id: 'p', createdAt: '2026-12-22T10:00:00Z', toolVersion: '0', clu
 const planned = ({ inventory, facts }: ReturnType<typeof wanting>) =>
   plan(runbookOf(defaultRunbookOf(inventory), inventory), {}, facts, meta)
 
+test.each([
+  [{ MTU: '1500' }, { MTU: 1500 }],
+  [{ MTU: '1400' }, { MTU: 1400 }],
+  [{ tunnelPort: '8473' }, { tunnelPort: 8473 }],
+  [{ cluster: { name: 'home', id: '1' } }, { cluster: { name: 'home', id: 1 } }],
+  [{ operator: { replicas: '1' } }, { operator: { replicas: 1 } }],
+])('quotes in %j change no stage, and the chart gets the number that its schema demands', (quoted, bare) => {
+  expect(stagesOf(wanting({ ...plain, ...quoted }))).toEqual(stagesOf(wanting({ ...plain, ...bare })))
+  const inInventory = (values: object) => stagesOf(wanting(plain, someFacts(), { values }))
+  expect(inInventory(quoted)).toEqual(inInventory(bare))
+})
+
+test('quotes where the chart takes both forms restart no agent', () => {
+  const bare = { ...plain, kubeProxyReplacement: true, k8sServiceHost: '127.0.0.1', k8sServicePort: 6444 }
+  const installed = () => having(stagesOf(wanting(bare)).at(-1)?.values ?? {})
+  expect(idsOf(wanting({ ...bare, kubeProxyReplacement: 'true', k8sServicePort: '6444' }, installed()))).toEqual([])
+  const off = { ...plain, kubeProxyReplacement: 'false', autoDirectNodeRoutes: 'false' }
+  expect(idsOf(wanting(off))).toEqual(['move', 'settings'])
+})
+
 // A stage with + shares the restart of the one before.
 test.each([
   [usual, 'services settings masquerading host-routing native-routing tunnel-off +hubble'],

@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { PlanningContext } from '../steps/declare.ts'
 import { isNative } from '../values/ends.ts'
 import { changesRead } from '../values/ignored-keys.ts'
-import { differences, isOn, isUnder, taken, type Values } from '../values/paths.ts'
+import { differences, isOn, isSameValue, isUnder, taken, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { routesDirectly, type StageContext, type StageDefinition, servesServices } from './stage.ts'
 
@@ -106,7 +106,7 @@ const settingsBetween = (context: PlanningContext, now: Values, end: Values): st
     (path) =>
       isUnder(path, [...harmless, ...deviceSettings(now, end)]) ||
       (isUnder(path, ofTheMove) && valueAt(end, path) === undefined) ||
-      isDeepStrictEqual(inForce(now, path), inForce(end, path)) ||
+      isSameValue(inForce(now, path), inForce(end, path)) ||
       isIdle(path, now, end),
   )
 

@@ -11,7 +11,7 @@ import type { PlanningContext } from '../steps/declare.ts'
 import { canServeWith, cutsVlans, everyVlan, findsUplinks, mtuToKeep, servingDevices } from './device-values.ts'
 import { needsDevices } from './devices.ts'
 import { protectingValues } from './node-addresses.ts'
-import { isOn, type Values, withValue } from './paths.ts'
+import { isOn, unquoted, type Values, withValue } from './paths.ts'
 import { withPortmapLink } from './safeguards.ts'
 import { valueAt } from './value-checks.ts'
 import { ciliumValues, mergeValues, servicesByCilium } from './values.ts'
@@ -24,7 +24,7 @@ export const valuesAtStart = ({ inventory, facts }: PlanningContext): Values =>
 
 /** The values file, and over it `cilium.values`. */
 export const ownValues = ({ inventory: { cilium } }: Pick<PlanningContext, 'inventory'>): Values =>
-  mergeValues(cilium.wanted?.values ?? {}, cilium.values)
+  unquoted(mergeValues(cilium.wanted?.values ?? {}, cilium.values))
 
 /** A value that the person did not write, and that this cluster needs. */
 export interface K3sValue {

@@ -1,6 +1,6 @@
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import { merged, type Values } from '../../inventory/values-file/wanted.ts'
-import { taken } from './paths.ts'
+import { taken, unquoted } from './paths.ts'
 
 /** Without them the agents may not start, or a later change would give every pod another identity. */
 const paths = [
@@ -17,4 +17,4 @@ const paths = [
 
 /** The person's values that the move installs already: `cilium.values`, and a few of the values file. */
 export const ownValuesOfMove = ({ wanted, values }: Pick<CiliumSettings, 'wanted' | 'values'>): Values =>
-  wanted === undefined ? values : merged(taken({}, wanted.values, paths) as Values, values)
+  unquoted(wanted === undefined ? values : merged(taken({}, wanted.values, paths) as Values, values)) as Values

@@ -1,10 +1,9 @@
 /** A key that the chart ignores is no change, and neither is one that only repeats the chart's default. */
-import { isDeepStrictEqual } from 'node:util'
 import semver from 'semver'
 import { digestOf } from '../../engine/json.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { ownValues } from './ends.ts'
-import { differences, isUnder, type Values } from './paths.ts'
+import { differences, isSameValue, isUnder, type Values } from './paths.ts'
 import { retiredKeys } from './retired-keys.ts'
 import { valueAt } from './value-checks.ts'
 
@@ -26,6 +25,6 @@ export function changesRead(context: PlanningContext, now: Values, end: Values):
   const inForce = (values: Values, path: string) =>
     valueAt(values, path) === undefined ? defaults[path] : valueAt(values, path)
   return differences(now, end).filter(
-    (path) => !isUnder(path, ignored) && !isDeepStrictEqual(inForce(now, path), inForce(end, path)),
+    (path) => !isUnder(path, ignored) && !isSameValue(inForce(now, path), inForce(end, path)),
   )
 }

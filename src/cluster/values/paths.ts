@@ -38,3 +38,19 @@ export function differences(a: Values, b: Values): string[] {
 
 export const isUnder = (path: string, paths: readonly string[]): boolean =>
   paths.some((one) => path === one || path.startsWith(`${one}.`))
+
+/** The chart's schema refuses a text at these keys. People quote them, as K3s' HelmChart and templates make them do. */
+const numbers = ['MTU', 'tunnelPort', 'cluster.id', 'operator.replicas', 'ipam.operator.clusterPoolIPv4MaskSize']
+
+/** `MTU: "1500"` becomes `MTU: 1500`. */
+export const unquoted = (values: Values): Values =>
+  numbers.reduce((result, path) => {
+    const value = valueAt(values, path)
+    return typeof value === 'string' && /^(0|[1-9]\d{0,8})$/.test(value)
+      ? withValue(result, path, Number(value))
+      : result
+  }, values)
+
+/** Where the chart takes both `6444` and `"6444"`, or `true` and `"true"`, it writes the same for them. */
+export const isSameValue = (a: unknown, b: unknown): boolean =>
+  isDeepStrictEqual(a, b) || ([a, b].every((one) => /^(string|number|boolean)$/.test(typeof one)) && `${a}` === `${b}`)
