@@ -5,10 +5,10 @@ import { mustRun } from '../access/ssh/run.ts'
 import { exitCodes, MigrateError } from '../base/errors.ts'
 import { visible, visibleLines } from '../base/visible.ts'
 import { bestRelease } from '../cluster/cilium/releases.ts'
+import { deletionOf } from '../inventory/dead-nodes.ts'
 import { findCluster } from '../inventory/init/cluster.ts'
-import { draftInventory, inventoryText } from '../inventory/init/draft.ts'
+import { checkedText, draftInventory } from '../inventory/init/draft.ts'
 import { readSource } from '../inventory/init/source.ts'
-import { parseInventory } from '../inventory/parse.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { table } from '../report/table.ts'
 import { commonOptions, inventoryOf, printResult } from './call.ts'
@@ -26,8 +26,9 @@ export async function init(from: string, _flags: object, self: Command): Promise
 
   const isNew = !existsSync(inventoryFile)
   const draft = (lacksBtf: boolean) =>
-    inventoryText(
+    checkedText(
       draftInventory(clusterName(inventoryFile), nodes, hosts, (cluster) => bestRelease({ ...cluster, lacksBtf })),
+      nodes,
     )
   if (isNew) write(inventoryFile, draft(false))
   const inventory = inventoryOf(options, true)
@@ -39,6 +40,8 @@ export async function init(from: string, _flags: object, self: Command): Promise
     resultText(inventoryFile, isNew, tried, terminal),
   )
   for (const { name } of absent) note(`${inventoryFile} lacks the node ${name}`)
+  for (const node of nodes.filter(({ ready }) => !ready))
+    note(`${node.name} is not Ready. If it is gone for good: ${deletionOf(node, nodes)}`)
   if (tried.some(({ problem }) => problem !== null)) process.exitCode = exitCodes.failed
 }
 
@@ -49,8 +52,6 @@ function clusterName(file: string): string {
 }
 
 function write(file: string, text: string): void {
-  // A cluster's API may hold any text.
-  parseInventory(Buffer.from(text), file)
   mkdirSync(dirname(resolve(file)), { recursive: true })
   writeFileSync(file, text, { flag: 'wx', mode: 0o644 })
 }

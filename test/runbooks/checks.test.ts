@@ -33,3 +33,10 @@ test('what could not be told and would only warn does not stand in the way; ever
   )
   expect(unsure.map(({ level, atWorst }) => [level, atWorst])).toEqual([['unknown', 'warns']])
 })
+
+test('the dead Node of a renamed host is to be deleted: the inventory would refuse its address', () => {
+  const told = found(({ kube: { nodes } }) => {
+    nodes.push(...nodes.slice(-1).map((node) => ({ ...node, name: 'old', ready: false })))
+  })
+  expect(told).toMatchObject([{ target: 'old', fix: expect.stringMatching(/: kubectl delete node old$/) }])
+})

@@ -1,6 +1,7 @@
 import { normalize } from 'node:path/posix'
 import ipaddr from 'ipaddr.js'
 import type { Finding } from '../../engine/model.ts'
+import { deletionOf, successorOf } from '../../inventory/dead-nodes.ts'
 import { apiAddress, type Inventory, isLoopback } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
@@ -23,14 +24,20 @@ export function inventoryComplete(
   const check = about('inventory-complete', 'the inventory lists every node with its role')
   const unlisted = facts.kube.nodes
     .filter(({ name }) => !inventory.nodes.some((one) => one.name === name))
-    .map(({ name, internalIp }) =>
-      check
-        .on(name)
-        [missing](
-          `${name} (${internalIp}) is a node of the cluster, but not in ${inventory.file}`,
-          'add it under "nodes"',
-        ),
-    )
+    .map((node) => {
+      const { name, internalIp, ready } = node
+      const [live, deletion] = [successorOf(node, facts.kube.nodes), deletionOf(node, facts.kube.nodes)]
+      const found = check.on(name)[missing]
+      return live
+        ? found(
+            `${name} is not Ready, and has the address ${internalIp} of ${live.name}`,
+            `a renamed host leaves its old Node behind. Delete it: ${deletion}`,
+          )
+        : found(
+            `${name} (${internalIp}) is a node of the cluster, but not in ${inventory.file}`,
+            ready ? 'add it under "nodes"' : `start it, and add it under "nodes". If it is gone for good: ${deletion}`,
+          )
+    })
   const wrongRoles = inventory.nodes.flatMap(({ name, role: listed }) => {
     const role = facts.nodes[name]?.unit.role
     if (role === undefined || role === listed) return []

@@ -2,6 +2,9 @@ import { isDeepStrictEqual } from 'node:util'
 import { Document, isSeq } from 'yaml'
 import type { z } from 'zod'
 import type { node as kubeNode } from '../../access/kube/objects.ts'
+import { InputError } from '../../base/errors.ts'
+import { deletionOf, successorOf } from '../dead-nodes.ts'
+import { parseInventory } from '../parse.ts'
 import type { inventorySchema } from '../schema.ts'
 import type { Host } from './hosts.ts'
 
@@ -11,6 +14,9 @@ export interface ClusterNode {
   role: 'server' | 'agent'
   /** The internal one first. */
   addresses: readonly string[]
+  internalIp: string
+  ready: boolean
+  labels: Readonly<Record<string, string>>
   kubernetes?: string
   kernel?: string
 }
@@ -26,6 +32,9 @@ export function clusterNode({ metadata, status }: z.infer<typeof kubeNode>): Clu
     name: metadata.name,
     role: serverLabels.some((label) => label in metadata.labels) ? 'server' : 'agent',
     addresses: internalFirst.map(({ address }) => address),
+    internalIp: status.addresses.find(({ type }) => type === 'InternalIP')?.address ?? '',
+    ready: status.conditions.some((one) => one.type === 'Ready' && one.status === 'True'),
+    labels: metadata.labels,
     kubernetes: status.nodeInfo.kubeletVersion,
     ...(status.nodeInfo.kernelVersion ? { kernel: status.nodeInfo.kernelVersion } : {}),
   }
@@ -90,4 +99,35 @@ export function inventoryText(inventory: Draft): string {
   const nodes = document.get('nodes')
   if (isSeq(nodes)) for (const item of nodes.items) Object.assign(item as object, { flow: true })
   return `# docs/inventory.md explains every key.\n${document.toString({ lineWidth: 0 })}`
+}
+
+/**
+ * The text of a draft that loads: a cluster's API may hold anything.
+ * @throws InputError that names Nodes, and no line: the file does not exist
+ */
+export function checkedText(draft: Draft, nodes: readonly ClusterNode[]): string {
+  const text = inventoryText(draft)
+  try {
+    parseInventory(Buffer.from(text), 'draft')
+    return text
+  } catch (error) {
+    if (!(error instanceof InputError)) throw error
+    const dead = nodes.flatMap((node) => {
+      const live = successorOf(node, nodes)
+      return live
+        ? [{ node, what: `${node.name} is not Ready, and has the address ${node.internalIp} of ${live.name}` }]
+        : []
+    })
+    const problems =
+      dead.length > 0
+        ? dead.map(({ what }) => what).join('\n')
+        : error.message
+            .replace(/^draft:\d+:\d+ /gm, '')
+            .replace(/nodes\[(\d+)\](\.\w+)?/g, (_, at) => draft.nodes[Number(at)]?.name ?? '')
+    const next =
+      dead.length > 0
+        ? `A renamed host leaves its old Node behind. Delete it: ${dead.map(({ node }) => deletionOf(node, nodes)).join('; ')}`
+        : 'Look at the Nodes: kubectl get nodes -o wide. Or write the inventory yourself: docs/inventory.md'
+    throw new InputError(`no inventory was written, because of these Nodes:\n${problems}`, { next }, error)
+  }
 }

@@ -2,8 +2,15 @@ import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { node as kubeNode } from '../../../src/access/kube/objects.ts'
+import { InputError } from '../../../src/base/errors.ts'
 import { bestRelease } from '../../../src/cluster/cilium/releases.ts'
-import { type ClusterNode, clusterNode, draftInventory, inventoryText } from '../../../src/inventory/init/draft.ts'
+import {
+  type ClusterNode,
+  checkedText,
+  clusterNode,
+  draftInventory,
+  inventoryText,
+} from '../../../src/inventory/init/draft.ts'
 import { parseInventory } from '../../../src/inventory/parse.ts'
 
 const example = readFileSync(new URL('../../../inventory/example.yaml', import.meta.url), 'utf8')
@@ -12,6 +19,9 @@ const nodes: ClusterNode[] = parse(example).nodes.map(
     name,
     role,
     addresses: [address, name],
+    internalIp: address,
+    ready: true,
+    labels: {},
   }),
 )
 
@@ -44,12 +54,43 @@ test("the user of the one server that was named is every node's", () => {
   expect(draft).toMatchObject({ ssh: { user: 'pi' }, nodes: nodes.map(({ addresses: [address] }) => ({ address })) })
 })
 
+function refusalWith(twin: Partial<ClusterNode>) {
+  const all = [...nodes, { ...nodes[0], name: 'old', ...twin } as ClusterNode]
+  try {
+    return checkedText(draftOf(all, []), all)
+  } catch (error) {
+    return error instanceof InputError ? `${error.message}\n${error.context.next}` : error
+  }
+}
+
+test('the dead Node of a renamed host is named, with the command that deletes it', () => {
+  expect(checkedText(draftOf(nodes, []), nodes)).toBe(example)
+  expect(refusalWith({ ready: false })).toMatch(
+    /\nold is not Ready, and has the address 192.168.1.11 of s1\n.*Delete it: kubectl delete node old$/,
+  )
+})
+
+test('a renamed server keeps its member of etcd', () => {
+  expect(refusalWith({ ready: false, labels: { 'node-role.kubernetes.io/etcd': 'true' } })).toMatch(
+    /: kubectl label node old node-role.kubernetes.io\/etcd- && kubectl delete node old$/,
+  )
+})
+
+test('other Nodes that make no inventory are named, and no line of a file that does not exist', () => {
+  expect(refusalWith({})).toMatch(/Nodes:\ns1: old has the address 192.168.1.11 too/)
+})
+
 test('a node as the API shows it', () => {
   const items = parse(
     readFileSync(new URL('../../fixtures/k3s-1.21.3/A-running/kube/nodes.yaml', import.meta.url), 'utf8'),
   ).items
   const [first] = items.map((item: unknown) => clusterNode(kubeNode.parse(item)))
-  expect(first).toMatchObject({ name: 'k1', role: 'server', addresses: [expect.stringMatching(/^[\d.]+$/), 'k1'] })
+  expect(first).toMatchObject({
+    name: 'k1',
+    role: 'server',
+    ready: true,
+    addresses: [expect.stringMatching(/^[\d.]+$/), 'k1'],
+  })
 })
 
 test.each([
