@@ -12,6 +12,7 @@ import { isNamed, wordsAt } from '../values/devices.ts'
 import { isOn, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { type Problem, usesBbr } from './agent-rules.ts'
+import { placementProblems } from './placement.ts'
 
 /** Cilium's Documentation/operations/performance/tuning.rst and system_requirements.rst. */
 const kernels: readonly [path: string, kernel: string, isUsed: (values: Values) => boolean][] = [
@@ -109,7 +110,7 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
     if (!/\/rancher\/k3s\//.test(String(valueAt(values, path)))) continue
     add('blocks', path, 'is a folder of K3s, where containerd does not look without flannel', `remove ${path}`)
   }
-  return problems
+  return [...problems, ...placementProblems(facts, values)]
 }
 
 /** The chart has Envoy's DaemonSet on by default. Without it, the agent starts its own Envoy when something needs one. */
