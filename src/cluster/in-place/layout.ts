@@ -6,7 +6,7 @@ import { k3sPodRange } from '../cilium/kept-range.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeOverIpv6 } from '../facts/ipv6.ts'
 import { pathSchema } from '../facts/names.ts'
-import { backendNames, backendOf, backends, ipv6PodRange } from '../flannel/network.ts'
+import { backendNames, backendOf, backends, flannelAddress, ipv6PodRange } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { ciliumOverheadBytes } from '../values/like-flannel.ts'
 import { tunnelMtu } from '../values/values.ts'
@@ -18,7 +18,7 @@ const familyOf = (range: z.ZodType<string>, address: z.ZodType<string>) =>
     own: range,
     others: z.array(range),
     cluster: range,
-    /** With host-gw: the nodes' addresses, in the order of `others`. */
+    /** With host-gw: the addresses that flannel routes to, in the order of `others`. */
     gateways: z.array(address).exactOptional(),
   })
 type Family = z.infer<ReturnType<typeof familyOf>>
@@ -46,7 +46,9 @@ export function layoutOf(facts: Facts, name: string, inventory: Inventory): Layo
     const at = all.findIndex((node) => node.name === name)
     // Beginning with the next node, so that every node is the first of one other.
     const others = [...all.slice(at + 1), ...all.slice(0, at)]
-    const gateways = backend === 'host-gw' && { gateways: others.map(({ internalIp }) => internalIp) }
+    const gateways = backend === 'host-gw' && {
+      gateways: others.map((node) => flannelAddress(node, cluster === ipv6) ?? node.internalIp),
+    }
     return { own: all[at]?.podCidr, others: others.map(({ podCidr }) => podCidr), cluster, ...gateways }
   }
   const fence = { device: clusterDevice(facts, name)?.name, port: inventory.cilium.tunnelPort }

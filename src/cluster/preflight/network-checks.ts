@@ -3,10 +3,11 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { ciliumPodRange, k3sPodRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
-import { flannelAnnotations, flannelVxlan } from '../flannel/names.ts'
+import { flannelVxlan } from '../flannel/names.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import type { FirewallFacts } from '../host/firewall.ts'
 import { type About, about, firstFew, onEachNode, orFine, readAgain } from '../steps/finding.ts'
+import { otherTunnelEnds } from './uplink.ts'
 
 type Ufw = NonNullable<FirewallFacts['ufw']>
 
@@ -197,42 +198,6 @@ export function portsOpen(facts: Facts): Finding[] {
   const among = facts.paths.filter(({ to }) => facts.nodes[to] !== undefined)
   const groups = Map.groupBy(among, (path) => `${path.what} ${path.protocol} ${path.port}`)
   return [...groups.values()].flatMap((paths) => judge(paths[0]?.what ?? '', paths, facts))
-}
-
-const overwriteAnnotation = `${flannelAnnotations}public-ip-overwrite`
-
-/** Nodes whose annotation sends flannel's tunnel to another address than their own (docs/facts/flannel.md#other-addresses). */
-function otherTunnelEnds({ kube: { nodes } }: Facts) {
-  if (nodes.length === 1) return []
-  return nodes.flatMap(({ name, internalIp, annotations }) => {
-    const address = annotations[overwriteAnnotation]
-    return !address || address === internalIp ? [] : [{ name, internalIp, address }]
-  })
-}
-
-/** flannel can use another address or device than the node's own. Cilium's tunnel always goes to the node's address. */
-export function sameUplink(facts: Facts): Finding[] {
-  const check = about('pod-traffic-path', 'pod traffic keeps its route between the nodes')
-  const found = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
-    const now = k3s.flags['flannel-iface']?.value
-    const later = clusterDevice(facts, name)
-    if (!now || later === null || later.name === now) return []
-    return check
-      .on(name)
-      .blocks(
-        `flannel sends it through ${now}, and Cilium would send it to ${later.address} on ${later.name}: perhaps unencrypted, or not at all`,
-        `give K3s the address of ${now} as node-ip first, or stay with flannel`,
-      )
-  })
-  const elsewhere = otherTunnelEnds(facts).map(({ name, internalIp, address }) =>
-    check
-      .on(name)
-      .blocks(
-        `flannel reaches ${name} at ${address}, by its annotation ${overwriteAnnotation}. Cilium would send to its InternalIP ${internalIp}, which other sites may not reach`,
-        'first connect the sites by a VPN, give K3s its address as node-ip, and remove the annotation. Or stay with flannel',
-      ),
-  )
-  return orFine([...found, ...elsewhere], check, "flannel uses the interface of each node's address")
 }
 
 /**

@@ -26,7 +26,8 @@ import { firewalldLetsCiliumServe, localServices } from './kube-proxy-checks.ts'
 import { limitsWithoutKubeProxy } from './kube-proxy-limits.ts'
 import { localAddressesReached, serviceLbBypassed } from './local-addresses.ts'
 import { foreignRules, nodesAcceptPods, oneIptablesBackend, rulesOfIptablesOnly } from './netfilter-checks.ts'
-import { firewallOpen, oneSegment, portsOpen, sameUplink, tunnelStaysInTailscale } from './network-checks.ts'
+import { firewallOpen, oneSegment, portsOpen, tunnelStaysInTailscale } from './network-checks.ts'
+import { sameUplink } from './uplink.ts'
 
 function valuesFitNodes(facts: Facts, inventory: Inventory): Finding[] {
   const found = mtuFits(facts, inventory)
@@ -126,7 +127,7 @@ export const nodeChecks = {
     preflightGate({
       title: 'The network between the nodes carries what Cilium sends',
       why: 'If a firewall drops a port, Cilium seems broken.',
-      reads: ['paths', 'firewall', 'netfilter', 'host', 'network', 'k3s'],
+      reads: ['paths', 'firewall', 'netfilter', 'host', 'network', 'k3s', 'kube', 'etcd'],
       check: (facts) => [
         ...sameUplink(facts),
         ...tunnelStaysInTailscale(facts),

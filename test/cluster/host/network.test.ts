@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { addressesSchema, linkKinds, networkFamily } from '../../../src/cluster/host/network.ts'
-import { sameUplink } from '../../../src/cluster/preflight/network-checks.ts'
+import { sameUplink } from '../../../src/cluster/preflight/uplink.ts'
 import { found } from '../../runbooks/spoiled.ts'
 import { someFacts } from '../../support/some-facts.ts'
 import { about, answered } from '../collect/sections.ts'

@@ -1,0 +1,95 @@
+/** flannel can use another address or device than the node's own. Cilium always sends to the node's address. Pure. */
+import type { Finding } from '../../engine/model.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { flannelAnnotations } from '../flannel/names.ts'
+import { backendOf, flannelAddress, ipv6PodRange } from '../flannel/network.ts'
+import { clusterDevice } from '../host/cluster-device.ts'
+import { runsFlannel } from '../k3s/facts.ts'
+import { defaultConfig } from '../k3s/flag-edits.ts'
+import { about, orFine } from '../steps/finding.ts'
+
+const check = about('pod-traffic-path', 'pod traffic keeps its route between the nodes')
+const overwriteAnnotation = `${flannelAnnotations}public-ip-overwrite`
+
+/** Nodes whose annotation sends flannel's tunnel to another address than their own (docs/facts/flannel.md#other-addresses). */
+export function otherTunnelEnds({ kube: { nodes } }: Facts): { name: string; internalIp: string; address: string }[] {
+  if (nodes.length === 1) return []
+  return nodes.flatMap(({ name, internalIp, annotations }) => {
+    const address = annotations[overwriteAnnotation]
+    return !address || address === internalIp ? [] : [{ name, internalIp, address }]
+  })
+}
+
+const linkWith = ({ network }: NodeFacts, address: string): string | undefined =>
+  network.links.find(({ addresses }) => addresses.some((one) => one.split('/')[0] === address))?.name
+
+/** By the addresses that flannel has published. A tunnel of Cilium carries IPv6 inside IPv4, so only host-gw needs both. */
+function byAddresses(facts: Facts, node: NodeFacts, known: Facts['kube']['nodes'][number]): Finding[] {
+  const [isDualStack, isDirect] = [ipv6PodRange(facts) !== undefined, backendOf(facts) === 'host-gw']
+  const ipv4 = { now: flannelAddress(known), later: known.internalIp }
+  const ipv6 = { now: flannelAddress(known, true), later: known.internalIp6 }
+  const [other] = [ipv4, ...(isDualStack && isDirect ? [ipv6] : [])].flatMap(({ now, later }) => {
+    if (!now || !later || now === later) return []
+    const [from, to] = [linkWith(node, now), linkWith(node, later)]
+    return from !== undefined && from === to ? [] : [{ now, later, from, to }]
+  })
+  if (other === undefined) return []
+  const { now, later, from, to } = other
+  const where = (flag: string) => node.k3s.flags[flag]?.from ?? node.k3s.config ?? defaultConfig
+  const both = [ipv4.now, ...(isDualStack ? [ipv6.now ?? ipv6.later] : [])].join(',')
+  const ways = [
+    // etcd knows a member by its node-ip.
+    ...(from === undefined || node.etcd?.initialized ? [] : [`set "node-ip: ${both}" in ${where('node-ip')}`]),
+    ...(to === undefined || (isDirect && !isEthernet(node, to))
+      ? []
+      : [`set "flannel-iface: ${to}" in ${where('flannel-iface')}`]),
+  ]
+  const on = (link: string | undefined) => (link === undefined ? '' : ` on ${link}`)
+  return [
+    check
+      .on(node.name)
+      .blocks(
+        `flannel sends it to ${now}${on(from)}, and Cilium would send it to ${later}${on(to)}: another network, which may be slower, unencrypted or closed`,
+        ways.length === 0
+          ? 'stay with flannel'
+          : `let both use one network first, the same on every node: ${ways.join(', or ')}. Then reboot ${node.name}. Or stay with flannel`,
+      ),
+  ]
+}
+
+/** host-gw's routes do not work through the others. */
+const isEthernet = ({ network }: NodeFacts, link: string): boolean =>
+  !network.links.some(({ name, kind }) => name === link && /^(tun|wireguard)$/.test(kind))
+
+function byFlag(facts: Facts, { name, k3s }: NodeFacts): Finding[] {
+  const now = k3s.flags['flannel-iface']?.value
+  const later = clusterDevice(facts, name)
+  if (!now || later === null || later.name === now) return []
+  return [
+    check
+      .on(name)
+      .blocks(
+        `flannel sends it through ${now}, and Cilium would send it to ${later.address} on ${later.name}: perhaps unencrypted, or not at all`,
+        `give K3s the address of ${now} as node-ip first, or stay with flannel`,
+      ),
+  ]
+}
+
+export function sameUplink(facts: Facts): Finding[] {
+  const overwritten = otherTunnelEnds(facts)
+  const found = Object.values(facts.nodes).flatMap((node) => {
+    const end = overwritten.find(({ name }) => name === node.name)
+    if (end !== undefined)
+      return check
+        .on(node.name)
+        .blocks(
+          `flannel reaches ${node.name} at ${end.address}, by its annotation ${overwriteAnnotation}. Cilium would send to its InternalIP ${end.internalIp}, which other sites may not reach`,
+          'first connect the sites by a VPN, give K3s its address as node-ip, and remove the annotation. Or stay with flannel',
+        )
+    const known = facts.kube.nodes.find(({ name }) => name === node.name)
+    // The annotations stay when flannel is off.
+    const isPublished = known && flannelAddress(known) && runsFlannel(node) && facts.kube.nodes.length > 1
+    return isPublished ? byAddresses(facts, node, known) : byFlag(facts, node)
+  })
+  return orFine(found, check, "flannel uses the interface of each node's address")
+}
