@@ -2,7 +2,8 @@ import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { about, onEachNode, readAgain } from '../steps/finding.ts'
+import { backendOf } from '../flannel/network.ts'
+import { about, firstFew, onEachNode, readAgain } from '../steps/finding.ts'
 import { clusterDevice } from './cluster-device.ts'
 import { commandOn, installAdvice } from './programs.ts'
 
@@ -217,17 +218,22 @@ export function checksumOffload(facts: Facts): Finding[] {
         )
       : here.fine(driver === undefined ? 'the network interface has no driver' : `the driver is ${driver}`)
   })
-  const tuned = onEachNode(
-    facts,
-    'upkeep',
-    about('flannel-device-settings', "no setting applies only to flannel's network interfaces"),
-    ({ flannelTuning }, here) =>
-      flannelTuning.length === 0
-        ? here.fine('no udev rule, network file or dispatcher script names flannel')
-        : here.warns(
-            `${flannelTuning.join(', ')} names flannel. Its settings will not apply to Cilium's interface cilium_vxlan`,
-            'if it works around a fault of the network card, do the same for cilium_vxlan',
-          ),
+  return [...driverOf, ...flannelTuned(facts)]
+}
+
+/** The interface of Cilium that takes the place of flannel's. host-gw has none. */
+const successors = { vxlan: 'cilium_vxlan', 'wireguard-native': 'cilium_wg0', 'host-gw': null }
+
+function flannelTuned(facts: Facts): Finding[] {
+  const check = about('flannel-device-settings', "no setting applies only to flannel's network interfaces")
+  const successor = successors[backendOf(facts)]
+  if (successor === null) return []
+  return onEachNode(facts, 'upkeep', check, ({ flannelTuning }, here) =>
+    flannelTuning.length === 0
+      ? here.fine('no unit, script, cron job, udev rule or network file in the usual places names only them')
+      : here.warns(
+          `${firstFew(flannelTuning)} names flannel. Its settings will not apply to Cilium's interface ${successor}`,
+          `if it works around a fault of the network card, do the same for ${successor} in that file`,
+        ),
   )
-  return [...driverOf, ...tuned]
 }

@@ -100,7 +100,7 @@ export const nodeChecks = {
         ? preflightGate({
             title: 'The kernels have what Cilium needs',
             why: 'If an agent cannot load its programs, its node has no pods.',
-            reads: ['kernel', 'host', 'upkeep', 'network', 'kube'],
+            reads: ['kernel', 'host', 'upkeep', 'network', 'kube', 'k3s'],
             check: (facts) => [
               ...kernelVersion(facts, inventory),
               ...kernelOptions(facts),

@@ -1,0 +1,40 @@
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { expect, onTestFinished, test } from 'vitest'
+import { upkeepFamily } from '../../../src/cluster/host/upkeep.ts'
+import { noMachine } from '../collect/machine.ts'
+
+const off = (link: string) => `/usr/sbin/ethtool -K ${link} tx-checksum-ip-generic off\n`
+const named = {
+  '/etc/cron.d/offload': `@reboot root ${off('flannel-v6.1')}`,
+  '/etc/systemd/system/k3s.service.d/offload.conf': `ExecStartPost=${off('flannel.1')}`,
+  '/etc/systemd/system/offload.service': `ExecStart=${off('flannel.1')}`,
+  '/etc/udev/rules.d/90-offload.rules': `KERNEL=="flannel*", RUN+="${off('%k')}`,
+  '/usr/local/bin/tune.sh': `link=flannel-wg\n${off('$link')}`,
+}
+const others = {
+  '/etc/systemd/system/adapted.service': `ExecStart=${off('flannel.1')}ExecStart=${off('cilium_vxlan')}`,
+  '/etc/systemd/system/former.service': `# ExecStart=${off('flannel.1')}`,
+  '/etc/systemd/system/k3s.service':
+    'ExecStart=/usr/local/bin/k3s server --flannel-backend=vxlan --flannel-iface eth0\n',
+  '/usr/local/bin/k3s-killall.sh': 'ip link delete flannel.1\n',
+}
+
+test.skipIf(noMachine !== undefined)("whatever sets something on flannel's interface alone is found, once", () => {
+  const root = mkdtempSync(join(tmpdir(), 'upkeep-'))
+  onTestFinished(() => rmSync(root, { recursive: true }))
+  for (const [path, text] of Object.entries({ ...named, ...others })) {
+    mkdirSync(dirname(root + path), { recursive: true })
+    writeFileSync(root + path, text)
+  }
+  mkdirSync(`${root}/etc/systemd/system/multi-user.target.wants`)
+  symlinkSync('../offload.service', `${root}/etc/systemd/system/multi-user.target.wants/offload.service`)
+  const script = `mount --bind "$1/etc" /etc && mount --bind "$1/usr/local" /usr/local || exit
+    has() { false; }
+    emit() { [ "$1" != upkeep.tuning ] || { shift; "$@"; }; }
+    ${upkeepFamily.script}`
+  const found = execFileSync('unshare', ['--mount', 'sh', '-c', script, 'sh', root], { encoding: 'utf8' })
+  expect(found.trim().split('\n').sort()).toEqual(Object.keys(named))
+})
