@@ -1,7 +1,7 @@
 /** Values that these nodes' kernels or network can't carry. */
 
 import semver from 'semver'
-import { ciliumPodRange } from '../cilium/kept-range.ts'
+import { ciliumPodRanges } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { NodeFacts } from '../facts/facts.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
@@ -93,11 +93,12 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
       'remove ipv6.enabled',
     )
 
-  const range = ciliumPodRange(facts, inventory.cilium.move)
-  const native = values.ipv4NativeRoutingCIDR
-  if (values.routingMode === 'native' && typeof native === 'string' && native !== '' && !isInCidr(range, native)) {
+  for (const range of values.routingMode === 'native' ? ciliumPodRanges(facts, inventory.cilium.move) : []) {
+    const path = `${range.includes(':') ? 'ipv6' : 'ipv4'}NativeRoutingCIDR`
+    const native = values[path]
+    if (typeof native !== 'string' || native === '' || isInCidr(range, native)) continue
     const what = `does not contain the pods' range ${range}. Packets between pods would be masqueraded, and policies would drop them`
-    add('blocks', 'ipv4NativeRoutingCIDR', what, `write ipv4NativeRoutingCIDR: ${range}`)
+    add('blocks', path, what, `write ${path}: ${range}`)
   }
   if (values.routingMode === 'native' && !isOn(values, 'autoDirectNodeRoutes') && nodes.length > 1) {
     const what =

@@ -9,6 +9,7 @@ import type { Move } from '../../inventory/move.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { flannelBridge, flannelNetwork } from '../flannel/names.ts'
+import { ipv6PodRange } from '../flannel/network.ts'
 import type { Sandbox } from '../pods/containerd.ts'
 
 /** K3s' cluster-cidr; of two, the first. Only servers have the flag. */
@@ -31,6 +32,10 @@ export const installedPool = (facts: Pick<Facts, 'kube'>): string | undefined =>
 /** The range of Cilium's pods. In place it is the one that pods have today: K3s', unless Cilium runs with its own. */
 export const ciliumPodRange = (facts: Pick<Facts, 'nodes' | 'kube'>, move: Move): string =>
   move.kind === 'in-place' ? (installedPool(facts) ?? k3sPodRange(facts)) : move.podCidr
+
+/** The same for each address family. Only a move in place takes dual-stack. */
+export const ciliumPodRanges = (facts: Pick<Facts, 'nodes' | 'kube'>, move: Move): string[] =>
+  [ciliumPodRange(facts, move), move.kind === 'in-place' ? (ipv6PodRange(facts) ?? []) : []].flat()
 
 /** The name that Cilium's plugin gives to the node's end of a sandbox's veth pair: pkg/datapath/connector/add.go */
 export const ciliumLinkOf = (sandboxId: string): string => `lxc${sha256(`${sandboxId}:eth0`).slice(0, 12)}`

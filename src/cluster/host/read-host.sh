@@ -6,7 +6,8 @@
 installed() { for program in "$@"; do if has "$program"; then echo "$program yes"; else echo "$program no"; fi; done; }
 # Those that advice may name, where only K3s has them.
 only_of_k3s() {
-  for program in conntrack ethtool ipset iptables-legacy iptables-legacy-save iptables-nft iptables-nft-save nft tc; do
+  for program in conntrack ethtool ip6tables-legacy ip6tables-nft ipset iptables-legacy iptables-legacy-save iptables-nft \
+    iptables-nft-save nft tc; do
     command -v "$program"
   done | while read -r path; do case $path in "$bundled"/*) echo "${path##*/} $path" ;; esac; done
 }

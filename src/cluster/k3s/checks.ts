@@ -256,7 +256,7 @@ export function nodeIpSet(facts: Facts): Finding[] {
     const onUplink = network.links
       .find((link) => link.name === device)
       ?.addresses.filter((one) => ipaddr.IPv4.isValidCIDR(one))
-    const known = facts.kube.nodes.find((node) => node.name === name)?.internalIp
+    const { internalIp: known, internalIp6 } = facts.kube.nodes.find((node) => node.name === name) ?? {}
     if (onUplink === undefined || known === undefined)
       return here.unsure(
         `node-ip is not set on ${name}, and the addresses of its uplink are not known`,
@@ -266,7 +266,8 @@ export function nodeIpSet(facts: Facts): Finding[] {
       ? here.fine(`${known} is the only address of ${device}`)
       : here.warns(
           `node-ip is not set on ${name}, and its uplink has several addresses: ${onUplink.join(', ')}. The cluster uses ${known}`,
-          `set "node-ip: ${known}" in ${k3s.config ?? defaultConfig}`,
+          // A dual-stack K3s does not start with only one.
+          `set "node-ip: ${known}${internalIp6 ? `,${internalIp6}` : ''}" in ${k3s.config ?? defaultConfig}`,
         )
   })
 }

@@ -1,8 +1,8 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
-import { ciliumPodRange } from '../cilium/kept-range.ts'
+import { ciliumPodRange, ciliumPodRanges } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { flannelBridge, isFlannelTunnel } from '../flannel/names.ts'
 import { commandOn, installAdvice } from '../host/programs.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
@@ -124,28 +124,40 @@ export function rulesOfIptablesOnly(facts: Facts): Finding[] {
  * ufw and firewalld are judged by their own settings.
  */
 export function nodesAcceptPods(facts: Facts, move: Move): Finding[] {
-  const podCidr = ciliumPodRange(facts, move)
   const check = about('own-rules-accept', "the nodes' own rules accept packets of Cilium's pods")
-  const found = Object.values(facts.nodes).flatMap((node) => {
-    const { name, netfilter, firewall } = node
-    return firewall?.ufw || firewall?.firewalld
-      ? []
-      : (['ip-nft', 'ip-legacy'] as const)
-          .filter((ruleset) =>
-            filterOf(parse(netfilter.rulesets[ruleset] ?? '', `${name}: ${ruleset}`)).some(
-              (table) => deniesOthers(table, 'INPUT') && !acceptsAnyPod(rulesFrom(table, 'INPUT'), podCidr),
+  const found = Object.values(facts.nodes).flatMap((node) =>
+    ciliumPodRanges(facts, move).flatMap((range) =>
+      denyingInputs(node, range)
+        .filter(({ rules }) => !acceptsAnyPod(rules, range))
+        .map(({ ruleset, insert }) =>
+          check
+            .on(node.name)
+            .blocks(
+              `INPUT denies by default in ${ruleset}, and no rule accepts ${range}: pods would not reach the API and the kubelet of their node`,
+              insert(`-s ${range}`),
             ),
-          )
-          .map((ruleset) =>
-            check
-              .on(name)
-              .blocks(
-                `INPUT denies by default in ${ruleset}, and no rule accepts ${podCidr}: pods would not reach the API and the kubelet of their node`,
-                `on ${name}: ${commandOn(node, ruleset.replace('ip', 'iptables'))} -I INPUT -s ${podCidr} -j ACCEPT. Save the rule where the others are saved`,
-              ),
-          )
-  })
+        ),
+    ),
+  )
   return orFine(found, check, 'yes')
+}
+
+/** The rule sets of a source's family whose INPUT denies by default, each with the advice that adds a rule to it. */
+function denyingInputs(node: NodeFacts, source: string) {
+  const { name, netfilter, firewall } = node
+  if (firewall?.ufw || firewall?.firewalld) return []
+  return rulesetNames
+    .filter((ruleset) => ruleset.startsWith('ip6') === source.includes(':'))
+    .flatMap((ruleset) =>
+      filterOf(parse(netfilter.rulesets[ruleset] ?? '', `${name}: ${ruleset}`))
+        .filter((table) => deniesOthers(table, 'INPUT'))
+        .map((table) => ({
+          ruleset,
+          rules: rulesFrom(table, 'INPUT'),
+          insert: (matches: string) =>
+            `on ${name}: ${commandOn(node, ruleset.replace('-', 'tables-'))} -I INPUT ${matches} -j ACCEPT. Save the rule where the others are saved`,
+        })),
+    )
 }
 
 const filterOf = (ruleset: Ruleset): Table[] => tablesOf(ruleset).filter(({ name }) => name === 'filter')

@@ -1,120 +1,47 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import { ciliumPodRange, k3sPodRange } from '../cilium/kept-range.ts'
+import { ciliumPodRanges, k3sPodRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelVxlan } from '../flannel/names.ts'
+import { ipv6PodRange } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
-import type { FirewallFacts } from '../host/firewall.ts'
 import { type About, about, firstFew, onEachNode, orFine, readAgain } from '../steps/finding.ts'
+import { firewallVerdict, openingCommands, type Packet, trustingCommands, type Verdict } from './firewalls.ts'
 import { otherTunnelEnds } from './uplink.ts'
 
-type Ufw = NonNullable<FirewallFacts['ufw']>
-
-/** Whether a range or address of ufw or firewalld includes another one. `Anywhere` includes all of its family. */
-function includes(outer: string, inner: string): boolean {
-  const bare = outer.replace(/ on \S+$/, '').replace(/ \(v6\)$/, '')
-  return bare === 'Anywhere' ? inner.includes(':') === outer.includes('(v6)') : isInCidr(inner, bare)
-}
-
-/** Whether ufw's `8472/udp`, `2379:2380/tcp`, `22` or `Anywhere` includes a port. An address or interface may be added. */
-function isFor(to: string, port: number, protocol: string): boolean {
-  const bare = to.replace(/ on \S+$/, '').replace(/ \(v6\)$/, '')
-  if (bare === 'Anywhere') return true
-  const [, ports, ofProtocol] = /^(?:[0-9a-f.:/]+ )?([\d:,]+)(?:\/(tcp|udp))?$/.exec(bare) ?? []
-  if (ports === undefined || (ofProtocol !== undefined && ofProtocol !== protocol)) return false
-  return ports.split(',').some((range) => {
-    const [from = 0, until] = range.split(':').map(Number)
-    return port >= from && port <= (until ?? from)
-  })
-}
-
-/** The first matching rule decides, or else the default. Rules for only one interface are ignored. */
-function byUfw({ incoming, rules }: Ufw, source: string, port: number, protocol: string): 'open' | 'closed' {
-  const rule = rules.find(({ to, from }) => isFor(to, port, protocol) && includes(from, source) && !/ on \S+$/.test(to))
-  const action = rule?.action ?? incoming
-  return /^(allow|limit)/i.test(action) ? 'open' : 'closed'
-}
-
-/** The commands that open a port to all nodes, in a node's own firewall. The same for every node, so that they can be pasted on each. */
-function openingCommand({ nodes, kube }: Facts, node: string, port: number, protocol: string): string {
-  const firewalld = nodes[node]?.firewall?.firewalld
-  if (firewalld) {
-    const zone = firewalld.find(({ interfaces }) => interfaces.length > 0)?.name ?? 'public'
-    return `firewall-cmd --permanent --zone=${zone} --add-port=${port}/${protocol} && firewall-cmd --reload. To close it again: --remove-port`
-  }
-  const addresses = kube.nodes.map(({ internalIp }) => internalIp).join(' ')
-  return `for node in ${addresses}; do ufw allow proto ${protocol} from $node to any port ${port}; done. To close it again: ufw delete allow`
-}
-
-type Zone = NonNullable<FirewallFacts['firewalld']>[number]
-
-/** The zone of the source decides, or else that of the interface: firewalld.zones(5). */
-function byFirewalld(
-  zones: readonly Zone[],
-  source: string,
-  uplink: string | undefined,
-  port: number,
-  protocol: string,
-) {
-  const zone =
-    zones.find(({ sources }) => sources.some((one) => includes(one, source))) ??
-    zones.find(({ interfaces }) => uplink !== undefined && interfaces.includes(uplink))
-  if (!zone) return 'unknown'
-  if (zone.target === 'ACCEPT') return 'open'
-  const listed = zone.ports.some((one) => isFor(one.replace('-', ':'), port, protocol))
-  return listed ? 'open' : zone.richRules.length > 0 ? 'unknown' : 'closed'
-}
-
-/** Whether a node's ufw or firewalld lets packets to a port in. unknown: it did not answer, or has rules of a kind that is not read. */
-export function firewallVerdict(
-  facts: Facts,
-  node: string,
-  source: string,
-  port: number,
-  protocol: string,
-): 'open' | 'closed' | 'unknown' {
-  const firewall = facts.nodes[node]?.firewall
-  if (!firewall || firewall.silent.length > 0) return 'unknown'
-  if (firewall.firewalld !== null)
-    return byFirewalld(firewall.firewalld, source, clusterDevice(facts, node)?.name, port, protocol)
-  if (firewall.ufw !== null) return byUfw(firewall.ufw, source, port, protocol)
-  // There may still be other nftables rules.
-  return facts.nodes[node]?.host.services.nftables === 'active' ? 'unknown' : 'open'
-}
+/** From every node, so that the commands for them are the same on each. */
+const fromNodes = ({ kube }: Facts, packet: Omit<Packet, 'source'>): Packet[] =>
+  kube.nodes.map(({ internalIp }) => ({ ...packet, source: internalIp }))
 
 /** A firewall may allow flannel's pod range, as K3s' documentation says, and not Cilium's. Ports between nodes: see portsOpen. */
 export function firewallOpen(facts: Facts, { cilium }: Inventory): Finding[] {
   const check = about('firewall-pods', "the firewall allows Cilium's pods")
-  const podCidr = ciliumPodRange(facts, cilium.move)
-  return onEachNode(facts, 'firewall', check, ({ ufw, firewalld, silent }, here, { name }) => {
+  const ranges = ciliumPodRanges(facts, cilium.move)
+  const toKubelet = (source: string): Packet => ({ source, port: 10250, protocol: 'tcp', device: undefined })
+  return onEachNode(facts, 'firewall', check, ({ ufw, firewalld, silent }, here, node) => {
     if (silent.length > 0)
       return here.unknown(
         `${silent.join(' and ')} is active, but did not list its rules`,
-        `make sure that its rules allow ${podCidr}`,
+        `make sure that its rules allow ${ranges.join(' and ')}`,
       )
-    const active = [...(ufw ? ['ufw'] : []), ...(firewalld ? ['firewalld'] : [])]
-    if (active.length === 0) return here.fine('neither ufw nor firewalld is active')
-    const cluster = k3sPodRange(facts)
-    const allows = (cidr: string) =>
-      (ufw === null || byUfw(ufw, cidr, 10250, 'tcp') === 'open') &&
-      (firewalld === null || byFirewalld(firewalld, cidr, undefined, 10250, 'tcp') === 'open')
-    const command =
-      ufw === null
-        ? `firewall-cmd --permanent --zone=trusted --add-source=${podCidr} && firewall-cmd --reload`
-        : `ufw allow from ${podCidr}`
+    const active = [...(ufw ? ['ufw'] : []), ...(firewalld ? ['firewalld'] : [])].join(' and ')
+    if (active === '') return here.fine('neither ufw nor firewalld is active')
+    const allows = (range: string) => firewallVerdict(node, toKubelet(range)) === 'open'
     const reload = about('firewall-reload', 'no firewall is reloaded during the run')
-      .on(name)
+      .on(node.name)
       .warns(
-        `${active.join(' and ')} is active. A reload deletes or reorders the rules of Cilium and kube-proxy`,
+        `${active} is active. A reload deletes or reorders the rules of Cilium and kube-proxy`,
         'change its rules before the run, and leave it alone until the run is done',
       )
-    if (allows(podCidr)) return [here.fine(`${active.join(' and ')} allows ${podCidr}`), reload]
+    const closed = ranges.filter((range) => !allows(range))
+    if (closed.length === 0) return [here.fine(`${active} allows ${ranges.join(' and ')}`), reload]
+    const [today, command] = [k3sPodRange(facts), trustingCommands(node, closed.map(toKubelet))]
     return [
-      allows(cluster)
-        ? here.blocks(`${active.join(' and ')} allows ${cluster}, but not ${podCidr}`, command)
+      allows(today)
+        ? here.blocks(`${active} allows ${today}, but not ${closed.join(' and ')}`, command)
         : here.warns(
-            `${active.join(' and ')} has no rule that allows ${podCidr}. Pods may not reach the API and the kubelet of their node`,
+            `${active} has no rule that allows ${closed.join(' or ')}. Pods may not reach the API and the kubelet of their node`,
             command,
           ),
       reload,
@@ -132,6 +59,12 @@ const isVital = ({ protocol, port }: Path) => protocol !== 'icmp' && port !== 42
 /** If a program listens there, `refused` comes from a firewall. If none does, it comes from the node, which was reached. */
 const isThrough = ({ outcome, listening }: Path) => outcome === 'open' || (outcome === 'refused' && !listening)
 
+/** What the firewall of a path's destination does with it. */
+function verdictOn(facts: Facts, { from, to, port, protocol }: Path): Verdict {
+  const source = facts.kube.nodes.find(({ name }) => name === from)?.internalIp ?? ''
+  return firewallVerdict(facts.nodes[to], { source, port, protocol, device: clusterDevice(facts, to)?.name })
+}
+
 function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
   const [first] = paths
   if (!first) return []
@@ -140,18 +73,18 @@ function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
   const open = `allow ${nameOf(first)} from the other nodes, on every node and in every firewall between them`
   const worst = isVital(first) ? here.unknown : here.unsure
   const failed = paths.filter((path) => path.outcome !== 'not-tried' && !isThrough(path))
-  const { own = [], between: closed = [] } = Object.groupBy(failed, ({ to, address, port, protocol }) =>
-    protocol !== 'icmp' && firewallVerdict(facts, to, address, port, protocol) === 'closed' ? 'own' : 'between',
+  const { own = [], between: closed = [] } = Object.groupBy(failed, (path) =>
+    path.protocol !== 'icmp' && verdictOn(facts, path) === 'closed' ? 'own' : 'between',
   )
   const untried = paths.filter(({ outcome }) => outcome === 'not-tried')
-  const findings = [...new Set(own.map(({ to }) => to))].map((node) => {
-    const itself = here.on(node)
-    const [found, fix] = [
-      "the node's own firewall closes it",
-      openingCommand(facts, node, first.port, first.protocol),
-    ] as const
-    return isVital(first) ? itself.blocks(found, fix) : itself.warns(found, fix)
-  })
+  const findings = Object.values(facts.nodes)
+    .filter(({ name }) => own.some(({ to }) => to === name))
+    .map((node) => {
+      const { port, protocol } = first
+      const packets = fromNodes(facts, { port, protocol, device: clusterDevice(facts, node.name)?.name })
+      const found = here.on(node.name)[isVital(first) ? 'blocks' : 'warns']
+      return found("the node's own firewall closes it", openingCommands(node, packets))
+    })
   if (closed.length > 0) {
     const found = `${closed.length} of ${paths.length} connections failed: ${firstFew(closed.map((path) => `${ends(path)} (${path.outcome})`))}`
     findings.push(isVital(first) ? here.blocks(found, open) : here.warns(found, open))
@@ -176,7 +109,7 @@ function otherEvidence(
   if (carries(flannelVxlan)) return here.fine('flannel uses it today')
   if (carries('cilium_vxlan')) return here.fine("Cilium's tunnel uses it already")
   if (protocol === 'icmp') return null
-  const byRules = those.map(({ to, address }) => firewallVerdict(facts, to, address, port, protocol))
+  const byRules = those.map((path) => verdictOn(facts, path))
   return byRules.every((verdict) => verdict === 'open')
     ? here.unsure(
         `${found}. The nodes' own firewalls allow it`,
@@ -220,6 +153,10 @@ export function tunnelStaysInTailscale(facts: Facts): Finding[] {
   })
 }
 
+/** An address from DHCPv6 is a /128, and only a route says which network it is in. */
+const isOnLink = (routes: readonly string[], address: string): boolean =>
+  address.includes(':') && routes.some((route) => isInCidr(address, /^(\S+) dev /.exec(route)?.[1] ?? ''))
+
 /**
  * Every node reaches the others without a gateway. autoDirectNodeRoutes makes routes to the nodes' addresses, and the kernel accepts
  * only next hops in the node's own network: docs/facts/cilium.md#native-routing
@@ -230,15 +167,19 @@ export function oneSegment(facts: Facts): Finding[] {
     const own = network.links
       .filter((link) => !/^(cilium_|lxc|cni|flannel)/.test(link.name))
       .flatMap((link) => link.addresses)
-    const far = facts.kube.nodes.filter(
-      (other) => other.name !== name && !own.some((address) => isInCidr(other.internalIp, address)),
-    )
+    const far = facts.kube.nodes
+      .filter((other) => other.name !== name)
+      .flatMap((other) =>
+        [other.internalIp, ...(ipv6PodRange(facts) && other.internalIp6 ? [other.internalIp6] : [])]
+          .filter((address) => !own.some((network) => isInCidr(address, network)) && !isOnLink(network.routes, address))
+          .map((address) => `${other.name} (${address})`),
+      )
     return far.length === 0
       ? []
       : check
           .on(name)
           .blocks(
-            `${far.map((other) => `${other.name} (${other.internalIp})`).join(', ')} can be reached only through a gateway`,
+            `${far.join(', ')} can be reached only through a gateway`,
             'keep the tunnel. Native routing would need other means, such as BGP, which this runbook does not set up',
           )
   })

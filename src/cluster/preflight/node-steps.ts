@@ -141,7 +141,7 @@ export const nodeChecks = {
     preflightGate({
       title: 'Every node reaches every other directly',
       why: 'Without a tunnel, a route sends pod packets straight to the other node.',
-      reads: ['network', 'kube'],
+      reads: ['network', 'kube', 'k3s'],
       check: (facts) => [...oneSegment(facts), ...podsInRange(facts, inventory.cilium.move)],
     }),
 } satisfies StepTable

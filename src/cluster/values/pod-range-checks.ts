@@ -142,7 +142,8 @@ export function podsInRange(facts: Facts, move: Move): Finding[] {
   const podCidr = ciliumPodRange(facts, move)
   const found = facts.kube.cilium.nodes.flatMap(({ name, podCidrs }) =>
     podCidrs
-      .filter((range) => !isInCidr(range.split('/')[0] ?? null, podCidr))
+      // The IPv6 range is always K3s' own.
+      .filter((range) => !range.includes(':') && !isInCidr(range.split('/')[0] ?? null, podCidr))
       .map((range) =>
         sameRangeCheck
           .on(name)

@@ -1,6 +1,10 @@
 import { describe, expect, test } from 'vitest'
 import type { FirewallFacts } from '../../../src/cluster/host/firewall.ts'
-import { firewallOpen, firewallVerdict } from '../../../src/cluster/preflight/network-checks.ts'
+import { firewallVerdict } from '../../../src/cluster/preflight/firewalls.ts'
+import { nodesAcceptPods } from '../../../src/cluster/preflight/netfilter-checks.ts'
+import { firewallOpen } from '../../../src/cluster/preflight/network-checks.ts'
+import { keepInventory } from '../../support/kept-facts.ts'
+import { onNetwork } from '../../support/on-network.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 function withFirewall(firewall: Partial<FirewallFacts>, over: Record<string, string> = {}) {
@@ -42,7 +46,8 @@ describe('a port of s1, from another node:', () => {
       'closed',
     ],
     ['everything from that node', ufw(rule('Anywhere', other)), 8473, 'udp', 'open'],
-    ['on one interface only', ufw(rule('Anywhere on cni0', 'Anywhere')), 8473, 'udp', 'closed'],
+    ['on its interface', ufw(rule('8473/udp on eth0', 'Anywhere')), 8473, 'udp', 'open'],
+    ['on another interface only', ufw(rule('Anywhere on cni0', 'Anywhere')), 8473, 'udp', 'closed'],
     ['IPv6 only', ufw(rule('Anywhere (v6)', 'Anywhere (v6)')), 8473, 'udp', 'closed'],
     [
       'a zone by its interface',
@@ -68,11 +73,20 @@ describe('a port of s1, from another node:', () => {
     ],
     ['it did not answer', { silent: ['ufw'] }, 8473, 'udp', 'unknown'],
   ])('%s', (_, firewall, port, protocol, verdict) => {
-    expect(firewallVerdict(withFirewall(firewall), 's1', other, port, protocol)).toBe(verdict)
+    expect(firewallVerdict(withFirewall(firewall).nodes.s1, { source: other, port, protocol, device: 'eth0' })).toBe(
+      verdict,
+    )
   })
 
   test("rules of nftables' own service are unknown", () => {
-    expect(firewallVerdict(withFirewall({}, { nftables: 'active' }), 's1', other, 1, 'tcp')).toBe('unknown')
+    expect(
+      firewallVerdict(withFirewall({}, { nftables: 'active' }).nodes.s1, {
+        source: other,
+        port: 1,
+        protocol: 'tcp',
+        device: 'eth0',
+      }),
+    ).toBe('unknown')
   })
 })
 
@@ -87,5 +101,26 @@ describe("Cilium's pod range", () => {
     expect(levels(ufw(rule('Anywhere', '10.42.0.0/16')))).toEqual(['blocks', 'warns'])
     expect(levels({ firewalld: [zone({ target: 'ACCEPT', sources: ['10.42.0.0/16'] })] })).toEqual(['blocks', 'warns'])
     expect(levels(ufw())).toEqual(['warns', 'warns'])
+  })
+})
+
+describe('with dual-stack, a rule for the IPv4 range alone blocks:', () => {
+  const dual = (firewall: Partial<FirewallFacts>) => onNetwork('vxlan', { dualStack: true }, withFirewall(firewall))
+  test.each([
+    [ufw(rule('Anywhere', '10.42.0.0/16')), 'ufw allow from fd00:42::/56'],
+    [
+      { firewalld: [zone({ name: 'trusted', target: 'ACCEPT', sources: ['10.42.0.0/16'] })] },
+      'firewall-cmd --permanent --zone=trusted --add-source=fd00:42::/56 && firewall-cmd --reload',
+    ],
+  ])('%j', (firewall, fix) => {
+    expect(firewallOpen(dual(firewall), keepInventory)[0]).toMatchObject({ level: 'blocks', fix })
+  })
+
+  test('ip6tables', () => {
+    const facts = dual({})
+    Object.assign(facts.nodes.s1?.netfilter.rulesets ?? {}, { 'ip6-nft': '*filter\n:INPUT DROP [0:0]\nCOMMIT\n' })
+    expect(nodesAcceptPods(facts, keepInventory.cilium.move)).toMatchObject([
+      { level: 'blocks', fix: expect.stringContaining('ip6tables-nft -I INPUT -s fd00:42::/56 -j ACCEPT') },
+    ])
   })
 })

@@ -1,6 +1,9 @@
 import { expect, test } from 'vitest'
 import { oneSegment } from '../../../src/cluster/preflight/network-checks.ts'
+import { podsInRange } from '../../../src/cluster/values/pod-range-checks.ts'
 import type { Finding } from '../../../src/engine/model.ts'
+import { keepInventory } from '../../support/kept-facts.ts'
+import { onNetwork } from '../../support/on-network.ts'
 import { routedFacts } from '../../support/routed-facts.ts'
 
 const levels = (findings: readonly Finding[]) => findings.map(({ level }) => level)
@@ -29,4 +32,17 @@ test("Cilium's own networks do not count", () => {
   for (const node of Object.values(facts.nodes))
     for (const link of node.network.links) link.addresses = link.name === 'cilium_host' ? ['192.168.0.1/16'] : []
   expect(levels(oneSegment(facts))).toEqual(['blocks', 'blocks', 'blocks', 'blocks'])
+})
+
+test('with dual-stack, the IPv6 addresses must be in one network too', () => {
+  const facts = onNetwork('vxlan', { dualStack: true })
+  expect(oneSegment(facts)[0]?.detail).toContain('s2 (fd00:77::2)')
+  for (const { network } of Object.values(facts.nodes)) network.routes.push('fd00:77::/64 dev eth0 proto ra')
+  expect(levels(oneSegment(facts))).toEqual(['fine'])
+})
+
+test("a node's IPv6 range is not held against the IPv4 range", () => {
+  const facts = onNetwork('vxlan', { dualStack: true })
+  facts.kube.cilium.nodes = [{ name: 's1', podCidrs: ['10.42.0.0/24', 'fd00:42::/64'] }]
+  expect(levels(podsInRange(facts, keepInventory.cilium.move))).toEqual(['fine'])
 })
