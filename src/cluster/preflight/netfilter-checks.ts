@@ -18,6 +18,7 @@ import {
   wordsOf,
 } from '../netfilter/ruleset.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
+import { isFor, type Packet } from './firewalls.ts'
 
 const kubernetesChain = /^(KUBE-|CNI-|FLANNEL-|CILIUM_)/
 export const isKubernetesChain = (name: string): boolean => kubernetesChain.test(name)
@@ -143,7 +144,7 @@ export function nodesAcceptPods(facts: Facts, move: Move): Finding[] {
 }
 
 /** The rule sets of a source's family whose INPUT denies by default, each with the advice that adds a rule to it. */
-function denyingInputs(node: NodeFacts, source: string) {
+export function denyingInputs(node: NodeFacts, source: string) {
   const { name, netfilter, firewall } = node
   if (firewall?.ufw || firewall?.firewalld) return []
   return rulesetNames
@@ -216,8 +217,26 @@ function acceptsPods(rule: Rule, podCidr: string): boolean {
   if (targetOf(rule) !== 'ACCEPT') return false
   return (
     (words.includes('-s') && isInCidr(podCidr, after('-s') ?? '')) ||
-    (words.includes('-i') && /^(lxc|cilium)/.test(after('-i') ?? '')) ||
+    (words.includes('-i') && /^(lxc|cilium(?!_wg))/.test(after('-i') ?? '')) ||
     (words[0] === '!' && words[1] === '-i' && words[3] === '-j')
+  )
+}
+
+/** Whether a rule may accept a packet. A match that is not read here counts as met. */
+export function mayAccept(rule: Rule, packet: Packet): boolean {
+  const words = wordsOf(rule)
+  const meets = (option: RegExp, isMet: (value: string) => boolean) => {
+    const at = words.findIndex((word) => option.test(word))
+    return at === -1 || isMet(words[at + 1] ?? '') !== (words[at - 1] === '!')
+  }
+  const { source, protocol, device = '' } = packet
+  return (
+    targetOf(rule) === 'ACCEPT' &&
+    meets(/^-s$/, (range) => isInCidr(source, range)) &&
+    meets(/^-i$/, (name) => name === device || (name.endsWith('+') && device.startsWith(name.slice(0, -1)))) &&
+    meets(/^-p$/, (name) => name === protocol) &&
+    meets(/^--dports?$/, (ports) => isFor(ports, packet)) &&
+    meets(/^--(ct)?state$/, (states) => states.includes('UNTRACKED'))
   )
 }
 

@@ -4,10 +4,11 @@ import { ciliumPodRanges, k3sPodRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelVxlan } from '../flannel/names.ts'
-import { ipv6PodRange } from '../flannel/network.ts'
+import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { type About, about, firstFew, onEachNode, orFine, readAgain } from '../steps/finding.ts'
 import { firewallVerdict, openingCommands, type Packet, trustingCommands, type Verdict } from './firewalls.ts'
+import { denyingInputs, mayAccept } from './netfilter-checks.ts'
 import { otherTunnelEnds } from './uplink.ts'
 
 /** From every node, so that the commands for them are the same on each. */
@@ -131,6 +132,30 @@ export function portsOpen(facts: Facts): Finding[] {
   const among = facts.paths.filter(({ to }) => facts.nodes[to] !== undefined)
   const groups = Map.groupBy(among, (path) => `${path.what} ${path.protocol} ${path.port}`)
   return [...groups.values()].flatMap((paths) => judge(paths[0]?.what ?? '', paths, facts))
+}
+
+/**
+ * With WireGuard, the tunnel's packets arrive once more, on an interface that does not exist yet. So only the rules can tell.
+ * Where they can't, the step `proved` does.
+ */
+export function tunnelOpenInWireguard(facts: Facts, { cilium: { tunnelPort: port } }: Inventory): Finding[] {
+  if (backendOf(facts) !== 'wireguard-native') return []
+  const device = 'cilium_wg0'
+  const all = fromNodes(facts, { port, protocol: 'udp', device })
+  return Object.values(facts.nodes).flatMap((node) => {
+    const here = about('ports-open', `${port}/udp is open on cilium_wg0 (Cilium's tunnel)`).on(node.name)
+    const packets = all.filter((_, at) => facts.kube.nodes[at]?.name !== node.name)
+    if (packets.some((packet) => firewallVerdict(node, packet) === 'closed'))
+      return here.blocks("the node's own firewall closes it", openingCommands(node, all))
+    return denyingInputs(node, '0.0.0.0')
+      .filter(({ rules }) => !packets.every((packet) => rules.some((rule) => mayAccept(rule, packet))))
+      .map(({ ruleset, insert }) =>
+        here.blocks(
+          `INPUT denies by default in ${ruleset}, and no rule accepts it`,
+          insert(`-i ${device} -p udp --dport ${port}`),
+        ),
+      )
+  })
 }
 
 /**

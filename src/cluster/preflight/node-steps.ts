@@ -26,7 +26,7 @@ import { firewalldLetsCiliumServe, localServices } from './kube-proxy-checks.ts'
 import { limitsWithoutKubeProxy } from './kube-proxy-limits.ts'
 import { localAddressesReached, serviceLbBypassed } from './local-addresses.ts'
 import { foreignRules, nodesAcceptPods, oneIptablesBackend, rulesOfIptablesOnly } from './netfilter-checks.ts'
-import { firewallOpen, oneSegment, portsOpen, tunnelStaysInTailscale } from './network-checks.ts'
+import { firewallOpen, oneSegment, portsOpen, tunnelOpenInWireguard, tunnelStaysInTailscale } from './network-checks.ts'
 import { sameUplink } from './uplink.ts'
 
 function valuesFitNodes(facts: Facts, inventory: Inventory): Finding[] {
@@ -132,6 +132,7 @@ export const nodeChecks = {
         ...sameUplink(facts),
         ...tunnelStaysInTailscale(facts),
         ...portsOpen(facts),
+        ...tunnelOpenInWireguard(facts, inventory),
         ...firewallOpen(facts, inventory),
         ...nodesAcceptPods(facts, inventory.cilium.move),
       ],

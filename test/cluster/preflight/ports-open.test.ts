@@ -1,6 +1,8 @@
 import { expect, test } from 'vitest'
-import { portsOpen } from '../../../src/cluster/preflight/network-checks.ts'
+import { portsOpen, tunnelOpenInWireguard } from '../../../src/cluster/preflight/network-checks.ts'
 import type { PathsFacts } from '../../../src/cluster/probes/facts.ts'
+import { keepInventory } from '../../support/kept-facts.ts'
+import { onNetwork } from '../../support/on-network.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 type Path = PathsFacts[number]
@@ -86,4 +88,33 @@ test("a port that a node's own firewall closes: with the commands that open it",
   expect(portsOpen(facts)).toMatchObject([
     { target: 's2', fix: expect.stringContaining('firewall-cmd --permanent --zone=public --add-port=8473/udp') },
   ])
+})
+
+test.each([
+  ['wireguard-native', '51871/udp', ['blocks']],
+  ['wireguard-native', 'Anywhere on eth0', ['blocks']],
+  ['wireguard-native', '8473/udp on cilium_wg0', []],
+  ['wireguard-native', '8473/udp', []],
+  ['host-gw', '22/tcp', []],
+])('the tunnel inside WireGuard, with %s and a ufw that allows %s', (backend, to, levels) => {
+  const facts = onNetwork(backend)
+  const ufw = { incoming: 'deny', rules: [{ to, action: 'ALLOW IN', from: 'Anywhere' }] }
+  Object.assign(facts.nodes.s2?.firewall ?? {}, { ufw })
+  expect(tunnelOpenInWireguard(facts, keepInventory).map(({ level }) => level)).toEqual(levels)
+})
+
+test.each([
+  ['-p udp -m udp --dport 51871', 1],
+  ['-i eth0', 1],
+  ['-m conntrack --ctstate RELATED,ESTABLISHED', 1],
+  ['-s 10.42.0.0/16', 1],
+  ['-s 192.168.77.0/24', 0],
+  ['-i cilium+', 0],
+  ['! -i eth0', 0],
+  ['-p udp -m multiport --dports 8472:8473,51871', 0],
+])('the tunnel inside WireGuard, with an INPUT that accepts only %s', (matches, count) => {
+  const facts = onNetwork('wireguard-native')
+  const rules = `*filter\n:INPUT DROP [0:0]\n-A INPUT ${matches} -j ACCEPT\nCOMMIT\n`
+  Object.assign(facts.nodes.s2?.netfilter.rulesets ?? {}, { 'ip-nft': rules })
+  expect(tunnelOpenInWireguard(facts, keepInventory)).toHaveLength(count)
 })
