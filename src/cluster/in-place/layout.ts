@@ -93,7 +93,7 @@ function nextHop(layout: Layout, { own, others, gateways }: Family, network: Net
   return backend === 'vxlan' ? `via ${firstOf(to)} dev ${link} onlink` : `dev ${link}`
 }
 
-/** For `ip -batch`. node/install.sh removes them by their protocol number. */
+/** For `ip -batch`. node/routes.sh removes them by their destination and protocol number. */
 export const pinnedRoutes = (layout: Layout, network: Network): string =>
   familiesOf(layout)
     .flatMap((family) =>

@@ -99,6 +99,22 @@ describeOnNodes('the keeper', () => {
     await open(n0, here, here.address, 9090)
   })
 
+  test("takes its own routes away, and leaves FRR's, which have the same protocol number", async () => {
+    const { n0 } = await twoPods()
+    const pinned = () => n0.sh('ip route show table all proto 197 | cut -d " " -f 1')
+    await n0.sh(`ip route add 172.20.0.0/24 via 192.168.77.1 proto 197 metric 20
+      ip route add 10.42.9.0/24 via 192.168.77.1 proto 197 metric 20
+      ip route add 172.21.0.0/24 via 192.168.77.1 proto 197 table 7
+      ip -6 route add fd00:7::/64 dev lo proto 197`)
+    const before = await pinned()
+    const ipv6 = { own: 'fd00:42::/64', others: [], cluster: 'fd00:42::/56' }
+    await n0.putProgram()
+    await n0.tell('stand-by', 'flannel', ...standByArguments({ ...n0.layout, ipv6 }))
+    expect(await pinned()).toContain('fd00:42::/65')
+    await n0.tell(...n0.commands.standDown('flannel'))
+    expect(await pinned()).toBe(before)
+  })
+
   test('gets the routes of 2,000 nodes, which are too many for a command line', async () => {
     const { cluster, n0 } = await twoPods()
     const others = Array.from({ length: 1_999 }, (_none, at) => `10.${48 + (at >> 8)}.${at & 255}.0/24`)

@@ -48,8 +48,7 @@ stand_down() {
     [ ! -e /sys/class/net/cni0 ] || as_new_interface cni0
     [ ! -e "$folder/settings" ] || echo "$3" | ip -batch - || return
   fi
-  ip route flush table all proto 197
-  [ -z "$router6" ] || ip -6 route flush table all proto 197
+  unpin_routes
   remove_fence
   restore_weights
   ping_rule delete 2>/dev/null

@@ -6,6 +6,11 @@
 # Fails while an interface is missing, as after a reboot.
 route_by() { ip -force -batch "$folder/routes-$1"; }
 
+# By their destinations, which are the same for both networks: FRR has our protocol number too. An error means that one is gone.
+unpin_routes() {
+  sed -E 's/^route replace ([^ ]+ proto 197( table 197)?) .*/route delete \1/' "$folder/routes-flannel" | ip -force -batch - || :
+} 2>/dev/null
+
 # Two rules do what Cilium does by marks, which kube-router disturbs. Each takes -A, -C or -D.
 # Cilium knows the node's own packets, such as the kubelet's probes, by a mark. kube-router accepts them before Cilium's rule sets it.
 host_mark() {
