@@ -196,6 +196,33 @@ describeOnNodes("a moved pod's interface", () => {
     expect(await rpFilter('cni0')).toBe('1')
   })
 
+  test('reaches its node also where systemd-sysctl may not read our file, as under SELinux', async () => {
+    const { cluster, n0, here } = await twoPods()
+    const rpFilter = () => n0.sh('cat /proc/sys/net/ipv4/conf/cni0/rp_filter')
+    const tighten = 'echo 1 > /proc/sys/net/ipv4/conf/cni0/rp_filter'
+    await cluster.adopt()
+    await n0.sh(`systemctl stop ${keeper}; ${tighten}`)
+    await n0.tell('get-ready')
+    expect(await rpFilter()).toBe('0')
+
+    await n0.sh(`systemctl restart ${keeper}`)
+    await cluster.switchTo('cilium')
+    await n0.sh(tighten)
+    await eventually(rpFilter).toBe('0')
+    await open(here, n0)
+  })
+
+  test("with SELinux, our file for systemd-sysctl gets the label of the host's own", async () => {
+    const { n0 } = await twoPods()
+    await n0.sh(`mount -t tmpfs none /sys/fs; mkdir /sys/fs/selinux; touch /sys/fs/selinux/enforce
+      printf '#!/bin/sh\\necho "$*" >> /run/labelled' > /usr/local/sbin/chcon; chmod +x /usr/local/sbin/chcon`)
+    await n0.putProgram()
+    await n0.tell(...n0.commands.standBy('flannel'))
+    expect(await n0.sh('cat /run/labelled')).toBe(
+      `--reference=/etc/sysctl.d /run/sysctl.d ${await n0.sh('ls /run/sysctl.d/*')}`,
+    )
+  })
+
   test("gets another index if the agent would take it for the peer of the node's eth0", async () => {
     // After lo, eth0, flannel.1 and cni0.
     const uplinkPeer = 5

@@ -34,7 +34,7 @@ case $command in
   plug-in) install_plugin "$@" ;;
   adopt) read_mtus && renumber_ahead && each_pod adopt_running && restore_weights ;;
   release) release_pods ;;
-  get-ready) add_rules && read_mtus && each_pod adopt_running && make_router_global && read_services ;;
+  get-ready) loosen_bridge && add_rules && read_mtus && each_pod adopt_running && make_router_global && read_services ;;
   clock) read_uptime; echo "$now_ms" ;;
   measure) measure "$@" ;;
   propose) locked propose "$@" ;;

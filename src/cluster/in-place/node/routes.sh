@@ -83,6 +83,15 @@ make_bridge() {
     ip link add cni0 mtu "$mtu" type bridge && ip link set cni0 address "$(line_of /sys/class/net/cni0/address)"
   } || return
   in_each_family address_bridge || return
-  # Under Cilium a pod's packets come from the bridge, and the route back is another.
-  hold_sysctl bridge net/ipv4/conf/cni0/rp_filter 0 && ip link set cni0 up
+  hold_sysctl bridge "$bridge_filter" 0 && ip link set cni0 up
+}
+
+# Under Cilium a pod's packets come from the bridge, and the route back is another. Starts no program.
+bridge_filter=net/ipv4/conf/cni0/rp_filter
+loosen_bridge() {
+  filter=0
+  # dash gets one digit of such a file, and then fails.
+  [ ! -e "/proc/sys/$bridge_filter" ] || read -r filter < "/proc/sys/$bridge_filter"
+  [ "$filter" != 0 ] || return 0
+  echo 0 > "/proc/sys/$bridge_filter" || { echo "cni0 has rp_filter=$filter, which drops the packets of pods on Cilium" >&2; return 1; }
 }

@@ -38,6 +38,10 @@ address_in() { if [ "$family" = 4 ]; then address=${1%,*}; else address=${1#"${1
 read_uptime() { read -r seconds _ < /proc/uptime; now_ms=$((${seconds%.*} * 1000 + (1${seconds#*.} - 100) * 10)); }
 # hold_sysctl NAME KEY VALUE: until the next boot. systemd-sysctl runs again when Cilium is installed, and for every new interface.
 held_sysctl() { echo "/run/sysctl.d/99-zzz-cni-migrate-$1.conf"; }
-hold_sysctl() { (umask 022; mkdir -p /run/sysctl.d) && echo "-$2 = $3" > "$(held_sysctl "$1")" && echo "$3" > "/proc/sys/$2"; }
+hold_sysctl() {
+  (umask 022; mkdir -p /run/sysctl.d) && echo "-$2 = $3" > "$(held_sysctl "$1")" && echo "$3" > "/proc/sys/$2" || return
+  # SELinux does not let systemd-sysctl read what has the label of /run. Where this fails, the keeper sets the value again.
+  [ ! -e /sys/fs/selinux/enforce ] || chcon --reference=/etc/sysctl.d /run/sysctl.d "$(held_sysctl "$1")" || :
+}
 # Prints the interfaces that match a pattern below /sys/class/net.
 interfaces() { for path in /sys/class/net/$1; do [ ! -e "$path" ] || echo "${path##*/}"; done; }

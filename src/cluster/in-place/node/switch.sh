@@ -191,6 +191,7 @@ keep() {
     locked converge
     # A firewall's reload removes the rules.
     if [ "$(line_of "$live/network")" = flannel ]; then keep_links_up; else add_rules; fi
+    loosen_bridge
     fence
     rest "$round_ms"
   done
