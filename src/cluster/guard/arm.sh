@@ -41,11 +41,11 @@ ConditionPathExists=$folder/armed
 Before=k3s.service k3s-agent.service
 [Service]
 Type=oneshot
-ExecStart=/bin/sh $folder/boot $folder
+ExecStart=/usr/bin/env /bin/sh $folder/boot $folder
 END
   ln -sf "$(boot_unit "$unit")" "$(boot_link "$unit")"
   timeout 10 sync -d -- "$(boot_unit "$unit")" /etc/systemd/system/multi-user.target.wants
 fi
 systemd-run --quiet --collect --unit="$unit" --on-active="$seconds" --timer-property=AccuracySec=1s \
-  --property=RuntimeMaxSec="$limit" -- /bin/sh -c "$fire" guard "$folder"
+  --property=RuntimeMaxSec="$limit" -- /usr/bin/env /bin/sh -c "$fire" guard "$folder"
 echo armed

@@ -9,4 +9,4 @@ shift 2
 systemctl stop "$unit.timer" 2>/dev/null || :
 systemctl reset-failed "$unit.service" "$unit.timer" 2>/dev/null || :
 exec systemd-run --quiet --collect --unit="$unit" --on-active="$seconds" --timer-property=AccuracySec=1s \
-  --property=RuntimeMaxSec=900 -- /bin/sh -c "$@"
+  --property=RuntimeMaxSec=900 -- /usr/bin/env /bin/sh -c "$@"

@@ -15,4 +15,4 @@ mv -f -- "$new" "$folder/targets"
 if systemctl is-active --quiet "$unit.service"; then exit 0; fi
 systemctl reset-failed "$unit.service" 2>/dev/null || :
 systemd-run --quiet --collect --unit="$unit" --property=RuntimeMaxSec="$seconds" -- \
-  bash -c "$prober" connect-probe loop "$attempt" "$folder" "/run/$unit" "$interval"
+  /usr/bin/env "$(command -v bash)" -c "$prober" connect-probe loop "$attempt" "$folder" "/run/$unit" "$interval"

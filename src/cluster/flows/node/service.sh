@@ -25,7 +25,7 @@ install_service() {
 Description=cni-migrate: $1
 RequiresMountsFor=$folder
 [Service]
-ExecStart=$BASH $folder/program record
+ExecStart=/usr/bin/env $BASH $folder/program record
 KillMode=mixed
 Nice=10" >"$units/$unit" && chmod 644 "$units/$unit" && ln -sf "$units/$unit" "$wanted/$unit" &&
     sync -d -- "$folder"/* "$units/$unit" && systemctl restart "$unit"

@@ -17,8 +17,8 @@ Description=cni-migrate: keeps this node on the pod network that the cluster has
 RequiresMountsFor=$folder
 Before=k3s.service k3s-agent.service
 [Service]
-ExecStartPre=/bin/sh $folder/program boot
-ExecStart=/bin/sh $folder/program keep
+ExecStartPre=/usr/bin/env /bin/sh $folder/program boot
+ExecStart=/usr/bin/env /bin/sh $folder/program keep
 CPUWeight=1000
 Restart=always
 RestartSec=1" 644 && ln -sf "$units/$unit" "$units/multi-user.target.wants/$unit" &&
