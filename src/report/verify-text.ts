@@ -1,6 +1,7 @@
 import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
+import { keeperRecovered } from '../cluster/in-place/proof.ts'
 import { afterTrial, trialFinding } from '../cluster/in-place/trial.ts'
 import { pairText } from '../cluster/probes/pairs.ts'
 import { level, type PairCompared, type PairSide } from '../evidence/baseline/compare-pairs.ts'
@@ -17,12 +18,16 @@ export function verifyText(verified: Verified, options: TextOptions): string[] {
   const { findings, evidence, compared, watched, flows } = verified
   const isTrial = findings.some(({ id }) => id === trialFinding.id)
   const found = findingsText(findings, { ...options, verbose: true, afterRun: true })
+  const recovered = findings
+    .filter(({ id }) => id === keeperRecovered.fine('').id)
+    .flatMap(({ target, detail }) => paragraph(visible(`The keeper of ${target}: ${detail}`), options.width))
   return [
     ...paragraph(headOf(verified), options.width),
     ...verifyTable(evidence, options.width),
     ...(compared === null ? [] : ['', ...periodsText(compared, options)]),
     ...(flows ? ['', ...flowsText(flows, options.width, { drops: false })] : []),
     ...(found.length === 0 ? [] : ['', ...found]),
+    ...(recovered.length === 0 ? [] : ['', ...recovered]),
     ...(watched === null ? [] : ['', `Saved the measurements in ${visible(watched.file)}`]),
     ...(isTrial ? ['', ...paragraph(`This is the trial: ${trialFinding.detail}.`, options.width), ...afterTrial] : []),
   ]

@@ -10,6 +10,10 @@ export type Network = (typeof networks)[number]
 export const handoverSchema = z
   .object({
     keeperRuns: z.boolean(),
+    /** The keeper's last error since the boot. */
+    error: z
+      .object({ text: z.string().max(300), lastedMs: z.int(), agoMs: z.int(), isOver: z.boolean() })
+      .exactOptional(),
     /** What carries the pods. null: the node has just booted, or is switching. */
     network: z.enum(networks).nullable(),
     /** What the cluster has decided, as far as the node knows. */
@@ -36,6 +40,12 @@ declare module '../facts/facts.ts' {
   }
 }
 
+/** node/state.sh has the form. The first word is the uptime now. */
+function errorOf([, now, first, last, state, ...words]: readonly string[]): Handover['error'] {
+  const [lastedMs, agoMs] = [Number(last) - Number(first), Number(now) - Number(last)]
+  return { text: words.join(' ').trim(), lastedMs, agoMs, isOver: state === 'over' }
+}
+
 export const handoverFamily: Family<Handover | null> = {
   script: shellFile(import.meta.url, './read-handover.sh'),
   parse(sections) {
@@ -49,8 +59,10 @@ export const handoverFamily: Family<Handover | null> = {
       what,
       said.map((one) => one[2]),
     ])
+    const [error] = all('error')
     return handoverSchema.parse({
       keeperRuns: word('keeper') === 'active',
+      ...(error && { error: errorOf(error) }),
       network: network('network'),
       decision: network('decision'),
       committed: all('committed').length > 0,

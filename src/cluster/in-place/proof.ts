@@ -1,5 +1,6 @@
 /** What must hold before the switch, and before the commit. Pure. */
 
+import { duration } from '../../base/duration.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { backendOf } from '../flannel/network.ts'
@@ -10,10 +11,34 @@ import { notSwitched } from './switched.ts'
 
 const readKeeperLog = 'on that node: journalctl -u cni-migrate-handover'
 
+/** An agent or an API that restarts causes errors for less than this. */
+const passingErrorMs = 60_000
+
+/** There is nothing to decide, so it is no warning. `verify` prints it all the same. */
+export const keeperRecovered = about('keeper-recovered', 'the keeper works again')
+
+/** Only the keeper switches a node back and mends its routes, and nobody watches it. */
+export function keepersWork({ nodes }: Facts): Finding[] {
+  return Object.values(nodes).flatMap(({ name, handover }) => {
+    if (!handover) return []
+    const here = about('keeper-works', 'the keeper works').on(name)
+    const { keeperRuns, error } = handover
+    if (!keeperRuns) return here.blocks('cni-migrate-handover.service does not run', readKeeperLog)
+    if (!error) return here.fine('no error since the boot')
+    if (error.isOver)
+      return keeperRecovered.on(name).fine(`its last error ended ${duration(error.agoMs)} ago: ${error.text}`)
+    const level = error.lastedMs < passingErrorMs ? 'warns' : 'blocks'
+    return here[level](
+      `it has been failing for ${duration(error.lastedMs + error.agoMs)}: ${error.text}`,
+      readKeeperLog,
+    )
+  })
+}
+
 export function endpointsReady(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map(({ name, endpoints, handover }) => {
     const here = about('handover-endpoints', 'every pod has a ready endpoint').on(name)
-    if (!handover?.keeperRuns) return here.blocks('cni-migrate-handover.service does not run', readKeeperLog)
+    if (!handover) return here.blocks('cni-migrate-handover.service is not installed', 'migrate rollback')
     const ofPods = (endpoints ?? []).filter(({ pod }) => pod !== null)
     const unready = ofPods.flatMap(({ pod, ready }) => (ready || pod === null ? [] : [pod]))
     const missing = notAdopted(facts, name)

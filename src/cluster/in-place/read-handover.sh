@@ -10,6 +10,7 @@ handover_state() (
   echo "decision $(line_of "$folder/decision")"
   [ ! -e "$folder/committed" ] || echo committed
   [ ! -e "$conflist" ] || echo plugin
+  [ ! -e "$live/error" ] || { read_uptime; echo "error $now_ms $(line_of "$live/error")"; }
   [ ! -e "$folder/tried" ] || while read -r line; do echo "tried $line"; done < "$folder/tried"
   for link in $(interfaces 'cni0/brif/*'); do echo "bridged $link"; done
   [ -e /sys/class/net/cilium_host ] && [ "$(line_of "$live/network")" = flannel ] || exit 0

@@ -16,7 +16,7 @@ import { layoutOf } from './layout.ts'
 import { movedPodsAlike, podsMended } from './moved-pods.ts'
 import { holdMs, nodesQuick } from './pace.ts'
 import { policyMapsAgree } from './policy-proof.ts'
-import { allOnCilium, endpointsReady, tunnelsCarry } from './proof.ts'
+import { allOnCilium, endpointsReady, keepersWork, tunnelsCarry } from './proof.ts'
 import { releaseHolds, roomForFlannel } from './release-proof.ts'
 import { releaseTried } from './release-tried.ts'
 import { standingBy, stoodDown } from './standby.ts'
@@ -113,6 +113,7 @@ export const handoverSteps = {
     reads: ['kube', 'network', 'endpoints', 'handover', 'moved'],
     check: (facts) => [
       ...agentsHealthy(facts, inventory.cilium.tunnelPort),
+      ...keepersWork(facts),
       ...endpointsReady(facts),
       ...movedPodsAlike(facts),
       policyMapsAgree(facts),
@@ -154,6 +155,7 @@ export const handoverSteps = {
       ...inventoryComplete(facts, inventory),
       ...clusterHealthy(facts),
       ...agentsHealthy(facts, inventory.cilium.tunnelPort),
+      ...keepersWork(facts),
       allOnCilium(facts),
     ],
     timeoutMs: minutes(5),

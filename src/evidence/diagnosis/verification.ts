@@ -8,6 +8,7 @@ import { leftoversGone } from '../../cluster/cleanup/flannel.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { flowsHold, watchesFlows } from '../../cluster/flows/held.ts'
 import { movedPodsAlike } from '../../cluster/in-place/moved-pods.ts'
+import { keepersWork } from '../../cluster/in-place/proof.ts'
 import { everyPodHasEndpoint, isInTrial, trialFinding } from '../../cluster/in-place/trial.ts'
 import { virtualAddressKept } from '../../cluster/k3s/virtual-address.ts'
 import { kubeRouter } from '../../cluster/policies/enforcers.ts'
@@ -116,6 +117,7 @@ export function verification(inventory: Inventory, before: Facts, now: Facts, op
     ...(options.watched ? [] : connectivityKept(before, now, options.ifOpened)),
     ...datagramsKept(before, now),
     ...virtualAddressKept(before, now),
+    ...keepersWork(now),
     ...stateOf(inventory, before, now, options),
   ]
 }

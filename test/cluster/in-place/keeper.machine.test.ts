@@ -1,6 +1,9 @@
 import { expect, test } from 'vitest'
+import { parseSections, sectionsScript } from '../../../src/cluster/facts/sections.ts'
+import { handoverFamily } from '../../../src/cluster/in-place/facts.ts'
 import { standByArguments } from '../../../src/cluster/in-place/layout.ts'
 import { tell } from '../../../src/cluster/in-place/program.ts'
+import { keepersWork } from '../../../src/cluster/in-place/proof.ts'
 import { describeOnNodes, eventually, twoPods } from './support/cluster.ts'
 import { keeper } from './support/node.ts'
 import { nodeState } from './support/state.ts'
@@ -97,6 +100,36 @@ describeOnNodes('the keeper', () => {
     await n0.sh('ip route flush proto 197; iptables-save | grep -v cni-migrate | iptables-restore')
     await eventually(() => nodeState(n0)).toEqual(before)
     await open(n0, here, here.address, 9090)
+  })
+
+  test('notes what fails, and when that is over', async () => {
+    const { cluster, n0 } = await twoPods()
+    const found = async () => {
+      const said = await n0.must(['sh'], sectionsScript([handoverFamily.script]))
+      const handover = handoverFamily.parse(parseSections(said))
+      return keepersWork({ nodes: { n0: { name: 'n0', handover } } }).map(
+        ({ level, detail }) => `${level}: ${detail}`,
+      )[0]
+    }
+    await cluster.adopt()
+    // As for an `ip` that may not open our files.
+    await n0.sh('cd /var/lib/cni-migrate/handover; mv routes-flannel aside')
+    await eventually(found).toMatch(/^warns: it has been failing for .*routes-flannel/)
+    await n0.sh(`systemctl restart ${keeper}; cd /var/lib/cni-migrate/handover; mv aside routes-flannel`)
+    await eventually(found).toMatch(/^fine: its last error ended .* ago: .*routes-flannel/)
+
+    await cluster.decide(null)
+    await eventually(found).toMatch(/^warns: .* can't read the ConfigMap/)
+    await cluster.decide('flannel')
+
+    // 2,000 routes that fail make one short line.
+    await n0.sh(
+      `for at in $(seq 2000); do echo 'route replace 10.42.9.0/25 dev none'; done >> /var/lib/cni-migrate/handover/routes-flannel`,
+    )
+    await eventually(found).toMatch(/^warns: .*Cannot find device/)
+    expect(Number(await n0.sh('wc -c < /run/cni-migrate-handover/error'))).toBeLessThan(350)
+    await n0.sh(`systemctl stop ${keeper}`)
+    expect(await found()).toMatch(/^blocks: .* does not run/)
   })
 
   test("takes its own routes away, and leaves FRR's, which have the same protocol number", async () => {

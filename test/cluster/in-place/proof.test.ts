@@ -11,12 +11,12 @@ function withS1(changed: Partial<Handover>) {
   return facts
 }
 
-test('endpoints: an unready one blocks, and so does a keeper that has stopped', () => {
-  const facts = withS1({ keeperRuns: false })
+test('endpoints: an unready one blocks', () => {
+  const facts = trialFacts()
   facts.nodes.s2.endpoints = [{ id: 1, pod: 'shop/web-1', ready: false, opened: [], shut: [] }]
   facts.nodes.s3.endpoints?.push({ id: 2, pod: null, ready: false, opened: [], shut: [] })
   expect(endpointsReady(facts).map(({ level, detail }) => `${level}: ${detail}`)).toEqual([
-    'blocks: cni-migrate-handover.service does not run',
+    'fine: 1 pods',
     'blocks: not ready: shop/web-1',
     'fine: 1 pods',
     'fine: 1 pods',

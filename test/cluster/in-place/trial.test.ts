@@ -37,6 +37,20 @@ describe('verify in the trial', () => {
     expect(shown(keptFacts()).join()).not.toContain('trial')
   })
 
+  test.each([
+    [{ lastedMs: 3_000, isOver: false }, 'warns'],
+    [{ lastedMs: 90_000, isOver: false }, 'blocks'],
+    [{ lastedMs: 90_000, isOver: true }, 'fine'],
+  ])("shows the keeper's error %j", (error, level) => {
+    const now = trialFacts()
+    now.nodes.s2.handover.error = { text: 'Permission denied', agoMs: 500, ...error }
+    const findings = verify(now)
+    expect(findings.find(({ id, target }) => id.startsWith('keeper-') && target === 's2')?.level).toBe(level)
+    const against = { runId: 'r', recordedAt: 'then' }
+    const shown = { against, watched: null, compared: null, findings, evidence: compareEvidence(someFacts(), now) }
+    expect(verifyText(shown, { colour: false, width: 200 }).join()).toContain('Permission denied')
+  })
+
   test('finds a pod without an endpoint, and a node that switched back', () => {
     const facts = trialFacts()
     facts.nodes.s2.endpoints = []

@@ -13,6 +13,7 @@ PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:$PATH
 . ./pods.sh
 . ./connections.sh
 . ./switch.sh
+. ./keeper.sh
 . ./plugin.sh
 . ./weights.sh
 . ./install.sh

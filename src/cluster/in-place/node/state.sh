@@ -10,6 +10,7 @@
 #   $live/proposal     a network, and the uptime until which it overrules the decision. Second line: see `hold` in switch.sh
 #   $live/ahead        how many ms before a switch the node must begin
 #   $live/network      the network that carries the pods now
+#   $live/error        the keeper's last error: the uptimes of its first and last round, `lasts` or `over`, and its text
 #   $live/weights      each CPU weight that is raised: its file, what it was, and what it is
 # shellcheck disable=SC2034 # the other files use them
 

@@ -96,7 +96,7 @@ converge() {
   # It has run out just now, unseen.
   elif [ "${latest_ms:-0}" -gt $((now_ms - 5000)) ] && [ "$latest_ms" -lt $by_ms ]; then by_ms=$latest_ms
   fi
-  if [ "$wanted" = "$(line_of "$live/network")" ]; then route_by "$wanted" 2>/dev/null
+  if [ "$wanted" = "$(line_of "$live/network")" ]; then route_by "$wanted"
   else echo "switched to $wanted in $(switch_to "$wanted" "$at_ms" "$by_ms") ms"
   fi
 }
@@ -117,19 +117,6 @@ ask_cluster() {
     *'"network":"flannel"'*) decide flannel ;;
     *) echo 'the ConfigMap names no network' >&2; return 1 ;;
   esac
-}
-
-# Gives the API three times as long as it took the last time, but does not sleep through the end of a proposal.
-follow_cluster() {
-  if is_proposed && [ $((now_ms + patience_s * 1000)) -gt "$turn_ms" ]; then
-    patience_s=$((turn_ms - now_ms > 1000 ? (turn_ms - now_ms) / 1000 : 1))
-  fi
-  read_uptime
-  asked_ms=$now_ms
-  ask_cluster "$patience_s"
-  read_uptime
-  patience_s=$((3 * (now_ms - asked_ms) / 1000))
-  patience_s=$((patience_s < 2 ? 2 : patience_s > longest_ask_s ? longest_ask_s : patience_s))
 }
 
 # propose NETWORK AT_MS FOR_MS EARLY_MS LATE_MS: the order may come so long before its moment, and so long after it.
@@ -163,36 +150,4 @@ renew() {
   [ "$(line_of "$live/network")" = "$1" ] || { echo 'the node has switched back by itself' >&2; return 1; }
   read_uptime
   hold "$1" "$now_ms" "$2"
-}
-
-# An earlier release may have adopted the pods. A rollback waits for this, as for a pod that starts.
-mend_adopted() {
-  until read_mtus 2>/dev/null; do sleep 5; done
-  exec 8>"$live/starting" && flock -s 8 && [ -e "$conflist" ] && each_pod mend
-}
-
-# rest SINCE_MS: three times as long as the keeper has worked, so that it leaves a slow node time for its pods.
-rest() {
-  is_proposed || turn_ms=$(($1 + 60000))
-  read_uptime
-  rest_ms=$((3 * (now_ms - $1)))
-  rest_ms=$((rest_ms < turn_ms - now_ms ? rest_ms : turn_ms - now_ms))
-  sleep $((rest_ms < 1000 ? 1 : rest_ms > 3000 ? 3 : rest_ms / 1000))
-}
-
-# What the systemd unit runs.
-keep() {
-  [ ! -e "$conflist" ] || mend_adopted &
-  patience_s=2
-  while :; do
-    read_uptime
-    round_ms=$now_ms
-    [ -e "$folder/committed" ] || follow_cluster 2>/dev/null
-    locked converge
-    # A firewall's reload removes the rules.
-    if [ "$(line_of "$live/network")" = flannel ]; then keep_links_up; else add_rules; fi
-    loosen_bridge
-    fence
-    rest "$round_ms"
-  done
 }
