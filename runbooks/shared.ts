@@ -47,6 +47,7 @@ export const moveChecks = ({ besideFlannel }: { besideFlannel: boolean }) => [
 export const quietBeforeMove = phase('quiet', 'Quiet', [
   onRollback['services-way-back'](),
   builtin.quiet(),
+  builtin['flows-recorded'](),
   builtin['policies-corrected'](),
 ])
 

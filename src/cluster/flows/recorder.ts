@@ -3,6 +3,9 @@ import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import { shellFile } from '../../base/shell-file.ts'
+import type { Operation } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import type { World } from '../steps/world.ts'
 import type { Flows } from './facts.ts'
 import { flowsOf } from './flows.ts'
 import { workloadOf } from './names.ts'
@@ -31,6 +34,22 @@ export async function startRecording(
   const recording = done.filter(({ hasFlannel }) => hasFlannel).map(({ node }) => node)
   const others = done.filter(({ hasFlannel }) => !hasFlannel).map(({ node }) => `${node} does not run flannel alone`)
   return { recording, problems: recording.length === 0 ? problems : [...problems, ...others] }
+}
+
+export async function removeRecorder(cluster: Cluster, node: string): Promise<void> {
+  await tell(cluster, node, [program, 'remove'])
+}
+
+export const recordingEnded: Operation<Facts, World, undefined, { recording: false }> = {
+  name: 'flows.recorded',
+  reads: [],
+  diff: () => ({ recording: false }),
+  predict: (facts) => facts,
+  fingerprint: ({ recording }) => recording,
+  render: () => ({ summary: 'remove the service cni-migrate-flows and its files, if a baseline left them' }),
+  apply: removeRecorder,
+  verify: async () => {},
+  undo: { notNeeded: "the run's plan keeps the flows for later plans" },
 }
 
 const template = z.object({ metadata: z.object({ labels: z.record(z.string(), z.string()) }) })

@@ -3,6 +3,7 @@ import type { StepTable } from '../steps/declare.ts'
 import { minutes, onEveryNode, preflightGate } from '../steps/step.ts'
 import { flowsKept } from './checks.ts'
 import { flowsHold, watchesFlows } from './held.ts'
+import { recordingEnded } from './recorder.ts'
 import { unwatched, watched } from './watcher.ts'
 
 export const flowSteps = {
@@ -19,6 +20,17 @@ export const flowSteps = {
       when: () => flows !== undefined,
     }
   },
+
+  'flows-recorded': (context) => ({
+    ...onEveryNode,
+    title: 'End the recording of flows',
+    why: 'Beside Cilium, conntrack sees only a part of the packets. The plan has what was recorded.',
+    operation: bind(recordingEnded, () => undefined),
+    undoWhileDown: 'goes-on',
+    risk: 'none',
+    timeoutMs: minutes(2),
+    when: () => context.facts.flows !== undefined,
+  }),
 
   'flows-watched': (context) => ({
     ...onEveryNode,

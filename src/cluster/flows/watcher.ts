@@ -9,6 +9,7 @@ import type { RecordedFlow, Traffic } from './facts.ts'
 import { gapsOf, namedRows } from './flows.ts'
 import { workloadOf } from './names.ts'
 import { type Cluster, namingArguments, readTables, tell } from './nodes.ts'
+import { removeRecorder } from './recorder.ts'
 
 const program = shellFile(import.meta.url, './node/watcher.sh')
 
@@ -18,18 +19,32 @@ const longestS = 90 * 86_400
 /** The monitor names no others. */
 const numbers: Readonly<Record<string, number>> = { icmp: 1, tcp: 6, udp: 17, sctp: 132 }
 
+function workedLines(before: readonly RecordedFlow[]): string {
+  const worked = before
+    .filter(({ answered }) => answered)
+    .map(({ protocol, port }) => `worked ${numbers[protocol] ?? 0}/${port ?? 0}\n`)
+  return [...new Set(worked)].join('')
+}
+
+/** A plan of 0.11.3 or earlier has no step that removes the recorder. */
+async function inPlaceOfRecorder(cluster: Cluster, node: string, words: string[], stdin: string): Promise<string> {
+  const [said] = await Promise.all([tell(cluster, node, [program, ...words], stdin), removeRecorder(cluster, node)])
+  return said
+}
+
 export async function startWatcher(
   cluster: Cluster,
   node: string,
   kube: KubeFacts,
   before: readonly RecordedFlow[],
 ): Promise<void> {
-  const worked = before
-    .filter(({ answered }) => answered)
-    .map(({ protocol, port }) => `worked ${numbers[protocol] ?? 0}/${port ?? 0}\n`)
-  const command = [program, 'start', String(longestS), ...namingArguments(kube, node)] as const
-  await tell(cluster, node, command, [...new Set(worked)].join(''))
+  const words = ['start', String(longestS), ...namingArguments(kube, node)]
+  await inPlaceOfRecorder(cluster, node, words, workedLines(before))
 }
+
+/** @returns whether the node had another release's watcher */
+export const renewWatcher = async (cluster: Cluster, node: string, before: readonly RecordedFlow[]): Promise<boolean> =>
+  (await inPlaceOfRecorder(cluster, node, ['renew'], workedLines(before))).includes('renewed')
 
 export async function removeWatcher(cluster: Cluster, node: string): Promise<void> {
   await tell(cluster, node, [program, 'remove'])
@@ -51,6 +66,7 @@ export const watched = (before: readonly RecordedFlow[]): Change => ({
   diff: () => ({ watching: true }),
   render: () => ({ summary: 'start the service cni-migrate-drops' }),
   apply: async (world, target) => await startWatcher(world, target, await readKube(world), before),
+  renewal: { of: 'the service cni-migrate-drops', run: (world, target) => renewWatcher(world, target, before) },
   undo: { how: 'remove the service and its files', run: removeWatcher },
 })
 

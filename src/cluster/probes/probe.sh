@@ -328,9 +328,9 @@ while [ ! -e end ]; do
   # The recorder remembers each note for minutes, so new targets get a file of their own.
   [ "$known" = "$noted" ] || noted=$known notes=$((notes + 1))
   note_probed "$known" "$notes"
-  enter_all >>results
+  if [ $((count % 100)) -eq 0 ] && [ -e results ] && [ "$(stat -c %s results)" -ge 67108864 ]; then exit 0; fi
   count=$((count + 1))
-  if [ $((count % 100)) -eq 0 ] && [ "$(stat -c %s results)" -gt 67108864 ]; then exit 0; fi
+  enter_all >>results
   plan_round
   printf -v pause '%d.%03d' $(((next - at) / 1000)) $(((next - at) % 1000))
   read -r -t "$pause" -u 9

@@ -19,8 +19,10 @@ listen() {
     # It says that it listens, or why it can't. Later it says more, to nobody.
     exec 3< <(
       trap '' HUP PIPE
+      # Anybody can send to the port. Beyond 1 MB, the listener ends.
+      ulimit -f 1024
       export SYSTEMD_LOG_TARGET=console SYSTEMD_LOG_LEVEL=info
-      if [ "${spec%:*}" = udp ]; then set -- -d -l "$own:${spec#*:}" sh -c 'exec cat <&3'; else set -- -l "$own:${spec#*:}" sleep "$1"; fi
+      if [ "${spec%:*}" = udp ]; then set -- -d -l "$own:${spec#*:}" sh -c 'trap "" XFSZ; exec cat <&3'; else set -- -l "$own:${spec#*:}" sleep "$1"; fi
       exec systemd-socket-activate "$@" </dev/null 2>&1 >"$folder/$spec"
     )
     pid=$!
@@ -64,18 +66,22 @@ try() {
 }
 
 end() {
-  local file said from round
+  local file said from round pid
   local -A arrived=()
-  # The listener starts two programs when the first datagram comes. A round starts one too, so it is as slow as the node.
+  # The listener starts two programs when the first datagram comes. A round starts as many, so it is as slow as the node.
   for ((round = 0; round < 20; round++)); do
     for file in "$folder"/udp:*; do
-      while read -r said from; do [ "$said" != "$token" ] || arrived["${file##*:} $token $from"]=1; done <"$file"
+      # A stranger's datagram need not end with a newline.
+      while read -r _ from; do arrived["${file##*:} $token $from"]=1; done < <(grep -ao "$token [^ ]*\$" "$file")
     done 2>/dev/null
     [ "${#arrived[@]}" -lt "$1" ] || break
     sleep 0.05
   done
   for said in "${!arrived[@]}"; do echo "arrived $said"; done
-  [ ! -p "$folder/told" ] || echo lasted
+  said=lasted
+  # An empty datagram ends a listener too.
+  while read -r pid; do [ -e "/proc/$pid/fd/3" ] || said=; done 2>/dev/null <"$folder/pids"
+  [ ! -p "$folder/told" ] || echo "$said"
   tell "$folder"
   # The next command may look whether these ports are free.
   for ((round = 0; round < 100; round++)); do [ -d "$folder" ] || break; sleep 0.01; done

@@ -1,14 +1,16 @@
 /** The flows of a baseline: recorded while it watches, and read again for a plan. */
+import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import { readKube } from '../../access/kube/read.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
 import { InputError, MigrateError } from '../../base/errors.ts'
-import type { Flows } from '../../cluster/flows/facts.ts'
+import { type Flows, flowsSchema } from '../../cluster/flows/facts.ts'
 import { continued } from '../../cluster/flows/flows.ts'
 import { glanceAtFlows, readRecording, startRecording } from '../../cluster/flows/recorder.ts'
 import { mustAnswer } from '../../cluster/steps/world.ts'
 import type { Clock } from '../../engine/model.ts'
+import { openRunStore } from '../../engine/run-store.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { openBaselines, readBaseline } from './baselines.ts'
 import type { Evidence } from './evidence.ts'
@@ -63,10 +65,30 @@ async function savedFlows({ stateDir, cluster }: Inventory): Promise<Flows | und
   }
 }
 
+const withFlowsSchema = z.object({ flows: flowsSchema })
+
+/** Those of the last move's plan. A move ends the recording, and may be rolled back. */
+async function plannedFlows({ stateDir, cluster }: Inventory): Promise<Flows | undefined> {
+  const store = await openRunStore(stateDir, cluster.name)
+  const move = (await store.runs()).find(
+    ({ state }) => state.steps.has('flows-recorded') || state.steps.has('flows-watched'),
+  )
+  if (move === undefined) return undefined
+  const { facts } = await (await store.openRun(move.runId)).plan()
+  return withFlowsSchema.safeParse(facts).data?.flows
+}
+
 /** The flows of the newest baseline, and what the nodes have added since. Without them, what the nodes have now. */
 export async function newestFlows(inventory: Inventory, cluster: Cluster, kube: KubeFacts): Promise<Flows | undefined> {
   const saved = await savedFlows(inventory)
   if (saved === undefined) return kube.reachable ? await glanceAtFlows(cluster, kube) : undefined
   if (saved.goesOnUntilMs === null) return saved
-  return continued(saved, await readRecording(cluster, kube, 'read', { recording: cluster.nodes.names, problems: [] }))
+  const now = await readRecording(cluster, kube, 'read', { recording: cluster.nodes.names, problems: [] })
+  const planned = await plannedFlows(inventory).catch((error: unknown) => {
+    // Then `now` names the nodes that record nothing.
+    if (!(error instanceof InputError)) throw error
+    return undefined
+  })
+  if (planned === undefined || planned.untilMs < saved.untilMs) return continued(saved, now)
+  return now.goesOnUntilMs === null ? { ...planned, goesOnUntilMs: null } : continued(planned, now)
 }

@@ -34,6 +34,16 @@ describe.skipIf(noMachine !== undefined)('drops', () => {
     await expect.poll(left, { timeout: 10_000 }).toBe('')
   })
 
+  test('take 1 MB at most', async () => {
+    const { nodes, sh } = await someNamespaces(['s1'], withAgent('kube-system'))
+    const [, { drops }] = await watchingDrops(nodes, async () => {
+      // It ends when the monitor no longer reads.
+      await sh('s1', `yes '${line}' | head -n 20000 >/run/dropped || :`)
+      expect(Number(await sh('s1', 'stat -c %s /run/cni-migrate-drops.*/said'))).toBe(1024 ** 2)
+    })
+    expect(drops.length).toBeGreaterThan(6000)
+  })
+
   test("are not read from a pod that only has the agent's name", async () => {
     const { nodes } = await someNamespaces(['s1'], withAgent('shop'))
     expect(await watchingDrops(nodes, async () => null)).toEqual([null, { drops: [], unwatched: ['s1'] }])

@@ -54,6 +54,32 @@ iptables -A INPUT -p tcp --dport 4240 -j REJECT --reject-with tcp-reset; iptable
     expect(found).toMatchObject({ ...allOpen, 'a1:8473': expect.stringContaining('the port is in use') })
   })
 
+  /** Something else sends to a1's port before s1 does. @param python has the socket `one` */
+  const afterOthers = (python: string) =>
+    tried(':', async (command) => {
+      if (command.argv[4] !== 'listen') return command
+      const send = `import socket, sys, time
+one = socket.socket(type=socket.SOCK_DGRAM); one.connect((sys.argv[1], 8473))
+try:
+  ${python}
+except ConnectionRefusedError: pass`
+      const script = `"\${@:2}" && python3 -c "$1" "$9" && stat -c %s /run/cni-migrate-paths.*/udp:8473 >/run/size`
+      return { ...command, argv: ['bash', '-c', script, 'others', send, ...command.argv] }
+    })
+
+  test('are open after a datagram of somebody else', async () => {
+    expect((await afterOthers('one.send(b"no newline")')).found).toMatchObject(allOpen)
+  })
+
+  test.each([
+    ['a flood, of which 1 MB is kept', 'while True: one.send(bytes(60000)); time.sleep(.01)', 1024 ** 2],
+    ['an empty datagram', 'while True: one.send(b""); time.sleep(.01)', 0],
+  ])('are not called lost after %s', async (_, python, bytes) => {
+    const { found, sh } = await afterOthers(python)
+    expect(found['a1:8473']).toBe('the second node stopped listening before all nodes had tried')
+    expect(Number(await sh('a1', 'cat /run/size'))).toBe(bytes)
+  })
+
   test('are not called lost when the listener has ended by itself', async () => {
     const { found } = await tried('iptables -A INPUT -p udp -j DROP', async (command) => {
       const [shell, ...rest] = command.argv

@@ -1,6 +1,15 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createSocket } from 'node:dgram'
-import { mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs'
 import net from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -194,6 +203,23 @@ describe('loop', () => {
     expect(steps.toSorted((a, b) => a - b)[Math.floor(steps.length / 2)]).toBeLessThan(650)
     expect(results().broken).toBe(0)
     expect(scratch()).toEqual(before)
+  })
+
+  test('ends when its results reach 64 MiB, and adds none when it is started again', async () => {
+    const results = join(folder, 'results')
+    writeFileSync(join(folder, 'targets'), `a\t-\t127.0.0.1\t${serverPort}\ttcp\n`)
+    writeFileSync(results, '')
+    truncateSync(results, 64 * 1024 ** 2 - 1)
+    const sizeAtEnd = async () => {
+      const child = bash(['loop', '1000', folder, join(folder, 'scratch'), '20'])
+      onTestFinished(() => void child.kill())
+      await new Promise((resolve) => child.on('close', resolve))
+      return statSync(results).size
+    }
+    const size = await sizeAtEnd()
+    expect(size).toBeGreaterThan(64 * 1024 ** 2)
+    expect(size).toBeLessThan(64 * 1024 ** 2 + 10_000)
+    expect(await sizeAtEnd()).toBe(size)
   })
 
   test('goes on while attempts time out, leaves a namespace that is deleted, and ends with the last attempt', async () => {

@@ -33,6 +33,8 @@ function count(client_address, server_address, port, reason,   client, server) {
   add(client, server, in_family(protocol, client_address), port, reason, reason == "-", 0, now, now)
 }
 
+function note_tried(key) { if (!(key in tried) && tries++ < 1000) tried[key] = 1 }
+
 $1 == "->" {
   if (/ RST/ || !read_packet()) next
   # An answer through a Service has the Service's port. The question had the server's.
@@ -58,10 +60,11 @@ $1 == "xx" && $2 == "drop" {
 # ID NETNS ADDRESS PORT, with tabs. Another node may drop the probe, so the operator leaves it out.
 index($0, "\t") && split($0, words, "\t") >= 4 && words[4] ~ /^[0-9]+$/ {
   sub(/.*\//, "", words[2])
-  if (words[2] == "-") tried["- " words[4]] = 1
-  else if (words[2] in pod_in) tried[workload(pod_in[words[2]]) " " words[4]] = 1
+  if (words[2] == "-") note_tried("- " words[4])
+  else if (words[2] in pod_in) note_tried(workload(pod_in[words[2]]) " " words[4])
 }
 $1 == "pod" { pod_in[$6] = $3 }
-$1 == "probed" { tried[$2 " " $3] = 1 }
+$1 == "probed" { note_tried($2 " " $3) }
+$1 == "missed" || /^CPU [0-9]+: Lost / { covered_s = 0 }
 $1 == "worked" { worked[$2] = 1 }
 $2 == "cilium_host" && $3 ~ /^inet/ && $4 !~ /^fe80:/ { is_own[substr($4, 1, index($4 "/", "/") - 1)] = 1 }

@@ -7,6 +7,7 @@
 # finish   The same, after a last reading. Then removes everything, unless the recording is kept.
 # glance SUFFIX OWN_ADDRESS ADDRESS...
 #          Prints a table of what conntrack has now, or nothing if flannel is not alone here. Changes nothing.
+# remove   Ends the service, and removes everything.
 # record   What the service runs.
 
 service=flows
@@ -37,6 +38,8 @@ glance() {
 
 next_s=0 before_ticks=0
 read_when_rested() {
+  is_flannel_alone || { forget_old_probes; return; }
+  note_pods
   [ "$now_s" -ge "$next_s" ] || return 0
   read_conntrack
   read_used $$
@@ -69,6 +72,7 @@ case $1 in
   read) print_table ;;
   finish) finish ;;
   glance) glance "${@:2}" ;;
+  remove) end ;;
   record) every_second read_when_rested ;;
   *) echo "unknown command: $1" >&2; exit 2 ;;
 esac

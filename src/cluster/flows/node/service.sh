@@ -3,7 +3,7 @@
 #   $folder/settings  until when it records; how many seconds it keeps the table after that; what ends a pod's name but not
 #                     its workload's, as a regular expression; the node's addresses, with a comma between them; those of all nodes
 #   $live/table       see table.awk. It is copied to $folder only now and then, to spare SD cards
-#   $live/pods        the pods that were seen since the last reading
+#   $live/pods        the pods that were seen since the last reading: see pods.awk
 # shellcheck disable=SC2034,SC2154 # the programs set and use them
 
 folder=/var/lib/cni-migrate/$service
@@ -15,6 +15,7 @@ wanted=$units/multi-user.target.wants
 read_clock() { printf -v now_s '%(%s)T' -1; }
 read_settings() { [ -f "$folder/settings" ] && read -r until_s keep_s suffix own nodes <"$folder/settings"; }
 remove() { rm -rf "${wanted:?}/$unit" "${units:?}/$unit" "$folder" "$live"; }
+end() { systemctl stop "$unit" 2>/dev/null; remove; }
 save() { [ ! -f "$live/table" ] || { cp "$live/table" "$folder/table.new" && sync -d -- "$folder/table.new" && mv "$folder/table"{.new,}; }; }
 
 # install_service DESCRIPTION SETTING...: the node's copy of the program is this text, so it must be called with `bash -c`.
@@ -56,7 +57,7 @@ note_pods() {
   local results=(/var/lib/cni/results/*-eth0)
   [ "${results[*]}" != "${known-}" ] || return 0
   known=${results[*]}
-  print_pods >>"$live/pods"
+  { cat "$live/pods" 2>/dev/null; print_pods; } | awk "$(cat ./pods.awk)"$'\nEND { print_pods() }' >"$live/pods.new" && mv "$live/pods"{.new,}
 }
 
 # Prints what our probes try (../../probes/note-probed.sh). conntrack remembers a connection for two minutes.
@@ -69,13 +70,14 @@ list_probed() {
   done
   [ ${#old[@]} = 0 ] || rm -f "${old[@]}"
 }
+forget_old_probes() { list_probed >/dev/null; }
 
 is_dual_stack() { [[ $own = *,* ]]; }
 list_routes() { ip -4 route show; ! is_dual_stack || ip -6 route show; }
 
 # make_table AWK_PROGRAM FILE...
 make_table() {
-  awk -v now="$now_s" -v suffix="$suffix" -v own="$own" -v nodes="$nodes" -v covered_s="${covered_s-}" "$1"$'\n'"$(cat ../../host/address.awk)"$'\n'"$(cat ./table.awk)" "${@:2}"
+  awk -v now="$now_s" -v suffix="$suffix" -v own="$own" -v nodes="$nodes" -v covered_s="${covered_s-}" "$1"$'\n'"$(cat ../../host/address.awk)"$'\n'"$(cat ./pods.awk)"$'\n'"$(cat ./table.awk)" "${@:2}"
 }
 
 # add_to_table AWK_PROGRAM FILE...: the program reads these, the table, the pods, and then stdin.
@@ -95,12 +97,11 @@ every_second() {
   read_clock
   saved_s=$now_s
   while read_clock; [ "$now_s" -lt "$until_s" ]; do
-    note_pods
     "$1"
     [ $((now_s - saved_s)) -lt 300 ] || { save; saved_s=$now_s; }
     read -r -t 1 -u 9
   done
   save
-  while read_clock; [ "$now_s" -lt $((until_s + keep_s)) ]; do read -r -t 60 -u 9; done
+  while read_clock; [ "$now_s" -lt $((until_s + keep_s)) ]; do forget_old_probes; read -r -t 60 -u 9; done
   remove
 }

@@ -1,6 +1,6 @@
 # Adds what conntrack.awk or monitor.awk finds to a node's table of flows, and prints the new table:
 #   record FIRST LAST BLIND LEFT_OUT       the first and last reading; seconds in which a flow can have been missed; entries beyond a limit
-#   pod ADDRESS NAME SINCE SANDBOX NETNS   the last pod that had each address
+#   pod ADDRESS NAME SINCE SANDBOX NETNS   see pods.awk
 #   own ADDRESS                            an address of the node in its pods' range
 #   probed WORKLOAD PORT                   our probes have tried that port from there, or with `-` from the node
 #   flow CLIENT SERVER PROTOCOL PORT FRONT ANSWERED MASQUERADED FIRST LAST
@@ -77,7 +77,6 @@ function add(client, server, protocol, port, front, answered, masqueraded, from,
   if (/NETWORK=/) cluster_bits[substr(prefix, 1, 1)] = prefix; else node_bits[substr(prefix, 1, 1)] = prefix
 }
 $1 == "record" { first = $2; last = $3; blind = $4; left_out = $5 }
-$1 == "pod" && sandboxes[$2] != $5 { pods[$2] = $0; names[$2] = $3; sandboxes[$2] = $5; namespaces[$2] = $6 }
 $1 == "flow" { add($2, $3, $4, $5, $6, $7 + 0, $8, $9, $10) }
 $2 == "via" && $1 != "default" && ($3 in names) {
   routes++; route_bits[routes] = bits($1); route_pod[routes] = workload(names[$3])
@@ -88,7 +87,7 @@ END {
   if (!is_listed || !("a" in node_bits)) exit 1
   if (last && now - last > covered_s) blind += now - last - covered_s
   printf "record %s %s %.0f %.0f\n", first, now, blind, left_out
-  for (address in pods) print pods[address]
+  print_pods()
   for (address in is_own) print "own", address
   for (key in tried) print "probed", key
   for (key in firsts) print "flow", key, firsts[key], lasts[key]

@@ -1,0 +1,137 @@
+import { describe, expect, test } from 'vitest'
+import { flowName } from '../../../src/cluster/flows/names.ts'
+import { namingArguments } from '../../../src/cluster/flows/nodes.ts'
+import { readRecording, recordingEnded, startRecording } from '../../../src/cluster/flows/recorder.ts'
+import { readTraffic, removeWatcher, renewWatcher, startWatcher } from '../../../src/cluster/flows/watcher.ts'
+import { noMachine } from '../collect/machine.ts'
+import { cached, denied, eventually, smallNode } from './small-node.ts'
+
+const [flows, drops] = ['/run/cni-migrate-flows', '/run/cni-migrate-drops']
+const forADay = { forMs: 86_400_000, isKept: true }
+const started = { recording: ['s1'], problems: [] }
+const before = [{ answered: true, protocol: 'tcp', port: 5432 }]
+const toDb = denied('10.42.0.5:40000 -> 10.42.0.6:5432 tcp SYN')
+
+describe.skipIf(noMachine !== undefined)('what the services of flows write', { timeout: 120_000 }, () => {
+  test('a paused recorder notes no pod, forgets what probes told it, and a move removes it', async () => {
+    const { access, facts, sh, write, traces } = await smallNode()
+    await startRecording(access, facts.kube, forADay)
+    await eventually(() => sh(`ls ${flows}`)).toMatch(/^table$/m)
+    /** Waits for a whole round of the recorder. */
+    const aRound = async () => {
+      await write(`${flows}/probed.1.`, '1\n-\t-\t10.42.0.5\t80\n')
+      await eventually(() => sh(`ls ${flows}`)).not.toContain('probed')
+    }
+    await sh('touch /sys/class/net/cilium_host')
+    await aRound()
+    const files = await sh(`cat ${flows}/*`)
+    await sh('touch /run/netns/job')
+    await write('/var/lib/cni/results/cbr0-job-eth0', cached('job', ['10.42.0.9']))
+    await aRound()
+    await aRound()
+    expect(await sh(`cat ${flows}/*`)).toBe(files)
+
+    await recordingEnded.apply(access, 's1')
+    expect(await traces('flows')).toBe('')
+    expect(await sh('ps -eo args')).not.toContain('program record')
+  })
+
+  test('of pods that come and go, the last 1,000 addresses are kept, and those that run', async () => {
+    const { access, facts, sh, write } = await smallNode()
+    await startRecording(access, facts.kube, forADay)
+    await eventually(() => sh(`cat ${flows}/table || :`)).toContain('shop/web')
+    await sh('systemctl stop cni-migrate-flows.service')
+    const jobs = Array.from({ length: 3000 }, (_, at) => `pod fd00::${at} shop/job-${at} 5 id${at} ns${at}\n`)
+    await write(`${flows}/pods`, jobs.join(''))
+    await readRecording(access, facts.kube, 'finish', started)
+    const names = (await sh(`cat ${flows}/table`)).match(/(?<=^pod \S+ shop\/)\S+/gm)
+    expect(names).toHaveLength(1000)
+    expect(names).toEqual(
+      expect.arrayContaining([
+        'job-2999',
+        ...facts.kube.pods.filter(({ node }) => node === 's1').map(({ name }) => name),
+      ]),
+    )
+  })
+
+  test('a table with the longest names takes 5 MB at most', async () => {
+    const { access, facts, sh, write, hear } = await smallNode()
+    const long = (at: number) => `${'n'.repeat(63)}/${`w${at}`.padEnd(253, 'a')}`
+    const many = (count: number, line: (at: number) => string) => Array.from({ length: count }, (_, at) => line(at))
+    const network = (at: number) => `net:2001:1db8:${(4096 + at).toString(16)}::/48:${long(at)}`
+    const old = [
+      ...many(
+        2000,
+        (at) =>
+          `pod fd00:1111:2222:3333:4444:5555:6666:${at} ${long(at)} 1800000000 ${'1'.repeat(64)} cni-${'2'.repeat(36)}`,
+      ),
+      ...many(2000, (at) => `probed ${long(at)} 65535`),
+      ...many(
+        6000,
+        (at) => `flow ${network(at)} ${network(at + 1)} 6v6 5432 !${'r'.repeat(60)} 0 0 1800000000 1800000000`,
+      ),
+    ]
+    await startWatcher(access, 's1', facts.kube, before)
+    await sh('systemctl stop cni-migrate-drops.service')
+    await write(`${drops}/table`, `${old.join('\n')}\n`)
+    await hear([toDb])
+    const count = async (word: string) => Number(await sh(`grep -c '^${word} ' ${drops}/table`))
+    expect([await count('pod'), await count('probed'), await count('flow')]).toEqual([1000, 1000, 5000])
+    expect(Number(await sh(`stat -c %s ${drops}/table`))).toBeLessThan(5e6)
+  })
+
+  test('after 16 MB of events, the watcher counts that time as missed, and hears the next drop', async () => {
+    const { access, facts, sh } = await smallNode()
+    await startWatcher(access, 's1', facts.kube, before)
+    await eventually(() => sh(`ls ${drops}`)).toMatch(/^table$/m)
+    const said = await sh(`yes ${'x'.repeat(999)} | head -c 20000000 >/run/monitor; stat -c %s ${drops}/events`)
+    expect(Number(said)).toBe(16 * 1024 ** 2)
+    await eventually(async () => {
+      await sh(`printf '\\n%s\\n' '${toDb}' 1<>/run/monitor`)
+      return (await readTraffic(access, facts.kube)).flows.map(flowName)
+    }).toEqual(['shop/web -> shop/vpn:5432/tcp'])
+    expect((await readTraffic(access, facts.kube)).leftOut).toEqual([expect.stringContaining('too busy to be read')])
+  })
+})
+
+describe.skipIf(noMachine !== undefined)('what 0.11.3 left running', { timeout: 120_000 }, () => {
+  test('its recorder is read, and a new baseline goes on with its table', async () => {
+    const { access, facts, sh, earlier } = await smallNode()
+    await earlier('recorder', ['start', '86400', '2592000', ...namingArguments(facts.kube, 's1')])
+    await eventually(() => sh(`ls ${flows}`)).toMatch(/^table$/m)
+    await sh(`systemctl stop cni-migrate-flows.service
+      echo "flow net:192.168.1.0/24 pod:shop/web 6 80 - 1 0 $(date +%s) $(date +%s)" >>${flows}/table
+      systemctl restart cni-migrate-flows.service`)
+    const read = async (how: 'read' | 'finish') =>
+      (await readRecording(access, facts.kube, how, started)).flows.map(flowName)
+    expect(await read('read')).toEqual(['192.168.1.0/24 -> shop/web:80/tcp'])
+    const program = () => sh('cat /var/lib/cni-migrate/flows/program')
+    const old = await program()
+    await startRecording(access, facts.kube, { forMs: 1000, isKept: false })
+    expect(await read('finish')).toEqual(['192.168.1.0/24 -> shop/web:80/tcp'])
+    expect(await program()).not.toBe(old)
+  })
+
+  test('its watcher is replaced once and keeps its drops, and its recorder goes', async () => {
+    const { access, facts, earlier, hear, traces } = await smallNode()
+    const naming = namingArguments(facts.kube, 's1')
+    await earlier('recorder', ['start', '86400', '2592000', ...naming])
+    await earlier('watcher', ['start', '86400', ...naming], 'worked 6/5432\n')
+    await hear([toDb])
+    const read = async () =>
+      (await readTraffic(access, facts.kube)).flows.map((flow) => `${flowName(flow)} ${flow.reason}`)
+    expect(await read()).toEqual(['shop/web -> shop/vpn:5432/tcp Policy denied'])
+
+    expect([await renewWatcher(access, 's1', before), await renewWatcher(access, 's1', before)]).toEqual([true, false])
+    expect(await traces('flows')).toBe('')
+    await hear([denied('10.42.0.6:40000 -> 10.42.0.5:5432 tcp SYN')])
+    expect((await read()).toSorted()).toEqual([
+      'shop/vpn -> shop/web:5432/tcp Policy denied',
+      'shop/web -> shop/vpn:5432/tcp Policy denied',
+    ])
+
+    await removeWatcher(access, 's1')
+    expect(await renewWatcher(access, 's1', before)).toBe(false)
+    expect(await traces('drops')).toBe('')
+  })
+})
