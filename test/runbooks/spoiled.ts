@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { inPlaceChecks } from '../../runbooks/k3s-flannel-to-cilium-in-place.ts'
 import { moveChecks } from '../../runbooks/shared.ts'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
 import type { Facts, NodeFacts } from '../../src/cluster/facts/facts.ts'
@@ -16,6 +17,10 @@ export function found(spoil: (facts: Facts, inventory: Inventory) => void, order
     .flatMap((gate) => gate.check(facts, {}, {}))
     .filter(({ level }) => level !== 'fine')
 }
+
+/** All that the checks of the default move find. */
+export const foundInPlace = (facts: Facts, inventory: Inventory): Finding[] =>
+  inPlaceChecks.flat().flatMap((gate) => gate({ inventory, facts }).check(facts, {}, {}))
 
 export const on = (name: string, spoil: (node: Required<NodeFacts>) => void) => (facts: Facts) => {
   const node = facts.nodes[name]

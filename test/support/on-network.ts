@@ -1,3 +1,4 @@
+import type { NodeFacts } from '../../src/cluster/facts/facts.ts'
 import { someFacts } from './some-facts.ts'
 
 /** The usual facts, with another of K3s' networks. */
@@ -14,5 +15,19 @@ export function onNetwork(backend: string, { dualStack = false } = {}, facts = s
       Object.assign(node, { internalIp6: `fd00:77::${at + 1}`, podCidr6: `fd00:42:${at ? `0:${at}:` : ''}:/64` })
   }
   if (dualStack) for (const pod of facts.kube.pods) pod.ip6 = pod.ip?.replace(/10\.42\.(\d+)\./, 'fd00:42:0:$1::')
+  return facts
+}
+
+/** The same, with what K3s, flannel and the nodes then say. Pre-flight blocks nothing. */
+export function runningOn(backend: string, options: { dualStack?: boolean } = {}) {
+  const facts = onNetwork(backend, options)
+  for (const { name, annotations, internalIp, internalIp6 } of facts.kube.nodes) {
+    const { unit, k3s, network, kernel } = facts.nodes[name] as Required<NodeFacts>
+    const args = ['flannel-backend', 'cluster-cidr'].flatMap((key) => [`--${key}`, k3s.flags[key]?.value])
+    annotations['k3s.io/node-args'] = JSON.stringify([unit.role, ...args])
+    annotations['flannel.alpha.coreos.com/public-ip'] = internalIp
+    if (internalIp6) network.links[0]?.addresses.push(`${internalIp6}/64`)
+    kernel.btf = true
+  }
   return facts
 }

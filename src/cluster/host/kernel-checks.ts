@@ -119,7 +119,9 @@ export function kernelHasBtf(facts: Facts, { cilium }: Inventory): Finding[] {
 /** The kernel was built with the options that Cilium uses, and their modules are installed. */
 export function kernelOptions(facts: Facts): Finding[] {
   const check = about('kernel-options', 'the kernel has the options that Cilium uses')
-  return onEachNode(facts, 'kernel', check, ({ config, missingModules, filesystems }, here, node) => {
+  const isUsed = (name: string) => name.toUpperCase() !== 'VXLAN' || backendOf(facts) !== 'host-gw'
+  return onEachNode(facts, 'kernel', check, ({ config, filesystems, ...kernel }, here, node) => {
+    const missingModules = kernel.missingModules.filter(isUsed)
     if (missingModules.length > 0)
       return here.blocks(`these kernel modules are not installed: ${missingModules.join(', ')}`, modulesAdvice(node))
     if (config === null) {
@@ -130,7 +132,7 @@ export function kernelOptions(facts: Facts): Finding[] {
       )
     }
     const without = (names: readonly string[]) => names.filter((name) => config.options[name] === undefined)
-    const missing = without([...essential, ...masquerading])
+    const missing = without([...essential, ...masquerading].filter(isUsed))
     if (missing.length > 0)
       return here.blocks(
         `the kernel lacks ${options(missing)}, according to ${config.file}`,
@@ -218,7 +220,8 @@ export function checksumOffload(facts: Facts): Finding[] {
         )
       : here.fine(driver === undefined ? 'the network interface has no driver' : `the driver is ${driver}`)
   })
-  return [...driverOf, ...flannelTuned(facts)]
+  // With the other backends, the card sees no VXLAN.
+  return [...(backendOf(facts) === 'vxlan' ? driverOf : []), ...flannelTuned(facts)]
 }
 
 /** The interface of Cilium that takes the place of flannel's. host-gw has none. */

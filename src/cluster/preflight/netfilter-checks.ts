@@ -4,6 +4,7 @@ import { ciliumPodRange, ciliumPodRanges } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { flannelBridge, isFlannelTunnel } from '../flannel/names.ts'
+import { backendOf, backends } from '../flannel/network.ts'
 import { commandOn, installAdvice } from '../host/programs.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
 import {
@@ -52,7 +53,9 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
   const ranges = clusterCidrs.join(' and ')
   const isKept = move.kind === 'in-place'
   const podCidr = ciliumPodRange(facts, move)
-  const goesAway = isKept ? 'cni0 or flannel.1' : ranges
+  const backend = backendOf(facts)
+  const goesAway = isKept ? [flannelBridge, backends[backend].links?.[0] ?? []].flat().join(' or ') : ranges
+  const interfaces = `lxc+, cilium_host${backend === 'host-gw' ? '' : ' and cilium_vxlan'}`
   const check = about('foreign-rules', 'other firewall rules do not depend on flannel or kube-router')
   const found = Object.values(facts.nodes).flatMap((node) => {
     const { name, netfilter } = node
@@ -74,7 +77,7 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
                 here.warns(
                   `${ruleset} has rules for ${isKept ? '' : `today's pod range ${ranges} or `}flannel's interfaces, which will not apply to Cilium's pods: ${firstFew(named, 3)}`,
                   isKept
-                    ? `add the same rules for the pod range ${ranges}, or for Cilium's interfaces: lxc+, cilium_host and cilium_vxlan`
+                    ? `add the same rules for the pod range ${clusterCidrs[Number(ruleset.startsWith('ip6'))] ?? ranges}, or for Cilium's interfaces: ${interfaces}`
                     : `add the same rules for Cilium's pod range ${podCidr}`,
                 ),
               ]),

@@ -9,7 +9,7 @@ import { hostPorts } from './host-ports.ts'
 import { stickyServices } from './kube-proxy-checks.ts'
 import { podsCanRestart, podsKeepRunning } from './move-checks.ts'
 import { oldRangeUnused } from './old-range.ts'
-import { dnsCaches, nfsThroughServices, webhooksReachable } from './pod-checks.ts'
+import { dnsCaches, nfsThroughServices, webhooksStayReachable } from './pod-checks.ts'
 
 export const podChecks = {
   'pods-can-move': withOptions(
@@ -41,7 +41,7 @@ export const podChecks = {
     why: 'No pod restarts, but what kube-proxy remembers of clients is lost.',
     reads: ['obstacles', 'kube'],
     check: (facts) => [
-      ...webhooksReachable(facts),
+      ...webhooksStayReachable(facts),
       ...nfsThroughServices(facts),
       stickyServices(facts),
       ...nodePortsSame(facts),

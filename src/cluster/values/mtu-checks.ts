@@ -73,7 +73,7 @@ function mtuInRange(facts: Facts, { cilium }: Inventory): Finding {
         'if the nodes are in one network, give their interfaces the same MTU',
       )
     : here.fine(
-        backend === 'vxlan' ? `${mtu}, and ${mtu - ciliumOverheadBytes[backend]} for pods inside the tunnel` : `${mtu}`,
+        ofPods === mtu ? `${mtu}` : `${mtu}, and ${ofPods} for pods inside the tunnel`,
       )
 }
 

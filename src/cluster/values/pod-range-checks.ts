@@ -2,11 +2,13 @@ import ipaddr from 'ipaddr.js'
 import type { Finding } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import { ciliumPodRange, installedPool, isOnK3sRange, k3sPodRange } from '../cilium/kept-range.ts'
+import { ciliumPodRange, ciliumPodRanges, installedPool, isOnK3sRange, k3sPodRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { flannelBridge, flannelVxlan } from '../flannel/names.ts'
+import { backendOf } from '../flannel/network.ts'
 import { about, orFine } from '../steps/finding.ts'
+import { wireguardPort } from './like-flannel.ts'
 import { nodeRangeBits } from './values.ts'
 
 /**
@@ -16,16 +18,25 @@ import { nodeRangeBits } from './values.ts'
 export function rangesFree(facts: Facts, inventory: Inventory, beside: boolean): Finding[] {
   const { move, tunnelPort } = inventory.cilium
   const isKept = move.kind === 'in-place'
+  const backend = backendOf(facts)
   const found = Object.values(facts.nodes).flatMap((node) => [
     ...(isKept ? [] : overlaps(node, move.podCidr, k3sPodRange(facts))),
-    ...portTaken(node, inventory.cilium, beside),
+    ...(backend === 'host-gw' ? [] : portTaken(node, inventory.cilium, beside)),
+    ...(backend === 'wireguard-native' ? wireguardPortTaken(node) : []),
   ])
-  const range = isKept ? `pods keep ${k3sPodRange(facts)}` : move.podCidr
-  return orFine(
-    [...otherRangeInstalled(facts, isKept), ...found],
-    about('ranges-free', 'pod range and tunnel port are free'),
-    `${range}, UDP ${tunnelPort}`,
-  )
+  const ports = {
+    vxlan: `UDP ${tunnelPort}`,
+    'host-gw': 'no tunnel',
+    'wireguard-native': `UDP ${tunnelPort} and ${wireguardPort}`,
+  }
+  const all = [...otherRangeInstalled(facts, isKept), ...found]
+  return isKept
+    ? orFine(
+        all,
+        about('ranges-free', "the ports for Cilium's pod traffic are free"),
+        `pods keep ${ciliumPodRanges(facts, move).join(' and ')}, ${ports[backend]}`,
+      )
+    : orFine(all, about('ranges-free', 'pod range and tunnel port are free'), `${move.podCidr}, ${ports[backend]}`)
 }
 
 const sameRangeCheck = about('pod-range-same', "cilium.podCidr is Cilium's pod range")
@@ -109,6 +120,15 @@ function portTaken({ name, network }: NodeFacts, cilium: Inventory['cilium'], be
         `${isFlannels ? 'flannel' : 'another program'} uses this port. Cilium's tunnel would stay down without an error`,
         `set another cilium.tunnelPort in the inventory${isFlannels && cilium.move.kind === 'restart' ? ', or use --order flannel-first' : ''}`,
       ),
+  ]
+}
+
+function wireguardPortTaken({ name, network }: NodeFacts): Finding[] {
+  if (!network.udpPorts.includes(wireguardPort) || network.links.some((link) => link.name === 'cilium_wg0')) return []
+  return [
+    about('ranges-free', `UDP port ${wireguardPort} is free for Cilium's WireGuard`)
+      .on(name)
+      .blocks('another program uses this port, and Cilium has no other', 'give that program another port'),
   ]
 }
 

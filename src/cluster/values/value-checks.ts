@@ -28,15 +28,8 @@ const dangerous: readonly Danger[] = [
   ...alwaysDangerous,
   ['tunnelProtocol', 'blocks', (value) => value !== 'vxlan', 'this runbook checks the ports of vxlan only'],
   ['tunnelPort', 'blocks', always, 'set cilium.tunnelPort in the inventory instead, which is checked'],
-  ['kubeProxyReplacement', 'blocks', always, 'set cilium.kubeProxyReplacement in the inventory instead'],
   ['ipam', 'blocks', always, 'set cilium.podCidr in the inventory instead'],
   ['policyEnforcementMode', 'blocks', always, 'the runbook changes this value from stage to stage'],
-  [
-    'policyAuditMode',
-    'warns',
-    Boolean,
-    'policies are then only logged, never enforced. To log them for one step, set cilium.auditPolicies in the inventory',
-  ],
   ['cni', 'warns', isMoreThanExclusive, 'the runbook sets where and when the CNI configuration is written'],
   [
     'hostFirewall.enabled',
@@ -54,7 +47,7 @@ const dangerous: readonly Danger[] = [
     'operator.tolerations',
     'warns',
     always,
-    'if the operator cannot run on tainted and cordoned nodes, no node gets a pod range',
+    'if the operator cannot run on tainted and cordoned nodes, the agents wait for it',
   ],
   [
     'bpf.hostLegacyRouting',
@@ -64,8 +57,28 @@ const dangerous: readonly Danger[] = [
   ],
 ]
 
+const neverEnforced = 'policies are then only logged, never enforced'
+
+/** The move in place refuses these keys of the inventory. */
+const dangerousWithRestart: readonly Danger[] = [
+  ['kubeProxyReplacement', 'blocks', always, 'set cilium.kubeProxyReplacement in the inventory instead'],
+  [
+    'policyAuditMode',
+    'warns',
+    Boolean,
+    `${neverEnforced}. To log them for one step, set cilium.auditPolicies in the inventory`,
+  ],
+]
+
 /** While pods keep their addresses, flannel and Cilium share one range. */
 const dangerousInPlace: readonly Danger[] = [
+  [
+    'kubeProxyReplacement',
+    'blocks',
+    always,
+    'kube-proxy stays during the move. A stage replaces it afterwards, if cilium.valuesFile says so',
+  ],
+  ['policyAuditMode', 'warns', Boolean, neverEnforced],
   [
     'ipv4NativeRoutingCIDR',
     'blocks',
@@ -104,7 +117,12 @@ export function valuesSafe({ cilium, nodes }: Inventory, facts: Facts): Finding[
   const replicas: Danger = ['operator.replicas', 'warns', isTooMany, 'two replicas never run on one node']
   const found = dangersIn(
     values,
-    [...unlikeFlannel(facts), ...dangerous, ...(cilium.move.kind === 'in-place' ? dangerousInPlace : []), replicas],
+    [
+      ...unlikeFlannel(facts),
+      ...dangerous,
+      ...(cilium.move.kind === 'in-place' ? dangerousInPlace : dangerousWithRestart),
+      replicas,
+    ],
     check,
     (path) => `remove ${path} from cilium.values in the inventory`,
   )

@@ -1,0 +1,57 @@
+/** A finding speaks of the runbook and the network at hand, also when it is fine. */
+import { expect, test } from 'vitest'
+import { podChecks } from '../../src/cluster/preflight/pod-steps.ts'
+import { keepInventory } from '../support/kept-facts.ts'
+import { runningOn } from '../support/on-network.ts'
+import { someFacts } from '../support/some-facts.ts'
+import { both, foundInPlace, obstacles, on, values } from './spoiled.ts'
+
+function said(backend: string, spoil = both()): string {
+  const [facts, inventory] = [runningOn(backend), structuredClone(keepInventory)]
+  // The ports that were tried are those of VXLAN.
+  facts.paths = []
+  spoil(facts, inventory)
+  return foundInPlace(facts, inventory)
+    .map(({ level, title, detail, fix = '' }) => `${level} ${title}: ${detail} ${fix}`)
+    .join('\n')
+}
+
+const withVxlanTrouble = on('s1', ({ kernel, network }) => {
+  Object.assign(kernel, { drivers: { eth0: 'vmxnet3' }, missingModules: ['vxlan'] })
+  network.udpPorts.push(8473, 51871)
+})
+
+test('host-gw has no tunnel, so nothing is said of one', () => {
+  expect(said('vxlan', withVxlanTrouble)).toMatch(/blocks UDP port 8473.*not installed: vxlan.*vmxnet3/s)
+  expect(said('host-gw', withVxlanTrouble)).not.toMatch(/8473|51871|vxlan|flannel\.1/i)
+})
+
+test('WireGuard has its own port, interface and overhead', () => {
+  expect(said('wireguard-native')).toMatch(/cni0 or flannel-wg.*UDP 8473 and 51871.*1355 for pods/s)
+  expect(said('wireguard-native', withVxlanTrouble)).toMatch(/blocks UDP port 51871/)
+  expect(said('wireguard-native', withVxlanTrouble)).not.toMatch(/vmxnet3|flannel\.1/)
+})
+
+test('the move in place calls no range free, and recommends no key that it refuses', () => {
+  const text = said('vxlan', values({ kubeProxyReplacement: true, policyAuditMode: true }))
+  expect(text).toMatch(/blocks .*kubeProxyReplacement is true/)
+  expect(text).not.toMatch(/range and tunnel port are free|cilium\.(kubeProxyReplacement|auditPolicies)/)
+})
+
+test("where Cilium replaces kube-proxy, a webhook's pods do not restart", () => {
+  const facts = someFacts()
+  const service = { namespace: 'shop', name: 'hook' }
+  facts.kube.services.push({
+    ...service,
+    type: 'ClusterIP',
+    clusterIp: '10.43.0.9',
+    selector: { app: 'hook' },
+    ports: [],
+  })
+  for (const pod of facts.kube.pods) pod.labels = { app: 'hook' }
+  obstacles({ webhooks: [{ configuration: 'c', name: 'w', service, resources: ['pods'] }] })(facts)
+  expect(podChecks['pods-unharmed'].check(facts, {}, {})[0]).toMatchObject({
+    level: 'fine',
+    detail: expect.stringContaining('their pods keep running'),
+  })
+})
