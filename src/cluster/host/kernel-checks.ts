@@ -50,7 +50,9 @@ export function kernelVersion(facts: Facts, { cilium }: Inventory): Finding[] {
     if (!isKernelEnough(host.kernel, cilium.version))
       return here.blocks(
         `the kernel is ${host.kernel}. Cilium ${cilium.version} needs ${need.kernel} or later`,
-        'update the kernel, or set an older cilium.version in the inventory',
+        isKernelEnough(host.kernel, '1.17.0')
+          ? 'update the kernel, or set cilium.version in the inventory to a release of 1.17'
+          : 'update the kernel',
       )
     if (isNewer)
       return here.unsure(
@@ -179,7 +181,10 @@ export function cgroupV2(facts: Facts): Finding[] {
  * Strict reverse path filtering drops Cilium's packets. Cilium turns it off in 99-zzz-override_cilium.conf:
  * docs/facts/cilium.md#reverse-path-filter
  */
-export function rpFilter(facts: Facts): Finding[] {
+export function rpFilter(facts: Facts, { cilium }: Inventory): Finding[] {
+  const isByHand =
+    Object(Object(cilium.wanted?.values).sysctlfix).enabled === false ||
+    Object(cilium.values.sysctlfix).enabled === false
   return onEachNode(
     facts,
     'kernel',
@@ -192,7 +197,7 @@ export function rpFilter(facts: Facts): Finding[] {
         )
       const strict = ['all', 'default'].filter((which) => kernel.sysctls[`net.ipv4.conf.${which}.rp_filter`] === '1')
       const settings = strict.map((which) => `net.ipv4.conf.${which}.rp_filter`).join(' and ')
-      if (!kernel.sysctlWritable)
+      if (!kernel.sysctlWritable && (strict.length > 0 || !isByHand))
         return strict.length > 0
           ? here.blocks(
               `${settings} is 1 (strict), and Cilium cannot change it, because /etc/sysctl.d is read-only`,

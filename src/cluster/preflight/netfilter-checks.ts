@@ -43,6 +43,19 @@ function namesFlannel(rule: Rule, clusterCidrs: readonly string[], podCidr: stri
   )
 }
 
+/** A rule's text without the way in which it names pods: the same for `-i cni0`, `-i lxc+` and `-s` with their range. */
+function forAnyPod(rule: Rule, ranges: readonly string[]): string {
+  const sides = new Set<string>()
+  const rest = wordsOf(rule)
+    .join(' ')
+    .replace(/(! )?-([iosd]) (\S+) /g, (match, not = '', option, value) => {
+      if (!ranges.includes(value) && !/^(cni0$|flannel[.-]|lxc|cilium(?!_wg))/.test(value)) return match
+      sides.add(`${not}${'is'.includes(option) ? 'from' : 'to'}`)
+      return ''
+    })
+  return `${rule.chain} ${[...sides].sort()} ${rest}`
+}
+
 /**
  * Rules that someone wrote for flannel's interfaces or today's pod range have no effect on Cilium's. And if FORWARD drops by default, packets may depend on
  * kube-router's ACCEPT rules, which are removed (k3s#7203).
@@ -53,7 +66,7 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
   const ranges = clusterCidrs.join(' and ')
   const isKept = move.kind === 'in-place'
   const podCidr = ciliumPodRange(facts, move)
-  const backend = backendOf(facts)
+  const [podRanges, backend] = [ciliumPodRanges(facts, move), backendOf(facts)]
   const goesAway = isKept ? [flannelBridge, backends[backend].links?.[0] ?? []].flat().join(' or ') : ranges
   const interfaces = `lxc+, cilium_host${backend === 'host-gw' ? '' : ' and cilium_vxlan'}`
   const check = about('foreign-rules', 'other firewall rules do not depend on flannel or kube-router')
@@ -66,10 +79,14 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
         const text = netfilter.rulesets[ruleset]
         if (!text) return []
         const parsed = parse(text, `${name}: ${ruleset}`)
-        const named = tablesOf(parsed)
-          .flatMap(rulesOf)
-          .filter((rule) => namesFlannel(rule, isKept ? [] : clusterCidrs, podCidr))
-          .map((rule) => rule.text)
+        const named = tablesOf(parsed).flatMap((table) => {
+          const foreign = rulesOf(table).filter(isForeign)
+          const ofFlannel = (rule: Rule) => namesFlannel(rule, isKept ? [] : clusterCidrs, podCidr)
+          const ofCilium = new Set(foreign.filter((rule) => !ofFlannel(rule)).map((rule) => forAnyPod(rule, podRanges)))
+          return foreign
+            .filter((rule) => ofFlannel(rule) && !ofCilium.has(forAnyPod(rule, clusterCidrs)))
+            .map((rule) => rule.text)
+        })
         return [
           ...(named.length === 0
             ? []

@@ -107,7 +107,7 @@ export const nodeChecks = {
               ...kernelHasBtf(facts, inventory),
               ...bpfMounted(facts),
               ...cgroupV2(facts),
-              ...rpFilter(facts),
+              ...rpFilter(facts, inventory),
               ...checksumOffload(facts),
             ],
           })

@@ -310,7 +310,8 @@ export function gitopsPaused(facts: Facts): Finding[] {
   const controller = argo
     ? `${argo.namespace} scale ${workloadOf(argo)}`
     : 'argocd scale statefulset argocd-application-controller'
-  if (applications.length > 0)
+  const isStopped = argo === undefined && facts.kube.pods.some(({ name }) => /argo-?cd-repo-server-/.test(name))
+  if (applications.length > 0 && !isStopped)
     found.push(
       check.warns(
         `Argo CD syncs by itself: ${firstFew(applications.map(podName))}`,

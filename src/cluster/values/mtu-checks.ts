@@ -45,17 +45,17 @@ function mtuInRange(facts: Facts, { cilium }: Inventory): Finding {
     const device = clusterDevice(facts, name)
     return device === null ? [] : [{ name, mtu: device.mtu }]
   })
-  if (mtus.length === 0)
+  if (mtus.length === 0 && cilium.mtu === undefined)
     return here.unknown('the network interfaces between the nodes are not known', 'set cilium.mtu in the inventory')
   const all = mtus.map(({ name, mtu }) => `${name} ${mtu}`).join(', ')
   const least = Math.min(...mtus.map(({ mtu }) => mtu))
   const mtu = cilium.mtu ?? least
-  if (mtu > least)
+  if (mtu > least && least >= leastBytes)
     return here.blocks(
       `cilium.mtu is ${mtu}, larger than the MTU of a node's network interface (${all})`,
       `set cilium.mtu to ${least} or less in the inventory`,
     )
-  if (mtu < leastBytes)
+  if (least < leastBytes)
     return here.blocks(
       `a node's network interface has an MTU below ${leastBytes} (${all}). Cilium was never tried with that`,
       `raise it to ${leastBytes} or more where the interface is configured, and restart K3s there`,
@@ -65,16 +65,16 @@ function mtuInRange(facts: Facts, { cilium }: Inventory): Finding {
   if (ipv6PodRange(facts) && ofPods < leastBytes)
     return here.blocks(
       `pods would get an MTU of ${ofPods} (${all}), and IPv6 needs ${leastBytes}`,
-      "raise the MTU of the nodes' interfaces, or stay with flannel",
+      least - ciliumOverheadBytes[backend] < leastBytes
+        ? "raise the MTU of the nodes' interfaces, or stay with flannel"
+        : `set cilium.mtu in the inventory to ${leastBytes + ciliumOverheadBytes[backend]} or more`,
     )
   return new Set(mtus.map((one) => one.mtu)).size > 1
     ? here.warns(
         `the nodes' network interfaces have different MTUs (${all}). Cilium will use ${mtu}`,
         'if the nodes are in one network, give their interfaces the same MTU',
       )
-    : here.fine(
-        ofPods === mtu ? `${mtu}` : `${mtu}, and ${ofPods} for pods inside the tunnel`,
-      )
+    : here.fine(ofPods === mtu ? `${mtu}` : `${mtu}, and ${ofPods} for pods inside the tunnel`)
 }
 
 /** Agents before 1.17 do not change the MTU of running pods (Cilium's pkg/mtu/endpoint_updater.go). */

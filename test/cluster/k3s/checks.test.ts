@@ -59,7 +59,10 @@ eachIsTold([
   ],
   [
     'no kube-proxy',
-    onServers(flag('disable-kube-proxy', 'true')),
+    (facts) => {
+      onServers(flag('disable-kube-proxy', 'true'))(facts)
+      for (const node of facts.kube.nodes) node.annotations['k3s.io/node-args'] = '["server","--disable-kube-proxy"]'
+    },
     'blocks',
     /disable-kube-proxy is set .*another program/,
   ],

@@ -1,0 +1,189 @@
+/** Does to the facts and the inventory what a finding advises, going by its words alone, as a person would. */
+import { parse } from 'yaml'
+import type { Facts, NodeFacts } from '../../src/cluster/facts/facts.ts'
+import { firewallFamily } from '../../src/cluster/host/firewall.ts'
+import { workloadOf } from '../../src/cluster/pods/turns.ts'
+import { withValue } from '../../src/cluster/values/paths.ts'
+import type { Finding } from '../../src/engine/model.ts'
+import { withPodCidr } from '../../src/inventory/move.ts'
+import type { Inventory } from '../../src/inventory/schema.ts'
+import { about, answered } from '../cluster/collect/sections.ts'
+
+interface Scene {
+  facts: Facts
+  inventory: Inventory
+  finding: Finding
+  /** The node that the finding is about. */
+  node: Required<NodeFacts>
+}
+type Action = [words: RegExp, act: (scene: Scene, ...groups: string[]) => void]
+
+/** As `ufw status` then shows the rule. */
+function allowInUfw({ node }: Scene, isFirst: boolean, to: string, from: string): void {
+  const line = `${to}${from.includes(':') ? ' (v6)' : ''}   ALLOW IN   ${from}`
+  const { ufw } = firewallFamily.parse(answered({ 'firewall.ufw': `Status: active\n${line}\n` }), about)
+  node.firewall.ufw?.rules[isFirst ? 'unshift' : 'push'](...(ufw?.rules ?? []))
+}
+
+export const zone = (name: string, over: object = {}) => ({
+  name,
+  target: name === 'trusted' ? 'ACCEPT' : 'default',
+  interfaces: [] as string[],
+  sources: [] as string[],
+  services: [] as string[],
+  ports: [] as string[],
+  richRules: [] as string[],
+  ...over,
+})
+
+function zoneOf({ node }: Scene, name: string) {
+  const zones = node.firewall.firewalld ?? []
+  const found = zones.find((one) => one.name === name) ?? zone(name)
+  // firewalld asks its zones in the order of their names.
+  node.firewall.firewalld = [...new Set([...zones, found])].sort((a, b) => a.name.localeCompare(b.name))
+  return found
+}
+
+function editRules({ node }: Scene, ruleset: string, edit: (text: string) => string): void {
+  const rulesets: Record<string, string | null> = node.netfilter.rulesets
+  rulesets[ruleset] = edit(rulesets[ruleset] ?? '')
+}
+
+const firewalls: Action[] = [
+  [/ufw (prepend )?allow from (\S+)/g, (scene, first, from) => allowInUfw(scene, !!first, 'Anywhere', from)],
+  [
+    /for node in ([^;]+); do ufw (prepend )?allow proto (\w+) from \$node to any port (\d+); done/g,
+    (scene, nodes, first, protocol, port) => {
+      for (const from of nodes.split(' ')) allowInUfw(scene, !!first, `${port}/${protocol}`, from)
+    },
+  ],
+  [/--zone=(\w+) --add-source=(\S+)/g, (scene, name, source) => zoneOf(scene, name).sources.push(source)],
+  [/--zone=(\w+) --add-port=(\S+)/g, (scene, name, port) => zoneOf(scene, name).ports.push(port)],
+  [/--zone=(\w+) --add-rich-rule='([^']+)'/g, (scene, name, rule) => zoneOf(scene, name).richRules.push(rule)],
+  [
+    /(ip6?)tables-(nft|legacy) -I (INPUT .* -j ACCEPT)/g,
+    (scene, family, backend, rule) =>
+      editRules(scene, `${family}-${backend}`, (text) => text.replace(/^(?=-A|COMMIT)/m, `-A ${rule}\n`)),
+  ],
+  [
+    /add the same rules for the pod range ([^,]+),/g,
+    (scene, range) =>
+      editRules(scene, scene.finding.detail.split(' ')[0] ?? '', (text) =>
+        text.replace(
+          /^(-A .*)-([io]) cni0(.*\n)/gm,
+          (rule, start, side, end) => `${rule}${start}-${side === 'i' ? 's' : 'd'} ${range}${end}`,
+        ),
+      ),
+  ],
+]
+
+/** In the inventory if the finding says so, and else in the values file. */
+function writeValue({ inventory: { cilium }, finding }: Scene, path: string, value: unknown): void {
+  const holder = /cilium\.values\b/.test(`${finding.detail} ${finding.fix}`) ? cilium : (cilium.wanted ?? cilium)
+  Object.assign(holder, { values: withValue(holder.values, path, value) })
+}
+
+const files: Action[] = [
+  [
+    /set cilium\.(\w+) (?:in the inventory )?to (?:a release of )?([\w./]*\w)/g,
+    ({ inventory: { cilium } }, key, value) => {
+      if (key === 'podCidr') Object.assign(cilium, withPodCidr(value))
+      else if (key === 'version') cilium.version = /^\d+\.\d+$/.test(value) ? `${value}.11` : value
+      else Object.assign(cilium, { [key]: Number(value) })
+    },
+  ],
+  [/set another cilium\.tunnelPort/g, ({ inventory: { cilium } }) => cilium.tunnelPort++],
+  [
+    /add it under "nodes"$/g,
+    ({ inventory, node: { name, address, unit } }) =>
+      Object.assign(inventory, { nodes: [...inventory.nodes, { name, address, role: unit.role, ssh: {} }] }),
+  ],
+  [
+    /set its role to (\w+)/g,
+    ({ inventory, node }, role) =>
+      Object.assign(inventory.nodes.find(({ name }) => name === node.name) ?? {}, { role }),
+  ],
+  [/^remove ([\w.]+)(?= from cilium\.values|[:,]|$)/g, (scene, path) => writeValue(scene, path, undefined)],
+  [
+    /(?:^|and )(?:to limit .*, )?write ([\w.]+): (\{.*\}|\[.*\]|[\w./:]*\w)/g,
+    (scene, path, value) => writeValue(scene, path, parse(value)),
+  ],
+  [/([\w.]+) to false under cilium\.values/g, (scene, path) => writeValue(scene, path, false)],
+  [/Or write ([\w.]+): false under cilium\.values/g, (scene, path) => writeValue(scene, path, false)],
+]
+
+/** K3s starts with the flag, and publishes what follows from it. */
+function setFlag({ facts, node }: Scene, key: string, value: string): void {
+  node.k3s.flags[key] = { value, from: '/etc/rancher/k3s/config.yaml' }
+  const known = facts.kube.nodes.find(({ name }) => name === node.name)
+  if (known === undefined) return
+  const [ipv4 = '', ipv6] = value.split(',')
+  if (key === 'node-ip' && known.podCidr6 && !ipv6) throw new Error('a dual-stack K3s does not start with one address')
+  if (key === 'node-ip') Object.assign(known, { internalIp: ipv4 }, ipv6 && { internalIp6: ipv6 })
+  const [address = ''] = node.network.links.find(({ name }) => name === value)?.addresses[0]?.split('/') ?? []
+  if (key === 'flannel-iface') known.annotations['flannel.alpha.coreos.com/public-ip'] = address
+}
+
+const k3s: Action[] = [
+  [/(?<!or )set "([\w-]+): ([^"]+)" in \//g, setFlag],
+  [/undo the edit: write "([\w-]+): ([^"]+)"/g, setFlag],
+  [/remove ([\w-]+) from that file/g, ({ node }, key) => delete node.k3s.flags[key]],
+  [
+    /remove proxy-mode from kube-proxy-arg/g,
+    (scene) =>
+      setFlag(
+        scene,
+        'kube-proxy-arg',
+        scene.node.k3s.flags['kube-proxy-arg']?.value.replace(/proxy-mode=\w+/, '') ?? '',
+      ),
+  ],
+  [
+    /set it to (\w+), the default, on all servers/g,
+    (scene, value) => {
+      for (const node of Object.values(scene.facts.nodes).filter(({ unit }) => unit.role === 'server'))
+        setFlag({ ...scene, node: node as Scene['node'] }, scene.finding.detail.split(' ')[0] ?? '', value)
+    },
+  ],
+  [
+    /add it to the inventory under k3s\.harmlessFlags/g,
+    ({ inventory, finding }) => inventory.k3s.harmlessFlags.push(finding.detail.split(' ')[0] ?? ''),
+  ],
+  [/"KillMode=(\w+)"/g, ({ node }, killMode) => Object.assign(node.unit, { killMode })],
+]
+
+const commands: Action[] = [
+  [
+    /systemctl stop ([\w. -]+\.(?:service|timer))/g,
+    ({ node }, units) => {
+      for (const unit of units.split(' ')) node.upkeep.units[unit] = 'inactive'
+    },
+  ],
+  [/(ManageForeign\w+)=(no)/g, ({ node }, key, value) => Object.assign(node.upkeep.networkd, { [key]: value })],
+  [/&& mount (\S+)/g, ({ node }, path) => node.kernel.mounts.push({ type: 'bpf', path })],
+  [/: rm (\S+)\./g, ({ node }, path) => delete node.cni.files[path]],
+  [/ip rule add (.*) priority (\d+)/g, ({ node }, rule, at) => node.network.rules.push(`${at}: from all ${rule}`)],
+  [
+    /kubectl delete node (\S+)/g,
+    ({ facts: { kube } }, gone) => Object.assign(kube, { nodes: kube.nodes.filter(({ name }) => name !== gone) }),
+  ],
+  [
+    /kubectl -n (\S+) scale (\w+)[ /](\S+) --replicas[= ]0/g,
+    ({ facts: { kube } }, namespace, kind, name) => {
+      kube.pods = kube.pods.filter((pod) => pod.namespace !== namespace || workloadOf(pod) !== `${kind}/${name}`)
+    },
+  ],
+]
+
+/** Changes its arguments. @throws if it understands nothing of the advice */
+export function follow(finding: Finding, facts: Facts, inventory: Inventory): void {
+  const scene = { facts, inventory, finding, node: facts.nodes[finding.target ?? ''] as Scene['node'] }
+  const steps = [...firewalls, ...files, ...k3s, ...commands].flatMap(([words, act]) =>
+    [...(finding.fix ?? '').matchAll(words)].map(
+      ([, ...groups]) =>
+        () =>
+          act(scene, ...groups),
+    ),
+  )
+  if (steps.length === 0) throw new Error(`no command and no edit in: ${finding.fix}`)
+  for (const step of steps) step()
+}
