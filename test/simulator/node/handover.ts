@@ -96,9 +96,19 @@ const releaseAll: Command = (state, node) => {
 const uptimeOf = (state: ClusterState, node: NodeState, afterMs: number): number =>
   Math.round(state.nowMs + afterMs - node.bootedMs)
 
-const propose: Order = (state, node, handover, [word, uptimeMs, forMs, earlyMs, lateMs]) => {
+/** An order that waits for the switches before it. `lockedMs`: when its turn comes. Its `tookMs` counts from then. */
+type Locked = (...call: [...Parameters<Order>, lockedMs: number]) => Ended
+
+const locked =
+  (carryOut: Locked): Order =>
+  (state, node, handover, args) => {
+    const lockedMs = handover.switches.at(-1)?.atMs ?? state.nowMs
+    const ended = carryOut(state, node, handover, args, lockedMs)
+    return { ...ended, tookMs: lockedMs - state.nowMs + ended.tookMs }
+  }
+
+const propose: Locked = (state, node, handover, [word, uptimeMs, forMs, earlyMs, lateMs], lockedMs) => {
   const network = networkOf(word)
-  const lockedMs = handover.switches.at(-1)?.atMs ?? state.nowMs
   let wantedMs = node.bootedMs + Number(uptimeMs)
   const isTooEarly = wantedMs - lockedMs > Number(earlyMs)
   if (network === 'cilium') {
@@ -115,13 +125,13 @@ const propose: Order = (state, node, handover, [word, uptimeMs, forMs, earlyMs, 
   const atMs = Math.max(wantedMs, lockedMs)
   handover.switches.push({ network, atMs })
   wakeForSwitch(state, node, atMs)
-  return said('100\n', atMs - state.nowMs + 100)
+  return said('100\n', atMs - lockedMs + 100)
 }
 
-const renew: Order = (state, _node, handover, [word, forMs]) => {
+const renew: Locked = (_state, _node, handover, [word, forMs], lockedMs) => {
   const network = networkOf(word)
   if ((handover.switches.at(-1) ?? handover).network !== network) return failed('the node has switched back by itself')
-  handover.proposal = { network, untilMs: state.nowMs + Number(forMs) }
+  handover.proposal = { network, untilMs: lockedMs + Number(forMs) }
   return said('')
 }
 
@@ -171,8 +181,8 @@ const commands: Readonly<Record<string, Command>> = {
   // The uptime is read last.
   clock: (state, node) => said(`${uptimeOf(state, node, 0)}\n`),
   measure: (state, node) => said(`350 ${uptimeOf(state, node, 50)} 50\n`, 50),
-  propose: order(propose),
-  renew: order(renew),
+  propose: order(locked(propose)),
+  renew: order(locked(renew)),
   commit: order(commit),
   uncommit,
 }
