@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { type Config, ConfigError, criticalValues, isSet, parseConfig, setting } from './config.ts'
+import { type Config, ConfigError, isSet, parseConfig, setting } from './config.ts'
 
 const main = (text: string) => ({ path: '/etc/rancher/k3s/config.yaml', text })
 const dropIn = (name: string, text: string) => ({ path: `/etc/rancher/k3s/config.yaml.d/${name}`, text })
@@ -84,13 +84,4 @@ describe('k3s.io/node-args', () => {
       K3S_URL: 'u',
     })
   })
-})
-
-it('critical values differ exactly by what was set otherwise', () => {
-  const [one, two] = [
-    criticalValues(server([])),
-    criticalValues(server(['--flannel-backend=none', '--disable-kube-proxy'])),
-  ]
-  // disable-kube-proxy is not one of them: nothing in K3s checks that servers agree on it.
-  expect(Object.keys(one).filter((key) => one[key] !== two[key])).toEqual(['flannel-backend'])
 })

@@ -46,8 +46,6 @@ const flags: Record<string, Flag> = {
   'lb-server-port': string,
   'agent-token': server(string),
   'cluster-init': server({ kind: 'bool', env: 'K3S_CLUSTER_INIT' }),
-  'cluster-reset': server(bool),
-  'cluster-reset-restore-path': server(string),
   'flannel-backend': server(string),
   'flannel-ipv6-masq': server(bool),
   'flannel-external-ip': server(bool),
@@ -194,23 +192,4 @@ export function setting(config: Config, name: string, otherwise: string): string
 
 export function isSet(config: Config, name: string): boolean {
   return config.values.get(name)?.at(-1) === 'true'
-}
-
-/** What all servers must agree on, compared when one joins: https://docs.k3s.io/cli/server#critical-configuration-values */
-export function criticalValues(config: Config): Record<string, string> {
-  return {
-    'cluster-cidr': setting(config, 'cluster-cidr', '10.42.0.0/16'),
-    'service-cidr': setting(config, 'service-cidr', '10.43.0.0/16'),
-    'cluster-dns': setting(config, 'cluster-dns', '10.43.0.10'),
-    'cluster-domain': setting(config, 'cluster-domain', 'cluster.local'),
-    'flannel-backend': setting(config, 'flannel-backend', 'vxlan'),
-    'flannel-ipv6-masq': String(isSet(config, 'flannel-ipv6-masq')),
-    'flannel-external-ip': String(isSet(config, 'flannel-external-ip')),
-    'disable-network-policy': String(isSet(config, 'disable-network-policy')),
-    'disable-cloud-controller': String(isSet(config, 'disable-cloud-controller')),
-    'disable-helm-controller': String(isSet(config, 'disable-helm-controller')),
-    'egress-selector-mode': setting(config, 'egress-selector-mode', 'agent'),
-    'embedded-registry': String(isSet(config, 'embedded-registry')),
-    'secrets-encryption': String(isSet(config, 'secrets-encryption')),
-  }
 }

@@ -49,14 +49,12 @@ export interface Informer {
   items(): ApiObject[]
 }
 
-/** Error of an API call: the HTTP status, the Status object's message, and the causes in its details. */
+/** Error of an API call: the HTTP status and the Status object's message. */
 export class ApiError extends Error {
   readonly code: number
-  readonly causes: readonly { reason: string; message: string }[]
-  constructor(code: number, message: string, causes: ApiError['causes'] = []) {
+  constructor(code: number, message: string) {
     super(message)
     this.code = code
-    this.causes = causes
   }
 }
 

@@ -13,10 +13,6 @@ const commands: Record<string, (argv: string[]) => Promise<number | undefined>> 
   kubectl: async (args) => (await import('./kubectl/kubectl.ts')).kubectl(args),
   crictl: async (args) => (await import('./node/crictl.ts')).crictl(args),
   ctr: async (args) => (await import('./node/ctr.ts')).ctr(args),
-  'check-config': async () => {
-    process.stdout.write('\nSTATUS: pass\n')
-    return 0
-  },
 }
 
 const run = commands[command]

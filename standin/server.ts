@@ -2,13 +2,11 @@ import type { ChildProcess } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { WireConfig } from './agent.ts'
-import { Evictions } from './api/eviction.ts'
 import { handleApi } from './api/handler.ts'
 import { Mirror } from './api/mirror.ts'
 import { Operations } from './api/operations.ts'
 import { nodeClient } from './client.ts'
-import { clearResetFlag, clusterReset } from './cluster-reset.ts'
-import { type Config, criticalValues, isSet, setting } from './config.ts'
+import { type Config, setting } from './config.ts'
 import { type ApiObject, paths } from './context.ts'
 import { startControllers } from './controllers/controllers.ts'
 import { createFirstObjects } from './controllers/first-objects.ts'
@@ -44,10 +42,6 @@ const voterReportMs = 10_000
 /** `k3s server`. */
 export async function runServer(argv: readonly string[]): Promise<void> {
   const config = loadConfig('server', argv)
-  if (isSet(config, 'cluster-reset')) {
-    await clusterReset(config)
-    return
-  }
   const node = { name: nodeNameOf(config), ip: nodeIpOf(config) }
   const cluster = clusterSettings(config)
   const stop = new AbortController()
@@ -85,12 +79,7 @@ export async function runServer(argv: readonly string[]): Promise<void> {
   await mirror.start(stop.signal, (error) => fatal(`watch of etcd ended: ${error.message}`))
   const operations = new Operations(own, mirror)
   await createFirstObjects(operations)
-  const parts = {
-    operations,
-    evictions: new Evictions(operations),
-    address: `${node.ip}:6443`,
-    containerLog: logOf(operations),
-  }
+  const parts = { operations, containerLog: logOf(operations) }
   serving.api = (request, response) => handleApi(parts, request, response)
   await listen(serving, 6444, '127.0.0.1')
   log('info', 'Kube API server is now running')
@@ -104,7 +93,6 @@ export async function runServer(argv: readonly string[]): Promise<void> {
     signal: stop.signal,
   })
   await notifyReady()
-  clearResetFlag()
   log('info', 'k3s is up and running')
 
   const api = nodeClient()
@@ -154,7 +142,7 @@ async function prepare(config: Config, node: { name: string; ip: string }) {
   return { name, initialCluster, initialState: 'existing' as const }
 }
 
-/** Takes the authorities over from the first server, and compares what must be equal: only here, as in the real K3s. */
+/** Takes the authorities over from the first server. */
 async function fetchBootstrap(config: Config, url: string): Promise<void> {
   const token = parseToken(setting(config, 'token', ''))
   const supervisor = new SupervisorClient(url, 'server', token)
@@ -168,17 +156,7 @@ async function fetchBootstrap(config: Config, url: string): Promise<void> {
       await delay(joinRetryMs)
     }
   }
-  const answer = await supervisor.get<{ files: Bootstrap; critical: Record<string, string> }>(
-    '/v1-k3s/server-bootstrap',
-  )
-  const own = criticalValues(config)
-  const different = Object.keys(own).filter((name) => own[name] !== answer.critical[name])
-  for (const name of different) log('warning', `critical configuration mismatched: ${name}`)
-  if (different.length > 0)
-    fatal(
-      'starting kubernetes: preparing server: failed to validate server configuration: critical configuration value mismatch between servers',
-    )
-  writeBootstrap(answer.files)
+  writeBootstrap(await supervisor.get<Bootstrap>('/v1-k3s/server-bootstrap'))
 }
 
 function servingOf(config: Config, password: string, etcd: EtcdClient, nodeName: string): Serving {
@@ -197,8 +175,7 @@ function servingOf(config: Config, password: string, etcd: EtcdClient, nodeName:
     api: undefined,
     healthy: () => isHealthy(etcd),
     config: () => wire,
-    bootstrap: () => ({ files: readBootstrap(), critical: criticalValues(config) }),
-    members: async () => ({ members: await etcd.members() }),
+    bootstrap: readBootstrap,
     nodeCertificates: async (name, ip) => {
       const folder = `${tls}/nodes/${name}`
       await issueNodeCertificates(name, ip, folder)

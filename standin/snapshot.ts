@@ -1,7 +1,6 @@
 import { execFile } from 'node:child_process'
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
-import { promisify } from 'node:util'
-import { timestamp } from './api/operations.ts'
+import { existsSync, mkdirSync, readFileSync } from 'node:fs'
+import { parseArgs, promisify } from 'node:util'
 import { paths } from './context.ts'
 import { etcdPaths } from './etcd/process.ts'
 import { fatal, log } from './log.ts'
@@ -36,36 +35,18 @@ export async function takeSnapshot(name: string, nodeName: string): Promise<{ cr
   return { created: [file] }
 }
 
-/** `k3s etcd-snapshot save|ls|list|delete|prune`. @returns the exit code */
-export async function etcdSnapshot(argv: readonly string[]): Promise<number> {
-  const words = argv.filter((word) => !word.startsWith('-'))
-  const command = words[0] ?? 'help'
-  if (command === 'save') return save(optionOf(argv, 'name') ?? 'on-demand')
-  if (command === 'ls' || command === 'list' || command === 'l')
-    return list(optionOf(argv, 'output') ?? optionOf(argv, 'o'))
-  if (command === 'delete') return remove(words.slice(1))
-  if (command === 'prune')
-    return prune(optionOf(argv, 'name') ?? 'on-demand', Number(optionOf(argv, 'snapshot-retention') ?? 5))
-  process.stdout.write(
-    'NAME:\n   k3s etcd-snapshot - Manage etcd snapshots\n\nCOMMANDS:\n   delete, list, ls, prune, save\n',
-  )
-  return command === 'help' ? 0 : 3
-}
-
-function optionOf(argv: readonly string[], name: string): string | undefined {
-  const at = argv.findIndex((word) => word === `--${name}` || word === `-${name}`)
-  if (at >= 0) return argv[at + 1]
-  return argv.find((word) => word.startsWith(`--${name}=`))?.replace(/^[^=]*=/, '')
-}
-
-async function save(name: string): Promise<number> {
+/** `k3s etcd-snapshot save [--name NAME]`. @returns the exit code */
+export async function etcdSnapshot(args: string[]): Promise<number> {
+  const options = { name: { type: 'string', default: 'on-demand' } } as const
+  const { values, positionals } = parseArgs({ args, options, allowPositionals: true })
+  if (positionals.join() !== 'save') fatal('the stand-in knows only `etcd-snapshot save`')
   const tokenFile = `${paths.data}/server/token`
   if (!existsSync(tokenFile)) fatal(`open ${tokenFile}: no such file or directory`)
   const token = parseToken(readFileSync(tokenFile, 'utf8'))
   const supervisor = new SupervisorClient('https://127.0.0.1:6443', 'server', token)
   try {
     await supervisor.trust(token)
-    const { created } = await supervisor.post<{ created: string[] }>('/db/snapshot', { name })
+    const { created } = await supervisor.post<{ created: string[] }>('/db/snapshot', values)
     for (const file of created) log('info', `Snapshot ${file} saved.`)
     return 0
   } catch (error) {
@@ -75,68 +56,4 @@ async function save(name: string): Promise<number> {
         : String(error)
     fatal(`see server log for details: ${reason}`)
   }
-}
-
-interface Entry {
-  name: string
-  location: string
-  size: number
-  created: string
-}
-
-function entries(): Entry[] {
-  if (!existsSync(folder)) return []
-  return readdirSync(folder)
-    .filter((name) => !name.endsWith('.part'))
-    .sort()
-    .map((name) => {
-      const { size, mtime } = statSync(`${folder}/${name}`)
-      return { name, location: `file://${folder}/${name}`, size, created: timestamp(mtime) }
-    })
-}
-
-function list(output: string | undefined): number {
-  const found = entries()
-  if (output === 'json') process.stdout.write(`${JSON.stringify(snapshotFiles(found))}\n`)
-  else process.stdout.write(formatTable(found))
-  return 0
-}
-
-/** Recent versions print a header; those before printed none. Columns as tabwriter lays them out. */
-export function formatTable(found: readonly Entry[]): string {
-  const rows = [
-    ['Name', 'Location', 'Size', 'Created'],
-    ...found.map((entry) => [entry.name, entry.location, String(entry.size), entry.created]),
-  ]
-  const widths = [0, 1, 2].map((column) => Math.max(...rows.map((row) => row[column]?.length ?? 0)))
-  return rows
-    .map((row) => `${row.map((cell, column) => (column === 3 ? cell : cell.padEnd(widths[column] ?? 0))).join(' ')}\n`)
-    .join('')
-}
-
-const snapshotFiles = (found: readonly Entry[]) => ({
-  kind: 'ETCDSnapshotFileList',
-  apiVersion: 'k3s.cattle.io/v1',
-  metadata: {},
-  items: found.map((entry) => ({
-    metadata: { name: entry.name },
-    spec: { snapshotName: entry.name, location: entry.location },
-    status: { readyToUse: true, size: String(entry.size), creationTime: entry.created },
-  })),
-})
-
-/** A name that does not exist is deleted in silence, and exit 0: so does the real one. */
-function remove(names: readonly string[]): number {
-  for (const name of names) {
-    const path = `${folder}/${name.replaceAll('/', '')}`
-    if (!existsSync(path)) continue
-    rmSync(path)
-    log('info', `Snapshot ${name} deleted.`)
-  }
-  return 0
-}
-
-function prune(name: string, keep: number): number {
-  const ours = entries().filter((entry) => entry.name.startsWith(`${name}-`))
-  return remove(ours.slice(0, Math.max(0, ours.length - keep)).map((entry) => entry.name))
 }

@@ -16,7 +16,6 @@ export interface Serving {
   healthy: () => Promise<boolean>
   config: () => object
   bootstrap: () => object
-  members: () => Promise<object>
   nodeCertificates: (nodeName: string, nodeIp: string) => Promise<object>
   snapshot: (name: string) => Promise<object>
 }
@@ -79,7 +78,6 @@ async function supervise(
 ): Promise<void> {
   if (pathname === '/v1-k3s/config') return sendJson(response, 200, serving.config())
   if (pathname === '/v1-k3s/server-bootstrap') return sendJson(response, 200, serving.bootstrap())
-  if (pathname === '/db/info') return sendJson(response, 200, await serving.members())
   if (!serving.api) throw new ApiError(503, 'runtime core not ready')
   if (pathname === '/v1-k3s/readyz') {
     if (!(await serving.healthy())) throw new ApiError(503, 'runtime core not ready')

@@ -2,8 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { parse } from 'yaml'
 import { ApiError, type ApiObject } from '../context.ts'
 import { discovery } from './discovery.ts'
-import type { Evictions } from './eviction.ts'
-import type { DeleteOptions, Operations } from './operations.ts'
+import type { Operations } from './operations.ts'
 import { jsonPatch, mergePatch, strategicMerge } from './patches.ts'
 import { parseRequestPath, type RequestPath } from './request-path.ts'
 import { apiVersionOf, type ResourceType } from './resources.ts'
@@ -13,9 +12,6 @@ import { serveWatch } from './watch.ts'
 
 export interface ApiParts {
   operations: Operations
-  evictions: Evictions
-  /** `ip:6443`, for discovery. */
-  address: string
   /** A container's log, from the node the pod runs on. */
   containerLog: (pod: ApiObject, container: string, tailLines: number | undefined) => Promise<string>
 }
@@ -25,7 +21,7 @@ export async function handleApi(parts: ApiParts, request: IncomingMessage, respo
   try {
     const url = new URL(request.url ?? '/', 'https://localhost')
     const { operations } = parts
-    const document = request.method === 'GET' ? discovery(url.pathname, operations.types(), parts.address) : undefined
+    const document = request.method === 'GET' ? discovery(url.pathname, operations.types()) : undefined
     if (document) return sendJson(response, 200, document)
     const path = parseRequestPath(url.pathname)
     const resource = path && operations.type(path.group, path.version, path.plural)
@@ -52,9 +48,6 @@ async function dispatch(call: Call): Promise<void> {
   const { request, path, resource, response } = call
   const method = request.method ?? 'GET'
   if (path.subresource === 'log' && method === 'GET') return readLog(call)
-  if (path.subresource === 'eviction' && method === 'POST') return evict(call)
-  if (path.subresource === 'binding' && method === 'POST') return bind(call)
-  if (path.subresource === 'scale') return scale(call)
   const part = path.subresource
   const isFinalize = part === 'finalize' && resource.kind === 'Namespace' && method === 'PUT'
   if (part !== undefined && part !== 'status' && !isFinalize)
@@ -63,8 +56,7 @@ async function dispatch(call: Call): Promise<void> {
   if (method === 'POST' && path.name === undefined)
     return sendJson(response, 201, await call.operations.create(call.resource, path.namespace, await readBody(request)))
   if (method === 'PUT' || method === 'PATCH') return sendJson(response, 200, await write(call))
-  if (method === 'DELETE')
-    return path.name === undefined ? deleteMany(call) : sendJson(response, 200, await deleteOne(call))
+  if (method === 'DELETE' && path.name !== undefined) return sendJson(response, 200, await deleteOne(call))
   throw new ApiError(405, 'the server does not allow this method on the requested resource')
 }
 
@@ -136,69 +128,13 @@ function withoutVersion(current: ApiObject, patch: { metadata?: { resourceVersio
   return { ...current, metadata }
 }
 
-const deleteOptions = async ({ request, query }: Call) => deleteOptionsFrom(await readBody(request), query)
-
-function deleteOptionsFrom(body: Partial<ApiObject>, query: URLSearchParams): DeleteOptions {
+async function deleteOne({ operations, resource, path, query, request }: Call): Promise<ApiObject> {
+  const body = await readBody(request)
   const grace: unknown = query.get('gracePeriodSeconds') ?? body.gracePeriodSeconds
-  const propagation: unknown = query.get('propagationPolicy') ?? body.propagationPolicy
   const uid: unknown = body.preconditions?.uid
-  return {
+  return operations.delete(resource, path.namespace, path.name ?? '', {
     ...(grace === undefined || grace === null ? {} : { graceSeconds: Number(grace) }),
     ...(typeof uid === 'string' ? { uid } : {}),
-    orphan: propagation === 'Orphan',
-  }
-}
-
-async function deleteOne(call: Call): Promise<ApiObject> {
-  return call.operations.delete(call.resource, call.path.namespace, call.path.name ?? '', await deleteOptions(call))
-}
-
-async function deleteMany(call: Call): Promise<void> {
-  const { operations, resource, path, query, response } = call
-  const selector = parseSelectors(query.get('labelSelector'), query.get('fieldSelector'))
-  const options = await deleteOptions(call)
-  const { items } = await operations.list(resource, path.namespace)
-  for (const item of items.filter(selector)) {
-    await operations.delete(resource, item.metadata.namespace, item.metadata.name, options).catch((error: unknown) => {
-      if (!(error instanceof ApiError) || error.code !== 404) throw error
-    })
-  }
-  sendJson(response, 200, { kind: 'Status', apiVersion: 'v1', metadata: {}, status: 'Success' })
-}
-
-async function evict({ parts, path, query, response, request }: Call): Promise<void> {
-  const { deleteOptions = {} } = await readBody(request)
-  await parts.evictions.evict(path.namespace ?? '', path.name ?? '', deleteOptionsFrom(deleteOptions, query))
-  sendJson(response, 201, { kind: 'Status', apiVersion: 'v1', metadata: {}, status: 'Success', code: 201 })
-}
-
-async function bind(call: Call): Promise<void> {
-  const { operations, resource, path, request, response } = call
-  const body = await readBody(request)
-  await operations.update(resource, path.namespace, path.name ?? '', (pod) => ({
-    ...pod,
-    spec: { ...pod.spec, nodeName: body.target?.name },
-  }))
-  sendJson(response, 201, { kind: 'Status', apiVersion: 'v1', metadata: {}, status: 'Success', code: 201 })
-}
-
-async function scale(call: Call): Promise<void> {
-  const { operations, resource, path, request, response } = call
-  const body = request.method === 'GET' ? undefined : await readBody(request)
-  const object =
-    body === undefined
-      ? await readOne(call)
-      : await operations.update(resource, path.namespace, path.name ?? '', (current) => ({
-          ...current,
-          spec: { ...current.spec, replicas: body.spec?.replicas },
-        }))
-  const { name, namespace, uid, resourceVersion } = object.metadata
-  sendJson(response, 200, {
-    kind: 'Scale',
-    apiVersion: 'autoscaling/v1',
-    metadata: { name, namespace, uid, resourceVersion },
-    spec: { replicas: object.spec.replicas },
-    status: { replicas: object.status?.replicas ?? 0 },
   })
 }
 

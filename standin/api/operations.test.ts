@@ -127,13 +127,6 @@ describe('delete', () => {
     await api.finalize('n', 'kubernetes')
     expect((await api.get(builtInType('namespaces'), undefined, 'n')).spec).toEqual({ finalizers: [] })
   })
-  it('leaves dependents without their owner when told to orphan them', async () => {
-    const owner = await api.create(pods, 'n', pod('owner'))
-    const reference = { apiVersion: 'v1', kind: 'Pod', name: 'owner', uid: owner.metadata.uid ?? '' }
-    await api.create(pods, 'n', pod('child', { ownerReferences: [reference] }))
-    await api.delete(pods, 'n', 'owner', { orphan: true })
-    expect((await api.get(pods, 'n', 'child')).metadata.ownerReferences).toEqual([])
-  })
   it('minds the uid it was given', async () => {
     await api.create(pods, 'n', pod('a'))
     await expect(api.delete(pods, 'n', 'a', { uid: 'other' })).rejects.toMatchObject({ code: 409 })

@@ -5,10 +5,9 @@ import { applyDefaults } from './defaults.ts'
 import { type Mirror, parseObject } from './mirror.ts'
 import { apiVersionOf, builtIn, builtInType, customTypes, keyOf, prefixOf, type ResourceType } from './resources.ts'
 
-/** What deletion does: `graceSeconds` counts for pods only, `orphan` leaves dependents alive. */
+/** `graceSeconds` counts for pods only. */
 export interface DeleteOptions {
   graceSeconds?: number
-  orphan?: boolean
   uid?: string
 }
 
@@ -127,7 +126,6 @@ export class Operations {
     name: string,
     options: DeleteOptions = {},
   ): Promise<ApiObject> {
-    if (options.orphan === true) await this.orphanDependents(resource, namespace, name)
     return this.update(
       resource,
       namespace,
@@ -173,24 +171,6 @@ export class Operations {
         403,
         `${qualified(resource)} "${name}" is forbidden: unable to create new content in namespace ${namespace} because it is being terminated`,
       )
-  }
-
-  private async orphanDependents(resource: ResourceType, namespace: string | undefined, name: string): Promise<void> {
-    const { uid } = (await this.get(resource, namespace, name)).metadata
-    const isOwner = (reference: { uid: string }) => reference.uid === uid
-    const types = this.types()
-    for (const dependent of [...this.mirror.objects.values()].filter((other) =>
-      other.metadata.ownerReferences?.some(isOwner),
-    )) {
-      const type = types.find((other) => apiVersionOf(other) === dependent.apiVersion && other.kind === dependent.kind)
-      if (!type) continue
-      await this.update(type, dependent.metadata.namespace, dependent.metadata.name, (current) => {
-        current.metadata.ownerReferences = (current.metadata.ownerReferences ?? []).filter(
-          (reference) => !isOwner(reference),
-        )
-        return current
-      })
-    }
   }
 }
 

@@ -31,11 +31,10 @@ describe('strategic merge', () => {
       ],
     })
   })
-  it('deletes an entry by $patch, replaces a map by $patch', () => {
+  it('deletes an entry by $patch', () => {
     expect(strategicMerge({ env: [{ name: 'A' }, { name: 'B' }] }, { env: [{ name: 'A', $patch: 'delete' }] })).toEqual(
       { env: [{ name: 'B' }] },
     )
-    expect(strategicMerge({ m: { a: 1 } }, { m: { $patch: 'replace', b: 2 } })).toEqual({ m: { b: 2 } })
   })
   it('keeps finalizers that are there', () => {
     expect(strategicMerge({ finalizers: ['a'] }, { finalizers: ['b', 'a'] })).toEqual({ finalizers: ['a', 'b'] })

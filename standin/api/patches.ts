@@ -34,7 +34,6 @@ const mergeKeys: Record<string, readonly string[]> = {
 export function strategicMerge(target: unknown, patch: unknown, field = ''): unknown {
   if (Array.isArray(patch)) return mergeLists(Array.isArray(target) ? target : [], patch, field)
   if (!isMap(patch)) return patch
-  if (patch.$patch === 'replace') return Object.fromEntries(Object.entries(patch).filter(([key]) => key !== '$patch'))
   const result: JsonMap = isMap(target) ? { ...target } : {}
   for (const [key, value] of Object.entries(patch)) {
     if (value === null) delete result[key]
@@ -62,19 +61,14 @@ function mergeLists(target: Json[], patch: Json[], field: string): Json[] {
 interface JsonPatchOperation {
   op: string
   path: string
-  from?: string
   value?: unknown
 }
 
-/** RFC 6902. @throws {ApiError} 422 when a path does not exist or a test fails. */
+/** RFC 6902, without `move` and `copy`. @throws {ApiError} 422 when a path does not exist or a test fails. */
 export function jsonPatch(target: unknown, operations: readonly JsonPatchOperation[]): unknown {
   const root = { value: structuredClone(target) }
   for (const operation of operations) {
-    if (operation.op === 'move' || operation.op === 'copy') {
-      const value = structuredClone(find(root, operation.from ?? '').read())
-      if (operation.op === 'move') find(root, operation.from ?? '').remove()
-      find(root, operation.path).add(value)
-    } else if (operation.op === 'test') {
+    if (operation.op === 'test') {
       if (JSON.stringify(find(root, operation.path).read()) !== JSON.stringify(operation.value))
         throw new ApiError(
           422,

@@ -1,10 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { builtIn } from '../api/resources.ts'
-import { budgets } from './budgets.ts'
 import { apiServerEndpoints, endpoints } from './endpoints.ts'
 import { garbage } from './garbage.ts'
 import { helm } from './helm.ts'
-import { ownerOf } from './model.ts'
 import { nodeIpam } from './node-ipam.ts'
 import { nodeLifecycle } from './node-lifecycle.ts'
 import { scheduler } from './scheduler.ts'
@@ -161,16 +159,13 @@ describe('endpoints', () => {
       pod('a', spec, { status: { ...ready, podIP: '10.42.0.2' } }, { app: 'web' }),
       pod('b', spec, { status: { phase: 'Running', podIP: '10.42.0.3' } }, { app: 'web' }),
     ]
-    const [slice, old] = endpoints(viewOf({ services: [service], pods }))
+    const [slice] = endpoints(viewOf({ services: [service], pods }))
     expect(slice).toMatchObject({
       do: 'create',
       object: {
         ports: [{ port: 8080 }],
         endpoints: [{ addresses: ['10.42.0.2'], conditions: { ready: true } }, { conditions: { ready: false } }],
       },
-    })
-    expect(old).toMatchObject({
-      object: { subsets: [{ addresses: [{ ip: '10.42.0.2' }], notReadyAddresses: [{ ip: '10.42.0.3' }] }] },
     })
   })
   it('takes an API server out when it has not been heard of for 15 s', () => {
@@ -195,36 +190,6 @@ describe('garbage', () => {
     const kept = object('Pod', 'kept')
     const actions = garbage(() => builtIn)(viewOf({ pods: [orphan, kept] }))
     expect(actions.map((action) => 'name' in action && [action.do, action.name])).toEqual([['delete', 'orphan']])
-  })
-})
-
-describe('a budget', () => {
-  const web = { app: 'web' }
-  const statusOf = (spec: object, pods: ReturnType<typeof pod>[], replicasets: ReturnType<typeof pod>[] = []) => {
-    const budget = object('PodDisruptionBudget', 'b', { spec: { ...spec, selector: { matchLabels: web } } })
-    const [action] = budgets(viewOf({ poddisruptionbudgets: [budget], pods, replicasets }))
-    return action?.do === 'status' ? action.status : undefined
-  }
-
-  it('allows as many disruptions as pods are healthy beyond what is wanted', () => {
-    const pods = [pod('a', {}, { status: ready }, web), pod('b', {}, { status: ready }, web), pod('c', {}, {}, web)]
-    expect(statusOf({ minAvailable: 2 }, pods)).toMatchObject({
-      expectedPods: 3,
-      currentHealthy: 2,
-      desiredHealthy: 2,
-      disruptionsAllowed: 0,
-    })
-  })
-  it('goes by what the controllers are scaled to, not by the pods that are there meanwhile', () => {
-    const set = object('ReplicaSet', 'web', { spec: { replicas: 2 } })
-    const owned = (name: string, status: object, metadata = {}) =>
-      object('Pod', name, { spec: {}, status }, { labels: web, ownerReferences: ownerOf(set), ...metadata })
-    const ending = owned('a', ready, { deletionTimestamp: 't' })
-    const both = [ending, owned('b', ready), owned('c', ready)]
-    for (const spec of [{ maxUnavailable: 1 }, { minAvailable: '50%' }]) {
-      expect(statusOf(spec, both, [set])).toMatchObject({ expectedPods: 2, desiredHealthy: 1, disruptionsAllowed: 1 })
-      expect(statusOf(spec, [ending, owned('b', ready)], [set])).toMatchObject({ disruptionsAllowed: 0 })
-    }
   })
 })
 

@@ -6,7 +6,6 @@ import { ApiError, type ApiObject } from '../context.ts'
 import type { EtcdClient } from '../etcd/client.ts'
 import type { Leadership } from '../leases.ts'
 import { log } from '../log.ts'
-import { budgets } from './budgets.ts'
 import { cronJobs } from './cronjob.ts'
 import { daemonSets } from './daemonset.ts'
 import { deployments } from './deployment.ts'
@@ -69,7 +68,6 @@ async function round(parts: ControllerParts, lostPods: Controller): Promise<void
     endpoints,
     apiServerEndpoints,
     nodeLifecycle(leadership.heldSince('kube-controller-manager') ?? new Date()),
-    budgets,
     lostPods,
     garbage(() => operations.types()),
     namespaces(() => operations.types()),

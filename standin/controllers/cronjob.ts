@@ -21,11 +21,7 @@ function reconcile(cronJob: ApiObject, view: View): Action[] {
   )
   const due = spec.suspend !== true && minute > last && isDue(spec.schedule, new Date(minute * 60_000))
   const blocked = spec.concurrencyPolicy === 'Forbid' && running.length > 0
-  if (due && !blocked) {
-    if (spec.concurrencyPolicy === 'Replace')
-      for (const job of running) actions.push({ do: 'delete', collection: 'jobs', ...target(job) })
-    actions.push({ do: 'create', collection: 'jobs', object: jobOf(cronJob, minute) })
-  }
+  if (due && !blocked) actions.push({ do: 'create', collection: 'jobs', object: jobOf(cronJob, minute) })
   const active = running.map((job) => ({ apiVersion: 'batch/v1', kind: 'Job', ...target(job), uid: job.metadata.uid }))
   const scheduled = due && !blocked ? { lastScheduleTime: timestamp(new Date(minute * 60_000)) } : {}
   return [

@@ -1,6 +1,5 @@
-import { isReady, share } from '../api/disruption.ts'
 import type { ApiObject } from '../context.ts'
-import { type Action, isActive, isOwnedBy, statusIfChanged, target, type View } from './model.ts'
+import { type Action, isActive, isOwnedBy, isReady, statusIfChanged, target, type View } from './model.ts'
 import { podFrom, templateHash } from './pod-template.ts'
 import { taintsOf, toleration, wants } from './scheduling.ts'
 
@@ -62,6 +61,10 @@ function reconcile(set: ApiObject, view: View): Action[] {
   }
   return [...actions, ...statusIfChanged('daemonsets', set, status)]
 }
+
+/** A number of pods, or a percentage of them rounded up. */
+const share = (value: number | string, of: number): number =>
+  typeof value === 'string' && value.endsWith('%') ? Math.ceil((Number(value.slice(0, -1)) * of) / 100) : Number(value)
 
 /** Those that are not ready at once, and as many more as may be unavailable (`maxUnavailable`). */
 function roll(set: ApiObject, pods: readonly ApiObject[], outdated: readonly ApiObject[]): Action[] {

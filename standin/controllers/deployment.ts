@@ -1,12 +1,8 @@
-import { timestamp } from '../api/operations.ts'
 import type { ApiObject } from '../context.ts'
 import { type Action, isOwnedBy, ownerOf, statusIfChanged, target, type View } from './model.ts'
 import { templateHash } from './pod-template.ts'
 
-/**
- * One ReplicaSet per template. Rolling: the new one at full size at once, the old ones shrink as its pods become ready;
- * Recreate: the new one only when the old pods have gone.
- */
+/** One ReplicaSet per template. The new one has its full size at once, and the old ones shrink as its pods become ready. */
 export function deployments(view: View): Action[] {
   return view.all('deployments').flatMap((deployment) => reconcile(deployment, view))
 }
@@ -18,19 +14,11 @@ function reconcile(deployment: ApiObject, view: View): Action[] {
   const sets = view.all('replicasets').filter((set) => isOwnedBy(set, deployment))
   const current = sets.find((set) => set.metadata.labels?.['pod-template-hash'] === hash)
   const old = sets.filter((set) => set !== current)
-  const oldPods = sum(old, 'replicas')
-  const recreate = spec.strategy?.type === 'Recreate'
   const actions: Action[] = []
-  const wait = recreate && oldPods > 0
-  if (!current)
-    actions.push({
-      do: 'create',
-      collection: 'replicasets',
-      object: newSet(deployment, hash, wait ? 0 : spec.replicas),
-    })
-  else if (current.spec.replicas !== spec.replicas && !wait) actions.push(scale(current, spec.replicas))
+  if (!current) actions.push({ do: 'create', collection: 'replicasets', object: newSet(deployment, hash) })
+  else if (current.spec.replicas !== spec.replicas) actions.push(scale(current, spec.replicas))
   const ready: number = current?.status?.readyReplicas ?? 0
-  let allowed = recreate ? 0 : Math.max(0, spec.replicas - ready)
+  let allowed = Math.max(0, spec.replicas - ready)
   for (const set of old) {
     const wanted = Math.min(set.spec.replicas, allowed)
     allowed -= wanted
@@ -39,7 +27,7 @@ function reconcile(deployment: ApiObject, view: View): Action[] {
   return [...actions, ...statusIfChanged('deployments', deployment, status(deployment, sets, current))]
 }
 
-function newSet(deployment: ApiObject, hash: string, replicas: number): ApiObject {
+function newSet(deployment: ApiObject, hash: string): ApiObject {
   const { metadata, spec } = deployment
   const label = { 'pod-template-hash': hash }
   const template = structuredClone(spec.template)
@@ -54,7 +42,7 @@ function newSet(deployment: ApiObject, hash: string, replicas: number): ApiObjec
       ownerReferences: ownerOf(deployment),
     },
     spec: {
-      replicas,
+      replicas: spec.replicas,
       selector: { ...spec.selector, matchLabels: { ...spec.selector?.matchLabels, ...label } },
       template,
     },
@@ -74,10 +62,6 @@ const sum = (sets: readonly ApiObject[], field: string): number =>
 function status(deployment: ApiObject, sets: readonly ApiObject[], current: ApiObject | undefined): object {
   const { spec } = deployment
   const readyReplicas = sum(sets, 'readyReplicas')
-  const available = readyReplicas >= spec.replicas
-  const before = (deployment.status?.conditions ?? []).find((one: { type: string }) => one.type === 'Available')
-  const value = available ? 'True' : 'False'
-  const lastTransitionTime = before?.status === value ? before.lastTransitionTime : timestamp()
   return {
     observedGeneration: deployment.metadata.generation,
     replicas: sum(sets, 'replicas'),
@@ -85,15 +69,5 @@ function status(deployment: ApiObject, sets: readonly ApiObject[], current: ApiO
     readyReplicas,
     availableReplicas: readyReplicas,
     unavailableReplicas: Math.max(0, spec.replicas - readyReplicas),
-    conditions: [
-      {
-        type: 'Available',
-        status: value,
-        reason: available ? 'MinimumReplicasAvailable' : 'MinimumReplicasUnavailable',
-        message: available ? 'Deployment has minimum availability.' : 'Deployment does not have minimum availability.',
-        lastUpdateTime: lastTransitionTime,
-        lastTransitionTime,
-      },
-    ],
   }
 }

@@ -1,7 +1,6 @@
-import { isReady } from '../api/disruption.ts'
 import { matchesSelector } from '../api/selectors.ts'
 import type { ApiObject } from '../context.ts'
-import { type Action, isActive, ownerOf, target, type View } from './model.ts'
+import { type Action, isActive, isReady, ownerOf, target, type View } from './model.ts'
 
 interface Address {
   ip: string
@@ -15,7 +14,7 @@ interface Port {
   protocol: string
 }
 
-/** An EndpointSlice and an Endpoints object for each Service with a selector. */
+/** An EndpointSlice for each Service with a selector. */
 export function endpoints(view: View): Action[] {
   return view
     .all('services')
@@ -74,9 +73,9 @@ export function apiServerEndpoints(view: View): Action[] {
 function publish(view: View, service: ApiObject, unsorted: Address[], ports: readonly Port[]): Action[] {
   const addresses = unsorted.toSorted((one, two) => one.ip.localeCompare(two.ip))
   const { name, namespace = '' } = service.metadata
-  const slices = view
+  const old = view
     .all('endpointslices')
-    .filter(
+    .find(
       (slice) =>
         slice.metadata.labels?.['kubernetes.io/service-name'] === name && slice.metadata.namespace === namespace,
     )
@@ -90,61 +89,22 @@ function publish(view: View, service: ApiObject, unsorted: Address[], ports: rea
     })),
     ports,
   }
-  const old = view.all('endpoints').find((one) => one.metadata.name === name && one.metadata.namespace === namespace)
-  const subset = (ready: boolean) =>
-    addresses
-      .filter((address) => address.ready === ready)
-      .map((address) => ({
-        ip: address.ip,
-        ...(address.nodeName === undefined ? {} : { nodeName: address.nodeName }),
-        ...(address.pod === undefined ? {} : { targetRef: referenceTo(address.pod) }),
-      }))
-  const [ready, waiting] = [subset(true), subset(false)]
-  const subsets =
-    addresses.length === 0
-      ? []
-      : [
-          {
-            ...(ready.length > 0 ? { addresses: ready } : {}),
-            ...(waiting.length > 0 ? { notReadyAddresses: waiting } : {}),
-            ports,
-          },
-        ]
-  return [
-    ...write('endpointslices', slices[0], wanted, {
-      apiVersion: 'discovery.k8s.io/v1',
-      kind: 'EndpointSlice',
-      metadata: {
-        name:
-          namespace === 'default' && name === 'kubernetes'
-            ? name
-            : `${name}-${(service.metadata.uid ?? '').slice(0, 5)}`,
-        namespace,
-        labels: {
-          'kubernetes.io/service-name': name,
-          'endpointslice.kubernetes.io/managed-by': 'endpointslice-controller.k8s.io',
-        },
-        ownerReferences: ownerOf(service),
-      },
-    }),
-    ...write(
-      'endpoints',
-      old,
-      { subsets },
-      { apiVersion: 'v1', kind: 'Endpoints', metadata: { name, namespace, ownerReferences: ownerOf(service) } },
-    ),
-  ]
+  if (old) {
+    const isSame = Object.entries(wanted).every(([key, value]) => JSON.stringify(value) === JSON.stringify(old[key]))
+    return isSame ? [] : [{ do: 'merge', collection: 'endpointslices', ...target(old), patch: wanted }]
+  }
+  const metadata = {
+    name:
+      namespace === 'default' && name === 'kubernetes' ? name : `${name}-${(service.metadata.uid ?? '').slice(0, 5)}`,
+    namespace,
+    labels: {
+      'kubernetes.io/service-name': name,
+      'endpointslice.kubernetes.io/managed-by': 'endpointslice-controller.k8s.io',
+    },
+    ownerReferences: ownerOf(service),
+  }
+  const object = { apiVersion: 'discovery.k8s.io/v1', kind: 'EndpointSlice', metadata, ...wanted }
+  return [{ do: 'create', collection: 'endpointslices', object }]
 }
 
 const referenceTo = (pod: ApiObject) => ({ kind: 'Pod', ...target(pod), uid: pod.metadata.uid })
-
-function write(
-  collection: string,
-  old: ApiObject | undefined,
-  content: Record<string, unknown>,
-  frame: ApiObject,
-): Action[] {
-  if (!old) return [{ do: 'create', collection, object: { ...frame, ...content } }]
-  const same = Object.entries(content).every(([key, value]) => JSON.stringify(value) === JSON.stringify(old[key]))
-  return same ? [] : [{ do: 'merge', collection, ...target(old), patch: content }]
-}

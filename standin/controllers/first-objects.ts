@@ -17,7 +17,6 @@ const plurals: Record<string, string> = {
   Namespace: 'namespaces',
   Service: 'services',
   CustomResourceDefinition: 'customresourcedefinitions',
-  PriorityClass: 'priorityclasses',
 }
 
 function firstObjects(): ApiObject[] {
@@ -32,14 +31,9 @@ function firstObjects(): ApiObject[] {
     metadata: { name: 'kubernetes', namespace: 'default', labels: { component: 'apiserver', provider: 'kubernetes' } },
     spec: { clusterIP: '10.43.0.1', ports: [{ name: 'https', port: 443, protocol: 'TCP', targetPort: 6443 }] },
   }
-  const classes = [
-    { name: 'system-node-critical', value: 2000001000 },
-    { name: 'system-cluster-critical', value: 2000000000 },
-  ].map(({ name, value }) => ({ apiVersion: 'scheduling.k8s.io/v1', kind: 'PriorityClass', metadata: { name }, value }))
   return [
     ...namespaces,
     kubernetes,
-    ...classes,
     definition('helm.cattle.io', 'HelmChart', 'helmcharts', 'Namespaced', ['hc']),
     definition('helm.cattle.io', 'HelmChartConfig', 'helmchartconfigs', 'Namespaced', ['hcc']),
     definition('k3s.cattle.io', 'Addon', 'addons', 'Namespaced', []),

@@ -11,16 +11,10 @@ export function jobs(view: View): Action[] {
   return view.all('jobs').flatMap((job) => reconcile(job, view))
 }
 
-const conditionOf = (job: ApiObject): { type: string; lastTransitionTime: string } | undefined =>
-  (job.status?.conditions ?? []).find(
-    (one: { type: string; status: string }) =>
-      one.status === 'True' && (one.type === 'Complete' || one.type === 'Failed'),
-  )
+const hasEnded = (job: ApiObject): boolean => (job.status?.conditions ?? []).length > 0
 
 function reconcile(job: ApiObject, view: View): Action[] {
-  if (job.metadata.deletionTimestamp !== undefined) return []
-  const ended = conditionOf(job)
-  if (ended) return expire(job, ended.lastTransitionTime, view.now)
+  if (job.metadata.deletionTimestamp !== undefined || hasEnded(job)) return []
   const { spec } = job
   const pods = view.all('pods').filter((pod) => isOwnedBy(pod, job))
   const active = pods.filter(isActive)
@@ -36,8 +30,6 @@ function reconcile(job: ApiObject, view: View): Action[] {
   if (succeeded >= spec.completions) end('Complete', 'CompletionsReached', 'Reached expected number of succeeded pods')
   else if (failures.length > spec.backoffLimit || restartsOf(active) > spec.backoffLimit)
     end('Failed', 'BackoffLimitExceeded', 'Job has reached the specified backoff limit')
-  else if (spec.suspend === true)
-    for (const pod of active) actions.push({ do: 'delete', collection: 'pods', ...target(pod) })
   else if (mayTry(failures, view.now)) {
     const wanted = Math.min(spec.parallelism, spec.completions - succeeded)
     for (let count = active.length; count < wanted; count++)
@@ -78,9 +70,3 @@ function mayTry(failures: readonly ApiObject[], now: Date): boolean {
 
 const endOf = (pod: ApiObject): string =>
   pod.status?.containerStatuses?.[0]?.state?.terminated?.finishedAt ?? pod.metadata.creationTimestamp ?? ''
-
-function expire(job: ApiObject, endedAt: string, now: Date): Action[] {
-  const seconds = job.spec.ttlSecondsAfterFinished
-  if (seconds === undefined || Date.parse(endedAt) + seconds * 1000 > now.getTime()) return []
-  return [{ do: 'delete', collection: 'jobs', ...target(job) }]
-}

@@ -44,3 +44,9 @@ export const isOwnedBy = (object: ApiObject, owner: ApiObject): boolean =>
 /** Running or on its way: neither ended nor being deleted. */
 export const isActive = (pod: ApiObject): boolean =>
   pod.metadata.deletionTimestamp === undefined && pod.status?.phase !== 'Succeeded' && pod.status?.phase !== 'Failed'
+
+export const isReady = (pod: ApiObject): boolean =>
+  pod.metadata.deletionTimestamp === undefined &&
+  (pod.status?.conditions ?? []).some(
+    (one: { type: string; status: string }) => one.type === 'Ready' && one.status === 'True',
+  )

@@ -1,6 +1,5 @@
-import { isReady } from '../api/disruption.ts'
 import type { ApiObject } from '../context.ts'
-import { type Action, isActive, isOwnedBy, statusIfChanged, target, type View } from './model.ts'
+import { type Action, isActive, isOwnedBy, isReady, statusIfChanged, target, type View } from './model.ts'
 import { podFrom } from './pod-template.ts'
 
 export function replicaSets(view: View): Action[] {

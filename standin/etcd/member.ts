@@ -34,13 +34,7 @@ export async function joinCluster(host: string, name: string, nodeIp: string): P
   for (;;) {
     try {
       const members = await client.members()
-      const known = members.find((member) => member.peerUrls.includes(peer))
-      if (known && known.name !== '' && known.name !== name) {
-        log('info', `Removing old member ${known.name} of this address`)
-        await client.removeMember(known.id)
-        continue
-      }
-      if (!known) await client.addLearner(peer)
+      if (!members.some((member) => member.peerUrls.includes(peer))) await client.addLearner(peer)
       return initialCluster(await client.members(), name, peer)
     } catch (error) {
       log('info', `Waiting to join the etcd cluster: ${error instanceof Error ? error.message : String(error)}`)

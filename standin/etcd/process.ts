@@ -19,7 +19,6 @@ export interface EtcdStart {
   /** `name=https://ip:2380,...` of all members, of use only for a first start. */
   initialCluster: string
   initialState: 'new' | 'existing'
-  forceNewCluster?: boolean
 }
 
 /** The configuration K3s writes for its etcd, and has it read from server/db/etcd/config. */
@@ -46,7 +45,6 @@ export function etcdConfig(start: EtcdStart): object {
     'enable-grpc-gateway': true,
     logger: 'zap',
     'log-outputs': ['stderr'],
-    'force-new-cluster': start.forceNewCluster === true,
     'client-transport-security': {
       'cert-file': `${tls}/server-client.crt`,
       'key-file': `${tls}/server-client.key`,

@@ -2,11 +2,10 @@ import { readFileSync } from 'node:fs'
 import { parse, parseAllDocuments, stringify } from 'yaml'
 import { Client } from '../client.ts'
 import { ApiError, type ApiObject } from '../context.ts'
-import { version } from '../settings.ts'
 import { type Kind, kinds, pathFor } from './kinds.ts'
 import { table } from './table.ts'
 
-/** As much of kubectl as is typed on a node: get, apply, create, delete, patch, logs, cordon, rollout restart, version. */
+/** As much of kubectl as is typed on a node: get, apply, create, delete, patch, logs, cordon, uncordon. */
 
 const valued = new Set([
   'n',
@@ -30,7 +29,6 @@ const valued = new Set([
   'field-selector',
   'subresource',
   'request-timeout',
-  'cascade',
 ])
 const long: Record<string, string> = {
   n: 'namespace',
@@ -300,23 +298,6 @@ const setUnschedulable =
     }
   }
 
-async function rollout({ words, options, client }: Call): Promise<void> {
-  if (words[0] !== 'restart') throw new Error(`unknown command "rollout ${words[0] ?? ''}"`)
-  const { kind, names } = await targets({ words: words.slice(1), options, client })
-  const annotations = { 'kubectl.kubernetes.io/restartedAt': new Date().toISOString() }
-  for (const name of names) {
-    await client.patch(pathFor(kind, namespaceOf(options, kind), name), {
-      spec: { template: { metadata: { annotations } } },
-    })
-    print(`${kind.singularName}.${kind.group}/${name} restarted`)
-  }
-}
-
-async function showVersion({ client }: Call): Promise<void> {
-  print(`Client Version: ${version}`)
-  print(`Server Version: ${JSON.parse(await client.raw('/version')).gitVersion}`)
-}
-
 const commands: Record<string, (call: Call) => Promise<void>> = {
   get,
   apply,
@@ -326,6 +307,4 @@ const commands: Record<string, (call: Call) => Promise<void>> = {
   logs,
   cordon: setUnschedulable(true),
   uncordon: setUnschedulable(false),
-  rollout,
-  version: showVersion,
 }

@@ -35,16 +35,12 @@ async function podsOn(node: string): Promise<z.infer<typeof podList>['items']> {
   return items.filter(({ spec }) => spec.nodeName === node)
 }
 
-/** What `kubectl drain --ignore-daemonsets` does with the pods of ReplicaSets; the stand-in of kubectl cannot. */
+/** What `kubectl drain --ignore-daemonsets` does with the pods of ReplicaSets that have no budget; the stand-in of kubectl cannot. */
 async function drain(node: string): Promise<string[]> {
   const isMovable = ({ metadata }: { metadata: { ownerReferences: { kind: string }[] } }) =>
     metadata.ownerReferences.some(({ kind }) => kind === 'ReplicaSet')
   const evicted = (await podsOn(node)).filter(isMovable).map(({ metadata }) => metadata)
-  const admin = '/var/lib/rancher/k3s/server/tls/client-admin'
-  const calls = evicted.map(({ namespace, name: pod }) => {
-    const body = { apiVersion: 'policy/v1', kind: 'Eviction', metadata: { name: pod, namespace } }
-    return `curl -sfk --cert ${admin}.crt --key ${admin}.key -H 'Content-Type: application/json' -d '${JSON.stringify(body)}' https://127.0.0.1:6443/api/v1/namespaces/${namespace}/pods/${pod}/eviction`
-  })
+  const calls = evicted.map(({ namespace, name: pod }) => `k3s kubectl -n ${namespace} delete pod ${pod}`)
   await onNode(lab, serverOf(lab), `set -e\n${calls.join('\n')}`)
   const gone = new Set(evicted.map(({ name: pod }) => pod))
   await expect

@@ -10,7 +10,6 @@ import { stringify } from 'yaml'
 import type { KubeApi } from '../../../src/access/kube/api.ts'
 import { openKube, readOnlyKube } from '../../../src/access/kube/client.ts'
 import type { Node } from '../../../src/access/ssh/node.ts'
-import { Evictions } from '../../../standin/api/eviction.ts'
 import { handleApi } from '../../../standin/api/handler.ts'
 import { operationsInMemory } from '../../../standin/api/memory-etcd.ts'
 import { createAuthority, issue } from '../../../standin/certificates.ts'
@@ -45,12 +44,7 @@ beforeAll(async () => {
   await createAuthority(join(folder, 'ca'), 'ca')
   await issue(join(folder, 'ca'), join(folder, 'own'), { name: 'own', ips: ['127.0.0.1'] })
   const operations = await operationsInMemory()
-  const parts = {
-    operations,
-    evictions: new Evictions(operations),
-    address: '127.0.0.1:6443',
-    containerLog: async () => '',
-  }
+  const parts = { operations, containerLog: async () => '' }
   const own = { cert: readFileSync(join(folder, 'own.crt')), key: readFileSync(join(folder, 'own.key')) }
   server = createServer(own, (request, response) => void handleApi(parts, request, response))
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
