@@ -26,6 +26,15 @@ const finish = (stage: Stage): Step => [builtin['stage-portmap']({ stage }), bui
 
 const usualSteps = (stage: Stage): Step => [restore(stage), rollOut(stage), finish(stage)]
 
+/** The rule is planned only if this restart brings eBPF masquerading. */
+const mayMasquerade = (stage: Stage): Step => [
+  builtin['stage-rule-added']({ stage }),
+  restore(stage),
+  rollOut(stage),
+  builtin['stage-rule-gone']({ stage }),
+  finish(stage),
+]
+
 /** Cilium announces while MetalLB still gives the addresses, so that neither has to start while nobody announces. */
 const fromMetalLb = [
   builtin['addresses-marked'](),
@@ -60,13 +69,8 @@ const stepsOf: Record<string, (stage: Stage) => Step> = {
     (context) => kubeProxyOff({ again: stagesOf(context)[0]?.id === 'move' }),
     finish(stage),
   ],
-  masquerading: (stage) => [
-    builtin['stage-rule-added']({ stage }),
-    restore(stage),
-    rollOut(stage),
-    builtin['stage-rule-gone']({ stage }),
-    finish(stage),
-  ],
+  settings: mayMasquerade,
+  masquerading: mayMasquerade,
   'native-routing': (stage) => [
     onRollback['stage-routes-gone']({ stage }),
     restore(stage),

@@ -7,6 +7,7 @@ import { entrancesOf } from '../../src/cluster/probes/entrances.ts'
 import { valuesReachable } from '../../src/cluster/stages/checks.ts'
 import { type Stage, withOwnRestart } from '../../src/cluster/stages/stage.ts'
 import { stagesOf } from '../../src/cluster/stages/stages.ts'
+import { stepNamed } from '../../src/cluster/stages/step-named.ts'
 import { k3sValues } from '../../src/cluster/values/ends.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
@@ -78,21 +79,39 @@ test('quotes where the chart takes both forms restart no agent', () => {
 // A stage with + shares the restart of the one before.
 test.each([
   [usual, 'services settings masquerading host-routing native-routing tunnel-off +hubble'],
+  [{ ...usual, ...inPackets, l7Proxy: false }, 'services settings +masquerading host-routing native-routing tunnel-off +hubble +envoy'],
   [plain, 'settings'],
   [{ ...plain, externalIPs: { enabled: true }, nodePort: { enabled: true } }, 'settings'],
   [{ ...plain, loadBalancer: { algorithm: 'random' } }, 'settings'],
   [
     { ...usual, ...inPackets, loadBalancer: { mode: 'dsr', algorithm: 'maglev' } },
-    'services settings +maglev masquerading host-routing native-routing tunnel-off +dsr-ready dsr +hubble',
+    'services settings +maglev +masquerading host-routing native-routing tunnel-off +dsr-ready dsr +hubble',
   ],
   [{ ...usual, bpf: {} }, 'services settings native-routing at once +hubble'],
   [{ bandwidthManager: { enabled: true } }, 'settings +hubble bandwidth envoy'],
-  [{ ...plain, localRedirectPolicy: true, gatewayAPI: { enabled: true } }, 'settings envoy extras'],
+  [{ ...plain, localRedirectPolicy: true, gatewayAPI: { enabled: true } }, 'settings envoy +extras'],
   [{ ...plain, ingressController: { enabled: true } }, 'settings unproved'],
   [{ bgpControlPlane: { enabled: true } }, 'settings +hubble envoy unproved'],
   [{ ...plain, encryption: { enabled: true, type: 'wireguard' } }, 'settings unproved at once'],
 ])('only the stages that %j needs', (values, ids) => {
   expect(idsOf(wanting(values)).join(' ')).toBe(`move ${ids}`)
+})
+
+test('a restart names the open connections that end with each stage that shares it', () => {
+  const { steps } = planned(wanting({ ...usual, ...inPackets, l7Proxy: false }))
+  const ending = (id: string) => steps.find(({ stepId }) => stepId === `${id}-agents-1`)?.outage?.what
+  expect(ending('settings')).toBe('open connections from outside the cluster to host ports. They may end')
+  expect(ending('tunnel-off')).toContain('open connections between pods of different nodes')
+  expect(planned(wanting(plain)).steps.filter(({ phaseId, outage }) => phaseId === 'settings' && outage)).toEqual([])
+})
+
+test('the rule that masquerades meanwhile stands around the restart that brings masquerading, and no other', () => {
+  const around = (values: object) =>
+    planned(wanting(values)).steps.flatMap(({ stepId }) => (/-rule-|^settings-agents-1$/.test(stepId) ? stepId : []))
+  expect(around({ ...usual, ...inPackets })).toEqual(['settings-rule-added', 'settings-agents-1', 'settings-rule-gone'])
+  expect(around(usual)).toEqual(['settings-agents-1', 'masquerading-rule-added', 'masquerading-rule-gone'])
+  const { steps } = planned(wanting({ ...usual, ...inPackets }))
+  expect(stepNamed(steps, 'masquerading-rule-added')).toBe('settings-rule-added')
 })
 
 test("the last stage has the person's values and those for K3s, and nothing of the move", () => {

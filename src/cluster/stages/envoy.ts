@@ -1,5 +1,5 @@
 /** Envoy carries nothing until an HTTP policy, an ingress or a gateway uses it: docs/facts/stages.md#envoy */
-import type { Finding } from '../../engine/model.ts'
+import type { Finding, Outage } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { type PlanningContext, type StepTable, withOptions } from '../steps/declare.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
@@ -15,6 +15,14 @@ const paths = ['envoy', 'envoyConfig', 'l7Proxy', 'gatewayAPI']
 
 const hasEnvoyPods = (values: Values): boolean =>
   ['envoy.enabled', 'l7Proxy'].every((path) => String(inForce(values, path)) !== 'false')
+
+const hasProxy = (values: Values): boolean => String(inForce(values, 'l7Proxy')) !== 'false'
+
+/** Seen once, and the cause is not known: docs/facts/stages.md#envoy */
+const podConnectionsMayEnd: Outage = {
+  what: 'open connections between pods of different nodes. Single ones may end',
+  expectedMs: 1_000,
+}
 
 const isEnvoy = ({ namespace, labels }: Facts['kube']['pods'][number]) =>
   namespace === 'kube-system' && labels['k8s-app'] === 'cilium-envoy'
@@ -54,10 +62,16 @@ export const envoy: StageDefinition = {
     // That key changes many defaults, and whether Envoy has pods is only one of them.
     if (!changesUnder(context, paths) || changesUnder(context, ['upgradeCompatibility'])) return null
     const values = taken(context.now, context.end, paths)
+    const [had, has] = [hasProxy(context.now), hasProxy(values)]
+    const hasGateways = isOn(values, 'gatewayAPI.enabled')
+    const title = hasGateways ? 'Envoy and the Gateway API' : 'Envoy'
     return {
-      title: isOn(values, 'gatewayAPI.enabled') ? 'Envoy and the Gateway API' : 'Envoy',
+      title: has ? title : 'The L7 proxy goes',
       values,
-      isProved: false,
+      isProved: !has,
+      // Then nothing starts that the stage must wait for.
+      canShare: !hasEnvoyPods(values) && !hasGateways,
+      ...(had !== has && { outage: podConnectionsMayEnd }),
     }
   },
   check: nodesFitEnvoy,

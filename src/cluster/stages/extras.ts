@@ -14,6 +14,7 @@ export const extras: StageDefinition = {
           title: "Features that change no packet's way",
           values: taken(context.now, context.end, paths),
           isProved: false,
+          canShare: true,
         }
       : null,
 }

@@ -2,6 +2,7 @@
 import { z } from 'zod'
 import { mustWrite, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
+import type { Outage } from '../../engine/model.ts'
 import { flannelNetwork } from '../flannel/names.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import type { Values } from '../values/paths.ts'
@@ -10,6 +11,12 @@ import { valueAt } from '../values/value-checks.ts'
 const againScript = shellFile(import.meta.url, './portmap-again.sh')
 
 export const hasPortmap = (values: Values): boolean => valueAt(values, 'cni.chainingMode') === 'portmap'
+
+/** One that portmap's rules have translated can outlive the stage `services`, and ends when they go. */
+export const hostPortConnectionsEnd: Outage = {
+  what: 'open connections from outside the cluster to host ports. They may end',
+  expectedMs: 1_000,
+}
 
 /** @param values those with portmap */
 export const portmapRollback = (values: Values) => ({

@@ -11,7 +11,7 @@ import { taken, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { mergeValues } from '../values/values.ts'
 import { meanwhile } from './meanwhile.ts'
-import { devicePaths, inForce } from './settings.ts'
+import { devicePaths, inForce, isOnlySettings } from './settings.ts'
 import { masquerades, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
 
 const masqueradedIpv6 = (facts: Facts, values: Values): string | undefined =>
@@ -26,7 +26,8 @@ export const masquerading: StageDefinition = {
       bpf: { masquerade: valueAt(end, 'bpf.masquerade'), hostLegacyRouting: true },
     })
     const outage = { what: 'open connections of pods to the outside over IPv6. They end', expectedMs: 1_000 }
-    return { title: 'eBPF masquerading', values, isProved: true, ...(masqueradedIpv6(facts, values) && { outage }) }
+    const stage = { title: 'eBPF masquerading', values, isProved: true, canShare: isOnlySettings }
+    return masqueradedIpv6(facts, values) ? { ...stage, outage } : stage
   },
 }
 
@@ -85,7 +86,8 @@ function masqueradeRule({ inventory, facts, stage }: PlanningContext & { stage: 
     operation: bind(masqueradeMeanwhile, () => ({ isThere, pods, notTo, ...(ipv6 && { ipv6 }) })),
     risk: 'none',
     timeoutMs: minutes(1),
-    when: () => inForce(stage.values, 'enableIPv4Masquerade') !== false,
+    when: () =>
+      masquerades(stage.values) && !masquerades(stage.before) && inForce(stage.values, 'enableIPv4Masquerade') !== false,
   } as const
 }
 

@@ -5,7 +5,8 @@ import { isNative } from '../values/ends.ts'
 import { changesRead } from '../values/ignored-keys.ts'
 import { differences, isOn, isSameValue, isUnder, taken, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
-import { routesDirectly, type StageContext, type StageDefinition, servesServices } from './stage.ts'
+import { hasPortmap, hostPortConnectionsEnd } from './host-ports.ts'
+import { bothOutages, routesDirectly, type Stage, type StageContext, type StageDefinition, servesServices } from './stage.ts'
 
 /** How the chart's pods are run and watched, and what the move sets and Cilium then finds by itself. */
 const harmless = [
@@ -120,6 +121,10 @@ export function beyondSettings(context: PlanningContext, now: Values, end: Value
 export const changesUnder = (context: StageContext, paths: readonly string[]): boolean =>
   beyondSettings(context, context.now, context.end).some((path) => isUnder(path, paths))
 
+/** Whether this restart has no change yet that needs care while old and new programs are mixed. */
+export const isOnlySettings = ({ id, before, values }: Stage): boolean =>
+  id === 'settings' && isOn(before, 'socketLB.hostNamespaceOnly') === isOn(values, 'socketLB.hostNamespaceOnly')
+
 export const rangePaths = ['ipv4NativeRoutingCIDR', 'ipv6NativeRoutingCIDR']
 
 export const settings: StageDefinition = {
@@ -135,11 +140,15 @@ export const settings: StageDefinition = {
     const isAtConnect =
       servesServices(now) && isOn(now, 'socketLB.hostNamespaceOnly') && !isOn(end, 'socketLB.hostNamespaceOnly')
     if (paths.length === 0 && !isAtConnect) return null
+    const values = taken(now, end, isAtConnect ? [...paths, 'socketLB.hostNamespaceOnly'] : paths)
     return {
       title: 'Your settings, in place of those of the move',
-      values: taken(now, end, isAtConnect ? [...paths, 'socketLB.hostNamespaceOnly'] : paths),
+      values,
       isProved: !isAtConnect,
-      ...(isAtConnect && { outage: { what: 'open connections of pods to Services. They end', expectedMs: 1_000 } }),
+      ...bothOutages(
+        isAtConnect ? { what: 'open connections of pods to Services. They end', expectedMs: 1_000 } : undefined,
+        hasPortmap(now) && !hasPortmap(values) ? hostPortConnectionsEnd : undefined,
+      ),
     }
   },
 }

@@ -39,8 +39,11 @@ export interface StageContext extends PlanningContext {
 }
 
 interface PlannedStage extends Omit<Stage, 'id' | 'before' | 'sharesWith'> {
-  /** It works beside any mix of old and new agents and programs, so it can share the restart of the stage before. */
-  canShare?: boolean
+  /**
+   * It works beside any mix of old and new agents and programs, so it can share the restart of the stage before.
+   * A function says that of the restart which it would share.
+   */
+  canShare?: boolean | ((restart: Stage) => boolean)
 }
 
 export interface StageDefinition {
@@ -67,6 +70,15 @@ export const withOwnRestart = (stages: readonly Stage[]): Stage[] => stages.filt
 /** The nodes in the order in which their agents restart. */
 export const wavesOf = (context: PlanningContext, { isAtOnce }: Stage): Wave[] =>
   isAtOnce ? [{ number: 1, nodes: context.inventory.nodes.map(({ name }) => name) }] : waves(context)
+
+/** Of two changes that come with one restart. */
+export function bothOutages(one?: Outage, other?: Outage): Pick<Stage, 'outage'> {
+  const outage =
+    one && other
+      ? { what: `${one.what}; ${other.what}`, expectedMs: Math.max(one.expectedMs, other.expectedMs) }
+      : (one ?? other)
+  return outage ? { outage } : {}
+}
 
 export const podsApart: Outage = { what: 'pods on different nodes', expectedMs: 30_000 }
 

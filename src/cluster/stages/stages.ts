@@ -19,7 +19,7 @@ import { hostRouting, masquerading } from './masquerading.ts'
 import { nativeRouting, tunnelOff } from './native-routing.ts'
 import { services } from './services.ts'
 import { beyondSettings, inForce, settings } from './settings.ts'
-import { podsApart, type Stage, type StageContext, type StageDefinition, withOwnRestart } from './stage.ts'
+import { bothOutages, podsApart, type Stage, type StageContext, type StageDefinition, withOwnRestart } from './stage.ts'
 
 /** Those that were seen on a real cluster. `isProved` of a stage says whether it has a form that was tried. */
 const provedReleases = '1.19.x || 1.20.x'
@@ -71,8 +71,9 @@ function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
     const hasRun =
       semver.satisfies(version, ranWith) && (id === 'settings' || unusualNetwork(context.facts).length === 0)
     const stage = { id, ...own, before: now(), isProved: own.isProved && hasRun }
-    const host = canShare ? withOwnRestart(stages).at(-1) : undefined
-    if (host) host.values = stage.values
+    const last = withOwnRestart(stages).at(-1)
+    const host = last && (typeof canShare === 'function' ? canShare(last) : canShare) ? last : undefined
+    if (host) Object.assign(host, { values: stage.values }, bothOutages(host.outage, stage.outage))
     stages.push(host ? { ...stage, sharesWith: host.id } : stage)
   }
   // What is left does nothing, such as the port of a tunnel that is gone. It needs no restart of its own.
