@@ -38,7 +38,7 @@ const projects = [
   { ...simulated, name: 'memory', include: measuresMemory, execArgv: ['--max-old-space-size=800'] },
   { ...onNodes, name: 'lab', include: files('lab'), globalSetup },
   { ...onNodes, name: 'drill', include: files('drill'), globalSetup },
-  { ...onNodes, name: 'real', include: files('real'), testTimeout: 3_600_000, hookTimeout: 1_800_000 },
+  { ...onNodes, name: 'real', include: files('real'), testTimeout: 3_600_000, hookTimeout: 1_800_000, bail: 0 },
   { name: 'standin', include: ['standin/**/*.test.ts'], testTimeout: 30_000, isolate: false },
 ]
 

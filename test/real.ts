@@ -1,5 +1,5 @@
 /**
- * `npm run test:real`: migrations and runbooks on a real K3s with a real Cilium.
+ * `npm run test:real`: the tests that need a real K3s and Cilium of their own.
  * REAL_K3S is what `lab up --k3s` takes: a release, or the program with REAL_IMAGES and REAL_CHART. REAL_INVENTORY names the
  * version of Cilium, REAL_INSTALL_SH K3s' installer. Arguments go to vitest: `npm run test:real -- migration`.
  */

@@ -1,4 +1,4 @@
-# A tag v1.2.3 publishes one program for each kind of machine, and a container image.
+# A tag v1.2.3 publishes one program for each kind of machine, and a container image, once the tests and the gate have passed.
 name: release
 on:
   push:
@@ -13,17 +13,26 @@ env:
 jobs:
   check:
     runs-on: ubuntu-24.04
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
+        with:
+          # Earlier releases come from the history.
+          fetch-depth: 0
       - uses: actions/setup-node@v6
         with:
           node-version: 24
       - run: test "v$(node -p 'require("./package.json").version')" = "$GITHUB_REF_NAME"
-      - run: npm ci
-      - run: npm run check
+      # The tests need root.
+      - run: sudo env "PATH=$PATH" CI=true npm cit
+
+  gate:
+    uses: ./.github/workflows/gate.yml
+    with:
+      options: --k3s v1.34 --cilium 1.19.4
 
   package:
-    needs: check
+    needs: [check, gate]
     strategy:
       matrix:
         os: [ubuntu-24.04, ubuntu-24.04-arm, macos-15-intel, macos-15]
@@ -74,6 +83,7 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/download-artifact@v7
         with:
+          pattern: '{ubuntu,macos}-*'
           path: release
           merge-multiple: true
       - uses: actions/setup-node@v6

@@ -102,6 +102,7 @@ export function newcomerFigures({ name, node, address }: Pod, recorded: Recorded
     reachesAfterMs: after(out.find(isAnswered)),
     reachedAfterMs: after(into.find(isAnswered)),
     refusesAfterMs: after(refused),
+    lastOpenAfterMs: after(shut.findLast(isAnswered)),
     /** Forbidden connections after it had begun to refuse them, or after `graceMs`. */
     gotThrough: shut.filter((attempt) => attempt.startMs >= dueMs && isAnswered(attempt)).length,
     longestGap: longestOf(sinceItWorked.map((attempts) => longestGap(attempts, attempts.at(-1)?.startMs ?? 0))),

@@ -1,7 +1,4 @@
-import { readFileSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { parse, stringify } from 'yaml'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { listPods } from '../../bench/in-place/api.ts'
 import { exitCodes } from '../../src/base/errors.ts'
 import { components } from '../../src/lab/components.ts'
@@ -13,7 +10,7 @@ import { kubectl } from './support/default-k3s/ways.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { traces } from './support/traces.ts'
-import { doorLimitBitsPerS, doorSendsBitsPerS, fewPods, heldDuring, wrongWays } from './support/vm/few-pods.ts'
+import { fewPods, heldDuring, wrongWays } from './support/vm/few-pods.ts'
 import { addVlans, vlansDuring } from './support/vm/vlans.ts'
 
 // A move in place with an agent that has a kernel of its own: one that renames only an interface that is down, and has
@@ -111,28 +108,6 @@ test('the agent reboots in the trial, and comes back on Cilium with its VLANs', 
 test('the move goes on to its end', async () => {
   await expectNothingLost('The rest of the move', () => operator.must('resume', '--yes'))
   expect(await onNode(lab, 'a1', 'ip -brief link')).not.toMatch(/^(flannel\.1|cni0)/m)
-})
-
-test('the bandwidth manager takes over the limit of a pod that moved, and its rollback ends it', async () => {
-  const file = (name: string) => join(operator.home, name)
-  const inventory = readFileSync(file('inventory.yaml'), 'utf8')
-  onTestFinished(() => writeFileSync(file('inventory.yaml'), inventory))
-  await operator.must('export', file('exported'))
-  const installed = parse(readFileSync(file('exported/values.yaml'), 'utf8'))
-  writeFileSync(file('values.yaml'), stringify({ ...installed, bandwidthManager: { enabled: true } }))
-  const { cilium, ...rest } = parse(inventory)
-  writeFileSync(file('inventory.yaml'), stringify({ ...rest, cilium: { ...cilium, valuesFile: 'values.yaml' } }))
-
-  const timesItsLimit = async () => {
-    const bitsPerS = await doorSendsBitsPerS(lab)
-    console.log(`door sends ${(bitsPerS / 1e6).toFixed(2)} Mbit/s`)
-    return bitsPerS / doorLimitBitsPerS
-  }
-  expect(await timesItsLimit()).toBeGreaterThan(3)
-  await expectNothingLost('The stage bandwidth', () => operator.must('run', '--yes'))
-  expect.soft(await timesItsLimit()).toBeCloseTo(1, 0)
-  await expectNothingLost('Its rollback', () => operator.must('rollback', '--yes'))
-  expect(await timesItsLimit()).toBeGreaterThan(3)
 })
 
 test('the rollback leaves nothing', async () => {

@@ -2,6 +2,7 @@ import { globSync, readdirSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
+import { backendNames } from '../../src/cluster/flannel/network.ts'
 import config from '../../vitest.config.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
@@ -11,7 +12,7 @@ const jobsOf = (name: string) => parse(read(`.github/workflows/${name}`)).jobs
 test.each(
   readdirSync(`${root}.github/workflows`),
 )('%s is YAML, and each of its steps runs or uses something', (name) => {
-  const steps = Object.values<{ steps: Record<string, unknown>[] }>(jobsOf(name)).flatMap((job) => job.steps)
+  const steps = Object.values<{ steps: Record<string, unknown>[] }>(jobsOf(name)).flatMap((job) => job.steps ?? [job])
   expect(steps.length).toBeGreaterThan(0)
   expect(steps.filter(({ run, uses }) => typeof (run ?? uses) !== 'string')).toEqual([])
 })
@@ -35,11 +36,24 @@ test('each test file is run by .ci/run or by a workflow', () => {
   expect(run.sort()).toEqual(all.sort())
 })
 
-test('real.yml runs each real test', () => {
-  const { include, cilium, files } = jobsOf('real.yml').runbooks.strategy.matrix
-  const cells = [...include, ...cilium.flatMap((cilium) => files.map((files) => ({ cilium, files })))]
+test('real.yml runs each real test in a job of its own, and sets each variable without which one is skipped or fails', () => {
   const tests = globSync('test/**/*.real.test.ts', { cwd: root })
-  const versionsFor = (file: string) =>
-    cells.filter(({ files }) => files.split(' ').some((name) => file.includes(name))).map(({ cilium }) => cilium)
-  expect(tests.filter((file) => versionsFor(file).length === 0)).toEqual([])
+  const { strategy, steps } = jobsOf('real.yml')['own-cluster']
+  expect(strategy.matrix.file.map((name) => `test/lab/${name}.real.test.ts`).sort()).toEqual(tests.sort())
+  const withDefault = ['REAL_LAB', 'REAL_SERVERS', 'REAL_KERNEL', 'REAL_TRIAL']
+  const needed = tests.flatMap((file) => read(file).match(/REAL_[A-Z_]+/g) ?? [])
+  expect(needed.filter((name) => !withDefault.includes(name) && !steps.at(-1).run.includes(`${name}=`))).toEqual([])
+})
+
+test('real.yml runs the gate on each backend', () => {
+  const options: string[] = jobsOf('real.yml').gate.strategy.matrix.options
+  const backends = options.map((one) => /--flannel-backend (\S+)/.exec(one)?.[1] ?? 'vxlan')
+  expect(new Set(backends)).toEqual(new Set(backendNames))
+})
+
+test('nothing is published before npm cit and the gate have passed', () => {
+  const { check, gate, package: packed, publish, ...others } = jobsOf('release.yml')
+  expect(check.steps.at(-1).run).toMatch(/ npm cit$/)
+  expect(gate.uses).toBe('./.github/workflows/gate.yml')
+  expect([packed.needs, publish.needs, others]).toEqual([['check', 'gate'], 'package', {}])
 })

@@ -79,7 +79,10 @@ test('quotes where the chart takes both forms restart no agent', () => {
 // A stage with + shares the restart of the one before.
 test.each([
   [usual, 'services settings masquerading host-routing native-routing tunnel-off +hubble'],
-  [{ ...usual, ...inPackets, l7Proxy: false }, 'services settings +masquerading host-routing native-routing tunnel-off +hubble +envoy'],
+  [
+    { ...usual, ...inPackets, l7Proxy: false },
+    'services settings +masquerading host-routing native-routing tunnel-off +hubble +envoy',
+  ],
   [plain, 'settings'],
   [{ ...plain, externalIPs: { enabled: true }, nodePort: { enabled: true } }, 'settings'],
   [{ ...plain, loadBalancer: { algorithm: 'random' } }, 'settings'],

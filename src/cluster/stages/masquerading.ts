@@ -87,7 +87,9 @@ function masqueradeRule({ inventory, facts, stage }: PlanningContext & { stage: 
     risk: 'none',
     timeoutMs: minutes(1),
     when: () =>
-      masquerades(stage.values) && !masquerades(stage.before) && inForce(stage.values, 'enableIPv4Masquerade') !== false,
+      masquerades(stage.values) &&
+      !masquerades(stage.before) &&
+      inForce(stage.values, 'enableIPv4Masquerade') !== false,
   } as const
 }
 

@@ -6,7 +6,14 @@ import { changesRead } from '../values/ignored-keys.ts'
 import { differences, isOn, isSameValue, isUnder, taken, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { hasPortmap, hostPortConnectionsEnd } from './host-ports.ts'
-import { bothOutages, routesDirectly, type Stage, type StageContext, type StageDefinition, servesServices } from './stage.ts'
+import {
+  bothOutages,
+  routesDirectly,
+  type Stage,
+  type StageContext,
+  type StageDefinition,
+  servesServices,
+} from './stage.ts'
 
 /** How the chart's pods are run and watched, and what the move sets and Cilium then finds by itself. */
 const harmless = [

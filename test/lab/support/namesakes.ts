@@ -1,5 +1,4 @@
 /** Pods outside kube-system that imitate Cilium's agent. Each of their programs leaves a marker when somebody runs it. */
-import { expect } from 'vitest'
 import type { Lab } from '../../../src/lab/lab.ts'
 import { type Manifest, toYaml } from '../../../src/lab/scenarios/manifests.ts'
 import { kubectl } from './default-k3s/ways.ts'
@@ -76,16 +75,15 @@ export async function addNamesakes(lab: Lab): Promise<void> {
     await kubectl(lab, `-n ${namespace} rollout status daemonset ${metadata.name} --timeout=300s`)
 }
 
-/** Each still runs under the agent's name, was never killed, and nobody has run a program of it. */
-export async function expectNamesakesUntouched(lab: Lab): Promise<void> {
+/** Empty: each still runs under the agent's name, was never killed, and nobody has run a program of it. */
+export async function namesakesTouched(lab: Lab): Promise<string[]> {
   const { items } = JSON.parse(await kubectl(lab, `-n ${namespace} get pods -o json`))
-  expect(items).toHaveLength(daemonSets.length * lab.nodes.length)
+  const problems = items.length === daemonSets.length * lab.nodes.length ? [] : [`${items.length} namesakes are left`]
   for (const { metadata, status } of items) {
     const look = `sh -c 'cat /proc/1/comm; [ ! -e /marker/ran ] || cat /marker/ran'`
-    expect(await kubectl(lab, `-n ${namespace} exec ${metadata.name} -- ${look}`), metadata.name).toBe('cilium-agent\n')
-    expect(status.containerStatuses[0].restartCount, metadata.name).toBe(0)
+    const said = await kubectl(lab, `-n ${namespace} exec ${metadata.name} -- ${look}`)
+    if (said !== 'cilium-agent\n') problems.push(`${metadata.name} has run: ${said}`)
+    if (status.containerStatuses[0].restartCount > 0) problems.push(`${metadata.name} was restarted`)
   }
+  return problems
 }
-
-export const removeNamesakes = (lab: Lab): Promise<string> =>
-  kubectl(lab, `delete namespace ${namespace} --ignore-not-found`)

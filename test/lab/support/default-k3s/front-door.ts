@@ -31,7 +31,6 @@ export async function frontDoors(): Promise<Scenario> {
   return {
     summary: 'every way into a cluster',
     minNodes: 2,
-    real: true,
     workload: (nodes, { server: { image } }) => ({
       pods: nodes.length + 4,
       objects: [...site(image), ...extension(image, certificate)],

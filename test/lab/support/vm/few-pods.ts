@@ -2,14 +2,14 @@ import { spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { listPods, type Pod } from '../../../../bench/in-place/api.ts'
 import { namespaceOfPod } from '../../../../bench/in-place/places.ts'
-import { mustRun, run } from '../../../../src/base/program.ts'
+import { run } from '../../../../src/base/program.ts'
 import type { Lab } from '../../../../src/lab/lab.ts'
 import { app, deployment, namespace, policy, server, service } from '../../../../src/lab/scenarios/manifests.ts'
 import type { Scenario } from '../../../../src/lab/scenarios/scenario.ts'
 
 const space = 'few'
 const ports = { web: 8080, echo: 7700, node: 30_080 }
-export const doorLimitBitsPerS = 1_000_000
+const doorLimitBitsPerS = 1_000_000
 const named = (name: string) => ({ namespace: space, name })
 
 /**
@@ -63,18 +63,6 @@ export async function wrongWays(lab: Lab): Promise<string[]> {
     return (code === 0) === isOpen ? [] : [name]
   })
   return (await Promise.all(tried)).flat()
-}
-
-const echoer = `
-const socket = require('net').connect(${ports.echo}, process.argv[1])
-const fill = () => { while (socket.write(Buffer.alloc(16_384))); }
-socket.on('connect', fill).on('drain', fill).resume()
-setTimeout(() => { console.log((socket.bytesRead * 8) / 10); process.exit(0) }, 10_000)`
-
-/** How fast `door` echoes to `client`, over ten seconds. */
-export async function doorSendsBitsPerS(lab: Lab): Promise<number> {
-  const { address = '' } = await podCalled(lab, 'door')
-  return Number(await mustRun([...(await inPod(lab, 'client')), process.execPath, '--eval', echoer, address]))
 }
 
 const holder = `

@@ -2,7 +2,7 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync }
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { addWorkload, fillNode, sidesOf } from '../../bench/in-place/workload.ts'
+import { addWorkload, sidesOf } from '../../bench/in-place/workload.ts'
 import { exitCodes } from '../../src/base/errors.ts'
 import { mustRun } from '../../src/base/program.ts'
 import { waitUntil } from '../../src/lab/host.ts'
@@ -13,12 +13,12 @@ import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
-import { addNamesakes, expectNamesakesUntouched, removeNamesakes } from './support/namesakes.ts'
 import { expectUnnoticed, observed } from './support/observed.ts'
 import { traces } from './support/traces.ts'
 
-// Running pods move, while the probe of bench/in-place judges. One cluster for all tests; each first brings it to where it
-// starts, so `-t` can choose any. REAL_LAB names a lab that stays afterwards. REAL_SERVERS=3 takes three servers with etcd.
+// What the gate can't do to its cluster: a wrong program, a node that is cut off, and one that loses its power. One cluster for all tests;
+// each first brings it to where it starts, so `-t` can choose any.
+// REAL_LAB names a lab that stays afterwards. REAL_SERVERS=3 takes three servers with etcd.
 const { REAL_LAB, REAL_SERVERS = '1' } = process.env
 const name = REAL_LAB ?? 'real-in-place'
 let lab: Lab
@@ -42,11 +42,8 @@ const until = (command: 'run' | 'resume', step: string) =>
   operator.ends(exitCodes.stopped, [command, '--until', step, '--yes'])
 const networkOn = async (node: string) => (await onNode(lab, node, 'cat /run/cni-migrate-handover/network')).trim()
 
-async function startAt(place: 'flannel' | 'proved' | 'trial'): Promise<void> {
+async function startAt(place: 'proved' | 'trial'): Promise<void> {
   const now = await decision()
-  const hasMoved = now === '' && (await get('daemonset cilium')) !== ''
-  if (hasMoved || (place === 'flannel' && now !== '')) await operator.must('rollback', '--yes')
-  if (place === 'flannel') return
   if (now === '') await until('run', place)
   else if (place === 'proved' && now === 'cilium') await operator.must('rollback', '--to', 'proved', '--yes')
   else if (place === 'trial' && now === 'flannel') await until('resume', 'trial')
@@ -62,19 +59,6 @@ async function expectOthersConnected(what: string, work: () => Promise<unknown>)
   for (const way of ['host port', "NodePort, pod's node", ...between])
     expect.soft(paths.find((path) => path.name === way)?.longestGap.ms, way).toBeLessThan(15_000)
 }
-
-test('a whole move goes unnoticed, and so does its rollback from the end', async () => {
-  await startAt('flannel')
-  await addNamesakes(lab)
-  onTestFinished(async () => void (await removeNamesakes(lab)), 300_000)
-  await expectUnnoticed(lab, 'The move', () => operator.must('run', '--yes'))
-  expect(await onNode(lab, 's1', 'ip -brief link')).not.toMatch(/^(flannel\.1|cni0)/m)
-  await expectNamesakesUntouched(lab)
-  await expectUnnoticed(lab, 'The rollback from the end', () => operator.must('rollback', '--yes'))
-  await expectNamesakesUntouched(lab)
-  for (const { name } of lab.nodes) expect(await traces(lab, name)).toBe('')
-  expect(await kubectl(lab, 'get services -A -o json')).not.toMatch(/publishNotReadyAddresses|cni-migrate/)
-})
 
 /** A copy of this program that writes two fields of Cilium's connection table in each other's place. */
 function withWrongLayout(): string {
@@ -101,21 +85,6 @@ test("a wrong layout of Cilium's connection table is noticed before the switch",
   expect(await provedBy(await operatorOf(lab, withWrongLayout()))).toContain(noticed)
   expect(await networkOn('s1')).toBe('flannel')
   expect(await provedBy(operator)).not.toContain(noticed)
-})
-
-test('in the trial, K3s and the agents restart, and a switch back goes unnoticed', async () => {
-  await startAt('trial')
-  await expectUnnoticed(lab, 'Restarts in the trial', async () => {
-    await onNode(
-      lab,
-      sidesOf(lab).here.name,
-      'systemctl restart $(systemctl is-enabled --quiet k3s && echo k3s || echo k3s-agent)',
-    )
-    await kubectl(lab, '-n kube-system rollout restart daemonset cilium')
-    await kubectl(lab, '-n kube-system rollout status daemonset cilium --timeout=300s')
-  })
-  await expectUnnoticed(lab, 'The switch back', () => operator.must('rollback', '--to', 'proved', '--yes'))
-  expect(await networkOn('s1')).toBe('flannel')
 })
 
 test('a node that is cut off at the switch takes all nodes back to flannel', async () => {
@@ -157,45 +126,4 @@ test('a node that loses its power in the trial comes back on Cilium, and its pod
   expect(await networkOn(lost)).toBe('cilium')
   await expectUnnoticed(lab, 'The rollback from the trial', () => operator.must('rollback', '--yes'))
   for (const { name } of lab.nodes) expect(await traces(lab, name)).toBe('')
-})
-
-test('killed in each step of the handover, and of its rollback, it goes on', async () => {
-  await startAt('flannel')
-  const steps = [
-    'keeper',
-    'adopt',
-    'switch',
-    'commit',
-    'services-kept',
-    'commit-flags',
-    'cilium-alone',
-    'services-released',
-    'keeper-gone',
-    'decision-gone',
-  ]
-  await expectUnnoticed(lab, 'The move, killed in each step', async () => {
-    await operator.killedAt('task.afterApply:decision', 'run', '--yes')
-    for (const step of steps) await operator.killedAt(`task.afterApply:${step}`, 'resume', '--yes')
-    await operator.must('resume', '--yes')
-  })
-  await expectUnnoticed(lab, 'The rollback, killed in each step', async () => {
-    for (const step of [...steps.toReversed(), 'decision'])
-      await operator.killedAt(`task.afterUndo:${step}`, 'rollback', '--yes')
-    await operator.must('rollback', '--yes')
-  })
-})
-
-test('a node with 110 pods switches, and says how long it took', async () => {
-  await startAt('proved')
-  await fillNode(lab, sidesOf(lab).here.name)
-  try {
-    await observed(lab, 'The switch of a full node', () => until('resume', 'switch'))
-    const journal = join(operator.newestRun() ?? '', 'journal.jsonl')
-    const times = [...readFileSync(journal, 'utf8').matchAll(/switched in (\d+) ms/g)]
-    console.log(times.at(-1)?.[0])
-    expect(times).not.toEqual([])
-    await observed(lab, 'The switch back of a full node', () => operator.must('rollback', '--to', 'proved', '--yes'))
-  } finally {
-    await kubectl(lab, '-n in-place delete deployment fill')
-  }
 })

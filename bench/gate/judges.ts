@@ -1,0 +1,100 @@
+/** The probe, the matrix and a look at the nodes, each as a check of a part. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { messageOf } from '../../src/base/errors.ts'
+import type { Lab } from '../../src/lab/lab.ts'
+import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
+import { onNode } from '../../test/lab/support/lab-access.ts'
+import type { Figures, Newcomer } from '../in-place/figures.ts'
+import { controlGapMs, judgedPaths } from '../in-place/judge.ts'
+import { observe } from '../in-place/observe.ts'
+import { show } from '../in-place/show.ts'
+import { stepsOf, undoneAt } from '../in-place/steps.ts'
+import { cells, isFromPod } from '../matrix/cells.ts'
+import { compare, show as showCells } from '../matrix/compare.ts'
+import type { Difference } from '../matrix/known.ts'
+import type { Recording } from '../matrix/outcome.ts'
+import { record } from '../matrix/record.ts'
+import type { Judged } from './report.ts'
+
+const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0)
+
+/** The probe's figures are judged also if `work` fails. */
+export async function probed(
+  lab: Lab,
+  work: () => Promise<unknown>,
+  judge: (figures: Figures) => string[],
+): Promise<Judged> {
+  const failures: string[] = []
+  const figures = await observe(lab, () => work().catch((error: unknown) => failures.push(messageOf(error))))
+  console.log(show(figures))
+  const { held, forbidden, newcomers } = figures
+  return {
+    problems: [...failures, ...judge(figures)],
+    figures: {
+      longestGapMs: Math.max(...judgedPaths(figures).map(({ longestGap }) => longestGap.ms)),
+      controlGapMs: controlGapMs(figures),
+      openConnections: sum(held.map(({ connections }) => connections)),
+      ended: held.flatMap(({ name, lost }) => lost.map(() => name)),
+      forbiddenAttempts: sum(forbidden.map(({ attempts }) => attempts)),
+      forbiddenThrough: sum(forbidden.map(({ gotThrough }) => gotThrough)),
+      longestOpenNewPodMs: Math.max(...newcomers.map(({ lastOpenAfterMs }) => lastOpenAfterMs ?? 0)),
+    },
+  }
+}
+
+/** Whether a stage, or its rollback, was restarting agents when the pod began to run. */
+export const startedInRestart =
+  (operator: Operator) =>
+  ({ runningAt }: Newcomer): boolean => {
+    const atMs = Date.parse(runningAt ?? '')
+    const restarts = stepsOf(operator, atMs).filter(({ id }) => /-agents-\d+$/.test(id))
+    return (
+      restarts.some(({ fromMs, untilMs }) => fromMs <= atMs && atMs <= untilMs) ||
+      /(?<!commit|-off)-agents-back$/.test(undoneAt(operator, atMs) ?? '')
+    )
+  }
+
+/** One for each address family. They are kept in the operator's folder, for a look after a failure. */
+export async function recordings(lab: Lab, { home }: Operator, stop: string): Promise<Recording[]> {
+  const all: Recording[] = []
+  for (const ipv6 of lab.isDualStack ? [false, true] : [false]) all.push(await record(lab, { ipv6 }))
+  writeFileSync(join(home, `matrix-${stop}.json`), JSON.stringify(all))
+  return all
+}
+
+/** flannel's tunnel for IPv6 is too small, and which large packets it loses differs between two recordings on it. */
+const isChanceOfFlannel = ({ cluster }: Recording, { cell }: Difference): boolean =>
+  cluster.isIpv6 && !cluster.hasCilium && cell.size !== 'small' && !isFromPod(cell)
+
+/** @param plan what `migrate plan` printed. It must have named every cell that differs from flannel's */
+export function asOnFlannel(flannel: readonly Recording[], now: readonly Recording[], plan: string): Judged {
+  const compared = flannel.flatMap((before, at) => {
+    const after = now[at]
+    if (after === undefined) return []
+    const { named, unnamed } = compare(before, after, plan)
+    const judged = { named, unnamed: unnamed.filter((one) => !isChanceOfFlannel(after, one)) }
+    return { judged, differing: [...named.values()].flat().length + unnamed.length }
+  })
+  return {
+    problems: compared.flatMap(({ judged }) => (judged.unnamed.length > 0 ? showCells(judged) : [])),
+    figures: {
+      cells: cells.length * compared.length,
+      cellsDiffering: sum(compared.map(({ differing }) => differing)),
+      cellsUnnamed: sum(compared.map(({ judged }) => judged.unnamed.length)),
+    },
+  }
+}
+
+/** @param script prints what should not be on a node */
+export async function nothingOnNodes(lab: Lab, script: (node: string) => Promise<string>): Promise<Judged> {
+  const found = await Promise.all(lab.nodes.map(async ({ name }) => [name, (await script(name)).trim()]))
+  return { problems: found.flatMap(([name, left]) => (left ? `${name} still has:\n${left}` : [])) }
+}
+
+export const routesOf = async (lab: Lab): Promise<string> =>
+  (
+    await Promise.all(
+      lab.nodes.map(({ name }) => onNode(lab, name, 'ip route; ip -6 route | grep -v ^fe80; ip rule; ip -6 rule')),
+    )
+  ).join('\n')

@@ -1,0 +1,123 @@
+/**
+ * `npm run gate`: the gate of a release, on one real cluster. CONTRIBUTING.md#the-gate has its options.
+ * It exits with 1 if a part failed, and then leaves the cluster for a look.
+ */
+import { createHash } from 'node:crypto'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { availableParallelism, release } from 'node:os'
+import { basename, join, relative } from 'node:path'
+import { Command, Option } from 'commander'
+import { duration } from '../../src/base/duration.ts'
+import { InputError, MigrateError } from '../../src/base/errors.ts'
+import { mustRun } from '../../src/base/program.ts'
+import { download, localK3s } from '../../src/cli/lab-k3s.ts'
+import { type Backend, backendNames } from '../../src/cluster/flannel/network.ts'
+import { isKit } from '../../src/lab/kit.ts'
+import { up } from '../../src/lab/lab.ts'
+import type { RealK3s } from '../../src/lab/real-k3s.ts'
+import { namespace } from '../../src/lab/scenarios/manifests.ts'
+import { defaultCilium } from '../../src/lab/state.ts'
+import { takeDown } from '../../test/lab/support/fresh-lab.ts'
+import { onNode } from '../../test/lab/support/lab-access.ts'
+import { partsFrom, prepare, type Start } from './parts.ts'
+import { type PlannedPart, runPart, verdictLine, verdictText } from './report.ts'
+import { fileNameOf, type Part, type Result, resultsFolder } from './result.ts'
+
+interface Options {
+  k3s: string
+  cilium: string
+  images?: string
+  chart?: string
+  flannelBackend: Backend
+  dualStack?: true
+  servers: string
+}
+
+const name = 'gate'
+const options = new Command('npm run gate --')
+  .option('--k3s <release>', 'a version or channel to download. With --images, the k3s program', 'stable')
+  .option('--cilium <version>', 'the release to download', defaultCilium.version)
+  .option('--images <dir>', 'without a network: folder with image archives for K3s and Cilium')
+  .option('--chart <file>', "without a network: Cilium's packed chart")
+  .addOption(new Option('--flannel-backend <kind>').choices(backendNames).default('vxlan'))
+  .option('--dual-stack', 'pods and Services have IPv6 addresses too')
+  .addOption(new Option('--servers <n>', 'one has an agent beside it').choices(['1', '3']).default('1'))
+  .parse()
+  .opts<Options>()
+
+async function chosenK3s(): Promise<RealK3s> {
+  const given = await localK3s(options)
+  if (given === undefined) return await download(options.k3s, { ...defaultCilium, version: options.cilium })
+  if (isKit(given) || given.chart === undefined)
+    throw new InputError('the gate needs a real K3s, and a chart', { next: 'Use --k3s FILE --images DIR --chart FILE' })
+  return given
+}
+
+async function gate(): Promise<Result> {
+  const started = new Date()
+  const commit = await mustRun([
+    'git',
+    '-c',
+    'safe.directory=*',
+    'describe',
+    '--always',
+    '--dirty',
+    '--abbrev=8',
+    '--exclude=*',
+  ])
+  const k3s = await chosenK3s()
+  const files = [k3s.binary, ...k3s.archives, ...(options.chart ? [options.chart] : [])]
+  const sums = files.map((file) => [basename(file), createHash('sha256').update(readFileSync(file)).digest('hex')])
+  const builds = { k3s: 'unknown', cilium: 'unknown', areDownloaded: !options.images, sha256: Object.fromEntries(sums) }
+  const { flannelBackend, dualStack = false } = options
+  const shape = { servers: Number(options.servers), agents: options.servers === '1' ? 1 : 0 }
+
+  const parts: Part[] = []
+  async function judge(planned: PlannedPart): Promise<void> {
+    console.log(`\n== ${new Date().toISOString().slice(11, 19)} ${planned.title}`)
+    const part = await runPart(planned)
+    console.log(verdictText(part))
+    parts.push(part)
+  }
+  let start: Start | undefined
+  async function setUp() {
+    await takeDown(name)
+    const twin = { summary: 'the gate', minNodes: 2, workload: () => ({ pods: 0, objects: [namespace('empty')] }) }
+    const disabled = ['traefik', 'metrics-server', 'local-storage'] as const
+    const lab = await up({ name, ...shape, flannelBackend, dualStack, disabled, twin, k3s, say: console.log })
+    builds.k3s = /^k3s version (.*)/.exec(await onNode(lab, 's1', 'k3s --version'))?.[1] ?? builds.k3s
+    start = await prepare(lab, flannelBackend)
+    builds.cilium = start.operator.ciliumVersion
+    return { problems: [] }
+  }
+  await judge({ id: 'flannel', title: 'the cluster on flannel, and the plan', checks: [setUp] })
+  // The other parts follow from the plan.
+  for (const part of start ? partsFrom(start) : []) await judge(part)
+
+  return {
+    commit: commit.trim(),
+    startedAt: started.toISOString(),
+    tookMs: Date.now() - started.getTime(),
+    passed: parts.every(({ problems }) => problems.length === 0),
+    builds,
+    machine: { linux: release(), cores: availableParallelism() },
+    cluster: { backend: flannelBackend, isDualStack: dualStack, ...shape },
+    parts,
+  }
+}
+
+try {
+  const result = await gate()
+  const file = join(resultsFolder, fileNameOf(result))
+  mkdirSync(resultsFolder, { recursive: true })
+  writeFileSync(file, `${JSON.stringify(result, null, 2)}\n`)
+  console.log(`\n${result.parts.map(verdictLine).join('\n')}\n`)
+  console.log(`The gate ${result.passed ? 'passed' : 'FAILED'} in ${duration(result.tookMs)}: ${relative('.', file)}`)
+  if (result.passed) await takeDown(name)
+  else console.log(`The cluster stays: migrate lab shell --name ${name}. To remove it: migrate lab down --name ${name}`)
+  process.exitCode = result.passed ? 0 : 1
+} catch (error) {
+  if (!(error instanceof MigrateError)) throw error
+  console.error([error.message, error.context.next].filter(Boolean).join('\n'))
+  process.exitCode = error.exitCode
+}

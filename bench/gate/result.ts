@@ -1,0 +1,71 @@
+/** What a run of the gate leaves. The manual's figures and the product's "proved" are made from these files. */
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { z } from 'zod'
+import { backendNames } from '../../src/cluster/flannel/network.ts'
+
+const figuresSchema = z
+  .object({
+    longestGapMs: z.int(),
+    controlGapMs: z.int(),
+    openConnections: z.int(),
+    /** The names of the paths whose open connections ended. */
+    ended: z.array(z.string()),
+    forbiddenAttempts: z.int(),
+    forbiddenThrough: z.int(),
+    longestOpenNewPodMs: z.int(),
+    /** Of all address families together. */
+    cells: z.int(),
+    cellsDiffering: z.int(),
+    cellsUnnamed: z.int(),
+    frames: z.int(),
+    framesWithPayload: z.int(),
+  })
+  .partial()
+export type PartFigures = z.infer<typeof figuresSchema>
+
+const partSchema = z.object({
+  id: z.string(),
+  title: z.string(),
+  /** The stages that it ran. The first is `move`. */
+  stages: z.array(z.string()),
+  tookMs: z.int(),
+  /** Empty: it passed. */
+  problems: z.array(z.string()),
+  figures: figuresSchema,
+})
+export type Part = z.infer<typeof partSchema>
+
+const resultSchema = z.object({
+  commit: z.string().regex(/^[0-9a-f]{8,40}$/, 'expected a commit, without changes on top'),
+  startedAt: z.iso.datetime(),
+  tookMs: z.int(),
+  passed: z.boolean(),
+  builds: z.object({
+    k3s: z.string(),
+    cilium: z.string(),
+    /** false: they were given as files, and may be other builds than the released ones. */
+    areDownloaded: z.boolean(),
+    /** By file name. */
+    sha256: z.record(z.string(), z.string()),
+  }),
+  machine: z.object({ linux: z.string(), cores: z.int() }),
+  cluster: z.object({ backend: z.enum(backendNames), isDualStack: z.boolean(), servers: z.int(), agents: z.int() }),
+  parts: z.array(partSchema),
+})
+export type Result = z.infer<typeof resultSchema>
+
+export const resultsFolder = join(import.meta.dirname, 'results')
+
+/** One file for each kind of cluster: a later run takes the place of an earlier one. */
+export function fileNameOf({ builds: { k3s, cilium }, cluster }: Result): string {
+  const series = /\d+\.\d+/.exec(k3s)?.[0] ?? 'unknown'
+  const families = cluster.isDualStack ? 'dual-stack' : 'ipv4'
+  return `k3s-${series}_cilium-${cilium}_${cluster.backend}_${families}_${cluster.servers}.json`
+}
+
+export const readResults = (): Result[] =>
+  readdirSync(resultsFolder)
+    .filter((name) => name.endsWith('.json'))
+    .sort()
+    .map((name) => resultSchema.parse(JSON.parse(readFileSync(join(resultsFolder, name), 'utf8'))))

@@ -1,0 +1,65 @@
+import { describe, expect, test } from 'vitest'
+import { runPart } from '../../bench/gate/report.ts'
+import { noticed, unannounced } from '../../bench/in-place/judge.ts'
+
+const gap = (ms: number) => ({ ms, at: '2026-12-29T10:00:00.000Z' })
+const path = (name: string, ms: number) => ({ name, longestGap: gap(ms) })
+const held = (name: string, isLost: boolean, ms = 0) => ({
+  name,
+  longestStall: gap(ms),
+  lost: isLost ? [{ at: 'then', why: 'reset' }] : [],
+})
+const newPod = (changed = {}) => ({
+  name: 'new',
+  reachesAfterMs: 0,
+  reachedAfterMs: 0,
+  refusesAfterMs: 0,
+  gotThrough: 0,
+  ...changed,
+})
+const figures = ({ pods = {}, ...changed }: Record<string, object> = {}) => ({
+  paths: [path('control: node to node', 100), path('DNS', 600), path('multicast, same node', 90_000)],
+  held: [held('host port', false)],
+  forbidden: [{ name: 'ingress', gotThrough: 0 }],
+  newcomers: [newPod()],
+  pods: { restarted: [], replaced: [], addressChanged: [], givenTwice: [], ...pods },
+  ...changed,
+})
+
+const spoiled = [
+  ['a gap', { paths: [path('DNS', 2_001)] }],
+  ['a lost connection', { held: [held('host port', true)] }],
+  ['a forbidden connection', { forbidden: [{ name: 'ingress', gotThrough: 1 }] }],
+  ['a new pod that stays open', { newcomers: [newPod({ gotThrough: 1 })] }],
+  ['a new pod that never works', { newcomers: [newPod({ reachesAfterMs: null })] }],
+  ['a restart', { pods: { restarted: [{ what: 'shop/web' }] } }],
+  ['a new address', { pods: { addressChanged: [{ what: 'shop/web' }] } }],
+  ['an address given twice', { pods: { givenTwice: [{ what: '10.42.0.2' }] } }],
+]
+
+describe.each([
+  ['a move', noticed],
+  ['a stage', (seen) => unannounced(seen, '', () => false)],
+])('%s', (_what, judge) => {
+  test('passes with what is promised', () => expect(judge(figures())).toEqual([]))
+  test.each(spoiled)('fails with %s', (_with, changed) => expect(judge(figures(changed))).toHaveLength(1))
+})
+
+test('a move may take half a second longer than the control path', () => {
+  expect(noticed(figures({ held: [held('host port', false, 601)] }))).toEqual([expect.stringContaining('stalled')])
+})
+
+test('a stage may end only the connections that its plan names', () => {
+  const seen = figures({ held: [held('host port', true), held('pod to outside', true)] })
+  const ended = (plan: string) => unannounced(seen, plan, () => false).map((line) => line.split(': ').at(-1))
+  expect(ended('open connections from outside\n  the cluster to host ports. They may end')).toEqual(['pod to outside'])
+  expect(ended('open connections of pods to the outside over IPv6. They end')).toEqual(['host port', 'pod to outside'])
+})
+
+test('a part goes on after a check has thrown, and keeps all problems and figures', async () => {
+  const checks = [() => Promise.reject(new Error('gone')), async () => ({ problems: ['late'], figures: { cells: 1 } })]
+  expect(await runPart({ id: 'a', title: 'A', checks })).toMatchObject({
+    problems: ['gone', 'late'],
+    figures: { cells: 1 },
+  })
+})
