@@ -148,6 +148,16 @@ describeOnNodes('the keeper', () => {
     expect(await pinned()).toBe(before)
   })
 
+  test('an order that comes after its end does not switch the node in the next run', async () => {
+    const { n0 } = await twoPods()
+    await expect(n0.tell('propose', 'cilium', await n0.tell('clock'), '600000', '60000', '60000')).rejects.toThrow(
+      'no keeper',
+    )
+    await n0.putProgram()
+    await n0.tell(...n0.commands.standBy('flannel'))
+    expect(n0.network()).toBe('flannel')
+  })
+
   test('gets the routes of 2,000 nodes, which are too many for a command line', async () => {
     const { cluster, n0 } = await twoPods()
     const others = Array.from({ length: 1_999 }, (_none, at) => `10.${48 + (at >> 8)}.${at & 255}.0/24`)
@@ -176,6 +186,7 @@ describeOnNodes('the keeper', () => {
     await n0.sh('touch /opt/cni/bin/portmap')
 
     await cluster.tellAll('commit')
+    await expect(order('flannel', 0)).rejects.toThrow('committed to Cilium')
     await cluster.tellAll('renew', 'cilium', '0')
     await cluster.decide('flannel')
     await cluster.hearOf('flannel')

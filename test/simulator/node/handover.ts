@@ -109,6 +109,7 @@ const locked =
 
 const propose: Locked = (state, node, handover, [word, uptimeMs, forMs, earlyMs, lateMs], lockedMs) => {
   const network = networkOf(word)
+  if (network === 'flannel' && handover.committed) return failed('this node is committed to Cilium')
   let wantedMs = node.bootedMs + Number(uptimeMs)
   const isTooEarly = wantedMs - lockedMs > Number(earlyMs)
   if (network === 'cilium') {

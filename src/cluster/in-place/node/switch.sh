@@ -120,8 +120,10 @@ ask_cluster() {
 }
 
 # propose NETWORK AT_MS FOR_MS EARLY_MS LATE_MS: the order may come so long before its moment, and so long after it.
-# One for flannel is never refused.
+# One for flannel is never refused while flannel stands by. An order that was held up may come after that.
 propose() {
+  [ -e "$folder/settings" ] || { echo 'this node has no keeper' >&2; return 1; }
+  [ "$1" = cilium ] || [ ! -e "$folder/committed" ] || { echo 'this node is committed to Cilium' >&2; return 1; }
   at_ms=$2
   read_uptime
   if [ "$1" = cilium ]; then
