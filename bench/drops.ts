@@ -18,7 +18,7 @@ import { applyAndWait, pause, sidesOf } from './in-place/workload.ts'
 const lab = find(process.argv[2])
 const { name: node, address } = sidesOf(lab).here
 const program = shellFile(import.meta.url, '../src/cluster/flows/node/watcher.sh')
-const watcher = (...words: string[]) => lab.exec(node, ['bash', '-c', program, 'flows', ...words], { stdin: '' })
+const watcher = (words: string[], stdin = '') => lab.exec(node, ['bash', '-c', program, 'flows', ...words], { stdin })
 
 /** Flows, new connections a second. */
 const loads = { usual: [200, 50], 'ten times the flows': [2_000, 500] }
@@ -29,6 +29,13 @@ const workloads = names.map((name) => deployment({ namespace: 'load', name }, [p
 await applyAndWait(lab, [namespace('load'), ...workloads])
 const pods = ((await listPods(lab))?.items ?? []).filter((pod) => pod.namespace === 'load')
 const places = pods.map((pod) => `${namespaceOfPod(lab.name, pod)}=${pod.address}`)
+
+const pairs = names.flatMap((from) => names.flatMap((to) => (from === to ? [] : `pod:load/${from} pod:load/${to}`)))
+/** The flows of connect.py, as a plan lists them for the watcher. */
+const worked = (flows: number) =>
+  pairs
+    .flatMap((pair) => Array.from({ length: flows / pairs.length }, (_, at) => `worked ${pair} 6 ${7000 + at}\n`))
+    .join('')
 
 /** In 1/100 s, which are percent of a core for a second. */
 async function ticks(seconds: number): Promise<{ agent: number; service: number }> {
@@ -49,11 +56,11 @@ const rows: string[][] = []
 for (const [name, load] of Object.entries(loads)) {
   const words = [join(import.meta.dirname, 'support/connect.py'), ...load.map(String), ...places]
   const traffic = spawn('python3', words, { stdio: 'inherit' })
-  await watcher('remove')
+  await watcher(['remove'])
   const without = await ticks(withoutS)
-  await watcher('start', '3600', podSuffix, address, ...lab.nodes.map((one) => one.address))
+  await watcher(['start', '3600', podSuffix, address, ...lab.nodes.map((one) => one.address)], worked(load[0] ?? 0))
   const { agent, service } = await ticks(withS)
-  const { stdout } = await watcher('read')
+  const { stdout } = await watcher(['read'])
   traffic.kill()
   const flows = stdout.match(/^flow pod:load/gm)?.length ?? 0
   const blindS = /^record \d+ \d+ (\d+)/m.exec(stdout)?.[1] ?? ''

@@ -25,26 +25,32 @@ const named = (policies: Iterable<Policy>) => firstFew([...policies].map((one) =
 /** Some pods of a workload. */
 type PodsOf = (workload: string) => readonly KubePod[]
 
+/** Of the hosts outside, `range` says which: those that lie in it, and in no narrower range of a policy. */
+type Asked = RecordedFlow & { range?: string | undefined }
+
 /** The connections that stand for a flow before the policies. */
 function connectionFinder({ policies }: Facts['kube'], podsOf: PodsOf) {
   const ranges = policies.flatMap(blocksOf).map(({ cidr }) => cidr)
-  function endsOf(end: FlowEnd, ipv6?: true): End[] {
+  function endsOf(end: FlowEnd, { ipv6, range: known }: Asked): End[] {
     if (end.kind === 'workload')
       return podsOf(end.name).map((pod) => ({ kind: 'pod', pod: ipv6 ? { ...pod, ip: pod.ip6 ?? null } : pod }))
     if (end.kind === 'node') return [{ kind: 'node', name: '', addresses: [end.address] }]
+    if (known !== undefined) return [{ kind: 'address', address: known }]
     // Only the network was kept. If a policy names a host of it, that is likely the one.
     const range = ranges.find((cidr) => isInCidr(cidr, end.name)) ?? end.name
     return [{ kind: 'address', address: range.replace(/\/.*/, '') }]
   }
-  return ({ client, server, protocol, port, ipv6 }: RecordedFlow): Flow[] =>
+  return (flow: Asked): Flow[] => {
+    const { client, server, protocol, port } = flow
     // A node always reaches its own pods.
-    (client.name === 'own-node' ? [] : endsOf(client, ipv6)).flatMap((from) =>
-      endsOf(server, ipv6).map((to) => ({ from, to, port: port ?? 0, protocol: protocols[protocol] ?? 'other' })),
+    return (client.name === 'own-node' ? [] : endsOf(client, flow)).flatMap((from) =>
+      endsOf(server, flow).map((to) => ({ from, to, port: port ?? 0, protocol: protocols[protocol] ?? 'other' })),
     )
+  }
 }
 
 /** Whether kube-router would refuse a flow too. */
-export function refusalFinder(kube: Facts['kube'], podsOf: PodsOf): (flow: RecordedFlow) => boolean {
+export function refusalFinder(kube: Facts['kube'], podsOf: PodsOf): (flow: Asked) => boolean {
   const [judge, connectionsOf] = [judgeOf(kube), connectionFinder(kube, podsOf)]
   return (flow) => connectionsOf(flow).some((one) => judge.verdict(one).allowed === false)
 }

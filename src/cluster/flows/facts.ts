@@ -48,12 +48,20 @@ export const flowsSchema = z.object({
 })
 export type Flows = z.infer<typeof flowsSchema>
 
+export interface SeenFlow extends RecordedFlow {
+  /** Why Cilium dropped it, from `firstMs` on without a long break. null: it was answered. */
+  reason: string | null
+  /** As in a node's table. */
+  range?: string | undefined
+}
+
 /** What the nodes have seen on Cilium. */
 export interface Traffic {
   fromMs: number
   untilMs: number
-  /** `reason`: why Cilium dropped it, from `firstMs` on without a long break. null: it was answered. */
-  flows: (RecordedFlow & { reason: string | null })[]
+  flows: SeenFlow[]
+  /** Nodes that have left out flows which the baseline lacks. */
+  crowded: string[]
   /** The ports that our probes have tried from each workload. `-`: from a node. */
   probed: { client: string; port: number }[]
   /** Pods that have restarted or stopped being ready since `fromMs`. */

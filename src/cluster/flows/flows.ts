@@ -67,7 +67,7 @@ export function namedRows(tables: readonly Table[], kube: KubeFacts): { row: Row
   ])
   const [endOf, wayOf] = [endFinder(tables, ofNodes), wayFinder(kube)]
   function flowOf(node: string, row: Row): RecordedFlow | null {
-    const { client: from, server: to, front, protocol, port, reason: _, ...rest } = row
+    const { client: from, server: to, front, protocol, port, reason: _, range: __, ...rest } = row
     const [client, server] = [endOf(from, rest.lastMs), endOf(to, rest.lastMs)]
     if (client === null || server === null) return null
     const isOwn = client.kind === 'node' && ofNodes.get(client.address) === node && to.startsWith('pod:')

@@ -58,7 +58,7 @@ function byDatapath(flow: RecordedFlow, set: ValueSet): Cause | null {
       why: noGroups,
       fix: 'give these pods hostNetwork, or let them find each other by a Service',
     }
-  const router = [client, server].flatMap((end) => (end.kind === 'network' && end.behind) || [])[0]
+  const [router] = routersOf(flow)
   if (router !== undefined && checksSources(set)) return foreignSource(router, set)
   const isShutOut = servesServices(set.values) && !isOn(set.values, 'bpf.lbExternalClusterIP')
   if (client.kind === 'network' && via === 'cluster-ip' && isShutOut)
@@ -82,6 +82,20 @@ export function podsByWorkload(kube: Facts['kube'], { cronJobs }: Flows): Map<st
   return new Map([...planned, ...running])
 }
 
+/** Pods of one node can route through each other over the bridge, and the node has no route that shows it. */
+export function suspectFinder(kube: Facts['kube'], pods: ReadonlyMap<string, readonly KubePod[]>) {
+  const routers = kube.pods.filter((pod) => pod.managesNetwork === 'may-route' && !isOfServiceLb(pod))
+  return ({ client, server, via }: RecordedFlow): string[] => {
+    if (client.kind !== 'network' || via !== 'direct') return []
+    const nodes = (pods.get(server.name) ?? []).map(({ node }) => node)
+    return [...new Set(routers.filter(({ node }) => nodes.includes(node)).map(workloadOf))]
+  }
+}
+
+/** The workloads behind which the networks at its ends lie. */
+export const routersOf = ({ client, server }: RecordedFlow): string[] =>
+  [client, server].flatMap((end) => (end.kind === 'network' && end.behind) || [])
+
 /** The facts with the policies as the run leaves them. */
 function withCorrections({ facts, inventory: { cilium } }: PlanningContext): Facts {
   const change = cilium.correctPolicies ? policiesCorrected.diff(facts, CLUSTER, cilium) : null
@@ -100,13 +114,10 @@ export function lossesOf(context: PlanningContext, recorded: Flows): Loss[] {
     const cilium = ciliumWith({ version: set.version, move: context.inventory.cilium.move, values: set.values })
     return { set, byPolicies: policyJudge(facts, cilium, podsOf) }
   })
-  const routers = facts.kube.pods.filter((pod) => pod.managesNetwork === 'may-route' && !isOfServiceLb(pod))
+  const suspectsOf = suspectFinder(facts.kube, pods)
 
-  /** Pods of one node can route through each other over the bridge, and the node has no route that shows it. */
   function throughRouter(flow: RecordedFlow, set: ValueSet): (Cause & Pick<Loss, 'doubt'>) | null {
-    if (flow.client.kind !== 'network' || flow.via !== 'direct' || !checksSources(set)) return null
-    const nodes = podsOf(flow.server.name).map(({ node }) => node)
-    const near = [...new Set(routers.filter(({ node }) => nodes.includes(node)).map(workloadOf))]
+    const near = checksSources(set) ? suspectsOf(flow) : []
     const doubt = 'your network may instead route it to the node'
     return near.length === 0 ? null : { ...foreignSource(`perhaps ${firstFew(near, 3)}`, set), doubt }
   }

@@ -29,7 +29,7 @@ export function dropText({ name, state, reason, droppedMs, unwell }: JudgedFlow,
 
 /** @param waits whether the caller asks again, so that a drop of the last seconds can hold it up */
 export function flowFindings(judged: JudgedFlows, { waits }: { waits: boolean }): Finding[] {
-  const { flows, untilMs, leftOut } = judged
+  const { flows, untilMs, leftOut, crowded = [] } = judged
   const open = (state: JudgedFlow['state']) => flows.filter((flow) => flow.state === state && !flow.accepted)
   const mend = ({ name, remedy }: JudgedFlow) =>
     `${remedy ?? 'see docs/flows.md#in-the-trial'}. It counts as mended at its next answer. To do without it, add to flows.accept in the inventory: "${name}"`
@@ -52,6 +52,14 @@ export function flowFindings(judged: JudgedFlows, { waits }: { waits: boolean })
     ...dropped.slice(0, mostFindings),
     ...(rest > 0 ? [check.warns(`${rest} more flows are dropped`, 'for all of them: migrate report')] : []),
     ...(unwell.length > 0 ? [check.warns(`since the switch, ${firstFew(unwell)}`, 'read their logs')] : []),
+    ...(crowded.length > 0
+      ? [
+          check.warns(
+            `${firstFew(crowded)} had too many flows that the baseline lacks, as after a port scan: of these, drops may be missing`,
+            'see docs/flows.md#limits',
+          ),
+        ]
+      : []),
     ...(leftOut.length > 0
       ? [check.unsure(`drops may be missing: ${firstFew(leftOut)}`, 'see docs/flows.md#limits')]
       : []),

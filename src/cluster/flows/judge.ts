@@ -4,6 +4,7 @@ import type { Facts } from '../facts/facts.ts'
 import { kubeRouterEnforces } from '../policies/checks.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { refusalFinder } from './by-policies.ts'
+import { dropWeigher } from './drop-weight.ts'
 import type { Flows, RecordedFlow, Traffic } from './facts.ts'
 import { lossesOf, mayHaveWorked, noGroups, podsByWorkload } from './foresee.ts'
 import { flowName, isAccepted } from './names.ts'
@@ -13,7 +14,8 @@ const judgedFlowSchema = z.object({
   client: z.string(),
   server: z.string(),
   /**
-   * `just-dropped`: too recently to tell it from a pod that starts. `partly-dropped`: other connections of it are answered.
+   * `just-dropped`: too recently to tell it from a pod that starts. `partly-dropped`: other connections of it are answered,
+   * or the drops may be a stranger's.
    * `new-drop`: dropped, and not known to have worked before.
    */
   state: z.enum(['dropped', 'just-dropped', 'partly-dropped', 'new-drop', 'not-seen', 'works']),
@@ -37,6 +39,8 @@ export const judgedFlowsSchema = z.object({
   flows: z.array(judgedFlowSchema),
   /** What is missing, and why. */
   leftOut: z.array(z.string()),
+  /** Nodes on which a `new-drop` may be missing. Absent: none. */
+  crowded: z.array(z.string()).exactOptional(),
 })
 export type JudgedFlows = z.infer<typeof judgedFlowsSchema>
 
@@ -136,14 +140,18 @@ export function judgeFlows(
   const worked = before.flows.filter(
     (flow) => flow.answered && workloadsOf(flow).every((name) => pods.has(name)) && !hasSlipped(flow),
   )
+  const weightOf = dropWeigher(context.facts.kube, podsBefore, wasEnforced)
   const known = [...Map.groupBy(worked, flowName).values()].flatMap((ways) => {
     const flow = latest(ways)
     if (flow === undefined) return []
     const keys = [...new Set(ways.flatMap(keysOf))]
-    const now = seenOf(
+    const { counts = [], doubtful = [] } = Object.groupBy(
       keys.flatMap((key) => seen.get(key) ?? []),
-      untilMs,
+      (one) => (one.answered ? 'counts' : weightOf(one, ways)),
     )
+    const [sure, all] = [seenOf(counts, untilMs), seenOf([...counts, ...doubtful], untilMs)]
+    const isInDoubt = !sure.state.endsWith('dropped') && ['dropped', 'partly-dropped'].includes(all.state)
+    const now: Seen = isInDoubt ? { ...all, state: 'partly-dropped' } : sure
     return judged(
       flow,
       flow.lastMs,
@@ -168,5 +176,6 @@ export function judgeFlows(
     untilMs,
     flows: [...known, ...others].toSorted((a, b) => rank(a) - rank(b) || (a.name < b.name ? -1 : 1)),
     leftOut: [...traffic.leftOut, ...(isDeaf ? ["Cilium's monitor has reported no answer at all"] : [])],
+    ...(traffic.crowded.length > 0 && { crowded: traffic.crowded }),
   }
 }

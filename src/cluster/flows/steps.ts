@@ -36,7 +36,7 @@ export const flowSteps = {
     ...onEveryNode,
     title: 'Note which flows Cilium answers, and which it drops',
     why: 'The trial is judged by them, also while this machine is off.',
-    operation: bind(watched(context.facts.flows?.flows ?? []), () => undefined),
+    operation: bind(watched(context.facts), () => undefined),
     undoWhileDown: 'waits',
     risk: "some % of a core on each node, also in Cilium's agent",
     timeoutMs: minutes(2),

@@ -11,6 +11,8 @@ export interface Row {
   front: { address: string; port: number } | null
   /** Why Cilium dropped it. null: it did not. */
   reason: string | null
+  /** Of a drop: the narrowest range of all policies in which the host outside lies. Absent in rows of 0.11.3. */
+  range?: string
   answered: boolean
   masqueraded: boolean
   firstMs: number
@@ -26,6 +28,8 @@ export interface Table {
   goesOnUntilMs: number | null
   blindMs: number
   beyondLimits: number
+  /** The watcher has left out flows that the baseline lacks. */
+  isCrowded: boolean
   /** The last pod that had each address. */
   pods: { address: string; namespace: string; name: string; sinceMs: number }[]
   /** Those that Cilium has given the node. */
@@ -49,7 +53,7 @@ const lines = {
   own: new RegExp(`^own (${address})$`, 'gm'),
   probed: new RegExp(String.raw`^probed (${workload}|-) (\d{1,5})$`, 'gm'),
   flow: new RegExp(
-    String.raw`^flow ${end} ${end} (\d{1,3}(?:v6)?) (\d{1,5}) (?:-|(${address}):(\d{1,5})|!(\w{0,60})) ([01]) ([01]) ${count} ${count}$`,
+    String.raw`^flow ${end} ${end} (\d{1,3}(?:v6)?) (\d{1,5}) (?:-|(${address}):(\d{1,5})|!(\w{0,60})(?:@(${address}/\d{1,3}))?) ([01]) ([01]) ${count} ${count}$`,
     'gm',
   ),
 }
@@ -69,7 +73,21 @@ export function parseTable(node: string, text: string, nowMs: number): Table | n
   // A node without a battery boots in 1970.
   const ms = (seconds?: string) => nowMs + Math.max(-yearS, Math.min(yearS, Number(seconds) - Number(clockS))) * 1000
   const rows = [...text.matchAll(lines.flow)].map(
-    ([, client = '', server = '', protocol, port, front, frontPort, why, answered, masqueraded, first, last]): Row => ({
+    ([
+      ,
+      client = '',
+      server = '',
+      protocol,
+      port,
+      front,
+      frontPort,
+      why,
+      range,
+      answered,
+      masqueraded,
+      first,
+      last,
+    ]): Row => ({
       client,
       server,
       protocol: Number.parseInt(protocol ?? '', 10),
@@ -77,6 +95,7 @@ export function parseTable(node: string, text: string, nowMs: number): Table | n
       port: Number(port),
       front: front === undefined ? null : { address: front, port: Number(frontPort) },
       reason: why?.replaceAll('_', ' ').trim() ?? null,
+      ...(range !== undefined && { range }),
       answered: answered === '1',
       masqueraded: masqueraded === '1',
       firstMs: ms(first),
@@ -98,6 +117,7 @@ export function parseTable(node: string, text: string, nowMs: number): Table | n
     goesOnUntilMs: keepS === '0' ? null : ms(endS),
     blindMs: Number(blindS) * 1000,
     beyondLimits: Number(beyondLimits),
+    isCrowded: /^crowded$/m.test(text),
     pods,
     ownAddresses: [...text.matchAll(lines.own)].map(([, address = '']) => address),
     probed: [...text.matchAll(lines.probed)].map(([, client = '', port]) => ({ client, port: Number(port) })),

@@ -5,26 +5,17 @@ import { shellFile } from '../../base/shell-file.ts'
 import type { Operation } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { readKube, type World } from '../steps/world.ts'
-import type { RecordedFlow, Traffic } from './facts.ts'
+import type { Traffic } from './facts.ts'
 import { gapsOf, namedRows } from './flows.ts'
 import { workloadOf } from './names.ts'
 import { type Cluster, namingArguments, readTables, tell } from './nodes.ts'
 import { removeRecorder } from './recorder.ts'
+import { type Planned, watchList } from './watch-list.ts'
 
 const program = shellFile(import.meta.url, './node/watcher.sh')
 
 /** For a run that nobody ends. */
 const longestS = 90 * 86_400
-
-/** The monitor names no others. */
-const numbers: Readonly<Record<string, number>> = { icmp: 1, tcp: 6, udp: 17, sctp: 132 }
-
-function workedLines(before: readonly RecordedFlow[]): string {
-  const worked = before
-    .filter(({ answered }) => answered)
-    .map(({ protocol, port }) => `worked ${numbers[protocol] ?? 0}/${port ?? 0}\n`)
-  return [...new Set(worked)].join('')
-}
 
 /** A plan of 0.11.3 or earlier has no step that removes the recorder. */
 async function inPlaceOfRecorder(cluster: Cluster, node: string, words: string[], stdin: string): Promise<string> {
@@ -32,19 +23,14 @@ async function inPlaceOfRecorder(cluster: Cluster, node: string, words: string[]
   return said
 }
 
-export async function startWatcher(
-  cluster: Cluster,
-  node: string,
-  kube: KubeFacts,
-  before: readonly RecordedFlow[],
-): Promise<void> {
+export async function startWatcher(cluster: Cluster, node: string, kube: KubeFacts, planned: Planned): Promise<void> {
   const words = ['start', String(longestS), ...namingArguments(kube, node)]
-  await inPlaceOfRecorder(cluster, node, words, workedLines(before))
+  await inPlaceOfRecorder(cluster, node, words, watchList(planned))
 }
 
 /** @returns whether the node had another release's watcher */
-export const renewWatcher = async (cluster: Cluster, node: string, before: readonly RecordedFlow[]): Promise<boolean> =>
-  (await inPlaceOfRecorder(cluster, node, ['renew'], workedLines(before))).includes('renewed')
+export const renewWatcher = async (cluster: Cluster, node: string, planned: Planned): Promise<boolean> =>
+  (await inPlaceOfRecorder(cluster, node, ['renew'], watchList(planned))).includes('renewed')
 
 export async function removeWatcher(cluster: Cluster, node: string): Promise<void> {
   await tell(cluster, node, [program, 'remove'])
@@ -60,13 +46,13 @@ const common = {
   verify: async () => {},
 }
 
-export const watched = (before: readonly RecordedFlow[]): Change => ({
+export const watched = (planned: Planned): Change => ({
   ...common,
   name: 'flows.watched',
   diff: () => ({ watching: true }),
   render: () => ({ summary: 'start the service cni-migrate-drops' }),
-  apply: async (world, target) => await startWatcher(world, target, await readKube(world), before),
-  renewal: { of: 'the service cni-migrate-drops', run: (world, target) => renewWatcher(world, target, before) },
+  apply: async (world, target) => await startWatcher(world, target, await readKube(world), planned),
+  renewal: { of: 'the service cni-migrate-drops', run: (world, target) => renewWatcher(world, target, planned) },
   undo: { how: 'remove the service and its files', run: removeWatcher },
 })
 
@@ -114,7 +100,10 @@ export async function readTraffic(cluster: Cluster, kube: KubeFacts): Promise<Tr
   return {
     fromMs,
     untilMs,
-    flows: namedRows(done, kube).flatMap(({ row, flow }) => (flow === null ? [] : { ...flow, reason: row.reason })),
+    flows: namedRows(done, kube).flatMap(({ row, flow }) =>
+      flow === null ? [] : { ...flow, reason: row.reason, range: row.range },
+    ),
+    crowded: done.filter(({ isCrowded }) => isCrowded).map(({ node }) => node),
     probed: done.flatMap(({ probed }) => probed),
     unwell: await readUnwell(cluster, fromMs),
     leftOut: [

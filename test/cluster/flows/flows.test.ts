@@ -3,6 +3,7 @@ import { flowsKept } from '../../../src/cluster/flows/checks.ts'
 import { continued, flowsOf } from '../../../src/cluster/flows/flows.ts'
 import { flowName, workloadOf } from '../../../src/cluster/flows/names.ts'
 import { parseTable } from '../../../src/cluster/flows/table.ts'
+import { rangesOf } from '../../../src/cluster/flows/watch-list.ts'
 import { noKubeProxy, wanting } from '../../support/hosts.ts'
 import { cluster, nowMs, recorded, table } from './shop.ts'
 
@@ -51,6 +52,19 @@ describe("a node's table", () => {
     'pod:shop/web\u001b[2J at:10.42.1.5 6 80 - 1 0',
     'net:10.1.2.3/32 at:10.42.1.5 6 80 - 1 0',
   ])('is refused with %j', (row) => expect(() => table('s1', [row])).toThrow('s1: its table of flows is damaged'))
+
+  test.each([
+    '10.1.2.3/8',
+    '::/0',
+    '1:2:3:4:5:6:7::/128',
+    '::FFFF:1.2.3.4/128',
+    'FD00::/8',
+  ])("takes a policy's range %s as the node was told it", (cidr) => {
+    const [range] = rangesOf(cluster([{ ingress: [{ from: [{ ipBlock: { cidr } }] }] }]).kube)
+    expect(table('s1', [`net:10.1.2.0/24 pod:shop/web 6 80 !Policy_denied@${range} 0 0`]).rows).toMatchObject([
+      { range },
+    ])
+  })
 
   test('says when it was not read, and when it was full', () => {
     const full = parseTable('s1', 'clock 1000 2000 0\nrecord 400 1000 60 9\n', nowMs)

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { namedRows } from '../../../src/cluster/flows/flows.ts'
 import { flowFindings } from '../../../src/cluster/flows/held.ts'
 import { judgeFlows } from '../../../src/cluster/flows/judge.ts'
@@ -14,9 +14,13 @@ const drop = (firstS: number, lastS: number, flow = toDb) => `flow ${flow} !Poli
 
 function judged(before: string[], seen: string[], { facts = cluster(), accept = [], unwell = [], probed = [] } = {}) {
   const tables = [table('s1', [], seen.join('')), table('s2', [], 'pod 10.42.1.5 shop/db-0 400 id ns\n')]
-  const flows = namedRows(tables, facts.kube).map(({ row, flow }) => ({ ...flow, reason: row.reason }))
+  const flows = namedRows(tables, facts.kube).map(({ row, flow }) => ({
+    ...flow,
+    reason: row.reason,
+    range: row.range,
+  }))
   const inventory = { ...wanting(null, facts).inventory, flows: { accept } }
-  const traffic = { fromMs: nowMs - 600_000, untilMs: nowMs, flows, unwell, probed, leftOut: [] }
+  const traffic = { fromMs: nowMs - 600_000, untilMs: nowMs, flows, unwell, probed, crowded: [], leftOut: [] }
   return judgeFlows({ inventory, facts }, recorded(before, facts), facts.kube, traffic)
 }
 const states = (...given: Parameters<typeof judged>) => judged(...given).flows.map(({ state }) => state)
@@ -68,6 +72,60 @@ test('multicast is named although flannel still carries it, and other protocols 
     { name: 'shop/web -> 239.1.2.3:7001/udp', state: 'dropped', remedy: expect.stringContaining('hostNetwork') },
     { name: 'shop/web -> shop/db/esp', state: 'dropped', remedy: expect.stringContaining('extended-ip-protocols') },
   ])
+})
+
+describe('a drop with the name of a flow that worked', () => {
+  const [outside, ofNode] = ['net:192.168.1.0/24 at:10.42.1.5 6 5432', 'at:10.42.0.1 at:10.42.1.5 6 5432']
+  const [direct, masqueraded] = [`${outside} - 1 0`, `${outside} 192.168.77.11:30432 1 1`]
+  const allowing = (cidr: string, except = []) => cluster([{ ingress: [{ from: [{ ipBlock: { cidr, except } }] }] }])
+  const state = (before: string, flow: string, why: string, facts = cluster()) =>
+    states([before], [`flow ${flow} !${why} 0 0 500 500\n`], { facts })[0]
+  const host = '192.168.1.7/32'
+
+  test.each([
+    ['the allowed host', direct, outside, `@${host}`, allowing(host), 'dropped'],
+    ['its neighbour', direct, outside, '@0.0.0.0/0', allowing(host), 'not-seen'],
+    ['an exception', direct, outside, `@${host}`, allowing('192.168.0.0/16', [host]), 'not-seen'],
+    ['its neighbour', direct, outside, '@192.168.0.0/16', allowing('192.168.0.0/16', [host]), 'dropped'],
+    ['a host that 0.11.3 did not place', direct, outside, '', allowing(host), 'dropped'],
+    ['a host that once slipped through', direct, outside, '@0.0.0.0/0', allowing('10.9.0.0/16'), 'partly-dropped'],
+    ['a host that got in as a node', masqueraded, outside, '@0.0.0.0/0', allowing('10.42.0.0/16'), 'dropped'],
+    ['a node that was allowed', masqueraded, ofNode, '', allowing('10.42.0.0/16'), 'dropped'],
+    ['a node that was not', masqueraded, ofNode, '', allowing(host), 'partly-dropped'],
+  ])('of %s (%#)', (_, before, flow, range, facts, expected) => {
+    expect(state(before, flow, `Policy_denied${range}`, facts)).toBe(expected)
+  })
+
+  test.each([
+    [host, 'partly-dropped'],
+    ['10.9.0.0/16', 'dropped'],
+  ])('where nothing enforced a policy that allows %s', (cidr, expected) => {
+    const facts = allowing(cidr)
+    for (const node of Object.values(facts.nodes)) node.netfilter.rulesets = {}
+    expect(state(direct, outside, 'Policy_denied@0.0.0.0/0', facts)).toBe(expected)
+  })
+
+  test('of a packet that a stranger has spoilt only warns', () => {
+    expect(state(direct, outside, 'TTL_exceeded@0.0.0.0/0')).toBe('partly-dropped')
+    expect(state(worked, toDb, 'TTL_exceeded')).toBe('dropped')
+  })
+
+  test('with a forged source counts only from the pod that routes it, or may', () => {
+    const from = (sender: string) => `net:10.8.0.0/24${sender} pod:shop/web 6 80`
+    const forged = (before: string, sender: string, facts = cluster()) =>
+      state(`${from(before)} - 1 0`, from(sender), 'Invalid_source_ip', facts)
+    const suspected = cluster()
+    suspected.kube.pods[2].managesNetwork = 'may-route'
+    expect([forged(':shop/vpn', ':shop/vpn'), forged('', ':shop/vpn', suspected), forged('', '')]).toEqual(
+      Array(3).fill('dropped'),
+    )
+    expect([
+      forged(':shop/vpn', ':shop/db'),
+      forged('', ':shop/vpn'),
+      forged(':shop/vpn', ':-/-'),
+      state(worked, toDb, 'Invalid_source_ip'),
+    ]).toEqual(Array(4).fill('partly-dropped'))
+  })
 })
 
 test('a workload that is gone loses nothing', () => {

@@ -4,12 +4,13 @@ import { namingArguments } from '../../../src/cluster/flows/nodes.ts'
 import { readRecording, recordingEnded, startRecording } from '../../../src/cluster/flows/recorder.ts'
 import { readTraffic, removeWatcher, renewWatcher, startWatcher } from '../../../src/cluster/flows/watcher.ts'
 import { noMachine } from '../collect/machine.ts'
+import { planned } from './shop.ts'
 import { cached, denied, eventually, smallNode } from './small-node.ts'
 
 const [flows, drops] = ['/run/cni-migrate-flows', '/run/cni-migrate-drops']
 const forADay = { forMs: 86_400_000, isKept: true }
 const started = { recording: ['s1'], problems: [] }
-const before = [{ answered: true, protocol: 'tcp', port: 5432 }]
+const before = planned(['pod:shop/web pod:shop/vpn 6 5432 - 1 0'])
 const toDb = denied('10.42.0.5:40000 -> 10.42.0.6:5432 tcp SYN')
 
 describe.skipIf(noMachine !== undefined)('what the services of flows write', { timeout: 120_000 }, () => {
@@ -54,30 +55,57 @@ describe.skipIf(noMachine !== undefined)('what the services of flows write', { t
     )
   })
 
-  test('a table with the longest names takes 5 MB at most', async () => {
+  /** A table beyond all limits, with the longest names. */
+  const long = (at: number) => `${'n'.repeat(63)}/${`w${at}`.padEnd(253, 'a')}`
+  const many = (count: number, line: (at: number) => string) => Array.from({ length: count }, (_, at) => line(at))
+  const network = (at: number) => `net:2001:1db8:${(4096 + at).toString(16)}::/48`
+  const longFlows = (from: number, count: number, how: string) =>
+    many(
+      count,
+      (at) => `flow pod:${long(from + at)} ${network(from + at)}:${long(0)} 6v6 5432 ${how} 1800000000 1800000000`,
+    )
+  const address = 'fd00:1111:2222:3333:4444:5555:6666'
+  const longPods = many(
+    2000,
+    (at) => `pod ${address}:${at} ${long(at)} 1800000000 ${'1'.repeat(64)} cni-${'2'.repeat(36)}`,
+  )
+  const counts = (table: string) => ['pod', 'probed', 'flow'].map((word) => table.split(`\n${word} `).length - 1)
+
+  test("the recorder's table takes 5 MB at most", async () => {
+    const { access, facts, sh, write } = await smallNode()
+    await startRecording(access, facts.kube, forADay)
+    await sh('systemctl stop cni-migrate-flows.service')
+    await write(`${flows}/table`, `${[...longPods, ...longFlows(0, 6000, `${address}:7777:65535 1 1`)].join('\n')}\n`)
+    const { leftOut } = await readRecording(access, facts.kube, 'finish', started)
+    expect(leftOut).toContainEqual(expect.stringContaining('than its table holds'))
+    const table = await sh(`cat ${flows}/table`)
+    expect(counts(table)).toEqual([1000, 0, 5000])
+    expect(table.length).toBeLessThan(5e6)
+  })
+
+  test("the watcher's table takes 8 MB at most", async () => {
     const { access, facts, sh, write, hear } = await smallNode()
-    const long = (at: number) => `${'n'.repeat(63)}/${`w${at}`.padEnd(253, 'a')}`
-    const many = (count: number, line: (at: number) => string) => Array.from({ length: count }, (_, at) => line(at))
-    const network = (at: number) => `net:2001:1db8:${(4096 + at).toString(16)}::/48:${long(at)}`
-    const old = [
-      ...many(
-        2000,
-        (at) =>
-          `pod fd00:1111:2222:3333:4444:5555:6666:${at} ${long(at)} 1800000000 ${'1'.repeat(64)} cni-${'2'.repeat(36)}`,
-      ),
-      ...many(2000, (at) => `probed ${long(at)} 65535`),
-      ...many(
-        6000,
-        (at) => `flow ${network(at)} ${network(at + 1)} 6v6 5432 !${'r'.repeat(60)} 0 0 1800000000 1800000000`,
-      ),
+    const [answer, drop] = ['- 1 0', `!${'r'.repeat(60)}@${address}:7777/128 0 0`]
+    const rows = [
+      ...longFlows(0, 5100, answer),
+      ...longFlows(0, 1100, drop),
+      ...longFlows(6000, 1100, answer),
+      ...longFlows(6000, 1100, drop),
     ]
-    await startWatcher(access, 's1', facts.kube, before)
+    const worked = many(5100, (at) => `pod:${long(at)} ${network(at)} 6v6 5432 - 1 0`)
+    await startWatcher(access, 's1', facts.kube, planned(worked))
     await sh('systemctl stop cni-migrate-drops.service')
-    await write(`${drops}/table`, `${old.join('\n')}\n`)
+    await write(
+      `${drops}/table`,
+      `${[...longPods, ...many(2000, (at) => `probed ${long(at)} 65535`), ...rows].join('\n')}\n`,
+    )
     await hear([toDb])
-    const count = async (word: string) => Number(await sh(`grep -c '^${word} ' ${drops}/table`))
-    expect([await count('pod'), await count('probed'), await count('flow')]).toEqual([1000, 1000, 5000])
-    expect(Number(await sh(`stat -c %s ${drops}/table`))).toBeLessThan(5e6)
+    const table = await sh(`cat ${drops}/table`)
+    expect(counts(table)).toEqual([1000, 1000, 8000])
+    expect(table.length).toBeLessThan(8e6)
+    const { crowded, leftOut } = await readTraffic(access, facts.kube)
+    expect(crowded).toEqual(['s1'])
+    expect(leftOut).toContainEqual(expect.stringContaining('than its table holds'))
   })
 
   test('after 16 MB of events, the watcher counts that time as missed, and hears the next drop', async () => {

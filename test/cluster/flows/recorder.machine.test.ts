@@ -9,6 +9,7 @@ import { glanceAtFlows, readRecording, startRecording } from '../../../src/clust
 import { readTraffic, removeWatcher, startWatcher } from '../../../src/cluster/flows/watcher.ts'
 import { describeOnNodes, eventually, makeCluster } from '../in-place/support/cluster.ts'
 import { type Pod, startPod } from '../in-place/support/pods.ts'
+import { planned } from './shop.ts'
 
 const traffic = join(import.meta.dirname, 'traffic.py')
 const probe = shellFile(import.meta.url, '../../../src/cluster/probes/probe.sh')
@@ -157,7 +158,7 @@ describeOnNodes('the recorder of flows', () => {
 describeOnNodes('the watcher of flows', () => {
   test("names answers and drops in the lines of Cilium 1.19.4's monitor, through a scan, and leaves nothing", async () => {
     const { access, kube, n0, web, near, db } = await recordedCluster()
-    const before = [7000, 5432].map((port) => ({ answered: true, protocol: 'tcp', port }))
+    const before = planned(['pod:shop/web pod:shop/db 6 7000 - 1 0', 'pod:shop/db pod:shop/near 6 5432 - 1 0'])
     for (const node of ['n0', 'n1']) await startWatcher(access, node, kube, before)
     const [w, n, d] = [web.address, near.address, db.address]
     const seen = (point: string, state: string, origin: string, packet: string) =>

@@ -44,3 +44,6 @@ export const recorded = (rows: string[], facts = cluster(), more = '') =>
     [],
     nowMs,
   )
+
+/** A plan's facts, with these flows. */
+export const planned = (rows: string[], facts = cluster()) => ({ ...facts, flows: recorded(rows, facts) })

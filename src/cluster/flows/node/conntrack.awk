@@ -1,7 +1,20 @@
 # Goes with table.awk. Reads the targets of our probes, and `conntrack -L`.
 
 # conntrack forgets a connection 10 s after a reset, and all others later.
-BEGIN { covered_s = 10 }
+BEGIN {
+  covered_s = 10
+  MOST_FLOWS = 5000; MOST_UNANSWERED = 1000
+  MOST_PORTS[1] = 100; MOST_PORTS[0] = 16
+}
+
+function pair_of(client, server, protocol, port) { return limited(client, server) " " limited(server, client) }
+
+# What nobody answers has limits of its own, so that a port scan displaces nothing that works.
+function takes_room(pair, protocol, port, front, answered) {
+  if (flows >= MOST_FLOWS || ports[pair, answered] >= MOST_PORTS[answered] || (!answered && unanswered >= MOST_UNANSWERED)) { left_out++; return 0 }
+  flows++; ports[pair, answered]++; unanswered += !answered
+  return 1
+}
 
 # Whether a pod of this node other than the sender has a UDP socket on the port. Nothing answers from a group's address.
 function is_heard(sender, port,   address, file, pid, line, column) {

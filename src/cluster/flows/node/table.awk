@@ -1,16 +1,17 @@
 # Adds what conntrack.awk or monitor.awk finds to a node's table of flows, and prints the new table:
 #   record FIRST LAST BLIND LEFT_OUT       the first and last reading; seconds in which a flow can have been missed; entries beyond a limit
+#   crowded                                flows that the baseline lacks were left out; LEFT_OUT does not count them
 #   pod ADDRESS NAME SINCE SANDBOX NETNS   see pods.awk
 #   own ADDRESS                            an address of the node in its pods' range
 #   probed WORKLOAD PORT                   our probes have tried that port from there, or with `-` from the node
 #   flow CLIENT SERVER PROTOCOL PORT FRONT ANSWERED MASQUERADED FIRST LAST
-# PROTOCOL is a number, with `v6` behind it for IPv6. SERVER and PORT are those after a translation, FRONT those before it, `-`, or `!REASON` of a drop. An end is `pod:NAMESPACE/WORKLOAD` on this node,
+# PROTOCOL is a number, with `v6` behind it for IPv6. SERVER and PORT are those after a translation, FRONT those before it, `-`, or `!REASON` of a drop.
+# `!REASON@RANGE` has the narrowest range of all policies in which the host outside lies. An end is `pod:NAMESPACE/WORKLOAD` on this node,
 # `at:ADDRESS` of a node or another pod, `group:ADDRESS`, `net:NETWORK`, or `net:NETWORK:NAMESPACE/WORKLOAD` behind a pod.
 # Reads flannel's subnet.env, the old table, new pods, `ip route` and `listed`. covered_s: how much of the time since the last reading this one covers.
 
 BEGIN {
-  MOST_FLOWS = 5000; MOST_UNANSWERED = 1000; MOST_NETWORKS = 200
-  MOST_PORTS[1] = 100; MOST_PORTS[0] = 16
+  MOST_NETWORKS = 200
   first = now
   for (i = split(nodes, words, " "); i > 0; i--) is_node[words[i]] = 1
   split(own, words, ","); own_in["a"] = words[1]; own_in["b"] = words[2]
@@ -52,21 +53,21 @@ function end_of(address,   all, family, in_node, is_here, i, network) {
 function limited(end, other) {
   if (end !~ /^net:[^\/]*\/[24]/ || (other, end) in has_network) return end
   if (networks[other] < MOST_NETWORKS) { networks[other]++; has_network[other, end] = 1; return end }
+  return everywhere(end)
+}
+function everywhere(end) {
   if (!sub(/^net:[0-9.]*\/24/, "net:0.0.0.0/0", end)) sub(/^net:[^\/]*\/48/, "net:::/0", end)
   return end
 }
 
 function in_family(protocol, address) { return index(address, ":") ? (protocol == 58 ? 1 : protocol) "v6" : protocol }
 
-# What nobody answers has limits of its own, so that a port scan displaces nothing that works, or has worked.
-# FIRST of a drop is where its latest series began.
-function add(client, server, protocol, port, front, answered, masqueraded, from, to,   pair, key, is_sure) {
-  is_sure = answered || ((protocol + 0) "/" port) in worked
-  pair = limited(client, server) " " limited(server, client)
+# The other program has pair_of and takes_room. FIRST of a drop is where its latest series began.
+function add(client, server, protocol, port, front, answered, masqueraded, from, to,   pair, key) {
+  pair = pair_of(client, server, protocol, port)
   key = pair " " protocol " " port " " front " " answered " " masqueraded
   if (!(key in firsts)) {
-    if (flows >= MOST_FLOWS || ports[pair, is_sure] >= MOST_PORTS[is_sure] || (!is_sure && unanswered >= MOST_UNANSWERED)) { left_out++; return }
-    flows++; ports[pair, is_sure]++; unanswered += !is_sure
+    if (!takes_room(pair, protocol, port, front, answered)) return
     firsts[key] = from
   } else if (front ~ /^!/ && to - lasts[key] > 90) firsts[key] = from
   lasts[key] = to
@@ -77,6 +78,7 @@ function add(client, server, protocol, port, front, answered, masqueraded, from,
   if (/NETWORK=/) cluster_bits[substr(prefix, 1, 1)] = prefix; else node_bits[substr(prefix, 1, 1)] = prefix
 }
 $1 == "record" { first = $2; last = $3; blind = $4; left_out = $5 }
+$1 == "crowded" { is_crowded = 1 }
 $1 == "flow" { add($2, $3, $4, $5, $6, $7 + 0, $8, $9, $10) }
 $2 == "via" && $1 != "default" && ($3 in names) {
   routes++; route_bits[routes] = bits($1); route_pod[routes] = workload(names[$3])
@@ -87,6 +89,7 @@ END {
   if (!is_listed || !("a" in node_bits)) exit 1
   if (last && now - last > covered_s) blind += now - last - covered_s
   printf "record %s %s %.0f %.0f\n", first, now, blind, left_out
+  if (is_crowded) print "crowded"
   print_pods()
   for (address in is_own) print "own", address
   for (key in tried) print "probed", key

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Notes which flows Cilium answers on a node and which it drops, from its monitor. docs/flows.md has the limits.
 # start SECONDS SUFFIX OWN_ADDRESS ADDRESS...
-#          Starts the service with an empty table. The arguments: `settings` in service.sh. stdin: `worked` lines for monitor.awk.
+#          Starts the service with an empty table. The arguments: `settings` in service.sh. stdin: the lines of ../watch-list.ts.
 # renew    Replaces another release's service, which leaves its table. Prints `renewed` if there was one. stdin: as for start.
 # read     Prints the table, if there is one.
 # remove   Ends the service, and removes everything.
@@ -50,6 +50,7 @@ read_events() {
     list_probed
     list_routes
     ip -o address show
+    ip -o link show
     cat "$live/events" 2>/dev/null
     # The monitor outlives a write that fails, but never prints again.
     if [ "$(stat -c %s "$live/events" 2>/dev/null || echo 0)" -gt $(((most_events_kb - 1024) * 1024)) ]; then
