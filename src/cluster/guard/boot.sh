@@ -7,6 +7,8 @@
 . ../host/clock.sh
 cd "$1" && [ "$(readlink decided)" != disarmed ] || exit 0
 umask 077
+# A node that boots again and again must not fill its disk.
+if [ -L decided ]; then exec sh ./at-boot </dev/null; fi
 sh ./at-boot </dev/null | tee -a receipt
 ln -s fired decided 2>/dev/null || exit 0
 now_ms > ./at

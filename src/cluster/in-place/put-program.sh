@@ -5,6 +5,7 @@ set -eu
 umask 077
 . ./node/state.sh
 mkdir -p "$folder"
+trap 'rm -f "$folder/program.$$"' EXIT
 cat > "$folder/program.$$"
 # A lost connection ends the input early.
 [ "$(tail -n 1 "$folder/program.$$")" = 'esac' ]

@@ -1,0 +1,20 @@
+import { describe, expect, test } from 'vitest'
+import { shellFile } from '../../src/base/shell-file.ts'
+import { machine, noMachine } from './collect/machine.ts'
+
+const scriptOf = (file: string) => shellFile(import.meta.url, `../../src/cluster/${file}`)
+const onNode = async (lines: string, file: string) =>
+  (await machine('n1', {}).run({ argv: ['sh', '-c', lines, scriptOf(file)] })).stdout
+
+describe.skipIf(noMachine)('what is repeated on a node does not pile up', () => {
+  test('uploads of the program that are cut short', async () => {
+    const lines = 'for _ in 1 2 3; do echo half | sh -c "$0" || echo refused; done; ls /var/lib/cni-migrate/handover'
+    expect(await onNode(lines, 'in-place/put-program.sh')).toBe('refused\n'.repeat(3))
+  })
+
+  test("a guard's receipt, while each boot holds the agent down", async () => {
+    const lines = `mkdir /run/guard; echo 'echo held | tee -a /run/boots' > /run/guard/at-boot
+      for _ in 1 2 3; do sh -c "$0" boot /run/guard >/dev/null; done; wc -l < /run/boots; cat /run/guard/receipt`
+    expect(await onNode(lines, 'guard/boot.sh')).toBe('3\nheld\n')
+  })
+})
