@@ -130,10 +130,13 @@ export function containerdOwn(facts: Facts): Finding[] {
   })
 }
 
-/**
- * Cilium works beside kube-proxy in iptables mode. With IPVS, NodePorts do not reach pods on other nodes (cilium#18610).
- * K3s itself always chooses iptables; only a person's kube-proxy-arg changes that.
- */
+/** docs/facts/k3s.md#kube-proxy-with-nftables */
+const whyNot: Readonly<Record<string, string>> = {
+  ipvs: 'Beside Cilium, NodePorts then do not reach pods on other nodes (cilium#18610)',
+  nftables: 'No move was tried with that. Its NAT then has no fixed order with that of flannel, Cilium and migrate',
+}
+
+/** K3s itself always chooses iptables; only a person's kube-proxy-arg changes that. */
 export function kubeProxyMode(facts: Facts): Finding[] {
   const check = about('kube-proxy-mode', 'kube-proxy uses iptables')
   const off = Object.values(facts.nodes).find(
@@ -164,7 +167,7 @@ export function kubeProxyMode(facts: Facts): Finding[] {
     const mode = [...(flag?.value ?? '').matchAll(/(?:^|,)(?:--)?proxy-mode=([a-z]+)/g)].at(-1)?.[1] ?? 'iptables'
     if (mode !== 'iptables')
       return here.blocks(
-        `kube-proxy uses ${mode} (${flag?.from})`,
+        `kube-proxy uses ${mode} (${flag?.from}). ${whyNot[mode] ?? 'That mode is not known here'}`,
         `remove proxy-mode from kube-proxy-arg, then reboot ${name} to remove the old rules`,
       )
     return network.links.some((link) => link.name === 'kube-ipvs0')

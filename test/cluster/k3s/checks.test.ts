@@ -67,6 +67,18 @@ eachIsTold([
     /disable-kube-proxy is set .*another program/,
   ],
   [
+    'kube-proxy with IPVS',
+    on('a1', flag('kube-proxy-arg', 'proxy-mode=ipvs')),
+    'blocks',
+    /uses ipvs .*NodePorts then do not reach/,
+  ],
+  [
+    'kube-proxy with nftables',
+    on('a1', flag('kube-proxy-arg', 'proxy-mode=nftables')),
+    'blocks',
+    /uses nftables .*No move was tried with that/,
+  ],
+  [
     'a configuration file of kube-proxy',
     on('a1', flag('kube-proxy-arg', 'v=2,config=/etc/kube-proxy.yaml')),
     'unknown',
