@@ -2,11 +2,13 @@
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { ciliumOf } from '../policies/enforcers.ts'
 import { guardedDoors } from '../policies/node-ports.ts'
+import { policyVerdict } from '../policies/verdict.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { servesBalancersBesideKubeProxy } from '../values/node-addresses.ts'
 import type { TrafficPath } from './facts.ts'
-import { nodeAddress } from './pairs.ts'
+import { nodeAddress, nodeAt, podOf } from './pairs.ts'
 
 /** Cilium refuses what has no backend, and for such an address it counts only those of the pod's node. */
 function isLocalElsewhere({ address, port, fromNode, outcome }: TrafficPath, { kube }: Facts): boolean {
@@ -32,6 +34,18 @@ const isMasqueradedInTrial = ({ what, address, fromNode, outcome }: TrafficPath,
   address === nodeAddress(fromNode ?? '', now) &&
   guardedDoors(now).some((name) => what.endsWith(` of ${name}`))
 
+/** Beside kube-proxy, Cilium judges a sender by the node's address that it calls, and not by the pod behind the port. */
+function isClosedByEgress({ kind, from, address, port, outcome }: TrafficPath, now: Facts): boolean {
+  if (outcome !== 'timeout' || !['host-port', 'node-port', 'load-balancer'].includes(kind)) return false
+  if (now.kube.cilium.config?.['kube-proxy-replacement'] === 'true') return false
+  const [pod, name] = [podOf(now, from), nodeAt(now, address)]
+  if (pod === undefined || name === undefined || address === null) return false
+  const to = { kind: 'node', name, addresses: [address] } as const
+  return (
+    policyVerdict(now.kube, { from: { kind: 'pod', pod }, to, port, protocol: 'TCP' }, ciliumOf(now)).allowed === false
+  )
+}
+
 export const externalIpsLeave = 'without kube-proxy, packets to externalIPs leave for your network'
 
 /** Those of nodes (CVE-2020-8554), and with Local also those of pods. Clients outside must still arrive. */
@@ -52,6 +66,7 @@ export function foretold(path: TrafficPath, now: Facts): string | null {
   if (now.kube.cilium.config === null || !path.from.includes('/')) return null
   if (isLocalElsewhere(path, now))
     return 'pods reach the addresses of a Local Service only from nodes that run one of its pods'
+  if (isClosedByEgress(path, now)) return "an egress policy that allows a pod does not allow that pod's ports on a node"
   return isMasqueradedInTrial(path, now)
     ? "in the trial, policies don't know a pod that calls a port of its own node"
     : null

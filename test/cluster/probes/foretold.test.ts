@@ -119,6 +119,19 @@ test('in the trial, a policy may drop a pod that calls a NodePort of its own nod
   expect(blocks(withLocal({ localOnly: false }), atOwnNode, trial)).toBe(true)
 })
 
+test('a pod whose egress policy allows only pods loses their ports on nodes, as the plan said, and that holds up no switch', () => {
+  const facts = withPolicy('Egress')
+  const atNodePort = fromPodOn('a1', 'node-port')
+  const lose = (fails, config = {}) => onCilium(facts, '1.19.11', fails, 'timeout', config)
+  expect(lose(atNodePort).blocks).toBe(true)
+  facts.kube.policies[0].namespace = 'shop'
+  expect(lose(atNodePort)).toEqual({ blocks: false, warnings: [expect.stringMatching(/^as the plan said, an egress/)] })
+  expect(lose(atNodePort, noProxy).blocks).toBe(true)
+  expect(lose(fromPodOn('a1', 'pod-to-node')).blocks).toBe(true)
+  facts.kube.policies[0].spec.egress.push({ to: [], ports: [] })
+  expect(lose(atNodePort).blocks).toBe(true)
+})
+
 test('before kube-proxy goes, the plan names the Services that nodes will reach differently', () => {
   const limits = (facts, bpf = {}) =>
     warnings(
