@@ -89,6 +89,10 @@ export const paths = {
   node: '/usr/lib/migrate-lab/bin/node',
   /** etcd and etcdctl stand off PATH: a real K3s node has neither. */
   etcd: '/usr/lib/migrate-lab/etcd',
+  /** Programs that a node lacks: Node.js, ping and bpftool. */
+  bin: '/usr/lib/migrate-lab/bin',
+  /** What build.sh has made. */
+  built: '/usr/lib/migrate-lab/built',
   data: '/var/lib/rancher/k3s',
   /** State of the stand-in's container runtime: lost at a power-off, as containerd's is. */
   runtime: '/run/k3s/standin',

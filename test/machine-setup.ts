@@ -3,6 +3,7 @@ import { release } from 'node:os'
 import type { TestProject } from 'vitest/node'
 import { canRunNodes, installMissing } from '../src/lab/host.ts'
 import { installPostgres } from './fleet/support/postgres.ts'
+import { standin } from './lab/support/standin.ts'
 import { installChromium } from './support/chromium.ts'
 
 const packages = [
@@ -24,8 +25,7 @@ const handoverPackages = [
   ['openssl', '/usr/bin/openssl'],
   ['systemd', '/lib/systemd/systemd-sysctl'],
   ['containernetworking-plugins', '/usr/lib/cni/bridge'],
-  ['clang', '/usr/bin/clang'],
-  ['libbpf-dev', '/usr/include/bpf/bpf_helpers.h'],
+  ...Object.entries(standin.build.packages),
   // Ubuntu has a bpftool for each kernel.
   isUbuntu
     ? [`linux-tools-${release()}`, `/usr/lib/linux-tools/${release()}/bpftool`]

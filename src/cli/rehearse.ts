@@ -75,9 +75,9 @@ export function rehearseCommand(): Command {
         )
       }
       const k3s = local ?? (await downloadedK3s(flags, facts, inventory))
-      if (isKit(k3s) && inventory.cilium.move.kind === 'in-place') {
+      if (isKit(k3s) && !k3s.movesInPlace && inventory.cilium.move.kind === 'in-place') {
         throw new InputError(
-          'with cilium.podCidr: keep, a rehearsal needs a real K3s and Cilium: the imitation moves no running pods',
+          `with cilium.podCidr: keep, a rehearsal needs a real K3s and Cilium: ${k3s.summary} moves no running pods`,
           {
             next: 'Add --k3s like. Without a network: --k3s FILE --images DIR --chart FILE',
           },

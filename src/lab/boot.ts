@@ -6,7 +6,7 @@ import { commandLine, quote } from '../base/quote.ts'
 import { bindsOf, nodeOnNodes, ownCommand } from './application.ts'
 import { type Component, components } from './components.ts'
 import { type K3sConfigPlace, k3sFiles } from './k3s-files.ts'
-import { isKit, type LabK3s } from './kit.ts'
+import { buildKit, isKit, type LabK3s } from './kit.ts'
 import { labDir, type PlannedNode } from './layout.ts'
 import { createNetwork } from './links.ts'
 import { createMachine, execIn, hiddenPrograms, hostKeysOf, type Machine, type OwnFile, powerOn } from './node.ts'
@@ -50,13 +50,15 @@ export async function bootMachines(
   const token = randomBytes(16).toString('hex')
   if (!isKit(k3s) && !hasSysResource())
     say('this machine lacks CAP_SYS_RESOURCE: containerd and Cilium get settings that do without it')
+  const built = isKit(k3s) ? await buildKit(k3s, `${dir}/built`, say) : []
   writeMigrate(dir)
+  writeSsh(dir, nodes)
   await createNetwork(name, state.dualStack === true)
   const since = performance.now()
   const machines = nodes.map((node) => ({ node, machine: machineOf(state, node) }))
   await Promise.all(
     machines.map(({ node, machine }) => {
-      const files = [...k3sOf(options, scenario, nodes, node, token), ...(scenario.files ?? [])]
+      const files = [...k3sOf(options, scenario, nodes, node, token), ...built, ...(scenario.files ?? [])]
       return createMachine(machine, nodes, authorizedKey, files)
     }),
   )
@@ -84,7 +86,7 @@ async function installOn(machine: Machine, k3s: RealK3s, kernel: Kernel | undefi
 }
 
 function ciliumOf(dir: string, { k3s, digests }: Installed): { version: string } {
-  if (isKit(k3s)) return { version: k3s.cilium }
+  if (isKit(k3s)) return { version: k3s.cilium, ...(k3s.movesInPlace && { podCidr: 'keep' }) }
   if (k3s.chart === undefined) return { version: defaultCilium.version }
   return ciliumFrom(dir, k3s.chart, { sysResource: hasSysResource(), imported: digests })
 }
@@ -96,6 +98,17 @@ function writeMigrate(dir: string): void {
   const program = commandLine(ownCommand())
   const text = `#!/bin/sh\nexport NODE_COMPILE_CACHE=${quote(`${dir}/compiled`)}\nexec ${program} "$@"\n`
   writeFileSync(`${dir}/bin/migrate`, text, { mode: 0o755 })
+}
+
+/** The `ssh` of the lab's shell knows the nodes, as an owner's does. `migrate init` asks it. */
+function writeSsh(dir: string, nodes: readonly PlannedNode[]): void {
+  const all = ['Host *', 'User root', `IdentityFile ${dir}/id_ed25519`, `UserKnownHostsFile ${dir}/known_hosts`]
+  const hosts = [...nodes.map(({ name, address }) => [`Host ${name}`, `HostName ${address}`]), all]
+  writeFileSync(`${dir}/ssh_config`, hosts.map((lines) => `${lines.join('\n  ')}\n`).join(''))
+  mkdirSync(`${dir}/shell`)
+  writeFileSync(`${dir}/shell/ssh`, `#!/bin/sh\nexec /usr/bin/ssh -F ${quote(`${dir}/ssh_config`)} "$@"\n`, {
+    mode: 0o755,
+  })
 }
 
 export const machineOf = (state: LabState, node: PlannedNode): Machine => ({

@@ -1,4 +1,4 @@
-import { existsSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { isSea } from 'node:sea'
 import { fileURLToPath } from 'node:url'
@@ -6,6 +6,9 @@ import { z } from 'zod'
 import manifest from '../../package.json' with { type: 'json' }
 import { InputError, MigrateError, messageOf } from '../base/errors.ts'
 import { readWritten } from '../base/files/read.ts'
+import { mustRun } from '../base/program.ts'
+import { installMissing } from './host.ts'
+import type { OwnFile } from './node.ts'
 import type { RealK3s } from './real-k3s.ts'
 import { labDatastores } from './shape.ts'
 
@@ -17,8 +20,14 @@ const kitSchema = z.strictObject({
   program: z.string(),
   /** A folder that the nodes can read, as /usr/lib/migrate-lab/app. */
   shares: z.string(),
+  /** Runs on this machine, and fills the folder that it is given. `packages`: of Debian, each with a file that it installs. */
+  build: z
+    .strictObject({ program: z.string(), packages: z.record(z.string().regex(/^[a-z0-9][-+.a-z0-9]+$/), z.string()) })
+    .exactOptional(),
   /** The version of the Cilium that it brings. */
   cilium: z.string(),
+  /** Whether that Cilium can take over running pods. */
+  movesInPlace: z.boolean().exactOptional(),
   datastores: z.array(z.enum(labDatastores)).min(1),
   /** Flags of K3s that must keep their defaults. */
   fixedFlags: z.array(z.string()),
@@ -69,6 +78,19 @@ export function readKit(folder: string): Kit {
     const why = cause instanceof z.ZodError ? z.prettifyError(cause) : messageOf(cause)
     throw new InputError(`${fileOf(folder)}: ${why}`, { next: 'Its keys: docs/practice-cluster.md#kits' }, cause)
   }
+}
+
+/** Runs the kit's build in `folder`, which it makes. @returns what that has made, as files of a node */
+export async function buildKit(kit: Kit, folder: string, say: (line: string) => void): Promise<OwnFile[]> {
+  if (kit.build === undefined) return []
+  await installMissing(Object.entries(kit.build.packages), `${kit.summary} is built with them`, say)
+  mkdirSync(folder)
+  await mustRun([resolve(kit.folder, kit.build.program), folder])
+  return readdirSync(folder).map((name) => ({
+    path: `/usr/lib/migrate-lab/built/${name}`,
+    content: readFileSync(join(folder, name)),
+    mode: 0o755,
+  }))
 }
 
 /** The kit that package.json names. undefined: it is not there, as in an installed program. */

@@ -189,9 +189,10 @@ export function find(name: string = defaultLabName): Lab {
   }
 }
 
-/** Like `Lab.run`, but in this terminal. Returns the exit code. */
+/** Like `Lab.run`, but in this terminal, and with an `ssh` that knows the nodes. Returns the exit code. */
 export function runFromOperator(lab: Lab, argv: readonly [string, ...string[]]): Promise<number> {
-  return runInTerminal(inOperatorNamespace(lab.name, argv), operatorEnv(lab.name))
+  const PATH = `${labDir(lab.name)}/shell:${operatorEnv(lab.name).PATH}`
+  return runInTerminal(inOperatorNamespace(lab.name, argv), { PATH })
 }
 
 const operatorEnv = (lab: string) => ({ PATH: `${labDir(lab)}/bin:${process.env.PATH ?? '/usr/bin:/bin'}` })

@@ -20,6 +20,13 @@ const keys = z.object({
   'cni-uninstall': boolean.default(false),
   'cni-chaining-mode': z.string().default('none'),
   'cni-log-file': z.string().default('/var/run/cilium/cilium-cni.log'),
+  /** With `read-cni-conf`, the text that it writes. */
+  'cni-config': z.string().optional(),
+  'read-cni-conf': z.string().optional(),
+  ipam: z.enum(['cluster-pool', 'kubernetes']).default('cluster-pool'),
+  'enable-tcx': boolean.default(true),
+  'bpf-filter-priority': number.default(1),
+  'enable-identity-mark': boolean.default(true),
   mtu: number.default(0),
   devices: z.string().default(''),
   'enable-l7-proxy': boolean.default(true),

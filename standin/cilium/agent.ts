@@ -1,4 +1,4 @@
-/** Program of the image quay.io/cilium/cilium: each container of the `cilium` DaemonSet, by its name. */
+/** Program of the image quay.io/cilium/cilium: the containers `config` and `cilium-agent`. init.sh has the others. */
 import { mkdir, readlink, writeFile } from 'node:fs/promises'
 import { basename } from 'node:path'
 import { paths } from '../context.ts'
@@ -6,9 +6,8 @@ import { run } from '../node/command.ts'
 import { readIfThere } from '../node/files.ts'
 import { connectToApi } from './access.ts'
 import { agentConfig } from './agent-config.ts'
-import { mountBpf } from './bpf.ts'
-import { buildConfig, installCniBinaries, mountCgroup, overrideSysctls, readMergedConfig } from './install-node.ts'
 import { logger } from './log.ts'
+import { buildConfig, readMergedConfig } from './merged-config.ts'
 import { runAgent } from './run-agent.ts'
 
 const { env } = process
@@ -47,6 +46,7 @@ async function agent(): Promise<void> {
   await runAgent({
     api,
     config,
+    datapath: `${paths.built}/datapath.o`,
     nodeName,
     nodeIp: env.NODE_IP ?? '',
     confFile: conf === '' ? null : `${directory}/${basename(conf)}`,
@@ -60,22 +60,9 @@ async function writePidFile(): Promise<void> {
   await writeFile('/var/run/cilium/cilium.pid', `${process.pid}`)
 }
 
-const containers: Record<string, () => Promise<void>> = {
-  config: async () =>
-    buildConfig(await connectToApi(env, logger('k8s-client')), nodeName, volumes, logger('cilium-dbg')),
-  'mount-cgroup': mountCgroup,
-  'apply-sysctl-overwrites': overrideSysctls,
-  'mount-bpf-fs': mountBpf,
-  'clean-cilium-state': async () => undefined,
-  'install-cni-binaries': () => installCniBinaries(volumes),
-  'cilium-agent': agent,
-}
-
 try {
-  const name = env.CONTAINER_NAME ?? ''
-  const program = containers[name]
-  if (program === undefined) throw new Error(`the image has no program for a container named "${name}"`)
-  await program()
+  if (env.CONTAINER_NAME === 'cilium-agent') await agent()
+  else await buildConfig(await connectToApi(env, logger('k8s-client')), nodeName, volumes, logger('cilium-dbg'))
   process.exit(0)
 } catch (error) {
   logger('daemon')('error', error instanceof Error ? error.message : String(error))

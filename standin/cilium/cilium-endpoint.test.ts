@@ -4,7 +4,7 @@ import { parse } from 'yaml'
 import type { ApiObject } from '../context.ts'
 import { ciliumEndpoint } from './cilium-endpoint.ts'
 import { viewOf } from './cilium-node.ts'
-import { endpointFromObject, identityLabels } from './identity.ts'
+import { identityLabels, peerFromObject } from './identity.ts'
 
 const read = (name: string) => parse(readFileSync(new URL(`./fixtures/${name}`, import.meta.url), 'utf8')) as ApiObject
 const recorded = read('cilium-endpoint.yaml')
@@ -23,34 +23,30 @@ const pod: ApiObject = {
 
 describe('ciliumEndpoint', () => {
   it('is the object of a real cluster for the same pod', () => {
-    const own = ciliumEndpoint({
-      endpoint: {
-        id: 326,
-        containerId: '66b84baaabaa2fd47b0d2eec0fd5dd657cbd8c80d808f2ed9eb1a71686c1e689',
-        namespace: 'data',
-        pod: pod.metadata.name,
-        podUid: pod.metadata.uid ?? null,
-        netns: '/run/netns/x',
-        link: 'lxc000000000000',
-        linkMac: '',
-        podMac: '',
-        address: '10.52.0.232',
-        labels: identityLabels(pod, { 'kubernetes.io/metadata.name': 'data', team: 'data' }),
+    const endpoint = {
+      id: 326,
+      'container-id': '66b84baaabaa2fd47b0d2eec0fd5dd657cbd8c80d808f2ed9eb1a71686c1e689',
+      'k8s-namespace': 'data',
+      'k8s-pod-name': pod.metadata.name,
+      addressing: { ipv4: '10.52.0.232' },
+      known: {
         identity: 19942,
-        podLabels: pod.metadata.labels ?? {},
+        labels: identityLabels(pod, { 'kubernetes.io/metadata.name': 'data', team: 'data' }),
+        uid: pod.metadata.uid,
+        podLabels: pod.metadata.labels,
         namedPorts: [{ name: 'web', port: 8080, protocol: 'TCP' }],
       },
-      verdict: { ingress: null, egress: null },
-      nodeIp: '10.98.0.11',
-    })
+    }
+    const own = ciliumEndpoint(endpoint, { ingress: null, egress: null }, '10.98.0.11')
     const { creationTimestamp, generation, resourceVersion, uid, ...metadata } = recorded.metadata
     expect(own).toEqual({ ...recorded, metadata })
   })
 
   it('is read back as what policies need', () => {
-    expect(endpointFromObject(recorded)).toEqual({
+    expect(peerFromObject(recorded)).toMatchObject({
       namespace: 'data',
-      name: 'cli-896c755b-knzns',
+      identity: 19942,
+      node: '10.98.0.11',
       address: '10.52.0.232',
       labels: { app: 'cli', role: 'client' },
       namespaceLabels: { 'kubernetes.io/metadata.name': 'data', team: 'data' },
@@ -59,7 +55,7 @@ describe('ciliumEndpoint', () => {
   })
 
   it('is nothing to a policy before it has an identity', () => {
-    expect(endpointFromObject({ ...recorded, status: {} })).toBeNull()
+    expect(peerFromObject({ ...recorded, status: {} })).toBeNull()
   })
 })
 

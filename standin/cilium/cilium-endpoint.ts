@@ -1,78 +1,66 @@
 import { type ApiClient, ApiError, type ApiObject } from '../context.ts'
-import type { EndpointRecord } from './endpoint-record.ts'
+import type { Endpoint, Endpoints } from './endpoints.ts'
 import { ciliumEndpoints } from './kube-paths.ts'
-import type { Verdict } from './policy/rules.ts'
+import type { Verdict } from './policy.ts'
 
-export interface EndpointView {
-  endpoint: EndpointRecord
-  verdict: Verdict
-  nodeIp: string
-}
+const enforcement = (allowed: unknown) => ({ enforcing: Boolean(allowed), state: '<status disabled>' })
 
-const enforcement = (lines: string[] | null) =>
-  lines === null ? { enforcing: false, state: '<status disabled>' } : { enforcing: true, state: '<status disabled>' }
-
-/** The CiliumEndpoint of a pod: named like it, owned by it (as Cilium 1.13.9 writes it). */
-export function ciliumEndpoint({ endpoint, verdict, nodeIp }: EndpointView): ApiObject {
+/** The CiliumEndpoint of a pod: named like it, owned by it (as Cilium 1.13.9 writes it). null: it has no identity yet. */
+export function ciliumEndpoint(endpoint: Endpoint, verdict: Verdict | undefined, nodeIp: string): ApiObject | null {
+  const { known, 'k8s-namespace': namespace = '', 'k8s-pod-name': name = '' } = endpoint
+  if (known === null) return null
   return {
     apiVersion: 'cilium.io/v2',
     kind: 'CiliumEndpoint',
     metadata: {
-      name: endpoint.pod,
-      namespace: endpoint.namespace,
-      labels: endpoint.podLabels,
-      ...(endpoint.podUid === null
-        ? {}
-        : { ownerReferences: [{ apiVersion: 'v1', kind: 'Pod', name: endpoint.pod, uid: endpoint.podUid }] }),
+      name,
+      namespace,
+      labels: known.podLabels,
+      ownerReferences: [{ apiVersion: 'v1', kind: 'Pod', name, uid: known.uid }],
     },
     status: {
       encryption: {},
       'external-identifiers': {
-        'container-id': endpoint.containerId,
-        'k8s-namespace': endpoint.namespace,
-        'k8s-pod-name': endpoint.pod,
-        'pod-name': `${endpoint.namespace}/${endpoint.pod}`,
+        'container-id': endpoint['container-id'],
+        'k8s-namespace': namespace,
+        'k8s-pod-name': name,
+        'pod-name': `${namespace}/${name}`,
       },
       id: endpoint.id,
       identity: {
-        id: endpoint.identity,
-        labels: Object.entries(endpoint.labels ?? {}).map(([key, value]) => `k8s:${key}=${value}`),
+        id: known.identity,
+        labels: Object.entries(known.labels).map(([key, value]) => `k8s:${key}=${value}`),
       },
-      'named-ports': endpoint.namedPorts,
-      networking: { addressing: [{ ipv4: endpoint.address }], node: nodeIp },
-      policy: { egress: enforcement(verdict.egress), ingress: enforcement(verdict.ingress) },
+      'named-ports': known.namedPorts,
+      networking: { addressing: [{ ipv4: endpoint.addressing.ipv4 }], node: nodeIp },
+      policy: { egress: enforcement(verdict?.egress), ingress: enforcement(verdict?.ingress) },
       state: 'ready',
       'visibility-policy-status': '<status disabled>',
     },
   }
 }
 
-const path = ({ namespace, pod }: Pick<EndpointRecord, 'namespace' | 'pod'>) => `${ciliumEndpoints(namespace)}/${pod}`
-
-const missing = (error: unknown) => error instanceof ApiError && error.code === 404
-
-export async function publishEndpoint(api: ApiClient, object: ApiObject): Promise<void> {
-  const namespace = object.metadata.namespace ?? 'default'
-  const target = `${ciliumEndpoints(namespace)}/${object.metadata.name}`
-  const found = await api.get(target).catch((error: unknown) => {
-    if (missing(error)) return null
-    throw error
-  })
-  if (found !== null && found.metadata.deletionTimestamp === undefined) {
-    const { labels, ownerReferences } = object.metadata
-    await api.patch(target, { metadata: { labels, ownerReferences }, status: object.status })
-    return
-  }
-  await api.create(ciliumEndpoints(namespace), object)
+const pathOf = ({ metadata }: ApiObject) => `${ciliumEndpoints(metadata.namespace ?? '')}/${metadata.name}`
+const unlessMissing = (error: unknown) => {
+  if (!(error instanceof ApiError && error.code === 404)) throw error
 }
 
-/** Only this sandbox's: the pod may have got a new sandbox, and with it a new endpoint of the same name, already. */
-export async function withdrawEndpoint(api: ApiClient, endpoint: EndpointRecord): Promise<void> {
-  try {
-    const found = await api.get(path(endpoint))
-    if (found.status?.['external-identifiers']?.['container-id'] === endpoint.containerId)
-      await api.delete(path(endpoint))
-  } catch (error) {
-    if (!missing(error)) throw error
+/** @returns a function that gives each pod of the node its object, and deletes those of pods that have lost their endpoint */
+export function endpointPublisher(api: ApiClient, nodeIp: string): (endpoints: Endpoints) => Promise<void> {
+  const published = new Map<string, string>()
+  return async ({ all, verdicts }) => {
+    const objects = all.flatMap((one) => ciliumEndpoint(one, verdicts.get(one.id), nodeIp) ?? [])
+    const wanted = new Map(objects.map((object) => [pathOf(object), object]))
+    for (const [path, object] of wanted) {
+      if (published.get(path) === JSON.stringify(object)) continue
+      const { metadata, status } = object
+      const patched = await api.patch(path, { metadata, status }).catch(unlessMissing)
+      if (!patched) await api.create(ciliumEndpoints(metadata.namespace ?? ''), object)
+      published.set(path, JSON.stringify(object))
+    }
+    for (const path of published.keys().filter((one) => !wanted.has(one))) {
+      await api.delete(path).catch(unlessMissing)
+      published.delete(path)
+    }
   }
 }

@@ -18,8 +18,13 @@ export function viewOf(node: ApiObject): CiliumNodeView {
   }
 }
 
-/** Creates this node's CiliumNode, or finds the one it has; the operator adds the range. */
-export async function ensureCiliumNode(api: ApiClient, nodeName: string, nodeIp: string): Promise<void> {
+/** Creates this node's CiliumNode, or finds the one it has. Its range is that of Kubernetes, or the operator adds one. */
+export async function ensureCiliumNode(
+  api: ApiClient,
+  nodeName: string,
+  nodeIp: string,
+  hasKubernetesRange: boolean,
+): Promise<void> {
   const node = await api.get(`${nodes}/${nodeName}`)
   try {
     await api.create(ciliumNodes, {
@@ -36,7 +41,7 @@ export async function ensureCiliumNode(api: ApiClient, nodeName: string, nodeIp:
         eni: {},
         health: {},
         ingress: {},
-        ipam: {},
+        ipam: hasKubernetesRange ? { podCIDRs: [node.spec.podCIDR] } : {},
       },
       status: { ipam: { 'operator-status': {} } },
     })

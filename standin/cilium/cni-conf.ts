@@ -7,6 +7,7 @@ import type { Log } from './log.ts'
 
 /** Text of 05-cilium.conflist (daemon/cmd/cni/config.go, v1.17). */
 export function renderConf(config: AgentConfig): string {
+  if (config['read-cni-conf'] && config['cni-config']) return config['cni-config']
   const chaining = config['cni-chaining-mode']
   const plugins: object[] = [{ type: 'cilium-cni', 'enable-debug': false, 'log-file': config['cni-log-file'] }]
   if (chaining === 'portmap') plugins.push({ type: 'portmap', capabilities: { portMappings: true } })

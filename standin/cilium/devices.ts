@@ -10,7 +10,7 @@ export interface Link {
   linkinfo?: { info_kind?: string; info_data?: { port?: number } }
 }
 
-export async function links(): Promise<Link[]> {
+async function links(): Promise<Link[]> {
   return JSON.parse(await run(['ip', '-j', '-d', 'link', 'show'])) as Link[]
 }
 
@@ -18,7 +18,7 @@ export async function link(name: string): Promise<Link | undefined> {
   return (await links()).find(({ ifname }) => ifname === name)
 }
 
-export async function setSysctl(key: string, value: string): Promise<void> {
+async function setSysctl(key: string, value: string): Promise<void> {
   await writeFile(`/proc/sys/${key.replaceAll('.', '/')}`, value)
 }
 
@@ -95,8 +95,10 @@ export async function ensureHostPair(mtu: number): Promise<void> {
  * (everything green, the link DOWN), and up to 1.17 a link that never came up stays in the way after the port was changed
  * (cilium/cilium#38581): only deleting it helps.
  */
-export async function ensureTunnel(port: number, mtu: number): Promise<void> {
+export async function ensureTunnel(port: number | null, mtu: number): Promise<void> {
   const found = await link('cilium_vxlan')
+  // Native routing has none.
+  if (port === null) return void (await attempt(['ip', 'link', 'del', 'cilium_vxlan']))
   const foundPort = found?.linkinfo?.info_data?.port
   let create = found === undefined
   if (found !== undefined && foundPort !== port) {
@@ -105,42 +107,24 @@ export async function ensureTunnel(port: number, mtu: number): Promise<void> {
     await run(['ip', 'link', 'del', 'cilium_vxlan'])
     create = true
   }
-  if (create) {
-    await run([
-      'ip',
-      'link',
-      'add',
-      'cilium_vxlan',
-      'mtu',
-      `${mtu}`,
-      'type',
-      'vxlan',
-      'external',
-      'dstport',
-      `${port}`,
-      'nolearning',
-    ])
-  }
+  if (create) await ipBatch([`link add cilium_vxlan type vxlan external dstport ${port} nolearning`])
   await run(['ip', 'link', 'set', 'cilium_vxlan', 'mtu', `${mtu}`])
   await looseReversePath('cilium_vxlan')
   await attempt(['ip', 'link', 'set', 'cilium_vxlan', 'up'])
 }
 
-/** Native routing has none: an agent that finds one of an earlier mode takes it away. */
-export async function removeTunnel(): Promise<void> {
-  if ((await link('cilium_vxlan')) !== undefined) await run(['ip', 'link', 'del', 'cilium_vxlan'])
-}
+const routerAddresses = async (...filter: string[]): Promise<string[]> =>
+  (await attempt(['ip', '-o', '-4', 'addr', 'show', 'dev', 'cilium_host', ...filter])).stdout.match(
+    /(?<=inet )[\d.]+/g,
+  ) ?? []
 
-/** The address that cilium_host already has: an agent's restart must not give the node another one. */
-export async function hostAddress(): Promise<string | undefined> {
-  const shown = await attempt(['ip', '-j', '-4', 'addr', 'show', 'dev', 'cilium_host'])
-  if (shown.code !== 0) return undefined
-  const [device] = JSON.parse(shown.stdout) as { addr_info: { local: string }[] }[]
-  return device?.addr_info[0]?.local
-}
+/** The only address of cilium_host that an agent takes over without other word of it. */
+export const routerInScopeLink = async (): Promise<string | undefined> => (await routerAddresses('scope', 'link'))[0]
 
-export async function setHostAddress(address: string): Promise<void> {
-  const present = await hostAddress()
-  if (present !== undefined && present !== address) await run(['ip', 'addr', 'flush', 'dev', 'cilium_host'])
-  await run(['ip', 'addr', 'replace', `${address}/32`, 'dev', 'cilium_host'])
+export async function setRouter(address: string): Promise<void> {
+  const others = (await routerAddresses()).filter((one) => one !== address)
+  await ipBatch([
+    `addr replace ${address}/32 dev cilium_host`,
+    ...others.map((one) => `addr del ${one}/32 dev cilium_host`),
+  ])
 }

@@ -1,263 +1,196 @@
-import { randomBytes, randomInt } from 'node:crypto'
-import { setTimeout as delay } from 'node:timers/promises'
-import type { ApiClient, ApiObject } from '../context.ts'
-import { isMissing } from '../node/files.ts'
-import { forgetStaleUdpFlows } from '../node/udp-flows.ts'
+/** The endpoints of a node, its IPAM, and the maps that follow from them and from the cluster. */
+import { existsSync } from 'node:fs'
+import type { ApiObject } from '../context.ts'
+import { attempt } from '../node/command.ts'
+import { readIfThere, writeWhole } from '../node/files.ts'
+import { Queue } from '../node/tasks.ts'
 import { freeAddress } from './addresses.ts'
-import { attachPodPrograms } from './bpf.ts'
-import { ciliumEndpoint, publishEndpoint, withdrawEndpoint } from './cilium-endpoint.ts'
-import { type EndpointRecord, loadRecords, removeRecord, saveRecord } from './endpoint-record.ts'
-import { identityAllocator } from './identities.ts'
-import { type Endpoint, endpointFromLabels, identityLabels, namedPorts } from './identity.ts'
-import { namespaces, pods } from './kube-paths.ts'
-import type { Log } from './log.ts'
-import { enterPods, loadPodTable, type PodNetwork, randomMac, stillWired, unwirePod, wirePod } from './pod-network.ts'
-import { type Enforcement, type Verdict, verdict } from './policy/rules.ts'
-import { type Frontend, udpFronts } from './policy/services.ts'
-import { renderTable } from './policy/table.ts'
+import { type Identified, type Peer, peerOf, reserved } from './identity.ts'
+import { attach, type Entry, ip, mac, mapWriter, u32 } from './maps.ts'
+import { type Enforcement, policyEntries, rangeIdentities, type Verdict, verdict } from './policy.ts'
+import { type Frontend, serviceEntries } from './services.ts'
 
-/** What the rest of the cluster looks like at a moment, for the tables of this node's pods. */
-export interface Surroundings {
-  policies: readonly ApiObject[]
-  /** Endpoints of all nodes. */
-  endpoints: readonly Endpoint[]
-  services: readonly Frontend[]
-  cluster: readonly string[]
+/** As `PUT /endpoint` takes it. The health endpoint has no container. */
+export interface Requested {
+  'container-id'?: string
+  'container-interface-name'?: string
+  'k8s-namespace'?: string
+  'k8s-pod-name'?: string
+  'interface-name': string
+  'interface-index': number
+  mac: string
+  'host-mac': string
+  addressing: { ipv4: string }
 }
 
-export interface EndpointsOptions {
-  api: ApiClient
-  signal: AbortSignal
-  log: Log
-  nodeIp: string
+export interface Endpoint extends Requested {
+  id: number
+  /** null: the API has not told of its pod yet. Then its identity is `init`, and nothing is allowed. */
+  known: Identified | null
+}
+
+export interface OtherNode {
+  address: string
   podCidr: string
-  network: PodNetwork
-  enforcement: Enforcement
-  /** Addresses of the range that are no pod's: the router's. */
-  reserved: readonly string[]
-  surroundings: () => Surroundings
+  router: string | undefined
 }
 
-export interface AddRequest {
-  containerId: string
-  netns: string
-  interfaceName: string
-  namespace: string
-  pod: string
+/** What the agent knows of the cluster. */
+export interface Cluster {
+  identify(namespace: string, pod: string): Promise<Identified | null>
+  view(): { nodes: OtherNode[]; pods: Peer[]; policies: ApiObject[]; frontends: Frontend[] }
+  onEndpoints(): void
 }
 
-/** How long ADD waits for the pod's labels before the endpoint goes on as `init`. */
-const labelsTimeoutMs = 2000
-const retryMs = 1000
+export interface OwnNode {
+  address: string
+  podCidr: string
+  router: string
+  hasTunnel: boolean
+  filterPriority: number
+  /** The value of the map `runtime_config`. */
+  settings: string
+}
 
-/** The pods of this node that hang on Cilium. */
+/** In memory, so that it outlasts the agent and not the boot. */
+const stateFile = '/run/cilium/state/endpoints.json'
+interface State {
+  router: string
+  endpoints: Endpoint[]
+  numbers: Record<string, number>
+}
+export const savedState = async (): Promise<State | null> => JSON.parse((await readIfThere(stateFile)) ?? 'null')
+
+export const attachmentOf = (one: Requested): string | undefined =>
+  one['container-id'] && `${one['container-id']}:${one['container-interface-name']}`
+export const identityOf = (one: Endpoint): number =>
+  one.known?.identity ?? (attachmentOf(one) ? reserved.init : reserved.health)
+
 export class Endpoints {
-  private readonly options: EndpointsOptions
-  private readonly byContainer = new Map<string, EndpointRecord>()
-  private readonly taken: Set<string>
-  private readonly applied = new Map<string, string>()
-  private readonly published = new Map<string, string>()
-  /** The UDP fronts, as text, that no pod has stale flows to. */
-  private withoutStaleFlows = ''
-  private readonly identityOf: (labels: Record<string, string>) => Promise<number>
+  all: Endpoint[] = []
+  /** By endpoint: what its policy map was last given. */
+  verdicts = new Map<number, Verdict>()
+  readonly allocated = new Set<string>()
+  enforcement: Enforcement
+  readonly node: OwnNode
+  private readonly cluster: Cluster
+  private readonly queue = new Queue()
+  private readonly write = mapWriter()
+  private numbers: Record<string, number> = {}
+  private saved = ''
 
-  constructor(options: EndpointsOptions) {
-    this.options = options
-    this.taken = new Set(options.reserved)
-    this.identityOf = identityAllocator(options.api)
+  constructor(node: OwnNode, cluster: Cluster, enforcement: Enforcement) {
+    this.node = node
+    this.cluster = cluster
+    this.enforcement = enforcement
   }
 
-  /** Takes over what an earlier agent left; endpoints whose pod is gone are dropped. */
-  async restore(): Promise<void> {
-    for (const endpoint of await loadRecords()) {
-      if (await stillWired(endpoint)) {
-        this.byContainer.set(endpoint.containerId, endpoint)
-        this.taken.add(endpoint.address)
-      } else await removeRecord(endpoint.id)
-    }
-    const restored = [...this.byContainer.values()]
-    await enterPods(restored)
-    await attachPodPrograms(restored, this.options.network.withTunnel)
-    this.options.log('info', 'Endpoints restored', { restored: this.byContainer.size })
+  /** Takes over the pods of an earlier agent whose interfaces are still there. */
+  async restore(state: State | null): Promise<void> {
+    this.numbers = state?.numbers ?? {}
+    const isThere = (one: Endpoint) => attachmentOf(one) && existsSync(`/sys/class/net/${one['interface-name']}`)
+    this.all = state?.endpoints.filter(isThere) ?? []
+    for (const { addressing } of this.all) this.allocated.add(addressing.ipv4)
+    await this.sync()
+    // A pod may end meanwhile.
+    await Promise.allSettled(this.all.map((one) => this.attach(one)))
   }
 
-  /** An address for somebody who is no pod. */
-  reserve(): string {
-    const address = freeAddress(this.options.podCidr, this.taken)
-    if (address === null)
-      throw new Error(`Unable to allocate IP via local cilium agent: no address is free in ${this.options.podCidr}`)
-    this.taken.add(address)
+  /** @returns null: the range is full */
+  allocate(): string | null {
+    const address = freeAddress(this.node.podCidr, new Set([this.node.router, ...this.allocated]))
+    if (address !== null) this.allocated.add(address)
     return address
   }
 
-  async add(request: AddRequest): Promise<EndpointRecord> {
-    const present = this.byContainer.get(request.containerId)
-    if (present !== undefined) return present
-    const address = this.reserve()
-    const endpoint: EndpointRecord = {
-      ...request,
-      id: randomInt(1, 4096),
-      podUid: null,
-      link: `lxc${randomBytes(6).toString('hex')}`,
-      linkMac: randomMac(),
-      podMac: randomMac(),
-      address,
-      labels: null,
-      identity: 0,
-      podLabels: {},
-      namedPorts: [],
-    }
-    try {
-      const [labelled] = await Promise.all([
-        this.label(endpoint, AbortSignal.timeout(labelsTimeoutMs)),
-        wirePod(endpoint, request.interfaceName, this.options.network),
-      ])
-      // The table is in place before the pod's first packet.
-      await this.applyTable(labelled)
-      await saveRecord(labelled)
-      this.byContainer.set(request.containerId, labelled)
-      this.keepPublished(labelled)
-      return labelled
-    } catch (error) {
-      await unwirePod(endpoint)
-      this.taken.delete(address)
-      throw error
-    }
+  async add(requested: Requested): Promise<Endpoint> {
+    const known = await this.identify(requested)
+    let id = 1
+    while (this.all.some((one) => one.id === id)) id++
+    const endpoint = { ...requested, id, known }
+    this.all.push(endpoint)
+    return endpoint
   }
 
-  async remove(containerId: string): Promise<void> {
-    const endpoint = this.byContainer.get(containerId)
-    if (endpoint === undefined) return
-    this.byContainer.delete(containerId)
-    this.applied.delete(containerId)
-    this.published.delete(containerId)
-    await unwirePod(endpoint)
-    await removeRecord(endpoint.id)
-    this.taken.delete(endpoint.address)
-    // The object goes by its owner anyway when the API does not answer now.
-    await withdrawEndpoint(this.options.api, endpoint).catch((error: unknown) =>
-      this.options.log('warning', 'Unable to delete CiliumEndpoint', { error, pod: endpoint.pod }),
-    )
+  async build(endpoint: Endpoint): Promise<void> {
+    await this.sync()
+    await this.attach(endpoint)
   }
 
-  /** Brings every pod's table, and what the API says of it, to the present surroundings. */
-  async regenerate(): Promise<void> {
-    await this.forEach('Regeneration of endpoint failed', async (endpoint) => {
-      await this.applyTable(endpoint)
-      this.keepPublished(endpoint)
-    })
-    const fronts = udpFronts(this.options.surroundings().services)
-    const text = JSON.stringify(fronts)
-    if (text === this.withoutStaleFlows) return
-    await this.forEach('Unable to forget stale flows', ({ netns }) => forgetStaleUdpFlows(fronts, netns))
-    this.withoutStaleFlows = text
+  /** Sets its interface down, as the real agent does. */
+  async remove(endpoint: Endpoint): Promise<void> {
+    this.all = this.all.filter((one) => one !== endpoint)
+    this.allocated.delete(endpoint.addressing.ipv4)
+    await attempt(['ip', 'link', 'set', endpoint['interface-name'], 'down'])
+    await this.sync()
   }
 
-  private async forEach(failure: string, work: (endpoint: EndpointRecord) => Promise<void>): Promise<void> {
-    await Promise.all(
-      [...this.byContainer.values()].map(async (endpoint) => {
-        try {
-          await work(endpoint)
-        } catch (error) {
-          // Its namespace may be going at this moment: DEL comes.
-          if (!isMissing(error)) this.options.log('warning', failure, { error, pod: endpoint.pod })
-        }
-      }),
-    )
+  /** @returns whether one has got its identity */
+  async identifyTheRest(): Promise<boolean> {
+    const rest = this.all.filter(({ known }) => known === null)
+    for (const endpoint of rest) endpoint.known = await this.identify(endpoint)
+    return rest.some(({ known }) => known !== null)
   }
 
-  private view(endpoint: EndpointRecord): Endpoint {
-    return endpointFromLabels(endpoint.labels ?? {}, {
-      namespace: endpoint.namespace,
-      name: endpoint.pod,
-      address: endpoint.address,
-      namedPorts: endpoint.namedPorts,
+  sync(): Promise<void> {
+    return this.queue.add(async () => {
+      const view = this.cluster.view()
+      const local = this.all.flatMap(({ known, addressing }) => (known ? [peerOf(known, addressing.ipv4)] : []))
+      const pods = [...view.pods.filter(({ address }) => !local.some((one) => one.address === address)), ...local]
+      const verdicts = new Map(this.all.map((one) => [one.id, this.verdictOf(one, view.policies, pods)]))
+      const numberOf = (name: string) => (this.numbers[name] ??= Object.keys(this.numbers).length + 1)
+      const entries: Entry[] = [
+        ['runtime_config', u32(0), this.node.settings],
+        ...serviceEntries(view.frontends, numberOf),
+        ...ownerEntries(this.node, view.nodes, pods, rangeIdentities(view.policies)),
+        ...[...verdicts].flatMap(([id, one]) => policyEntries(id, one)),
+        ...this.all.map(endpointEntry),
+      ]
+      const state = JSON.stringify({ router: this.node.router, endpoints: this.all, numbers: this.numbers })
+      if (state !== this.saved) await writeWhole(stateFile, state, 0o600)
+      this.saved = state
+      await this.write(entries)
+      this.verdicts = verdicts
+      this.cluster.onEndpoints()
     })
   }
 
-  private verdictOf(endpoint: EndpointRecord): Verdict {
-    const { enforcement, surroundings } = this.options
-    if (enforcement === 'never') return { ingress: null, egress: null }
-    // Identity `init`: who it is is not known, so nothing is allowed yet.
-    if (endpoint.labels === null) return { ingress: [], egress: [] }
-    const local = [...this.byContainer.values()].map((one) => this.view(one))
-    const remote = surroundings().endpoints.filter(({ address }) => !local.some((one) => one.address === address))
-    return verdict(this.view(endpoint), surroundings().policies, [...local, ...remote], enforcement)
+  private verdictOf(endpoint: Endpoint, policies: readonly ApiObject[], pods: readonly Peer[]): Verdict {
+    const { known, addressing } = endpoint
+    if (known) return verdict(peerOf(known, addressing.ipv4), policies, pods, this.enforcement)
+    const isOpen = this.enforcement === 'never' || identityOf(endpoint) === reserved.health
+    return isOpen ? { ingress: null, egress: null } : { ingress: [], egress: [] }
   }
 
-  private async applyTable(endpoint: EndpointRecord): Promise<void> {
-    const { services, cluster } = this.options.surroundings()
-    const table = renderTable({ verdict: this.verdictOf(endpoint), services, cluster, hostMac: endpoint.linkMac })
-    if (this.applied.get(endpoint.containerId) === table) return
-    await loadPodTable(endpoint.netns, table)
-    this.applied.set(endpoint.containerId, table)
+  private async identify({ 'k8s-namespace': namespace, 'k8s-pod-name': pod }: Requested): Promise<Identified | null> {
+    return namespace && pod ? await this.cluster.identify(namespace, pod) : null
   }
 
-  /** The endpoint with its pod's labels, as far as the API tells them in time. */
-  private async label(endpoint: EndpointRecord, signal: AbortSignal): Promise<EndpointRecord> {
-    const { api } = this.options
-    const late = new Promise<null>((resolve) => signal.addEventListener('abort', () => resolve(null), { once: true }))
-    const read = Promise.all([
-      api.get(`${pods(endpoint.namespace)}/${endpoint.pod}`),
-      api.get(`${namespaces}/${endpoint.namespace}`),
-    ]).catch((error: unknown) => {
-      this.options.log('warning', 'Unable to fetch kubernetes labels', { error, pod: endpoint.pod })
-      return null
-    })
-    const found = await Promise.race([read, late])
-    if (found === null) return endpoint
-    const [pod, namespace] = found
-    return {
-      ...endpoint,
-      podUid: pod.metadata.uid ?? null,
-      podLabels: pod.metadata.labels ?? {},
-      labels: identityLabels(pod, namespace.metadata.labels ?? {}),
-      namedPorts: namedPorts(pod),
-    }
+  private attach(endpoint: Endpoint): Promise<void> {
+    return attach(endpoint['interface-name'], 'ingress', 'cil_from_container', this.node.filterPriority)
   }
+}
 
-  private keepPublished(endpoint: EndpointRecord): void {
-    const { signal, log } = this.options
-    const current = () => !signal.aborted && this.byContainer.get(endpoint.containerId) === endpoint
-    void (async () => {
-      while (current()) {
-        try {
-          if (await this.publish(endpoint)) return
-        } catch (error) {
-          log('warning', 'Unable to update CiliumEndpoint', { error, pod: endpoint.pod })
-        }
-        // As a real agent's controller: again until the API has it.
-        await delay(retryMs, undefined, { signal }).catch(() => undefined)
-      }
-    })()
-  }
+const endpointEntry = (one: Endpoint): Entry => [
+  'lxc',
+  ip(one.addressing.ipv4),
+  u32(one['interface-index']) + u32(one.id) + u32(identityOf(one)) + mac(one.mac) + mac(one['host-mac']),
+]
 
-  /** False while the pod's labels are not known: nothing can be said of the endpoint before. */
-  private async publish(endpoint: EndpointRecord): Promise<boolean> {
-    if (endpoint.labels === null) {
-      const labelled = await this.label(endpoint, AbortSignal.timeout(labelsTimeoutMs))
-      if (labelled.labels === null || this.byContainer.get(endpoint.containerId) !== endpoint) return false
-      this.byContainer.set(endpoint.containerId, labelled)
-      await saveRecord(labelled)
-      await this.applyTable(labelled)
-      this.keepPublished(labelled)
-      return true
-    }
-    const identity = await this.identityOf(endpoint.labels)
-    if (endpoint.identity !== identity) {
-      await attachPodPrograms([{ ...endpoint, identity }], this.options.network.withTunnel)
-      endpoint.identity = identity
-      await saveRecord(endpoint)
-    }
-    const object = ciliumEndpoint({
-      endpoint,
-      verdict: this.verdictOf(endpoint),
-      nodeIp: this.options.nodeIp,
-    })
-    const text = JSON.stringify(object)
-    if (this.published.get(endpoint.containerId) === text) return true
-    await publishEndpoint(this.options.api, object)
-    this.published.set(endpoint.containerId, text)
-    return true
+/** The ipcache: whose an address is, and to which node the tunnel takes its packets. Of two entries, the later one counts. */
+function ownerEntries(own: OwnNode, nodes: OtherNode[], pods: readonly Peer[], ranges: Map<string, number>): Entry[] {
+  const entry = (cidr: string, identity: number, node?: string): Entry => {
+    const [address = '', bits = '32'] = cidr.split('/')
+    return ['ipcache', u32(Number(bits)) + ip(address), u32(identity) + (own.hasTunnel && node ? ip(node) : u32(0))]
   }
+  return [
+    ...[...ranges].map(([cidr, identity]) => entry(cidr, identity)),
+    ...nodes.flatMap(({ address, podCidr, router }) => [
+      entry(podCidr, reserved.world, address),
+      entry(address, reserved.remoteNode),
+      ...(router ? [entry(router, reserved.remoteNode, address)] : []),
+    ]),
+    ...pods.map(({ address, identity, node }) => entry(address, identity, node === own.address ? undefined : node)),
+    ...[own.address, own.router].map((address) => entry(address, reserved.host)),
+  ]
 }

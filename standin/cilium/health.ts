@@ -1,10 +1,10 @@
-import { type ChildProcess, spawn } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { readlink } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import { setTimeout as delay } from 'node:timers/promises'
-import { run } from '../node/command.ts'
+import { attempt, ipBatch, run } from '../node/command.ts'
+import type { Daemon } from './daemon.ts'
 import { link } from './devices.ts'
-import { enterPods, type PodNetwork, randomMac } from './pod-network.ts'
 
 function listen(
   port: number,
@@ -33,24 +33,27 @@ const responder =
   'use IO::Socket::INET; my $s = IO::Socket::INET->new(LocalPort => 4240, Listen => 16, ReuseAddr => 1) or die "$!";' +
   'while (my $c = $s->accept) { print $c "HTTP/1.0 200 OK\\r\\n\\r\\n{}"; close $c }'
 
-/** The health endpoint: a namespace without a name behind `lxc_health`, gone with the agent as the real one is. */
-export async function startHealthEndpoint(address: string, network: PodNetwork, signal: AbortSignal): Promise<void> {
-  if ((await link('lxc_health')) !== undefined) await run(['ip', 'link', 'del', 'lxc_health'])
-  const child: ChildProcess = spawn('setpriv', ['--pdeathsig', 'KILL', 'unshare', '--net', 'perl', '-e', responder], {
+/** A namespace without a name behind `lxc_health`, gone with the agent as the real one is. @returns its address */
+export async function startHealthEndpoint({ endpoints, mtus }: Daemon, signal: AbortSignal): Promise<string> {
+  await attempt(['ip', 'link', 'del', 'lxc_health'])
+  const child = spawn('setpriv', ['--pdeathsig', 'KILL', 'unshare', '--net', 'perl', '-e', responder], {
     stdio: ['ignore', 'ignore', 'inherit'],
   })
   signal.addEventListener('abort', () => child.kill('SIGKILL'), { once: true })
-  const { pid } = child
-  if (pid === undefined) throw new Error('the health endpoint could not be started')
+  const [{ pid }, { router }, ipv4] = [child, endpoints.node, endpoints.allocate()]
+  if (pid === undefined || ipv4 === null) throw new Error('the health endpoint could not be started')
   await namespaceOf(pid)
-  const health = { link: 'lxc_health', linkMac: randomMac(), podMac: randomMac(), address }
-  await run(['ip', '-batch', '-'], {
-    stdin: `link add lxc_health address ${health.linkMac} mtu ${network.mtu} type veth peer name cilium address ${health.podMac} mtu ${network.mtu} netns ${pid}\nlink set lxc_health up\n`,
-  })
+  const [hostMac, mac, mtu] = ['02:00:00:00:00:01', '02:00:00:00:00:02', mtus.deviceMTU]
+  await ipBatch([
+    `link add lxc_health address ${hostMac} mtu ${mtu} up type veth peer name cilium address ${mac} mtu ${mtu} netns ${pid}`,
+  ])
   await run(['nsenter', `--net=/proc/${pid}/ns/net`, 'ip', '-batch', '-'], {
-    stdin: `addr add ${address}/32 dev cilium\nlink set cilium up\nroute add ${network.router}/32 dev cilium scope link\nroute add default via ${network.router} dev cilium\n`,
+    stdin: `addr add ${ipv4}/32 dev cilium\nlink set cilium up\nroute add ${router} dev cilium\nroute add default via ${router}\n`,
   })
-  await enterPods([health])
+  const index = (await link('lxc_health'))?.ifindex ?? 0
+  const ends = { 'interface-name': 'lxc_health', 'interface-index': index, 'host-mac': hostMac, mac }
+  await endpoints.build(await endpoints.add({ ...ends, addressing: { ipv4 } }))
+  return ipv4
 }
 
 /** Waits until the process has left this network namespace: `unshare` does that before it starts the responder. */

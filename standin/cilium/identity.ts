@@ -41,45 +41,43 @@ export interface NamedPort {
   protocol: string
 }
 
-/** What policies know of a pod: read from its CiliumEndpoint, wherever in the cluster it runs. */
-export interface Endpoint {
-  namespace: string
-  name: string
-  address: string
+/** Identities that Cilium has for what is no pod. */
+export const reserved = { host: 1, world: 2, health: 4, init: 5, remoteNode: 6 } as const
+
+/** What the API says of a local pod. `labels` are those of its identity. */
+export interface Identified {
+  identity: number
   labels: Record<string, string>
-  namespaceLabels: Record<string, string>
   namedPorts: NamedPort[]
+  uid: string
+  podLabels: Record<string, string>
 }
 
-export function endpointFromLabels(
-  identity: Record<string, string>,
-  rest: Pick<Endpoint, 'namespace' | 'name' | 'address' | 'namedPorts'>,
-): Endpoint {
-  const labels: Record<string, string> = {}
-  const namespaceLabels: Record<string, string> = {}
-  for (const [key, value] of Object.entries(identity)) {
-    if (key.startsWith(namespaceLabelPrefix)) namespaceLabels[key.slice(namespaceLabelPrefix.length)] = value
-    else if (!key.startsWith(clusterPrefix) && key !== namespaceKey) labels[key] = value
-  }
-  return { ...rest, labels, namespaceLabels }
+/** What policies know of a pod, wherever in the cluster it runs. */
+export interface Peer extends Pick<Identified, 'identity' | 'labels' | 'namedPorts'> {
+  namespace: string
+  namespaceLabels: Record<string, string>
+  address: string
+  /** Its node's address. Absent: it runs here. */
+  node?: string
 }
 
-/** Null for an endpoint whose identity or address is not known yet. */
-export function endpointFromObject(object: ApiObject): Endpoint | null {
-  const address: unknown = object.status?.networking?.addressing?.[0]?.ipv4
-  const lines: unknown = object.status?.identity?.labels
-  if (typeof address !== 'string' || !Array.isArray(lines)) return null
-  const pairs = lines.map((line) => {
-    const text = String(line).replace(/^k8s:/, '')
-    const split = text.indexOf('=')
-    return split < 0 ? [text, ''] : [text.slice(0, split), text.slice(split + 1)]
-  })
-  return endpointFromLabels(Object.fromEntries(pairs), {
-    namespace: object.metadata.namespace ?? 'default',
-    name: object.metadata.name,
-    address,
-    namedPorts: object.status?.['named-ports'] ?? [],
-  })
+export function peerOf({ identity, labels, namedPorts }: Omit<Identified, 'uid' | 'podLabels'>, address: string): Peer {
+  const ofNamespace = Object.entries(labels).filter(([key]) => key.startsWith(namespaceLabelPrefix))
+  const namespaceLabels = Object.fromEntries(
+    ofNamespace.map(([key, value]) => [key.slice(namespaceLabelPrefix.length), value]),
+  )
+  return { identity, labels, namedPorts, namespace: labels[namespaceKey] ?? '', namespaceLabels, address }
+}
+
+/** Of a CiliumEndpoint. null: its identity or address is not known yet. */
+export function peerFromObject({ status }: ApiObject): Peer | null {
+  const address: string | undefined = status?.networking?.addressing?.[0]?.ipv4
+  const lines: string[] | undefined = status?.identity?.labels
+  if (address === undefined || lines === undefined) return null
+  const labels = Object.fromEntries(lines.map((line) => line.replace(/^k8s:/, '').split('=')))
+  const known = { identity: status.identity.id, labels, namedPorts: status['named-ports'] ?? [] }
+  return { ...peerOf(known, address), node: status.networking.node }
 }
 
 export function namedPorts(pod: ApiObject): NamedPort[] {

@@ -4,7 +4,13 @@ import { renderChains } from './iptables.ts'
 
 // Cilium's lines of `iptables-save` on a node of a real cluster (Cilium 1.13.9, tunnel mode, kube-proxy kept).
 const recorded = readFileSync(new URL('./fixtures/iptables-save.txt', import.meta.url), 'utf8')
-const state = { podCidr: '10.52.0.0/24', router: '10.52.0.184', masquerade: true, keptInside: '10.52.0.0/24' }
+const state = {
+  podCidr: '10.52.0.0/24',
+  router: '10.52.0.184',
+  masquerade: true,
+  hasTunnel: true,
+  keptInside: '10.52.0.0/24',
+}
 
 /** Rules of a save, table by table, without counters. */
 function rulesOf(save: string): Map<string, string[]> {

@@ -4,7 +4,8 @@ export interface MasqueradeState {
   podCidr: string
   router: string
   masquerade: boolean
-  /** Packets of pods to it keep their source: the pods' own range, with native routing all of Cilium's. */
+  hasTunnel: boolean
+  /** Packets of pods to it keep their source: the pods' own range, or `ipv4-native-routing-cidr`. */
   keptInside: string
 }
 
@@ -17,8 +18,8 @@ interface Table {
 const comment = (text: string) => `-m comment --comment "${text}"`
 
 /** Chains and rules of a real agent with kube-proxy kept (as 1.13.9 and 1.17 write them). */
-function tables({ podCidr, router, masquerade, keptInside }: MasqueradeState): Table[] {
-  const outside = `! -s ${podCidr} ! -d ${keptInside}`
+function tables({ podCidr, router, masquerade, hasTunnel, keptInside }: MasqueradeState): Table[] {
+  const intoTunnel = `-A CILIUM_POST_nat ! -s ${podCidr} ! -d ${podCidr} -o cilium_host ${comment('cilium host->cluster masquerade')} -j SNAT --to-source ${router}`
   return [
     {
       name: 'mangle',
@@ -77,7 +78,7 @@ function tables({ podCidr, router, masquerade, keptInside }: MasqueradeState): T
         ? [
             `-A CILIUM_POST_nat -s ${podCidr} ! -d ${keptInside} ! -o cilium_+ ${comment('cilium masquerade non-cluster')} -j MASQUERADE`,
             `-A CILIUM_POST_nat -m mark --mark 0xa00/0xe00 ${comment('exclude proxy return traffic from masquerade')} -j ACCEPT`,
-            `-A CILIUM_POST_nat ${outside} -o cilium_host ${comment('cilium host->cluster masquerade')} -j SNAT --to-source ${router}`,
+            ...(hasTunnel ? [intoTunnel] : []),
             `-A CILIUM_POST_nat -s 127.0.0.1/32 -o cilium_host ${comment('cilium host->cluster from 127.0.0.1 masquerade')} -j SNAT --to-source ${router}`,
             `-A CILIUM_POST_nat -o cilium_host -m mark --mark 0xf00/0xf00 -m conntrack --ctstate DNAT ${comment('hairpin traffic that originated from a local pod')} -j SNAT --to-source ${router}`,
           ]

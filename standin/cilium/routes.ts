@@ -6,7 +6,7 @@ export interface RouteState {
   /** Other nodes' ranges that go through the tunnel. */
   remotePodCidrs: readonly string[]
   /** Other nodes' ranges that go to the nodes themselves: native routing with autoDirectNodeRoutes. */
-  direct: readonly { podCidr: string; nodeAddress: string }[]
+  direct: readonly { podCidr: string; address: string }[]
   /** Of routes to other nodes: the device's MTU less the tunnel's header. */
   routeMtu: number
 }
@@ -28,7 +28,7 @@ export function wantedRoutes({
 
 export async function syncRoutes(state: RouteState): Promise<void> {
   const wanted = wantedRoutes(state)
-  const direct = new Map(state.direct.map(({ podCidr, nodeAddress }) => [podCidr, nodeAddress]))
+  const direct = new Map(state.direct.map(({ podCidr, address }) => [podCidr, address]))
   // What the kernel makes by itself has no gateway.
   const found = JSON.parse(await run(['ip', '-j', '-4', 'route', 'show', 'proto', 'kernel'])) as Found[]
   const isStale = ({ dst, dev, gateway }: Found) =>

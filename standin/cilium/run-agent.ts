@@ -1,25 +1,26 @@
+/** The agent in a cluster: what it reads from the API, and what it writes there. */
+import { setTimeout as delay } from 'node:timers/promises'
 import type { ApiClient } from '../context.ts'
+import { servicePorts } from '../node/kube-proxy/services.ts'
 import { SyncLoop } from '../node/tasks.ts'
-import { contains, freeAddress } from './addresses.ts'
 import type { AgentConfig } from './agent-config.ts'
-import { attachNodePrograms, createMaps, mountBpf, setTunnels } from './bpf.ts'
+import { endpointPublisher } from './cilium-endpoint.ts'
 import { ensureCiliumNode, publishAddresses, viewOf } from './cilium-node.ts'
-import { type CniConf, manageConf } from './cni-conf.ts'
-import { serveCni } from './cni-server.ts'
-import { deviceMtu, ensureHostPair, ensureTunnel, hostAddress, link, removeTunnel, setHostAddress } from './devices.ts'
-import { Endpoints } from './endpoints.ts'
+import { manageConf } from './cni-conf.ts'
+import { startDaemon } from './daemon.ts'
+import type { Cluster } from './endpoints.ts'
 import { serveHealth, startHealthEndpoint } from './health.ts'
-import { endpointFromObject } from './identity.ts'
+import { identityAllocator } from './identities.ts'
+import { type Identified, identityLabels, namedPorts, peerFromObject } from './identity.ts'
 import { watched } from './informers.ts'
-import { installChains } from './iptables.ts'
 import * as kube from './kube-paths.ts'
 import type { Log } from './log.ts'
-import { frontends } from './policy/services.ts'
-import { ensureProxyRules, syncRoutes } from './routes.ts'
+import { forgetEndedConnections } from './maps.ts'
 
 export interface AgentOptions {
   api: ApiClient
   config: AgentConfig
+  datapath: string
   nodeName: string
   nodeIp: string
   /** The CNI conf's path on the host; null: somebody else sees to it. */
@@ -28,124 +29,89 @@ export interface AgentOptions {
   log: Log
 }
 
-/** Bytes of a VXLAN header over IPv4. */
-const tunnelOverhead = 50
 const neededCrds = ['ciliumnodes.cilium.io', 'ciliumendpoints.cilium.io', 'ciliumidentities.cilium.io']
+/** How long a new endpoint waits for its pod's labels before it goes on as `init`. */
+const labelsTimeoutMs = 10_000
+
+function identifier(api: ApiClient, log: Log): Cluster['identify'] {
+  const identityOf = identityAllocator(api)
+  async function identify(namespace: string, name: string): Promise<Identified> {
+    const [pod, { metadata }] = await Promise.all([
+      api.get(`${kube.pods(namespace)}/${name}`),
+      api.get(`${kube.namespaces}/${namespace}`),
+    ])
+    const labels = identityLabels(pod, metadata.labels ?? {})
+    const { uid = '', labels: podLabels = {} } = pod.metadata
+    return { identity: await identityOf(labels), labels, namedPorts: namedPorts(pod), uid, podLabels }
+  }
+  return (namespace, pod) =>
+    Promise.race([identify(namespace, pod), delay(labelsTimeoutMs, null)]).catch((error: unknown) => {
+      log('warning', 'Unable to fetch kubernetes labels', { error, pod })
+      return null
+    })
+}
 
 /** Runs an agent until its signal aborts. Everything it made on the node stays then, but for the conf as configured. */
-export async function runAgent({ api, config, nodeName, nodeIp, confFile, signal, log }: AgentOptions): Promise<void> {
-  let ready = false
-  await serveHealth(() => ready, signal)
-
-  let request = (): void => undefined
-  const watch = (path: string) => watched(api, path, signal, () => request())
+export async function runAgent(options: AgentOptions): Promise<void> {
+  const { api, config, datapath, nodeName, nodeIp, confFile, signal, log } = options
+  let isReady = false
+  await serveHealth(() => isReady, signal)
+  let following: SyncLoop | undefined
+  let publishing: SyncLoop | undefined
+  const watch = (path: string) => watched(api, path, signal, () => following?.request())
+  const repeat = (what: string, everyMs: number, work: () => Promise<void>) =>
+    new SyncLoop(work, {
+      signal,
+      everyMs,
+      gatherMs: 50,
+      onError: (error) => log('warning', `Unable to ${what}`, { error }),
+    })
 
   log('info', 'Waiting until all Cilium CRDs are available')
-  const crds = watch(kube.crds)
-  await crds.waitFor((items) =>
-    neededCrds.every((name) => items.some(({ metadata }) => metadata.name === name)) ? true : undefined,
+  await watch(kube.crds).waitFor(
+    (items) => neededCrds.every((name) => items.some(({ metadata }) => metadata.name === name)) || undefined,
   )
-  await ensureCiliumNode(api, nodeName, nodeIp)
-  const ciliumNodes = watch(kube.ciliumNodes)
-  log('info', 'Waiting for the operator to assign a pod range', { node: nodeName })
-  const own = await ciliumNodes.waitFor((items) => {
-    const view = items.map(viewOf).find(({ name }) => name === nodeName)
-    return view?.podCidr === undefined ? undefined : { ...view, podCidr: view.podCidr }
-  })
-  const { podCidr } = own
+  await ensureCiliumNode(api, nodeName, nodeIp, config.ipam === 'kubernetes')
+  const nodes = watch(kube.ciliumNodes)
+  log('info', 'Waiting for a pod range', { node: nodeName })
+  const own = await nodes.waitFor((items) => items.map(viewOf).find((one) => one.name === nodeName && one.podCidr))
 
-  // The address of an earlier agent is kept: pods have it as their gateway.
-  const earlier = [await hostAddress(), own.routerIp].find(
-    (address) => address !== undefined && contains(podCidr, address),
-  )
-  const router = earlier ?? freeAddress(podCidr, new Set())
-  if (router === null) throw new Error(`no address is free in ${podCidr}`)
-
-  await mountBpf()
-  await createMaps()
-  const mtu = await deviceMtu(config.mtu, config.devices.split(/[\s,]+/).filter(Boolean), nodeIp)
-  const isNative = config['routing-mode'] === 'native'
-  const network = { mtu, routeMtu: isNative ? mtu : mtu - tunnelOverhead, router, withTunnel: !isNative }
-  log('info', 'Inheriting MTU from external network interface', { mtu })
-  await ensureHostPair(mtu)
-  await setHostAddress(router)
-  if (isNative) await removeTunnel()
-  else await ensureTunnel(config['tunnel-port'], mtu)
-  await attachNodePrograms(!isNative)
-  if (config['enable-l7-proxy']) await ensureProxyRules()
-  const keptInside = isNative ? config['ipv4-native-routing-cidr'] || podCidr : podCidr
-  await installChains({ podCidr, router, masquerade: config['enable-ipv4-masquerade'], keptInside })
-
-  const ciliumEndpoints = watch(kube.allCiliumEndpoints)
+  const pods = watch(kube.allCiliumEndpoints)
   const policies = watch(kube.networkPolicies)
   const services = watch(kube.services)
   const slices = watch(kube.endpointSlices)
-  await Promise.all([ciliumEndpoints.synced, policies.synced, services.synced, slices.synced])
-
-  const endpoints = new Endpoints({
-    api,
-    signal,
-    log,
-    nodeIp,
-    podCidr,
-    network,
-    enforcement: config['policy-audit-mode'] ? 'never' : config['enable-policy'],
-    reserved: [router],
-    surroundings: () => ({
-      policies: policies.items(),
-      endpoints: ciliumEndpoints.items().flatMap((object) => endpointFromObject(object) ?? []),
-      services: frontends(services.items(), slices.items()),
-      cluster: ciliumNodes
+  await Promise.all([pods.synced, policies.synced, services.synced, slices.synced])
+  const cluster: Cluster = {
+    identify: identifier(api, log),
+    onEndpoints: () => publishing?.request(),
+    view: () => ({
+      nodes: nodes
         .items()
         .map(viewOf)
-        .flatMap(({ podCidr: range, internalIp }) => [range, internalIp])
-        .filter((entry) => entry !== undefined)
-        .sort(),
+        .flatMap(({ name, podCidr, internalIp: address, routerIp: router }) =>
+          name !== nodeName && podCidr && address ? [{ address, podCidr, router }] : [],
+        ),
+      pods: pods.items().flatMap((object) => peerFromObject(object) ?? []),
+      policies: policies.items(),
+      frontends: servicePorts(services.items(), slices.items()),
     }),
-  })
-  await endpoints.restore()
-  const health = config['enable-endpoint-health-checking'] ? endpoints.reserve() : null
-  if (health !== null) await startHealthEndpoint(health, network, signal)
-  await publishAddresses(api, nodeName, { nodeIp, router, health })
-
-  let tunnelled: string[] = []
-  const sync = async (): Promise<void> => {
-    const remotes = ciliumNodes
-      .items()
-      .map(viewOf)
-      .flatMap(({ name, podCidr: range, internalIp }) =>
-        name === nodeName || range === undefined || internalIp === undefined
-          ? []
-          : [{ podCidr: range, nodeAddress: internalIp }],
-      )
-    await syncRoutes({
-      router,
-      podCidr,
-      remotePodCidrs: isNative ? [] : remotes.map((one) => one.podCidr),
-      direct: isNative && config['auto-direct-node-routes'] ? remotes : [],
-      routeMtu: network.routeMtu,
-    })
-    const tunnel = await link('cilium_vxlan')
-    if (tunnel !== undefined) {
-      const gone = tunnelled.filter((range) => !remotes.some((one) => one.podCidr === range))
-      await setTunnels(remotes, gone, tunnel.ifindex)
-      tunnelled = remotes.map((one) => one.podCidr)
-    }
-    await endpoints.regenerate()
   }
-  await sync()
-  const loop = new SyncLoop(sync, {
-    signal,
-    everyMs: 60_000,
-    gatherMs: 50,
-    onError: (error) => log('warning', 'Unable to synchronise the datapath', { error }),
-  })
-  request = loop.request
+  const podCidr = own.podCidr ?? ''
+  const daemon = await startDaemon({ config, datapath, address: nodeIp, podCidr, formerRouter: own.routerIp, cluster })
+  const { endpoints } = daemon
+  const health = config['enable-endpoint-health-checking'] ? await startHealthEndpoint(daemon, signal) : null
+  await publishAddresses(api, nodeName, { nodeIp, router: endpoints.node.router, health })
 
-  await serveCni(endpoints, network, signal, log)
-  const conf: CniConf | null = confFile === null ? null : await manageConf(config, confFile, signal, log)
-  ready = true
+  following = repeat('synchronise the datapath', 60_000, daemon.sync)
+  const publish = endpointPublisher(api, nodeIp)
+  publishing = repeat('update CiliumEndpoints', 1000, async () => {
+    if (await endpoints.identifyTheRest()) await endpoints.sync()
+    await publish(endpoints)
+  })
+  repeat('collect ended connections', 30_000, forgetEndedConnections)
+  const conf = confFile === null ? null : await manageConf(config, confFile, signal, log)
+  isReady = true
   log('info', 'Daemon initialization completed')
-  await loop.ended
+  await following.ended
   await conf?.close()
 }

@@ -11,7 +11,8 @@ import type { Log } from './log.ts'
 import { acquireLease } from './operator-lease.ts'
 
 const keys = z.object({
-  'cluster-pool-ipv4-cidr': z.string(),
+  /** Absent: Kubernetes gives the nodes their ranges. */
+  'cluster-pool-ipv4-cidr': z.string().optional(),
   'cluster-pool-ipv4-mask-size': z.coerce.number().default(24),
   'unmanaged-pod-watcher-interval': z.string().default('15'),
   'pod-restart-selector': z.string().default('k8s-app=kube-dns'),
@@ -50,7 +51,8 @@ async function createCrds(api: ApiClient, log: Log): Promise<void> {
 
 /** Each CiliumNode without a range gets the first free block of the pool; what a node has stays. */
 export function assignments(nodes: readonly ApiObject[], config: OperatorConfig): { node: string; podCidr: string }[] {
-  const pools = config['cluster-pool-ipv4-cidr'].split(/[\s,]+/).filter(Boolean)
+  const pools = config['cluster-pool-ipv4-cidr']?.split(/[\s,]+/).filter(Boolean)
+  if (pools === undefined) return []
   const taken = nodes.flatMap((node) => viewOf(node).podCidr ?? [])
   const assigned: { node: string; podCidr: string }[] = []
   for (const { name, podCidr } of nodes.map(viewOf)) {

@@ -70,6 +70,7 @@ function agentDaemonSet(values: ChartValues, { namespace, version }: ChartTarget
             container('mount-bpf-fs', [], [['bpf-maps', '/sys/fs/bpf']]),
             container('clean-cilium-state', [], [['cilium-run', '/var/run/cilium']]),
             ...(values.cni.install ? [container('install-cni-binaries', [], [['cni-path', '/host/opt/cni/bin']])] : []),
+            ...values.extraInitContainers,
           ],
           containers: [
             {

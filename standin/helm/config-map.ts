@@ -14,6 +14,12 @@ export function ciliumConfigData(values: ChartValues): Record<string, string> {
     mtu: values.MTU > 0 ? `${values.MTU}` : undefined,
     'policy-audit-mode': values.policyAuditMode ? 'true' : undefined,
     'ipv4-native-routing-cidr': values.ipv4NativeRoutingCIDR || undefined,
+    ...(ipam.mode === 'cluster-pool' && {
+      'cluster-pool-ipv4-cidr': joined(ipam.operator.clusterPoolIPv4PodCIDRList),
+      'cluster-pool-ipv4-mask-size': `${ipam.operator.clusterPoolIPv4MaskSize}`,
+    }),
+    'enable-identity-mark': values.enableIdentityMark ? undefined : 'false',
+    'read-cni-conf': cni.configMap ? '/tmp/cni-configuration/cni-config' : undefined,
     'cni-chaining-mode': cni.chainingMode ?? undefined,
     // With a conf of the operator's own the agent writes none: the key is absent, and its state is "Disabled".
     'write-cni-conf-when-ready':
@@ -37,8 +43,6 @@ export function ciliumConfigData(values: ChartValues): Record<string, string> {
     'cilium-endpoint-gc-interval': '5m0s',
     'cluster-id': `${values.cluster.id}`,
     'cluster-name': values.cluster.name,
-    'cluster-pool-ipv4-cidr': joined(ipam.operator.clusterPoolIPv4PodCIDRList),
-    'cluster-pool-ipv4-mask-size': `${ipam.operator.clusterPoolIPv4MaskSize}`,
     'cni-exclusive': `${cni.exclusive}`,
     'cni-log-file': cni.logFile,
     'cni-uninstall': `${cni.uninstall}`,
@@ -70,6 +74,7 @@ export function ciliumConfigData(values: ChartValues): Record<string, string> {
     'enable-policy': values.policyEnforcementMode,
     'enable-sctp': 'false',
     'enable-svc-source-range-check': 'true',
+    'enable-tcx': `${values.bpf.enableTCX}`,
     'enable-vtep': 'false',
     'enable-well-known-identities': 'false',
     'enable-xt-socket-fallback': 'true',
@@ -109,6 +114,7 @@ export function ciliumConfigData(values: ChartValues): Record<string, string> {
     'vtep-mac': '',
     'vtep-mask': '',
   }
-  for (const [key, value] of Object.entries(optional)) if (value !== undefined) entries[key] = value
+  for (const [key, value] of Object.entries({ ...optional, ...values.extraConfig }))
+    if (value !== undefined) entries[key] = value
   return Object.fromEntries(Object.entries(entries).sort(([a], [b]) => (a < b ? -1 : 1)))
 }

@@ -60,6 +60,9 @@ export const chartValues = z.looseObject({
   policyEnforcementMode: z.enum(['default', 'always', 'never']).default('default'),
   policyAuditMode: flag(false),
   enableIPv4Masquerade: flag(true),
+  enableIdentityMark: flag(true),
+  extraConfig: z.record(z.string(), z.coerce.string()).default({}),
+  extraInitContainers: z.array(z.looseObject({})).default([]),
   l7Proxy: flag(true),
   agentNotReadyTaintKey: text('node.cilium.io/agent-not-ready'),
   rollOutCiliumPods: flag(false),
@@ -78,7 +81,7 @@ export const chartValues = z.looseObject({
       rollingUpdate: z.looseObject({ maxUnavailable: z.union([z.number(), z.string()]).default(2) }).prefault({}),
     })
     .prefault({}),
-  bpf: z.looseObject({ masquerade: flag(false), hostLegacyRouting: flag(false) }).prefault({}),
+  bpf: z.looseObject({ masquerade: flag(false), hostLegacyRouting: flag(false), enableTCX: flag(true) }).prefault({}),
   cluster: z.looseObject({ name: text('default'), id: number(0) }).prefault({}),
   cni: z
     .looseObject({
@@ -86,6 +89,7 @@ export const chartValues = z.looseObject({
       uninstall: flag(false),
       exclusive: flag(true),
       customConf: flag(false),
+      configMap: text(),
       chainingMode: z.string().nullable().default(null),
       confPath: text('/etc/cni/net.d'),
       binPath: text('/opt/cni/bin'),

@@ -15,7 +15,11 @@ export interface CommandOptions {
 export function attempt(argv: readonly string[], options: CommandOptions = {}): Promise<Outcome> {
   const [program = '', ...args] = argv
   return new Promise((resolve) => {
-    const child = spawn(program, args, { stdio: 'pipe', env: options.env ?? process.env })
+    // K3s, flannel and Cilium ask the kernel themselves, so no other `ip` on the node's PATH may disturb them.
+    const child = spawn(program === 'ip' ? '/sbin/ip' : program, args, {
+      stdio: 'pipe',
+      env: options.env ?? process.env,
+    })
     const stdout: Buffer[] = []
     const stderr: Buffer[] = []
     child.stdout.on('data', (chunk: Buffer) => stdout.push(chunk))

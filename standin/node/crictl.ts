@@ -1,5 +1,8 @@
+import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
+import { readFileSync } from 'node:fs'
 import { parseArgs } from 'node:util'
+import { bundles } from './runtime/processes.ts'
 import { callRuntime, RuntimeDown, runtimeSocket } from './runtime/server.ts'
 import type { ContainerState, SandboxState } from './runtime/state.ts'
 
@@ -16,7 +19,7 @@ interface Flags {
 /** `k3s crictl`: the subcommands and the JSON that a migration uses. Returns the exit code. */
 export async function crictl(argv: string[]): Promise<number> {
   const [command = '', ...rest] = argv
-  if (command === 'exec') return inAgent(rest)
+  if (command === 'exec') return inContainer(rest)
   try {
     const { values, positionals } = parseArgs({
       args: rest,
@@ -79,14 +82,10 @@ async function dispatch(command: string, ids: string[], flags: Flags): Promise<n
   }
 }
 
-/** `cilium-dbg` in the agent's container. The stand-in has no policy maps: its policies are rules in the pods' namespaces. */
-function inAgent(argv: readonly string[]): number {
-  const at = argv.indexOf('cilium-dbg')
-  const command = argv.slice(at + 1, at + 3).join(' ')
-  const answers: Readonly<Record<string, string>> = { 'endpoint list': '[]', 'bpf policy': 'no maps found' }
-  const answer = at === -1 ? undefined : answers[command]
-  console[answer === undefined ? 'error' : 'log'](answer ?? `exec ${argv.join(' ')}: not part of the practice cluster`)
-  return answer === undefined ? 1 : 0
+/** `exec -s CONTAINER COMMAND...` */
+function inContainer([, id = '', ...command]: readonly string[]): number {
+  const pid = readFileSync(`${bundles}/${id}/init.pid`, 'utf8')
+  return spawnSync('nsenter', [`--target=${pid}`, '--mount', '--net', ...command], { stdio: 'inherit' }).status ?? 1
 }
 
 function isWanted(sandbox: SandboxState, flags: Flags): boolean {

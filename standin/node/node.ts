@@ -1,5 +1,5 @@
 import { writeFile } from 'node:fs/promises'
-import type { Informer, NodeContext } from '../context.ts'
+import { type Informer, type NodeContext, paths } from '../context.ts'
 import { cniDirectories, installPlugins, writeContainerdConfig } from './cni/directories.ts'
 import { PodNetwork } from './cni/network.ts'
 import { writeWhole } from './files.ts'
@@ -29,6 +29,15 @@ const sysctls = [
   'net/bridge/bridge-nf-call-ip6tables',
 ]
 
+const kubeconfig = (role: NodeContext['role']) => `apiVersion: v1
+clusters:
+- cluster:
+    server: https://127.0.0.1:${role === 'server' ? 6443 : 6444}
+    certificate-authority: ${paths.data}/agent/server-ca.crt
+  name: local
+kind: Config
+`
+
 /** Starts containerd's, the kubelet's, kube-proxy's, flannel's and the policy controller's parts on this node. */
 export async function startNodeServices(context: NodeContext): Promise<NodeServices> {
   const { api, signal, log, cluster } = context
@@ -36,6 +45,7 @@ export async function startNodeServices(context: NodeContext): Promise<NodeServi
   for (const name of sysctls) {
     await writeFile(`/proc/sys/${name}`, '1').catch((error) => log('warning', `Failed to set sysctl: ${error}`))
   }
+  await writeWhole(`${paths.data}/agent/kubelet.kubeconfig`, kubeconfig(context.role), 0o600)
   await installPlugins()
   await writeContainerdConfig(cluster.flannelBackend)
   if (cluster.flannelBackend !== 'none') await writeFlannelFiles(cluster.clusterCidr)

@@ -29,15 +29,13 @@ export function staleUdpFlows(listing: string, fronts: readonly UdpFront[]): Sta
 
 /**
  * UDP that keeps its source port stays with the backend that conntrack remembers, also one that is gone: kube-proxy deletes
- * such entries after each change (pkg/proxy/conntrack/cleanup.go), and Cilium chooses another backend (bpf/lib/lb.h). Not done
- * here: node ports.
+ * such entries after each change (pkg/proxy/conntrack/cleanup.go). Not done here: node ports.
  */
-export async function forgetStaleUdpFlows(fronts: readonly UdpFront[], netns?: string): Promise<void> {
-  const inside = netns === undefined ? [] : ['nsenter', `--net=${netns}`]
-  const listing = await run([...inside, 'conntrack', '-L', '-f', 'ipv4', '-p', 'udp'])
+export async function forgetStaleUdpFlows(fronts: readonly UdpFront[]): Promise<void> {
+  const listing = await run(['conntrack', '-L', '-f', 'ipv4', '-p', 'udp'])
   for (const { address, port, backend } of staleUdpFlows(listing, fronts)) {
     // Exit 1: they ended by themselves meanwhile.
     const those = ['--orig-dst', address, '--orig-port-dst', `${port}`, '--reply-src', backend]
-    await attempt([...inside, 'conntrack', '-D', '-f', 'ipv4', '-p', 'udp', ...those])
+    await attempt(['conntrack', '-D', '-f', 'ipv4', '-p', 'udp', ...those])
   }
 }

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
-import { chmod, mkdir, readdir, readFile, realpath, rm, symlink } from 'node:fs/promises'
-import { extname, join } from 'node:path'
+import { chmod, mkdir, readdir, readFile, readlink, realpath, rm, symlink } from 'node:fs/promises'
+import { dirname, extname, join } from 'node:path'
 import { paths } from '../../context.ts'
 import { isMissing, readIfThere, writeWhole } from '../files.ts'
 
@@ -96,7 +96,7 @@ export async function isOwnPlugin(path: string): Promise<boolean> {
   return head.includes(marker)
 }
 
-/** data/<hash>/bin/cni, and data/cni with its links to it: K3s' layout since October 2024. */
+/** data/<hash>/bin/cni, and data/cni with its links to it: K3s' layout since October 2024. data/current/bin has K3s' tools. */
 export async function installPlugins(): Promise<void> {
   const script = multicallScript()
   const hash = createHash('sha256').update(script).digest('hex')
@@ -105,10 +105,16 @@ export async function installPlugins(): Promise<void> {
   await chmod(program, 0o755)
   await mkdir(k3sDirectories.binDir, { recursive: true })
   await link(program, join(k3sDirectories.binDir, 'cni'))
-  for (const name of ownPlugins) await link('cni', join(k3sDirectories.binDir, name))
+  for (const name of ownPlugins)
+    for (const folder of [k3sDirectories.binDir, dirname(program)]) await link('cni', join(folder, name))
+  await link('/usr/sbin/conntrack', join(dirname(program), 'conntrack'))
+  await link(`${paths.bin}/ping`, join(dirname(program), 'ping'))
+  await link(join(paths.data, 'data', hash), join(paths.data, 'data/current'))
 }
 
 async function link(target: string, path: string): Promise<void> {
+  // Not anew at each start: a node may be using it.
+  if ((await readlink(path).catch(() => null)) === target) return
   await rm(path, { force: true })
   await symlink(target, path)
 }

@@ -34,6 +34,7 @@ export async function environmentOf(
   const env: Record<string, string> = {
     PATH: '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin',
     HOME: '/root',
+    NODE_COMPILE_CACHE: '/var/cache/migrate-lab',
     HOSTNAME: pod.hostNetwork ? nodeName : pod.name,
     KUBERNETES_SERVICE_HOST: cluster.serviceCidr.replace(/\.\d+\/\d+$/, '.1'),
     KUBERNETES_SERVICE_PORT: '443',

@@ -44,7 +44,7 @@ test.each([
   ['a command only its image has', { image: 'agnhost', args: ['netexec'] }, 'perl serve.pl --name web-1 --tcp 8080'],
   ['DNS', { image: 'rancher/mirrored-coredns-coredns:1.12' }, 'perl serve.pl --name web-1 --dns zone'],
   ['the helm job', { image: 'rancher/klipper-helm:v0.9', args: ['install'] }, 'node klipper-helm.ts install'],
-  ['Cilium by digest', { image: 'quay.io/cilium/cilium:v1.17.6@sha256:ab' }, 'node agent.ts'],
+  ['Cilium by digest', { image: 'quay.io/cilium/cilium:v1.17.6@sha256:ab' }, 'sh init.sh'],
 ])('%s', (_, container, expected) => {
   expect(program(container)).toBe(expected)
 })

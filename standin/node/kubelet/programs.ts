@@ -15,7 +15,6 @@ const extension = extname(import.meta.filename)
 /** Images whose program is a part of the stand-in, by repository. */
 const nodePrograms: Record<string, string> = {
   'rancher/klipper-helm': 'helm/klipper-helm',
-  'quay.io/cilium/cilium': 'cilium/agent',
   'quay.io/cilium/operator-generic': 'cilium/operator',
 }
 
@@ -28,11 +27,22 @@ const perlPrograms: Record<string, string> = {
 /** Commands of small images (busybox, alpine) that a node has too; everything else is a TCP server. */
 const nodeCommands = new Set(['sh', 'bash', 'true', 'false', 'sleep', 'echo', 'date'])
 
+function ofCiliumsImage(container: string, command: string[]): string[] {
+  const agent = [process.execPath, join(standin, 'cilium/agent.ts')]
+  if (container === 'config') return agent
+  if (container === 'cilium-agent')
+    return ['sh', join(standin, 'cilium/container.sh'), `${paths.bin}/bpftool`, ...agent]
+  if (command.length === 0) return ['sh', join(standin, 'cilium/init.sh')]
+  // One of `extraInitContainers`. The chart mounts the node's folders below /host.
+  return ['unshare', '--mount', 'sh', '-ec', 'mkdir -p /host; mount --bind / /host; exec "$@"', 'sh', ...command]
+}
+
 /** What runs for a container: argv in the pod's network namespace, on the node's own file system. */
 export function programOf(pod: Pod, container: ContainerDefinition): string[] {
   const repository = repositoryOf(container.image)
   const command = [...(container.command ?? []), ...(container.args ?? [])]
   const own = nodePrograms[repository]
+  if (repository === 'quay.io/cilium/cilium') return ofCiliumsImage(container.name, command)
   if (own !== undefined) return [process.execPath, join(standin, own + extension), ...command]
   const ports = listeningPorts(container)
   const isDns = /(^|\/)(mirrored-)?coredns(-coredns)?$/.test(repository)

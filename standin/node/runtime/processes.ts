@@ -15,7 +15,7 @@ const exits = join(paths.runtime, 'exits')
 const shim = 'trap : TERM INT; "$@"; echo $? > "$0.part"; mv "$0.part" "$0"'
 
 /** Where containerd keeps a folder for each container that runs. */
-const bundles = '/run/k3s/containerd/io.containerd.runtime.v2.task/k8s.io'
+export const bundles = '/run/k3s/containerd/io.containerd.runtime.v2.task/k8s.io'
 
 /** What runc does for a container's first process: a cgroup named after the container, and init.pid in the bundle $0. */
 const runc = `

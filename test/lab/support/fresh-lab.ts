@@ -24,13 +24,20 @@ export async function realK3s(): Promise<RealK3s> {
   return typeof k3s === 'function' ? await k3s() : k3s
 }
 
-/** With the imitation of K3s, or with the real one that `npm run test:real` names. */
+/** With the imitation of K3s, or with the real one that `npm run test:real` names. In its inventory, a move restarts pods. */
 export async function freshLab(options: LabOptions & { name: string }): Promise<Lab> {
   await takeDown(options.name)
   const k3s = await namedK3s()
   const lab = await up(isKit(k3s) ? options : { ...options, k3s })
   if (options.twin === undefined) avoidIpBlockFault(lab)
+  if (isKit(k3s)) letPodsRestart(lab)
   return lab
+}
+
+function letPodsRestart({ inventoryFile }: Lab): void {
+  const inventory = parseDocument(readFileSync(inventoryFile, 'utf8'))
+  inventory.deleteIn(['cilium', 'podCidr'])
+  writeFileSync(inventoryFile, inventory.toString())
 }
 
 /** The usual workload has policies with an ipBlock, for which pre-flight refuses these releases (CVE-2026-56743). */

@@ -1,13 +1,13 @@
 /** Two nodes, a machine outside that has the API server, and the commands of a run in their order. */
 import { execFileSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
-import { machine, tmpdir } from 'node:os'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { buildSync } from 'esbuild'
 import { afterAll, beforeAll, describe, expect } from 'vitest'
 import { mustRun } from '../../../../src/base/program.ts'
 import { canRunNodes } from '../../../../src/lab/host.ts'
-import { makeHost, support } from './host.ts'
+import { makeHost, standin, support } from './host.ts'
 import { lanAddress, makeNode, type TestNode } from './node.ts'
 import { startPod } from './pods.ts'
 
@@ -16,7 +16,7 @@ let built: string
 function build() {
   built = mkdtempSync(join(tmpdir(), 'handover-'))
   const make = (command: string, ...args: string[]) => execFileSync(command, args, { cwd: built, stdio: 'pipe' })
-  make('clang', '-O2', '-g', '-target', 'bpf', `-I/usr/include/${machine()}-linux-gnu`, '-c', `${support}/datapath.c`)
+  make(`${standin}/build.sh`, built)
   // Node would strip their types at each start, which takes longer than the rest of it.
   buildSync({
     entryPoints: ['agent', 'api-server', 'peer'].map((name) => `${support}/${name}.ts`),

@@ -6,6 +6,7 @@ import { onTestFinished } from 'vitest'
 import { connect } from './calls.ts'
 
 export const support = import.meta.dirname
+export const standin = `${support}/../../../../standin`
 const env = { PATH: '/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin' }
 
 /** @param built the folder that has the programs of this one as JavaScript */

@@ -6,7 +6,7 @@ import { adoptingConflist } from '../../../../src/cluster/in-place/adopted.ts'
 import { flannelRoutes, routerOf, standByArguments } from '../../../../src/cluster/in-place/layout.ts'
 import { program } from '../../../../src/cluster/in-place/program.ts'
 import { containerFunctions } from '../../../support/containers.ts'
-import { type Host, makeHost, support } from './host.ts'
+import { type Host, makeHost, standin, support } from './host.ts'
 
 export const clusterRange = '10.42.0.0/16'
 export const lanAddress = '192.168.77.1'
@@ -14,6 +14,17 @@ export const keeper = 'cni-migrate-handover.service'
 const uplinkMtu = 1500
 const pluginFolder = '/var/lib/rancher/k3s/data/cni'
 const putProgram = shellFile(import.meta.url, '../../../../src/cluster/in-place/put-program.sh')
+
+const acceptOwn = `OUTPUT -d ${clusterRange} -j ACCEPT`
+const trialConfig = {
+  mtu: `${uplinkMtu}`,
+  'tunnel-port': '8473',
+  'ipv4-native-routing-cidr': clusterRange,
+  'enable-identity-mark': 'false',
+  'enable-tcx': 'false',
+  'bpf-filter-priority': '2',
+  'enable-l7-proxy': 'false',
+}
 
 const placeOf = (number: number) => ({
   name: `n${number}`,
@@ -42,7 +53,7 @@ COMMIT
 *filter
 :KUBE-ROUTER-FORWARD -
 -A FORWARD -j KUBE-ROUTER-FORWARD
--I OUTPUT -d ${clusterRange} -j ACCEPT
+-I ${acceptOwn}
 -A KUBE-ROUTER-FORWARD -m conntrack --ctstate INVALID -j DROP
 -A KUBE-ROUTER-FORWARD -d ${own.range} -p tcp ! --dport 8080 -m conntrack --ctstate NEW -j REJECT
 COMMIT
@@ -52,7 +63,7 @@ const flannelDown = `
   ip link delete flannel.1
   ip link delete cni0
   iptables -t nat -D POSTROUTING -j FLANNEL-POSTRTG
-  iptables -D OUTPUT -d ${clusterRange} -j ACCEPT
+  iptables -D ${acceptOwn}
   iptables -D FORWARD -j KUBE-ROUTER-FORWARD`
 
 /** @param uplinkPeer the index of the other end of the node's eth0 */
@@ -108,17 +119,18 @@ export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPe
 
     async startAgent() {
       await host.sh(`mkdir -p /etc/cni/net.d /opt/cni/bin
-        touch /etc/cni/net.d/05-cilium.conflist /opt/cni/bin/cilium-cni /opt/cni/bin/loopback /opt/cni/bin/portmap`)
+        touch /etc/cni/net.d/05-cilium.conflist /opt/cni/bin/loopback /opt/cni/bin/portmap
+        for folder in /opt/cni/bin ${pluginFolder}; do install ${standin}/cilium/cilium-cni.sh $folder/cilium-cni; done`)
       const settings = {
-        range: own.range,
-        cluster: clusterRange,
-        others: [other],
+        node: { address: own.address, podCidr: own.range },
+        others: [{ address: other.address, podCidr: other.range, router: routerOf(other.range) }],
         datapath: `${built}/datapath.o`,
-        uplinkMtu,
+        config: trialConfig,
       }
-      const container = `mount -t tmpfs none /usr/local/sbin; install "$0" /usr/local/sbin/cilium-dbg; exec "$@"`
-      const before = ['unshare', '--mount', 'sh', '-ec', container, `${support}/cilium-dbg.sh`]
-      node.agent = await host.start('agent', [JSON.stringify(settings)], before)
+      const container = [`${standin}/cilium/container.sh`, '/usr/sbin/bpftool']
+      node.agent = await host.start('agent', [JSON.stringify(settings)], container)
+      // kube-router puts its rule first again at each sync.
+      if (node.hasFlannel) await host.sh(`iptables -D ${acceptOwn}; iptables -I ${acceptOwn}`)
       const pid = await node.agent.call('pid')
       await host.sh(`${containerFunctions}container agent-${pid} kube-system cilium-agent ${pid}`)
     },
@@ -126,9 +138,8 @@ export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPe
     async uninstallCilium() {
       await node.agent.stop()
       await host.sh(`ip link delete cilium_vxlan
-        iptables -D OUTPUT -j MARK --set-xmark 0xc00/0xf00
-        iptables -t nat -D POSTROUTING -j CILIUM_POST_nat; iptables -t nat -F CILIUM_POST_nat; iptables -t nat -X CILIUM_POST_nat
-        rm -r /run/cilium /sys/fs/bpf/programs /sys/fs/bpf/tc/globals`)
+        iptables-save | grep -v CILIUM | iptables-restore
+        rm -r /run/cilium /sys/fs/bpf/cilium /sys/fs/bpf/tc/globals`)
     },
     /** What a restart of K3s with or without flannel and kube-router comes to, once their leftovers are removed. */
     async setFlannel(isOn: boolean) {

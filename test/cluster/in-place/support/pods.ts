@@ -12,60 +12,6 @@ function networkNow(node: TestNode) {
   return existsSync(ours) ? JSON.parse(readFileSync(ours, 'utf8')) : networkOf('flannel')
 }
 
-/** What Cilium's plugin does (plugins/cilium-cni/cmd, pkg/datapath/connector). Its IPAM begins at .200 here. */
-async function ciliumCni(node: TestNode, command: string, pod) {
-  const agent = (method: string, path: string, body = '') =>
-    node.must(
-      ['curl', '-q', '-fsS', '--noproxy', '*', '--unix-socket', '/run/cilium/cilium.sock'].concat([
-        '-X',
-        method,
-        '--data',
-        body,
-        `http://localhost/v1${path}`,
-      ]),
-    )
-  if (command === 'DEL') {
-    await agent('DELETE', `/endpoint/cni-attachment-id:${pod.id}:eth0`)
-    return void (await node.sh(`ip -n ${pod.name} link delete eth0`))
-  }
-  const address = node.range.replace('0/24', String(200 + node.pods.length))
-  const { lxc, name } = pod
-  await node.sh(`ip link add ${lxc} mtu ${node.uplinkMtu} up type veth peer name eth0 mtu ${node.uplinkMtu} netns ${name}
-    echo 0 > /proc/sys/net/ipv4/conf/${lxc}/rp_filter
-    ip -n ${name} link property add dev eth0 altname cilium_cni:eth0
-    ip -n ${name} link set eth0 up
-    ip -n ${name} address add ${address}/32 dev eth0
-    ip -n ${name} route add ${node.router} dev eth0
-    ip -n ${name} route add default via ${node.router} mtu ${node.layout.mtu}`)
-  const [[outside], [inside]] = await Promise.all([
-    node.json(`ip -j link show ${lxc}`),
-    node.json(`ip -j -n ${name} link show eth0`),
-  ])
-  await agent('POST', `/ipam/${address}?pool=default`)
-  const endpoint = {
-    'container-id': pod.id,
-    'container-interface-name': 'eth0',
-    'k8s-namespace': 'shop',
-    'k8s-pod-name': name,
-    'interface-name': lxc,
-    'interface-index': outside.ifindex,
-    'host-mac': outside.address,
-    mac: inside.address,
-    addressing: { ipv4: address },
-    state: 'waiting-for-identity',
-    'sync-build-endpoint': true,
-  }
-  await agent('PUT', '/endpoint/cilium-local:0', JSON.stringify(endpoint))
-  return {
-    cniVersion: '1.0.0',
-    interfaces: [
-      { mac: outside.address, name: lxc },
-      { mac: inside.address, name: 'eth0', sandbox: pod.netns },
-    ],
-    ips: [{ address: `${address}/32`, gateway: node.router, interface: 1 }],
-  }
-}
-
 /** @param before a command that runs each plugin */
 export async function startPod(
   node: TestNode,
@@ -106,13 +52,8 @@ export async function startPod(
         runtimeConfig: { portMappings, bandwidth },
         prevResult: result,
       })
-      const said =
-        plugin.type === 'cilium-cni'
-          ? await ciliumCni(node, command, { id, name, lxc, netns })
-          : JSON.parse(
-              (await node.must([...before, 'env', ...variables, args, `${folder}/${plugin.type}`], input)) || 'null',
-            )
-      if (command === 'ADD') result = said
+      const said = await node.must([...before, 'env', ...variables, args, `${folder}/${plugin.type}`], input)
+      if (command === 'ADD') result = JSON.parse(said)
     }
   }
   async function tearDown() {
