@@ -1,6 +1,6 @@
 /**
  * Stored runs go through today's engine and runbooks, on a cluster that does exactly what the operations predict. So this finds lost
- * steps, changes that an operation no longer understands, and drift that is none. test/lab/update.lab.test.ts does it on nodes.
+ * steps, changes that an operation no longer understands, and drift that is none. test/lab/update.drill.test.ts does it on nodes.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
