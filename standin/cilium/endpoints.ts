@@ -103,8 +103,7 @@ export class Endpoints {
     return address
   }
 
-  async add(requested: Requested): Promise<Endpoint> {
-    const known = await this.identify(requested)
+  add(requested: Requested, known: Identified | null): Endpoint {
     let id = 1
     while (this.all.some((one) => one.id === id)) id++
     const endpoint = { ...requested, id, known }
@@ -162,7 +161,7 @@ export class Endpoints {
     return isOpen ? { ingress: null, egress: null } : { ingress: [], egress: [] }
   }
 
-  private async identify({ 'k8s-namespace': namespace, 'k8s-pod-name': pod }: Requested): Promise<Identified | null> {
+  async identify({ 'k8s-namespace': namespace, 'k8s-pod-name': pod }: Requested): Promise<Identified | null> {
     return namespace && pod ? await this.cluster.identify(namespace, pod) : null
   }
 

@@ -52,7 +52,7 @@ export async function startHealthEndpoint({ endpoints, mtus }: Daemon, signal: A
   })
   const index = (await link('lxc_health'))?.ifindex ?? 0
   const ends = { 'interface-name': 'lxc_health', 'interface-index': index, 'host-mac': hostMac, mac }
-  await endpoints.build(await endpoints.add({ ...ends, addressing: { ipv4 } }))
+  await endpoints.build(endpoints.add({ ...ends, addressing: { ipv4 } }, null))
   return ipv4
 }
 

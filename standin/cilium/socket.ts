@@ -23,10 +23,12 @@ async function create(endpoints: Endpoints, body: string): Promise<Answer> {
   const requested: Requested = rest
   const [attachment, address] = [attachmentOf(requested), requested.addressing.ipv4]
   if (!state) return [422, 'state in body is required']
+  // Before the checks: a second request for the same pod may come meanwhile.
+  const known = await endpoints.identify(requested)
   if (endpoints.all.some((one) => attachmentOf(one) === attachment))
     return [400, `endpoint for CNI attachment ID ${attachment} already exists`]
   if (isUsed(endpoints, address)) return [400, `IP ipv4:${address} is already in use`]
-  const endpoint = await endpoints.add(requested)
+  const endpoint = endpoints.add(requested, known)
   await endpoints.build(endpoint).catch(async (error: unknown) => {
     if (!waits) return
     await endpoints.remove(endpoint)
