@@ -2,10 +2,8 @@ import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { backendOf } from '../flannel/network.ts'
-import { about, firstFew, onEachNode, readAgain } from '../steps/finding.ts'
-import { clusterDevice } from './cluster-device.ts'
-import { commandOn, installAdvice } from './programs.ts'
+import { about, onEachNode, readAgain } from '../steps/finding.ts'
+import { installAdvice } from './programs.ts'
 
 /**
  * The kernel that each Cilium release needs, and the build from which RHEL 8's kernel 4.18 has the same features (8.6 is build 372,
@@ -119,9 +117,9 @@ export function kernelHasBtf(facts: Facts, { cilium }: Inventory): Finding[] {
 }
 
 /** The kernel was built with the options that Cilium uses, and their modules are installed. */
-export function kernelOptions(facts: Facts): Finding[] {
+export function kernelOptions(facts: Facts, hasTunnel: boolean): Finding[] {
   const check = about('kernel-options', 'the kernel has the options that Cilium uses')
-  const isUsed = (name: string) => name.toUpperCase() !== 'VXLAN' || backendOf(facts) !== 'host-gw'
+  const isUsed = (name: string) => name.toUpperCase() !== 'VXLAN' || hasTunnel
   return onEachNode(facts, 'kernel', check, ({ config, filesystems, ...kernel }, here, node) => {
     const missingModules = kernel.missingModules.filter(isUsed)
     if (missingModules.length > 0)
@@ -209,39 +207,5 @@ export function rpFilter(facts: Facts, { cilium }: Inventory): Finding[] {
             )
       return here.fine(strict.length > 0 ? 'it is strict now, and Cilium turns it off' : 'it is not strict')
     },
-  )
-}
-
-/** Some virtual network cards corrupt the checksums of tunnelled TCP packets, while ping works: docs/facts/cilium.md#checksum-offload */
-export function checksumOffload(facts: Facts): Finding[] {
-  const check = about('network-card', 'the network card does not corrupt tunnelled packets')
-  const driverOf = onEachNode(facts, 'kernel', check, ({ drivers }, here, node) => {
-    const device = clusterDevice(facts, node.name)?.name ?? ''
-    const driver = drivers[device]
-    return driver === 'vmxnet3'
-      ? here.warns(
-          `${device} is a vmxnet3 card. Some versions write wrong checksums into VXLAN packets (cilium#21801)`,
-          `if TCP hangs while ping works: ${commandOn(node, 'ethtool')} -K ${device} tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off`,
-        )
-      : here.fine(driver === undefined ? 'the network interface has no driver' : `the driver is ${driver}`)
-  })
-  // With the other backends, the card sees no VXLAN.
-  return [...(backendOf(facts) === 'vxlan' ? driverOf : []), ...flannelTuned(facts)]
-}
-
-/** The interface of Cilium that takes the place of flannel's. host-gw has none. */
-const successors = { vxlan: 'cilium_vxlan', 'wireguard-native': 'cilium_wg0', 'host-gw': null }
-
-function flannelTuned(facts: Facts): Finding[] {
-  const check = about('flannel-device-settings', "no setting applies only to flannel's network interfaces")
-  const successor = successors[backendOf(facts)]
-  if (successor === null) return []
-  return onEachNode(facts, 'upkeep', check, ({ flannelTuning }, here) =>
-    flannelTuning.length === 0
-      ? here.fine('no unit, script, cron job, udev rule or network file in the usual places names only them')
-      : here.warns(
-          `${firstFew(flannelTuning)} names flannel. Its settings will not apply to Cilium's interface ${successor}`,
-          `if it works around a fault of the network card, do the same for ${successor} in that file`,
-        ),
   )
 }

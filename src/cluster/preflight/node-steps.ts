@@ -1,15 +1,8 @@
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
-import {
-  bpfMounted,
-  cgroupV2,
-  checksumOffload,
-  kernelHasBtf,
-  kernelOptions,
-  kernelVersion,
-  rpFilter,
-} from '../host/kernel-checks.ts'
+import { backendOf } from '../flannel/network.ts'
+import { bpfMounted, cgroupV2, kernelHasBtf, kernelOptions, kernelVersion, rpFilter } from '../host/kernel-checks.ts'
 import { programsInstalled } from '../host/programs.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { policiesEnforcedNow } from '../policies/checks.ts'
@@ -20,6 +13,7 @@ import { mtuFits } from '../values/mtu-checks.ts'
 import { nodePortsFit } from '../values/node-ports.ts'
 import { podsInRange, rangeLargeEnough, rangesFree } from '../values/pod-range-checks.ts'
 import { ciliumValues } from '../values/values.ts'
+import { checksumOffload } from './card-checks.ts'
 import { goal, goals, timed } from './goal.ts'
 import { clocksAgree, diskSpaceFree, namesResolve } from './host-checks.ts'
 import { firewalldLetsCiliumServe, localServices } from './kube-proxy-checks.ts'
@@ -103,7 +97,7 @@ export const nodeChecks = {
             reads: ['kernel', 'host', 'upkeep', 'network', 'kube', 'k3s'],
             check: (facts) => [
               ...kernelVersion(facts, inventory),
-              ...kernelOptions(facts),
+              ...kernelOptions(facts, backendOf(facts) !== 'host-gw'),
               ...kernelHasBtf(facts, inventory),
               ...bpfMounted(facts),
               ...cgroupV2(facts),
