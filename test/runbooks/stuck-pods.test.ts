@@ -48,7 +48,7 @@ test('a node that is not in the inventory stands in nobody’s way: its pods are
   const facts = await stuckFacts(incident())
   const [node] = facts.kube.nodes
   if (!node) throw new Error('fixture')
-  facts.kube.nodes.push({ ...node, name: 'off', ready: false })
+  facts.kube.nodes.push({ ...node, name: 'off', internalIp: '192.168.77.99', ready: false })
   const { findings } = planned(facts)
   expect(findings.filter(isBlocking)).toEqual([])
   const warnings = findings.filter(({ level }) => level === 'warns').map(({ detail }) => detail)

@@ -59,7 +59,9 @@ describe.skipIf(helm === null)('with helm', () => {
     ['monitor: true', /^the cluster's APIs were not read. Your values need ServiceMonitor/],
   ])('%j', async (text, finding) => {
     vi.stubEnv('PATH', withHelm)
-    expect((await judged(text)).said).toEqual([expect.stringMatching(finding)])
+    const facts = someFacts()
+    for (const { labels } of facts.kube.nodes) labels.disk = 'ssd'
+    expect((await judged(text, {}, facts)).said).toEqual([expect.stringMatching(finding)])
   })
 
   test('the chart gets a secret, and its words about it are masked', async () => {
