@@ -70,8 +70,7 @@ export function noticed(figures: Figures, newPodsWait = false): string[] {
 /** The words of `migrate`, and the paths whose open connections they cover. */
 const endings: readonly (readonly [words: string, paths: RegExp])[] = [
   ['from outside the cluster to Services and host ports', /LoadBalancer|NodePort|host port/],
-  // ServiceLB's addresses are host ports of its pods.
-  ['from outside the cluster to host ports', /LoadBalancer|host port/],
+  ["from outside the cluster to host ports and ServiceLB's addresses", /LoadBalancer|host port/],
   ['of pods to the outside over IPv6', /^IPv6: pod to outside/],
   ['of pods to nodes and to the outside', /pod to outside/],
   [

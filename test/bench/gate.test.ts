@@ -52,7 +52,9 @@ test('a move may take half a second longer than the control path', () => {
 test('a stage may end only the connections that its plan names', () => {
   const seen = figures({ held: [held('host port', true), held('pod to outside', true)] })
   const ended = (plan: string) => unannounced(seen, plan, () => false).map((line) => line.split(': ').at(-1))
-  expect(ended('open connections from outside\n  the cluster to host ports. They may end')).toEqual(['pod to outside'])
+  expect(ended("open connections from outside\n  the cluster to host ports and ServiceLB's addresses")).toEqual([
+    'pod to outside',
+  ])
   expect(ended('open connections of pods to the outside over IPv6. They end')).toEqual(['host port', 'pod to outside'])
 })
 

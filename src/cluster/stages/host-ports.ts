@@ -12,9 +12,9 @@ const againScript = shellFile(import.meta.url, './portmap-again.sh')
 
 export const hasPortmap = (values: Values): boolean => valueAt(values, 'cni.chainingMode') === 'portmap'
 
-/** One that portmap's rules have translated can outlive the stage `services`, and ends when they go. */
+/** Seen when portmap's rules go, and when packets begin to skip netfilter. */
 export const hostPortConnectionsEnd: Outage = {
-  what: 'open connections from outside the cluster to host ports. They may end',
+  what: "open connections from outside the cluster to host ports and ServiceLB's addresses. They may end",
   expectedMs: 1_000,
 }
 
