@@ -51,7 +51,7 @@ export const startedInRestart =
     const restarts = stepsOf(operator, atMs).filter(({ id }) => /-agents-\d+$/.test(id))
     return (
       restarts.some(({ fromMs, untilMs }) => fromMs <= atMs && atMs <= untilMs) ||
-      /(?<!commit|-off)-agents-back$/.test(undoneAt(operator, atMs) ?? '')
+      /(?<!commit|kube-proxy-off)-agents-back$/.test(undoneAt(operator, atMs) ?? '')
     )
   }
 
