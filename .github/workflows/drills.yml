@@ -19,7 +19,6 @@ jobs:
           - --project drill --shard 1/3
           - --project drill --shard 2/3
           - --project drill --shard 3/3
-          - --project lab update
           - --project standin
     steps:
       - uses: actions/checkout@v6

@@ -1,7 +1,9 @@
-/** `npm run schema`: writes every file and every table of the manual that follows from the source. */
+/** `npm run schema`: writes every file and every table of the manual that follows from the source, or from the gate's results. */
 import { readFileSync, writeFileSync } from 'node:fs'
+import { readResults } from '../../bench/gate/result.ts'
 import { commandTables } from './commands.ts'
 import { findingTable } from './findings.ts'
+import { figureTables, headline, proofsOf, triedTable } from './gate.ts'
 import { jsonSchemaText, keyTables } from './inventory.ts'
 import { jsonSchemas } from './json-schemas.ts'
 import { withGenerated } from './markdown.ts'
@@ -24,6 +26,10 @@ export const generatedFiles = async (): Promise<Generated[]> => [
   page('docs/commands.md', await commandTables()),
   page('docs/steps.md', stepTables()),
   page('docs/findings.md', findingTable()),
+  ['src/cluster/cilium/proved.json', `${JSON.stringify(proofsOf(readResults()), null, 2)}\n`],
+  page('docs/facts/versions.md', triedTable(readResults())),
+  page('docs/measurements.md', figureTables(readResults())),
+  page('README.md', headline(readResults())),
 ]
 
 if (import.meta.main) for (const [path, text] of await generatedFiles()) writeFileSync(inRepository(path), text)

@@ -119,7 +119,7 @@ test.each<[string, Partial<Pod>]>([
 ])('with %s, every stage translates Services in packets, and a file against that blocks', (name, over) => {
   const facts = spoiled(onFlannel(), pod(over))
   const stages = stagesOf(wanting(noKubeProxy, facts)).slice(1)
-  expect(stages.map(({ id, values, isProved }) => [id, values.socketLB, isProved])).toEqual(
+  expect(stages.map(({ id, values, isProved, lacksGate }) => [id, values.socketLB, isProved || lacksGate])).toEqual(
     ['services', 'settings', 'hubble'].map((id) => [id, { hostNamespaceOnly: true }, true]),
   )
   expect(saidOf(limits, { socketLB: { hostNamespaceOnly: false } }, facts)[0]).toMatch(new RegExp(`^blocks: .*${name}`))

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { keysIn, keysOnTheWay } from '../../src/cluster/chart/chart-keys.ts'
+import { provedReleases } from '../../src/cluster/cilium/proved.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { virtualAddressKept } from '../../src/cluster/k3s/virtual-address.ts'
 import { entrancesOf } from '../../src/cluster/probes/entrances.ts'
@@ -103,7 +104,7 @@ test.each([
 test('a restart names the open connections that end with each stage that shares it', () => {
   const { steps } = planned(wanting({ ...usual, ...inPackets, l7Proxy: false }))
   const ending = (id: string) => steps.find(({ stepId }) => stepId === `${id}-agents-1`)?.outage?.what
-  expect(ending('settings')).toBe('open connections from outside the cluster to host ports. They may end')
+  for (const id of ['settings', 'host-routing']) expect(ending(id)).toContain("host ports and ServiceLB's addresses")
   expect(ending('tunnel-off')).toContain('open connections between pods of different nodes')
   expect(planned(wanting(plain)).steps.filter(({ phaseId, outage }) => phaseId === 'settings' && outage)).toEqual([])
 })
@@ -158,17 +159,22 @@ test('from the end of each stage, a new plan has the stages that are left', () =
   expect(planned(wanting(wanted, having(stages.at(-1)?.values ?? {}))).steps).toEqual([])
 })
 
-test('the usual stages are proved, and Maglev and DSR only with Cilium 1.19', () => {
+test('a stage is proved only by the gate. One warning names all usual stages that it has not passed with', () => {
   const values = { ...usual, ...inPackets, loadBalancer: { mode: 'dsr', algorithm: 'maglev' } }
-  const unproved = (version: string) =>
-    stagesOf(wanting(values, someFacts(), { version })).flatMap(({ id, isProved }) => (isProved ? [] : id))
-  expect(unproved('1.19.10')).toEqual([])
-  expect(unproved('1.20.0')).toEqual(['maglev', 'dsr-ready', 'dsr'])
+  const later = (version: string) => stagesOf(wanting(values, someFacts(), { version })).slice(1)
+  for (const { id, isProved } of later('1.19.4'))
+    expect(isProved, id).toBe(provedReleases(id, someFacts()).some((one) => one.startsWith('1.19.')))
+  expect(later('1.18.14').filter(({ isProved }) => isProved)).toEqual([])
+  const { findings } = planned(wanting(values, someFacts(), { version: '1.18.14' }))
+  expect(findings.flatMap(({ id, detail }) => (id === 'stages-proved' ? detail : []))).toEqual([
+    'services, settings, maglev, masquerading, host-routing, native-routing, tunnel-off, dsr-ready, dsr, hubble: not proved with Cilium 1.18.14',
+  ])
 })
 
 test('a run has the stages of its plan', () => {
   const context = wanting({ ...usual, bpf: {}, ...inPackets, loadBalancer: { algorithm: 'maglev' }, envoy: {} })
-  const shown = (stages: Stage[]) => stages.map((one) => (one.sharesWith ? [one.id, one.sharesWith] : one))
+  const shown = (stages: Stage[]) =>
+    stages.map(({ lacksGate: _, ...one }) => (one.sharesWith ? [one.id, one.sharesWith] : one))
   const begun = planned(context)
   expect(shown(stagesOf({ ...wanting({}), begun }))).toEqual(shown(stagesOf(context)))
 })
@@ -197,14 +203,6 @@ test("Envoy's stage says that it never ran, and the rollback that the plan names
       expect.stringMatching(/^the stage hubble is not proved.*--to move$/),
       expect.stringMatching(/^the stage envoy is not proved: Envoy itself never ran.*--to hubble$/),
     ]),
-  )
-})
-
-test('with another series of Cilium, no stage is called proved', () => {
-  const context = wanting(usual, someFacts(), { version: '1.18.14', ...withPodCidr('10.52.0.0/16') })
-  expect(stagesOf(context).filter(({ isProved }) => isProved)).toMatchObject([{ id: 'move' }])
-  expect(planned(context).findings.map(({ detail }) => detail)).toContainEqual(
-    expect.stringMatching(/^the stage masquerading is not proved. It changes bpf.masquerade/),
   )
 })
 

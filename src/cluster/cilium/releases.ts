@@ -10,15 +10,7 @@ interface Series {
   kubernetes: readonly [first: number, last: number]
 }
 
-/** The only release that was run on a real K3s. A build of 1.20 was too, but it is no release: docs/facts/versions.md */
-export const releaseThatRan = '1.19.4'
 export const rehearseFirst = 'try it on a twin of your cluster first: migrate rehearse'
-
-/** null: this very release was run. */
-export const neverRun = (version: string): string | null =>
-  version === releaseThatRan
-    ? null
-    : `run with Cilium ${releaseThatRan} and with a build from before 1.20.0, and never with ${version}`
 
 const latest: Series = { newest: '1.20.5', kubernetes: [33, 36] }
 

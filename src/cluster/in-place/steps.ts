@@ -45,7 +45,7 @@ export const handoverSteps = {
       why: 'No pod is restarted, so each must work with the interface that it has.',
       reads: ['kube', 'host', 'k3s', 'network', 'handover', 'interfaces'],
       check: (facts) => [
-        releaseProved(inventory),
+        releaseProved(inventory, facts),
         settingsFit(inventory, facts),
         ...nodesFit(facts, inventory),
         ...nodesQuick(facts),

@@ -62,11 +62,7 @@ export function familiesKnown(facts: Facts, move: Move): Finding[] {
         'give K3s both addresses as node-ip. A node gets its ranges only when it joins',
       ),
     ]
-  return [
-    backendOf(facts) === 'vxlan'
-      ? check.fine(`dual-stack: pods keep ${ipv6PodRange(facts)} too`)
-      : check.warns(`dual-stack was never tried with ${backendOf(facts)}`, 'try it on a copy first: migrate rehearse'),
-  ]
+  return [check.fine(`dual-stack: pods keep ${ipv6PodRange(facts)} too`)]
 }
 
 /**

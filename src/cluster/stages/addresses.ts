@@ -25,7 +25,6 @@ const argsOf = ({ extraArgs }: Values): unknown[] => (Array.isArray(extraArgs) ?
 /** After the others, because an agent that restarts stops announcing. */
 export const addresses: StageDefinition = {
   id: 'addresses',
-  ranWith: '1.19.x',
   plan(context) {
     if (!servesServices(context.now) || !isOn(context.end, 'l2announcements.enabled')) return null
     const values = taken(context.now, context.end, ['l2announcements', 'defaultLBServiceIPAM', 'enableLBIPAM'])
@@ -46,7 +45,6 @@ export const addresses: StageDefinition = {
 
 export const addressesAlone: StageDefinition = {
   id: 'addresses-alone',
-  ranWith: '1.19.x',
   plan({ now, end }) {
     if (!argsOf(now).includes(sparesNodes) || argsOf(end).includes(sparesNodes)) return null
     const args = argsOf(now).filter((one) => one !== sparesNodes)

@@ -9,7 +9,8 @@ import { releaseOf } from '../agents/release-change.ts'
 import { agentsEverywhere } from '../cilium/agent-checks.ts'
 import { isMigrated } from '../cilium/health.ts'
 import { ciliumPodRange, k3sPodRange } from '../cilium/kept-range.ts'
-import { rehearseFirst, releaseThatRan } from '../cilium/releases.ts'
+import { provedReleases, setUpOf } from '../cilium/proved.ts'
+import { rehearseFirst } from '../cilium/releases.ts'
 import type { Facts } from '../facts/facts.ts'
 import { backendOf } from '../flannel/network.ts'
 import { localApi } from '../k3s/checks.ts'
@@ -161,13 +162,17 @@ function keysChanged(context: PlanningContext, { before, values }: Stage): strin
   return named.join(', ') || 'no value'
 }
 
-/** One warning for each stage that was never seen on a real cluster. */
+/** One warning for each stage in an unusual form, and one for all others with which no gate has passed here. */
 function stagesProved(context: PlanningContext, stages: readonly Stage[]): Finding[] {
   const { version } = releaseOf(context)
   const check = about('stages-proved', 'every stage is proved on a real cluster')
+  // The plan of a run that has begun does not say why a stage is not proved.
+  const { begun: _, ...asPlanned } = context
+  const lackingGate = stagesOf(asPlanned).flatMap(({ id, lacksGate }) => (lacksGate ? [id] : []))
+  const isUsual = ({ id, isProved }: Stage) => isProved || lackingGate.includes(id)
   const found = stages.flatMap((stage) => {
-    const { id, isProved, sharesWith } = stage
-    if (isProved) return []
+    const { id, sharesWith } = stage
+    if (isUsual(stage)) return []
     const earlier = stages[stages.findIndex((one) => one.id === (sharesWith ?? id)) - 1]?.id
     const { notTried } = stageOrder.find((one) => one.id === id) ?? {}
     return check.warns(
@@ -175,10 +180,12 @@ function stagesProved(context: PlanningContext, stages: readonly Stage[]): Findi
       `afterwards, try what you need of it. To go back: migrate rollback${earlier === undefined ? '' : ` --to ${earlier}`}`,
     )
   })
-  const seen = stages.flatMap(({ id, isProved }) => (isProved ? [id] : [])).join(', ')
-  if (seen !== '' && version !== releaseThatRan)
-    found.push(check.warns(`${seen}: run with another build of Cilium, and never with ${version}`, rehearseFirst))
-  return orFine(found, check, seen)
+  const seen = stages.filter(isUsual).map(({ id }) => id)
+  // `handover-release` names the move.
+  const notHere = seen.filter((id) => id !== 'move' && !provedReleases(id, context.facts).includes(version))
+  if (notHere.length > 0)
+    found.push(check.warns(`${notHere.join(', ')}: not proved with ${setUpOf(version, context.facts)}`, rehearseFirst))
+  return orFine(found, check, seen.join(', '))
 }
 
 /** Also Hubble's relay and UI, and Envoy. They carry no packet of a pod, so no probe would miss them. */

@@ -13,7 +13,6 @@ const understandsDsr = 'bpf.lbModeAnnotation'
 
 export const dsrReady: StageDefinition = {
   id: 'dsr-ready',
-  ranWith: '1.19.x',
   plan(context) {
     if (!needsDsr(context) || isOn(context.now, understandsDsr)) return null
     const values = withValue(taken(context.now, context.end, ['loadBalancer.dsrDispatch']), understandsDsr, true)
@@ -23,7 +22,6 @@ export const dsrReady: StageDefinition = {
 
 export const dsr: StageDefinition = {
   id: 'dsr',
-  ranWith: '1.19.x',
   plan: (context) =>
     needsDsr(context)
       ? {

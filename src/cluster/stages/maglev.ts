@@ -9,7 +9,6 @@ const paths = ['loadBalancer.algorithm', 'maglev']
 
 export const maglev: StageDefinition = {
   id: 'maglev',
-  ranWith: '1.19.x',
   plan(context) {
     if (!changesUnder(context, paths)) return null
     const values = taken(context.now, context.end, paths)

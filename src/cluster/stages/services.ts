@@ -22,8 +22,9 @@ import { meanwhile } from './meanwhile.ts'
 import { devicePaths } from './settings.ts'
 import { type StageDefinition, servesServices, stage } from './stage.ts'
 
+const notInGate = ['nodePort.addresses', 'loadBalancer.serviceTopology', 'sctp.enabled']
 /** With these, Cilium serves more of what kube-proxy serves. So they can't wait for a later stage. */
-const likeKubeProxy = ['bpf.lbExternalClusterIP', 'nodePort.addresses', 'loadBalancer.serviceTopology', 'sctp.enabled']
+const likeKubeProxy = ['bpf.lbExternalClusterIP', ...notInGate]
 
 export const outsideConnectionsEnd: Outage = {
   what: 'open connections from outside the cluster to Services and host ports. They end',
@@ -55,7 +56,7 @@ export const services: StageDefinition = {
             { k8sServiceHost: '127.0.0.1', k8sServicePort: 6444, socketLB: { hostNamespaceOnly: true } },
             wanted,
           ),
-      isProved: !differences(now, wanted).some((path) => likeKubeProxy.includes(path) && valueAt(end, path)),
+      isProved: !differences(now, wanted).some((path) => notInGate.includes(path) && valueAt(end, path)),
       outage: outsideConnectionsEnd,
     }
   },

@@ -17,8 +17,10 @@ export interface Stage {
   values: Values
   /** The same as YAML, where the release keeps its comments and their order. */
   text?: string
-  /** Whether it was seen on a real cluster, with this series of Cilium. */
+  /** Whether the gate has passed with it, this series of Cilium and this network. Of a definition: whether it has a usual form. */
   isProved: boolean
+  /** It has a usual form, and is not proved only because no gate has passed with it here. */
+  lacksGate?: true
   /** Nodes with and without it do not reach each other's pods, so all agents restart at once. */
   isAtOnce?: true
   /** What it interrupts when the agents restart. */
@@ -51,8 +53,6 @@ export interface StageDefinition {
   id: string
   /** Pure. null: the stage is not needed. */
   plan(context: StageContext): PlannedStage | null
-  /** The series of Cilium that it ran with, if not all of `stages.ts`. A range, as semver reads it. */
-  ranWith?: string
   /** Part of the pre-flight step `stages-fit`, if the stage is needed. `facts` are the latest. */
   check?(context: PlanningContext, facts: Facts): Finding[]
   /** What the warning adds, if the stage is not proved. */

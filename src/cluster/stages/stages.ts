@@ -1,9 +1,8 @@
 /** The stages from the cluster as it is to the person's values. Pure. docs/facts/stages.md has the reasons for the order. */
 
-import semver from 'semver'
 import { releaseOf } from '../agents/release-change.ts'
 import { isMigrated } from '../cilium/health.ts'
-import { unusualNetwork } from '../flannel/network.ts'
+import { isOfSeries, provedReleases } from '../cilium/proved.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { isNative, valuesAtEnd, valuesAtStart } from '../values/ends.ts'
 import { isOn, type Values } from '../values/paths.ts'
@@ -20,9 +19,6 @@ import { nativeRouting, tunnelOff } from './native-routing.ts'
 import { services } from './services.ts'
 import { beyondSettings, inForce, settings } from './settings.ts'
 import { bothOutages, podsApart, type Stage, type StageContext, type StageDefinition, withOwnRestart } from './stage.ts'
-
-/** Those that were seen on a real cluster. `isProved` of a stage says whether it has a form that was tried. */
-const provedReleases = '1.19.x || 1.20.x'
 
 const tunnelOf = (values: Values) => (isNative(values) ? null : inForce(values, 'tunnelProtocol'))
 
@@ -61,16 +57,16 @@ export const stageOrder: readonly StageDefinition[] = [
 ]
 
 function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
-  const version = semver.coerce(releaseOf(context).version) ?? ''
+  const { version } = releaseOf(context)
   const stages: Stage[] = []
   const now = () => stages.at(-1)?.values ?? context.start
-  for (const { id, plan, ranWith = provedReleases } of stageOrder) {
+  for (const { id, plan } of stageOrder) {
     const planned = plan({ ...context, now: now() })
     if (planned === null) continue
     const { canShare, ...own } = planned
-    const hasRun =
-      semver.satisfies(version, ranWith) && (id === 'settings' || unusualNetwork(context.facts).length === 0)
-    const stage = { id, ...own, before: now(), isProved: own.isProved && hasRun }
+    const isProved = own.isProved && provedReleases(id, context.facts).some((one) => isOfSeries(version, one))
+    const lacksGate = own.isProved && !isProved
+    const stage = { id, ...own, before: now(), isProved, ...(lacksGate && { lacksGate }) }
     const last = withOwnRestart(stages).at(-1)
     const host = last && (typeof canShare === 'function' ? canShare(last) : canShare) ? last : undefined
     if (host) Object.assign(host, { values: stage.values }, bothOutages(host.outage, stage.outage))

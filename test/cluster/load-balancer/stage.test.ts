@@ -25,7 +25,6 @@ test('Cilium announces before MetalLB stops, and gets its pools after that', asy
   const steps = planned(facts)
   expect(changing(steps)).toEqual(['addresses-announced', 'metallb-off', 'address-pools'])
   expect(notesOf(steps, 'address-pools')).toEqual(['shop/web keeps 192.168.77.245'])
-  expect(steps[0].phaseTitle).not.toMatch(/not proved/)
   expect(planned(facts, {}, { enabled: false })).toEqual([])
 })
 
@@ -41,7 +40,6 @@ test("with a pool, Cilium announces only when no Service has a node's address an
     'address-pools',
     'addresses-announced',
   ])
-  expect(steps[0].phaseTitle).not.toMatch(/not proved/)
   expect(notesOf(steps, 'addresses-marked')).toContain("shop/web: remove ServiceLB's finalizer")
   expect(notesOf(steps, 'address-pools')).toEqual(['shop/web: 192.168.77.11 → 192.168.77.240'])
 })

@@ -1,0 +1,30 @@
+/** What is proved: what the gate of a release has run on a real cluster, and rolled back. Pure. */
+import semver from 'semver'
+import type { Facts } from '../facts/facts.ts'
+import { unusualNetwork } from '../flannel/network.ts'
+// npm run schema writes it from the gate's results.
+import gateProofs from './proved.json' with { type: 'json' }
+
+export interface Proof {
+  cilium: string
+  /** As `unusualNetwork` names it. */
+  network: readonly string[]
+  stages: readonly string[]
+}
+
+/** The releases of Cilium with which the stage has passed on a network like this cluster's. */
+export const provedReleases = (
+  stage: string,
+  facts: Pick<Facts, 'nodes' | 'kube'>,
+  proofs: readonly Proof[] = gateProofs,
+): string[] =>
+  proofs
+    .filter(({ network, stages }) => stages.includes(stage) && String(network) === String(unusualNetwork(facts)))
+    .map(({ cilium }) => cilium)
+
+export const isOfSeries = (version: string, other: string): boolean =>
+  semver.satisfies(semver.coerce(version) ?? '', `${semver.major(other)}.${semver.minor(other)}.x`)
+
+/** `Cilium 1.20.5, host-gw and dual-stack` */
+export const setUpOf = (version: string, facts: Pick<Facts, 'nodes' | 'kube'>): string =>
+  new Intl.ListFormat('en-GB').format([`Cilium ${version}`, ...unusualNetwork(facts)])
