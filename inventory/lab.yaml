@@ -17,6 +17,4 @@ nodes:
 cilium:
   # The version that the practice cluster reports.
   version: 1.17.6
-  # The move in place. With a free range, such as 10.52.0.0/16, pods restart.
-  podCidr: keep
 stateDir: /var/lib/cni-migrate-lab/lab/.migrate
