@@ -112,7 +112,16 @@ describe.skipIf(noMachine !== undefined)('what the services of flows write', { t
     const { access, facts, sh } = await smallNode()
     await startWatcher(access, 's1', facts.kube, before)
     await eventually(() => sh(`ls ${drops}`)).toMatch(/^table$/m)
+    // A reading in the midst of the flood would empty the file, or end the monitor. So the watcher is held between two.
+    const watcher = (await sh('cat /run/cni-migrate-drops.service.pid')).trim()
+    await eventually(async () => {
+      await sh(`kill -STOP ${watcher}; until ps -o stat= -p ${watcher} | grep -q ^T; do :; done`)
+      const children = await sh(`ps -o comm= --ppid ${watcher} || :`)
+      if (children !== 'cilium-dbg\n') await sh(`kill -CONT ${watcher}`)
+      return children
+    }).toBe('cilium-dbg\n')
     const said = await sh(`yes ${'x'.repeat(999)} | head -c 20000000 >/run/monitor; stat -c %s ${drops}/events`)
+    await sh(`kill -CONT ${watcher}`)
     expect(Number(said)).toBe(16 * 1024 ** 2)
     await eventually(async () => {
       await sh(`printf '\\n%s\\n' '${toDb}' 1<>/run/monitor`)
