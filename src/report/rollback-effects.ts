@@ -145,7 +145,8 @@ function agentOutages({ plan, state, undone }: Situation): Outage[] {
         ? doing(plan.steps, 'stage.agent-restarted').filter(({ phaseId }) => phaseId === rollbackStep.phaseId)
         : doing(plan.steps, 'cilium.agents-restarted', 'cilium.agent-recreated')
     if (actedSince(state, rollbackStep, restarts).length === 0) return []
-    const alike = restarts.flatMap(({ outage }) => outage ?? [])
+    // A restart may name several, and several restarts the same.
+    const alike = restarts.flatMap(({ outage }) => outage?.what.split('; ').map((what) => ({ ...outage, what })) ?? [])
     const isOfServices = restarts.some(({ stepId }) => stepId.startsWith('services-'))
     const hasGap = isOfServices && doing(plan.steps, 'stage.devices-freed').length === 0
     return [

@@ -179,7 +179,10 @@ test('a stage interrupts on the way back only if its agents have restarted', () 
     open,
     expect.stringMatching(/^interrupted {2}10 s: LoadBalancer addresses on each node in turn/),
   ])
-  expect(effects(plan, { to: 'masquerading' })).toEqual([expect.stringMatching(/open connections of pods to nodes/)])
+  expect(effects(plan, { to: 'masquerading' })).toEqual([
+    expect.stringMatching(/^interrupted {2}2 s: open connections from outside the cluster to host ports[^;]*$/),
+    expect.stringMatching(/open connections of pods to nodes[^;]*$/),
+  ])
 })
 
 test('taking Maglev back interrupts host ports, also where it shared a restart', () => {

@@ -104,7 +104,8 @@ test.each([
 test('a restart names the open connections that end with each stage that shares it', () => {
   const { steps } = planned(wanting({ ...usual, ...inPackets, l7Proxy: false }))
   const ending = (id: string) => steps.find(({ stepId }) => stepId === `${id}-agents-1`)?.outage?.what
-  for (const id of ['settings', 'host-routing']) expect(ending(id)).toContain("host ports and ServiceLB's addresses")
+  for (const id of ['settings', 'host-routing', 'native-routing', 'tunnel-off'])
+    expect(ending(id)).toContain("host ports and ServiceLB's addresses")
   expect(ending('tunnel-off')).toContain('open connections between pods of different nodes')
   expect(planned(wanting(plain)).steps.filter(({ phaseId, outage }) => phaseId === 'settings' && outage)).toEqual([])
 })

@@ -12,7 +12,7 @@ const againScript = shellFile(import.meta.url, './portmap-again.sh')
 
 export const hasPortmap = (values: Values): boolean => valueAt(values, 'cni.chainingMode') === 'portmap'
 
-/** Seen when portmap's rules go, and when packets begin to skip netfilter. */
+/** With any restart of agents that serve Services: docs/facts/stages.md#host-ports */
 export const hostPortConnectionsEnd: Outage = {
   what: "open connections from outside the cluster to host ports and ServiceLB's addresses. They may end",
   expectedMs: 1_000,

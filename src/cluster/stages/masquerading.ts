@@ -10,10 +10,9 @@ import type { World } from '../steps/world.ts'
 import { taken, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { mergeValues } from '../values/values.ts'
-import { hostPortConnectionsEnd } from './host-ports.ts'
 import { meanwhile } from './meanwhile.ts'
 import { devicePaths, inForce, isOnlySettings } from './settings.ts'
-import { bothOutages, masquerades, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
+import { masquerades, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
 
 const masqueradedIpv6 = (facts: Facts, values: Values): string | undefined =>
   inForce(values, 'enableIPv6Masquerade') === false ? undefined : ipv6PodRange(facts)
@@ -41,10 +40,7 @@ export const hostRouting: StageDefinition = {
           title: 'eBPF host routing',
           values: taken(now, end, ['bpf.hostLegacyRouting']),
           isProved: true,
-          ...bothOutages(
-            { what: 'open connections of pods to nodes and to the outside. They end', expectedMs: 1_000 },
-            hostPortConnectionsEnd,
-          ),
+          outage: { what: 'open connections of pods to nodes and to the outside. They end', expectedMs: 1_000 },
         },
 }
 

@@ -5,15 +5,7 @@ import { isNative } from '../values/ends.ts'
 import { changesRead } from '../values/ignored-keys.ts'
 import { differences, isOn, isSameValue, isUnder, taken, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
-import { hasPortmap, hostPortConnectionsEnd } from './host-ports.ts'
-import {
-  bothOutages,
-  routesDirectly,
-  type Stage,
-  type StageContext,
-  type StageDefinition,
-  servesServices,
-} from './stage.ts'
+import { routesDirectly, type Stage, type StageContext, type StageDefinition, servesServices } from './stage.ts'
 
 /** How the chart's pods are run and watched, and what the move sets and Cilium then finds by itself. */
 const harmless = [
@@ -152,10 +144,7 @@ export const settings: StageDefinition = {
       title: 'Your settings, in place of those of the move',
       values,
       isProved: !isAtConnect,
-      ...bothOutages(
-        isAtConnect ? { what: 'open connections of pods to Services. They end', expectedMs: 1_000 } : undefined,
-        hasPortmap(now) && !hasPortmap(values) ? hostPortConnectionsEnd : undefined,
-      ),
+      ...(isAtConnect && { outage: { what: 'open connections of pods to Services. They end', expectedMs: 1_000 } }),
     }
   },
 }

@@ -12,13 +12,22 @@ import { stagesBegun } from './begun.ts'
 import { dsr, dsrReady } from './dsr.ts'
 import { envoy } from './envoy.ts'
 import { extras } from './extras.ts'
+import { hostPortConnectionsEnd } from './host-ports.ts'
 import { hubble } from './hubble.ts'
 import { maglev } from './maglev.ts'
 import { hostRouting, masquerading } from './masquerading.ts'
 import { nativeRouting, tunnelOff } from './native-routing.ts'
 import { services } from './services.ts'
 import { beyondSettings, inForce, settings } from './settings.ts'
-import { bothOutages, podsApart, type Stage, type StageContext, type StageDefinition, withOwnRestart } from './stage.ts'
+import {
+  bothOutages,
+  podsApart,
+  type Stage,
+  type StageContext,
+  type StageDefinition,
+  servesServices,
+  withOwnRestart,
+} from './stage.ts'
 
 const tunnelOf = (values: Values) => (isNative(values) ? null : inForce(values, 'tunnelProtocol'))
 
@@ -70,7 +79,8 @@ function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
     const last = withOwnRestart(stages).at(-1)
     const host = last && (typeof canShare === 'function' ? canShare(last) : canShare) ? last : undefined
     if (host) Object.assign(host, { values: stage.values }, bothOutages(host.outage, stage.outage))
-    stages.push(host ? { ...stage, sharesWith: host.id } : stage)
+    const restart = servesServices(stage.before) ? bothOutages(stage.outage, hostPortConnectionsEnd) : {}
+    stages.push(host ? { ...stage, sharesWith: host.id } : { ...stage, ...restart })
   }
   // What is left does nothing, such as the port of a tunnel that is gone. It needs no restart of its own.
   for (const last of [stages.at(-1), withOwnRestart(stages).at(-1)]) if (last) last.values = context.end

@@ -140,9 +140,9 @@ test.each([false, true])('the plan names what the later stages change for IPv6. 
   facts.kube.pods.find(({ hostNetwork }) => !hostNetwork).hostPorts = [8080]
   const values = { kubeProxyReplacement: true, bpf: { masquerade: true } }
   const outage = () => stagesOf(wanting(facts, values)).find(({ id }) => id === 'masquerading').outage
-  expect(outage()).toBeUndefined()
+  expect(outage().what).not.toContain('over IPv6')
   for (const { k3s } of Object.values(facts.nodes))
     k3s.flags['flannel-ipv6-masq'] = { value: 'true', from: 'config.yaml' }
-  expect(outage()?.what.includes('over IPv6') ?? false).toBe(dualStack)
+  expect(outage().what.includes('over IPv6')).toBe(dualStack)
   expect(limitsWithoutKubeProxy(facts, values).some(({ detail }) => detail.includes('at ::1'))).toBe(dualStack)
 })
