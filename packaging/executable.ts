@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { build, type Plugin } from 'esbuild'
+import { architectures, openBuilds } from '../src/access/program/builds.ts'
 import { mustRun } from '../src/base/program.ts'
 import { shellFile } from '../src/base/shell-file.ts'
 
@@ -49,7 +50,10 @@ export async function buildExecutable(folder: string): Promise<string> {
       logLevel: 'warning',
       plugins: [shellFiles],
     })
+    const builds = openBuilds(console.error)
+    for (const one of architectures) writeFileSync(join(work, one), await builds(one))
     const settings = {
+      assets: Object.fromEntries(architectures.map((one) => [one, join(work, one)])),
       main: join(work, 'main.cjs'),
       output: join(work, 'main.blob'),
       disableExperimentalSEAWarning: true,

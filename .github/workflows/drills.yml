@@ -31,3 +31,13 @@ jobs:
       - run: npm ci
       # The nodes of a practice cluster need root.
       - run: sudo env "PATH=$PATH" CI=true ALL_RELEASES=1 npx vitest run ${{ matrix.tests }}
+
+  arm64:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      - run: npm ci
+      - run: sudo env "PATH=$PATH" CI=true npx node test/node-program.ts arm64

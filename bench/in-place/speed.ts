@@ -8,12 +8,11 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
+import { openBuilds } from '../../src/access/program/builds.ts'
 import { exitCodes } from '../../src/base/errors.ts'
-import { commandLine } from '../../src/base/quote.ts'
 import { adoptingConflist } from '../../src/cluster/in-place/adopted.ts'
 import { decisionObjects } from '../../src/cluster/in-place/decision.ts'
-import { layoutSchema, standByArguments } from '../../src/cluster/in-place/layout.ts'
-import { program } from '../../src/cluster/in-place/program.ts'
+import { layoutSchema, standByOrder } from '../../src/cluster/in-place/layout.ts'
 import { helmChartObject } from '../../src/cluster/release/installers.ts'
 import { readPlanFile } from '../../src/engine/plan-file.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
@@ -45,13 +44,12 @@ async function writeFiles(): Promise<void> {
   const tasksOf = (id: string) => steps.find(({ stepId }) => stepId === id)?.tasks ?? []
   const valuesOf = (id: string) =>
     z.object({ after: z.object({ values: z.string() }) }).parse(tasksOf(id)[0]?.change).after.values
-  const tell = (...words: string[]) => commandLine(['sh', '/var/lib/cni-migrate/handover/program', ...words])
-  write('program.sh', `#!/bin/sh\n${program}\n`)
+  writeFileSync(join(folder, 'program.gz'), await openBuilds(say)(process.arch === 'x64' ? 'amd64' : 'arm64'))
   for (const { target, change } of tasksOf('keeper')) {
     const layout = layoutSchema.parse(change)
     const address = lab.nodes.find(({ name }) => name === target)?.address
-    write(`stand-by-${address}`, tell('stand-by', 'flannel', ...standByArguments(layout)))
-    write('plug-in', tell('plug-in', layout.pluginFolder, adoptingConflist))
+    write(`stand-by-${address}`, JSON.stringify(standByOrder(layout, 'flannel')))
+    write('plug-in', JSON.stringify({ pluginFolder: layout.pluginFolder, configuration: adoptingConflist }))
   }
   write('decision.json', JSON.stringify({ apiVersion: 'v1', kind: 'List', items: decisionObjects('flannel') }))
   const { chart } = loadInventory(join(operator.home, 'inventory.yaml'), { checkFiles: true }).cilium

@@ -1,15 +1,16 @@
-/** Nodes that are namespaces, each with sshd, the keeper and an uptime of its own. Call it in namespaces that end with the process. */
+/** Nodes that are namespaces, each with sshd, the keeper and an uptime of its own. */
 import { spawn } from 'node:child_process'
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 import type { KubeApi } from '../../src/access/kube/api.ts'
+import { openBuilds } from '../../src/access/program/builds.ts'
 import { openNodes } from '../../src/access/ssh/nodes.ts'
 import { createRedactor } from '../../src/access/ssh/secrets.ts'
-import { mustRun } from '../../src/base/program.ts'
+import { mustRun, runInTerminal } from '../../src/base/program.ts'
 import type { Layout } from '../../src/cluster/in-place/layout.ts'
-import { standingBy } from '../../src/cluster/in-place/standby.ts'
 import type { World } from '../../src/cluster/steps/world.ts'
 import type { TaskContext } from '../../src/engine/model.ts'
+import { installMissing, requireRoot } from '../../src/lab/host.ts'
 import { systemClock } from '../../src/run/connections.ts'
 
 const here = import.meta.dirname
@@ -24,6 +25,30 @@ export const task: TaskContext = {
   remainingMs: () => 600_000,
   say: (line) => console.error(line),
   note: async (_key, message) => console.error(message),
+}
+
+const packages = [
+  ['openssh-server', '/usr/sbin/sshd'],
+  ['iproute2', '/usr/sbin/tc|/sbin/tc'],
+  ['iptables', '/usr/sbin/iptables-nft|/sbin/iptables-nft'],
+  ['conntrack', '/usr/sbin/conntrack|/sbin/conntrack'],
+  ['curl', '/usr/bin/curl'],
+  ['openssl', '/usr/bin/openssl'],
+  ['python3', '/usr/bin/python3'],
+] as const
+
+const builds = openBuilds(console.error)
+
+/** Starts this benchmark again, as the first process of new namespaces: nothing outlasts it, and the machine's network is not touched. */
+export async function inOwnNamespaces(): Promise<void> {
+  // It ignores signals unless it asks for them.
+  for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1))
+  if (process.pid === 1) return
+  requireRoot()
+  await installMissing(packages, 'the nodes of this benchmark run them', console.log)
+  await builds(process.arch === 'x64' ? 'amd64' : 'arm64')
+  const spaces = ['--net', '--mount', '--pid', '--fork', '--kill-child', '--mount-proc']
+  process.exit(await runInTerminal(['unshare', ...spaces, process.execPath, ...process.argv.slice(1)]))
 }
 
 /** Starts a program that answers in lines. */
@@ -82,9 +107,8 @@ export async function makeCluster(count: number, ranges: number) {
     patch: async (_kind: unknown, _name: string, _namespace: string, patch: unknown) => decide(patch),
   }
   // A switch uses no more of the world than this.
-  const world = { inventory, nodes, kube, clock: systemClock } as unknown as World
+  const world = { inventory, nodes, kube, builds, clock: systemClock } as unknown as World
   await Promise.all(nodes.names.map((name) => nodes.get(name).reconnect()))
-  await Promise.all(places.map(({ name, layout }) => standingBy.apply(world, name, layout, task)))
 
   const watched = places.map(({ pid, layout: { own, others } }) => [
     pid,
@@ -99,5 +123,5 @@ export async function makeCluster(count: number, ranges: number) {
     await work()
     return Number(await observer.line())
   }
-  return { world, spreadMs }
+  return { world, places, spreadMs }
 }

@@ -3,7 +3,8 @@
  * relay to its sshd that delays both directions. Arguments: the folder of the keys, then PORT,ADDRESS,DELAY_MS of each relay.
  */
 import { once } from 'node:events'
-import { readFileSync } from 'node:fs'
+import { readFileSync, watch } from 'node:fs'
+import type { ServerResponse } from 'node:http'
 import { createServer as createApi } from 'node:https'
 import { connect, createServer, type Socket } from 'node:net'
 
@@ -16,10 +17,17 @@ function forward(from: Socket, to: Socket, delayMs: number): void {
   from.on('error', () => {})
 }
 
+const watches = new Set<ServerResponse>()
+const tell = (one: ServerResponse) => one.write(`{"type":"MODIFIED","object":${read('decision')}}\n`)
+watch(folder ?? '', (_event, file) => file === 'decision' && watches.forEach(tell))
+
 const servers = [
-  createApi({ cert: read('tls.crt'), key: read('tls.key') }, (_request, response) =>
-    response.end(read('decision')),
-  ).listen(6443),
+  createApi({ cert: read('tls.crt'), key: read('tls.key') }, (request, response) => {
+    if (!request.url?.includes('watch=1')) return void response.end(read('decision'))
+    watches.add(response)
+    response.on('close', () => watches.delete(response))
+    tell(response)
+  }).listen(6443),
   ...relays.map((relay) => {
     const [port, host = '', delayMs] = relay.split(',')
     return createServer({ noDelay: true }, (near) => {

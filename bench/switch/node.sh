@@ -2,7 +2,9 @@
 # Makes new namespaces a node with flannel's interfaces, ten adopted pods and sshd. It has no K3s and no agent of Cilium.
 # node.sh NAME ADDRESS RANGE LAN_ADDRESS KEYS_FOLDER. Prints a line when it listens.
 set -eu
-for folder in /run /var/lib /usr/local/sbin /etc/systemd/system /root; do mount -t tmpfs none $folder; done
+for folder in /run /var/lib /usr/local/sbin /etc/systemd/system; do mount -t tmpfs none $folder; done
+install "${0%/*}/../../test/cluster/in-place/support/systemctl.sh" /usr/local/sbin/systemctl
+mount -t tmpfs none /root
 mount -t sysfs none /sys
 agent=/var/lib/rancher/k3s/agent
 bundled=/var/lib/rancher/k3s/data/current/bin
@@ -12,12 +14,6 @@ cp "$5/tls.crt" $agent/server-ca.crt
 cp "$5/tls.crt" $agent/client-kubelet.crt
 cp "$5/tls.key" $agent/client-kubelet.key
 echo "    server: https://$4:6443" > $agent/kubelet.kubeconfig
-cat > /usr/local/sbin/systemctl <<'END'
-#!/bin/sh
-# Only `restart` of the keeper, and only once.
-sh /var/lib/cni-migrate/handover/program boot && setsid -f sh /var/lib/cni-migrate/handover/program keep >/run/keeper.log 2>&1
-END
-chmod +x /usr/local/sbin/systemctl
 
 [ ! -d /proc/sys/net/ipv6 ] || echo 1 > /proc/sys/net/ipv6/conf/default/disable_ipv6
 ip link add eth0 type veth peer name "$1" netns 1

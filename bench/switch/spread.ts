@@ -5,26 +5,15 @@
  */
 import { loadavg } from 'node:os'
 import { parseArgs } from 'node:util'
-import { runInTerminal } from '../../src/base/program.ts'
 import { decide } from '../../src/cluster/in-place/decision.ts'
 import type { Network } from '../../src/cluster/in-place/facts.ts'
-import { tellCopy } from '../../src/cluster/in-place/program.ts'
+import { tell } from '../../src/cluster/in-place/program.ts'
+import { standingBy } from '../../src/cluster/in-place/standby.ts'
 import { switchToCilium, switchToFlannel } from '../../src/cluster/in-place/switch-together.ts'
-import { installMissing, requireRoot } from '../../src/lab/host.ts'
 import { table } from '../../src/report/table.ts'
-import { longestDelayMs, makeCluster, task } from './cluster.ts'
+import { inOwnNamespaces, longestDelayMs, makeCluster, task } from './cluster.ts'
 
 const mostSpreadMs = 500
-
-const packages = [
-  ['openssh-server', '/usr/sbin/sshd'],
-  ['iproute2', '/usr/sbin/tc|/sbin/tc'],
-  ['iptables', '/usr/sbin/iptables-nft|/sbin/iptables-nft'],
-  ['conntrack', '/usr/sbin/conntrack|/sbin/conntrack'],
-  ['curl', '/usr/bin/curl'],
-  ['openssl', '/usr/bin/openssl'],
-  ['python3', '/usr/bin/python3'],
-] as const
 
 const { values } = parseArgs({
   options: {
@@ -43,23 +32,15 @@ const count = numberOf('nodes', 1, 1_000)
 const ranges = numberOf('ranges', count, 2_000)
 const times = numberOf('times', 1, 20)
 
-// As the first process of new namespaces: nothing outlasts it, and the machine's network is not touched.
-if (process.pid !== 1) {
-  requireRoot()
-  await installMissing(packages, 'the nodes of this benchmark run them', console.log)
-  const spaces = ['--net', '--mount', '--pid', '--fork', '--kill-child', '--mount-proc']
-  process.exit(await runInTerminal(['unshare', ...spaces, process.execPath, ...process.argv.slice(1)]))
-}
-
-// The first process ignores signals unless it asks for them.
-for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1))
+await inOwnNamespaces()
 const loadBefore = loadavg()[0]?.toFixed(1)
-const { world, spreadMs } = await makeCluster(count, ranges)
+const { world, places, spreadMs } = await makeCluster(count, ranges)
+await Promise.all(places.map(({ name, layout }) => standingBy.apply(world, name, layout, task)))
 
 async function now(network: Network): Promise<void> {
-  const ever = '999999999999'
-  const order = ['propose', network, '0', ever, ever, ever]
-  await Promise.all(world.nodes.names.map((node) => tellCopy(world, node, order, 60_000)))
+  const ever = 999_999_999_999
+  const order = { network, atMs: 0, forMs: ever, earlyMs: ever, lateMs: ever }
+  await Promise.all(world.nodes.names.map((node) => tell(world, node, 'propose', order, 60_000)))
   await decide(world.kube, network)
 }
 

@@ -2,6 +2,7 @@
  * Run, resume and roll back, for the command line and the library alike. Each is first made into a job, which touches no node and
  * can be shown. Then the job is carried out.
  */
+
 import { setMaxListeners } from 'node:events'
 import { BlockedError, InputError } from '../base/errors.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
@@ -22,6 +23,7 @@ import { fileOfRun, keepCopy } from './chosen-runbook.ts'
 import { connectRun, type Driving, type Person } from './connections.ts'
 import { helmsOf, keepDownload } from './kept-download.ts'
 import { inventoryToGoOn, keepFiles } from './kept-files.ts'
+import { buildFor, buildForWayBack } from './needed-builds.ts'
 import { continuedPlan } from './plan-check.ts'
 import { type Planned, timeId } from './planning.ts'
 import { refuseNewNodes, removesCilium } from './rollback-check.ts'
@@ -90,6 +92,7 @@ export async function runJob(inventory: Inventory, { own, ...file }: Planned, un
   const plan = continuedPlan(file, inventory, own)
   const work: Job['work'] = async (context, { note }) => {
     const { initialFacts: facts, world } = context
+    await buildFor(plan, context)
     await keepDownload({ plan, facts, backups: world.backups, helms: helmsOf(facts, world.nodes) }, note)
     return await execute(context, until && stepNamed(plan.steps, until))
   }
@@ -119,7 +122,11 @@ export async function resumeJob(
   }
   const job = await reopen(inventory, unfinished, unfinished.state.direction, runbook, note)
   const last = lastStep(job.plan, until)
-  return { ...job, work: (context) => resume(context, last) }
+  const work: Job['work'] = async (context) => {
+    await (isForward ? buildFor(job.plan, context) : buildForWayBack(job.plan, context))
+    return await resume(context, last)
+  }
+  return { ...job, work }
 }
 
 /** @param options.to the step whose checkpoint is kept */
@@ -139,6 +146,7 @@ export async function rollbackJob(
   const kept = to === undefined ? null : stepNamed(job.plan.steps, to)
   const steps = rollbackSteps(job.plan, newest.state, kept)
   const work: Job['work'] = async (context) => {
+    await buildForWayBack(job.plan, context)
     await rollback(context, kept, async () => {
       if (removesCilium(job.file.plan, steps)) refuseNewNodes(await context.world.look(['kube']), inventory.nodes)
     })

@@ -8,7 +8,9 @@ const onNode = async (lines: string, file: string) =>
 
 describe.skipIf(noMachine)('what is repeated on a node does not pile up', () => {
   test('uploads of the program that are cut short', async () => {
-    const lines = 'for _ in 1 2 3; do echo half | sh -c "$0" || echo refused; done; ls /var/lib/cni-migrate/handover'
+    const lines = `sum=$(echo whole | sha256sum | cut -c -64)
+      for cut in 0 10 15; do echo whole | gzip | head -c $cut | sh -c "$0" put $sum || echo refused; done
+      ls -A /var/lib/rancher/k3s/data/cni-migrate`
     expect(await onNode(lines, 'in-place/put-program.sh')).toBe('refused\n'.repeat(3))
   })
 

@@ -1,7 +1,4 @@
-import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { addWorkload, sidesOf } from '../../bench/in-place/workload.ts'
 import { exitCodes } from '../../src/base/errors.ts'
 import { mustRun } from '../../src/base/program.ts'
@@ -59,33 +56,6 @@ async function expectOthersConnected(what: string, work: () => Promise<unknown>)
   for (const way of ['host port', "NodePort, pod's node", ...between])
     expect.soft(paths.find((path) => path.name === way)?.longestGap.ms, way).toBeLessThan(15_000)
 }
-
-/** A copy of this program that writes two fields of Cilium's connection table in each other's place. */
-function withWrongLayout(): string {
-  const [root, copy] = [join(import.meta.dirname, '../..'), mkdtempSync(join(tmpdir(), 'wrong-layout-'))]
-  onTestFinished(() => rmSync(copy, { recursive: true }))
-  for (const part of ['src', 'runbooks', 'package.json'])
-    cpSync(join(root, part), join(copy, part), { recursive: true })
-  symlinkSync(join(root, 'node_modules'), join(copy, 'node_modules'))
-  const awk = join(copy, 'src/cluster/in-place/node/connections.awk')
-  writeFileSync(
-    awk,
-    readFileSync(awk, 'utf8').replace('little(0, 8) little(backend, 8)', 'little(backend, 8) little(0, 8)'),
-  )
-  return join(copy, 'src/cli/main.js')
-}
-
-test("a wrong layout of Cilium's connection table is noticed before the switch", async () => {
-  await startAt('proved')
-  const provedBy = async ({ ends }: Operator) => {
-    await operator.must('rollback', '--to', 'adopt', '--yes')
-    return (await ends(exitCodes.stopped, ['resume', '--until', 'proved', '--yes'])).replaceAll(/\s+/g, ' ')
-  }
-  const noticed = 'cilium-dbg reads another entry than migrate wrote'
-  expect(await provedBy(await operatorOf(lab, withWrongLayout()))).toContain(noticed)
-  expect(await networkOn('s1')).toBe('flannel')
-  expect(await provedBy(operator)).not.toContain(noticed)
-})
 
 test('a node that is cut off at the switch takes all nodes back to flannel', async () => {
   await startAt('proved')

@@ -129,7 +129,7 @@ describe('with a slow node', () => {
       const get = (name: string) => ({
         ...nodes.get(name),
         async run(command: Command) {
-          const word = command.argv[3] ?? ''
+          const word = command.argv[4] ?? ''
           if (name === 'a1' && /^(clock|measure|propose|renew|ask)$/.test(word)) await clock.sleep(delayMs(word))
           return nodes.get(name).run(command)
         },
@@ -200,23 +200,24 @@ describe('a node loses power in the trial', () => {
 })
 
 describe('P18 catches a planted mistake', () => {
-  const withArguments =
-    (change: (argv: Command['argv']) => Command['argv']): Alter =>
+  /** In the arguments and the input of each order. */
+  const replacing =
+    (word: string, other: string): Alter =>
     (context) => {
       const { nodes } = context.world
-      const get = (name: string) => ({
-        ...nodes.get(name),
-        run: (command: Command) => nodes.get(name).run({ ...command, argv: change(command.argv) }),
+      const changed = ({ argv, stdin, ...rest }: Command) => ({
+        ...rest,
+        argv: argv.map((one) => (one === word ? other : one)),
+        stdin: argv[3] === 'handover' ? String(stdin).replace(word, other) : stdin,
       })
+      const get = (name: string) => ({ ...nodes.get(name), run: (command) => nodes.get(name).run(changed(command)) })
       return { ...context, world: { ...context.world, nodes: { ...nodes, get } } }
     }
-  const replacing = (word: string, other: string) =>
-    withArguments(([program, ...args]) => [program, ...args.map((one) => (one === word ? other : one))])
 
   test('a node holds a switch for a minute', async () => {
     const simulation = at('proved')
     whenSent(simulation, 'propose', kill)
-    await go(simulation, 'forward', 'switch', replacing(String(holdMs.least), '60000'))
+    await go(simulation, 'forward', 'switch', replacing(`"forMs":${holdMs.least}`, '"forMs":60000'))
     await simulation.idle(70_000)
     expect(broken(simulation)).toEqual(['P18: pods did not reach each other for 60 s'])
   })

@@ -13,7 +13,7 @@ run() { on "$2" "$1"; }
 kubectl() { on "$server" "k3s kubectl -n kube-system $*"; }
 again() { until "$@" >/dev/null 2>&1; do sleep 0.5; done; }
 now() { echo "$(date +%T) $*"; }
-program=/var/lib/cni-migrate/handover/program
+program=/var/lib/rancher/k3s/data/cni-migrate/program
 # $1: the generation of the DaemonSet to wait for
 agents_ready() {
   again kubectl wait daemonset cilium --for "'jsonpath={.status.observedGeneration}=$1'" --timeout 10m
@@ -24,7 +24,7 @@ back_up() { on "$server" 'cd /var/lib/rancher/k3s/server && cat db/state.db db/s
 now prepare
 back_up
 kubectl create -f - <decision.json
-keeper() { on "$1" "mkdir -p ${program%/*} && cat >$program" <program.sh && on "$1" <"stand-by-$1"; }
+keeper() { on "$1" "mkdir -p ${program%/*} && gzip -d >$program && chmod +x $program" <program.gz && on "$1" "$program stand-by" <"stand-by-$1"; }
 both keeper
 kubectl label node a1 cni-migrate.io/cilium=admitted
 kubectl create -f - <chart.json
@@ -33,15 +33,16 @@ kubectl label node s1 cni-migrate.io/cilium=admitted
 again kubectl wait daemonset cilium --for "'jsonpath={.status.numberReady}=2'" --timeout 10m
 
 now adopt
-adopt() { on "$1" <plug-in && again on "$1" "sh $program get-ready"; }
+adopt() { on "$1" "$program plug-in" <plug-in && again on "$1" "echo {} | $program get-ready"; }
 both adopt
 
 now switch
-both run "sh $program propose cilium \$((\$(cut -d' ' -f1 /proc/uptime | tr -d .)0 + 500)) 10000 5000 3000"
+order='{"network":"cilium","atMs":%d,"forMs":10000,"earlyMs":5000,"lateMs":3000}'
+both run "printf '$order' \$((\$(cut -d' ' -f1 /proc/uptime | tr -d .)0 + 500)) | $program propose"
 kubectl patch configmap cni-migrate-handover -p "'{\"data\":{\"network\":\"cilium\"}}'"
 
 now commit
-again both run "sh $program commit"
+again both run "echo {} | $program commit"
 back_up
 on "$server" 'mkdir -p /etc/rancher/k3s/config.yaml.d
 printf "flannel-backend: none\ndisable-network-policy: true\n" >/etc/rancher/k3s/config.yaml.d/cilium.yaml
@@ -54,7 +55,8 @@ both run 'ip link delete flannel.1; ip link delete cni0
 iptables-save | grep -Ev "KUBE-ROUTER|KUBE-NWPLCY|KUBE-POD-FW|FLANNEL" | iptables-restore'
 on "$server" 'k3s kubectl -n kube-system patch helmchart cilium --type merge -p "$(cat)"' <values.json
 agents_ready 2
-both run "sh $program stand-down cilium /var/lib/rancher/k3s/data/cni ''"
+order='{"network":"cilium","pluginFolder":"/var/lib/rancher/k3s/data/cni"}'
+both run "echo '$order' | $program stand-down && rm -r ${program%/*} /var/lib/cni-migrate/handover /run/cni-migrate-handover"
 kubectl delete configmap,role,rolebinding cni-migrate-handover
 kubectl label node --all cni-migrate.io/cilium-
 now end

@@ -13,7 +13,7 @@ only_of_k3s() {
 }
 # Programs that the migration uses on a node, or that change what it does there. Those of K3s count too.
 programs() {
-  installed awk base64 bash bpftool conntrack curl flock ip ip6tables ipset iptables iptables-legacy-save iptables-nft-save \
+  installed awk base64 bash bpftool conntrack curl gzip ip ip6tables ipset iptables iptables-legacy-save iptables-nft-save \
     journalctl nft nsenter openssl sh sha256sum ss systemctl systemd-run tar tc timeout
 }
 # Only where images and backups go. The root file system may be read-only, and full by design.

@@ -25,7 +25,7 @@ export async function adoptAll(
   task: TaskContext,
 ): Promise<string | null> {
   try {
-    await tell(world, node, [command], task.remainingMs())
+    await tell(world, node, command, {}, task.remainingMs())
     return null
   } catch (error) {
     if (!(error instanceof CommandFailedError)) throw error
@@ -50,7 +50,7 @@ export const podsAdopted: Operation<Facts, World, undefined, { pluginFolder: str
     notes: ["a pod's interface on the node is renamed to lxc…, and a tc filter keeps its packets on flannel"],
   }),
   async apply(world, target, { pluginFolder }, task) {
-    await tell(world, target, ['plug-in', pluginFolder, adoptingConflist], task.remainingMs())
+    await tell(world, target, 'plug-in', { pluginFolder, configuration: adoptingConflist }, task.remainingMs())
   },
   // Again and again: a pod that was starting has missed the new configuration, and an agent may restart.
   verify: (world, target, _change, task) =>
@@ -69,7 +69,7 @@ export const podsAdopted: Operation<Facts, World, undefined, { pluginFolder: str
         const handover = handoverOf(await world.look(['handover'], [target]), target)
         return handover?.keeperRuns && handover.network !== 'flannel' ? 'it has not switched back yet' : null
       })
-      await tell(world, target, ['release'], task.remainingMs())
+      await tell(world, target, 'release', {}, task.remainingMs())
     },
   },
 }

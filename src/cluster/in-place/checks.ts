@@ -54,13 +54,14 @@ export function settingsFit({ cilium }: Inventory, facts: Facts): Finding {
       )
 }
 
-const packages = { curl: 'curl', flock: 'util-linux', tc: 'iproute2' }
+/** For the facts of moved pods, to unpack the nodes' program, and to detach Cilium's programs in a rollback. */
+const packages = { curl: 'curl', gzip: 'gzip', tc: 'iproute2' }
 
 export function nodesFit(facts: Facts, inventory: Inventory): Finding[] {
   return Object.values(facts.nodes).map((node) => {
     const here = about('handover-node', 'the node can hand its pods over').on(node.name)
     const { commands, bundled = {} } = node.host
-    // K3s' tc is BusyBox's, which attaches no program.
+    // K3s' tc is BusyBox's, which knows no filter with a program.
     const missing = Object.entries(packages).filter(
       ([name]) => commands[name] === false || (name === 'tc' && bundled.tc),
     )

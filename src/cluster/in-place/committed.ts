@@ -24,7 +24,7 @@ export const committed: Operation<Facts, World, undefined, { hadKubeRouter: bool
   fingerprint: () => 'committed',
   render: () => ({ summary: "check that Cilium's CNI files are in place, and tell the keeper to stay on Cilium" }),
   async apply(world, target) {
-    await tell(world, target, ['commit'], timeoutMs)
+    await tell(world, target, 'commit', {}, timeoutMs)
   },
   async verify(world, target) {
     if (!handoverOf(await world.look(['handover'], [target]), target)?.committed)
@@ -37,7 +37,7 @@ export const committed: Operation<Facts, World, undefined, { hadKubeRouter: bool
       waitFor(world, task, `flannel and kube-router on ${target}`, async () => {
         if (hadKubeRouter && !hasKubeRouter(await world.look(['iptables'], [target]), target))
           return 'kube-router has not written its rules yet'
-        await tell(world, target, ['uncommit'], timeoutMs)
+        await tell(world, target, 'uncommit', {}, timeoutMs)
         return null
       }),
   },

@@ -15,7 +15,7 @@ export const decisionObjects = (network: Network): KubeObject[] => [
     apiVersion: `${rbac}/v1`,
     kind: 'Role',
     metadata,
-    rules: [{ apiGroups: [''], resources: ['configmaps'], resourceNames: [metadata.name], verbs: ['get'] }],
+    rules: [{ apiGroups: [''], resources: ['configmaps'], resourceNames: [metadata.name], verbs: ['get', 'watch'] }],
   },
   {
     apiVersion: `${rbac}/v1`,

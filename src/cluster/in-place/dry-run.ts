@@ -15,23 +15,24 @@ type DryRun = 'forbidden' | 'from-node' | 'to-itself' | 'after-itself'
 interface DryPacket {
   /** `-`: it only prepares or clears up. */
   name: DryRun | '-'
-  /** The pod whose program gets it, by its address, or `node`. */
-  by: string
-  frame: Buffer
+  /** The pod whose program gets it, by its address. Absent: the node's program. */
+  by?: string
+  /** In base64. */
+  frame: string
 }
 
 /** No policy names it. */
 const closedPort = 1
 
 /** An Ethernet frame with a TCP SYN. No program reads its MAC addresses or checks its checksums. */
-function syn(from: string, sourcePort: number, to: string, port: number): Buffer {
+function syn(from: string, sourcePort: number, to: string, port: number): string {
   const frame = Buffer.alloc(54)
   frame.set([0x08, 0x00, 0x45, 0, 0, 40, 0, 0, 0, 0, 64, 6], 12)
   frame.set([...ipaddr.IPv4.parse(from).octets, ...ipaddr.IPv4.parse(to).octets], 26)
   frame.writeUInt16BE(sourcePort, 34)
   frame.writeUInt16BE(port, 36)
   frame.set([0x50, 0x02], 46)
-  return frame
+  return frame.toString('base64')
 }
 
 type Addressed = KubePod & { ip: string }
@@ -80,7 +81,7 @@ export function dryPackets(facts: Facts, node: string, router: string, firstPort
   const { client, server } = pair
   const packet = (name: DryPacket['name'], by: string, port: number): DryPacket => ({
     name,
-    by,
+    ...(by !== 'node' && { by }),
     frame: syn(by === 'node' ? router : by, port, server, closedPort),
   })
   const own = services.get(server)

@@ -2,8 +2,8 @@ import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
 import { type Facts, withNode } from '../facts/facts.ts'
 import type { Family } from '../facts/family.ts'
+import { networks, orders } from './orders.ts'
 
-export const networks = ['flannel', 'cilium'] as const
 export type Network = (typeof networks)[number]
 
 /** A node's part in moving running pods (docs/facts/handover.md). null: no run is doing that. */
@@ -27,7 +27,7 @@ export const handoverSchema = z
     tunnels: z.record(z.string(), z.enum(['passed', 'stuck', 'unknown', 'clear'])),
     /** Of Cilium's tc filter on cilium_host. Only before the switch. */
     filterPriority: z.int().exactOptional(),
-    /** What try-release.sh tried, each with its results. Absent until it has run. */
+    /** What the order try-release tried, each with its results. Absent until it has run. */
     tried: z.record(z.string(), z.array(z.string().regex(/^[-a-z]{1,20}$/))).exactOptional(),
   })
   .nullable()
@@ -40,7 +40,7 @@ declare module '../facts/facts.ts' {
   }
 }
 
-/** node/state.sh has the form. The first word is the uptime now. */
+/** node-program/internal/handover/notes.go has the form. The first word is the uptime now. */
 function errorOf([, now, first, last, state, ...words]: readonly string[]): Handover['error'] {
   const [lastedMs, agoMs] = [Number(last) - Number(first), Number(now) - Number(last)]
   return { text: words.join(' ').trim(), lastedMs, agoMs, isOver: state === 'over' }
@@ -60,6 +60,7 @@ export const handoverFamily: Family<Handover | null> = {
       said.map((one) => one[2]),
     ])
     const [error] = all('error')
+    const { filterPriority } = orders.look.answer.parse(JSON.parse(word('look') || '{"filterPriority":0}'))
     return handoverSchema.parse({
       keeperRuns: word('keeper') === 'active',
       ...(error && { error: errorOf(error) }),
@@ -69,7 +70,7 @@ export const handoverFamily: Family<Handover | null> = {
       adoptsPods: all('plugin').length > 0,
       bridged: all('bridged').map(([, link]) => link),
       tunnels: Object.fromEntries(all('tunnel').map(([, peer, result]) => [peer, result])),
-      ...(word('priority') ? { filterPriority: Number(word('priority')) } : {}),
+      ...(filterPriority > 0 && { filterPriority }),
       ...(tried.length > 0 ? { tried: Object.fromEntries(tried) } : {}),
     })
   },

@@ -11,6 +11,7 @@ import { clusterDevice } from '../host/cluster-device.ts'
 import { ciliumOverheadBytes } from '../values/like-flannel.ts'
 import { tunnelMtu } from '../values/values.ts'
 import type { Network } from './facts.ts'
+import type { Given, Route } from './orders.ts'
 
 const familyOf = (range: z.ZodType<string>, address: z.ZodType<string>) =>
   z.object({
@@ -84,57 +85,71 @@ const familiesOf = (layout: Layout): Family[] => [layout, ...(layout.ipv6 ? [lay
 const ciliumMtu = ({ mtu, backend = 'vxlan' }: Layout): number =>
   mtu + backends[backend].overheadBytes - ciliumOverheadBytes[backend]
 
-function nextHop(layout: Layout, { own, others, gateways }: Family, network: Network, to: string): string {
+function nextHop(layout: Layout, { own, others, gateways }: Family, network: Network, to: string): Omit<Route, 'to'> {
   const { backend = 'vxlan' } = layout
-  if (to === own) return `dev ${network === 'cilium' ? 'cilium_host' : 'cni0'} src ${routerOf(own)}`
-  if (gateways) return `via ${gateways[others.indexOf(to)]}`
-  if (network === 'cilium') return `dev cilium_host src ${routerOf(own)} mtu ${ciliumMtu(layout)}`
-  const link = backends[backend].links?.[Number(to.includes(':'))]
-  return backend === 'vxlan' ? `via ${firstOf(to)} dev ${link} onlink` : `dev ${link}`
+  if (to === own) return { device: network === 'cilium' ? 'cilium_host' : 'cni0', source: routerOf(own) }
+  const gateway = gateways?.[others.indexOf(to)]
+  if (gateway !== undefined) return { via: gateway }
+  if (network === 'cilium') return { device: 'cilium_host', source: routerOf(own), mtu: ciliumMtu(layout) }
+  const device = backends[backend].links?.[Number(to.includes(':'))] ?? ''
+  return backend === 'vxlan' ? { via: firstOf(to), device, isOnLink: true } : { device }
 }
 
-/** For `ip -batch`. node/routes.sh removes them by their destination and protocol number. */
-export const pinnedRoutes = (layout: Layout, network: Network): string =>
-  familiesOf(layout)
-    .flatMap((family) =>
-      [family.own, ...family.others].flatMap((to) =>
-        halvesOf(to).map((half) => `route replace ${half} proto 197 ${nextHop(layout, family, network, to)}`),
-      ),
-    )
-    .join('\n')
+/** The protocol of our routes, and our table. */
+const ours = 197
+const byKernel = 2
 
-/** For `ip -batch`: the routes that the kernel and flannel had, and that Cilium's agent replaces. */
-export function flannelRoutes(layout: Layout): string {
-  // In IPv6 the kernel's route has another metric than Cilium's. With WireGuard, flannel has one for the whole cluster.
-  const own = `route replace ${layout.own} proto kernel ${nextHop(layout, layout, 'flannel', layout.own)}`
-  const others = (layout.backend === 'wireguard-native' ? [] : familiesOf(layout)).flatMap((family) =>
-    family.others.map((to) => `route replace ${to} ${nextHop(layout, family, 'flannel', to)}`),
+/** flannel and Cilium both write a route for each node's range, and the last one wins. Ours are twice as specific. */
+export const pinnedRoutes = (layout: Layout, network: Network): Route[] =>
+  familiesOf(layout).flatMap((family) =>
+    [family.own, ...family.others].flatMap((to) =>
+      halvesOf(to).map((half) => ({ to: half, protocol: ours, ...nextHop(layout, family, network, to) })),
+    ),
   )
-  return [own, ...others].join('\n')
+
+/** As `ip -batch` would take it. */
+export function routeText({ to, protocol, table, via, device, source, mtu, isOnLink }: Route): string {
+  const words = { proto: protocol === byKernel ? 'kernel' : protocol, table, via, dev: device, src: source, mtu }
+  const given = Object.entries(words).filter(([, value]) => value !== undefined)
+  return ['route replace', to, ...given.flat(), ...(isOnLink ? ['onlink'] : [])].join(' ')
+}
+
+/** The routes that the kernel and flannel had, and that Cilium's agent replaces. */
+export function flannelRoutes(layout: Layout): Route[] {
+  // In IPv6 the kernel's route has another metric than Cilium's. With WireGuard, flannel has one for the whole cluster.
+  const own = { to: layout.own, protocol: byKernel, ...nextHop(layout, layout, 'flannel', layout.own) }
+  const others = (layout.backend === 'wireguard-native' ? [] : familiesOf(layout)).flatMap((family) =>
+    family.others.map((to) => ({ to, ...nextHop(layout, family, 'flannel', to) })),
+  )
+  return [own, ...others]
 }
 
 /** Each node tries its tunnel to so many others. WireGuard has keys for each pair, so it is tried to all. */
 const mostPeers = 8
 
-/** node/state.sh has the form. */
-function settingsOf(layout: Layout): string {
-  const { own, mtu, cluster, backend = 'vxlan', fence, ipv6 } = layout
-  return [
-    `${routerOf(own)} ${own} ${mtu} ${cluster}`,
-    `${backends[backend].links?.[0] ?? '-'} ${ciliumMtu(layout)}${fence ? ` ${fence.device} ${fence.port}` : ''}`,
-    ...(ipv6 ? [`${routerOf(ipv6.own)} ${ipv6.own} ${ipv6.cluster}`] : []),
-  ].join('\n')
-}
-
-/** The arguments of `stand-by` in node/main.sh, after the network. */
-export function standByArguments(layout: Layout): string[] {
-  const peers = layout.gateways ? [] : layout.others.slice(0, layout.fence ? undefined : mostPeers)
+export function standByOrder(layout: Layout, network: Network, tried = ''): Given<'stand-by'> {
+  const { mtu, backend = 'vxlan', fence } = layout
+  const [flannelLink] = backends[backend].links ?? []
+  const peers = layout.gateways ? [] : layout.others.slice(0, fence ? undefined : mostPeers)
   // Only the node's own pings look at this table, so they can try the tunnel before anything depends on it.
-  const pings = peers.map((peer) => `route replace ${routerOf(peer)} proto 197 table 197 dev cilium_host`)
-  return [
-    settingsOf(layout),
-    [pinnedRoutes(layout, 'flannel'), ...pings].join('\n'),
-    pinnedRoutes(layout, 'cilium'),
-    peers.map((peer) => `${routerOf(peer)} ${firstOf(peer)}`).join('\n'),
-  ]
+  const pings = peers.map((peer) => ({
+    to: `${routerOf(peer)}/32`,
+    protocol: ours,
+    table: ours,
+    device: 'cilium_host',
+  }))
+  return {
+    network,
+    settings: {
+      families: familiesOf(layout).map(({ own, cluster }) => ({ router: routerOf(own), own, cluster })),
+      flannelMtu: mtu,
+      ciliumMtu: ciliumMtu(layout),
+      ...(flannelLink && { flannelLink }),
+      ...(fence && { fence }),
+    },
+    flannelRoutes: [...pinnedRoutes(layout, 'flannel'), ...pings],
+    ciliumRoutes: pinnedRoutes(layout, 'cilium'),
+    peers: peers.map((peer) => ({ router: routerOf(peer), flannel: firstOf(peer) })),
+    tried,
+  }
 }

@@ -1,6 +1,5 @@
 /** Pods that were moved in place keep flannel's veth. It must be as Cilium's own (docs/facts/handover.md#a-moved-pod). */
 import { z } from 'zod'
-import { mustWrite, script } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Finding, Operation } from '../../engine/model.ts'
@@ -10,6 +9,7 @@ import { type Facts, withNode } from '../facts/facts.ts'
 import type { Family } from '../facts/family.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import type { World } from '../steps/world.ts'
+import { tell } from './program.ts'
 
 const podName = z.string().regex(/^[-a-z0-9]{1,63}\/[-a-z0-9.]{1,253}$/)
 
@@ -51,8 +51,6 @@ export function movedPodsAlike({ nodes }: Facts): Finding[] {
   })
 }
 
-const mendScript = shellFile(import.meta.url, './mend-pods.sh')
-
 /** `pods: null`: it is not known which need it. */
 export const podsMended: Operation<Facts, World, undefined, { pods: string[] | null }> = {
   name: 'handover.pods-mended',
@@ -72,8 +70,8 @@ export const podsMended: Operation<Facts, World, undefined, { pods: string[] | n
     summary: `give ${pods?.length ?? 'the'} moved pods the MTU, the routes and the altname of Cilium's own`,
     notes: [pods ? firstFew(pods, 10) : 'it could not be read which of them need it'],
   }),
-  async apply({ nodes }, target, _change, task) {
-    await mustWrite(nodes.get(target), script('mend-pods', mendScript, []), task.remainingMs())
+  async apply(world, target, _change, task) {
+    await tell(world, target, 'mend-pods', {}, task.remainingMs())
   },
   async verify(world, target) {
     const moved = (await world.look(['moved'], [target])).nodes[target]?.moved

@@ -7,7 +7,7 @@ import type { Network } from './facts.ts'
 
 /** A node that takes longer to answer counts as lost. */
 export const answerMs = { least: 5_000, most: 8_000 }
-/** The lease. The longest leaves 2 s of P18 for the switch back; node/switch.sh knows it too. */
+/** The lease. The longest leaves 2 s of P18 for the switch back; node-program/internal/lease knows it too. */
 export const holdMs = { least: 10_000, most: 13_000 }
 /** From the order to the moment. The way back does not wait long for a slow node, which is late then. */
 const longestLeadMs = { cilium: 30_000, flannel: 8_000 }
@@ -44,9 +44,6 @@ export function timingOf(paces: readonly NodePace[], network: Network): Timing {
   }
 }
 
-/** How long a switch back waits for a node's list of Cilium's connections. */
-export const listingMs = (commandMs: number): number => within(20 * commandMs, { least: 5_000, most: 10_000 })
-
 /** @returns null: all can switch to Cilium, and renew their leases in time */
 export function whyTooSlow(paces: readonly NodePace[]): string | null {
   const mostCommandMs = answerMs.most / 2
@@ -60,8 +57,8 @@ export function whyTooSlow(paces: readonly NodePace[]): string | null {
   return reasons.length === 0 ? null : firstFew(reasons, 3)
 }
 
-/** To go back by itself, a node starts about 20 programs. It begins up to 4 s before its lease ends, and has 2 s after that. */
-const startMs = { slow: 30, tooSlow: 250 }
+/** To go back by itself, a node runs iptables once for each family. It begins 1.5 s before its lease ends, and has 2 s after that. */
+const mostStartMs = 1_500
 
 /** Says nothing of a node whose facts lack the time: the switch measures every node again, and waits for one that is too slow. */
 export function nodesQuick(facts: Facts): Finding[] {
@@ -69,16 +66,11 @@ export function nodesQuick(facts: Facts): Finding[] {
   return Object.values(facts.nodes).flatMap(({ name, host: { startMs: costMs } }) => {
     if (costMs === undefined) return []
     const here = check.on(name)
-    const cost = `it takes ${costMs} ms to start a program`
-    if (costMs < startMs.slow) return here.fine(`it starts a program in less than ${startMs.slow} ms`)
-    return costMs > startMs.tooSlow
-      ? here.blocks(
-          `${cost}, and may take ${startMs.tooSlow} ms. After a switch that fails, it would not be back on flannel within 15 s`,
+    return costMs <= mostStartMs
+      ? here.fine(`it starts a program within ${mostStartMs} ms`)
+      : here.blocks(
+          `it takes ${costMs} ms to start a program, and may take ${mostStartMs} ms. After a switch that fails, it would not be back on flannel within 15 s`,
           `take load off ${name}, or give it more CPU, and plan again. Or let pods restart: set cilium.podCidr to a free range, such as 10.52.0.0/16`,
-        )
-      : here.warns(
-          `${cost}. At a switch, its pods may be cut off for about ${duration(10 * costMs)}, and connections through a Service that are a few seconds old may be reset`,
-          `if that is too long, take load off ${name} first`,
         )
   })
 }

@@ -1,51 +1,64 @@
-import { CommandFailedError } from '../../access/ssh/errors.ts'
-import { mustRun, script } from '../../access/ssh/run.ts'
-import { commandLine } from '../../base/quote.ts'
+/** Gives orders to the nodes' program, and sends it to a node that lacks it. */
+import { architectureOf, programDigests } from '../../access/program/builds.ts'
+import type { Command } from '../../access/ssh/node.ts'
+import { mustWrite, outcomeError, scriptWithInput } from '../../access/ssh/run.ts'
+import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import { sha256 } from '../../engine/json.ts'
 import type { World } from '../steps/world.ts'
+import { type Answer, type Given, type OrderName, orders } from './orders.ts'
 
-export const program = shellFile(import.meta.url, './node/main.sh')
-/** As a node keeps it. */
-export const programFile = `#!/bin/sh\n${program}\n`
-export const programSum = sha256(programFile)
+const runProgram = `digests='${Object.values(programDigests).join(' ')}'\n${shellFile(import.meta.url, './run-program.sh')}`
+const putProgram = shellFile(import.meta.url, './put-program.sh')
+/** How run-program.sh ends without the program. */
+const lacks = { programOnly: 97, keeperToo: 96 }
 
-const runCopy = `sum=${programSum}\n${shellFile(import.meta.url, './run-copy.sh')}`
-const noCopy = 97
+/** They do not wait for the node's other commands. */
+const ofSwitch: readonly OrderName[] = ['clock', 'measure', 'propose', 'renew', 'ask']
+const needNoKeeper: readonly OrderName[] = ['stand-by', 'mend-pods']
+/** A node without a keeper is as these would leave it. So a disk that had no room for the program bars no rollback. */
+const undoing: readonly OrderName[] = ['stand-down', 'release', 'uncommit']
 
-/** Runs a command of node/main.sh. @returns the last line that it printed */
-type Tell = (
-  world: Pick<World, 'nodes'>,
-  node: string,
-  command: readonly string[],
-  timeoutMs: number,
-) => Promise<string>
+export type Telling = Pick<World, 'nodes' | 'builds'>
 
-/** Linux takes 128 KiB for the line that sshd gives the login shell. The routes of 450 nodes are more. */
-const longestLineBytes = 32 * 1024
+/** This machine's clock has fractions of a millisecond. */
+const whole = (_key: string, value: unknown): unknown => (typeof value === 'number' ? Math.round(value) : value)
 
-function withCommand(text: string, command: readonly string[]): ReturnType<typeof script> {
-  const line = commandLine(command)
-  return line.length > longestLineBytes
-    ? script('handover', `set -- ${line}\n${text}`, command.slice(0, 1))
-    : script('handover', text, command)
+export const orderCommand = <Name extends OrderName>(name: Name, given: Given<Name>): Pick<Command, 'argv' | 'stdin'> =>
+  scriptWithInput('handover', runProgram, [name], JSON.stringify(given, whole))
+
+/** @param machine what the node says of its CPU */
+async function sendProgram({ nodes, builds }: Telling, node: string, machine: string, timeoutMs: number) {
+  const architecture = architectureOf(machine)
+  if (architecture === undefined) throw new FailedError(`${node} is neither amd64 nor arm64`, { host: node })
+  const command = scriptWithInput('put-program', putProgram, [programDigests[architecture]], await builds(architecture))
+  await mustWrite(nodes.get(node), command, timeoutMs)
 }
 
-const tellWith =
-  (text: string, isUrgent: boolean): Tell =>
-  async ({ nodes }, node, command, timeoutMs) => {
-    const sent = { ...withCommand(text, command), mode: 'write', timeoutMs, isUrgent } as const
-    const { stdout } = await mustRun(nodes.get(node), sent)
-    return stdout.trimEnd().split('\n').at(-1) ?? ''
+function answerIn<Name extends OrderName>(node: string, name: Name, said: string): Answer<Name> {
+  try {
+    return orders[name].answer.parse(JSON.parse(said.trimEnd().split('\n').at(-1) ?? '')) as Answer<Name>
+  } catch (error) {
+    throw new FailedError(`${node} gave the order "${name}" an answer that can't be read`, { host: node }, error)
   }
+}
 
-export const tell = tellWith(program, false)
-
-const [tellByCopy, tellUrgently] = [tellWith(runCopy, true), tellWith(program, true)]
-
-/** For the commands of a switch: they do not wait for others, and the program is sent only to a node that lacks it. */
-export const tellCopy: Tell = (...order) =>
-  tellByCopy(...order).catch((error: unknown) => {
-    if (error instanceof CommandFailedError && error.status === noCopy) return tellUrgently(...order)
-    throw error
-  })
+/** @throws CommandFailedError with what the program says of a failure */
+export async function tell<Name extends OrderName>(
+  world: Telling,
+  node: string,
+  name: Name,
+  given: Given<Name>,
+  timeoutMs: number,
+): Promise<Answer<Name>> {
+  const command = { ...orderCommand(name, given), mode: 'write', timeoutMs, isUrgent: ofSwitch.includes(name) } as const
+  let outcome = await world.nodes.get(node).run(command)
+  if (outcome.kind === 'exited' && Object.values(lacks).includes(outcome.code)) {
+    if (outcome.code === lacks.keeperToo && undoing.includes(name)) return answerIn(node, name, '{}')
+    if (outcome.code === lacks.keeperToo && !needNoKeeper.includes(name))
+      throw new FailedError(`${node} has no keeper`, { host: node })
+    await sendProgram(world, node, outcome.stdout.trim(), timeoutMs)
+    outcome = await world.nodes.get(node).run(command)
+  }
+  if (outcome.kind !== 'exited' || outcome.code !== 0) throw outcomeError(node, command, outcome)
+  return answerIn(node, name, outcome.stdout)
+}

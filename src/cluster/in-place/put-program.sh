@@ -1,13 +1,14 @@
 # shellcheck shell=sh
-# Saves the program of the handover, which comes on stdin. Changes the node.
+# Saves the nodes' program under its SHA-256, $1. stdin: the program, packed with gzip. Changes the node.
 
 set -eu
 umask 077
-. ./node/state.sh
-mkdir -p "$folder"
-trap 'rm -f "$folder/program.$$"' EXIT
-cat > "$folder/program.$$"
-# A lost connection ends the input early.
-[ "$(tail -n 1 "$folder/program.$$")" = 'esac' ]
-sync -d -- "$folder/program.$$"
-mv "$folder/program.$$" "$folder/program"
+. ./places.sh
+mkdir -p "$programs"
+trap 'rm -f "$programs/.$$"' EXIT
+gzip -dc | head -c 67108864 > "$programs/.$$"
+# A lost connection ends the input early, and so does a full disk.
+[ "$(sha256sum < "$programs/.$$")" = "$1  -" ] || { echo "the program in $programs has a wrong SHA-256" >&2; exit 1; }
+chmod 700 "$programs/.$$"
+sync -d -- "$programs/.$$"
+mv "$programs/.$$" "$programs/$1"

@@ -1,21 +1,25 @@
 # shellcheck shell=sh
 # Facts "handover": how far this node is on its way from flannel to Cilium, if it is on it.
 # Runs after facts/prelude.sh. Changes nothing.
+# shellcheck disable=SC2154 # uptime_cs sets cs
 
 handover_state() (
-. ./node/state.sh
+. ./places.sh
   [ -e "$folder/settings" ] || exit 0
-  echo "keeper $(systemctl is-active "$unit")"
+  echo "keeper $(systemctl is-active cni-migrate-handover.service)"
   echo "network $(line_of "$live/network")"
   echo "decision $(line_of "$folder/decision")"
   [ ! -e "$folder/committed" ] || echo committed
-  [ ! -e "$conflist" ] || echo plugin
-  [ ! -e "$live/error" ] || { read_uptime; echo "error $now_ms $(line_of "$live/error")"; }
+  [ ! -e /var/lib/rancher/k3s/agent/etc/cni/net.d/00-cni-migrate.conflist ] || echo plugin
+  [ ! -e "$live/error" ] || { uptime_cs; echo "error $((cs * 10)) $(line_of "$live/error")"; }
   [ ! -e "$folder/tried" ] || while read -r line; do echo "tried $line"; done < "$folder/tried"
-  for link in $(interfaces 'cni0/brif/*'); do echo "bridged $link"; done
+  for port in /sys/class/net/cni0/brif/*; do [ ! -e "$port" ] || echo "bridged ${port##*/}"; done
   [ -e /sys/class/net/cilium_host ] && [ "$(line_of "$live/network")" = flannel ] || exit 0
-  tc filter show dev cilium_host egress | sed -n 's/.* pref \([0-9]*\) bpf .* handle .*/priority \1/p'
+  [ ! -x "$programs/current" ] || echo "look $(echo '{}' | "$programs/current" look)"
   [ -e /sys/class/net/cilium_vxlan ] || exit 0
+  { read -r router _ cilium_mtu _; read -r _ least_mtu _ tunnel_port; } < "$folder/settings"
+  # Up to 0.7.0 there was only the first line.
+  cilium_mtu=${least_mtu:-$cilium_mtu}
   # A packet as large as a pod's, through Cilium's tunnel to another node's router (layout.ts has the route).
   # One to its address on flannel shows whether that node answers pings.
   read_encrypted() { encrypted=$(line_of /sys/class/net/cilium_wg0/statistics/tx_bytes); }

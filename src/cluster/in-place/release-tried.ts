@@ -1,7 +1,5 @@
 /** What the move uses of Cilium and Cilium does not promise is tried on the cluster: docs/facts/handover.md#what-is-tried */
-import { mustWrite, script } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
-import { shellFile } from '../../base/shell-file.ts'
 import { linesOf } from '../../engine/gate-step.ts'
 import { type Finding, isBlocking, type Operation } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -9,9 +7,8 @@ import { waitFor } from '../steps/wait-for.ts'
 import { mustAnswer, type World } from '../steps/world.ts'
 import { dryPackets } from './dry-run.ts'
 import { routerOf } from './layout.ts'
+import { tell } from './program.ts'
 import { releaseHolds } from './release-proof.ts'
-
-const tryRelease = shellFile(import.meta.url, './try-release.sh')
 
 async function tryOn(world: World, node: string, timeoutMs: number): Promise<void> {
   const facts = await world.look(['kube'])
@@ -22,9 +19,8 @@ async function tryOn(world: World, node: string, timeoutMs: number): Promise<voi
   // Below the ports that clients get.
   const firstPort = 10_000 + (Math.floor(world.clock.nowMs() / 100) % 20_000)
   const packets = dryPackets(facts, node, routerOf(range), firstPort)
-  const lines = packets.map(({ name, by, frame }) => `${name} ${by} ${frame.toString('base64')}`)
-  const args = [`${api?.clusterIp}:${api?.ports[0]?.port}`, lines.join('\n')]
-  await mustWrite(world.nodes.get(node), script('try-release', tryRelease, args), timeoutMs)
+  const apiService = `${api?.clusterIp}:${api?.ports[0]?.port}`
+  await tell(world, node, 'try-release', { apiService, packets }, timeoutMs)
 }
 
 export const releaseTried: Operation<Facts, World, undefined, Record<never, never>> = {

@@ -1,6 +1,7 @@
 /** The keeper of a node: a systemd service that holds the routes, and switches back when nobody confirms a switch. */
 import { z } from 'zod'
-import { mustRun, mustWrite, script, scriptWithInput } from '../../access/ssh/run.ts'
+import { programDigests } from '../../access/program/builds.ts'
+import { mustRun, script } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
@@ -10,10 +11,9 @@ import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { adoptingConflist } from './adopted.ts'
 import { handoverOf, type Network, withHandover } from './facts.ts'
-import { flannelRoutes, type Layout, layoutSchema, pinnedRoutes, routerOf, standByArguments } from './layout.ts'
-import { programFile, programSum, tell } from './program.ts'
+import { flannelRoutes, type Layout, layoutSchema, pinnedRoutes, routerOf, routeText, standByOrder } from './layout.ts'
+import { type Telling, tell } from './program.ts'
 
-const putProgram = shellFile(import.meta.url, './put-program.sh')
 const readKeeper = shellFile(import.meta.url, './read-keeper.sh')
 const timeoutMs = 60_000
 
@@ -21,35 +21,27 @@ const timeoutMs = 60_000
 const keeperSchema = layoutSchema.extend({ tried: z.string().exactOptional() })
 type Keeper = z.infer<typeof keeperSchema>
 
-async function sendProgram({ nodes }: Pick<World, 'nodes'>, target: string): Promise<void> {
-  await mustWrite(nodes.get(target), scriptWithInput('put-program', putProgram, [], programFile), timeoutMs)
-}
-
 /**
  * Replaces a keeper and a CNI plugin that another release has left on the node. The node stays on its network.
  * @param pluginFolder where K3s had its CNI plugins when the run was planned, if that is known
  * @returns whether it had one
  */
-export async function renewKeeper(
-  world: Pick<World, 'nodes'>,
-  target: string,
-  pluginFolder?: string,
-): Promise<boolean> {
+export async function renewKeeper(world: Telling, target: string, pluginFolder?: string): Promise<boolean> {
   const command = script('read-keeper', readKeeper, [])
   const { stdout } = await mustRun(world.nodes.get(target), { ...command, mode: 'read', timeoutMs })
-  if (stdout.startsWith('none') || stdout.startsWith(programSum)) return false
-  await sendProgram(world, target)
-  await tell(world, target, ['take-over', pluginFolder ?? '/opt/cni/bin'], timeoutMs)
+  if (['none', ...Object.values(programDigests)].includes(stdout.trim())) return false
+  await tell(world, target, 'take-over', { pluginFolder: pluginFolder ?? '/opt/cni/bin' }, timeoutMs)
   return true
 }
 
-async function standBy(world: World, target: string, keeper: Keeper, network: Network): Promise<void> {
-  await sendProgram(world, target)
-  await tell(world, target, ['stand-by', network, ...standByArguments(keeper), keeper.tried ?? ''], timeoutMs)
+/** It may have to send the program, to all nodes through one line. */
+async function standBy(world: World, target: string, keeper: Keeper, network: Network, task: TaskContext) {
+  await tell(world, target, 'stand-by', standByOrder(keeper, network, keeper.tried), task.remainingMs())
 }
 
 async function standDown(world: World, target: string, layout: Layout, network: Network): Promise<void> {
-  await tell(world, target, ['stand-down', network, layout.pluginFolder, flannelRoutes(layout)], timeoutMs)
+  const order = { network, pluginFolder: layout.pluginFolder, routes: flannelRoutes(layout) }
+  await tell(world, target, 'stand-down', order, timeoutMs)
   await mustBeGone(world, target)
 }
 
@@ -61,9 +53,13 @@ async function mustBeGone(world: World, target: string): Promise<void> {
 /** A node that can't read the decision would go back to flannel while the others stay on Cilium. */
 const readsDecision = (world: World, target: string, task: TaskContext): Promise<void> =>
   waitFor(world, task, `${target} to read the ConfigMap cni-migrate-handover`, async () => {
-    await tell(world, target, ['ask'], timeoutMs)
+    await tell(world, target, 'ask', {}, timeoutMs)
     return null
   })
+
+const digestLines = Object.entries(programDigests)
+  .map(([architecture, digest]) => `${architecture} ${digest}\n`)
+  .join('')
 
 const fingerprint = ({ own, others, mtu, gateways }: Layout) => ({
   own,
@@ -90,9 +86,12 @@ export const standingBy: Operation<Facts, World, Layout | null, Layout> = {
   render: (layout) => ({
     summary: `start cni-migrate-handover.service; pin flannel's routes; give Cilium's router ${routerOf(layout.own)}`,
     notes: ['until the pods are adopted, K3s and system.slice get four times their CPU weight'],
-    diffs: [{ subject: 'routes', before: null, after: `${pinnedRoutes(layout, 'flannel')}\n` }],
+    diffs: [
+      { subject: 'routes', before: null, after: `${pinnedRoutes(layout, 'flannel').map(routeText).join('\n')}\n` },
+      { subject: "the SHA-256 of the service's program", before: null, after: digestLines },
+    ],
   }),
-  apply: (world, target, layout) => standBy(world, target, layout, 'flannel'),
+  apply: (world, target, layout, task) => standBy(world, target, layout, 'flannel', task),
   verify: (world, target, _layout, task) => readsDecision(world, target, task),
   renewal: { of: 'the keeper', run: (world, target, { pluginFolder }) => renewKeeper(world, target, pluginFolder) },
   undoUses: layoutSchema,
@@ -128,9 +127,10 @@ export const stoodDown: Operation<Facts, World, Layout | null, Keeper> = {
   undoUses: keeperSchema,
   undo: {
     how: 'install the service and its CNI plugin again, and pin the routes to Cilium',
-    async run(world, target, layout) {
-      await standBy(world, target, layout, 'cilium')
-      await tell(world, target, ['plug-in', layout.pluginFolder, adoptingConflist], timeoutMs)
+    async run(world, target, layout, task) {
+      await standBy(world, target, layout, 'cilium', task)
+      const order = { pluginFolder: layout.pluginFolder, configuration: adoptingConflist }
+      await tell(world, target, 'plug-in', order, timeoutMs)
     },
   },
 }

@@ -72,7 +72,8 @@ export const handoverSteps = {
     operation: bind(standingBy, layout(context)),
     undoWhileDown: 'goes-on',
     risk: 'none: the routes lead where they did',
-    timeoutMs: minutes(2),
+    // Each node is sent 4 MB, all through this machine's line.
+    timeoutMs: minutes(10),
   }),
 
   'room-for-flannel': {

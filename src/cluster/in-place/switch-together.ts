@@ -9,8 +9,9 @@ import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { decide } from './decision.ts'
 import type { Network } from './facts.ts'
-import { answerMs, listingMs, type NodePace, type Timing, timingOf, whyTooSlow } from './pace.ts'
-import { tellCopy } from './program.ts'
+import type { Answer, Given, OrderName } from './orders.ts'
+import { answerMs, type NodePace, type Timing, timingOf, whyTooSlow } from './pace.ts'
+import { tell } from './program.ts'
 
 const renewEveryMs = 2_000
 /** For a node that has just failed: the others wait for it. */
@@ -20,25 +21,25 @@ const patienceMs = 30_000
 /** For reading the clocks of all nodes in turn. */
 const longestTurnsMs = 2_000
 
-type Switching = Pick<World, 'inventory' | 'nodes' | 'kube' | 'clock'>
+type Switching = Pick<World, 'inventory' | 'nodes' | 'builds' | 'kube' | 'clock'>
 
 /** Also limits the time for opening a connection, which a command's own limit leaves out. */
-async function tellSoon(world: Switching, node: string, words: (string | number)[], withinMs: number): Promise<string> {
+async function tellSoon<Name extends OrderName>(
+  world: Switching,
+  node: string,
+  name: Name,
+  given: Given<Name>,
+  withinMs: number,
+): Promise<Answer<Name>> {
   const over = new AbortController()
   const late = world.clock.sleep(withinMs, over.signal).then(() => {
     throw new FailedError(`${node} did not answer within ${Math.round(withinMs / 1000)} s`, { host: node })
   })
-  const command = words.map((word) => (typeof word === 'number' ? String(Math.round(word)) : word))
   try {
-    return await Promise.race([tellCopy(world, node, command, withinMs), late])
+    return await Promise.race([tell(world, node, name, given, withinMs), late])
   } finally {
     over.abort()
   }
-}
-
-function timeIn(node: string, word = ''): number {
-  if (!/^\d{1,13}$/.test(word)) throw new FailedError(`${node} did not tell a time`, { host: node })
-  return Number(word)
 }
 
 type NodeClock = Omit<NodePace, 'aheadMs'>
@@ -50,7 +51,7 @@ function readClocks(world: Switching, nodes: readonly string[], withinMs: (node:
   return nodes.map(async (node, at): Promise<NodeClock> => {
     await clock.sleep(Math.round(at * stepMs))
     const sentMs = clock.nowMs()
-    const uptimeMs = timeIn(node, await tellSoon(world, node, ['clock'], withinMs(node)))
+    const { uptimeMs } = await tellSoon(world, node, 'clock', {}, withinMs(node))
     return { node, offsetMs: uptimeMs - clock.nowMs(), commandMs: clock.nowMs() - sentMs }
   })
 }
@@ -59,16 +60,15 @@ function readClocks(world: Switching, nodes: readonly string[], withinMs: (node:
 function rehearse(world: Switching, clocks: readonly NodeClock[], network: Network) {
   const { clock } = world
   return clocks.map(async ({ node, offsetMs, commandMs }): Promise<NodePace> => {
-    const forMs = network === 'cilium' ? patienceMs : listingMs(commandMs)
+    const withinMs = (network === 'cilium' ? patienceMs : 0) + 2 * answerMs.least
     const sentMs = clock.nowMs()
-    const said = await tellSoon(world, node, ['measure', network, forMs], forMs + answerMs.least)
-    const [ahead, uptime, took] = said.split(' ')
+    const { aheadMs, uptimeMs, tookMs } = await tellSoon(world, node, 'measure', { network }, withinMs)
     return {
       node,
       // An answer is never early, so the larger offset is the better one.
-      offsetMs: Math.max(offsetMs, timeIn(node, uptime) - clock.nowMs()),
-      commandMs: Math.max(commandMs, clock.nowMs() - sentMs - timeIn(node, took)),
-      aheadMs: timeIn(node, ahead),
+      offsetMs: Math.max(offsetMs, uptimeMs - clock.nowMs()),
+      commandMs: Math.max(commandMs, clock.nowMs() - sentMs - tookMs),
+      aheadMs,
     }
   })
 }
@@ -79,8 +79,8 @@ function propose(world: Switching, paces: readonly NodePace[], network: Network,
   // An offset may be too small by the time that an answer takes, but not too large: unless the node has booted since.
   const earlyMs = timing.leadMs + timing.answerMs
   return paces.map(async ({ node, offsetMs }) => {
-    const command = ['propose', network, atMs + offsetMs, timing.holdMs, earlyMs, timing.lateMs]
-    return { node, lateMs: timeIn(node, await tellSoon(world, node, command, earlyMs)) }
+    const order = { network, atMs: atMs + offsetMs, forMs: timing.holdMs, earlyMs, lateMs: timing.lateMs }
+    return { node, ...(await tellSoon(world, node, 'propose', order, earlyMs)) }
   })
 }
 
@@ -89,8 +89,8 @@ async function noteSlowest(task: TaskContext, key: string, switched: readonly { 
   if (last) await task.note(key, `the slowest node, ${last.node}, switched in ${last.lateMs} ms`)
 }
 
-const renew = (world: Switching, node: string, network: Network, timing: Timing): Promise<string> =>
-  tellSoon(world, node, ['renew', network, timing.holdMs], timing.answerMs)
+const renew = (world: Switching, node: string, network: Network, timing: Timing): Promise<unknown> =>
+  tellSoon(world, node, 'renew', { network, forMs: timing.holdMs }, timing.answerMs)
 
 /** Calls `again` at once and then every few seconds, until `work` ends. If it fails, `work` is given up. */
 async function meanwhile(
@@ -134,7 +134,7 @@ async function confirm(world: Switching, nodes: readonly string[], network: Netw
   })
   const behind = new Set(nodes)
   const ask = async (node: string) => {
-    if ((await tellSoon(world, node, ['ask'], patienceMs)) === network) behind.delete(node)
+    if ((await tellSoon(world, node, 'ask', {}, patienceMs)).network === network) behind.delete(node)
   }
   const problem = async () => {
     await Promise.all([...behind].map(ask))
@@ -181,7 +181,7 @@ const backText = (missing: readonly string[]): string =>
     : `flannel carries the pods again, except on ${missing.join(', ')}. A node that does not answer follows by itself when it reaches the API`
 
 /** The answers of those that gave one, and why the others did not. */
-async function answered<Answer>(promises: Promise<Answer>[]): Promise<[Answer[], string[]]> {
+async function answered<Value>(promises: Promise<Value>[]): Promise<[Value[], string[]]> {
   const settled = await Promise.allSettled(promises)
   const errors = settled.flatMap((one): unknown[] => (one.status === 'rejected' ? [one.reason] : []))
   for (const error of errors) if (!(error instanceof MigrateError)) throw error
@@ -210,9 +210,9 @@ export async function switchToFlannel(world: Switching, task: TaskContext, suspe
       backText(world.nodes.names.filter((node) => !switched.includes(node))),
     )
   const left = asked.filter((node) => !nodes.includes(node))
-  const now = ['propose', 'flannel', 0, timing.holdMs, 0, timing.lateMs]
+  const now = { network: 'flannel', atMs: 0, forMs: timing.holdMs, earlyMs: 0, lateMs: timing.lateMs } as const
   const [[, failures]] = await Promise.all([
-    answered(left.map((node) => tellSoon(world, node, now, patienceMs))),
+    answered(left.map((node) => tellSoon(world, node, 'propose', now, patienceMs))),
     meanwhile(world, task, renewAll, async (own) => {
       if (nodes.length > 0) await tellSwitched(nodes)
       if (left.length === 0) await noteSlowest(task, `timed at ${world.clock.nowMs()}`, inTime)

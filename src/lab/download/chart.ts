@@ -3,11 +3,11 @@ import { join } from 'node:path'
 import semver from 'semver'
 import { parse } from 'yaml'
 import { z } from 'zod'
+import { contentOf, type Get, parseAnswer } from '../../access/web.ts'
 import { InputError, messageOf } from '../../base/errors.ts'
 import { mustRun } from '../../base/program.ts'
 import { asFileName, type Downloads, downloadFile } from './file.ts'
 import type { Image } from './image.ts'
-import { contentOf, type Get, parseAnswer } from './web.ts'
 
 /** The list of a Helm repository (helm.sh/docs/topics/chart_repository). */
 const indexSchema = z.object({

@@ -1,3 +1,4 @@
+import { type Mirrors, openWeb } from '../../access/web.ts'
 import { InputError, MigrateError } from '../../base/errors.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { RealK3s } from '../real-k3s.ts'
@@ -5,7 +6,6 @@ import { downloadChart, readChart } from './chart.ts'
 import type { Architecture, Downloads, Progress } from './file.ts'
 import { downloadImage } from './image.ts'
 import { downloadRelease, versionOf } from './k3s-release.ts'
-import { type Mirrors, openWeb } from './web.ts'
 
 interface Wanted {
   /** A version or a channel of K3s. */

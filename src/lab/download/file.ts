@@ -13,8 +13,8 @@ import {
 import { dirname } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { type Get, piecesOf, TransientError, type Web } from '../../access/web.ts'
 import { FailedError, messageOf } from '../../base/errors.ts'
-import { type Get, piecesOf, TransientError, type Web } from './web.ts'
 
 export interface Progress {
   /** Prints a line. */

@@ -1,13 +1,13 @@
 import { existsSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
+import { contentOf, type Get, parseAnswer } from '../../access/web.ts'
 import { FailedError } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
 import { mustRun } from '../../base/program.ts'
 import { sha256 } from '../../engine/json.ts'
 import { type Architecture, asFileName, type Downloads, downloadFile, wrongChecksum } from './file.ts'
 import { openRepository, type Repository } from './registry.ts'
-import { contentOf, type Get, parseAnswer } from './web.ts'
 
 export interface Image {
   /** With its registry: `quay.io/cilium/cilium`. */

@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
+import { contentOf, type Get, type Web } from '../../access/web.ts'
 import { FailedError, InputError } from '../../base/errors.ts'
 import { type Downloads, downloadFile } from './file.ts'
-import { contentOf, type Get, type Web } from './web.ts'
 
 // The addresses are those of K3s' own installer (get.k3s.io).
 const channels = 'https://update.k3s.io/v1-release/channels'

@@ -1,7 +1,7 @@
 import { z } from 'zod'
+import { type Answer, contentOf, type Get, parseAnswer, type Web } from '../../access/web.ts'
 import { FailedError } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
-import { type Answer, contentOf, type Get, parseAnswer, type Web } from './web.ts'
 
 /** Asks for `manifests/REFERENCE` or `blobs/DIGEST` of one repository. */
 export type Repository = (path: string, ...request: Parameters<Get>) => Promise<Answer>

@@ -34,14 +34,6 @@ look; ${namesakes} look; ${agent}; look; echo $pid`,
   })
 
   test.each([
-    ['runs only its programs', agent, 'f1 cilium-dbg\nf1 bpftool\n'],
-    ['runs nothing while it is down', '', ''],
-  ])('the switch %s', (_, start, ran) => {
-    const script = `${source('in-place/node/connections.sh')}\nin_agent cilium-dbg; in_agent bpftool; cat /run/ran`
-    expect(onContainerHost(`${namesakes}${start}\nsh -c "$SCRIPT"`, { SCRIPT: script })).toBe(ran)
-  })
-
-  test.each([
     ['only the agent', agent, ['f1']],
     ['nobody while it is down', '', []],
   ])('endpoints are read from, and policies are switched in, %s', (_, start, entered) => {

@@ -1,46 +1,38 @@
-import { describe, expect, test } from 'vitest'
-import { shellFile } from '../../../src/base/shell-file.ts'
-import { isRoot, onContainerHost } from '../../support/containers.ts'
+import { expect, test } from 'vitest'
+import { collectScript } from '../../../src/cluster/collect/collect.ts'
+import { parseSections } from '../../../src/cluster/facts/sections.ts'
+import { interfacesFamily } from '../../../src/cluster/in-place/interfaces.ts'
+import { describeOnNodes, twoPods } from './support/cluster.ts'
+import { startPod } from './support/pods.ts'
+import { podState } from './support/state.ts'
 
-const pods = ['each-pod', 'pods']
-  .map((name) => shellFile(import.meta.url, `../../../src/cluster/in-place/node/${name}.sh`))
-  .join('\n')
+describeOnNodes("the node's end of a pod's eth0", () => {
+  test("is never another interface of the node or another pod's, whatever a pod with NET_ADMIN does", async () => {
+    const { cluster, n0, here } = await twoPods()
+    await n0.sh(`ip link add uplink index 20 type veth peer name wire index 21
+      ip netns add nested; ip netns add deeper
+      ip netns add other; ip link add vethother index 31 type veth peer name eth0 index 9 netns other`)
+    const tricks = {
+      uplink: 'link add eth0 index 21 type veth peer name peer index 20 netns nested',
+      neighbour: 'link add eth0 index 9 type veth peer name peer index 31 netns deeper',
+      bridge: 'link add eth0 type bridge',
+    }
+    const hostile = []
+    for (const [name, trick] of Object.entries(tricks)) {
+      const pod = await startPod(n0, name)
+      await pod.sh(`ip link set eth0 down; ip link set eth0 name eth0-nic; ip ${trick}
+        ip link set eth0 alias '@if//;e echo alias >> /run/ran #:'`)
+      hostile.push(pod.uid)
+    }
+    await here.sh(`ip link set eth0 alias '@if20: link/ether x","y '`)
+    const facts = interfacesFamily.parse(parseSections(await n0.must(['sh'], collectScript(['interfaces']))))
+    expect(facts.changed).toEqual(hostile.toSorted())
 
-/** What find_link says of a pod that has run these commands of `ip`, as one with NET_ADMIN can. */
-const found = (...commands: string[]) =>
-  onContainerHost(
-    `ip link add uplink index 20 type veth peer name wire index 21
-ip link add cni0 type bridge
-for pod in cni-1 cni-12 nested; do ip netns add $pod; done
-ip link add vethmine index 30 master cni0 type veth peer name eth0 index 2 address 02:00:00:00:00:01 netns cni-1
-ip link add vethother index 31 master cni0 type veth peer name eth0 index 9 netns cni-12
-${commands.map((command) => `ip -n cni-1 ${command}`).join('\n')}
-sh -c "$SCRIPT" 2>&1; cat /run/ran`,
-    { SCRIPT: `${pods}\nif find_link /var/run/netns/cni-1; then echo "$link $index $mac"; fi` },
-  ).trim()
-
-const renamed = 'link set eth0 name eth0-nic'
-const refused = 'its eth0 is not the veth that flannel made'
-
-describe.skipIf(!isRoot)("the node's end of a pod's eth0", () => {
-  test('is found, whatever the alias says', () => {
-    expect(found()).toBe('vethmine 30 02:00:00:00:00:01')
-    expect(found(`link set eth0 alias '@if20: link/ether x","y '`)).toBe('vethmine 30 02:00:00:00:00:01')
-  })
-
-  test("is never another interface of the node, or another pod's", () => {
-    for (const [own, peer] of [
-      [21, 20],
-      [9, 31],
-    ])
-      expect(found(renamed, `link add eth0 index ${own} type veth peer name peer index ${peer} netns nested`)).toBe(
-        refused,
-      )
-  })
-
-  test('is not found for an eth0 of another kind, and its alias is no command', () => {
-    const alias = `'@if//;e echo alias >> /run/ran #:'`
-    expect(found(renamed, 'link add eth0 type bridge')).toBe(refused)
-    expect(found(renamed, 'link add eth0 type bridge', `link set eth0 alias ${alias}`)).toBe(refused)
+    await cluster.installCilium()
+    const { stderr } = await n0.attempt(['adopt'])
+    const refused = Object.keys(tricks).map((name) => `shop/${name}: its eth0 is not the veth that flannel made`)
+    expect(stderr.split('\n').sort()).toEqual(refused.sort())
+    expect((await podState(here)).outside.link.ifname).toBe(here.lxc)
+    await n0.sh('ip link show uplink; ip link show vethother; test ! -e /run/ran')
   })
 })

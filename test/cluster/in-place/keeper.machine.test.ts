@@ -1,10 +1,8 @@
 import { expect, test } from 'vitest'
 import { parseSections, sectionsScript } from '../../../src/cluster/facts/sections.ts'
 import { handoverFamily } from '../../../src/cluster/in-place/facts.ts'
-import { standByArguments } from '../../../src/cluster/in-place/layout.ts'
-import { tell } from '../../../src/cluster/in-place/program.ts'
 import { keepersWork } from '../../../src/cluster/in-place/proof.ts'
-import { describeOnNodes, eventually, twoPods } from './support/cluster.ts'
+import { anyTime, describeOnNodes, eventually, twoPods } from './support/cluster.ts'
 import { keeper } from './support/node.ts'
 import { nodeState } from './support/state.ts'
 import { carrier, open } from './support/traffic.ts'
@@ -19,8 +17,7 @@ describeOnNodes('the keeper', () => {
       const send = `import socket as s; one = s.socket(type=s.SOCK_DGRAM); one.settimeout(1); one.connect(('${n1.address}', ${port})); one.send(b'?'); one.recv(1)`
       return (await n0.run(['python3', '-c', send])).stderr.includes('ConnectionRefusedError')
     }
-    await n0.putProgram()
-    await n0.tell('stand-by', 'flannel', ...standByArguments({ ...n0.layout, fence: { device: 'eth0', port: 8473 } }))
+    await n0.tell(...n0.commands.standBy('flannel', { fence: { device: 'eth0', port: 8473 } }))
     expect([await arrives(8473), await arrives(8474)]).toEqual([false, true])
     await n0.sh('tc qdisc delete dev eth0 clsact')
     await eventually(() => arrives(8473)).toBe(false)
@@ -38,7 +35,6 @@ describeOnNodes('the keeper', () => {
     await n0.sh(`mount -t tmpfs none /sys/fs/cgroup
       for file in ${files.join(' ')}; do mkdir -p $(dirname $file); echo ${usual} > $file; done`)
 
-    await n0.putProgram()
     await n0.tell(...n0.commands.standBy('flannel'))
     await n0.tell(...n0.commands.standBy('flannel'))
     expect(await weights()).toEqual([4 * usual, 4 * usual, usual])
@@ -57,13 +53,15 @@ describeOnNodes('the keeper', () => {
     expect(await cluster.propose('cilium', 2_000)).toHaveLength(2)
     await eventually(cluster.networks).toEqual(both('flannel'))
     await before.use()
-    await expect(n0.tell('renew', 'cilium', '10000')).rejects.toThrow('the node has switched back by itself')
+    await expect(n0.tell('renew', { network: 'cilium', forMs: 10000 })).rejects.toThrow(
+      'the node has switched back by itself',
+    )
 
     // The last renewal counts, whatever the order said.
     await cluster.propose('cilium')
     expect(await carrier(here, there)).toBe('cilium')
     const meanwhile = await open(here, there)
-    await cluster.tellAll('renew', 'cilium', '2000')
+    await cluster.tellAll('renew', { network: 'cilium', forMs: 2000 })
     await eventually(cluster.networks).toEqual(both('flannel'))
     await meanwhile.use()
     expect(await carrier(here, there)).toBe('flannel')
@@ -88,8 +86,43 @@ describeOnNodes('the keeper', () => {
     expect(await carrier(here, there)).toBe('flannel')
   })
 
-  test('puts back routes, rules and interfaces that others take away', async () => {
+  test('in a quiet trial, asks the API nothing and starts no process', async () => {
+    const { cluster, n0 } = await twoPods()
+    await cluster.adopt()
+    await cluster.switchTo('cilium')
+    await cluster.tellAll('renew', { network: 'cilium', forMs: 0 })
+    await eventually(async () => (await cluster.api.call('counts')).watches).toBe(2)
+    await n0.agent.stop()
+    // It looks at its rules again after every change. Each program that it has waited for adds page faults to `cminflt`.
+    const look = async () => {
+      await n0.sh('ip route flush proto 197; iptables -N other; iptables -X other')
+      await eventually(() => n0.sh('ip route show proto 197')).not.toBe('')
+      const childFaults = await n0.sh(`cut -d ' ' -f 11 /proc/$(cat /run/${keeper}.pid)/stat`)
+      return { childFaults, ...(await cluster.api.call('counts')) }
+    }
+    const before = await look()
+    for (let round = 0; round < 10; round++) expect(await look()).toEqual(before)
+  })
+
+  test("asks every second where an earlier release's Role lets it not watch, and calls that no error", async () => {
+    const { cluster, n0 } = await twoPods()
+    await cluster.api.call('behave', { mayWatch: false })
+    await cluster.standBy()
+    for (const network of ['cilium', 'flannel']) {
+      await cluster.decide(network)
+      await eventually(n0.decision).toBe(network)
+    }
+    expect(await n0.sh('ls /run/cni-migrate-handover')).not.toContain('error')
+  })
+
+  test.each([
+    'nft',
+    'legacy',
+  ])('puts back routes, rules and interfaces that others take away, with iptables-%s', async (backend) => {
     const { cluster, n0, here, there } = await twoPods()
+    await n0.sh(`iptables-save > /run/rules; iptables -F; iptables -t nat -F
+      for name in iptables iptables-save iptables-restore; do ln -s /usr/sbin/xtables-${backend}-multi /usr/local/sbin/$name; done
+      /usr/local/sbin/iptables-restore < /run/rules`)
     await cluster.adopt()
     await n0.sh(`ip link set ${here.lxc} down`)
     await eventually(() => n0.sh(`cat /sys/class/net/${here.lxc}/operstate`)).toBe('up')
@@ -112,7 +145,6 @@ describeOnNodes('the keeper', () => {
       )[0]
     }
     await cluster.adopt()
-    // As for an `ip` that may not open our files.
     await n0.sh('cd /var/lib/cni-migrate/handover; mv routes-flannel aside')
     await eventually(found).toMatch(/^warns: it has been failing for .*routes-flannel/)
     await n0.sh(`systemctl restart ${keeper}; cd /var/lib/cni-migrate/handover; mv aside routes-flannel`)
@@ -124,9 +156,9 @@ describeOnNodes('the keeper', () => {
 
     // 2,000 routes that fail make one short line.
     await n0.sh(
-      `for at in $(seq 2000); do echo 'route replace 10.42.9.0/25 dev none'; done >> /var/lib/cni-migrate/handover/routes-flannel`,
+      `for at in $(seq 2000); do echo 'route replace 10.42.9.0/25 dev none'$at''; done >> /var/lib/cni-migrate/handover/routes-flannel`,
     )
-    await eventually(found).toMatch(/^warns: .*Cannot find device/)
+    await eventually(found).toMatch(/^warns: .*no route through none1/)
     expect(Number(await n0.sh('wc -c < /run/cni-migrate-handover/error'))).toBeLessThan(350)
     await n0.sh(`systemctl stop ${keeper}`)
     expect(await found()).toMatch(/^blocks: .* does not run/)
@@ -141,8 +173,7 @@ describeOnNodes('the keeper', () => {
       ip -6 route add fd00:7::/64 dev lo proto 197`)
     const before = await pinned()
     const ipv6 = { own: 'fd00:42::/64', others: [], cluster: 'fd00:42::/56' }
-    await n0.putProgram()
-    await n0.tell('stand-by', 'flannel', ...standByArguments({ ...n0.layout, ipv6 }))
+    await n0.tell(...n0.commands.standBy('flannel', { ipv6 }))
     expect(await pinned()).toContain('fd00:42::/65')
     await n0.tell(...n0.commands.standDown('flannel'))
     expect(await pinned()).toBe(before)
@@ -150,28 +181,27 @@ describeOnNodes('the keeper', () => {
 
   test('an order that comes after its end does not switch the node in the next run', async () => {
     const { n0 } = await twoPods()
-    await expect(n0.tell('propose', 'cilium', await n0.tell('clock'), '600000', '60000', '60000')).rejects.toThrow(
-      'no keeper',
-    )
-    await n0.putProgram()
+    await n0.tell(...n0.commands.standBy('flannel'))
+    const late = { network: 'cilium', atMs: await n0.uptimeMs(), forMs: 600_000, ...anyTime }
+    await n0.tell(...n0.commands.standDown('flannel'))
+    await expect(n0.tell('propose', late)).rejects.toThrow('no keeper')
     await n0.tell(...n0.commands.standBy('flannel'))
     expect(n0.network()).toBe('flannel')
   })
 
-  test('gets the routes of 2,000 nodes, which are too many for a command line', async () => {
-    const { cluster, n0 } = await twoPods()
+  test('gets the routes of 2,000 nodes', async () => {
+    const { n0 } = await twoPods()
     const others = Array.from({ length: 1_999 }, (_none, at) => `10.${48 + (at >> 8)}.${at & 255}.0/24`)
-    await n0.putProgram()
-    await tell(cluster.world, n0.name, ['stand-by', 'flannel', ...standByArguments({ ...n0.layout, others })], 60_000)
+    await n0.tell(...n0.commands.standBy('flannel', { others }))
     expect(await n0.sh('ip route show proto 197 | wc -l')).toBe('4000')
   })
 
   test('stays on Cilium from the commit on, and refuses what would cut pods off', async () => {
     const { cluster, n0, here, there } = await twoPods()
     await cluster.adopt()
-    const uptimeMs = Number(await n0.tell('clock'))
+    const uptimeMs = await n0.uptimeMs()
     const order = (network: string, inMs: number) =>
-      n0.tell('propose', network, `${uptimeMs + inMs}`, '10000', '6000', '3000')
+      n0.tell('propose', { network, atMs: uptimeMs + inMs, forMs: 10_000, earlyMs: 6_000, lateMs: 3_000 })
     await expect(order('cilium', -3_000)).rejects.toThrow('came too late')
     await expect(order('cilium', 600_000)).rejects.toThrow('too far ahead')
     // The way back is never refused, and does not wait for such a moment.
@@ -180,14 +210,14 @@ describeOnNodes('the keeper', () => {
     await expect(n0.tell('commit')).rejects.toThrow('flannel carries the pods')
 
     await cluster.switchTo('cilium')
-    await expect(n0.tell('release')).rejects.toThrow('Cilium still carries the pods')
+    await expect(n0.tell('release')).rejects.toThrow('still on Cilium')
     await n0.sh('rm /opt/cni/bin/portmap')
     await expect(n0.tell('commit')).rejects.toThrow('/opt/cni/bin/portmap is missing')
     await n0.sh('touch /opt/cni/bin/portmap')
 
     await cluster.tellAll('commit')
     await expect(order('flannel', 0)).rejects.toThrow('committed to Cilium')
-    await cluster.tellAll('renew', 'cilium', '0')
+    await cluster.tellAll('renew', { network: 'cilium', forMs: 0 })
     await cluster.decide('flannel')
     await cluster.hearOf('flannel')
     // It has looked at the decision when it has started.

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { anyTime, describeOnNodes, eventually, twoPods } from './support/cluster.ts'
-import { armKills, atEachChange, isKilled, killerAt } from './support/kills.ts'
+import { atEachChange, isKilled, killerAt } from './support/kills.ts'
 import { startPod } from './support/pods.ts'
 import { nodeState, podState } from './support/state.ts'
 import { carrier, open, proxy, service } from './support/traffic.ts'
@@ -12,7 +12,6 @@ describeOnNodes('killed before each of its changes', () => {
   test('adopt and release leave the pod connected, and either of them finishes', async () => {
     const { cluster, n0, here, there } = await twoPods()
     await cluster.installCilium()
-    await armKills(n0)
     const held = await open(there, here)
     const state = () => Promise.all([podState(here), endpoints(n0)])
     const flannels = await state()
@@ -48,16 +47,12 @@ describeOnNodes('killed before each of its changes', () => {
     await proxy(cluster, there)
     await cluster.adopt()
     await cluster.tellAll('get-ready')
-    await armKills(n0)
     const { outside } = cluster
     const held = await Promise.all([open(here, there), open(outside, there, n0.address, service.nodePort)])
     const flannels = await nodeState(n0)
     const orderNow = async (node, network: string) => [
       'propose',
-      network,
-      await node.tell('clock'),
-      '600000',
-      ...anyTime,
+      { network, atMs: await node.uptimeMs(), forMs: 600_000, ...anyTime },
     ]
     const switchNode = async (node, network: string) => node.tell(...(await orderNow(node, network)))
 
@@ -84,12 +79,11 @@ describeOnNodes('killed before each of its changes', () => {
     const { cluster, n0, there } = await twoPods()
     await cluster.adopt()
     await cluster.switchTo('cilium')
-    await armKills(n0)
     const state = () => Promise.all([nodeState(n0), n0.leases(), endpoints(n0)])
     const before = await state()
 
     const kills = await atEachChange(n0, async (change) => {
-      const pod = await startPod(n0, 'new', { before: killerAt(change) }).catch((error) => {
+      const pod = await startPod(n0, 'new', { before: killerAt(n0, change) }).catch((error) => {
         expect(error.message).toContain('ended with SIGKILL')
       })
       if (pod) expect(await carrier(there, pod)).toBe('cilium')
@@ -101,11 +95,9 @@ describeOnNodes('killed before each of its changes', () => {
 
   test('stand-by and stand-down finish when they are repeated, and stand-down undoes half a stand-by', async () => {
     const { n0, here, there } = await twoPods()
-    await armKills(n0)
     const held = await open(there, here)
     const [standBy, standDown] = [n0.commands.standBy('flannel'), n0.commands.standDown('flannel')]
     const flannels = await nodeState(n0)
-    await n0.putProgram()
     await n0.tell(...standBy)
     const standingBy = await nodeState(n0)
 
@@ -114,12 +106,10 @@ describeOnNodes('killed before each of its changes', () => {
       await held.use()
       await n0.tell(...standDown)
       expect(await nodeState(n0)).toEqual(flannels)
-      await n0.putProgram()
       const wasByKilled = await isKilled(n0, standBy, change)
       await held.use()
       await n0.tell(...standDown)
       expect(await nodeState(n0)).toEqual(flannels)
-      await n0.putProgram()
       await isKilled(n0, standBy, change)
       await n0.tell(...standBy)
       expect(await nodeState(n0)).toEqual(standingBy)

@@ -1,7 +1,12 @@
 import { expect, test } from 'vitest'
-import { flannelRoutes, layoutOf, pinnedRoutes, standByArguments } from '../../../src/cluster/in-place/layout.ts'
+import * as layouts from '../../../src/cluster/in-place/layout.ts'
 import { onNetwork } from '../../support/on-network.ts'
 import { someFacts } from '../../support/some-facts.ts'
+
+const { layoutOf, routeText, standByOrder } = layouts
+const textOf = (routes) => routes.map(routeText).join('\n')
+const pinnedRoutes = (layout, network) => textOf(layouts.pinnedRoutes(layout, network))
+const flannelRoutes = (layout) => textOf(layouts.flannelRoutes(layout))
 
 const cluster = '10.42.0.0/16'
 const withMtu = (mtu: number) => ({ cilium: { mtu, tunnelPort: 8473 } })
@@ -53,10 +58,17 @@ test("a rollback gives back the whole ranges, without our protocol's number", ()
 
 test('in a large cluster a node has routes to all others, and tries its tunnel to eight', () => {
   const others = Array.from({ length: 30 }, (_, at) => `10.42.${10 + at}.0/24`)
-  const [settings, , cilium, peers] = standByArguments({ ...layout, others })
-  expect(settings).toBe('10.42.2.1 10.42.2.0/23 1450 10.42.0.0/16\nflannel.1 1450')
-  expect(cilium.split('\n')).toHaveLength(62)
-  expect(peers.split('\n')).toEqual([10, 11, 12, 13, 14, 15, 16, 17].map((n) => `10.42.${n}.1 10.42.${n}.0`))
+  const { settings, ciliumRoutes, peers } = standByOrder({ ...layout, others }, 'flannel')
+  expect(settings).toEqual({
+    families: [{ router: '10.42.2.1', own: '10.42.2.0/23', cluster }],
+    flannelMtu: 1450,
+    ciliumMtu: 1450,
+    flannelLink: 'flannel.1',
+  })
+  expect(ciliumRoutes).toHaveLength(62)
+  expect(peers).toEqual(
+    [10, 11, 12, 13, 14, 15, 16, 17].map((n) => ({ router: `10.42.${n}.1`, flannel: `10.42.${n}.0` })),
+  )
 })
 
 test('with host-gw, both networks route through the other nodes, and pods keep the MTU', () => {
@@ -65,28 +77,30 @@ test('with host-gw, both networks route through the other nodes, and pods keep t
   for (const network of ['flannel', 'cilium'])
     expect(pinnedRoutes(direct, network)).toContain(`route replace 10.42.1.128/25 proto 197 via ${address}\n`)
   expect(flannelRoutes(direct)).toContain(`route replace 10.42.1.0/24 via ${address}`)
-  expect(standByArguments(direct)).toEqual([
-    expect.stringMatching(/ 1500 .*\n- 1500$/),
-    expect.anything(),
-    expect.anything(),
-    '',
-  ])
+  const { settings, peers } = standByOrder(direct, 'flannel')
+  expect([settings, peers]).toEqual([{ families: expect.anything(), flannelMtu: 1500, ciliumMtu: 1500 }, []])
 })
 
 test('with WireGuard, a node fences its uplink, and tries its tunnel to all others', () => {
   const others = Array.from({ length: 30 }, (_, at) => `10.42.${10 + at}.0/24`)
   const encrypted = { ...layoutOf(onNetwork('wireguard-native'), 's1', withMtu(1500)), others }
-  const [settings, flannel, cilium, peers] = standByArguments(encrypted)
-  expect(settings).toBe('10.42.0.1 10.42.0.0/24 1420 10.42.0.0/16\nflannel-wg 1355 eth0 8473')
+  const { settings, peers, ...routes } = standByOrder(encrypted, 'flannel')
+  const [flannel, cilium] = [routes.flannelRoutes, routes.ciliumRoutes].map(textOf)
+  const fence = { device: 'eth0', port: 8473 }
+  expect(settings).toMatchObject({ flannelMtu: 1420, ciliumMtu: 1355, flannelLink: 'flannel-wg', fence })
   expect(flannel).toContain('10.42.10.0/25 proto 197 dev flannel-wg\n')
   expect(cilium).toContain('10.42.10.0/25 proto 197 dev cilium_host src 10.42.0.1 mtu 1355\n')
-  expect(peers.split('\n')).toHaveLength(30)
+  expect(peers).toHaveLength(30)
   expect(flannelRoutes(encrypted)).not.toContain('flannel-wg')
 })
 
 test('if dual-stack, the ranges of IPv6 are pinned too', () => {
   const both = layoutOf(onNetwork('vxlan', { dualStack: true }), 's1', withMtu(1500))
-  expect(standByArguments(both)[0]).toMatch(/\nfd00:42::1 fd00:42::\/64 fd00:42::\/56$/)
+  expect(standByOrder(both, 'flannel').settings.families[1]).toEqual({
+    router: 'fd00:42::1',
+    own: 'fd00:42::/64',
+    cluster: 'fd00:42::/56',
+  })
   expect(pinnedRoutes(both, 'flannel')).toContain(
     'fd00:42:0:1:8000::/65 proto 197 via fd00:42:0:1:: dev flannel-v6.1 onlink',
   )

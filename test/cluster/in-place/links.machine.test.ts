@@ -1,10 +1,9 @@
-import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { parseSections, sectionsScript } from '../../../src/cluster/facts/sections.ts'
 import { movedFamily, podsMended } from '../../../src/cluster/in-place/moved-pods.ts'
 import { renewKeeper } from '../../../src/cluster/in-place/standby.ts'
 import { describeOnNodes, eventually, twoPods } from './support/cluster.ts'
-import { keeper } from './support/node.ts'
+import { digest, keeper, programs } from './support/node.ts'
 import { type Pod, startPod } from './support/pods.ts'
 import { podState } from './support/state.ts'
 import { carrier, echo, open, proxy, service } from './support/traffic.ts'
@@ -87,7 +86,7 @@ describeOnNodes("a moved pod's interface", () => {
     await asEarlierRelease(here)
     expect(await moved(n0)).toEqual({ like: [], unlike: ['shop/here'] })
     const held = await open(native, here)
-    await podsMended.apply(cluster.world, n0.name, {}, { remainingMs: () => 60_000 })
+    await podsMended.apply(n0.world(), n0.name, {}, { remainingMs: () => 60_000 })
     expect(await shapeOf(here)).toEqual(adopted)
     expect(await echo(n0, here, 1440)).toBe(1440)
     await held.use()
@@ -107,7 +106,7 @@ describeOnNodes("a moved pod's interface", () => {
     await cluster.adopt()
     // A release would take it along.
     await n0.sh(`tc filter add dev ${here.lxc} egress pref 9 bpf direct-action bytecode '1,6 0 0 0'`)
-    await n0.sh('sh /var/lib/cni-migrate/handover/program adopt')
+    await n0.tell('adopt')
     expect(await n0.sh(`tc filter show dev ${here.lxc} egress`)).toContain('pref 9')
   })
 
@@ -146,7 +145,7 @@ describeOnNodes("a moved pod's interface", () => {
     await here.sh(`ip route add ${subnet} ${here.address} mtu 1450; ip route delete ${n0.router}`)
     expect((await moved(n0)).unlike).toContain('shop/here')
 
-    await podsMended.apply(cluster.world, n0.name, {}, { remainingMs: () => 60_000 })
+    await podsMended.apply(n0.world(), n0.name, {}, { remainingMs: () => 60_000 })
     expect(await shapeOf(here)).toEqual(adopted)
     expect((await shapeOf(late)).routes).toContain(`${toOffice} mtu 1450`)
     expect((await shapeOf(early)).routes).toEqual(
@@ -159,22 +158,23 @@ describeOnNodes("a moved pod's interface", () => {
     await cluster.adopt()
     await cluster.switchTo('cilium')
     const adopted = await shapeOf(here)
-    const copies = ['/var/lib/cni-migrate/handover/program', `${n0.layout.pluginFolder}/cni-migrate`]
-    const programs = () => copies.map((file) => readFileSync(n0.path(file), 'utf8'))
-    const present = programs()
-    expect(await renewKeeper(cluster.world, n0.name)).toBe(false)
+    const plugin = `${n0.layout.pluginFolder}/cni-migrate`
+    expect(await renewKeeper(n0.world(), n0.name)).toBe(false)
 
-    await n0.sh(`systemctl stop ${keeper}; rm /var/lib/cni-migrate/handover/running
-      echo '[ "$1" = boot ] || exec sleep 600' | tee ${copies.join(' ')}
+    await n0.sh(`systemctl stop ${keeper}; cd /var/lib/cni-migrate/handover; rm -r running ${plugin} ${programs}
+      echo '[ "$1" = boot ] || exec sleep 600' | tee program ${plugin}
+      sed -i "s|/usr/bin/env [^ ]*|/bin/sh $PWD/program|" /etc/systemd/system/${keeper}
       systemctl restart ${keeper}`)
     await asEarlierRelease(here)
     const held = await open(there, here)
-    expect(await renewKeeper(cluster.world, n0.name)).toBe(true)
-    expect(programs()).toEqual(present)
+    expect(await renewKeeper(n0.world(), n0.name)).toBe(true)
+    const running = await n0.sh(`readlink -f ${plugin} /proc/$(cat /run/${keeper}.pid)/exe`)
+    expect(running.split('\n')).toEqual([`${programs}/${digest}`, `${programs}/${digest}`])
+    expect(await n0.sh('ls /var/lib/cni-migrate/handover')).not.toContain('program')
     await eventually(() => shapeOf(here)).toEqual(adopted)
     await held.use()
     expect(await carrier(there, here)).toBe('cilium')
-    expect(await renewKeeper(cluster.world, n0.name)).toBe(false)
+    expect(await renewKeeper(n0.world(), n0.name)).toBe(false)
   })
 
   test('reaches its node after systemd-sysctl has made every rp_filter strict, as on RHEL', async () => {
@@ -214,13 +214,14 @@ describeOnNodes("a moved pod's interface", () => {
 
   test("with SELinux, our file for systemd-sysctl gets the label of the host's own", async () => {
     const { n0 } = await twoPods()
-    await n0.sh(`mount -t tmpfs none /sys/fs; mkdir /sys/fs/selinux; touch /sys/fs/selinux/enforce
-      printf '#!/bin/sh\\necho "$*" >> /run/labelled' > /usr/local/sbin/chcon; chmod +x /usr/local/sbin/chcon`)
-    await n0.putProgram()
+    const label = 'system_u:object_r:system_conf_t:s0'
+    const python = (line: string) => n0.must(['python3', '-c', `import glob, os; ${line}`])
+    await n0.sh('mount -t tmpfs none /etc/sysctl.d')
+    await python(`os.setxattr('/etc/sysctl.d', 'security.selinux', b'${label}')`)
     await n0.tell(...n0.commands.standBy('flannel'))
-    expect(await n0.sh('cat /run/labelled')).toBe(
-      `--reference=/etc/sysctl.d /run/sysctl.d ${await n0.sh('ls /run/sysctl.d/*')}`,
-    )
+    const labels =
+      "[os.getxattr(one, 'security.selinux').decode() for one in glob.glob('/run/sysctl.d/**', recursive=True)]"
+    expect(await python(`print(*${labels})`)).toBe(`${label} ${label}`)
   })
 
   test("gets another index if the agent would take it for the peer of the node's eth0", async () => {

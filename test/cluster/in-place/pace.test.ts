@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { listingMs, nodesQuick, timingOf, whyTooSlow } from '../../../src/cluster/in-place/pace.ts'
+import { nodesQuick, timingOf, whyTooSlow } from '../../../src/cluster/in-place/pace.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 const quick = { node: 's1', offsetMs: 0, commandMs: 20, aheadMs: 350 }
@@ -18,7 +18,6 @@ test('the slowest node sets the times, and the lease leaves 2 s of the promised 
 
 test('the way back waits only so long, whatever a node says', () => {
   expect(timingOf(slow(4_000, 1e12), 'flannel').leadMs).toBe(8_000)
-  expect([20, 400, 4_000].map(listingMs)).toEqual([5_000, 8_000, 10_000])
 })
 
 test('a node that is too slow for the switch is named, with its time', () => {
@@ -28,9 +27,8 @@ test('a node that is too slow for the switch is named, with its time', () => {
 })
 
 test.each([
-  [10, 'fine', 'less than 30 ms'],
-  [70, 'warns', 'cut off for about 700 ms'],
-  [260, 'blocks', 'would not be back on flannel within 15 s'],
+  [260, 'fine', 'within 1500 ms'],
+  [1_600, 'blocks', 'would not be back on flannel within 15 s'],
 ])('pre-flight: a start of %s ms is %s', (startMs, level, detail) => {
   const facts = someFacts()
   facts.nodes.a1.host.startMs = startMs

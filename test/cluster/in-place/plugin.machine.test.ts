@@ -49,7 +49,7 @@ describeOnNodes('pods that start and end during the handover', () => {
     const unknown = await startPod(n0, 'unknown')
     await here.end()
     expect(await carrier(there, unknown)).toBe('flannel')
-    await expect(n0.tell('get-ready')).rejects.toThrow("Cilium's agent does not")
+    await expect(n0.tell('get-ready')).rejects.toThrow('the agent does not')
 
     await n0.startAgent()
     await cluster.switchTo('cilium')
@@ -58,8 +58,7 @@ describeOnNodes('pods that start and end during the handover', () => {
 
     await n0.agent.stop()
     const starting = startPod(n0, 'patient')
-    const sleepers = 'grep -lsa CNI_COMMAND=ADD $(grep -lsx sleep /proc/*/comm | sed s/comm$/environ/) </dev/null || :'
-    await eventually(() => n0.sh(sleepers)).not.toBe('')
+    await eventually(() => n0.sh('grep -lsx cni-migrate /proc/[0-9]*/comm || :')).not.toBe('')
     await n0.startAgent()
     expect(await carrier(there, await starting)).toBe('cilium')
   })
@@ -75,7 +74,7 @@ describeOnNodes('pods that start and end during the handover', () => {
     await expectOnly(n0, here)
 
     await cluster.switchTo('cilium')
-    await expect(startPod(n0, 'refused')).rejects.toThrow('"msg":"cni-migrate: the agent refuses the endpoint')
+    await expect(startPod(n0, 'refused')).rejects.toThrow('"msg": "cni-migrate: the agent refuses the endpoint')
     await expectOnly(n0, here)
   })
 

@@ -67,9 +67,10 @@ test('each forbidden packet that follows one to itself is of a new connection', 
   const ports = [{ protocol: 'TCP', port: 80, targetPort: 8080 }]
   facts.kube.services = [{ namespace: 'shop', name: 'own', clusterIp: '10.43.0.9', selector: { n: '0' }, ports }]
   const packets = () =>
-    dryPackets(facts, first.node, '10.42.0.1', 20_000).map(
-      ({ name, by, frame }) => `${name} ${by}:${frame.readUInt16BE(34)} ${frame.subarray(30, 34).join('.')}`,
-    )
+    dryPackets(facts, first.node, '10.42.0.1', 20_000).map(({ name, by = 'node', frame }) => {
+      const bytes = Buffer.from(frame, 'base64')
+      return `${name} ${by}:${bytes.readUInt16BE(34)} ${bytes.subarray(30, 34).join('.')}`
+    })
   facts.kube.policies = []
   expect(packets()).toEqual([])
   facts.kube.policies = [closing({ n: '1' })]

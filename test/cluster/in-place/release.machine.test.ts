@@ -1,14 +1,11 @@
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import { script } from '../../../src/access/ssh/run.ts'
-import { shellFile } from '../../../src/base/shell-file.ts'
 import { dryPackets } from '../../../src/cluster/in-place/dry-run.ts'
 import { trialFacts } from '../../support/kept-facts.ts'
 import { describeOnNodes, makeCluster } from './support/cluster.ts'
+import { standin } from './support/host.ts'
 import { startPod } from './support/pods.ts'
 import { balance, open, proxy, service } from './support/traffic.ts'
-
-const tryRelease = shellFile(import.meta.url, '../../../src/cluster/in-place/try-release.sh')
 
 /** Two adopted pods on one node. The stand-in's datapath closes every port but one, and the facts have a policy for that. */
 async function adopted() {
@@ -29,54 +26,66 @@ async function adopted() {
   const spec = policySpecSchema.parse({ podSelector: { matchLabels: { name: 'server' } } })
   facts.kube.policies = [{ namespace: 'shop', name: 'closed', spec }]
   const packets = dryPackets(facts, node.name, node.router, 20_000)
-    .map(({ name, by, frame }) => `${name} ${by} ${frame.toString('base64')}`)
-    .join('\n')
-  const attempt = (text = tryRelease, front = `${service.address}:${service.port}`) => {
-    const { argv, stdin } = script('try-release', text, [front, packets])
-    return node.run(argv, stdin)
-  }
+  const attempt = (apiService = `${service.address}:${service.port}`) =>
+    node.attempt(['try-release', { apiService, packets }])
+  /** From now on, what cilium-dbg prints goes through this script of sed. */
+  const misread = async (script: string) =>
+    node.must(
+      ['nsenter', '--mount', '--target', `${await node.agent.call('pid')}`, 'tee', '/usr/local/sbin/cilium-dbg'],
+      `#!/bin/sh\nsh ${standin}/cilium/cilium-dbg.sh "$@" | sed '${script}'`,
+    )
   async function tried(...args) {
     expect(await attempt(...args)).toMatchObject({ code: 0 })
     return (await node.sh('grep -v ^- /var/lib/cni-migrate/handover/tried')).trim().split('\n')
   }
   const table = () => node.sh('bpftool map dump pinned /sys/fs/bpf/tc/globals/cilium_ct4_global')
-  return { cluster, node, client, server, attempt, tried, table }
-}
-
-function changed(from: string, to: string) {
-  expect(tryRelease).toContain(from)
-  return tryRelease.replace(from, to)
+  return { cluster, node, client, server, attempt, misread, tried, table }
 }
 
 describeOnNodes('what is tried of a release', () => {
   test('one that fits passes and keeps no entry; each way not to fit is noticed', async () => {
-    const { node, client, attempt, tried, table } = await adopted()
+    const { node, client, attempt, misread, tried, table } = await adopted()
     expect(await tried()).toEqual(['table same', 'filters first', 'from-node passed', 'forbidden dropped'])
     expect(await table()).not.toContain('c0 00 02 07')
 
     const otherLayouts = [
-      ['little(0, 8) little(backend, 8)', 'little(backend, 8) little(0, 8)', 'differs'],
-      ['big(service) " " big(0)', 'big(0) " " big(service)', 'differs'],
-      ['big(port(second)) " " big(port(first))', 'big(port(first)) " " big(port(second))', 'differs'],
-      ['little(0, 12)', 'little(0, 20)', 'refused'],
+      ['s/ BackendID=[0-9]*/ BackendID=0/', 'differs'],
+      ['s/ RevNAT=[0-9]*/ RevNAT=0/', 'differs'],
+      ['s/:40000 -> \\(.*\\):80 /:80 -> \\1:40000 /', 'differs'],
+      ['s/ expires=[0-9]*/ expires=0/', 'differs'],
+      ['s/ (\\([0-9]*\\)) (1)$/ (\\11) (1)/', 'services-unread'],
+      ['', 'same'],
     ]
-    for (const [from, to, result] of otherLayouts)
-      expect(await tried(changed(from, to)), to).toContain(`table ${result}`)
-    expect(await tried(tryRelease, '10.43.9.9:443')).toContain('table services-unread')
-    expect(await tried(changed('\\0\\14\\0', '\\0\\15\\0'))).toContain('from-node dropped')
+    for (const [script, result] of otherLayouts) {
+      await misread(script)
+      expect(await tried(), script).toContain(`table ${result}`)
+    }
+    expect(await tried('10.43.9.9:443')).toContain('table services-unread')
+
+    const pinned = '/sys/fs/bpf/tc/globals/cilium_ct4_global_v2'
+    await node.sh(`bpftool map create ${pinned} type hash key 18 value 56 entries 9 name newer`)
+    expect(await tried()).toContain('table refused')
+    await node.sh(`rm ${pinned}`)
+
+    // As a release that knows the node by another mark.
+    await node.sh(
+      `tc filter replace dev cilium_host egress protocol all pref 2 handle 1 bpf da pinned /sys/fs/bpf/cilium/programs/cil_from_container`,
+    )
+    expect(await tried()).toContain('from-node dropped')
 
     await node.sh(`tc filter delete dev ${client.lxc} ingress pref 1`)
     expect(await tried()).toEqual(['table same', 'filters behind'])
 
     await node.agent.stop()
-    expect(await attempt()).toMatchObject({ code: 1, stderr: expect.stringContaining('agent does not run') })
+    expect(await attempt()).toMatchObject({ code: 1, stderr: expect.stringContaining('agent does not answer') })
   })
 
   test('a switch writes nothing into a table that differs, also with a keeper that a rollback has brought back', async () => {
-    const { cluster, node, client, server, tried, table } = await adopted()
-    const found = await tried(changed('little(0, 8) little(backend, 8)', 'little(backend, 8) little(0, 8)'))
+    const { cluster, node, client, server, misread, tried, table } = await adopted()
+    await misread('s/ BackendID=[0-9]*/ BackendID=0/')
+    const found = await tried()
     await node.sh('rm /var/lib/cni-migrate/handover/tried')
-    await node.tell(...node.commands.standBy('flannel'), found.toReversed().join('\n'))
+    await node.tell(...node.commands.standBy('flannel', {}, found.toReversed().join('\n')))
     await open(client, server)
     const before = await table()
     await cluster.switchTo('cilium')

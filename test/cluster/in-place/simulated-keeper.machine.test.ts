@@ -19,9 +19,13 @@ const shortMs = 4_000
 
 const decisionOf = async (keeper: Keeper) => (await keeper.read()).decision
 
-type Words = (string | number)[]
-const send = (keeper: Keeper, ...words: Words) => keeper.send(words.map(String))
-const clock = async (keeper: Keeper) => Number((await send(keeper, 'clock')()).stdout)
+type Words = [name: string, given?: object]
+const send = (keeper: Keeper, ...[name, given = {}]: Words) => keeper.send(name, given)
+const clock = async (keeper: Keeper) => JSON.parse((await send(keeper, 'clock')()).stdout).uptimeMs
+const proposal = (network: Network, atMs: number, forMs: number, earlyMs: number, lateMs: number): Words => [
+  'propose',
+  { network, atMs, forMs, earlyMs, lateMs },
+]
 
 async function answer(keeper: Keeper, ...words: Words) {
   const { code, stderr } = await send(keeper, ...words)()
@@ -39,7 +43,7 @@ const propose =
     const atMs = (await clock(keeper)) + inMs
     const answers = []
     while (answers.length < times)
-      answers.push(await answer(keeper, 'propose', network, atMs, leaseMs, earlyMs, lateMs))
+      answers.push(await answer(keeper, ...proposal(network, atMs, leaseMs, earlyMs, lateMs)))
     return { seen: { answers, isMomentOver: keeper.uptimeMs() >= atMs }, momentMs: atMs }
   }
 
@@ -47,7 +51,7 @@ const renew =
   (network: Network, leaseMs: number): Act =>
   async (keeper) => {
     const momentMs = keeper.uptimeMs()
-    return { seen: await answer(keeper, 'renew', network, leaseMs), momentMs }
+    return { seen: await answer(keeper, 'renew', { network, forMs: leaseMs }), momentMs }
   }
 
 /** No renewal arrives after the act, which gives a lease of `shortMs`. */
@@ -71,7 +75,7 @@ const behindOrderBack =
   (wordsOf: (atMs: number) => Words): Act =>
   async (keeper) => {
     const atMs = (await clock(keeper)) + 4_000
-    const ending = send(keeper, 'propose', 'flannel', atMs, longMs, 60_000, 60_000)
+    const ending = send(keeper, ...proposal('flannel', atMs, longMs, 60_000, 60_000))
     await eventually(() => decisionOf(keeper)).toBe('flannel')
     const seen = { answer: await answer(keeper, ...wordsOf(atMs)), isMomentOver: keeper.uptimeMs() >= atMs }
     return { seen: { ...seen, code: (await ending()).code }, momentMs: atMs }
@@ -107,7 +111,7 @@ const stories: Record<string, Story> = {
     ['Cilium', propose('cilium', 0), 'cilium'],
     ['flannel, too early', propose('flannel', longMs), 'flannel'],
     ['Cilium again', propose('cilium', 0), 'cilium'],
-    ['flannel, without a moment', order('propose', 'flannel', 0, longMs, 0, 3_000), 'flannel'],
+    ['flannel, without a moment', order(...proposal('flannel', 0, longMs, 0, 3_000)), 'flannel'],
   ],
   leases: [
     ['an order without renewal', runsOut(propose('cilium', 1_000, { leaseMs: shortMs })), 'flannel'],
@@ -115,7 +119,7 @@ const stories: Record<string, Story> = {
     ['an order whose lease ended on the way', propose('cilium', -5_000, { leaseMs: shortMs }), 'flannel'],
     ['Cilium', propose('cilium', 0), 'cilium'],
     ['a renewal of the other network', renew('flannel', 0), 'cilium'],
-    ['the keeper restarts', order('take-over', '/var/lib/rancher/k3s/data/cni'), 'cilium'],
+    ['the keeper restarts', order('take-over', { pluginFolder: '/var/lib/rancher/k3s/data/cni' }), 'cilium'],
     ['a last renewal', runsOut(renew('cilium', shortMs)), 'flannel'],
   ],
   'an order back and the lease': [
@@ -127,12 +131,12 @@ const stories: Record<string, Story> = {
   'orders that meet': [
     ['the API says Cilium', api('cilium'), 'cilium'],
     ['it is down', api(null), 'cilium'],
-    ['a renewal waits its turn', behindOrderBack(() => ['renew', 'cilium', longMs]), 'flannel'],
+    ['a renewal waits its turn', behindOrderBack(() => ['renew', { network: 'cilium', forMs: longMs }]), 'flannel'],
     ['the API says Cilium again', api('cilium'), 'flannel'],
     ['it is down again', api(null), 'flannel'],
     [
       'an order gets late as it waits',
-      behindOrderBack((atMs) => ['propose', 'cilium', atMs - 3_000, longMs, 60_000, 3_000]),
+      behindOrderBack((atMs) => proposal('cilium', atMs - 3_000, longMs, 60_000, 3_000)),
       'flannel',
     ],
   ],
@@ -168,7 +172,7 @@ const stories: Record<string, Story> = {
     ['Cilium', propose('cilium', 0), 'cilium'],
     ['on Cilium', order('commit'), 'cilium'],
     ['the lease ends', renew('cilium', 0), 'cilium'],
-    ['a delayed order back', order('propose', 'flannel', 0, longMs, 0, 3_000), 'cilium'],
+    ['a delayed order back', order(...proposal('flannel', 0, longMs, 0, 3_000)), 'cilium'],
     ['a boot', boot, 'cilium'],
     ['it is undone', order('uncommit'), 'flannel'],
   ],

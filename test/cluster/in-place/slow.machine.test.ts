@@ -1,75 +1,59 @@
 import { expect, test } from 'vitest'
-import { programFile, tellCopy } from '../../../src/cluster/in-place/program.ts'
 import { anyTime, describeOnNodes, eventually, twoPods } from './support/cluster.ts'
-import type { TestNode } from './support/node.ts'
+import { digest, programs } from './support/node.ts'
 import { startPod } from './support/pods.ts'
 import { balance, carrier, open, proxy, service } from './support/traffic.ts'
 
-/** Puts a script in front of a program of the node. `$real` is the program. */
-const wrap = (node: TestNode, program: string, script: string) =>
-  node.sh(
-    `real=$(command -v ${program}); { echo '#!/bin/sh'; echo "real=$real"; cat; } > /run/wrap; install /run/wrap /usr/local/sbin/${program}`,
-    script,
-  )
-
-/** cilium-dbg answers after so many seconds. Its calls are noted in /run/listed. */
-const slowAgent = (node: TestNode, seconds: number) =>
-  wrap(node, 'nsenter', `case $* in *cilium-dbg*) echo "$*" >> /run/listed; sleep ${seconds} ;; esac; exec $real "$@"`)
-
 describeOnNodes('a slow node', () => {
-  test('has time for cilium-dbg in both directions, and waits for it only once on the way back', async () => {
+  test('whose agent hangs hands its connections over in both directions, and goes back when its lease runs out', async () => {
     const { cluster, n0, n1, here, there } = await twoPods()
     const second = await startPod(n1, 'second')
     await proxy(cluster, there)
     await cluster.adopt()
     await balance(cluster, there, second)
-    await slowAgent(n0, 6)
     const ofFlannel = await open(here, there, service.address, service.port)
-    await cluster.switchTo('cilium')
+    const order = await cluster.order('cilium')
+    await n0.agent.call('hang')
+    await cluster.tellAll(...order)
     await ofFlannel.use()
 
     const ofCilium = await open(here, second, service.address, service.port)
-    await cluster.switchTo('flannel')
-    for (const connection of [ofFlannel, ofCilium]) await connection.use()
-    expect(await n0.sh("grep -c 'ct list' /run/listed")).toBe('1')
-  })
-
-  test('whose agent hangs goes back when its lease runs out', async () => {
-    const { cluster, n0, here, there } = await twoPods()
-    await cluster.adopt()
-    await cluster.propose('cilium')
-    await slowAgent(n0, 3_600)
-    await cluster.tellAll('renew', 'cilium', '2000')
+    await cluster.tellAll('renew', { network: 'cilium', forMs: 2_000 })
     await eventually(cluster.networks).toEqual(['flannel', 'flannel'])
+    for (const connection of [ofFlannel, ofCilium]) await connection.use()
     expect(await carrier(here, there)).toBe('flannel')
   })
 
-  test('starts its programs ahead of the moment, and neither the order nor the keeper switches before it', async () => {
+  test('begins ahead of the moment, and neither the order nor the keeper switches before it', async () => {
     const { cluster, n0, here, there } = await twoPods()
     await cluster.adopt()
     await cluster.tellAll('get-ready')
     await n0.sh('echo 600000 > /run/cni-migrate-handover/ahead')
-    const atMs = Number(await n0.tell('clock')) + 500_000
+    const atMs = (await n0.uptimeMs()) + 500_000
     const notingGroup = ['sh', '-c', 'echo $$ > /run/order; exec "$@"', 'sh']
-    const order = n0.attempt(['propose', 'cilium', `${atMs}`, '10000', '600000', '3000'], notingGroup)
-    const waiting = () => n0.sh(`grep -lzxs -- - /proc/[0-9]*/cmdline | sed 's/cmdline/comm/' | xargs -r cat | sort`)
-    await eventually(waiting).toBe('ip\ntc')
+    const given = { network: 'cilium', atMs, forMs: 10_000, earlyMs: 600_000, lateMs: 3_000 }
+    const order = n0.attempt(['propose', given], notingGroup)
+    /** The programs with a thread that sleeps in the kernel until the moment. */
+    const waiting = async () =>
+      (await n0.sh('ps -eLo wchan:30,time,args')).match(/(?<=nanosleep .*\/data\/cni-migrate\/\S+ )\w+/g) ?? []
+    await eventually(waiting).toContain('propose')
     expect(await carrier(here, there)).toBe('flannel')
 
     await n0.sh('kill -KILL -$(cat /run/order)')
     await order
-    await eventually(waiting).toBe('ip\ntc')
+    await eventually(waiting).toEqual(['keep'])
     expect([n0.network(), await carrier(here, there)]).toEqual(['flannel', 'flannel'])
   })
 
-  test('gives the API more time when it needs that', async () => {
+  test('waits for an API that takes longer than from one renewal to the next', async () => {
     const { cluster, n0 } = await twoPods()
     await cluster.standBy()
-    const late = `case $* in *'--max-time '[123]' '*) sleep 2; exit 28 ;; esac; sleep 3; exec $real "$@"`
-    await wrap(n0, 'curl', late)
-    await n0.sh('systemctl restart cni-migrate-handover.service')
+    await cluster.api.call('behave', { delayMs: 3_000 })
     await cluster.decide('cilium')
-    await eventually(n0.decision).toBe('cilium')
+    await eventually(async () => {
+      await n0.tell('renew', { network: 'flannel', forMs: 10_000 })
+      return n0.decision()
+    }).toBe('cilium')
   })
 
   test('is not kept on Cilium beyond its lease by an order to go back later', async () => {
@@ -77,32 +61,21 @@ describeOnNodes('a slow node', () => {
     await cluster.adopt()
     await cluster.propose('cilium')
     await n0.sh('systemctl stop cni-migrate-handover.service')
-    await n0.tell('renew', 'cilium', '10000')
-    const atMs = Number(await n0.tell('clock')) + 59_000
-    await n0.tell('propose', 'flannel', `${atMs}`, '10000', ...anyTime)
-    expect([n0.network(), Number(await n0.tell('clock')) < atMs]).toEqual(['flannel', true])
+    await n0.tell('renew', { network: 'cilium', forMs: 10_000 })
+    const atMs = (await n0.uptimeMs()) + 59_000
+    await n0.tell('propose', { network: 'flannel', atMs, forMs: 10_000, ...anyTime })
+    expect([n0.network(), (await n0.uptimeMs()) < atMs]).toEqual(['flannel', true])
   })
 
   test("is sent the program with an order only if it has another release's", async () => {
     const { cluster, n0 } = await twoPods()
-    const sent: number[] = []
-    const get = (name: string) => ({
-      name,
-      run(command) {
-        sent.push(command.stdin.length)
-        return cluster.world.nodes.get(name).run(command)
-      },
-    })
-    const isProgramSent = async () => {
-      expect(await tellCopy({ nodes: { get } }, n0.name, ['clock'], 60_000)).toMatch(/^\d+$/)
-      return sent.splice(0).some((bytes) => bytes > programFile.length / 10)
-    }
-    expect(await isProgramSent()).toBe(true)
     await cluster.standBy()
-    expect(await isProgramSent()).toBe(false)
-    await n0.sh(
-      'cd /var/lib/cni-migrate/handover; echo exit 1 > other; mv other program; sha256sum < program > running',
-    )
-    expect(await isProgramSent()).toBe(true)
+    const inode = () => n0.sh(`stat -c %i ${programs}/${digest}`)
+    const first = await inode()
+    await n0.tell('clock')
+    expect(await inode()).toBe(first)
+    await n0.sh(`cd ${programs}; mv ${digest} ${'0'.repeat(64)}`)
+    await n0.tell('clock')
+    expect(await inode()).not.toBe(first)
   })
 })

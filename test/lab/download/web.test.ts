@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { mirrored } from '../../../src/lab/download/web.ts'
+import { mirrored } from '../../../src/access/web.ts'
 
 const manifest = 'https://quay.io/v2/cilium/cilium/manifests/v1.18.6'
 

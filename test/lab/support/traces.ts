@@ -6,6 +6,6 @@ export const traces = (lab: Lab, node: string): Promise<string> =>
   onNode(
     lab,
     node,
-    `{ ip -o link; ip rule; ip -6 rule; ip route show table all; iptables-save; ip6tables-save; tc filter show dev eth0 egress; ls /run /etc/systemd/system /var/lib/rancher/k3s/data/cni \
+    `{ ip -o link; ip rule; ip -6 rule; ip route show table all; iptables-save; ip6tables-save; tc filter show dev eth0 egress; ls /run /etc/systemd/system /var/lib/rancher/k3s/data /var/lib/rancher/k3s/data/cni \
       /var/lib/rancher/k3s/agent/etc/cni/net.d; } | grep -v 'namespace: *namesakes' | grep -E 'lxc([0-9a-f]{12}|[_+])|cilium|CILIUM|(proto|lookup) 197|cni-migrate|handle 0xc2' || :`,
   )

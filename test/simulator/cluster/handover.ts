@@ -1,4 +1,4 @@
-/** The effects of src/cluster/in-place/node/ on a node: its keeper, its switch and its pods' endpoints. */
+/** The effects of node-program/ on a node: its keeper, its switch and its pods' endpoints. */
 import { createHash } from 'node:crypto'
 import { putFile, putLink } from './k3s.ts'
 import { ensureRule, tableOf } from './netfilter.ts'

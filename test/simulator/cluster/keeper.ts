@@ -1,4 +1,4 @@
-/** cni-migrate-handover.service: src/cluster/in-place/node/switch.sh. Its seconds don't depend on the world's pace. */
+/** cni-migrate-handover.service: node-program/internal/handover. Its seconds don't depend on the world's pace. */
 import { converge, makeBridge, markHost } from './handover.ts'
 import { putLink } from './k3s.ts'
 import { apiServers, schedule } from './schedule.ts'

@@ -160,7 +160,7 @@ export interface GuardOfNode {
   did: string[]
 }
 
-/** A node's part in a move in place (src/cluster/in-place/node/state.sh). Its keeper runs while the node does. */
+/** A node's part in a move in place (node-program/internal/store). Its keeper runs while the node does. */
 export interface HandoverState {
   router: string
   /** The routers of other nodes. */

@@ -2,7 +2,7 @@ import type { SectionsOf } from './facts.ts'
 import { addressesJson } from './facts-of-network.ts'
 
 const commands =
-  'awk base64 bash bpftool conntrack curl flock ip ip6tables ipset iptables iptables-legacy-save iptables-nft-save journalctl nft nsenter openssl sh sha256sum ss systemctl systemd-run tar tc timeout'
+  'awk base64 bash bpftool conntrack curl gzip ip ip6tables ipset iptables iptables-legacy-save iptables-nft-save journalctl nft nsenter openssl sh sha256sum ss systemctl systemd-run tar tc timeout'
 const services = 'ufw firewalld nftables docker systemd-networkd NetworkManager'
 const lines = (list: readonly string[]) => list.map((line) => `${line}\n`).join('')
 

@@ -27,6 +27,7 @@ const { endpoints, sync } = await startDaemon({
 
 serve({
   pid: () => process.pid,
+  hang: () => void setImmediate(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)),
   /** The pods that have an endpoint, and the addresses that are reserved. */
   known: () => ({
     pods: endpoints.all.map((endpoint) => endpoint['k8s-pod-name']).sort(),

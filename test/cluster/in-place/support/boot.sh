@@ -13,10 +13,8 @@ mount -t bpf none /sys/fs/bpf
 mount -o remount,bind,ro /
 
 agent=/var/lib/rancher/k3s/agent
-bundled=/var/lib/rancher/k3s/data/current/bin
 rm -rf /etc/cni /opt/cni /etc/sysctl.d /etc/sysctl.conf
-mkdir -p $agent/etc/cni/net.d $bundled "$3" /var/lib/cni/results /etc/systemd/system/multi-user.target.wants /etc/sysctl.d
-ln -s "$(command -v conntrack)" $bundled
+mkdir -p $agent/etc/cni/net.d "$3" /var/lib/cni/results /etc/systemd/system/multi-user.target.wants /etc/sysctl.d
 ln -s /usr/lib/cni/bandwidth /usr/lib/cni/bridge /usr/lib/cni/host-local /usr/lib/cni/portmap "$3"
 install "$1/flannel.sh" "$3/flannel"
 install "$1/systemctl.sh" /usr/local/sbin/systemctl

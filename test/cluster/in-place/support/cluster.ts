@@ -17,6 +17,7 @@ function build() {
   built = mkdtempSync(join(tmpdir(), 'handover-'))
   const make = (command: string, ...args: string[]) => execFileSync(command, args, { cwd: built, stdio: 'pipe' })
   make(`${standin}/build.sh`, built)
+  make('clang', '-O2', '-o', 'killer', `${support}/killer.c`)
   // Node would strip their types at each start, which takes longer than the rest of it.
   buildSync({
     entryPoints: ['agent', 'api-server', 'peer'].map((name) => `${support}/${name}.ts`),
@@ -74,7 +75,7 @@ async function makeLan() {
 /** Longer than a test may take, so that only the tests of the lease see one run out. */
 const longLeaseMs = 600_000
 /** How early and how late an order may come, on a machine that may be busy. */
-export const anyTime = ['60000', '60000']
+export const anyTime = { earlyMs: 60_000, lateMs: 60_000 }
 
 /** On flannel, without pods. `uplinkPeer`: see `makeNode`. */
 export async function makeCluster({ uplinkPeer = undefined } = {}) {
@@ -89,25 +90,10 @@ export async function makeCluster({ uplinkPeer = undefined } = {}) {
     nodes,
     outside,
     onAll,
-    /** For the product's own functions, which send commands over SSH. */
-    world: {
-      nodes: {
-        get: (name: string) => ({
-          name,
-          run: async ({ argv, stdin }) => ({
-            kind: 'exited',
-            ...(await nodes.find((node) => node.name === name).run(argv, stdin)),
-          }),
-        }),
-      },
-    },
-    tellAll: (...command: string[]) => onAll((node) => node.tell(...command)),
+    tellAll: (name: string, given = {}) => onAll((node) => node.tell(name, given)),
+    api,
     decide: (network: string | null) => api.call('decide', network),
-    standBy: (network = 'flannel') =>
-      onAll(async (node) => {
-        await node.putProgram()
-        await node.tell(...node.commands.standBy(network))
-      }),
+    standBy: (network = 'flannel') => onAll((node) => node.tell(...node.commands.standBy(network))),
     plugIn: () => onAll((node) => node.tell(...node.commands.plugIn)),
     standDown: (network: string) => onAll((node) => node.tell(...node.commands.standDown(network))),
     async installCilium() {
@@ -123,15 +109,15 @@ export async function makeCluster({ uplinkPeer = undefined } = {}) {
     /** The command that switches a node at a moment that all can keep. */
     async order(network: string, leaseMs = longLeaseMs) {
       if (network === 'cilium') await cluster.tellAll('get-ready')
-      const said = (await cluster.tellAll('measure', network, '60000')).map((line) => line.split(' ').map(Number))
+      const said = await cluster.tellAll('measure', { network })
       // The namespaces have one uptime.
-      const atMs = Math.max(...said.map(([aheadMs, uptimeMs]) => uptimeMs + Math.min(aheadMs, 10_000)))
-      return ['propose', network, String(atMs), String(leaseMs), ...anyTime]
+      const atMs = Math.max(...said.map(({ aheadMs, uptimeMs }) => uptimeMs + Math.min(aheadMs, 10_000)))
+      return ['propose', { network, atMs, forMs: leaseMs, ...anyTime }]
     },
     propose: async (network: string, leaseMs?: number) => cluster.tellAll(...(await cluster.order(network, leaseMs))),
     networks: () => nodes.map((node) => node.network()),
     /** Asks until all know the decision, as a run does. */
-    hearOf: (network: string) => eventually(() => cluster.tellAll('ask')).toEqual([network, network]),
+    hearOf: (network: string) => eventually(() => cluster.tellAll('ask')).toEqual([{ network }, { network }]),
     async switchTo(network: string) {
       await cluster.propose(network)
       await cluster.decide(network)

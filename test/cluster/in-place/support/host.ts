@@ -24,7 +24,7 @@ export async function makeHost(built: string) {
   const spaces = `/proc/${holder.pid}/ns`
   const enter = [`--net=${spaces}/net`, `--mount=${spaces}/mnt`, `--pid=${spaces}/pid_for_children`]
 
-  async function run(argv: readonly string[], stdin = '') {
+  async function run(argv: readonly string[], stdin: string | Uint8Array = '') {
     const child = spawn('nsenter', [...enter, 'setsid', ...argv], { env })
     child.stdin.on('error', () => {}).end(stdin)
     const [stdout, stderr, [code, signal]] = await Promise.all([

@@ -6,7 +6,6 @@ import { onTestFinished } from 'vitest'
 import { parseSections, sectionsScript } from '../../../../src/cluster/facts/sections.ts'
 import { decisionObjects } from '../../../../src/cluster/in-place/decision.ts'
 import { handoverFamily, type Network } from '../../../../src/cluster/in-place/facts.ts'
-import { programFile } from '../../../../src/cluster/in-place/program.ts'
 import { advanceTo, end, powerOff, reconcile, start } from '../../../simulator/cluster/evolve.ts'
 import { mendCut } from '../../../simulator/cluster/guard.ts'
 import { putFile } from '../../../simulator/cluster/k3s.ts'
@@ -14,15 +13,15 @@ import { makeCluster as makeSimulated } from '../../../simulator/cluster/make.ts
 import { apiServers } from '../../../simulator/cluster/schedule.ts'
 import { kubeletLives } from '../../../simulator/cluster/state.ts'
 import { nextEvent } from '../../../simulator/cluster/step.ts'
-import { handoverScripts, handoverSections } from '../../../simulator/node/handover.ts'
+import { handoverScripts, handoverSections, simulatedBuild } from '../../../simulator/node/handover.ts'
 import { framed } from '../../../simulator/node/sections.ts'
 import { about } from '../../collect/sections.ts'
 import { eventually, makeCluster } from './cluster.ts'
 import { keeper as unit } from './node.ts'
 
 export interface Keeper {
-  /** Starts a command of the node's program. @returns what waits for its end */
-  send(words: string[]): () => Promise<{ code: number | string; stdout: string; stderr: string }>
+  /** Gives the node's program an order. @returns what waits for its end */
+  send(name: string, given: object): () => Promise<{ code: number | string; stdout: string; stderr: string }>
   /** What the ConfigMap names. null: the API is down. */
   setApi(network: string | null): Promise<void>
   setCable(isIn: boolean): Promise<void>
@@ -63,7 +62,6 @@ function changesOf(look: () => string | undefined, uptimeMs: () => number) {
 export async function realKeeper() {
   const cluster = await makeCluster()
   const node = cluster.nodes[1]
-  await node.putProgram()
   let named: string | null = 'flannel'
   const uptimeMs = () => Math.round(uptime() * 1000)
   // Without starting a program. The kernel writes addresses in hex, last byte first.
@@ -87,8 +85,9 @@ export async function realKeeper() {
   }
 
   const keeper: Keeper = {
-    send(words) {
-      const ending = node.attempt(words)
+    send(name, given) {
+      const sent = name === 'stand-by' ? node.tell(name, given) : Promise.resolve()
+      const ending = sent.then(() => node.attempt([name, given]))
       return () => ending
     },
     async setApi(network) {
@@ -138,22 +137,22 @@ export function simulatedKeeper(): Keeper {
     runUntil(() => !(state.events[0]?.atMs <= untilMs))
     advanceTo(state, untilMs)
   }
-  function name(network: string) {
+  function setDecision(network: string) {
     for (const object of decisionObjects(network as Network))
       state.objects[`${object.kind} ${object.metadata.namespace}/${object.metadata.name}`] = object
   }
-  name('flannel')
-  handoverScripts['put-program'](state, node, { args: [], input: programFile, text: '' })
+  setDecision('flannel')
+  handoverScripts['put-program'](state, node, { args: [], input: simulatedBuild, text: '' })
 
   return {
-    send(args) {
-      const ended = handoverScripts.handover(state, node, { args, input: '', text: '' })
+    send(name, given) {
+      const ended = handoverScripts.handover(state, node, { args: [name], input: JSON.stringify(given), text: '' })
       const endMs = state.nowMs + ended.tookMs
       return () => pass(endMs - state.nowMs).then(() => ended)
     },
     async setApi(network) {
       if (network === null) return end(server, 'inactive')
-      name(network)
+      setDecision(network)
       start(state, server)
       runUntil(() => apiServers(state).length > 0 && kubeletLives(node))
     },

@@ -1,11 +1,10 @@
 /** A K3s node in namespaces: flannel's interfaces and routes, rules like kube-router's, and the real program of the handover. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
-import { script, scriptWithInput } from '../../../../src/access/ssh/run.ts'
-import { shellFile } from '../../../../src/base/shell-file.ts'
+import { machine } from 'node:os'
+import { architectureOf, openBuilds, programDigests } from '../../../../src/access/program/builds.ts'
 import { adoptingConflist } from '../../../../src/cluster/in-place/adopted.ts'
-import { flannelRoutes, routerOf, standByArguments } from '../../../../src/cluster/in-place/layout.ts'
-import { program } from '../../../../src/cluster/in-place/program.ts'
-import { containerFunctions } from '../../../support/containers.ts'
+import { flannelRoutes, routerOf, standByOrder } from '../../../../src/cluster/in-place/layout.ts'
+import { orderCommand, tell } from '../../../../src/cluster/in-place/program.ts'
 import { type Host, makeHost, standin, support } from './host.ts'
 
 export const clusterRange = '10.42.0.0/16'
@@ -13,7 +12,9 @@ export const lanAddress = '192.168.77.1'
 export const keeper = 'cni-migrate-handover.service'
 const uplinkMtu = 1500
 const pluginFolder = '/var/lib/rancher/k3s/data/cni'
-const putProgram = shellFile(import.meta.url, '../../../../src/cluster/in-place/put-program.sh')
+const builds = openBuilds(console.log)
+export const digest = programDigests[architectureOf(machine())]
+export const programs = '/var/lib/rancher/k3s/data/cni-migrate'
 
 const acceptOwn = `OUTPUT -d ${clusterRange} -j ACCEPT`
 const trialConfig = {
@@ -82,6 +83,7 @@ export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPe
     ...host,
     ...own,
     layout,
+    built,
     uplinkMtu,
     router: routerOf(own.range),
     pods: [],
@@ -97,24 +99,35 @@ export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPe
         .filter((file) => file.startsWith('10.'))
         .sort(),
 
-    /** Sends the program with a command, as `tell` does. `before`: a command that runs it. */
-    attempt(command: string[], before: string[] = []) {
-      const { argv, stdin } = script('handover', program, command)
+    /** For the product's own functions, which send commands over SSH. `before`: a command that runs each order. */
+    world: (before: string[] = []) => ({
+      builds,
+      nodes: {
+        get: (name: string) => ({
+          name,
+          async run({ argv, stdin }) {
+            const { code, ...said } = await host.run(argv.includes('handover') ? [...before, ...argv] : argv, stdin)
+            return typeof code === 'number'
+              ? { kind: 'exited', code, ...said }
+              : { kind: 'signalled', signal: code, ...said }
+          },
+        }),
+      },
+    }),
+    tell: (name, given = {}) => tell(node.world(), own.name, name, given, 60_000),
+    /** For a node that has the program. It does not throw. */
+    attempt([name, given = {}], before: string[] = []) {
+      const { argv, stdin } = orderCommand(name, given)
       return host.run([...before, ...argv], stdin)
     },
-    async tell(...command: string[]) {
-      const { code, stdout, stderr } = await node.attempt(command)
-      if (code !== 0) throw new Error(`${command[0]} on ${own.name} ended with ${code}: ${stderr}`)
-      return stdout.split('\n').at(-1)
-    },
-    putProgram() {
-      const { argv, stdin } = scriptWithInput('put-program', putProgram, [], `#!/bin/sh\n${program}\n`)
-      return host.must(argv, stdin)
-    },
+    uptimeMs: async () => (await node.tell('clock')).uptimeMs,
     commands: {
-      standBy: (network: string) => ['stand-by', network, ...standByArguments(layout)],
-      plugIn: ['plug-in', pluginFolder, adoptingConflist],
-      standDown: (network: string) => ['stand-down', network, pluginFolder, flannelRoutes(layout)],
+      standBy: (network: string, more = {}, tried = '') => [
+        'stand-by',
+        standByOrder({ ...layout, ...more }, network, tried),
+      ],
+      plugIn: ['plug-in', { pluginFolder, configuration: adoptingConflist }],
+      standDown: (network: string) => ['stand-down', { network, pluginFolder, routes: flannelRoutes(layout) }],
     },
 
     async startAgent() {
@@ -131,8 +144,6 @@ export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPe
       node.agent = await host.start('agent', [JSON.stringify(settings)], container)
       // kube-router puts its rule first again at each sync.
       if (node.hasFlannel) await host.sh(`iptables -D ${acceptOwn}; iptables -I ${acceptOwn}`)
-      const pid = await node.agent.call('pid')
-      await host.sh(`${containerFunctions}container agent-${pid} kube-system cilium-agent ${pid}`)
     },
     /** Ends the agent and removes what it made. cilium_host is the program's to remove. */
     async uninstallCilium() {

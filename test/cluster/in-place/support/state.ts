@@ -38,6 +38,6 @@ export async function nodeState(node: TestNode) {
     ip rule
     iptables-save | grep '^-A'
     find /etc/systemd/system /etc/sysctl.d /run /var/lib -name '*cni-migrate*' ! -name '*.log' ! -name '*-conntrack.conf' ! -path /var/lib/cni-migrate ! -path '/run/overlay/*'
-    find /var/lib -path '/var/lib/cni-migrate/*'`)
+    find /var/lib -path '*/cni-migrate/*'`)
   return said.split('\n').sort()
 }

@@ -18,6 +18,7 @@ start() {
 case $1 in
   stop) stop ;;
   restart) stop && start ;;
+  show) echo NeedDaemonReload=no ;;
   is-active) if is_active; then echo active; else echo inactive && exit 3; fi ;;
   *) echo "this systemctl does not know: $*" >&2; exit 1 ;;
 esac

@@ -1,0 +1,135 @@
+// Package cilium talks to Cilium on this node: to its agent, and to its tables and programs in the kernel.
+package cilium
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"time"
+)
+
+const socket = "/run/cilium/cilium.sock"
+
+// ErrSilent is the error of an agent that is down, or still starting.
+var ErrSilent = errors.New("the agent does not answer")
+
+var client = &http.Client{Timeout: 90 * time.Second, Transport: &http.Transport{
+	DisableKeepAlives: true,
+	DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", socket)
+	},
+}}
+
+func call(method, path string, body []byte) (status int, said []byte, err error) {
+	request, err := http.NewRequest(method, "http://localhost/v1"+path, bytes.NewReader(body))
+	if err != nil {
+		return 0, nil, err
+	}
+	request.Header.Set("Content-Type", "application/json")
+	response, err := client.Do(request)
+	if err != nil {
+		return 0, nil, ErrSilent
+	}
+	said, err = io.ReadAll(io.LimitReader(response.Body, 16<<20))
+	return response.StatusCode, bytes.TrimSpace(said), errors.Join(err, response.Body.Close())
+}
+
+// MTUs are those that Cilium's own plugin gives a pod.
+type MTUs struct {
+	Link  int `json:"deviceMTU"`
+	Route int `json:"routeMTU"`
+}
+
+// ReadMTUs asks the agent, as that plugin does.
+func ReadMTUs() (MTUs, error) {
+	var config struct{ Status MTUs }
+	_, said, err := call(http.MethodGet, "/config", nil)
+	if err != nil || json.Unmarshal(said, &config) != nil || config.Status.Link == 0 || config.Status.Route == 0 {
+		return MTUs{}, errors.New("the agent does not tell its MTU")
+	}
+	return config.Status, nil
+}
+
+func endpointOf(sandbox string) string {
+	return "/endpoint/cni-attachment-id:" + url.PathEscape(sandbox) + ":eth0"
+}
+
+// HasEndpoint fails with ErrSilent.
+func HasEndpoint(sandbox string) (bool, error) {
+	status, _, _ := call(http.MethodGet, endpointOf(sandbox), nil)
+	if status != http.StatusOK && status != http.StatusNotFound {
+		return false, ErrSilent
+	}
+	return status == http.StatusOK, nil
+}
+
+// ForgetEndpoint frees the address too. An agent that is down forgets the endpoint when it starts and misses the interface.
+func ForgetEndpoint(sandbox string) { _, _, _ = call(http.MethodDelete, endpointOf(sandbox), nil) }
+
+// Endpoint is a pod as the agent is told of it.
+type Endpoint struct {
+	Sandbox   string `json:"container-id"`
+	Netns     string `json:"container-netns-path"`
+	MAC       string `json:"mac"`
+	Link      string `json:"interface-name"`
+	Index     int    `json:"interface-index"`
+	HostMAC   string `json:"host-mac"`
+	Namespace string `json:"k8s-namespace"`
+	Name      string `json:"k8s-pod-name"`
+	UID       string `json:"k8s-uid"`
+	// Waits must be false for a pod that runs: when a build that was waited for fails, the agent sets the interface down.
+	Waits bool `json:"sync-build-endpoint"`
+}
+
+// Create reserves the addresses, and makes the endpoint.
+func (endpoint Endpoint) Create(addresses []netip.Addr) error {
+	addressing := map[string]string{}
+	for _, address := range addresses {
+		if err := reserve(address, endpoint.Namespace+"/"+endpoint.Name); err != nil {
+			return err
+		}
+		family := "ipv4"
+		if address.Is6() {
+			family = "ipv6"
+		}
+		addressing[family], addressing[family+"-pool-name"] = address.String(), "default"
+	}
+	body, err := json.Marshal(struct {
+		Endpoint
+		Inside     string            `json:"container-interface-name"`
+		State      string            `json:"state"`
+		Addressing map[string]string `json:"addressing"`
+		Datapath   struct{}          `json:"datapath-configuration"`
+	}{Endpoint: endpoint, Inside: "eth0", State: "waiting-for-identity", Addressing: addressing})
+	if err != nil {
+		return err
+	}
+	status, said, err := call(http.MethodPut, "/endpoint/cilium-local:0", body)
+	if status == http.StatusCreated {
+		return nil
+	}
+	// The agent keeps an address that an endpoint has.
+	for _, address := range addresses {
+		_, _, _ = call(http.MethodDelete, fmt.Sprintf("/ipam/%s?pool=default", address), nil)
+	}
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("the agent refuses the endpoint: %d %.300s", status, said)
+}
+
+// An earlier attempt may have got this far. If another pod has the address, the agent refuses the endpoint.
+func reserve(address netip.Addr, owner string) error {
+	status, said, err := call(http.MethodPost, fmt.Sprintf("/ipam/%s?owner=%s&pool=default", address, url.QueryEscape(owner)), nil)
+	if err != nil || status == http.StatusOK || bytes.Contains(said, []byte("already allocated")) {
+		return err
+	}
+	return fmt.Errorf("the agent does not reserve %s: %d %.300s", address, status, said)
+}

@@ -1,0 +1,68 @@
+package cilium
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/kernel"
+)
+
+// Debug runs the agent's own cilium-dbg, and returns its lines.
+func Debug(command string) (lines []string, err error) {
+	pid, err := agentPid()
+	if err != nil {
+		return nil, ErrSilent
+	}
+	err = kernel.OnOwnThread(func() error {
+		if err := enter(pid); err != nil {
+			return err
+		}
+		said, err := exec.Command("cilium-dbg", strings.Fields(command)...).Output()
+		lines = strings.Split(string(said), "\n")
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("cilium-dbg %s: %w", command, err)
+	}
+	return lines, nil
+}
+
+// The kernel says who listens on the agent's socket. A pod can have the agent's names and labels, but not that.
+func agentPid() (int, error) {
+	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = unix.Close(fd) }()
+	if err := unix.Connect(fd, &unix.SockaddrUnix{Name: socket}); err != nil {
+		return 0, err
+	}
+	peer, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
+	if err != nil {
+		return 0, err
+	}
+	return int(peer.Pid), nil
+}
+
+// The mount namespace comes last: its /proc is another.
+func enter(pid int) error {
+	// Threads that share their root can't change the mount namespace.
+	if err := unix.Unshare(unix.CLONE_FS); err != nil {
+		return err
+	}
+	for _, kind := range []string{"pid", "mnt"} {
+		namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/%s", pid, kind))
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(unix.Setns(int(namespace.Fd()), 0), namespace.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}

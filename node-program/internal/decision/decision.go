@@ -1,0 +1,131 @@
+// Package decision reads which network the cluster has chosen, as the kubelet.
+// It is one ConfigMap for all nodes, so they can't be told different things.
+package decision
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"regexp"
+	"time"
+
+	"cni-migrate/node-program/internal/orders"
+)
+
+const (
+	name       = "cni-migrate-handover"
+	configMaps = "/api/v1/namespaces/kube-system/configmaps"
+	// A connection that is silent for this long is asked whether it lives, and has as long to answer.
+	silence   = 5 * time.Second
+	mostBytes = 4 << 20
+)
+
+// Keys is the folder in which K3s has the kubelet's keys and the API's address.
+type Keys string
+
+// Kubelet is that of a node.
+const Kubelet Keys = "/var/lib/rancher/k3s/agent"
+
+// API keeps its connection until Close.
+type API struct {
+	server string
+	client *http.Client
+}
+
+// ErrForbidden is also the answer to a watch in a run that 0.12.0 or an earlier release began: its Role only lets nodes ask.
+var ErrForbidden = errors.New("the API answers 403 Forbidden")
+
+var serverLine = regexp.MustCompile(`(?m)^\s*server: (\S+)`)
+
+// Open reads the keys. K3s renews them when it starts.
+func (keys Keys) Open() (API, error) {
+	config, noConfig := os.ReadFile(string(keys) + "/kubelet.kubeconfig")
+	authority, noAuthority := os.ReadFile(string(keys) + "/server-ca.crt")
+	own, noOwn := tls.LoadX509KeyPair(string(keys)+"/client-kubelet.crt", string(keys)+"/client-kubelet.key")
+	if err := errors.Join(noConfig, noAuthority, noOwn); err != nil {
+		return API{}, err
+	}
+	server, trusted := serverLine.FindSubmatch(config), x509.NewCertPool()
+	if server == nil || !trusted.AppendCertsFromPEM(authority) {
+		return API{}, fmt.Errorf("%s names no server, or has no certificate of it", keys)
+	}
+	dialer := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: silence, Interval: silence, Count: 1}}
+	return API{string(server[1]), &http.Client{Transport: &http.Transport{
+		TLSClientConfig:   &tls.Config{RootCAs: trusted, Certificates: []tls.Certificate{own}},
+		DialContext:       dialer.DialContext,
+		ForceAttemptHTTP2: true,
+		// On an agent, TCP only leads to K3s' own load balancer.
+		HTTP2: &http.HTTP2Config{SendPingTimeout: silence, PingTimeout: silence},
+	}}}, nil
+}
+
+// Close ends the connection.
+func (api API) Close() { api.client.CloseIdleConnections() }
+
+func (api API) get(ctx context.Context, path string, read func(*json.Decoder) error) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, api.server+path, nil)
+	if err != nil {
+		return err
+	}
+	response, err := api.client.Do(request)
+	if failed, isOfURL := errors.AsType[*url.Error](err); isOfURL {
+		return failed.Err
+	}
+	defer func() { _ = response.Body.Close() }()
+	if response.StatusCode == http.StatusForbidden {
+		return ErrForbidden
+	} else if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("the API answers %s", response.Status)
+	}
+	return read(json.NewDecoder(io.LimitReader(response.Body, mostBytes)))
+}
+
+type configMap struct{ Data struct{ Network string } }
+
+func (object configMap) network() (network orders.Network, err error) {
+	if network.UnmarshalText([]byte(object.Data.Network)) != nil {
+		return "", errors.New("the ConfigMap names no network")
+	}
+	return network, nil
+}
+
+// Ask reads the decision once.
+func (api API) Ask(ctx context.Context, patience time.Duration) (orders.Network, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	var object configMap
+	if err := api.get(ctx, configMaps+"/"+name, func(body *json.Decoder) error { return body.Decode(&object) }); err != nil {
+		return "", err
+	}
+	return object.network()
+}
+
+// Watch tells the decision, and then each new one. It returns nil when a watch that had begun ends, however that happens.
+func (api API) Watch(ctx context.Context, told func(orders.Network) error) error {
+	return api.get(ctx, configMaps+"?watch=1&fieldSelector=metadata.name%3D"+name, func(body *json.Decoder) error {
+		for {
+			var event struct {
+				Type   string
+				Object configMap
+			}
+			if body.Decode(&event) != nil || event.Type != "ADDED" && event.Type != "MODIFIED" {
+				return nil
+			}
+			network, err := event.Object.network()
+			if err == nil {
+				err = told(network)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	})
+}

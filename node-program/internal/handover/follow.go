@@ -1,0 +1,95 @@
+package handover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"cni-migrate/node-program/internal/decision"
+	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/store"
+)
+
+// follower writes the cluster's decision to the node's file, where the keeper finds it. So no lease waits for the API.
+type follower struct {
+	// Nil until the API has been asked.
+	last    atomic.Pointer[error]
+	changed bell
+}
+
+func follow(told, changed bell) *follower {
+	f := &follower{changed: changed}
+	go func() {
+		for {
+			// An order to go back changes the node's file and not the ConfigMap, so no watch would tell that they differ.
+			ctx, cancel := context.WithCancel(context.Background())
+			go func() {
+				select {
+				case <-told:
+					cancel()
+				case <-ctx.Done():
+				}
+			}()
+			if err := f.listen(ctx); ctx.Err() == nil && err != nil {
+				f.report(fmt.Errorf("can't read the ConfigMap cni-migrate-handover: %w", err))
+			}
+			select {
+			case <-ctx.Done():
+			case <-time.After(time.Second):
+			}
+			cancel()
+		}
+	}()
+	return f
+}
+
+func (f *follower) problem() (isKnown bool, unheard error) {
+	if last := f.last.Load(); last != nil {
+		return true, *last
+	}
+	return false, nil
+}
+
+func (f *follower) report(err error) {
+	if before := f.last.Swap(&err); before == nil || (*before == nil) != (err == nil) {
+		f.changed.ring()
+	}
+}
+
+// listen returns when the API must be asked again.
+func (f *follower) listen(ctx context.Context) error {
+	if store.Exists(store.Committed) {
+		f.report(nil)
+		<-ctx.Done()
+		return nil
+	}
+	api, err := decision.Kubelet.Open()
+	if err != nil {
+		return err
+	}
+	defer api.Close()
+	// A renewal must not cut this short: on a slow node it takes longer than from one renewal to the next.
+	network, err := api.Ask(context.WithoutCancel(ctx), 8*time.Second)
+	if err != nil {
+		return err
+	}
+	if err := store.Decide(network); err != nil {
+		return err
+	}
+	// It takes 10 s to notice that a watch is dead. A lease may end before that, so meanwhile the node asks every second.
+	if store.Standing().IsLeased(store.UptimeMs()) {
+		f.report(nil)
+		return nil
+	}
+	err = api.Watch(ctx, func(network orders.Network) error {
+		f.report(nil)
+		return store.Decide(network)
+	})
+	if errors.Is(err, decision.ErrForbidden) {
+		f.report(nil)
+		return nil
+	}
+	return err
+}

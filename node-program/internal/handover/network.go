@@ -1,0 +1,181 @@
+package handover
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/kernel"
+	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/store"
+)
+
+// What the node's own network needs for both to work: two interfaces with the pods' gateway address, rules, and a fence.
+
+const router = "cilium_host"
+
+// Only the node's own pings look at this table, so they can try the tunnel before anything depends on it.
+func pingRule() *netlink.Rule {
+	rule := netlink.NewRule()
+	rule.Family, rule.Priority, rule.IifName, rule.IPProto, rule.Table = netlink.FAMILY_V4, 197, "lo", unix.IPPROTO_ICMP, 197
+	return rule
+}
+
+func named(name string) netlink.LinkAttrs {
+	attributes := netlink.NewLinkAttrs()
+	attributes.Name = name
+	return attributes
+}
+
+// Left alone, the agent takes a random address of the node's range, which a pod may have. It keeps one in scope link, and of
+// IPv6 a global one. Once Cilium has carried pods, it remembers the address in the API.
+func (node *Node) makeRouter() error {
+	if !kernel.Has(router) {
+		pair := netlink.NewVeth(named(router))
+		pair.PeerName = "cilium_net"
+		if err := netlink.LinkAdd(pair); err != nil {
+			return fmt.Errorf("%s can't be made: %w", router, err)
+		}
+	}
+	link, noLink := kernel.Link(router)
+	peer, noPeer := kernel.Link("cilium_net")
+	if err := errors.Join(noLink, noPeer); err != nil {
+		return err
+	}
+	for _, family := range node.settings.Families {
+		scope := netlink.SCOPE_UNIVERSE
+		if family.Router.Is4() && store.Standing().Decision != orders.Cilium {
+			scope = netlink.SCOPE_LINK
+		}
+		if err := kernel.GiveAddress(link, kernel.Host(family.Router), scope); err != nil {
+			return err
+		}
+	}
+	return errors.Join(kernel.Ignore(netlink.RuleAdd(pingRule()), unix.EEXIST), netlink.LinkSetUp(peer), netlink.LinkSetUp(link))
+}
+
+// As Cilium has it by itself: masquerading takes no address in scope link. An interface without any address loses its routes.
+func (node *Node) makeRouterGlobal() error {
+	link, err := kernel.Link(router)
+	if err != nil {
+		return err
+	}
+	family := node.settings.Families[0]
+	give := func(address netip.Addr) error {
+		return kernel.GiveAddress(link, kernel.Host(address), netlink.SCOPE_UNIVERSE)
+	}
+	found, err := kernel.FindAddress(link, family.Router)
+	if err == nil && (found == nil || found.Scope != int(netlink.SCOPE_UNIVERSE)) {
+		err = errors.Join(give(family.Own.Addr()), kernel.TakeAddress(link, family.Router), give(family.Router))
+	}
+	return errors.Join(err, kernel.TakeAddress(link, family.Own.Addr()))
+}
+
+// Under Cilium a pod's packets come from the bridge, and the route back is another.
+var looseBridge = kernel.Sysctl{Name: "bridge", Key: kernel.RPFilter(pods.Bridge), Value: "0"}
+
+// flannel's plugin makes the bridge only for a new pod. A fixed MAC address does not change with the ports.
+func (node *Node) makeBridge() error {
+	isNew := !kernel.Has(pods.Bridge)
+	if isNew {
+		attributes := named(pods.Bridge)
+		attributes.MTU = node.settings.FlannelMTU
+		if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: attributes}); err != nil {
+			return fmt.Errorf("%s can't be made: %w", pods.Bridge, err)
+		}
+	}
+	bridge, err := kernel.Link(pods.Bridge)
+	if err != nil {
+		return err
+	}
+	if isNew {
+		err = netlink.LinkSetHardwareAddr(bridge, bridge.Attrs().HardwareAddr)
+	}
+	for _, family := range node.settings.Families {
+		err = errors.Join(err, kernel.GiveAddress(bridge, netip.PrefixFrom(family.Router, family.Own.Bits()), netlink.SCOPE_UNIVERSE))
+	}
+	return errors.Join(err, looseBridge.Hold(), netlink.LinkSetUp(bridge))
+}
+
+// These do what Cilium does by marks, which kube-router disturbs.
+func (node *Node) rules() (rules []kernel.Rule) {
+	for _, family := range node.settings.Families {
+		rules = append(rules,
+			// Cilium knows the node's own packets, such as the kubelet's probes, by a mark.
+			// kube-router accepts them before Cilium's rule sets it.
+			kernel.Rule{
+				IsIPv6: family.Router.Is6(), Table: "mangle", Chain: "POSTROUTING",
+				Match:  "-o " + router + " -m addrtype --src-type LOCAL -m mark --mark 0/0xf00",
+				Target: fmt.Sprintf("MARK --set-xmark %#x/0xf00", hostMark),
+			},
+			// The node may send a pod's packet to another pod without masquerading it: for a Service with
+			// externalTrafficPolicy: Local, or a host port. Cilium would hand over the answer directly, untranslated.
+			// Its own rule for this needs the identity mark, which is off.
+			kernel.Rule{
+				IsIPv6: family.Router.Is6(), Table: "nat", Chain: "POSTROUTING",
+				Match:  fmt.Sprintf("-s %s -o %s -m conntrack --ctstate DNAT", family.Own, router),
+				Target: fmt.Sprint("SNAT --to-source ", family.Router),
+			})
+	}
+	return rules
+}
+
+const hostMark = 0xc00
+
+func (node *Node) addRules() (err error) {
+	for _, rule := range node.rules() {
+		err = errors.Join(err, rule.Ensure())
+	}
+	return err
+}
+
+// With WireGuard, Cilium's program on the uplink takes the tunnel's packets to be encrypted. An agent that starts may have its
+// tunnel before that program. This filter stands behind it, and drops whole UDP packets to the tunnel's port.
+func (node *Node) fence() kernel.Filter {
+	// SKF_NET_OFF: offsets are from the IP header.
+	const ip = 0xfff00000
+	const byteAt, wordAt = unix.BPF_LD | unix.BPF_ABS | unix.BPF_B, unix.BPF_LD | unix.BPF_ABS | unix.BPF_H
+	const ifEqual, ifAnyBit = unix.BPF_JMP | unix.BPF_JEQ, unix.BPF_JMP | unix.BPF_JSET
+	return kernel.Filter{Parent: netlink.HANDLE_MIN_EGRESS, Handle: 0xc2, Priority: 3, Protocol: unix.ETH_P_IP, Program: []unix.SockFilter{
+		{Code: byteAt, K: ip + 9},
+		{Code: ifEqual, K: unix.IPPROTO_UDP, Jf: 5},
+		// A later fragment has no port.
+		{Code: wordAt, K: ip + 6},
+		{Code: ifAnyBit, K: 0x1fff, Jt: 3},
+		{Code: wordAt, K: ip + 22},
+		{Code: ifEqual, K: uint32(node.settings.Fence.Port), Jf: 1},
+		{Code: unix.BPF_RET, K: uint32(netlink.TC_ACT_SHOT)},
+		// TC_ACT_UNSPEC: the next filter decides.
+		{Code: unix.BPF_RET, K: 0xffffffff},
+	}}
+}
+
+func (node *Node) raiseFence() error {
+	if node.settings.Fence.Port == 0 {
+		return nil
+	}
+	uplink, err := kernel.Link(node.settings.Fence.Device)
+	if err != nil {
+		return err
+	}
+	fence := node.fence()
+	if filters, _ := kernel.Filters(uplink, fence.Parent); slices.ContainsFunc(filters, fence.Is) {
+		return nil
+	}
+	return errors.Join(kernel.AddQueue(uplink), fence.Put(uplink))
+}
+
+func (node *Node) removeFence() error {
+	if node.settings.Fence.Port == 0 {
+		return nil
+	}
+	if uplink, err := netlink.LinkByName(node.settings.Fence.Device); err == nil {
+		return node.fence().Remove(uplink)
+	}
+	return nil
+}

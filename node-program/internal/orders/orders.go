@@ -1,0 +1,65 @@
+// Package orders reads what migrate tells a node, and writes the answer. Both are JSON.
+package orders
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/netip"
+)
+
+// Network carries the pods: flannel or cilium.
+type Network string
+
+// Nothing stands for an order or an answer without fields.
+type Nothing struct{}
+
+// The routes of 2,000 dual-stack nodes take 2 MB.
+const mostBytes = 16 << 20
+
+type handler func(*json.Decoder) (any, error)
+
+func handle[Given, Answer any](carryOut func(Given) (Answer, error)) handler {
+	return func(input *json.Decoder) (any, error) {
+		var given Given
+		if err := input.Decode(&given); err != nil {
+			return nil, fmt.Errorf("the order can't be read: %w", err)
+		}
+		return carryOut(given)
+	}
+}
+
+// CarryOut does nothing unless the order has arrived whole.
+func CarryOut(node Node, name string, input io.Reader, output io.Writer) error {
+	carryOut, isKnown := handlers(node)[name]
+	if !isKnown {
+		return fmt.Errorf("unknown order: %s", name)
+	}
+	decoder := json.NewDecoder(io.LimitReader(input, mostBytes))
+	decoder.DisallowUnknownFields()
+	answer, err := carryOut(decoder)
+	if err != nil {
+		return err
+	}
+	return json.NewEncoder(output).Encode(answer)
+}
+
+// UnmarshalText refuses any other word, so that none reaches a path or a file.
+func (network *Network) UnmarshalText(text []byte) error {
+	named := Network(text)
+	if named != Flannel && named != Cilium {
+		return fmt.Errorf("%q is no network", text)
+	}
+	*network = named
+	return nil
+}
+
+// FamilyOf returns the family of this address. It is zero if the cluster has none such.
+func (settings Settings) FamilyOf(address netip.Addr) Family {
+	for _, family := range settings.Families {
+		if family.Router.Is4() == address.Is4() {
+			return family
+		}
+	}
+	return Family{}
+}

@@ -1,0 +1,36 @@
+package pods
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// In libcni's order. containerd hands it the pod's annotations.
+func cached(annotations, ips string) string {
+	return `{"kind":"cniCacheV1","containerId":"a1","config":"e30=","ifName":"eth0",` +
+		`"cniArgs":[["K8S_POD_NAMESPACE","shop"],["K8S_POD_NAME","web-0"],["K8S_POD_UID","f0"]],` +
+		`"capabilityArgs":{"io.kubernetes.cri.pod-annotations":{` + annotations + `}},` +
+		`"result":{"interfaces":[{"name":"cni0"},{"name":"eth0","sandbox":"/var/run/netns/cni-82"}],"ips":[` + ips + `]}}`
+}
+
+const ipv4, ipv6 = `{"address":"10.42.1.8/24"}`, `{"address":"fd00:42:0:1::8/64"}`
+
+func TestParse(t *testing.T) {
+	const listed = "{a1 /var/run/netns/cni-82 shop web-0 f0 [10.42.1.8]}"
+	forged := `"sandbox":"/proc/1/ns/net","containerId":"b2","result":` + strconv.Quote(`"},"result":{"ips":[{"address":"10.42.1.99/24"}]}`)
+	whole := cached("", ipv4)
+	for text, want := range map[string]string{
+		whole:                     listed,
+		cached(forged, ipv4):      listed,
+		cached("", ipv6+","+ipv4): strings.Replace(listed, "]", " fd00:42:0:1::8]", 1),
+		cached("", ""):            "",
+		whole[:len(whole)-1]:      "",
+		strings.Replace(whole, "a1", "../../x", 1): "",
+	} {
+		if pod, isPod := parse([]byte(text)); isPod != (want != "") || isPod && fmt.Sprint(pod) != want {
+			t.Errorf("%s: %v, %v", text, pod, isPod)
+		}
+	}
+}

@@ -1,0 +1,190 @@
+package store
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/orders"
+)
+
+// Settings exists from the first change of a move to the last. Its lines:
+//
+//	ROUTER OWN_RANGE FLANNEL_MTU CLUSTER_RANGE
+//	FLANNEL_LINK CILIUM_MTU, and with WireGuard FENCE_DEVICE FENCE_PORT. "-" is no link.
+//	ROUTER OWN_RANGE CLUSTER_RANGE of IPv6, if the cluster is dual-stack
+const Settings = Folder + "/settings"
+
+func routesFile(network orders.Network) string { return Folder + "/routes-" + string(network) }
+
+// StandBy writes all that a keeper needs, and Settings last.
+func StandBy(order orders.StandBy) error {
+	if err := os.MkdirAll(Folder, 0o700); err != nil {
+		return err
+	}
+	var peers []string
+	for _, peer := range order.Peers {
+		peers = append(peers, fmt.Sprint(peer.Router, " ", peer.Flannel))
+	}
+	files := [][2]string{
+		{routesFile(orders.Flannel), routesText(order.FlannelRoutes)},
+		{routesFile(orders.Cilium), routesText(order.CiliumRoutes)},
+		{Folder + "/peers", strings.Join(peers, "\n")},
+	}
+	if order.Tried != "" {
+		files = append(files, [2]string{Tried, order.Tried})
+	}
+	if order.Network == orders.Cilium {
+		files = append(files, [2]string{Committed, ""})
+	}
+	if err := Decide(order.Network); err != nil {
+		return err
+	}
+	for _, file := range append(files, [2]string{Settings, settingsText(order.Settings)}) {
+		if err := Put(file[0], file[1], 0o600); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func settingsText(settings orders.Settings) string {
+	first := settings.Families[0]
+	text := fmt.Sprintf("%s %s %d %s\n%s %d",
+		first.Router, first.Own, settings.FlannelMTU, first.Cluster, cmp.Or(settings.FlannelLink, "-"), settings.CiliumMTU)
+	if settings.Fence.Port != 0 {
+		text += fmt.Sprintf(" %s %d", settings.Fence.Device, settings.Fence.Port)
+	}
+	for _, family := range settings.Families[1:] {
+		text += fmt.Sprintf("\n%s %s %s", family.Router, family.Own, family.Cluster)
+	}
+	return text
+}
+
+// ReadSettings fails with fs.ErrNotExist on a node without a keeper.
+func ReadSettings() (orders.Settings, error) { return read(Settings, parseSettings) }
+
+// Routes reads the routes that a network needs.
+func Routes(network orders.Network) ([]orders.Route, error) {
+	return read(routesFile(network), parseRoutes)
+}
+
+func read[T any](path string, parse func(string) (T, error)) (parsed T, err error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return parsed, err
+	}
+	if parsed, err = parse(string(text)); err != nil {
+		err = fmt.Errorf("%s: %w", path, err)
+	}
+	return parsed, err
+}
+
+// words hands out the words of a line, and keeps the errors.
+type words struct {
+	left []string
+	err  error
+}
+
+func (w *words) next() (word string) {
+	if len(w.left) == 0 {
+		w.err = errors.Join(w.err, errors.New("a line is too short"))
+		return ""
+	}
+	word, w.left = w.left[0], w.left[1:]
+	return word
+}
+
+func next[T any](w *words, parse func(string) (T, error)) T {
+	parsed, err := parse(w.next())
+	w.err = cmp.Or(w.err, err)
+	return parsed
+}
+
+func parseSettings(text string) (orders.Settings, error) {
+	lines := append(strings.Split(text, "\n"), "", "")
+	w := &words{left: strings.Fields(lines[0])}
+	first := orders.Family{Router: next(w, netip.ParseAddr), Own: next(w, netip.ParsePrefix)}
+	mtu := next(w, strconv.Atoi)
+	first.Cluster = next(w, netip.ParsePrefix)
+	// Up to 0.7.0 there was only the first line.
+	settings := orders.Settings{Families: []orders.Family{first}, FlannelMTU: mtu, CiliumMTU: mtu, FlannelLink: "flannel.1"}
+	if w.left = strings.Fields(lines[1]); len(w.left) > 0 {
+		settings.FlannelLink, settings.CiliumMTU = strings.TrimPrefix(w.next(), "-"), next(w, strconv.Atoi)
+	}
+	if len(w.left) > 0 {
+		settings.Fence = orders.Fence{Device: w.next(), Port: next(w, strconv.Atoi)}
+	}
+	if w.left = strings.Fields(lines[2]); len(w.left) > 0 {
+		settings.Families = append(settings.Families, orders.Family{
+			Router: next(w, netip.ParseAddr), Own: next(w, netip.ParsePrefix), Cluster: next(w, netip.ParsePrefix),
+		})
+	}
+	return settings, w.err
+}
+
+// routesText is input for ip -batch, so that a person can do without this program.
+func routesText(routes []orders.Route) string {
+	var lines []string
+	for _, route := range routes {
+		line := fmt.Sprintf("route replace %s proto %d", route.To, cmp.Or(route.Protocol, unix.RTPROT_BOOT))
+		add := func(isSet bool, words ...any) {
+			if isSet {
+				line += " " + strings.TrimSpace(fmt.Sprintln(words...))
+			}
+		}
+		add(route.Table != 0, "table", route.Table)
+		add(route.Via.IsValid(), "via", route.Via)
+		add(route.Device != "", "dev", route.Device)
+		add(route.Source.IsValid(), "src", route.Source)
+		add(route.MTU != 0, "mtu", route.MTU)
+		add(route.IsOnLink, "onlink")
+		lines = append(lines, line)
+	}
+	return strings.Join(lines, "\n")
+}
+
+func parseRoutes(text string) (routes []orders.Route, err error) {
+	for line := range strings.Lines(strings.TrimSpace(text)) {
+		w := &words{left: strings.Fields(strings.TrimPrefix(line, "route replace "))}
+		route := orders.Route{To: next(w, parseDestination)}
+		for len(w.left) > 0 {
+			switch word := w.next(); word {
+			case "proto":
+				route.Protocol = next(w, strconv.Atoi)
+			case "table":
+				route.Table = next(w, strconv.Atoi)
+			case "via":
+				route.Via = next(w, netip.ParseAddr)
+			case "dev":
+				route.Device = w.next()
+			case "src":
+				route.Source = next(w, netip.ParseAddr)
+			case "mtu":
+				route.MTU = next(w, strconv.Atoi)
+			case "onlink":
+				route.IsOnLink = true
+			default:
+				w.err = fmt.Errorf("unknown word %q", word)
+			}
+		}
+		if w.err != nil {
+			return nil, w.err
+		}
+		routes = append(routes, route)
+	}
+	return routes, nil
+}
+
+func parseDestination(text string) (netip.Prefix, error) {
+	if address, err := netip.ParseAddr(text); err == nil {
+		return netip.PrefixFrom(address, address.BitLen()), nil
+	}
+	return netip.ParsePrefix(text)
+}

@@ -1,0 +1,85 @@
+/** The nodes' program, whose source is node-program/. A release carries both builds. A clone makes one when it is needed. */
+import { createHash } from 'node:crypto'
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { getAsset, isSea } from 'node:sea'
+import { fileURLToPath } from 'node:url'
+import { gzipSync } from 'node:zlib'
+import { FailedError, messageOf } from '../../base/errors.ts'
+import { mustRun } from '../../base/program.ts'
+import digests from './digests.json' with { type: 'json' }
+import { cacheFolder, findGo, goVersion } from './toolchain.ts'
+
+export const architectures = ['amd64', 'arm64'] as const
+export type Architecture = (typeof architectures)[number]
+
+/** The SHA-256 of each build. `npm run program` writes them. Every build from the same source has the same. */
+export const programDigests: Readonly<Record<Architecture, string>> = digests
+
+/** @param machine as `uname -m` prints it */
+export const architectureOf = (machine: string): Architecture | undefined =>
+  machine === 'x86_64' ? 'amd64' : ['aarch64', 'arm64'].includes(machine) ? 'arm64' : undefined
+
+export const sourceFolder = (): string => fileURLToPath(new URL('../../../node-program', import.meta.url))
+
+/** No setting of this machine may change the result. */
+export const goEnvironment: NodeJS.ProcessEnv = {
+  GOTOOLCHAIN: 'local',
+  GOROOT: undefined,
+  GOWORK: 'off',
+  GOFLAGS: '-trimpath -buildvcs=false',
+  GOEXPERIMENT: undefined,
+  GOFIPS140: 'off',
+  GOAMD64: 'v1',
+  GOARM64: 'v8.0',
+  CGO_ENABLED: '0',
+}
+
+const cachedAt = (digest: string): string => join(cacheFolder(), `node-program-${digest}.gz`)
+
+/** Builds the source as it is now, and keeps the result. @returns its SHA-256 */
+export async function compile(architecture: Architecture, say: (line: string) => void): Promise<string> {
+  const go = await findGo(say)
+  const work = mkdtempSync(join(tmpdir(), 'node-program-'))
+  try {
+    const env = { ...goEnvironment, GOOS: 'linux', GOARCH: architecture }
+    await mustRun([go, 'build', '-ldflags=-s -w -buildid=', '-o', join(work, 'built')], { cwd: sourceFolder(), env })
+    const built = readFileSync(join(work, 'built'))
+    const digest = createHash('sha256').update(built).digest('hex')
+    const fresh = `${cachedAt(digest)}.${process.pid}`
+    mkdirSync(dirname(fresh), { recursive: true })
+    writeFileSync(fresh, gzipSync(built))
+    renameSync(fresh, cachedAt(digest))
+    return digest
+  } finally {
+    rmSync(work, { recursive: true })
+  }
+}
+
+async function find(architecture: Architecture, say: (line: string) => void): Promise<Uint8Array> {
+  if (isSea()) return new Uint8Array(getAsset(architecture))
+  const digest = programDigests[architecture]
+  const found = [join(sourceFolder(), `builds/${digest}.gz`), cachedAt(digest)].find(existsSync)
+  if (found !== undefined) return readFileSync(found)
+  say(`building the nodes' program for ${architecture}. That takes a minute or two, once`)
+  const built = await compile(architecture, say).catch((error: unknown) => {
+    const next = `Let this machine reach Go's module proxy (HTTPS_PROXY, GOPROXY). Or install a released package of cni-migrate, which has the program`
+    throw new FailedError(`the nodes' program can't be built: ${messageOf(error)}`, { next }, error)
+  })
+  if (built === digest) return readFileSync(cachedAt(digest))
+  throw new FailedError(`the nodes' program was built with the SHA-256 ${built}, and must have ${digest}`, {
+    next: `If you have changed node-program/: npm run program. Otherwise take ${goVersion} off the PATH, so that migrate downloads an unchanged one`,
+  })
+}
+
+/** Gives a build, packed with gzip. */
+export type Builds = (architecture: Architecture) => Promise<Uint8Array>
+
+export function openBuilds(say: (line: string) => void): Builds {
+  const begun: Partial<Record<Architecture, Promise<Uint8Array>>> = {}
+  return (architecture) => {
+    begun[architecture] ??= find(architecture, say)
+    return begun[architecture]
+  }
+}

@@ -1,0 +1,100 @@
+/** What migrate tells the nodes' program, and what that answers. `npm run schema` writes Go's types from this. */
+import { z } from 'zod'
+
+export const networks = ['flannel', 'cilium'] as const
+
+const address = z.string().meta({ go: 'netip.Addr' })
+const range = z.string().meta({ go: 'netip.Prefix' })
+const network = z.enum(networks).meta({ go: 'Network' })
+const ms = z.int().min(0).max(1e13)
+const nothing = z.object({})
+
+const route = z
+  .object({
+    to: range,
+    /** Absent: `boot`, as flannel's. */
+    protocol: z.int().exactOptional(),
+    /** Absent: `main`. */
+    table: z.int().exactOptional(),
+    via: address.exactOptional(),
+    device: z.string().exactOptional(),
+    source: address.exactOptional(),
+    mtu: z.int().exactOptional(),
+    isOnLink: z.boolean().exactOptional(),
+  })
+  .meta({ go: 'Route' })
+export type Route = z.infer<typeof route>
+
+const settings = z
+  .object({
+    /** IPv4 first. `router`: the pods' gateway. `own`, `cluster`: the pod ranges of the node and of all. */
+    families: z.array(z.object({ router: address, own: range, cluster: range }).meta({ go: 'Family' })),
+    flannelMtu: z.int(),
+    /** The least that a pod has on Cilium. */
+    ciliumMtu: z.int(),
+    /** Absent with host-gw. */
+    flannelLink: z.string().exactOptional(),
+    /** With WireGuard: the UDP port of Cilium's tunnel, whose packets must not leave by this interface. */
+    fence: z.object({ device: z.string(), port: z.int() }).meta({ go: 'Fence' }).exactOptional(),
+  })
+  .meta({ go: 'Settings' })
+
+/** The node's own pings try the tunnel to `router`. `flannel` shows whether that node answers pings at all. */
+const peer = z.object({ router: address, flannel: address }).meta({ go: 'Peer' })
+/** `by`: the address of the pod whose program gets the frame. Absent: the node's program. */
+const packet = z
+  .object({ name: z.string(), by: address.exactOptional(), frame: z.base64().meta({ go: '[]byte' }) })
+  .meta({ go: 'Packet' })
+
+const order = <Given extends z.ZodObject, Answer extends z.ZodObject>(given: Given, answer: Answer) => ({
+  given,
+  answer,
+})
+const plain = order(nothing, nothing)
+
+/** Each is safe to repeat. Times are the node's uptime, because a wall clock can be set. */
+export const orders = {
+  /** With cilium, this is the rollback of a run that had finished. `tried` is then what the node had found. */
+  'stand-by': order(
+    z.object({
+      network,
+      settings,
+      flannelRoutes: z.array(route),
+      ciliumRoutes: z.array(route),
+      peers: z.array(peer),
+      tried: z.string(),
+    }),
+    nothing,
+  ),
+  /** On flannel, `routes` take the place of ours. */
+  'stand-down': order(z.object({ network, pluginFolder: z.string(), routes: z.array(route) }), nothing),
+  /** Takes the place of another release's keeper and CNI plugin. */
+  'take-over': order(z.object({ pluginFolder: z.string() }), nothing),
+  /** Reads the cluster's decision. */
+  ask: order(nothing, z.object({ network })),
+  'plug-in': order(z.object({ pluginFolder: z.string(), configuration: z.string() }), nothing),
+  adopt: plain,
+  release: plain,
+  /** Gives moved pods Cilium's MTUs and routes. It needs no keeper. */
+  'mend-pods': plain,
+  /** `apiService`: its ADDRESS:PORT. The results stay on the node. */
+  'try-release': order(
+    z.object({ apiService: z.string().meta({ go: 'netip.AddrPort' }), packets: z.array(packet) }),
+    nothing,
+  ),
+  /** For read-handover.sh. 0: Cilium has no tc filter on cilium_host. */
+  look: order(nothing, z.object({ filterPriority: z.int() })),
+  'get-ready': plain,
+  clock: order(nothing, z.object({ uptimeMs: ms })),
+  /** Tries what comes before a switch. `aheadMs`: how long before the moment the node must begin. */
+  measure: order(z.object({ network }), z.object({ aheadMs: ms, uptimeMs: ms, tookMs: ms })),
+  /** Switches at `atMs`, for a lease of `forMs`. The order may come `earlyMs` before that moment, and `lateMs` after it. */
+  propose: order(z.object({ network, atMs: ms, forMs: ms, earlyMs: ms, lateMs: ms }), z.object({ lateMs: ms })),
+  renew: order(z.object({ network, forMs: ms }), nothing),
+  commit: plain,
+  uncommit: plain,
+}
+
+export type OrderName = keyof typeof orders
+export type Given<Name extends OrderName> = z.infer<(typeof orders)[Name]['given']>
+export type Answer<Name extends OrderName> = z.infer<(typeof orders)[Name]['answer']>

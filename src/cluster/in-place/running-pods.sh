@@ -1,0 +1,10 @@
+# shellcheck shell=sh
+# The node's pods, for facts: those can't wait for the nodes' program. Functions only.
+
+results=/var/lib/cni/results
+# Prints `ID NETNS ADDRESSES NAMESPACE NAME UID` of each pod, from what containerd remembers of its network.
+list_pods() {
+  find "$results" -name 'cbr0-*-eth0' -exec awk "$(cat ../cni/list-pods.awk)" {} + | while read -r id netns rest; do
+    [ ! -e "$netns" ] || echo "$id $netns $rest"
+  done
+}

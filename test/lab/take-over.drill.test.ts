@@ -1,0 +1,55 @@
+/** Trials whose keeper is the shell script of 0.11.3, and that this release ends. */
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
+import { exitCodes } from '../../src/base/errors.ts'
+import { type Lab, up } from '../../src/lab/lab.ts'
+import { clusterDns } from '../../src/lab/scenarios/manifests.ts'
+import { checkOut } from '../support/earlier-release.ts'
+import { takeDown } from './support/fresh-lab.ts'
+import { onNode } from './support/lab-access.ts'
+import { mustMigrate } from './support/migrate.ts'
+import { traces } from './support/traces.ts'
+import { startWitness } from './support/witness.ts'
+
+const name = 'take-over'
+let lab: Lab
+let expectUnnoticed: () => Promise<void>
+
+beforeAll(async () => {
+  await takeDown(name)
+  const workload = (_nodes, images) => ({ pods: 1, objects: clusterDns(images.dns) })
+  lab = await up({ name, servers: 1, agents: 1, twin: { summary: 'DNS', minNodes: 2, workload } })
+  expectUnnoticed = await startWitness(lab, 's1', 'a1')
+})
+afterEach(() => expectUnnoticed())
+afterAll(() => takeDown(name))
+
+const onBoth = (script: string) => Promise.all(lab.nodes.map((node) => onNode(lab, node.name, script)))
+const keepers = () => onBoth('readlink /proc/$(systemctl show -P MainPID cni-migrate-handover)/exe')
+
+async function earlierTrial(): Promise<void> {
+  // An earlier release can't read the journals that this one has written to.
+  rmSync(join(lab.stateDir, '.migrate'), { recursive: true, force: true })
+  const main = join(await checkOut('318c86aa'), 'src/cli/main.js')
+  const env = { MIGRATE_INVENTORY: lab.inventoryFile }
+  const old = await lab.run([process.execPath, main, 'run', '--until', 'trial', '--yes'], { env })
+  expect(old.code, `${old.stdout}\n${old.stderr}`).toBe(exitCodes.stopped)
+  for (const program of await keepers()) expect(program).toMatch(/sh\n$/)
+}
+
+test('one is switched back, and then rolled back', async () => {
+  await earlierTrial()
+  expect(await mustMigrate(lab, 'rollback', '--to', 'proved', '--yes')).toContain('replaced the keeper')
+  for (const program of await keepers()) expect(program).toContain('/data/cni-migrate/')
+  await mustMigrate(lab, 'rollback', '--yes')
+  for (const node of lab.nodes) expect(await traces(lab, node.name)).toBe('')
+})
+
+test('one is committed', async () => {
+  await earlierTrial()
+  const said = await mustMigrate(lab, 'resume', '--yes')
+  for (const words of ['replaced the keeper', 'the run is finished']) expect(said).toContain(words)
+  for (const left of await onBoth('ip -o link; ls /etc/systemd/system /var/lib/rancher/k3s/data'))
+    expect(left).not.toMatch(/flannel|cni-migrate/)
+})
