@@ -9,12 +9,11 @@ import { mustRun, runInTerminal } from '../src/base/program.ts'
 import { canRunNodes, installMissing } from '../src/lab/host.ts'
 
 const go = await findGo(console.log)
-process.chdir(sourceFolder())
 const env = { ...goEnvironment, PATH: `${dirname(go)}:${process.env.PATH}` }
 const failed: string[] = []
 async function check(command: string, more = {}): Promise<void> {
   console.log(`go ${command}`)
-  if ((await runInTerminal([go, ...command.split(' ')], { ...env, GOOS: 'linux', ...more })) !== 0)
+  if ((await runInTerminal([go, '-C', sourceFolder(), ...command.split(' ')], { ...env, GOOS: 'linux', ...more })) !== 0)
     failed.push(`go ${command}`)
 }
 const install = async (name: string, file: string) =>
@@ -27,7 +26,7 @@ if (process.argv[2] === 'arm64') {
 else {
   for (const one of architectures)
     if ((await compile(one, console.log)) !== programDigests[one]) failed.push(`the digest for ${one}: npm run program`)
-  const unformatted = await mustRun([go, 'run', 'cmd/gofmt', '-l', '.'], { env })
+  const unformatted = await mustRun([go, 'run', 'cmd/gofmt', '-l', sourceFolder()], { env })
   if (unformatted !== '') failed.push(`gofmt: ${unformatted.trim().replaceAll('\n', ', ')}`)
   await check('vet ./...')
   await check('tool -modfile=tools/go.mod staticcheck ./...')

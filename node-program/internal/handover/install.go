@@ -92,15 +92,18 @@ func startKeeper() error {
 			return store.Put(unitFile, unitText, 0o644)
 		},
 		func() error { return store.Link(unitWanted, unitFile) },
-		func() error {
-			// systemd reads a new unit by itself. A reload would undo our CPU weights, so it is only for one that has changed.
-			if said, _ := exec.Command("systemctl", "show", "--property=NeedDaemonReload", unit).Output(); string(said) != "NeedDaemonReload=yes\n" {
-				return nil
-			}
-			return kernel.Run("systemctl", "daemon-reload")
-		},
+		rereadUnit,
 		func() error { return kernel.Run("systemctl", "restart", unit) },
 	)
+}
+
+// systemd reads a new unit by itself, but keeps one that it has read at a boot or a reload.
+// A reload undoes our CPU weights, so there is none without need.
+func rereadUnit() error {
+	if said, _ := exec.Command("systemctl", "show", "--property=NeedDaemonReload", unit).Output(); string(said) != "NeedDaemonReload=yes\n" {
+		return nil
+	}
+	return kernel.Run("systemctl", "daemon-reload")
 }
 
 // TakeOver leaves the node on its network: the kernel and the files hold all that a keeper knows.
@@ -154,6 +157,7 @@ func (node *Node) StandDown(order orders.StandDown) (nothing, error) {
 	return nothing{}, store.Switching.During(func() error {
 		return kernel.InOrder(
 			func() error { return store.Remove(files...) },
+			rereadUnit,
 			func() error {
 				if order.Network == orders.Cilium {
 					return nil
