@@ -133,11 +133,15 @@ export function containerdOwn(facts: Facts): Finding[] {
 /** docs/facts/k3s.md#kube-proxy-with-nftables */
 const whyNot: Readonly<Record<string, string>> = {
   ipvs: 'Beside Cilium, NodePorts then do not reach pods on other nodes (cilium#18610)',
-  nftables: 'No move was tried with that. Its NAT then has no fixed order with that of flannel, Cilium and migrate',
+  nftables:
+    'That was tried only in the move in place, without a values file. If Cilium replaced kube-proxy, its tables would stay',
 }
 
-/** K3s itself always chooses iptables; only a person's kube-proxy-arg changes that. */
-export function kubeProxyMode(facts: Facts): Finding[] {
+/**
+ * K3s itself always chooses iptables; only a person's kube-proxy-arg changes that.
+ * @param takesNftables the run is a move in place, and has no later stage
+ */
+export function kubeProxyMode(facts: Facts, takesNftables = false): Finding[] {
   const check = about('kube-proxy-mode', 'kube-proxy uses iptables')
   const off = Object.values(facts.nodes).find(
     ({ unit, k3s }) => unit.role === 'server' && k3s.flags['disable-kube-proxy']?.value === 'true',
@@ -165,6 +169,11 @@ export function kubeProxyMode(facts: Facts): Finding[] {
         `write the settings of ${file} as kube-proxy-arg, without "config", and restart K3s`,
       )
     const mode = [...(flag?.value ?? '').matchAll(/(?:^|,)(?:--)?proxy-mode=([a-z]+)/g)].at(-1)?.[1] ?? 'iptables'
+    if (mode === 'nftables' && takesNftables)
+      return here.warns(
+        `kube-proxy uses nftables (${flag?.from}). One move was tried with that, and no boot, which can change the order of its NAT and Cilium's`,
+        'reboot one node in the trial, and then run migrate verify',
+      )
     if (mode !== 'iptables')
       return here.blocks(
         `kube-proxy uses ${mode} (${flag?.from}). ${whyNot[mode] ?? 'That mode is not known here'}`,

@@ -53,7 +53,7 @@ const k3sFor = (inventory: Inventory) =>
         ...k3sInPath(facts),
         ...backendKnown(facts, inventory.cilium.move),
         ...familiesKnown(facts, inventory.cilium.move),
-        ...kubeProxyMode(facts),
+        ...kubeProxyMode(facts, inventory.cilium.move.kind !== 'restart' && inventory.cilium.wanted === undefined),
         ...flagsSettled(facts),
         ...containerdOwn(facts),
         ...egressSelector(facts),

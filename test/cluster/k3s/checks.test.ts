@@ -1,5 +1,7 @@
 import { expect, test } from 'vitest'
-import { eachIsTold, flag, found, on, onServers, pod, values } from '../../runbooks/spoiled.ts'
+import { eachIsTold, flag, found, foundInPlace, on, onServers, pod, values } from '../../runbooks/spoiled.ts'
+import { keepInventory } from '../../support/kept-facts.ts'
+import { someFacts } from '../../support/some-facts.ts'
 
 eachIsTold([
   [
@@ -76,7 +78,7 @@ eachIsTold([
     'kube-proxy with nftables',
     on('a1', flag('kube-proxy-arg', 'proxy-mode=nftables')),
     'blocks',
-    /uses nftables .*No move was tried with that/,
+    /uses nftables .*tried only in the move in place/,
   ],
   [
     'a configuration file of kube-proxy',
@@ -157,4 +159,15 @@ test.each([
   expect(told.filter(({ title }) => title.includes('virtual address'))).toMatchObject([
     { level: 'warns', detail: expect.stringMatching(named) },
   ])
+})
+
+test('kube-proxy with nftables moves in place, with a warning, and not on to a values file', () => {
+  const facts = someFacts()
+  on('a1', flag('kube-proxy-arg', 'proxy-mode=nftables'))(facts)
+  const levels = (cilium) =>
+    foundInPlace(facts, { ...keepInventory, cilium: { ...keepInventory.cilium, ...cilium } })
+      .filter(({ detail }) => detail.includes('uses nftables'))
+      .map(({ level }) => level)
+  const wanted = { file: 'values.yaml', values: { kubeProxyReplacement: true }, lines: {}, release: {} }
+  expect([levels({}), levels({ wanted })]).toEqual([['warns'], ['blocks']])
 })
