@@ -1,6 +1,6 @@
 /**
  * Checks the nodes' program: gofmt, go vet, staticcheck, its tests under the race detector, and its digests.
- * With `arm64`: only the tests, built for that CPU and emulated.
+ * With `arm64`: only the tests that need no kernel, built for that CPU and emulated.
  */
 import { dirname } from 'node:path'
 import { architectures, compile, goEnvironment, programDigests, sourceFolder } from '../src/access/program/builds.ts'
@@ -21,7 +21,7 @@ const install = async (name: string, file: string) =>
 
 if (process.argv[2] === 'arm64') {
   await install('qemu-user', '/usr/bin/qemu-aarch64')
-  await check('test -exec qemu-aarch64 ./...', { GOARCH: 'arm64' })
+  await check('test -short -exec qemu-aarch64 ./...', { GOARCH: 'arm64' })
 } else if (process.platform !== 'linux') console.log("Skipped: the nodes' program is checked only on Linux")
 else {
   for (const one of architectures)

@@ -15,7 +15,7 @@ import (
 	"cni-migrate/node-program/internal/orders"
 )
 
-// The tests in namespaces have IPv4. These routes are as netlink lists those that flannel gives a pod over IPv6.
+// These routes are as netlink lists those that flannel gives a pod over IPv6.
 var family = orders.Family{
 	Router: netip.MustParseAddr("fd00:42::1"), Own: netip.MustParsePrefix("fd00:42::/64"), Cluster: netip.MustParsePrefix("fd00:42::/56"),
 }

@@ -113,7 +113,7 @@ func parseSettings(text string) (orders.Settings, error) {
 	first := orders.Family{Router: next(w, netip.ParseAddr), Own: next(w, netip.ParsePrefix)}
 	mtu := next(w, strconv.Atoi)
 	first.Cluster = next(w, netip.ParsePrefix)
-	// Up to 0.7.0 there was only the first line.
+	// An earlier release wrote only the first line.
 	settings := orders.Settings{Families: []orders.Family{first}, FlannelMTU: mtu, CiliumMTU: mtu, FlannelLink: "flannel.1"}
 	if w.left = strings.Fields(lines[1]); len(w.left) > 0 {
 		settings.FlannelLink, settings.CiliumMTU = strings.TrimPrefix(w.next(), "-"), next(w, strconv.Atoi)

@@ -28,7 +28,7 @@ func Standing() lease.Standing {
 }
 
 func parseProposal(text string) (proposal lease.Proposal) {
-	// 0.6.0 wrote only the first line.
+	// An earlier release wrote only the first line.
 	if count, _ := fmt.Sscan(text, &proposal.Network, &proposal.UntilMs, &proposal.FromMs, &proposal.LatestMs); count == 2 {
 		proposal.LatestMs = proposal.UntilMs + 3000
 	}

@@ -18,7 +18,7 @@ handover_state() (
   [ ! -x "$programs/current" ] || echo "look $(echo '{}' | "$programs/current" look)"
   [ -e /sys/class/net/cilium_vxlan ] || exit 0
   { read -r router _ cilium_mtu _; read -r _ least_mtu _ tunnel_port; } < "$folder/settings"
-  # Up to 0.7.0 there was only the first line.
+  # An earlier release wrote only the first line.
   cilium_mtu=${least_mtu:-$cilium_mtu}
   # A packet as large as a pod's, through Cilium's tunnel to another node's router (layout.ts has the route).
   # One to its address on flannel shows whether that node answers pings.

@@ -178,7 +178,8 @@ export const handoverSteps = {
     why: "Cilium's own routes lead to the same place.",
     operation: bind(stoodDown, layout(context)),
     risk: 'none',
-    timeoutMs: minutes(2),
+    // Its undo sends the program again.
+    timeoutMs: minutes(10),
   }),
 
   'decision-gone': {

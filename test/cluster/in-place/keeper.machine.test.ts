@@ -189,6 +189,16 @@ describeOnNodes('the keeper', () => {
     expect(n0.network()).toBe('flannel')
   })
 
+  test("says so when a route to Cilium can't be written, and goes back all the same without one to flannel", async () => {
+    const { cluster, n0 } = await twoPods()
+    await cluster.adopt()
+    const [there, back] = [await cluster.order('cilium'), await cluster.order('flannel')]
+    await n0.sh('cd /var/lib/cni-migrate/handover; sed -i "s/ dev [^ ]*/ dev gone/" routes-cilium routes-flannel')
+    await expect(n0.tell(...there)).rejects.toThrow('no route through gone')
+    await n0.tell(...back)
+    expect(n0.network()).toBe('flannel')
+  })
+
   test('gets the routes of 2,000 nodes', async () => {
     const { n0 } = await twoPods()
     const others = Array.from({ length: 1_999 }, (_none, at) => `10.${48 + (at >> 8)}.${at & 255}.0/24`)
