@@ -69,7 +69,7 @@ async function find(architecture: Architecture, say: (line: string) => void): Pr
   })
   if (built === digest) return readFileSync(cachedAt(digest))
   throw new FailedError(`the nodes' program was built with the SHA-256 ${built}, and must have ${digest}`, {
-    next: `If you have changed node-program/: npm run program. Otherwise take ${goVersion} off the PATH, so that migrate downloads an unchanged one`,
+    next: `If you have changed node-program/: npm run program. Otherwise take go off the PATH, so that migrate downloads an unchanged ${goVersion}`,
   })
 }
 

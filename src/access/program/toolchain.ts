@@ -63,11 +63,11 @@ async function download(into: string): Promise<void> {
   await unpack(await contentOf(answer, 128), checksum, into)
 }
 
-/** @returns the path of `go`: the machine's if it is that release, or else a downloaded one */
+/** @returns the path of that release's `go`. One of 1.21 or later on the PATH is it, or fetches it. Otherwise it is downloaded */
 export async function findGo(say: (line: string) => void): Promise<string> {
   const folder = join(cacheFolder(), goVersion)
   if (!existsSync(folder)) {
-    const { stdout } = await run(['go', 'env', 'GOVERSION', 'GOROOT'], { cwd: '/', env: { GOTOOLCHAIN: 'local' } })
+    const { stdout } = await run(['go', 'env', 'GOVERSION', 'GOROOT'], { cwd: '/', env: { GOTOOLCHAIN: goVersion } })
     const [version, root = ''] = stdout.split('\n')
     if (version === goVersion) return join(root, 'bin/go')
     say(`downloading ${goVersion} from Go's module proxy into ${folder}`)
