@@ -88,7 +88,7 @@ afterAll(async () => {
 async function migrate(expected: number, args: string, killAt = ''): Promise<string> {
   const options = { cwd: folder, env: { ...env, ...(killAt && { MIGRATE_FAULT_POINT: killAt }) } }
   const { code, stdout, stderr } = await lab.run(['migrate', ...args.split(' ')], options)
-  expect(code, `${stdout.slice(-4000)}${stderr}`).toBe(expected)
+  expect(code, `${stdout.slice(0, 4000)}\n…\n${stdout.slice(-4000)}${stderr}`).toBe(expected)
   return `${stdout}${stderr}`.replaceAll(/\s+/g, ' ')
 }
 
