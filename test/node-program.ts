@@ -13,7 +13,9 @@ const env = { ...goEnvironment, PATH: `${dirname(go)}:${process.env.PATH}` }
 const failed: string[] = []
 async function check(command: string, more = {}): Promise<void> {
   console.log(`go ${command}`)
-  if ((await runInTerminal([go, '-C', sourceFolder(), ...command.split(' ')], { ...env, GOOS: 'linux', ...more })) !== 0)
+  if (
+    (await runInTerminal([go, '-C', sourceFolder(), ...command.split(' ')], { ...env, GOOS: 'linux', ...more })) !== 0
+  )
     failed.push(`go ${command}`)
 }
 const install = async (name: string, file: string) =>
