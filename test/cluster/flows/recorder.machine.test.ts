@@ -38,7 +38,8 @@ async function recordedCluster({ forMs = 600_000, isKept = false } = {}) {
     nodes: cluster.nodes.map(({ name, address, range }) => ({ name, internalIp: address, podCidr: range })),
     services: [{ namespace: 'shop', name: 'db', clusterIp: '10.43.0.9', ports: [{ port: 80, nodePort: 30_080 }] }],
   }
-  const nodes = { ...cluster.world.nodes, names: ['n0', 'n1'] }
+  const get = (name: string) => (name === 'n0' ? n0 : n1).world().nodes.get(name)
+  const nodes = { get, names: ['n0', 'n1'] }
   const access = { nodes, kube: { list: async () => [] }, clock: { nowMs: Date.now } }
   const start = (time: object) => startRecording(access, kube, time)
   const started = await start({ forMs, isKept })
