@@ -6,11 +6,12 @@ import { containerFunctions } from '../../support/containers.ts'
 import { someNamespaces } from '../probes/some-namespaces.ts'
 import { cluster } from './shop.ts'
 
-/** As Cilium's, it goes on after a write that fails, and prints no more. */
+/** As Cilium's, it goes on after a write that fails, and prints no more. A pipe without a reader would end the test's writer. */
 const monitor = `#!/bin/sh
 trap '' XFSZ
-cat 0<>/run/monitor
-exec cat 0<>/run/monitor >/dev/null`
+exec 0<>/run/monitor
+cat
+exec cat >/dev/null`
 
 const setup = `${containerFunctions}
 for folder in /var/lib /etc/systemd/system /usr/local/sbin; do mount -t tmpfs tmpfs $folder; done
