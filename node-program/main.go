@@ -1,5 +1,5 @@
-// The program that migrate puts on each node for the move in place: docs/facts/handover.md.
-// systemd runs it as the keeper, containerd as a CNI plugin, and migrate with the name of an order.
+// The program that migrate puts on each node: docs/design.md#the-nodes-program.
+// systemd runs it as a service, containerd as a CNI plugin, and migrate with the name of an order.
 package main
 
 import (
@@ -10,40 +10,73 @@ import (
 	"runtime"
 	"syscall"
 
+	"cni-migrate/node-program/internal/flows"
 	"cni-migrate/node-program/internal/handover"
+	"cni-migrate/node-program/internal/host"
 	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/probe"
+	"cni-migrate/node-program/internal/service"
 	"cni-migrate/node-program/internal/store"
 )
 
 // Other threads visit the namespaces of pods. /proc/self must stay the node's, and shows those of the first thread.
 func init() { runtime.LockOSThread() }
 
-// The same for all three callers. containerd would put K3s' programs first, and their iptables may use another backend.
+// The same for all callers. containerd would put K3s' programs first, and their iptables may use another backend.
 const path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin:" +
 	"/var/lib/rancher/k3s/data/current/bin:/var/lib/rancher/k3s/data/current/bin/aux"
+
+// What is started on the node itself, and reads no order. Some work in the current folder.
+var jobs = map[string]func() error{
+	"expire":        service.Expire,
+	"probe":         probe.Loop,
+	"record":        flows.Record,
+	"watch":         flows.Watch,
+	"guard-save":    host.Save,
+	"guard-restore": host.Restore,
+	"needs":         host.Needs,
+}
 
 func run() error {
 	syscall.Umask(0o077)
 	// An order runs to its end when its connection is lost.
 	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
-	if err := errors.Join(os.Setenv("PATH", path), os.MkdirAll(store.Live, 0o700)); err != nil {
+	if err := os.Setenv("PATH", path); err != nil {
 		return err
 	}
+	if os.Getenv("CNI_COMMAND") != "" {
+		return runHandover("plugin")
+	}
+	if len(os.Args) != 2 {
+		return errors.New("migrate and its services run this program. To see where a move stands: migrate status")
+	}
+	name := os.Args[1]
+	if job, isJob := jobs[name]; isJob {
+		return job()
+	}
+	for _, handlers := range []orders.Handlers{orders.OfProbe(probe.Node{}), orders.OfFlows(flows.Node{}), orders.OfHost(host.Node{})} {
+		if handlers[name] != nil {
+			return handlers.CarryOut(name, os.Stdin, os.Stdout)
+		}
+	}
+	return runHandover(name)
+}
+
+func runHandover(name string) error {
 	node, err := handover.Open()
-	switch {
-	case err != nil:
+	if err := errors.Join(err, os.MkdirAll(store.Live, 0o700)); err != nil {
 		return err
-	case os.Getenv("CNI_COMMAND") != "":
+	}
+	switch name {
+	case "plugin":
 		node.Plugin()
 		return nil
-	case len(os.Args) != 2:
-		return errors.New("migrate and cni-migrate-handover.service run this program. To see where a move stands: migrate status")
-	case os.Args[1] == "boot":
+	case "boot":
 		return node.Boot()
-	case os.Args[1] == "keep":
+	case "keep":
 		return node.Keep()
 	default:
-		return orders.CarryOut(node, os.Args[1], os.Stdin, os.Stdout)
+		return orders.OfHandover(node).CarryOut(name, os.Stdin, os.Stdout)
 	}
 }
 

@@ -12,6 +12,7 @@ export const inPlaceChecks = [moveChecks({ besideFlannel: true }), builtin['hand
 
 export const inPlace = [
   phase('prepare', 'Prepare', [
+    builtin['needs-tried'](),
     builtin['flows-recorded'](),
     builtin['policies-corrected'](),
     builtin.images(),

@@ -45,6 +45,7 @@ export const moveChecks = ({ besideFlannel }: { besideFlannel: boolean }) => [
 ]
 
 export const quietBeforeMove = phase('quiet', 'Quiet', [
+  builtin['needs-tried'](),
   onRollback['services-way-back'](),
   builtin.quiet(),
   builtin['flows-recorded'](),

@@ -3,7 +3,7 @@
 use Socket qw(:DEFAULT getaddrinfo AI_NUMERICHOST);
 my ($nonblocking, $tcp, $defer_accept) = (2048, 6, 9);
 my ($text, $reading, %open) = ("", 1);
-sub answer { syswrite STDOUT, "$_[0] " . ($! ? "$!" : "ok") . "\n"; syswrite STDERR, "\n" }
+sub answer { syswrite STDOUT, "$_[0] " . ($! ? "$!" : "ok") . "\n" }
 
 syswrite STDOUT, "ready\n";
 while ($reading || %open) {
@@ -20,8 +20,6 @@ while ($reading || %open) {
   sysread STDIN, $text, 65536, length $text or $reading = 0;
   while ($text =~ s/^(.*)\n//) {
     my ($ticket, $address, $port) = split " ", $1;
-    delete $open{$ticket};
-    defined $port or next;
     my (undef, $to) = getaddrinfo $address, $port, { flags => AI_NUMERICHOST };
     my $socket;
     socket($socket, $to->{family}, SOCK_STREAM | $nonblocking, 0)

@@ -5,7 +5,6 @@ import os, select, socket, struct
 
 def answer(ticket, said):
     os.write(1, ticket + b" " + said.encode() + b"\n")
-    os.write(2, b"\n")
 
 
 def begin(address, port):
@@ -33,11 +32,8 @@ while reading or sockets:
     more = os.read(0, 65536)
     reading = reading if more else []
     *lines, text = (text + more).split(b"\n")
-    for ticket, *to in (line.split() for line in lines):
-        if ticket in sockets:
-            sockets.pop(ticket).close()
+    for ticket, address, port in (line.split() for line in lines):
         try:
-            if to:
-                sockets[ticket] = begin(to[0].decode(), int(to[1]))
+            sockets[ticket] = begin(address.decode(), int(port))
         except OSError as error:
             answer(ticket, error.strerror)

@@ -28,7 +28,7 @@ export const connectTcp = (address: string, port: number): Promise<Outcome> =>
     })
   })
 
-const knocker = shellFile(import.meta.url, './knocker.sh')
+const knocker = shellFile(import.meta.url, './knock.sh')
 
 function outcomeOf(said: string): Outcome {
   if (said === 'ok') return 'open'

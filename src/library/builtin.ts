@@ -7,6 +7,7 @@ import { flannelSteps } from '../cluster/cleanup/flannel-steps.ts'
 import { kubeRouterSteps } from '../cluster/cleanup/kube-router-steps.ts'
 import { backupSteps } from '../cluster/datastore/steps.ts'
 import { flowSteps } from '../cluster/flows/steps.ts'
+import { hostSteps } from '../cluster/host/needs.ts'
 import { handoverSteps } from '../cluster/in-place/steps.ts'
 import { admissionSteps } from '../cluster/install/admission-steps.ts'
 import { installSteps } from '../cluster/install/steps.ts'
@@ -44,6 +45,7 @@ export const tables = [
   flowSteps,
   outageSteps,
   backupSteps,
+  hostSteps,
   quietSteps,
   podSteps,
   policySteps,

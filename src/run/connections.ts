@@ -1,7 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { KubeApi } from '../access/kube/api.ts'
 import { openKube, readOnlyKube } from '../access/kube/client.ts'
-import { openBuilds } from '../access/program/builds.ts'
 import { CommandLog } from '../access/ssh/logging.ts'
 import type { Nodes } from '../access/ssh/node.ts'
 import { openNodes } from '../access/ssh/nodes.ts'
@@ -169,7 +168,6 @@ export async function connectRun(
     journal: run.journal,
     records: run.records,
     backups,
-    builds: openBuilds(person.note),
     lostChart: lostChartOf(backups, helmsOf(initialFacts, nodes)),
     probe: outageProbe({
       nodes,

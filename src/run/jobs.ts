@@ -92,7 +92,7 @@ export async function runJob(inventory: Inventory, { own, ...file }: Planned, un
   const plan = continuedPlan(file, inventory, own)
   const work: Job['work'] = async (context, { note }) => {
     const { initialFacts: facts, world } = context
-    await buildFor(plan, context)
+    await buildFor(facts, note)
     await keepDownload({ plan, facts, backups: world.backups, helms: helmsOf(facts, world.nodes) }, note)
     return await execute(context, until && stepNamed(plan.steps, until))
   }
@@ -123,7 +123,7 @@ export async function resumeJob(
   const job = await reopen(inventory, unfinished, unfinished.state.direction, runbook, note)
   const last = lastStep(job.plan, until)
   const work: Job['work'] = async (context) => {
-    await (isForward ? buildFor(job.plan, context) : buildForWayBack(job.plan, context))
+    await (isForward ? buildFor(context.initialFacts, note) : buildForWayBack(job.plan, context.initialFacts, note))
     return await resume(context, last)
   }
   return { ...job, work }
@@ -146,7 +146,7 @@ export async function rollbackJob(
   const kept = to === undefined ? null : stepNamed(job.plan.steps, to)
   const steps = rollbackSteps(job.plan, newest.state, kept)
   const work: Job['work'] = async (context) => {
-    await buildForWayBack(job.plan, context)
+    await buildForWayBack(job.plan, context.initialFacts, note)
     await rollback(context, kept, async () => {
       if (removesCilium(job.file.plan, steps)) refuseNewNodes(await context.world.look(['kube']), inventory.nodes)
     })

@@ -102,7 +102,6 @@ interface RunParts
   /** The plan's runbook file, if it has one. */
   own?: RunbookFile | undefined
   backups: World['backups']
-  builds: World['builds']
   probe: OutageProbe
   lostChart?: World['lostChart']
   locks: Omit<LockOptions, 'places'> & { local: LockPlace }
@@ -132,7 +131,7 @@ function withFreshSandboxes(probe: OutageProbe, look: World['look'], planned: Fa
 
 /** Everything that the engine needs for one run. */
 export function openRun(parts: RunParts): Context {
-  const { inventory, nodes, kube, clock, backups, builds, locks, probe, own, lostChart, ...rest } = parts
+  const { inventory, nodes, kube, clock, backups, locks, probe, own, lostChart, ...rest } = parts
   const runbook = runbookOfRun(parts.plan, inventory, own)
   const asking = askingSteps(runbook, runbook.parseParams(parts.plan.params), parts.initialFacts)
   const reader = withAnswers(parts.reader, parts, asking)
@@ -154,7 +153,6 @@ export function openRun(parts: RunParts): Context {
       kube,
       look,
       backups,
-      builds,
       clock,
       guards: networkGuards(nodes, guardMsOf(parts.initialFacts)),
       probe: withFreshSandboxes(probe, look, parts.initialFacts),

@@ -4,14 +4,11 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import net from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { tryTcp } from '../../src/access/tcp.ts'
-import { run } from '../../src/base/program.ts'
-import { shellFile } from '../../src/base/shell-file.ts'
-import { parseAttempts } from '../../src/cluster/probes/attempts.ts'
+import { askProbe } from '../../src/cluster/probes/orders.ts'
 import { canRunNodes } from '../../src/lab/host.ts'
-
-const probeScript = shellFile(import.meta.url, '../../src/cluster/probes/probe.sh')
+import { localNode } from './ssh/local-node.ts'
 
 let folder: string
 let server: net.Server
@@ -39,50 +36,47 @@ function without(...programs: string[]): void {
   vi.stubEnv('PATH', `${folder}:${process.env.PATH}`)
 }
 
-async function probed(targets: (string | number)[][], timeoutMs = 10_000) {
-  const stdin = targets.map((one) => `${one.join('\t')}\n`).join('')
-  const { stdout } = await run(['bash', '--norc', '-c', probeScript, 'connect-probe', 'once', String(timeoutMs)], {
-    stdin,
-  })
-  return Object.fromEntries(parseAttempts(stdout).attempts.map(({ id, outcome }) => [id, outcome]))
+async function probed(all: (string | number)[][], attemptMs = 10_000) {
+  const node = localNode()
+  onTestFinished(node.remove)
+  const targets = all.map(([id, netns, address, port, kind]) => ({ id, netns, address, port, kind }))
+  const { attempts } = await askProbe(
+    node,
+    'connect-probe',
+    { targets, attemptMs },
+    { mode: 'read', timeoutMs: 30_000 },
+  )
+  return Object.fromEntries(attempts.map(({ id, outcome }) => [id, outcome]))
 }
 
-describe.each([
-  ['perl', 'python3'],
-  ['python3', 'perl'],
-])('with %s', (_, missing) => {
-  beforeEach(() => without(missing))
-
-  test("a node's probe tells open from closed, and the server sees nothing", async () => {
-    const open = ['tcp', 'wary'].map((kind) => [kind, '-', '127.0.0.1', port, kind])
-    const outcomes = await probed([...open, ['closed', '-', '127.0.0.1', 1, 'tcp']])
-    expect(outcomes).toEqual({ tcp: 'ok', wary: 'ok', closed: 'refused' })
-    expect(await seenByServer()).toBe(0)
-  })
-
-  test("so does the operator's", async () => {
-    const outcomes = await Promise.all([1, port, 1, port].map((one) => tryTcp('127.0.0.1', one, one === port)))
-    expect(outcomes).toEqual(['refused', 'open', 'refused', 'open'])
-    expect(await seenByServer()).toBe(0)
-  })
-
-  test.skipIf(!canRunNodes())('a knock that is lost times out, and one without a route says so', async () => {
-    const drop = 'ip link set lo up && iptables -A INPUT -p tcp --dport 81 -j DROP && echo && exec sleep 60'
-    const pod = spawn('unshare', ['--net', 'sh', '-c', drop])
-    onTestFinished(() => void pod.kill())
-    await once(pod.stdout, 'data')
-    const from = (id: string, address: string, to: number) => [id, `/proc/${pod.pid}/ns/net`, address, to, 'tcp']
-    const targets = [from('lost', '127.0.0.1', 81), from('closed', '127.0.0.1', 82), from('far', '192.0.2.1', 80)]
-    expect(await probed(targets, 1000)).toEqual({ lost: 'timeout', closed: 'refused', far: 'unreachable' })
-  })
+test("a node's probe tells open from closed, and the server sees nothing", async () => {
+  const open = ['tcp', 'wary'].map((kind) => [kind, '-', '127.0.0.1', port, kind])
+  const outcomes = await probed([...open, ['closed', '-', '127.0.0.1', 1, 'tcp']])
+  expect(outcomes).toEqual({ tcp: 'ok', wary: 'ok', closed: 'refused' })
+  expect(await seenByServer()).toBe(0)
 })
 
-test('with neither, a wary server is left alone, and others get a whole connection', async () => {
+test.each(['perl', 'python3'])("so does the operator's, without %s", async (missing) => {
+  without(missing)
+  const outcomes = await Promise.all([1, port, 1, port].map((one) => tryTcp('127.0.0.1', one, one === port)))
+  expect(outcomes).toEqual(['refused', 'open', 'refused', 'open'])
+  expect(await seenByServer()).toBe(0)
+})
+
+test.skipIf(!canRunNodes())('a knock that is lost times out, and one without a route says so', async () => {
+  const drop = 'ip link set lo up && iptables -A INPUT -p tcp --dport 81 -j DROP && echo && exec sleep 60'
+  const pod = spawn('unshare', ['--net', 'sh', '-c', drop])
+  onTestFinished(() => void pod.kill())
+  await once(pod.stdout, 'data')
+  const from = (id: string, address: string, to: number) => [id, `/proc/${pod.pid}/ns/net`, address, to, 'tcp']
+  const targets = [from('lost', '127.0.0.1', 81), from('closed', '127.0.0.1', 82), from('far', '192.0.2.1', 80)]
+  expect(await probed(targets, 1000)).toEqual({ lost: 'timeout', closed: 'refused', far: 'unreachable' })
+})
+
+test('with neither, the operator leaves a wary server alone, and others get a whole connection', async () => {
   without('perl', 'python3')
-  expect(await probed([['wary', '-', '127.0.0.1', port, 'wary']])).toEqual({ wary: 'other' })
   expect(await tryTcp('127.0.0.1', port, true)).toBe('other')
   expect(await seenByServer()).toBe(0)
-  expect(await probed([['tcp', '-', '127.0.0.1', port, 'tcp']])).toEqual({ tcp: 'ok' })
   expect(await tryTcp('127.0.0.1', port, false)).toBe('open')
-  expect(await seenByServer()).toBe(3)
+  expect(await seenByServer()).toBe(2)
 })

@@ -29,6 +29,6 @@ test('after a resume, the probe still tries pods that had moved before at their 
   }
   expect(await play(simulation, base, 'forward', 'stop', unaltered)).toBe('finished')
   const tried = [...lastTargets.values()].join('')
-  expect(tried).toContain('\t10.52.')
-  expect(tried).not.toContain('\t10.42.')
+  expect(tried).toContain('"10.52.')
+  expect(tried).not.toContain('"10.42.')
 })

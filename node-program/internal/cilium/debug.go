@@ -19,7 +19,7 @@ func Debug(command string) (lines []string, err error) {
 		return nil, ErrSilent
 	}
 	err = kernel.OnOwnThread(func() error {
-		if err := enter(pid); err != nil {
+		if err := enter(pid, "pid", "mnt"); err != nil {
 			return err
 		}
 		said, err := exec.Command("cilium-dbg", strings.Fields(command)...).Output()
@@ -49,13 +49,13 @@ func agentPid() (int, error) {
 	return int(peer.Pid), nil
 }
 
-// The mount namespace comes last: its /proc is another.
-func enter(pid int) error {
+// The mount namespace must come last: its /proc is another.
+func enter(pid int, kinds ...string) error {
 	// Threads that share their root can't change the mount namespace.
 	if err := unix.Unshare(unix.CLONE_FS); err != nil {
 		return err
 	}
-	for _, kind := range []string{"pid", "mnt"} {
+	for _, kind := range kinds {
 		namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/%s", pid, kind))
 		if err != nil {
 			return err

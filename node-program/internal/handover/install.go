@@ -3,8 +3,6 @@ package handover
 import (
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 
@@ -15,27 +13,22 @@ import (
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/service"
 	"cni-migrate/node-program/internal/store"
 )
 
 const (
-	// K3s runs its own programs from this file system, so no host mounts it noexec. Each has its SHA-256 for a name.
-	programs = "/var/lib/rancher/k3s/data/cni-migrate"
-	current  = programs + "/current"
-
-	unit       = "cni-migrate-handover.service"
-	unitFile   = "/etc/systemd/system/" + unit
-	unitWanted = "/etc/systemd/system/multi-user.target.wants/" + unit
+	current              = service.Programs + "/current"
+	unit    service.Unit = "cni-migrate-handover.service"
 )
 
-// With SELinux, a unit that starts env runs unconfined, whatever label the program has.
 const unitText = `[Unit]
 Description=cni-migrate: keeps this node on the pod network that the cluster has chosen
-RequiresMountsFor=` + store.Folder + ` ` + programs + `
+RequiresMountsFor=` + store.Folder + ` ` + service.Programs + `
 Before=k3s.service k3s-agent.service
 [Service]
-ExecStartPre=/usr/bin/env ` + current + ` boot
-ExecStart=/usr/bin/env ` + current + ` keep
+ExecStartPre=` + service.Env + ` ` + current + ` boot
+ExecStart=` + service.Env + ` ` + current + ` keep
 CPUWeight=1000
 Restart=always
 RestartSec=1`
@@ -62,12 +55,9 @@ func (node *Node) StandBy(order orders.StandBy) (nothing, error) {
 
 // install makes this program the node's. Others stay until nothing leads to them.
 func install(use func() error) error {
-	own, err := os.Executable()
-	if err != nil {
-		return err
-	}
-	digest := filepath.Base(own)
-	err = kernel.InOrder(
+	digest := filepath.Base(service.Path(""))
+	err := kernel.InOrder(
+		func() error { return service.Keep("") },
 		func() error { return store.Link(current, digest) },
 		use,
 		func() error { return store.Put(store.Running, digest, 0o600) },
@@ -75,7 +65,7 @@ func install(use func() error) error {
 	if err != nil {
 		return err
 	}
-	others, _ := filepath.Glob(programs + "/[0-9a-f]*")
+	others, _ := filepath.Glob(service.Programs + "/[0-9a-f]*")
 	others = slices.DeleteFunc(others, func(path string) bool {
 		return len(filepath.Base(path)) != len(digest) || filepath.Base(path) == digest
 	})
@@ -83,28 +73,7 @@ func install(use func() error) error {
 	return store.Remove(append(others, store.Folder+"/program")...)
 }
 
-func startKeeper() error {
-	return kernel.InOrder(
-		func() error {
-			if store.Text(unitFile) == unitText {
-				return nil
-			}
-			return store.Put(unitFile, unitText, 0o644)
-		},
-		func() error { return store.Link(unitWanted, unitFile) },
-		rereadUnit,
-		func() error { return kernel.Run("systemctl", "restart", unit) },
-	)
-}
-
-// systemd reads a new unit by itself, but keeps one that it has read at a boot or a reload.
-// A reload undoes our CPU weights, so there is none without need.
-func rereadUnit() error {
-	if said, _ := exec.Command("systemctl", "show", "--property=NeedDaemonReload", unit).Output(); string(said) != "NeedDaemonReload=yes\n" {
-		return nil
-	}
-	return kernel.Run("systemctl", "daemon-reload")
-}
+func startKeeper() error { return unit.Install(unitText) }
 
 // TakeOver leaves the node on its network: the kernel and the files hold all that a keeper knows.
 func (node *Node) TakeOver(order orders.TakeOver) (nothing, error) {
@@ -119,7 +88,7 @@ func (node *Node) TakeOver(order orders.TakeOver) (nothing, error) {
 					}
 				}
 			}
-			if !store.Exists(unitFile) {
+			if !store.Exists(unit.File()) {
 				return nil
 			}
 			return startKeeper()
@@ -148,16 +117,15 @@ func (node *Node) StandDown(order orders.StandDown) (nothing, error) {
 	if !node.hasKeeper() {
 		return nothing{}, nil
 	}
-	// It fails for a unit that is gone.
-	_ = kernel.Run("systemctl", "stop", unit)
+	unit.Stop()
 	files := []string{looseBridge.File()}
-	for _, file := range []string{store.Conflist, pluginIn(order.PluginFolder), unitWanted, unitFile} {
+	for _, file := range []string{store.Conflist, pluginIn(order.PluginFolder)} {
 		files = append(files, file, store.Fresh(file))
 	}
 	return nothing{}, store.Switching.During(func() error {
 		return kernel.InOrder(
 			func() error { return store.Remove(files...) },
-			rereadUnit,
+			unit.Uninstall,
 			func() error {
 				if order.Network == orders.Cilium {
 					return nil

@@ -62,9 +62,6 @@ func (node *Node) GetReady(nothing) (nothing, error) {
 	return node.withKeeper(looseBridge.Set, node.addRules, node.adoptAll, node.makeRouterGlobal)
 }
 
-// MendPods needs no keeper.
-func (node *Node) MendPods(nothing) (nothing, error) { return nothing{}, pods.MendAll() }
-
 // Release gives every pod back to flannel.
 func (node *Node) Release(nothing) (nothing, error) {
 	if !node.hasKeeper() {

@@ -3,6 +3,8 @@ package orders
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
+	answers "encoding/json/v2"
 	"fmt"
 	"io"
 	"net/netip"
@@ -19,6 +21,9 @@ const mostBytes = 16 << 20
 
 type handler func(*json.Decoder) (any, error)
 
+// Handlers has the orders of one subject.
+type Handlers map[string]handler
+
 func handle[Given, Answer any](carryOut func(Given) (Answer, error)) handler {
 	return func(input *json.Decoder) (any, error) {
 		var given Given
@@ -30,8 +35,8 @@ func handle[Given, Answer any](carryOut func(Given) (Answer, error)) handler {
 }
 
 // CarryOut does nothing unless the order has arrived whole.
-func CarryOut(node Node, name string, input io.Reader, output io.Writer) error {
-	carryOut, isKnown := handlers(node)[name]
+func (handlers Handlers) CarryOut(name string, input io.Reader, output io.Writer) error {
+	carryOut, isKnown := handlers[name]
 	if !isKnown {
 		return fmt.Errorf("unknown order: %s", name)
 	}
@@ -41,7 +46,8 @@ func CarryOut(node Node, name string, input io.Reader, output io.Writer) error {
 	if err != nil {
 		return err
 	}
-	return json.NewEncoder(output).Encode(answer)
+	// This version writes an empty list as one, not as null.
+	return answers.MarshalEncode(jsontext.NewEncoder(output, jsontext.AllowInvalidUTF8(true)), answer)
 }
 
 // UnmarshalText refuses any other word, so that none reaches a path or a file.

@@ -6,7 +6,7 @@ import (
 )
 
 type renewing struct {
-	Node
+	Handover
 	given []Renew
 }
 
@@ -23,14 +23,14 @@ func TestOnlyAWholeOrderIsCarriedOut(t *testing.T) {
 		bad = append(bad, whole[:length])
 	}
 	for _, text := range bad {
-		if CarryOut(node, "renew", strings.NewReader(text), said) == nil {
+		if OfHandover(node).CarryOut("renew", strings.NewReader(text), said) == nil {
 			t.Errorf("took %.80q", text)
 		}
 	}
-	if CarryOut(node, "prolong", strings.NewReader(whole), said) == nil {
+	if OfHandover(node).CarryOut("prolong", strings.NewReader(whole), said) == nil {
 		t.Error("took an unknown order")
 	}
-	err := CarryOut(node, "renew", strings.NewReader(whole), said)
+	err := OfHandover(node).CarryOut("renew", strings.NewReader(whole), said)
 	if err != nil || said.String() != "{}\n" || len(node.given) != 1 || node.given[0] != (Renew{Cilium, 10_000}) {
 		t.Errorf("%v, %q, %+v", err, said, node.given)
 	}

@@ -32,6 +32,8 @@ func (pod Pod) Lxc() string {
 	return fmt.Sprintf("lxc%x", sha256.Sum256([]byte(pod.ID+":eth0")))[:15]
 }
 
+func (pod Pod) String() string { return pod.Namespace + "/" + pod.Name }
+
 func resultOf(id string) string { return results + "/cbr0-" + id + "-eth0" }
 
 // Result is what we read of a CNI result.
@@ -99,7 +101,7 @@ func Each(work func(Pod) error) error {
 		places <- struct{}{}
 		workers.Go(func() {
 			if err := work(pod); err != nil {
-				failures[at] = fmt.Errorf("%s/%s: %s", pod.Namespace, pod.Name, strings.ReplaceAll(err.Error(), "\n", "; "))
+				failures[at] = fmt.Errorf("%s: %s", pod, strings.ReplaceAll(err.Error(), "\n", "; "))
 			}
 			<-places
 		})

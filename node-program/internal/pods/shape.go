@@ -44,10 +44,12 @@ func (in inside) apply(edits []edit) (first error) {
 	return first
 }
 
+func isCommitted() bool { return store.Exists(store.Committed) || !store.Exists(store.Settings) }
+
 // flannel's veth is too small for Cilium, which drops what does not fit without telling the sender.
 // The pod's end comes first, so that no packet is too large meanwhile.
 func (pod Pod) asCiliums(link netlink.Link, mtus cilium.MTUs) error {
-	isCommitted := store.Exists(store.Committed) || !store.Exists(store.Settings)
+	isCommitted := isCommitted()
 	err := pod.enter(func(in inside) error {
 		views, err := in.views(pod)
 		if err != nil {
@@ -120,6 +122,34 @@ func MendAll() error {
 		}
 		return nil
 	})
+}
+
+// Moved lists the moved pods, by whether MendAll would leave them as they are.
+func Moved() (like, unlike []string, err error) {
+	mtus, err := cilium.ReadMTUs()
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, pod := range List() {
+		link := pod.movedEnd()
+		if link == nil {
+			continue
+		}
+		isLike := false
+		_ = pod.enter(func(in inside) error {
+			views, err := in.views(pod)
+			isLike = err == nil && link.Attrs().MTU == mtus.Link && in.eth0.Attrs().MTU == mtus.Link &&
+				!slices.ContainsFunc(views, func(one view) bool { return !one.isNamed || len(one.toCilium(mtus, isCommitted())) > 0 })
+			return nil
+		})
+		// It may have ended meanwhile.
+		if isLike {
+			like = append(like, pod.String())
+		} else if pod.movedEnd() != nil {
+			unlike = append(unlike, pod.String())
+		}
+	}
+	return like, unlike, nil
 }
 
 // BackToTrial undoes the commit for one pod. It needs no agent.

@@ -36,7 +36,7 @@ export const goEnvironment: NodeJS.ProcessEnv = {
   CGO_ENABLED: '0',
 }
 
-const cachedAt = (digest: string): string => join(cacheFolder(), `node-program-${digest}.gz`)
+export const cachedAt = (digest: string): string => join(cacheFolder(), `node-program-${digest}.gz`)
 
 /** Builds the source as it is now, and keeps the result. @returns its SHA-256 */
 export async function compile(architecture: Architecture, say: (line: string) => void): Promise<string> {

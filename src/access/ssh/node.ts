@@ -13,6 +13,8 @@ export interface Command {
   maxOutputBytes?: number
   /** It does not wait for the node's other commands, which may take long. */
   isUrgent?: boolean
+  /** It runs the nodes' program, which a node that lacks it gets first (../program/visit.ts). */
+  needsProgram?: boolean
   /** For a command that tells on stderr how far it is: each word of that starts `timeoutMs` anew. */
   progress?: Progress
 }

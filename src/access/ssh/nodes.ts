@@ -1,4 +1,6 @@
 import { FailedError, InputError } from '../../base/errors.ts'
+import { openBuilds } from '../program/builds.ts'
+import { withProgram } from '../program/visit.ts'
 import { Connector } from './connector.ts'
 import { KeyRing } from './identities.ts'
 import { type CommandLog, logged } from './logging.ts'
@@ -19,7 +21,7 @@ interface OpenNodesOptions {
   log?: CommandLog
   /** Default: this process's own. */
   environment?: OperatorEnvironment
-  /** Gets each note of an endpoint once. */
+  /** Gets each note of an endpoint once, and hears when the nodes' program is built. */
   note?: (message: string) => void
   /** Hears of commands that take long. */
   onAwaited?: ((awaited: Awaited) => void) | undefined
@@ -52,7 +54,7 @@ export function openNodes(inventory: { nodes: readonly SshHost[] }, options: Ope
     const withLog = options.log ? logged(machine, options.log) : machine
     nodes.set(machine.name, options.mode === 'read' ? readOnly(withLog) : withLog)
   }
-  return {
+  const overSsh: Nodes = {
     names: [...nodes.keys()],
     get(name) {
       const node = nodes.get(name)
@@ -65,6 +67,7 @@ export function openNodes(inventory: { nodes: readonly SshHost[] }, options: Ope
       options.log?.close()
     },
   }
+  return withProgram(overSsh, openBuilds(options.note ?? (() => {})))
 }
 
 /** The same node, but commands that may change it are refused before they are sent. Planning uses only such nodes. */

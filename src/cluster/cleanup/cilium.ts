@@ -7,6 +7,7 @@ import { defaultConfDir } from '../cni/files.ts'
 import { type Facts, withNode } from '../facts/facts.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
 import { underGuard } from '../guard/under-guard.ts'
+import { askHost } from '../host/orders.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
@@ -30,7 +31,6 @@ export const ciliumFiles = [
   ]),
 ] as const
 
-const removeScript = shellFile(import.meta.url, './remove-leftovers.sh')
 const removeEmptyTable = shellFile(import.meta.url, './remove-empty-table.sh')
 
 /**
@@ -40,11 +40,8 @@ const removeEmptyTable = shellFile(import.meta.url, './remove-empty-table.sh')
 async function cleanNode(world: World, target: string, kept: readonly string[], task: TaskContext): Promise<void> {
   // An agent that is still ending may create its links again: then this fails, and is done once more.
   await waitFor(world, task, `Cilium's interfaces on ${target} to stay deleted`, async () => {
-    await mustWrite(
-      world.nodes.get(target),
-      script('cilium-leftovers', removeScript, [ciliumFiles.join(' '), ...kept]),
-      Math.min(task.remainingMs(), 60_000),
-    )
+    const how = { mode: 'write', timeoutMs: Math.min(task.remainingMs(), 60_000) } as const
+    await askHost(world.nodes.get(target), 'cilium-leftovers', { files: ciliumFiles, kept }, how)
     return null
   })
   await purge(world, target, owners.cilium, task)

@@ -106,7 +106,7 @@ interface CollectOptions extends Pick<About, 'sandboxes'> {
 }
 
 /**
- * Reads families of facts from a node, in one round trip, and the offset of its clock. Changes nothing on the node.
+ * Reads families of facts from a node, mostly in one round trip, and the offset of its clock. Changes nothing on the node.
  * @throws FailedError with the node, the family and the command when an answer is not the expected one
  */
 export async function collect<F extends NodeFamily>(
@@ -138,5 +138,9 @@ export async function collect<F extends NodeFamily>(
     ...partly.map((name) => updated(parts[name])),
     ...wanted.map((name) => checked(name, about, () => families[name].parse(sections, about))),
   ])
+  for (const name of wanted) {
+    const asked = read[name] === null ? await families[name].ask?.(node) : undefined
+    if (asked !== undefined) [, read[name]] = checked(name, about, () => asked)
+  }
   return { ...(read as Pick<Required<NodeFacts>, F>), clockOffsetMs: clockOffsetIn(sections, about) }
 }

@@ -1,3 +1,4 @@
+import type { Node } from '../../access/ssh/node.ts'
 import type { NodeFacts, NodeFamily } from './facts.ts'
 import type { Sections } from './sections.ts'
 
@@ -22,6 +23,8 @@ export interface Family<F> {
   readonly script: string
   /** Pure. It may throw any error: the caller adds the names of node and family. */
   parse(sections: Sections, about: About): F
+  /** Asks the nodes' program, where `parse` gives null. */
+  ask?(node: Node): Promise<F>
 }
 
 /** What changes of a family while a step runs, where the rest is dear to read. The rest stays as it was last read. */

@@ -3,14 +3,12 @@ import type { RecordedFlow } from './facts.ts'
 
 /** Kubernetes makes random names and hashes of these. */
 const random = '[bcdfghjklmnpqrstvwxz24-9]'
-/** Some awks have no `{least,most}`. */
-const times = (one: string, least: number, most = least): string => one.repeat(least) + `${one}?`.repeat(most - least)
 
 /**
  * What a StatefulSet, DaemonSet, Job, Deployment or CronJob appends to its name for a pod. A long name is cut, and loses the last
- * dash with it. For awk and JavaScript alike.
+ * dash with it. For Go and JavaScript alike.
  */
-export const podSuffix = `-([0-9]+|${times(random, 5, 15)}|(${times(random, 6, 10)}|${times('[0-9]', 5, 8)})-?${times(random, 5)})$`
+export const podSuffix = `-([0-9]+|${random}{5,15}|(${random}{6,10}|[0-9]{5,8})-?${random}{5})$`
 const suffixPattern = new RegExp(podSuffix)
 
 /** By the pod's name alone, as a node must do it. */

@@ -1,12 +1,14 @@
-/** Talks to the programs of node/. */
+/** What the recorder and the watcher have in common. */
 import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
-import { mustRun } from '../../access/ssh/run.ts'
+import { mustRun, script } from '../../access/ssh/run.ts'
 import { FailedError, MigrateError } from '../../base/errors.ts'
+import { shellFile } from '../../base/shell-file.ts'
 import type { Clock } from '../../engine/model.ts'
 import { podSuffix } from './names.ts'
+import type { Naming } from './orders.ts'
 import { parseTable, type Table } from './table.ts'
 
 export interface Cluster {
@@ -15,16 +17,19 @@ export interface Cluster {
   clock: Pick<Clock, 'nowMs'>
 }
 
-export async function tell(
+export const limits = { timeoutMs: 120_000, maxOutputBytes: 8 * 1024 ** 2 }
+
+const serviceScript = shellFile(import.meta.url, './service.sh')
+
+/** Neither needs the nodes' program. @returns what the node prints */
+export async function onService(
   { nodes }: Cluster,
   node: string,
-  [program, ...words]: readonly [string, ...string[]],
-  stdin = '',
+  what: 'read' | 'remove',
+  service: 'flows' | 'drops',
 ): Promise<string> {
-  const argv = ['bash', '-c', program, 'flows', ...words] as const
-  const mode = words[0] === 'read' || words[0] === 'glance' ? 'read' : 'write'
-  const limits = { timeoutMs: 120_000, maxOutputBytes: 8 * 1024 ** 2 }
-  return (await mustRun(nodes.get(node), { argv, mode, stdin, ...limits })).stdout
+  const command = script('flows', serviceScript, [what, service])
+  return (await mustRun(nodes.get(node), { ...command, mode: what === 'read' ? 'read' : 'write', ...limits })).stdout
 }
 
 /** A node that fails stops no other. @returns the results, and why some are missing */
@@ -38,19 +43,18 @@ export async function onEach<T extends object>(names: readonly string[], work: (
   return { done, problems: all.filter((one) => typeof one === 'string') }
 }
 
-/** What a node needs to name the ends of a flow. @throws FailedError */
-export function namingArguments({ nodes }: KubeFacts, node: string): string[] {
+/** @throws FailedError */
+export function namingOf({ nodes }: KubeFacts, node: string): Naming {
   const known = nodes.filter(({ internalIp }) => z.ipv4().safeParse(internalIp).success)
   const own = known.find(({ name }) => name === node)
   if (own === undefined) throw new FailedError(`${node} has no IPv4 address in the API`, { host: node })
   const addressesOf = ({ internalIp, internalIp6 }: typeof own) => [internalIp, ...(internalIp6 ? [internalIp6] : [])]
-  return [podSuffix, addressesOf(own).join(), ...known.flatMap(addressesOf)]
+  return { suffix: podSuffix, own: addressesOf(own), nodes: known.flatMap(addressesOf) }
 }
 
-/** @param command one that prints the node's table */
-export const readTables = (cluster: Cluster, names: readonly string[], command: readonly [string, string]) =>
+export const readTables = (cluster: Cluster, names: readonly string[], read: (node: string) => Promise<string>) =>
   onEach(names, async (node): Promise<Table> => {
-    const table = parseTable(node, await tell(cluster, node, command), cluster.clock.nowMs())
+    const table = parseTable(node, await read(node), cluster.clock.nowMs())
     if (table === null) throw new FailedError(`${node} records no flows`, { host: node })
     return table
   })

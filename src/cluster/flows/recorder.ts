@@ -1,21 +1,24 @@
-/** Starts, reads and ends the recorders on the nodes: node/recorder.sh. A node that fails is named among what is left out. */
+/** Starts, reads and ends the recorders on the nodes. A node that fails is named among what is left out. */
 import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import type { KubeFacts } from '../../access/kube/facts.ts'
-import { shellFile } from '../../base/shell-file.ts'
 import type { Operation } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { World } from '../steps/world.ts'
 import type { Flows } from './facts.ts'
 import { flowsOf } from './flows.ts'
 import { workloadOf } from './names.ts'
-import { type Cluster, namingArguments, onEach, readTables, tell } from './nodes.ts'
+import { type Cluster, limits, namingOf, onEach, onService, readTables } from './nodes.ts'
+import { askFlows } from './orders.ts'
 import { parseTable } from './table.ts'
 
-const program = shellFile(import.meta.url, './node/recorder.sh')
+const [reading, writing] = [
+  { mode: 'read', ...limits },
+  { mode: 'write', ...limits },
+] as const
 
 /** For a plan that is made some weeks later. */
-const keptS = 30 * 86_400
+const keptMs = 30 * 86_400_000
 
 /**
  * @param isKept whether the nodes keep their tables for later plans. Otherwise they remove them at `finish`, or when the time is over
@@ -26,10 +29,12 @@ export async function startRecording(
   kube: KubeFacts,
   { forMs, isKept }: { forMs: number; isKept: boolean },
 ): Promise<{ recording: string[]; problems: string[] }> {
-  const times = [Math.ceil(forMs / 1000), isKept ? keptS : 0].map(String)
   const { done, problems } = await onEach(cluster.nodes.names, async (node) => {
-    const said = await tell(cluster, node, [program, 'start', ...times, ...namingArguments(kube, node)])
-    return { node, hasFlannel: !said.includes('no-flannel') }
+    const order = { naming: namingOf(kube, node), forMs, keptMs: isKept ? keptMs : 0 }
+    return {
+      node,
+      hasFlannel: (await askFlows(cluster.nodes.get(node), 'record-flows', order, writing)).isFlannelAlone,
+    }
   })
   const recording = done.filter(({ hasFlannel }) => hasFlannel).map(({ node }) => node)
   const others = done.filter(({ hasFlannel }) => !hasFlannel).map(({ node }) => `${node} does not run flannel alone`)
@@ -37,7 +42,7 @@ export async function startRecording(
 }
 
 export async function removeRecorder(cluster: Cluster, node: string): Promise<void> {
-  await tell(cluster, node, [program, 'remove'])
+  await onService(cluster, node, 'remove', 'flows')
 }
 
 export const recordingEnded: Operation<Facts, World, undefined, { recording: false }> = {
@@ -71,7 +76,11 @@ export async function readRecording(
   how: 'read' | 'finish',
   { recording, problems }: { recording: readonly string[]; problems: readonly string[] },
 ): Promise<Flows> {
-  const read = await readTables(cluster, recording, [program, how])
+  const read = await readTables(cluster, recording, async (node) =>
+    how === 'read'
+      ? await onService(cluster, node, 'read', 'flows')
+      : (await askFlows(cluster.nodes.get(node), 'finish-flows', {}, writing)).table,
+  )
   const cronJobs = await readCronJobs(cluster.kube)
   return flowsOf(read.done, { kube, cronJobs }, [...problems, ...read.problems], cluster.clock.nowMs())
 }
@@ -82,8 +91,9 @@ const onlyNow =
 /** What conntrack has now. Changes nothing. undefined: flannel carries no node alone. */
 export async function glanceAtFlows(cluster: Cluster, kube: KubeFacts): Promise<Flows | undefined> {
   const { done, problems } = await onEach(cluster.nodes.names, async (node) => {
-    const said = await tell(cluster, node, [program, 'glance', ...namingArguments(kube, node)])
-    return [parseTable(node, said, cluster.clock.nowMs()) ?? []].flat()
+    const order = { naming: namingOf(kube, node) }
+    const { table } = await askFlows(cluster.nodes.get(node), 'glance-at-flows', order, reading)
+    return [parseTable(node, table, cluster.clock.nowMs()) ?? []].flat()
   })
   const tables = done.flat()
   if (tables.length + problems.length === 0) return undefined

@@ -1,4 +1,4 @@
-/** Reads what a node prints of its flows: node/table.awk has the form. Pure. */
+/** Reads what a node prints of its flows: node-program/internal/flows/table.go has the form. Pure. */
 import { FailedError } from '../../base/errors.ts'
 
 export interface Row {

@@ -1,14 +1,10 @@
-/**
- * What a node's watcher must know of the plan, for node/monitor.awk. Pure.
- *   worked CLIENT SERVER PROTOCOL PORT   it was answered on flannel. `at` is a node, or a pod whose name the node does not know
- *   router WORKLOAD                      it may send such a flow's packets with a source that is not its own
- *   range CIDR                           a policy names it
- */
+/** What a node's watcher must know of the plan. Pure. */
 import ipaddr from 'ipaddr.js'
 import type { Facts } from '../facts/facts.ts'
 import { blocksOf } from '../policies/ends.ts'
 import type { FlowEnd, RecordedFlow } from './facts.ts'
 import { podsByWorkload, routersOf, suspectFinder } from './foresee.ts'
+import type { WatchList } from './orders.ts'
 
 export type Planned = Pick<Facts, 'kube' | 'flows'>
 
@@ -20,9 +16,14 @@ function namesOf({ kind, name }: FlowEnd): string[] {
   return [kind === 'node' ? 'at' : `${kind === 'network' ? 'net' : kind}:${name}`]
 }
 
-const workedLines = ({ client, server, protocol, ipv6, port, masqueraded }: RecordedFlow): string[] =>
+const asWorked = ({ client, server, protocol, ipv6, port, masqueraded }: RecordedFlow): WatchList['worked'] =>
   [...namesOf(client), ...(masqueraded ? ['at'] : [])].flatMap((from) =>
-    namesOf(server).map((to) => `worked ${from} ${to} ${numbers[protocol] ?? 0}${ipv6 ? 'v6' : ''} ${port ?? 0}`),
+    namesOf(server).map((to) => ({
+      client: from,
+      server: to,
+      protocol: `${numbers[protocol] ?? 0}${ipv6 ? 'v6' : ''}`,
+      port: port ?? 0,
+    })),
   )
 
 /** In one form, whatever a policy's owner wrote. */
@@ -33,14 +34,13 @@ export const rangesOf = ({ policies }: Facts['kube']): string[] =>
     .filter((cidr) => !cidr.includes('%') && ipaddr.isValidCIDR(cidr))
     .map((cidr) => ipaddr.parseCIDR(cidr).join('/'))
 
-export function watchList({ kube, flows }: Planned): string {
-  if (flows === undefined) return ''
+export function watchList({ kube, flows }: Planned): WatchList {
+  if (flows === undefined) return { worked: [], routers: [], ranges: [] }
   const worked = flows.flows.filter(({ answered }) => answered)
   const suspectsOf = suspectFinder(kube, podsByWorkload(kube, flows))
-  const lines = [
-    ...worked.flatMap(workedLines),
-    ...worked.flatMap((flow) => [...routersOf(flow), ...suspectsOf(flow)]).map((name) => `router ${name}`),
-    ...rangesOf(kube).map((cidr) => `range ${cidr}`),
-  ]
-  return [...new Set(lines)].map((line) => `${line}\n`).join('')
+  return {
+    worked: [...new Map(worked.flatMap(asWorked).map((one) => [JSON.stringify(one), one])).values()],
+    routers: [...new Set(worked.flatMap((flow) => [...routersOf(flow), ...suspectsOf(flow)]))],
+    ranges: [...new Set(rangesOf(kube))],
+  }
 }

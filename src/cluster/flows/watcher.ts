@@ -1,39 +1,42 @@
-/** Starts, reads and ends the watchers on the nodes: node/watcher.sh. */
+/** Starts, reads and ends the watchers on the nodes. */
 import { z } from 'zod'
 import type { KubeFacts } from '../../access/kube/facts.ts'
-import { shellFile } from '../../base/shell-file.ts'
 import type { Operation } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { readKube, type World } from '../steps/world.ts'
 import type { Traffic } from './facts.ts'
 import { gapsOf, namedRows } from './flows.ts'
 import { workloadOf } from './names.ts'
-import { type Cluster, namingArguments, readTables, tell } from './nodes.ts'
+import { type Cluster, limits, namingOf, onService, readTables } from './nodes.ts'
+import { askFlows } from './orders.ts'
 import { removeRecorder } from './recorder.ts'
 import { type Planned, watchList } from './watch-list.ts'
 
-const program = shellFile(import.meta.url, './node/watcher.sh')
+const writing = { mode: 'write', ...limits } as const
 
 /** For a run that nobody ends. */
-const longestS = 90 * 86_400
+const longestMs = 90 * 86_400_000
 
 /** A plan of 0.11.3 or earlier has no step that removes the recorder. */
-async function inPlaceOfRecorder(cluster: Cluster, node: string, words: string[], stdin: string): Promise<string> {
-  const [said] = await Promise.all([tell(cluster, node, [program, ...words], stdin), removeRecorder(cluster, node)])
-  return said
+async function inPlaceOfRecorder<Answer>(cluster: Cluster, node: string, begun: Promise<Answer>): Promise<Answer> {
+  const answer = await begun
+  await removeRecorder(cluster, node)
+  return answer
 }
 
 export async function startWatcher(cluster: Cluster, node: string, kube: KubeFacts, planned: Planned): Promise<void> {
-  const words = ['start', String(longestS), ...namingArguments(kube, node)]
-  await inPlaceOfRecorder(cluster, node, words, watchList(planned))
+  const order = { naming: namingOf(kube, node), forMs: longestMs, watchList: watchList(planned) }
+  await inPlaceOfRecorder(cluster, node, askFlows(cluster.nodes.get(node), 'watch-flows', order, writing))
 }
 
 /** @returns whether the node had another release's watcher */
-export const renewWatcher = async (cluster: Cluster, node: string, planned: Planned): Promise<boolean> =>
-  (await inPlaceOfRecorder(cluster, node, ['renew'], watchList(planned))).includes('renewed')
+export async function renewWatcher(cluster: Cluster, node: string, planned: Planned): Promise<boolean> {
+  const renewing = askFlows(cluster.nodes.get(node), 'renew-watcher', { watchList: watchList(planned) }, writing)
+  return (await inPlaceOfRecorder(cluster, node, renewing)).isRenewed
+}
 
 export async function removeWatcher(cluster: Cluster, node: string): Promise<void> {
-  await tell(cluster, node, [program, 'remove'])
+  await onService(cluster, node, 'remove', 'drops')
 }
 
 type Change = Operation<Facts, World, undefined, { watching: boolean }>
@@ -93,7 +96,9 @@ async function readUnwell({ kube }: Cluster, sinceMs: number): Promise<Traffic['
 
 /** A node that fails is named among what is left out. */
 export async function readTraffic(cluster: Cluster, kube: KubeFacts): Promise<Traffic> {
-  const { done, problems } = await readTables(cluster, cluster.nodes.names, [program, 'read'])
+  const { done, problems } = await readTables(cluster, cluster.nodes.names, (node) =>
+    onService(cluster, node, 'read', 'drops'),
+  )
   const untilMs = cluster.clock.nowMs()
   const fromMs = Math.min(untilMs, ...done.map((table) => table.fromMs))
   const stopped = done.filter((table) => untilMs - table.untilMs > 15 * 60_000)

@@ -4,7 +4,9 @@
 # $5 fire.sh ($ doubled for systemd)   $6 boot.sh   $7 script that saves what `restore` needs   $8 script that restores
 # Then the arguments of the saving script.
 # Prints `armed`, or `renewed` if it was armed already. Exit code 95: the guard has fired.
+# shellcheck disable=SC2154 # find.sh sets program
 
+. ../../access/program/find.sh
 set -eu
 umask 077
 . ./boot-unit.sh
@@ -27,11 +29,13 @@ remove_boot_unit "$unit"
 rm -rf -- "$folder"
 mkdir -p "$folder"
 cd "$folder"
+ln -s "${program%%.*}.$unit" program
+[ -e program ] || ln "$program" "${program%%.*}.$unit"
 printf '%s\n' "$restore" > restore
 printf '%s\n' "$boot" > boot
 sh -c "$save" guard-save "$@" >&2
 : > armed
-timeout 10 sync -d -- * .
+timeout 10 sync -d -- * . "$programs"
 if [ -e at-boot ]; then
   cat > "$(boot_unit "$unit")" <<END
 [Unit]

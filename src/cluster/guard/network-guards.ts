@@ -1,6 +1,7 @@
+import { withDigests } from '../../access/program/order.ts'
 import { CommandFailedError } from '../../access/ssh/errors.ts'
 import type { Node, Nodes } from '../../access/ssh/node.ts'
-import { mustRun, mustWrite, script } from '../../access/ssh/run.ts'
+import { mustRun, script } from '../../access/ssh/run.ts'
 import { runFolder, unitArguments, unitName } from '../../access/ssh/state-folder.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
@@ -14,7 +15,7 @@ import type { NetworkGuards } from '../steps/world.ts'
  * except pods' links. Anything else stays as it is. This needs nothing but the node itself (restore.sh).
  */
 
-const armScript = shellFile(import.meta.url, './arm.sh')
+const armScript = withDigests(shellFile(import.meta.url, './arm.sh'))
 const bootScript = shellFile(import.meta.url, './boot.sh')
 const disarmScript = shellFile(import.meta.url, './disarm.sh')
 const fireScript = shellFile(import.meta.url, './fire.sh')
@@ -90,7 +91,12 @@ function firedAtMs(record = ''): number {
 /** @throws GuardFiredError when the script ends with 95 */
 async function change(node: Node, name: string, text: string, args: readonly string[], limitMs: number) {
   try {
-    return await mustWrite(node, script(name, text, args), limitMs)
+    return await mustRun(node, {
+      ...script(name, text, args),
+      mode: 'write',
+      timeoutMs: limitMs,
+      needsProgram: text === armScript,
+    })
   } catch (error) {
     if (!(error instanceof CommandFailedError) || error.status !== 95) throw error
     throw new GuardFiredError(`${node.name}: its guard has fired`, { host: node.name })

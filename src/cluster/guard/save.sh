@@ -3,7 +3,7 @@
 # $1: `agent` if the guard must keep Cilium's agent from starting, else `-`. Then the tables to restore, such as
 # `ip-nft filter`.
 
-. ./list-network.sh
+. ./section.sh
 . ../cilium/sysctl-file.sh
 . ../host/sysctls.sh
 . ../netfilter/programs.sh
@@ -12,25 +12,19 @@ set -eu
 if [ "$1" = agent ]; then
   : > holds-agent
   printf '%s\n' "$(cat ./hold-agent.sh)" > at-boot
-  # By these, restore.sh tells what the agent has added.
-  list_links > links
-  for family in -4 -6; do list_rules "$family" > "rules$family" || :; done
-  list_filters > filters
-  list_xdp > xdp
-  list_pins > pins
   list_sysctls > sysctls
   [ ! -e "$sysctl_file" ] || : > had-sysctl-file
 fi
 shift
 for table do printf '%s\n' "$table"; done > tables
-list_up > up
-list_addresses > addresses
-for family in -4 -6; do list_routes "$family" > "routes$family" || :; done
+./program guard-save
 for name in ip-nft ip-legacy ip6-nft ip6-legacy; do
   case " $* " in *" $name "*) ;; *) [ -e holds-agent ] || continue ;; esac
   program=$(xtables_saver "$name" 2>/dev/null) || continue
   whole_rules "$program" > "saved-$name" || rm -f "saved-$name"
 done
+# A move in place makes cilium_host before any agent runs.
+if grep -q '^ *cilium_host:' /proc/net/dev && grep -qs '^:CILIUM_' saved-*; then : > had-cilium; fi
 # A torn read may also lack rules, and nothing in it shows that. What is restored must have been read twice alike.
 while read -r name table; do
   grep -qxF "*$table" "saved-$name"

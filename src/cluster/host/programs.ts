@@ -1,13 +1,12 @@
-import semver from 'semver'
 import { readableCommand } from '../../base/quote.ts'
 import type { Finding } from '../../engine/model.ts'
-import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { about } from '../steps/finding.ts'
 
 /** The programs that every run uses, and their packages. K3s brings most of them: docs/facts/ssh.md#programs */
 const always = {
   bash: 'bash',
+  gzip: 'gzip',
   ip: 'iproute2',
   nsenter: 'util-linux',
   'systemd-run': 'systemd',
@@ -27,29 +26,18 @@ const usesDnf = /^(rhel|centos|rocky|almalinux|ol|fedora|amzn)$/
 export function installAdvice({ name, host: { os } }: NodeFacts, packages: readonly string[]): string {
   const names = [...new Set(packages)].join(' ')
   if (/^(debian|ubuntu|raspbian)$/.test(os.id)) return `on ${name}: apt-get install ${names}`
-  if (usesDnf.test(os.id))
-    return `on ${name}: dnf install ${names.replace('iproute2', 'iproute iproute-tc').replace('iputils-ping', 'iputils')}`
+  if (usesDnf.test(os.id)) return `on ${name}: dnf install ${names.replace('iproute2', 'iproute')}`
   return `install ${names} with the package manager of ${name}`
 }
 
-/** From Linux 6.6 and Cilium 1.16, programs are attached with tcx. Removing a file detaches them, without tc. */
-function attachesWithTc({ host }: NodeFacts, { version, values }: Inventory['cilium']): boolean {
-  const kernel = semver.coerce(host.kernel)
-  return kernel === null || semver.lt(kernel, '6.6.0') || semver.lt(version, '1.16.0') || values.enableTCX === false
-}
-
-/**
- * The programs that migrate runs on the nodes: the host's, or those of K3s.
- * @param cilium absent if the run does not start Cilium
- */
-export function programsInstalled(facts: Facts, cilium?: Inventory['cilium']): Finding[] {
+/** The programs that migrate runs on the nodes: the host's, or those of K3s. */
+export function programsInstalled(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map((node) => {
     const here = about('programs', 'the nodes have the programs that migrate needs').on(node.name)
     const { rulesets, ipsets } = node.netfilter
     const setsUnread = ipsets === '' && Object.values(rulesets).some((text) => text?.includes('--match-set'))
     const needed = Object.entries({
       ...always,
-      ...(cilium && attachesWithTc(node, cilium) ? { tc: 'iproute2' } : {}),
       ...(setsUnread ? { ipset: 'ipset' } : {}),
     })
     const missing = needed.filter(([program]) => node.host.commands[program] === false)

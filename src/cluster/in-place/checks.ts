@@ -7,7 +7,6 @@ import { rehearseFirst } from '../cilium/releases.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { backendOf, unusualNetwork } from '../flannel/network.ts'
-import { installAdvice } from '../host/programs.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { encryptionOverrides, likeFlannel } from '../values/like-flannel.ts'
 import { layoutOf } from './layout.ts'
@@ -54,25 +53,9 @@ export function settingsFit({ cilium }: Inventory, facts: Facts): Finding {
       )
 }
 
-/** For the facts of moved pods, to unpack the nodes' program, and to detach Cilium's programs in a rollback. */
-const packages = { curl: 'curl', gzip: 'gzip', tc: 'iproute2' }
-
 export function nodesFit(facts: Facts, inventory: Inventory): Finding[] {
   return Object.values(facts.nodes).map((node) => {
     const here = about('handover-node', 'the node can hand its pods over').on(node.name)
-    const { commands, bundled = {} } = node.host
-    // K3s' tc is BusyBox's, which knows no filter with a program.
-    const missing = Object.entries(packages).filter(
-      ([name]) => commands[name] === false || (name === 'tc' && bundled.tc),
-    )
-    if (missing.length > 0)
-      return here.blocks(
-        `it lacks ${missing.map(([name]) => name).join(', ')}`,
-        `${installAdvice(
-          node,
-          missing.map(([, name]) => name),
-        )}${orRestart(facts)}`,
-      )
     if (node.handover)
       return here.blocks(
         'another run has begun to move its pods',

@@ -1,5 +1,6 @@
 /** Pods that were moved in place keep flannel's veth. It must be as Cilium's own (docs/facts/handover.md#a-moved-pod). */
 import { z } from 'zod'
+import { CommandFailedError } from '../../access/ssh/errors.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Finding, Operation } from '../../engine/model.ts'
@@ -7,9 +8,9 @@ import { readAgentLog } from '../cilium/agent-checks.ts'
 import { isOnK3sRange } from '../cilium/kept-range.ts'
 import { type Facts, withNode } from '../facts/facts.ts'
 import type { Family } from '../facts/family.ts'
+import { askHost } from '../host/orders.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import type { World } from '../steps/world.ts'
-import { tell } from './program.ts'
 
 const podName = z.string().regex(/^[-a-z0-9]{1,63}\/[-a-z0-9.]{1,253}$/)
 
@@ -26,12 +27,15 @@ declare module '../facts/facts.ts' {
 
 export const movedFamily: Family<Moved> = {
   script: shellFile(import.meta.url, './read-moved.sh'),
-  parse(sections) {
-    const lines = sections.optional('moved.pods')?.split('\n')
-    if (lines === undefined) return null
-    const pods = (state: string) =>
-      lines.flatMap((line) => (line.startsWith(`${state} `) ? [line.slice(state.length + 1)] : [])).sort()
-    return { like: pods('like'), unlike: pods('unlike') }
+  parse: (sections) => (sections.optional('moved.any') === null ? { like: [], unlike: [] } : null),
+  async ask(node) {
+    try {
+      const { like, unlike } = await askHost(node, 'look-at-moved', {}, { mode: 'read', timeoutMs: 120_000 })
+      return { like: like.sort(), unlike: unlike.sort() }
+    } catch (error) {
+      if (error instanceof CommandFailedError) return null
+      throw error
+    }
   },
 }
 
@@ -71,7 +75,7 @@ export const podsMended: Operation<Facts, World, undefined, { pods: string[] | n
     notes: [pods ? firstFew(pods, 10) : 'it could not be read which of them need it'],
   }),
   async apply(world, target, _change, task) {
-    await tell(world, target, 'mend-pods', {}, task.remainingMs())
+    await askHost(world.nodes.get(target), 'mend-pods', {}, { mode: 'write', timeoutMs: task.remainingMs() })
   },
   async verify(world, target) {
     const moved = (await world.look(['moved'], [target])).nodes[target]?.moved

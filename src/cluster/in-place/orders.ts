@@ -1,13 +1,10 @@
-/** What migrate tells the nodes' program, and what that answers. `npm run schema` writes Go's types from this. */
+/** What migrate tells the nodes' program in a move in place, and what that answers: node-program/internal/handover. */
 import { z } from 'zod'
+import { address, ms, nothing, order, range } from '../../access/program/order.ts'
 
 export const networks = ['flannel', 'cilium'] as const
 
-const address = z.string().meta({ go: 'netip.Addr' })
-const range = z.string().meta({ go: 'netip.Prefix' })
 const network = z.enum(networks).meta({ go: 'Network' })
-const ms = z.int().min(0).max(1e13)
-const nothing = z.object({})
 
 const route = z
   .object({
@@ -46,10 +43,6 @@ const packet = z
   .object({ name: z.string(), by: address.exactOptional(), frame: z.base64().meta({ go: '[]byte' }) })
   .meta({ go: 'Packet' })
 
-const order = <Given extends z.ZodObject, Answer extends z.ZodObject>(given: Given, answer: Answer) => ({
-  given,
-  answer,
-})
 const plain = order(nothing, nothing)
 
 /** Each is safe to repeat. Times are the node's uptime, because a wall clock can be set. */
@@ -75,8 +68,6 @@ export const orders = {
   'plug-in': order(z.object({ pluginFolder: z.string(), configuration: z.string() }), nothing),
   adopt: plain,
   release: plain,
-  /** Gives moved pods Cilium's MTUs and routes. It needs no keeper. */
-  'mend-pods': plain,
   /** `apiService`: its ADDRESS:PORT. The results stay on the node. */
   'try-release': order(
     z.object({ apiService: z.string().meta({ go: 'netip.AddrPort' }), packets: z.array(packet) }),

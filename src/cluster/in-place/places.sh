@@ -1,8 +1,8 @@
 # shellcheck shell=sh
-# Where the nodes' program and its files are. node-program/internal/store says what each file holds. Definitions only.
+# Where the keeper's files are. node-program/internal/store says what each holds. Definitions only.
 # shellcheck disable=SC2034 # the other scripts use them
 
-programs=/var/lib/rancher/k3s/data/cni-migrate
+. ../../access/program/places.sh
 folder=/var/lib/cni-migrate/handover
 live=/run/cni-migrate-handover
 # Prints a file's first line, or nothing.

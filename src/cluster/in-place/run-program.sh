@@ -1,14 +1,14 @@
 # shellcheck shell=sh
 # Gives the order $1 to this release's program. stdin: its JSON. Changes the node.
-# If the node lacks that program, this prints its CPU and ends with 97, or with 96 if it has no keeper either.
-# shellcheck disable=SC2154 # program.ts sets digests
+# Ends with 96 if the node has no keeper, and the order makes none.
 
 . ./places.sh
-status=97
-for digest in $digests; do
-  [ ! -x "$programs/$digest" ] || { "$programs/$digest" "$1"; status=$?; }
-done
-[ $status != 97 ] || uname -m
-# A node without a keeper keeps nothing.
-[ -e "$folder/settings" ] || { rm -rf "$programs" "$live" "$folder"; [ $status != 97 ] || status=96; }
+status=96
+if [ -e "$folder/settings" ] || [ "$1" = stand-by ]; then
+. ../../access/program/find.sh
+  "$program" "$1"
+  status=$?
+fi
+# A node without a keeper keeps nothing of one.
+[ -e "$folder/settings" ] || { rm -rf "$programs"/current* "$programs"/*[0-9a-f][0-9a-f][0-9a-f][0-9a-f] "$live" "$folder"; rmdir "$programs" 2>/dev/null; }
 exit $status

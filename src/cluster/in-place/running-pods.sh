@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# The node's pods, for facts: those can't wait for the nodes' program. Functions only.
+# The node's pods, for facts: those that every command reads must not need the nodes' program. Functions only.
 
 results=/var/lib/cni/results
 # Prints `ID NETNS ADDRESSES NAMESPACE NAME UID` of each pod, from what containerd remembers of its network.

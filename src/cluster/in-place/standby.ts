@@ -34,7 +34,6 @@ export async function renewKeeper(world: Telling, target: string, pluginFolder?:
   return true
 }
 
-/** It may have to send the program, to all nodes through one line. */
 async function standBy(world: World, target: string, keeper: Keeper, network: Network, task: TaskContext) {
   await tell(world, target, 'stand-by', standByOrder(keeper, network, keeper.tried), task.remainingMs())
 }

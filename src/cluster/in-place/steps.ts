@@ -72,7 +72,7 @@ export const handoverSteps = {
     operation: bind(standingBy, layout(context)),
     undoWhileDown: 'goes-on',
     risk: 'none: the routes lead where they did',
-    // Each node is sent 4 MB, all through this machine's line.
+    // Each node may be sent the program, all through this machine's line.
     timeoutMs: minutes(10),
   }),
 

@@ -21,7 +21,7 @@ const patienceMs = 30_000
 /** For reading the clocks of all nodes in turn. */
 const longestTurnsMs = 2_000
 
-type Switching = Pick<World, 'inventory' | 'nodes' | 'builds' | 'kube' | 'clock'>
+type Switching = Pick<World, 'inventory' | 'nodes' | 'kube' | 'clock'>
 
 /** Also limits the time for opening a connection, which a command's own limit leaves out. */
 async function tellSoon<Name extends OrderName>(

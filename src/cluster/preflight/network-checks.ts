@@ -92,8 +92,7 @@ function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
   }
   for (const [why, those] of Map.groupBy(untried, (path) => path.why ?? '')) {
     const found = `not tried: ${firstFew(those.map(ends))}: ${why}`
-    const fix = first.protocol === 'icmp' ? 'install ping there, to check it. Cilium works without it' : open
-    findings.push(otherEvidence(here, first, found, those, facts) ?? worst(found, fix))
+    findings.push(otherEvidence(here, first, found, those, facts) ?? worst(found, open))
   }
   return findings.length > 0 ? findings : [here.fine(`all ${paths.length} connections worked`)]
 }

@@ -83,7 +83,7 @@ export const nodeChecks = {
         ...clocksAgree(facts),
         ...diskSpaceFree(facts, inventory),
         ...namesResolve(facts),
-        ...programsInstalled(facts, inventory.cilium),
+        ...programsInstalled(facts),
       ],
     }),
 

@@ -1,14 +1,12 @@
 import { fetchFile } from '../../access/ssh/files.ts'
 import type { Node } from '../../access/ssh/node.ts'
-import { mustWrite, script, scriptWithInput } from '../../access/ssh/run.ts'
-import { runFolder, unitArguments, unitName } from '../../access/ssh/state-folder.ts'
+import { mustWrite, script } from '../../access/ssh/run.ts'
+import { runFolder, unitName } from '../../access/ssh/state-folder.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import { targetLines } from './attempts.ts'
+import { askProbe } from './orders.ts'
 import type { Target } from './pairs.ts'
 
-const probeScript = shellFile(import.meta.url, './probe.sh')
-const startScript = shellFile(import.meta.url, './start-probe.sh')
 const finishScript = shellFile(import.meta.url, './finish-probe.sh')
 const stopScript = shellFile(import.meta.url, './stop-probe.sh')
 const forgetScript = shellFile(import.meta.url, './forget-probe.sh')
@@ -46,12 +44,10 @@ export async function probeContinuously(
   node: Node,
   run: string,
   targets: readonly Target[],
-  { intervalMs, attemptMs, lifetimeMs }: Pace,
+  pace: Pace,
 ): Promise<void> {
-  const seconds = String(Math.ceil(lifetimeMs / 1000))
-  const pace = [String(intervalMs), String(attemptMs)]
-  const args = [probeFolder(run), unitOf(run), seconds, ...unitArguments([probeScript]), ...pace]
-  await mustWrite(node, scriptWithInput('follow-targets', startScript, args, targetLines(targets)), timeoutMs)
+  const order = { folder: probeFolder(run), unit: unitOf(run), targets, ...pace }
+  await askProbe(node, 'follow-targets', order, { mode: 'write', timeoutMs })
 }
 
 /**

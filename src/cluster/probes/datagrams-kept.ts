@@ -100,7 +100,7 @@ export function datagramsKept(before: Facts, now: Facts): Finding[] {
       ? []
       : [
           check.unsure(
-            `${untried.length} of ${now.datagrams.length} paths were not tried, because a pod has ended or its node has no nft that works: ${firstFew([...new Set(untried.map(({ what }) => what))])}`,
+            `${untried.length} of ${now.datagrams.length} paths were not tried, because a pod has ended or its node's kernel has no nftables: ${firstFew([...new Set(untried.map(({ what }) => what))])}`,
             'if this stays so, install nftables on their nodes, or try UDP with your applications',
           ),
         ]),

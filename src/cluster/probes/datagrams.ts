@@ -1,21 +1,16 @@
-/** Tries UDP on the chosen paths. No server gets a datagram: see datagrams.sh. */
+/** Tries UDP on the chosen paths. No server gets a datagram: it is counted and dropped before. */
 import { randomBytes } from 'node:crypto'
-import type { Nodes } from '../../access/ssh/node.ts'
-import { mustRun } from '../../access/ssh/run.ts'
-import { shellFile } from '../../base/shell-file.ts'
+import type { Node, Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../facts/facts.ts'
 import { probePaceOf } from '../host/pace.ts'
 import { chooseDatagrams, type DatagramPath } from './choose-datagrams.ts'
 import type { Datagrams } from './facts.ts'
+import { askProbe } from './orders.ts'
 import { locate, overIpv6, pair, pairId } from './pairs.ts'
 
-const script = shellFile(import.meta.url, './datagrams.sh')
-
-/** Two of them are less than the minute for which the pods count. */
 const usualTimeoutMs = 20_000
-
-/** As nft names it. */
-type Family = 'ip' | 'ip6'
+/** How long the pods count, if nobody asks for the count. */
+const countingMs = 3 * usualTimeoutMs
 
 interface Place {
   node: string
@@ -29,8 +24,6 @@ interface Located {
   sinks: Place[]
   marks: { mark: string; bytes: number }[]
 }
-
-const hex = (mark: string): string => Buffer.from(mark).toString('hex')
 
 /** Paths with an end that does not exist now are left out. */
 function located(paths: readonly DatagramPath[], facts: Facts, token: string): Located[] {
@@ -50,70 +43,68 @@ function located(paths: readonly DatagramPath[], facts: Facts, token: string): L
   })
 }
 
-/** Gives each node its lines. Returns what they print, each line with its node's name in front. */
-async function onNodes(
+type How = { mode: 'read'; timeoutMs: number }
+
+/** Asks each node about its own. */
+async function onNodes<Own extends { node: string }, Said>(
   nodes: Nodes,
   facts: Facts,
-  args: [mode: string, token: string, family: Family],
-  lines: readonly (readonly [string, string])[],
-) {
-  const said = await Promise.all(
-    [...Map.groupBy(lines, ([node]) => node)].map(async ([node, own]) => {
-      const stdin = own.map(([, line]) => `${line}\n`).join('')
-      const argv = ['bash', '-c', script, 'datagrams', ...args] as const
-      const timeoutMs = usualTimeoutMs * probePaceOf(facts, node)
-      const { stdout } = await mustRun(nodes.get(node), { argv, mode: 'read', stdin, timeoutMs })
-      return stdout.split('\n').map((line) => `${node} ${line}`)
-    }),
+  all: readonly Own[],
+  ask: (node: Node, own: Own[], how: How) => Promise<Said[]>,
+): Promise<Said[]> {
+  const answers = [...Map.groupBy(all, ({ node }) => node)].map(([name, own]) =>
+    ask(nodes.get(name), own, { mode: 'read', timeoutMs: usualTimeoutMs * probePaceOf(facts, name) }),
   )
-  return said.flat()
+  return (await Promise.all(answers)).flat()
 }
 
-function sinkLines(all: readonly Located[]): [node: string, line: string][] {
+const placeText = ({ node, netns }: Place): string => `${node} ${netns}`
+
+function sinksOf(all: readonly Located[]): (Place & { marks: string[] })[] {
   const wanted = all.flatMap(({ sinks, marks }) => sinks.map((sink) => ({ ...sink, marks })))
-  return [...Map.groupBy(wanted, ({ node, netns }) => `${node} ${netns}`).values()].flatMap((group) => {
-    const marks = group.flatMap((one) => one.marks.map(({ mark }) => hex(mark)))
-    return group.slice(0, 1).map(({ node, netns }): [string, string] => [node, [netns, ...marks].join(' ')])
+  return [...Map.groupBy(wanted, placeText).values()].flatMap((group) => {
+    const marks = group.flatMap((one) => one.marks.map(({ mark }) => mark))
+    return group.slice(0, 1).map(({ node, netns }) => ({ node, netns, marks }))
   })
 }
 
-async function tryFamily(
-  nodes: Nodes,
-  facts: Facts,
-  family: Family,
-  paths: readonly DatagramPath[],
-): Promise<Datagrams[]> {
+async function tryFamily(nodes: Nodes, facts: Facts, isIpv6: boolean, paths: readonly DatagramPath[]) {
   const token = randomBytes(6).toString('hex')
   const all = located(paths, facts, token)
-  const counting = sinkLines(all)
-  const expecting = new Set(await onNodes(nodes, facts, ['expect', token, family], counting))
+  const counting = sinksOf(all)
+  const expecting = await onNodes(nodes, facts, counting, async (node, own, how) => {
+    const order = { token, forMs: countingMs, isIpv6, sinks: own.map(({ netns, marks }) => ({ netns, marks })) }
+    const answer = await askProbe(node, 'expect-datagrams', order, how)
+    return answer.expecting.map((netns) => placeText({ node: node.name, netns }))
+  })
   const sending = all
-    .filter(({ sinks }) => sinks.every(({ node, netns }) => expecting.has(`${node} expects ${netns}`)))
-    .map(({ source: { node, netns, address }, path, marks }) => {
-      const sizes = marks.map(({ mark, bytes }) => `${mark}:${bytes}`)
-      return [node, [netns, address, path.port, ...sizes].join(' ')] as const
-    })
-  const sent = new Set(await onNodes(nodes, facts, ['send', token, family], sending))
-  const counted = Map.groupBy(
-    (await onNodes(nodes, facts, ['count', token, family], counting)).flatMap((line) => {
-      const [, mark, packets] = /^\S+ counted ([0-9a-f]{32}) (\d+)$/.exec(line) ?? []
-      return mark === undefined ? [] : [{ mark, packets: Number(packets) }]
-    }),
-    ({ mark }) => mark,
+    .filter(({ sinks }) => sinks.every((sink) => expecting.includes(placeText(sink))))
+    .map((one) => ({ ...one, node: one.source.node }))
+  const sent = await onNodes(nodes, facts, sending, async (node, own, how) => {
+    const sources = own.map(({ source: { netns, address }, path: { id, port }, marks }) => ({
+      target: { id, netns, address, port, kind: 'udp' },
+      datagrams: marks,
+    }))
+    return (await askProbe(node, 'send-datagrams', { sources }, how)).sent
+  })
+  const counts = await onNodes(
+    nodes,
+    facts,
+    counting,
+    async (node, _own, how) => (await askProbe(node, 'count-datagrams', { token }, how)).counted,
   )
-  return all.map(({ path, source, sinks, marks }) => {
-    const countsOf = (mark: string) => counted.get(hex(mark)) ?? []
-    const isKnown = marks.every(
-      ({ mark }) => sent.has(`${source.node} sent ${mark}`) && countsOf(mark).length >= sinks.length,
-    )
+  const counted = Map.groupBy(counts, ({ mark }) => mark)
+  return all.map(({ path, source, sinks, marks }): Datagrams => {
+    const countsOf = (mark: string) => counted.get(mark) ?? []
+    const isKnown = marks.every(({ mark }) => sent.includes(mark) && countsOf(mark).length >= sinks.length)
     const arrived = marks.filter(({ mark }) => countsOf(mark).some(({ packets }) => packets > 0))
     return { ...path, address: source.address, arrivedBytes: isKnown ? arrived.map(({ bytes }) => bytes) : null }
   })
 }
 
 async function tryOnce(nodes: Nodes, facts: Facts, paths: readonly DatagramPath[]): Promise<Datagrams[]> {
-  const families = Map.groupBy(paths, ({ ipv6 }): Family => (ipv6 ? 'ip6' : 'ip'))
-  return (await Promise.all([...families].map(([family, own]) => tryFamily(nodes, facts, family, own)))).flat()
+  const families = Map.groupBy(paths, ({ ipv6 }) => ipv6 === true)
+  return (await Promise.all([...families].map(([isIpv6, own]) => tryFamily(nodes, facts, isIpv6, own)))).flat()
 }
 
 /**

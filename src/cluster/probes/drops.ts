@@ -1,11 +1,11 @@
 /** What Cilium's agents drop, and why, as `cilium-dbg monitor` tells it. */
 import { randomBytes } from 'node:crypto'
-import type { Nodes } from '../../access/ssh/node.ts'
-import { shellFile } from '../../base/shell-file.ts'
+import type { Node, Nodes } from '../../access/ssh/node.ts'
+import { MigrateError } from '../../base/errors.ts'
+import { askProbe } from './orders.ts'
 
-const script = shellFile(import.meta.url, './watch-drops.sh')
-
-const timeoutMs = 5_000
+/** A megabyte grows as JSON. */
+const how = { mode: 'read', timeoutMs: 5_000, maxOutputBytes: 2 * 1024 ** 2 } as const
 
 /** A fragment and ICMP have no port. */
 export interface PacketEnd {
@@ -45,20 +45,22 @@ export const parseDrops = (node: string, text: string): Drop[] =>
 /** Watches all nodes during `work`. Changes nothing. A node that can't be watched is no error. */
 export async function watchingDrops<Result>(nodes: Nodes, work: () => Promise<Result>): Promise<[Result, Drops]> {
   const token = randomBytes(6).toString('hex')
-  const onNodes = async (names: readonly string[], mode: 'start' | 'stop') => {
-    const said = await Promise.all(
-      names.map(async (node) => {
-        const argv = ['bash', '-c', script, 'watch-drops', mode, token] as const
-        const run = await nodes.get(node).run({ argv, mode: 'read', timeoutMs })
-        return run.kind === 'exited' && run.code === 0 ? [{ node, text: run.stdout }] : []
-      }),
-    )
-    return said.flat()
+  async function onNodes<Answer>(names: readonly string[], ask: (node: Node) => Promise<Answer>) {
+    const answers = names.map(async (node) => {
+      try {
+        return [{ node, ...(await ask(nodes.get(node))) }]
+      } catch (error) {
+        if (error instanceof MigrateError) return []
+        throw error
+      }
+    })
+    return (await Promise.all(answers)).flat()
   }
-  const watching = (await onNodes(nodes.names, 'start')).map(({ node }) => node)
+  const watching = await onNodes(nodes.names, (node) => askProbe(node, 'watch-drops', { token, forMs: 60_000 }, how))
   // If it fails, the nodes stop watching by themselves.
   const result = await work()
-  const said = await onNodes(watching, 'stop')
+  const names = watching.map(({ node }) => node)
+  const said = await onNodes(names, (node) => askProbe(node, 'read-drops', { token }, how))
   const unwatched = nodes.names.filter((name) => !said.some(({ node }) => node === name))
-  return [result, { drops: said.flatMap(({ node, text }) => parseDrops(node, text)), unwatched }]
+  return [result, { drops: said.flatMap((one) => parseDrops(one.node, one.said)), unwatched }]
 }

@@ -1,8 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import ipaddr from 'ipaddr.js'
-import { z } from 'zod'
-import type { Nodes } from '../../access/ssh/node.ts'
-import { shellFile } from '../../base/shell-file.ts'
+import { CommandFailedError, UnknownOutcomeError } from '../../access/ssh/errors.ts'
+import type { Node, Nodes } from '../../access/ssh/node.ts'
 import { allEnded } from '../../engine/task.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { apiAddress, isLoopback } from '../../inventory/schema.ts'
@@ -11,12 +10,11 @@ import type { Facts } from '../facts/facts.ts'
 import { type Backend, backendOf } from '../flannel/network.ts'
 import { clusterPace } from '../host/pace.ts'
 import { wireguardPort } from '../values/like-flannel.ts'
-import { type PathsFacts, pathOutcomes } from './facts.ts'
-
-const pathsScript = shellFile(import.meta.url, './try-paths.sh')
+import type { PathsFacts } from './facts.ts'
+import { askProbe } from './orders.ts'
 
 /** On a node of the usual pace: for a command, for one attempt, and for listeners that nobody ends. */
-const [timeoutMs, attemptS, listenS] = [20_000, 3, 30]
+const [timeoutMs, attemptMs, listenMs] = [20_000, 3_000, 30_000]
 /** On large clusters, each node tries only this many others. Every node is still tried from somewhere. */
 const mostPeers = 11
 
@@ -35,7 +33,7 @@ interface Port {
   port: number
   /** What needs it. */
   what: string
-  /** Nothing listens there before Cilium is installed, so the script listens itself during the test. */
+  /** Nothing listens there before Cilium is installed, so the node listens itself during the test. */
   ours: boolean
 }
 
@@ -116,64 +114,34 @@ export function choosePaths(facts: Facts, cilium: Inventory['cilium']): Target[]
   return [...between, ...api]
 }
 
-/** The output of one node's script. */
+/** What one node has answered. */
 interface Output {
-  /** By `PROTOCOL:PORT`: whether the script could listen there. */
-  listening: Map<string, boolean>
-  /** Outcomes by the number of the target. */
-  tries: Map<number, PathsFacts[number]['outcome']>
-  /** UDP packets that arrived: `PORT SENDER`. */
-  arrived: Set<string>
-  /** The numbers of the targets to which UDP packets were sent. */
-  sent: Set<number>
+  listening: { protocol: string; port: number }[]
+  tried: { id: number; outcome: PathsFacts[number]['outcome'] | 'sent' }[]
   /** Whether the node still listened when all had tried. */
   hasLasted: boolean
+  /** UDP packets. */
+  arrived: { port: number; from: string }[]
 }
 
-const outcome = z.enum(pathOutcomes)
-
-/** Reads the output of try-paths.sh. Other lines are ignored, such as a greeting at login. */
-export function parsePaths(stdout: string, token: string): Output {
-  const output: Output = {
-    listening: new Map(),
-    tries: new Map(),
-    arrived: new Set(),
-    sent: new Set(),
-    hasLasted: false,
-  }
-  for (const line of stdout.split('\n')) {
-    const [word, first = '', second = '', third = ''] = line.split(' ')
-    if (word === 'listening') output.listening.set(`${first}:${second}`, third === 'yes')
-    else if (word === 'try' && outcome.safeParse(second).success) output.tries.set(Number(first), outcome.parse(second))
-    else if (word === 'sent') output.sent.add(Number(first))
-    else if (word === 'lasted') output.hasLasted = true
-    else if (word === 'arrived' && second === token) output.arrived.add(`${first} ${third}`)
-  }
-  return output
-}
-
-function judge(target: Target, id: number, outputs: ReadonlyMap<string, Output>): PathsFacts[number] {
+/** @param outputs a text is why the node has none */
+function judge(target: Target, id: number, outputs: ReadonlyMap<string, Output | string>): PathsFacts[number] {
   const { protocol, port, what, from, to, address } = target
-  const [near, far] = [outputs.get(from), outputs.get(to)]
-  const listening = !target.ours || (far?.hasLasted === true && far.listening.get(`${protocol}:${port}`) === true)
-  const path = { from, to, address, protocol, port, what, listening }
+  const [near = '', far = 'did not answer'] = [outputs.get(from), outputs.get(to)]
+  const isThisPort = (one: Output['listening'][number]) => one.protocol === protocol && one.port === port
+  const listened = typeof far !== 'string' && far.hasLasted && far.listening.some(isThisPort)
+  const path = { from, to, address, protocol, port, what, listening: !target.ours || listened }
   // No node's name: findings are grouped by the reason.
   const notTried = (why: string) => ({ ...path, outcome: 'not-tried' as const, why })
-  if (!near) return notTried('the first node did not answer')
-  if (protocol === 'udp') {
-    if (far?.arrived.has(`${port} ${from}`)) return { ...path, outcome: 'open', why: null }
-    if (!far) return notTried('the second node did not answer')
-    if (!far.hasLasted) return notTried('the second node stopped listening before all nodes had tried')
-    if (!listening)
-      return notTried(
-        'the second node could not listen there: the port is in use, or systemd-socket-activate is missing',
-      )
-    return near.sent.has(id) ? { ...path, outcome: 'lost', why: null } : notTried('the first node reported no result')
-  }
-  const tried = near.tries.get(id)
-  if (tried === undefined || tried === 'not-tried')
-    return notTried(protocol === 'icmp' ? 'the first node has no ping' : 'the first node reported no result')
-  return { ...path, outcome: tried, why: null }
+  if (typeof near === 'string') return notTried(`the first node ${near}`)
+  const outcome = near.tried.find((one) => one.id === id)?.outcome
+  if (outcome === undefined || outcome === 'not-tried') return notTried('the first node reported no result')
+  if (outcome !== 'sent') return { ...path, outcome, why: null }
+  if (typeof far === 'string') return notTried(`the second node ${far}`)
+  if (far.arrived.some((one) => one.port === port && one.from === from)) return { ...path, outcome: 'open', why: null }
+  if (!far.hasLasted) return notTried('the second node stopped listening before all nodes had tried')
+  if (!listened) return notTried('the second node could not listen there: the port is in use')
+  return { ...path, outcome: 'lost', why: null }
 }
 
 /**
@@ -185,30 +153,50 @@ export async function readPaths(nodes: Nodes, facts: Facts, cilium: Inventory['c
   if (targets.length === 0) return []
   const token = randomBytes(8).toString('hex')
   const pace = clusterPace(facts)
-  const said = new Map(Object.keys(facts.nodes).map((name) => [name, '']))
-  const silent = new Set<string>()
-  const onAll = (mode: string, argsOf: (name: string) => (string | number)[], inputOf = (_name: string) => '') =>
+  const how = { mode: 'read', timeoutMs: timeoutMs * pace } as const
+  const silent: Output = { listening: [], tried: [], hasLasted: false, arrived: [] }
+  const outputs = new Map<string, Output | string>(Object.keys(facts.nodes).map((name) => [name, silent]))
+  const onAll = (ask: (node: Node) => Promise<Partial<Output>>) =>
     allEnded(
-      [...said.keys()].map(async (name) => {
-        const argv = ['bash', '-c', pathsScript, 'node-paths', mode, token, ...argsOf(name).map(String)] as const
-        const run = await nodes.get(name).run({ argv, mode: 'read', stdin: inputOf(name), timeoutMs: timeoutMs * pace })
-        if (run.kind === 'exited') said.set(name, `${said.get(name)}\n${run.stdout}`)
-        else silent.add(name)
+      [...outputs].map(async ([name, before]) => {
+        if (typeof before === 'string') return
+        try {
+          outputs.set(name, { ...before, ...(await ask(nodes.get(name))) })
+        } catch (error) {
+          if (error instanceof UnknownOutcomeError) outputs.set(name, 'did not answer')
+          else if (error instanceof CommandFailedError) outputs.set(name, `failed: ${error.stderr.trim().slice(-200)}`)
+          else throw error
+        }
       }),
     )
   const [byFrom, byTo] = [Map.groupBy(targets, ({ from }) => from), Map.groupBy(targets, ({ to }) => to)]
-  const listened = (name: string) => (byTo.get(name) ?? []).filter(({ ours }) => ours)
-  const portsOf = (name: string) => new Set(listened(name).map(({ protocol, port }) => `${protocol}:${port}`))
-  const linesOf = (name: string) =>
-    (byFrom.get(name) ?? []).map(({ id, protocol, address, port }) => `${id} ${protocol} ${address} ${port}\n`).join('')
-  try {
-    await onAll('listen', (name) => [listenS * pace, addressOf(facts, name), ...portsOf(name)])
-    await onAll('try', (name) => [attemptS * pace, name], linesOf)
-  } finally {
-    await onAll('end', (name) => [listened(name).filter(({ protocol }) => protocol === 'udp').length])
+  function listen(node: Node, forMs: number) {
+    const own = (byTo.get(node.name) ?? []).filter(({ ours }) => ours)
+    const ports = [...new Map(own.map(({ protocol, port }) => [`${protocol} ${port}`, { protocol, port }])).values()]
+    const expected = own.filter(({ protocol }) => protocol === 'udp').length
+    return askProbe(
+      node,
+      'listen-on-paths',
+      { token, forMs, address: addressOf(facts, node.name), ports, expected },
+      how,
+    )
   }
-  const outputs = new Map(
-    [...said].flatMap(([name, text]) => (silent.has(name) ? [] : [[name, parsePaths(text, token)] as const])),
-  )
+  function attempt(node: Node) {
+    const paths = (byFrom.get(node.name) ?? []).map(({ id, protocol, address, port }) => ({
+      id,
+      protocol,
+      address,
+      port,
+    }))
+    return askProbe(node, 'try-paths', { token, node: node.name, paths, attemptMs: attemptMs * pace }, how)
+  }
+  // A node that has the program must not listen while others still wait for it.
+  await onAll((node) => askProbe(node, 'end-paths', { token }, how))
+  try {
+    await onAll((node) => listen(node, listenMs * pace))
+    await onAll(attempt)
+  } finally {
+    await onAll((node) => askProbe(node, 'end-paths', { token }, how))
+  }
   return targets.map((target) => judge(target, target.id, outputs))
 }

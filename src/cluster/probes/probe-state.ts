@@ -1,11 +1,10 @@
 import type { KubeApi } from '../../access/kube/api.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
-import { mustRun } from '../../access/ssh/run.ts'
-import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../facts/facts.ts'
 import { probePaceOf } from '../host/pace.ts'
-import { type AttemptClass, targetLines } from './attempts.ts'
-import { largeResults, type ProbedState } from './facts.ts'
+import type { AttemptClass } from './attempts.ts'
+import type { largeResults, ProbedState } from './facts.ts'
+import { askProbe } from './orders.ts'
 import { locate, type Pair, podName, type Target, uniquePairs } from './pairs.ts'
 import { measure, measureRepeatedly } from './reachability.ts'
 import { isWary, looksLikeHttp } from './spared.ts'
@@ -21,8 +20,6 @@ export const connects = ({ outcomes }: Pick<Tried, 'outcomes'>): boolean => outc
 const mostTries = 3
 const pairsPerPath = 2
 const largeTimeoutMs = 30_000
-
-const sendScript = shellFile(import.meta.url, './send-large.sh')
 
 /** Tries connections that represent the cluster. Changes nothing. */
 export async function probeState(nodes: Nodes, kube: KubeApi, facts: Facts): Promise<ProbedState> {
@@ -99,7 +96,7 @@ async function largePaths(nodes: Nodes, facts: Facts, connecting: readonly State
   }))
 }
 
-/** Results by Pair.id. A target is missing if its connection hung. */
+/** Results by Pair.id. */
 async function sendLarge(
   nodes: Nodes,
   facts: Facts,
@@ -107,22 +104,7 @@ async function sendLarge(
   targets: readonly Target[],
 ): Promise<Map<string, LargeResult>> {
   if (targets.length === 0) return new Map()
-  const { stdout } = await mustRun(nodes.get(node), {
-    argv: ['bash', '-c', sendScript, 'large-packets'],
-    mode: 'read',
-    stdin: targetLines(targets),
-    timeoutMs: largeTimeoutMs * probePaceOf(facts, node),
-  })
-  return parseLarge(stdout)
-}
-
-/** Reads the output of send-large.sh. Other lines are ignored. */
-export function parseLarge(text: string): Map<string, LargeResult> {
-  const results = new Map<string, LargeResult>()
-  for (const line of text.split('\n')) {
-    const [id, word] = line.split('\t')
-    const result = largeResults.find((one) => one === word)
-    if (id && result) results.set(id, result)
-  }
-  return results
+  const how = { mode: 'read', timeoutMs: largeTimeoutMs * probePaceOf(facts, node) } as const
+  const { results } = await askProbe(nodes.get(node), 'large-packets', { targets }, how)
+  return new Map(results.map(({ id, result }) => [id, result]))
 }

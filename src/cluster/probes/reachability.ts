@@ -1,13 +1,9 @@
 import type { Nodes } from '../../access/ssh/node.ts'
-import { mustRun } from '../../access/ssh/run.ts'
-import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../facts/facts.ts'
 import { probePaceOf } from '../host/pace.ts'
-import { type Attempt, parseAttempts, targetLines } from './attempts.ts'
 import type { ReachabilityFacts } from './facts.ts'
+import { askProbe } from './orders.ts'
 import { type Judged, locate, pairId } from './pairs.ts'
-
-const probeScript = shellFile(import.meta.url, './probe.sh')
 
 /** An attempt that takes longer has failed, unless the caller waits longer. */
 const usualAttemptMs = 1000
@@ -20,7 +16,7 @@ export type Measured = ReachabilityFacts[number] & { said: string | null }
 /**
  * Opens one connection for each pair, on all nodes at the same time, from inside the pods' network namespaces. Pairs whose pods
  * do not exist are missing from the result. Changes nothing.
- * @throws CommandFailedError when a node has no bash or nsenter
+ * @throws CommandFailedError when a node can't run the nodes' program
  */
 export async function measure(
   nodes: Nodes,
@@ -32,8 +28,11 @@ export async function measure(
   const byId = new Map(pairs.map((pair) => [pair.id, pair]))
   const results = await Promise.all(
     [...targets].map(async ([name, list]) => {
-      const attempts =
-        list.length === 0 ? [] : await probeOnce(nodes, name, targetLines(list), attemptMs, probePaceOf(facts, name))
+      if (list.length === 0) return []
+      const pace = probePaceOf(facts, name)
+      const how = { mode: 'read', timeoutMs: (attemptMs + slackMs) * pace } as const
+      const order = { targets: list, attemptMs: attemptMs * pace }
+      const { attempts } = await askProbe(nodes.get(name), 'connect-probe', order, how)
       const addresses = new Map(list.map((target) => [target.id, target.address]))
       return attempts.flatMap((attempt): Measured[] => {
         const pair = byId.get(attempt.id)
@@ -66,21 +65,4 @@ export async function measureRepeatedly(
     left = left.filter(({ id, allowed = true }) => connects.get(id) !== allowed)
   }
   return Map.groupBy(tries, pairId)
-}
-
-async function probeOnce(
-  nodes: Nodes,
-  name: string,
-  stdin: string,
-  attemptMs: number,
-  pace: number,
-): Promise<Attempt[]> {
-  const argv = ['bash', '-c', probeScript, 'connect-probe', 'once', String(attemptMs * pace)] as const
-  const { stdout } = await mustRun(nodes.get(name), {
-    argv,
-    mode: 'read',
-    stdin,
-    timeoutMs: (attemptMs + slackMs) * pace,
-  })
-  return parseAttempts(stdout).attempts
 }

@@ -1,14 +1,11 @@
 /** Without kube-proxy, Cilium serves host ports itself, and the portmap plugin goes (docs/facts/stages.md#host-ports). */
 import { z } from 'zod'
-import { mustWrite, script } from '../../access/ssh/run.ts'
-import { shellFile } from '../../base/shell-file.ts'
 import type { Outage } from '../../engine/model.ts'
 import { flannelNetwork } from '../flannel/names.ts'
+import { askHost } from '../host/orders.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import type { Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
-
-const againScript = shellFile(import.meta.url, './portmap-again.sh')
 
 export const hasPortmap = (values: Values): boolean => valueAt(values, 'cni.chainingMode') === 'portmap'
 
@@ -26,7 +23,7 @@ export const portmapRollback = (values: Values) => ({
     note: () => ({ network: valueAt(values, 'extraConfig.cni-config') === undefined ? 'portmap' : flannelNetwork }),
     how: "write portmap's rules for every running pod with a host port, also for pods that started meanwhile",
     async run(world, target, { network }) {
-      await mustWrite(world.nodes.get(target), script('portmap-again', againScript, [network]), 120_000)
+      await askHost(world.nodes.get(target), 'portmap-again', { network }, { mode: 'write', timeoutMs: 120_000 })
     },
   }),
   undoUses: z.object({ remember: z.object({ network: z.enum(['portmap', flannelNetwork]) }) }),

@@ -1,5 +1,7 @@
 /** Cilium's programs take over from netfilter: first its masquerading, then the routing on the node. */
 
+import { mustWrite, script } from '../../access/ssh/run.ts'
+import { shellFile } from '../../base/shell-file.ts'
 import { bind, type Operation } from '../../engine/model.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -10,7 +12,6 @@ import type { World } from '../steps/world.ts'
 import { taken, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { mergeValues } from '../values/values.ts'
-import { meanwhile } from './meanwhile.ts'
 import { devicePaths, inForce, isOnlySettings } from './settings.ts'
 import { masquerades, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
 
@@ -54,9 +55,15 @@ interface Masquerade {
   ipv6?: string
 }
 
+const ruleScript = shellFile(import.meta.url, './masquerade.sh')
+
 async function set(world: World, node: string, { isThere, pods, notTo, ipv6 }: Masquerade): Promise<void> {
   for (const ranges of [[pods, notTo], ...(ipv6 ? [[ipv6, ipv6]] : [])])
-    await meanwhile(world, node, ['masquerade', isThere ? 'add' : 'delete', ...ranges])
+    await mustWrite(
+      world.nodes.get(node),
+      script('masquerade', ruleScript, [isThere ? 'add' : 'delete', ...ranges]),
+      60_000,
+    )
 }
 
 /** The script looks whether the rule is there, so this is always a change. */

@@ -1,6 +1,7 @@
 /** From the tunnel to native routing: docs/facts/stages.md#native-routing-without-a-gap */
 
 import type { Outage } from '../../engine/model.ts'
+import { askHost } from '../host/orders.ts'
 import { oneSegment } from '../preflight/network-checks.ts'
 import { type PlanningContext, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
@@ -8,7 +9,6 @@ import { all, minutes } from '../steps/step.ts'
 import { isNative } from '../values/ends.ts'
 import { isOn, taken, withValue } from '../values/paths.ts'
 import { nativeRoutingWarnings } from '../values/routing-checks.ts'
-import { meanwhile } from './meanwhile.ts'
 import { rangePaths } from './settings.ts'
 import { podsApart, routesDirectly, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
 
@@ -57,7 +57,10 @@ const routesMeanwhile = (what: 'add' | 'delete') =>
       what === 'add'
         ? "copy the routes to other nodes' pods into the routing table 198, and look there first"
         : 'delete the routing table 198 and its rule',
-    run: (world, target) => meanwhile(world, target, ['routes', what]),
+    async run({ nodes }, target) {
+      const order = what === 'add' ? 'copy-routes' : 'drop-copied-routes'
+      await askHost(nodes.get(target), order, {}, { mode: 'write', timeoutMs: 60_000 })
+    },
   })
 
 const routesCopy = ({ stage }: PlanningContext & { stage: Stage }, what: 'add' | 'delete') =>

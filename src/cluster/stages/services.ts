@@ -2,6 +2,7 @@
 import type { Finding, Outage } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
+import { askHost } from '../host/orders.ts'
 import { flagsEditable } from '../k3s/flag-checks.ts'
 import { kubeProxyRuns, withoutKubeProxy } from '../k3s/service-flags.ts'
 import { hostPorts } from '../preflight/host-ports.ts'
@@ -18,7 +19,6 @@ import { ciliumNodePorts } from '../values/node-ports.ts'
 import { differences, isOn, taken, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { mergeValues } from '../values/values.ts'
-import { meanwhile } from './meanwhile.ts'
 import { devicePaths } from './settings.ts'
 import { type StageDefinition, servesServices, stage } from './stage.ts'
 
@@ -73,7 +73,9 @@ export const services: StageDefinition = {
 const devicesFreed = onRollback({
   name: 'stage.devices-freed',
   how: "take the programs that serve Services off the node's devices, so that kube-proxy gets what comes from outside",
-  run: (world, target) => meanwhile(world, target, ['devices', 'free']),
+  async run({ nodes }, target) {
+    await askHost(nodes.get(target), 'free-devices', {}, { mode: 'write', timeoutMs: 60_000 })
+  },
 })
 
 /** What works in the programs of devices, although the agent starts without any. */

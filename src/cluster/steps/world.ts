@@ -1,5 +1,4 @@
 import type { KubeApi } from '../../access/kube/api.ts'
-import type { Builds } from '../../access/program/builds.ts'
 import type { Node, Nodes } from '../../access/ssh/node.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { Clock, Target } from '../../engine/model.ts'
@@ -78,8 +77,6 @@ export interface World {
   readonly inventory: Inventory
   readonly nodes: Nodes
   readonly kube: KubeApi
-  /** Of the nodes' program. */
-  readonly builds: Builds
   /** Reads these families again, on the given nodes or on all. Other facts stay as last read. */
   look(families: readonly FamilyName[], nodes?: readonly string[]): Promise<Facts>
   readonly backups: Backups

@@ -3,18 +3,15 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import { podFacts, pod as podSchema } from '../../access/kube/objects.ts'
 import { changes } from '../../access/kube/watch.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
-import { mustRun, script } from '../../access/ssh/run.ts'
-import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { policyVerdict } from '../../cluster/policies/verdict.ts'
-import { attemptClasses } from '../../cluster/probes/facts.ts'
+import { askProbe } from '../../cluster/probes/orders.ts'
 import { podName } from '../../cluster/probes/pairs.ts'
-import { isExcluded, isExcludedStop, isWary } from '../../cluster/probes/spared.ts'
+import { isExcluded, isExcludedStop } from '../../cluster/probes/spared.ts'
 import type { FreshPod } from './evidence.ts'
 import { enforcerOf, type MatrixPair } from './matrix-candidates.ts'
 import { messageOf, pause, type WatchTime } from './watch-time.ts'
 
-const tryScript = shellFile(import.meta.url, './try-fresh-pod.sh')
 /** From being assigned to a node until its network is ready. Images are pulled later. */
 const networkWithinMs = 20_000
 const tryForMs = 10_000
@@ -35,8 +32,7 @@ export function targetOf(from: KubePod, matrix: readonly MatrixPair[], facts: Fa
   const enforcer = enforcerOf(facts)
   for (const { to, port } of matrix.filter(({ ipv6 }) => !ipv6)) {
     const pod = pods.get(to)
-    // A node that can't knock makes whole connections, ten a second.
-    if (!pod?.ip || pod.hostNetwork || isWary(facts, { to, port }) || isExcluded(facts, { to, port })) continue
+    if (!pod?.ip || pod.hostNetwork || isExcluded(facts, { to, port })) continue
     const flow = { from: { kind: 'pod', pod: from }, to: { kind: 'pod', pod }, port, protocol: 'TCP' } as const
     const { allowed, fromSelected, toSelected } = policyVerdict(facts.kube, flow, enforcer)
     if (allowed === true && (fromSelected || toSelected)) return { to, port, address: pod.ip }
@@ -74,12 +70,13 @@ export async function watchFreshPods(
 
   async function connect(pod: KubePod & { node: string }, { address, ...target }: Target): Promise<FreshPod | null> {
     running.set(pod.node, (running.get(pod.node) ?? 0) + 1)
-    const args = [pod.uid, address, String(target.port), String(networkWithinMs), String(tryForMs)]
-    const command = script('try-fresh-pod', tryScript, args, 'bash')
-    const timeoutMs = networkWithinMs + tryForMs + slackMs
+    const order = { uid: pod.uid, address, port: target.port, networkWithinMs, forMs: tryForMs }
+    const how = { mode: 'read', timeoutMs: networkWithinMs + tryForMs + slackMs } as const
+    const offsetMs = facts.nodes[pod.node]?.host.clockOffsetMs ?? 0
     try {
-      const { stdout } = await mustRun(nodes.get(pod.node), { ...command, mode: 'read', timeoutMs })
-      const attempts = parseFresh(stdout, facts.nodes[pod.node]?.host.clockOffsetMs ?? 0)
+      const attempts = (await askProbe(nodes.get(pod.node), 'try-fresh-pod', order, how)).attempts
+        .filter(({ outcome }) => outcome !== 'no-netns')
+        .map(({ atMs, durationMs, outcome }): FreshPod['attempts'][number] => [atMs - offsetMs, durationMs, outcome])
       return attempts.length === 0 ? null : { pod: podName(pod), node: pod.node, owner: pod.owner, ...target, attempts }
     } catch (error) {
       problems.add(messageOf(error))
@@ -113,12 +110,4 @@ export async function watchFreshPods(
       'no pod started whose connections depend on a policy. Watch for longer, or restart a Deployment meanwhile',
     )
   return { freshPods, problem: problems.size === 0 ? null : [...problems].join('; ') }
-}
-
-function parseFresh(text: string, clockOffsetMs: number): FreshPod['attempts'] {
-  return text.split('\n').flatMap((line): FreshPod['attempts'] => {
-    const [, at, duration, how] = /^(\d{13}) (\d{1,6}) ([a-z]+)$/.exec(line) ?? []
-    const outcome = attemptClasses.find((one) => one === how)
-    return outcome === undefined ? [] : [[Number(at) - clockOffsetMs, Number(duration), outcome]]
-  })
 }

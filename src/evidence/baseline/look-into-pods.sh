@@ -4,14 +4,12 @@
 # Then for each namespace `NUMBER<tab>PATH<tab>ADDRESS ADDRESS...`.
 # Each round prints for each namespace, every line after its NUMBER:
 #   ip ADDRESS WORDS      what `ip route get` said
-#   netlink ADDRESS KIND  the kernel's own answer, or the error's name; in the first round only
 #   rule TEXT             a line of `ip rule`
 #   neigh TEXT            a line of `ip neigh`
 #   group ADDRESS         a multicast group that was joined
 #   sockets TCP LISTENING UDP TIMEWAIT
 #   table NAME            a netfilter table in the namespace
 #   gone                  the namespace does not exist
-#   no-netlink WHY        the kernel could not be asked
 # No namespace is kept open between rounds, because a deleted pod's must be able to go.
 
 set -u
@@ -20,8 +18,7 @@ PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
 command -v nsenter >/dev/null && command -v ip >/dev/null || { echo 'nsenter or ip is missing' >&2; exit 3; }
 rounds=$1 pause=$2 asks=$3
 shift 3
-netlink="$(cat ./ask-routes.py)"
-export asks netlink
+export asks
 # shellcheck disable=SC2317 # runs in another bash, inside the namespace
 inside() {
   local address number line
@@ -29,13 +26,6 @@ inside() {
     for ((number = 0; number < asks; number++)); do echo "route get $address"; done | ip -force -o -batch - 2>&1 |
       while IFS= read -r line; do case $line in 'Command failed'*) ;; *) echo "ip $address $line" ;; esac; done
   done
-  if [ "$2" != 0 ]; then :
-  elif command -v python3 >/dev/null; then
-    # shellcheck disable=SC2086 # $1 is several addresses
-    timeout 10 python3 -c "$netlink" "$asks" $1 2>/dev/null || echo 'no-netlink python3 failed'
-  else
-    echo 'no-netlink no python3 on the node'
-  fi
   { ip rule show; ip -6 rule show; } 2>/dev/null | sed 's/^/rule /'
   { ip -o neigh show; ip -6 -o neigh show; } | sed 's/^/neigh /'
   ip maddr show | awk '$1 ~ /^inet6?$/ { print "group", $2 }'
@@ -57,7 +47,7 @@ for ((round = 0; round < rounds; round++)); do
   for line in "$@"; do
     IFS=$'\t' read -r number path addresses <<<"$line"
     [ -n "$number" ] || continue
-    { nsenter --net="$path" -- bash -c 'inside "$@"' inside "$addresses" "$round" 2>/dev/null || echo gone; } | sed "s/^/$number /"
+    { nsenter --net="$path" -- bash -c 'inside "$@"' inside "$addresses" 2>/dev/null || echo gone; } | sed "s/^/$number /"
   done
 done
 exit 0

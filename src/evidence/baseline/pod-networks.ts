@@ -5,6 +5,7 @@ import { mustRun, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { compareText } from '../../cluster/probes/choose-pairs.ts'
+import { askProbe } from '../../cluster/probes/orders.ts'
 import { podName, sandboxOf } from '../../cluster/probes/pairs.ts'
 import type { Evidence, PodNetwork, Series } from './evidence.ts'
 import { messageOf, pause, type WatchTime } from './watch-time.ts'
@@ -109,6 +110,7 @@ export async function watchPodNetworks(
     try {
       const { stdout } = await mustRun(node, commandOf(choices, rounds, pauseS))
       for (const line of stdout.split('\n')) addLine(seen, line)
+      for (const line of await kernelsAnswers(node, choices)) addLine(seen, line)
       looks += 1
     } catch (error) {
       problems.add(messageOf(error))
@@ -133,6 +135,15 @@ function commandOf(choices: readonly PodChoice[], rounds: number, pauseS: number
   return { ...script('pod-network', lookScript, args, 'bash'), mode: 'read', timeoutMs, maxOutputBytes: 8 * 1024 ** 2 }
 }
 
+/** As lines of the script. */
+async function kernelsAnswers(node: Node, choices: readonly PodChoice[]): Promise<string[]> {
+  const targets = choices.flatMap(({ netns, destinations }, index) =>
+    destinations.map((address) => ({ id: `${index} netlink ${address}`, netns, address, port: 0, kind: 'route' })),
+  )
+  const { routes } = await askProbe(node, 'ask-routes', { targets, times: lookups }, { mode: 'read', timeoutMs })
+  return routes.map(({ id, kind }) => `${id} ${kind}`)
+}
+
 function addLine(seen: readonly Seen[], line: string): void {
   const [, number, kind = '', rest = ''] = /^(\d+) (\S+)(?: (.*))?$/.exec(line) ?? []
   seen[Number(number ?? -1)]?.add(kind, rest)
@@ -152,13 +163,11 @@ class Seen {
   private readonly tables = new Set<string>()
   private readonly rules = new Set<string>()
   private sockets = { tcp: 0, tcpListening: 0, udp: 0, timeWait: 0 }
-  private noNetlink: string | null = null
 
   add(kind: string, text: string): void {
     if (kind === 'gone') return
     this.exists = true
     if (kind === 'ip' || kind === 'netlink') this.addRoute(kind, text)
-    else if (kind === 'no-netlink') this.noNetlink = text
     else if (kind === 'rule') {
       if (!kernelRules.test(text) && this.rules.size < mostRules) this.rules.add(text.replace(/\s+/g, ' ').trim())
     } else if (kind === 'neigh') {
@@ -185,7 +194,6 @@ class Seen {
   }
 
   network({ namespace, pod }: PodChoice, node: string): PodNetwork {
-    const notAsked = this.noNetlink === null ? [] : [`netlink: not asked (${this.noNetlink})`]
     return {
       namespace,
       pod,
@@ -194,7 +202,7 @@ class Seen {
         destination,
         asked,
         unicast,
-        answers: [...answers, ...notAsked],
+        answers: [...answers],
       })),
       neighbours: [...this.neighbours].map(([address, state]) => ({ address, state })),
       multicastGroups: [...this.groups],

@@ -13,7 +13,7 @@ export LC_ALL=C
 length=$1 spent=$2 since=$3
 
 . ../../cluster/netfilter/programs.sh
-. ../../cluster/probes/now.sh
+. ./now.sh
 now
 begin=$at
 echo "begin $at"

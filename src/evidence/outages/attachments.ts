@@ -5,12 +5,9 @@
 
 import { reportedIp } from '../../access/reported-ip.ts'
 import type { Node } from '../../access/ssh/node.ts'
-import { mustRun, script } from '../../access/ssh/run.ts'
-import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
+import { askProbe } from '../../cluster/probes/orders.ts'
 import { podName } from '../../cluster/probes/pairs.ts'
-
-const readScript = shellFile(import.meta.url, './read-attachments.sh')
 
 /** By `namespace/pod`, the address and the network namespace of its newest sandbox. */
 export type Attachments = ReadonlyMap<string, { ip: string; netns: string }>
@@ -19,14 +16,12 @@ export type Attachments = ReadonlyMap<string, { ip: string; netns: string }>
  * Of the pods that got a network in the last two minutes.
  * @throws as mustRun
  */
-export async function readAttachments(node: Node, cache = '/var/lib/cni/results'): Promise<Attachments> {
-  const command = script('read-attachments', readScript, [cache])
-  const { stdout } = await mustRun(node, { ...command, mode: 'read', timeoutMs: 5_000 })
+export async function readAttachments(node: Node): Promise<Attachments> {
+  const { pods } = await askProbe(node, 'read-attachments', { withinMs: 120_000 }, { mode: 'read', timeoutMs: 5_000 })
   return new Map(
-    stdout.split('\n').flatMap((line) => {
-      const [pod, address, netns] = line.split(' ')
-      const ip = reportedIp(address?.split('/')[0])
-      return pod && ip && netns?.startsWith('/') ? [[pod, { ip, netns }] as const] : []
+    pods.flatMap(({ name, netns, ...pod }) => {
+      const ip = reportedIp(pod.ip)
+      return ip && netns.startsWith('/') ? [[name, { ip, netns }] as const] : []
     }),
   )
 }

@@ -1,21 +1,20 @@
 import { spawn } from 'node:child_process'
-import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { chmodSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import net from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Command, Node, Outcome } from '../../../src/access/ssh/node.ts'
+import { visited } from '../../support/program.ts'
 
 /** Replaces systemd-run: runs units in the background, with a folder for each. Only what the prober uses. */
 const systemdRun = `#!/bin/sh
 while [ "$1" != -- ]; do
-  case $1 in --unit=*) unit=\${1#--unit=} ;; --property=RuntimeMaxSec=*) max=\${1##*=} ;; esac
+  case $1 in --unit=*) unit=\${1#--unit=} ;; --property=WorkingDirectory=*) cd "\${1##*=}" ;; *ms) max=\${1##*=} ;; esac
   shift
 done
 shift
+unit=\${unit%.service} max=$((\${max%ms} / 1000))
 mkdir "$UNITS/$unit" 2>/dev/null || { echo "Unit $unit.service already exists." >&2; exit 1; }
-# What systemd does to a unit's arguments.
-dollars='s/\\$\\$|\\$\\{\\w*\\}/$& eq q($$) ? q($) : q()/ge for @ARGV; exec @ARGV'
-set -- perl -e "$dollars" -- "$@"
 setsid sh -c 'echo $$ > "$0/pid"; max=$1; shift; timeout --foreground -s KILL "$max" "$@"; rm -r "$0"' \\
   "$UNITS/$unit" "$max" "$@" >/dev/null 2>&1 </dev/null &
 while [ ! -s "$UNITS/$unit/pid" ] && [ -d "$UNITS/$unit" ]; do sleep 0.01; done
@@ -43,6 +42,8 @@ export interface LocalNode extends Node {
   bin: string
   /** Runs before each command. It may throw, or return an outcome instead of the command's. */
   before: ((command: Command) => Outcome | undefined) | undefined
+  /** Ends the visit of the nodes' program. @returns what /var/lib has then */
+  left(): Promise<string[]>
   remove(): void
 }
 
@@ -58,19 +59,24 @@ export function localNode(name = 'n1'): LocalNode {
     chmodSync(join(bin, program), 0o755)
   }
   const namespaces = process.getuid?.() === 0 ? ['--mount'] : ['--mount', '--map-root-user']
-  const enter = 'mount --bind "$0" /var/lib && exec "$@"'
+  const enter = 'mount --bind "$0/lib" /var/lib && mount --bind "$0/bin" /usr/local/sbin && exec "$@"'
   const env = { ...process.env, PATH: `${bin}:${process.env.PATH}`, UNITS: units, LC_ALL: 'C' }
+  const nodes = visited([name], () => ({
+    name,
+    async run(command) {
+      const instead = node.before?.(command)
+      if (instead) return instead
+      return execute(['unshare', ...namespaces, 'sh', '-c', enter, root, ...command.argv], command, env)
+    },
+  }))
   const node: LocalNode = {
     name,
     varLib,
     root,
     bin,
     before: undefined,
-    async run(command) {
-      const instead = node.before?.(command)
-      if (instead) return instead
-      return execute(['unshare', ...namespaces, 'sh', '-c', enter, varLib, ...command.argv], command, env)
-    },
+    run: (command) => nodes.get(name).run(command),
+    left: () => nodes.close().then(() => readdirSync(varLib)),
     async connect(host, port) {
       return net.connect(port, host)
     },

@@ -2,25 +2,24 @@ import { spawnSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
 import { shellFile } from '../../../src/base/shell-file.ts'
 import { ciliumFiles } from '../../../src/cluster/cleanup/cilium.ts'
+import { placeProgram } from '../../support/program.ts'
 
 const reason = process.getuid?.() !== 0 ? 'needs root' : undefined
 if (reason !== undefined) console.warn(`test/cluster/cleanup/cilium.machine.test.ts is skipped: ${reason}`)
 
-const script = shellFile(import.meta.url, '../../../src/cluster/cleanup/remove-leftovers.sh')
 const quoted = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`
 const path = `${process.env.PATH}:/usr/sbin:/sbin`
 
-/** Runs `before`, the script twice with `kept`, then `after`, in namespaces of their own. Returns what `after` prints. */
+/** Runs `before`, the order twice with `kept`, then `after`, in namespaces of their own. Returns what `after` prints. */
 function freed(parts: { before: string; kept?: readonly string[]; after: string }): string {
-  const args = [script, 'cilium-leftovers', ciliumFiles.join(' '), ...(parts.kept ?? [])]
-  const clean = `sh -c ${args.map(quoted).join(' ')}`
+  const clean = `echo ${quoted(JSON.stringify({ files: ciliumFiles, kept: parts.kept ?? [] }))} | /mnt/program cilium-leftovers >/dev/null`
   const input = `
 set -e
 for place in /run /etc /opt /var/lib /sys/fs/bpf /mnt; do mount -t tmpfs tmpfs "$place"; done
 ip link set lo up
 ip link add eth0 type veth peer name wire
-mkdir /mnt/bin
-PATH="/mnt/bin:$PATH"
+${placeProgram}
+mv $program /mnt/program
 ${parts.before}
 ${clean}
 ${clean}
@@ -32,7 +31,7 @@ ${parts.after}
   return ended.stdout
 }
 
-describe.skipIf(reason !== undefined)('remove-leftovers.sh removes what Cilium left, and nothing else', () => {
+describe.skipIf(reason !== undefined)("the nodes' program removes what Cilium left, and nothing else", () => {
   test('the sysctl file that a guard has set aside', () => {
     const before =
       'mkdir /etc/sysctl.d; cd /etc/sysctl.d; touch 50-mine.conf 99-zzz-override_cilium.held-by-cni-migrate'
@@ -55,32 +54,6 @@ ip rule del priority 0`,
     expect(left).toMatch(/^9:\tfrom all fwmark 0x700\/0xf00 lookup 77/m)
     expect(left).not.toMatch(/2004|^100:/m)
     expect(left).toMatch(/^0:\tfrom all lookup local/m)
-  })
-
-  test('filters on a link of the host, as tc lists them', () => {
-    const shown = (number: number, name: string) =>
-      `filter protocol all pref ${number} bpf chain 0 handle 0x${number} ${name} direct-action not_in_hw id 2484 tag a496a93fd3a2cef5 jited`
-    const lines = [
-      shown(1, 'cil_from_netdev-eth0'),
-      shown(2, 'theirs.o:[main]'),
-      shown(3, 'bpf_netdev_eth0.o:[from-netdev]'),
-    ]
-    const left = freed({
-      before: `
-cat > /mnt/bin/tc <<'END'
-#!/bin/sh
-case "$*" in
-  'qdisc show') echo 'qdisc clsact ffff: dev eth0 parent ffff:fff1 ' ;;
-  "filter show dev eth0 ingress") printf '%s\\n' ${lines.map(quoted).join(' ')} ;;
-  "filter delete "*) echo "$*" >> /mnt/said ;;
-esac
-END
-chmod +x /mnt/bin/tc`,
-      after: 'sort -u /mnt/said',
-    })
-    expect(left).toBe(
-      [1, 3].map((n) => `filter delete dev eth0 ingress protocol all pref ${n} handle 0x${n} bpf\n`).join(''),
-    )
   })
 
   test('files: keeps those that existed before, and restores the names of CNI configurations', () => {

@@ -1,5 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process'
 import type { Command, Node, Outcome } from '../../../src/access/ssh/node.ts'
+import { placeProgram } from '../../support/program.ts'
 
 /** Runs a process to its end. */
 export function ended(argv: readonly string[], stdin: string | Uint8Array): Promise<Outcome> {
@@ -70,12 +71,15 @@ ${Object.entries(programs)
   .map(([program, text]) => write(`/mnt/bin/${program}`, `#!/bin/sh\n${text}\n`, '755'))
   .join('\n')}
 ${setup}
-export PATH=/mnt/bin:$PATH
-exec "$@"`
+export PATH=/mnt/bin:$PATH`
   return {
     name,
     async run(command: Command) {
-      const outcome = await ended(['unshare', '-m', '-n', 'sh', '-c', make, 'sh', ...command.argv], command.stdin ?? '')
+      const script = `${make}\n${command.needsProgram ? placeProgram : ''}\nexec "$@"`
+      const outcome = await ended(
+        ['unshare', '-m', '-n', 'sh', '-c', script, 'sh', ...command.argv],
+        command.stdin ?? '',
+      )
       log.push(outcome.stdout, outcome.stderr)
       return outcome
     },

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { flowName } from '../../../src/cluster/flows/names.ts'
-import { namingArguments } from '../../../src/cluster/flows/nodes.ts'
+import { namingOf } from '../../../src/cluster/flows/nodes.ts'
 import { readRecording, recordingEnded, startRecording } from '../../../src/cluster/flows/recorder.ts'
 import { readTraffic, removeWatcher, renewWatcher, startWatcher } from '../../../src/cluster/flows/watcher.ts'
 import { noMachine } from '../collect/machine.ts'
@@ -23,7 +23,7 @@ describe.skipIf(noMachine !== undefined)('what the services of flows write', { t
       await write(`${flows}/probed.1.`, '1\n-\t-\t10.42.0.5\t80\n')
       await eventually(() => sh(`ls ${flows}`)).not.toContain('probed')
     }
-    await sh('touch /sys/class/net/cilium_host')
+    await sh('ip link add cilium_host type veth peer name cilium_net')
     await aRound()
     const files = await sh(`cat ${flows}/*`)
     await sh('touch /run/netns/job')
@@ -34,7 +34,7 @@ describe.skipIf(noMachine !== undefined)('what the services of flows write', { t
 
     await recordingEnded.apply(access, 's1')
     expect(await traces('flows')).toBe('')
-    expect(await sh('ps -eo args')).not.toContain('program record')
+    expect(await sh('ps -eo args')).not.toContain('.flows record')
   })
 
   test('of pods that come and go, the last 1,000 addresses are kept, and those that run', async () => {
@@ -99,6 +99,7 @@ describe.skipIf(noMachine !== undefined)('what the services of flows write', { t
       `${drops}/table`,
       `${[...longPods, ...many(2000, (at) => `probed ${long(at)} 65535`), ...rows].join('\n')}\n`,
     )
+    await sh('systemctl restart cni-migrate-drops.service')
     await hear([toDb])
     const table = await sh(`cat ${drops}/table`)
     expect(counts(table)).toEqual([1000, 1000, 8000])
@@ -108,21 +109,11 @@ describe.skipIf(noMachine !== undefined)('what the services of flows write', { t
     expect(leftOut).toContainEqual(expect.stringContaining('than its table holds'))
   })
 
-  test('after 16 MB of events, the watcher counts that time as missed, and hears the next drop', async () => {
+  test('after a flood of events, the watcher counts that time as missed, and hears the next drop', async () => {
     const { access, facts, sh } = await smallNode()
     await startWatcher(access, 's1', facts.kube, before)
-    await eventually(() => sh(`ls ${drops}`)).toMatch(/^table$/m)
-    // A reading in the midst of the flood would empty the file, or end the monitor. So the watcher is held between two.
-    const watcher = (await sh('cat /run/cni-migrate-drops.service.pid')).trim()
-    await eventually(async () => {
-      await sh(`kill -STOP ${watcher}; until ps -o stat= -p ${watcher} | grep -q ^T; do :; done`)
-      const children = await sh(`ps -o comm= --ppid ${watcher} || :`)
-      if (children !== 'cilium-dbg\n') await sh(`kill -CONT ${watcher}`)
-      return children
-    }).toBe('cilium-dbg\n')
-    const said = await sh(`yes ${'x'.repeat(999)} | head -c 20000000 >/run/monitor; stat -c %s ${drops}/events`)
-    await sh(`kill -CONT ${watcher}`)
-    expect(Number(said)).toBe(16 * 1024 ** 2)
+    await sh(`yes ${'x'.repeat(999)} | head -c 6000000 >/run/monitor`)
+    expect(await sh(`du -sk ${drops}`)).toMatch(/^\d{1,2}\s/)
     await eventually(async () => {
       await sh(`printf '\\n%s\\n' '${toDb}' 1<>/run/monitor`)
       return (await readTraffic(access, facts.kube)).flows.map(flowName)
@@ -130,6 +121,12 @@ describe.skipIf(noMachine !== undefined)('what the services of flows write', { t
     expect((await readTraffic(access, facts.kube)).leftOut).toEqual([expect.stringContaining('too busy to be read')])
   })
 })
+
+/** As 0.11.3 gave them. */
+const namingArguments = (kube, node) => {
+  const { own, nodes } = namingOf(kube, node)
+  return ['-([a-z0-9]+-)?[a-z0-9]+$', own.join(), ...nodes]
+}
 
 describe.skipIf(noMachine !== undefined)('what 0.11.3 left running', { timeout: 120_000 }, () => {
   test('its recorder is read, and a new baseline goes on with its table', async () => {
@@ -142,19 +139,20 @@ describe.skipIf(noMachine !== undefined)('what 0.11.3 left running', { timeout: 
     const read = async (how: 'read' | 'finish') =>
       (await readRecording(access, facts.kube, how, started)).flows.map(flowName)
     expect(await read('read')).toEqual(['192.168.1.0/24 -> shop/web:80/tcp'])
-    const program = () => sh('cat /var/lib/cni-migrate/flows/program')
-    const old = await program()
     await startRecording(access, facts.kube, { forMs: 1000, isKept: false })
     expect(await read('finish')).toEqual(['192.168.1.0/24 -> shop/web:80/tcp'])
-    expect(await program()).not.toBe(old)
+    expect(await sh('ps -eo args; ls /var/lib/cni-migrate/flows')).not.toContain('program')
   })
 
   test('its watcher is replaced once and keeps its drops, and its recorder goes', async () => {
-    const { access, facts, earlier, hear, traces } = await smallNode()
+    const { access, facts, earlier, hear, sh, write, traces } = await smallNode()
     const naming = namingArguments(facts.kube, 's1')
     await earlier('recorder', ['start', '86400', '2592000', ...naming])
     await earlier('watcher', ['start', '86400', ...naming], 'worked 6/5432\n')
-    await hear([toDb])
+    await sh('systemctl stop cni-migrate-drops.service')
+    await write(`${drops}/events`, `${toDb}\n`)
+    await sh('systemctl restart cni-migrate-drops.service')
+    await eventually(() => sh(`cat ${drops}/table || :`)).toContain('flow ')
     const read = async () =>
       (await readTraffic(access, facts.kube)).flows.map((flow) => `${flowName(flow)} ${flow.reason}`)
     expect(await read()).toEqual(['shop/web -> shop/vpn:5432/tcp Policy denied'])

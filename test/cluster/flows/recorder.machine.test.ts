@@ -3,23 +3,22 @@ import { once } from 'node:events'
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { shellFile } from '../../../src/base/shell-file.ts'
 import { flowName } from '../../../src/cluster/flows/names.ts'
 import { glanceAtFlows, readRecording, startRecording } from '../../../src/cluster/flows/recorder.ts'
 import { readTraffic, removeWatcher, startWatcher } from '../../../src/cluster/flows/watcher.ts'
+import { askProbe } from '../../../src/cluster/probes/orders.ts'
+import { agentSocket } from '../../support/program.ts'
 import { describeOnNodes, eventually, makeCluster } from '../in-place/support/cluster.ts'
 import { type Pod, startPod } from '../in-place/support/pods.ts'
 import { planned } from './shop.ts'
 
 const traffic = join(import.meta.dirname, 'traffic.py')
-const probe = shellFile(import.meta.url, '../../../src/cluster/probes/probe.sh')
-const tryFresh = shellFile(import.meta.url, '../../../src/evidence/baseline/try-fresh-pod.sh')
+const reading = { mode: 'read', timeoutMs: 60_000 }
 const unit = 'cni-migrate-flows.service'
 
-async function serve({ node, name, id }: Pod) {
-  const bundle = `/run/k3s/containerd/io.containerd.runtime.v2.task/k8s.io/${id}`
+async function serve({ node, name }: Pod) {
   const spaces = ['net', 'mnt', 'pid_for_children'].map((one) => `/proc/${node.pid}/ns/${one}`)
-  const command = `mkdir -p ${bundle}; echo $$ > ${bundle}/init.pid; exec ip netns exec ${name} python3 ${traffic} serve`
+  const command = `exec ip netns exec ${name} python3 ${traffic} serve`
   const enter = [`--net=${spaces[0]}`, `--mount=${spaces[1]}`, `--pid=${spaces[2]}`]
   const child = spawn('nsenter', [...enter, 'sh', '-c', command], { stdio: ['pipe', 'pipe', 'inherit'] })
   onTestFinished(() => void child.stdin.end())
@@ -101,24 +100,30 @@ describeOnNodes('the recorder of flows', () => {
   })
 
   test('counts a pod that has ended for its CronJob, and leaves out our probes', async () => {
-    const { n0, web, near, db, read } = await recordedCluster()
+    const { access, n0, web, near, db, read } = await recordedCluster()
     const job = await startPod(n0, 'report-29971230-b8zzq')
     await send(job, `tcp ${db.address} 7000`)
     await eventually(() => n0.sh('cat /run/cni-migrate-flows/*')).toContain(job.name)
     await job.end()
-    const targets = [`1\t/run/netns/${web.name}\t${db.address}\t7000\thttp`, `2\t-\t${near.address}\t7000\ttcp`]
-    expect(await n0.must(['bash', '-c', probe, 'probe', 'once', '5000'], `${targets.join('\n')}\n`)).not.toContain(
-      'timeout',
-    )
+    const targets = [
+      { id: '1', netns: `/run/netns/${web.name}`, address: db.address, port: 7000, kind: 'http' },
+      { id: '2', netns: '-', address: near.address, port: 7000, kind: 'tcp' },
+    ]
+    const { attempts } = await askProbe(access.nodes.get('n0'), 'connect-probe', { targets, attemptMs: 5000 }, reading)
+    expect(attempts.map(({ outcome }) => outcome)).not.toContain('timeout')
     expect((await read('finish')).flows.map(flowName)).toEqual(['shop/report -> shop/db:7000/tcp'])
   })
 
   test("leaves out what we try from a new pod, but not that pod's own connection to the same port", async () => {
-    const { n0, web, near, db, read } = await recordedCluster()
-    const tried = async (pod: Pod, port: string) =>
-      (await n0.must(['bash', '-c', tryFresh, 'try', pod.uid, db.address, port, '5000', '3000'])).match(/[a-z]+/g)
-    for (const pod of [web, near]) expect(await tried(pod, '7000')).toEqual(Array(10).fill('ok'))
-    expect(new Set(await tried(web, '7999'))).toEqual(new Set(['refused']))
+    const { access, web, near, db, read } = await recordedCluster()
+    async function tried({ uid }: Pod, port: number) {
+      const order = { uid, address: db.address, port, networkWithinMs: 5000, forMs: 3000 }
+      return (await askProbe(access.nodes.get('n0'), 'try-fresh-pod', order, reading)).attempts.map(
+        (one) => one.outcome,
+      )
+    }
+    for (const pod of [web, near]) expect(await tried(pod, 7000)).toEqual(Array(10).fill('ok'))
+    expect(new Set(await tried(web, 7999))).toEqual(new Set(['refused']))
     await send(near, `tcp ${db.address} 7000`)
     expect((await read('finish')).flows.map(flowName)).toEqual(['shop/near -> shop/db:7000/tcp'])
   })
@@ -160,6 +165,8 @@ describeOnNodes('the watcher of flows', () => {
   test("names answers and drops in the lines of Cilium 1.19.4's monitor, through a scan, and leaves nothing", async () => {
     const { access, kube, n0, web, near, db } = await recordedCluster()
     const before = planned(['pod:shop/web pod:shop/db 6 7000 - 1 0', 'pod:shop/db pod:shop/near 6 5432 - 1 0'])
+    await n0.sh(`mkfifo /run/monitor; printf '#!/bin/sh\\nexec cat 0<>/run/monitor\\n' >/usr/local/sbin/cilium-dbg
+      chmod +x /usr/local/sbin/cilium-dbg; exec 2>/dev/null; ${agentSocket}`)
     for (const node of ['n0', 'n1']) await startWatcher(access, node, kube, before)
     const [w, n, d] = [web.address, near.address, db.address]
     const seen = (point: string, state: string, origin: string, packet: string) =>
@@ -185,7 +192,7 @@ describeOnNodes('the watcher of flows', () => {
         .toSorted()
     }
     await eventually(() => n0.sh('ls /run/cni-migrate-drops')).toMatch(/^table$/m)
-    await n0.must(['tee', '/run/cni-migrate-drops/events'], `${lines.join('\n')}\n`)
+    await n0.must(['tee', '/run/monitor'], `${lines.join('\n')}\n`)
     await eventually(read).toEqual([
       '10.8.0.0/24 -> shop/near:7000/tcp Invalid source ip',
       'shop/db -> shop/near:5432/tcp Policy denied',

@@ -1,30 +1,21 @@
 /** One node in namespaces, whose pods send nothing. The agent's monitor prints what the test gives it. Needs root. */
+import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect } from 'vitest'
-import { containerFunctions } from '../../support/containers.ts'
+import { agentSocket } from '../../support/program.ts'
 import { someNamespaces } from '../probes/some-namespaces.ts'
 import { cluster } from './shop.ts'
 
-/** As Cilium's, it goes on after a write that fails, and prints no more. A pipe without a reader would end the test's writer. */
-const monitor = `#!/bin/sh
-trap '' XFSZ
-exec 0<>/run/monitor
-cat
-exec cat >/dev/null`
-
-const setup = `${containerFunctions}
-for folder in /var/lib /etc/systemd/system /usr/local/sbin; do mount -t tmpfs tmpfs $folder; done
+const setup = `mount -t tmpfs tmpfs /etc/systemd/system
 mount -t tmpfs tmpfs /sys/class/net
 mkdir -p /var/lib/cni/results /etc/systemd/system/multi-user.target.wants /run/flannel
 printf 'FLANNEL_NETWORK=10.42.0.0/16\\nFLANNEL_SUBNET=10.42.0.1/24\\n' >/run/flannel/subnet.env
 ip netns add s1; mkfifo /run/monitor
-cp ${join(import.meta.dirname, '../in-place/support/systemctl.sh')} /mnt/bin/systemctl
-cat >/usr/local/sbin/cilium-dbg <<'END'
-${monitor}
-END
-chmod +x /mnt/bin/systemctl /usr/local/sbin/cilium-dbg
-sleep 600 >/dev/null & container abc kube-system cilium-agent $!
+install ${join(import.meta.dirname, '../in-place/support/systemctl.sh')} /mnt/bin/systemctl
+# A pipe without a reader would end the test's writer.
+printf '#!/bin/sh\\nexec cat 0<>/run/monitor\\n' >/mnt/bin/cilium-dbg; chmod +x /mnt/bin/cilium-dbg
+${agentSocket}
 # The first process must reap the services.
 exec python3 -c 'import os, signal, sys; signal.signal(signal.SIGCHLD, signal.SIG_IGN); os.write(1, b"ready\\n"); sys.stdin.read()'`
 
@@ -35,7 +26,10 @@ export const cached = (name: string, addresses: string[], netns = name) =>
   JSON.stringify({
     containerId: netns,
     cniArgs: Object.entries({ K8S_POD_NAMESPACE: 'shop', K8S_POD_NAME: name, K8S_POD_UID: 'u' }),
-    result: { sandbox: `/run/netns/${netns}`, ips: addresses.map((address) => ({ address: `${address}/24` })) },
+    result: {
+      interfaces: [{ sandbox: `/run/netns/${netns}` }],
+      ips: addresses.map((address) => ({ address: `${address}/24` })),
+    },
   })
 
 /** The node s1 of the shop, with its pods. Their interfaces have the indexes 100, 101, … */
@@ -49,7 +43,8 @@ export async function smallNode(facts = cluster()) {
   }
   const write = (file: string, text: string) => must(['sh', '-c', 'cat >"$0"', file], text)
   for (const [at, { name, ip }] of facts.kube.pods.filter(({ node }) => node === 's1').entries()) {
-    await sh(`ip netns add ${name}; ip link add lxc${at} index ${100 + at} type veth peer name eth0 netns ${name}`)
+    const lxc = `lxc${createHash('sha256').update(`${name}:eth0`).digest('hex').slice(0, 12)}`
+    await sh(`ip netns add ${name}; ip link add ${lxc} index ${100 + at} type veth peer name eth0 netns ${name}`)
     await write(`/var/lib/cni/results/cbr0-${name}-eth0`, cached(name, [ip]))
   }
   return {
@@ -62,14 +57,11 @@ export async function smallNode(facts = cluster()) {
       const program = readFileSync(join(import.meta.dirname, '../../fixtures/stored/on-nodes-0.11.3', name), 'utf8')
       return must(['bash', '-c', program.trimEnd(), 'flows', ...words], stdin)
     },
-    /** Lets the watcher read these lines of the monitor now, not in ten seconds. */
+    /** Returns when the watcher has these lines of the monitor in its table. */
     async hear(lines: string[]) {
-      await sh('systemctl stop cni-migrate-drops.service')
-      await write('/run/cni-migrate-drops/events', `${lines.join('\n')}\n`)
+      // They have passed the monitor once that has taken more than its buffers hold. A watcher that ends reads the rest.
+      await write('/run/monitor', `${lines.join('\n')}${'\n'.repeat(300_000)}`)
       await sh('systemctl restart cni-migrate-drops.service')
-      await eventually(() => sh('cd /run/cni-migrate-drops; test -s events -o -e table.new || echo read')).toBe(
-        'read\n',
-      )
     },
     traces: (name: string) => sh(`find /run /etc/systemd/system /var/lib -name "*${name}*" ! -name "*.log"`),
   }

@@ -3,10 +3,11 @@ import { describe, expect, test } from 'vitest'
 import { runFolder, unitName } from '../../../src/access/ssh/state-folder.ts'
 import { shellFile } from '../../../src/base/shell-file.ts'
 import { containerFunctions } from '../../support/containers.ts'
+import { placeProgram } from '../../support/program.ts'
 import { userlands } from '../host/userlands.ts'
 import { tornOnce } from '../netfilter/fixtures.ts'
 
-const tools = ['unshare', 'ip', 'tc', 'ipset', 'nft', 'iptables-nft-restore', 'iptables-legacy-restore']
+const tools = ['unshare', 'ip', 'ipset', 'nft', 'iptables-nft-restore', 'iptables-legacy-restore']
 const sh = (script: string, args: readonly string[] = [], argv: readonly string[] = ['sh']) => {
   const [program = '', ...more] = [...argv, '-s', '--', ...args]
   const path = `${process.env.PATH}:/usr/sbin:/sbin`
@@ -43,6 +44,9 @@ ip link set eth0 up
 ip route add default via 192.0.2.1 dev eth0
 ip -6 address add 2001:db8::10/64 dev eth0 nodad
 mkdir /mnt/bin /mnt/guard
+mount -t tmpfs tmpfs /var/lib
+${placeProgram}
+cp $program /mnt/guard/program
 export PATH="/mnt/bin:$PATH"
 ${parts.before ?? ''}
 cd /mnt/guard
@@ -351,29 +355,6 @@ diff /mnt/before /mnt/after`,
     expect(said).toContain(`done: put the table filter of ip-${backend} back`)
     expect(said.filter((line) => !line.startsWith('done: '))).toEqual([])
     expect(after).toBe('')
-  })
-
-  test("removes Cilium's new filters from the host's links, and no others", () => {
-    const shown = (handle: string, name: string) =>
-      `filter protocol all pref ${handle.slice(2)} bpf chain 0 handle ${handle} ${name} direct-action not_in_hw id 2484 tag a496a93fd3a2cef5 jited `
-    const { said, after } = fired(['agent'], {
-      before: `
-cat > /mnt/bin/tc <<'END'
-#!/bin/sh
-case "$*" in
-  'qdisc show') echo 'qdisc clsact ffff: dev eth0 parent ffff:fff1 ' ;;
-  "filter show dev eth0 ingress") cat /mnt/filters 2>/dev/null ;;
-  "filter delete "*) echo "$*" >> /mnt/deleted ;;
-esac
-exit 0
-END
-chmod +x /mnt/bin/tc
-printf '%s\\n' ${quoted(shown('0x1', 'bpf_overlay.o:[from-overlay]'))} > /mnt/filters`,
-      broken: `printf '%s\\n' ${[shown('0x2', 'cil_from_netdev-eth0'), shown('0x3', 'theirs.o:[main]')].map(quoted).join(' ')} >> /mnt/filters`,
-      after: 'cat /mnt/deleted',
-    })
-    expect(said).toContain("done: remove Cilium's filter from eth0 ingress")
-    expect(after).toBe('filter delete dev eth0 ingress protocol all pref 2 handle 0x2 bpf\n')
   })
 
   test("ends Cilium's agent, and no other process", () => {

@@ -2,14 +2,16 @@ import { expect, test } from 'vitest'
 import { parseSections, sectionsScript } from '../../../src/cluster/facts/sections.ts'
 import { movedFamily, podsMended } from '../../../src/cluster/in-place/moved-pods.ts'
 import { renewKeeper } from '../../../src/cluster/in-place/standby.ts'
+import { digest, programs } from '../../support/program.ts'
 import { describeOnNodes, eventually, twoPods } from './support/cluster.ts'
-import { digest, keeper, programs } from './support/node.ts'
+import { keeper } from './support/node.ts'
 import { type Pod, startPod } from './support/pods.ts'
 import { podState } from './support/state.ts'
 import { carrier, echo, open, proxy, service } from './support/traffic.ts'
 
 const moved = async (node) =>
-  movedFamily.parse(parseSections(await node.must(['sh'], sectionsScript([movedFamily.script]))))
+  movedFamily.parse(parseSections(await node.must(['sh'], sectionsScript([movedFamily.script])))) ??
+  (await movedFamily.ask(node.world().nodes.get(node.name)))
 
 /** What two pods of one network have in common. */
 async function shapeOf(pod: Pod) {

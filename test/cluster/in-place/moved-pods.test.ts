@@ -20,11 +20,11 @@ function withMoved(facts, byNode) {
 }
 const unlike = { like: ['shop/db'], unlike: ['shop/web'] }
 
-test('a node whose script failed is not taken for one without moved pods', () => {
-  const parsed = (answer) => movedFamily.parse(answered({ 'moved.pods': answer }), about)
-  expect(parsed('unlike shop/web\nlike shop/db\n')).toEqual(unlike)
-  expect(parsed('')).toEqual({ like: [], unlike: [] })
-  expect(parsed({ code: 1 })).toBeNull()
+test('a node whose program fails is not taken for one without moved pods', async () => {
+  const parsed = (answer) => movedFamily.parse(answered({ 'moved.any': answer }), about)
+  expect([parsed({ code: 1 }), parsed('')]).toEqual([{ like: [], unlike: [] }, null])
+  const asked = (code, stdout) => movedFamily.ask({ run: async () => ({ kind: 'exited', code, stdout, stderr: '' }) })
+  expect([await asked(0, JSON.stringify(unlike)), await asked(1, '')]).toEqual([unlike, null])
 })
 
 test("a pod with flannel's MTU blocks, with the command that mends it in the trial and after it", () => {

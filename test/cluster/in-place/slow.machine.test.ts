@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
+import { digest, programs } from '../../support/program.ts'
 import { anyTime, describeOnNodes, eventually, twoPods } from './support/cluster.ts'
-import { digest, programs } from './support/node.ts'
 import { startPod } from './support/pods.ts'
 import { balance, carrier, open, proxy, service } from './support/traffic.ts'
 
@@ -70,7 +70,7 @@ describeOnNodes('a slow node', () => {
   test("is sent the program with an order only if it has another release's", async () => {
     const { cluster, n0 } = await twoPods()
     await cluster.standBy()
-    const inode = () => n0.sh(`stat -c %i ${programs}/${digest}`)
+    const inode = () => n0.sh(`stat -c %i ${programs}/${digest}*`)
     const first = await inode()
     await n0.tell('clock')
     expect(await inode()).toBe(first)

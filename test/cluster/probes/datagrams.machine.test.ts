@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { readDatagrams } from '../../../src/cluster/probes/datagrams.ts'
 import { datagramsKept } from '../../../src/cluster/probes/datagrams-kept.ts'
+import { askProbe } from '../../../src/cluster/probes/orders.ts'
 import { onNetwork } from '../../support/on-network.ts'
 import { noMachine } from '../collect/machine.ts'
 import { someNamespaces } from './some-namespaces.ts'
@@ -62,7 +63,7 @@ async function cluster({ dualStack = false } = {}) {
   // A node asks for its neighbours only once its link-local addresses are proved.
   for (const node of ['s1', 'a1'])
     if (dualStack) await expect.poll(() => sh(node, 'ip -6 addr show tentative'), { timeout: 10_000 }).toBe('')
-  return { sh, read: async () => ({ ...facts, datagrams: await readDatagrams(nodes, facts) }) }
+  return { nodes, sh, read: async () => ({ ...facts, datagrams: await readDatagrams(nodes, facts) }) }
 }
 
 describe.skipIf(noMachine !== undefined)('datagrams', () => {
@@ -115,17 +116,25 @@ describe.skipIf(noMachine !== undefined)('datagrams', () => {
 
   test('are not sent where they cannot be counted, and that is not fine', async () => {
     const { read, sh } = await cluster()
-    await sh('s1', 'ln -s /bin/false /mnt/bin/nft')
+    await sh(
+      's1',
+      'touch /mnt/none; for pod in web-s1 web-a1 dns; do mount --bind /run/netns/$pod /mnt/none; umount /run/netns/$pod; done',
+    )
     const now = await read()
     expect(now.datagrams.filter(({ arrivedBytes }) => arrivedBytes !== null)).toEqual([])
-    expect(await sh('dns', 'grep ^Udp: /proc/net/snmp | tail -n 1')).toMatch(/^Udp: 0 0 /)
+    // The namespace of the last pod.
+    expect(await sh('s1', 'nsenter --net=/mnt/none grep ^Udp: /proc/net/snmp | tail -n 1')).toMatch(/^Udp: 0 0 /)
     expect(datagramsKept(now, now)).toMatchObject([{ detail: expect.stringContaining('were not tried') }])
   })
 
   test('are no longer counted after a while, if nobody asks for the count', async () => {
-    const { sh } = await cluster()
-    const script = new URL('../../../src/cluster/probes/until-told.sh', import.meta.url).pathname
-    await sh('s1', `bash -c '. "$0"; when_told /run/folder 0.2 touch /run/ended' '${script}'`)
-    await expect.poll(() => sh('s1', 'ls /run | grep -e ended -e folder'), { timeout: 10_000 }).toBe('ended\n')
+    const { nodes, sh } = await cluster()
+    const sinks = [
+      { netns: '/run/netns/web-s1', marks: Array.from({ length: 500 }, (_, at) => `${at}`.padEnd(16, 'x')) },
+    ]
+    const order = { token: 'ab', forMs: 500, isIpv6: false, sinks }
+    const answer = await askProbe(nodes.get('s1'), 'expect-datagrams', order, { mode: 'read', timeoutMs: 10_000 })
+    expect(answer.expecting).toEqual([sinks[0].netns])
+    await expect.poll(() => sh('web-s1', 'nft list tables; ls /run'), { timeout: 10_000 }).not.toMatch(/cni.migrate/)
   })
 })

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { watchingDrops } from '../../../src/cluster/probes/drops.ts'
 import { containerFunctions } from '../../support/containers.ts'
+import { agentSocket } from '../../support/program.ts'
 import { noMachine } from '../collect/machine.ts'
 import { someNamespaces } from './some-namespaces.ts'
 
@@ -8,17 +9,17 @@ const line =
   'xx drop (Policy denied) flow 0x9a1b to endpoint 412, ifindex 7, file bpf_lxc.c:2410, , identity world->31245: 192.168.77.21:40112 -> 10.42.0.5:8000 tcp SYN'
 
 /** Its cilium-dbg prints what is written to /run/dropped. */
-const withAgent = (namespace: string) => `${containerFunctions}
+const withAgent = (agent: string) => `${containerFunctions}
 ip netns add s1; mkfifo /run/dropped
 printf '#!/bin/sh\\necho Press Ctrl-C to quit >&2\\nexec cat 0<>/run/dropped\\n' >/mnt/bin/cilium-dbg; chmod +x /mnt/bin/cilium-dbg
-sleep 600 >/dev/null & container abc ${namespace} cilium-agent $!`
+${agent}`
 
 describe.skipIf(noMachine !== undefined)('drops', () => {
   test('are read while the work lasts, and then the monitor ends', async () => {
-    const { nodes, sh } = await someNamespaces(['s1'], withAgent('kube-system'))
+    const { nodes, sh } = await someNamespaces(['s1'], withAgent(agentSocket))
     const [result, seen] = await watchingDrops(nodes, async () => {
-      await sh('s1', `echo '${line}' >/run/dropped`)
-      await expect.poll(() => sh('s1', 'cat /run/cni-migrate-drops.*/said')).toContain('xx drop')
+      // The line has passed the monitor once that has taken more than its buffers hold.
+      await sh('s1', `{ echo '${line}'; yes '' | head -c 300000; } >/run/dropped`)
       return 'done'
     })
     const [source, destination] = [
@@ -35,17 +36,19 @@ describe.skipIf(noMachine !== undefined)('drops', () => {
   })
 
   test('take 1 MB at most', async () => {
-    const { nodes, sh } = await someNamespaces(['s1'], withAgent('kube-system'))
+    const { nodes, sh } = await someNamespaces(['s1'], withAgent(agentSocket))
     const [, { drops }] = await watchingDrops(nodes, async () => {
-      // It ends when the monitor no longer reads.
-      await sh('s1', `yes '${line}' | head -n 20000 >/run/dropped || :`)
-      expect(Number(await sh('s1', 'stat -c %s /run/cni-migrate-drops.*/said'))).toBe(1024 ** 2)
+      await sh('s1', `yes '${line}' | head -n 7100 >/run/dropped; yes '${line}' >/run/dropped 2>&1 &`)
     })
     expect(drops.length).toBeGreaterThan(6000)
+    expect(drops.length).toBeLessThan(1024 ** 2 / line.length)
   })
 
   test("are not read from a pod that only has the agent's name", async () => {
-    const { nodes } = await someNamespaces(['s1'], withAgent('shop'))
+    const { nodes } = await someNamespaces(
+      ['s1'],
+      withAgent('sleep 600 >/dev/null & container abc kube-system cilium-agent $!'),
+    )
     expect(await watchingDrops(nodes, async () => null)).toEqual([null, { drops: [], unwatched: ['s1'] }])
   })
 })

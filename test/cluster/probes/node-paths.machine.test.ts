@@ -1,4 +1,3 @@
-import { spawnSync } from 'node:child_process'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
 import type { Command, Nodes } from '../../../src/access/ssh/node.ts'
@@ -7,10 +6,8 @@ import { someFacts, someInventory } from '../../support/some-facts.ts'
 import { noMachine } from '../collect/machine.ts'
 import { someNamespaces } from './some-namespaces.ts'
 
-const noListener = spawnSync('sh', ['-c', 'command -v systemd-socket-activate']).status !== 0
-
 /** What s1 and a1 find out about Cilium's ports. `onA1` prepares that node, and `before` comes before each of its commands. */
-async function tried(onA1: string, before = async (command: Command) => command) {
+async function tried(onA1: string, before = async (command: Command, _sh) => command) {
   const facts = someFacts()
   facts.nodes = { s1: facts.nodes.s1, a1: facts.nodes.a1 }
   const joined = (name: string) => {
@@ -22,7 +19,7 @@ async function tried(onA1: string, before = async (command: Command) => command)
   await sh('a1', onA1)
   const get: Nodes['get'] = (name) => ({
     ...nodes.get(name),
-    run: async (command) => nodes.get(name).run(name === 'a1' ? await before(command) : command),
+    run: async (command) => nodes.get(name).run(name === 'a1' ? await before(command, sh) : command),
   })
   const paths = await readPaths({ ...nodes, get }, facts, someInventory.cilium)
   const found = paths.map(({ to, port, outcome, why }) => [`${to}:${port}`, why ?? outcome])
@@ -31,10 +28,10 @@ async function tried(onA1: string, before = async (command: Command) => command)
 
 const allOpen = { 's1:8473': 'open', 'a1:8473': 'open', 's1:4240': 'open', 'a1:4240': 'open' }
 
-describe.skipIf(noMachine !== undefined || noListener)('the ports between two nodes', () => {
+describe.skipIf(noMachine !== undefined)('the ports between two nodes', () => {
   test('are open where the nodes listen, and refused elsewhere. Nothing stays', async () => {
     const { found, sh } = await tried(':')
-    expect(found).toMatchObject({ ...allOpen, 's1:6443': 'refused' })
+    expect(found).toMatchObject({ ...allOpen, 's1:6443': 'refused', 's1:0': 'open' })
     for (const node of ['s1', 'a1']) expect(await sh(node, 'ss -lntuH; find /run -maxdepth 1 -name "cni-*"')).toBe('')
   })
 
@@ -45,8 +42,15 @@ describe.skipIf(noMachine !== undefined || noListener)('the ports between two no
 
   test('can drop or reject packets', async () => {
     const { found } = await tried(`iptables -A INPUT -p udp --dport 8473 -j DROP
-iptables -A INPUT -p tcp --dport 4240 -j REJECT --reject-with tcp-reset; iptables -A INPUT -p tcp --dport 10250 -j DROP`)
-    expect(found).toMatchObject({ ...allOpen, 'a1:8473': 'lost', 'a1:4240': 'refused', 'a1:10250': 'timeout' })
+iptables -A INPUT -p tcp --dport 4240 -j REJECT --reject-with tcp-reset; iptables -A INPUT -p tcp --dport 10250 -j DROP
+iptables -A INPUT -p icmp --icmp-type echo-request -j DROP`)
+    expect(found).toMatchObject({
+      ...allOpen,
+      'a1:8473': 'lost',
+      'a1:4240': 'refused',
+      'a1:10250': 'timeout',
+      'a1:0': 'timeout',
+    })
   })
 
   test('are not tried where one is in use', async () => {
@@ -54,36 +58,20 @@ iptables -A INPUT -p tcp --dport 4240 -j REJECT --reject-with tcp-reset; iptable
     expect(found).toMatchObject({ ...allOpen, 'a1:8473': expect.stringContaining('the port is in use') })
   })
 
-  /** Something else sends to a1's port before s1 does. @param python has the socket `one` */
-  const afterOthers = (python: string) =>
-    tried(':', async (command) => {
-      if (command.argv[4] !== 'listen') return command
-      const send = `import socket, sys, time
-one = socket.socket(type=socket.SOCK_DGRAM); one.connect((sys.argv[1], 8473))
-try:
-  ${python}
-except ConnectionRefusedError: pass`
-      const script = `"\${@:2}" && python3 -c "$1" "$9" && stat -c %s /run/cni-migrate-paths.*/udp:8473 >/run/size`
-      return { ...command, argv: ['bash', '-c', script, 'others', send, ...command.argv] }
+  test('are lost, whatever somebody else has sent there', async () => {
+    const send = `import socket
+one = socket.socket(type=socket.SOCK_DGRAM); one.connect(("${someFacts().kube.nodes.at(-1).internalIp}", 8473))
+for datagram in [b"", b"no token s1", *[bytes(60000)] * 100]: one.send(datagram)`
+    const { found } = await tried('iptables -A INPUT -i eth0 -p udp -j DROP', async (command, sh) => {
+      if (command.argv[3] === 'try-paths') await sh('a1', `python3 -c '${send}'`)
+      return command
     })
-
-  test('are open after a datagram of somebody else', async () => {
-    expect((await afterOthers('one.send(b"no newline")')).found).toMatchObject(allOpen)
-  })
-
-  test.each([
-    ['a flood, of which 1 MB is kept', 'while True: one.send(bytes(60000)); time.sleep(.01)', 1024 ** 2],
-    ['an empty datagram', 'while True: one.send(b""); time.sleep(.01)', 0],
-  ])('are not called lost after %s', async (_, python, bytes) => {
-    const { found, sh } = await afterOthers(python)
-    expect(found['a1:8473']).toBe('the second node stopped listening before all nodes had tried')
-    expect(Number(await sh('a1', 'cat /run/size'))).toBe(bytes)
+    expect(found).toMatchObject({ ...allOpen, 'a1:8473': 'lost' })
   })
 
   test('are not called lost when the listener has ended by itself', async () => {
     const { found } = await tried('iptables -A INPUT -p udp -j DROP', async (command) => {
-      const [shell, ...rest] = command.argv
-      if (rest[3] === 'listen') return { ...command, argv: [shell, ...rest.with(5, '0.5')] }
+      if (command.argv[3] === 'listen-on-paths') return { ...command, stdin: command.stdin.replace('30000', '500') }
       return sleep(1_000, command)
     })
     expect(found['a1:8473']).toBe('the second node stopped listening before all nodes had tried')

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { Command, Node, Nodes } from '../../../src/access/ssh/node.ts'
-import { choosePaths, parsePaths, readPaths } from '../../../src/cluster/probes/node-paths.ts'
+import { choosePaths, readPaths } from '../../../src/cluster/probes/node-paths.ts'
 import { someFacts, someInventory, someNode } from '../../support/some-facts.ts'
 
 const cilium = someInventory.cilium
@@ -42,44 +42,21 @@ describe('the chosen ports', () => {
   })
 })
 
-test('other output lines and packets with another token are ignored', () => {
-  const said = parsePaths(
-    [
-      'Welcome!',
-      'listening udp 8473 yes',
-      'try 3 open',
-      'try 4 marvellous',
-      'arrived 8473 old s2',
-      'arrived 8473 new s3',
-    ].join('\n'),
-    'new',
-  )
-  expect(said).toEqual({
-    listening: new Map([['udp:8473', true]]),
-    tries: new Map([[3, 'open']]),
-    arrived: new Set(['8473 s3']),
-    sent: new Set(),
-    hasLasted: false,
-  })
-})
-
 describe('the results', () => {
-  /** Two nodes. `say` gives the output of each for its targets, `ID PROTOCOL ADDRESS PORT`. */
-  async function between(say: (node: string, targets: string[][], token: string) => string[] | null) {
+  /** Two nodes. `say` gives the answer of each to any order. A text is an error, and null is silence. */
+  async function between(say: (node: string, given: { paths?: object[] }) => object | string | null) {
     const facts = someFacts()
     facts.nodes = Object.fromEntries(Object.entries(facts.nodes).filter(([name]) => ['s1', 'a1'].includes(name)))
     const node = (name: string): Node => ({
       name,
       async run(command: Command) {
         expect(command.mode).toBe('read')
-        const targets = String(command.stdin)
-          .split('\n')
-          .filter((line) => line !== '')
-          .map((line) => line.split(' '))
-        const lines = say(name, targets, command.argv[5] ?? '')
-        return lines === null
-          ? { kind: 'unknown', reason: 'lost', stdout: '', stderr: '', durationMs: 1 }
-          : { kind: 'exited', code: 0, stdout: `${lines.join('\n')}\n`, stderr: '', durationMs: 1 }
+        const said = say(name, JSON.parse(String(command.stdin)))
+        const ended = { stdout: '', stderr: '', durationMs: 1 }
+        if (said === null) return { ...ended, kind: 'unknown', reason: 'lost' }
+        if (typeof said === 'string') return { ...ended, kind: 'exited', code: 1, stderr: said }
+        const answer = { listening: [], tried: [], hasLasted: true, arrived: [], ...said }
+        return { ...ended, kind: 'exited', code: 0, stdout: `Welcome!\n${JSON.stringify(answer)}\n` }
       },
       connect: () => Promise.reject(new Error('no')),
       reconnect: () => Promise.resolve(),
@@ -91,32 +68,39 @@ describe('the results', () => {
     )
   }
 
-  test('tell open, lost and refused ports apart, and say that ping is missing', async () => {
-    const found = await between((name, targets, token) => [
-      'lasted',
-      ...targets.map(([id]) => `sent ${id}`),
-      'listening udp 8473 yes',
-      `listening tcp 4240 ${name === 's1' ? 'yes' : 'no'}`,
-      ...(name === 'a1' ? [`arrived 8473 ${token} s1`] : []),
-      ...targets.map(
-        ([id, protocol, , port]) =>
-          `try ${id} ${protocol === 'icmp' ? 'not-tried' : port === '4240' ? 'refused' : 'open'}`,
-      ),
-    ])
+  test('tell open, lost and refused ports apart', async () => {
+    const found = await between((name, { paths = [] }) => ({
+      listening: [{ protocol: 'udp', port: 8473 }, ...(name === 's1' ? [{ protocol: 'tcp', port: 4240 }] : [])],
+      arrived: name === 'a1' ? [{ port: 8473, from: 's1' }] : [],
+      tried: paths.map(({ id, port }) => ({ id, outcome: { 8473: 'sent', 4240: 'refused' }[port] ?? 'open' })),
+    }))
     expect(found).toMatchObject({
       's1 8473/udp': ['open', true, null],
       'a1 8473/udp': ['lost', true, null],
       's1 4240/tcp': ['refused', false, null],
       'a1 4240/tcp': ['refused', true, null],
-      's1 0/icmp': ['not-tried', true, 'the first node has no ping'],
+      's1 0/icmp': ['open', true, null],
       'a1 6443/tcp': ['open', true, null],
     })
   })
 
   test('say that a port was not tried if a node did not answer', async () => {
-    const found = await between((name) => (name === 'a1' ? null : []))
+    const found = await between((name, { paths = [] }) =>
+      name === 'a1'
+        ? null
+        : { tried: paths.flatMap(({ id, protocol }) => (protocol === 'udp' ? { id, outcome: 'sent' } : [])) },
+    )
     expect(found['a1 10250/tcp']).toEqual(['not-tried', true, 'the first node did not answer'])
     expect(found['s1 8473/udp']).toEqual(['not-tried', false, 'the second node did not answer'])
     expect(found['s1 10250/tcp']).toEqual(['not-tried', true, 'the first node reported no result'])
+  })
+
+  test("say why a node can't try", async () => {
+    const found = await between((name) => (name === 'a1' ? 'its CPU is neither amd64 nor arm64' : {}))
+    expect(found['a1 10250/tcp']).toEqual([
+      'not-tried',
+      true,
+      'the first node failed: its CPU is neither amd64 nor arm64',
+    ])
   })
 })

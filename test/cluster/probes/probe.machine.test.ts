@@ -1,25 +1,16 @@
-import { type ChildProcess, spawn } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { createSocket } from 'node:dgram'
-import {
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  statSync,
-  truncateSync,
-  writeFileSync,
-} from 'node:fs'
+import { existsSync, mkdirSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import net from 'node:net'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
-import { shellFile } from '../../../src/base/shell-file.ts'
 import { parseAttempts } from '../../../src/cluster/probes/attempts.ts'
+import { finishProbe, probeContinuously, stopProbe } from '../../../src/cluster/probes/continuous.ts'
+import { askProbe } from '../../../src/cluster/probes/orders.ts'
 import { canRunNodes } from '../../../src/lab/host.ts'
+import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
 
-const probeScript = shellFile(import.meta.url, '../../../src/cluster/probes/probe.sh')
-
+let node: LocalNode
 let folder: string
 let serverPort: number
 let silentPort: number
@@ -44,7 +35,6 @@ beforeAll(async () => {
     return (one.address() as net.AddressInfo).port
   }
   slowHttpPort = await tcp((socket) => {
-    // Bash writes line by line, so a question may arrive in pieces.
     let question = ''
     socket.on('data', (part) => {
       question += String(part)
@@ -62,7 +52,7 @@ beforeAll(async () => {
     return socket.address().port
   }
   silentPort = await udp()
-  // Names as in a DNS question. The second has a label whose length byte is a newline.
+  // Names as in a DNS question.
   const names = ['\x03web\x04shop\x03svc\x07cluster\x05local', '\x0akubernetes\x07default\x03svc\x07cluster\x05local']
   dnsPort = await udp((question) => {
     const name = question.toString('latin1', 12)
@@ -74,43 +64,50 @@ afterAll(() => {
   for (const close of closers) close()
 })
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), 'probe-'))
+  node = localNode()
+  folder = join(node.varLib, 'cni-migrate/r1/probe')
 })
-afterEach(() => rmSync(folder, { recursive: true }))
+afterEach(async () => {
+  await stopProbe(node, 'r1')
+  node.remove()
+})
 
-const bash = (args: string[]): ChildProcess =>
-  spawn('bash', ['-c', probeScript, 'connect-probe', ...args], { stdio: ['pipe', 'pipe', 'inherit'] })
+/** `ID NETNS ADDRESS PORT KIND` */
+const targetsOf = (lines: string[]) =>
+  lines
+    .map((line) => line.split(' '))
+    .map(([id, netns, address, port, kind]) => ({ id, netns, address, port: Number(port), kind }))
 
-function once(lines: string, attemptMs = 1000): Promise<string> {
-  const child = bash(['once', String(attemptMs)])
-  let out = ''
-  child.stdout?.on('data', (chunk: Buffer) => {
-    out += chunk
-  })
-  child.stdin?.end(lines)
-  return new Promise((resolve) => child.on('close', () => resolve(out)))
+async function once(lines: string[], attemptMs = 1000) {
+  const order = { targets: targetsOf(lines), attemptMs }
+  const { attempts } = await askProbe(node, 'connect-probe', order, { mode: 'read', timeoutMs: 30_000 })
+  return Object.fromEntries(attempts.map((one) => [one.id, one]))
 }
 
-const byId = (text: string) => Object.fromEntries(parseAttempts(text).attempts.map((one) => [one.id, one]))
-const scratch = () => readdirSync('/run').filter((name) => name.startsWith('cni-migrate-probe.'))
+const loop = (lines: string[], intervalMs: number, attemptMs = 1000) =>
+  probeContinuously(node, 'r1', targetsOf(lines), { intervalMs, attemptMs, lifetimeMs: 60_000 })
+const results = () => parseAttempts(readFileSync(join(folder, 'results'), 'utf8'))
+const startsOf = (id: string, outcome: string) =>
+  results().attempts.flatMap((one) => (one.id === id && one.outcome === outcome ? [one.atMs] : []))
 
 describe('once', () => {
   test('tells all ways apart in which an attempt can end', async () => {
-    const before = scratch()
     const lines = [
-      `ok\t-\t127.0.0.1\t${serverPort}\ttcp`,
-      `closed\t-\t127.0.0.1\t1\ttcp`,
-      `gone\t/run/netns/there-is-no-such-one\t127.0.0.1\t1\ttcp`,
-      `dns\t-\t127.0.0.1\t${dnsPort}\tdns:web.shop.svc.cluster.local`,
-      `dns-ten\t-\t127.0.0.1\t${dnsPort}\tdns:kubernetes.default.svc.cluster.local`,
-      `dns-unknown\t-\t127.0.0.1\t${dnsPort}\tdns:example.org`,
-      `silent\t-\t127.0.0.1\t${silentPort}\tdns:web.shop.svc.cluster.local`,
-      `no-dns\t-\t127.0.0.1\t1\tdns:web.shop.svc.cluster.local`,
+      `ok - 127.0.0.1 ${serverPort} tcp`,
+      `closed - 127.0.0.1 1 tcp`,
+      `name - localhost ${serverPort} tcp`,
+      `gone /run/netns/there-is-no-such-one 127.0.0.1 1 tcp`,
+      `dns - 127.0.0.1 ${dnsPort} dns:web.shop.svc.cluster.local`,
+      `dns-ten - 127.0.0.1 ${dnsPort} dns:kubernetes.default.svc.cluster.local`,
+      `dns-unknown - 127.0.0.1 ${dnsPort} dns:example.org`,
+      `silent - 127.0.0.1 ${silentPort} dns:web.shop.svc.cluster.local`,
+      `no-dns - 127.0.0.1 1 dns:web.shop.svc.cluster.local`,
     ]
-    const found = byId(await once(`${lines.join('\n')}\n`))
+    const found = await once(lines)
     expect(Object.fromEntries(Object.entries(found).map(([id, one]) => [id, one.outcome]))).toEqual({
       ok: 'ok',
       closed: 'refused',
+      name: 'ok',
       gone: 'no-netns',
       dns: 'ok',
       'dns-ten': 'ok',
@@ -121,17 +118,16 @@ describe('once', () => {
     expect(found.silent?.durationMs).toBeGreaterThanOrEqual(1000)
     expect(found.silent?.durationMs).toBeLessThan(2500)
     expect(Math.abs((found.ok?.atMs ?? 0) - Date.now())).toBeLessThan(10_000)
-    expect(scratch()).toEqual(before)
   })
 
   test('measures the first byte of an HTTP answer, and tells why there is none', async () => {
     const lines = [
-      `slow\t-\t127.0.0.1\t${slowHttpPort}\thttp`,
-      `closing\t-\t127.0.0.1\t${closingPort}\thttp`,
-      `mute\t-\t127.0.0.1\t${mutePort}\thttp`,
-      `closed\t-\t127.0.0.1\t1\thttp`,
+      `slow - 127.0.0.1 ${slowHttpPort} http`,
+      `closing - 127.0.0.1 ${closingPort} http`,
+      `mute - 127.0.0.1 ${mutePort} http`,
+      `closed - 127.0.0.1 1 http`,
     ]
-    const found = byId(await once(`${lines.join('\n')}\n`))
+    const found = await once(lines)
     expect(Object.fromEntries(Object.entries(found).map(([id, one]) => [id, one.outcome]))).toEqual({
       slow: 'ok',
       closing: 'reset',
@@ -145,16 +141,14 @@ describe('once', () => {
   })
 
   test('a slow attempt does not delay the others, and ends with a time-out', async () => {
-    const found = byId(
-      await once(`mute\t-\t127.0.0.1\t${mutePort}\thttp\nok\t-\t127.0.0.1\t${serverPort}\ttcp\n`, 2500),
-    )
+    const found = await once([`mute - 127.0.0.1 ${mutePort} http`, `ok - 127.0.0.1 ${serverPort} tcp`], 2500)
     expect(found.mute).toMatchObject({ outcome: 'timeout' })
     expect(found.mute?.durationMs).toBeGreaterThanOrEqual(2500)
     expect(found.ok?.durationMs).toBeLessThan(2000)
   })
 
   test('keeps the last line of a web server, without control characters', async () => {
-    const found = byId(await once(`a\t-\t127.0.0.1\t${serverPort}\thttp\n`))
+    const found = await once([`a - 127.0.0.1 ${serverPort} http`])
     expect(found.a?.said).toBe('web-1 127.0.0.1x')
   })
 
@@ -163,57 +157,53 @@ describe('once', () => {
       stdio: ['ignore', 'pipe', 'inherit'],
     })
     await new Promise((resolve) => inside.stdout.once('data', resolve))
-    const found = byId(await once(`a\t/proc/${inside.pid}/ns/net\t127.0.0.1\t${serverPort}\ttcp\n`))
+    const found = await once([`a /proc/${inside.pid}/ns/net 127.0.0.1 ${serverPort} tcp`])
     inside.kill()
     // The loopback there is down, so the server here is not reached.
     expect(found.a?.outcome).toBe('unreachable')
   })
 
   test('tries a hundred targets at the same time', async () => {
-    const lines = Array.from({ length: 100 }, (_, i) => `p${i}\t-\t127.0.0.1\t${serverPort}\ttcp\n`)
-    const { attempts, broken } = parseAttempts(await once(lines.join('')))
-    expect(broken).toBe(0)
-    expect(attempts.filter((one) => one.outcome === 'ok')).toHaveLength(100)
+    const lines = Array.from({ length: 100 }, (_, i) => `p${i} - 127.0.0.1 ${serverPort} tcp`)
+    expect(Object.values(await once(lines)).filter((one) => one.outcome === 'ok')).toHaveLength(100)
   })
 })
 
 describe('loop', () => {
-  test('tries twice a second, follows changes of the targets, and leaves only its results', async () => {
-    const before = scratch()
-    const targets = (text: string) => {
-      writeFileSync(join(folder, 'new'), text)
-      renameSync(join(folder, 'new'), join(folder, 'targets'))
-    }
-    const results = () => parseAttempts(readFileSync(join(folder, 'results'), 'utf8'))
-    const seen = (id: string, outcome: string) =>
-      results().attempts.filter((one) => one.id === id && one.outcome === outcome)
-    targets(`a\t-\t127.0.0.1\t${serverPort}\ttcp\n`)
-    writeFileSync(join(folder, 'results'), '')
-    const child = bash(['loop', '1000', folder, join(folder, 'scratch'), '500'])
-    const ended = new Promise((resolve) => child.on('close', resolve))
-    await expect.poll(() => seen('a', 'ok').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(5)
-    targets(`a\t-\t127.0.0.1\t1\ttcp\nb\t-\t127.0.0.1\t${serverPort}\ttcp\n`)
-    await expect.poll(() => seen('a', 'refused').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(2)
-    await expect.poll(() => seen('b', 'ok').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(2)
-    child.kill('SIGTERM')
-    await ended
+  test('tries twice a second, and follows changes of the targets', async () => {
+    await loop([`a - 127.0.0.1 ${serverPort} tcp`], 500)
+    await expect.poll(() => startsOf('a', 'ok').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(5)
+    await loop(['a - 127.0.0.1 1 tcp', `b - 127.0.0.1 ${serverPort} tcp`], 500)
+    await expect.poll(() => startsOf('a', 'refused').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(2)
+    await expect.poll(() => startsOf('b', 'ok').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(2)
+    await stopProbe(node, 'r1')
     const times = results().attempts.flatMap((one) => (one.id === 'a' ? [one.atMs] : []))
     const steps = times.slice(1).map((time, index) => time - (times[index] ?? 0))
     expect(steps.toSorted((a, b) => a - b)[Math.floor(steps.length / 2)]).toBeGreaterThan(400)
     expect(steps.toSorted((a, b) => a - b)[Math.floor(steps.length / 2)]).toBeLessThan(650)
     expect(results().broken).toBe(0)
-    expect(scratch()).toEqual(before)
+  })
+
+  test('takes the place of the probe of a release in shell, and keeps its results', async () => {
+    mkdirSync(folder, { recursive: true })
+    writeFileSync(join(folder, 'results'), 'old\t1800000000000\t1\tok\t\t\n')
+    const earlier = ['--unit=cni-migrate-r1-probe', '--property=RuntimeMaxSec=60000ms', '--', 'sleep', '60']
+    expect(await node.run({ argv: ['systemd-run', ...earlier] })).toMatchObject({ code: 0 })
+    await loop([`a - 127.0.0.1 ${serverPort} tcp`], 100)
+    await expect.poll(() => startsOf('a', 'ok').length, { timeout: 10_000 }).toBeGreaterThan(0)
+    expect(startsOf('old', 'ok')).toHaveLength(1)
   })
 
   test('ends when its results reach 64 MiB, and adds none when it is started again', async () => {
     const results = join(folder, 'results')
-    writeFileSync(join(folder, 'targets'), `a\t-\t127.0.0.1\t${serverPort}\ttcp\n`)
+    mkdirSync(folder, { recursive: true })
     writeFileSync(results, '')
     truncateSync(results, 64 * 1024 ** 2 - 1)
     const sizeAtEnd = async () => {
-      const child = bash(['loop', '1000', folder, join(folder, 'scratch'), '20'])
-      onTestFinished(() => void child.kill())
-      await new Promise((resolve) => child.on('close', resolve))
+      await loop([`a - 127.0.0.1 ${serverPort} tcp`], 20)
+      await expect
+        .poll(() => existsSync(join(node.root, 'units/cni-migrate-r1-probe')), { timeout: 10_000 })
+        .toBe(false)
       return statSync(results).size
     }
     const size = await sizeAtEnd()
@@ -226,26 +216,18 @@ describe('loop', () => {
     const pod = spawn('unshare', ['--net', 'sh', '-c', 'echo ready; exec sleep 60'], { stdio: 'pipe' })
     await new Promise((resolve) => pod.stdout.once('data', resolve))
     const lines = [
-      `mute\t-\t127.0.0.1\t${mutePort}\thttp`,
-      `dns\t-\t127.0.0.1\t${dnsPort}\tdns:web.shop.svc.cluster.local`,
-      `pod\t/proc/${pod.pid}/ns/net\t127.0.0.1\t1\ttcp`,
+      `mute - 127.0.0.1 ${mutePort} http`,
+      `dns - 127.0.0.1 ${dnsPort} dns:web.shop.svc.cluster.local`,
+      `pod /proc/${pod.pid}/ns/net 127.0.0.1 1 tcp`,
     ]
-    writeFileSync(join(folder, 'targets'), `${lines.join('\n')}\n`)
-    writeFileSync(join(folder, 'results'), '')
-    const startsOf = (id: string, outcome: string) =>
-      parseAttempts(readFileSync(join(folder, 'results'), 'utf8')).attempts.flatMap((one) =>
-        one.id === id && one.outcome === outcome ? [one.atMs] : [],
-      )
-    const child = bash(['loop', '2000', folder, join(folder, 'scratch'), '200'])
-    const ended = new Promise((resolve) => child.on('close', resolve))
+    await loop(lines, 200, 2000)
     try {
       await expect.poll(() => startsOf('pod', 'unreachable').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(3)
       pod.kill()
       await expect.poll(() => startsOf('pod', 'no-netns').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(2)
     } finally {
       pod.kill()
-      writeFileSync(join(folder, 'end'), '')
-      await ended
+      await finishProbe(node, 'r1', { intervalMs: 200, attemptMs: 2000 })
     }
     const [first = 0, second = Number.POSITIVE_INFINITY] = startsOf('mute', 'timeout')
     expect(second - first).toBeLessThan(2000)
@@ -260,8 +242,8 @@ test.skipIf(!canRunNodes())('of a forbidden pair, a handshake alone is no connec
   const pod = spawn('unshare', ['--net', 'sh', '-c', inPod, process.execPath, listen], { stdio: 'pipe' })
   onTestFinished(() => void pod.kill())
   await new Promise((resolve) => pod.stdout.once('data', resolve))
-  const lines = [80, 81].map((port) => `${port}\t/proc/${pod.pid}/ns/net\t127.0.0.1\t${port}\tforbidden\n`)
-  expect(byId(await once(lines.join(''), 10_000))).toMatchObject({
+  const lines = [80, 81].map((port) => `${port} /proc/${pod.pid}/ns/net 127.0.0.1 ${port} forbidden`)
+  expect(await once(lines, 10_000)).toMatchObject({
     80: { outcome: 'ok' },
     81: { outcome: 'half-open' },
   })

@@ -1,12 +1,10 @@
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
-import { expect, test } from 'vitest'
-import { mustRun } from '../../../src/base/program.ts'
-import { shellFile } from '../../../src/base/shell-file.ts'
+import { expect, onTestFinished, test } from 'vitest'
+import { askProbe } from '../../../src/cluster/probes/orders.ts'
+import { localNode } from '../../access/ssh/local-node.ts'
 
-const script = shellFile(import.meta.url, '../../../src/cluster/probes/send-large.sh')
-
-// Seen with busybox httpd, in one attempt of five. After a reset, the kernel no longer tells what had arrived.
+// Seen with busybox httpd, in one attempt of five.
 test('large data passes to a server that resets the connection once it has a request', async () => {
   let bytes = 0
   let hadRequest = false
@@ -19,7 +17,10 @@ test('large data passes to a server that resets the connection once it has a req
   ).listen(0, '127.0.0.1')
   await once(server, 'listening')
   const { port } = server.address() as AddressInfo
-  const said = await mustRun(['bash', '-c', script], { stdin: `web\t-\t127.0.0.1\t${port}\n` })
+  const node = localNode()
+  onTestFinished(node.remove)
+  const targets = [{ id: 'web', netns: '-', address: '127.0.0.1', port, kind: 'http' }]
+  const [said] = (await askProbe(node, 'large-packets', { targets }, { mode: 'read', timeoutMs: 30_000 })).results
   await once(server.close(), 'close')
-  expect({ said, bytes, hadRequest }).toEqual({ said: 'web\tpassed\n', bytes: 6000, hadRequest: false })
+  expect({ said, bytes, hadRequest }).toEqual({ said: { id: 'web', result: 'passed' }, bytes: 6000, hadRequest: false })
 })

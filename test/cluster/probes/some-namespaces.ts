@@ -2,17 +2,19 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { onTestFinished } from 'vitest'
-import type { Node, Nodes } from '../../../src/access/ssh/node.ts'
+import { visited } from '../../support/program.ts'
 import { ended } from '../collect/machine.ts'
 
 /** For every node but the first. */
 const ownRun = 'mkdir -p /mnt/$0/netns; mount --rbind /run/netns /mnt/$0/netns; mount --rbind /mnt/$0 /run; exec "$@"'
 
-/** Runs `setup` in namespaces with an empty /run and /mnt. It makes the nodes with `ip netns add`. All ends with the test. */
+/** Runs `setup` in namespaces with an empty /run, /mnt and /var/lib. It makes the nodes with `ip netns add`. All ends with the test. */
 export async function someNamespaces(names: string[], setup: string) {
   const script = `set -e
 export PATH=$PATH:/usr/sbin:/sbin
-mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /mnt; mkdir /mnt/bin
+for folder in /run /mnt /var/lib; do mount -t tmpfs tmpfs $folder; done
+# The nodes' program has a PATH of its own.
+mkdir /mnt/bin; mount --bind /mnt/bin /usr/local/sbin
 ${setup}
 echo ready; read _`
   const options = ['--net', '--mount', '--pid', '--fork', '--kill-child', '--mount-proc']
@@ -29,12 +31,11 @@ echo ready; read _`
     'env',
     `PATH=/mnt/bin:${process.env.PATH}:/usr/sbin:/sbin`,
   ]
-  const get = (name: string) =>
-    ({ name, run: ({ argv, stdin = '' }) => ended([...enter(name), ...argv], stdin) }) as Node
+  const bare = (name: string) => ({ name, run: ({ argv, stdin = '' }) => ended([...enter(name), ...argv], stdin) })
   const sh = async (netns: string, text: string): Promise<string> => {
     const outcome = await ended([...enter(netns), 'sh', '-ec', text], '')
     if (outcome.kind !== 'exited' || outcome.code !== 0) throw new Error(outcome.stderr)
     return outcome.stdout
   }
-  return { nodes: { names, get, close: async () => {} } satisfies Nodes, sh }
+  return { nodes: visited(names, bare), bare, sh }
 }

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import type { AttemptClass } from '../../../src/cluster/probes/attempts.ts'
 import { pair } from '../../../src/cluster/probes/pairs.ts'
-import { type LargeResult, parseLarge } from '../../../src/cluster/probes/probe-state.ts'
+import type { LargeResult } from '../../../src/cluster/probes/probe-state.ts'
 import {
   dnsAnswered,
   hostPortsLead,
@@ -174,15 +174,5 @@ describe('large packets', () => {
 
   test('are fine on a single node', () => {
     expect(largePacketsCross([])[0]?.level).toBe('fine')
-  })
-
-  test('results are read by pair, and other lines are ignored', () => {
-    expect(parseLarge('a>b:1\tpassed\na>c:2\tstuck\na>d:3\tunknown\nbroken\na>e:4\thacked\n\n')).toEqual(
-      new Map([
-        ['a>b:1', 'passed'],
-        ['a>c:2', 'stuck'],
-        ['a>d:3', 'unknown'],
-      ]),
-    )
   })
 })

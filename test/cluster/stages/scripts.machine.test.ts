@@ -2,25 +2,30 @@ import { spawnSync } from 'node:child_process'
 import { expect, test } from 'vitest'
 import { quote } from '../../../src/base/quote.ts'
 import { shellFile } from '../../../src/base/shell-file.ts'
+import { placeProgram } from '../../support/program.ts'
 
 const canRun =
   process.getuid?.() === 0 && spawnSync('sh', ['-c', 'PATH=$PATH:/usr/sbin command -v iptables']).status === 0
 if (!canRun) console.warn('test/cluster/stages/scripts.machine.test.ts is skipped: needs root and iptables')
 
-/** In namespaces of its own, with the script as the function `script`. */
-function withScript(name: string, lines: string): string[] {
-  const text = shellFile(import.meta.url, `../../../src/cluster/stages/${name}`)
-  const input = `set -e; PATH=$PATH:/usr/sbin\nscript() { sh -c ${quote(text)} script "$@"; }\n${lines}`
+const masquerade = shellFile(import.meta.url, '../../../src/cluster/stages/masquerade.sh')
+
+/** In namespaces of its own, with the functions `masquerade`, and `order NAME [JSON]` for the nodes' program. */
+function onNode(lines: string): string[] {
+  const input = `set -e; PATH=$PATH:/usr/sbin
+mount -t tmpfs none /var/lib; ${placeProgram}
+masquerade() { sh -c ${quote(masquerade)} script "$@"; }
+order() { echo "\${2-{\\}}" | $program $1 >/dev/null; }
+${lines}`
   const { status, stdout, stderr } = spawnSync('unshare', ['--net', '--mount', 'sh', '-s'], { input, encoding: 'utf8' })
   expect(status, stderr).toBe(0)
   return stdout.trim().split(/ *\n/)
 }
 
 test.skipIf(!canRun)('the rule is added once and deleted once, however often that is asked', () => {
-  const counts = withScript(
-    'meanwhile.sh',
+  const counts = onNode(
     `for what in delete add add delete delete; do
-      script masquerade $what 10.42.0.0/16 10.42.0.0/16
+      masquerade $what 10.42.0.0/16 10.42.0.0/16
       iptables -t nat -S POSTROUTING | grep -c MASQUERADE || :
     done`,
   )
@@ -28,47 +33,31 @@ test.skipIf(!canRun)('the rule is added once and deleted once, however often tha
 })
 
 test.skipIf(!canRun)('the copy of the direct routes counts until it is deleted', () => {
-  const ways = withScript(
-    'meanwhile.sh',
+  const ways = onNode(
     `for link in eth0 cilium_host; do ip link add $link up type veth peer name $link- && ip link set $link- up; done
     ip address add 192.168.77.11/24 dev eth0
     ip route add 10.42.1.0/24 via 192.168.77.21 proto kernel
     way() { ip route get 10.42.1.5 | grep -o 'dev [^ ]*'; }
-    script routes delete; script routes add
+    order drop-copied-routes; order copy-routes
     ip route replace 10.42.1.0/24 dev cilium_host proto kernel
-    script routes add; way
-    script routes delete; way
-    ip rule | grep -c 198 || :`,
+    order copy-routes; way
+    ip route add 10.9.0.0/16 via 192.168.77.1 table 198 proto bird
+    order drop-copied-routes; way
+    ip rule | grep -c 198 || :
+    ip route show table 198 | cut -d ' ' -f 1`,
   )
-  expect(ways).toEqual(['dev eth0', 'dev cilium_host', '0'])
+  expect(ways).toEqual(['dev eth0', 'dev cilium_host', '0', '10.9.0.0/16'])
 })
 
 test.skipIf(!canRun)('only devices on which Cilium serves Services lose their programs', () => {
-  const lines = withScript(
-    'meanwhile.sh',
-    `mount -t tmpfs none /sys/fs; mount -t tmpfs none /opt
+  const lines = onNode(
+    `mount -t tmpfs none /sys/fs
     mkdir -p /sys/fs/bpf/cilium/devices; cd /sys/fs/bpf/cilium/devices
     mkdir -p eth0/links eth1/links cilium_host/links
     touch eth0/links/cil_from_netdev eth0/links/cil_to_netdev eth1/links/cil_from_netdev cilium_host/links/cil_to_host
-    cat > /opt/tc <<'END'
-#!/bin/sh
-shown() { echo "filter protocol all pref $1 bpf chain 0 handle 0x1 $2 direct-action not_in_hw id 2484 jited"; }
-case "$*" in
-  'qdisc show') for link in eth2 eth3; do echo "qdisc clsact ffff: dev $link parent ffff:fff1"; done ;;
-  'filter show dev eth2 egress') shown 1 cil_to_netdev-eth2; shown 2 theirs.o ;;
-  'filter show'*ingress) shown 1 "cil_from_netdev-$4" ;;
-  'filter delete'*) echo "$4 $5 $9" ;;
-esac
-END
-    chmod +x /opt/tc; PATH=/opt:$PATH
-    script devices free; ls -d */links/*`,
+    order free-devices; ls -d */links/*`,
   )
-  expect(lines).toEqual([
-    'eth2 ingress 1',
-    'eth2 egress 1',
-    'cilium_host/links/cil_to_host',
-    'eth1/links/cil_from_netdev',
-  ])
+  expect(lines).toEqual(['cilium_host/links/cil_to_host', 'eth1/links/cil_from_netdev'])
 })
 
 test.skipIf(!canRun)("portmap gets each running pod's own ports and addresses, whatever its annotations say", () => {
@@ -77,19 +66,23 @@ test.skipIf(!canRun)("portmap gets each running pod's own ports and addresses, w
   const ips = [{ address: 'fd00:42::7/128' }, { address: '10.42.0.7/32' }]
   const cached = (file: string, sandbox: string, portMappings: object[] | null) => {
     const result = { interfaces: [{ name: 'eth0', sandbox }], ips }
-    const text = JSON.stringify({ capabilityArgs: { annotations, portMappings }, result })
+    const text = JSON.stringify({
+      containerId: file.split('-')[1],
+      cniArgs: [['K8S_POD_NAME', file]],
+      capabilityArgs: { annotations, portMappings },
+      result,
+    })
     return `printf %s ${quote(text)} > /var/lib/cni/results/${file}-eth0`
   }
-  const [id, config = '', ...files] = withScript(
-    'portmap-again.sh',
-    `for folder in /var/lib /opt; do mount -t tmpfs none $folder; done
+  const [id, config = '', ...files] = onNode(
+    `mount -t tmpfs none /opt
     mkdir -p /var/lib/cni/results /opt/cni/bin
     printf '#!/bin/sh\\n{ echo $CNI_CONTAINERID; cat; echo; } >> /opt/calls\\n' > /opt/cni/bin/portmap
     chmod +x /opt/cni/bin/portmap
     ${cached('cilium-aa', '/opt', [port])}
     ${cached('cbr0-bb', '/opt', null)}
     ${cached('cbr0-cc', '/ended', [port])}
-    script cbr0
+    order portmap-again '{"network":"cbr0"}'
     cat /opt/calls; ls /var/lib/cni/results`,
   )
   expect([id, files]).toEqual(['aa', ['cbr0-aa-eth0', 'cbr0-bb-eth0']])

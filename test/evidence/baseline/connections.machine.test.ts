@@ -48,7 +48,7 @@ describe('watching', () => {
     const times = all.map(({ atMs }) => atMs)
     expect(times).toEqual([...new Set(times)].sort((a, b) => a - b))
     expect(units()).toEqual([])
-    expect(readdirSync(node.varLib)).toEqual([])
+    expect(await node.left()).toEqual([])
     expect(await watch.end()).toEqual({ seen: [], problems: [] })
   })
 
@@ -66,7 +66,7 @@ describe('watching', () => {
     expect(ended.length).toBeGreaterThan(0)
     expect(ended.every(({ outcome, durationMs }) => outcome === 'timeout' && durationMs >= 1500)).toBe(true)
     expect(units()).toEqual([])
-    expect(readdirSync(node.varLib)).toEqual([])
+    expect(await node.left()).toEqual([])
   })
 
   test('a node that does not answer for a while is asked again, and is reported if it does not answer at the end', async () => {
@@ -100,7 +100,7 @@ describe('watching', () => {
   test('nothing is written to a node without pairs', async () => {
     const watch = watchConnections(nodes(), watchName(now(), 1), await owner(), pace)
     await watch.point(new Map([['n1', []]]))
-    expect(readdirSync(node.varLib)).toEqual([])
+    expect(await node.left()).toEqual([])
     expect(await watch.end()).toEqual({ seen: [], problems: [] })
   })
 })

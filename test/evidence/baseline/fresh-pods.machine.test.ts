@@ -8,6 +8,7 @@ import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { pair } from '../../../src/cluster/probes/pairs.ts'
 import { watchFreshPods } from '../../../src/evidence/baseline/fresh-pods.ts'
 import type { MatrixPair } from '../../../src/evidence/baseline/matrix-candidates.ts'
+import { readAttachments } from '../../../src/evidence/outages/attachments.ts'
 import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
 import { clusterFacts } from '../../cluster/probes/cluster-facts.ts'
 
@@ -65,10 +66,16 @@ test('a pod that starts meanwhile connects from its first moment on: refused at 
       await clock.sleep(60_000, signal).catch(() => {})
     },
   } as unknown as KubeApi
+  // The times below count from the order, not from sending the program.
+  await readAttachments(node)
   const results = join(node.varLib, 'cni', 'results')
   mkdirSync(results, { recursive: true })
   const networkReady = clock.sleep(300).then(() => {
-    const cache = { netns: '/proc/self/ns/net', cniArgs: [['K8S_POD_UID', 'the-uid']] }
+    const cache = {
+      containerId: '0123',
+      cniArgs: Object.entries({ K8S_POD_NAME: 'job', K8S_POD_UID: 'the-uid' }),
+      result: { interfaces: [{ sandbox: '/proc/self/ns/net' }], ips: [{ address: '10.42.0.9/24' }] },
+    }
     writeFileSync(join(results, 'cbr0-0123-eth0'), JSON.stringify(cache))
   })
   const allowed = networkReady

@@ -79,7 +79,7 @@ const watching = (durationMs: number, over: Partial<Parameters<typeof gather>[0]
     onProgress: () => {},
     ...over,
   })
-const clean = () => readdirSync(node.varLib).length === 0 && readdirSync(join(node.root, 'units')).length === 0
+const clean = async () => (await node.left()).length === 0 && readdirSync(join(node.root, 'units')).length === 0
 
 test('it tries the pairs again and again, lists what was not measured, and leaves nothing on the node', async () => {
   const reported: GatherProgress[] = []
@@ -97,7 +97,7 @@ test('it tries the pairs again and again, lists what was not measured, and leave
   expect(evidence.notMeasured.join()).toContain('the API is away')
   expect(reported[0]?.leftMs).toBeNull()
   expect(reported.at(-1)).toMatchObject({ leftMs: 0, pairs: 4, failures: 0 })
-  expect(clean()).toBe(true)
+  expect(await clean()).toBe(true)
 })
 
 test('after Ctrl-C, the results until then are kept', async () => {
@@ -108,7 +108,7 @@ test('after Ctrl-C, the results until then are kept', async () => {
   })
   expect(evidence.untilMs - evidence.fromMs).toBeLessThan(60_000)
   expect(evidence.series.flatMap(({ attempts }) => attempts).length).toBeGreaterThan(8)
-  expect(clean()).toBe(true)
+  expect(await clean()).toBe(true)
 })
 
 test('after a second Ctrl-C, it stops without waiting for the node', async () => {

@@ -1,10 +1,7 @@
-import { spawn, spawnSync } from 'node:child_process'
-import { mkdtempSync, rmSync, symlinkSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { spawn } from 'node:child_process'
 import { afterEach, expect, test } from 'vitest'
-import type { Node } from '../../../src/access/ssh/node.ts'
 import { watchPodNetworks } from '../../../src/evidence/baseline/pod-networks.ts'
+import { localNode } from '../../access/ssh/local-node.ts'
 
 const reason = process.getuid?.() !== 0 ? 'needs root' : undefined
 if (reason !== undefined) console.warn(`test/evidence/baseline/pod-networks.machine.test.ts is skipped: ${reason}`)
@@ -31,18 +28,12 @@ async function namespaceWith(lines: string): Promise<string> {
   return `/proc/${holder.pid}/ns/net`
 }
 
-/** This machine as a node, with another PATH if wanted. */
-const here = (env: NodeJS.ProcessEnv = process.env): Node => ({
-  name: 'here',
-  connect: () => Promise.reject(new Error('not used')),
-  reconnect: () => Promise.resolve(),
-  async run({ argv, stdin, mode }) {
-    expect(mode).toBe('read')
-    const [program, ...args] = argv
-    const { status, stdout, stderr } = spawnSync(program, args, { input: stdin ?? '', env, encoding: 'utf8' })
-    return { kind: 'exited', code: status ?? -1, stdout, stderr, durationMs: 1 }
-  },
-})
+function here() {
+  const node = localNode('here')
+  closers.push(node.remove)
+  node.before = ({ mode }) => void expect(mode).toBe('read')
+  return node
+}
 const clock = { nowMs: () => Date.now(), sleep: async () => {} }
 /** One look. */
 const options = { clock, durationMs: 0 }
@@ -89,20 +80,6 @@ exec 3<>/dev/udp/192.0.2.9/53 4<>/dev/udp/192.0.2.9/53`)
   expect(networks[0]?.multicastGroups).toContain('239.255.255.250')
   expect(networks[0]?.netfilterTables.join()).toContain('filter')
   expect(networks[0]?.sockets.udp).toBe(2)
-})
-
-test.skipIf(reason)('without python3 on the node, it says that netlink was not asked', async () => {
-  const netns = await namespaceWith(plumbing)
-  const folder = mkdtempSync(join(tmpdir(), 'pod-network-'))
-  closers.push(() => rmSync(folder, { recursive: true }))
-  for (const program of ['bash', 'nsenter', 'sed', 'awk', 'cat', 'timeout'])
-    symlinkSync(spawnSync('which', [program], { encoding: 'utf8' }).stdout.trim(), join(folder, program))
-  const choice = { namespace: 'a', pod: 'b', netns, destinations: ['192.0.2.9'] }
-  const { networks } = await watchPodNetworks(here({ PATH: folder }), [choice], options)
-  expect(networks[0]?.routes[0]).toMatchObject({
-    asked: 5,
-    answers: ['ip route get: unicast', 'netlink: not asked (no python3 on the node)'],
-  })
 })
 
 test.skipIf(reason)('it reports a missing route, and a namespace that does not exist', async () => {

@@ -1,16 +1,15 @@
-import { mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { mkdirSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import type { Node } from '../../../src/access/ssh/node.ts'
-import { run } from '../../../src/base/program.ts'
 import { locate, pair } from '../../../src/cluster/probes/pairs.ts'
 import { readAttachments, withAttachments } from '../../../src/evidence/outages/attachments.ts'
+import { localNode } from '../../access/ssh/local-node.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 /** As containerd 2.2 writes it. */
 const entry = (name: string, ip: string, annotations = {}) => ({
   kind: 'cniCacheV1',
+  containerId: 'a1',
   cniArgs: [
     ['K8S_POD_NAMESPACE', 'shop'],
     ['K8S_POD_NAME', name],
@@ -24,19 +23,21 @@ const entry = (name: string, ip: string, annotations = {}) => ({
 
 /** Reads a cache with these files. `sent`: what left the node. */
 async function read(files: Record<string, { ageSeconds: number; content: object }>) {
-  const cache = mkdtempSync(join(tmpdir(), 'cni-'))
-  onTestFinished(() => rmSync(cache, { recursive: true }))
+  const node = localNode()
+  onTestFinished(node.remove)
+  const cache = join(node.varLib, 'cni/results')
+  mkdirSync(cache, { recursive: true })
   for (const [name, { ageSeconds, content }] of Object.entries(files)) {
     writeFileSync(join(cache, name), JSON.stringify(content))
     utimesSync(join(cache, name), 0, Date.now() / 1000 - ageSeconds)
   }
   let sent = ''
-  const runHere: Node['run'] = async ({ argv, stdin }) => {
-    const ended = await run(argv, { stdin: String(stdin) })
+  async function run(command) {
+    const ended = await node.run(command)
     sent = ended.stdout + ended.stderr
-    return { kind: 'exited', durationMs: 1, ...ended }
+    return ended
   }
-  return { attachments: await readAttachments({ name: 's1', run: runHere } as Node, cache), sent }
+  return { attachments: await readAttachments({ ...node, run }), sent }
 }
 
 test('the probe tries a pod at its newest address, and from its newest namespace', async () => {

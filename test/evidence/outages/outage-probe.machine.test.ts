@@ -64,7 +64,7 @@ test('the probe of a run starts once, follows the pods, and leaves only its resu
   await probe.stop('r1')
   await probe.stop('r1')
   expect(existsSync(unit)).toBe(false)
-  expect(readdirSync(node.varLib)).toEqual([])
+  expect(await node.left()).toEqual([])
   const { attempts, broken } = await probe.attempts('r1')
   expect(broken).toBe(0)
   expect(attempts.length).toBeGreaterThan(3)
@@ -74,7 +74,7 @@ test('the probe of a run starts once, follows the pods, and leaves only its resu
 test('a node that does not answer is left alone for a minute, then gets the new addresses', async () => {
   const probe = outageProbe(options())
   await probe.start('r1', factsWith([port]))
-  const targets = () => readFileSync(join(node.varLib, 'cni-migrate/r1/probe/targets'), 'utf8')
+  const targets = () => readFileSync(join(node.varLib, 'cni-migrate/r1/probe/order'), 'utf8')
   let asked = 0
   node.before = () => {
     asked++
@@ -98,7 +98,7 @@ test('a Service that was deleted in the trial is not probed in the commit, and o
   const service = { namespace: 'a', name: 'door', type: 'LoadBalancer', clusterIp: null, selector: {}, ports }
   const probed = async (services: object[]) => {
     await outageProbe(options()).start('r1', { ...facts, kube: { ...facts.kube, services } })
-    const targets = join(node.varLib, 'cni-migrate/r1/probe/targets')
+    const targets = join(node.varLib, 'cni-migrate/r1/probe/order')
     const text = existsSync(targets) ? readFileSync(targets, 'utf8') : ''
     await outageProbe(options()).stop('r1')
     return text

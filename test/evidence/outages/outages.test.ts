@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { type Attempt, type AttemptClass, parseAttempts, targetLines } from '../../../src/cluster/probes/attempts.ts'
+import { type Attempt, type AttemptClass, parseAttempts } from '../../../src/cluster/probes/attempts.ts'
 import { outagesOf, podOutages, summarize } from '../../../src/evidence/outages/outages.ts'
 
 const t0 = 1_700_000_000_000
@@ -127,9 +127,6 @@ test('results of the probe are read, and broken lines are counted', () => {
     ],
     broken: 4,
   })
-  expect(targetLines([{ id: 'a', netns: '-', address: '1.2.3.4', port: 80, kind: 'tcp' }])).toBe(
-    'a\t-\t1.2.3.4\t80\ttcp\n',
-  )
 })
 
 /** Two attempts a second for 30 s. They fail between `from` and `to`, in seconds. */

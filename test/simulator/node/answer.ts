@@ -1,3 +1,6 @@
+import type { z } from 'zod'
+import type { Orders } from '../../../src/access/program/order.ts'
+import { unlessThrown } from '../../../src/base/errors.ts'
 import type { ClusterState, NodeState } from '../cluster/state.ts'
 
 /** How a simulated command ended. */
@@ -19,3 +22,23 @@ export type Handler = (
   node: NodeState,
   call: { args: readonly string[]; input: string; text: string },
 ) => Ended
+
+export const answered = (answer: object, tookMs?: number): Ended => said(`${JSON.stringify(answer)}\n`, tookMs)
+
+type CarryOut<Given> = (state: ClusterState, node: NodeState, given: Given) => Ended
+
+/** Orders of the nodes' program, as scripts of their names. A simulated node has the program, as it has SSH. */
+export const carryingOut = <All extends Orders>(
+  orders: All,
+  handlers: { [Name in keyof All]?: CarryOut<z.output<All[Name]['given']>> },
+): Record<string, Handler> =>
+  Object.fromEntries(
+    Object.entries(handlers).map(([name, carryOut]) => [
+      name,
+      (state, node, { input }) => {
+        const whole = unlessThrown(() => JSON.parse(input))
+        if (whole === undefined) return failed("the order can't be read")
+        return carryOut(state, node, orders[name].given.parse(whole))
+      },
+    ]),
+  )

@@ -1,4 +1,4 @@
-/** The orders of node-program/, the scripts that send and start it, and the facts `handover`. */
+/** The orders of node-program/, the script that starts it, and the facts `handover`. */
 import { programDigests } from '../../../src/access/program/builds.ts'
 import { routeText } from '../../../src/cluster/in-place/layout.ts'
 import { type Answer, type Given, type OrderName, orders } from '../../../src/cluster/in-place/orders.ts'
@@ -14,12 +14,6 @@ import { removeTree } from './files.ts'
 
 const folder = '/var/lib/cni-migrate/handover'
 
-const programs = '/var/lib/rancher/k3s/data/cni-migrate'
-const program = `${programs}/${programDigests.amd64}`
-
-/** No simulated run needs Go. */
-export const simulatedBuild = 'the program, packed'
-
 type Command<Name extends OrderName> = (state: ClusterState, node: NodeState, given: Given<Name>) => Ended
 /** Of a node that stands by. */
 type Order<Name extends OrderName> = (
@@ -34,13 +28,6 @@ const answer = <Name extends OrderName>(value: Answer<Name>, tookMs?: number): E
 const batch = (routes: Given<'stand-down'>['routes']): string => routes.map(routeText).join('\n')
 const has = ({ links }: NodeState, link: string): boolean => links.some(({ name, up }) => name === link && up)
 const noDevice = failed('Cannot find device')
-
-const putProgram: Handler = (_state, node, { input }) => {
-  if (node.diskFull) return noSpace
-  if (input !== simulatedBuild) return failed(`the program in ${programs} has a wrong SHA-256`)
-  putFile(node, program, input, 0o700)
-  return said('')
-}
 
 const restartKeeper = (state: ClusterState, node: NodeState): void => {
   startKeeper(state, node)
@@ -185,7 +172,7 @@ const order =
   (state, node, args) =>
     node.handover ? carryOut(state, node, node.handover, args) : failed('this node has no keeper')
 
-const commands: { [Name in Exclude<OrderName, 'look' | 'mend-pods'>]: Command<Name> } = {
+const commands: { [Name in Exclude<OrderName, 'look'>]: Command<Name> } = {
   'try-release': tryRelease,
   'stand-by': standBy,
   'stand-down': standDown,
@@ -214,7 +201,7 @@ const commands: { [Name in Exclude<OrderName, 'look' | 'mend-pods'>]: Command<Na
 
 function carryOut(state: ClusterState, node: NodeState, name: string, input: string): Ended {
   if (!(name in commands)) throw new Error(`the simulator does not know the order ${name}`)
-  if (!node.files[program]) return { ...failed('', node.handover ? 97 : 96), stdout: 'x86_64\n' }
+  if (!node.handover && name !== 'stand-by') return failed('', 96)
   // Only the whole of it is JSON.
   if (!input.endsWith('}') || input.split('{').length !== input.split('}').length)
     return failed("the order can't be read")
@@ -222,12 +209,15 @@ function carryOut(state: ClusterState, node: NodeState, name: string, input: str
   return commands[name as keyof typeof commands](state, node, given as never)
 }
 
+const movedPods = (node: NodeState) => runningSandboxes(node).flatMap(({ lxc, pod }) => (lxc === undefined ? [] : pod))
+
 export const handoverScripts: Readonly<Record<string, Handler>> = {
-  'put-program': putProgram,
   'read-keeper': readKeeper,
+  // Every adopted pod is as Cilium's own: that is the program's work, and its own tests run it.
+  'look-at-moved': (_state, node) => said(JSON.stringify({ like: movedPods(node), unlike: [] })),
   handover: (state, node, { args: [name = ''], input }) => {
     const ended = carryOut(state, node, name, input)
-    if (!node.handover) for (const tree of [folder, programs]) removeTree(node, tree)
+    if (!node.handover) removeTree(node, folder)
     return ended
   },
 }
@@ -256,8 +246,6 @@ export const handoverSections: SectionsOf = (state, node) => {
   return [['handover.state', `${lines.join('\n')}\n`]]
 }
 
-/** Every adopted pod is as Cilium's own: that is the node's program's work, and its own tests run it. */
-export const movedSections: SectionsOf = (_state, node) => {
-  const moved = runningSandboxes(node).filter(({ lxc }) => lxc !== undefined)
-  return [['moved.pods', moved.map(({ pod }) => `like ${pod}\n`).join('')]]
-}
+export const movedSections: SectionsOf = (_state, node) => [
+  ['moved.any', movedPods(node).length > 0 ? '' : { code: 1 }],
+]

@@ -1,16 +1,8 @@
+import { probeOrders } from '../../../src/cluster/probes/orders.ts'
 import { attempt } from '../cluster/reach.ts'
-import { isReached } from '../cluster/state.ts'
-import { type Handler, noSpace, said } from './answer.ts'
+import { type ClusterState, isReached, type NodeState } from '../cluster/state.ts'
+import { answered, carryingOut, type Handler, noSpace, said } from './answer.ts'
 import { mkdirs, removeEmpty, removeTree } from './files.ts'
-
-const followTargets: Handler = (_state, node, { args: [folder = '', unit = ''], input }) => {
-  if (node.diskFull) return noSpace
-  mkdirs(node, folder)
-  node.files[`${folder}/targets`] = { text: input, mode: 0o600 }
-  node.files[`${folder}/results`] ??= { text: '', mode: 0o600 }
-  if (!node.units.includes(unit)) node.units.push(unit)
-  return said('', 30)
-}
 
 const stopProbe: Handler = (_state, node, { args: [folder = '', unit = ''] }) => {
   node.units = node.units.filter((one) => one !== unit)
@@ -25,59 +17,67 @@ const forgetProbe: Handler = (_state, node, { args: [folder = ''] }) => {
   return said('')
 }
 
-/** `once`: one new connection for each line of its input. */
-const connectProbe: Handler = (state, node, { args, input }) => {
-  if (args[0] !== 'once') throw new Error(`the simulator does not know connect-probe ${args[0]}`)
-  const nowMs = Math.round(state.nowMs + node.clockSkewMs)
-  const lines = input
-    .split('\n')
-    .filter((line) => line !== '')
-    .map((line) => {
-      const [id, netns = '', address = '', port] = line.split('\t')
-      return `${id}\t${nowMs}\t3\t${attempt(state, node, netns, address, Number(port))}\t\n`
-    })
-  return said(lines.join(''), 300)
-}
+const othersOf = (state: ClusterState, node: NodeState) =>
+  Object.values(state.nodes).filter((other) => other !== node && isReached(other))
+/** Not in the node's state, which is compared before and after a plan. */
+const udpPorts = new WeakMap<NodeState, number[]>()
 
-/** The simulated links carry packets of any size. */
-const largePackets: Handler = (state, node, { input }) => {
-  const lines = input.split('\n').flatMap((line) => {
-    const [id, netns = '', address = '', port] = line.split('\t')
-    return id ? [`${id}\t${attempt(state, node, netns, address, Number(port)) === 'ok' ? 'passed' : 'unknown'}\n`] : []
-  })
-  return said(lines.join(''), 300)
-}
-
-/** Every port between nodes that are switched on is open: the simulated network filters nothing. */
-const nodePaths: Handler = (state, node, { args: [mode, token, , , ...ports], input }) => {
-  const others = Object.values(state.nodes).filter((other) => other !== node && isReached(other))
-  if (mode === 'listen') {
-    // Foretold, so that the simulated node has no listener to remember.
-    const udp = ports.find((one) => one.startsWith('udp:'))?.slice(4)
-    const arrived = others.map((other) => `arrived ${udp} ${token} ${other.name}\n`)
-    return said([...ports.map((one) => `listening ${one.replace(':', ' ')} yes\n`), ...arrived].join(''), 50)
-  }
-  if (mode === 'end') return said('lasted\n', 50)
-  const tries = input
-    .split('\n')
-    .filter((line) => line !== '')
-    .map((line) => line.split(' '))
-    .map(([id, protocol, address]) =>
-      protocol === 'udp'
-        ? `sent ${id}\n`
-        : `try ${id} ${others.some((one) => one.address === address) ? 'open' : 'timeout'}\n`,
+const ordered = carryingOut(probeOrders, {
+  'follow-targets'(_state, node, { folder, unit, targets }) {
+    if (node.diskFull) return noSpace
+    mkdirs(node, folder)
+    node.files[`${folder}/order`] = { text: JSON.stringify(targets), mode: 0o600 }
+    node.files[`${folder}/results`] ??= { text: '', mode: 0o600 }
+    if (!node.units.includes(unit)) node.units.push(unit)
+    return answered({}, 30)
+  },
+  'connect-probe'(state, node, { targets }) {
+    const rest = { atMs: Math.round(state.nowMs + node.clockSkewMs), durationMs: 3, said: null, firstByteMs: null }
+    const attempts = targets.map(({ id, netns, address, port }) => ({
+      id,
+      outcome: attempt(state, node, netns, address, port),
+      ...rest,
+    }))
+    return answered({ attempts }, 300)
+  },
+  // The simulated links carry packets of any size.
+  'large-packets'(state, node, { targets }) {
+    const results = targets.map(({ id, netns, address, port }) => ({
+      id,
+      result: attempt(state, node, netns, address, port) === 'ok' ? 'passed' : 'unknown',
+    }))
+    return answered({ results }, 300)
+  },
+  // Every port between nodes that are switched on is open: the simulated network filters nothing.
+  'listen-on-paths'(_state, node, { ports }) {
+    udpPorts.set(
+      node,
+      ports.filter(({ protocol }) => protocol === 'udp').map(({ port }) => port),
     )
-  return said(tries.join(''), 200)
-}
+    return answered({ listening: ports }, 50)
+  },
+  'try-paths'(state, node, { paths }) {
+    const isOn = (address: string) => othersOf(state, node).some((one) => one.address === address)
+    const tried = paths.map(({ id, protocol, address }) => ({
+      id,
+      outcome: protocol === 'udp' ? 'sent' : isOn(address) ? 'open' : 'timeout',
+    }))
+    return answered({ tried }, 200)
+  },
+  'end-paths'(state, node) {
+    const ports = udpPorts.get(node)
+    const arrived = ports?.flatMap((port) => othersOf(state, node).map(({ name }) => ({ port, from: name }))) ?? []
+    return answered({ hasLasted: ports !== undefined, arrived }, 50)
+  },
+  // The simulated kernels have no nftables, and their agents drop in silence.
+  'expect-datagrams': () => answered({ expecting: [] }, 50),
+  'count-datagrams': () => answered({ counted: [] }, 50),
+  'watch-drops': () => answered({}, 50),
+  'read-drops': () => answered({ said: '' }, 50),
+})
 
 export const probeScripts: Readonly<Record<string, Handler>> = {
-  'follow-targets': followTargets,
+  ...ordered,
   'stop-probe': stopProbe,
   'forget-probe': forgetProbe,
-  'connect-probe': connectProbe,
-  'large-packets': largePackets,
-  'node-paths': nodePaths,
-  // The simulated nodes have no nft, and their agents drop in silence.
-  datagrams: () => said('', 50),
-  'watch-drops': () => said('', 50),
 }

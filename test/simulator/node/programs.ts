@@ -1,3 +1,4 @@
+import { hostOrders } from '../../../src/cluster/host/orders.ts'
 import { removeLeftovers } from '../cluster/cilium.ts'
 import { end, start } from '../cluster/evolve.ts'
 import { execWords, removeLink, unitFile } from '../cluster/k3s.ts'
@@ -6,7 +7,7 @@ import { destroySets, restoreTables } from '../cluster/netfilter.ts'
 import { mapHostPortsAgain, stopSandbox } from '../cluster/pods.ts'
 import { due, hasQuorum } from '../cluster/schedule.ts'
 import { type ClusterState, kubeletLives, type NodeState } from '../cluster/state.ts'
-import { type Ended, failed, type Handler, noSpace, said } from './answer.ts'
+import { answered, carryingOut, type Ended, failed, type Handler, noSpace, said } from './answer.ts'
 import { mkdirs } from './files.ts'
 
 const unknown = (program: string, args: readonly string[]): never => {
@@ -133,11 +134,11 @@ const giveCniBack: Handler = (_state, node, { args: [confDir = '', own = '', ...
   return said('')
 }
 
-const ciliumLeftovers: Handler = (state, node, { args: [, ...kept] }) => {
+const ciliumLeftovers = (state: ClusterState, node: NodeState, { kept }): Ended => {
   removeLeftovers(node, kept)
   // An agent that still runs makes them again.
   const isAlive = state.cilium.agents[node.name] !== undefined
-  return isAlive ? failed('4 links of Cilium are still there') : said('', 200)
+  return isAlive ? failed('4 links of Cilium are still there') : answered({}, 200)
 }
 
 const stopEach: Handler = (state, node, { args: [_pause, ...ids] }) =>
@@ -160,16 +161,22 @@ export const changeScripts: Readonly<Record<string, Handler>> = {
   'ipset-restore': ipsetRestore,
   'iptables-add': iptablesRestore,
   'iptables-remove': iptablesRestore,
-  'portmap-again': (state, node, { args: [network = ''] }) => {
-    mapHostPortsAgain(state, node, network)
-    return said('')
-  },
-  // Simulated agents change rules, routes and programs in one moment, so nothing has to stand in.
-  meanwhile: () => said(''),
+  ...carryingOut(hostOrders, {
+    'try-needs': () => answered({ unmet: [] }, 200),
+    'cilium-leftovers': ciliumLeftovers,
+    'portmap-again'(state, node, { network }) {
+      mapHostPortsAgain(state, node, network)
+      return answered({})
+    },
+    // Simulated agents change rules, routes and programs in one moment, so nothing has to stand in.
+    'copy-routes': () => answered({}),
+    'drop-copied-routes': () => answered({}),
+    'free-devices': () => answered({}),
+  }),
+  masquerade: () => said(''),
   // Simulated agents set no sysctl.
   'restore-sysctls': () => said(''),
   'forget-results': forgetResults,
   'forget-containers': forgetContainers,
   'give-cni-back': giveCniBack,
-  'cilium-leftovers': ciliumLeftovers,
 }

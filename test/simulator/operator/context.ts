@@ -6,7 +6,6 @@ import type { RunContext } from '../../../src/engine/session.ts'
 import type { Inventory } from '../../../src/inventory/schema.ts'
 import { type ClusterAccess, clusterReader, openRun } from '../../../src/run/open-run.ts'
 import { attemptFromOutside } from '../cluster/reach.ts'
-import { simulatedBuild } from '../node/handover.ts'
 import type { Disk } from './disk.ts'
 import { simulatedProbe } from './probe.ts'
 import type { OperatorProcess } from './process.ts'
@@ -56,7 +55,6 @@ export function contextOf(
     journal: simulatedJournal(process, disk),
     records: simulatedRecords(process, disk),
     reader: readerOf(process, inventory),
-    builds: async () => Buffer.from(simulatedBuild),
     backups: simulatedBackups(process, disk),
     probe: simulatedProbe(process, disk, access.nodes.names),
     operator,

@@ -9,7 +9,7 @@ const isVerifying = (what: string) =>
   /^\[((arm|renew|disarm|forget)-guard|release-agent|apply-policies-again)\]|^\[handover\] (ask|adopt)$/.test(what)
 
 /** Another release's keeper is replaced under the intent that installed it. */
-const isRenewing = (what: string) => /^\[put-program\]|^\[handover\] take-over/.test(what)
+const isRenewing = (what: string) => what.startsWith('[handover] take-over')
 
 /** P2. What writes goes to a target, or is of a step for the cluster, of which this process has an intent on the disk. */
 export const writeAhead: EnginePromise = {

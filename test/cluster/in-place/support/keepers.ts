@@ -13,7 +13,7 @@ import { makeCluster as makeSimulated } from '../../../simulator/cluster/make.ts
 import { apiServers } from '../../../simulator/cluster/schedule.ts'
 import { kubeletLives } from '../../../simulator/cluster/state.ts'
 import { nextEvent } from '../../../simulator/cluster/step.ts'
-import { handoverScripts, handoverSections, simulatedBuild } from '../../../simulator/node/handover.ts'
+import { handoverScripts, handoverSections } from '../../../simulator/node/handover.ts'
 import { framed } from '../../../simulator/node/sections.ts'
 import { about } from '../../collect/sections.ts'
 import { eventually, makeCluster } from './cluster.ts'
@@ -142,7 +142,6 @@ export function simulatedKeeper(): Keeper {
       state.objects[`${object.kind} ${object.metadata.namespace}/${object.metadata.name}`] = object
   }
   setDecision('flannel')
-  handoverScripts['put-program'](state, node, { args: [], input: simulatedBuild, text: '' })
 
   return {
     send(name, given) {

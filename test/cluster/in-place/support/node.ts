@@ -1,10 +1,9 @@
 /** A K3s node in namespaces: flannel's interfaces and routes, rules like kube-router's, and the real program of the handover. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
-import { machine } from 'node:os'
-import { architectureOf, openBuilds, programDigests } from '../../../../src/access/program/builds.ts'
 import { adoptingConflist } from '../../../../src/cluster/in-place/adopted.ts'
 import { flannelRoutes, routerOf, standByOrder } from '../../../../src/cluster/in-place/layout.ts'
 import { orderCommand, tell } from '../../../../src/cluster/in-place/program.ts'
+import { visited } from '../../../support/program.ts'
 import { type Host, makeHost, standin, support } from './host.ts'
 
 export const clusterRange = '10.42.0.0/16'
@@ -12,9 +11,6 @@ export const lanAddress = '192.168.77.1'
 export const keeper = 'cni-migrate-handover.service'
 const uplinkMtu = 1500
 const pluginFolder = '/var/lib/rancher/k3s/data/cni'
-const builds = openBuilds(console.log)
-export const digest = programDigests[architectureOf(machine())]
-export const programs = '/var/lib/rancher/k3s/data/cni-migrate'
 
 const acceptOwn = `OUTPUT -d ${clusterRange} -j ACCEPT`
 const trialConfig = {
@@ -101,20 +97,23 @@ export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPe
 
     /** For the product's own functions, which send commands over SSH. `before`: a command that runs each order. */
     world: (before: string[] = []) => ({
-      builds,
-      nodes: {
-        get: (name: string) => ({
-          name,
-          async run({ argv, stdin }) {
-            const { code, ...said } = await host.run(argv.includes('handover') ? [...before, ...argv] : argv, stdin)
-            return typeof code === 'number'
-              ? { kind: 'exited', code, ...said }
-              : { kind: 'signalled', signal: code, ...said }
-          },
-        }),
-      },
+      nodes: visited([own.name], (name) => ({
+        name,
+        async run({ argv, stdin }) {
+          const { code, ...said } = await host.run(argv.includes('handover') ? [...before, ...argv] : argv, stdin)
+          return typeof code === 'number'
+            ? { kind: 'exited', code, ...said }
+            : { kind: 'signalled', signal: code, ...said }
+        },
+      })),
     }),
-    tell: (name, given = {}) => tell(node.world(), own.name, name, given, 60_000),
+    /** The visit ends when the keeper comes or goes, so the node has only what the keeper has kept. */
+    async tell(name, given = {}) {
+      const world = node.world()
+      const answer = await tell(world, own.name, name, given, 60_000)
+      if (name.startsWith('stand-')) await world.nodes.close()
+      return answer
+    },
     /** For a node that has the program. It does not throw. */
     attempt([name, given = {}], before: string[] = []) {
       const { argv, stdin } = orderCommand(name, given)

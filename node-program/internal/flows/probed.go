@@ -1,0 +1,45 @@
+package flows
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/store"
+)
+
+// NoteProbed tells the recorder and the watcher what a probe tries, so that they leave that out.
+// They remember each note for minutes, so other targets of the same process need another number.
+// Those of releases in shell read it too: the time, and for each target its id, namespace, address, port and kind.
+func NoteProbed(number int, targets ...orders.Target) {
+	text := fmt.Append(nil, time.Now().Unix())
+	for _, target := range targets {
+		text = fmt.Appendf(text, "\n-\t%s\t%s\t%d\t%s", target.Netns, target.Address, target.Port, target.Kind)
+	}
+	for _, one := range []noting{recorder, watcher} {
+		// It fails where that service does not run.
+		_ = store.Save(fmt.Sprintf("%s/probed.%d.%d", one.live(), os.Getpid(), number), string(text))
+	}
+}
+
+// readProbed also removes old notes. conntrack remembers a connection for two minutes.
+// Of a namespace, a target has only the last part of the path.
+func (s noting) readProbed(nowS int) (targets []orders.Target) {
+	files, _ := filepath.Glob(s.live() + "/probed.*")
+	for _, file := range files {
+		atS, lines, _ := strings.Cut(store.Text(file), "\n")
+		if atS != "" && nowS-number(atS) > 150 {
+			_ = os.Remove(file)
+			continue
+		}
+		for line := range strings.SplitSeq(lines, "\n") {
+			if words := append(strings.Split(line, "\t"), ""); len(words) > 4 {
+				targets = append(targets, orders.Target{Netns: filepath.Base(words[1]), Address: words[2], Port: number(words[3]), Kind: words[4]})
+			}
+		}
+	}
+	return targets
+}

@@ -1,0 +1,218 @@
+package probe
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/net/dns/dnsmessage"
+	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/flows"
+	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/store"
+)
+
+func milliseconds(ms int) time.Duration { return time.Duration(ms) * time.Millisecond }
+
+// ConnectProbe also keeps the last line of a web server's answer.
+func (Node) ConnectProbe(order orders.ConnectProbe) (answer orders.ConnectProbeAnswer, _ error) {
+	flows.NoteProbed(0, order.Targets...)
+	answer.Attempts = together(order.Targets, func(target orders.Target) orders.Attempt {
+		return attempt(target, milliseconds(order.AttemptMs), true)
+	})
+	return answer, nil
+}
+
+// The duration of one that connects is that of its handshake.
+func attempt(target orders.Target, limit time.Duration, readsAnswer bool) orders.Attempt {
+	began := time.Now()
+	sinceMs := func() int { return int(time.Since(began).Milliseconds()) }
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	name, isDNS := strings.CutPrefix(target.Kind, "dns:")
+	network := "tcp"
+	if isDNS {
+		network = "udp"
+	}
+	conn, err := dial(ctx, target, network, target.Kind == "tcp" || target.Kind == "wary")
+	result := orders.Attempt{ID: target.ID, AtMs: int(began.UnixMilli()), DurationMs: sinceMs(), Outcome: outcomeOf(err)}
+	if err != nil {
+		return result
+	}
+	defer func() { _ = conn.Close() }()
+	switch {
+	case isDNS:
+		result.Outcome = askName(conn, name)
+		result.DurationMs = sinceMs()
+	case target.Kind == "forbidden" && !endsInOrder(conn.(*net.TCPConn)):
+		result.Outcome = "half-open"
+	case target.Kind == "http":
+		answer := bufio.NewReaderSize(conn, 400)
+		if result.Outcome = request(conn, answer, target); result.Outcome == "timeout" {
+			result.DurationMs = sinceMs()
+		}
+		if result.Outcome == "ok" {
+			result.FirstByteMs = new(sinceMs())
+			if readsAnswer {
+				result.Outcome, result.Said = lastLine(conn, answer)
+			}
+		}
+	}
+	return result
+}
+
+func askName(conn net.Conn, name string) string {
+	const id = 0x5a17
+	asked, err := dnsmessage.NewName(name + ".")
+	question := dnsmessage.Message{
+		Header:    dnsmessage.Header{ID: id, RecursionDesired: true},
+		Questions: []dnsmessage.Question{{Name: asked, Type: dnsmessage.TypeA, Class: dnsmessage.ClassINET}},
+	}
+	packet, unpacked := question.Pack()
+	if errors.Join(err, unpacked) != nil {
+		return "other"
+	}
+	answer, length := make([]byte, 512), 0
+	if _, err = conn.Write(packet); err == nil {
+		length, err = conn.Read(answer)
+	}
+	if err != nil {
+		return outcomeOf(err)
+	}
+	if header, err := new(dnsmessage.Parser).Start(answer[:length]); err != nil || header.ID != id || !header.Response || header.RCode != 0 {
+		return "dns-failed"
+	}
+	return "ok"
+}
+
+// request waits for the first byte of the answer.
+func request(conn net.Conn, answer *bufio.Reader, target orders.Target) string {
+	host := net.JoinHostPort(target.Address, strconv.Itoa(target.Port))
+	// A server may have answered and closed already.
+	_, _ = fmt.Fprintf(conn, "GET / HTTP/1.0\r\nHost: %s\r\nUser-Agent: cni-migrate\r\n\r\n", host)
+	_, err := answer.Peek(1)
+	if outcome := outcomeOf(err); outcome == "ok" || outcome == "timeout" {
+		return outcome
+	}
+	return "reset"
+}
+
+// Only servers that answer in HTTP get HTTP requests later.
+func lastLine(conn net.Conn, answer *bufio.Reader) (outcome string, said *string) {
+	until := time.Now().Add(2 * time.Second)
+	for number := 0; number <= 64 && time.Now().Before(until); number++ {
+		_ = conn.SetReadDeadline(time.Now().Add(300 * time.Millisecond))
+		line, err := answer.ReadSlice('\n')
+		if number == 0 && !strings.HasPrefix(string(line), "HTTP/") {
+			return "other", nil
+		}
+		if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
+			break
+		}
+		if text := strings.Map(printable, string(line)); number > 0 && text != "" {
+			said = new(text[:min(len(text), 120)])
+		}
+	}
+	return "ok", said
+}
+
+func printable(letter rune) rune {
+	if letter < ' ' || letter > '~' {
+		return -1
+	}
+	return letter
+}
+
+// The kernel tells nobody when bytes are acknowledged. So this looks, until one of them holds or the time is over.
+func awaitState(conn *net.TCPConn, limit time.Duration, holds func(*unix.TCPInfo) bool) bool {
+	socket, err := conn.SyscallConn()
+	for until := time.Now().Add(limit); err == nil && time.Now().Before(until); time.Sleep(20 * time.Millisecond) {
+		var state *unix.TCPInfo
+		_ = socket.Control(func(fd uintptr) { state, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) })
+		if state != nil && err == nil && holds(state) {
+			return true
+		}
+	}
+	return false
+}
+
+// The other end acknowledges a FIN at once if more than a handshake arrives.
+func endsInOrder(conn *net.TCPConn) bool {
+	return conn.CloseWrite() != nil ||
+		awaitState(conn, 500*time.Millisecond, func(state *unix.TCPInfo) bool { return state.State != unix.BPF_TCP_FIN_WAIT1 })
+}
+
+// LargePackets needs only the other end's kernel: its program need not read the bytes.
+func (Node) LargePackets(order orders.LargePackets) (answer orders.LargePacketsAnswer, _ error) {
+	for at := range order.Targets {
+		order.Targets[at].Kind = "whole"
+	}
+	flows.NoteProbed(0, order.Targets...)
+	answer.Results = together(order.Targets, func(target orders.Target) orders.Large {
+		return orders.Large{ID: target.ID, Result: sendLarge(target)}
+	})
+	return answer, nil
+}
+
+func sendLarge(target orders.Target) string {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	conn, err := dial(ctx, target, "tcp", false)
+	if err == nil {
+		defer func() { _ = conn.Close() }()
+		// The line has no end, so a web server waits.
+		_, err = io.WriteString(conn, "GET /?"+strings.Repeat("0", 5994))
+	}
+	if outcomeOf(err) == "timeout" {
+		return "stuck"
+	}
+	if err != nil {
+		return "unknown"
+	}
+	result := "stuck"
+	awaitState(conn.(*net.TCPConn), 3*time.Second, func(state *unix.TCPInfo) bool {
+		if state.Bytes_acked > 6000 {
+			result = "passed"
+		} else if state.State == unix.BPF_TCP_CLOSE {
+			result = "unknown"
+		}
+		return result != "stuck"
+	})
+	return result
+}
+
+// TryFreshPod knocks, which reaches neither the server's program nor the recorder of flows.
+func (Node) TryFreshPod(order orders.TryFreshPod) (answer orders.TryFreshPodAnswer, _ error) {
+	const pause = 100 * time.Millisecond
+	target := orders.Target{Address: order.Address.String(), Port: order.Port, Kind: "tcp"}
+	var known pods.Cache
+	for until := time.Now().Add(milliseconds(order.NetworkWithinMs)); time.Now().Before(until); time.Sleep(pause) {
+		all, _ := known.List()
+		for _, pod := range all {
+			if pod.UID == order.UID {
+				target.Netns = pod.Netns
+			}
+		}
+		if target.Netns != "" {
+			flows.NoteProbed(0, target)
+			break
+		}
+	}
+	until := time.Now().Add(milliseconds(order.ForMs))
+	for inARow := 0; inARow < 10 && time.Now().Before(until) && store.Exists(target.Netns); time.Sleep(pause) {
+		one := attempt(target, time.Second, false)
+		answer.Attempts = append(answer.Attempts, one)
+		if inARow++; one.Outcome != "ok" {
+			inARow = 0
+		}
+	}
+	return answer, nil
+}

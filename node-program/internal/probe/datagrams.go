@@ -1,0 +1,135 @@
+package probe
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/flows"
+	"cni-migrate/node-program/internal/kernel"
+	"cni-migrate/node-program/internal/orders"
+)
+
+// counter is a table in a pod. It drops what it counts, so no server gets a datagram, and it touches no other packet.
+type counter struct {
+	orders.Sink
+	chain *nftables.Chain
+}
+
+func (c counter) with(work func(*nftables.Conn) error) error {
+	namespace, err := netns.GetFromPath(c.Netns)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = namespace.Close() }()
+	conn, err := nftables.New(nftables.WithNetNSFd(int(namespace)))
+	if err != nil {
+		return err
+	}
+	return errors.Join(work(conn), conn.Flush())
+}
+
+func (c counter) put(conn *nftables.Conn) error {
+	conn.AddTable(c.chain.Table)
+	conn.AddChain(c.chain)
+	add := func(parts ...expr.Any) {
+		conn.AddRule(&nftables.Rule{Table: c.chain.Table, Chain: c.chain, Exprs: parts})
+	}
+	// In the hook input, fragments are one datagram again. Those of IPv6 only while conntrack is on, as it is for any rule that names it.
+	if c.chain.Table.Family == nftables.TableFamilyIPv6 {
+		add(&expr.Ct{Register: 1, Key: expr.CtKeySTATE})
+	}
+	for number, mark := range c.Marks {
+		add(&expr.Meta{Register: 1, Key: expr.MetaKeyL4PROTO}, &expr.Cmp{Register: 1, Data: []byte{unix.IPPROTO_UDP}},
+			&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 8, Len: uint32(len(mark))},
+			&expr.Cmp{Register: 1, Data: []byte(mark)}, &expr.Counter{}, &expr.Verdict{Kind: expr.VerdictDrop})
+		// The kernel answers each rule, and a socket has room for only so many answers.
+		if number%32 == 31 {
+			if err := conn.Flush(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// A pod with NET_ADMIN can change the table. Only its own marks count.
+func (c counter) take() (counts []orders.Count) {
+	_ = c.with(func(conn *nftables.Conn) error {
+		rules, err := conn.GetRules(c.chain.Table, c.chain)
+		for _, rule := range rules {
+			if len(rule.Exprs) != 6 {
+				continue
+			}
+			mark, isMark := rule.Exprs[3].(*expr.Cmp)
+			if count, isCount := rule.Exprs[4].(*expr.Counter); isMark && isCount && slices.Contains(c.Marks, string(mark.Data)) {
+				counts = append(counts, orders.Count{Mark: string(mark.Data), Packets: int(min(count.Packets, 1<<30))})
+			}
+		}
+		conn.DelTable(c.chain.Table)
+		return err
+	})
+	return counts
+}
+
+// ExpectDatagrams answers with the namespaces that count.
+func (Node) ExpectDatagrams(order orders.ExpectDatagrams) (orders.ExpectDatagramsAnswer, error) {
+	table := &nftables.Table{Name: "cni_migrate_" + order.Token, Family: nftables.TableFamilyIPv4}
+	if order.IsIPv6 {
+		table.Family = nftables.TableFamilyIPv6
+	}
+	chain := &nftables.Chain{
+		Table: table, Name: "input", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityRef(-450),
+	}
+	return hold(order, order.Token, order.ForMs, func() (answer orders.ExpectDatagramsAnswer, end func() orders.CountDatagramsAnswer, _ error) {
+		counts := together(order.Sinks, func(sink orders.Sink) bool {
+			one := counter{sink, chain}
+			return one.with(one.put) == nil
+		})
+		for at, sink := range order.Sinks {
+			if counts[at] {
+				answer.Expecting = append(answer.Expecting, sink.Netns)
+			}
+		}
+		return answer, func() orders.CountDatagramsAnswer {
+			counted := together(order.Sinks, func(sink orders.Sink) []orders.Count { return counter{sink, chain}.take() })
+			return orders.CountDatagramsAnswer{Counted: slices.Concat(counted...)}
+		}, nil
+	})
+}
+
+// CountDatagrams ends the counting.
+func (Node) CountDatagrams(order orders.CountDatagrams) (orders.CountDatagramsAnswer, error) {
+	answer, err := release[orders.CountDatagramsAnswer](order.Token)
+	return answer, kernel.Ignore(err, errEnded)
+}
+
+// SendDatagrams uses one socket for all sizes, so that a Service gives them to one pod. What the sender's kernel refuses is lost.
+func (Node) SendDatagrams(order orders.SendDatagrams) (answer orders.SendDatagramsAnswer, _ error) {
+	var targets []orders.Target
+	for _, source := range order.Sources {
+		targets = append(targets, source.Target)
+	}
+	flows.NoteProbed(0, targets...)
+	ctx, cancel := context.WithDeadline(context.Background(), after(10_000))
+	defer cancel()
+	answer.Sent = slices.Concat(together(order.Sources, func(source orders.Source) (sent []string) {
+		conn, err := dial(ctx, source.Target, "udp", false)
+		if errors.Is(err, errNoNetns) {
+			return nil
+		}
+		for _, one := range source.Datagrams {
+			if sent = append(sent, one.Mark); err == nil {
+				_, _ = fmt.Fprintf(conn, "%-*s", one.Bytes, one.Mark)
+			}
+		}
+		return sent
+	})...)
+	return answer, nil
+}

@@ -1,0 +1,70 @@
+// Package service keeps this program on the node for as long as somebody needs it, and lets systemd run it.
+package service
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/fsnotify/fsnotify"
+	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/kernel"
+	"cni-migrate/node-program/internal/store"
+)
+
+// Programs is on the file system from which K3s runs its own programs, so no host mounts it noexec.
+// Each user has a hard link of its own there, SHA-256.USER, and removes only that. The keeper's is the SHA-256 alone.
+const Programs = "/var/lib/rancher/k3s/data/cni-migrate"
+
+// Path is the name that this program has for a user. The keeper is the empty one.
+func Path(user string) string {
+	digest, _, _ := strings.Cut(filepath.Base(os.Args[0]), ".")
+	return strings.TrimSuffix(filepath.Join(Programs, digest)+"."+user, ".")
+}
+
+// Keep gives it that name.
+func Keep(user string) error {
+	err := unix.Linkat(unix.AT_FDCWD, "/proc/self/exe", unix.AT_FDCWD, Path(user), unix.AT_SYMLINK_FOLLOW)
+	if err := kernel.Ignore(err, fs.ErrExist); err != nil {
+		return &fs.PathError{Op: "link", Path: Path(user), Err: err}
+	}
+	return store.Sync(Programs)
+}
+
+// Drop removes a user's names, of any release, except one.
+func Drop(user, except string) (err error) {
+	names, _ := filepath.Glob(Programs + "/*." + user)
+	for _, name := range names {
+		if name != except {
+			err = errors.Join(err, store.Remove(name))
+		}
+	}
+	// It fails while somebody has a name there.
+	_ = os.Remove(Programs)
+	return err
+}
+
+// Expire ends a visit after an hour, or when the login's processes are ended. It returns once somebody else has ended it.
+func Expire() error {
+	_, _ = unix.Setsid()
+	stopped, late := Stopped(), time.After(time.Hour)
+	var changed chan fsnotify.Event
+	// A host may have no watches left.
+	if watcher, err := fsnotify.NewWatcher(); err == nil && watcher.Add(Programs) == nil {
+		changed = watcher.Events
+	}
+	for store.Exists(Path("visit")) {
+		select {
+		case <-changed:
+		case <-stopped:
+			return Drop("visit", "")
+		case <-late:
+			return Drop("visit", "")
+		}
+	}
+	return nil
+}

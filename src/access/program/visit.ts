@@ -1,0 +1,73 @@
+/** A node gets the program when a command first needs it, and keeps it until the connections are closed. */
+import { MigrateError } from '../../base/errors.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Command, Node, Nodes, Outcome } from '../ssh/node.ts'
+import { script, scriptWithInput } from '../ssh/run.ts'
+import { architectureOf, type Builds, programDigests } from './builds.ts'
+
+const putScript = shellFile(import.meta.url, './put.sh')
+const leaveScript = shellFile(import.meta.url, './leave.sh')
+
+/** How find.sh ends without the program. */
+const lacksProgram = (outcome: Outcome): boolean => outcome.kind === 'exited' && outcome.code === 97
+const succeeded = (outcome: Outcome): boolean => outcome.kind === 'exited' && outcome.code === 0
+
+/** 4 MB for each node, all through this machine's line. */
+const sendingMs = 10 * 60_000
+const leavingMs = 5_000
+
+/** Both scripts count as reading: together they leave nothing. */
+function visit(node: Node, builds: Builds): Node & { leave(): Promise<void> } {
+  let sending: Promise<Outcome> | undefined
+  let hasProgram = false
+  async function send(lacking: Outcome): Promise<Outcome> {
+    const architecture = architectureOf(lacking.stdout.trimEnd().split('\n').at(-1) ?? '')
+    if (architecture === undefined) return { ...lacking, stderr: 'its CPU is neither amd64 nor arm64' }
+    const put = scriptWithInput('put-program', putScript, [programDigests[architecture]], await builds(architecture))
+    return await node.run({ ...put, mode: 'read', timeoutMs: sendingMs })
+  }
+  async function run(command: Command, sendsLeft: number): Promise<Outcome> {
+    const outcome = await node.run(command)
+    // Closing must not wait for a node that is silent.
+    hasProgram = outcome.kind !== 'unknown'
+    if (!lacksProgram(outcome) || sendsLeft === 0) return outcome
+    sending ??= send(outcome).finally(() => {
+      sending = undefined
+    })
+    const sent = await sending
+    return succeeded(sent) ? await run(command, sendsLeft - 1) : sent
+  }
+  return {
+    name: node.name,
+    connect: (host, port) => node.connect(host, port),
+    reconnect: () => node.reconnect(),
+    // Another migrate that leaves just then takes the program along.
+    run: (command) => (command.needsProgram ? run(command, 2) : node.run(command)),
+    async leave() {
+      if (!hasProgram) return
+      try {
+        await node.run({ ...script('leave', leaveScript, []), mode: 'read', timeoutMs: leavingMs, isUrgent: true })
+      } catch (error) {
+        // The program removes itself.
+        if (!(error instanceof MigrateError)) throw error
+      }
+    },
+  }
+}
+
+/** The same nodes, on which commands with `needsProgram` work. */
+export function withProgram(nodes: Nodes, builds: Builds): Nodes {
+  const visits = new Map<string, ReturnType<typeof visit>>()
+  return {
+    names: nodes.names,
+    get(name) {
+      const known = visits.get(name) ?? visit(nodes.get(name), builds)
+      visits.set(name, known)
+      return known
+    },
+    async close() {
+      await Promise.all([...visits.values()].map((one) => one.leave()))
+      await nodes.close()
+    },
+  }
+}

@@ -1,0 +1,31 @@
+/** What the nodes' program does to a node's own network, in every kind of move: node-program/internal/host. Each is safe to repeat. */
+import { z } from 'zod'
+import { asking, nothing, order } from '../../access/program/order.ts'
+
+const plain = order(nothing, nothing)
+
+export const hostOrders = {
+  /** Tries from a systemd unit what a guard and a keeper do there. Changes nothing. */
+  'try-needs': order(nothing, z.object({ unmet: z.array(z.string().max(400)).max(20) })),
+  /**
+   * Removes what an uninstalled Cilium left in the kernel and on disk, except its iptables chains. CNI configurations that it
+   * renamed get their names back. `kept`: paths that were there before it. Fails if a link of Cilium's is still there at the end.
+   */
+  'cilium-leftovers': order(
+    z.object({ files: z.array(z.string()).readonly(), kept: z.array(z.string()).readonly() }),
+    nothing,
+  ),
+  /** The copy of Cilium's direct routes that stands in while an agent starts: docs/facts/stages.md#while-an-agent-starts */
+  'copy-routes': plain,
+  'drop-copied-routes': plain,
+  /** Takes the programs that serve Services off the node's devices. */
+  'free-devices': plain,
+  /** Makes every running pod one of this CNI network, with portmap's rules for its host ports: docs/facts/stages.md#host-ports */
+  'portmap-again': order(z.object({ network: z.string() }), nothing),
+  /** The running pods that were moved in place, by whether they have Cilium's MTUs and routes. Changes nothing. */
+  'look-at-moved': order(nothing, z.object({ like: z.array(z.string()), unlike: z.array(z.string()) })),
+  /** Gives them those. */
+  'mend-pods': plain,
+}
+
+export const askHost = asking(hostOrders)
