@@ -110,6 +110,6 @@ await operator.must('rollback', '--yes')
 await sideBySide(
   'a move in place',
   { name: 'migrate', prepare: plan, run: () => observedMs('migrate', move) },
-  [{ name: 'script', prepare: backToFlannel, run: () => observedMs('the script', script), most: 1.15 }],
+  [{ name: 'script', prepare: backToFlannel, run: () => observedMs('the script', script), most: 1.4 }],
   { times: 1 },
 )

@@ -37,8 +37,6 @@ const packages = [
   ['python3', '/usr/bin/python3'],
 ] as const
 
-const builds = openBuilds(console.error)
-
 /** Starts this benchmark again, as the first process of new namespaces: nothing outlasts it, and the machine's network is not touched. */
 export async function inOwnNamespaces(): Promise<void> {
   // It ignores signals unless it asks for them.
@@ -46,7 +44,7 @@ export async function inOwnNamespaces(): Promise<void> {
   if (process.pid === 1) return
   requireRoot()
   await installMissing(packages, 'the nodes of this benchmark run them', console.log)
-  await builds(process.arch === 'x64' ? 'amd64' : 'arm64')
+  await openBuilds(console.error)(process.arch === 'x64' ? 'amd64' : 'arm64')
   const spaces = ['--net', '--mount', '--pid', '--fork', '--kill-child', '--mount-proc']
   process.exit(await runInTerminal(['unshare', ...spaces, process.execPath, ...process.argv.slice(1)]))
 }
@@ -107,7 +105,7 @@ export async function makeCluster(count: number, ranges: number) {
     patch: async (_kind: unknown, _name: string, _namespace: string, patch: unknown) => decide(patch),
   }
   // A switch uses no more of the world than this.
-  const world = { inventory, nodes, kube, builds, clock: systemClock } as unknown as World
+  const world = { inventory, nodes, kube, clock: systemClock } as unknown as World
   await Promise.all(nodes.names.map((name) => nodes.get(name).reconnect()))
 
   const watched = places.map(({ pid, layout: { own, others } }) => [

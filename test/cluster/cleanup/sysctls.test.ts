@@ -23,7 +23,7 @@ async function restored<Change>(undo: Undo<World, Change>, change: Change, ciliu
   const calls: string[][] = []
   const run = async ({ argv, stdin }: Command) => {
     if (String(stdin).startsWith('# restore-sysctls\n')) calls.push(argv.slice(3))
-    return { kind: 'exited', code: 0, stdout: '', stderr: '' }
+    return { kind: 'exited', code: 0, stdout: '{}', stderr: '' }
   }
   const clean: Facts = someFacts()
   for (const node of Object.values(clean.nodes))

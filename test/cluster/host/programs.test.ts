@@ -11,17 +11,17 @@ const noBtf = on('s1', (node) => {
   node.kernel.btf = false
 })
 
-test('a host needs no ipset, and no tc where Cilium attaches with tcx', () => {
+test('a host needs no ipset, tc or curl', () => {
   expect(found(without('ipset'))).toEqual(found(both()))
-  expect(found(without('tc', { kernel: '6.8.0' }))).toEqual(found(both()))
+  expect(found(both(without('tc', { kernel: '5.14.0-503.el9' }), without('curl')))).toEqual(found(both()))
 })
 
 eachIsTold([
   [
-    'no tc on Rocky Linux',
-    without('tc', { kernel: '5.14.0-503.el9', os: { id: 'rocky', version: '9' } }),
+    'no gzip on Rocky Linux',
+    without('gzip', { os: { id: 'rocky', version: '9' } }),
     'blocks',
-    /has tc on s1: dnf install iproute iproute-tc$/,
+    /has gzip on s1: dnf install gzip$/,
   ],
   [
     'sets that no program can read',

@@ -42,17 +42,11 @@ describe('nodes', () => {
       level === 'fine' ? [] : [`${level} ${target}: ${detail}; ${fix}`],
     )
 
-  test("block without a program, with K3s' own tc, and without a range", () => {
+  test('block without a range', () => {
     const facts = someFacts()
     expect(blocked(facts)).toEqual([])
-    facts.nodes.s1.host.commands = { curl: false, gzip: false, tc: true }
-    facts.nodes.s2.host.bundled = { tc: '/var/lib/rancher/k3s/data/current/bin/tc' }
     facts.kube.nodes[3].podCidr = null
-    expect(blocked(facts)).toEqual([
-      expect.stringMatching(/^blocks s1: it lacks curl, gzip; on s1: apt-get install curl gzip\./),
-      expect.stringMatching(/^blocks s2: it lacks tc; on s2: apt-get install iproute2\./),
-      expect.stringMatching(/^blocks a1: .*no IPv4 pod range/),
-    ])
+    expect(blocked(facts)).toEqual([expect.stringMatching(/^blocks a1: .*no IPv4 pod range/)])
   })
 
   test("block in another run's handover", () => {

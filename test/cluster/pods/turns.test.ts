@@ -97,15 +97,22 @@ describe('two replicas on one node', () => {
       const reachable = clock.nowMs() - startMs >= more.apiAwayMs
       return { ...facts, kube: { ...facts.kube, reachable, pods: reachable ? pods : [] } }
     }
-    const attempt = (line: string) => {
-      const name = /web-\d/.exec(line)?.[0] ?? ''
+    const attempt = ({ id }) => {
+      const name = /web-\d/.exec(id)?.[0] ?? ''
       const listens = stoppedMs.has(name) ? since(name) >= listensAfterMs : listenedBefore
-      return `${line.split('\t')[0]}\t${clock.nowMs()}\t1\t${listens ? 'ok' : 'refused'}\t\n`
+      return {
+        id,
+        atMs: clock.nowMs(),
+        durationMs: 1,
+        outcome: listens ? 'ok' : 'refused',
+        said: null,
+        firstByteMs: null,
+      }
     }
     const run = async ({ argv, stdin, mode }: Command) => {
       if (mode === 'write') for (const id of argv.slice(4)) stoppedMs.set(id, clock.nowMs())
       else if (!more.canProbe) throw new UnreachableError('s1: no answer')
-      const stdout = mode === 'read' ? String(stdin).trim().split('\n').map(attempt).join('') : ''
+      const stdout = mode === 'read' ? JSON.stringify({ attempts: JSON.parse(stdin).targets.map(attempt) }) : ''
       return { kind: 'exited', code: 0, stdout, stderr: '', durationMs: 1 } as const
     }
     const world = { nodes: { get: () => ({ name: 's1', run }) }, look, clock, probe: { follow: async () => {} } }

@@ -6,11 +6,15 @@ test('a pod that ends while it is probed is no failure, and one that goes silent
   const names = ['client', 'silent', 'deleted', 'ending']
   const facts = clusterFacts(names.map((name) => ({ namespace: 'shop', name, node: 'n1' })))
   Object.assign(facts.kube, { services: [], cilium: { config: {} } })
-  const answer = (id: string) => {
+  const answer = ({ id }) => {
     const outcome = id.startsWith('node:') || id.includes('>shop/client') ? 'ok' : 'timeout'
-    return `${id}\t1700000000000\t1\t${outcome}\t\n`
+    return { id, atMs: 1, durationMs: 1, outcome, said: null, firstByteMs: null }
   }
-  const run = async ({ stdin }) => ({ kind: 'exited', code: 0, stdout: stdin.match(/^\S+/gm).map(answer).join('') })
+  const run = async ({ stdin }) => ({
+    kind: 'exited',
+    code: 0,
+    stdout: JSON.stringify({ attempts: JSON.parse(stdin).targets.map(answer) }),
+  })
   const pods = [{ uid: 'u0' }, { uid: 'u1' }, { uid: 'u3', deletionTimestamp: '2026-01-01T00:00:00Z' }]
   const list = async ({ kind }) => (kind === 'Pod' ? pods.map((metadata) => ({ metadata })) : [])
   const { policies } = await probeState({ get: () => ({ run }) }, { list }, facts)
