@@ -4,11 +4,11 @@
  */
 import { join } from 'node:path'
 import { mustRun } from '../src/base/program.ts'
-import { shellFile } from '../src/base/shell-file.ts'
 import { podSuffix } from '../src/cluster/flows/names.ts'
 import { table } from '../src/report/table.ts'
+import { buildProgram, placeProgram } from '../test/support/program.ts'
 
-const program = shellFile(import.meta.url, '../src/cluster/flows/node/recorder.sh')
+await buildProgram()
 const node = join(import.meta.dirname, 'support/flows-node.sh')
 
 /** The flows that the table ends with, new connections a second, and seconds. */
@@ -21,7 +21,7 @@ const loads = {
 const rows: string[][] = []
 for (const [name, load] of Object.entries(loads)) {
   const namespaces = ['unshare', '--net', '--mount', '--pid', '--fork', '--mount-proc'] as const
-  const said = await mustRun([...namespaces, 'bash', node, program, podSuffix, ...load.map(String)])
+  const said = await mustRun([...namespaces, 'bash', node, placeProgram, podSuffix, ...load.map(String)])
   rows.push([name, ...said.trim().split(' ')])
 }
 const head = ['', 'in conntrack', 'flows', 'table, kB', 'not read, s', 'recorder, % of a core', 'conntrack -E, %']

@@ -1,11 +1,11 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { release } from 'node:os'
 import type { TestProject } from 'vitest/node'
-import { openBuilds } from '../src/access/program/builds.ts'
 import { canRunNodes, installMissing } from '../src/lab/host.ts'
 import { installPostgres } from './fleet/support/postgres.ts'
 import { standin } from './lab/support/standin.ts'
 import { installChromium } from './support/chromium.ts'
+import { buildProgram } from './support/program.ts'
 
 const packages = [
   ['iptables', '/usr/sbin/iptables-nft|/sbin/iptables-nft'],
@@ -40,7 +40,7 @@ export default async function setup({ name }: TestProject): Promise<void> {
   // Here, because test files that run side by side can't both install it.
   await installPostgres(console.log)
   // Here, because no test's time limit has room for a build.
-  await openBuilds(console.log)(process.arch === 'x64' ? 'amd64' : 'arm64')
+  await buildProgram()
   if (name !== 'machine') return
   await installMissing(handoverPackages, 'the handover runs here with them', console.log)
   await installChromium()

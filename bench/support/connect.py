@@ -1,4 +1,4 @@
-"""For ../drops.ts: short TCP connections between pods, each with a question and an answer. FLOWS RATE NAMESPACE_FILE=ADDRESS..."""
+"""For ../in-place/trial.ts: short TCP connections between pods, each with a question and an answer. FLOWS RATE NAMESPACE_FILE=ADDRESS..."""
 import ctypes, itertools, os, socket, sys, time
 
 flows, rate = map(int, sys.argv[1:3])

@@ -1,4 +1,4 @@
-/** The nodes' program for nodes of tests. test/machine-setup.ts has built it. */
+/** The nodes' program for nodes of tests. */
 import { machine } from 'node:os'
 import { architectureOf, cachedAt, openBuilds, programDigests } from '../../src/access/program/builds.ts'
 import { withProgram } from '../../src/access/program/visit.ts'
@@ -7,6 +7,8 @@ import type { Node, Nodes } from '../../src/access/ssh/node.ts'
 export const digest = programDigests[architectureOf(machine())]
 export const programs = '/var/lib/rancher/k3s/data/cni-migrate'
 const builds = openBuilds(console.log)
+
+export const buildProgram = () => builds(architectureOf(machine()))
 
 /** They get it as nodes over SSH do. */
 export const visited = (names: string[], get: (name: string) => Pick<Node, 'name' | 'run'>): Nodes =>

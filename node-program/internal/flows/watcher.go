@@ -21,7 +21,7 @@ import (
 var subnetCopy, listFile = watcher.folder() + "/subnet.env", watcher.folder() + "/worked"
 
 // What Cilium's agent spends on sending the events can't be told from its other work.
-// It is about this many times what the monitor spends on printing them (bench/drops.ts).
+// It is about this many times what the monitor spends on printing them (bench/in-place/trial.ts).
 const agentsShare = 3
 
 type watching struct {

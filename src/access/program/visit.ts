@@ -12,7 +12,7 @@ const leaveScript = shellFile(import.meta.url, './leave.sh')
 const lacksProgram = (outcome: Outcome): boolean => outcome.kind === 'exited' && outcome.code === 97
 const succeeded = (outcome: Outcome): boolean => outcome.kind === 'exited' && outcome.code === 0
 
-/** 4 MB for each node, all through this machine's line. */
+/** 5 MB for each node, all through this machine's line. */
 const sendingMs = 10 * 60_000
 const leavingMs = 5_000
 
