@@ -57,7 +57,7 @@ test('renewing or arming it again restarts its time, and keeps what it saved fir
   await onNode(lab, 's1', 'ip address add 192.0.2.1/32 dev lo')
   expect(await arm(60_000)).toBe('renewed')
   expect(await due()).not.toBe(second)
-  expect(await onNode(lab, 's1', 'cat /var/lib/cni-migrate/r1/guard/addresses')).not.toContain('192.0.2.1')
+  expect(await onNode(lab, 's1', 'cat /var/lib/cni-migrate/r1/guard/network')).not.toContain('"192.0.2.1"')
   await onNode(lab, 's1', 'ip address del 192.0.2.1/32 dev lo')
   await guards.disarm('s1', run)
   await expect(guards.renew('s1', run)).rejects.toThrow()

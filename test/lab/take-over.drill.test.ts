@@ -8,7 +8,7 @@ import { clusterDns } from '../../src/lab/scenarios/manifests.ts'
 import { checkOut } from '../support/earlier-release.ts'
 import { takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
-import { mustMigrate } from './support/migrate.ts'
+import { migrate, mustMigrate } from './support/migrate.ts'
 import { traces } from './support/traces.ts'
 import { startWitness } from './support/witness.ts'
 
@@ -46,10 +46,19 @@ test('one is switched back, and then rolled back', async () => {
   for (const node of lab.nodes) expect(await traces(lab, node.name)).toBe('')
 })
 
-test('one is committed', async () => {
+test('one keeps its flows, and is committed', async () => {
   await earlierTrial()
-  const said = await mustMigrate(lab, 'resume', '--yes')
-  for (const words of ['replaced the keeper', 'the run is finished']) expect(said).toContain(words)
+  // Without the time of each line's last sighting.
+  const tables = () => onBoth(`sed -nE 's/^(record [0-9]+) .*/\\1/p; s/^(flow .* 1 0 [0-9]+) [0-9]+$/\\1/p' /run/cni-migrate-drops/table`)
+  await expect.poll(async () => (await tables()).join(), { timeout: 60_000, interval: 1_000 }).toContain('flow ')
+  const before = await tables()
+  const renewed = await migrate(lab, ['resume', '--until', 'trial', '--yes'])
+  for (const what of ['the keeper', 'the service cni-migrate-drops']) expect(renewed.stdout).toContain(`replaced ${what}`)
+  // It writes its own table when it ends.
+  await onBoth('systemctl restart cni-migrate-drops')
+  for (const [at, table] of (await tables()).entries())
+    expect(table.split('\n')).toEqual(expect.arrayContaining(before[at].split('\n')))
+  expect(await mustMigrate(lab, 'resume', '--yes')).toContain('the run is finished')
   for (const left of await onBoth('ip -o link; ls /etc/systemd/system /var/lib/rancher/k3s/data'))
     expect(left).not.toMatch(/flannel|cni-migrate/)
 })
