@@ -85,7 +85,8 @@ for (const one of traffic) one.kill()
 async function startsMs(): Promise<number[]> {
   async function sums() {
     const metrics = (await ask(lab, 'GET', `/api/v1/nodes/${here.name}/proxy/metrics`))?.text ?? ''
-    const sumOf = (name: string) => new RegExp(`^kubelet_${name}_duration_seconds_sum\\S* (\\S+)`, 'm').exec(metrics)?.[1]
+    const sumOf = (name: string) =>
+      new RegExp(`^kubelet_${name}_duration_seconds_sum\\S* (\\S+)`, 'm').exec(metrics)?.[1]
     return ['pod_start', 'run_podsandbox'].map((name) => 1000 * Number(sumOf(name) ?? 0))
   }
   const all: number[][] = []

@@ -17,7 +17,7 @@ export interface Ended {
 }
 
 export interface ProgramOptions {
-  stdin?: string
+  stdin?: string | Uint8Array
   /** Variables on top of this process's own; undefined removes one. */
   env?: NodeJS.ProcessEnv
   cwd?: string

@@ -49,11 +49,13 @@ test('one is switched back, and then rolled back', async () => {
 test('one keeps its flows, and is committed', async () => {
   await earlierTrial()
   // Without the time of each line's last sighting.
-  const tables = () => onBoth(`sed -nE 's/^(record [0-9]+) .*/\\1/p; s/^(flow .* 1 0 [0-9]+) [0-9]+$/\\1/p' /run/cni-migrate-drops/table`)
+  const tables = () =>
+    onBoth(`sed -nE 's/^(record [0-9]+) .*/\\1/p; s/^(flow .* 1 0 [0-9]+) [0-9]+$/\\1/p' /run/cni-migrate-drops/table`)
   await expect.poll(async () => (await tables()).join(), { timeout: 60_000, interval: 1_000 }).toContain('flow ')
   const before = await tables()
   const renewed = await migrate(lab, ['resume', '--until', 'trial', '--yes'])
-  for (const what of ['the keeper', 'the service cni-migrate-drops']) expect(renewed.stdout).toContain(`replaced ${what}`)
+  for (const what of ['the keeper', 'the service cni-migrate-drops'])
+    expect(renewed.stdout).toContain(`replaced ${what}`)
   // It writes its own table when it ends.
   await onBoth('systemctl restart cni-migrate-drops')
   for (const [at, table] of (await tables()).entries())

@@ -21,8 +21,8 @@ import (
 var subnetCopy, listFile = watcher.folder() + "/subnet.env", watcher.folder() + "/worked"
 
 // What Cilium's agent spends on sending the events can't be told from its other work.
-// It is about this many times what the monitor spends on printing them (bench/in-place/trial.ts).
-const agentsShare = 3
+// It is two to three times what the monitor spends on printing them.
+const agentsShare = 2.5
 
 type watching struct {
 	listener
@@ -52,7 +52,7 @@ func (w *watching) spent() time.Duration {
 		more := max(0, usedBy(w.monitor.Pid())-w.monitorUsed)
 		// Its start costs the agent nothing.
 		if spent += more; w.monitorUsed > 0 {
-			spent += agentsShare * more
+			spent += time.Duration(agentsShare * float64(more))
 		}
 		w.monitorUsed += more
 	}

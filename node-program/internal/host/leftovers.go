@@ -31,7 +31,6 @@ func removeFromLinks() error {
 	links, err := kernel.Links()
 	for _, link := range links {
 		if isCiliums(link.Attrs().Name) {
-			kernel.LetWatchersRead()
 			// It may have gone with its peer.
 			_ = netlink.LinkDel(link)
 			continue

@@ -1,13 +1,14 @@
 import type { Node } from '../../../src/access/ssh/node.ts'
 import type { Lab } from '../../../src/lab/lab.ts'
+import { visited } from '../../support/program.ts'
 
 /** A node of a lab past sshd: also one that the operator's side can no longer reach. */
 export function labNode(lab: Lab, name: string): Node {
-  return {
+  const bare: Node = {
     name,
     async run({ argv, stdin }) {
       const startedMs = performance.now()
-      const input = stdin === undefined ? {} : { stdin: Buffer.from(stdin).toString() }
+      const input = stdin === undefined ? {} : { stdin }
       const { code, stdout, stderr } = await lab.exec(name, argv, input)
       return { kind: 'exited', code, stdout, stderr, durationMs: performance.now() - startedMs }
     },
@@ -16,4 +17,5 @@ export function labNode(lab: Lab, name: string): Node {
     },
     async reconnect() {},
   }
+  return visited([name], () => bare).get(name)
 }
