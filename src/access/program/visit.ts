@@ -1,6 +1,7 @@
 /** A node gets the program when a command first needs it, and keeps it until the connections are closed. */
 import { MigrateError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
+import { UnreachableError } from '../ssh/errors.ts'
 import type { Command, Node, Nodes, Outcome } from '../ssh/node.ts'
 import { script, scriptWithInput } from '../ssh/run.ts'
 import { architectureOf, type Builds, programDigests } from './builds.ts'
@@ -19,7 +20,7 @@ const leavingMs = 5_000
 /** Both scripts count as reading: together they leave nothing. */
 function visit(node: Node, builds: Builds): Node & { leave(): Promise<void> } {
   let sending: Promise<Outcome> | undefined
-  let hasProgram = false
+  let [hasProgram, isSilent] = [false, false]
   async function send(lacking: Outcome): Promise<Outcome> {
     const architecture = architectureOf(lacking.stdout.trimEnd().split('\n').at(-1) ?? '')
     if (architecture === undefined) return { ...lacking, stderr: 'its CPU is neither amd64 nor arm64' }
@@ -28,8 +29,7 @@ function visit(node: Node, builds: Builds): Node & { leave(): Promise<void> } {
   }
   async function run(command: Command, sendsLeft: number): Promise<Outcome> {
     const outcome = await node.run(command)
-    // Closing must not wait for a node that is silent.
-    hasProgram = outcome.kind !== 'unknown'
+    hasProgram = true
     if (!lacksProgram(outcome) || sendsLeft === 0) return outcome
     sending ??= send(outcome).finally(() => {
       sending = undefined
@@ -41,10 +41,20 @@ function visit(node: Node, builds: Builds): Node & { leave(): Promise<void> } {
     name: node.name,
     connect: (host, port) => node.connect(host, port),
     reconnect: () => node.reconnect(),
-    // Another migrate that leaves just then takes the program along.
-    run: (command) => (command.needsProgram ? run(command, 2) : node.run(command)),
+    async run(command) {
+      try {
+        // Another migrate that leaves just then takes the program along.
+        const outcome = await (command.needsProgram ? run(command, 2) : node.run(command))
+        isSilent = outcome.kind === 'unknown'
+        return outcome
+      } catch (error) {
+        isSilent = error instanceof UnreachableError
+        throw error
+      }
+    },
     async leave() {
-      if (!hasProgram) return
+      // Closing must not wait for a node that is down.
+      if (!hasProgram || isSilent) return
       try {
         await node.run({ ...script('leave', leaveScript, []), mode: 'read', timeoutMs: leavingMs, isUrgent: true })
       } catch (error) {
