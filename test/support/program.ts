@@ -1,14 +1,14 @@
 /** The nodes' program for nodes of tests. */
-import { machine } from 'node:os'
-import { architectureOf, cachedAt, openBuilds, programDigests } from '../../src/access/program/builds.ts'
+import { cachedAt, openBuilds, programDigests } from '../../src/access/program/builds.ts'
 import { withProgram } from '../../src/access/program/visit.ts'
 import type { Node, Nodes } from '../../src/access/ssh/node.ts'
 
-export const digest = programDigests[architectureOf(machine())]
+const architecture = process.arch === 'x64' ? 'amd64' : 'arm64'
+export const digest = programDigests[architecture]
 export const programs = '/var/lib/rancher/k3s/data/cni-migrate'
 const builds = openBuilds(console.log)
 
-export const buildProgram = () => builds(architectureOf(machine()))
+export const buildProgram = () => builds(architecture)
 
 /** They get it as nodes over SSH do. */
 export const visited = (names: string[], get: (name: string) => Pick<Node, 'name' | 'run'>): Nodes =>
