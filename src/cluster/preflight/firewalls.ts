@@ -88,6 +88,9 @@ interface Wording {
   firewalld(zones: readonly Zone[], stopped: Packet): string[]
 }
 
+/** For now and for later. A reload would empty iptables: policies are then open until kube-router's next sync. */
+export const forFirewalld = (option: string): string => `firewall-cmd ${option} && firewall-cmd --permanent ${option}`
+
 /** The commands for each firewall that stops one of the packets. */
 function commandsFor({ firewall }: NodeFacts, packets: readonly Packet[], wording: Wording): string {
   const { ufw, firewalld } = firewall ?? {}
@@ -99,8 +102,7 @@ function commandsFor({ firewall }: NodeFacts, packets: readonly Packet[], wordin
   const options = packets.flatMap((packet) =>
     firewalld && byFirewalld(firewalld, packet) !== 'open' ? wording.firewalld(firewalld, packet) : [],
   )
-  for (const option of new Set(options)) commands.push(`firewall-cmd --permanent ${option}`)
-  return [...commands, ...(options.length > 0 ? ['firewall-cmd --reload'] : [])].join(' && ')
+  return [...commands, ...[...new Set(options)].map(forFirewalld)].join(' && ')
 }
 
 /** Lets everything in from the packets' sources. */

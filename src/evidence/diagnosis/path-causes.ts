@@ -5,6 +5,7 @@ import { isInCidr } from '../../cluster/facts/cidr.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { ciliumOf, kubeRouter } from '../../cluster/policies/enforcers.ts'
 import { type End, judgeOf } from '../../cluster/policies/verdict.ts'
+import { forFirewalld } from '../../cluster/preflight/firewalls.ts'
 import { outside } from '../../cluster/probes/entrances.ts'
 import type { TrafficPath } from '../../cluster/probes/facts.ts'
 import { type Backend, backendsOf, nodeEnd } from '../../cluster/probes/pair-policies.ts'
@@ -58,10 +59,7 @@ const firewall: Finder = ({ kind, from, address }, now, before) => {
   const [name] = Object.entries(admitted).find(([, ranges]) => admits(ranges, was) && !admits(ranges, is)) ?? []
   if (name === undefined) return null
   const range = now.kube.cilium.config?.['cluster-pool-ipv4-cidr'] ?? 'POD-RANGE'
-  const command =
-    name === 'ufw'
-      ? `ufw allow from ${range}`
-      : `firewall-cmd --permanent --zone=trusted --add-source=${range} && firewall-cmd --reload`
+  const command = name === 'ufw' ? `ufw allow from ${range}` : forFirewalld(`--zone=trusted --add-source=${range}`)
   return { says: `${name} allows the pods' former range, and not their new one`, fix: `on these nodes: ${command}` }
 }
 

@@ -110,7 +110,7 @@ describe('with dual-stack, a rule for the IPv4 range alone blocks:', () => {
     [ufw(rule('Anywhere', '10.42.0.0/16')), 'ufw allow from fd00:42::/56'],
     [
       { firewalld: [zone({ name: 'trusted', target: 'ACCEPT', sources: ['10.42.0.0/16'] })] },
-      'firewall-cmd --permanent --zone=trusted --add-source=fd00:42::/56 && firewall-cmd --reload',
+      'firewall-cmd --zone=trusted --add-source=fd00:42::/56 && firewall-cmd --permanent --zone=trusted --add-source=fd00:42::/56',
     ],
   ])('%j', (firewall, fix) => {
     expect(firewallOpen(dual(firewall), keepInventory)[0]).toMatchObject({ level: 'blocks', fix })
