@@ -9,6 +9,7 @@ import { readChart } from '../lab/download/chart.ts'
 import { downloadK3s, giveFiles } from '../lab/download/download.ts'
 import type { Progress } from '../lab/download/file.ts'
 import { checkRelease, isRelease, isVersion } from '../lab/download/k3s-release.ts'
+import { addHost, hostNames } from '../lab/hosts/choice.ts'
 import { hasKit, type LabK3s, projectKit, readKit } from '../lab/kit.ts'
 import type { LabOptions } from '../lab/lab.ts'
 import { places } from '../lab/layout.ts'
@@ -29,7 +30,7 @@ export interface K3sFlags {
   mirror?: Mirrors | undefined
 }
 
-type Defaults = Readonly<Record<'servers' | 'agents' | 'datastore' | 'iptables' | 'k3s', string>>
+type Defaults = Readonly<Record<'servers' | 'agents' | 'datastore' | 'iptables' | 'host' | 'k3s', string>>
 
 const kernelNames = Object.entries(debianKernels)
   .map(([name, { linux }]) => `${name} (Linux ${linux})`)
@@ -54,6 +55,12 @@ export function withLabOptions(command: Command, defaults: Defaults): Command {
         '--vm <node[=kernel]>',
         `make this node (s1, a1, ... or all) a virtual machine. Its kernel: ${kernelNames}, or a file (default: ${defaultKernel}). Can be repeated`,
       ).argParser(addVm),
+    )
+    .addOption(
+      new Option(
+        '--host <node=kind>',
+        `give this node (s1, a1, ... or all) the habits of a kind of host: ${hostNames.join(', ')}. It stays Debian, and is neither Ubuntu nor RHEL (default: ${defaults.host}). Can be repeated`,
+      ).argParser(addHost),
     )
     .option(
       '--k3s <release>',
@@ -104,12 +111,14 @@ export async function localK3s({ k3s, images, chart }: K3sFlags): Promise<LabK3s
  * @returns a function for a K3s that must be downloaded
  */
 export async function chosenK3s(
-  flags: K3sFlags & Pick<LabOptions, 'vm' | 'flannelBackend' | 'dualStack'>,
+  flags: K3sFlags & Pick<LabOptions, 'vm' | 'host' | 'flannelBackend' | 'dualStack'>,
 ): Promise<NonNullable<LabOptions['k3s']>> {
   const { k3s, inventory, mirror } = flags
   const local = await localK3s(flags)
   if (local !== undefined) return local
-  const needsRelease = flags.vm !== undefined || flags.dualStack || (flags.flannelBackend ?? 'vxlan') !== 'vxlan'
+  const hasHabits = [...(flags.host?.values() ?? [])].some((kind) => kind !== 'plain')
+  const needsRelease =
+    flags.vm !== undefined || hasHabits || flags.dualStack || (flags.flannelBackend ?? 'vxlan') !== 'vxlan'
   const kit = k3s === undefined && !needsRelease ? projectKit() : undefined
   if (kit !== undefined) {
     if (inventory === undefined && mirror === undefined) return kit

@@ -42,6 +42,7 @@ export function labCommand(): Command {
     agents: "the scenario's, mostly 1",
     datastore: 'sqlite for one server of a release, else etcd',
     iptables: "the scenario's, mostly nft",
+    host: 'plain',
     k3s: 'stable; with -i: like; in a clone: its kit',
   })
     .addOption(new Option('--flannel-backend <name>', 'backend of flannel (default: vxlan)').choices(backendNames))
@@ -100,7 +101,7 @@ export function labCommand(): Command {
 }
 
 type UpFlags = Required<Pick<LabOptions, 'name' | 'scenario'>> &
-  Pick<LabOptions, 'servers' | 'agents' | 'datastore' | 'iptables' | 'vm' | 'flannelBackend' | 'dualStack'> &
+  Pick<LabOptions, 'servers' | 'agents' | 'datastore' | 'iptables' | 'vm' | 'host' | 'flannelBackend' | 'dualStack'> &
   K3sFlags & { json?: true }
 
 type Mendable = FaultName | 'cut-off'
@@ -185,8 +186,9 @@ function labText(lab: LabSummary): string {
   const state = lab.complete ? 'complete' : `incomplete. To remove it: migrate lab down --name ${lab.name}`
   const nodes = lab.nodes.map((node) => {
     const vm = node.vm ? `  virtual machine, Linux ${node.vm.kernel}${node.vm.isEmulated ? ', emulated' : ''}` : ''
+    const host = node.host ? `  ${node.host}` : ''
     const broken = node.faults.length > 0 ? `  faults: ${node.faults.join(', ')}` : ''
-    return `  ${node.name.padEnd(4)} ${node.role.padEnd(6)} ${node.address}  ${node.pid === null ? 'off' : 'on'}${vm}${broken}\n`
+    return `  ${node.name.padEnd(4)} ${node.role.padEnd(6)} ${node.address}  ${node.pid === null ? 'off' : 'on'}${host}${vm}${broken}\n`
   })
   return `${lab.name}  ${lab.scenario ?? 'scenario unknown'}  made ${made}  ${state}\n${nodes.join('')}`
 }

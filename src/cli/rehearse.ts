@@ -40,6 +40,7 @@ export function rehearseCommand(): Command {
     agents: 'as your cluster, up to 4 nodes in all',
     datastore: 'as your cluster',
     iptables: 'as your cluster',
+    host: 'as your cluster',
     k3s: 'like',
   })
     .option('--keep', 'keep the copy, to look at it. After a failure it is always kept')
@@ -113,7 +114,11 @@ export function rehearseCommand(): Command {
 }
 
 /** When no option chose a K3s and the cluster's own can't be had, a project with a kit rehearses with that. */
-async function downloadedK3s({ k3s, mirror, vm }: RehearseFlags, facts: Facts, { cilium }: Inventory): Promise<LabK3s> {
+async function downloadedK3s(
+  { k3s, mirror, vm, host }: RehearseFlags,
+  facts: Facts,
+  { cilium }: Inventory,
+): Promise<LabK3s> {
   const versions = Object.values(facts.nodes).map((node) => node.k3s.version)
   try {
     return await download(
@@ -122,7 +127,7 @@ async function downloadedK3s({ k3s, mirror, vm }: RehearseFlags, facts: Facts, {
       mirror,
     )
   } catch (error) {
-    const kit = k3s === undefined && mirror === undefined && vm === undefined ? projectKit() : undefined
+    const kit = [k3s, mirror, vm, host].every((flag) => flag === undefined) ? projectKit() : undefined
     if (kit === undefined || !(error instanceof MigrateError)) throw error
     say(`warning: ${error.message}`)
     say(`The copy runs ${kit.summary} instead. For a real K3s: ${error.context.next}`)

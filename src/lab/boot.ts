@@ -5,6 +5,7 @@ import { mustRun } from '../base/program.ts'
 import { commandLine, quote } from '../base/quote.ts'
 import { bindsOf, nodeOnNodes, ownCommand } from './application.ts'
 import { type Component, components } from './components.ts'
+import { hostKinds, trustedZone, uplinkFile } from './hosts/kinds.ts'
 import { type K3sConfigPlace, k3sFiles } from './k3s-files.ts'
 import { buildKit, isKit, type LabK3s } from './kit.ts'
 import { labDir, type PlannedNode } from './layout.ts'
@@ -58,7 +59,12 @@ export async function bootMachines(
   const machines = nodes.map((node) => ({ node, machine: machineOf(state, node) }))
   await Promise.all(
     machines.map(({ node, machine }) => {
-      const files = [...k3sOf(options, scenario, nodes, node, token), ...built, ...(scenario.files ?? [])]
+      const files = [
+        ...k3sOf(options, scenario, nodes, node, token),
+        ...built,
+        ...(scenario.files ?? []),
+        ...hostFiles(machine, scenario),
+      ]
       return createMachine(machine, nodes, authorizedKey, files)
     }),
   )
@@ -69,7 +75,7 @@ export async function bootMachines(
       const kernel = options.kernels.get(node.name)
       if (!isKit(k3s)) await installOn(machine, k3s, kernel, say)
       await powerOn(machine)
-      await finishMachine(state, node.name, sudoPassword)
+      await finishMachine(state, node.name, sudoPassword, scenario.firewalls?.has(node.name) ?? true)
       if (isEmulated(name, node.name)) say(`${node.name} is emulated, and slow: KVM does not work on this machine`)
     }),
   )
@@ -116,9 +122,16 @@ export const machineOf = (state: LabState, node: PlannedNode): Machine => ({
   name: node.name,
   address: node.address,
   dualStack: state.dualStack === true,
-  rootfs: state.rootfs,
+  rootfs: state.hosts?.[node.name]?.rootfs ?? state.rootfs,
+  host: state.hosts?.[node.name]?.kind,
   binds: bindsOf(state.kit?.shares),
 })
+
+function hostFiles({ name, host, address, dualStack }: Machine, { firewalls }: Scenario): OwnFile[] {
+  if (host === undefined) return []
+  const trusted = firewalls?.get(name)
+  return [uplinkFile(host, address, dualStack), ...(trusted === undefined ? [] : [trustedZone(trusted)])]
+}
 
 function k3sOf(
   options: Installed,
@@ -144,8 +157,8 @@ function k3sOf(
 }
 
 /** Settings that are easier to make with the node's own programs than in its files. */
-async function finishMachine(state: LabState, node: string, sudoPassword: string): Promise<void> {
-  const inside = async (argv: [string, ...string[]], stdin = '', why = '') => {
+async function finishMachine(state: LabState, node: string, sudoPassword: string, hasFirewall: boolean): Promise<void> {
+  const inside = async (argv: readonly [string, ...string[]], stdin = '', why = '') => {
     const { code, stderr } = await execIn(state.name, node, argv, { stdin })
     if (code !== 0)
       throw new FailedError(`${node}: ${argv.join(' ')} failed with exit code ${code}: ${stderr.trim()}${why}`)
@@ -154,7 +167,7 @@ async function finishMachine(state: LabState, node: string, sudoPassword: string
   for (const name of ['kubectl', 'crictl', 'ctr']) await inside(['ln', '-s', 'k3s', `/usr/local/bin/${name}`])
   if (state.kit === undefined) {
     // A release of K3s brings its own, so few hosts have these.
-    await inside(['mkdir', hiddenPrograms])
+    await inside(['mkdir', '-p', hiddenPrograms])
     await inside(['mv', '/usr/sbin/ipset', '/usr/sbin/conntrack', hiddenPrograms])
   }
   if (state.iptables === 'legacy') {
@@ -162,6 +175,9 @@ async function finishMachine(state: LabState, node: string, sudoPassword: string
       await inside(['update-alternatives', '--quiet', '--set', family, `/usr/sbin/${family}-legacy`])
     }
   }
+  // After the choice of iptables, whose rules ufw writes.
+  const host = state.hosts?.[node]
+  if (host !== undefined && hasFirewall) await inside(hostKinds[host.kind].firewallOn)
   // A virtual machine would lose these in a power failure.
   if (isVm(state.name, node)) await inside(['sync'])
   if (state.kit === undefined) return

@@ -8,6 +8,9 @@ import { applyWorkload, startCluster, waitForKubeRouter } from './cluster.ts'
 import { type Component, chooseComponents } from './components.ts'
 import { type Fault, type FaultName, mishaps } from './faults.ts'
 import { prepareHost } from './host.ts'
+import { checkHosts, type HostChoice } from './hosts/choice.ts'
+import type { HostKind } from './hosts/kinds.ts'
+import { prepareHosts } from './hosts/prepare.ts'
 import type { K3sConfigPlace } from './k3s-files.ts'
 import { type Abilities, abilitiesOf, archivesOf, isKit, type LabK3s, projectKit } from './kit.ts'
 import {
@@ -52,6 +55,8 @@ export interface LabOptions extends PodNetwork {
   iptables?: 'nft' | 'legacy'
   /** The nodes that are virtual machines. Default: none. */
   vm?: VmChoice | undefined
+  /** The nodes that have the habits of another system. Default: none. */
+  host?: HostChoice | undefined
   k3sConfig?: K3sConfigPlace
   /** Default: the project's kit. A function is called when the other options are checked. */
   k3s?: LabK3s | (() => Promise<RealK3s>)
@@ -66,13 +71,16 @@ interface LabNode extends PlannedNode {
   pid: number | null
   /** Absent: it is a container. */
   vm?: { kernel: string; isEmulated: boolean }
+  /** Absent: it is plain. */
+  host?: HostKind
 }
 
-function nodesOf({ name, nodes, kernels }: LabState): LabNode[] {
+function nodesOf({ name, nodes, kernels, hosts }: LabState): LabNode[] {
   return nodes.map((node) => {
     const kernel = kernels?.[node.name]
     const vm = kernel === undefined ? {} : { vm: { kernel, isEmulated: isEmulated(name, node.name) } }
-    return { ...node, pid: leaderOf(name, node.name)?.pid ?? null, ...vm }
+    const host = hosts?.[node.name]?.kind
+    return { ...node, pid: leaderOf(name, node.name)?.pid ?? null, ...vm, ...(host && { host }) }
   })
 }
 
@@ -86,7 +94,7 @@ export interface Lab {
   /** Network namespace of the operator's side, as `ip netns` names it. */
   operatorNamespace: string
   /** Runs a program on a node as root, on a container without SSH: for tests that check what the product did. */
-  exec(node: string, argv: readonly [string, ...string[]], options?: { stdin?: string }): Promise<Ended>
+  exec(node: string, argv: readonly [string, ...string[]], options?: Pick<ProgramOptions, 'stdin'>): Promise<Ended>
   /** Runs a program on this machine, in the network of the operator's side. `migrate` is on its PATH. */
   run(argv: readonly [string, ...string[]], options?: ProgramOptions): Promise<Ended>
 }
@@ -105,6 +113,7 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
   const nodes = planNodes(servers, options.agents ?? scenario.agents ?? 1)
   checkScenario(scenarioName, scenario, nodes.length, options, abilitiesOf(chosen))
   const vms = checkVms(options.vm, nodes, chosen)
+  const kinds = checkHosts(options.host, nodes, chosen)
   await checkPodNetwork(options, { isKit: isKit(chosen), hasContainers: vms.size < nodes.length })
   const say = options.say ?? (() => {})
   checkNameIsFree(name)
@@ -119,6 +128,7 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
     for (const { component, images } of lacking) say(`${component} is disabled: no archive has ${images.join(' or ')}`)
   }
   const rootfs = await ensureRootfs(say)
+  const hosts = await prepareHosts(kinds, vms, rootfs, say)
   const kernels = await prepareVms(vms, say)
   mkdirSync(places.state, { recursive: true, mode: 0o700 })
   // Two `up` with the same name at once: the second fails here.
@@ -135,6 +145,7 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
     ...(kernels.size === 0
       ? {}
       : { kernels: Object.fromEntries([...kernels].map(([node, { release }]) => [node, release])) }),
+    ...(kinds.size > 0 && { hosts }),
     ...(isKit(k3s) ? { kit: { shares: k3s.shares, faults: k3s.faults } } : {}),
   }
   writeState(state)

@@ -46,6 +46,29 @@ function checkCount(what: string, count: number, least: number, most: number): v
   }
 }
 
+/**
+ * What an option chose for each node, by its name or by `all`.
+ * @throws InputError for a node that the lab does not have
+ */
+export function byNode<T>(
+  option: string,
+  choice: ReadonlyMap<string, T>,
+  nodes: readonly { name: string }[],
+): Map<string, T> {
+  const names = nodes.map(({ name }) => name)
+  const unknown = [...choice.keys()].find((name) => name !== 'all' && !names.includes(name))
+  if (unknown !== undefined)
+    throw new InputError(`${option} ${unknown}: the lab has no such node`, {
+      next: `Use one of: ${names.join(', ')}, all`,
+    })
+  return new Map(
+    names.flatMap((name) => {
+      const chosen = choice.get(name) ?? choice.get('all')
+      return chosen === undefined ? [] : [[name, chosen] as const]
+    }),
+  )
+}
+
 export const defaultLabName = 'lab'
 
 /** The name becomes part of namespaces, cgroups, machine names and paths. @throws InputError when it does not fit */

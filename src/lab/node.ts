@@ -16,6 +16,7 @@ import { type Ended, type ProgramOptions, run, startInBackground } from '../base
 import { shellFile } from '../base/shell-file.ts'
 import { createCgroups, removeCgroups } from './cgroups.ts'
 import { waitUntil } from './host.ts'
+import type { HostKind } from './hosts/kinds.ts'
 import { cgroupOf, namespaceOf, nodeDir } from './layout.ts'
 import { plug, plugTap, unplug } from './links.ts'
 import { childrenOf, killProcesses, type ProcessId, readProcessId, textOrNone } from './processes.ts'
@@ -31,8 +32,10 @@ export interface Machine {
   name: string
   address: string
   dualStack: boolean
-  /** Folder of the root file system that all nodes share. */
+  /** Folder of the root file system that all nodes of its kind share. */
   rootfs: string
+  /** undefined: it is plain. */
+  host?: HostKind | undefined
   /** What it can read of this machine: [path here, path in the node]. */
   binds: readonly (readonly [string, string])[]
 }

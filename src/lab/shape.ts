@@ -1,4 +1,5 @@
 import { InputError } from '../base/errors.ts'
+import type { HostChoice } from './hosts/choice.ts'
 import type { VmChoice } from './vm/choice.ts'
 
 export const labDatastores = ['sqlite', 'etcd'] as const
@@ -12,6 +13,7 @@ export interface Shape {
   /** The backend of `iptables` on the nodes. */
   iptables?: 'nft' | 'legacy' | undefined
   vm?: VmChoice | undefined
+  host?: HostChoice | undefined
 }
 
 /**

@@ -5,6 +5,7 @@ import { FailedError, InputError } from '../base/errors.ts'
 import { bestRelease } from '../cluster/cilium/releases.ts'
 import type { CiliumSettings } from '../inventory/schema.ts'
 import type { Chart } from './download/chart.ts'
+import { hostKindNames } from './hosts/kinds.ts'
 import { checkLabName, labDir, type PlannedNode, places } from './layout.ts'
 import { scenarioNames } from './scenarios/scenarios.ts'
 
@@ -21,6 +22,8 @@ const stateSchema = z.strictObject({
   nodes: z.array(z.strictObject({ name: z.string(), role: z.enum(['server', 'agent']), address: z.string() })),
   /** The releases of Linux on the nodes that are virtual machines. */
   kernels: z.record(z.string(), z.string()).optional(),
+  /** The nodes that are not plain, each with a root file system of its kind. */
+  hosts: z.record(z.string(), z.strictObject({ kind: z.enum(hostKindNames), rootfs: z.string() })).optional(),
   /** Of the kit that the nodes run. Absent: they run a release of K3s. */
   kit: z.strictObject({ shares: z.string(), faults: z.array(z.string()) }).optional(),
 })

@@ -3,13 +3,16 @@ import { datastoreOf } from '../../cluster/datastore/kind.ts'
 import type { Facts, NodeFacts } from '../../cluster/facts/facts.ts'
 import { backendOf, ipv6PodRange } from '../../cluster/flannel/network.ts'
 import { type Component, chooseComponents, components } from '../components.ts'
-import type { Abilities } from '../kit.ts'
+import { checkHosts, type HostChoice } from '../hosts/choice.ts'
+import { type Abilities, isKit } from '../kit.ts'
 import { type PlannedNode, planNodes } from '../layout.ts'
 import type { PodNetwork } from '../pod-network.ts'
 import type { Scenario } from '../scenarios/scenario.ts'
 import { type LabDatastore, type Shape, serversAndDatastore } from '../shape.ts'
+import { kernelsOfNodes } from '../vm/choice.ts'
 import { addressesOf } from './addresses.ts'
 import { firewallOf } from './firewall.ts'
+import { firewallsLike, hostDifferences, hostsLike } from './hosts.ts'
 import { disabledOn, k3sFlagsOf } from './k3s-flags.ts'
 import { workloadOf } from './workload.ts'
 
@@ -21,6 +24,7 @@ export interface Twin extends PodNetwork {
   iptables: 'nft' | 'legacy'
   /** Packaged components of K3s that the cluster does not run. */
   disabled: Component[]
+  host: HostChoice
   scenario: Scenario
   /** For each node of the copy, the node of the cluster that it stands for. */
   originals: ReadonlyMap<string, NodeFacts>
@@ -70,10 +74,14 @@ export function twinOf(facts: Facts, k3s: Abilities, images: readonly string[] =
   const { datastore } = serversAndDatastore({ servers: serverCount, datastore: wanted }, k3s)
   const backend = copied[0]?.netfilter.defaultBackend ?? 'nft'
   const iptables = asked.iptables ?? backend
+  const originals = new Map(pairs.map(({ node, original }) => [node.name, original]))
+  const host = isKit(k3s) ? (asked.host ?? new Map()) : hostsLike(originals, asked.host)
+  const kinds = checkHosts(host, nodes, k3s)
   const differences = [
     ...(datastore === original ? [] : [`the cluster's datastore is ${original}, the copy's is ${datastore}`]),
     ...(iptables === backend ? [] : [`the cluster has iptables-${backend}, the copy has iptables-${iptables}`]),
     ...sizeDifference(servers.length, agents.length, nodes),
+    ...hostDifferences(originals, kinds, kernelsOfNodes(asked.vm ?? new Map(), nodes)),
     ...listed(
       'flags of K3s that are not copied',
       [...flags.values()].flatMap(({ left }) => left),
@@ -89,11 +97,11 @@ export function twinOf(facts: Facts, k3s: Abilities, images: readonly string[] =
     summary: `a copy of ${facts.cluster}`,
     minNodes: 1,
     files: firewall.files,
+    firewalls: firewallsLike(originals, kinds, rangesOf(servers[0])),
     withoutKubeRouter: isSet('disable-network-policy'),
     k3sFlags: (node) => flags.get(node)?.own ?? { execStart: [], config: [], dropIns: {} },
     workload: (names, images) => workload.of(names.length, images),
   }
-  const originals = new Map(pairs.map(({ node, original }) => [node.name, original]))
   const network = { flannelBackend: backendOf(facts), dualStack: ipv6PodRange(facts) !== undefined }
   return {
     servers: serverCount,
@@ -102,11 +110,16 @@ export function twinOf(facts: Facts, k3s: Abilities, images: readonly string[] =
     datastore,
     iptables,
     disabled,
+    host,
     scenario,
     originals,
     differences,
   }
 }
+
+/** Of pods and Services. */
+const rangesOf = (server: NodeFacts | undefined): string[] =>
+  ['cluster-cidr', 'service-cidr'].flatMap((flag) => server?.k3s.flags[flag]?.value.split(',') ?? [])
 
 /** Each node of the copy has an original. */
 function countOf(role: string, originals: readonly unknown[], asked: number | undefined, most: number): number {

@@ -16,6 +16,11 @@ export interface Scenario {
   iptables?: 'legacy'
   /** Files that every node gets before its first boot. */
   files?: readonly OwnFile[]
+  /**
+   * Of the nodes that are not plain, those whose firewall is on, with more sources for firewalld to trust. Default: all of
+   * them, and no more sources.
+   */
+  firewalls?: ReadonlyMap<string, readonly string[]>
   /** Flags of K3s on this node, besides those of every lab. */
   k3sFlags?(node: string): OwnFlags
   /** Its flags switch kube-router off. */

@@ -58,6 +58,15 @@ build_initrd() {
   (cd "$initrd" && find . | cpio --quiet --create --format=newc) > "$dir/vm/initrd"
 }
 
+# For SELinux. An emulated node would need many minutes for this, and another boot.
+contexts=/etc/selinux/default/contexts/files/file_contexts
+label_files() {
+  mount -t proc -o ro proc "$root/proc"
+  # It does not descend into other mounts.
+  inside setfiles -m -F -e /proc "$contexts" / /var/lib/rancher ${modules:+"/usr/lib/modules/$release"}
+  umount "$root/proc"
+}
+
 mount -t overlay overlay -o "lowerdir=$lower,upperdir=$dir/upper,workdir=$dir/work" "$root"
 mount --bind "$dir/rancher" "$root/var/lib/rancher"
 mkdir -p "$dir/scratch/upper" "$dir/scratch/work" "$dir/scratch/modules"
@@ -73,6 +82,7 @@ fi
 for unit in serial-getty@ modprobe@ getty-static; do ln -sf /dev/null "$root/etc/systemd/system/$unit.service"; done
 [ $# -eq 0 ] || import_images "$@"
 build_initrd
+[ ! -e "$root$contexts" ] || label_files
 # Linux before 5.15 can't write to a file system with orphan_file, which newer versions of mke2fs make.
 mke2fs -q -t ext4 -O none,has_journal,extent,huge_file,flex_bg,uninit_bg,dir_nlink,extra_isize,sparse_super,large_file,filetype,dir_index,ext_attr \
   -E lazy_itable_init=1,lazy_journal_init=1 -d "$root" "$dir/vm/disk" "$size"

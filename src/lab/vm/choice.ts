@@ -1,4 +1,5 @@
 import { InputError } from '../../base/errors.ts'
+import { byNode } from '../layout.ts'
 
 /** The releases of Debian whose kernels `--vm` knows by name. */
 export const debianKernels = {
@@ -26,15 +27,5 @@ export function addVm(text: string, others: VmChoice = new Map()): VmChoice {
 }
 
 /** The kernel of each node that is a virtual machine. @throws InputError for a node that the lab does not have */
-export function kernelsOfNodes(choice: VmChoice, nodes: readonly { name: string }[]): Map<string, string> {
-  const names = nodes.map(({ name }) => name)
-  const unknown = [...choice.keys()].find((name) => name !== 'all' && !names.includes(name))
-  if (unknown !== undefined)
-    throw new InputError(`--vm ${unknown}: the lab has no such node`, { next: `Use one of: ${names.join(', ')}, all` })
-  return new Map(
-    names.flatMap((name) => {
-      const kernel = choice.get(name) ?? choice.get('all')
-      return kernel === undefined ? [] : [[name, kernel] as const]
-    }),
-  )
-}
+export const kernelsOfNodes = (choice: VmChoice, nodes: readonly { name: string }[]): Map<string, string> =>
+  byNode('--vm', choice, nodes)

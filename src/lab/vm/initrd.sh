@@ -1,6 +1,6 @@
 #!/bin/sh
 # First program of a virtual machine, in its initial RAM disk. $lab_address and $lab_gateway come from the kernel's
-# command line. The nodes have no udev, so the drivers are loaded here.
+# command line. No udev runs yet, so the drivers are loaded here.
 set -eu
 echo 'migrate-lab: the kernel runs'
 mount --no-mtab -t devtmpfs devtmpfs /dev

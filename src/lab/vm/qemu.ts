@@ -1,5 +1,7 @@
 import { existsSync } from 'node:fs'
+import { hostKinds } from '../hosts/kinds.ts'
 import { ipv6Of, macOf, network, nodeDir } from '../layout.ts'
+import type { Machine } from '../node.ts'
 
 /** QEMU's user and group. Debian and systemd give this id to no account. */
 export const qemuUser = 65_533
@@ -16,7 +18,7 @@ export const isEmulated = (lab: string, node: string): boolean => existsSync(emu
 
 /** QEMU with a disk, a network card on the tap device of the node's name, and the console on its output. */
 export function qemuCommand(
-  { name, address, dualStack }: { name: string; address: string; dualStack: boolean },
+  { name, address, dualStack, host }: Pick<Machine, 'name' | 'address' | 'dualStack' | 'host'>,
   emulated: boolean,
 ): string[] {
   const kernelArguments = [
@@ -26,8 +28,12 @@ export function qemuCommand(
     // With random addresses, QEMU translates a program again at every start.
     // With precise timers, every short sleep of a Go program costs an interrupt.
     ...(emulated ? ['norandmaps highres=off'] : []),
+    // firewalld needs longer than the usual 90 s.
+    ...(emulated ? ['systemd.default_timeout_start_sec=600'] : []),
     // On a busy machine the timers seem broken.
     'no_timer_check tsc=reliable',
+    // Its udev must not rename eth0.
+    ...(host === undefined ? [] : ['net.ifnames=0', hostKinds[host].security.kernelArguments]),
     `lab_address=${address}/${network.prefixLength} lab_gateway=${network.gateway}`,
     ...(dualStack ? [`lab_address6=${ipv6Of(address)}/64 lab_gateway6=${ipv6Of(network.gateway)}`] : []),
   ]
