@@ -13,17 +13,17 @@ const doorLimitBitsPerS = 1_000_000
 const named = (name: string) => ({ namespace: space, name })
 
 /**
- * Two pods on the agent: `guarded` admits only `client`, and `door` has a limit on what it sends. The clients are on the
- * server, where they cost less.
+ * `guarded` on the first agent admits only `client`, and `door` on the last has a limit on what it sends. The clients are on
+ * the server, where they cost less.
  */
 export const fewPods: Scenario = {
   summary: 'four pods',
   minNodes: 2,
-  workload(_, { server: { image } }) {
+  workload(nodes, { server: { image } }) {
     const command = ['sh', '-c', `httpd -p ${ports.web}; exec nc -ll -p ${ports.echo} -e cat`]
     const on = (node: string, name: string) =>
       deployment(named(name), [server(name, { image, command })], { nodes: [node] })
-    const door = on('a1', 'door')
+    const door = on(nodes.at(-1) ?? '', 'door')
     const annotations = { 'kubernetes.io/egress-bandwidth': String(doorLimitBitsPerS) }
     Object.assign(Object(door.spec).template.metadata, { annotations })
     const pods = [on('s1', 'client'), on('s1', 'stranger'), on('a1', 'guarded'), door]
@@ -65,32 +65,35 @@ export async function wrongWays(lab: Lab): Promise<string[]> {
   return (await Promise.all(tried)).flat()
 }
 
+/** What bench/gate/wiretap.py looks for. */
+const payload = '\nkubernetes\x07default\x03svc'
+
 const holder = `
 const socket = require('net').connect(${ports.echo}, process.argv[1], () => console.log('open'))
 socket.on('error', () => {}).on('close', () => process.exit(1))
 let last = Date.now(), longestMs = 0
 const note = () => { longestMs = Math.max(longestMs, Date.now() - last); last = Date.now() }
 socket.on('data', note)
-setInterval(() => socket.write('x'), 200)
+setInterval(() => socket.write(${JSON.stringify(payload)}), 200)
 process.stdin.resume().on('end', () => {
   socket.once('data', () => { console.log(longestMs); process.exit(0) })
   setTimeout(() => process.exit(1), 30_000)
 })`
 
 /**
- * Holds one connection from `client` to `guarded` while `work` runs.
+ * Holds one connection from `client` to another pod while `work` runs.
  * @returns its longest silence in ms. null: it was lost
  */
-export async function heldDuring(lab: Lab, work: () => Promise<unknown>): Promise<number | null> {
+export async function heldDuring(lab: Lab, work: () => Promise<unknown>, to = 'guarded'): Promise<number | null> {
   const [program, ...enter] = await inPod(lab, 'client')
-  const { address = '' } = await podCalled(lab, 'guarded')
+  const { address = '' } = await podCalled(lab, to)
   const child = spawn(program, [...enter, process.execPath, '--eval', holder, address], {
     stdio: ['pipe', 'pipe', 'inherit'],
   })
   child.stdin.on('error', () => {})
   const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]()
   try {
-    if ((await lines.next()).done) throw new Error('client does not reach guarded')
+    if ((await lines.next()).done) throw new Error(`client does not reach ${to}`)
     await work()
   } finally {
     child.stdin.end()

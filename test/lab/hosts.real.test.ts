@@ -1,0 +1,175 @@
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { tapWire } from '../../bench/gate/wiretap.ts'
+import { listPods } from '../../bench/in-place/api.ts'
+import { exitCodes } from '../../src/base/errors.ts'
+import { networkGuards } from '../../src/cluster/guard/network-guards.ts'
+import { readPlanFile } from '../../src/engine/plan-file.ts'
+import { components } from '../../src/lab/components.ts'
+import { waitUntil } from '../../src/lab/host.ts'
+import { find, type Lab, list } from '../../src/lab/lab.ts'
+import { hasWireguard } from '../../src/lab/pod-network.ts'
+import { defaultKernel } from '../../src/lab/vm/choice.ts'
+import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
+import { kubectl } from './support/default-k3s/ways.ts'
+import { freshLab, takeDown } from './support/fresh-lab.ts'
+import { onNode } from './support/lab-access.ts'
+import { labNode } from './support/lab-node.ts'
+import { traces } from './support/traces.ts'
+import { fewPods, heldDuring, wrongWays } from './support/vm/few-pods.ts'
+
+// A move in place with two agents that are virtual machines, one with the habits of RHEL and one with those of Ubuntu.
+// Each test starts where the one before it ended. REAL_LAB names a lab that stays.
+const { REAL_LAB } = process.env
+const name = REAL_LAB ?? 'real-hosts'
+const [rhel, ubuntu] = ['a1', 'a2']
+// The server is a container, because an emulated one checks a token too slowly for an agent to join. So this machine's
+// kernel decides.
+const flannelBackend = (await hasWireguard()) ? 'wireguard-native' : 'vxlan'
+let lab: Lab
+let operator: Operator
+
+beforeAll(async () => {
+  const isThere = REAL_LAB !== undefined && list().some((one) => one.name === name && one.complete)
+  const vm = new Map([rhel, ubuntu].map((node) => [node, defaultKernel]))
+  const host = new Map([
+    [rhel, 'rhel-like'],
+    [ubuntu, 'ubuntu-like'],
+  ] as const)
+  const shape = { servers: 1, agents: 2, vm, host }
+  lab = isThere
+    ? find(name)
+    : await freshLab({ name, ...shape, flannelBackend, twin: fewPods, disabled: components, say: console.log })
+  operator = await operatorOf(lab)
+  // Emulated, Cilium's operator starts too slowly for its liveness probe.
+  const values = { operator: { replicas: 1, nodeSelector: { 'kubernetes.io/hostname': 's1' } } }
+  if (!operator.hasInventory()) await operator.init({ podCidr: 'keep', values })
+})
+afterAll(() => (REAL_LAB === undefined ? takeDown(name) : undefined))
+
+/** What a restart changes. */
+async function pods() {
+  const listed = await listPods(lab)
+  if (listed === undefined) throw new Error('the server does not answer')
+  return listed.items
+    .filter((pod) => pod.namespace === 'few' && !pod.isEnding)
+    .map(({ name, address, restarts }) => ({ name, address, restarts }))
+}
+
+/** An emulated node is late at will, so this asks that nothing is lost, and only prints how long it took. */
+async function expectNothingLost(what: string, work: () => Promise<unknown>): Promise<void> {
+  expect(await wrongWays(lab)).toEqual([])
+  const [before, endTap, since] = [await pods(), await tapWire(lab), performance.now()]
+  const held = async (to: string, during: () => Promise<unknown>) => {
+    const silenceMs = await heldDuring(lab, during, to)
+    console.log(`${what}: the longest silence of the connection to ${to} was ${silenceMs} ms`)
+    expect.soft(silenceMs, `the connection to ${to}`).not.toBeNull()
+  }
+  // What was lost matters most when the work has failed.
+  const tried = () => work().catch((error) => expect.soft(error, what).toBeUndefined())
+  await held('guarded', () => held('door', tried))
+  const [tookS, { frames, marked, missed }] = [Math.round((performance.now() - since) / 1000), await endTap()]
+  console.log(`${what} took ${tookS} s. With ${flannelBackend}, ${marked} of ${frames} frames showed the payload`)
+  expect.soft({ hasFrames: frames > 0, isReadable: marked > 0, missed }).toEqual({
+    hasFrames: true,
+    isReadable: flannelBackend === 'vxlan',
+    missed: 0,
+  })
+  expect.soft(await pods()).toEqual(before)
+  expect.soft(await wrongWays(lab)).toEqual([])
+}
+
+const waysRecover = () => expect.poll(() => wrongWays(lab), { timeout: 120_000, interval: 1_000 }).toEqual([])
+
+const lines = async (node: string, ...commands: string[]) =>
+  (await onNode(lab, node, ['set -e', ...commands].join('\n'))).trim().split('\n')
+
+async function expectOnCilium(): Promise<void> {
+  for (const { name } of lab.nodes)
+    expect(await lines(name, 'cat /run/cni-migrate-handover/network')).toEqual(['cilium'])
+}
+
+test('the agents have cgroup v2 and the habits of their kinds', async () => {
+  const cgroups = 'stat -f -c %T /sys/fs/cgroup'
+  const [likeUbuntu, likeRhel] = await Promise.all([
+    lines(ubuntu, cgroups, 'networkctl status eth0', 'ufw status verbose', 'aa-status'),
+    lines(
+      rhel,
+      cgroups,
+      'nmcli -g GENERAL.STATE,GENERAL.CONNECTION device show eth0',
+      'firewall-cmd --get-zone-of-interface=eth0',
+      'sysctl -n net.ipv4.conf.eth0.rp_filter net.ipv4.conf.cni0.rp_filter',
+      'getenforce',
+      'test ! -e /usr/sbin/tc',
+    ),
+  ])
+  for (const words of ['cgroup2fs', '10-netplan-eth0.network', 'deny (incoming)', 'cri-containerd.apparmor.d'])
+    expect.soft(likeUbuntu.join('\n')).toContain(words)
+  expect(likeRhel).toEqual(['cgroup2fs', '100 (connected)', 'eth0', 'public', '1', '1', 'Enforcing'])
+})
+
+test('the plan names the ports that the firewalls close, and its commands open them', async () => {
+  const file = join(operator.home, 'plan.json')
+  await operator.ends(exitCodes.blocked, ['plan', '-o', file])
+  const { findings } = (await readPlanFile(file)).plan
+  const closed = findings.filter(({ id, level, target }) => id === 'ports-open' && level === 'blocks' && target)
+  expect(new Set(closed.map(({ target }) => target))).toEqual(new Set([rhel, ubuntu]))
+  await Promise.all(
+    [rhel, ubuntu].map((node) =>
+      lines(node, ...closed.flatMap(({ target, fix = '' }) => (target === node ? fix : []))),
+    ),
+  )
+})
+
+test('running pods move to the trial', async () => {
+  const command = operator.newestRun() === undefined ? 'run' : 'resume'
+  await expectNothingLost('The move to the trial', () =>
+    operator.ends(exitCodes.stopped, [command, '--until', 'trial', '--yes']),
+  )
+  await expectOnCilium()
+})
+
+test('in the trial, the network managers are restarted and the firewalls reloaded', async () => {
+  await expectNothingLost('The restarts and reloads', async () => {
+    await Promise.all([
+      lines(ubuntu, 'systemctl restart systemd-networkd', 'netplan apply', 'ufw reload'),
+      lines(rhel, 'systemctl restart NetworkManager', 'nm-online -sq', 'firewall-cmd --reload'),
+    ])
+    // firewalld's reload empties iptables, so a NodePort is closed until kube-proxy notices.
+    await waysRecover()
+  })
+  await expectOnCilium()
+})
+
+test('in the trial, pods start on both kinds and are reached', async () => {
+  await kubectl(lab, "-n few delete pod -l 'app in (guarded, door)'")
+  await kubectl(lab, '-n few wait --for=condition=Ready pod --all --timeout=300s')
+  await waysRecover()
+})
+
+test('the move goes on to its end', async () => {
+  await expectNothingLost('The rest of the move', () => operator.must('resume', '--yes'))
+  for (const { name } of lab.nodes) expect(await onNode(lab, name, 'ip -brief link')).not.toMatch(/^(flannel|cni0)/m)
+})
+
+test('the rollback leaves nothing', async () => {
+  await expectNothingLost('The rollback', () => operator.must('rollback', '--yes'))
+  for (const { name } of lab.nodes) expect(await traces(lab, name)).toBe('')
+})
+
+test('under SELinux, a guard restores the link, a route and the rules of a node that is cut off', async () => {
+  const node = labNode(lab, rhel)
+  const guards = networkGuards({ get: () => node }, 600_000)
+  const [route, rule] = ['192.0.2.0/24 via 192.168.77.1', 'OUTPUT -t raw -d 192.0.2.1 -j DROP']
+  await lines(rhel, `ip route add ${route}`, `iptables -A ${rule}`)
+  await guards.arm(rhel, 'r1', { agent: false, tables: ['ip-nft raw'] }, 15_000)
+  await lines(rhel, `iptables -D ${rule}`, '(sleep 1; ip link set eth0 down) > /dev/null 2>&1 &')
+  const fired = await waitUntil({ waitingFor: () => 'the guard', timeoutMs: 300_000, everyMs: 2_000 }, async () => {
+    // The node does not answer until then.
+    const state = await guards.look(rhel, 'r1').catch(() => undefined)
+    return state?.kind === 'fired' ? state : undefined
+  })
+  expect(fired).toMatchObject({ whole: true, failed: [], done: expect.arrayContaining(['set eth0 up']) })
+  expect(await lines(rhel, `ip route delete ${route}`, `iptables -D ${rule}`, 'getenforce')).toEqual(['Enforcing'])
+  await guards.forget(rhel, 'r1')
+})
