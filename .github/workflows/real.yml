@@ -42,6 +42,7 @@ jobs:
           - etcd
           - fleet
           - flows
+          - hosts
           - in-place-faults
           - kube-proxy-replacement
           - metallb
