@@ -63,6 +63,16 @@ test('renewing or arming it again restarts its time, and keeps what it saved fir
   await expect(guards.renew('s1', run)).rejects.toThrow()
 })
 
+test('it outlasts a reload of systemd, as an upgrade of any package makes one', async () => {
+  await arm(5_000)
+  await onNode(lab, 's1', 'systemctl daemon-reload')
+  await guards.renew('s1', run)
+  await onNode(lab, 's1', 'systemctl daemon-reload')
+  expect(await fired()).toMatchObject({ whole: true, failed: [] })
+  await guards.release('s1')
+  await guards.forget('s1', run)
+})
+
 test('a node that was cut off comes back by itself, and says what it did', async () => {
   expect(await reached(lab, 's1')).toBe(true)
   await arm(3_000)

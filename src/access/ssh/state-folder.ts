@@ -14,6 +14,3 @@ export const runFolder = (run: string) => `${stateFolder}/${nameOf(run)}`
 
 /** The name of a transient systemd unit on a node. `what`: `guard` or `probe`. */
 export const unitName = (run: string, what: string) => `cni-migrate-${nameOf(run)}-${what}`
-
-/** Arguments for a systemd unit. systemd replaces `$NAME` and `${NAME}` in them, and reads `$$` as a dollar: systemd.service(5). */
-export const unitArguments = (words: readonly string[]) => words.map((word) => word.replaceAll('$', '$$$$'))

@@ -1,7 +1,7 @@
 # shellcheck shell=sh
 # Arms a guard: a systemd timer that runs `restore` unless it is renewed or disarmed in time. Changes the node.
 # $1 folder of the guard   $2 name of its units   $3 seconds until it fires   $4 seconds that `restore` may take
-# $5 fire.sh ($ doubled for systemd)   $6 boot.sh   $7 script that saves what `restore` needs   $8 script that restores
+# $5 fire.sh   $6 boot.sh   $7 script that saves what `restore` needs   $8 script that restores
 # Then the arguments of the saving script.
 # Prints `armed`, or `renewed` if it was armed already. Exit code 95: the guard has fired.
 # shellcheck disable=SC2154 # find.sh sets program
@@ -33,6 +33,7 @@ ln -s "${program%%.*}.$unit" program
 [ -e program ] || ln "$program" "${program%%.*}.$unit"
 printf '%s\n' "$restore" > restore
 printf '%s\n' "$boot" > boot
+printf '%s\n' "$fire" > fire
 sh -c "$save" guard-save "$@" >&2
 : > armed
 timeout 10 sync -d -- * . "$programs"
@@ -50,6 +51,8 @@ END
   ln -sf "$(boot_unit "$unit")" "$(boot_link "$unit")"
   timeout 10 sync -d -- "$(boot_unit "$unit")" /etc/systemd/system/multi-user.target.wants
 fi
-systemd-run --quiet --collect --unit="$unit" --on-active="$seconds" --timer-property=AccuracySec=1s \
-  --property=RuntimeMaxSec="$limit" -- /usr/bin/env /bin/sh -c "$fire" guard "$folder"
+# The script is a file. As an argument, it would not outlast a daemon-reload: systemd can't read back what it writes of it.
+systemd-run --quiet --collect --unit="$unit" --description='cni-migrate: guard of an unfinished step' \
+  --on-active="$seconds" --timer-property=AccuracySec=1s \
+  --property=RuntimeMaxSec="$limit" -- /usr/bin/env /bin/sh "$folder/fire" "$folder"
 echo armed

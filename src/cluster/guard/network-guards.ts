@@ -2,7 +2,7 @@ import { withDigests } from '../../access/program/order.ts'
 import { CommandFailedError } from '../../access/ssh/errors.ts'
 import type { Node, Nodes } from '../../access/ssh/node.ts'
 import { mustRun, script } from '../../access/ssh/run.ts'
-import { runFolder, unitArguments, unitName } from '../../access/ssh/state-folder.ts'
+import { runFolder, unitName } from '../../access/ssh/state-folder.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -47,9 +47,8 @@ export function networkGuards(nodes: Pick<Nodes, 'get'>, timeMs = guardMs): Netw
   return {
     timeMs,
     async arm(name, run, { agent, tables }, afterMs) {
-      const [fire = ''] = unitArguments([fireScript])
       const seconds = [Math.ceil(afterMs / 1000), restoringS].map(String)
-      const scripts = [fire, bootScript, saveScript, restoreScript]
+      const scripts = [fireScript, bootScript, saveScript, restoreScript]
       const args = [...guardOf(run), ...seconds, ...scripts, agent ? 'agent' : '-', ...tables]
       const { stdout } = await change(nodes.get(name), 'arm-guard', armScript, args, armingMs)
       return stdout.trim() === 'renewed' ? 'renewed' : 'armed'

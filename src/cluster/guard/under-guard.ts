@@ -1,4 +1,4 @@
-import { UnknownOutcomeError } from '../../access/ssh/errors.ts'
+import { CommandFailedError, UnknownOutcomeError } from '../../access/ssh/errors.ts'
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import type { GuardScope, GuardState, NetworkGuards, World } from '../steps/world.ts'
@@ -165,6 +165,8 @@ async function renew(
     silentMs = end === 'renewed' ? tookMs : silentMs + tookMs
     if (end === 'renewed') continue
     if (end instanceof GuardFiredError || !(end === 'silent' || end instanceof MigrateError)) lost.abort(end)
+    else if (isLast && end instanceof CommandFailedError)
+      lost.abort(new FailedError(`${node} answers, but its guard can't be renewed`))
     else if (isLast) lost.abort(new FailedError(`${node} has not answered for ${Math.round(silentMs / 1000)} s`))
   }
 }
@@ -181,7 +183,7 @@ async function outcomeOfGuards(
 ): Promise<UnknownOutcomeError> {
   // A node also needs time to restore its network, and to answer again.
   const untilMs = clock.nowMs() + guards.timeMs + patienceMs(guards)
-  const waiting = new Set(nodes)
+  const [waiting, fired] = [new Set(nodes), new Set<string>()]
   const look = async (node: string): Promise<void> => {
     while (!task.signal.aborted && clock.nowMs() < untilMs) {
       const state = await guards.look(node, task.runId).catch((error: unknown) => {
@@ -191,6 +193,7 @@ async function outcomeOfGuards(
       if (state?.kind === 'fired' || state?.kind === 'none' || state?.kind === 'gone') {
         await noteFired(state, node, task)
         waiting.delete(node)
+        if (state.kind === 'fired') fired.add(node)
         return
       }
       task.say(`${why}. Waiting for the guards on ${[...waiting].join(', ')}`)
@@ -198,10 +201,12 @@ async function outcomeOfGuards(
     }
   }
   await Promise.all(nodes.map(look))
-  const back = nodes.filter((node) => !waiting.has(node)).join(', ')
+  const back = nodes.filter((node) => fired.has(node)).join(', ')
+  const without = nodes.filter((node) => !fired.has(node) && !waiting.has(node)).join(', ')
+  const unrestored = without === '' ? '' : `. No guard has fired on ${without}`
   const restored = back === '' ? '' : `. Guards have restored the network of ${back}`
   const silent = waiting.size === 0 ? '' : `. Nothing is known yet about ${[...waiting].join(', ')}`
-  return new UnknownOutcomeError(`${why}, so the step was given up${restored}${silent}`, {
+  return new UnknownOutcomeError(`${why}, so the step was given up${restored}${unrestored}${silent}`, {
     next: 'find out what cut the nodes off, and repair it before you go on',
   })
 }

@@ -3,4 +3,5 @@
 
 systemctl stop "$1.timer" 2>/dev/null
 systemctl reset-failed "$1.service" "$1.timer" 2>/dev/null
+rm -f -- "/run/$1"
 [ "$(systemctl show -p ActiveState --value "$1.timer")" = inactive ]

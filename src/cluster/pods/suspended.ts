@@ -5,7 +5,6 @@ import { tolerating } from '../../access/kube/errors.ts'
 import { suspendedAnnotation, suspendedByTest } from '../../access/kube/facts.ts'
 import type { Node } from '../../access/ssh/node.ts'
 import { mustWrite, script } from '../../access/ssh/run.ts'
-import { unitArguments } from '../../access/ssh/state-folder.ts'
 import { FailedError, InputError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Operation } from '../../engine/model.ts'
@@ -214,7 +213,7 @@ const disarmScript = shellFile(import.meta.url, './disarm-resume.sh')
  */
 export async function armResume(server: Node, cronJobs: readonly string[], afterMs: number): Promise<void> {
   const names = cronJobs.map((title) => nameSchema.parse(title))
-  const args = unitArguments([resumeScript, 'resume-cronjobs', resumePatch, ...names])
+  const args = [resumeScript, resumePatch, ...names]
   const command = script('arm-resume', armScript, [timerUnit, String(Math.ceil(afterMs / 1000)), ...args])
   await mustWrite(server, command, timeoutMs)
 }

@@ -139,6 +139,20 @@ test('a clock that is set back does not hide that a node is lost', async () => {
   expect(letGoMs - armedMs).toBeLessThanOrEqual(guardMs / 2)
 })
 
+test('a guard that is gone is not taken for a node that is cut off, nor for one that was restored', async () => {
+  const lost = under(async () => {
+    guards.armed.delete('a')
+    await new Promise(() => {})
+  }).catch((error) => error.message)
+  while (!guards.receipts.has('b')) {
+    guards.fireDue()
+    await guards.clock.sleep(1_000)
+  }
+  expect(await lost).toBe(
+    "a answers, but its guard can't be renewed, so the step was given up. Guards have restored the network of b. No guard has fired on a",
+  )
+})
+
 describe('disarming after a step that succeeded', () => {
   const disarmFails = (times: number) => {
     const disarm = guards.disarm.bind(guards)
