@@ -34,3 +34,12 @@ func TestParse(t *testing.T) {
 		}
 	}
 }
+
+func TestNoAnnotationOrDNSOptionChoosesTheNetworkThatIsEntered(t *testing.T) {
+	pod, isPod := parse([]byte(`{"containerId":"a","cniArgs":[["K8S_POD_NAME","web"],["K8S_POD_UID","aa-bb"]],
+		"capabilityArgs":{"dns":{"Options":["K8S_POD_UID","f0-1e"]},"io.kubernetes.cri.pod-annotations":{"netns":"/run/forged","sandbox":"/run/forged"}},
+		"result":{"interfaces":[{"sandbox":"/run/own"}],"ips":[{"address":"10.42.0.9/24"}]}}`))
+	if !isPod || pod.UID != "aa-bb" || pod.Netns != "/run/own" {
+		t.Errorf("%+v", pod)
+	}
+}

@@ -115,7 +115,7 @@ func joinBridge(link netlink.Link) error {
 }
 
 // A pod that loses its link forgets its neighbours. If it asks for one before both ends carry packets again,
-// it would wait a second for the answer.
+// it would wait a second for the answer. A bridge whose only port was gone needs a moment too, which no state shows.
 func (in inside) askAgain(name string) {
 	isUp := func(link netlink.Link, err error) bool { return err == nil && link.Attrs().OperState == netlink.OperUp }
 	for limit := time.Now().Add(300 * time.Millisecond); time.Now().Before(limit); kernel.Sleep(2 * time.Millisecond) {
@@ -123,17 +123,23 @@ func (in inside) askAgain(name string) {
 			break
 		}
 	}
-	in.forgetNeighbours(netlink.NUD_INCOMPLETE)
+	// Reading it lets the kernel finish what its carrier began.
+	kernel.Has(Bridge)
+	for round := 0; round < 30 && in.forgetNeighbours(netlink.NUD_INCOMPLETE); round++ {
+		kernel.Sleep(10 * time.Millisecond)
+	}
 }
 
 // One that can't be deleted has gone by itself.
-func (in inside) forgetNeighbours(states int) {
+func (in inside) forgetNeighbours(states int) (hadAny bool) {
 	all, _ := kernel.Whole(func() ([]netlink.Neigh, error) { return in.NeighList(in.eth0.Attrs().Index, netlink.FAMILY_ALL) })
 	for _, one := range all {
 		if one.State&states != 0 {
 			_ = in.NeighDel(&netlink.Neigh{LinkIndex: one.LinkIndex, Family: one.Family, IP: one.IP})
+			hadAny = true
 		}
 	}
+	return hadAny
 }
 
 // Linux before 6.2 renames only an interface that is down. That takes a millisecond.
