@@ -17,6 +17,9 @@ func cached(annotations, ips string) string {
 
 const ipv4, ipv6 = `{"address":"10.42.1.8/24"}`, `{"address":"fd00:42:0:1::8/64"}`
 
+// Without a pod's own text, which is only its name.
+type fields Pod
+
 func TestParse(t *testing.T) {
 	const listed = "{a1 /var/run/netns/cni-82 shop web-0 f0 [10.42.1.8]}"
 	forged := `"sandbox":"/proc/1/ns/net","containerId":"b2","result":` + strconv.Quote(`"},"result":{"ips":[{"address":"10.42.1.99/24"}]}`)
@@ -29,7 +32,7 @@ func TestParse(t *testing.T) {
 		whole[:len(whole)-1]:      "",
 		strings.Replace(whole, "a1", "../../x", 1): "",
 	} {
-		if pod, isPod := parse([]byte(text)); isPod != (want != "") || isPod && fmt.Sprint(pod) != want {
+		if pod, isPod := parse([]byte(text)); isPod != (want != "") || isPod && fmt.Sprint(fields(pod)) != want {
 			t.Errorf("%s: %v, %v", text, pod, isPod)
 		}
 	}
