@@ -81,33 +81,26 @@ for (const when of ['at first', 'later'] as const) {
 print(rows)
 for (const one of traffic) one.kill()
 
-/** The kubelet's own times: from seeing a pod until it runs, and of making its sandbox. */
-async function startsMs(): Promise<number[]> {
-  async function sums() {
+/** By the kubelet's own measure: from seeing a pod until it runs. */
+async function startMs(): Promise<number> {
+  async function sumMs() {
     const metrics = (await ask(lab, 'GET', `/api/v1/nodes/${here.name}/proxy/metrics`))?.text ?? ''
-    const sumOf = (name: string) =>
-      new RegExp(`^kubelet_${name}_duration_seconds_sum\\S* (\\S+)`, 'm').exec(metrics)?.[1]
-    return ['pod_start', 'run_podsandbox'].map((name) => 1000 * Number(sumOf(name) ?? 0))
+    return 1000 * Number(/^kubelet_pod_start_duration_seconds_sum\S* (\S+)/m.exec(metrics)?.[1])
   }
-  const all: number[][] = []
+  const all: number[] = []
   for (let time = 0; time < starts; time++) {
-    const [before, [pod]] = [await sums(), await podsOn(here.name)]
+    const [beforeMs, [pod]] = [await sumMs(), await podsOn(here.name)]
     await ask(lab, 'DELETE', `/api/v1/namespaces/load/pods/${pod?.name}`)
     await applyAndWait(lab, workloads)
-    all.push((await sums()).map((sum, at) => sum - (before[at] ?? 0)))
+    all.push((await sumMs()) - beforeMs)
   }
-  return [0, 1].map((at) => median(all.map((one) => one[at] ?? 0)))
+  return median(all)
 }
-const inTrial = await startsMs()
+const inTrialMs = await startMs()
 await operator.must('resume', '--yes')
-const alone = await startsMs()
-const ratios = inTrial.map((ms, at) => ms / (alone[at] ?? 0))
+const aloneMs = await startMs()
 print([
   [`median of ${starts}, ms`, 'in the trial', 'on Cilium alone', 'times as long'],
-  ...['a pod starts', 'its sandbox'].map((what, at) => [
-    what,
-    ...[inTrial, alone].map((ms) => ms[at]?.toFixed(0) ?? ''),
-    ratios[at]?.toFixed(2) ?? '',
-  ]),
+  ['a pod starts', inTrialMs.toFixed(0), aloneMs.toFixed(0), (inTrialMs / aloneMs).toFixed(2)],
 ])
-if (!((ratios[0] ?? 0) <= 1.2)) process.exitCode = 1
+if (!(inTrialMs <= 1.2 * aloneMs)) process.exitCode = 1
