@@ -8,7 +8,7 @@ const seedsEnough = 50
 const [staged] = scenarios
 const prepared = prepareScenario(staged)
 
-/** With the usual first seeds, this one's rollback waits for flannel in vain, again and again. That takes minutes to simulate. */
+/** With this mutant, the usual first seeds take minutes to simulate. */
 const quickSeeds: Record<string, number[]> = { 'flags are not put back': [3] }
 
 /** A seed misses what a mutant does before its first moment. So the one that begins earliest goes first. */

@@ -7,7 +7,7 @@ import { type HostKind, hostKindNames } from './kinds.ts'
 export const hostNames = [...hostKindNames, 'plain'] as const
 type HostName = (typeof hostNames)[number]
 
-/** For a node's name or `all`, the kind of host that it is to be. */
+/** The kind of host, by a node's name or `all`. */
 export type HostChoice = ReadonlyMap<string, HostName>
 
 /** Adds one `--host NODE=KIND`. @throws InputError when it has another form or kind, or names a node again */
