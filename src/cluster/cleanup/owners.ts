@@ -5,7 +5,7 @@ import type { NodeFacts } from '../facts/facts.ts'
 import { flannelNetwork } from '../flannel/names.ts'
 import { flannelRules } from '../flannel/rules.ts'
 import { kubeProxyRules } from '../kube-proxy/rules.ts'
-import { isKubeRouterSet, kubeRouterRules } from '../kube-router/rules.ts'
+import { isKubeRouterSet, kubeRouterJump, kubeRouterRules } from '../kube-router/rules.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
 import type { IpSet } from '../netfilter/ipset.ts'
 import type { RuleFinder } from '../netfilter/removal.ts'
@@ -53,6 +53,9 @@ export const owners: Readonly<Record<OwnerName, Owner>> = {
     dependsOnPods: true,
   },
 }
+
+/** The rule that takes the pods' packets through kube-router's chains. The node's own don't pass it. */
+export const forwardJump: Owner = { finders: () => [kubeRouterJump], ownsSet: noSet }
 
 /**
  * Host ports of pods that no longer exist, on any network.

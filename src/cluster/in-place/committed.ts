@@ -1,6 +1,7 @@
 import { FailedError } from '../../base/errors.ts'
 import type { Operation } from '../../engine/model.ts'
-import { purgeOf } from '../cleanup/purge.ts'
+import { forwardJump } from '../cleanup/owners.ts'
+import { ownedBy } from '../cleanup/purge.ts'
 import type { Facts } from '../facts/facts.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
@@ -9,9 +10,10 @@ import { tell } from './program.ts'
 
 const timeoutMs = 60_000
 
+/** Its other rules may be those that an interrupted commit has left. */
 const hasKubeRouter = ({ nodes }: Facts, name: string): boolean => {
   const node = nodes[name]
-  return node !== undefined && purgeOf(node, 'kube-router') !== null
+  return node !== undefined && ownedBy(node, forwardJump) !== null
 }
 
 /** From here on the node never goes back to flannel by itself, because flannel may be gone. */

@@ -97,6 +97,7 @@ const restart = (rolling: Rolling, role: Role, inventory: Inventory) =>
     why: 'K3s reads flags only when it starts. Pods still talk to each other.',
     operation: bind(k3sRestarted, (facts: Facts, target) => ({
       flannel: rolling.flannel,
+      ...(rolling === commit && { leavesPoliciesToCilium: true as const }),
       // Only in the commit is it sure that kube-proxy goes on serving Services afterwards.
       ...(rolling === commit && target === lastToRestart(facts, inventory) && { isLast: true as const }),
     })),
@@ -137,28 +138,22 @@ const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial', t
 const keepServices: ChangeBody = {
   ...onCluster,
   title: 'Let Services keep their pods while K3s restarts',
-  why: 'A restarted kubelet reports pods as not ready until it has probed them. A Service with no pod on another node would refuse its clients.',
+  why: 'Up to Kubernetes 1.34, a restarted kubelet reports pods as not ready until it has probed them. A Service with no pod on another node would refuse its clients.',
   operation: bind(servicesKept, () => undefined),
-  risk: 'meanwhile these Services also send clients to a pod that starts, ends or fails',
+  risk: 'during the restart of its node, such a Service also sends clients to a pod that fails',
 }
 
 const releaseServices: ChangeBody = {
   ...onCluster,
   title: 'Let Services drop pods that are not ready again',
-  why: 'All kubelets have restarted.',
+  why: 'Each restart does that itself, unless it was interrupted.',
   operation: bind(servicesReleased, () => undefined),
   risk: 'none',
-  takesMs: 10_000,
 }
 
 export const rollingSteps = {
   'services-kept': keepServices,
-  /** After Cilium's agents have restarted, which every kubelet has reported. */
-  'services-released': {
-    ...releaseServices,
-    operation: bind(servicesReleased, () => ({ isLate: true as const })),
-    takesMs: 1_000,
-  },
+  'services-released': releaseServices,
 
   'policies-off-agents-back': restartOnRollback(policiesOff, 'agent'),
   'policies-off-servers-back': restartOnRollback(policiesOff, 'server'),

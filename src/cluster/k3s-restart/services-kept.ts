@@ -1,50 +1,48 @@
 /**
- * A restarted kubelet reports pods with a probe as not ready until it has probed them. If it is slow to start, all pods of its node
- * count as not ready (docs/facts/k3s.md#ready-is-stale-after-a-restart). A Service whose pods are all on that node would refuse every
- * client. So it publishes them regardless, while K3s restarts.
+ * Up to Kubernetes 1.34, a restarted kubelet reports pods as not ready until it has probed them
+ * (docs/facts/k3s.md#ready-is-stale-after-a-restart). A Service whose pods are all on that node would refuse every client. So it
+ * publishes them regardless: only during that restart, and only while it has no other pod, which must get no client too early.
  */
+import semver from 'semver'
 import type { KubeApi } from '../../access/kube/api.ts'
 import { tolerating } from '../../access/kube/errors.ts'
 import { type KubeFacts, type KubePod, publishedAnnotation } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
+import { MigrateError } from '../../base/errors.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { hasEnded } from '../pods/readiness.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
 
 type Service = KubeFacts['services'][number]
 
 const titleOf = ({ namespace, name }: Service): string => `${namespace}/${name}`
-function fromTitle(title: string) {
-  const [namespace = '', name = ''] = title.split('/')
-  return { namespace, name }
-}
-const runningPods = ({ pods }: KubeFacts, service: Service): KubePod[] =>
-  podsBehind(pods, service).filter(({ phase }) => phase === 'Running')
+const podsOf = ({ pods }: KubeFacts, service: Service): KubePod[] =>
+  podsBehind(pods, service).filter((pod) => !hasEnded(pod))
 
-/** Not those with a pod that is truly not ready: it must get no clients. */
-export const servicesAtRisk = (kube: KubeFacts): Service[] =>
+function forgetsReadiness({ nodes }: KubeFacts, node: string): boolean {
+  const version = semver.coerce(nodes.find(({ name }) => name === node)?.kubeletVersion)
+  return version === null || semver.lt(version, '1.35.0')
+}
+
+/** Not those with a pod that starts, ends or is truly not ready. */
+export const servicesAtRisk = (kube: KubeFacts, node: string): Service[] =>
   kube.services.filter((service) => {
-    if (service.publishesUnready !== undefined) return false
-    const pods = runningPods(kube, service)
-    const isOnOneNode = new Set(pods.map(({ node }) => node)).size === 1
-    return isOnOneNode && pods.every(({ ready }) => ready)
+    const pods = service.publishesUnready === 'theirs' || !forgetsReadiness(kube, node) ? [] : podsOf(kube, service)
+    return pods.length > 0 && pods.every((pod) => pod.node === node && pod.ready && !pod.terminating)
   })
 
 const keptByUs = ({ services }: KubeFacts): Service[] => services.filter((one) => one.publishesUnready === 'ours')
 
 /** Whether a restart of this node's kubelet takes pods out of a Service for a moment. */
 export const losesBackends = (kube: KubeFacts, node: string): boolean => {
-  const probed = kube.pods.filter((pod) => pod.node === node && pod.probed)
+  const probed = forgetsReadiness(kube, node) ? kube.pods.filter((pod) => pod.node === node && pod.probed) : []
   return kube.services.some((one) => one.publishesUnready === undefined && podsBehind(probed, one).length > 0)
 }
 
 /** The field and our mark go in one request. A Service that was deleted meanwhile is skipped. */
-async function publish(
-  kube: KubeApi,
-  services: readonly Pick<Service, 'namespace' | 'name'>[],
-  isPublished: boolean,
-): Promise<void> {
+async function publish(kube: KubeApi, services: readonly Service[], isPublished: boolean): Promise<void> {
   const patch = {
     metadata: { annotations: { [publishedAnnotation]: isPublished ? 'true' : null } },
     spec: { publishNotReadyAddresses: isPublished || null },
@@ -53,56 +51,108 @@ async function publish(
     await tolerating(404, () => kube.patch({ apiVersion: 'v1', kind: 'Service' }, name, namespace, patch))
 }
 
-const keep = async (world: World): Promise<void> => publish(world.kube, servicesAtRisk(await readKube(world)), true)
+/** A new pod is in the API for about a second before it has an address. */
+const lookEveryMs = 300
+
+/** Takes the mark from a Service as soon as one of its pods comes or goes. It ends when the signal does. */
+async function releaseOnChange({ kube, clock }: World, known: KubeFacts, kept: readonly Service[], over: AbortSignal) {
+  const steady = new Set(known.pods.map(({ uid }) => uid))
+  let left = kept
+  while (left.length > 0 && !over.aborted) {
+    try {
+      for (const [namespace, services] of Map.groupBy(left, (one) => one.namespace)) {
+        const changed = (await kube.list({ apiVersion: 'v1', kind: 'Pod' }, { namespace }))
+          .filter(({ metadata }) => !steady.has(metadata.uid ?? '') || metadata.deletionTimestamp !== undefined)
+          .map(({ metadata }) => ({ namespace, labels: metadata.labels ?? {} }))
+        const moving = services.filter((service) => podsBehind(changed, service).length > 0)
+        await publish(kube, moving, false)
+        left = left.filter((service) => !moving.includes(service))
+      }
+    } catch (error) {
+      // While the API is down, no pod comes or goes either.
+      if (!(error instanceof MigrateError)) throw error
+    }
+    await clock.sleep(lookEveryMs, over).catch(() => undefined)
+  }
+}
 
 /** A pod that is not ready by then has a reason of its own. */
 const patienceMs = 60_000
 
-/** `isLate`: the kubelets have reported pods since they started. Otherwise they have by their next heartbeat. */
-type Release = { isLate?: true }
-
-async function release(world: World, { isLate }: Release, task: TaskContext): Promise<void> {
-  const first = isLate ? undefined : await readKube(world)
+/** @param restarted its kubelet has reported its pods by its next heartbeat */
+async function release(world: World, task: TaskContext, restarted?: string): Promise<void> {
   const untilMs = world.clock.nowMs() + patienceMs
-  const heartbeatMs = ({ nodes }: KubeFacts, node: string | null) =>
-    nodes.find(({ name }) => name === node)?.heartbeatMs
+  let firstMs: number | null | undefined
   await waitFor(world, task, "the Services' pods to be ready again", async () => {
     const kube = await readKube(world)
+    const heartbeatMs = kube.nodes.find(({ name }) => name === restarted)?.heartbeatMs
+    firstMs ??= heartbeatMs
     const unsettled = keptByUs(kube)
-      .flatMap((service) => runningPods(kube, service))
-      .find(({ ready, node }) => !ready || (first && heartbeatMs(kube, node) === heartbeatMs(first, node)))
+      .flatMap((service) => podsOf(kube, service))
+      .find(({ ready, node }) => node === restarted && (!ready || heartbeatMs === firstMs))
     if (unsettled !== undefined && world.clock.nowMs() < untilMs)
-      return `${unsettled.node} has not reported ${unsettled.namespace}/${unsettled.name} as ready`
+      return `${restarted} has not reported ${unsettled.namespace}/${unsettled.name} as ready`
     await publish(world.kube, keptByUs(kube), false)
     return null
   })
 }
 
-/** Always a change: which Services need it is known only then. The API's answers are the proof. */
-const always = {
-  predict: (facts: Facts) => facts,
-  fingerprint: () => null,
-  verify: async () => {},
-} as const
-const keeping = 'set publishNotReadyAddresses on Services whose pods are ready, and all on one node'
-const releasing = 'remove publishNotReadyAddresses where migrate set it, once the pods are ready'
+/** The API as it was when the Services were marked. */
+const marked = new WeakMap<TaskContext, KubeFacts>()
 
+/** Just before a node's K3s restarts. Without the API, no Service is kept. */
+export async function keepServices(world: World, node: string, task: TaskContext): Promise<void> {
+  const { kube } = await world.look(['kube'])
+  marked.set(task, kube)
+  await publish(world.kube, servicesAtRisk(kube, node), true)
+}
+
+/** Watches the Services that this task has kept until K3s is back, and then releases them. */
+export async function releaseServices(
+  world: World,
+  node: string,
+  task: TaskContext,
+  untilBack: () => Promise<void>,
+): Promise<void> {
+  const kube = marked.get(task)
+  const kept = kube ? servicesAtRisk(kube, node) : []
+  if (kube === undefined || kept.length + keptByUs(kube).length === 0) return await untilBack()
+  const over = new AbortController()
+  await Promise.all([
+    releaseOnChange(world, kube, kept, AbortSignal.any([over.signal, task.signal])),
+    untilBack()
+      .then(() => release(world, task, node))
+      .finally(() => over.abort()),
+  ])
+}
+
+const always = { predict: (facts: Facts) => facts, fingerprint: () => null, verify: async () => {} } as const
+const releasing = 'remove publishNotReadyAddresses where an interrupted restart has left it'
+
+/** It shows what the restarts will do. Up to 0.14.0 it set the marks itself, which its undo still removes. */
 export const servicesKept: Operation<Facts, World, undefined, { services: string[] }> = {
   ...always,
   name: 'kube.services-kept',
   reads: ['kube'],
-  diff: ({ kube }) => ({ services: servicesAtRisk(kube).map(titleOf) }),
-  render: ({ services }) => ({ summary: keeping, notes: services }),
-  apply: ({ kube }, _target, { services }) => publish(kube, services.map(fromTitle), true),
-  undo: { how: releasing, run: (world, _target, _change, task) => release(world, {}, task) },
+  diff({ kube }) {
+    const services = kube.nodes.flatMap(({ name }) => servicesAtRisk(kube, name)).map(titleOf)
+    return services.length === 0 ? null : { services }
+  },
+  render: ({ services }) => ({
+    summary:
+      "while its pods' node restarts, a Service gets publishNotReadyAddresses, until one of its pods comes or goes",
+    notes: services,
+  }),
+  apply: async () => {},
+  undo: { how: releasing, run: (world, _target, _change, task) => release(world, task) },
 }
 
-export const servicesReleased: Operation<Facts, World, Release | undefined, Release> = {
+export const servicesReleased: Operation<Facts, World, undefined, Record<never, never>> = {
   ...always,
   name: 'kube.services-released',
-  reads: [],
-  diff: (_facts, _target, wanted) => ({ ...wanted }),
+  reads: ['kube'],
+  diff: ({ kube }) => (keptByUs(kube).length === 0 ? null : {}),
   render: () => ({ summary: releasing }),
-  apply: (world, _target, change, task) => release(world, change, task),
-  undo: { how: keeping, run: keep },
+  apply: (world, _target, _change, task) => release(world, task),
+  undo: { notNeeded: 'each restart of the rollback keeps its own Services' },
 }

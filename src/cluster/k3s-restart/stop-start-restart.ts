@@ -2,6 +2,8 @@ import { z } from 'zod'
 import { readHeartbeatMs } from '../../access/kube/read.ts'
 import { mustWrite } from '../../access/ssh/run.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
+import { forwardJump } from '../cleanup/owners.ts'
+import { purge } from '../cleanup/purge.ts'
 import { datastoreProblem, hasLease, hasQuorum } from '../datastore/health.ts'
 import { etcdRuns, startingServers, startsAfter } from '../datastore/start-order.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
@@ -13,7 +15,7 @@ import { isActive, isStopped, withUnitState } from '../k3s/unit.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
-import { losesBackends } from './services-kept.ts'
+import { keepServices, losesBackends, releaseServices } from './services-kept.ts'
 
 async function stop(world: World, target: string, unit: string, task: TaskContext): Promise<void> {
   await mustWrite(world.nodes.get(target), ['systemctl', 'stop', unit], task.remainingMs())
@@ -187,6 +189,8 @@ interface RestartChange {
   flannel: boolean
   /** No other K3s stops soon after this one. */
   isLast?: true
+  /** kube-router ends with the old process. Its rules would refuse every new pod, so pods' packets pass them from then on. */
+  leavesPoliciesToCilium?: true
 }
 
 /** Why the restarted K3s does not run with the wanted flags, or null. */
@@ -201,21 +205,28 @@ function flagProblem(facts: Facts, target: string, { flannel }: RestartChange): 
  * Restarts K3s of one node while the others run. It waits for all etcd members to vote before the restart, and for a
  * healthy cluster after it (P4). Running pods are not touched (docs/facts/k3s.md#stopping-k3s).
  */
-async function restartAlone(world: World, target: string, unit: string, task: TaskContext): Promise<void> {
+async function restartAlone(world: World, target: string, change: RestartChange, task: TaskContext): Promise<void> {
   await waitFor(world, task, 'the datastore to be healthy before the restart', async () =>
     datastoreProblem(await world.look(['etcd'])),
   )
-  await restart(world, target, unit)
+  await keepServices(world, target, task)
+  await restart(world, target, change.unit)
 }
+
+const finishRestart = (world: World, target: string, change: RestartChange, task: TaskContext): Promise<void> =>
+  releaseServices(world, target, task, () => waitForRestart(world, target, change, task))
 
 async function waitForRestart(world: World, target: string, change: RestartChange, task: TaskContext): Promise<void> {
   const leases = newLeases(target, change)
+  let hasFrozenRules = change.leavesPoliciesToCilium === true
   await waitFor(world, task, `${change.unit} on ${target}, and a healthy cluster`, async () => {
     // The API and the node are busy starting, so they are asked only once the unit is active.
     const node = (await world.look(['unit'], [target])).nodes[target]
     if (!node) return `${target} does not answer`
     if (node.unit.mainPid === change.mainPid) return `the old process of ${change.unit} still runs`
     leases.oldProcessEnded(world.clock.nowMs() + node.host.clockOffsetMs)
+    if (hasFrozenRules) await purge(world, target, forwardJump, task)
+    hasFrozenRules = false
     if (!isActive(node.unit)) return `${change.unit} is ${node.unit.activeState} (${node.unit.subState})`
     // Its kubelet starts seconds later, and needs the CPU that reading everything takes.
     if (!leases.isNew(await readHeartbeatMs(world.kube, target))) return 'its kubelet has sent no heartbeat yet'
@@ -258,7 +269,7 @@ function newLeases(target: string, { isLast }: RestartChange) {
 }
 
 /** Always a change, because on an agent nothing shows whether K3s was restarted since the flags changed. */
-export const k3sRestarted: Operation<Facts, World, Pick<RestartChange, 'flannel' | 'isLast'>, RestartChange> = {
+export const k3sRestarted: Operation<Facts, World, Omit<RestartChange, 'unit' | 'mainPid'>, RestartChange> = {
   name: 'k3s.restarted',
   reads: ['unit'],
   diff(facts, target, wanted) {
@@ -267,12 +278,15 @@ export const k3sRestarted: Operation<Facts, World, Pick<RestartChange, 'flannel'
   },
   predict: (facts, target, { flannel }) => withFlannel(facts, target, flannel),
   fingerprint: ({ unit, flannel }) => ({ unit, flannel }),
-  render: ({ unit }) => ({
+  render: ({ unit, leavesPoliciesToCilium }) => ({
     summary: `systemctl restart ${unit}, once the datastore is healthy; then wait until the cluster is healthy`,
-    notes: ['pods keep running, and still talk to each other'],
+    notes: [
+      'pods keep running, and still talk to each other',
+      ...(leavesPoliciesToCilium ? ["delete the jump from FORWARD to kube-router's chains"] : []),
+    ],
   }),
-  apply: (world, target, { unit }, task) => restartAlone(world, target, unit, task),
-  verify: waitForRestart,
+  apply: restartAlone,
+  verify: finishRestart,
   undo: { notNeeded: 'an earlier step restarts K3s, once its former flags are back' },
 }
 
@@ -288,7 +302,7 @@ export const k3sRestartedOnRollback = onRollback({
   async run(world, target, { flannel }, task) {
     const unit = (await world.look(['unit'], [target])).nodes[target]?.unit
     const change = { unit: unit?.name ?? 'k3s', mainPid: unit?.mainPid ?? 0, flannel }
-    await restartAlone(world, target, change.unit, task)
-    await waitForRestart(world, target, change, task)
+    await restartAlone(world, target, change, task)
+    await finishRestart(world, target, change, task)
   },
 })

@@ -1,7 +1,7 @@
 /** Which iptables rules and ipsets are kube-router's. */
 import type { IpSet } from '../netfilter/ipset.ts'
 import type { RuleFinder } from '../netfilter/removal.ts'
-import { chainNames, type Rule, rulesOf, tablesOf, wordsOf } from '../netfilter/ruleset.ts'
+import { chainNames, type Rule, rulesOf, tablesOf, targetOf, wordsOf } from '../netfilter/ruleset.ts'
 
 /** Exact names only: others may have chains whose names begin alike. docs/facts/kube-router.md#chains */
 const kubeRouterChain =
@@ -29,6 +29,15 @@ export const kubeRouterRules: RuleFinder = (ruleset) =>
       table: table.name,
       chains: chainNames(table, (name) => kubeRouterChain.test(name)),
       rules: rulesOf(table).filter(isExplicitAccept),
+    }))
+
+export const kubeRouterJump: RuleFinder = (ruleset) =>
+  tablesOf(ruleset)
+    .filter((table) => table.name === 'filter')
+    .map((table) => ({
+      table: table.name,
+      chains: [],
+      rules: rulesOf(table).filter((rule) => rule.chain === 'FORWARD' && targetOf(rule) === 'KUBE-ROUTER-FORWARD'),
     }))
 
 /** kube-router's ipsets, by their exact names: for IPv4 and IPv6, and temporary ones. docs/facts/kube-router.md#names */

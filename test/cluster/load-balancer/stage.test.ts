@@ -33,9 +33,8 @@ test("with a pool, Cilium announces only when no Service has a node's address an
   const facts = await factsWith(balanced('shop/web', '192.168.77.11', { finalizers }))
   expect(changing(planned(facts))).toEqual([])
   const steps = planned(facts, { loadBalancerPool: '192.168.77.240/29' })
-  expect(changing(steps).slice(-5)).toEqual([
+  expect(changing(steps).slice(-4)).toEqual([
     'servicelb-off-servers',
-    'servicelb-off-released',
     'addresses-marked',
     'address-pools',
     'addresses-announced',
