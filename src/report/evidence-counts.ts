@@ -2,6 +2,7 @@ import { z } from 'zod'
 import type { OwnerName } from '../cluster/cleanup/owners.ts'
 import { purgeOf } from '../cluster/cleanup/purge.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
+import { followed } from '../cluster/probes/successors.ts'
 import { sum } from '../evidence/statistics/blocks.ts'
 import { countSchema } from '../evidence/statistics/intervals.ts'
 import { type Cell, cellsOf, fromRecord } from './matrix-cells.ts'
@@ -52,7 +53,7 @@ export const evidenceComparisonSchema = z.object({
 export type EvidenceComparison = z.infer<typeof evidenceComparisonSchema>
 
 export function compareEvidence(before: Facts, now: Facts): EvidenceComparison {
-  const cells = cellsOf(fromRecord(before.reachability ?? []), fromRecord(now.reachability ?? []))
+  const cells = cellsOf(fromRecord(followed(before, now).reachability ?? []), fromRecord(now.reachability ?? []))
   const of = (wanted: Cell['change']) => cells.filter(({ change }) => change === wanted).length
   const unknown = cells.filter((cell) => [cell.before, cell.after].some((seen) => !seen || seen.look === 'unknown'))
   return {

@@ -61,7 +61,8 @@ function interruptedLines({ plan, journal, attempts, pairs, beforehand }: RunEnd
   const rows = [...api, ...connectionRows(connections)]
   if (rows.length === 0) {
     if (probed.length === 0) return ['Interruptions were not measured.']
-    return [`Nothing was interrupted (${probed.length} ${probed.length === 1 ? 'connection' : 'connections'} probed).`]
+    const count = probed.length === 1 ? 'the one probed connection' : `the ${probed.length} probed connections`
+    return [`No interruption on ${count}. Others were not measured.`]
   }
   return [
     'Interrupted:',

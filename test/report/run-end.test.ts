@@ -91,7 +91,7 @@ test('a single lost attempt, or a pair that failed before the run, is shown but 
 
 test('when nothing was interrupted, one line says so, but only if it was measured', () => {
   expect(end([...begun, ...rest], probed('a/x>b/y:80'))).toEqual([
-    'Nothing was interrupted (1 connection probed).',
+    'No interruption on the one probed connection. Others were not measured.',
     next,
   ])
   expect(end([...begun, ...rest], [])[0]).toBe('Interruptions were not measured.')
@@ -99,7 +99,7 @@ test('when nothing was interrupted, one line says so, but only if it was measure
 
 test('a rollback does not repeat the outages of its run', () => {
   const story = [...begun, ...rest, ...rollback(null)]
-  expect(end(story, probed('a/x>b/y:80', 21, 25, 60))[0]).toMatch(/^Nothing was interrupted/)
+  expect(end(story, probed('a/x>b/y:80', 21, 25, 60))[0]).toMatch(/^No interruption on/)
   expect(end(story, probed('a/x>b/y:80', 41, 44, 60))).toContain('Longest: 3 s to b/y:80')
   expect(end(story, probed('a/x>b/y:80', 21, 25, 30))[0], 'the probe had ended').toBe(
     'Interruptions were not measured.',

@@ -7,6 +7,7 @@ import { about, firstFew } from '../steps/finding.ts'
 import type { ReachabilityFacts } from './facts.ts'
 import { isWitness, pairAllowed, podsOf, policiesThatDiffer } from './pair-policies.ts'
 import { type PairEnds, pairText } from './pairs.ts'
+import { followed } from './successors.ts'
 
 type Recorded = ReachabilityFacts[number]
 
@@ -40,10 +41,11 @@ export function connectivityKept(before: Facts | null, now: Facts, ifOpened: 'bl
 
 /** `lost`: as they were tried now. `kept`: how many still connect. `others`: the findings about all other changes. */
 export function pairsCompared(
-  before: Facts,
+  recorded: Facts,
   now: Facts,
   ifOpened: 'blocks' | 'warns',
 ): { lost: Recorded[]; untried: Recorded[]; kept: number; others: Finding[] } {
+  const before = followed(recorded, now)
   const after = new Map(now.reachability?.map((attempt) => [pairText(attempt), attempt]))
   const old = (before.reachability ?? []).map((attempt) => ({ ...attempt, pair: pairText(attempt) }))
   const both = old.filter((one) => after.has(one.pair) && isWitness(before, one) && isWitness(now, one))

@@ -158,3 +158,37 @@ describe('connectivity while pods move', () => {
     ])
   })
 })
+
+describe('a pod that was replaced', () => {
+  const [template] = someFacts().kube.pods
+  const pod = (name: string, hash: string, more = {}) => ({
+    ...template,
+    namespace: 'shop',
+    name,
+    owner: `ReplicaSet/web-${hash}`,
+    labels: { 'pod-template-hash': hash },
+    ready: true,
+    startedMs: 0,
+    ...more,
+  })
+  function recorded(own: ReturnType<typeof pod>, outcome: string) {
+    const facts = someFacts()
+    const pair = { from: `shop/${own.name}`, to: 'external:example.org', port: 443, address: '', durationMs: 1 }
+    return { ...facts, kube: { ...facts.kube, pods: [own], askedMs: 100_000 }, reachability: [{ ...pair, outcome }] }
+  }
+  const levels = (now: ReturnType<typeof pod>, outcome: string) =>
+    connectivityKept(recorded(pod('web-a-1', 'a'), 'ok'), recorded(now, outcome)).map(({ level }) => level)
+
+  test('is compared with its successor', () => {
+    expect(levels(pod('web-b-1', 'b'), 'ok')).toEqual(['fine'])
+    expect(levels(pod('web-b-1', 'b'), 'timeout')).toEqual(['blocks'])
+  })
+
+  test.each([
+    { owner: 'ReplicaSet/db-b' },
+    { startedMs: 90_000 },
+    { terminating: true },
+    { ready: false },
+  ])('is not compared with a pod that has %j', (more) =>
+    expect(levels(pod('web-b-1', 'b', more), 'timeout')).toEqual(['fine', 'warns']))
+})

@@ -1,0 +1,55 @@
+/** A comparison follows workloads: a pod that was replaced is compared with the one that took its place. Pure. */
+import type { KubePod } from '../../access/kube/facts.ts'
+import type { Facts } from '../facts/facts.ts'
+import { podName } from './pairs.ts'
+
+/** A younger pod may be of a rollout that goes on, and end while it is tried. */
+const settledMs = 60_000
+
+/** A Deployment's ReplicaSets differ in the hash at their end. */
+function workloadOf({ namespace, owner, labels }: KubePod): string | null {
+  const hash = labels['pod-template-hash']
+  if (owner === null || owner.startsWith('Job/')) return null
+  return `${namespace} ${hash && owner.endsWith(hash) ? owner.slice(0, -hash.length) : owner}`
+}
+
+/** By the name of each pod that is gone. One of its own node comes first. */
+function successors(before: Facts['kube'], now: Facts['kube']): Map<string, KubePod> {
+  const [were, are] = [new Set(before.pods.map(podName)), new Set(now.pods.map(podName))]
+  const isSettled = ({ ready, terminating, startedMs }: KubePod) =>
+    ready && !terminating && startedMs !== null && (now.askedMs ?? 0) - startedMs >= settledMs
+  const free = Map.groupBy(
+    now.pods.filter((pod) => !were.has(podName(pod)) && isSettled(pod)),
+    workloadOf,
+  )
+  free.delete(null)
+  const found = new Map<string, KubePod>()
+  for (const needsOwnNode of [true, false]) {
+    for (const pod of before.pods.filter((one) => !are.has(podName(one)) && !found.has(podName(one)))) {
+      const candidates = free.get(workloadOf(pod)) ?? []
+      const at = candidates.findIndex(({ node }) => !needsOwnNode || node === pod.node)
+      const [next] = at === -1 ? [] : candidates.splice(at, 1)
+      if (next) found.set(podName(pod), next)
+    }
+  }
+  return found
+}
+
+/** The record of before, in which replaced pods have the names of their successors. */
+export function followed(before: Facts, now: Facts): Facts {
+  const next = successors(before.kube, now.kube)
+  if (next.size === 0) return before
+  const nodeOf = new Map(before.kube.pods.map((pod) => [podName(pod), pod.node]))
+  const renamed = (end: string) => {
+    const pod = next.get(end)
+    return pod ? podName(pod) : end
+  }
+  // Policies always let a pod's own node in, and may refuse another.
+  const isOtherPath = ({ from, to }: { from: string; to: string }) =>
+    from.startsWith('node:') && next.get(to)?.node !== nodeOf.get(to)
+  const pods = before.kube.pods.map((pod) => ({ ...pod, name: next.get(podName(pod))?.name ?? pod.name }))
+  const reachability = before.reachability?.map((pair) =>
+    isOtherPath(pair) ? pair : { ...pair, from: renamed(pair.from), to: renamed(pair.to) },
+  )
+  return { ...before, kube: { ...before.kube, pods }, reachability: reachability ?? null }
+}
