@@ -219,11 +219,12 @@ const ofTheHosts: Case[] = [
     running('system-upgrade', 'system-upgrade-controller', 'ReplicaSet'),
   ],
   ['the autoscaler', 'automatic-upgrades', running('kube-system', 'cluster-autoscaler', 'ReplicaSet')],
-  ['Fleet', 'gitops', running('cattle-fleet-system', 'fleet-agent')],
+  ['Fleet', 'gitops', both(cilium({ correctPolicies: true }), running('cattle-fleet-system', 'fleet-agent'))],
   [
     'Argo CD',
     'gitops',
     both(
+      cilium({ correctPolicies: true }),
       obstacles({ argo: [{ namespace: 'cd', name: 'apps' }] }),
       running('cd', 'argocd-application-controller'),
       running('cd', 'argocd-repo-server', 'ReplicaSet'),

@@ -1,4 +1,7 @@
-import { both, cilium, eachIsTold, on, pod, type Trap } from './spoiled.ts'
+import { expect, test } from 'vitest'
+import { keepInventory } from '../support/kept-facts.ts'
+import { runningOn } from '../support/on-network.ts'
+import { both, cilium, eachIsTold, foundInPlace, on, pod, type Trap } from './spoiled.ts'
 
 eachIsTold([
   [
@@ -65,3 +68,13 @@ eachIsTold([
     /30080/,
   ],
 ])
+
+test('a move in place says that it pauses nothing, and lets Fleet go on', () => {
+  const facts = runningOn('vxlan', { dualStack: false })
+  pod({ namespace: 'cattle-fleet-system', name: 'fleet-agent-0', owner: 'StatefulSet/fleet-agent' })(facts)
+  const found = foundInPlace(facts, keepInventory).filter(({ id }) => id === 'gitops' || id === 'jobs-paused')
+  expect(found).toMatchObject([
+    { level: 'fine' },
+    { level: 'fine', detail: expect.stringMatching(/^nothing is paused/) },
+  ])
+})

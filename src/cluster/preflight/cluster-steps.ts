@@ -170,7 +170,7 @@ export const clusterChecks = {
       check: (facts) => [...localApi(facts, inventory), ...nodeIpSet(facts), ...virtualAddresses(facts)],
     }),
 
-  'nobody-interferes': withOptions({ goal }, ({ goal }) =>
+  'nobody-interferes': withOptions({ goal }, ({ inventory: { cilium }, goal }) =>
     preflightGate({
       title: 'Nothing else changes the cluster meanwhile',
       why: 'An upgrade or a GitOps tool in the middle of the run would undo or break it.',
@@ -179,7 +179,11 @@ export const clusterChecks = {
         ...(goal === 'cilium' ? networkdKeepsRoutes(facts) : []),
         ...noAutomaticUpgrades(facts),
         ...filesLeftAlone(facts),
-        ...gitopsPaused(facts),
+        ...gitopsPaused(
+          facts,
+          goal !== 'cilium' || cilium.move.kind !== 'in-place' ? 'the start' : cilium.wanted ? 'the stages' : 'never',
+          cilium.correctPolicies,
+        ),
       ],
     }),
   ),

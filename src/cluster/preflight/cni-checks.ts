@@ -25,7 +25,7 @@ export function cniDirsAgree(facts: Facts): Finding[] {
 }
 
 /** Those of K3s' own configuration, and Cilium's. */
-const expectedPlugins = ['flannel', 'portmap', 'bandwidth', 'cilium-cni']
+const expectedPlugins = ['flannel', 'portmap', 'bandwidth', 'cilium-cni', 'cni-migrate']
 const plugin = z.object({ type: z.string() })
 const configuration = z.union([z.object({ plugins: z.array(plugin) }), plugin.transform((one) => ({ plugins: [one] }))])
 

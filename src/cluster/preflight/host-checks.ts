@@ -93,7 +93,7 @@ const inCluster: readonly { name: RegExp; does: string; pause: (namespace: strin
     pause: (namespace) => `kubectl -n ${namespace} scale deployment system-upgrade-controller --replicas=0`,
   },
   {
-    name: /(^|-)cluster-autoscaler(-|$)/,
+    name: /(^|-)(cluster-autoscaler|karpenter)(-|$)/,
     does: 'adds and removes nodes by itself',
     pause: (namespace, workload) => `kubectl -n ${namespace} scale ${workload} --replicas=0`,
   },

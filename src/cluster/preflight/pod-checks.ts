@@ -292,8 +292,16 @@ export function volumesSafe(facts: Facts, { cilium }: Inventory): Finding[] {
   )
 }
 
-/** The run suspends Flux and CronJobs itself. It cannot suspend Argo CD and Fleet. */
-export function gitopsPaused(facts: Facts): Finding[] {
+/**
+ * A run suspends Flux and CronJobs itself. It cannot suspend Argo CD and Fleet. A move in place lets all go on.
+ * @param from where the run suspends them
+ */
+export function gitopsPaused(
+  facts: Facts,
+  from: 'the start' | 'the stages' | 'never',
+  correctsPolicies: boolean,
+): Finding[] {
+  const mayUndo = from !== 'never' || correctsPolicies
   const check = about('gitops', 'no GitOps tool undoes changes during the run')
   const found: Finding[] = []
   if (facts.obstacles === undefined) found.push(notSaved(check, 'Applications of Argo CD'))
@@ -311,7 +319,7 @@ export function gitopsPaused(facts: Facts): Finding[] {
     ? `${argo.namespace} scale ${workloadOf(argo)}`
     : 'argocd scale statefulset argocd-application-controller'
   const isStopped = argo === undefined && facts.kube.pods.some(({ name }) => /argo-?cd-repo-server-/.test(name))
-  if (applications.length > 0 && !isStopped)
+  if (applications.length > 0 && !isStopped && mayUndo)
     found.push(
       check.warns(
         `Argo CD syncs by itself: ${firstFew(applications.map(podName))}`,
@@ -319,7 +327,7 @@ export function gitopsPaused(facts: Facts): Finding[] {
       ),
     )
   const fleet = facts.kube.pods.find(({ name, phase }) => /^fleet-agent(-|$)/.test(name) && phase === 'Running')
-  if (fleet !== undefined)
+  if (fleet !== undefined && mayUndo)
     found.push(
       check.warns(
         `Fleet syncs by itself: ${podName(fleet)}`,
@@ -336,11 +344,19 @@ export function gitopsPaused(facts: Facts): Finding[] {
     )
   const active = facts.kube.flux.filter((one) => !one.suspended).length
   const jobs = facts.kube.cronJobs.filter((one) => !one.suspended).length
+  const both = `${active} objects of Flux and ${jobs} CronJobs`
+  const said = {
+    'the start': `the run suspends and resumes ${both}`,
+    'the stages': `${both} go on during the move. The run suspends them for the stages after it`,
+    never: `nothing is paused: ${both} go on`,
+  }
   return [
-    ...orFine(found, check, 'no Argo CD or Fleet that syncs by itself'),
-    about('jobs-paused', 'CronJobs and Flux are paused during the run').fine(
-      `the run suspends and resumes ${active} objects of Flux and ${jobs} CronJobs`,
+    ...orFine(
+      found,
+      check,
+      mayUndo ? 'no Argo CD or Fleet that syncs by itself' : 'the move needs none of them stopped',
     ),
+    about('jobs-paused', 'CronJobs and Flux do not disturb the run').fine(said[from]),
   ]
 }
 
