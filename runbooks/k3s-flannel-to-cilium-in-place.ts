@@ -13,6 +13,7 @@ export const inPlaceChecks = [moveChecks({ besideFlannel: true }), builtin['hand
 export const inPlace = [
   phase('prepare', 'Prepare', [
     builtin['needs-tried'](),
+    builtin['origin-kept'](),
     builtin['flows-recorded'](),
     builtin['policies-corrected'](),
     builtin.images(),
@@ -66,7 +67,12 @@ export const flannelToCiliumInPlace = defineRunbook({
     evidenceBefore,
     safety,
     ...inPlace,
-    phase('validate', 'Validate', [moved, verification({ ifOpened: 'blocks' }), builtin['flows-unwatched']()]),
+    phase('validate', 'Validate', [
+      moved,
+      verification({ ifOpened: 'blocks' }),
+      builtin['flows-unwatched'](),
+      builtin['origin-gone'](),
+    ]),
   ],
   finished: (context) =>
     isDone(context, [

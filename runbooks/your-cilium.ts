@@ -28,6 +28,7 @@ const withMoveInPlace = (move: Stage, later: Stage[]): Phase[] => [
   ...begin(inPlaceChecks),
   ...inPlace,
   stagePhase(move),
+  phase('moved', 'End of the move', [builtin['origin-gone']()]),
   ...(later.length > 0 ? [quiet] : []), // Flux would undo the values
   ...later.map(stagePhase),
   validate,

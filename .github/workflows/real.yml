@@ -45,6 +45,7 @@ jobs:
           - hosts
           - in-place-faults
           - kube-proxy-replacement
+          - living
           - metallb
           - migration
           - moved-pods

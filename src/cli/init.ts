@@ -2,15 +2,18 @@ import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { basename, dirname, resolve } from 'node:path'
 import type { Command } from 'commander'
 import { mustRun } from '../access/ssh/run.ts'
+import { stateFolder } from '../access/ssh/state-folder.ts'
 import { exitCodes, MigrateError } from '../base/errors.ts'
 import { visible, visibleLines } from '../base/visible.ts'
 import { bestRelease } from '../cluster/cilium/releases.ts'
+import { findMove } from '../cluster/take-over/find-move.ts'
 import { deletionOf } from '../inventory/dead-nodes.ts'
 import { findCluster } from '../inventory/init/cluster.ts'
 import { checkedText, draftInventory } from '../inventory/init/draft.ts'
 import { readSource } from '../inventory/init/source.ts'
 import type { Inventory } from '../inventory/schema.ts'
-import { table } from '../report/table.ts'
+import { paragraph, table } from '../report/table.ts'
+import { moveStanding } from '../report/take-over-text.ts'
 import { commonOptions, inventoryOf, printResult } from './call.ts'
 import { openForReading } from './session.ts'
 import { promptSecrets, type Terminal } from './terminal.ts'
@@ -33,11 +36,13 @@ export async function init(from: string, _flags: object, self: Command): Promise
   if (isNew) write(inventoryFile, draft(false))
   const inventory = inventoryOf(options, true)
   const absent = nodes.filter(({ name }) => !inventory.nodes.some((node) => node.name === name))
-  const { tried, lacksBtf } = await tryAll(inventory, terminal)
+  const { tried, lacksBtf, standing } = await tryAll(inventory, terminal)
   // Kubernetes does not know that of a kernel, and the nodes can be asked only with an inventory.
   if (isNew && lacksBtf) writeFileSync(inventoryFile, draft(true))
-  printResult(json, { kind: 'inventory', file: inventory.file, isNew, nodes: tried }, () =>
-    resultText(inventoryFile, isNew, tried, terminal),
+  printResult(
+    json,
+    { kind: 'inventory', file: inventory.file, isNew, nodes: tried, ...(standing && { move: standing }) },
+    () => resultText(inventoryFile, isNew, tried, standing, terminal),
   )
   for (const { name } of absent) note(`${inventoryFile} lacks the node ${name}`)
   for (const node of nodes.filter(({ ready }) => !ready))
@@ -64,15 +69,25 @@ interface Tried {
   problem: { message: string; next?: string } | null
 }
 
-async function tryAll(inventory: Inventory, terminal: Terminal): Promise<{ tried: Tried[]; lacksBtf: boolean }> {
+/** `standing`: of a move in place that is under way. */
+async function tryAll(
+  inventory: Inventory,
+  terminal: Terminal,
+): Promise<{ tried: Tried[]; lacksBtf: boolean; standing: string | null }> {
   await using cluster = openForReading(inventory, terminal)
-  const argv = ['sh', '-c', '[ -e /sys/kernel/btf/vmlinux ] || echo no-btf'] as const
-  let lacksBtf = false
+  const argv = [
+    'sh',
+    '-c',
+    '[ -e /sys/kernel/btf/vmlinux ] || echo no-btf; [ ! -d "$0" ] || echo used',
+    stateFolder,
+  ] as const
+  let [lacksBtf, isUsed] = [false, false]
   const tried = await Promise.all(
     inventory.nodes.map(async ({ name, role, address }) => {
       try {
         const { stdout } = await mustRun(cluster.nodes.get(name), { argv, mode: 'read', timeoutMs: 30_000 })
         lacksBtf ||= stdout.includes('no-btf')
+        isUsed ||= stdout.includes('used')
         return { name, role, address, problem: null }
       } catch (error) {
         if (!(error instanceof MigrateError)) throw error
@@ -81,10 +96,17 @@ async function tryAll(inventory: Inventory, terminal: Terminal): Promise<{ tried
       }
     }),
   )
-  return { tried, lacksBtf }
+  const move = isUsed && tried.every(({ problem }) => problem === null) ? await findMove(cluster) : null
+  return { tried, lacksBtf, standing: move && moveStanding(move) }
 }
 
-function resultText(file: string, isNew: boolean, tried: readonly Tried[], terminal: Terminal): string[] {
+function resultText(
+  file: string,
+  isNew: boolean,
+  tried: readonly Tried[],
+  standing: string | null,
+  terminal: Terminal,
+): string[] {
   const rows = tried.map(({ name, role, address, problem }) =>
     [name, role, address, problem === null ? 'ssh works' : 'ssh fails'].map(visible),
   )
@@ -98,8 +120,13 @@ function resultText(file: string, isNew: boolean, tried: readonly Tried[], termi
       '',
     ]),
     isNew ? `Wrote ${file}.` : `${file} existed already. It was not changed.`,
-    problems.length === 0
-      ? 'What blocks a migration, and what warns: migrate preflight'
-      : 'Then run this command again.',
+    ...(problems.length > 0
+      ? ['Then run this command again.']
+      : standing === null
+        ? ['What blocks a migration, and what warns: migrate preflight']
+        : [
+            ...paragraph(visible(`A move is ${standing}.`), terminal.width),
+            'To go on from this machine: migrate resume (or: migrate rollback)',
+          ]),
   ]
 }

@@ -1,17 +1,19 @@
 import type { Command } from 'commander'
-import { resumeJob } from '../run/jobs.ts'
+import { lastStep, resumeJob } from '../run/jobs.ts'
 import { commonOptions, inventoryOfRuns, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
+import { confirmTakeOver } from './taking-over.ts'
 import { personAt } from './terminal.ts'
 import { driveThroughTrial, refuseUnjudged, type TrialFlags } from './timed-trial.ts'
 
-export async function resumeRun(flags: TrialFlags, self: Command): Promise<void> {
+export async function resumeRun(given: TrialFlags, self: Command): Promise<void> {
   const options = commonOptions(self)
-  requireAnswers(flags, options, 'resume')
+  requireAnswers(given, options, 'resume')
   const [inventory, person] = [inventoryOfRuns(options, true), personAt(options.terminal)]
-  const job = await resumeJob(inventory, person, flags)
-  if (flags.trialFor === undefined) return void (await drive(job, options, flags))
-  refuseUnjudged(job.plan, flags)
-  const toTrial = await resumeJob(inventory, person, { ...flags, until: 'trial' })
-  await driveThroughTrial(toTrial, options, flags, flags.trialFor)
+  const { trialFor, until } = given
+  const job = await resumeJob(inventory, person, trialFor === undefined ? given : { ...given, until: 'trial' })
+  if (trialFor !== undefined && until !== undefined) lastStep(job.plan, until)
+  refuseUnjudged(job.plan, given)
+  const flags = await confirmTakeOver(job, options, given, { until })
+  await (trialFor === undefined ? drive(job, options, flags) : driveThroughTrial(job, options, flags, trialFor))
 }

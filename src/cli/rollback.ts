@@ -7,16 +7,18 @@ import { rollbackJob } from '../run/jobs.ts'
 import { commonOptions, inventoryOfRuns, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
 import type { DriveFlags } from './options.ts'
+import { confirmTakeOver } from './taking-over.ts'
 import { personAt, promptAsk } from './terminal.ts'
 
 interface RollbackFlags extends DriveFlags {
   to?: string
 }
 
-export async function rollBack(flags: RollbackFlags, self: Command): Promise<void> {
+export async function rollBack(given: RollbackFlags, self: Command): Promise<void> {
   const options = commonOptions(self)
-  requireAnswers(flags, options, 'rollback')
-  const job = await rollbackJob(inventoryOfRuns(options, true), personAt(options.terminal), flags)
+  requireAnswers(given, options, 'rollback')
+  const job = await rollbackJob(inventoryOfRuns(options, true), personAt(options.terminal), given)
+  const flags = await confirmTakeOver(job, options, given)
   const { run, plan, state, steps } = job
   const preview = { runId: run.runId, plan, state, steps, to: flags.to ?? null }
   if (!options.json) process.stdout.write(rollbackText(preview, options.terminal))

@@ -1,12 +1,13 @@
-/** `--trial-for`: stays in the trial for a time, and switches back if a flow breaks. */
+/** `--trial-for`: stays in the trial for a time, and switches back if a flow breaks or a node joins. */
 import { duration } from '../base/duration.ts'
 import { exitCodes, FailedError, InputError, MigrateError } from '../base/errors.ts'
 import { printedJson, visible } from '../base/visible.ts'
 import { parseFacts } from '../cluster/collect/schema.ts'
 import { flowCounts, flowFindings, isBroken } from '../cluster/flows/held.ts'
 import type { JudgedFlows } from '../cluster/flows/judge.ts'
+import { newcomers } from '../cluster/in-place/newcomers.ts'
 import { linesOf } from '../engine/gate-step.ts'
-import { isBlocking, type Plan } from '../engine/model.ts'
+import { type Finding, isBlocking, type Plan } from '../engine/model.ts'
 import { processInterrupts, StoppedError } from '../engine/operator.ts'
 import type { RunState } from '../engine/state.ts'
 import { restsInTrial } from '../report/status-text.ts'
@@ -46,8 +47,21 @@ async function stateOf({ inventory, run }: Job): Promise<RunState | undefined> {
   return (await (await storeOf(inventory)).runs()).find(({ runId }) => runId === run.runId)?.state
 }
 
-/** @returns the result with a broken flow. null: the time is over */
-async function stay(job: Job, forMs: number, { json, terminal }: CommonOptions): Promise<JudgedFlows | null> {
+/** Why the trial must end. */
+interface Broken {
+  what: string
+  because: string
+  findings: readonly Finding[]
+}
+
+const brokenFlows = (judged: JudgedFlows): Broken => ({
+  what: `a flow broke in the trial, so the run switches back to flannel: ${judged.flows.find(isBroken)?.name}`,
+  because: 'Cilium dropped what worked before',
+  findings: flowFindings(judged, { waits: false }).filter(isBlocking),
+})
+
+/** null: the time is over. */
+async function stay(job: Job, forMs: number, { json, terminal }: CommonOptions): Promise<Broken | null> {
   const { inventory, file, run } = job
   using interrupts = processInterrupts(process)
   await using cluster = connect(inventory, personAt(terminal), 'read')
@@ -65,7 +79,12 @@ async function stay(job: Job, forMs: number, { json, terminal }: CommonOptions):
       printNote(`the flows can't be read now: ${error.message}`)
       return null
     })
-    if (judged?.flows.some(isBroken)) return judged
+    if (judged?.flows.some(isBroken)) return brokenFlows(judged)
+    const findings = newcomers(await cluster.reader.read(['kube'], [], known), inventory).filter(isBlocking)
+    if (findings[0] !== undefined) {
+      const what = `${findings[0].target} has joined, so the run switches back to flannel`
+      return { what, because: 'a node has joined', findings }
+    }
     const leftMs = endMs - systemClock.nowMs()
     if (leftMs <= 0) return judged === null || judged.leftOut.length > 0 ? unjudged(judged) : null
     const states = JSON.stringify([judged?.flows.map((flow) => flow.state), Math.ceil(leftMs / 600_000)])
@@ -114,11 +133,10 @@ export async function driveThroughTrial(
     await drive(await resumeJob(inventory, person, { until }), options, rest)
     return
   }
-  const why = linesOf(flowFindings(broken, { waits: false }).filter(isBlocking)).join('\n')
-  printNote(`a flow broke in the trial, so the run switches back to flannel: ${broken.flows.find(isBroken)?.name}`)
+  printNote(broken.what)
   await drive(await rollbackJob(inventory, person, { to: 'proved' }), options, { ...rest, yes: true })
   throw new MigrateError(
-    `switched back to flannel, because Cilium dropped what worked before:\n${why}`,
+    `switched back to flannel, because ${broken.because}:\n${linesOf(broken.findings).join('\n')}`,
     exitCodes.worse,
     {
       next: 'To switch again: migrate resume. To remove Cilium: migrate rollback',

@@ -11,7 +11,7 @@ import {
   undoNote,
 } from './model.ts'
 import { nextCommandText, rollbackCommand } from './next-commands.ts'
-import { factsSoFar, lockTargets, type Session, stopRun } from './session.ts'
+import { factsSoFar, lockTargets, refuseObstacle, type Session, stopRun } from './session.ts'
 import { nextTaskId, notUndone, type TaskState } from './state.ts'
 import { allEnded, endOnTrouble, runTask, type TaskTrouble, type Trouble } from './task.ts'
 
@@ -41,6 +41,8 @@ export async function runChangeStep<Facts, World>(
       context.emit({ kind: 'step-skipped', stepId: step.id })
       return 'done'
     }
+    // A question may have waited for hours, and another machine may have gone on.
+    await session.locks.mustHold()
   }
   await journal.append({ kind: 'step-started', stepId: step.id })
   context.emit({ kind: 'step-started', step: planned })
@@ -131,6 +133,7 @@ async function readFacts<Facts, World>(
       error,
     )
   }
+  await refuseObstacle(session)
 }
 
 /**

@@ -5,7 +5,7 @@ import { type ChangeStep, type Finding, type GateStep, isBlocking, type PlannedS
 import { nextCommandText } from './next-commands.ts'
 import { limitAfterProgress, newFindings } from './patience.ts'
 import { pauses } from './pause.ts'
-import { type Session, stopRun } from './session.ts'
+import { refuseObstacle, type Session, stopRun } from './session.ts'
 
 /**
  * Checks until nothing blocks. Pre-flight gates in a row judge one reading, as they do in a plan, until one of them has to wait.
@@ -28,6 +28,7 @@ export async function runGate<Facts, World>(
   const together = [...new Set([step, ...following].flatMap(({ reads }) => reads))]
   for (let isFirst = true; ; isFirst = false) {
     const unread = isFirst && isRead ? null : await read(session, step, isFirst ? together : step.reads, records)
+    if (unread === null && step.preflight !== true) await refuseObstacle(session)
     const findings = unread === null ? step.check(session.facts, records, notesOf(session)) : [unread]
     const blockers = findings.filter(isBlocking)
     if (blockers.length === 0) {

@@ -22,6 +22,8 @@ export const lockOwnerSchema = z.object({
   startTicks: z.int().exactOptional(),
   /** ISO time. */
   since: z.string(),
+  /** The run that this one has taken over. */
+  succeeds: z.string().exactOptional(),
 })
 
 /** One place that holds a lock: a local file, a folder on a node, a Lease. */
@@ -66,6 +68,8 @@ export interface HeldLocks {
   readonly unlocked: readonly Target[]
   /** The lock that an earlier process of this run had left. */
   readonly tookOver: LockOwner | null
+  /** Whether a place other than the first, which is this machine, had a lock of this run. */
+  readonly wasKept: boolean
   /** May be a lock of this run too, when its process seemed to be alive. */
   readonly broke: LockOwner | null
   /**
@@ -80,6 +84,8 @@ export interface HeldLocks {
    * @throws as takeLocks
    */
   lockMissing(targets: readonly Target[], brokenRuns: Iterable<string>): Promise<void>
+  /** Asks one node. One that does not answer proves nothing. @throws BlockedError when somebody has broken the lock since */
+  mustHold(): Promise<void>
   release(): Promise<void>
 }
 
@@ -188,6 +194,22 @@ export async function takeLocks(options: LockOptions, hurry?: Clock): Promise<He
     },
     get broke() {
       return broke
+    },
+    get wasKept() {
+      return places.slice(1).some((place) => takenOver.has(place))
+    },
+    async mustHold() {
+      const place = ordered(taken).find(isNode)
+      const holder = await place?.inspect().catch((error: unknown) => {
+        if (!(error instanceof FailedError)) throw error
+      })
+      if (place === undefined || holder === undefined || holder?.nonce === owner.nonce) return
+      throw holder === null
+        ? new BlockedError(`${place.name}: somebody has removed the lock of run ${owner.runId}`, {
+            code: 'locked',
+            next: 'Find out who else works on this cluster. Then: migrate resume',
+          })
+        : heldBy(holder, place, options)
     },
     async settle() {
       await attempts.ended()
@@ -302,6 +324,11 @@ function heldBy(holder: LockOwner, place: LockPlace, { owner, mayBeAlive }: Lock
   const { user, host, pid, since, runId, nonce } = holder
   const locked = `${place.name}: locked by ${user}@${host} (process ${pid}) since ${since} for run ${runId}`
   const breakIt = `run the same command with --break-lock ${nonce}`
+  if (holder.succeeds === owner.runId)
+    return new BlockedError(`run ${owner.runId} was taken over. ${locked}`, {
+      code: 'locked',
+      next: `Leave the move to ${user}. To take it back from there, ${breakIt}`,
+    })
   if (!mayBeAlive(holder))
     return new BlockedError(`${locked}. That process has ended`, {
       code: 'locked',

@@ -77,7 +77,8 @@ export async function openRunStore(stateDir: string, cluster: string): Promise<R
     // A run whose lock was broken by another run must not be resumed or rolled back after it.
     const broken = new Set(found.flatMap(({ runId, state }) => [...state.brokenRuns].filter((id) => id !== runId)))
     for (const run of found) {
-      if (broken.has(run.runId) && run.state.finished === null) run.state = { ...run.state, next: [] }
+      if (broken.has(run.runId) && run.state.finished === null)
+        run.state = { ...run.state, isTakenOver: true, next: [] }
     }
     const startedAt = ({ state }: RunSummary): string => state.startedAt ?? ''
     const [newest, ...older] = found.toSorted((a, b) => startedAt(b).localeCompare(startedAt(a)))

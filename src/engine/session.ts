@@ -1,15 +1,24 @@
-import { FailedError, InputError, messageOf } from '../base/errors.ts'
+import { BlockedError, FailedError, InputError, messageOf } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
 import { continued, undoerOf } from './earlier-run.ts'
 import { formats, isEarlierRelease, isLaterRelease, ofLaterRelease } from './formats.ts'
 import { type Journal, type JournalStore, lastWriter, openJournal } from './journal.ts'
 import { digestOf } from './json.ts'
 import { type HeldLocks, type LockOptions, takeLocks } from './lock.ts'
-import type { ChangeStep, Clock, FactsReader, Plan, Runbook, Step, Target } from './model.ts'
+import {
+  type ChangeStep,
+  CLUSTER,
+  type Clock,
+  type FactsReader,
+  type Plan,
+  type Runbook,
+  type Step,
+  type Target,
+} from './model.ts'
 import { nextCommandText } from './next-commands.ts'
 import { type Emit, type Interrupts, type Operator, StoppedError } from './operator.ts'
 import { stepsById } from './planner.ts'
-import { followState, hasNoChanges, notUndone, type RunState } from './state.ts'
+import { followState, hasNoChanges, notUndone, type RunState, takenOverKey } from './state.ts'
 
 /** The facts that record steps save in the run's folder. */
 export interface RecordFiles {
@@ -22,6 +31,8 @@ export interface RecordFiles {
 /** Everything that a run needs. All its effects go through these. */
 export interface RunContext<Facts, World> {
   runId: string
+  /** By which nodes know the run's guards and probes, if it has taken another run over. */
+  idOnNodes?: string
   plan: Plan
   /** The facts that the plan was made from. They are in the plan file. */
   initialFacts: Facts
@@ -36,6 +47,10 @@ export interface RunContext<Facts, World> {
   interrupts: Interrupts
   locks: LockOptions
   emit: Emit
+  /** Whether another machine could take the run over where it stands. Then it goes on only if it finds its locks. */
+  canBeTakenOver?(state: RunState): boolean
+  /** What stops the way forward at once, whichever step has read these facts. */
+  obstacle?(facts: Facts): BlockedError | null
 }
 
 /** A run while a process works on it: the locks are held, the journal is open and checked. */
@@ -77,6 +92,7 @@ export async function withSession<Facts, World, Result>(
   let result: Result
   try {
     session = await openSession(context, locks)
+    await refuseIfTakenOver(session)
     result = await work(session)
   } catch (error) {
     // The operator must see what ended the run, not a lock that could not be released.
@@ -87,6 +103,30 @@ export async function withSession<Facts, World, Result>(
   }
   if (mayRelease(session.state(), locks)) await releaseAtTheEnd(locks, session.state())
   return result
+}
+
+/** Who has broken the run's locks has changed the cluster, and the journal knows nothing of that. */
+async function refuseIfTakenOver<Facts, World>(session: Session<Facts, World>): Promise<void> {
+  const { context, journal, locks, state } = session
+  // One that takes another over has had no locks before.
+  const hadLocks = journal.entries.some((entry) => entry.kind === 'lock-taken' && entry.nonce !== locks.nonce)
+  if (locks.wasKept || !hadLocks || !context.canBeTakenOver?.(state())) return
+  await awaitLocks(session)
+  if (locks.wasKept) return
+  const message = `run ${context.runId} was taken over from elsewhere, so its journal is out of date`
+  const stepId = state().checkpoints.at(-1) ?? ''
+  await journal.append({ kind: 'noted', stepId, target: CLUSTER, key: takenOverKey, message })
+  throw new BlockedError(`${message}. Nothing was changed`, {
+    next: 'To see where the move stands, and go on from there: migrate resume (or: migrate rollback)',
+  })
+}
+
+/** Call it when facts were read on the way forward. */
+export async function refuseObstacle<Facts, World>({ context, facts, journal }: Session<Facts, World>): Promise<void> {
+  const obstacle = context.obstacle?.(facts)
+  if (!obstacle) return
+  await journal.append({ kind: 'stopped', reason: `blocked: ${obstacle.message}` })
+  throw obstacle
 }
 
 async function releaseAtTheEnd(locks: HeldLocks, state: RunState): Promise<void> {
@@ -104,7 +144,7 @@ async function releaseAtTheEnd(locks: HeldLocks, state: RunState): Promise<void>
 
 function mayRelease(state: RunState | null, locks: HeldLocks): boolean {
   if (state === null) return locks.tookOver === null
-  return state.finished !== null || hasNoChanges(state)
+  return state.finished !== null || state.isTakenOver || hasNoChanges(state)
 }
 
 async function openSession<Facts, World>(

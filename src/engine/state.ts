@@ -83,9 +83,14 @@ export interface RunState {
   readonly stopped: string | null
   /** Runs whose locks this run has broken. */
   readonly brokenRuns: ReadonlySet<string>
+  /** Another run has broken its locks, and went on without it. */
+  readonly isTakenOver: boolean
   /** Whether the run can go on, and whether it can go back. For how far back, see next-commands.ts. */
   readonly next: readonly ('resume' | 'rollback')[]
 }
+
+/** Of the note that ends a run. */
+export const takenOverKey = 'taken over'
 
 /** Changes that are, or may be, in force on the target: what a rollback undoes. */
 export function notUndone({ intents }: Pick<TaskState, 'intents'>): readonly IntentState[] {
@@ -288,6 +293,7 @@ class Fold {
       steps.set(step.stepId, step.state)
     }
     const { runId = null, planId = null, planDigest = null, startedAt = null } = this.#identity ?? {}
+    const isTakenOver = this.#notes.some(({ key }) => key === takenOverKey)
     return {
       runId,
       planId,
@@ -303,7 +309,8 @@ class Fold {
       finished: this.#finished,
       stopped: this.#stopped,
       brokenRuns: new Set(this.#brokenRuns),
-      next: this.#next(),
+      isTakenOver,
+      next: isTakenOver ? [] : this.#next(),
     }
   }
 
@@ -375,3 +382,7 @@ function statusOf({ intents, foundDone, reopened }: TaskDraft): TaskStatus {
   if (foundDone) return 'done'
   return intents.length > 0 ? 'undone' : 'pending'
 }
+
+/** Whether a change of this step is, or may be, in force. */
+export const isInForce = ({ steps }: RunState, stepId: string): boolean =>
+  [...(steps.get(stepId)?.tasks.values() ?? [])].some((task) => notUndone(task).length > 0)

@@ -29,7 +29,7 @@ export async function runTask<Facts, World>(
   { stepId, target, timeoutMs, down = [] }: Task,
   work: (task: TaskContext) => Promise<void>,
 ): Promise<Trouble | null> {
-  const { runId, clock, emit, interrupts } = session.context
+  const { runId, idOnNodes = runId, clock, emit, interrupts } = session.context
   const { abort } = interrupts
   const journalFailure = session.journal.failure
   const beganMs = clock.nowMs()
@@ -52,7 +52,7 @@ export async function runTask<Facts, World>(
     () => undefined,
   )
   const context: TaskContext = {
-    runId,
+    runId: idOnNodes,
     signal,
     remainingMs,
     say: (message, isProgress) => {

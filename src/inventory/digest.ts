@@ -12,10 +12,17 @@ import { formerDigests, type Written } from './former-digests.ts'
  * @param text of an inventory that has been checked
  * @param chartSha256 of the file that `cilium.chart.path` names
  * @param wanted the values of the file that `cilium.valuesFile` names. They count, and its name and form do not
+ * @param others in place of the text's nodes
  */
-export function inventoryDigests(text: string, chartSha256: string | null, wanted?: Json): [string, ...string[]] {
+export function inventoryDigests(
+  text: string,
+  chartSha256: string | null,
+  wanted?: Json,
+  others?: Written['nodes'],
+): [string, ...string[]] {
   const { plain, exact } = readingsOf(text)
-  const { cluster, nodes, lifeboat, canary, cilium, probes } = exact
+  const { cluster, lifeboat, canary, cilium, probes } = exact
+  const nodes = others ?? exact.nodes
   const chart = cilium.chart?.path === undefined ? cilium.chart : { sha256: chartSha256 }
   const digest = digestOf({
     cluster,
@@ -30,7 +37,7 @@ export function inventoryDigests(text: string, chartSha256: string | null, wante
       valuesFile: wanted && blurred(wanted),
     },
   })
-  return [digest, ...formerDigests(plain, chartSha256)]
+  return [digest, ...formerDigests({ ...plain, nodes: others ?? plain.nodes }, chartSha256)]
 }
 
 /** `exact` also has how a word is written: helm tells 0644 from 644, and yes from "yes". */
@@ -48,7 +55,7 @@ const readingsOf = memoized((text): { plain: Written; exact: Written } => {
 })
 
 /** Any value may be a secret. With only the beginning of its digest, a guess at a weak password can't be confirmed. */
-function blurred(value: Json): Json {
+export function blurred(value: Json): Json {
   if (typeof value !== 'object' || value === null) return sha256(JSON.stringify(value)).slice(0, 6)
   if (Array.isArray(value)) return value.map(blurred)
   return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, blurred(one)]))

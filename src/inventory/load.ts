@@ -37,7 +37,8 @@ export interface OpenedInventory extends Omit<Inventory, 'digests' | 'cilium'> {
   named: { chart: { repo: string } | { path: string }; valuesFile: string | undefined }
   /** undefined: it names none. @throws InputError, or the system's error */
   readValuesFile(): Wanted | undefined
-  with(files: CiliumFiles): Inventory
+  /** `nodes`: the digests are those that it would have with these. */
+  with(files: CiliumFiles & { nodes?: Omit<InventoryNode, 'ssh'>[] }): Inventory
 }
 
 /**
@@ -96,9 +97,9 @@ function open(
       valuesFile === undefined
         ? undefined
         : parseValuesFile(readWritten(absolute(valuesFile), refuseOthers), valuesFile),
-    with: ({ chart, wanted }) => ({
+    with: ({ chart, wanted, nodes }) => ({
       ...common,
-      digests: inventoryDigests(textOf(bytes, file), 'path' in chart ? chart.sha256 : null, wanted?.values),
+      digests: inventoryDigests(textOf(bytes, file), 'path' in chart ? chart.sha256 : null, wanted?.values, nodes),
       cilium: { ...cilium, move: parseMove(cilium.podCidr), chart, ...(wanted && { wanted }) },
     }),
   }
@@ -108,11 +109,14 @@ function open(
 export const valuesFileOf = ({ file, cilium }: Inventory): string | undefined =>
   cilium.wanted && resolvePath(dirname(file), cilium.wanted.file)
 
+export function chartOfBytes(path: string, packed: Uint8Array): Extract<ChartSource, { path: string }> {
+  const images = imagesOfChart(packed)
+  return { path, sha256: sha256(packed), ...(images && { images }) }
+}
+
 export function packedChart(path: string): Extract<ChartSource, { path: string }> {
   try {
-    const packed = readFileSync(path)
-    const images = imagesOfChart(packed)
-    return { path, sha256: sha256(packed), ...(images && { images }) }
+    return chartOfBytes(path, readFileSync(path))
   } catch {
     return { path, sha256: null }
   }

@@ -31,6 +31,7 @@ import { stageSteps } from '../cluster/stages/steps.ts'
 import type { Declaration, PlanningContext, RollbackBody, StepBody, StepTable, Wave } from '../cluster/steps/declare.ts'
 import { isDone as areDone, type Change, type Gate, type Recording } from '../cluster/steps/step.ts'
 import { stuckSteps } from '../cluster/stuck/steps.ts'
+import { originSteps } from '../cluster/take-over/steps.ts'
 import { verificationSteps } from '../evidence/diagnosis/verification.ts'
 import { outageSteps } from '../evidence/outages/steps.ts'
 import { parseDefinition } from './definition.ts'
@@ -56,6 +57,7 @@ export const tables = [
   reconnectSteps,
   waveSteps,
   handoverSteps,
+  originSteps,
   kubeRouterSteps,
   flannelSteps,
   verificationSteps,

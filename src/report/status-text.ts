@@ -19,6 +19,7 @@ export function restsInTrial({ direction, finished, checkpoints, steps }: RunSta
 export function standing(state: RunState): string {
   if (state.finished === 'done') return 'finished'
   if (state.finished === 'rolled-back') return 'rolled back'
+  if (state.isTakenOver) return 'taken over by another run'
   if (restsInTrial(state)) return `in the trial: ${trialFinding.detail}`
   const inDoubt = [...state.steps.values()].flatMap(({ tasks }) =>
     [...tasks.values()].filter(({ status }) => status === 'in-doubt' || status === 'undo-in-doubt'),
@@ -54,7 +55,10 @@ const lastCheckpoint = ({ checkpoints, steps }: RunState): string | undefined =>
 
 /** All runs of a cluster, newest first, the checkpoints for a rollback, and who holds the lock. */
 export function statusText(cluster: string, runs: readonly RunSummary[], lock: HeldLock | null, width: number): string {
-  const none = paragraph(`${visible(cluster)} has no run yet. To see what a run would do: migrate plan`, width)
+  const none = paragraph(
+    `${visible(cluster)} has no run on this machine. To ask the cluster whether a move is under way: migrate init ADDRESS. To see what a run would do: migrate plan`,
+    width,
+  )
   const newest = toRollBack(runs)
   const parts = [
     ...(runs.length === 0 ? [none] : runs.map((run) => runLines(run, width))),
@@ -68,13 +72,16 @@ export function statusText(cluster: string, runs: readonly RunSummary[], lock: H
 }
 
 /** `2026-11-21 22:00:00 UTC` */
-const timeText = (iso: string): string => iso.replace(/^(.{10})T(.{8})(\.\d+)?Z$/, '$1 $2 UTC')
+export const timeText = (iso: string): string => iso.replace(/^(.{10})T(.{8})(\.\d+)?Z$/, '$1 $2 UTC')
 
 function runLines({ runId, state }: RunSummary, width: number): string[] {
   const rows = [
     ['state', visible(standing(state))],
     ['last checkpoint', visible(lastCheckpoint(state) ?? 'none')],
-    ['you can', (restsInTrial(state) ? afterTrial : nextCommands(state)).map(visible).join('\n')],
+    [
+      'you can',
+      (restsInTrial(state) && state.next.length > 0 ? afterTrial : nextCommands(state)).map(visible).join('\n'),
+    ],
   ].filter(([, text]) => text !== '')
   const started = state.startedAt === null ? '' : `, started ${timeText(state.startedAt)}`
   return [visible(`Run ${runId}${started}`), ...indentedTable(rows, width)]

@@ -141,14 +141,21 @@ export async function connectRun(
     run,
     file: { plan, facts },
     own,
-  }: { inventory: Inventory; run: RunFiles; file: PlanFile; own?: RunbookFile | undefined },
+    succession: { succeeds, idOnNodes } = {},
+  }: {
+    inventory: Inventory
+    run: RunFiles
+    file: PlanFile
+    own?: RunbookFile | undefined
+    succession?: { succeeds?: string; idOnNodes?: string } | undefined
+  },
   person: Person,
   { breakNonce, ...driving }: Driving,
 ): Promise<ConnectedRun> {
   refuseOtherInventory(plan, inventory)
   const fix = 'Use the version of migrate that made the plan, or make a new plan: migrate plan'
   const initialFacts = parseFacts(facts, `the facts of plan ${plan.id}`, fix)
-  const locks = await lockOptions(inventory, run.runId)
+  const locks = await lockOptions(inventory, run.runId, succeeds)
   const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
   const cluster = connect(inventory, person, 'change', { logDir: run.logDir, emit: driving.emit })
   const { nodes, kube } = cluster
@@ -165,6 +172,7 @@ export async function connectRun(
     reader,
     clock: systemClock,
     runId: run.runId,
+    ...(idOnNodes && { idOnNodes }),
     journal: run.journal,
     records: run.records,
     backups,

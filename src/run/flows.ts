@@ -16,7 +16,7 @@ import { mustAnswer } from '../cluster/steps/world.ts'
 import { writeDurably } from '../engine/durable-file.ts'
 import type { FactsReader, Finding } from '../engine/model.ts'
 import type { RunFiles, RunStore } from '../engine/run-store.ts'
-import { notUndone, type RunState } from '../engine/state.ts'
+import { isInForce, type RunState } from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
 
 const fileOf = ({ dir }: Pick<RunFiles, 'dir'>): string => join(dir, 'flows.json')
@@ -52,12 +52,9 @@ export const keepingFlows = (
   },
 })
 
-const isInForce = ({ steps }: RunState, stepId: string): boolean =>
-  [...(steps.get(stepId)?.tasks.values() ?? [])].some((task) => notUndone(task).length > 0)
-
 /** Whether the nodes note flows for this run now. */
 export const isWatched = (state: RunState): boolean =>
-  isInForce(state, 'flows-watched') && !isInForce(state, 'flows-unwatched')
+  !state.isTakenOver && isInForce(state, 'flows-watched') && !isInForce(state, 'flows-unwatched')
 
 /**
  * Reads the nodes' tables, and keeps the result.

@@ -8,34 +8,28 @@ import { BlockedError, InputError } from '../base/errors.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { stepNamed } from '../cluster/stages/step-named.ts'
 import type { World } from '../cluster/steps/world.ts'
-import { execute, type RunEnd, resume } from '../engine/execute.ts'
+import { execute, type RunEnd } from '../engine/execute.ts'
 import { linesOf } from '../engine/gate-step.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
 import { toRollBack } from '../engine/next-commands.ts'
-import type { PlanFile } from '../engine/plan-file.ts'
 import { type RollbackStep, rollback, rollbackSteps } from '../engine/rollback.ts'
-import { openRunStore, type RunFiles, type RunStore, type RunSummary } from '../engine/run-store.ts'
+import { openRunStore, type RunStore } from '../engine/run-store.ts'
 import type { RunContext } from '../engine/session.ts'
 import type { RunState } from '../engine/state.ts'
 import type { OpenedInventory } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
-import { fileOfRun, keepCopy } from './chosen-runbook.ts'
+import { keepCopy } from './chosen-runbook.ts'
 import { connectRun, type Driving, type Person } from './connections.ts'
 import { helmsOf, keepDownload } from './kept-download.ts'
-import { inventoryToGoOn, keepFiles } from './kept-files.ts'
+import { keepFiles } from './kept-files.ts'
 import { buildFor, buildForWayBack } from './needed-builds.ts'
 import { continuedPlan } from './plan-check.ts'
 import { type Planned, timeId } from './planning.ts'
 import { refuseNewNodes, removesCilium } from './rollback-check.ts'
-import type { RunbookFile } from './runbook-file.ts'
+import { type RunToGoOn, runToGoOn } from './run-to-go-on.ts'
+import { resumeMove } from './take-over-plan.ts'
 
-export interface Job {
-  inventory: Inventory
-  run: RunFiles
-  file: PlanFile
-  own: RunbookFile | undefined
-  /** As this release carries it on. */
-  plan: Plan
+export interface Job extends Omit<RunToGoOn, 'state' | 'begin'> {
   work(context: RunContext<Facts, World>, person: Person): Promise<RunEnd>
 }
 
@@ -75,7 +69,7 @@ export function refuseUnsaved({ approvals, file }: Inventory, path: string | und
 }
 
 /** @throws InputError when the plan has no such step */
-function lastStep({ steps }: Plan, until: string | undefined): string | undefined {
+export function lastStep({ steps }: Plan, until: string | undefined): string | undefined {
   const ids = steps.map(({ stepId }) => stepId)
   const id = until && stepNamed(steps, until)
   if (id === undefined || ids.includes(id)) return id
@@ -102,71 +96,78 @@ export async function runJob(inventory: Inventory, { own, ...file }: Planned, un
 /** @param options.runbook a corrected runbook file */
 export async function resumeJob(
   inventory: OpenedInventory,
-  { note }: Person,
+  person: Person,
   { runbook, until }: { runbook?: string | undefined; until?: string | undefined },
 ): Promise<Job> {
   const store = await storeOf(inventory)
   const unfinished = await store.newestUnfinished()
-  if (unfinished === null) {
-    throw new InputError(`${inventory.cluster.name} has no unfinished run in ${store.root}`, {
-      next: 'To see all runs: migrate status. To start one: migrate run',
-    })
-  }
-  const isForward = unfinished.state.direction === 'forward'
+  const { direction = 'forward', runId } = unfinished?.state ?? {}
+  const isForward = direction === 'forward'
   if (until !== undefined && !isForward)
-    throw new InputError(`run ${unfinished.runId} is being rolled back`, { next: 'Leave out --until' })
+    throw new InputError(`run ${runId} is being rolled back`, { next: 'Leave out --until' })
   if (runbook !== undefined && isForward && inventory.approvals !== undefined) {
     throw new InputError(`${inventory.file} demands approved plans, so a run goes on only with the approved runbook`, {
       next: 'Leave out --runbook. Or roll back, and have a new plan approved: migrate rollback',
     })
   }
-  const job = await reopen(inventory, unfinished, unfinished.state.direction, runbook, note)
+  const none = new InputError(`${inventory.cluster.name} has no unfinished run in ${store.root}`, {
+    next: 'To see all runs: migrate status. To start one: migrate run',
+  })
+  const { begin, state, ...job } = await runToGoOn(inventory, person, unfinished ?? none, direction, runbook)
+  if (job.succession && state.direction === 'forward') admitTakeOver(job, isForward)
   const last = lastStep(job.plan, until)
   const work: Job['work'] = async (context) => {
+    const { note } = person
     await (isForward ? buildFor(context.initialFacts, note) : buildForWayBack(job.plan, context.initialFacts, note))
-    return await resume(context, last)
+    return await begin(() => resumeMove(context, state, last))
   }
   return { ...job, work }
+}
+
+/** Nobody has approved the plan of a take-over, and only its new nodes were checked. */
+function admitTakeOver({ inventory, plan }: Pick<Job, 'inventory' | 'plan'>, wasForward: boolean): void {
+  const back = 'migrate rollback'
+  if (!wasForward)
+    throw new InputError('the nodes have changed since the rollback began', { next: `Go on with it: ${back}` })
+  if (inventory.approvals !== undefined)
+    throw new InputError(`${inventory.file} demands approved plans, and a take-over has none. Nothing was changed`, {
+      next: `Roll back, and have a new plan approved: ${back}`,
+    })
+  const blocking = plan.findings.filter(isBlocking)
+  if (blocking.length > 0)
+    throw new BlockedError(`a new node can't take part. Nothing was changed:\n${linesOf(blocking).join('\n')}`, {
+      next: `Fix these findings, then: migrate resume (or: ${back})`,
+    })
 }
 
 /** @param options.to the step whose checkpoint is kept */
 export async function rollbackJob(
   inventory: OpenedInventory,
-  { note }: Person,
+  person: Person,
   { runbook, to }: { runbook?: string | undefined; to?: string | undefined },
 ): Promise<Job & { state: RunState; steps: readonly RollbackStep[] }> {
   const store = await storeOf(inventory)
-  const newest = toRollBack(await store.runs())
-  if (newest === undefined) {
-    throw new InputError(`${inventory.cluster.name} has no run in ${store.root} that can be rolled back`, {
-      next: 'To see all runs: migrate status',
-    })
-  }
-  const job = await reopen(inventory, newest, 'rollback', runbook, note)
+  const none = new InputError(`${inventory.cluster.name} has no run in ${store.root} that can be rolled back`, {
+    next: 'To see all runs: migrate status',
+  })
+  const { begin, ...job } = await runToGoOn(
+    inventory,
+    person,
+    toRollBack(await store.runs()) ?? none,
+    'rollback',
+    runbook,
+  )
   const kept = to === undefined ? null : stepNamed(job.plan.steps, to)
-  const steps = rollbackSteps(job.plan, newest.state, kept)
+  const steps = rollbackSteps(job.plan, job.state, kept)
   const work: Job['work'] = async (context) => {
-    await buildForWayBack(job.plan, context.initialFacts, note)
-    await rollback(context, kept, async () => {
-      if (removesCilium(job.file.plan, steps)) refuseNewNodes(await context.world.look(['kube']), inventory.nodes)
-    })
+    await buildForWayBack(job.plan, context.initialFacts, person.note)
+    const check = async () => {
+      if (removesCilium(job.file.plan, steps)) refuseNewNodes(await context.world.look(['kube']), job.inventory.nodes)
+    }
+    await begin(() => rollback(context, kept, check))
     return 'rolled-back'
   }
-  return { ...job, state: newest.state, steps, work }
-}
-
-async function reopen(
-  opened: OpenedInventory,
-  { runId, state }: RunSummary,
-  direction: RunState['direction'],
-  named: string | undefined,
-  note: Person['note'],
-): Promise<Omit<Job, 'work'>> {
-  const run = await (await storeOf(opened)).openRun(runId)
-  const file = await run.plan()
-  const inventory = await inventoryToGoOn(opened, run, file, { direction, state, note })
-  const own = await fileOfRun(run, file.plan, named, note)
-  return { inventory, run, file, own, plan: continuedPlan(file, inventory, own) }
+  return { ...job, steps, work }
 }
 
 /** Connects, works, and closes everything, also after an error. Throws as the engine's `execute`. */

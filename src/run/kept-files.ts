@@ -17,8 +17,9 @@ import type { RunState } from '../engine/state.ts'
 import { type OpenedInventory, packedChart } from '../inventory/load.ts'
 import type { ChartSource, Inventory } from '../inventory/schema.ts'
 import type { Wanted } from '../inventory/values-file/wanted.ts'
+import { keepApproved, plannedNodes } from './inventory-edits.ts'
 
-const chartName = 'cilium-chart.tgz'
+export const chartName = 'cilium-chart.tgz'
 const valuesName = 'values-file.json'
 
 const stated = z.object({ text: z.string(), line: z.number() }).exactOptional()
@@ -31,8 +32,12 @@ const wantedSchema: z.ZodType<Wanted> = z.object({
 
 const copyOf = (run: RunFiles, name: string): string => fileBackups(run.backupsDir).pathOf(CLUSTER, name)
 
+export const chartCopyIn = (backupsDir: string): string => fileBackups(backupsDir).pathOf(CLUSTER, chartName)
+
 /** Copies what the run does not have yet. @param inventory fits the run's plan */
-export async function keepFiles(run: RunFiles, { cilium: { chart, wanted } }: Inventory): Promise<void> {
+export async function keepFiles(run: RunFiles, inventory: Inventory): Promise<void> {
+  const { chart, wanted } = inventory.cilium
+  await keepApproved(run, inventory)
   const backups = fileBackups(run.backupsDir)
   if (wanted !== undefined && !existsSync(copyOf(run, valuesName)))
     await backups.put(CLUSTER, valuesName, Buffer.from(`${JSON.stringify(wanted, null, 2)}\n`))
@@ -123,10 +128,8 @@ export async function inventoryToGoOn(
 const hasBegunStages = ({ steps }: Plan, state: RunState): boolean =>
   steps.some(({ stepId, phaseTitle }) => /^Stage [\w-]+: /.test(phaseTitle) && state.steps.has(stepId))
 
-const plannedNodes = z.object({ nodes: z.record(z.string(), z.object({ address: z.string() })) })
-
-function hasSameNodes({ nodes }: Inventory, { facts }: PlanFile): boolean {
-  const planned = Object.entries(plannedNodes.safeParse(facts).data?.nodes ?? {})
-  const addresses = (list: [string, { address: string }][]) => new Map(list.map(([name, one]) => [name, one.address]))
-  return isDeepStrictEqual(addresses(planned), addresses(nodes.map((node) => [node.name, node])))
+function hasSameNodes({ nodes }: Inventory, file: PlanFile): boolean {
+  const addresses = (list: readonly { name: string; address: string }[]) =>
+    new Map(list.map(({ name, address }) => [name, address]))
+  return isDeepStrictEqual(addresses(plannedNodes(file)), addresses(nodes))
 }

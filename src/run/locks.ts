@@ -29,9 +29,11 @@ export async function heldLock(store: RunStore): Promise<{ owner: LockOwner; may
   return owner && { owner, mayBeAlive: (await aliveTest(store))(owner) }
 }
 
+/** @param succeeds the run that this one takes over. Its locks are broken if its process is known to have ended */
 export async function lockOptions(
   { cluster: { name }, stateDir }: Inventory,
   runId: string,
+  succeeds?: string,
 ): Promise<Omit<LockOptions, 'places'> & { local: LockPlace }> {
   const store = await openRunStore(stateDir, name)
   const unfinished = (await store.runs()).filter(({ state }) => state.finished === null).map((run) => run.runId)
@@ -46,8 +48,9 @@ export async function lockOptions(
       user: userInfo().username,
       ...(await thisProcess()),
       since: new Date().toISOString(),
+      ...(succeeds && { succeeds }),
     },
-    endedRuns: new Set(ended),
+    endedRuns: new Set([...ended, ...(succeeds ? [succeeds] : [])]),
     mayBeAlive: await aliveTest(store),
   }
 }

@@ -17,7 +17,11 @@ export async function buildFor({ nodes }: Facts, say: Say): Promise<void> {
 
 /** A switch back must not wait for a program that the nodes have. A step that does need it fails with the same error. */
 export async function buildForWayBack(plan: Plan, facts: Facts, say: Say): Promise<void> {
-  if (!isEarlierRelease(plan.toolVersion)) return
+  if (isEarlierRelease(plan.toolVersion)) await buildForTakeOver(facts, say)
+}
+
+/** The nodes may have an earlier release's program. */
+export async function buildForTakeOver(facts: Facts, say: Say): Promise<void> {
   await buildFor(facts, say).catch((error: unknown) => {
     if (!(error instanceof MigrateError)) throw error
   })

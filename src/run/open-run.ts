@@ -3,13 +3,14 @@ import { leaseLock } from '../access/kube/lease-lock.ts'
 import type { Nodes } from '../access/ssh/node.ts'
 import { nodeLock } from '../access/ssh/node-lock.ts'
 import type { Connect } from '../access/tcp.ts'
-import { MigrateError } from '../base/errors.ts'
+import { BlockedError, MigrateError } from '../base/errors.ts'
 import { isMigrated } from '../cluster/cilium/health.ts'
 import { type FactsSources, factsReader } from '../cluster/collect/reader.ts'
 import { clusterFamilies, nodeFamilies } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { talkingPairs } from '../cluster/flows/talking.ts'
 import { guardMsOf, networkGuards } from '../cluster/guard/network-guards.ts'
+import { newcomers } from '../cluster/in-place/newcomers.ts'
 import { isInTrial } from '../cluster/in-place/trial.ts'
 import { choosePairs } from '../cluster/probes/choose-pairs.ts'
 import { readDatagrams } from '../cluster/probes/datagrams.ts'
@@ -18,11 +19,13 @@ import { readPaths } from '../cluster/probes/node-paths.ts'
 import { judgedByCilium } from '../cluster/probes/pair-policies.ts'
 import { probeState } from '../cluster/probes/probe-state.ts'
 import { measure } from '../cluster/probes/reachability.ts'
+import { followed } from '../cluster/probes/successors.ts'
 import { readTrafficPaths } from '../cluster/probes/traffic-paths.ts'
 import type { OutageProbe, World } from '../cluster/steps/world.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
-import type { Clock, FactsReader, Plan } from '../engine/model.ts'
+import { type Clock, type FactsReader, isBlocking, type Plan } from '../engine/model.ts'
 import type { RunContext } from '../engine/session.ts'
+import { isInForce, type RunState } from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { withAnswers } from '../library/answers.ts'
 import { askingSteps } from '../library/for-engine.ts'
@@ -52,7 +55,12 @@ export function clusterReader(
         nodes,
         judgedByCilium(
           facts,
-          choosePairs(facts, inventory.probes.externalTargets, 1, before?.reachability ?? talkingPairs(facts)),
+          choosePairs(
+            facts,
+            inventory.probes.externalTargets,
+            1,
+            (before && followed(before, facts).reachability) ?? talkingPairs(facts),
+          ),
         ),
         facts,
       ),
@@ -97,7 +105,10 @@ type Context = RunContext<Facts, World>
 /** What differs between a real run and a simulated one. */
 interface RunParts
   extends ClusterAccess,
-    Pick<Context, 'runId' | 'initialFacts' | 'journal' | 'records' | 'reader' | 'operator' | 'interrupts' | 'emit'> {
+    Pick<
+      Context,
+      'runId' | 'idOnNodes' | 'initialFacts' | 'journal' | 'records' | 'reader' | 'operator' | 'interrupts' | 'emit'
+    > {
   plan: Plan
   /** The plan's runbook file, if it has one. */
   own?: RunbookFile | undefined
@@ -129,6 +140,21 @@ function withFreshSandboxes(probe: OutageProbe, look: World['look'], planned: Fa
   }
 }
 
+export const isInPlace = ({ steps }: Plan): boolean => steps.some(({ stepId }) => stepId === 'keeper')
+
+/** Whether the nodes show that the run is in the middle of a move in place. Up to 0.14.0, only their keepers did. */
+export function isUnderWay(state: RunState): boolean {
+  const [first, last] = state.steps.has('origin-kept') ? ['origin-kept', 'origin-gone'] : ['keeper', 'keeper-gone']
+  return state.finished === null && isInForce(state, first) && !isInForce(state, last)
+}
+
+/** Waiting would not bring the node along. */
+function newcomerIn(facts: Facts, inventory: Inventory): BlockedError | null {
+  const found = newcomers(facts, inventory).filter(isBlocking)
+  const [{ fix = '' } = {}] = found
+  return found.length === 0 ? null : new BlockedError(found.map(({ detail }) => detail).join('\n'), { next: fix })
+}
+
 /** Everything that the engine needs for one run. */
 export function openRun(parts: RunParts): Context {
   const { inventory, nodes, kube, clock, backups, locks, probe, own, lostChart, ...rest } = parts
@@ -144,6 +170,7 @@ export function openRun(parts: RunParts): Context {
   const { local, ...lockOptions } = locks
   return {
     ...rest,
+    ...(isInPlace(parts.plan) && { canBeTakenOver: isUnderWay, obstacle: (facts) => newcomerIn(facts, inventory) }),
     runbook,
     reader,
     clock,

@@ -1,6 +1,7 @@
 import { InputError, messageOf } from '../base/errors.ts'
 import { parseFacts } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
+import { firstFew } from '../cluster/steps/finding.ts'
 import { continued } from '../engine/earlier-run.ts'
 import { isEarlierRelease, isLaterRelease } from '../engine/formats.ts'
 import { differences, type Json } from '../engine/json.ts'
@@ -13,23 +14,31 @@ import type { RunbookFile } from './runbook-file.ts'
 
 export const inventoryDigest = (inventory: Inventory): string => inventory.digests[0]
 
+const asItWas = {
+  next: 'Use the inventory as it was then: -i FILE. A run that has begun needs it. If only an address is new, keep the old one, and name the new one as its HostName in ~/.ssh/config. For a new run, make a new plan: migrate plan',
+}
+
+/** @param keys those that have changed, if that is known */
+export function otherInventory(
+  plan: Plan,
+  { file, cilium: { chart, wanted } }: Inventory,
+  keys: readonly string[],
+): InputError {
+  const files = [file, 'path' in chart && 'its chart file', wanted && `its values file ${wanted.file}`]
+  const what = keys.length > 0 ? file : files.filter(Boolean).join(' or ')
+  const where = keys.length > 0 ? `: ${firstFew(keys)}` : ''
+  return new InputError(`the inventory ${what} has changed since plan ${plan.id} was made${where}`, asItWas)
+}
+
 /** @throws InputError when the plan was made for another cluster or inventory */
 export function refuseOtherInventory(plan: Plan, inventory: Inventory): void {
-  const next = {
-    next: 'Use the inventory as it was then: -i FILE. A run that has begun needs it. If only an address is new, keep the old one, and name the new one as its HostName in ~/.ssh/config. For a new run, make a new plan: migrate plan',
-  }
   if (plan.cluster !== inventory.cluster.name) {
     throw new InputError(
       `plan ${plan.id} is for the cluster ${plan.cluster}, and the inventory is for ${inventory.cluster.name}`,
-      next,
+      asItWas,
     )
   }
-  if (!inventory.digests.includes(plan.inventoryDigest)) {
-    const { chart, wanted } = inventory.cilium
-    const files = [inventory.file, 'path' in chart && 'its chart file', wanted && `its values file ${wanted.file}`]
-    const what = files.filter(Boolean).join(' or ')
-    throw new InputError(`the inventory ${what} has changed since plan ${plan.id} was made`, next)
-  }
+  if (!inventory.digests.includes(plan.inventoryDigest)) throw otherInventory(plan, inventory, [])
 }
 
 /**

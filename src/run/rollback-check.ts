@@ -1,6 +1,7 @@
 import { BlockedError } from '../base/errors.ts'
 import { ciliumInstalled, isUninstalledByUndo } from '../cluster/agents/installed.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
+import { hasRunFlannel } from '../cluster/flannel/network.ts'
 import type { Plan } from '../engine/model.ts'
 import type { RollbackStep } from '../engine/rollback.ts'
 
@@ -14,10 +15,15 @@ export const removesCilium = (plan: Plan, steps: readonly RollbackStep[]): boole
 
 /**
  * For a rollback that removes Cilium. A node that the run does not know would keep Cilium's configuration, and lose Cilium.
+ * One that joined with flannel, and has no agent, stays as it is.
  * @throws BlockedError with the nodes that joined since
  */
 export function refuseNewNodes({ kube }: Facts, known: readonly { name: string }[]): void {
-  const names = kube.nodes.map(({ name }) => name).filter((name) => !known.some((node) => node.name === name))
+  const hasAgent = (name: string) => kube.cilium.agents.some(({ node }) => node === name)
+  const names = kube.nodes
+    .filter((node) => !hasRunFlannel(node) || hasAgent(node.name))
+    .map(({ name }) => name)
+    .filter((name) => !known.some((node) => node.name === name))
   const [first] = names
   if (first === undefined) return
   throw new BlockedError(

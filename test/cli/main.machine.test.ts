@@ -144,7 +144,10 @@ describe('a correct call', () => {
 
   test.concurrent('status of a cluster without runs', async () => {
     const { code, stdout } = await spawn(['status', '-i', example, '--state-dir', 'state'])
-    expect([code, stdout]).toEqual([0, 'home has no run yet. To see what a run would do: migrate plan\n'])
+    expect([code, stdout]).toEqual([
+      0,
+      expect.stringMatching(/^home has no run on this machine.*migrate init.*migrate\splan\n$/s),
+    ])
   })
 
   test.concurrent('MIGRATE_INVENTORY names the inventory, and -i overrides it', async () => {

@@ -74,7 +74,7 @@ test('status: each run with its state, what you can do, the checkpoints, and who
 
 test('status: the lock that a killed controlled test left, and how to release it', () => {
   const text = statusText('home', [], { owner: { ...lock, runId: lockName }, mayBeAlive: false }, 200)
-  expect(text).toContain('home has no run yet')
+  expect(text).toContain('home has no run on this machine')
   expect(text).toMatch(/Locked by alice@laptop .*migrate diagnose --restore.*That process has ended/)
 })
 

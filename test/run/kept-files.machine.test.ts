@@ -8,6 +8,7 @@ import type { Helm } from '../../src/cluster/chart/helm.ts'
 import { sha256 } from '../../src/engine/json.ts'
 import { foldState, type RunState } from '../../src/engine/state.ts'
 import { loadInventory, openInventory } from '../../src/inventory/load.ts'
+import { changedKeys } from '../../src/run/inventory-edits.ts'
 import { runJob } from '../../src/run/jobs.ts'
 import { keepDownload, lostChartOf } from '../../src/run/kept-download.ts'
 import { inventoryToGoOn } from '../../src/run/kept-files.ts'
@@ -47,7 +48,12 @@ async function begun(runbook?: string) {
   }
   /** As 0.6.0 left it. */
   const withoutCopies = () => rmSync(join(run.backupsDir, 'cluster'), { recursive: true })
-  return { run, plan, facts, cilium: inventory.cilium, notes, goOn, withoutCopies }
+  const changed = async () => {
+    const opened = openInventory(path('inventory.yaml'), { checkFiles: true })
+    const found = await inventoryToGoOn(opened, run, file, { direction: 'forward', state: foldState([]), note() {} })
+    return changedKeys(opened, found, run, file)
+  }
+  return { run, plan, changed, facts, cilium: inventory.cilium, notes, goOn, withoutCopies }
 }
 
 const removeFiles = () => {
@@ -79,6 +85,28 @@ test("only the backups have the values file's secret, and only for their owner",
   expect(files.map((file) => [relative(run.dir, file), statSync(file).mode & 0o777])).toEqual([
     ['backups/cluster/values-file.json', 0o600],
   ])
+})
+
+const joins = ['"role":"server"}]', '"role":"server"},{"name":"a9","role":"agent","address":"192.0.2.99"}]']
+
+test.each([
+  ['a default is written out', ['version:', 'tunnelPort: 8473, version:'], []],
+  ['another version', ['1.17.6', '1.17.7'], ['cilium.version']],
+  ['a value', ['version:', 'values: { debug: { enabled: true } }, version:'], ['cilium.values.debug']],
+  ['a new node', joins, ['nodes.a9', 'canary']],
+])('an edit of the inventory is named by its key: %s', async (_edit, [from, to], keys) => {
+  const { changed } = await begun()
+  edit(from, to)
+  expect(await changed()).toEqual(keys)
+})
+
+test('of a run that an earlier release began, only a change of the nodes can be named', async () => {
+  const { changed, run } = await begun()
+  rmSync(join(run.dir, 'inventory.json'))
+  edit(joins[0], joins[1])
+  expect(await changed()).toEqual(['nodes.a9'])
+  edit('1.17.6', '1.17.7')
+  expect(await changed()).toBeNull()
 })
 
 test('an inventory that has changed is still refused', async () => {

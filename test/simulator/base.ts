@@ -26,7 +26,7 @@ export interface Base {
   run: RunOf
 }
 
-function inventoryOf(scenario: Scenario): Inventory {
+export function inventoryOf(scenario: Scenario): Inventory {
   const nodes = nodeNames(scenario).map((name, index) => ({
     name,
     role: name.startsWith('s') ? ('server' as const) : ('agent' as const),

@@ -38,8 +38,14 @@ func pluginIn(folder string) string { return filepath.Join(folder, "cni-migrate"
 // StandBy starts the keeper.
 func (node *Node) StandBy(order orders.StandBy) (nothing, error) {
 	node.settings = order.Settings
+	// A keeper that runs already may hold routes to nodes that have left. A node without one has no such file.
+	pinned, _ := store.Routes(orders.Flannel)
+	stale := slices.DeleteFunc(pinned, func(old orders.Route) bool {
+		return slices.ContainsFunc(order.FlannelRoutes, func(one orders.Route) bool { return one.To == old.To && one.Table == old.Table })
+	})
 	return node.withKeeper(
 		func() error { return store.StandBy(order) },
+		func() error { return store.Switching.During(func() error { return kernel.Unroute(stale) }) },
 		node.raiseFence,
 		func() error { return install(startKeeper) },
 		// The keeper only notes what fails.

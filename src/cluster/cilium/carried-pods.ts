@@ -84,7 +84,10 @@ export function podsOnCilium(
           'look for a ResourceQuota in their namespaces that forbids the objects: kubectl get resourcequotas -A',
         )
   })
-  return [...pods, nodesConnected(facts, tunnelPort)]
+  const connected = nodesConnected(facts, tunnelPort)
+  // A node that the inventory lacks was not read. Another check names it.
+  const isAll = facts.kube.nodes.every(({ name }) => facts.nodes[name] !== undefined)
+  return isAll || connected.level !== 'fine' ? [...pods, connected] : pods
 }
 
 export const seeEvents = "read the pods' events: kubectl get events -A --field-selector involvedObject.kind=Pod"

@@ -79,10 +79,13 @@ const isRenamed = (path: string): boolean => /\/net\.d\/[^/]+\.cilium_bak$/.test
 /** Linux distributions install these plugins too, but with many others. */
 const commonPlugins = ['/opt/cni/bin/loopback', '/opt/cni/bin/portmap']
 
-/** Whether all plugins in the folder came with Cilium. */
-const isFolderCiliums = ({ files }: CniFacts): boolean =>
-  files['/opt/cni/bin/cilium-cni'] !== undefined &&
-  Object.keys(files).every((path) => !path.startsWith('/opt/cni/bin/') || ciliumFiles.some((own) => own === path))
+/** None if all plugins in the folder came with Cilium. */
+export function pluginsOfOthers({ files }: CniFacts): string[] {
+  const isCiliums =
+    files['/opt/cni/bin/cilium-cni'] !== undefined &&
+    Object.keys(files).every((path) => !path.startsWith('/opt/cni/bin/') || ciliumFiles.some((own) => own === path))
+  return isCiliums ? [] : commonPlugins
+}
 
 /** The tables that a planned removal takes rules from, as a guard names them. */
 export const ciliumTables = (change: unknown): string[] => {
@@ -98,7 +101,7 @@ export const ciliumAbsent: Operation<Facts, World, undefined, AbsentChange> = {
     const node = facts.nodes[target]
     if (!node) return null
     const links = node.network.links.map((link) => link.name).filter(isCiliumLink)
-    const kept = isFolderCiliums(node.cni) ? [] : commonPlugins
+    const kept = pluginsOfOthers(node.cni)
     const paths = [
       ...ciliumFiles.filter((path) => node.cni.files[path] !== undefined && !kept.includes(path)),
       ...Object.keys(node.cni.files).filter(isRenamed),

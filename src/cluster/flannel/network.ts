@@ -24,6 +24,9 @@ export const backends: Readonly<Record<Backend, Traits>> = {
 /** flannel writes it at each start, and it stays when flannel is off. */
 export const backendAnnotation = `${flannelAnnotations}backend-type`
 
+export const hasRunFlannel = (node: Facts['kube']['nodes'][number] | undefined): boolean =>
+  node?.annotations[backendAnnotation] !== undefined
+
 /** The address at which flannel's other nodes reach this one. It need not be the InternalIP: docs/facts/flannel.md#other-addresses */
 export const flannelAddress = ({ annotations }: Facts['kube']['nodes'][number], isIpv6 = false): string | undefined =>
   annotations[`${flannelAnnotations}${isIpv6 ? 'public-ipv6' : 'public-ip'}`] || undefined

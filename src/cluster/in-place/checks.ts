@@ -59,15 +59,24 @@ export function nodesFit(facts: Facts, inventory: Inventory): Finding[] {
     if (node.handover)
       return here.blocks(
         'another run has begun to move its pods',
-        'finish that run with migrate resume or migrate rollback, on the machine that has its folder',
+        "go on with migrate resume or migrate rollback. Neither needs that run's folder",
       )
     const layout = layoutOf(facts, node.name, inventory)
-    return layout === null
-      ? here.blocks(
-          'Kubernetes has given it no IPv4 pod range',
-          `look at spec.podCIDR: kubectl get node ${node.name} -o yaml`,
+    if (layout === null)
+      return here.blocks(
+        'Kubernetes has given it no IPv4 pod range',
+        `look at spec.podCIDR: kubectl get node ${node.name} -o yaml`,
+      )
+    // A node that joins again gets another range. Its first pods may start before flannel has noted that.
+    const strays = (node.sandboxes ?? []).filter(
+      ({ ready, netns, ip }) => ready && netns && ip && !isInCidr(ip, layout.own),
+    )
+    return strays.length === 0
+      ? here.fine(`${layout.own} stays its range`)
+      : here.blocks(
+          `Cilium takes no address outside the node's range ${layout.own}: ${firstFew(strays.map(({ namespace, name, ip }) => `${namespace}/${name} (${ip})`))}`,
+          'delete these pods, so that they start with a new address: kubectl delete pod -n NAMESPACE NAME',
         )
-      : here.fine(`${layout.own} stays its range`)
   })
 }
 

@@ -96,7 +96,7 @@ function directRouting(facts: Facts): Finding[] {
     ),
     here.warns(
       'without a tunnel, other nodes learn of a new pod only from the API. While K3s restarts, their policies refuse it',
-      'start no pods during the commit',
+      'if such a pod must not wait for half a minute, hold your deployments during the commit',
     ),
     ...(local.length === 0
       ? []

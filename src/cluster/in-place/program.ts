@@ -16,6 +16,8 @@ const ofSwitch: readonly OrderName[] = ['clock', 'measure', 'propose', 'renew', 
 /** A node without a keeper is as these would leave it. */
 const undoing: readonly OrderName[] = ['stand-down', 'release', 'uncommit']
 
+export class NoKeeperError extends FailedError {}
+
 export type Telling = Pick<World, 'nodes'>
 
 export const orderCommand = <Name extends OrderName>(name: Name, given: Given<Name>): Omit<Command, 'timeoutMs'> => ({
@@ -37,7 +39,7 @@ export async function tell<Name extends OrderName>(
   const outcome = await world.nodes.get(node).run(command)
   if (outcome.kind === 'exited' && outcome.code === hasNoKeeper) {
     if (undoing.includes(name)) return {} as Answer<Name>
-    throw new FailedError(`${node} has no keeper`, { host: node })
+    throw new NoKeeperError(`${node} has no keeper`, { host: node })
   }
   if (outcome.kind !== 'exited' || outcome.code !== 0) throw outcomeError(node, command, outcome)
   return answerIn(node, name, orders[name].answer, outcome.stdout) as Answer<Name>

@@ -60,17 +60,11 @@ const digestLines = Object.entries(programDigests)
   .map(([architecture, digest]) => `${architecture} ${digest}\n`)
   .join('')
 
-const fingerprint = ({ own, others, mtu, gateways }: Layout) => ({
-  own,
-  others: [...others],
-  mtu,
-  ...(gateways && { gateways }),
-})
-
 export const standingBy: Operation<Facts, World, Layout | null, Layout> = {
   name: 'handover.standing-by',
-  reads: ['handover', 'kube'],
-  diff: (facts, target, layout) => (handoverOf(facts, target)?.keeperRuns ? null : layout),
+  reads: ['kube'],
+  // Always: a keeper that runs may lack the routes to a node that has joined.
+  diff: (_facts, _target, layout) => layout,
   predict: (facts, target) =>
     withHandover(facts, target, {
       keeperRuns: true,
@@ -81,7 +75,7 @@ export const standingBy: Operation<Facts, World, Layout | null, Layout> = {
       bridged: [],
       tunnels: {},
     }),
-  fingerprint,
+  fingerprint: ({ own, others, mtu, gateways }) => ({ own, others: [...others], mtu, ...(gateways && { gateways }) }),
   render: (layout) => ({
     summary: `start cni-migrate-handover.service; pin flannel's routes; give Cilium's router ${routerOf(layout.own)}`,
     notes: ['until the pods are adopted, K3s and system.slice get four times their CPU weight'],
@@ -110,7 +104,8 @@ export const stoodDown: Operation<Facts, World, Layout | null, Keeper> = {
     return lines.length === 0 ? layout : { ...layout, tried: lines.join('\n') }
   },
   predict: (facts, target) => withHandover(facts, target, null),
-  fingerprint,
+  // Other nodes come and go.
+  fingerprint: ({ own }) => own,
   render: () => ({ summary: 'remove cni-migrate-handover.service, its CNI plugin, its files and the pinned routes' }),
   async apply(world, target, layout, task) {
     await waitFor(world, task, "Cilium's own routes", async () =>

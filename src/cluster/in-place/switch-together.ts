@@ -11,7 +11,7 @@ import { decide } from './decision.ts'
 import type { Network } from './facts.ts'
 import type { Answer, Given, OrderName } from './orders.ts'
 import { answerMs, type NodePace, type Timing, timingOf, whyTooSlow } from './pace.ts'
-import { tell } from './program.ts'
+import { NoKeeperError, tell } from './program.ts'
 
 const renewEveryMs = 2_000
 /** For a node that has just failed: the others wait for it. */
@@ -198,7 +198,15 @@ export async function switchToFlannel(world: Switching, task: TaskContext, suspe
   const { down = [] } = task
   const asked = world.nodes.names.filter((node) => !down.includes(node))
   const withinMs = (node: string) => (node === suspect ? secondChanceMs : answerMs.least)
-  const [clocks] = await answered(readClocks(world, asked, withinMs))
+  // A node that has joined, or was replaced, never left flannel.
+  const withoutKeeper: string[] = []
+  const reading = readClocks(world, asked, withinMs).map((clock) =>
+    clock.catch((error: unknown) => {
+      if (error instanceof NoKeeperError) withoutKeeper.push(error.context.host ?? '')
+      throw error
+    }),
+  )
+  const [clocks] = await answered(reading)
   const [paces] = await answered(rehearse(world, clocks, 'flannel'))
   const timing = timingOf(paces, 'flannel')
   const [inTime] = await answered(propose(world, paces, 'flannel', timing))
@@ -207,9 +215,9 @@ export async function switchToFlannel(world: Switching, task: TaskContext, suspe
   const tellSwitched = (switched: readonly string[]) =>
     task.note(
       `switched back at ${world.clock.nowMs()}`,
-      backText(world.nodes.names.filter((node) => !switched.includes(node))),
+      backText(world.nodes.names.filter((node) => !switched.includes(node) && !withoutKeeper.includes(node))),
     )
-  const left = asked.filter((node) => !nodes.includes(node))
+  const left = asked.filter((node) => !nodes.includes(node) && !withoutKeeper.includes(node))
   const now = { network: 'flannel', atMs: 0, forMs: timing.holdMs, earlyMs: 0, lateMs: timing.lateMs } as const
   const [[, failures]] = await Promise.all([
     answered(left.map((node) => tellSoon(world, node, 'propose', now, patienceMs))),

@@ -160,7 +160,10 @@ export const cniDirsPart: Part<'k3s'> = {
 }
 
 /** Where containerd looks while K3s runs flannel. */
-const bundledCni = { confDir: '/var/lib/rancher/k3s/agent/etc/cni/net.d', binDir: '/var/lib/rancher/k3s/data/cni' }
+export const bundledCni = {
+  confDir: '/var/lib/rancher/k3s/agent/etc/cni/net.d',
+  binDir: '/var/lib/rancher/k3s/data/cni',
+}
 
 /**
  * Whether the running K3s runs flannel. Its files may have changed since it started, so containerd's configuration is

@@ -189,11 +189,12 @@ async function keepingLaterChanges(
 const newFile = { mode: 0o600, uid: 0, gid: 0 }
 
 /** Several steps may edit the same file. Each has a backup of its own, named after the digest. */
-const backupOf = (path: string, digest: string) => `${backupName(path)}.${digest.slice(0, 12)}`
+export const backupOf = (path: string, digest: string): string => `${backupName(path)}.${digest.slice(0, 12)}`
 
 type K3s = NodeFacts['k3s']
 
-const isConfig = ({ config = defaultConfig }: K3s, path: string) => path === config || path.startsWith(`${config}.d/`)
+export const isConfig = ({ config = defaultConfig }: K3s, path: string): boolean =>
+  path === config || path.startsWith(`${config}.d/`)
 
 /** What the other configuration files and K3s' defaults say. */
 function flagsWithout(k3s: K3s, own: string): K3s['flags'] {

@@ -8,6 +8,7 @@ import { leftoversGone } from '../../cluster/cleanup/flannel.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { flowsHold, watchesFlows } from '../../cluster/flows/held.ts'
 import { movedPodsAlike } from '../../cluster/in-place/moved-pods.ts'
+import { newcomers } from '../../cluster/in-place/newcomers.ts'
 import { keepersWork } from '../../cluster/in-place/proof.ts'
 import { everyPodHasEndpoint, isInTrial, trialFinding } from '../../cluster/in-place/trial.ts'
 import { virtualAddressKept } from '../../cluster/k3s/virtual-address.ts'
@@ -118,6 +119,7 @@ export function verification(inventory: Inventory, before: Facts, now: Facts, op
     ...datagramsKept(before, now),
     ...virtualAddressKept(before, now),
     ...keepersWork(now),
+    ...(isInTrial(now) || isMigrated(now) ? newcomers(now, inventory) : []),
     ...stateOf(inventory, before, now, options),
   ]
 }

@@ -78,7 +78,9 @@ async function throughHosts(hosts: readonly Host[], help: Help): Promise<Found> 
   }
   const [first] = failures
   if (hosts.length === 1 && first?.context.next !== undefined) throw first
-  const next = first?.context.next ?? 'Name a server of K3s: agents do not know the others'
+  const next =
+    first?.context.next ??
+    'Name a server of K3s: agents do not know the others. If its K3s is starting, try again in a minute'
   if (hosts.length === 1 && first !== undefined) throw new FailedError(first.message, { next }, first)
   throw new FailedError(`none of ${hosts.length} hosts answered as a server of K3s`, { next })
 }

@@ -49,6 +49,15 @@ describe('nodes', () => {
     expect(blocked(facts)).toEqual([expect.stringMatching(/^blocks a1: .*no IPv4 pod range/)])
   })
 
+  test('block with a pod that has an address of their former range', () => {
+    const facts = someFacts()
+    Object.assign(
+      facts.nodes.a1.sandboxes.find(({ ready, netns }) => ready && netns),
+      { ip: '10.42.99.2' },
+    )
+    expect(blocked(facts)).toEqual([expect.stringMatching(/^blocks a1: .*outside the node's range .*\(10.42.99.2\)/)])
+  })
+
   test("block in another run's handover", () => {
     expect(blocked(trialFacts())).toEqual(Array(4).fill(expect.stringMatching(/^blocks .*another run/)))
   })

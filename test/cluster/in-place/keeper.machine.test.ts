@@ -204,6 +204,8 @@ describeOnNodes('the keeper', () => {
     const others = Array.from({ length: 1_999 }, (_none, at) => `10.${48 + (at >> 8)}.${at & 255}.0/24`)
     await n0.tell(...n0.commands.standBy('flannel', { others }))
     expect(await n0.sh('ip route show proto 197 | wc -l')).toBe('4000')
+    await n0.tell(...n0.commands.standBy('flannel', { others: others.slice(0, 2) }))
+    expect(await n0.sh('ip route show proto 197 | wc -l'), 'after all but two have left').toBe('6')
   })
 
   test('stays on Cilium from the commit on, and refuses what would cut pods off', async () => {

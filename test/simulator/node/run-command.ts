@@ -2,6 +2,7 @@ import type { ClusterState, NodeState, SentCommand } from '../cluster/state.ts'
 import type { Ended, Handler } from './answer.ts'
 import { factScripts } from './facts.ts'
 import { filePrograms, fileScripts } from './files.ts'
+import { flowScripts } from './flows.ts'
 import { guardScripts } from './guard.ts'
 import { handoverScripts } from './handover.ts'
 import { lockScripts } from './locks.ts'
@@ -13,6 +14,7 @@ const scripts: Readonly<Record<string, Handler>> = {
   ...factScripts,
   ...fileScripts,
   ...lockScripts,
+  ...flowScripts,
   ...guardScripts,
   ...handoverScripts,
   ...probeScripts,

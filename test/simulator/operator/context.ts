@@ -25,7 +25,7 @@ export const unattended = (drift: 'accept' | 'stop'): Operator => ({
   drift: async () => drift,
 })
 
-const accessOf = (process: OperatorProcess, inventory: Inventory): ClusterAccess => ({
+export const accessOf = (process: OperatorProcess, inventory: Inventory): ClusterAccess => ({
   inventory,
   nodes: { ...process.nodes, names: inventory.nodes.map(({ name }) => name) },
   kube: process.kube,

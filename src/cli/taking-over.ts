@@ -1,0 +1,34 @@
+import { StoppedError } from '../engine/operator.ts'
+import { takeOverText } from '../report/take-over-text.ts'
+import type { Job } from '../run/jobs.ts'
+import { catchesUp } from '../run/take-over-plan.ts'
+import type { CommonOptions } from './call.ts'
+import type { DriveFlags } from './options.ts'
+import { promptAsk } from './terminal.ts'
+
+/**
+ * Shows a take-over, and asks. A yes also breaks the lock that was shown.
+ * @param forward absent for a rollback
+ */
+export async function confirmTakeOver<Flags extends DriveFlags>(
+  { takesOver }: Job,
+  { json, terminal }: CommonOptions,
+  flags: Flags,
+  forward?: { until: string | undefined },
+): Promise<Flags> {
+  if (takesOver === undefined) return flags
+  const { isOwn, move, state } = takesOver
+  const shown = { ...takesOver, ...(forward && { forward: { ...forward, catchesUp: catchesUp(state) } }) }
+  if (!json) process.stdout.write(takeOverText(shown, terminal))
+  const holder = isOwn ? null : move.holder
+  if (flags.yes || (holder === null && forward === undefined)) return flags
+  const answer = await promptAsk(new AbortController().signal).select(
+    holder === null ? 'Go on?' : 'Take the move over? Make sure that nobody else works on it',
+    [
+      { value: 'stop', name: 'No, leave everything as it is' },
+      { value: 'go', name: holder === null ? 'Yes' : 'Yes, break that lock' },
+    ],
+  )
+  if (answer !== 'go') throw new StoppedError('nothing was changed', { next: 'To see what you can do: migrate status' })
+  return holder === null ? flags : { ...flags, breakLock: holder.nonce }
+}

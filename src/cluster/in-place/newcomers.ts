@@ -1,0 +1,39 @@
+/** Nodes that join, or are replaced, during a move in place. Their pods are on flannel, and Cilium takes them for strangers. Pure. */
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import { isMigrated } from '../cilium/health.ts'
+import type { Facts } from '../facts/facts.ts'
+import { hasRunFlannel } from '../flannel/network.ts'
+import { runsFlannel } from '../k3s/facts.ts'
+import { about } from '../steps/finding.ts'
+
+const check = about('nodes-in-move', 'every node takes part in the move')
+/** A run that has stopped with these words is planned again. */
+export const lacksKeeper = 'it has no keeper'
+const bringAlong = 'migrate resume --until trial'
+
+/** One that joins when flannel is off needs nothing: it is not Ready until Cilium runs there. */
+export function newcomers(facts: Facts, { nodes }: Pick<Inventory, 'nodes'>): Finding[] {
+  const joined = facts.kube.nodes
+    .filter(({ name }) => !nodes.some((one) => one.name === name))
+    .map((node) =>
+      isMigrated(facts) && !hasRunFlannel(node)
+        ? check
+            .on(node.name)
+            .unsure(`${node.name} has joined without flannel, and was not checked`, 'add it to the inventory')
+        : check
+            .on(node.name)
+            .blocks(
+              `${node.name} (${node.internalIp}) has joined with flannel. While Cilium carries the others, policies refuse its pods`,
+              `add it under "nodes" in the inventory, then: ${bringAlong}`,
+            ),
+    )
+  const listed = Object.values(facts.nodes)
+  const isSwitched = listed.some(({ handover }) => handover?.network === 'cilium')
+  const without = listed
+    .filter((node) => isSwitched && !node.handover && runsFlannel(node))
+    .map(({ name }) =>
+      check.on(name).blocks(`${name} is new or was replaced: ${lacksKeeper}, and policies refuse its pods`, bringAlong),
+    )
+  return [...joined, ...without]
+}

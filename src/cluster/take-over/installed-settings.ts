@@ -1,0 +1,92 @@
+/** The inventory's settings of Cilium, as its release shows them. The machine that takes a move over need not know them. */
+import semver from 'semver'
+import { z } from 'zod'
+import type { KubeApi } from '../../access/kube/api.ts'
+import { readHelmRelease } from '../../access/kube/helm-release.ts'
+import { InputError } from '../../base/errors.ts'
+import { isMembers } from '../../base/files/yaml-value.ts'
+import { withPodCidr } from '../../inventory/move.ts'
+import type { ChartSource, CiliumSettings, Inventory } from '../../inventory/schema.ts'
+import { stageOf } from '../cilium/health.ts'
+import type { Facts } from '../facts/facts.ts'
+import { parsedYaml } from '../facts/secrets.ts'
+import { differences, taken } from '../values/paths.ts'
+import { ciliumValues } from '../values/values.ts'
+
+/** Secrets stand as their marks: the release has them. */
+export const installedSchema = z.object({
+  version: z.string().refine((version) => semver.valid(version) === version),
+  install: z.enum(['helm-chart-object', 'helm']),
+  tunnelPort: z.int().min(1).max(65_535),
+  mtu: z.int().min(1280).max(65_535).exactOptional(),
+  values: z.record(z.string(), z.json()),
+})
+export type Installed = z.infer<typeof installedSchema>
+
+export const withInstalled = (inventory: Inventory, installed: Installed, chart: ChartSource): Inventory => ({
+  ...inventory,
+  cilium: {
+    ...({ kubeProxyReplacement: false, hubble: false, auditPolicies: false, correctPolicies: false } as const),
+    ...withPodCidr('keep'),
+    ...installed,
+    chart,
+  } satisfies CiliumSettings,
+})
+
+const chartObject = z.object({
+  spec: z.object({
+    repo: z.url({ protocol: /^https$/ }).optional(),
+    chartContent: z.base64().optional(),
+  }),
+})
+
+export interface InstalledChart {
+  version: string | undefined
+  /** Only K3s renders it. With `install: helm` both are absent, and the inventory names the chart. */
+  repo?: string | undefined
+  packed?: Uint8Array | undefined
+}
+
+export async function readInstalledChart(kube: KubeApi, { kube: { cilium } }: Facts): Promise<InstalledChart> {
+  const object = await kube.get({ apiVersion: 'helm.cattle.io/v1', kind: 'HelmChart' }, 'cilium', 'kube-system')
+  const { repo, chartContent } = chartObject.safeParse(object).data?.spec ?? {}
+  const version = cilium.chart?.version ?? (await readHelmRelease(kube, 'kube-system', 'cilium'))?.version
+  return { version: version ?? undefined, repo, packed: chartContent ? Buffer.from(chartContent, 'base64') : undefined }
+}
+
+interface Release {
+  chart: NonNullable<Facts['kube']['cilium']['chart']>
+  source: ChartSource
+  version: string
+}
+
+/**
+ * `values` has all in which the release differs from what a move would install by itself.
+ * @param unmoved the facts without the move
+ * @param hasNewNodes they may need other devices
+ */
+export function installedSettings(
+  inventory: Inventory,
+  unmoved: Facts,
+  { chart, source, version }: Release,
+  hasNewNodes: boolean,
+): Installed {
+  const values = parsedYaml(chart.values)
+  const stage = isMembers(values) ? stageOf(chart.values) : undefined
+  const { tunnelPort = inventory.cilium.tunnelPort, MTU: mtu } = Object(values)
+  const { data: bare } = installedSchema.safeParse({
+    version,
+    install: chart.by,
+    tunnelPort,
+    ...(mtu !== undefined && { mtu }),
+    values: {},
+  })
+  if (bare === undefined || !isMembers(values) || (stage !== 'trial' && stage !== 'enforcing'))
+    throw new InputError("Cilium's release does not have the values of a move in place. Nothing was changed", {
+      next: "Give it its former values again, or go on from the machine that has the run's folder",
+    })
+  const own = ciliumValues(withInstalled(inventory, bare, source), unmoved, stage)
+  const hasMoreDevices = hasNewNodes && [values.devices].flat().every((one) => [own.devices].flat().includes(one))
+  const paths = differences(own, values).filter((path) => path !== 'devices' || !hasMoreDevices)
+  return installedSchema.parse({ ...bare, values: taken({}, values, paths) })
+}

@@ -1,0 +1,124 @@
+/**
+ * What a node was before the move, as far as a rollback needs it and the node no longer shows it. Each node keeps its own, so that any
+ * machine can take the move over. What one node says here is used on that node alone.
+ */
+import { z } from 'zod'
+import { readFile, removeFile, writeFileAtomic } from '../../access/ssh/files.ts'
+import type { Node } from '../../access/ssh/node.ts'
+import { stateFolder } from '../../access/ssh/state-folder.ts'
+import { FailedError } from '../../base/errors.ts'
+import { parseJson } from '../../base/nesting.ts'
+import type { Operation, TaskContext } from '../../engine/model.ts'
+import { purgeOf } from '../cleanup/purge.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { pathSchema } from '../facts/names.ts'
+import { backendNames } from '../flannel/network.ts'
+import { hasImage } from '../pods/images-present.ts'
+import type { World } from '../steps/world.ts'
+
+export const originFile = `${stateFolder}/origin.json`
+const mostBytes = 1_000_000
+
+/** It names folders and units on every node, so it can't be any word. */
+export const runIdSchema = z.string().regex(/^\d{8}-\d{6}-[0-9a-f]{4}$/)
+
+const flag = (value: z.ZodType<string>) =>
+  z.object({ value, from: z.union([z.literal('default'), pathSchema]) }).exactOptional()
+
+/** Not strict: a later release may keep more. */
+const originSchema = z.object({
+  format: z.literal(1),
+  sysctls: z.record(z.string().regex(/^[\w.-]{1,100}$/), z.string().regex(/^[\w\t ,.-]{0,4096}$/)),
+  /** In the folders of CNI configurations and plugins. */
+  cniFiles: z.array(z.string()),
+  /** Of those that the move needs. */
+  lackedImages: z.array(z.string().regex(/^\w[\w./:@-]{0,500}$/)),
+  cni: z.object({ confDir: pathSchema, binDir: pathSchema }),
+  /** Only servers have them. */
+  flags: z.object({
+    'flannel-backend': flag(z.enum(backendNames)),
+    'disable-network-policy': flag(z.enum(['true', 'false'])),
+  }),
+  hadKubeRouter: z.boolean(),
+})
+export type Origin = z.infer<typeof originSchema>
+
+/** These come and go with pods. */
+export const isOfPod = (path: string): boolean => path.startsWith('/var/lib/cni/')
+
+/** @param node before the move */
+export function originOf(node: NodeFacts, images: readonly string[]): Origin {
+  const { 'flannel-backend': backend, 'disable-network-policy': policies } = node.k3s.flags
+  return {
+    format: 1,
+    sysctls: node.kernel?.sysctls ?? {},
+    cniFiles: Object.keys(node.cni.files).filter((path) => !isOfPod(path)),
+    lackedImages: images.filter((image) => !hasImage(node.images, image)),
+    cni: node.k3s.cni,
+    flags: {
+      ...(backend && { 'flannel-backend': backend }),
+      ...(policies && { 'disable-network-policy': policies }),
+    },
+    hadKubeRouter: purgeOf(node, 'kube-router') !== null,
+  }
+}
+
+/** With the run by whose id nodes know its guards and probes. */
+export type KeptOrigin = Origin & { runId?: string | undefined }
+
+/** null: the node has none. @throws FailedError for one that migrate did not write */
+export async function readOrigin(node: Node): Promise<KeptOrigin | null> {
+  const file = await readFile(node, originFile)
+  if (file === null) return null
+  const refusal = (why: string) =>
+    new FailedError(`${node.name}: ${originFile} was not written by migrate: ${why}. Nothing was changed`, {
+      host: node.name,
+      next: 'Find out who has changed it. To do without it, delete it: docs/recovery.md#from-another-machine',
+    })
+  if (file.bytes.length > mostBytes) throw refusal('it is too large')
+  let value: unknown
+  try {
+    value = parseJson(Buffer.from(file.bytes).toString())
+  } catch {
+    throw refusal('it is not JSON')
+  }
+  const { data, error } = originSchema.extend({ runId: runIdSchema.optional().catch(undefined) }).safeParse(value)
+  if (data !== undefined) return data
+  throw refusal(`${error.issues[0]?.path.slice(0, 2).join('.').slice(0, 80)} is wrong`)
+}
+
+async function keep({ nodes }: World, target: string, origin: Origin, { runId }: TaskContext): Promise<void> {
+  const expectedSha256Before = (await readFile(nodes.get(target), originFile))?.sha256 ?? null
+  const bytes = Buffer.from(`${JSON.stringify({ ...origin, runId })}\n`)
+  await writeFileAtomic(nodes.get(target), originFile, bytes, { mode: 0o600, uid: 0, gid: 0, expectedSha256Before })
+}
+
+async function remove({ nodes }: World, target: string): Promise<void> {
+  const file = await readFile(nodes.get(target), originFile)
+  if (file !== null) await removeFile(nodes.get(target), originFile, file.sha256)
+}
+
+/** The node checks the digest of what it writes and removes. */
+const common = {
+  reads: [],
+  diff: (_facts: Facts, _target: string, origin: Origin | null) => origin,
+  predict: (facts: Facts) => facts,
+  fingerprint: () => originFile,
+  verify: async () => {},
+}
+
+export const originKept: Operation<Facts, World, Origin | null, Origin> = {
+  ...common,
+  name: 'origin.kept',
+  render: () => ({ summary: `write ${originFile}` }),
+  apply: keep,
+  undo: { how: `delete ${originFile}`, run: remove },
+}
+
+export const originGone: Operation<Facts, World, Origin | null, Origin> = {
+  ...common,
+  name: 'origin.gone',
+  render: () => ({ summary: `delete ${originFile}` }),
+  apply: remove,
+  undo: { how: `write ${originFile} again`, run: keep },
+}

@@ -1,0 +1,107 @@
+/** How far a move in place has come, by what the nodes and the API show. Pure. */
+import type { FoundStep } from '../../engine/inherit.ts'
+import type { Plan, PlannedStep, Target } from '../../engine/model.ts'
+import { stageOf } from '../cilium/health.ts'
+import { admittedLabel, hasLabels, labelsOf } from '../cilium/labels.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { runsFlannel } from '../k3s/facts.ts'
+import { isRollbackNote } from '../steps/on-rollback.ts'
+import { editedFlags } from './former-flags.ts'
+import type { Origin } from './origin.ts'
+
+export interface Sighting {
+  facts: Facts
+  /** Of every node: kept there, or the likely one. */
+  origins: Readonly<Record<string, Origin>>
+  /** The nodes that keep theirs. */
+  keepingOrigin: readonly string[]
+}
+
+/** Whether a step has begun on a target. A later step that takes its trace away counts as its trace. */
+type Trace = (target: Target) => boolean
+
+function tracesOf({ facts, origins, keepingOrigin }: Sighting): Record<string, Trace> {
+  const { chart, daemonSet, nodes: ciliumNodes } = facts.kube.cilium
+  const isAlone = chart !== null && stageOf(chart.values) === 'enforcing'
+  const on =
+    (has: (node: NodeFacts) => boolean | undefined): Trace =>
+    (target) =>
+      facts.nodes[target] !== undefined && has(facts.nodes[target]) === true
+  const somewhere = (trace: Trace) => () => Object.keys(facts.nodes).some(trace)
+  const keeperGone = on((node) => isAlone && !node.handover && !runsFlannel(node))
+  const ofKeeper = (has: (handover: NonNullable<NodeFacts['handover']>) => boolean): Trace =>
+    on(({ name, handover }) => (handover ? has(handover) : keeperGone(name)))
+  const hasLabel: Trace = (target) => hasLabels(labelsOf(facts, target), admittedLabel)
+  const admitted: Trace = (target) => hasLabel(target) || keeperGone(target)
+  const restarted = on((node) => !runsFlannel(node))
+  return {
+    'origin-kept': (target) => keepingOrigin.includes(target),
+    keeper: ofKeeper(() => true),
+    canary: admitted,
+    'cilium-beside': () => chart !== null || daemonSet !== null || ciliumNodes.length > 0,
+    'cilium-on-the-rest': admitted,
+    'cilium-on-the-lifeboat': admitted,
+    adopt: ofKeeper((one) => one.adoptsPods || one.committed || one.bridged.some((link) => link.startsWith('lxc'))),
+    switch: somewhere(ofKeeper((one) => one.committed || [one.network, one.decision].includes('cilium'))),
+    commit: ofKeeper((one) => one.committed),
+    'commit-flags': on(({ name, k3s }) => origins[name] && editedFlags(k3s, origins[name]).length > 0),
+    'commit-servers': restarted,
+    'commit-agents': restarted,
+    'cilium-alone': () => isAlone,
+    'keeper-gone': keeperGone,
+    'admission-ends': (target) => keeperGone(target) && !hasLabel(target),
+  }
+}
+
+/** They are safe while flannel carries the pods, and then bring every node to the same place. */
+const preparation = { first: 'backup', last: 'proved' }
+/** What they saved is on the other machine. */
+const savings = ['evidence-before', 'fresh-etcd-snapshot', 'fresh-sqlite-backup']
+
+export interface Progress {
+  /** The last step that has left a trace. */
+  reached: string
+  found: FoundStep[]
+}
+
+/**
+ * Steps up to the last trace are passed. That one is in doubt, and so are those after it that leave none.
+ * @param plan from the facts without the move
+ * @param hasRecord the run gets the record of before from elsewhere
+ */
+export function progressOf({ steps }: Plan, sighting: Sighting, hasRecord: boolean): Progress {
+  const traces = tracesOf(sighting)
+  const at = (id: string) => steps.findIndex(({ stepId }) => stepId === id)
+  const targetsOf = ({ tasks }: PlannedStep) => tasks.map(({ target }) => target)
+  const isTraced = (step: PlannedStep) => traces[step.stepId] !== undefined && step.tasks.length > 0
+  const traced = (step: PlannedStep) => targetsOf(step).filter((target) => traces[step.stepId]?.(target))
+  const lacks = (step: PlannedStep) => isTraced(step) && traced(step).length < step.tasks.length
+
+  const reached = steps.findLastIndex((step) => traced(step).length > 0)
+  const next = steps.findIndex((step, index) => index > reached && isTraced(step))
+  const preparesAgain = reached < at('switch') || steps.slice(at('keeper'), at('proved')).some(lacks)
+
+  const found = steps.slice(0, next === -1 ? undefined : next).map((step, index): FoundStep => {
+    const { stepId, order, undo = {} } = step
+    const isPreparation = index >= at(preparation.first) && index <= at(preparation.last)
+    // It writes several files, and one of them is its trace.
+    const isRepeated = (preparesAgain && isPreparation) || stepId === 'commit-flags'
+    const isNote = isRollbackNote(step.tasks[0]?.change)
+    const targets = isTraced(step) ? traced(step) : 'notNeeded' in undo ? [] : targetsOf(step)
+    // One node after the other: the next one began only when this one was done.
+    const isOver = (target: Target) => index === reached && order === 'serial' && target !== targets.at(-1)
+    // The canary's step would wait for an agent that a guard has stopped. The next step lets it start.
+    const isOpen = (isRepeated || index >= reached) && stepId !== 'canary'
+    const tasks = targets.map((target) => ({ target, isInDoubt: isOpen && !isNote && !isOver(target) }))
+    const saves = savings.includes(stepId) && !(hasRecord && step.kind === 'record')
+    return {
+      stepId,
+      tasks,
+      place: index >= reached ? 'ahead' : isRepeated || saves || lacks(step) ? 'again' : 'passed',
+    }
+  })
+  return {
+    reached: steps[reached]?.stepId ?? '',
+    found: found.filter(({ place, tasks }) => place !== 'ahead' || tasks.length > 0),
+  }
+}

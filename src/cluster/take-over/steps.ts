@@ -1,0 +1,32 @@
+import { bind } from '../../engine/model.ts'
+import { imagesToPull } from '../chart/value-sets.ts'
+import type { Facts } from '../facts/facts.ts'
+import type { PlanningContext, StepTable } from '../steps/declare.ts'
+import { minutes, onEveryNode } from '../steps/step.ts'
+import { originGone, originKept, originOf } from './origin.ts'
+
+const planned = (context: PlanningContext) => (_facts: Facts, name: string) => {
+  const node = context.facts.nodes[name]
+  return node ? originOf(node, imagesToPull(context, 'move')) : null
+}
+
+export const originSteps = {
+  'origin-kept': (context) => ({
+    ...onEveryNode,
+    title: 'Note on each node what a rollback must know of it',
+    why: 'Then any machine can finish the move or roll it back.',
+    operation: bind(originKept, planned(context)),
+    undoWhileDown: 'goes-on',
+    risk: 'none',
+    timeoutMs: minutes(2),
+  }),
+
+  'origin-gone': (context) => ({
+    ...onEveryNode,
+    title: 'Remove the notes for a rollback from the nodes',
+    why: "The move is over. From here on, a rollback needs the run's folder.",
+    operation: bind(originGone, planned(context)),
+    risk: 'none',
+    timeoutMs: minutes(2),
+  }),
+} satisfies StepTable

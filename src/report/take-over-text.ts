@@ -1,0 +1,71 @@
+/** What a person reads before this machine takes a move over. */
+import { visible } from '../base/visible.ts'
+import { runsFlannel } from '../cluster/k3s/facts.ts'
+import type { FoundMove } from '../cluster/take-over/find-move.ts'
+import type { FoundStep } from '../engine/inherit.ts'
+import type { Plan } from '../engine/model.ts'
+import { findingsText } from './findings-text.ts'
+import { listedSteps } from './plan-summary.ts'
+import { timeText } from './status-text.ts'
+import { indentedTable, type TextOptions } from './table.ts'
+
+/** Where the move stands, by the nodes' own words. */
+export function moveStanding({ facts, newNodes }: Pick<FoundMove, 'facts' | 'newNodes'>): string {
+  const nodes = Object.values(facts.nodes).filter(({ name }) => !newNodes.includes(name))
+  const onCilium = nodes.filter(({ handover }) => handover?.network === 'cilium').map(({ name }) => name)
+  if (nodes.some((node) => node.handover?.committed || !runsFlannel(node)))
+    return 'in the commit: Cilium carries the pods'
+  if (onCilium.length === 0) return 'before the switch: flannel carries the pods'
+  return onCilium.length === nodes.length
+    ? 'in the trial: Cilium carries the pods, and flannel stands by'
+    : `in a switch: Cilium carries only the pods of ${onCilium.join(', ')}`
+}
+
+interface Shown {
+  move: FoundMove
+  plan: Plan
+  found: readonly FoundStep[]
+  /** This machine has the folder of the run so far. */
+  isOwn: boolean
+  /** What `resume` would do. Absent for a rollback, which has its own preview. */
+  forward?: { catchesUp: boolean; until: string | undefined }
+}
+
+export function takeOverText({ move, plan, found, isOwn, forward }: Shown, options: TextOptions): string {
+  const { holder, newNodes, withoutOrigin } = move
+  const rows = [
+    ['the move is', moveStanding(move)],
+    holder &&
+      !isOwn && ['locked by', `${holder.user}@${holder.host} since ${timeText(holder.since)}, run ${holder.runId}`],
+    newNodes.length > 0 && ['new nodes', newNodes.join(', ')],
+    !isOwn && [
+      'not known',
+      'which connections and flows worked on flannel. Checks compare with the cluster as it is now',
+    ],
+    withoutOrigin.length > 0 && [
+      isOwn ? 'not known' : '',
+      `the former sysctls of ${withoutOrigin.join(', ')}. A rollback leaves Cilium's until the next boot, and its images`,
+    ],
+    forward?.catchesUp && ['first', 'all nodes go back to flannel, as with rollback --to proved. No pod restarts'],
+    forward && ['steps', stepsLeft(plan, found, forward).join(', ') || 'none'],
+  ].flatMap((row) => (row ? [row.map(visible)] : []))
+  const title = isOwn ? 'The nodes have changed, so the move is planned again' : 'This machine takes over the move'
+  const open = plan.findings.filter(({ level }) => level !== 'fine')
+  const findings = forward && open.length > 0 ? findingsText(open, { ...options, verbose: false }) : []
+  return `${[title, ...indentedTable(rows, options.width), ...(findings.length > 0 ? ['', ...findings] : [])].join('\n')}\n\n`
+}
+
+function stepsLeft(
+  plan: Plan,
+  found: readonly FoundStep[],
+  { catchesUp, until }: NonNullable<Shown['forward']>,
+): string[] {
+  const ids = plan.steps.map(({ stepId }) => stepId)
+  const last = until === undefined ? ids.length : ids.indexOf(until)
+  const isPassed = (id: string) =>
+    found.some(({ stepId, place }) => stepId === id && place === 'passed') &&
+    !(catchesUp && ids.indexOf(id) > ids.indexOf('proved'))
+  return listedSteps(plan)
+    .map(({ stepId }) => stepId)
+    .filter((id) => ids.indexOf(id) <= last && !isPassed(id))
+}

@@ -1,0 +1,89 @@
+/** What has changed in the inventory since a run's plan. */
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { z } from 'zod'
+import { unlessThrown } from '../base/errors.ts'
+import { readSaved } from '../base/files/read.ts'
+import { writeDurably } from '../engine/durable-file.ts'
+import { differences, type Json } from '../engine/json.ts'
+import { refuseOthers } from '../engine/own-file.ts'
+import type { PlanFile } from '../engine/plan-file.ts'
+import type { RunFiles } from '../engine/run-store.ts'
+import { blurred } from '../inventory/digest.ts'
+import type { OpenedInventory } from '../inventory/load.ts'
+import type { Inventory } from '../inventory/schema.ts'
+
+/** What a plan's digest covers, with the defaults filled in. */
+function approvedOf({ cluster, nodes, lifeboat, canary, probes, cilium }: Inventory): Json {
+  const { chart, values, wanted, move: _, ...settings } = cilium
+  const approved = {
+    cluster,
+    nodes: Object.fromEntries(nodes.map(({ name, role, address }) => [name, { role, address }])),
+    lifeboat,
+    canary,
+    probes,
+    cilium: {
+      ...settings,
+      chart: 'path' in chart ? chart.sha256 : chart,
+      values: blurred(values),
+      valuesFile: wanted && blurred(wanted.values),
+    },
+  }
+  return JSON.parse(JSON.stringify(approved))
+}
+
+const fileOf = ({ dir }: RunFiles): string => join(dir, 'inventory.json')
+
+/** @param inventory fits the run's plan */
+export async function keepApproved(run: RunFiles, inventory: Inventory): Promise<void> {
+  if (!existsSync(fileOf(run))) await writeDurably(fileOf(run), `${JSON.stringify(approvedOf(inventory), null, 2)}\n`)
+}
+
+const plannedSchema = z.object({
+  nodes: z.record(z.string(), z.object({ address: z.string(), unit: z.object({ role: z.enum(['server', 'agent']) }) })),
+})
+
+export const plannedNodes = ({ facts }: PlanFile) =>
+  Object.entries(plannedSchema.safeParse(facts).data?.nodes ?? {}).map(([name, { address, unit }]) => ({
+    name,
+    role: unit.role,
+    address,
+  }))
+
+/** The defaults of these follow from the nodes. */
+export const isOfNodes = (key: string): boolean => /^(nodes\b|lifeboat$|canary$)/.test(key)
+
+/**
+ * Such as `cilium.version` and `nodes.a2`. Empty: the edit changes nothing of what was approved. null: an earlier release kept too
+ * little to tell.
+ */
+export function changedKeys(
+  opened: OpenedInventory,
+  inventory: Inventory,
+  run: RunFiles,
+  file: PlanFile,
+): string[] | null {
+  const kept = unlessThrown(() => JSON.parse(readSaved(fileOf(run), refuseOthers).toString()) as Json)
+  const nodes = plannedNodes(file)
+  const isElseSame = opened.with({ ...inventory.cilium, nodes }).digests.includes(file.plan.inventoryDigest)
+  const asPlanned = { ...inventory, nodes: nodes.map((node) => ({ ...node, ssh: {} })) }
+  const before = kept ?? (isElseSame ? approvedOf(asPlanned) : undefined)
+  if (before === undefined) return null
+  return differences(before, approvedOf(inventory)).map(({ path }) => path.replace(/^\$\./, ''))
+}
+
+/**
+ * An edited inventory as the plan has it. Waves follow the order of the nodes.
+ * @param hasJoined it has more nodes, which are left out
+ */
+export function withPlannedNodes(inventory: Inventory, file: PlanFile, hasJoined: boolean): Inventory {
+  const planned = plannedNodes(file).map(({ name }) => name)
+  const nodes = inventory.nodes
+    .filter(({ name }) => !hasJoined || planned.includes(name))
+    .toSorted((a, b) => planned.indexOf(a.name) - planned.indexOf(b.name))
+  const named = (wanted: string) => nodes.find(({ name }) => name === wanted)
+  const lifeboat = named(inventory.lifeboat) ?? nodes.findLast(({ role }) => role === 'server')
+  const canary = named(inventory.canary) ?? nodes[0]
+  const roles = { lifeboat: lifeboat?.name ?? '', canary: canary?.name ?? '' }
+  return { ...inventory, nodes, ...roles, digests: [file.plan.inventoryDigest] }
+}

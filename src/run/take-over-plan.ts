@@ -1,0 +1,159 @@
+/**
+ * Plans a move in place that is under way from what the cluster shows: for a machine without its folder, or when nodes have come or
+ * gone. The plan is that of the whole move, and what is found to be done opens its journal.
+ */
+import { toolVersion } from '../base/version.ts'
+import { admittedLabel, hasLabels, labelsOf } from '../cluster/cilium/labels.ts'
+import type { Facts } from '../cluster/facts/facts.ts'
+import type { Flows } from '../cluster/flows/facts.ts'
+import { podsAdoptable } from '../cluster/in-place/checks.ts'
+import { type FoundMove, findMove } from '../cluster/take-over/find-move.ts'
+import {
+  type Installed,
+  installedSettings,
+  readInstalledChart,
+  withInstalled,
+} from '../cluster/take-over/installed-settings.ts'
+import { type Origin, originOf } from '../cluster/take-over/origin.ts'
+import { type Progress, progressOf } from '../cluster/take-over/progress.ts'
+import { type RunEnd, resume } from '../engine/execute.ts'
+import type { Plan } from '../engine/model.ts'
+import { plan as makePlan, planStep } from '../engine/planner.ts'
+import { rollback } from '../engine/rollback.ts'
+import type { RunContext } from '../engine/session.ts'
+import { isInForce, type RunState } from '../engine/state.ts'
+import { chartOfBytes } from '../inventory/load.ts'
+import { inPlaceRunbook } from '../inventory/runbook-name.ts'
+import type { ChartSource, Inventory } from '../inventory/schema.ts'
+import { runbookOf } from './chosen-runbook.ts'
+import type { Connections } from './connections.ts'
+import { inventoryDigest } from './plan-check.ts'
+
+/** In which the run's inventory differs from the person's. */
+export interface AsFound {
+  nodes: string[]
+  lifeboat: string
+  canary: string
+  /** Absent: Cilium is not installed yet. */
+  installed?: Installed
+}
+
+export function asFound(inventory: Inventory, found: AsFound, chart: ChartSource): Inventory {
+  const { lifeboat, canary, installed } = found
+  const own = {
+    ...inventory,
+    nodes: inventory.nodes.filter(({ name }) => found.nodes.includes(name)),
+    lifeboat,
+    canary,
+  }
+  return installed ? withInstalled(own, installed, chart) : own
+}
+
+export interface TakeOver extends Progress {
+  move: FoundMove
+  asFound: AsFound
+  inventory: Inventory
+  /** The chart that the cluster has. `inventory` expects it at `chartPath`. */
+  packedChart: Uint8Array | undefined
+  plan: Plan
+  facts: Facts
+}
+
+interface Given {
+  id: string
+  createdAt: string
+  chartPath: string
+  /** Of this machine's run of the move: the facts of its plan, and whether it has the record of before. */
+  earlier?: { facts: Facts; hasRecord: boolean } | undefined
+}
+
+const noFlows: Flows = {
+  fromMs: 0,
+  untilMs: 0,
+  goesOnUntilMs: null,
+  flows: [],
+  cronJobs: {},
+  leftOut: ['the flows of before are on the machine that began the move'],
+}
+
+/** Changes nothing. null: no move in place is under way. */
+export async function planTakeOver(
+  cluster: Pick<Connections, 'nodes' | 'kube' | 'reader'>,
+  written: Inventory,
+  { id, createdAt, chartPath, earlier }: Given,
+): Promise<TakeOver | null> {
+  const known = Object.values(earlier?.facts.nodes ?? {}).map((node): [string, Origin] => [
+    node.name,
+    originOf(node, []),
+  ])
+  const move = await findMove(cluster, Object.fromEntries(known))
+  if (move === null) return null
+  const flows = earlier ? earlier.facts.flows : noFlows
+  const facts = { ...move.unmoved, ...(flows && { flows }) }
+
+  const { chart } = move.facts.kube.cilium
+  const { version = written.cilium.version, repo, packed } = await readInstalledChart(cluster.kube, move.facts)
+  const source = packed ? chartOfBytes(chartPath, packed) : repo ? { repo } : written.cilium.chart
+  const roles = rolesOf(written, move.facts)
+  const release = chart && { chart, source, version }
+  const installed =
+    release && installedSettings(asFound(written, roles, source), facts, release, move.newNodes.length > 0)
+  const found = { ...roles, ...(installed && { installed }) }
+  const inventory = asFound(written, found, source)
+
+  const meta = { id, createdAt, toolVersion: toolVersion(), cluster: inventory.cluster.name }
+  const runbook = runbookOf(inPlaceRunbook, inventory)
+  const planned = makePlan(runbook, {}, facts, { ...meta, inventoryDigest: inventoryDigest(written) })
+  const progress = progressOf(planned, move, earlier?.hasRecord === true)
+  const installs = progress.found.every(({ stepId, place }) => stepId !== 'cilium-beside' || place !== 'passed')
+
+  const steps = planned.steps.map((step) => {
+    if (step.stepId === 'commit') {
+      // kube-router's rules may be gone by now.
+      const change = (target: string) => ({ hadKubeRouter: move.origins[target]?.hadKubeRouter ?? true })
+      return { ...step, tasks: step.tasks.map((task) => ({ ...task, change: change(task.target) })) }
+    }
+    // The release may lack values that this release of migrate would install. That is no drift.
+    if (step.stepId !== 'cilium-alone' || installs || progress.found.some(({ stepId }) => stepId === step.stepId))
+      return step
+    const phase = runbook.phases({}, facts).find(({ id }) => id === step.phaseId)
+    const own = phase?.steps.find(({ id }) => id === step.stepId)
+    return phase && own ? planStep(phase, own, { ...facts, kube: move.facts.kube }, []).planned : step
+  })
+  // The checks were made for a cluster without Cilium, and only a new node is still like that.
+  const isNew = (node: string | null | undefined) => move.newNodes.includes(node ?? '')
+  const pods = facts.kube.pods.filter(({ node }) => isNew(node))
+  const findings = [
+    ...planned.findings.filter(({ target }) => isNew(target)),
+    ...(pods.length > 0 ? [podsAdoptable({ ...facts, kube: { ...facts.kube, pods } })] : []),
+  ]
+  const plan = { ...planned, steps, findings }
+  return { ...progress, move, asFound: found, inventory, packedChart: packed, plan, facts }
+}
+
+/** The canary's step has no guard, because it comes before Cilium is installed. So it can't be a new node. */
+function rolesOf({ nodes, lifeboat: named, canary }: Inventory, facts: Facts): AsFound {
+  const moving = nodes.filter(({ name }) => facts.nodes[name] !== undefined)
+  const lifeboat = facts.nodes[named] ? named : (moving.findLast(({ role }) => role === 'server')?.name ?? named)
+  const admitted = moving.map(({ name }) => name).filter((name) => hasLabels(labelsOf(facts, name), admittedLabel))
+  const choices = admitted.length > 0 ? admitted : moving.map(({ name }) => name)
+  const others = choices.filter((name) => name !== lifeboat)
+  return {
+    nodes: moving.map(({ name }) => name),
+    lifeboat,
+    canary: others.includes(canary) ? canary : (others[0] ?? lifeboat),
+  }
+}
+
+/** As `resume`. If a node has to catch up, all go back to flannel first: it is then prepared and proved as the others were. */
+export async function resumeMove<World>(
+  context: RunContext<Facts, World>,
+  state: RunState,
+  until: string | undefined,
+): Promise<RunEnd> {
+  if (catchesUp(state)) await rollback(context, 'proved')
+  return await resume(context, until)
+}
+
+export const catchesUp = (state: RunState): boolean =>
+  state.direction === 'forward' && state.steps.get('keeper')?.status === 'started' && isInForce(state, 'switch')

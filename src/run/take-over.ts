@@ -1,0 +1,143 @@
+/** Makes a run of a take-over: its folder, and the journal that opens with what was found. */
+import { existsSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { hostname, userInfo } from 'node:os'
+import { join } from 'node:path'
+import { z } from 'zod'
+import { InputError } from '../base/errors.ts'
+import { readSaved } from '../base/files/read.ts'
+import { parseFacts } from '../cluster/collect/schema.ts'
+import { fileBackups } from '../cluster/steps/backups.ts'
+import { installedSchema } from '../cluster/take-over/installed-settings.ts'
+import { runIdSchema } from '../cluster/take-over/origin.ts'
+import { writeDurably } from '../engine/durable-file.ts'
+import { inheritedJournal, journalInMemory } from '../engine/inherit.ts'
+import { readJournal } from '../engine/journal.ts'
+import { CLUSTER, toDo } from '../engine/model.ts'
+import { refuseOthers } from '../engine/own-file.ts'
+import type { JournalRecord } from '../engine/records.ts'
+import type { RunFiles, RunStore, RunSummary } from '../engine/run-store.ts'
+import { foldState, type RunState } from '../engine/state.ts'
+import { packedChart } from '../inventory/load.ts'
+import type { Inventory } from '../inventory/schema.ts'
+import { connect, type Person, systemClock } from './connections.ts'
+import { chartCopyIn, chartName, keepFiles } from './kept-files.ts'
+import { timeId } from './planning.ts'
+import { asFound, planTakeOver, type TakeOver } from './take-over-plan.ts'
+
+const fileOf = ({ dir }: RunFiles): string => join(dir, 'take-over.json')
+
+const savedSchema = z.object({
+  format: z.literal(1),
+  /** The run that held the locks. */
+  succeeds: z.string().exactOptional(),
+  idOnNodes: runIdSchema.exactOptional(),
+  nodes: z.array(z.string()),
+  lifeboat: z.string(),
+  canary: z.string(),
+  installed: installedSchema.exactOptional(),
+  /** Absent: the run's copy of the chart. */
+  repo: z.string().exactOptional(),
+})
+export type Succession = Pick<z.infer<typeof savedSchema>, 'succeeds' | 'idOnNodes'>
+
+/** Reads the cluster, and changes nothing. @param earlier this machine's run of the move */
+export async function readTakeOver(
+  inventory: Inventory,
+  person: Person,
+  store: RunStore,
+  earlier?: RunSummary,
+): Promise<TakeOver | null> {
+  const now = new Date()
+  const id = timeId(now)
+  const planned = earlier && (await (await store.openRun(earlier.runId)).plan())
+  await using cluster = connect(inventory, person, 'read')
+  return await planTakeOver(cluster, inventory, {
+    id,
+    createdAt: now.toISOString(),
+    chartPath: chartCopyIn(join(store.root, 'runs', id, 'backups')),
+    earlier: planned && {
+      facts: parseFacts(planned.facts, `the facts of run ${earlier.runId}`, 'Use the version of migrate that made it'),
+      hasRecord: earlier.state.records.has('before'),
+    },
+  })
+}
+
+export interface InheritedRun {
+  run: RunFiles
+  state: RunState
+  succession: Succession
+  /** Writes the journal, and works. Until the run has had the locks, it leaves no journal: the cluster may change without it. */
+  begin<Result>(work: () => Promise<Result>): Promise<Result>
+}
+
+/** @param written the person's inventory */
+export async function inheritedRun(
+  store: RunStore,
+  written: Inventory,
+  { move, plan, facts, found, inventory, packedChart: chart, asFound }: TakeOver,
+  earlier?: RunSummary,
+): Promise<InheritedRun> {
+  const run = await store.createRun(plan.id, { plan, facts })
+  const backups = fileBackups(run.backupsDir)
+  for (const [node, files] of move.backups) for (const [name, bytes] of files) await backups.put(node, name, bytes)
+  if (chart) await backups.put(CLUSTER, chartName, chart)
+  await keepFiles(run, written)
+  const succeeds = earlier?.runId ?? move.holder?.runId
+  const succession = { ...(succeeds && { succeeds }), ...(move.idOnNodes && { idOnNodes: move.idOnNodes }) }
+  const source = 'repo' in inventory.cilium.chart && inventory.cilium.chart
+  await writeDurably(fileOf(run), `${JSON.stringify({ format: 1, ...succession, ...asFound, ...source }, null, 2)}\n`)
+
+  const { username } = userInfo()
+  const stages = `The stages of ${written.cilium.wanted?.file} are left: migrate run`
+  const records: JournalRecord[] = [
+    ...(earlier ? await recordOfBefore(await store.openRun(earlier.runId), earlier.state, run) : []),
+    ...(earlier ? [{ kind: 'lock-broken', nonce: '', runId: earlier.runId, user: username } as const] : []),
+    ...(written.cilium.wanted
+      ? [{ kind: 'noted', stepId: 'trial', target: CLUSTER, key: `${toDo}stages`, message: stages } as const]
+      : []),
+  ]
+  const operator = `${username}@${hostname()}`
+  const bytes = await inheritedJournal({ runId: run.runId, plan, operator, found, records }, systemClock)
+  return {
+    run,
+    state: foldState(await readJournal(journalInMemory([bytes]))),
+    succession,
+    async begin(work) {
+      await writeDurably(run.journal.name, bytes)
+      try {
+        return await work()
+      } finally {
+        if (!(await readJournal(run.journal)).some(({ kind }) => kind === 'resumed')) await rm(run.journal.name)
+      }
+    },
+  }
+}
+
+async function recordOfBefore(from: RunFiles, { records }: RunState, to: RunFiles): Promise<JournalRecord[]> {
+  const record = records.get('before')
+  if (record === undefined) return []
+  const saved = await to.records.save(record.name, await from.records.load(record.file, record.sha256))
+  return [{ kind: 'recorded', stepId: 'evidence-before', name: record.name, ...saved }]
+}
+
+/** For a run that goes on. null: it has taken no other over. */
+export function successionOf(
+  run: RunFiles,
+  written: Inventory,
+): { succession: Succession; inventory: Inventory } | null {
+  if (!existsSync(fileOf(run))) return null
+  let saved: z.infer<typeof savedSchema>
+  try {
+    saved = savedSchema.parse(JSON.parse(readSaved(fileOf(run), refuseOthers).toString()))
+  } catch (cause) {
+    if (cause instanceof InputError) throw cause
+    throw new InputError(
+      `${fileOf(run)} is damaged`,
+      { next: `Delete ${run.dir}, and take the move over again` },
+      cause,
+    )
+  }
+  const chart = saved.repo === undefined ? packedChart(chartCopyIn(run.backupsDir)) : { repo: saved.repo }
+  return { succession: saved, inventory: asFound(written, saved, chart) }
+}
