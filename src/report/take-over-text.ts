@@ -33,6 +33,7 @@ interface Shown {
 
 export function takeOverText({ move, plan, found, isOwn, forward }: Shown, options: TextOptions): string {
   const { holder, newNodes, withoutOrigin } = move
+  const isCommitted = found.some(({ stepId }) => stepId === 'commit')
   const rows = [
     ['the move is', moveStanding(move)],
     holder &&
@@ -46,7 +47,10 @@ export function takeOverText({ move, plan, found, isOwn, forward }: Shown, optio
       isOwn ? 'not known' : '',
       `the former sysctls of ${withoutOrigin.join(', ')}. A rollback leaves Cilium's until the next boot, and its images`,
     ],
-    forward?.catchesUp && ['first', 'all nodes go back to flannel, as with rollback --to proved. No pod restarts'],
+    forward?.catchesUp && [
+      'first',
+      `all nodes go back to flannel, as with rollback --to proved. ${isCommitted ? 'That restarts K3s on each, but no pod' : 'No pod restarts'}`,
+    ],
     forward && ['steps', stepsLeft(plan, found, forward).join(', ') || 'none'],
   ].flatMap((row) => (row ? [row.map(visible)] : []))
   const title = isOwn ? 'The nodes have changed, so the move is planned again' : 'This machine takes over the move'

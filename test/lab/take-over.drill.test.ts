@@ -46,6 +46,16 @@ test('one is switched back, and then rolled back', async () => {
   for (const node of lab.nodes) expect(await traces(lab, node.name)).toBe('')
 })
 
+test('one is committed and rolled back by a machine without its folder', async () => {
+  await earlierTrial()
+  rmSync(join(lab.stateDir, '.migrate'), { recursive: true })
+  const said = await mustMigrate(lab, 'resume', '--yes')
+  for (const words of ['the former sysctls of s1, a1', 'replaced the keeper', 'the run is finished'])
+    expect(said).toContain(words)
+  await mustMigrate(lab, 'rollback', '--yes')
+  for (const node of lab.nodes) expect(await traces(lab, node.name)).toBe('')
+})
+
 test('one keeps its flows, and is committed', async () => {
   await earlierTrial()
   // Without the time of each line's last sighting.

@@ -87,13 +87,13 @@ test("only the backups have the values file's secret, and only for their owner",
   ])
 })
 
-const joins = ['"role":"server"}]', '"role":"server"},{"name":"a9","role":"agent","address":"192.0.2.99"}]']
+const joins = ['}]', '},{"name":"a9","role":"agent","address":"192.0.2.99"}]']
 
 test.each([
   ['a default is written out', ['version:', 'tunnelPort: 8473, version:'], []],
   ['another version', ['1.17.6', '1.17.7'], ['cilium.version']],
   ['a value', ['version:', 'values: { debug: { enabled: true } }, version:'], ['cilium.values.debug']],
-  ['a new node', joins, ['nodes.a9', 'canary']],
+  ['a new node', joins, ['nodes.a9']],
 ])('an edit of the inventory is named by its key: %s', async (_edit, [from, to], keys) => {
   const { changed } = await begun()
   edit(from, to)

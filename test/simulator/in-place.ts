@@ -15,13 +15,13 @@ import type { Simulation } from './simulation.ts'
 
 /** The steps that only this runbook has, and that change something. */
 export const ownSteps = [
+  'origin-kept',
   'decision',
   'keeper',
   'adopt',
   'switch',
   'commit',
   'services-kept',
-  'services-released',
   'keeper-gone',
   'decision-gone',
 ]

@@ -14,21 +14,24 @@ const bringAlong = 'migrate resume --until trial'
 
 /** One that joins when flannel is off needs nothing: it is not Ready until Cilium runs there. */
 export function newcomers(facts: Facts, { nodes }: Pick<Inventory, 'nodes'>): Finding[] {
+  const listed = Object.values(facts.nodes)
+  // flannel's annotation stays on a node that has moved.
+  const hasFlannel = (node: Facts['kube']['nodes'][number]) =>
+    !isMigrated(facts) ||
+    (hasRunFlannel(node) &&
+      listed.some(({ handover }) => handover) &&
+      !facts.kube.cilium.agents.some((agent) => agent.node === node.name))
   const joined = facts.kube.nodes
     .filter(({ name }) => !nodes.some((one) => one.name === name))
-    .map((node) =>
-      isMigrated(facts) && !hasRunFlannel(node)
-        ? check
-            .on(node.name)
-            .unsure(`${node.name} has joined without flannel, and was not checked`, 'add it to the inventory')
-        : check
-            .on(node.name)
-            .blocks(
-              `${node.name} (${node.internalIp}) has joined with flannel. While Cilium carries the others, policies refuse its pods`,
-              `add it under "nodes" in the inventory, then: ${bringAlong}`,
-            ),
-    )
-  const listed = Object.values(facts.nodes)
+    .map((node) => {
+      const here = check.on(node.name)
+      return hasFlannel(node)
+        ? here.blocks(
+            `${node.name} (${node.internalIp}) has joined with flannel. While Cilium carries the others, policies refuse its pods`,
+            `add it under "nodes" in the inventory, then: ${bringAlong}`,
+          )
+        : here.unsure(`${node.name} is not in the inventory, and was not checked`, 'add it under "nodes"')
+    })
   const isSwitched = listed.some(({ handover }) => handover?.network === 'cilium')
   const without = listed
     .filter((node) => isSwitched && !node.handover && runsFlannel(node))

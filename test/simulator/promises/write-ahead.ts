@@ -1,3 +1,4 @@
+import { publishedAnnotation } from '../../../src/access/kube/facts.ts'
 import { ofFirstOperator } from '../trace.ts'
 import { type EnginePromise, isLocking } from './promise.ts'
 
@@ -11,6 +12,10 @@ const isVerifying = (what: string) =>
 /** Another release's keeper is replaced under the intent that installed it. */
 const isRenewing = (what: string) => what.startsWith('[handover] take-over')
 
+/** A restart of K3s marks its Services, and takes the marks away, under its own intent. */
+const isKeepingService = (what: string) => what.includes('"kind":"Service"') && what.includes(publishedAnnotation)
+const restarts = /-(servers|agents)(-back)?$/
+
 /** P2. What writes goes to a target, or is of a step for the cluster, of which this process has an intent on the disk. */
 export const writeAhead: EnginePromise = {
   id: 'P2',
@@ -19,6 +24,7 @@ export const writeAhead: EnginePromise = {
     const open = new Map<string, string>()
     const standing = new Map<number, string>()
     let isMeasured = false
+    let lastStep = ''
     const broken: string[] = []
     for (const entry of ofFirstOperator(trace)) {
       // What another process had begun is in doubt: it is looked at, and begun anew.
@@ -27,6 +33,7 @@ export const writeAhead: EnginePromise = {
         const { record } = entry
         if (record.kind === 'intent') open.set(`${record.seq}`, record.target)
         if (record.kind === 'intent') standing.set(record.seq, record.target)
+        if (record.kind === 'intent' || record.kind === 'undo-intent') lastStep = record.stepId
         if (record.kind === 'undone') standing.delete(record.intent)
         if (record.kind === 'undo-intent') open.set(`undo ${record.intent}`, record.target)
         if (record.kind === 'done' || record.kind === 'failed') open.delete(`${record.intent}`)
@@ -35,6 +42,7 @@ export const writeAhead: EnginePromise = {
       }
       if (entry.kind !== 'sent' || isLocking(entry.what)) continue
       if (isMeasured && isProbing(entry.what)) continue
+      if (open.size > 0 && restarts.test(lastStep) && isKeepingService(entry.what)) continue
       const targets = [...(isVerifying(entry.what) || isRenewing(entry.what) ? standing : open).values()]
       if (!targets.includes(entry.to) && !targets.includes('cluster')) broken.push(`${entry.what} on ${entry.to}`)
     }
