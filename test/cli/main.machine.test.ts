@@ -41,6 +41,14 @@ const own = file(
   'own.yaml',
   'cluster: {name: a}\nnodes: [{name: s1, role: server, address: 127.0.0.1}]\ncilium: {version: 1.19.10}\n',
 )
+const inPlace = file(
+  'in-place.yaml',
+  `cluster: {name: a}
+ssh: {port: 1}
+nodes: [{name: s1, role: server, address: 127.0.0.1}]
+cilium: {version: 1.19.10, podCidr: keep}
+`,
+)
 const hostile = file('hostile.yaml', 'cluster: {name: "\\e[2J\\a"}\n')
 
 /** Wrong calls and their messages. All exit with 2 and show no stack trace. */
@@ -55,8 +63,9 @@ const wrong: [args: string[], said: string][] = [
   [['-i', bad, 'status'], 'bad.yaml:3:5 nodes[0].role: missing; expected "server" or "agent"'],
   [['plan', '-i', hostile], 'found "\\u001b[2J\\u0007"'],
   [['run', '-i', example, '--json'], '--json cannot ask questions'],
-  [['resume', '--yes', '-i', example, '--state-dir', at('state')], 'home has no unfinished run'],
-  [['rollback', '--yes', '-i', example, '--state-dir', at('state')], 'that can be rolled back'],
+  [['resume', '--yes', '-i', own, '--state-dir', at('state')], 'a has no unfinished run'],
+  [['resume', '--yes', '-i', inPlace, '--state-dir', at('state')], "the cluster can't be read"],
+  [['rollback', '--yes', '-i', own, '--state-dir', at('state')], 'that can be rolled back'],
   [['verify', '-i', example, '--state-dir', at('state')], 'there is nothing to compare with'],
   [['plan', '-i', example, '--facts', at('f.json'), '-o', at('f.json')], 'is a file that this command reads'],
   [['plan', '-i', own, '--facts', at('none.json'), '-o', own], 'is a file that this command reads'],

@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
@@ -23,7 +23,12 @@ async function loadedBy(...args: string[]): Promise<string[]> {
 }
 
 test('one cluster loads nothing of the fleet', async () => {
-  const resume = ['resume', '--yes', '-i', 'inventory/example.yaml', '--state-dir', folder]
+  const inventory = join(folder, 'inventory.yaml')
+  writeFileSync(
+    inventory,
+    'cluster: {name: a}\nnodes: [{name: s1, role: server, address: 127.0.0.1}]\ncilium: {version: 1.19.10}\n',
+  )
+  const resume = ['resume', '--yes', '-i', inventory, '--state-dir', folder]
   expect(await loadedBy('src/cli/main.js', ...resume)).toEqual([])
   expect(await loadedBy('src/index.ts')).toEqual([])
   expect(await loadedBy('src/cli/main.js', 'fleet', '--help')).toEqual(['file:///src/cli/fleet.ts'])

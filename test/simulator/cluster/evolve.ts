@@ -305,6 +305,8 @@ export function powerOff(state: ClusterState, node: NodeState, forMs: number): v
   node.tables = structuredClone(ofBoot?.tables ?? [])
   node.ipsets = structuredClone(ofBoot?.ipsets ?? [])
   node.units = []
+  // Policy maps are in the kernel's memory.
+  delete state.cilium.opened[node.name]
   if (node.handover) node.handover = { ...node.handover, network: null, proposal: null, switches: [] }
   rebootGuard(node, state.nowMs + forMs)
   for (const sandbox of node.sandboxes) {
