@@ -52,7 +52,7 @@ export async function prepare(lab: Lab, backend: Backend): Promise<Start> {
   const values = { clustermesh: { policyDefaultLocalCluster: false } }
   await operator.init({ podCidr: 'keep', valuesFile: 'values.yaml', values })
   const file = join(operator.home, 'plan.json')
-  const plan = await operator.must('plan', '-o', file)
+  const plan = await operator.must('plan', '--verbose', '-o', file)
   const { steps } = (await readPlanFile(file)).plan
   const flannel = await recordings(lab, operator, 'flannel')
   // A workload that does not work would compare as equal, too.

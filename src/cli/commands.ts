@@ -23,7 +23,7 @@ function initCommand(): Command {
 function preflightCommand(): Command {
   return withRunbookOptions(withCommonOptions(new Command('preflight')))
     .description('check whether a run can begin. Changes nothing')
-    .option('--verbose', 'list the checks that passed')
+    .option('--verbose', 'list the notes, and the checks that passed')
     .action(async (flags, self) => (await import('./preflight.ts')).preflight(flags, self))
 }
 
@@ -86,7 +86,7 @@ function planCommand(): Command {
   const command = withRunbookOptions(withCommonOptions(new Command('plan')))
     .description('show what a run would do, step by step. Changes nothing')
     .option('--diff [step...]', 'show changes as diffs: of all steps, or of the steps you name')
-    .option('--verbose', 'list the checks that passed')
+    .option('--verbose', 'list every step, the notes, and the checks that passed')
     .addOption(
       new Option('--compare', 'show the kinds of move side by side, instead of one plan').conflicts([
         ...builtInOptionKeys,
@@ -149,7 +149,7 @@ function runCommand(): Command {
   const command = withRunbookOptions(withCommonOptions(new Command('run')))
     .description('run a plan. Asks before each step, unless --yes is given')
     .addArgument(new Argument('[plan]', 'file written by `migrate plan -o`. Without it, the plan is made now'))
-    .option('--verbose', 'list the checks that passed')
+    .option('--verbose', 'list every step, the notes, and the checks that passed')
     .option('--until <step>', until)
     .addOption(trialFor())
     .action(async (file, flags, self) => (await import('./run.ts')).run(file, flags, self))
@@ -183,6 +183,7 @@ function verifyCommand(): Command {
   const command = withCommonOptions(new Command('verify'))
     .description('compare the cluster with how it was before the migration. Changes nothing')
     .option('--baseline <file>', 'baseline to compare with (default: the newest, or else what the newest run recorded)')
+    .option('--verbose', 'list every figure, the pairs that changed, and the checks that passed')
     .action(async (flags, self) => (await import('./verify.ts')).verify(flags, self))
   return withExamples(withWatchOptions(command, 60_000, '60s'), {
     'migrate verify --duration 10m': 'watch for ten minutes, which finds rarer problems',

@@ -13,7 +13,7 @@ import { outagesOf, podOutages } from '../evidence/outages/outages.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { waitingFile, waitsFor } from '../report/event-text.ts'
 import { jsonRenderer } from '../report/json-renderer.ts'
-import { liveRenderer } from '../report/live-renderer.ts'
+import { type Live, liveRenderer } from '../report/live-renderer.ts'
 import { failedBefore, interruptedBeforehand, stepOutages } from '../report/outages.ts'
 import { guidedOperator, unattendedOperator } from '../report/prompts.ts'
 import type { Renderer } from '../report/renderer.ts'
@@ -22,6 +22,7 @@ import { rollbackText } from '../report/rollback-text.ts'
 import { runEndText } from '../report/run-end.ts'
 import { carryOut, type Job } from '../run/jobs.ts'
 import { probeFolder } from '../run/probe-folder.ts'
+import { type ProbeGlance, probeGlance } from '../run/probe-glance.ts'
 import type { CommonOptions } from './call.ts'
 import { baselineBefore, recordedFacts, savedEvidence } from './files.ts'
 import type { DriveFlags } from './options.ts'
@@ -35,10 +36,16 @@ export async function drive(
 ): Promise<RunEnd> {
   const { inventory, run, file } = job
   using interrupts = processInterrupts(process)
-  const renderer = rendererFor(json, terminal)
+  let glance: ProbeGlance | undefined
+  const renderer = rendererFor(json, terminal, { until: job.until, probes: () => glance?.text() ?? null })
+  const work: Job['work'] = async (context, person) => {
+    await using own = probeGlance(context.world.nodes, context.idOnNodes ?? context.runId, Date.now)
+    glance = own
+    return await job.work(context, person)
+  }
   try {
     const operator = yes ? unattendedOperator : guided(run, job.plan, renderer, interrupts.stop, terminal)
-    const result = await carryOut(job, personAt(terminal), {
+    const result = await carryOut({ ...job, work }, personAt(terminal), {
       emit(event) {
         if (event.kind === 'gate-waiting') keepWaits(run, event.findings)
         renderer.handle(event)
@@ -73,10 +80,10 @@ function guided(run: RunFiles, plan: Plan, renderer: Renderer, stop: AbortSignal
   return guidedOperator({ ask: promptAsk(stop), write, renderer, plan, text, rollbackPreview })
 }
 
-function rendererFor(json: boolean, terminal: Terminal): Renderer {
+function rendererFor(json: boolean, terminal: Terminal, live: Live): Renderer {
   const write = (text: string) => process.stdout.write(text)
   if (json) return jsonRenderer(write, Date.now)
-  return terminal.live ? liveRenderer(process.stdout, Date.now) : plainRenderer(write, Date.now)
+  return terminal.live ? liveRenderer(process.stdout, Date.now, live) : plainRenderer(write, Date.now, live.until)
 }
 
 /** Prints what was interrupted: a few lines for people, every outage for programs. */

@@ -141,7 +141,8 @@ function print(plan: Plan, format: Format, { diff, verbose }: PlanFlags, termina
   const more = plan.steps.some(mayChange)
     ? 'Every change as a diff: migrate plan --diff, or --diff STEP for one step\n'
     : ''
-  return `${planText(plan, { ...terminal, verbose: verbose === true })}\n${more}${wrap(digestsText(plan), terminal.width).join('\n')}\n`
+  const digests = verbose ? `${wrap(digestsText(plan), terminal.width).join('\n')}\n` : ''
+  return `${planText(plan, { ...terminal, verbose: verbose === true })}\n${more}${digests}`
 }
 
 /** @throws InputError for a step that the plan does not have */

@@ -2,15 +2,15 @@ import type { Command } from 'commander'
 import { exitCodes, FailedError, InputError } from '../base/errors.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { about } from '../cluster/steps/finding.ts'
-import { type FactsReader, type Finding, isBlocking } from '../engine/model.ts'
+import type { FactsReader, Finding } from '../engine/model.ts'
 import { openBaselines, readBaseline } from '../evidence/baseline/baselines.ts'
-import { comparePeriods, isWorse } from '../evidence/baseline/compare-periods.ts'
+import { comparePeriods } from '../evidence/baseline/compare-periods.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
 import { verification, verifiedFamilies } from '../evidence/diagnosis/verification.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { compareEvidence } from '../report/evidence-counts.ts'
 import type { Verified } from '../report/json-reports.ts'
-import { verifyText } from '../report/verify-text.ts'
+import { verdictOf, verifyText } from '../report/verify-text.ts'
 import { flowsLacking, verifyFlows } from '../run/flows.ts'
 import { storeOf } from '../run/jobs.ts'
 import { verifyRun } from '../run/verify.ts'
@@ -22,6 +22,7 @@ import { watch } from './watching.ts'
 
 interface Flags extends WatchFlags {
   baseline?: string
+  verbose?: true
 }
 
 export async function verify(flags: Flags, self: Command): Promise<void> {
@@ -31,14 +32,10 @@ export async function verify(flags: Flags, self: Command): Promise<void> {
   const verified = baseline
     ? await againstBaseline(inventory, options, flags, baseline)
     : await againstRun(inventory, options)
-  printResult(options.json, verified, () => verifyText(verified, options.terminal))
-  process.exitCode = exitCodeOf(verified)
-}
-
-function exitCodeOf({ findings, compared }: Verified): number {
-  if (findings.some(({ level }) => level === 'blocks') || (compared !== null && isWorse(compared)))
-    return exitCodes.worse
-  return findings.some((one) => one.level === 'unknown' && isBlocking(one)) ? exitCodes.failed : exitCodes.done
+  printResult(options.json, verified, () =>
+    verifyText(verified, { ...options.terminal, verbose: flags.verbose === true }),
+  )
+  process.exitCode = { worse: exitCodes.worse, unknown: exitCodes.failed, same: exitCodes.done }[verdictOf(verified)]
 }
 
 interface Baseline {

@@ -152,6 +152,8 @@ export interface Finding {
   fix?: string
   /** Only with `unknown`: the worst that it can be is a warning. Without it, it may be a blocker. */
   atWorst?: 'warns'
+  /** Only with `warns`. `note`: nothing to decide on this cluster. `untried`: we never tried that; people read all these as one. */
+  kind?: 'note' | 'untried'
 }
 
 /** Whether a finding stops a run. Unknown counts as the worst it can be. */

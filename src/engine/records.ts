@@ -28,6 +28,7 @@ export const findingSchema = z.strictObject({
   detail: z.string(),
   fix: z.string().exactOptional(),
   atWorst: z.literal('warns').exactOptional(),
+  kind: z.enum(['note', 'untried']).exactOptional(),
 })
 
 /** A Finding as `--json` prints it. */

@@ -4,7 +4,7 @@ import { visible } from '../base/visible.ts'
 import type { Difference } from '../engine/json.ts'
 import { type Finding, isBlocking } from '../engine/model.ts'
 import type { EngineEvent } from '../engine/operator.ts'
-import { alike } from './findings-text.ts'
+import { warningsOf } from './findings-text.ts'
 import { summarise } from './plan-summary.ts'
 
 /** What a gate waits for, one line each. */
@@ -90,7 +90,7 @@ export function eventText(event: EngineEvent): string | null {
     case 'drift':
       return `${visible(event.target)}: not as planned: ${event.moved.map(movedText).join('; ')}`
     case 'gate-passed': {
-      const warnings = alike(event.findings.filter(({ level }) => level === 'warns'))
+      const warnings = warningsOf(event.findings)
       const warned = warnings.map(
         ({ finding, targets }) => `warning: ${[targets.join(', '), finding.detail].filter(Boolean).join(': ')}`,
       )

@@ -1,66 +1,102 @@
 import { createColors } from 'picocolors'
 import { visible } from '../base/visible.ts'
-import { CLUSTER, type Finding, isBlocking, type Level } from '../engine/model.ts'
-import { paragraph, type TextOptions, wrap } from './table.ts'
+import { otherId } from '../cluster/steps/finding.ts'
+import { CLUSTER, type Finding, isBlocking } from '../engine/model.ts'
+import { counted, firstSentence, paragraph, type TextOptions, wrap } from './table.ts'
 
 interface FindingsOptions extends TextOptions {
-  /** Lists the checks that passed. Otherwise they are counted. */
+  /** Lists the notes and the checks that passed, and gives every finding its check. Otherwise they are counted. */
   verbose: boolean
   /** No run follows, so nothing is said about blocking one. */
   afterRun?: true
 }
 
-/** In the order in which an operator must look at them. */
-const headings: readonly (readonly [Exclude<Level, 'fine'>, before: string, after: string])[] = [
-  ['blocks', 'FAILED, and blocks a run', 'FAILED'],
-  ['unknown', 'Could not be checked', 'Could not be checked'],
-  ['warns', 'Warnings', 'Warnings'],
-]
+interface Group {
+  finding: Finding
+  targets: string[]
+}
 
-/** Equal findings on several nodes, once with all their nodes. */
-export function alike(findings: readonly Finding[]): { finding: Finding; targets: string[] }[] {
-  const groups = Map.groupBy(findings, ({ title, detail, fix }) => JSON.stringify([title, detail, fix]))
+const textOf = ({ title, detail, fix }: Finding): string => JSON.stringify([title, detail, fix])
+
+/** With NODE for its node's name. */
+function ofAnyNode(finding: Finding): Finding {
+  const { target, title, detail, fix } = finding
+  const general = (text: string) => text.replace(/\w(?:[\w.-]*\w)?/g, (word) => (word === target ? 'NODE' : word))
+  return { ...finding, title: general(title), detail: general(detail), ...(fix && { fix: general(fix) }) }
+}
+
+/** The same finding on several nodes, once with all its nodes. Their texts may differ in the node's name. */
+export function alike(findings: readonly Finding[]): Group[] {
+  const equal = Map.groupBy(findings, textOf)
+  const isShared = (one: Finding) => equal.get(textOf(one))?.length !== 1
+  const groups = Map.groupBy(findings, (one) => textOf(isShared(one) ? one : ofAnyNode(one)))
   return [...groups.values()].flatMap((group) => {
-    const [finding] = group
-    return finding ? [{ finding, targets: group.flatMap(({ target }) => (target === undefined ? [] : [target])) }] : []
+    const [first] = group
+    if (first === undefined) return []
+    const isEqual = group.every((one) => textOf(one) === textOf(first))
+    return [{ finding: isEqual ? first : ofAnyNode(first), targets: group.flatMap(({ target }) => target ?? []) }]
   })
+}
+
+/** Everything that we never tried, as one finding. */
+function untried(findings: readonly Finding[]): Group[] {
+  const all = findings.filter(({ kind }) => kind === 'untried')
+  const [first] = all
+  if (first === undefined) return []
+  const detail = [...new Set(all.map(({ detail }) => firstSentence(detail)))].join('; ')
+  return [{ finding: { ...first, detail }, targets: [] }]
+}
+
+const plainWarnings = (findings: readonly Finding[]): Group[] =>
+  alike(findings.filter(({ level, kind }) => level === 'warns' && kind === undefined))
+
+/** What this person must decide or do. */
+export const warningsOf = (findings: readonly Finding[]): Group[] => [...plainWarnings(findings), ...untried(findings)]
+
+/** It begins with what is wrong. A title says what should be true, so it stands below, and only where it adds something. */
+function findingLines({ finding, targets }: Group, style: (text: string) => string, options: FindingsOptions) {
+  const { id, level, title, detail, fix } = finding
+  const { width, verbose, afterRun } = options
+  const where = targets.length === 0 || targets.includes(CLUSTER) ? '' : `${targets.join(', ')}: `
+  const isUnknown = level === 'unknown'
+  const remark = isUnknown && !afterRun && isBlocking(finding) ? ' (blocks a run)' : ''
+  const wrong = isUnknown ? `not known whether ${title}: ${detail.replace(/^not checked: /, '')}${remark}` : detail
+  const hasTitle = !isUnknown && (level === 'blocks' || verbose || afterRun || id === otherId)
+  return [
+    ...paragraph(visible(where + wrong), width, '  - ').map(style),
+    ...(hasTitle ? paragraph(visible(title), width, '    Expected: ') : []),
+    ...(fix === undefined ? [] : paragraph(visible(fix), width, '    To do: ')),
+  ]
 }
 
 /** What blocks comes first, what passed comes last. Groups are separated by an empty line. */
 export function findingsText(findings: readonly Finding[], options: FindingsOptions): string[] {
   const { colour, width, verbose, afterRun } = options
-  const colours = createColors(colour)
-  const styles: Record<Level, (text: string) => string> = {
-    blocks: colours.red,
-    unknown: colours.magenta,
-    warns: colours.yellow,
-    fine: colours.green,
-  }
-  const groups = headings.flatMap(([level, before, after]) => {
-    const found = alike(findings.filter((finding) => finding.level === level))
-    if (found.length === 0) return []
-    // A title says what should be true. Without its label, it reads as good news.
-    const lines = found.flatMap(({ finding, targets }) => {
-      const remark =
-        level === 'unknown' && !afterRun ? ` (${isBlocking(finding) ? 'blocks' : 'does not block'} a run)` : ''
-      return [
-        ...paragraph(visible(targets.join(', ') || CLUSTER), width, '  ').map(colours.cyan),
-        ...paragraph(visible(finding.title), width, '    Expected: '),
-        ...paragraph(visible(finding.detail) + remark, width, '    Found:    ').map(styles[level]),
-        ...(finding.fix === undefined ? [] : paragraph(visible(finding.fix), width, '    To do:    ')),
-      ]
-    })
-    return [[colours.bold(styles[level](`${afterRun ? after : before} (${found.length})`)), ...lines]]
-  })
+  const { bold, dim, green, magenta, red, reset, yellow } = createColors(colour)
+  const those = (isWanted: (finding: Finding) => boolean) => alike(findings.filter(isWanted))
+  const notes = those(({ kind }) => kind === 'note')
+  const warnings = verbose
+    ? [...plainWarnings(findings), ...those(({ kind }) => kind === 'untried')]
+    : warningsOf(findings)
+  const sections = [
+    [afterRun ? 'FAILED' : 'FAILED, and blocks a run', those(({ level }) => level === 'blocks'), red],
+    ['Could not be checked', those(({ level }) => level === 'unknown'), magenta],
+    ['Warnings', warnings, yellow],
+    ['Notes', verbose ? notes : [], reset],
+  ] as const
+  const groups = sections.flatMap(([heading, found, style]) =>
+    found.length === 0
+      ? []
+      : [[bold(style(`${heading} (${found.length})`)), ...found.flatMap((one) => findingLines(one, style, options))]],
+  )
   const passed = passedChecks(findings)
-  if (passed.length > 0) {
-    const head = styles.fine(`${passed.length} ${passed.length === 1 ? 'check' : 'checks'} passed`)
-    groups.push(
-      verbose
-        ? [head, ...passed.flatMap((title) => paragraph(title, width, '  ', '    ')).map(colours.dim)]
-        : [`${head}${colours.dim(' (--verbose lists them)')}`],
-    )
-  }
+  const counts = [
+    ...(passed.length > 0 ? [`${counted(passed.length, 'check')} passed`] : []),
+    ...(notes.length > 0 && !verbose ? [counted(notes.length, 'note')] : []),
+  ].join(', ')
+  const listed = passed.flatMap((title) => paragraph(title, width, '  ', '    ')).map(dim)
+  if (counts !== '')
+    groups.push(verbose ? [green(counts), ...listed] : [green(counts) + dim(' (--verbose lists them)')])
   return groups.flatMap((lines, index) => (index === 0 ? lines : ['', ...lines]))
 }
 
@@ -82,9 +118,8 @@ export function preflightText(findings: readonly Finding[], options: FindingsOpt
 /** Whether a run can begin. */
 export function verdict(findings: readonly Finding[]): string {
   const blocking = alike(findings.filter(isBlocking)).length
-  const warnings = alike(findings.filter(({ level }) => level === 'warns')).length
-  if (blocking > 0)
-    return `Blocked: ${blocking === 1 ? '1 finding' : `${blocking} findings`} must be fixed before a run.`
+  const warnings = warningsOf(findings).length
+  if (blocking > 0) return `Blocked: ${counted(blocking, 'finding')} must be fixed before a run.`
   if (warnings === 0) return 'Nothing blocks a run.'
   return `Nothing blocks a run. Read the ${warnings === 1 ? 'warning' : `${warnings} warnings`} first.`
 }

@@ -5,18 +5,19 @@ import { dropText, flowCounts } from '../cluster/flows/held.ts'
 import type { JudgedFlow, JudgedFlows } from '../cluster/flows/judge.ts'
 import { paragraph } from './table.ts'
 
-const listed = 8
-
-function list(title: string, flows: readonly JudgedFlow[], textOf: (flow: JudgedFlow) => string, width: number) {
-  if (flows.length === 0) return []
-  const lines = flows.slice(0, listed).flatMap((flow) => paragraph(visible(textOf(flow)), width, '    ', '      '))
-  const rest = flows.length - listed
-  return [`  ${title}`, ...lines, ...(rest > 0 ? [`    and ${rest} more: migrate report`] : [])]
-}
-
 /** @param drops whether to list them too. `verify` has them among its findings */
-export function flowsText(judged: JudgedFlows, width: number, { drops }: { drops: boolean }): string[] {
+export function flowsText(
+  judged: JudgedFlows,
+  width: number,
+  { drops, listed = 8 }: { drops: boolean; listed?: number },
+): string[] {
   const { flows, untilMs } = judged
+  const list = (title: string, those: readonly JudgedFlow[], textOf: (flow: JudgedFlow) => string) => {
+    if (those.length === 0) return []
+    const lines = those.slice(0, listed).flatMap((flow) => paragraph(visible(textOf(flow)), width, '    ', '      '))
+    const rest = those.length - listed
+    return [`  ${title}`, ...lines, ...(rest > 0 ? [`    and ${rest} more: migrate report`] : [])]
+  }
   const dropped = drops ? flows.filter(({ state }) => state.includes('drop')) : []
   // What ran last should have run again first.
   const unseen = flows
@@ -25,8 +26,8 @@ export function flowsText(judged: JudgedFlows, width: number, { drops }: { drops
   const lastRan = ({ name, beforeMs }: JudgedFlow) => `${name}, last seen ${duration(untilMs - Number(beforeMs))} ago`
   return [
     ...paragraph(flowCounts(judged), width, '', '  '),
-    ...list('Dropped', dropped, (flow) => `${dropText(flow, untilMs)}${flow.accepted ? ' (accepted)' : ''}`, width),
-    ...list('Not seen yet', unseen, lastRan, width),
+    ...list('Dropped', dropped, (flow) => `${dropText(flow, untilMs)}${flow.accepted ? ' (accepted)' : ''}`),
+    ...list('Not seen yet', unseen, lastRan),
   ]
 }
 

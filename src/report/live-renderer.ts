@@ -6,9 +6,16 @@ import type { Now, Renderer } from './renderer.ts'
 import { StepDisplay } from './step-display.ts'
 import { stepHeadings } from './step-headings.ts'
 
+export interface Live {
+  until?: string | undefined
+  /** What the probes see, in a few words. Asked each second while a step is on the screen. */
+  probes?(): string | null
+}
+
 /** A run on a terminal. Each step is a list of its targets with spinners, drawn by listr2. The rest is plain lines. */
-export function liveRenderer(stream: NodeJS.WriteStream, now: Now): Renderer {
-  const headings = stepHeadings()
+export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, probes }: Live = {}): Renderer {
+  const headings = stepHeadings(until)
+  let progress = ''
   let undoTargets = new Map<string, readonly string[]>()
   let display: StepDisplay | null = null
   let undoing = ''
@@ -16,7 +23,8 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now): Renderer {
   const noted: string[] = []
   /** Only one display can draw at a time: the next one waits until the last one has released the screen. */
   let queue: Promise<unknown> = Promise.resolve()
-  const ticker = setInterval(() => display?.tick(), 1000)
+  const tick = () => display?.tick([progress, probes?.()].filter(Boolean).join('. '))
+  const ticker = setInterval(tick, 1000)
   ticker.unref()
 
   const close = () => {
@@ -29,6 +37,7 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now): Renderer {
     close()
     const next = new StepDisplay(title, targets, parallel, stream, now)
     display = next
+    tick()
     queue = queue.then(() => next.begin())
   }
   const say = (event: EngineEvent) => {
@@ -42,10 +51,12 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now): Renderer {
     if (heading === 'hidden') return
     if (heading !== null) {
       const { place, step, targets } = heading
+      progress = visible(heading.progress)
       open(visible(`[${place}] ${step.title}`), targets.length > 0 ? targets : [step.kind], step.order !== 'serial')
     }
     switch (event.kind) {
       case 'rollback-started':
+        progress = ''
         undoTargets = new Map(event.steps.map(({ stepId, targets }) => [stepId, targets]))
         close()
         say(event)

@@ -70,7 +70,7 @@ export const roughly = (ms: number): string => duration(ms < 120_000 ? ms : Math
 
 export const estimateText = (ms: number): string => `about ${roughly(ms)}, plus the time for your answers`
 
-function takesMs(steps: readonly PlannedStep[]): number {
+export function takesMs(steps: readonly PlannedStep[]): number {
   return steps.filter(isEffective).reduce((sum, step) => sum + (step.takesMs ?? usualStepMs), 0)
 }
 

@@ -2,12 +2,13 @@ import { createColors } from 'picocolors'
 import stringWidth from 'string-width'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
+import { firstFew } from '../cluster/steps/finding.ts'
 import type { Plan, PlannedStep } from '../engine/model.ts'
 import { unifiedDiff } from './file-diff.ts'
 import { findingsText, verdict } from './findings-text.ts'
+import { phaseLines } from './plan-phases.ts'
 import {
   alike,
-  estimateText,
   guardText,
   isEffective,
   listedSteps,
@@ -16,13 +17,14 @@ import {
   placeText,
   rollbackOnlySteps,
   rollbackTitle,
+  roughly,
   shortDigest,
   summarise,
   targetsOf,
   undoText,
   unreadText,
 } from './plan-summary.ts'
-import { indentedTable, padded, paragraph, shorten, type TextOptions, wrap } from './table.ts'
+import { firstSentence, indentedTable, padded, paragraph, shorten, type TextOptions, wrap } from './table.ts'
 
 interface DiffOptions extends TextOptions {
   /** A diff with more lines is cut, and says by how many; Infinity shows all. */
@@ -31,26 +33,26 @@ interface DiffOptions extends TextOptions {
 
 type Colours = ReturnType<typeof createColors>
 
-/**
- * What matters before a run: what will happen, how long, what is interrupted, what needs a decision; then a line a
- * step.
- */
+/** So many steps fit on a screen. */
+const mostListedSteps = 15
+
+/** What matters before a run: what will happen, how long, what is interrupted, what needs a decision; then the steps. */
 export function planText(plan: Plan, options: TextOptions & { verbose: boolean }): string {
+  const { width, verbose } = options
   const colours = createColors(options.colour)
   const head = [colours.bold(visible(`Plan ${plan.id} for the cluster ${plan.cluster}`))]
+  const isWhole = verbose || listedSteps(plan).length <= mostListedSteps
   const parts =
     plan.steps.length === 0
       ? [head, ['Nothing to do: the cluster is already as the runbook wants it.']]
       : [
-          [...head, ...totals(plan, colours, options.width)],
+          [...head, ...totals(plan, colours, width, isWhole)],
           plan.findings.length === 0
             ? []
-            : [
-                ...findingsText(plan.findings, options),
-                ...wrap(verdict(plan.findings), options.width).map(colours.bold),
-              ],
-          stepLines(plan, options.width, colours),
-          rollbackLines(plan, options.width, colours),
+            : [...findingsText(plan.findings, options), ...wrap(verdict(plan.findings), width).map(colours.bold)],
+          ...(isWhole
+            ? [stepLines(plan, width, colours), rollbackLines(plan, width, colours)]
+            : [phaseLines(plan, options)]),
         ]
   return `${parts
     .filter((part) => part.length > 0)
@@ -58,35 +60,42 @@ export function planText(plan: Plan, options: TextOptions & { verbose: boolean }
     .join('\n\n')}\n`
 }
 
-/** A move node by node has one for each wave. */
-const shownOutages = 4
+/** The phases show them all. */
+const shownOutages = 2
 
-function totals(plan: Plan, colours: Colours, width: number): string[] {
+/** @param isWhole otherwise each remark has only its first sentence */
+function totals(plan: Plan, colours: Colours, width: number, isWhole: boolean): string[] {
   const summary = summarise(plan)
   const where = [
-    summary.nodes.length > 0 ? `on ${summary.nodes.join(', ')}` : '',
+    summary.nodes.length > 0 ? `on ${firstFew(summary.nodes)}` : '',
     summary.changesCluster ? 'in the Kubernetes API' : '',
   ].filter((part) => part !== '')
   const params = paramsText(plan.params)
-  const row = (name: string, text: string) => [name, visible(text)]
-  const warning = (name: string, text: string) => [name, { text: visible(text), style: colours.yellow }]
-  const changes = `${summary.changes || 'none'} in ${summary.steps} steps`
-  const moreOutages = summary.outages.length - shownOutages
-  const rows = [
-    row('runbook', params === '' ? plan.runbook : `${plan.runbook} (${params})`),
-    ...summary.afterwards.map((text) => warning('afterwards', text)),
-    row('changes', [changes, where.join(' and ')].filter(Boolean).join(', ')),
-    row('takes', estimateText(summary.estimatedMs)),
-    ...summary.outages
-      .slice(0, shownOutages)
-      .map(({ what, expectedMs }) => warning('interrupted', `${duration(expectedMs)}: ${what}`)),
-    ...(moreOutages > 0 ? [row('', `and ${moreOutages} more, shown at their steps`)] : []),
-    ...summary.open.map(({ from, to, what, lastsMs }) =>
-      warning('unprotected', `${what}, from ${from} ${to === null ? 'on' : `to ${to}, about ${duration(lastsMs)}`}`),
-    ),
-    ...rollback(summary).map((text, index) => row(index === 0 ? 'rollback' : '', text)),
-  ]
-  return indentedTable(rows, width)
+  const rows = (name: string, texts: readonly string[], style?: Colours['yellow']) =>
+    texts.map((text, at) => [at === 0 ? name : '', { text: visible(text), ...(style && { style }) }])
+  const cut = (text: string) => (isWhole ? text : firstSentence(text))
+  const outages = summary.outages.map(({ what, expectedMs }) => `${duration(expectedMs)}: ${cut(what)}`)
+  const moreOutages = isWhole ? 0 : outages.length - shownOutages
+  const changes = `${summary.changes || 'none'} ${where.join(' and ')}`.trim()
+  const open = summary.open.map(
+    ({ from, to, what, lastsMs }) =>
+      `${what}, from ${from} ${to === null ? 'on' : `to ${to}, about ${duration(lastsMs)}`}`,
+  )
+  return indentedTable(
+    [
+      ...rows('runbook', [params === '' ? plan.runbook : `${plan.runbook} (${params})`]),
+      ...rows('changes', [`${changes}, in about ${roughly(summary.estimatedMs)}`]),
+      ...rows('afterwards', summary.afterwards.map(cut), colours.yellow),
+      ...rows(
+        'interrupted',
+        moreOutages > 0 ? [...outages.slice(0, shownOutages), `and ${moreOutages} more, below`] : outages,
+        colours.yellow,
+      ),
+      ...rows('unprotected', open, colours.yellow),
+      ...rows('rollback', rollback(summary)),
+    ],
+    width,
+  )
 }
 
 /** From which steps the run can be rolled back, and what that costs. */

@@ -2,11 +2,13 @@ import { visible } from '../base/visible.ts'
 import type { Difference } from '../engine/json.ts'
 import type { Plan, PlannedStep, Target } from '../engine/model.ts'
 import type { Operator, StepAnswer, StepInfo } from '../engine/operator.ts'
+import { isOfStage, stretchAfter } from './decisions.ts'
 import { movedText } from './event-text.ts'
+import { outageTexts } from './plan-phases.ts'
 import { listedSteps, stepNumber } from './plan-summary.ts'
 import { stepText } from './plan-text.ts'
 import type { Renderer } from './renderer.ts'
-import type { TextOptions } from './table.ts'
+import { paragraph, type TextOptions } from './table.ts'
 
 export interface Choice<T extends string> {
   value: T
@@ -38,15 +40,25 @@ export function guidedOperator(options: {
       await renderer.resume()
     }
   }
+  /** The steps that the last answer covers. */
+  let agreed: readonly string[] = []
   return {
-    confirm: (step, info) => paused(() => askStep(step, info)),
+    confirm: async (step, info) => (agreed.includes(step.stepId) ? 'go' : await paused(() => askStep(step, info))),
     drift: (step, target, moved) => paused(() => askDrift(step, target, moved)),
   }
 
   async function askStep(step: PlannedStep, info: StepInfo): Promise<StepAnswer> {
-    write(`\n${stepQuestion(plan, step, info, text).join('\n')}\n`)
+    const stretch = stretchAfter(plan, step.stepId)
+    const later = outageTexts(stretch.steps).flatMap((one) =>
+      paragraph(visible(one), text.width, '  Later steps interrupt ', '    '),
+    )
+    write(`\n${[...stepQuestion(plan, step, info, text), ...later].join('\n')}\n`)
     for (;;) {
-      const answer = await ask.select('Run this step?', stepChoices(step, info))
+      const answer = await ask.select('Run this step?', stepChoices(step, info, stretch))
+      if (answer === 'go-on') {
+        agreed = stretch.steps.map(({ stepId }) => stepId)
+        return 'go'
+      }
       if (answer === 'rollback') {
         write(`\n${await rollbackPreview()}\n`)
         if (await confirmsRollback(ask, 'Roll back?')) return answer
@@ -87,16 +99,25 @@ function stepQuestion(plan: Plan, step: PlannedStep, info: StepInfo, text: TextO
   const begun = info.tasks.filter(({ status }) => status !== 'pending')
   return [
     `Step ${stepNumber(plan, step.stepId)} of ${listedSteps(plan).length}: ${visible(step.title)}`,
+    ...(isOfStage(step) ? paragraph(visible(step.phaseTitle), text.width, '  ', '    ') : []),
     ...about,
     ...begun.map(({ target, status }) => `  ${visible(target)} was ${status} earlier`),
   ]
 }
 
-function stepChoices(step: PlannedStep, info: StepInfo): Choice<StepAnswer | 'diff'>[] {
+function stepChoices(
+  step: PlannedStep,
+  info: StepInfo,
+  { steps, next }: ReturnType<typeof stretchAfter>,
+): Choice<StepAnswer | 'go-on' | 'diff'>[] {
+  const yes = step.pointOfNoReturn === undefined ? 'Yes' : 'Yes, past the point of no return'
+  const until = next === undefined ? 'go on to the end' : `ask again at ${visible(next.stepId)}`
+  const goOn = { value: 'go-on' as const, name: `${yes}, and ${until}` }
   const skip = { value: 'skip' as const, name: `Skip it: ${visible(step.skippable ?? '')}` }
   const rollBack = { value: 'rollback' as const, name: 'Roll back everything that this run changed' }
   return [
-    { value: 'go', name: step.pointOfNoReturn === undefined ? 'Yes' : 'Yes, past the point of no return' },
+    { value: 'go', name: yes },
+    ...(steps.length > 0 ? [goOn] : []),
     { value: 'diff', name: 'Show every change first' },
     ...(info.canSkip && step.skippable !== undefined ? [skip] : []),
     { value: 'stop', name: 'Stop here. Continue later with: migrate resume' },

@@ -31,8 +31,8 @@ interface Wait {
 const ages = /\b\d+ s ago/g
 
 /** Plain lines with the time in UTC: for pipes, CI, NO_COLOR and logs. */
-export function plainRenderer(write: (text: string) => void, now: Now): Renderer {
-  const headings = stepHeadings()
+export function plainRenderer(write: (text: string) => void, now: Now, until?: string): Renderer {
+  const headings = stepHeadings(until)
   const deadlines = new Map<string, number>()
   const said = new Map<string, { atMs: number; gist: string }>()
 
@@ -50,6 +50,7 @@ export function plainRenderer(write: (text: string) => void, now: Now): Renderer
   const handle = (event: EngineEvent): void => {
     const heading = headings(event)
     if (heading === 'hidden') return
+    if (heading?.beginsPhase) line(visible(heading.progress))
     if (heading !== null) line(visible(`[${heading.place}] ${heading.step.stepId}: ${heading.step.title}`))
     if (event.kind === 'task-started' || event.kind === 'undo-started') {
       deadlines.set(event.target, now() + event.timeoutMs)

@@ -66,6 +66,8 @@ export class StepDisplay {
   readonly #renderers: PausableRenderer[] = []
   #done: Promise<unknown> = Promise.resolve()
   #closed = false
+  #status = ''
+  #step: Wrapper | null = null
 
   constructor(title: string, targets: readonly string[], parallel: boolean, stream: NodeJS.WriteStream, now: Now) {
     this.#title = title
@@ -92,7 +94,11 @@ export class StepDisplay {
       [
         {
           title: this.#title,
-          task: (_context, step) => step.newListr(rows, { concurrent: this.#parallel, exitOnError: false }),
+          task: (_context, step) => {
+            this.#step = step
+            this.tick(this.#status)
+            return step.newListr(rows, { concurrent: this.#parallel, exitOnError: false })
+          },
         },
       ],
       {
@@ -164,7 +170,10 @@ export class StepDisplay {
     else row.outcome.resolve()
   }
 
-  tick(): void {
+  /** @param status stands under the title while the step runs */
+  tick(status: string): void {
+    this.#status = status
+    if (this.#step !== null && status !== '') this.#step.output = status
     for (const row of this.#rows.values()) this.#draw(row)
   }
 

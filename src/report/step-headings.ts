@@ -1,6 +1,6 @@
 import type { Plan, PlannedStep, Target } from '../engine/model.ts'
 import type { EngineEvent } from '../engine/operator.ts'
-import { isEffective, isRollbackOnly, placeText } from './plan-summary.ts'
+import { isEffective, isRollbackOnly, placeText, roughly, takesMs } from './plan-summary.ts'
 
 interface Heading {
   step: PlannedStep
@@ -8,14 +8,33 @@ interface Heading {
   place: string
   /** Where it may act. */
   targets: Target[]
+  /** `Prepare: about 4 min left` */
+  progress: string
+  beginsPhase: boolean
+}
+
+function progressAt({ steps }: Plan, step: PlannedStep, until: string | undefined): string {
+  const last = steps.findIndex(({ stepId }) => stepId === until)
+  const left = steps.slice(
+    steps.findIndex(({ stepId }) => stepId === step.stepId),
+    last < 0 ? undefined : last + 1,
+  )
+  return `${step.phaseTitle}: about ${roughly(takesMs(left))} left`
 }
 
 /**
  * Follows the events of a run, and says before which of them a step gets its heading. A step that had nothing to do when the
  * plan was made gets one only if the run finds work for it. `hidden`: the event is of a step that acts only on rollback.
+ * @param until where the run will stop
  */
-export function stepHeadings(): (event: EngineEvent) => Heading | 'hidden' | null {
+export function stepHeadings(until?: string): (event: EngineEvent) => Heading | 'hidden' | null {
   let plan: Plan | null = null
+  let phaseId: string | null = null
+  const headingOf = (step: PlannedStep, place: string, targets: Target[]): Heading => {
+    const beginsPhase = step.phaseId !== phaseId
+    phaseId = step.phaseId
+    return { step, place, targets, beginsPhase, progress: plan ? progressAt(plan, step, until) : step.phaseTitle }
+  }
   let unlisted: PlannedStep | null = null
   return (event) => {
     if (event.kind === 'run-started') plan = event.plan
@@ -25,12 +44,12 @@ export function stepHeadings(): (event: EngineEvent) => Heading | 'hidden' | nul
       unlisted = isEffective(step) ? null : step
       if (unlisted !== null || plan === null) return null
       const targets = [...step.tasks.map(({ target }) => target), ...(step.unread ?? [])]
-      return { step, place: placeText(plan, step.stepId), targets }
+      return headingOf(step, placeText(plan, step.stepId), targets)
     }
     if (unlisted === null || !/^(task-|drift$)/.test(event.kind)) return null
     if (isRollbackOnly(unlisted) && /^task-(started|done|in-doubt)$/.test(event.kind)) return 'hidden'
     const step = unlisted
     unlisted = null
-    return { step, place: '+', targets: step.targets ?? [] }
+    return headingOf(step, '+', step.targets ?? [])
   }
 }

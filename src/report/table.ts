@@ -19,6 +19,11 @@ export interface Cell {
 export const shorten = (text: string, width: number): string =>
   stringWidth(text) <= width ? text : `${sliceAnsi(text, 0, Math.max(0, width - 1)).trimEnd()}…`
 
+/** `1 check`, `2 checks` */
+export const counted = (count: number, thing: string): string => `${count} ${thing}${count === 1 ? '' : 's'}`
+
+export const firstSentence = (text: string): string => text.replace(/\. \p{Lu}.*/su, '')
+
 /** Text with spaces after it, to fill `width` columns. */
 export const padded = (text: string, width: number): string => text + ' '.repeat(Math.max(0, width - stringWidth(text)))
 

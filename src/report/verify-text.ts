@@ -4,41 +4,72 @@ import { visible } from '../base/visible.ts'
 import { keeperRecovered } from '../cluster/in-place/proof.ts'
 import { afterTrial, trialFinding } from '../cluster/in-place/trial.ts'
 import { pairText } from '../cluster/probes/pairs.ts'
+import { isBlocking } from '../engine/model.ts'
 import { level, type PairCompared, type PairSide } from '../evidence/baseline/compare-pairs.ts'
-import type { Change, Compared, PeriodsCompared } from '../evidence/baseline/compare-periods.ts'
+import { type Change, type Compared, isWorse, type PeriodsCompared } from '../evidence/baseline/compare-periods.ts'
 import type { Proportion, Rate } from '../evidence/statistics/intervals.ts'
 import type { EvidenceComparison, EvidenceCounts } from './evidence-counts.ts'
-import { findingsText } from './findings-text.ts'
+import { alike, findingsText, warningsOf } from './findings-text.ts'
 import { flowsText } from './flows-text.ts'
 import type { Verified } from './json-reports.ts'
-import { type Cell, indentedTable, paragraph, type TextOptions, table } from './table.ts'
+import { timeText } from './status-text.ts'
+import { type Cell, counted, indentedTable, paragraph, type TextOptions, table } from './table.ts'
 
-/** What `migrate verify` prints. */
-export function verifyText(verified: Verified, options: TextOptions): string[] {
-  const { findings, evidence, compared, watched, flows } = verified
-  const isTrial = findings.some(({ id }) => id === trialFinding.id)
-  const found = findingsText(findings, { ...options, verbose: true, afterRun: true })
-  const recovered = findings
-    .filter(({ id }) => id === keeperRecovered.fine('').id)
-    .flatMap(({ target, detail }) => paragraph(visible(`The keeper of ${target}: ${detail}`), options.width))
-  return [
-    ...paragraph(headOf(verified), options.width),
-    ...verifyTable(evidence, options.width),
-    ...(compared === null ? [] : ['', ...periodsText(compared, options)]),
-    ...(flows ? ['', ...flowsText(flows, options.width, { drops: false })] : []),
-    ...(found.length === 0 ? [] : ['', ...found]),
-    ...(recovered.length === 0 ? [] : ['', ...recovered]),
-    ...(watched === null ? [] : ['', `Saved the measurements in ${visible(watched.file)}`]),
-    ...(isTrial ? ['', ...paragraph(`This is the trial: ${trialFinding.detail}.`, options.width), ...afterTrial] : []),
-  ]
+/** `unknown`: a check that could block had no answer. */
+export function verdictOf({ findings, compared }: Verified): 'worse' | 'unknown' | 'same' {
+  if (findings.some(({ level }) => level === 'blocks') || (compared !== null && isWorse(compared))) return 'worse'
+  return findings.some(isBlocking) ? 'unknown' : 'same'
 }
 
-function headOf({ against, watched }: Verified): string {
+function verdictText(verified: Verified, { colour, width }: TextOptions): string[] {
+  const { bold, green, magenta, red } = createColors(colour)
+  const open =
+    warningsOf(verified.findings).length + alike(verified.findings.filter(({ level }) => level === 'unknown')).length
+  const read = open === 0 ? '' : ` Read the ${open === 1 ? 'finding' : `${open} findings`} below.`
+  const [text, style] = (
+    {
+      worse: ['WORSE than before.', red],
+      unknown: ['Not verified: a check could not be made.', magenta],
+      same: [`Nothing that was checked is worse than before.${read}`, green],
+    } as const
+  )[verdictOf(verified)]
+  return paragraph(text, width).map((line) => bold(style(line)))
+}
+
+/** What `migrate verify` prints. If all is well, it fits on a screen. */
+export function verifyText(verified: Verified, options: TextOptions & { verbose: boolean }): string[] {
+  const { findings, evidence, compared, watched, flows } = verified
+  const { width, verbose } = options
+  const isTrial = findings.some(({ id }) => id === trialFinding.id)
+  const recovered = findings
+    .filter(({ id }) => id === keeperRecovered.fine('').id)
+    .flatMap(({ target, detail }) => paragraph(visible(`The keeper of ${target}: ${detail}`), width))
+  const parts = [
+    [...verdictText(verified, options), ...paragraph(headOf(verified, verbose), width)],
+    verbose ? verifyTable(evidence, width) : compared === null ? pairsLine(evidence, width) : [],
+    compared === null ? [] : periodsText(compared, options),
+    flows ? flowsText(flows, width, { drops: false, ...(!verbose && { listed: 3 }) }) : [],
+    findingsText(findings, { ...options, afterRun: true }),
+    recovered,
+    watched !== null && verbose ? [`Saved the measurements in ${visible(watched.file)}`] : [],
+    isTrial ? [...paragraph(`This is the trial: ${trialFinding.detail}.`, width), ...afterTrial] : [],
+  ]
+  return parts.filter((part) => part.length > 0).flatMap((part, at) => (at === 0 ? part : ['', ...part]))
+}
+
+function pairsLine({ now, pairs }: EvidenceComparison, width: number): string[] {
+  if (now.pairs === null) return []
+  const changed = `${pairs.lost} lost, ${pairs.opened} opened, ${pairs.notComparable} not comparable`
+  return paragraph(`${now.pairs.worked} of ${now.pairs.tried} pairs connect. Against before: ${changed}.`, width)
+}
+
+function headOf({ against, watched }: Verified, verbose: boolean): string {
   if ('runId' in against)
     return `Compared with what run ${visible(against.runId)} recorded at ${visible(against.recordedAt)}.`
   const seen = watched ? duration(watched.untilMs - watched.fromMs) : ''
   const before = duration(against.untilMs - against.fromMs)
-  return `Watched for ${seen}. Compared with ${before} in ${visible(against.baseline)}.`
+  const source = verbose ? `in ${visible(against.baseline)}` : `of ${timeText(new Date(against.fromMs).toISOString())}`
+  return `Watched for ${seen}. Compared with ${before} ${source}.`
 }
 
 /** Before and now, in numbers. Pairs are left out if none was tried. */
@@ -72,16 +103,32 @@ const shown = (count: number | null) => (count === null ? '-' : String(count))
 /** This many pairs are listed for each verdict. The rest is counted. */
 const listed = 15
 
+const verdictWords: Record<PairCompared['verdict'], string> = {
+  worse: 'worse',
+  fixed: 'fixed',
+  'changed-kind': 'blocked in another way',
+  same: 'the same',
+  'not-comparable': 'not comparable',
+}
+
 /** Two periods side by side: the whole cluster in two lines, then the pairs that differ. */
-function periodsText(compared: PeriodsCompared, options: TextOptions): string[] {
+function periodsText(compared: PeriodsCompared, options: TextOptions & { verbose: boolean }): string[] {
   const { verdicts, pairs, notMeasured } = compared
   const of = (verdict: PairCompared['verdict']) => pairs.filter((one) => one.verdict === verdict)
-  const count = `${pairs.length} pairs: ${verdicts.worse} worse, ${verdicts.fixed} fixed, ${verdicts['changed-kind']} blocked in another way, ${verdicts.same} the same, ${verdicts['not-comparable']} not comparable`
-  return [
+  const counts = Object.entries(verdictWords).flatMap(([verdict, words]) => {
+    const count = verdicts[verdict as PairCompared['verdict']]
+    return count > 0 ? `${count} ${words}` : []
+  })
+  const lacking =
+    notMeasured.length > 0 && !options.verbose ? `. Not measured: ${counted(notMeasured.length, 'thing')}` : ''
+  const short = [
     ...figures(compared, options),
-    '',
-    ...paragraph(count, options.width),
+    ...paragraph(`${pairs.length} pairs: ${counts.join(', ') || 'none'}${lacking}`, options.width),
     ...section('Worse', of('worse'), options),
+  ]
+  if (!options.verbose) return short
+  return [
+    ...short,
     ...section('Fixed', of('fixed'), options),
     ...section('Blocked in another way', of('changed-kind'), options),
     ...section('Not comparable', of('not-comparable'), options),

@@ -30,6 +30,8 @@ import { type RunToGoOn, runToGoOn } from './run-to-go-on.ts'
 import { resumeMove } from './take-over-plan.ts'
 
 export interface Job extends Omit<RunToGoOn, 'state' | 'begin'> {
+  /** The step after which it stops. */
+  until?: string | undefined
   work(context: RunContext<Facts, World>, person: Person): Promise<RunEnd>
 }
 
@@ -84,13 +86,14 @@ export async function runJob(inventory: Inventory, { own, ...file }: Planned, un
   if (own !== undefined) await keepCopy(run, own)
   await keepFiles(run, inventory)
   const plan = continuedPlan(file, inventory, own)
+  const last = until && stepNamed(plan.steps, until)
   const work: Job['work'] = async (context, { note }) => {
     const { initialFacts: facts, world } = context
     await buildFor(facts, note)
     await keepDownload({ plan, facts, backups: world.backups, helms: helmsOf(facts, world.nodes) }, note)
-    return await execute(context, until && stepNamed(plan.steps, until))
+    return await execute(context, last)
   }
-  return { inventory, run, file, own, plan, work }
+  return { inventory, run, file, own, plan, work, until: last }
 }
 
 /** @param options.runbook a corrected runbook file */
@@ -121,7 +124,7 @@ export async function resumeJob(
     await (isForward ? buildFor(context.initialFacts, note) : buildForWayBack(job.plan, context.initialFacts, note))
     return await begin(() => resumeMove(context, state, last))
   }
-  return { ...job, work }
+  return { ...job, work, until: last }
 }
 
 /** Nobody has approved the plan of a take-over, and only its new nodes were checked. */

@@ -43,7 +43,7 @@ describe('planning offline, from a facts file', () => {
     const staged: Plan = JSON.parse(plan('--json'))
     const seed: Plan = JSON.parse(plan('--json', '--order', 'seed'))
     expect(seed.changesDigest).not.toBe(staged.changesDigest)
-    const text = plan()
+    const text = plan('--verbose')
     const markdown = plan('--format', 'markdown')
     for (const step of staged.steps) {
       expect(text).toContain(step.stepId)

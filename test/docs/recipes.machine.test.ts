@@ -120,7 +120,7 @@ test('docs/move.md shows how its example plan begins', async () => {
   const page = read('docs/move.md')
   const [, command] = /^\$ migrate (plan .*)$/m.exec(page)
   const { stdout } = await typed(command.split(' '))
-  const summary = /^Plan (\S+) .*\n(?: {2}.*\n)+/m
+  const summary = /^Plan (\S+) .*?^Nothing blocks.*?\n/ms
   const [shown, shownId] = summary.exec(page)
   const [now, id] = summary.exec(stdout)
   // Each plan has an id of its own.

@@ -40,7 +40,7 @@ test('cilium-crashloop-recovery removes a Cilium that fails beside flannel, whil
   await onNode(lab, 's1', 'k3s kubectl -n kube-system rollout status daemonset/cilium --timeout=300s')
   expect(await mustMigrate(lab, 'preflight', '--json', ...recovery)).toMatch(/cilium_vxlan is DOWN on/)
   await power(name, 'a1', 'off')
-  expect(await mustMigrate(lab, 'plan', ...recovery)).toMatch(/a1\n +Expected: .*\n +Found: +the node is unreachable/)
+  expect(await mustMigrate(lab, 'plan', ...recovery)).toMatch(/a1: the node is unreachable/)
   const running = migrate(lab, ['run', '--yes', ...recovery])
   await power(name, 'a1', 'on')
   const { code, stdout, stderr } = await running

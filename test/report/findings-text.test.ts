@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { about, otherId } from '../../src/cluster/steps/finding.ts'
 import type { Finding } from '../../src/engine/model.ts'
 import { findingsText, preflightText } from '../../src/report/findings-text.ts'
 import { preflightJson, preflightSchema } from '../../src/report/json-reports.ts'
@@ -8,8 +9,8 @@ const findings: Finding[] = [
   { level: 'fine', title: 'the kernel fits', target: 's3', detail: '6.1' },
   { level: 'warns', title: 'a timer', target: 's1', detail: 'apt is active', fix: 'stop it' },
   { level: 'warns', title: 'a timer', target: 's2', detail: 'apt is active', fix: 'stop it' },
-  { level: 'unknown', title: 'ping', detail: 'there is none', fix: 'try', atWorst: 'warns' },
-  { level: 'unknown', title: 'the tunnel', detail: 'nobody answered', fix: 'try' },
+  { level: 'unknown', title: 'ping works', detail: 'there is none', fix: 'try', atWorst: 'warns' },
+  { level: 'unknown', title: 'it is up', detail: 'no answer', fix: 'try' },
   { level: 'blocks', title: 'the kernel fits', target: 's1', detail: 'it is \u001b[2J4.4', fix: 'update it' },
 ]
 const text = (found: readonly Finding[], width = 60) => preflightText(found, { colour: false, width, verbose: true })
@@ -17,32 +18,69 @@ const text = (found: readonly Finding[], width = 60) => preflightText(found, { c
 test('what blocks comes first, what passed comes last, and equal findings are shown once', () => {
   expect(text(findings)).toEqual([
     'FAILED, and blocks a run (1)',
-    '  s1',
+    '  - s1: it is \\x1b[2J4.4',
     '    Expected: the kernel fits',
-    '    Found:    it is \\x1b[2J4.4',
-    '    To do:    update it',
+    '    To do: update it',
     '',
     'Could not be checked (2)',
-    '  cluster',
-    '    Expected: ping',
-    '    Found:    there is none (does not block a run)',
-    '    To do:    try',
-    '  cluster',
-    '    Expected: the tunnel',
-    '    Found:    nobody answered (blocks a run)',
-    '    To do:    try',
+    '  - not known whether ping works: there is none',
+    '    To do: try',
+    '  - not known whether it is up: no answer (blocks a run)',
+    '    To do: try',
     '',
     'Warnings (1)',
-    '  s1, s2',
+    '  - s1, s2: apt is active',
     '    Expected: a timer',
-    '    Found:    apt is active',
-    '    To do:    stop it',
+    '    To do: stop it',
     '',
     '1 check passed',
     '  the clocks agree',
     '',
     'Blocked: 2 findings must be fixed before a run.',
   ])
+})
+
+const short = (found: readonly Finding[]) => preflightText(found, { colour: false, width: 80, verbose: false })
+
+test('findings that differ only in the name of their node are one', () => {
+  const check = about('node-ip', 'node-ip is set')
+  const found = ['s1', 's2'].map((name) => check.on(name).warns(`${name} has none, unlike s10`, `set it on ${name}.`))
+  const other = check.on('s3').warns('s3 has two', 'set it on s3.')
+  expect(short([...found, other]).slice(0, 5)).toEqual([
+    'Warnings (2)',
+    '  - s1, s2: NODE has none, unlike s10',
+    '    To do: set it on NODE.',
+    '  - s3: s3 has two',
+    '    To do: set it on s3.',
+  ])
+})
+
+test('a node that is named like a word of the finding does not split it', () => {
+  const found = ['server', 'a1'].map((name) => about('x', 'y').on(name).warns('the server is slow'))
+  expect(short(found)[1]).toBe('  - server, a1: the server is slow')
+})
+
+test('notes are counted, and all that was never tried is one warning. --verbose has everything', () => {
+  const check = about('proved', 'it is proved')
+  const found = [
+    check.untried('the move is not proved with 1.20.5. The run tries it', 'rehearse'),
+    check.untried('hubble is not proved', 'try it'),
+    check.notes('ping is dropped'),
+  ]
+  expect(short(found)).toEqual([
+    'Warnings (1)',
+    '  - the move is not proved with 1.20.5; hubble is not proved',
+    '    To do: rehearse',
+    '',
+    '1 note (--verbose lists them)',
+    '',
+    'Nothing blocks a run. Read the warning first.',
+  ])
+  expect(text(found, 80).join('\n')).toMatch(/The run tries it.*try it.*Notes \(1\)\n {2}- ping is dropped/s)
+})
+
+test("a warning of somebody's own check keeps its title", () => {
+  expect(short([about(otherId, 'the backup is fresh').warns('no')])).toContain('    Expected: the backup is fresh')
 })
 
 test('after a run, nothing is said about blocking one', () => {

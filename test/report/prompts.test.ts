@@ -1,7 +1,9 @@
 import { expect, test } from 'vitest'
 import type { PlannedStep } from '../../src/engine/model.ts'
 import type { StepInfo } from '../../src/engine/operator.ts'
+import { mayChange } from '../../src/report/plan-summary.ts'
 import { type Choice, guidedOperator, unattendedOperator } from '../../src/report/prompts.ts'
+import { homePlan } from '../support/home-plan.ts'
 import { planFixture } from './plan-fixture.ts'
 
 function stepOf(id: string): PlannedStep {
@@ -16,7 +18,7 @@ function infoOf(step: PlannedStep, canSkip = true): StepInfo {
 }
 
 /** An operator whose answers are given beforehand; keeps what was shown and offered. */
-function scripted(answers: (string | null)[]) {
+function scripted(answers: (string | null)[], plan = planFixture) {
   const log: string[] = []
   const offered: string[][] = []
   const named: string[][] = []
@@ -37,7 +39,7 @@ function scripted(answers: (string | null)[]) {
       pause: async () => void log.push('<pause>'),
       resume: async () => void log.push('<resume>'),
     },
-    plan: planFixture,
+    plan,
     rollbackPreview: async () => 'what a rollback does',
     text: { colour: false, width: 120 },
   })
@@ -113,4 +115,31 @@ test('a rollback that is chosen at a step first says what it does, and can be de
   expect(await declined.operator.confirm(step, infoOf(step))).toBe('stop')
   expect(declined.log.join('')).toContain('what a rollback does')
   expect(await scripted(['rollback', 'go']).operator.confirm(step, infoOf(step))).toBe('rollback')
+})
+
+test('told to go on, a run asks again only where there is something to decide', async () => {
+  const plan = await homePlan({ kubeProxyReplacement: true })
+  const { operator, log, named } = scripted(Array(9).fill('go-on'), plan)
+  const asked: string[] = []
+  for (const step of plan.steps.filter(mayChange)) {
+    const questions = named.length
+    expect(await operator.confirm(step, infoOf(step))).toBe('go')
+    if (named.length > questions) asked.push(step.stepId)
+  }
+  expect(asked).toEqual(['backup', 'switch', 'commit', 'services-values', 'settings-values'])
+  expect(named.map(([, goOn]) => goOn)).toEqual([
+    'Yes, and ask again at switch',
+    'Yes, and ask again at commit',
+    'Yes, past the point of no return, and ask again at services-values',
+    'Yes, and ask again at settings-values',
+    'Yes, and go on to the end',
+  ])
+  expect(log.find((text) => text.includes('End the trial'))).toContain('interrupt 20 s at commit-servers')
+})
+
+test('a difference from the plan is asked about all the same', async () => {
+  const { operator } = scripted(['go-on', 'stop'], await homePlan())
+  const step = (await homePlan()).steps.find(mayChange) as PlannedStep
+  await operator.confirm(step, infoOf(step))
+  expect(await operator.drift(step, 'a1', [])).toBe('stop')
 })

@@ -22,7 +22,7 @@ test('they are not counted', () => {
 })
 
 test.each([
-  ['text', planText(plan, { colour: false, width: 80, verbose: false })],
+  ['text', planText(plan, { colour: false, width: 80, verbose: true })],
   ['Markdown', planMarkdown(plan)],
 ])('the plan as %s has them in a list of their own, in the order of a rollback', (_, text) => {
   const [steps, rollback] = text.split('Only on rollback')

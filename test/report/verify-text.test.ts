@@ -1,4 +1,6 @@
 import { expect, test } from 'vitest'
+import { trialFinding } from '../../src/cluster/in-place/trial.ts'
+import { about } from '../../src/cluster/steps/finding.ts'
 import { comparePeriods } from '../../src/evidence/baseline/compare-periods.ts'
 import { type Verified, verifiedSchema } from '../../src/report/json-reports.ts'
 import { verifyTable, verifyText } from '../../src/report/verify-text.ts'
@@ -37,13 +39,14 @@ test('lists what changed, with numbers, and counts the rest', () => {
       ['pay/cli>shop/web', 't'.repeat(20), false],
       ['shop/cli>shop/web', 't'.repeat(240)],
     ]),
-    { colour: false, width: 200 },
+    { colour: false, width: 200, verbose: true },
   )
-  expect(text[0]).toBe('Watched for 1 min. Compared with 2 min in /tmp/before.json.')
+  expect(text[0]).toBe('WORSE than before.')
+  expect(text[1]).toBe('Watched for 1 min. Compared with 2 min in /tmp/before.json.')
   expect(text.find((line) => line.startsWith('attempts that failed'))).toMatch(
     /\d+ % \([\d.]+ to \d+\) .*p = |p < 0\.001/,
   )
-  expect(text).toContain('3 pairs: 1 worse, 1 fixed, 1 blocked in another way, 0 the same, 0 not comparable')
+  expect(text).toContain('3 pairs: 1 worse, 1 fixed, 1 blocked in another way')
   const under = (title: string) => text[text.indexOf(title) + 1]
   expect(under('Worse')).toMatch(
     /shop\/cli -> shop\/web:8080 {2}0 of 240 bad {2}240 of 240 bad .*no attempt connects now/,
@@ -57,9 +60,28 @@ test('lists what changed, with numbers, and counts the rest', () => {
   expect(text.join('\n')).not.toContain('Not comparable')
 })
 
+const screen = { colour: false, width: 80, verbose: false }
+const well = verified([
+  ['edge/cli>shop/web', ok],
+  ['pay/cli>shop/web', 't'.repeat(20), false],
+  ['shop/cli>shop/web', ok],
+])
+
+test('when all is well, it says so first, and fits on a screen', () => {
+  const text = verifyText({ ...well, findings: [...well.findings, trialFinding] }, screen)
+  expect(text[0]).toBe('Nothing that was checked is worse than before.')
+  expect(text.length).toBeLessThan(24)
+  expect(Math.max(...text.map((line) => line.length))).toBeLessThanOrEqual(80)
+})
+
+test('a check without an answer is no good verdict', () => {
+  const findings = [about('x', 'the tunnel is up').unknown('a1 is down')]
+  expect(verifyText({ ...well, findings }, screen)[0]).toBe('Not verified: a check could not be made.')
+})
+
 test('names of pods cannot control the terminal, and lines fit its width', () => {
   const named = verified([['shop/cli\u001b[31m>shop/web', ok]])
-  const text = verifyText(named, { colour: false, width: 100 })
+  const text = verifyText(named, { colour: false, width: 100, verbose: true })
   expect(text.join('\n')).not.toContain('\u001b')
   expect(text.join('\n')).toContain('\\x1b[31m')
   expect(Math.max(...text.map((line) => line.length))).toBeLessThanOrEqual(100)
@@ -72,8 +94,11 @@ test('--json is what its schema says', () => {
 
 test('against a run: its name, and one attempt each', () => {
   const against = { runId: 'r1', recordedAt: '2026-11-21T10:00:00Z' }
-  const text = verifyText({ ...verified([]), against, watched: null, compared: null }, { colour: false, width: 100 })
-  expect(text[0]).toBe('Compared with what run r1 recorded at 2026-11-21T10:00:00Z.')
+  const text = verifyText(
+    { ...verified([]), against, watched: null, compared: null },
+    { colour: false, width: 100, verbose: false },
+  )
+  expect(text[1]).toBe('Compared with what run r1 recorded at 2026-11-21T10:00:00Z.')
 })
 
 const before = { pairs: { tried: 60, worked: 32 }, rejected: 7, kubeRouter: 296, flannel: 16, ipsets: 456 }

@@ -63,9 +63,7 @@ test('two of three servers silent: the agents first, then whoever answers, and n
 
 test('the plan can be read: who is silent and why, what is looked at then, and how long is waited', () => {
   const text = wholeText(planned(incident()), 400)
-  expect(text).toMatch(
-    /^ +s1\n +Expected: every node answers\n +Found: +the node is unreachable \(s1: no answer in 10 s\)/m,
-  )
+  expect(text).toMatch(/^ +- s1, s2: the node is unreachable \(NODE: no answer in 10 s\)/m)
   expect(text).toContain('power-cycle the node')
   expect(text).toMatch(/cilium-leftovers +Remove Cilium's .* and files +s1\? s2\? s3\? a1\? /)
   expect(text).toContain('s1, s2, s3, a1: not yet known: it did not answer')

@@ -23,6 +23,6 @@ eachIsTold([
       for (const path of facts.paths ?? []) if (path.to === 'a1') path.outcome = 'lost'
     },
     'blocks',
-    /3 of 12 connections failed: s1 to a1 \(lost\)/,
+    /3 of 12 connections to 8473\/udp failed: s1 to a1 \(lost\)/,
   ],
 ])

@@ -43,7 +43,7 @@ const ways: [string, (titles: RegExp, changes: Change[], spoil?: (facts: Facts) 
 ]
 
 const ports = /enough ports/
-const limits = /no limitation|depends on kube-proxy/
+const limits = /no limitation|do without kube-proxy/
 const matching = (...patterns: RegExp[]) => patterns.map((pattern) => expect.stringMatching(pattern))
 
 describe.each(ways)('%s', (_, said) => {
@@ -134,11 +134,11 @@ test('a pod that may route keeps Services in packets too, but a file against tha
 
 test('the warning of a stage names the key that is not proved, and hides none', () => {
   expect(saidOf(/every stage is proved/, {}, onFlannel())[0]).toContain(
-    'It changes hubble.enabled, socketLB.hostNamespaceOnly. ',
+    'which changes hubble.enabled, socketLB.hostNamespaceOnly, is not proved. ',
   )
   const many = Object.fromEntries([...'abcdefghijklmn'].map((key) => [key, 1]))
   const all = saidOf(/every stage is proved/, { alpha: many, sctp: { a: 1 }, zeta: { b: 1 } }, onFlannel())
-  expect(all.join()).toContain('It changes alpha.*, sctp.a, zeta.b. ')
+  expect(all.join()).toContain('which changes alpha.*, sctp.a, zeta.b, is not proved. ')
 })
 
 test('what the file has for clients of kube-proxy comes before kube-proxy goes', () => {
@@ -192,7 +192,7 @@ test.each<[string, object, Change, (facts: Facts) => void, RegExp | null]>([
   ['DSR', { loadBalancer: { mode: 'dsr' } }, nothing, nothing, /^warns: .*can't be seen.*TCP Fast Open/],
 ])('limitations: %s', (_, file, change, spoil, said) => {
   const found = saidOf(
-    /no limitation|depends on kube-proxy|NFS/,
+    /no limitation|do without kube-proxy|NFS/,
     { ...quiet, ...file },
     spoiled(onFlannel(change), spoil),
   )

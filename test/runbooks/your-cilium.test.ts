@@ -201,8 +201,8 @@ test("Envoy's stage says that it never ran, and the rollback that the plan names
   const { findings } = planned(wanting({ hubble: { ui: { enabled: true } } }))
   expect(findings.filter(({ id }) => id === 'stages-proved').map(({ detail, fix }) => `${detail} ${fix}`)).toEqual(
     expect.arrayContaining([
-      expect.stringMatching(/^the stage hubble is not proved.*--to move$/),
-      expect.stringMatching(/^the stage envoy is not proved: Envoy itself never ran.*--to hubble$/),
+      expect.stringMatching(/^the stage hubble, .* is not proved.*--to move$/),
+      expect.stringMatching(/^the stage envoy, .* is not proved: Envoy itself never ran.*--to hubble$/),
     ]),
   )
 })

@@ -69,7 +69,7 @@ export function databaseBackedUp({ k3s, file }: Inventory): Finding {
         `back it up with its own tools, such as pg_dump or mysqldump. Then write where that backup is into ${file}, as k3s.databaseBackup`,
       )
     : here.warns(
-        `migrate makes no backup of it, and has not checked yours: ${k3s.databaseBackup}`,
+        `migrate makes no backup of the external database, and has not checked yours: ${k3s.databaseBackup}`,
         'make sure that your backup is recent and can be restored',
       )
 }

@@ -40,7 +40,12 @@ export function flowsKept(context: PlanningContext, recorded: Flows): Finding[] 
   return [
     ...found.slice(0, mostFindings),
     ...(found.length > mostFindings
-      ? [check.warns(`${found.length - mostFindings} more such findings`, 'mend or accept these first, and plan again')]
+      ? [
+          check.warns(
+            `${found.length - mostFindings} more recorded flows would stop`,
+            'mend or accept these first, and plan again',
+          ),
+        ]
       : []),
     ...(recorded.leftOut.length === 0
       ? []

@@ -1,12 +1,13 @@
 /** What Cilium would do with each recorded flow, with the values of every stage. Pure. */
+
 import semver from 'semver'
 import type { KubePod } from '../../access/kube/facts.ts'
 import { CLUSTER } from '../../engine/model.ts'
 import { type ValueSet, valueSets } from '../chart/value-sets.ts'
 import type { Facts } from '../facts/facts.ts'
+import { isOfServiceLb } from '../pods/turns.ts'
 import { policiesCorrected } from '../policies/corrected.ts'
 import { ciliumWith } from '../policies/enforcers.ts'
-import { isOfServiceLb } from '../probes/choose-pairs.ts'
 import { servesServices } from '../stages/stage.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { firstFew } from '../steps/finding.ts'

@@ -141,7 +141,7 @@ export function kernelOptions(facts: Facts, hasTunnel: boolean): Finding[] {
     const [lesser, forProxy] = [without(recommended), without(proxy)]
     if (lesser.length + forProxy.length === 0) return here.fine(`according to ${config.file}`)
     const effect = forProxy.length > 0 ? '. Policies on layer 7 and with DNS names will not work' : ''
-    return here.warns(
+    return here[forProxy.length > 0 ? 'warns' : 'notes'](
       `the kernel lacks ${options([...lesser, ...forProxy])}, which Cilium recommends${effect}`,
       'use a kernel that was built with these options, or first try Cilium on a similar machine',
     )

@@ -23,7 +23,7 @@ export function releaseProved({ cilium: { version } }: Inventory, facts: Facts):
   const here = about('handover-release', 'running pods were moved with this Cilium before')
   return provedReleases('move', facts).includes(version)
     ? here.fine(version)
-    : here.warns(
+    : here.untried(
         `the move is not proved with ${setUpOf(version, facts)}. Before the switch, the run tries what it needs of this release, and stops if that fails. If only its connection table differs, the run goes on, and a switch may reset open connections`,
         rehearseFirst,
       )

@@ -5,8 +5,8 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { backendOf } from '../flannel/network.ts'
-import { isOfServiceLb } from '../probes/choose-pairs.ts'
-import { about, firstFew } from '../steps/finding.ts'
+import { isOfServiceLb } from '../pods/turns.ts'
+import { about, firstFew, unlessUnused } from '../steps/finding.ts'
 import { valueAt } from '../values/value-checks.ts'
 
 type Pod = Facts['kube']['pods'][number]
@@ -101,9 +101,13 @@ function directRouting(facts: Facts): Finding[] {
     ...(local.length === 0
       ? []
       : [
-          here.warns(
-            `pods may get no answer at another node's NodePort of a Local Service: ${named(local)}`,
-            "let pods use the Service's own name",
+          unlessUnused(
+            facts,
+            ({ client, via }) => client.kind === 'workload' && via === 'node',
+            here.warns(
+              `pods may get no answer at another node's NodePort of a Local Service: ${named(local)}`,
+              "let pods use the Service's own name",
+            ),
           ),
         ]),
   ]

@@ -89,7 +89,7 @@ export function k3sVersion(facts: Facts): Finding[] {
   return [
     versions.length > 1
       ? here.warns(
-          `the nodes run ${versions.join(', ')}`,
+          `the nodes run different releases of K3s: ${versions.join(', ')}`,
           'upgrade first: after two changes at once the cause of a problem is hard to find',
         )
       : here.fine(versions.join(', ')),

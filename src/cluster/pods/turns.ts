@@ -16,6 +16,8 @@ export function workloadOf({ owner, name }: Pick<Pod, 'owner' | 'name'>): string
 }
 
 /** Anyone can set the label on pods of their own namespace. */
+export const isOfServiceLb = ({ labels }: Pod): boolean => 'svccontroller.k3s.cattle.io/svcname' in labels
+
 export const isDns = ({ namespace, labels }: Pod): boolean =>
   namespace === 'kube-system' && labels['k8s-app'] === 'kube-dns'
 

@@ -137,7 +137,7 @@ export function sctpGetsThrough({ kube }: Facts, { cilium }: Inventory): Finding
 }
 
 /**
- * Warns that denied connections look different under Cilium: kube-router refuses them at once and answers ping since
+ * Denied connections look different under Cilium: kube-router refuses them at once and answers ping since
  * 2.6, Cilium drops both (docs/facts/policies.md#differences).
  */
 export function pingUnderPolicies(facts: Facts): Finding {
@@ -145,8 +145,8 @@ export function pingUnderPolicies(facts: Facts): Finding {
   const selected = facts.kube.pods.filter((pod) => policiesOf(facts.kube.policies, pod, 'Ingress').length > 0)
   if (selected.length === 0) return here.fine('no policy restricts ingress')
   const namespaces = [...new Set(selected.map(({ namespace }) => namespace))].sort()
-  return here.warns(
-    `policies restrict ingress to ${selected.length} pods in ${firstFew(namespaces)}. Denied connections are refused at once today and will time out under Cilium. Ping will be denied too`,
+  return here.notes(
+    `policies restrict ingress to ${selected.length === 1 ? 'a pod' : `${selected.length} pods`} in ${firstFew(namespaces)}. Denied connections are refused at once today and will time out under Cilium. Ping will be denied too`,
     'let monitoring check a port instead of ping; shorten the timeouts of clients that expect a refusal',
   )
 }

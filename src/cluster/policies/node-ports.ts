@@ -7,7 +7,7 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
-import { about, firstFew, orFine } from '../steps/finding.ts'
+import { about, firstFew, orFine, unlessUnused } from '../steps/finding.ts'
 import { labelled } from './checks.ts'
 import { policiesOf, rulesOf } from './verdict.ts'
 
@@ -53,14 +53,22 @@ export function nodePortsSame(facts: Facts): Finding[] {
   const [guarded, allowing] = [guardedDoors(facts), facts.kube.cilium.config === null ? allowingByLabel(facts) : []]
   const found = [
     guarded.length > 0 &&
-      check.warns(
-        `clients of NodePorts, host ports and external addresses may be refused or let in where they are not today, because policies see another source: ${firstFew(guarded)}`,
-        "let pods use the Service's own name. For clients outside, set externalTrafficPolicy: Local. Then policies see the IP of the client",
+      unlessUnused(
+        facts,
+        ({ via }) => via === 'node' || via === 'external-address',
+        check.warns(
+          `clients of NodePorts, host ports and external addresses may be refused or let in where they are not today, because policies see another source: ${firstFew(guarded)}`,
+          "let pods use the Service's own name. For clients outside, set externalTrafficPolicy: Local. Then policies see the IP of the client",
+        ),
       ),
     allowing.length > 0 &&
-      check.warns(
-        `egress policies that allow a pod will no longer allow its NodePorts and host ports: ${firstFew(allowing)}`,
-        "let these pods use the Service's own name",
+      unlessUnused(
+        facts,
+        ({ client, via }) => client.kind === 'workload' && via === 'node',
+        check.warns(
+          `egress policies that allow a pod will no longer allow its NodePorts and host ports: ${firstFew(allowing)}`,
+          "let these pods use the Service's own name",
+        ),
       ),
   ]
   return orFine(

@@ -120,7 +120,7 @@ function upgradersOnNodes(facts: Facts): Finding[] {
     return active.length === 0
       ? here.fine('automatic upgrades are off')
       : here.warns(
-          `${active.join(' and ')} ${active.length === 1 ? 'is' : 'are'} active`,
+          `${active.join(' and ')} ${active.length === 1 ? 'is' : 'are'} active, and can start an upgrade during the run`,
           `stop it until the run is done: systemctl stop ${active.join(' ')}`,
         )
   })

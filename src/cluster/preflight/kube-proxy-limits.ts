@@ -9,7 +9,7 @@ import { isDualStack } from '../facts/ipv6.ts'
 import { needsPacketServices, packetServiceUsers } from '../kube-proxy/packet-services.ts'
 import { blocksOf } from '../policies/ends.ts'
 import { guardedDoors } from '../policies/node-ports.ts'
-import { about, firstFew, orFine } from '../steps/finding.ts'
+import { about, firstFew, orFine, unlessUnused } from '../steps/finding.ts'
 import { devicesOf } from '../values/devices.ts'
 import { isNative, returnsDirectly } from '../values/ends.ts'
 import { nodePortsFit } from '../values/node-ports.ts'
@@ -67,7 +67,7 @@ const ipv6Loopback: Limit = ({ kube }) => {
     ...kube.pods.filter(({ hostNetwork, hostPorts }) => !hostNetwork && hostPorts.length > 0),
   ]
   if (!isDualStack(kube) || open.length === 0) return null
-  return check.warns(
+  return check.notes(
     `NodePorts and host ports will answer a node at ::1, as they do at 127.0.0.1: ${named(open)}`,
     'nothing, unless a program on a node expects that they do not',
   )
@@ -108,7 +108,7 @@ const neighbours: Limit = ({ nodes }, values) => {
 const twoTranslators: Limit = (_facts, values) =>
   isOn(values, 'bpf.masquerade') || values.enableIPv4Masquerade === false
     ? null
-    : check.warns(
+    : check.notes(
         'iptables masquerades beside the NodePorts of Cilium. Both may choose the same source port, and a connection is then dropped',
         'if that happens, write bpf.masquerade: true in a values file, and run migrate again',
       )
@@ -124,16 +124,21 @@ const routedClients: Limit = ({ kube }, values) => {
 }
 
 /** Cilium leaves a node's packets to such an address alone (CVE-2020-8554), and with Local it has no entry for pods. */
-const externalIps: Limit = ({ kube }, values) => {
+const externalIps: Limit = (facts, values) => {
+  const { kube } = facts
   const isOfNode = (address: string) => kube.nodes.some(({ internalIp }) => internalIp === address)
   const forNodes = isOn(values, 'bpf.disableExternalIPMitigation')
   const lost = kube.services.filter(
     ({ externalIps = [], localOnly }) => !externalIps.every(isOfNode) && (localOnly || !forNodes),
   )
   if (lost.length === 0) return null
-  return check.warns(
-    `nodes, and with Local also pods, will reach externalIPs only if your network routes them back to a node: ${named(lost)}`,
-    "let them use the Service's ClusterIP. For nodes, bpf.disableExternalIPMitigation: true does as kube-proxy does",
+  return unlessUnused(
+    facts,
+    ({ client, via }) => client.kind !== 'network' && via === 'external-address',
+    check.warns(
+      `nodes, and with Local also pods, will reach externalIPs only if your network routes them back to a node: ${named(lost)}`,
+      "let them use the Service's ClusterIP. For nodes, bpf.disableExternalIPMitigation: true does as kube-proxy does",
+    ),
   )
 }
 
@@ -144,7 +149,7 @@ const nodePortsOfOthers: Limit = (facts) => {
     (one) => one.ports.some(({ nodePort }) => nodePort !== null) && (one.localOnly || guarded.includes(named([one]))),
   )
   if (opened.length === 0 || facts.kube.nodes.length === 1) return null
-  return check.warns(
+  return check.notes(
     `a node will reach its own pods through the NodePorts of other nodes, where Local or a policy refuses that today: ${named(opened)}`,
     'nothing, unless a check on a node expects that refusal. A node can always reach its own pods',
   )
@@ -197,7 +202,7 @@ function unseen(values: Values): Finding[] {
   const lost = all.filter(([isLost]) => isLost)
   if (lost.length === 0) return []
   return [
-    about('kube-proxy-users', 'nobody else depends on kube-proxy').unsure(
+    about('kube-proxy-users', 'all clients can do without kube-proxy').unsure(
       `these can't be seen from the cluster, and would stop working: ${lost.map(([, who]) => who).join('; ')}`,
       `if you have them, write in Cilium's values, in the same order: ${lost.map(([, , value]) => value).join('; ')}`,
     ),

@@ -5,7 +5,7 @@ import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns, serviceLbRuns } from '../k3s/service-flags.ts'
 import { guardedDoors } from '../policies/node-ports.ts'
-import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
+import { about, firstFew, orFine, readAgain, unlessUnused } from '../steps/finding.ts'
 import { servesBalancersBesideKubeProxy, servicesAtNodes } from '../values/node-addresses.ts'
 
 type Service = Facts['kube']['services'][number]
@@ -25,7 +25,7 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
     servesBalancersBesideKubeProxy(cilium.version) && !cilium.kubeProxyReplacement && kubeProxyRuns(facts)
   const warn = (some: readonly Service[], detail: (names: string) => string, fix: string) =>
     some.length === 0 ? [] : [check.warns(detail(named(some)), fix)]
-  const found = [
+  const ofPods = [
     ...warn(
       hasFault ? balanced : [],
       (names) =>
@@ -37,6 +37,11 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
       (names) =>
         `pods will reach the externalIPs of Local Services only from nodes that run one of their pods: ${names}`,
       "let pods use the Service's own name, or run a pod of each on every node",
+    ),
+  ]
+  const found = [
+    ...ofPods.map((one) =>
+      unlessUnused(facts, ({ client, via }) => client.kind === 'workload' && via === 'external-address', one),
     ),
     ...warn(
       serviceLbRuns(facts) ? balanced.filter(({ ports }) => ports.some(({ protocol }) => protocol === 'UDP')) : [],

@@ -84,10 +84,10 @@ function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
       const { port, protocol } = first
       const packets = fromNodes(facts, { port, protocol, device: clusterDevice(facts, node.name)?.name })
       const found = here.on(node.name)[isVital(first) ? 'blocks' : 'warns']
-      return found("the node's own firewall closes it", openingCommands(node, packets))
+      return found(`the node's own firewall closes ${nameOf(first)}`, openingCommands(node, packets))
     })
   if (closed.length > 0) {
-    const found = `${closed.length} of ${paths.length} connections failed: ${firstFew(closed.map((path) => `${ends(path)} (${path.outcome})`))}`
+    const found = `${closed.length} of ${paths.length} connections to ${nameOf(first)} failed: ${firstFew(closed.map((path) => `${ends(path)} (${path.outcome})`))}`
     findings.push(isVital(first) ? here.blocks(found, open) : here.warns(found, open))
   }
   for (const [why, those] of Map.groupBy(untried, (path) => path.why ?? '')) {

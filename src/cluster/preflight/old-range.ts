@@ -21,7 +21,7 @@ const ofBackend = {
 export const rangeChange = (facts: Facts, { cilium }: Inventory): string =>
   cilium.move.kind === 'in-place'
     ? `pods keep running, with their addresses from ${[k3sPodRange(facts), ipv6PodRange(facts) ?? []].flat().join(' and ')}${ofBackend[backendOf(facts)]}`
-    : `pods get addresses from ${cilium.podCidr}, no longer from ${k3sPodRange(facts)}`
+    : `pods get addresses from ${cilium.podCidr}, no longer from ${k3sPodRange(facts)}; denied connections and pings time out instead of being refused`
 
 /** K3s adds its own cluster-cidr to NO_PROXY, so a proxy matters even if no file names the old range. */
 function proxyFiles({ nodes }: Facts, podCidr: string): string[] {

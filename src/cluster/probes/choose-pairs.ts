@@ -141,8 +141,6 @@ const kubeletPort = 10_250
 const candidate = (one: Pair, traits: readonly string[]): Candidate => ({ ...one, traits })
 export const isDns = (service: { namespace: string; name: string }) => podName(service) === 'kube-system/kube-dns'
 
-export const isOfServiceLb = ({ labels }: KubePod): boolean => 'svccontroller.k3s.cattle.io/svcname' in labels
-
 /** The pods from which connections can be tried. */
 export const sourcesOf = (facts: Facts): KubePod[] => facts.kube.pods.filter((pod) => isSource(pod, facts))
 

@@ -1,6 +1,6 @@
 import { fetchFile } from '../../access/ssh/files.ts'
 import type { Node } from '../../access/ssh/node.ts'
-import { mustWrite, script } from '../../access/ssh/run.ts'
+import { mustRun, mustWrite, script } from '../../access/ssh/run.ts'
 import { runFolder, unitName } from '../../access/ssh/state-folder.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
@@ -10,6 +10,7 @@ import type { Target } from './pairs.ts'
 const finishScript = shellFile(import.meta.url, './finish-probe.sh')
 const stopScript = shellFile(import.meta.url, './stop-probe.sh')
 const forgetScript = shellFile(import.meta.url, './forget-probe.sh')
+const latestScript = shellFile(import.meta.url, './latest-attempts.sh')
 
 const timeoutMs = 20_000
 
@@ -79,4 +80,12 @@ export async function collectProbe(node: Node, run: string, localPath: string): 
 /** Removes the probe's files from a node. */
 export async function forgetProbe(node: Node, run: string): Promise<void> {
   await mustWrite(node, script('forget-probe', forgetScript, [probeFolder(run)]), timeoutMs)
+}
+
+/** How many paths a node has tried in the last seconds, and how many of them connect. */
+export async function latestAttempts(node: Node, run: string): Promise<{ tried: number; connected: number }> {
+  const command = script('latest-attempts', latestScript, [probeFolder(run)])
+  const { stdout } = await mustRun(node, { ...command, mode: 'read', timeoutMs: 5_000 })
+  const [, tried = 0, connected = 0] = /^(\d{1,4}) (\d{1,4})\n$/.exec(stdout) ?? []
+  return { tried: Number(tried), connected: Number(connected) }
 }

@@ -1,8 +1,9 @@
 /** Every path that worked before and does not now, with what Cilium dropped on it. Pure. */
+
 import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf } from '../facts/ipv6.ts'
+import { isOfServiceLb } from '../pods/turns.ts'
 import { firstFew } from '../steps/finding.ts'
-import { isOfServiceLb } from './choose-pairs.ts'
 import { pairsCompared } from './connectivity.ts'
 import { lossesOf, lostSizes } from './datagrams-kept.ts'
 import type { Drop, Drops, PacketEnd } from './drops.ts'

@@ -175,8 +175,8 @@ function stagesProved(context: PlanningContext, stages: readonly Stage[]): Findi
     if (isUsual(stage)) return []
     const earlier = stages[stages.findIndex((one) => one.id === (sharesWith ?? id)) - 1]?.id
     const { notTried } = stageOrder.find((one) => one.id === id) ?? {}
-    return check.warns(
-      `the stage ${id} is not proved${notTried ? `: ${notTried}` : ''}. It changes ${keysChanged(context, stage)}. It runs under guards, and verify follows`,
+    return check.untried(
+      `the stage ${id}, which changes ${keysChanged(context, stage)}, is not proved${notTried ? `: ${notTried}` : ''}. It runs under guards, and verify follows`,
       `afterwards, try what you need of it. To go back: migrate rollback${earlier === undefined ? '' : ` --to ${earlier}`}`,
     )
   })
@@ -184,7 +184,9 @@ function stagesProved(context: PlanningContext, stages: readonly Stage[]): Findi
   // `handover-release` names the move.
   const notHere = seen.filter((id) => id !== 'move' && !provedReleases(id, context.facts).includes(version))
   if (notHere.length > 0)
-    found.push(check.warns(`${notHere.join(', ')}: not proved with ${setUpOf(version, context.facts)}`, rehearseFirst))
+    found.push(
+      check.untried(`${notHere.join(', ')}: not proved with ${setUpOf(version, context.facts)}`, rehearseFirst),
+    )
   return orFine(found, check, seen.join(', '))
 }
 

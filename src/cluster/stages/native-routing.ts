@@ -36,7 +36,7 @@ export const nativeRouting: StageDefinition = {
       ? { ...stage, values: withValue(stage.values, keepsTunnel, true), isProved: true, outage: forwardedEnd }
       : { ...stage, isProved: false, isAtOnce: true, outage: podsApart }
   },
-  check: ({ inventory }, facts) => [...oneSegment(facts), ...nativeRoutingWarnings(inventory)],
+  check: ({ inventory }, facts) => [...oneSegment(facts), ...nativeRoutingWarnings(facts, inventory)],
   changesSourceIps: true,
 }
 

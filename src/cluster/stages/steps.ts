@@ -37,7 +37,7 @@ function addedValues(context: PlanningContext): string {
   })
   return added.length === 0
     ? 'Cilium has exactly your values'
-    : `Cilium has your values, and these, which your file should get too: ${added.join('; ')}`
+    : `Cilium has your values and ${added.length} more, which your file should get too. They are ${added.join('; ')}`
 }
 
 const textOf = ({ text, values }: Stage): string => text ?? valuesText(values)

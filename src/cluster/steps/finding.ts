@@ -27,7 +27,12 @@ function findingsOf(id: string, title: string, target?: Target) {
   })
   return {
     fine: (detail: string) => found('fine', detail),
+    /** What this person must decide or do. `detail` stands without the title, and names their object. */
     warns: (detail: string, fix?: string) => found('warns', detail, fix),
+    /** True, but nothing to decide on this cluster. Only `--verbose` shows it. */
+    notes: (detail: string, fix?: string): Finding => ({ ...found('warns', detail, fix), kind: 'note' }),
+    /** The first sentence of `detail` says what we never tried. */
+    untried: (detail: string, fix: string): Finding => ({ ...found('warns', detail, fix), kind: 'untried' }),
     blocks: (detail: string, fix: string) => found('blocks', detail, fix),
     /** Fine if there is no problem. */
     blocksIf: (problem: string | null, fix: string, ifFine = 'yes') =>
@@ -67,6 +72,17 @@ export function onEachNode<F extends PreflightFamily>(
 /** The findings, or one that says "fine" when there are none. */
 export const orFine = (findings: readonly Finding[], check: About, detail: string): Finding[] =>
   findings.length > 0 ? [...findings] : [check.fine(detail)]
+
+type RecordedFlow = NonNullable<Facts['flows']>['flows'][number]
+
+const dayMs = 86_400_000
+
+/** A warning of what some clients lose is a note if a whole day was recorded without such a client. */
+export function unlessUnused({ flows }: Facts, isHit: (flow: RecordedFlow) => boolean, warning: Finding): Finding {
+  const isWholeDay = flows !== undefined && flows.untilMs - flows.fromMs >= dayMs && flows.leftOut.length === 0
+  if (!isWholeDay || flows.flows.some(isHit)) return warning
+  return { ...warning, kind: 'note', detail: `${warning.detail}. A day of recorded flows has no such client` }
+}
 
 /** "a, b, c and 4 more" */
 export const firstFew = (items: readonly string[], most = 5): string =>

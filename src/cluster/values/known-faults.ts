@@ -73,11 +73,11 @@ const skipsPolicyOnce: Fault = {
   releases: '1.20.x',
   what: "may skip a pod's ingress policies for one packet, after that pod has connected to itself through a Service",
   source: 'cilium#48521',
-  fix: 'go on: a move in place tries it before the switch, and says what it found. Or take a release of 1.19',
+  fix: 'go on: a move in place tries it before the switch, and says what it found. Or take 1.19',
   judge: ({ kube }) =>
     kube.policies.length === 0
       ? { level: 'fine', here: 'The cluster has no NetworkPolicy' }
-      : { level: 'warns', here: 'Which releases have the fix is not known' },
+      : { level: 'warns', here: `That can affect ${firstFew(kube.policies.map(named), 2)}` },
 }
 
 const faults: readonly Fault[] = [namespaceAdmitted, crashOnNewKernels, skipsPolicyOnce]

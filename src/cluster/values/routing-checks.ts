@@ -5,7 +5,8 @@ import { readAgentLog } from '../cilium/agent-checks.ts'
 import { routingProblem } from '../cilium/health.ts'
 import { configProblem, type RoutingMode } from '../cilium/routing-values.ts'
 import type { Facts } from '../facts/facts.ts'
-import { about, orFine } from '../steps/finding.ts'
+import { isOfServiceLb, podName } from '../pods/turns.ts'
+import { about, firstFew, orFine } from '../steps/finding.ts'
 import { encryptionKept } from './like-flannel.ts'
 import { runningPodsFitTunnel } from './mtu-checks.ts'
 import { alwaysDangerous, type Danger, dangersIn } from './value-checks.ts'
@@ -51,7 +52,7 @@ export function routingValuesSafe(facts: Facts, inventory: Inventory, mode: Rout
   return [
     ...orFine(found, check, 'no conflict found'),
     ...encryptionKept({ facts, inventory }, values, { ...values, routingMode: mode }, () => `--to ${mode}`),
-    ...(mode === 'tunnel' ? [runningPodsFitTunnel(chart?.version ?? null)] : nativeRoutingWarnings(inventory)),
+    ...(mode === 'tunnel' ? [runningPodsFitTunnel(chart?.version ?? null)] : nativeRoutingWarnings(facts, inventory)),
   ]
 }
 
@@ -64,14 +65,17 @@ function podAddressesAllowed(): Finding {
 }
 
 /** Cilium raises only the MTU of a pod's default route, and some moved pods have more (docs/traffic.md#with-native-routing). */
-const movedPodsForward = (): Finding =>
-  about('moved-pods-forward', 'moved pods pass on packets of the full size').warns(
-    'without the tunnel, a moved pod with routes of its own, such as a VPN gateway, loses large packets that it passes on to pods or its node',
+function movedPodsForward({ kube }: Facts): Finding {
+  const here = about('moved-pods-forward', 'moved pods pass on packets of the full size')
+  const routers = kube.pods.filter((pod) => pod.managesNetwork && !pod.hostNetwork && !isOfServiceLb(pod))
+  return here[routers.length > 0 ? 'warns' : 'notes'](
+    `without the tunnel, a moved pod with routes of its own, such as ${firstFew(routers.map(podName)) || 'a VPN gateway'}, loses large packets that it passes on to pods or its node`,
     'after the run, recreate such pods. If an earlier release of migrate moved this cluster, first: migrate run --runbook after-update',
   )
+}
 
-export const nativeRoutingWarnings = ({ cilium }: Inventory): Finding[] =>
-  cilium.move.kind === 'in-place' ? [podAddressesAllowed(), movedPodsForward()] : [podAddressesAllowed()]
+export const nativeRoutingWarnings = (facts: Facts, { cilium }: Inventory): Finding[] =>
+  cilium.move.kind === 'in-place' ? [podAddressesAllowed(), movedPodsForward(facts)] : [podAddressesAllowed()]
 
 /** Whether the nodes' links and routes, and the ConfigMap, are in the mode that the release's values say. */
 export function routingInForce(

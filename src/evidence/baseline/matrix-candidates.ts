@@ -3,12 +3,12 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { inFamilyOf, isDualStack } from '../../cluster/facts/ipv6.ts'
 import { serversOf } from '../../cluster/k3s/flag-checks.ts'
+import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { cilium, type Enforcer, kubeRouter } from '../../cluster/policies/enforcers.ts'
 import { type End, type Flow, policyVerdict, type Verdict } from '../../cluster/policies/verdict.ts'
 import {
   compareText,
   isDns,
-  isOfServiceLb,
   isShortLived,
   listenersOf,
   representativePods,

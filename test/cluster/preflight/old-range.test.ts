@@ -64,6 +64,6 @@ test.each([
 ])('a plan of %s %j names both ranges first', (name, params) => {
   const about = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '1', cluster: 'lab', inventoryDigest: 'x' }
   const made = plan(runbookOf(name, someInventory), params, someFacts(), about)
-  const [, , first] = planText(made, { colour: false, width: 120, verbose: false }).split('\n')
+  const [, , , first] = planText(made, { colour: false, width: 120, verbose: false }).split('\n')
   expect(first).toMatch(/afterwards +pods get addresses from 10.52.0.0\/16, no longer from 10.42.0.0\/16/)
 })

@@ -54,7 +54,7 @@ test("a port that flannel's tunnel uses is open", () => {
 
 test('failed connections are counted, one node needs none, and missing facts are not fine', () => {
   const [finding] = portsOpen({ ...someFacts(), paths: [tunnel, { ...tunnel, to: 'a1', outcome: 'lost' }] })
-  expect(finding?.detail).toBe('1 of 2 connections failed: s1 to a1 (lost)')
+  expect(finding?.detail).toBe('1 of 2 connections to 8473/udp failed: s1 to a1 (lost)')
   const facts = someFacts()
   delete facts.paths
   expect(portsOpen(facts)).toMatchObject([{ level: 'unknown' }])

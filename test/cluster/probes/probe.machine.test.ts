@@ -5,7 +5,7 @@ import net from 'node:net'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { parseAttempts } from '../../../src/cluster/probes/attempts.ts'
-import { finishProbe, probeContinuously, stopProbe } from '../../../src/cluster/probes/continuous.ts'
+import { finishProbe, latestAttempts, probeContinuously, stopProbe } from '../../../src/cluster/probes/continuous.ts'
 import { askProbe } from '../../../src/cluster/probes/orders.ts'
 import { canRunNodes } from '../../../src/lab/host.ts'
 import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
@@ -176,12 +176,19 @@ describe('loop', () => {
     await loop(['a - 127.0.0.1 1 tcp', `b - 127.0.0.1 ${serverPort} tcp`], 500)
     await expect.poll(() => startsOf('a', 'refused').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(2)
     await expect.poll(() => startsOf('b', 'ok').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(2)
+    expect(await latestAttempts(node, 'r1')).toEqual({ tried: 2, connected: 1 })
     await stopProbe(node, 'r1')
     const times = results().attempts.flatMap((one) => (one.id === 'a' ? [one.atMs] : []))
     const steps = times.slice(1).map((time, index) => time - (times[index] ?? 0))
     expect(steps.toSorted((a, b) => a - b)[Math.floor(steps.length / 2)]).toBeGreaterThan(400)
     expect(steps.toSorted((a, b) => a - b)[Math.floor(steps.length / 2)]).toBeLessThan(650)
     expect(results().broken).toBe(0)
+  })
+
+  test('attempts of long ago say nothing of now', async () => {
+    mkdirSync(folder, { recursive: true })
+    writeFileSync(join(folder, 'results'), `old\t${Date.now() - 60_000}\t1\tok\t\t\n`)
+    expect(await latestAttempts(node, 'r1')).toEqual({ tried: 0, connected: 0 })
   })
 
   test('takes the place of the probe of a release in shell, and keeps its results', async () => {

@@ -1,0 +1,34 @@
+import { expect, test } from 'vitest'
+import { warningsOf } from '../../src/report/findings-text.ts'
+import { listedSteps, summarise } from '../../src/report/plan-summary.ts'
+import { planText } from '../../src/report/plan-text.ts'
+import { homePlan } from '../support/home-plan.ts'
+
+const native = {
+  kubeProxyReplacement: true,
+  routingMode: 'native',
+  autoDirectNodeRoutes: true,
+  bpf: { masquerade: true },
+}
+
+const linesBeforeSteps = (text: string) => text.split('\n').findIndex((line) => line.startsWith('Steps'))
+
+test('the example has at most 25 lines before its steps, also at 80 columns', async () => {
+  const text = planText(await homePlan(), { colour: false, width: 80, verbose: false })
+  expect(linesBeforeSteps(text)).toSatisfy((lines) => lines > 0 && lines <= 25)
+})
+
+test('with native routing and without kube-proxy, at most 45 lines and five warnings', async () => {
+  const plan = await homePlan(native)
+  const text = planText(plan, { colour: false, width: 120, verbose: false })
+  expect(linesBeforeSteps(text)).toSatisfy((lines) => lines > 0 && lines <= 45)
+  expect(warningsOf(plan.findings).length).toBeLessThanOrEqual(5)
+})
+
+test('the phases show every interruption, and --verbose every step and finding', async () => {
+  const plan = await homePlan(native)
+  const [short, whole] = [false, true].map((verbose) => planText(plan, { colour: false, width: 2000, verbose }))
+  for (const { what } of summarise(plan).outages) expect(short).toContain(what)
+  for (const { title } of listedSteps(plan)) expect(whole).toContain(title)
+  for (const { level, detail } of plan.findings) if (level === 'warns') expect(whole).toContain(detail)
+})

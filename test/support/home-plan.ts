@@ -1,0 +1,24 @@
+/** The plan of the cluster in examples/home. */
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { loadInventory } from '../../src/inventory/load.ts'
+import { choose, planFrom } from '../../src/run/planning.ts'
+
+/** @param values those of a values file */
+export async function homePlan(values?: object) {
+  const folder = mkdtempSync(join(tmpdir(), 'home-'))
+  try {
+    const put = (name: string, text: string) => writeFileSync(join(folder, name), text, { mode: 0o600 })
+    put('values.yaml', JSON.stringify(values ?? {}))
+    put(
+      'inventory.yaml',
+      readFileSync('examples/home/inventory.yaml', 'utf8') + (values ? '  valuesFile: values.yaml\n' : ''),
+    )
+    const inventory = loadInventory(join(folder, 'inventory.yaml'), { checkFiles: false })
+    const facts = JSON.parse(readFileSync('examples/home/facts.json', 'utf8'))
+    return planFrom(facts, inventory, await choose(inventory, undefined, {}))
+  } finally {
+    rmSync(folder, { recursive: true })
+  }
+}
