@@ -2,7 +2,7 @@
  * Moves a cluster that runs Cilium to flannel and kube-router, whoever installed Cilium. After a run of this tool,
  * `migrate rollback` is better: it has the files as they were.
  *
- * K3s is stopped in between: flannel can't start while Cilium's tunnel holds its port (docs/facts/cilium.md#tunnel-port), and programs
+ * K3s is stopped in between: flannel can't start while Cilium's tunnel holds its port, and programs
  * that Cilium left would still translate Services to pods that are gone.
  */
 import { defineRunbook, phase } from '../src/library/authoring.ts'

@@ -1,7 +1,7 @@
 /**
  * The same move node by node. Nothing is interrupted but each pod's own restart. Both networks run side by side until no pod is
  * left on flannel (Cilium's "dual overlay", adapted to K3s, whose flannel can be switched off only for the whole cluster).
- * kube-router goes first, because two policy controllers break the pods that they share (docs/facts/kube-router.md#marks).
+ * kube-router goes first, because two policy controllers break the pods that they share.
  *
  * From top to bottom, the list is the run. From bottom to top, it is the rollback, which also runs each `onRollback` that it passes.
  */

@@ -1,8 +1,7 @@
 /**
  * One stage that changes Cilium's routing from tunnel to native or back, whoever installed Cilium. All agents restart at once:
  * nodes in different modes exchange no pod packets (cilium#9680, #36968). With eBPF host routing, your-cilium avoids this gap.
- * kube-proxy, or its replacement, stays: native routing works with both, and a change would break connections to Services
- * (docs/facts/cilium.md#dangerous-values).
+ * kube-proxy, or its replacement, stays: native routing works with both, and a change would break connections to Services.
  */
 import { defineRunbook, phase, z } from '../src/library/authoring.ts'
 import { builtin, isRouted } from '../src/library/steps.ts'

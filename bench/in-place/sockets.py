@@ -26,7 +26,7 @@ poller = select.epoll()
 handlers, places, paths = {}, {}, {}
 attempts, lost = [], []
 # Below the kernel's own choices. Cilium resets a connection when another one reaches the same pod from the same source port, with
-# or without a move (docs/facts/cilium.md#services-of-pods).
+# or without a move.
 held_ports = itertools.count(random.randrange(10_000, 25_000))
 began = time.time() - time.monotonic()
 

@@ -66,7 +66,7 @@ async function observedMs(what: string, work: () => Promise<unknown>): Promise<n
 }
 
 async function script(): Promise<void> {
-  const file = join(import.meta.dirname, '../support/by-hand/in-place.sh')
+  const file = join(import.meta.dirname, '../support/by-hand.sh')
   const addresses = lab.nodes.map(({ address }) => address)
   const { code, stdout, stderr } = await lab.run(['sh', file, sshConfig(lab), folder, ...addresses])
   say(stdout)

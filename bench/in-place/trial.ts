@@ -1,6 +1,7 @@
 /**
- * What the trial costs a node (docs/measurements.md#the-trial), on a real practice cluster of a server and an agent that is on
+ * What the trial costs a node (docs/measurements.md#what-it-costs), on a real practice cluster of a server and an agent that is on
  * flannel. The server gets the watcher of 0.11.3 for comparison. It leaves the cluster on Cilium.
+ * Each figure is four minutes of keeper and watcher, and of what Cilium's agent takes more than without a watcher.
  * Run it as root: npx node bench/in-place/trial.ts LAB
  */
 import { spawn } from 'node:child_process'

@@ -16,7 +16,7 @@ const kinds = ['cluster', 'local', 'internal'] as const
 
 /**
  * Each Service has its own port on the pods. Cilium mixes up two connections that reach one port of a pod from the same
- * source port (docs/facts/cilium.md#services-of-pods), and masquerading chooses that port by chance.
+ * source port, and masquerading chooses that port by chance.
  */
 export const services = [...servers, 'sticky' as const]
   .flatMap((backend) => kinds.map((kind) => ({ name: `${backend}-${kind}`, backend, kind })))

@@ -1,5 +1,6 @@
 /**
- * Measures the spread of a switch: from the first route that changes on any node to the last (docs/measurements.md#the-spread-of-a-switch).
+ * Measures the spread of a switch: from the first route that changes on any node to the last (docs/measurements.md#what-it-costs).
+ * The nodes are namespaces with sshd, a keeper and ten pods, and no K3s. Every second one is 25 to 100 ms away. Routes are read every 10 ms.
  * Beside it, the same nodes are told "now". Run it as root: npx node bench/switch/spread.ts [--nodes 100] [--ranges N] [--times 3]
  * It exits with 1 when a spread is over 0.5 s.
  */

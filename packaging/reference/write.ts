@@ -29,7 +29,7 @@ export const generatedFiles = async (): Promise<Generated[]> => [
   page('docs/steps.md', stepTables()),
   page('docs/findings.md', findingTable()),
   ['src/cluster/cilium/proved.json', `${JSON.stringify(proofsOf(readResults()), null, 2)}\n`],
-  page('docs/facts/versions.md', triedTable(readResults())),
+  page('docs/versions.md', triedTable(readResults())),
   page('docs/measurements.md', figureTables(readResults())),
   page('README.md', headline(readResults())),
 ]

@@ -1,4 +1,9 @@
-/** A host that was renamed joins as a new Node, and its old one stays (docs/facts/k3s.md#a-renamed-host). */
+/** A host that was renamed joins as a new Node, and its old one stays. */
+
+/*
+ * Deleting a Node with the label of etcd removes the member that its annotation names, which the renamed server still
+ * is. So the label goes first. Source: K3s 1.34 pkg/etcd/member_controller.go.
+ */
 
 interface Node {
   name: string

@@ -388,7 +388,7 @@ export interface Inventory {
 }
 
 /**
- * The API address that Cilium uses: the one that K3s serves on every node (docs/facts/cilium.md#api-address), unless
+ * The API address that Cilium uses: the one that K3s serves on every node, unless
  * `cilium.values` sets another.
  */
 export function apiAddress({ values }: Inventory['cilium']): { host: string; port: number } {

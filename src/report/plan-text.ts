@@ -185,7 +185,7 @@ export function stepText(plan: Plan, step: PlannedStep, options: DiffOptions): s
     ['why', step.why],
     ['risk', step.risk],
     ['rollback', step.undo && undoText(step.undo)],
-    ['interrupts', step.outage && `${step.outage.what}: ${duration(step.outage.expectedMs)}`],
+    ['interrupts', step.outage && `${duration(step.outage.expectedMs)}: ${step.outage.what}`],
     ['unprotected', step.exposure],
     ['no return', step.pointOfNoReturn],
     ['etcd up', step.membersUp],

@@ -98,7 +98,12 @@ function stepQuestion(plan: Plan, step: PlannedStep, info: StepInfo, text: TextO
   const [, ...about] = stepText(plan, summaries, { ...text, maxDiffLines: 0 })
   const begun = info.tasks.filter(({ status }) => status !== 'pending')
   return [
-    `Step ${stepNumber(plan, step.stepId)} of ${listedSteps(plan).length}: ${visible(step.title)}`,
+    ...paragraph(
+      visible(step.title),
+      text.width,
+      `Step ${stepNumber(plan, step.stepId)} of ${listedSteps(plan).length}: `,
+      '  ',
+    ),
     ...(isOfStage(step) ? paragraph(visible(step.phaseTitle), text.width, '  ', '    ') : []),
     ...about,
     ...begun.map(({ target, status }) => `  ${visible(target)} was ${status} earlier`),

@@ -26,7 +26,7 @@ interface Situation {
   undone: readonly Undone[]
 }
 
-/** Measured: docs/measurements.md#what-a-plan-announces */
+/** Measured: docs/measurements.md#other-moves */
 const measuredMs = {
   apiAway: 90_000,
   podAway: 20_000,

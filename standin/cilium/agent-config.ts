@@ -51,8 +51,7 @@ export function agentConfig(merged: Record<string, string>): AgentConfig {
 }
 
 /**
- * Where packets go is told by routes, and which of them keep their source by this range
- * (docs/facts/cilium.md#native-routing).
+ * Where packets go is told by routes, and which of them keep their source by this range.
  */
 const wrongWhenNative = (config: AgentConfig): string | null =>
   config['enable-ipv4-masquerade'] && config['ipv4-native-routing-cidr'] === ''

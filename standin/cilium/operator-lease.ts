@@ -41,7 +41,7 @@ async function claim(api: ApiClient, identity: string): Promise<boolean> {
 
 /**
  * Waits for the operator's lease, then keeps it. It is not given back at the end: one that an uninstalled operator left is
- * waited out by the next (docs/facts/cilium.md#operator). Rejects when a held lease could not be renewed in time.
+ * waited out by the next. Rejects when a held lease could not be renewed in time.
  */
 export async function acquireLease(
   api: ApiClient,

@@ -1,4 +1,4 @@
-/** The agent's API on its socket: api/v1/openapi.yaml, with the quirks of docs/facts/handover.md. */
+/** The agent's API on its socket: api/v1/openapi.yaml, with the quirks of docs/design.md#the-move-in-place. */
 import { once } from 'node:events'
 import { rm } from 'node:fs/promises'
 import { createServer } from 'node:http'

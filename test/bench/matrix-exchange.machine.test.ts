@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { exchange } from '../../bench/matrix/exchange.ts'
 import { outcomeOf, outcomeText } from '../../bench/matrix/outcome.ts'
-import { openNamespace, within } from '../../bench/support/namespace.ts'
 import { canRunNodes } from '../../src/lab/host.ts'
+import { openNamespace, within } from './namespace.ts'
 
 // A client, a router and a server, each in a network namespace. The router's link to the server has an MTU of 1450.
 describe.skipIf(!canRunNodes())('the exchanges of the matrix', () => {

@@ -61,7 +61,7 @@ function isDead(page: string, anchor: string | undefined): boolean {
 
 test('every link in a page leads to a file and a heading that exist', () => {
   const files = find('**/*.md')
-  expect(files).toContain('docs/facts/README.md')
+  expect(files).toContain('docs/symptoms.md')
   const dead = files.flatMap((file) => {
     const text = read(file)
     const links = linksIn(text).filter(({ target }) => {

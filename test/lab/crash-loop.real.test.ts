@@ -17,7 +17,7 @@ afterAll(() => takeDown(name))
 
 /**
  * Who reaches whom. Without NodePorts: whom a policy sees behind one depends on the network
- * (docs/facts/policies.md#nodeports). Without the name of CoreDNS's pod: Cilium's operator replaces that pod where
+ * (docs/traffic.md). Without the name of CoreDNS's pod: Cilium's operator replaces that pod where
  * Cilium did not start it.
  */
 const reach = async () =>

@@ -40,7 +40,7 @@ async function expectUndisturbed(work: () => Promise<unknown>): Promise<void> {
   expect(forbidden.filter(({ gotThrough }) => gotThrough > 0)).toEqual([])
 }
 
-/** docs/facts/handover.md#a-moved-pod says why each stays. */
+/** docs/after-the-move.md#moved-pods says why each stays. */
 const stays = [
   'pod.addresses',
   'pod.link.txqlen',

@@ -14,7 +14,7 @@ import { mustMigrate } from './support/migrate.ts'
 import { policyKinds } from './support/policy-kinds.ts'
 import { sctpArrives } from './support/sctp.ts'
 
-// What each kind of policy does on a real kube-router, and after the move on a real Cilium (docs/facts/policies.md#differences). The
+// What each kind of policy does on a real kube-router, and after the move on a real Cilium (docs/policies.md#differences). The
 // tests build on each other, in this order.
 const name = 'real-policies'
 const outsidePort = 8_443
@@ -134,7 +134,7 @@ test('Cilium: every connection is as foretold', async () => {
 
 /**
  * Without those that no policy of the pods behind them decides alone: through ports of a node, and of a pod through its own Service
- * (docs/facts/policies.md#nodeports).
+ * (docs/traffic.md).
  */
 const reachedByPolicy = async () =>
   ((await settledState(lab)).reach ?? []).filter(

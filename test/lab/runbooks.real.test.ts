@@ -18,7 +18,7 @@ beforeAll(async () => {
 })
 afterAll(() => takeDown(name))
 
-/** Without NodePorts: whom a policy sees behind one depends on the network (docs/facts/policies.md#nodeports). */
+/** Without NodePorts: whom a policy sees behind one depends on the network (docs/traffic.md). */
 const reach = async () => ((await settledState(lab)).reach ?? []).filter((line) => !line.includes(' > nodeport:'))
 
 test('routing-mode-change is killed and resumed, and cilium-revert-to-vxlan takes it back', async () => {

@@ -69,8 +69,8 @@ test('a new folder needs a floor', () => {
   expect(brokenRules('src/utils/b.ts', '')).toEqual(['src/utils/b.ts is on no floor'])
 })
 
-test('the design page lists the floors in their order', () => {
-  const [, section] = /^## Folders$(.*?)^## /ms.exec(`${readFileSync('docs/design.md', 'utf8')}\n## `)
+test('docs/code.md lists the floors in their order', () => {
+  const [, section] = /^## Folders$(.*?)^## /ms.exec(`${readFileSync('docs/code.md', 'utf8')}\n## `)
   expect([...section.matchAll(/^\| `((?:src|runbooks)\/[^`]*)` \|/gm)].map(([, floor]) => floor)).toEqual(floors)
   const cells = [...section.matchAll(/^\|[a-z ]+\| (`[^|]+) \|/gm)].map(([, cell]) => cell)
   expect(cells.join().match(/[\w-]+/g)).toEqual(folders.map(([folder]) => folder))

@@ -1,7 +1,7 @@
 import { join } from 'node:path/posix'
 import { folderOf, mayUse } from './cluster.ts'
 
-/** Top first. A file may use its own floor and those below it: docs/design.md#folders */
+/** Top first. A file may use its own floor and those below it: docs/code.md */
 export const floors = [
   'src/cli/',
   'src/fleet/',

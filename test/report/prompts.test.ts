@@ -57,7 +57,7 @@ Step 4 of 7: Stop K3s on the servers, one after the other, the lifeboat last
   why         flannel-backend is compared when a server joins, so all servers must change together.
   risk        The Kubernetes API is away until the servers are started again. Pods go on running and talking.
   rollback    K3s is started on all servers inside one window
-  interrupts  control plane: 40 s
+  interrupts  40 s: control plane
   etcd up     0 of 3
   s1, s2, s3: stop k3s.service
 `)
@@ -126,12 +126,13 @@ test('told to go on, a run asks again only where there is something to decide', 
     expect(await operator.confirm(step, infoOf(step))).toBe('go')
     if (named.length > questions) asked.push(step.stepId)
   }
-  expect(asked).toEqual(['backup', 'switch', 'commit', 'services-values', 'settings-values'])
+  expect(asked).toEqual(['backup', 'switch', 'commit', 'services-values', 'settings-values', 'envoy-values'])
   expect(named.map(([, goOn]) => goOn)).toEqual([
     'Yes, and ask again at switch',
     'Yes, and ask again at commit',
     'Yes, past the point of no return, and ask again at services-values',
     'Yes, and ask again at settings-values',
+    'Yes, and ask again at envoy-values',
     'Yes, and go on to the end',
   ])
   expect(log.find((text) => text.includes('End the trial'))).toContain('interrupt 20 s at commit-servers')

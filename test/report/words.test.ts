@@ -1,4 +1,4 @@
-/** docs/style.md: people read the field's words. Ids and stored keys keep the old ones; they have no spaces, so they are passed over. */
+/** CONTRIBUTING.md#style: people read the field's words. Ids and stored keys keep the old ones; they have no spaces, so they are passed over. */
 import { globSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'

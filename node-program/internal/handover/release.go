@@ -18,7 +18,7 @@ import (
 	"cni-migrate/node-program/internal/store"
 )
 
-// What a switch needs of Cilium and Cilium does not promise: docs/facts/handover.md#what-is-tried.
+// What a switch needs of Cilium and Cilium does not promise: docs/design.md#what-is-tried.
 
 // The filter through which the node's own packets reach Cilium, or nil.
 func hostFilter() *netlink.BpfFilter {

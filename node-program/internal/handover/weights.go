@@ -9,7 +9,7 @@ import (
 	"cni-migrate/node-program/internal/store"
 )
 
-// K3s gets more of busy cores while Cilium compiles its programs (docs/facts/handover.md#k3s-goes-first).
+// K3s gets more of busy cores while Cilium compiles its programs.
 // The kernel's files are written, because systemctl set-property would leave a drop-in at K3s' unit.
 
 // Each line has the file of a weight, what that was, and what it is.

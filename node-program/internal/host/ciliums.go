@@ -21,7 +21,7 @@ type Node struct{}
 
 type nothing = orders.Nothing
 
-// What is Cilium's is known by name: docs/facts/cilium.md#what-an-uninstall-leaves. Its programs were bpf_* before 1.12.
+// What is Cilium's is known by name. Its programs were bpf_* before 1.12.
 var (
 	isPods           = regexp.MustCompile(`^lxc[0-9a-f]{12}$`).MatchString
 	isCiliums        = regexp.MustCompile(`^(cilium_.*|lxc_health|lxc[0-9a-f]{12})$`).MatchString

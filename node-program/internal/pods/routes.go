@@ -13,7 +13,7 @@ import (
 	"cni-migrate/node-program/internal/orders"
 )
 
-// Pure: which changes make a pod's routes as Cilium or flannel would have made them (docs/facts/handover.md#a-moved-pod).
+// Pure: which changes make a pod's routes as Cilium or flannel would have made them (docs/after-the-move.md#moved-pods).
 
 type verb int
 

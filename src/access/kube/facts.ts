@@ -32,8 +32,7 @@ export const kubeSchema = z.object({
       ready: z.boolean(),
       readyMessage: z.string(),
       /**
-       * renewTime of the node's Lease: `Ready` alone is stale after a restart
-       * (docs/facts/k3s.md#ready-is-stale-after-a-restart).
+       * renewTime of the node's Lease: `Ready` alone is stale after a restart.
        */
       heartbeatMs: z.number().nullable(),
       unschedulable: z.boolean(),

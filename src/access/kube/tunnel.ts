@@ -8,7 +8,7 @@ import { readFile } from '../ssh/files.ts'
 import type { Node } from '../ssh/node.ts'
 import { KubeUnreachableError, LargeAnswerError } from './errors.ts'
 
-/** K3s writes it on every server, with an administrator's certificate. docs/facts/k3s.md#kubeconfig */
+/** K3s writes it on every server, with an administrator's certificate. */
 const kubeconfigPath = '/etc/rancher/k3s/k3s.yaml'
 
 /** The certificates for a connection to the API, in PEM. */

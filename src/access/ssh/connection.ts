@@ -7,7 +7,13 @@ import { UnreachableError } from './errors.ts'
 import { takePlace } from './limiter.ts'
 import type { Ending } from './node.ts'
 
-/** sshd allows ten, but frees a place only some time after a session was closed. docs/facts/ssh.md#limits-of-the-server */
+/*
+ * Of 400 short commands, sshd refused none with 4 at once, three with 6, and 159 with 10. node-ssh reports a connection
+ * that is lost in a command like a success without an exit code (measured with OpenSSH 9.2, ssh2 1.17.0, node-ssh
+ * 13.2.1).
+ */
+
+/** sshd allows ten, but frees a place only some time after a session was closed. */
 const sessionsAtOnce = 4
 /** Beside those. A switch renews its lease while it asks for the decision. */
 const urgentAtOnce = 2
@@ -28,7 +34,7 @@ export interface ExecLimits {
 
 /**
  * An open SSH connection. Its commands go to ssh2 directly, because node-ssh reports a lost connection as a success. The
- * `error` listener stays: without one, a reset of an idle connection ends the process. docs/facts/ssh.md#lost-connections
+ * `error` listener stays: without one, a reset of an idle connection ends the process.
  */
 export class Connection {
   readonly label: string

@@ -12,7 +12,7 @@ import { type KeyRing, noKey, offersFor, UnusableKeyError } from './identities.t
 import { takePlace } from './limiter.ts'
 import type { Endpoint } from './ssh-config.ts'
 
-/** sshd begins to drop connections when ten have not logged in yet. docs/facts/ssh.md#limits-of-the-server */
+/** sshd begins to drop connections when ten have not logged in yet. */
 const handshakesAtOnceByProxy = 8
 /** Each node has its own sshd. So this limit only keeps this process from being too busy to log in within its time. */
 const handshakesAtOnce = 32
@@ -21,7 +21,7 @@ const handshakeMs = 10_000
 const keepaliveMs = 10_000
 const keepalivesUnanswered = 3
 
-/** No SHA-1, and no group exchange, which can block this process for 20 s. docs/facts/ssh.md#lost-connections */
+/** No SHA-1, and no group exchange, which can block this process for 20 s. */
 const keyExchanges: KexAlgorithm[] = [
   'curve25519-sha256',
   'curve25519-sha256@libssh.org',

@@ -4,7 +4,12 @@ import { hasErrno, InputError } from '../../base/errors.ts'
 import { readableCommand } from '../../base/quote.ts'
 import { HostKeyError } from './errors.ts'
 
-/** Which host key an endpoint must show. docs/facts/ssh.md#host-keys */
+/*
+ * ssh2 accepts any key unless it is given a check. The server is asked for the type that is known, or it might show
+ * another.
+ */
+
+/** Which host key an endpoint must show. */
 export interface HostKeyPlace {
   /** The node's or jump host's name, for messages. */
   label: string

@@ -3,7 +3,7 @@
 # sshd, sudo and systemd may leave out the folders of iptables and k3s. What the host lacks is taken from K3s, which
 # brings ipset, conntrack, iptables, nft, ip, nsenter and coreutils. They come first where the host has only BusyBox's
 # ip, which prints no JSON. The `k3s` among them can't run `k3s crictl`, so the folder of the installed one goes before it.
-# See docs/facts/ssh.md#programs. One command a line: sudo.ts joins them.
+# One command a line: sudo.ts joins them.
 # shellcheck disable=SC3013 # dash, bash and BusyBox all know -ef
 
 bundled=/var/lib/rancher/k3s/data/current/bin

@@ -15,7 +15,7 @@ const value = String.raw`(?:"[^"\\\n]*(?:\\.[^"\\\n]*)*"?|'[^'\n]*'?|[^\s"']+)`
 
 /**
  * Secrets that are recognised by their form: K3s' tokens, values with the name of a secret, private keys, the key in a
- * kubeconfig, and passwords in URLs. docs/facts/k3s.md#tokens
+ * kubeconfig, and passwords in URLs.
  */
 const patterns: readonly (readonly [RegExp, string])[] = [
   [/-----BEGIN ([A-Z0-9 ]*PRIVATE KEY)-----[\s\S]*?(-----END \1-----|$)/g, `-----BEGIN $1----- ${mask}`],

@@ -6,7 +6,9 @@ import type { RawOutcome } from './connection.ts'
 import type { Redactor, Secrets } from './secrets.ts'
 import { bytesOf } from './text.ts'
 
-/** How a command gets root rights: logged in as root, sudo without a password, or sudo with one. docs/facts/ssh.md#sudo */
+// A password that sudo does not read becomes the input of the command. So it is sent only after sudo has asked for one.
+
+/** How a command gets root rights: logged in as root, sudo without a password, or sudo with one. */
 export type Elevation = { kind: 'none' } | { kind: 'sudo' } | { kind: 'password'; password: string }
 
 /**

@@ -5,6 +5,11 @@ import type { Facts } from '../facts/facts.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { waitForAgents } from './wait-for-agents.ts'
 
+/*
+ * A rolling change of the mode interrupts pods until the last agent has restarted (cilium#9680, #36968), so all at once
+ * is shorter.
+ */
+
 interface AgentsWanted {
   mode: RoutingMode
   tunnelPort: number
@@ -21,7 +26,7 @@ interface RestartChange {
 
 /**
  * Restarts all agents at once, so that they take the release's present values. One after the other would be worse: nodes
- * with different routing modes do not reach each other's pods (docs/facts/cilium.md#changing-the-routing-mode).
+ * with different routing modes do not reach each other's pods.
  */
 export const ciliumAgentsRestarted: Operation<Facts, World, AgentsWanted, RestartChange> = {
   name: 'cilium.agents-restarted',
@@ -64,7 +69,7 @@ export const agentsReplaced = (
 
 const agentsOn = ({ kube }: Facts, node: string) => kube.cilium.agents.filter((agent) => agent.node === node)
 
-/** An agent reads its settings, and the CiliumNodeConfig, only when its pod is created (docs/facts/cilium.md#ciliumnodeconfig). */
+/** An agent reads its settings, and the CiliumNodeConfig, only when its pod is created. */
 export async function recreateAgent(world: World, target: string, task: TaskContext): Promise<void> {
   const { agents } = (await readKube(world)).cilium
   const old = agents.filter(({ node }) => node === target).map(({ name }) => name)

@@ -3,6 +3,8 @@ import { type AgentInUndo, guarded } from '../guard/guarded.ts'
 import type { ChangeBody } from '../steps/step.ts'
 import { isUninstalledByUndo } from './installed.ts'
 
+// Stopping or updating an agent has cut nodes off too (cilium#30609, #24563).
+
 /** For every step that starts Cilium's agents: in the field report, a first try cut two of three servers off the network. */
 export const guardedAgents = <Step extends ChangeBody>(
   step: Step,

@@ -92,7 +92,7 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
 
 async function uninstall(world: World, kindsBefore: readonly string[], task: TaskContext): Promise<void> {
   await uninstallRelease(world, world.inventory.cilium.install, task)
-  // An uninstall leaves the kinds and their objects (docs/facts/cilium.md#what-an-uninstall-leaves).
+  // An uninstall leaves the kinds and their objects.
   const ref = { apiVersion: 'apiextensions.k8s.io/v1', kind: 'CustomResourceDefinition' }
   // Others end the same way: Tetragon's tracingpolicies.cilium.io.
   const isNew = (kind: string) => /^cilium\w+\.cilium\.io$/.test(kind) && !kindsBefore.includes(kind)

@@ -8,9 +8,14 @@ import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 
 /*
+ * Measured with 1.18: 2 to 11 of 60 forbidden pairs connected for minutes, while the endpoints said "Enabled"
+ * (cilium#37724, #40357, #47062).
+ */
+
+/*
  * An agent that restarts takes over the policy maps of running pods. It may believe that they already hold the present
  * policies, and compares only every 15 minutes. After policies were switched on, pods stay open to everybody meanwhile
- * (docs/facts/policies.md#old-entries-after-policies-are-switched-on).
+ * (docs/policies.md#old-entries).
  */
 
 const againScript = shellFile(import.meta.url, './apply-policies-again.sh')

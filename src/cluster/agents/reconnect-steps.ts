@@ -13,6 +13,11 @@ import { deleteAgents } from './agents-restarted.ts'
 import { guardedAgents } from './guarded-steps.ts'
 import { waitForAgents } from './wait-for-agents.ts'
 
+/*
+ * After the API was down, an agent tries again after 30 to 60 s, and is ready meanwhile. With 1.18, agents learned of a
+ * new Service up to 51 s late, so moved pods could be without DNS. Source: client-go tools/cache/reflector.go.
+ */
+
 type Agents = { name: string; node: string }[]
 
 function replacedProblem({ kube }: Facts, old: Agents): string | null {

@@ -106,7 +106,7 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
     add('warns', 'routingMode', what, 'write autoDirectNodeRoutes: true, if all nodes are in one network')
   }
 
-  // K3s tells containerd of its own folders only while flannel runs (docs/facts/k3s.md#cni-directories).
+  // K3s tells containerd of its own folders only while flannel runs.
   for (const path of ['cni.confPath', 'cni.binPath']) {
     if (!/\/rancher\/k3s\//.test(String(valueAt(values, path)))) continue
     add('blocks', path, 'is a folder of K3s, where containerd does not look without flannel', `remove ${path}`)

@@ -29,7 +29,7 @@ export function agentsHealthy(facts: Facts, tunnelPort: number): Finding[] {
 
 /**
  * Blocks the recovery from a failing Cilium where Cilium works. A silent node or API may be the trouble itself. Beside flannel on the
- * same port all agents are ready, but their tunnels are down (docs/facts/cilium.md#tunnel-port).
+ * same port all agents are ready, but their tunnels are down.
  */
 export function ciliumFails({ silent = {}, kube, nodes }: Facts): Finding {
   const here = about('cilium-broken', 'Cilium does not work')

@@ -55,8 +55,8 @@ export function podsProblem(
 }
 
 /**
- * Ready pods of a node that Cilium does not list with their addresses. Counts can mislead
- * (docs/facts/cilium.md#managed-pods). The owner of a namespace can keep such objects out, with a ResourceQuota.
+ * Ready pods of a node that Cilium does not list with their addresses. Counts can mislead.
+ * The owner of a namespace can keep such objects out, with a ResourceQuota.
  */
 export function withoutEndpoint({ kube: { pods, cilium } }: Facts, target: string): Pod[] {
   const listed = new Set(cilium.endpoints.map((one) => `${podName(one)} ${one.ip}`))

@@ -1,7 +1,6 @@
 # shellcheck shell=sh
 # Finds Cilium's agent on this node, also while K3s and containerd are stopped. Functions only. Changes nothing.
 # Any pod can have the agent's names, labels, files and process name. It can't be in kube-system.
-# See docs/facts/k3s.md#bundles.
 
 # Prints `CONTAINER_ID PID` of each agent that runs.
 find_agents() (

@@ -107,7 +107,7 @@ export function agentsProblem(facts: Facts): string | null {
   return ready < wanted ? `${ready} of ${wanted} agents are ready${waitingNote(agents)}` : null
 }
 
-/** Kubernetes does not see a tunnel that is down because its port is taken (docs/facts/cilium.md#tunnel-port). */
+/** Kubernetes does not see a tunnel that is down because its port is taken. */
 export function tunnelProblem(facts: Facts, tunnelPort: number, names = Object.keys(facts.nodes)): string | null {
   for (const node of Object.values(facts.nodes)) {
     if (!names.includes(node.name)) continue

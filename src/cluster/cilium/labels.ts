@@ -9,8 +9,7 @@ export type Labels = Readonly<Record<string, string>>
 export const admittedLabel: Labels = { 'cni-migrate.io/cilium': 'admitted' }
 
 /**
- * Marks nodes whose new pods join Cilium while flannel still runs. The label is the one of Cilium's own guide
- * (docs/facts/cilium.md#ciliumnodeconfig).
+ * Marks nodes whose new pods join Cilium while flannel still runs. The label is the one of Cilium's own guide.
  */
 export const onCiliumLabel: Labels = { 'io.cilium.migration/cilium-default': 'true' }
 
@@ -37,6 +36,6 @@ export function withLabels(facts: Facts, target: string, labels: Labels): Facts 
 
 /**
  * An annotation of the agents' pods. It changes with each stage, which makes Kubernetes restart the agents: a change of
- * chart values alone does not (docs/facts/cilium.md#changed-values).
+ * chart values alone does not.
  */
 export const stageAnnotation = 'cni-migrate.io/stage'

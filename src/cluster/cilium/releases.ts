@@ -1,4 +1,4 @@
-/** Which release of Cilium fits which cluster. State of December 2026: docs/facts/versions.md#cilium */
+/** Which release of Cilium fits which cluster. State of December 2026: docs/versions.md#which-cilium */
 import semver from 'semver'
 import type { Facts } from '../facts/facts.ts'
 import { isKernelEnough, needsBtf } from '../host/kernel-checks.ts'

@@ -55,7 +55,7 @@ export interface RoutingWanted {
 
 /**
  * The values with another routing mode, and everything else as it is. For a tunnel, autoDirectNodeRoutes must go too: an
- * agent with both exits (docs/facts/cilium.md#changing-the-routing-mode).
+ * agent with both exits.
  */
 export function withRouting(
   values: string,

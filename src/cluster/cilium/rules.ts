@@ -3,7 +3,7 @@ import type { IpSet } from '../netfilter/ipset.ts'
 import type { RuleFinder } from '../netfilter/removal.ts'
 import { chainNames, tablesOf } from '../netfilter/ruleset.ts'
 
-/** `OLD_` chains exist while the agent replaces its chains. docs/facts/cilium.md#what-an-uninstall-leaves */
+/** `OLD_` chains exist while the agent replaces its chains. */
 const ciliumChain = /^(OLD_)?CILIUM_(INPUT|OUTPUT|FORWARD|(OUTPUT|PRE)_raw|(OUTPUT|PRE|POST)_nat|(PRE|POST)_mangle)$/
 
 export const ciliumRules: RuleFinder = (ruleset) =>
@@ -13,6 +13,6 @@ export const ciliumRules: RuleFinder = (ruleset) =>
     rules: [],
   }))
 
-/** Cilium's ipsets, which have the nodes' addresses. docs/facts/cilium.md#what-an-uninstall-leaves */
+/** Cilium's ipsets, which have the nodes' addresses. */
 export const isCiliumSet = (set: IpSet): boolean =>
   /^cilium_node_set_v[46](_tmp)?$/.test(set.name) && set.type.startsWith('hash:')

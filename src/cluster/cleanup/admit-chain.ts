@@ -5,7 +5,7 @@ import { chainsOf, tablesOf } from '../netfilter/ruleset.ts'
 
 /**
  * migrate's own chain, which gives packets from some addresses kube-router's mark. kube-router then lets them in, whatever the policies
- * say (docs/facts/kube-router.md#marks). It is in the table mangle, which comes before filter and which kube-router never writes.
+ * say. It is in the table mangle, which comes before filter and which kube-router never writes.
  */
 const chain = 'CNI-MIGRATE-ADMIT'
 const table = 'mangle'

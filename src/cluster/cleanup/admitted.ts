@@ -1,7 +1,6 @@
 /**
  * A rollback starts kube-router, then moves the pods back node by node. Pods that are still on Cilium connect to the others with an
- * address of their node. No policy allows that, so kube-router would refuse them until the last one is back
- * (docs/facts/cilium.md#traffic-between-both-networks).
+ * address of their node. No policy allows that, so kube-router would refuse them until the last one is back.
  */
 import type { TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -9,6 +8,11 @@ import { onRollback } from '../steps/on-rollback.ts'
 import type { World } from '../steps/world.ts'
 import { admitChainRules, admittingInput } from './admit-chain.ts'
 import { changeRules, purge } from './purge.ts'
+
+/*
+ * A packet from one network to the other gets a node's address as its source, so no selector matches its pod. Source:
+ * Cilium 1.19 pkg/datapath/iptables/iptables.go; measured for flannel's FLANNEL-POSTRTG.
+ */
 
 /** A node's flannel.1 has the first address of its pod range. None while the API is down: the rollback must go on without it. */
 const tunnelAddresses = ({ kube }: Facts): string[] => kube.nodes.flatMap(({ podCidr }) => podCidr?.split('/')[0] ?? [])

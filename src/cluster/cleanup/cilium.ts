@@ -15,14 +15,20 @@ import { owners } from './owners.ts'
 import { netfilterPurged, type PurgeChange, purge, purgedTables, purgeOf } from './purge.ts'
 import { changedBy, restoreSysctls, sysctlsOf } from './sysctls.ts'
 
-/** Cilium's files on a node. An uninstall leaves them there (docs/facts/cilium.md#what-an-uninstall-leaves). */
+/*
+ * An uninstall changes nothing on the nodes, and cilium-dbg post-uninstall-cleanup leaves rules, lxc interfaces, the
+ * sysctl file and K3s' CNI folder. Leftover programs for Services make connections to old addresses hang, also from the
+ * host. Leftover rules in the table raw have broken DNS on flannel (cilium#17292).
+ */
+
+/** Cilium's files on a node. An uninstall leaves them there. */
 export const ciliumFiles = [
   '/etc/sysctl.d/99-zzz-override_cilium.conf',
   '/opt/cni/bin/cilium-cni',
   '/opt/cni/bin/loopback',
   // This program copies it there for Cilium (src/cluster/cni/files.ts).
   '/opt/cni/bin/portmap',
-  // K3s' plugin folder with flannel; it depends on the release (docs/facts/k3s.md#cni-directories). `loopback` is K3s' own there.
+  // K3s' plugin folder with flannel; it depends on the release. `loopback` is K3s' own there.
   '/var/lib/rancher/k3s/data/cni/cilium-cni',
   '/var/lib/rancher/k3s/data/current/bin/cilium-cni',
   ...['/etc/cni/net.d', '/var/lib/rancher/k3s/agent/etc/cni/net.d'].flatMap((folder) => [

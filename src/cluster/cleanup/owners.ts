@@ -110,8 +110,8 @@ function podOf(rule: Rule): { network: string; sandbox: string } | null {
 }
 
 /**
- * Host port rules of pods that no longer exist. They send traffic nowhere, and come before the rules of running pods:
- * docs/facts/flannel.md#host-port-rules. If no others are left, portmap's shared chains are included.
+ * Host port rules of pods that no longer exist. They send traffic nowhere, and come before the rules of running pods.
+ * If no others are left, portmap's shared chains are included.
  * @param isGone whether a sandbox no longer runs. null: not known, so nothing is found
  * @param networks names of CNI networks.
  */

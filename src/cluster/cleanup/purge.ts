@@ -177,7 +177,7 @@ export async function purge(
 
 /**
  * Removes every rule, chain and ipset of one owner, and nothing else. First the rules, then the sets: in the other order, allowed
- * connections would be refused. docs/facts/kube-router.md#removing-its-rules
+ * connections would be refused.
  */
 export const netfilterPurged: Operation<Facts, World, { owner: OwnerName }, PurgeChange> = {
   name: 'netfilter.purged',
@@ -189,7 +189,7 @@ export const netfilterPurged: Operation<Facts, World, { owner: OwnerName }, Purg
   },
   predict: (facts, target, change) => withNode(facts, target, (node) => without(node, change)),
   // Rules come and go until the step runs. A server that has just started has none of kube-router's yet, and a sync can remove flannel's
-  // until flannel writes them again: docs/facts/kube-router.md#sync
+  // until flannel writes them again.
   fingerprint: () => null,
   render: (change) => ({
     summary: `remove ${change.owner}'s rules: ${listed(change)}`,

@@ -1,6 +1,6 @@
 /**
  * kube-router can write back a rule with which kube-proxy refused a Service that had no pods yet. The node then refuses the Service
- * until kube-proxy writes its rules again, which can take an hour (docs/facts/kube-router.md#sync).
+ * until kube-proxy writes its rules again, which can take an hour.
  */
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'

@@ -1,4 +1,4 @@
-/** The sysctls that Cilium changes get their former values in a rollback (docs/facts/cilium.md#sysctls). */
+/** The sysctls that Cilium changes get their former values in a rollback. */
 import { mustWrite, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -8,6 +8,11 @@ import { all, minutes } from '../steps/step.ts'
 import type { World } from '../steps/world.ts'
 import { isOn, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
+
+/*
+ * An agent never takes a sysctl back. A guard and a rollback restore those that still have Cilium's value. Source:
+ * Cilium 1.19.4 pkg/datapath/loader/base.go, pkg/datapath/linux/bandwidth/bandwidth.go, tools/sysctlfix/main.go.
+ */
 
 const restoreScript = shellFile(import.meta.url, './restore-sysctls.sh')
 

@@ -6,7 +6,13 @@ import type { Operation } from '../../engine/model.ts'
 import { type Facts, withNode } from '../facts/facts.ts'
 import type { World } from '../steps/world.ts'
 
-/** Where containerd looks for CNI files if K3s runs without flannel. docs/facts/k3s.md#cni-directories */
+/*
+ * The folders change at the restart that switches flannel off, and a node with empty ones is NotReady. Until then K3s
+ * ignores /etc/cni/net.d, so Cilium's file can be put there ahead. Source: K3s pkg/agent/templates/templates_linux.go,
+ * k3s#10869, #11497.
+ */
+
+/** Where containerd looks for CNI files if K3s runs without flannel. */
 export const defaultConfDir = '/etc/cni/net.d'
 export const defaultBinDir = '/opt/cni/bin'
 export const conflistName = '05-cilium.conflist'
@@ -92,7 +98,7 @@ interface CopyChange {
 
 /**
  * Copies K3s' portmap plugin to where containerd looks when K3s runs without flannel. Pods with host ports need it, and Cilium does not
- * bring it: docs/facts/cilium.md#host-ports
+ * bring it.
  */
 export const cniPortmap: Operation<Facts, World, { needed: boolean }, CopyChange> = {
   name: 'cni.portmap',

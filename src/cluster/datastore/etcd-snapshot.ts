@@ -13,7 +13,7 @@ interface SnapshotChange {
 
 /**
  * Saves an etcd snapshot and copies it to this machine, together with the server token that restoring it needs. K3s may exit with 0
- * although it saved nothing, so the file itself is checked: docs/facts/k3s.md#snapshots
+ * although it saved nothing, so the file itself is checked.
  */
 export const etcdSnapshot: Operation<Facts, World, { name: string }, SnapshotChange> = {
   name: 'etcd.snapshot',

@@ -5,7 +5,7 @@ import type { Family, Part } from '../facts/family.ts'
 import { pathSchema } from '../facts/names.ts'
 import type { Sections } from '../facts/sections.ts'
 
-/** A server's datastore: its etcd member, from its metrics and files, or SQLite. null on agents. docs/facts/k3s.md#etcd-health */
+/** A server's datastore: its etcd member, from its metrics and files, or SQLite. null on agents. */
 export const etcdSchema = z
   .object({
     /** Whether K3s uses embedded etcd: server/db/etcd/member/wal exists. */

@@ -7,7 +7,7 @@ import { hasEtcd } from './kind.ts'
 
 /**
  * Why etcd is not healthy, or null. Healthy: every member has a leader, votes, and is connected to all others. Read
- * from each member, because the API reports late (docs/facts/k3s.md#ready-is-stale-after-a-restart). Other datastores
+ * from each member, because the API reports late. Other datastores
  * have no members: only the API shows that they work.
  */
 export function datastoreProblem(facts: Facts): string | null {

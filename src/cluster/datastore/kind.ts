@@ -1,6 +1,6 @@
 import type { Facts } from '../facts/facts.ts'
 
-/** Where K3s keeps the API's objects (docs/facts/k3s.md#datastore). */
+/** Where K3s keeps the API's objects. */
 export type Datastore = 'etcd' | 'sqlite' | 'external'
 
 /** As K3s decides: etcd's files win over `datastore-endpoint`, and SQLite is what is left. */

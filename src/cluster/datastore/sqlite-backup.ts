@@ -9,6 +9,8 @@ import type { World } from '../steps/world.ts'
 import { checkSqliteFile } from './sqlite-file.ts'
 import { copyToken, requireToken } from './token.ts'
 
+// Recent changes are in state.db-wal, so a copy of state.db alone is no backup. K3s brings no sqlite3.
+
 const database = '/var/lib/rancher/k3s/server/db/state.db'
 const copies = '/var/lib/rancher/k3s/server/db/cni-migrate-copy'
 const copyScript = shellFile(import.meta.url, './copy-sqlite.sh')

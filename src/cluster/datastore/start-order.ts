@@ -1,6 +1,6 @@
 /**
  * Before it serves others, etcd compares its data with them. Servers that start at the same moment can wait 15 s for each other, more
- * than once (docs/facts/k3s.md#starting-k3s). So each starts when etcd on the one before runs. That takes two seconds, and no leader.
+ * than once. So each starts when etcd on the one before runs. That takes two seconds, and no leader.
  */
 
 import { MigrateError } from '../../base/errors.ts'
@@ -8,6 +8,11 @@ import type { TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { World } from '../steps/world.ts'
 import { hasEtcd } from './kind.ts'
+
+/*
+ * Three servers that started together were ready after 19 to 46 s in seven runs, and in turn after 19 to 25 s in five.
+ * Source: etcd server/etcdserver/corrupt.go; k3s#2316, #4752.
+ */
 
 /** Then a server starts all the same: as late as if it had waited for the others itself. */
 const longestMs = 20_000

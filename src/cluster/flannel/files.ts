@@ -1,4 +1,4 @@
-/** Files of flannel and its plugins: leases, caches, configuration. They stay when flannel is off (docs/facts/flannel.md#files). */
+/** Files of flannel and its plugins: leases, caches, configuration. They stay when flannel is off. */
 import { script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { flannelNetwork } from './names.ts'

@@ -1,4 +1,4 @@
-/** What flannel calls its interfaces and its network: docs/facts/flannel.md */
+/** What flannel calls its interfaces and its network. */
 
 export const flannelVxlan = 'flannel.1'
 export const flannelWireguard = 'flannel-wg'

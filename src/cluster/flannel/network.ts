@@ -2,6 +2,12 @@
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { flannelAnnotations, flannelVxlan, flannelWireguard } from './names.ts'
 
+/*
+ * flannel takes the first address of flannel-iface, or of the interface with the default route, and ignores node-ip.
+ * Cilium does not read its annotation public-ip-overwrite. Its WireGuard interfaces go when K3s stops; all others stay,
+ * and go on forwarding, also once flannel is off. Source: flannel 0.27.4 pkg/backend/, K3s pkg/agent/flannel/.
+ */
+
 export const backendNames = ['vxlan', 'host-gw', 'wireguard-native'] as const
 export type Backend = (typeof backendNames)[number]
 
@@ -14,7 +20,6 @@ interface Traits {
   overheadBytes: number
 }
 
-/** docs/facts/flannel.md#backends */
 export const backends: Readonly<Record<Backend, Traits>> = {
   vxlan: { type: 'vxlan', links: [flannelVxlan, 'flannel-v6.1'], overheadBytes: 50 },
   'host-gw': { type: 'host-gw', links: null, overheadBytes: 0 },
@@ -27,7 +32,7 @@ export const backendAnnotation = `${flannelAnnotations}backend-type`
 export const hasRunFlannel = (node: Facts['kube']['nodes'][number] | undefined): boolean =>
   node?.annotations[backendAnnotation] !== undefined
 
-/** The address at which flannel's other nodes reach this one. It need not be the InternalIP: docs/facts/flannel.md#other-addresses */
+/** The address at which flannel's other nodes reach this one. It need not be the InternalIP. */
 export const flannelAddress = ({ annotations }: Facts['kube']['nodes'][number], isIpv6 = false): string | undefined =>
   annotations[`${flannelAnnotations}${isIpv6 ? 'public-ipv6' : 'public-ip'}`] || undefined
 

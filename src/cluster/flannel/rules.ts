@@ -3,10 +3,12 @@ import { isInCidr } from '../facts/cidr.ts'
 import type { OwnRules, RuleFinder } from '../netfilter/removal.ts'
 import { chainNames, type Rule, type Ruleset, rulesOf, tablesOf, wordsOf } from '../netfilter/ruleset.ts'
 
+// flannel puts missing rules back every 50 to 60 s. Source: flannel 0.27.4 pkg/trafficmngr/iptables/iptables.go.
+
 const flannelChains: Readonly<Record<string, string>> = { filter: 'FLANNEL-FWD', nat: 'FLANNEL-POSTRTG' }
 
 /**
- * flannel's chains, and the single rules of its older versions. docs/facts/flannel.md#rules
+ * flannel's chains, and the single rules of its older versions.
  * @param clusterCidr K3s' cluster-cidr. A dual-stack cluster has two, with a comma.
  */
 export const flannelRules =

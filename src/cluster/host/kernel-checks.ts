@@ -5,9 +5,22 @@ import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { about, onEachNode, readAgain } from '../steps/finding.ts'
 import { installAdvice } from './programs.ts'
 
+/*
+ * Source: Cilium's system requirements of each release. 1.13.9 ran without CRYPTO_USER_API_HASH and SCHEDSTATS, so
+ * these are only notes.
+ *
+ * Without BTF, which no file can add, 1.20.2 loads no programs and 1.20.0 fails with bpf.masquerade (cilium#48778,
+ * #47718).
+ *
+ * Without /sys/fs/bpf on the host, the maps go with the agent's pod, and a restart can cut the node off (cilium#28755).
+ *
+ * Strict rp_filter drops Cilium's packets. Its file in /etc/sysctl.d loses to one that sorts later (cilium#10645,
+ * #20072).
+ */
+
 /**
  * The kernel that each Cilium release needs, and the build from which RHEL 8's kernel 4.18 has the same features (8.6 is build 372,
- * 8.10 is build 553): docs/facts/cilium.md#kernel
+ * 8.10 is build 553).
  */
 const needs = [
   { from: '1.18.0', kernel: '5.10.0', rhelBuild: 553 },
@@ -61,7 +74,7 @@ export function kernelVersion(facts: Facts, { cilium }: Inventory): Finding[] {
   })
 }
 
-/** Without these, no agent starts, or no packet gets through the tunnel: docs/facts/cilium.md#kernel-options */
+/** Without these, no agent starts, or no packet gets through the tunnel. */
 const essential = [
   'BPF',
   'BPF_SYSCALL',
@@ -96,7 +109,7 @@ function modulesAdvice(node: NodeFacts): string {
   return `if the kernel was upgraded, reboot ${node.name}. Otherwise install the package with the modules of ${kernel}`
 }
 
-/** Cilium 1.20 fails without BTF. Earlier releases read no kernel types: docs/facts/cilium.md#btf */
+/** Cilium 1.20 fails without BTF. Earlier releases read no kernel types. */
 export const needsBtf = (version: string): boolean => semver.gte(version, '1.20.0-0')
 
 export function kernelHasBtf(facts: Facts, { cilium }: Inventory): Finding[] {
@@ -175,10 +188,7 @@ export function cgroupV2(facts: Facts): Finding[] {
   )
 }
 
-/**
- * Strict reverse path filtering drops Cilium's packets. Cilium turns it off in 99-zzz-override_cilium.conf:
- * docs/facts/cilium.md#reverse-path-filter
- */
+/** Cilium turns strict reverse path filtering off in 99-zzz-override_cilium.conf. */
 export function rpFilter(facts: Facts, { cilium }: Inventory): Finding[] {
   const isByHand =
     Object(Object(cilium.wanted?.values).sysctlfix).enabled === false ||

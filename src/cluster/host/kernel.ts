@@ -3,8 +3,7 @@ import { shellFile } from '../../base/shell-file.ts'
 import type { Family } from '../facts/family.ts'
 
 /**
- * The kernel's options, file systems, settings and drivers that Cilium depends on
- * (docs/facts/cilium.md#what-nodes-need).
+ * The kernel's options, file systems, settings and drivers that Cilium depends on.
  */
 export const kernelSchema = z.object({
   /** As `uname -m` prints it. */

@@ -15,12 +15,12 @@ export const hostOrders = {
     z.object({ files: z.array(z.string()).readonly(), kept: z.array(z.string()).readonly() }),
     nothing,
   ),
-  /** The copy of Cilium's direct routes that stands in while an agent starts: docs/facts/stages.md#while-an-agent-starts */
+  /** The copy of Cilium's direct routes that stands in while an agent starts. */
   'copy-routes': plain,
   'drop-copied-routes': plain,
   /** Takes the programs that serve Services off the node's devices. */
   'free-devices': plain,
-  /** Makes every running pod one of this CNI network, with portmap's rules for its host ports: docs/facts/stages.md#host-ports */
+  /** Makes every running pod one of this CNI network, with portmap's rules for its host ports. */
   'portmap-again': order(z.object({ network: z.string() }), nothing),
   /** The running pods that were moved in place, by whether they have Cilium's MTUs and routes. Changes nothing. */
   'look-at-moved': order(nothing, z.object({ like: z.array(z.string()), unlike: z.array(z.string()) })),

@@ -3,7 +3,16 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { about } from '../steps/finding.ts'
 
-/** The programs that every run uses, and their packages. K3s brings most of them: docs/facts/ssh.md#programs */
+/*
+ * Rules are read with the host's iptables, unless that is older than 1.8.8 and hides matches (kubernetes#112477), and
+ * written with the one that K3s uses. BusyBox's ip prints no JSON, and Ubuntu 24.04's garbles a VXLAN's
+ * (runner-images#13669).
+ *
+ * Our units start with /usr/bin/env. With SELinux, one that starts a shell is initrc_t, whose ip and iptables may not
+ * open our files. Read in CentOS Stream 9's policy.
+ */
+
+/** The programs that every run uses, and their packages. K3s brings most of them. */
 const always = {
   bash: 'bash',
   gzip: 'gzip',

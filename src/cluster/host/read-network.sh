@@ -3,7 +3,7 @@
 # shellcheck disable=SC2154,SC2086 # the prelude sets `bundled`, and network.ts `link_kinds`, which is several words
 
 links_by_kind() { printf 'link show type %s\n' $link_kinds | ip -j -batch -; }
-# The host's ip may crash when it prints the details of a VXLAN (docs/facts/ssh.md#programs).
+# The host's ip may crash when it prints the details of a VXLAN.
 ip_of_k3s() { if [ -x "$bundled/ip" ]; then "$bundled/ip" "$@"; else ip "$@"; fi; }
 
 emit network.links ip -j addr show

@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# The sysctls of a node that Cilium's agent and its init containers set (docs/facts/cilium.md#sysctls). Functions only.
+# The sysctls of a node that Cilium's agent and its init containers set. Functions only.
 
 # Prints `NAME VALUE`, with names as the program sysctl has them. Changes nothing.
 # Of disable_ipv6, Cilium writes `all`, and the kernel passes that on. Writing `all` back would take the addresses off

@@ -6,7 +6,7 @@ import { networks, orders } from './orders.ts'
 
 export type Network = (typeof networks)[number]
 
-/** A node's part in moving running pods (docs/facts/handover.md). null: no run is doing that. */
+/** A node's part in moving running pods (docs/design.md#the-move-in-place). null: no run is doing that. */
 export const handoverSchema = z
   .object({
     keeperRuns: z.boolean(),

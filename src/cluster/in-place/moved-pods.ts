@@ -1,4 +1,4 @@
-/** Pods that were moved in place keep flannel's veth. It must be as Cilium's own (docs/facts/handover.md#a-moved-pod). */
+/** Pods that were moved in place keep flannel's veth. It must be as Cilium's own (docs/after-the-move.md#moved-pods). */
 import { z } from 'zod'
 import { CommandFailedError } from '../../access/ssh/errors.ts'
 import { FailedError } from '../../base/errors.ts'

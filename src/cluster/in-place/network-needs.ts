@@ -1,4 +1,4 @@
-/** What pods have on flannel and lose on Cilium, where no probe would notice (docs/facts/cilium.md#pods-with-special-needs). */
+/** What pods have on flannel and lose on Cilium, where no probe would notice. */
 import semver from 'semver'
 import { bandwidthLimit } from '../../access/kube/facts.ts'
 import type { Finding } from '../../engine/model.ts'
@@ -8,6 +8,8 @@ import { backendOf } from '../flannel/network.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
 import { about, firstFew, unlessUnused } from '../steps/finding.ts'
 import { valueAt } from '../values/value-checks.ts'
+
+// Read in Cilium 1.19.4 and in reports, not tried: cilium#15824 and #36351 for limits, sini/nix-config#108 for gluetun.
 
 type Pod = Facts['kube']['pods'][number]
 

@@ -1,9 +1,15 @@
-/** The times of a switch, from what was measured on its nodes. Pure. The reasons: docs/facts/handover.md#time */
+/** The times of a switch, from what was measured on its nodes. Pure. The reasons: README.md#time */
 import { duration } from '../../base/duration.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import type { Network } from './facts.ts'
+
+/*
+ * Just before a switch, each node's round trip is measured in turn, and then on all at once how long it takes to read
+ * its connections. Both answers have the node's uptime, and an answer can only be late, so the less late one gives its
+ * clock.
+ */
 
 /** A node that takes longer to answer counts as lost. */
 export const answerMs = { least: 5_000, most: 8_000 }

@@ -1,4 +1,4 @@
-/** What the move uses of Cilium and Cilium does not promise is tried on the cluster: docs/facts/handover.md#what-is-tried */
+/** What the move uses of Cilium and Cilium does not promise is tried on the cluster: docs/design.md#what-is-tried */
 import { FailedError } from '../../base/errors.ts'
 import { linesOf } from '../../engine/gate-step.ts'
 import { type Finding, isBlocking, type Operation } from '../../engine/model.ts'

@@ -14,6 +14,11 @@ import { handoverOf, type Network, withHandover } from './facts.ts'
 import { flannelRoutes, type Layout, layoutSchema, pinnedRoutes, routerOf, routeText, standByOrder } from './layout.ts'
 import { type Telling, tell } from './program.ts'
 
+/*
+ * The keeper sleeps until something changes. It asks the API every second while a lease holds, and in a run of 0.12.0
+ * or earlier. With iptables-legacy, which tells nobody of a change, and while something fails, it looks every 1 to 3 s.
+ */
+
 const readKeeper = shellFile(import.meta.url, './read-keeper.sh')
 const timeoutMs = 60_000
 

@@ -1,4 +1,4 @@
-/** Running pods go from flannel to Cilium, with their interfaces and addresses (docs/facts/handover.md). */
+/** Running pods go from flannel to Cilium, with their interfaces and addresses (docs/design.md#the-move-in-place). */
 
 import { bind } from '../../engine/model.ts'
 import { agentsHealthy } from '../cilium/agent-checks.ts'

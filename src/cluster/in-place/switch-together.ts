@@ -13,6 +13,12 @@ import type { Answer, Given, OrderName } from './orders.ts'
 import { answerMs, type NodePace, type Timing, timingOf, whyTooSlow } from './pace.ts'
 import { NoKeeperError, tell } from './program.ts'
 
+/*
+ * Nodes on different networks don't reach each other: kube-router sees half of each connection, and drops it as
+ * invalid. A switch replaces routes and filters, and no interface: a burst of those crashes K3s' flannel
+ * (flannel#2549).
+ */
+
 const renewEveryMs = 2_000
 /** For a node that has just failed: the others wait for it. */
 const secondChanceMs = 1_000

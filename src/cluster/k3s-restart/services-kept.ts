@@ -1,6 +1,6 @@
 /**
- * Up to Kubernetes 1.34, a restarted kubelet reports pods as not ready until it has probed them
- * (docs/facts/k3s.md#ready-is-stale-after-a-restart). A Service whose pods are all on that node would refuse every client. So it
+ * Up to Kubernetes 1.34, a restarted kubelet reports pods as not ready until it has probed them.
+ * A Service whose pods are all on that node would refuse every client. So it
  * publishes them regardless: only during that restart, and only while it has no other pod, which must get no client too early.
  */
 import semver from 'semver'
@@ -14,6 +14,11 @@ import type { Facts } from '../facts/facts.ts'
 import { hasEnded } from '../pods/readiness.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
+
+/*
+ * Source: kubernetes#100277; the gate ChangeContainerStatusOnKubeletRestart is off from 1.35 on. A new kubelet waits
+ * for a random part of a probe's period first: up to 2 s for K3s' CoreDNS, and 10 s for its Traefik.
+ */
 
 type Service = KubeFacts['services'][number]
 

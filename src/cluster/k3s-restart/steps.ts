@@ -76,7 +76,7 @@ export const k3sSteps = {
     // One outage, announced where it begins. It ends when start-servers is through.
     outage: {
       what: 'the Kubernetes API and everything that needs it; running pods still talk to each other',
-      // docs/measurements.md#what-a-plan-announces
+      // docs/measurements.md#other-moves
       expectedMs: 90_000,
       lasts: {
         targets: stopsTheApi(facts, serversOf(inventory).length),

@@ -17,6 +17,14 @@ import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { keepServices, losesBackends, releaseServices } from './services-kept.ts'
 
+/*
+ * After a restart, a Node's Ready and the old process's leases still look fresh. Timed on one server, in s: 11 the API
+ * answers, 17 the first heartbeat, 19 CoreDNS is not ready for a moment, 27 the second heartbeat, 30 the controller
+ * manager updates Services. Meanwhile a node keeps its rules for Services, also a refusal. So the next node restarts
+ * only after a new heartbeat and a renewal by the controller manager. Port 6443 and /ping answer even without quorum:
+ * only /readyz counts.
+ */
+
 async function stop(world: World, target: string, unit: string, task: TaskContext): Promise<void> {
   await mustWrite(world.nodes.get(target), ['systemctl', 'stop', unit], task.remainingMs())
 }
@@ -31,7 +39,7 @@ async function waitForStop(world: World, target: string, name: string, task: Tas
 
 /**
  * Restarts K3s, or starts it where it is stopped. It does not wait: after a full stop a server is ready only when a
- * second one is up, so a blocking start of the first would never end (docs/facts/k3s.md#starting-k3s).
+ * second one is up, so a blocking start of the first would never end.
  */
 async function restart(world: World, target: string, unit: string): Promise<void> {
   await mustWrite(world.nodes.get(target), ['systemctl', 'restart', '--no-block', unit], 30_000)
@@ -49,7 +57,7 @@ const unitUsed = z.object({ unit: k3sUnitSchema })
 
 /**
  * Stops K3s. Pods, links and rules stay (KillMode=process). The unit is then `failed` rather than `inactive`, because
- * flannel ends K3s with an error (docs/facts/k3s.md#stopping-k3s).
+ * flannel ends K3s with an error.
  */
 export const k3sStopped: Operation<Facts, World, undefined, UnitChange> = {
   name: 'k3s.stopped',
@@ -203,7 +211,7 @@ function flagProblem(facts: Facts, target: string, { flannel }: RestartChange): 
 
 /**
  * Restarts K3s of one node while the others run. It waits for all etcd members to vote before the restart, and for a
- * healthy cluster after it (P4). Running pods are not touched (docs/facts/k3s.md#stopping-k3s).
+ * healthy cluster after it (P4). Running pods are not touched.
  */
 async function restartAlone(world: World, target: string, change: RestartChange, task: TaskContext): Promise<void> {
   await waitFor(world, task, 'the datastore to be healthy before the restart', async () =>
@@ -239,8 +247,7 @@ async function waitForRestart(world: World, target: string, change: RestartChang
 /**
  * When K3s is active, its leases still look fresh, but they are the old process's. Soon after its first heartbeat, the new kubelet
  * reports pods as not ready for a moment. A node whose K3s stops just then refuses their Services until it is back. So this waits for
- * the second heartbeat where a Service would notice, and for the controller that updates Services
- * (docs/facts/k3s.md#ready-is-stale-after-a-restart).
+ * the second heartbeat where a Service would notice, and for the controller that updates Services.
  */
 function newLeases(target: string, { isLast }: RestartChange) {
   // The first renewal may be the old process's, and may have the time of another server.

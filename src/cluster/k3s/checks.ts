@@ -12,6 +12,15 @@ import { knownK3sFaults } from './known-faults.ts'
 import { isStopped } from './unit.ts'
 import { virtualApiAddresses } from './virtual-address.ts'
 
+/*
+ * kube-proxy with nftables: one move in place and its rollback ran with it, and lost no open connection. Its NAT chains
+ * have the priority of iptables' table nat, and the one that was made last runs first, so a boot can change the order.
+ * It has no KUBE-FORWARD, and its tables would stay when Cilium replaces it.
+ *
+ * egress-selector-mode `pod` finds a pod's node by the node's range, and `cluster` reaches only cluster-cidr
+ * (k3s#5857).
+ */
+
 /**
  * The inventory lists all nodes of the cluster, with their roles. A node that is missing would keep flannel.
  * @param missing the level of that finding
@@ -61,7 +70,7 @@ export function k3sRunning(facts: Facts): Finding[] {
   return orFine(findings, check, 'yes')
 }
 
-/** The move stops K3s, and pods must go on meanwhile (docs/facts/k3s.md#unit-file). */
+/** The move stops K3s, and pods must go on meanwhile. */
 export function containersSurviveStop(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map(({ name, unit }) => {
     const here = about('k3s-stop-keeps-containers', 'containers keep running when K3s stops').on(name)
@@ -130,7 +139,6 @@ export function containerdOwn(facts: Facts): Finding[] {
   })
 }
 
-/** docs/facts/k3s.md#kube-proxy-with-nftables */
 const whyNot: Readonly<Record<string, string>> = {
   ipvs: 'Beside Cilium, NodePorts then do not reach pods on other nodes (cilium#18610)',
   nftables:
@@ -199,7 +207,7 @@ export function k3sInPath(facts: Facts): Finding[] {
   return orFine(found, check, 'yes')
 }
 
-/** In the modes `pod` and `cluster` the API server does not reach Cilium's pods (docs/facts/k3s.md#egress-selector). */
+/** In the modes `pod` and `cluster` the API server does not reach Cilium's pods. */
 export function egressSelector(facts: Facts): Finding[] {
   const here = about('api-reaches-pods', 'the API server can reach pods of Cilium')
   const server = Object.values(facts.nodes).find((node) => node.unit.role === 'server')
@@ -258,8 +266,8 @@ export function localApi(facts: Facts, inventory: Inventory): Finding[] {
 }
 
 /**
- * Without node-ip, a K3s that starts beside Cilium may take the address of cilium_host for its own
- * (docs/facts/cilium.md#node-address). With only one address on the uplink there is nothing to confuse.
+ * Without node-ip, a K3s that starts beside Cilium may take the address of cilium_host for its own.
+ * With only one address on the uplink there is nothing to confuse.
  */
 export function nodeIpSet(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map(({ name, k3s, network }) => {

@@ -3,6 +3,11 @@ import { FailedError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import { type Flag, fullName, judged, takesValue, unsupported, useOf } from './known-flags.ts'
 
+/*
+ * Drop-ins end in .yaml or .yml, sort byte by byte, and are read also without config.yaml. --config and K3S_CONFIG_FILE
+ * move both. A key that ends in + adds to a list. Source: K3s pkg/configfilearg/parser.go.
+ */
+
 /** A word of a command line, and the file that it is in. */
 export interface Word {
   text: string
@@ -40,7 +45,7 @@ interface Flags {
 
 /**
  * The value of each flag, and the file that wins for it. The strongest first: arguments, drop-ins, config.yaml,
- * environment, default (docs/facts/k3s.md#flag-precedence). An agent has a server-only flag only when a file sets it.
+ * environment, default. An agent has a server-only flag only when a file sets it.
  */
 export function effectiveFlags(sources: FlagSources): Flags {
   const given = new Map<string, Given[]>()

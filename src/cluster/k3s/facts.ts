@@ -24,7 +24,7 @@ type TextFile = z.infer<typeof textFileSchema>
 /** `from`: path of the file that sets the flag, or `default`. */
 const flagSchema = z.object({ value: z.string(), from: z.string() })
 
-/** K3s as installed on the node (docs/facts/k3s.md). */
+/** K3s as installed on the node. */
 export const k3sSchema = z.object({
   version: z.string(),
   /** By path: the unit, its drop-ins and environment files, config.yaml, config.yaml.d/*. */
@@ -96,7 +96,7 @@ function variables(show: string, files: Record<string, TextFile>, fragmentPath: 
   })
 }
 
-/** Without flannel K3s writes no CNI section, and containerd uses its defaults (docs/facts/k3s.md#cni-directories). */
+/** Without flannel K3s writes no CNI section, and containerd uses its defaults. */
 function cniDirs(sections: Sections): K3sFacts['cni'] {
   const section = sections.optional('k3s.cni') ?? ''
   const value = (key: string) =>
@@ -167,8 +167,7 @@ export const bundledCni = {
 
 /**
  * Whether the running K3s runs flannel. Its files may have changed since it started, so containerd's configuration is
- * asked: K3s writes it at each start, and without flannel it leaves the CNI section out
- * (docs/facts/k3s.md#cni-directories).
+ * asked: K3s writes it at each start, and without flannel it leaves the CNI section out.
  */
 export const runsFlannel = ({ k3s }: Pick<NodeFacts, 'k3s'>): boolean => k3s.cni.confDir !== defaultConfDir
 

@@ -8,6 +8,13 @@ import { asArguments, defaultConfig } from './flag-edits.ts'
 import { k3sFlags } from './flags.ts'
 import { unsupported } from './known-flags.ts'
 
+/*
+ * Servers compare their critical flags only when one joins, and never disable-kube-proxy. So a rolling change works. An
+ * agent asks one server for them, once, when it starts: so all servers change first. Source: K3s
+ * pkg/cluster/bootstrap.go, pkg/agent/config/config.go; k3s#3142, #5999. cluster-cidr can't change on a running cluster
+ * (k3s#2603, #3967).
+ */
+
 export const serversOf = (facts: Facts) => Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server')
 
 /** Where a server's flag is set, as advice says it. */
@@ -18,7 +25,7 @@ export function onServers(facts: Facts): string {
 
 /**
  * K3s compares most of these flags only when a server joins the cluster, and disable-kube-proxy never. So a difference
- * can stay unnoticed for long (docs/facts/k3s.md#flags-that-must-match).
+ * can stay unnoticed for long.
  */
 const sameOnAllServers = [
   'flannel-backend',
@@ -76,7 +83,7 @@ function joined(args: readonly string[]): string[] {
 
 /**
  * With a change of these, a restart takes the CNI or the Services away, starts flannel or kube-router under another CNI,
- * or K3s does not start (docs/facts/k3s.md#cluster-range).
+ * or K3s does not start.
  */
 const harmfulAtRestart = (key: string, value: string | undefined, runningBackend: string | undefined) =>
   (key === 'flannel-backend' && value === 'none') ||
@@ -113,7 +120,7 @@ export function flagsInForce(facts: Facts): Finding[] {
   })
 }
 
-/** With a server-only flag in its files an agent does not start again (docs/facts/k3s.md#server-only-flags). */
+/** With a server-only flag in its files an agent does not start again. */
 export function agentFlags(facts: Facts): Finding[] {
   const check = about('k3s-flags-of-agents', 'agents have no server-only flags')
   const found = Object.values(facts.nodes)

@@ -13,7 +13,7 @@ export const isOwnDropIn = (path: string): boolean => path.endsWith(ownEnding)
 
 /**
  * A drop-in of our own, beside the configuration file that K3s reads. It needs no config.yaml, and wins because its name
- * sorts last (docs/facts/k3s.md#flag-precedence).
+ * sorts last.
  * @param present paths of K3s' files
  */
 export function dropInPath(config = defaultConfig, present: readonly string[] = []): string {
@@ -57,7 +57,7 @@ export function editYaml(text: string, { key, value }: FlagEdit, path: string): 
 
 /**
  * Sets an argument in a unit's ExecStart, and changes no other byte. Understands `--key=old`, the same in quotes, and
- * the two lines that install.sh writes (docs/facts/k3s.md#unit-file).
+ * the two lines that install.sh writes.
  */
 export function editUnit(text: string, { key, value }: FlagEdit, path: string): string {
   const joined = new RegExp(`(^|[\\s'"])(--${key}=)([^\\s'"\\\\]*)`, 'gm')

@@ -52,7 +52,7 @@ interface FileEdit {
  * Sets K3s flags on a server, in a drop-in of our own: it still wins when Terraform or Ansible writes config.yaml again.
  * Arguments win over every file, so a flag that is an argument is edited in the unit.
  * Not for agents: they get these flags from a server when they start, and with a server-only
- * flag in their files they do not start (docs/facts/k3s.md#server-only-flags).
+ * flag in their files they do not start.
  */
 export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
   name: 'k3s.flags',

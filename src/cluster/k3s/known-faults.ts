@@ -1,4 +1,4 @@
-/** Releases of K3s with faults that matter to a move: docs/facts/versions.md#known-faults */
+/** Releases of K3s with faults that matter to a move: docs/versions.md#known-faults */
 import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import { hasEtcd } from '../datastore/kind.ts'

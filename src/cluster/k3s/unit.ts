@@ -6,6 +6,11 @@ import type { Family } from '../facts/family.ts'
 import { k3sUnitSchema } from '../facts/names.ts'
 import { splitWords } from '../netfilter/ruleset.ts'
 
+/*
+ * INSTALL_K3S_NAME changes the unit's name, so only the word after the program proves the role. Source: K3s'
+ * install.sh.
+ */
+
 /** K3s' systemd unit. It is a separate family, because it is read again and again while K3s stops and starts. */
 export const unitSchema = z.object({
   /** `k3s`, `k3s-agent`, or a name that INSTALL_K3S_NAME gave it. */

@@ -1,6 +1,12 @@
-/** Pods that need Services translated in their packets, and not when a program connects (docs/facts/cilium.md#services-of-pods). */
+/** Pods that need Services translated in their packets, and not when a program connects. */
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../facts/facts.ts'
+
+/*
+ * Without kube-proxy, Cilium translates at connect, so open connections of pods to Services end when it takes over.
+ * With socketLB.hostNamespaceOnly it does that only for the node's own programs. Source: Cilium 1.18 bpf/bpf_lxc.c,
+ * bpf/bpf_sock.c.
+ */
 
 type Kind = readonly [what: string, isOne: (pod: KubePod) => boolean]
 

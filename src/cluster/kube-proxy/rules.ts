@@ -2,7 +2,6 @@
 import type { RuleFinder } from '../netfilter/removal.ts'
 import { chainNames, tablesOf } from '../netfilter/ruleset.ts'
 
-/** docs/facts/k3s.md#kube-proxys-rules */
 const kubeProxyChain =
   /^KUBE-(SERVICES|EXTERNAL-SERVICES|NODEPORTS|FORWARD|PROXY-(FIREWALL|CANARY)|(SVC|SVL|SEP|EXT|FW|XLB)-[A-Z2-7]{16})$/
 /** Before Kubernetes 1.28 the kubelet writes these too, and writes them again. Alone they do nothing. */

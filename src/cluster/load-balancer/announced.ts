@@ -1,7 +1,7 @@
 /**
  * Who answers ARP for the addresses. One program stops before the other begins. Both run all the while and only their settings
  * change, because a speaker takes seconds to stop and to start. Every node serves every address, so a client that knows a node's MAC
- * address notices nothing (docs/facts/load-balancer.md).
+ * address notices nothing.
  */
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import { FailedError, messageOf } from '../../base/errors.ts'
@@ -16,6 +16,14 @@ import { ciliumOperator, formerAnnotation, kinds, type Named, titleOf } from './
 import { areThere, asCreated, createAll, deleteAll, policyObjects, withCreated } from './objects.ts'
 import { readAnnounced, readServices } from './read.ts'
 import { existing, type Switched, switchOff, switchOn } from './switched.ts'
+
+/*
+ * Read in MetalLB 0.15.3: a speaker follows a changed advertisement at once, and deletes its ServiceL2Status after it
+ * has stopped answering. One that has just started knows only itself, so two can answer.
+ *
+ * Read in Cilium 1.19.4: agents elect a node for each Service, wherever its pods are, so two Services with one address
+ * can get two nodes. The winner sends one gratuitous ARP, and stops answering when its policy is deleted.
+ */
 
 interface AnnouncedChange {
   /** MetalLB's. */

@@ -1,4 +1,4 @@
-/** MetalLB's pools and advertisements in Cilium's terms. The differences: docs/facts/load-balancer.md */
+/** MetalLB's pools and advertisements in Cilium's terms. */
 import type { LabelSelector } from '../../access/kube/policy-spec.ts'
 import { isInRanges } from '../../base/address-range.ts'
 import type { Facts } from '../facts/facts.ts'

@@ -59,7 +59,7 @@ export const rangesOf = (texts: readonly string[], avoidsEdges: boolean): Addres
 
 export const byTitle = (a: Named, b: Named): number => (titleOf(a) < titleOf(b) ? -1 : 1)
 
-/** When a policy is created, Cilium announces Services of other classes too (docs/facts/load-balancer.md#cilium). */
+/** When a policy is created, Cilium announces Services of other classes too. */
 export const leftToItsClass = (service: BalancedService): Placed => ({
   service,
   addresses: [],

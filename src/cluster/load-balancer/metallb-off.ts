@@ -6,6 +6,11 @@ import { removalOf } from './keepers.ts'
 import { titleOf } from './names.ts'
 import { type Switched, switchOff, switchOn, waitUntilReady, waitUntilStopped } from './switched.ts'
 
+/*
+ * When MetalLB's controller stops, the Services keep their addresses. So they do when K3s deletes ServiceLB's
+ * DaemonSets.
+ */
+
 export const workloadsOf = ({ namespace, controller, speaker }: MetalLb): Switched[] => [
   ...(controller === null ? [] : [{ kind: 'Deployment', namespace, name: controller.name } as const]),
   { kind: 'DaemonSet', namespace, name: speaker.name },

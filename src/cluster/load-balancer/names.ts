@@ -1,4 +1,4 @@
-/** The kinds and keys of MetalLB and Cilium, and the marks that a run leaves (docs/facts/load-balancer.md). */
+/** The kinds and keys of MetalLB and Cilium, and the marks that a run leaves. */
 import type { KindRef } from '../../access/kube/api.ts'
 
 const ofMetalLb = (kind: string): KindRef => ({ apiVersion: 'metallb.io/v1beta1', kind })

@@ -1,6 +1,6 @@
 /**
  * Cilium's pools. Its operator acts on each pool at once: with the first it takes every address outside that pool away, and with a
- * deleted one all inside it. So it is stopped while pools come or go (docs/facts/load-balancer.md#cilium).
+ * deleted one all inside it. So it is stopped while pools come or go.
  */
 import { z } from 'zod'
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
@@ -16,6 +16,11 @@ import { ciliumOperator, kinds, titleOf } from './names.ts'
 import { areThere, asCreated, createAll, deleteAll, poolObjects, withCreated } from './objects.ts'
 import { readServices } from './read.ts'
 import { existing, type Switched, switchOff, switchOn, waitUntilReady, waitUntilStopped } from './switched.ts'
+
+/*
+ * Read in Cilium 1.19.4 operator/pkg/lbipam/: LB-IPAM sleeps until the first pool exists. It keeps a Service's address
+ * if a pool that selects the Service has it. An operator that starts without pools touches none.
+ */
 
 interface PoolsChange {
   pools: KubeObject[]

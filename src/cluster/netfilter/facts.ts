@@ -4,6 +4,15 @@ import type { Family, Part } from '../facts/family.ts'
 import type { Sections } from '../facts/sections.ts'
 import { isEmpty, normalise, parse, print, type Ruleset, rulesOf, tablesOf, targetOf } from './ruleset.ts'
 
+/*
+ * While another program writes, iptables-nft-save 1.8.9 can exit with 0 and print chains twice, or lack rules: 6 to 17
+ * % of the reads beside a writer in a loop. The first is seen and read again. The second leaves no sign, so a guard
+ * reads until two reads agree.
+ *
+ * Both backends apply, and each program sees only one. An older program can lose parts of a newer one's rules
+ * (k3s#8795).
+ */
+
 /** The four rule sets that a node can have at the same time. */
 export const rulesetNames = ['ip-nft', 'ip-legacy', 'ip6-nft', 'ip6-legacy'] as const
 export type RulesetName = (typeof rulesetNames)[number]
@@ -15,7 +24,7 @@ export const netfilterSchema = z.object({
   /** The backend of the node's own `iptables`. */
   defaultBackend: z.enum(['nft', 'legacy']).nullable(),
   ipsets: z.string(),
-  /** Packets that kube-router's REJECT rules counted. Each sync starts again at 0: docs/facts/kube-router.md#sync */
+  /** Packets that kube-router's REJECT rules counted. Each sync starts again at 0. */
   rejected: z.number().exactOptional(),
   /** Names of nftables tables that iptables does not show. */
   nftTables: z.array(z.string()),

@@ -1,6 +1,6 @@
 # shellcheck shell=sh
 # Chooses between the host's and K3s' programs for rules and sets. Functions only; changes nothing.
-# Each prints the program's path, and fails when the node has none. See docs/facts/ssh.md#programs.
+# Each prints the program's path, and fails when the node has none.
 # xtables_saver NAME   NAME is a rule set: ip-nft, ip-legacy, ip6-nft, ip6-legacy. For writing: restorer.sh
 # ipset_program
 

@@ -1,6 +1,11 @@
 import { FailedError } from '../../base/errors.ts'
 import { chainsOf, type Rule, type Ruleset, rulesOf, type Table, tablesOf, targetOf } from './ruleset.ts'
 
+/*
+ * Deleting one of 20,000 rules took 130 ms with iptables-nft, and all in one batch 162 ms. K3s' advice, iptables-save |
+ * grep -v, leaves the pods' chains, and loses what others write meanwhile.
+ */
+
 /** What belongs to one program in one table. */
 export interface OwnRules {
   readonly table: string
@@ -68,7 +73,7 @@ function oneLine(text: string): string {
 
 /**
  * Input for `iptables-restore -w --noflush` that removes these chains and rules and touches nothing else. Each table is one atomic
- * transaction: if a line fails, the table stays as it was. docs/facts/kube-router.md#removing-its-rules
+ * transaction: if a line fails, the table stays as it was.
  */
 export function removalScript(removal: Removal): string {
   return inOrder(removal)

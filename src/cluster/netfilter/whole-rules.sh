@@ -1,7 +1,6 @@
 # shellcheck shell=sh
 # whole_rules PROGRAM ARGUMENT...  prints what an iptables-save prints. Changes nothing.
-# While another program writes rules, it may print a chain twice, and exit with 0. Then it runs again:
-# docs/facts/kube-router.md#torn-reads
+# While another program writes rules, it may print a chain twice, and exit with 0. Then it runs again.
 
 whole_rules() (
   until_s=''

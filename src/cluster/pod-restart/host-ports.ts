@@ -1,6 +1,6 @@
 /**
  * portmap finds a sandbox's rule by the name of its network. A pod that moves is deleted under the other network's name, so its
- * rule stays, and stands before the rule of its new sandbox (docs/facts/flannel.md#host-port-rules).
+ * rule stays, and stands before the rule of its new sandbox.
  */
 import type { TaskContext } from '../../engine/model.ts'
 import { type HostPort, hostPortsOf, hostPortsOfSandboxes } from '../cleanup/owners.ts'

@@ -6,6 +6,8 @@ import type { Facts } from '../facts/facts.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 
+// The kind CiliumNodeConfig exists once the operator has run. The migration guide's v2alpha1 is gone in 1.20.
+
 const kind = { apiVersion: 'cilium.io/v2', kind: 'CiliumNodeConfig' }
 const name = 'cni-migrate'
 const namespace = 'kube-system'
@@ -16,8 +18,7 @@ interface NodeConfigChange {
 }
 
 /**
- * On nodes with the label, the agent writes its CNI configuration and renames all others. Elsewhere it leaves them alone
- * (docs/facts/cilium.md#ciliumnodeconfig).
+ * On nodes with the label, the agent writes its CNI configuration and renames all others. Elsewhere it leaves them alone.
  */
 const object = (chainingMode: string) => ({
   ...kind,

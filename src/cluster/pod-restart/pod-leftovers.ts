@@ -1,6 +1,6 @@
 /**
  * What deleted pods leave on a node when the CNI changed in between. containerd deletes a pod by the CNI configuration
- * of the moment, so the other network's plugins never clean up (docs/facts/k3s.md#pods-deleted-after-the-cni-changed).
+ * of the moment, so the other network's plugins never clean up.
  */
 
 import { mustWrite, script } from '../../access/ssh/run.ts'
@@ -14,6 +14,8 @@ import type { NodeFacts } from '../facts/facts.ts'
 import { containerOfFlannelFile, forgetContainers } from '../flannel/files.ts'
 import type { SandboxesFacts } from '../pods/containerd.ts'
 import type { World } from '../steps/world.ts'
+
+// Source: containerd/go-cni cni.go. A stale rule for port 80 can lead to a pod that is gone (rke#3440).
 
 /**
  * Ids of containers that no longer exist, but have files of flannel's plugins.

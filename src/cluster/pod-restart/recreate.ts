@@ -17,6 +17,13 @@ import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { withHostPortsFollowing } from './host-ports.ts'
 
+/*
+ * Only the sandbox's `pause` is ended: the kubelet then ends the containers gracefully. crictl stopp kills them at
+ * once, and took DNS down for 22 s against 2 s. With shareProcessNamespace, the kernel ends all with `pause` (not
+ * tried). The pod stays in its Services meanwhile, because the kubelet computes Ready from the containers, and
+ * overwrites any other status. Source: Kubernetes 1.34 pkg/kubelet/kubelet.go, pkg/kubelet/status/.
+ */
+
 const byNode = new WeakMap<readonly Pod[], Map<string | null, Pod[]>>()
 
 /** A node's pods. All are sorted by node once, because a plan asks for every node. */
@@ -70,7 +77,7 @@ const stopsWithinMs = 60_000
 
 /**
  * Stops sandboxes until none of them runs. The kubelet may be stopping the same one: then one of the two fails, and what it
- * says proves nothing (docs/facts/k3s.md#stopping-a-sandbox).
+ * says proves nothing.
  * @param atOnce those whose containers are killed without a grace period
  */
 export async function stopSandboxes(

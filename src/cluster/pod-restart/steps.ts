@@ -23,7 +23,7 @@ const inPlace = {
   timeoutMs: minutes(20),
 } as const
 
-/** How long a pod is down while it restarts: docs/measurements.md#what-a-plan-announces */
+/** How long a pod is down while it restarts: docs/measurements.md#other-moves */
 const restartMs = 20_000
 /** The same when a pod also waits for pods that have not moved yet. */
 const restartApartMs = 30_000

@@ -38,7 +38,7 @@ function cordoning({ inventory, facts, wave }: PlanningContext & { wave: Wave },
 
 /**
  * With closed policies, kube-router's remaining rules guard flannel's pods, and Cilium guards its own. Neither knows the sender of
- * a packet from the other network (docs/facts/cilium.md#traffic-between-both-networks), so a pod that a policy selects refuses it.
+ * a packet from the other network, so a pod that a policy selects refuses it.
  */
 const networksApart = (inventory: Inventory) => ({
   what: 'connections between pods on flannel and pods on Cilium, if a policy selects one of them. This includes DNS',

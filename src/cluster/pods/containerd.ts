@@ -9,6 +9,11 @@ import { shellFile } from '../../base/shell-file.ts'
 import type { Family } from '../facts/family.ts'
 import { parseSectionJson } from '../facts/sections.ts'
 
+/*
+ * k3s crictl inspectp took 0.5 s for one sandbox and 1.7 s for 34, and prints none if one is gone. So each is inspected
+ * once.
+ */
+
 const sandboxSchema = z.object({
   id: z.string(),
   namespace: z.string(),

@@ -1,7 +1,7 @@
 # shellcheck shell=sh
 # Facts "sandboxes": all pod sandboxes of the node, and the network namespace of each that `known` does not name.
 # Runs after facts/prelude.sh. Changes nothing.
-# crictl is dear: each start, and each sandbox that it inspects (docs/facts/k3s.md#crictl).
+# crictl is dear: each start, and each sandbox that it inspects.
 # shellcheck disable=SC2154 # prelude.sh sets known, find-k3s.sh k3s_pid
 
 # containerd ends with K3s.

@@ -10,7 +10,7 @@ import { comparePolicies, type Reason, waitingPolicies } from './compare.ts'
 import { ciliumWith } from './enforcers.ts'
 import { matches, policiesOf } from './verdict.ts'
 
-/** Why kube-router and Cilium differ, and what to do. docs/facts/policies.md#differences */
+/** Why kube-router and Cilium differ, and what to do. docs/policies.md#differences */
 const reasons: Readonly<Record<Reason, { why: string; fix: string }>> = {
   inRange: {
     why: 'under Cilium, its ranges do not match pods, nodes or the API servers',
@@ -58,7 +58,7 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
       ...incomplete.map((namespace) =>
         check.unsure(
           `the policies of ${namespace} were not compared completely: it has too many pods and policies`,
-          'compare them yourself: docs/facts/policies.md#differences',
+          'compare them yourself: docs/policies.md#differences',
         ),
       ),
       ...(waiting.length === 0
@@ -66,7 +66,7 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
         : [
             check.warns(
               `no pod is selected now by ${firstFew(waiting)}. Once one is, kube-router and Cilium may read the policy differently`,
-              'look at their ranges, labels and port names: docs/facts/policies.md#differences',
+              'look at their ranges, labels and port names: docs/policies.md#differences',
             ),
           ]),
     ],
@@ -95,7 +95,7 @@ const namesPods = ({ podSelector }: PolicyPeer) =>
 
 /**
  * Warns about policies that try to select pods on the host network. No selector matches these, under kube-router or
- * under Cilium (docs/facts/policies.md#pods-on-the-host-network). Pods on the same node are allowed anyway.
+ * under Cilium (docs/policies.md#pods-on-the-host-network). Pods on the same node are allowed anyway.
  */
 export function hostNetworkPeers(facts: Facts): Finding[] {
   const check = about('policies-host-network', 'no policy selects pods on the host network')
@@ -118,7 +118,7 @@ export function hostNetworkPeers(facts: Facts): Finding[] {
 
 const sctpEnabled = z.object({ sctp: z.object({ enabled: z.literal(true) }) })
 
-/** Without `sctp.enabled`, Cilium lets no SCTP through, with or without a policy (docs/facts/policies.md#differences). */
+/** Without `sctp.enabled`, Cilium lets no SCTP through, with or without a policy (docs/policies.md#differences). */
 export function sctpGetsThrough({ kube }: Facts, { cilium }: Inventory): Finding[] {
   const here = about('policies-sctp', 'Cilium lets SCTP through where pods need it')
   if (sctpEnabled.safeParse(cilium.values).success) return [here.fine('sctp.enabled is set')]
@@ -138,7 +138,7 @@ export function sctpGetsThrough({ kube }: Facts, { cilium }: Inventory): Finding
 
 /**
  * Denied connections look different under Cilium: kube-router refuses them at once and answers ping since
- * 2.6, Cilium drops both (docs/facts/policies.md#differences).
+ * 2.6, Cilium drops both (docs/policies.md#differences).
  */
 export function pingUnderPolicies(facts: Facts): Finding {
   const here = about('policies-denial', 'denied connections look the same under Cilium')
@@ -158,7 +158,7 @@ export const kubeRouterEnforces = ({ netfilter }: NodeFacts): boolean =>
 
 /**
  * Whether policies are enforced today: `migrate verify` compares with this state. Without ipset K3s does not start its
- * policy controller and only logs that (docs/facts/kube-router.md#versions). Switched off, the controller leaves its
+ * policy controller and only logs that. Switched off, the controller leaves its
  * rules behind (k3s#7244).
  */
 export function policiesEnforcedNow(facts: Facts): Finding[] {

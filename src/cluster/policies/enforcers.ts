@@ -5,9 +5,14 @@ import { isOnK3sRange } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 
+/*
+ * Source: kube-router pkg/controllers/netpol/policy.go; Cilium pkg/labelsfilter/filter.go, pkg/policy/l4.go,
+ * bpf/bpf_lxc.c.
+ */
+
 /**
  * How a program reads NetworkPolicies where Kubernetes leaves it open, and where it departs from Kubernetes
- * (docs/facts/policies.md#differences).
+ * (docs/policies.md#differences).
  */
 export interface Enforcer {
   /** A policy for both directions is one chain, used in both. */

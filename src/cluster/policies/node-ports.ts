@@ -1,7 +1,7 @@
 /**
  * Policies, for connections that a node translates. kube-router judges the true client and the pod behind the port. Cilium judges a
  * sender by the node's address that it calls, and a receiver by the source that is left after masquerading
- * (docs/facts/policies.md#nodeports). Pure.
+ * (docs/traffic.md). Pure.
  */
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'

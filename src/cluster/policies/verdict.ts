@@ -9,7 +9,7 @@ type Kube = Pick<Facts['kube'], 'policies' | 'namespaces' | 'pods'>
 
 /**
  * One end of a connection. A node's own processes and its pods on the host network have no labels for a policy, only
- * addresses (docs/facts/policies.md#pods-on-the-host-network). `addresses` has all that a node may send from: the route
+ * addresses (docs/policies.md#pods-on-the-host-network). `addresses` has all that a node may send from: the route
  * decides which one it uses.
  */
 export type End =

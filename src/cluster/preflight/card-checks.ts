@@ -6,7 +6,7 @@ import { clusterDevice } from '../host/cluster-device.ts'
 import { commandOn } from '../host/programs.ts'
 import { about, firstFew, onEachNode } from '../steps/finding.ts'
 
-/** Some virtual network cards corrupt the checksums of tunnelled TCP packets, while ping works: docs/facts/cilium.md#checksum-offload */
+/** Some virtual network cards corrupt the checksums of tunnelled TCP packets, while ping works. */
 export function checksumOffload(facts: Facts): Finding[] {
   const check = about('network-card', 'the network card does not corrupt tunnelled packets')
   const driverOf = onEachNode(facts, 'kernel', check, ({ drivers }, here, node) => {

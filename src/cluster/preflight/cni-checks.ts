@@ -10,7 +10,7 @@ import { runsFlannel } from '../k3s/facts.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import { usesPortmap } from '../values/values.ts'
 
-/** The folders for CNI files differ between K3s releases, and Cilium's chart knows only one: docs/facts/k3s.md#cni-directories */
+/** The folders for CNI files differ between K3s releases, and Cilium's chart knows only one. */
 export function cniDirsAgree(facts: Facts): Finding[] {
   const here = about('cni-folders', 'all nodes have their CNI files in the same folders')
   const places = Map.groupBy(Object.values(facts.nodes), ({ k3s: { cni } }) => `${cni.confDir} and ${cni.binDir}`)
@@ -91,7 +91,7 @@ const keepsOthers = z.object({ cni: z.object({ exclusive: z.literal(false) }) })
 
 /**
  * Service meshes and Multus add plugins to flannel's network. Cilium's configuration lacks them, so pods would start without
- * them: Linkerd's then crash, and Istio's traffic bypasses the mesh (docs/facts/cilium.md#cni-files).
+ * them: Linkerd's then crash, and Istio's traffic bypasses the mesh.
  */
 export function noOtherPlugins(facts: Facts): Finding[] {
   const check = about('cni-plugins', "pods use no CNI plugins besides K3s' own")

@@ -3,6 +3,12 @@ import { isInCidr } from '../facts/cidr.ts'
 import type { NodeFacts } from '../facts/facts.ts'
 import type { FirewallFacts } from '../host/firewall.ts'
 
+/*
+ * K3s asks firewalld and ufw to trust its own range. A final REJECT in INPUT may not show on flannel, because
+ * kube-router's rules accept pods first. With WireGuard, a packet of the tunnel passes INPUT twice: on the uplink, and
+ * on cilium_wg0. Cilium keeps it out of conntrack, so a rule for the state NEW does not match it.
+ */
+
 type Ufw = NonNullable<FirewallFacts['ufw']>
 type Zone = NonNullable<FirewallFacts['firewalld']>[number]
 export type Verdict = 'open' | 'closed' | 'unknown'

@@ -153,8 +153,8 @@ export function filesLeftAlone(facts: Facts): Finding[] {
 const settings = ['ManageForeignRoutes', 'ManageForeignRoutingPolicyRules']
 
 /**
- * When systemd-networkd restarts, it removes routes and rules that it did not make. Nodes became unreachable that way:
- * docs/facts/cilium.md#systemd-networkd
+ * When systemd-networkd restarts, it removes routes and rules that it did not make. Nodes became unreachable that way
+ * (cilium#18706).
  */
 export function networkdKeepsRoutes(facts: Facts): Finding[] {
   const check = about('networkd-routes', 'systemd-networkd does not remove routes of other programs')

@@ -6,7 +6,7 @@ import { about, firstFew } from '../steps/finding.ts'
 
 /**
  * Whether host ports and ServiceLB, which ports 80 and 443 depend on, will work with Cilium: through the portmap plugin,
- * or through Cilium if it replaces kube-proxy (docs/facts/cilium.md#host-ports).
+ * or through Cilium if it replaces kube-proxy.
  * @param nodePorts Cilium's range
  */
 export function hostPorts(facts: Facts, inventory: Inventory, nodePorts: PortRange = nodePortsOf(facts)): Finding[] {

@@ -16,7 +16,7 @@ const apiValues = z.looseObject({
 })
 
 /**
- * Without kube-proxy, agents that look for the API at its Service never start (docs/facts/cilium.md#api-address). The nodes try the
+ * Without kube-proxy, agents that look for the API at its Service never start. The nodes try the
  * address that the inventory has, so the release must have the same.
  */
 export function apiWithoutServices(facts: Facts, inventory: Inventory): Finding[] {
@@ -51,7 +51,6 @@ export function servicesSafe({ kube }: Facts): Finding[] {
   return orFine(dangersIn(parseYaml(values), dangers, check, fix), check, 'no conflict found')
 }
 
-/** docs/facts/cilium.md#firewalls */
 export function firewalldLetsCiliumServe(facts: Facts): Finding[] {
   return onEachNode(
     facts,
@@ -82,8 +81,7 @@ export function stickyServices({ kube }: Facts): Finding {
 }
 
 /**
- * kube-proxy lets pods of its cluster-cidr reach external addresses of such Services on every node. Cilium's pods have another range
- * (docs/facts/cilium.md#external-addresses).
+ * kube-proxy lets pods of its cluster-cidr reach external addresses of such Services on every node. Cilium's pods have another range.
  */
 export function localServices({ kube }: Facts): Finding[] {
   const here = about('external-addresses', 'pods reach the external addresses of Services')

@@ -24,7 +24,7 @@ import { isFor, type Packet } from './firewalls.ts'
 const kubernetesChain = /^(KUBE-|CNI-|FLANNEL-|CILIUM_)/
 export const isKubernetesChain = (name: string): boolean => kubernetesChain.test(name)
 const kubernetesText = /kube-router|flanneld|KUBE-|CNI-HOSTPORT|cilium/i
-/** Rules of old flannel versions, which have no comment: docs/facts/flannel.md#rules */
+/** Rules of old flannel versions, which have no comment. */
 const oldFlannelRule = /^-A (FORWARD|POSTROUTING) (! )?-[sd] \S+ ((! )?-d \S+ )?-j (ACCEPT|RETURN|MASQUERADE)/
 
 /** Whether a rule is neither from Kubernetes nor from its network. */
@@ -262,7 +262,7 @@ export function mayAccept(rule: Rule, packet: Packet): boolean {
 
 const kubernetesChainLine = /^:KUBE-|^:FLANNEL-|^:CNI-/m
 
-/** Rules in the nft and the legacy backend both apply, but each program sees only one: docs/facts/kube-router.md#iptables-backends */
+/** Rules in the nft and the legacy backend both apply, but each program sees only one. */
 export function oneIptablesBackend(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map((node) => {
     const { name, netfilter, host } = node

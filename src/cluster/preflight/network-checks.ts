@@ -159,7 +159,7 @@ export function tunnelOpenInWireguard(facts: Facts, { cilium: { tunnelPort: port
 
 /**
  * Cilium marks a tunnel's packets with the pod's identity. One identity in 256 then looks like Tailscale's own mark, whose packets
- * must leave outside the VPN: docs/facts/cilium.md#tailscale
+ * must leave outside the VPN.
  */
 export function tunnelStaysInTailscale(facts: Facts): Finding[] {
   if (Object.keys(facts.nodes).length === 1) return []
@@ -183,7 +183,7 @@ const isOnLink = (routes: readonly string[], address: string): boolean =>
 
 /**
  * Every node reaches the others without a gateway. autoDirectNodeRoutes makes routes to the nodes' addresses, and the kernel accepts
- * only next hops in the node's own network: docs/facts/cilium.md#native-routing
+ * only next hops in the node's own network.
  */
 export function oneSegment(facts: Facts): Finding[] {
   const check = about('one-segment', 'all nodes are in the same network segment')

@@ -60,8 +60,7 @@ export function podsEndSoon(facts: Facts): Finding[] {
 }
 
 /**
- * Pods are recreated by stopping their sandboxes. The kubelet makes no new one for a pod that must never restart
- * (docs/facts/k3s.md#stopping-a-sandbox).
+ * Pods are recreated by stopping their sandboxes. The kubelet makes no new one for a pod that must never restart.
  */
 export function podsStartAgain(facts: Facts): Finding[] {
   const check = about('pods-restart', 'every pod starts again after its sandbox was stopped')
@@ -191,7 +190,7 @@ const untilDetached =
   '. Wait until all are detached: kubectl get volumes.longhorn.io -A. Leave Longhorn running: it replaces its own pods'
 
 /**
- * Drivers whose storage is served by pods, and what a restart does to it (docs/facts/cilium.md#storage-served-by-pods).
+ * Drivers whose storage is served by pods, and what a restart does to it.
  */
 const servedByPods: Readonly<Record<string, string>> = {
   [longhorn]:
@@ -254,7 +253,7 @@ export function nfsThroughServices(facts: Facts): Finding[] {
       ? check.fine('there are none')
       : check.warns(
           nfsHangs(claimsOf(nfs)),
-          'if an NFS server is a Service, update the kernels first: docs/facts/cilium.md says which have the fix',
+          'if an NFS server is a Service, update the kernels first: Ubuntu 5.15.0-113 and 6.5.0-41 and RHEL 9.4 have the fix (cilium#21541)',
         ),
   ]
 }
@@ -360,7 +359,7 @@ export function gitopsPaused(
   ]
 }
 
-/** NodeLocal DNSCache answers on a link of its own, on the node (docs/facts/cilium.md#nodelocal-dnscache). */
+/** NodeLocal DNSCache answers on a link of its own, on the node. */
 export function dnsCaches(facts: Facts): Finding {
   const check = about('node-local-dns', 'pods query the cluster DNS directly')
   const caching = Object.values(facts.nodes).filter(({ network }) =>

@@ -11,7 +11,7 @@ import { about, orFine } from '../steps/finding.ts'
 const check = about('pod-traffic-path', 'pod traffic keeps its route between the nodes')
 const overwriteAnnotation = `${flannelAnnotations}public-ip-overwrite`
 
-/** Nodes whose annotation sends flannel's tunnel to another address than their own (docs/facts/flannel.md#other-addresses). */
+/** Nodes whose annotation sends flannel's tunnel to another address than their own. */
 export function otherTunnelEnds({ kube: { nodes } }: Facts): { name: string; internalIp: string; address: string }[] {
   if (nodes.length === 1) return []
   return nodes.flatMap(({ name, internalIp, annotations }) => {

@@ -13,7 +13,7 @@ type Recorded = ReachabilityFacts[number]
 
 /**
  * Compares which pairs connected before and which do now. It does not matter how an attempt fails, because Cilium drops what
- * kube-router rejects (docs/facts/policies.md#differences). A lost pair blocks. An opened pair is good if policies allow it,
+ * kube-router rejects (docs/policies.md#differences). A lost pair blocks. An opened pair is good if policies allow it,
  * because kube-router also refuses such pairs at times. If policies forbid it, they are not enforced.
  * @param ifOpened level of pairs that connect now although policies forbid them. `warns` if nothing has to enforce policies.
  */
@@ -33,7 +33,7 @@ export function connectivityKept(before: Facts | null, now: Facts, ifOpened: 'bl
             lost.map((one) => `${pairText(one)} (${one.outcome})`),
             10,
           )}`,
-          'look for policies whose ipBlock is meant for pods, nodes or the API (docs/facts/policies.md#ipblock), or roll back: migrate rollback. If only one application is concerned and does not work itself: scale it to 0, then: migrate resume',
+          'look for policies whose ipBlock is meant for pods, nodes or the API (docs/policies.md#ipblock), or roll back: migrate rollback. If only one application is concerned and does not work itself: scale it to 0, then: migrate resume',
         ),
     ...others,
   ]
@@ -129,7 +129,7 @@ function openedPairs(before: Facts, now: Facts, opened: readonly Recorded[], ifO
     findings.push(
       here[ifOpened](
         `${forbidden.length} pairs connect now and did not before, although NetworkPolicies forbid them: ${firstFew(forbidden, 10)}`,
-        'policies may not be enforced yet (docs/facts/policies.md#old-entries-after-policies-are-switched-on). If this persists, roll back: migrate rollback',
+        'policies may not be enforced yet (docs/policies.md#old-entries). If this persists, roll back: migrate rollback',
       ),
     )
   if (unknown.length > 0)

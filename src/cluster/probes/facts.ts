@@ -2,8 +2,8 @@ import { z } from 'zod'
 import { pairSchema } from './pairs.ts'
 
 /**
- * How one connection attempt ended. A REJECT may look like a timeout:
- * docs/facts/kube-router.md#refusals-can-look-like-time-outs
+ * How one connection attempt ended. A REJECT may look like a timeout: the kernel sends one address six ICMP errors at
+ * once, and then one a second.
  */
 export const attemptClasses = [
   'ok',
@@ -141,7 +141,7 @@ const triedSchema = pairSchema.extend({
   toNode: z.string().nullable(),
   /** By NetworkPolicies, as Cilium reads them. */
   allowed: z.boolean(),
-  /** The same as kube-router reads them. It differs for an ipBlock that contains pods: docs/facts/policies.md#ipblock */
+  /** The same as kube-router reads them. It differs for an ipBlock that contains pods: docs/policies.md#ipblock */
   allowedBefore: z.boolean(),
   /** One if the first was as expected, otherwise up to three. */
   outcomes: z.array(z.enum(attemptClasses)),

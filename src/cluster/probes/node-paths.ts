@@ -43,7 +43,7 @@ interface Target extends Port {
   address: string
 }
 
-/** The ports between two nodes, of K3s and of Cilium: docs/facts/k3s.md#ports, docs/facts/cilium.md#ports */
+/** The ports between two nodes, of K3s and of Cilium. */
 function portsFor(
   fromMember: boolean,
   toServer: boolean,

@@ -154,7 +154,7 @@ export function policiesEnforced(
       : [
           about('policies-same', 'policies allow the same as under kube-router').warns(
             `${narrower.length} pairs were allowed under kube-router and are denied under Cilium: ${firstFew(narrower.map(pairText), 10)}`,
-            'if an ipBlock is meant for pods or nodes, replace it by selectors, or by a CiliumNetworkPolicy with entities: docs/facts/policies.md#ipblock',
+            'if an ipBlock is meant for pods or nodes, replace it by selectors, or by a CiliumNetworkPolicy with entities: docs/policies.md#ipblock',
           ),
         ]),
   ]
@@ -166,7 +166,7 @@ function deniedPairs(open: readonly Tried[], denied: number, ifOpened: 'blocks' 
   if (open.length === 0) return here.fine(`${denied} denied pairs were tried: none connects`)
   return here[ifOpened](
     `${open.length} of ${denied} denied pairs connect, so policies are not enforced there: ${firstFew(open.map(pairText), 10)}`,
-    "run cilium-dbg endpoint list in the Cilium pod of the destination's node, and look at enable-policy in the ConfigMap cilium-config. If both are right, see docs/facts/policies.md#old-entries-after-policies-are-switched-on",
+    "run cilium-dbg endpoint list in the Cilium pod of the destination's node, and look at enable-policy in the ConfigMap cilium-config. If both are right, see docs/policies.md#old-entries",
   )
 }
 

@@ -28,7 +28,7 @@ export const serversToTry = (facts: Facts): Pair[] =>
  */
 export function policyPairs(facts: Facts, answering: ReadonlySet<string>): StatePair[] {
   const sources = representativePods(sourcesOf(facts), facts)
-  // In this mode an ipBlock may match nodes (docs/facts/policies.md#ipblock), so their verdict is not known.
+  // In this mode an ipBlock may match nodes (docs/policies.md#ipblock), so their verdict is not known.
   const nodes = facts.kube.cilium.config?.['policy-cidr-match-mode']?.includes('nodes') ? [] : Object.keys(facts.nodes)
   const all = servers(facts)
     .filter((pod) => answering.has(podName(pod)))

@@ -64,8 +64,7 @@ export function exportedRelease({ version, values }: Release, repo: string): Exp
 export const hasSecrets = ({ values }: Release): boolean => valuesWithoutSecrets(values) !== values
 
 /**
- * Takes the release away from K3s' helm controller without uninstalling Cilium: without its finalizer, deleting the object runs no Job
- * (docs/facts/k3s.md#helmchart-objects).
+ * Takes the release away from K3s' helm controller without uninstalling Cilium: without its finalizer, deleting the object runs no Job.
  */
 export const releaseFromK3s: readonly string[] = [
   'kubectl -n kube-system annotate helmchart cilium helmcharts.helm.cattle.io/unmanaged=true',

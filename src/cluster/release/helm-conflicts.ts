@@ -1,6 +1,11 @@
 import { z } from 'zod'
 import type { KindRef, KubeApi } from '../../access/kube/api.ts'
 
+/*
+ * forceConflicts would do too, but K3s 1.34.9 lacks it (helm-controller#343). After a failure the controller tries
+ * again only when the release's record `failed` and the Job are deleted (measured).
+ */
+
 const namespace = 'kube-system'
 const configMap = { apiVersion: 'v1', kind: 'ConfigMap' }
 const secret = { apiVersion: 'v1', kind: 'Secret' }
@@ -10,7 +15,7 @@ const managedSchema = z.object({ managedFields: z.array(z.looseObject({ manager:
 
 /**
  * Helm 4 does not change a field that somebody else has changed: "Apply failed with 1 conflict". People change cilium-config by hand in
- * every emergency. Without its other owners, helm may change it again (docs/facts/k3s.md#helmchart-objects).
+ * every emergency. Without its other owners, helm may change it again.
  */
 export const returnConfigToHelm = (kube: KubeApi): Promise<void> => returnToHelm(kube, configMap, 'cilium-config')
 

@@ -1,10 +1,12 @@
 /**
  * K3s' helm Job runs on a server, and tolerates only a few taints. A HelmChart object can't name others, but a pod that
- * waits can be given them (docs/facts/cilium.md#the-helm-job-and-taints).
+ * waits can be given them.
  */
 import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import type { KubeFacts } from '../../access/kube/facts.ts'
+
+// Source: helm-controller 0.16.26, pkg/controllers/chart/chart.go.
 
 const namespace = 'kube-system'
 const pod = { apiVersion: 'v1', kind: 'Pod' }

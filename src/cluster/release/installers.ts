@@ -18,6 +18,13 @@ import { retryFailedUpgrade, returnConfigToHelm } from './helm-conflicts.ts'
 import { letHelmJobStart } from './helm-job.ts'
 import { keepValues, realValues } from './real-values.ts'
 
+/*
+ * Of K3s' helm controller (k3s-io/helm-controller, klipper-helm): with `bootstrap`, its Job runs without a CNI. Its
+ * backOffLimit is 1000, so a failure looks like an installation that goes on. A HelmChartConfig wins over
+ * valuesContent. Deleting the object uninstalls the release, and took 4 minutes. With the annotation `unmanaged` the
+ * controller ignores the object, and its finalizer must go by hand.
+ */
+
 /** What installs Cilium's chart: the operator's own helm, or K3s' helm controller. */
 export type InstalledBy = Inventory['cilium']['install']
 
@@ -163,7 +170,7 @@ async function deletePendingReleases(kube: KubeApi): Promise<void> {
     await kube.delete(secret, metadata.name, namespace)
 }
 
-/** The default, reinstall, would uninstall a running CNI after a failed upgrade (docs/facts/k3s.md#helmchart-objects). */
+/** The default, reinstall, would uninstall a running CNI after a failed upgrade. */
 const failurePolicy = 'abort'
 
 /** Writes a HelmChart object, for which K3s' helm controller runs a Job. */
@@ -219,8 +226,8 @@ function chartObject(world: World): ChartInstaller {
 const remindAfterMs = 8_000
 
 /**
- * K3s' helm controller looks at its Job less and less often: up to two minutes pass between two looks
- * (docs/facts/k3s.md#helmchart-objects). It looks at once when the object changes.
+ * K3s' helm controller looks at its Job less and less often: up to two minutes pass between two looks.
+ * It looks at once when the object changes.
  */
 async function remindHelmController({ kube, clock }: World): Promise<void> {
   const annotations = { 'cni-migrate.io/uninstalled': new Date(clock.nowMs()).toISOString() }

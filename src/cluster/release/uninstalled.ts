@@ -7,6 +7,12 @@ import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { type InstalledBy, installerOf } from './installers.ts'
 
+/*
+ * Measured with 1.13.9: without the DaemonSet, nodes become NotReady, running pods go on talking, and the sandboxes of
+ * deleted pods stay. The operator's lease outlives an uninstall, and costs the next one 45 s. Its taint agent-not-ready
+ * keeps even the Job that uninstalls off a node.
+ */
+
 interface UninstallChange {
   /** null: the release is already gone, but not what it left in the API. */
   release: { by: InstalledBy; version: string | null; values: string } | null
@@ -14,8 +20,7 @@ interface UninstallChange {
 
 /**
  * Uninstalls Cilium's release and deletes what Cilium itself wrote to the API. Policies of Cilium's own kinds stay: the
- * user wrote them. Running pods keep their network until the node is cleaned
- * (docs/facts/cilium.md#uninstalling-while-pods-run).
+ * user wrote them. Running pods keep their network until the node is cleaned.
  */
 export const ciliumUninstalled: Operation<Facts, World, undefined, UninstallChange> = {
   name: 'cilium.uninstalled',
@@ -89,8 +94,7 @@ const node = { apiVersion: 'v1', kind: 'Node' }
 const pod = { apiVersion: 'v1', kind: 'Pod' }
 
 /**
- * Uninstalls the release and waits until its pods are gone. Cilium's kinds, and what it left on the nodes, stay
- * (docs/facts/cilium.md#what-an-uninstall-leaves).
+ * Uninstalls the release and waits until its pods are gone. Cilium's kinds, and what it left on the nodes, stay.
  */
 export async function uninstallRelease(world: World, by: InstalledBy, task: TaskContext): Promise<void> {
   await stopOperator(world, task)
@@ -107,7 +111,7 @@ export async function releaseGone(world: Pick<World, 'kube' | 'clock'>, task: Ta
     const pods = await kube.list(pod, { namespace, labelSelector: 'app.kubernetes.io/part-of=cilium' })
     return pods.length > 0 ? `${pods.length} pods still exist` : null
   })
-  // A later installation would wait for this lease (docs/facts/cilium.md#operator).
+  // A later installation would wait for this lease.
   await kube.delete({ apiVersion: 'coordination.k8s.io/v1', kind: 'Lease' }, 'cilium-operator-resource-lock', namespace)
 }
 
@@ -126,8 +130,7 @@ const isOperators = ({ key, effect }: z.infer<typeof taintSchema>): boolean =>
 
 /**
  * Stops Cilium's operator and removes what it wrote to nodes: the condition `CiliumIsUp`, and its taint where no agent is
- * ready. With the taint, no new pod starts there, not even the Job that uninstalls Cilium
- * (docs/facts/cilium.md#agent-not-ready-taint).
+ * ready. With the taint, no new pod starts there, not even the Job that uninstalls Cilium.
  */
 export async function stopOperator(world: Pick<World, 'kube' | 'clock'>, task: TaskContext): Promise<void> {
   const { kube } = world

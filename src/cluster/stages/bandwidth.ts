@@ -1,4 +1,4 @@
-/** Cilium's bandwidth manager takes over the limits that K3s enforced with a CNI plugin: docs/facts/stages.md#bandwidth */
+/** Cilium's bandwidth manager takes over the limits that K3s enforced with a CNI plugin. */
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { type StepTable, withOptions } from '../steps/declare.ts'
@@ -8,6 +8,11 @@ import { valuesAtEnd } from '../values/ends.ts'
 import { isOn, taken, type Values } from '../values/paths.ts'
 import { changesUnder } from './settings.ts'
 import { type StageDefinition, stage } from './stage.ts'
+
+/*
+ * The plugin's ingress queue has the place of Cilium's clsact, so adoption deletes it and a rollback adds it again. Its
+ * interface bwp…, and the fq queues of the manager, stay until the node boots. Without fq the agent exits.
+ */
 
 const enabled = 'bandwidthManager.enabled'
 /** An agent sets it to fq. One that can't read it, as in a container, runs without the manager. */

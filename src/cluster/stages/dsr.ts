@@ -1,8 +1,13 @@
-/** Direct server return, in two stages: docs/facts/stages.md#dsr */
+/** Direct server return, in two stages. */
 import { isNative, returnsDirectly } from '../values/ends.ts'
 import { isOn, taken, withValue } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { type StageContext, type StageDefinition, servesServices } from './stage.ts'
+
+/*
+ * A node without DSR ignores the Service's address in a forwarded packet. bpf.lbModeAnnotation builds DSR into the
+ * programs and keeps the mode, so all nodes get it before the first one changes.
+ */
 
 const needsDsr = ({ now, end }: StageContext) =>
   isNative(now) && servesServices(now) && returnsDirectly(end) && !returnsDirectly(now)

@@ -1,4 +1,4 @@
-/** Envoy carries nothing until an HTTP policy, an ingress or a gateway uses it: docs/facts/stages.md#envoy */
+/** Envoy carries nothing until an HTTP policy, an ingress or a gateway uses it. */
 import type { Finding, Outage } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { type PlanningContext, type StepTable, withOptions } from '../steps/declare.ts'
@@ -10,6 +10,11 @@ import { valueAt } from '../values/value-checks.ts'
 import { changesUnder, inForce } from './settings.ts'
 import { type StageDefinition, stage } from './stage.ts'
 
+/*
+ * Each Envoy gets its configuration from its node's agent, so the stage waits for them after the restart.
+ * ingressController is no part of it: that creates a LoadBalancer Service, and can take another controller's Ingresses.
+ */
+
 /** Not `ingressController`: it creates a LoadBalancer Service, and can take the Ingresses of another controller. */
 const paths = ['envoy', 'envoyConfig', 'l7Proxy', 'gatewayAPI']
 
@@ -18,7 +23,7 @@ const hasEnvoyPods = (values: Values): boolean =>
 
 const hasProxy = (values: Values): boolean => String(inForce(values, 'l7Proxy')) !== 'false'
 
-/** Seen once, and the cause is not known: docs/facts/stages.md#envoy */
+/** Seen once, and the cause is not known. */
 const podConnectionsMayEnd: Outage = {
   what: 'open connections between pods of different nodes. Single ones may end',
   expectedMs: 1_000,

@@ -1,4 +1,4 @@
-/** Without kube-proxy, Cilium serves host ports itself, and the portmap plugin goes (docs/facts/stages.md#host-ports). */
+/** Without kube-proxy, Cilium serves host ports itself, and the portmap plugin goes. */
 import { z } from 'zod'
 import type { Outage } from '../../engine/model.ts'
 import { flannelNetwork } from '../flannel/names.ts'
@@ -7,9 +7,15 @@ import { onRollback } from '../steps/on-rollback.ts'
 import type { Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 
+/*
+ * Nothing would remove portmap's rules when a pod ends, so the stage removes them all. Why a restart may end
+ * connections is inferred: ServiceLB's address and its pod's host port are one entry, which the agent writes twice in
+ * any order.
+ */
+
 export const hasPortmap = (values: Values): boolean => valueAt(values, 'cni.chainingMode') === 'portmap'
 
-/** With any restart of agents that serve Services: docs/facts/stages.md#host-ports */
+/** With any restart of agents that serve Services. */
 export const hostPortConnectionsEnd: Outage = {
   what: "open connections from outside the cluster to host ports and ServiceLB's addresses. They may end",
   expectedMs: 1_000,

@@ -1,6 +1,6 @@
 # shellcheck shell=sh
 # An agent that starts changes its rules first, and its programs seconds later. This rule stands in meanwhile.
-# Changes the node. Safe to repeat. See docs/facts/stages.md#while-an-agent-starts.
+# Changes the node. Safe to repeat.
 # $1 add or delete   $2 the pods' range   $3 where it does not masquerade
 
 set -eu

@@ -1,4 +1,4 @@
-/** From the tunnel to native routing: docs/facts/stages.md#native-routing-without-a-gap */
+/** From the tunnel to native routing. */
 
 import type { Outage } from '../../engine/model.ts'
 import { askHost } from '../host/orders.ts'
@@ -11,6 +11,14 @@ import { isOn, taken, withValue } from '../values/paths.ts'
 import { nativeRoutingWarnings } from '../values/routing-checks.ts'
 import { rangePaths } from './settings.ts'
 import { podsApart, routesDirectly, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
+
+/*
+ * A node with a tunnel accepts native packets, but one that routes natively deletes its tunnel. With
+ * egressGateway.enabled it keeps it, so nodes can change one by one. That needs eBPF masquerading, identities in CRDs
+ * and no CiliumEndpointSlices. ipv4NativeRoutingCIDR comes in an earlier stage, or the node's old program would
+ * masquerade what a pod's new one routes. In a rollback, routes lead to cilium_host before its program has a tunnel, so
+ * a copy of the direct ones stands in. Source: Cilium 1.19.4 pkg/egressgateway/manager.go, pkg/datapath/tunnel/cell.go.
+ */
 
 /** With it, an agent that routes natively keeps its tunnel, and accepts what other nodes still send through it. */
 const keepsTunnel = 'egressGateway.enabled'

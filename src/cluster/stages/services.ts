@@ -22,6 +22,12 @@ import { mergeValues } from '../values/values.ts'
 import { devicePaths } from './settings.ts'
 import { type StageDefinition, servesServices, stage } from './stage.ts'
 
+/*
+ * Going back to kube-proxy, a device's old program still forwards to a LoadBalancer address, and the tunnel's new one
+ * no longer translates the answers. So the devices' programs go first. Source: Cilium 1.19.4
+ * pkg/loadbalancer/reflectors/conversions.go.
+ */
+
 const notInGate = ['nodePort.addresses', 'loadBalancer.serviceTopology', 'sctp.enabled']
 /** With these, Cilium serves more of what kube-proxy serves. So they can't wait for a later stage. */
 const likeKubeProxy = ['bpf.lbExternalClusterIP', ...notInGate]

@@ -1,4 +1,4 @@
-/** The stages from the cluster as it is to the person's values. Pure. docs/facts/stages.md has the reasons for the order. */
+/** The stages from the cluster as it is to the person's values. Pure. */
 
 import { releaseOf } from '../agents/release-change.ts'
 import { isMigrated } from '../cilium/health.ts'
@@ -28,6 +28,15 @@ import {
   servesServices,
   withOwnRestart,
 } from './stage.ts'
+
+/*
+ * The order: eBPF masquerading needs no kube-proxy. Host routing needs that, and portmap gone, because packets then
+ * skip netfilter. Native routing without a gap and BBR need host routing, and DSR needs native routing.
+ *
+ * An agent writes its rules and routes first, and seconds later replaces its programs in any order. So each restart
+ * brings at most one change that needs care while old and new parts are mixed, and the others share it. `settings`
+ * can't come with `services`, whose rollback needs portmap's rules first.
+ */
 
 const tunnelOf = (values: Values) => (isNative(values) ? null : inForce(values, 'tunnelProtocol'))
 

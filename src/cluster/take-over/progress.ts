@@ -9,6 +9,8 @@ import { isRollbackNote } from '../steps/on-rollback.ts'
 import { editedFlags } from './former-flags.ts'
 import type { Origin } from './origin.ts'
 
+// Edits of K3s' files change only values, so they are taken back byte for byte without a backup.
+
 export interface Sighting {
   facts: Facts
   /** Of every node: kept there, or the likely one. */

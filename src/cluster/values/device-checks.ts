@@ -1,4 +1,4 @@
-/** What the devices of a set of values cut off on these nodes. Pure (docs/facts/cilium.md#devices-and-mtu). */
+/** What the devices of a set of values cut off on these nodes. Pure. */
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { clusterDevice } from '../host/cluster-device.ts'

@@ -1,4 +1,4 @@
-/** The values `devices`, `MTU` and `bpf.vlanBypass` that these nodes need. Pure (docs/facts/cilium.md#devices-and-mtu). */
+/** The values `devices`, `MTU` and `bpf.vlanBypass` that these nodes need. Pure. */
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { clusterDevice } from '../host/cluster-device.ts'

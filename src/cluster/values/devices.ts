@@ -1,8 +1,18 @@
-/** What an agent makes of a node's interfaces with a set of chart values. Pure (docs/facts/cilium.md#devices-and-mtu). */
+/** What an agent makes of a node's interfaces with a set of chart values. Pure. */
 import { isInCidr } from '../facts/cidr.ts'
 import type { NodeFacts } from '../facts/facts.ts'
 import { isOn, type Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'
+
+/*
+ * Source, read and not tried: Cilium 1.19.4 pkg/datapath/linux/devices_controller.go,
+ * pkg/datapath/tables/node_address.go, pkg/mtu/, and for VLANs bpf/bpf_host.c.
+ *
+ * Left alone, an agent takes flannel.1 for a device, and keeps its smaller MTU after it is gone (measured with 1.13.9).
+ * MTU is that of the nodes' network: Cilium takes the tunnel's 50 bytes off the pods' routes only. A device drops
+ * tagged frames unless the VLAN's interface is a device too or bpf.vlanBypass has its id, and with more than five ids
+ * no program is built.
+ */
 
 export type Link = NodeFacts['network']['links'][number]
 

@@ -7,6 +7,11 @@ import { hasImage } from '../pods/images-present.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import { ownValuesOfMove } from './from-the-start.ts'
 
+/*
+ * Released charts name images by tag and digest, and the kubelet goes by the digest. A copy from an archive often has
+ * another.
+ */
+
 type Settings = Pick<CiliumSettings, 'version' | 'values' | 'chart' | 'wanted'>
 
 interface Image {

@@ -1,4 +1,4 @@
-/** Releases of Cilium with faults that matter to a move: docs/facts/versions.md#known-faults */
+/** Releases of Cilium with faults that matter to a move: docs/versions.md#known-faults */
 import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
@@ -9,6 +9,11 @@ import { firstFew, orFine } from '../steps/finding.ts'
 import { ownValuesOfMove } from './from-the-start.ts'
 import { nodesSpared, noKnownBug, protectingValues, type Release } from './node-addresses.ts'
 import { valueAt } from './value-checks.ts'
+
+/*
+ * Commit 6b93e7a187 mends the ipBlock (cilium#46456), and 67c619cb0a the crash. The last faulty releases are inferred
+ * from reports.
+ */
 
 /** What a fault means for one cluster. */
 interface Verdict {

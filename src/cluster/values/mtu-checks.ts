@@ -13,7 +13,7 @@ const leastBytes = 1280
 
 /**
  * Whether the network interfaces and the MTU that Cilium will get fit the nodes. Left to itself, Cilium would use flannel.1's
- * smaller MTU and keep it (docs/facts/cilium.md#devices-and-mtu).
+ * smaller MTU and keep it.
  */
 export function mtuFits(facts: Facts, inventory: Inventory): Finding[] {
   return [...devicesFound(facts, inventory), mtuInRange(facts, inventory)]

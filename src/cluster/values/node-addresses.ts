@@ -1,6 +1,6 @@
 /**
  * From 1.19 on, Cilium drops packets to all other ports of a load balancer's address, and ServiceLB publishes those of the nodes.
- * No release is known to mend that wholly: docs/facts/versions.md#the-addresses-of-the-nodes
+ * No release is known to mend that wholly: docs/versions.md#known-faults
  */
 import semver from 'semver'
 import { parseYaml } from '../../base/yaml-text.ts'
@@ -11,6 +11,11 @@ import { flannelRuns } from '../flannel/flags.ts'
 import { serviceLbRuns } from '../k3s/service-flags.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { valueAt } from './value-checks.ts'
+
+/*
+ * Measured with 1.19.4, and with a build from before 1.20.0. Commit e761f7b7de spares only the agent's own node, and
+ * cilium#47204 leaves these addresses to kube-proxy, which was not run.
+ */
 
 /** A release of Cilium, as it runs or will run. */
 export interface Release {

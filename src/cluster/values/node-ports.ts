@@ -1,4 +1,4 @@
-/** What Cilium's range of NodePorts takes from a node. Pure (docs/facts/cilium.md#nodeports). */
+/** What Cilium's range of NodePorts takes from a node. Pure. */
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { defaultNodePorts, nodePortsOf, type PortRange, portRangeOf, rangeText } from '../k3s/service-flags.ts'
@@ -6,6 +6,12 @@ import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
 import { wordsAt } from './devices.ts'
 import type { Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'
+
+/*
+ * An agent reserves the part of the range that overlaps the ephemeral ports, or exits without autoProtectPortRange.
+ * Translated connections use the ports above the range. Source: Cilium 1.19.4
+ * pkg/kpr/initializer/kube_proxy_replacement.go, bpf/lib/nodeport_egress.h.
+ */
 
 const check = about('node-port-range', "Cilium's NodePorts leave the nodes enough ports")
 const lastPort = 65_535

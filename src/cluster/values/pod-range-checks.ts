@@ -132,7 +132,7 @@ function wireguardPortTaken({ name, network }: NodeFacts): Finding[] {
   ]
 }
 
-/** Whether the pod range has room for every node. It can't be changed later (docs/facts/cilium.md#pod-range). */
+/** Whether the pod range has room for every node. It can't be changed later. */
 export function rangeLargeEnough(facts: Facts, { cilium: { move } }: Inventory): Finding[] {
   if (move.kind === 'in-place') return []
   const { podCidr } = move

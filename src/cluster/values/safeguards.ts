@@ -9,9 +9,16 @@ import type { Facts } from '../facts/facts.ts'
 import { agentImage } from './images.ts'
 import { protectingValues } from './node-addresses.ts'
 
+/*
+ * Kubernetes ends no namespace while an aggregated API is down, and K3s' Job would wait five minutes for
+ * cilium-secrets. The chart of 1.17 can't annotate it. Doing without it would let the agents read every Secret.
+ *
+ * K3s points data/current at each release that it unpacks, so a link to its portmap outlasts an upgrade.
+ */
+
 type Values = Record<string, unknown>
 
-/** With it, helm neither deletes the namespace cilium-secrets nor waits for that (docs/facts/cilium.md#cilium-secrets). */
+/** With it, helm neither deletes the namespace cilium-secrets nor waits for that. */
 export const keptByHelm = { 'helm.sh/resource-policy': 'keep', 'cni-migrate.io/deleted-by': 'migrate' }
 
 const keys = ['defaultLBServiceIPAM', 'secretsNamespaceAnnotations'] as const
@@ -34,7 +41,7 @@ const initContainersOf = ({ extraInitContainers }: Values): unknown[] =>
   Array.isArray(extraInitContainers) ? extraInitContainers : []
 const isOthers = (container: unknown): boolean => Object(container).name !== portmapContainer
 
-/** Adds an init container that gives a node which joins later K3s' own portmap plugin (docs/facts/cilium.md#host-ports). */
+/** Adds an init container that gives a node which joins later K3s' own portmap plugin. */
 export const withPortmapLink = (values: Values, cilium: CiliumSettings): Values => ({
   ...values,
   extraInitContainers: [

@@ -17,7 +17,7 @@ const always = () => true
 /** `cni.exclusive: false` keeps the CNI configurations of other programs, and changes nothing for Cilium. */
 const isMoreThanExclusive = (cni: unknown) => JSON.stringify(cni) !== '{"exclusive":false}'
 
-/** They do harm with every runbook (docs/facts/cilium.md#dangerous-values). */
+/** They do harm with every runbook. */
 export const alwaysDangerous: readonly Danger[] = [
   ['cleanState', 'blocks', Boolean, 'each start of an agent deletes its state and all open connections'],
   ['cleanBpfState', 'blocks', Boolean, 'each start of an agent deletes its BPF maps'],

@@ -15,6 +15,22 @@ import { likeFlannel, nativeRanges } from './like-flannel.ts'
 import { withValue } from './paths.ts'
 import { safeguards, withPortmapLink } from './safeguards.ts'
 
+/*
+ * The values of a move follow Cilium's migration guide. Until pods move, cni.customConf keeps new ones on flannel, and
+ * the operator must not restart unmanaged pods, or it deletes DNS. bpf.hostLegacyRouting lets packets between both
+ * networks take the host's routes. Until all pods have moved, identities are incomplete, so policies are off unless
+ * they are `closed`.
+ *
+ * In a trial, Cilium would masquerade flannel's packets between nodes without ipv4NativeRoutingCIDR. Its health
+ * endpoint would take an address that a pod may have, kube-router overwrites the bits of its identity mark, and by
+ * default an agent makes one endpoint in two seconds. Our filter must come before its program, so it attaches with tc,
+ * at priority 2.
+ *
+ * The chart's pod range, 10.0.0.0/8, holds K3s' Services and many LANs. A node's /24 is full at 252 pods
+ * (cilium#15881). Since 1.18 the operator avoids cordoned and tainted nodes, and without it no agent gets ready
+ * (cilium#28549, #40137).
+ */
+
 /**
  * The stages of the migration, each with its own chart values.
  * - beside: agents run next to flannel, and no pod uses them.
@@ -46,7 +62,7 @@ export function mergeValues(base: Values, over: Values): Values {
 
 /**
  * The network interfaces between the nodes. Left to itself, Cilium would also use flannel.1 with its
- * smaller MTU (docs/facts/cilium.md#devices-and-mtu).
+ * smaller MTU.
  */
 function uplinks(facts: Facts): Device[] {
   return Object.values(facts.nodes).map((node) => {
@@ -63,7 +79,7 @@ function uplinks(facts: Facts): Device[] {
 const uplinkNames = (devices: readonly Device[]): string[] => [...new Set(devices.map(({ name }) => name))].sort()
 
 /**
- * Whether the portmap plugin serves host ports, as with flannel: if kube-proxy stays (docs/facts/cilium.md#host-ports). It
+ * Whether the portmap plugin serves host ports, as with flannel: if kube-proxy stays. It
  * does not matter whether a pod has one now: anyone can create such a pod during the run. An installed Cilium keeps its
  * way.
  */
@@ -92,7 +108,7 @@ const reservedAddresses = 4
 
 /**
  * The prefix length of each node's part of the pod range: 24, or less if a kubelet accepts more pods than a /24 has
- * addresses. It can't be changed later (docs/facts/cilium.md#pod-range).
+ * addresses. It can't be changed later.
  */
 export function nodeRangeBits({ kube }: Pick<Facts, 'kube'>): number {
   const mostPods = Math.max(...kube.nodes.map((node) => node.mostPods ?? 0), 0)
@@ -101,7 +117,7 @@ export function nodeRangeBits({ kube }: Pick<Facts, 'kube'>): number {
 
 /**
  * With these, Cilium replaces kube-proxy. Its agents go on translating the addresses of Services in the packets of pods, as they do
- * beside kube-proxy, so that open connections of pods survive the change (docs/facts/cilium.md#services-of-pods).
+ * beside kube-proxy, so that open connections of pods survive the change.
  */
 export function servicesByCilium(facts: Facts): ServiceValues {
   const range = nodePortsOf(facts)
@@ -141,7 +157,7 @@ const underFlannelsName = {
   extraConfig: { 'cni-config': conflistText(true, flannelNetwork) },
 }
 
-/** docs/facts/handover.md#values has the reason for each. */
+/** */
 const besideRunningPods = (facts: Facts): Values => ({
   ...nativeRanges(facts),
   endpointHealthChecking: { enabled: false },
@@ -163,7 +179,7 @@ function onK3sRange(values: Values, facts: Facts, stage: CiliumStage): Values {
   return stage === 'trial' ? mergeValues(kept, besideRunningPods(facts)) : kept
 }
 
-/** Chart values for a stage, merged with the inventory's `cilium.values`, which win (docs/facts/cilium.md#values). */
+/** Chart values for a stage, merged with the inventory's `cilium.values`, which win. */
 export function ciliumValues(
   inventory: Inventory,
   facts: Facts,
@@ -176,7 +192,7 @@ export function ciliumValues(
   // Without kube-proxy nothing else would serve Services, whatever the inventory says.
   const replacesKubeProxy = cilium.kubeProxyReplacement || !kubeProxyRuns(facts)
   const own: Values = {
-    // K3s serves the API here on every node (docs/facts/cilium.md#api-address).
+    // K3s serves the API here on every node.
     k8sServiceHost: '127.0.0.1',
     k8sServicePort: 6444,
     ...(replacesKubeProxy ? servicesByCilium(facts) : { kubeProxyReplacement: false }),
@@ -198,7 +214,7 @@ export function ciliumValues(
     devices: cilium.devices ?? (replacesKubeProxy ? servingDevices(facts) : uplinkNames(uplinks(facts))),
     MTU: tunnelMtu(inventory, facts),
     operator: {
-      // Two replicas never run on one node (docs/facts/cilium.md#operator).
+      // Two replicas never run on one node.
       replicas: Math.min(2, inventory.nodes.length),
       unmanagedPodWatcher: { restart: stage === 'enforcing' },
       tolerations: [{ operator: 'Exists' }],

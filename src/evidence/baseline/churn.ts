@@ -17,7 +17,7 @@ interface WatchChurnOptions extends WatchTime {
 }
 
 /**
- * Watches the API for changes that make kube-router rewrite its rules (docs/facts/kube-router.md#sync), and for changed
+ * Watches the API for changes that make kube-router rewrite its rules, and for changed
  * endpoints. Existing objects are not reported.
  * @returns `problem`: what could not be watched, or only late. null: nothing.
  */

@@ -79,7 +79,7 @@ export function comparePairs(before: Evidence, after: Evidence): PairCompared[] 
 /** Why a pair's two series cannot be compared. null: they can. */
 function obstacle(one: Series, other: Series, before: Evidence, after: Evidence): string | null {
   const verdictOf = ({ allowed }: Series) => (allowed === null ? 'unknown' : allowed ? 'allowed' : 'forbidden')
-  // If only the verdict changed, Cilium reads the same policies differently: docs/facts/policies.md#differences
+  // If only the verdict changed, Cilium reads the same policies differently: docs/policies.md#differences
   // Such a pair is compared, to report the difference.
   if (one.allowed !== other.allowed && !isDeepStrictEqual(policiesAt(one, before), policiesAt(other, after)))
     return `policies were changed in between: ${verdictOf(one)} before, ${verdictOf(other)} now`

@@ -58,7 +58,7 @@ export const rejectSamplesSchema = z.object({
   samplesMs: z.array(milliseconds),
   /** CPU time of the sampling as a share of the time watched, 0 to 1. */
   cpuShare: z.number().nonnegative(),
-  /** When kube-router had rewritten its chains. Their names then change: docs/facts/kube-router.md#names */
+  /** When kube-router had rewritten its chains. Their names then change. */
   reconcilesMs: z.array(milliseconds),
   /** Packets rejected since the previous sample, by pod. Counter resets are taken into account. Zeros are left out. */
   rejects: z.array(

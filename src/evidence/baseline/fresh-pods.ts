@@ -24,7 +24,7 @@ type Target = Pick<FreshPod, 'to' | 'port'> & { address: string }
 
 /**
  * Where a new pod connects to: a pod that policies let it reach, where a policy selects one of the two ends. So a refusal can
- * only be kube-router's delay (docs/facts/kube-router.md#refusals-after-a-pod-starts). null: no policy matters to this pod.
+ * only be kube-router's delay. null: no policy matters to this pod.
  */
 export function targetOf(from: KubePod, matrix: readonly MatrixPair[], facts: Facts): Target | null {
   if (isExcludedStop(facts, { namespace: from.namespace })) return null

@@ -6,7 +6,7 @@
 #                                    rules: the default chain (D), which always has one, or another (E)
 #   L SET                            policies' chains have a rule that logs. Since K3s 1.22 even a chain that allows
 #                                    nothing has one; without it an empty chain may be correct
-# Exit code 1: the table is cut off. 75: it has a chain twice, see docs/facts/kube-router.md#torn-reads
+# Exit code 1: the table is cut off. 75: it has a chain twice.
 
 function pod_of(line,   words) {
   line = substr(line, index(line, "POD name:") + 9)

@@ -127,7 +127,7 @@ export interface Difference {
 
 /**
  * Compares a sample with the previous one. null: it is the first, and nothing in it counts yet. A counter belongs to its chain:
- * each sync gives all chains new names and writes the whole table (docs/facts/kube-router.md#sync), so a new chain started at
+ * each sync gives all chains new names and writes the whole table, so a new chain started at
  * zero. A counter that became smaller was reset because another program restored the table.
  */
 export function difference(before: RejectSample | null, sample: RejectSample): Difference {

@@ -6,7 +6,6 @@ import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis
 
 const hasLinkUp = ({ network }: NodeFacts) => network.links.some(({ name, up }) => isFlannelTunnel(name) && up)
 
-/** docs/facts/flannel.md#rewritten-addresses */
 export const flannelLeftovers: Rule = {
   id: 'flannel-leftovers',
   judge({ facts }) {
@@ -41,7 +40,7 @@ export const flannelLeftovers: Rule = {
           warning: 'pods that still use flannel need these rules to connect to the outside',
         },
       ],
-      source: 'docs/facts/flannel.md#rewritten-addresses; tigera/docs PR#2768',
+      source: 'tigera/docs PR#2768',
     })
   },
 }

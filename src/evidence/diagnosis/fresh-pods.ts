@@ -66,7 +66,7 @@ export const freshPods: Rule = {
         },
         { text: 'Until then: let new pods retry for some seconds, for example in an init container.' },
       ],
-      source: 'docs/facts/kube-router.md#refusals-after-a-pod-starts; kube-router#873',
+      source: 'kube-router#873',
     })
   },
 }

@@ -2,7 +2,6 @@ import { kubeRouterRules } from '../../cluster/kube-router/rules.ts'
 import { nodesWithRules, policyControllerIsOff, rulesByNode, sumOf } from './cni-traces.ts'
 import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
-/** docs/facts/kube-router.md#switching-it-off */
 export const frozenRules: Rule = {
   id: 'frozen-rules',
   judge(evidence) {
@@ -46,7 +45,7 @@ export const frozenRules: Rule = {
             'do not clean up with grep: `grep -v KUBE-ROUTER` leaves chains and sets, and `grep -v KUBE-` breaks kube-proxy',
         },
       ],
-      source: 'docs/facts/kube-router.md#switching-it-off; k3s#7244',
+      source: 'k3s#7244',
     })
   },
 }

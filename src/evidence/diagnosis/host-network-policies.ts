@@ -11,7 +11,7 @@ import type { Advice } from './diagnosis.ts'
 type Ports = PolicySpec['ingress'][number]['ports']
 type Kube = Evidence['facts']['kube']
 
-/** An ingress rule that selects hostNetwork pods only. It matches nobody: docs/facts/policies.md#pods-on-the-host-network */
+/** An ingress rule that selects hostNetwork pods only. It matches nobody: docs/policies.md#pods-on-the-host-network */
 export interface HostNetworkRule {
   policy: Policy
   ports: Ports

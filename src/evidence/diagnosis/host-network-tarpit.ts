@@ -185,7 +185,7 @@ function judgePath(evidence: Evidence, path: Path) {
     disproof: 'requests are just as slow after fix 1 is applied',
     advice: fixesFor(evidence.facts, rule),
     source:
-      'How my NetworkPolicy turned ingress-nginx into a 5-second tarpit (field report); docs/facts/policies.md#pods-on-the-host-network; cilium#14989',
+      'How my NetworkPolicy turned ingress-nginx into a 5-second tarpit (field report); docs/policies.md#pods-on-the-host-network; cilium#14989',
   }
 }
 

@@ -1,7 +1,7 @@
 import { nodesSparedNow, servicesAtNodes } from '../../cluster/values/node-addresses.ts'
 import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
-/** docs/facts/versions.md#the-addresses-of-the-nodes */
+/** docs/versions.md#known-faults */
 export const nodesCutOff: Rule = {
   id: 'nodes-cut-off',
   judge({ facts }) {
@@ -33,7 +33,7 @@ export const nodesCutOff: Rule = {
       ],
       disproof: "`cilium-dbg bpf lb list` in an agent has no line ADDRESS:0/ANY for a node's address",
       advice: [{ text: `Give Cilium defaultLBServiceIPAM: none. To do so, ${found.fix}` }],
-      source: 'docs/facts/versions.md#the-addresses-of-the-nodes; cilium#44430',
+      source: 'docs/versions.md#known-faults; cilium#44430',
     })
   },
 }

@@ -1,7 +1,6 @@
 import { refusedServices as servicesRefusedOn } from '../../cluster/cleanup/stale-refusals.ts'
 import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
-/** docs/facts/kube-router.md#sync */
 export const refusedServices: Rule = {
   id: 'refused-services',
   judge({ facts }) {
@@ -27,7 +26,7 @@ export const refusedServices: Rule = {
           command: 'kubectl create service clusterip nudge --tcp=80 && kubectl delete service nudge',
         },
       ],
-      source: 'docs/facts/kube-router.md#sync',
+      source: 'seen on K3s 1.34.10',
     })
   },
 }

@@ -60,8 +60,8 @@ function failsByAddress({ pairs }: Seen): Point {
 }
 
 /**
- * The kernel limits ICMP errors, so a rejected attempt may look like a time-out
- * (docs/facts/kube-router.md#refusals-can-look-like-time-outs). If the counters explain those, they were rejected too.
+ * The kernel limits ICMP errors, so a rejected attempt may look like a time-out.
+ * If the counters explain those, they were rejected too.
  */
 function failsWithError({ affected, rejects }: Seen): Point {
   const failures = affected.flatMap((pair) => pair.failures)
@@ -244,8 +244,7 @@ export const rejectGap: Rule = {
         disproof:
           "the pod's REJECT counters do not rise while its connections fail, or pods that no policy selects fail as often",
         advice: adviceFor(evidence, pods),
-        source:
-          'K3s kube-router NetworkPolicy REJECT gaps (field report, K3s v1.34.4); docs/facts/kube-router.md; kube-router#873, k3s#7244',
+        source: 'K3s kube-router NetworkPolicy REJECT gaps (field report, K3s v1.34.4); kube-router#873, k3s#7244',
       },
       notMeasured: rejects.problems,
     }

@@ -33,7 +33,6 @@ export function staleOf({ kube }: Facts, node: NodeFacts): { entries: number; po
   return { entries: rules.length, ports: [...new Set(rules.flatMap(portsOf))].sort((a, b) => a - b) }
 }
 
-/** docs/facts/k3s.md#pods-deleted-after-the-cni-changed */
 export const staleHostPorts: Rule = {
   id: 'stale-host-ports',
   judge({ facts }) {
@@ -73,7 +72,7 @@ export const staleHostPorts: Rule = {
         advice: [
           { text: 'Remove these rules, and nothing else. The plan has a step for it.', command: 'migrate plan' },
         ],
-        source: 'docs/facts/flannel.md#host-port-rules; rancher/rke#3440; cilium#38083',
+        source: 'rancher/rke#3440; cilium#38083',
       },
       notMeasured,
     }

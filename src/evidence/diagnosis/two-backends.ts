@@ -24,7 +24,6 @@ function countRules(node: NodeFacts): { node: string; nft: number; legacy: numbe
   return { node: node.name, nft: of('nft'), legacy: of('legacy') }
 }
 
-/** docs/facts/kube-router.md#iptables-backends */
 export const twoBackends: Rule = {
   id: 'two-backends',
   judge(evidence) {
@@ -74,8 +73,7 @@ export const twoBackends: Rule = {
           warning: 'if you remove the set that is in use, Services and pods lose their connections',
         },
       ],
-      source:
-        'docs/facts/kube-router.md#iptables-backends; K3s known issues (iptables); kube-proxy and CNI rule conflicts (field guide)',
+      source: 'K3s known issues (iptables); kube-proxy and CNI rule conflicts (field guide)',
     })
   },
 }

@@ -23,7 +23,6 @@ function isManaged({ kube, nodes }: Facts, pod: KubePod): boolean {
   return isIn(ip, ofCilium)
 }
 
-/** docs/facts/k3s.md#pods-keep-their-network */
 export const unmanagedPods: Rule = {
   id: 'unmanaged-pods',
   judge({ facts }) {
@@ -90,7 +89,7 @@ export const unmanagedPods: Rule = {
             .join(' && '),
         },
       ],
-      source: "docs/facts/k3s.md#pods-keep-their-network; Cilium's migration guide",
+      source: "Cilium's migration guide",
     })
   },
 }

@@ -22,7 +22,6 @@ function clashOf({ name, network }: NodeFacts): Clash | null {
   return null
 }
 
-/** docs/facts/cilium.md#tunnel-port */
 export const vxlanPortClash: Rule = {
   id: 'vxlan-port-clash',
   judge({ facts }) {
@@ -57,7 +56,7 @@ export const vxlanPortClash: Rule = {
           command: 'ip link set cilium_vxlan up',
         },
       ],
-      source: 'docs/facts/cilium.md#tunnel-port; cilium#2925, cilium#8990',
+      source: 'cilium#2925, cilium#8990',
     })
   },
 }

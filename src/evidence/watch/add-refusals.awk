@@ -1,5 +1,5 @@
-# Adds one look at kube-router's rules to the metrics. kube-router's counters start again at zero with each sync
-# (docs/facts/kube-router.md#sync), those of Prometheus must not.
+# Adds one look at kube-router's rules to the metrics. kube-router's counters start again at zero with each sync,
+# those of Prometheus must not.
 # Input: what this program printed last time, `before`, the lines of reject-counters.awk at that time, `now`, the lines of
 # this time. `first` instead of earlier lines: nothing counts yet.
 

@@ -18,15 +18,15 @@ export function churningJobs(
 
 /**
  * At each sync, kube-router leaves the policies' chains empty for this long. Only the length is made up: a user of K3s
- * 1.34.4 saw chains missing for a second and more, and a real K3s 1.21 replaced the whole table in syncs of up to 2.1 s
- * (docs/facts/kube-router.md#sync). The rest is as with the real kube-router: every change of a pod causes a sync on
+ * 1.34.4 saw chains missing for a second and more, and a real K3s 1.21 replaced the whole table in syncs of up to 2.1 s.
+ * The rest is as with the real kube-router: every change of a pod causes a sync on
  * all nodes, and only pods that a policy selects are refused.
  */
 export const gapOf = (seconds: number): Fault => ({ name: 'reject-gap', value: String(seconds) })
 
 /**
  * Lets the kernel report every refusal. By default it limits them, so that a pod that is refused often sees time-outs
- * instead (docs/facts/kube-router.md#refusals-can-look-like-time-outs). The user who reported this problem saw only
+ * instead. The user who reported this problem saw only
  * refusals, 59 a second.
  *
  * A program sees the refusal after one second. On a network without delay, the ICMP error arrives while connect() still

@@ -18,7 +18,7 @@ import type { Scenario } from './scenario.ts'
  * Nodes send only one ICMP error an hour to each address. So clients do not notice kube-router's refusals, and
  * forbidden connections hang. That is how Calico behaves, which drops packets, and with which this problem was
  * reported. With refusals, the ingress controller would try its next backend at once, and nobody would notice the
- * problem (docs/facts/kube-router.md#refusals-can-look-like-time-outs).
+ * problem.
  */
 const noIcmpErrors = {
   path: '/etc/sysctl.d/60-no-icmp-errors.conf',

@@ -10,8 +10,7 @@ export interface CniDirectories {
 }
 
 /**
- * What containerd uses when its config has no `cni` section, which is so with flannel-backend none
- * (docs/facts/k3s.md#cni-directories).
+ * What containerd uses when its config has no `cni` section, which is so with flannel-backend none.
  */
 const containerdDefaults: CniDirectories = { confDir: '/etc/cni/net.d', binDir: '/opt/cni/bin' }
 

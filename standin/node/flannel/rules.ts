@@ -1,4 +1,4 @@
-/** flannel's iptables rules (docs/facts/flannel.md#rules), as `iptables-save` prints them. */
+/** flannel's iptables rules, as `iptables-save` prints them. */
 export interface FlannelRules {
   filter: string[]
   nat: string[]

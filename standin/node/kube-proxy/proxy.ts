@@ -77,7 +77,7 @@ async function isFlushed(): Promise<boolean> {
 }
 
 /**
- * kube-router may have put back a REJECT that was just taken out (docs/facts/kube-router.md#sync). The real proxy can
+ * kube-router may have put back a REJECT that was just taken out. The real proxy can
  * leave it there until something changes, up to an hour: a practice cluster would look broken for no reason that it is
  * there to show.
  */

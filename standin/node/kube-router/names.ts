@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { base32 } from '../base32.ts'
 
-/** kube-router's names (docs/facts/kube-router.md#names). Chains carry the sync's version, sets do not. */
+/** kube-router's names. Chains carry the sync's version, sets do not. */
 function short(algorithm: 'sha256' | 'sha1', text: string): string {
   return base32(createHash(algorithm).update(text).digest(), 16)
 }

@@ -20,7 +20,7 @@ export interface KubeRouterState {
 const allow = '0x10000/0x10000'
 
 /**
- * kube-router v2.6's policy and pod chains, and its sets (docs/facts/kube-router.md#chains), for the pods of one node.
+ * kube-router v2.6's policy and pod chains, and its sets, for the pods of one node.
  * `version` is the sync's time in nanoseconds and goes into every chain's name.
  */
 export function kubeRouterState(

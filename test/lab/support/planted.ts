@@ -98,7 +98,7 @@ for file in /etc/cni/planted.d/90-planted.conf /opt/planted/cilium-cni /var/lib/
 done
 `
 
-/** While kube-router writes, a read may be wrong: docs/facts/kube-router.md#torn-reads */
+/** While kube-router writes, a read may be wrong. */
 async function listOn(lab: Lab, node: string): Promise<string[]> {
   let last = await onNode(lab, node, listScript)
   return waitUntil({ waitingFor: () => `two reads of ${node} that agree`, timeoutMs: 60_000, everyMs: 0 }, async () => {
@@ -151,7 +151,7 @@ async function untilSynced(lab: Lab): Promise<void> {
 
 /**
  * Plants on every node and returns what stands there. kube-router writes whole tables and so loses foreign rules that
- * are added meanwhile (docs/facts/kube-router.md#sync): planted until it is all there, and still is after kube-router
+ * are added meanwhile: planted until it is all there, and still is after kube-router
  * wrote again.
  */
 export async function plant(lab: Lab): Promise<Record<string, string[]>> {

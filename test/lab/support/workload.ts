@@ -21,8 +21,8 @@ const unusedService = {
 }
 
 /**
- * Waits until no node refuses a Service. On a real K3s, kube-router can have written back a refusal that kube-proxy had deleted
- * (docs/facts/kube-router.md#sync). kube-proxy deletes it again when a Service changes.
+ * Waits until no node refuses a Service. On a real K3s, kube-router can have written back a refusal that kube-proxy had deleted.
+ * kube-proxy deletes it again when a Service changes.
  */
 export async function servicesServed(lab: Lab): Promise<void> {
   const count = 'iptables-save -t filter | grep -c "has no endpoints"; :'

@@ -38,8 +38,7 @@ export function agentSettings(values: string): AgentSettings {
 }
 
 /**
- * The settings of a node's agent: those of CiliumNodeConfigs that select it win, read when its pod is made
- * (docs/facts/cilium.md#ciliumnodeconfig).
+ * The settings of a node's agent: those of CiliumNodeConfigs that select it win, read when its pod is made.
  */
 export function settingsOn(state: ClusterState, node: NodeState, settings: AgentSettings): AgentSettings {
   const specs = Object.values(state.objects)
@@ -118,8 +117,7 @@ export function configOf(values: string): KubeObject {
 }
 
 /**
- * What an agent that starts now takes from cilium-config; null: it exits over it
- * (docs/facts/cilium.md#dangerous-values).
+ * What an agent that starts now takes from cilium-config; null: it exits over it.
  */
 export function routingNow(state: ClusterState): RoutingNow | null {
   const data = state.objects[configKey]?.data as Record<string, string>
@@ -181,12 +179,11 @@ const conflist = (portmap: boolean) =>
   `${JSON.stringify({ name: portmap ? 'portmap' : 'cilium', plugins: [{ type: 'cilium-cni' }] })}\n`
 
 /**
- * What an agent that starts makes of its node. None of it goes away when the agent does
- * (docs/facts/cilium.md#what-an-uninstall-leaves).
+ * What an agent that starts makes of its node. None of it goes away when the agent does.
  */
 export function startAgent(state: ClusterState, node: NodeState, settings: AgentSettings, routing: RoutingNow): void {
   const range = `10.${settings.keepsRange ? 42 : 52}.${node.index}`
-  // A port that somebody holds leaves the link DOWN, in silence (docs/facts/cilium.md#tunnel-port).
+  // A port that somebody holds leaves the link DOWN, in silence.
   const taken = node.links.some(
     (link) => link.name !== 'cilium_vxlan' && link.up && link.vxlanPort === routing.tunnelPort,
   )

@@ -268,7 +268,7 @@ export function start(state: ClusterState, node: NodeState): void {
 }
 
 /**
- * K3s has ended; pods, links and rules stay. A K3s with flannel ends with an error (docs/facts/k3s.md#stopping-k3s).
+ * K3s has ended; pods, links and rules stay. A K3s with flannel ends with an error.
  */
 export function end(node: NodeState, phase: 'failed' | 'inactive' | 'auto-restart'): void {
   node.unit.phase = phase

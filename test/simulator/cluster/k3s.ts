@@ -80,8 +80,7 @@ export function putFile(node: NodeState, path: string, text: string, mode = 0o64
 }
 
 /**
- * Another vxlan link that is up holds flannel's UDP port: K3s ends with an error and is started again
- * (docs/facts/cilium.md#tunnel-port).
+ * Another vxlan link that is up holds flannel's UDP port: K3s ends with an error and is started again.
  */
 export const portIsTaken = (node: NodeState): boolean =>
   node.links.some((link) => link.name !== 'flannel.1' && link.up && link.vxlanPort === 8472)

@@ -1,4 +1,4 @@
-/** MetalLB, and Cilium's LB-IPAM and L2 announcements, each with its delay: docs/facts/load-balancer.md. Only after `installMetalLb`. */
+/** MetalLB, and Cilium's LB-IPAM and L2 announcements, each with its delay. Only after `installMetalLb`. */
 import { isDeepStrictEqual } from 'node:util'
 import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { valueAt } from '../../../src/cluster/values/value-checks.ts'

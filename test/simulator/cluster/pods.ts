@@ -140,7 +140,7 @@ export function stopSandbox(state: ClusterState, node: NodeState, sandbox: Sandb
 
 /**
  * What the plugins keep of a sandbox that has ended is cleaned up by the configuration of the moment, which does not know
- * another network's (docs/facts/k3s.md#pods-deleted-after-the-cni-changed).
+ * another network's.
  */
 export function tearDown(node: NodeState, sandbox: Sandbox): void {
   sandbox.tornDown = true

@@ -27,8 +27,7 @@ const networkOf = ({ sandbox }: End): 'flannel' | 'cilium' | null =>
   sandbox === null || sandbox.network === 'host' ? null : sandbox.network
 
 /**
- * From one overlay into the other: the node of the sender routes it, with an address of its own
- * (docs/facts/cilium.md#traffic-between-both-networks).
+ * From one overlay into the other: the node of the sender routes it, with an address of its own.
  */
 const crosses = (from: End, to: End): boolean => {
   const [of, into] = [networkOf(from), networkOf(to)]

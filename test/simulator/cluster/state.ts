@@ -108,7 +108,7 @@ export interface IpSetState {
   entries: string[]
 }
 
-/** One state of a K3s unit, as systemd and K3s have it together (docs/facts/k3s.md#stopping-k3s). */
+/** One state of a K3s unit, as systemd and K3s have it together. */
 export type UnitPhase = 'inactive' | 'failed' | 'starting' | 'active' | 'auto-restart'
 
 export interface UnitState {
@@ -295,7 +295,7 @@ export interface CiliumState {
   enforcing: Record<string, boolean>
   /**
    * By node: pods whose policy maps still let everybody in, as before their agent restarted and began to enforce policies
-   * (docs/facts/policies.md#old-entries-after-policies-are-switched-on).
+   * (docs/policies.md#old-entries).
    */
   opened: Record<string, string[]>
   operatorReady: number

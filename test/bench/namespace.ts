@@ -1,6 +1,4 @@
 import { execFile, spawnSync } from 'node:child_process'
-import { promisify } from 'node:util'
-import type { Node } from '../../src/access/ssh/node.ts'
 
 /** Creates a network namespace. It lasts as long as the process that holds it. `argv` enters it. */
 export async function openNamespace(): Promise<{ argv: string[]; close(): void }> {
@@ -16,18 +14,3 @@ export function within(argv: readonly string[], command: readonly string[], inpu
   if (status !== 0) throw new Error(`${command.join(' ').slice(0, 100)}: ${stderr}`)
   return stdout
 }
-
-/** A node whose commands run there. */
-export const nodeIn = (argv: readonly string[]): Node => ({
-  name: 'here',
-  connect: () => Promise.reject(new Error('this node has no connections')),
-  reconnect: () => Promise.resolve(),
-  async run(command) {
-    const startedMs = performance.now()
-    const [program = '', ...args] = [...argv, ...command.argv]
-    const running = promisify(execFile)(program, args, { maxBuffer: 1 << 26 })
-    running.child.stdin?.end(command.stdin)
-    const { stdout, stderr } = await running
-    return { kind: 'exited', code: 0, stdout, stderr, durationMs: performance.now() - startedMs }
-  },
-})
