@@ -1,10 +1,10 @@
 /** Pairs to probe that really talk to each other. Pure. */
 import type { Facts } from '../facts/facts.ts'
-import { listenersOf, sourcesOf } from '../probes/choose-pairs.ts'
 import { type PairEnds, pair, pairId, podName } from '../probes/pairs.ts'
+import { listenersOf, sourcesOf } from '../probes/representatives.ts'
 import { workloadOf } from './names.ts'
 
-/** Of each kind: half of the smallest quota, which leaves room for pairs that must stay denied. */
+/** To pods, and as many to Services. A run probes each of them twice a second. */
 const most = 6
 
 /** Only a server's first port is probed. */

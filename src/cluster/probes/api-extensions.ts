@@ -4,8 +4,8 @@ import type { KubeApi } from '../../access/kube/api.ts'
 import { KubeUnreachableError } from '../../access/kube/errors.ts'
 import { kinds } from '../load-balancer/names.ts'
 import { isOff } from '../load-balancer/switched.ts'
-import { compareText } from './choose-pairs.ts'
 import type { TrafficPath } from './facts.ts'
+import { compareText } from './pick.ts'
 
 export interface Extension extends Pick<TrafficPath, 'what' | 'to' | 'port'> {
   kind: 'aggregated-api' | 'webhook'

@@ -2,10 +2,10 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { firstFew } from '../steps/finding.ts'
-import { isShortLived } from './choose-pairs.ts'
 import { allPairsTried, pairsCompared } from './connectivity.ts'
 import { podsOf } from './pair-policies.ts'
 import { podName, podOf, sandboxOf } from './pairs.ts'
+import { isShortLived } from './representatives.ts'
 import { trafficPathsLost } from './traffic-paths-kept.ts'
 
 const isLeaving = (pod: KubePod): boolean =>

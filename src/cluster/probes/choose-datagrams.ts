@@ -7,10 +7,11 @@ import { inFamilyOf, isDualStack } from '../facts/ipv6.ts'
 import { backendOf, backends } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
-import { compareText, podOfEachNode, sourcesOf } from './choose-pairs.ts'
 import type { Datagrams } from './facts.ts'
 import { nextNode } from './node-paths.ts'
 import { podName } from './pairs.ts'
+import { compareText } from './pick.ts'
+import { podOfEachNode, sourcesOf } from './representatives.ts'
 
 export type DatagramPath = Omit<Datagrams, 'address' | 'arrivedBytes'>
 type Service = Facts['kube']['services'][number]

@@ -3,9 +3,9 @@ import { podsBehind } from '../../access/kube/services.ts'
 import type { Connect } from '../../access/tcp.ts'
 import type { Facts } from '../facts/facts.ts'
 import { virtualApiAddresses } from '../k3s/virtual-address.ts'
-import { pickVaried } from './choose-pairs.ts'
 import type { EntrancesFacts, TrafficPath } from './facts.ts'
 import { nodeAddress, nodeAt, podName } from './pairs.ts'
+import { pickVaried } from './pick.ts'
 import { isExcluded, isWary } from './spared.ts'
 
 /** How the name of each kind begins. Stored facts have only the name. */

@@ -7,8 +7,8 @@ import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import type { Node } from '../../access/ssh/node.ts'
 import { MigrateError } from '../../base/errors.ts'
 import type { Facts } from '../facts/facts.ts'
-import { pickVaried } from './choose-pairs.ts'
 import type { TrafficPath } from './facts.ts'
+import { pickVaried } from './pick.ts'
 import { isExcluded, isExcludedStop } from './spared.ts'
 
 export const mostIngressRequests = 64

@@ -23,6 +23,10 @@ export const pairSchema = z.object({
   ipv6: z.literal(true).exactOptional(),
 })
 export type Pair = z.infer<typeof pairSchema>
+
+export const pairSorts = ['same-node', 'cross-node', 'service', 'node', 'host-port', 'dns', 'api', 'external'] as const
+export type PairSort = (typeof pairSorts)[number]
+
 /** With what policies say of it, where that is known. */
 export type Judged = Pair & { allowed?: boolean | null }
 export type ProbeKind = Pair['kind']
@@ -46,7 +50,9 @@ export const podName = (pod: Pick<KubePod, 'namespace' | 'name'>) => `${pod.name
 
 export const pairId = ({ from, to, port, ipv6 }: PairEnds): string => `${from}>${to}:${port}${ipv6 ? '/ipv6' : ''}`
 
-export const uniquePairs = <P extends Pair>(all: P[]): P[] => [...new Map(all.map((one) => [one.id, one])).values()]
+export const uniquePairs = <P extends Pair>(all: readonly P[]): P[] => [
+  ...new Map(all.map((one) => [one.id, one])).values(),
+]
 
 export function pair(from: string, to: string, port: number, kind: ProbeKind = 'tcp'): Pair {
   return { id: pairId({ from, to, port }), from, to, port, kind }

@@ -3,12 +3,12 @@ import type { Facts } from '../facts/facts.ts'
 import { kubeRouter } from '../policies/enforcers.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { isConclusive } from './attempts.ts'
-import { isDns } from './choose-pairs.ts'
 import { halfOpenPairs } from './connectivity.ts'
 import type { ProbedState } from './facts.ts'
 import { pairAllowed } from './pair-policies.ts'
 import { pairText } from './pairs.ts'
 import { connects, type LargePath, type Tried } from './probe-state.ts'
+import { isDns } from './representatives.ts'
 import type { Cause } from './traffic-paths-kept.ts'
 
 /**

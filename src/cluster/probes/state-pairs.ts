@@ -3,10 +3,11 @@ import { podsBehind } from '../../access/kube/services.ts'
 import type { Facts } from '../facts/facts.ts'
 import { cilium } from '../policies/enforcers.ts'
 import { type End, policyVerdict } from '../policies/verdict.ts'
-import { isDns, listenersOf, pickVaried, representativePods, sourcesOf } from './choose-pairs.ts'
 import type { ProbedState } from './facts.ts'
 import { hostEnd } from './pair-policies.ts'
 import { type Pair, pair, podName, uniquePairs } from './pairs.ts'
+import { pickVaried } from './pick.ts'
+import { isDns, listenersOf, representativePods, sourcesOf } from './representatives.ts'
 
 export type StatePair = Omit<ProbedState['policies'][number], 'outcomes'>
 type HostPortPair = Omit<ProbedState['hostPorts'][number], 'outcomes'>

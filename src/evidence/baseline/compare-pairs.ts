@@ -2,10 +2,10 @@ import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { type AttemptClass, isConclusive } from '../../cluster/probes/attempts.ts'
 import { attemptClasses } from '../../cluster/probes/facts.ts'
-import { pairSchema } from '../../cluster/probes/pairs.ts'
+import { pairSchema, pairSorts } from '../../cluster/probes/pairs.ts'
 import { compareShares, holm } from '../statistics/comparisons.ts'
 import { countSchema, type Proportion, probabilitySchema, proportionSchema } from '../statistics/intervals.ts'
-import { type Evidence, pairSorts, type Series } from './evidence.ts'
+import type { Evidence, Series } from './evidence.ts'
 import {
   burstSummarySchema,
   burstsOf,

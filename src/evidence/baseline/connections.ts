@@ -2,10 +2,10 @@ import type { Node, Nodes } from '../../access/ssh/node.ts'
 import { mustRun, script } from '../../access/ssh/run.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { type Attempt, parseAttempts } from '../../cluster/probes/attempts.ts'
+import type { ChosenPair } from '../../cluster/probes/candidates.ts'
 import { finishProbe, type Pace, probeContinuously, probeFolder, stopProbe } from '../../cluster/probes/continuous.ts'
 import type { Target } from '../../cluster/probes/pairs.ts'
 import type { Series } from './evidence.ts'
-import type { MatrixPair } from './matrix-candidates.ts'
 import { claimWatch, removeWatch, type WatchOwner } from './watch-owner.ts'
 import { messageOf } from './watch-time.ts'
 
@@ -108,7 +108,7 @@ async function readPiece(node: Node, watch: string, offset: number): Promise<str
 }
 
 /** Collects attempts by pair, with times by the operator's clock. */
-export function collectAttempts(matrix: readonly MatrixPair[], facts: Facts) {
+export function collectAttempts(matrix: readonly ChosenPair[], facts: Facts) {
   const attempts = new Map<string, Series['attempts']>(matrix.map(({ id }) => [id, []]))
   const addresses = new Map<string, string>()
   const denied = new Set(matrix.filter(({ allowed }) => allowed === false).map(({ id }) => id))

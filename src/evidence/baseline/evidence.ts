@@ -2,10 +2,7 @@ import { z } from 'zod'
 import { factsSchema } from '../../cluster/collect/schema.ts'
 import { flowsSchema } from '../../cluster/flows/facts.ts'
 import { attemptClasses } from '../../cluster/probes/facts.ts'
-import { pairSchema } from '../../cluster/probes/pairs.ts'
-
-/** The kinds of connections that are watched. */
-export const pairSorts = ['same-node', 'cross-node', 'service', 'node', 'host-port', 'dns', 'api', 'external'] as const
+import { pairSchema, pairSorts } from '../../cluster/probes/pairs.ts'
 
 const milliseconds = z.number()
 const count = z.int().nonnegative()

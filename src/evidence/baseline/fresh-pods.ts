@@ -5,11 +5,11 @@ import { changes } from '../../access/kube/watch.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { policyVerdict } from '../../cluster/policies/verdict.ts'
+import { type ChosenPair, enforcerOf } from '../../cluster/probes/candidates.ts'
 import { askProbe } from '../../cluster/probes/orders.ts'
 import { podName } from '../../cluster/probes/pairs.ts'
 import { isExcluded, isExcludedStop } from '../../cluster/probes/spared.ts'
 import type { FreshPod } from './evidence.ts'
-import { enforcerOf, type MatrixPair } from './matrix-candidates.ts'
 import { messageOf, pause, type WatchTime } from './watch-time.ts'
 
 /** From being assigned to a node until its network is ready. Images are pulled later. */
@@ -26,7 +26,7 @@ type Target = Pick<FreshPod, 'to' | 'port'> & { address: string }
  * Where a new pod connects to: a pod that policies let it reach, where a policy selects one of the two ends. So a refusal can
  * only be kube-router's delay. null: no policy matters to this pod.
  */
-export function targetOf(from: KubePod, matrix: readonly MatrixPair[], facts: Facts): Target | null {
+export function targetOf(from: KubePod, matrix: readonly ChosenPair[], facts: Facts): Target | null {
   if (isExcludedStop(facts, { namespace: from.namespace })) return null
   const pods = new Map(facts.kube.pods.map((pod) => [podName(pod), pod]))
   const enforcer = enforcerOf(facts)
@@ -57,7 +57,7 @@ function justScheduled(object: KubeObject): (KubePod & { node: string }) | null 
 export async function watchFreshPods(
   nodes: Nodes,
   kube: KubeApi,
-  matrix: readonly MatrixPair[],
+  matrix: readonly ChosenPair[],
   facts: Facts,
   { clock, durationMs, signal }: WatchTime,
 ): Promise<{ freshPods: FreshPod[]; problem: string | null }> {

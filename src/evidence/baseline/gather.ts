@@ -2,9 +2,10 @@ import type { KubeApi } from '../../access/kube/api.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
-import { notRepresented, sourcesOf } from '../../cluster/probes/choose-pairs.ts'
+import type { ChosenPair } from '../../cluster/probes/candidates.ts'
 import { locate } from '../../cluster/probes/pairs.ts'
 import { measure } from '../../cluster/probes/reachability.ts'
+import { notRepresented, sourcesOf } from '../../cluster/probes/representatives.ts'
 import type { Clock } from '../../engine/model.ts'
 import type { Interrupts } from '../../engine/operator.ts'
 import { findAnswering, silentPorts, sourcesSeen } from './answering-ports.ts'
@@ -13,7 +14,6 @@ import { collectAttempts, watchConnections } from './connections.ts'
 import type { Churn, Evidence, Series } from './evidence.ts'
 import { watchFreshPods } from './fresh-pods.ts'
 import { chooseMatrix } from './matrix.ts'
-import type { MatrixPair } from './matrix-candidates.ts'
 import { watchSignals } from './node-signals.ts'
 import { watchFailingPods } from './pod-networks.ts'
 import { type RejectProgress, sampleRejects } from './reject-sampler.ts'
@@ -103,7 +103,7 @@ async function watch(options: GatherOptions): Promise<Evidence> {
   const collected = collectAttempts(matrix, facts)
   const denied = matrix.filter(({ allowed }) => allowed === false)
   const open = matrix.filter(({ allowed }) => allowed !== false)
-  const point = (pairs: readonly MatrixPair[], now: Facts) => {
+  const point = (pairs: readonly ChosenPair[], now: Facts) => {
     const located = locate(pairs, now)
     collected.pointed(located)
     return connections.point(located)

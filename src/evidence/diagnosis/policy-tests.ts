@@ -1,7 +1,7 @@
 import { additionTo, policyManifest } from '../../cluster/policies/manifests.ts'
 import type { Policy } from '../../cluster/policies/verdict.ts'
-import { selecting } from '../../cluster/probes/choose-pairs.ts'
 import { podOf } from '../../cluster/probes/pairs.ts'
+import { selecting } from '../../cluster/probes/representatives.ts'
 import type { Evidence } from '../baseline/evidence.ts'
 import type { Advice } from './diagnosis.ts'
 

@@ -2,8 +2,11 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
-import { choosePairs, notRepresented, representativePods } from '../../../src/cluster/probes/choose-pairs.ts'
+import { kubeRouter } from '../../../src/cluster/policies/enforcers.ts'
+import { choosePairs } from '../../../src/cluster/probes/choose-pairs.ts'
+import { pairAllowed } from '../../../src/cluster/probes/pair-policies.ts'
 import { locate } from '../../../src/cluster/probes/pairs.ts'
+import { notRepresented, representativePods } from '../../../src/cluster/probes/representatives.ts'
 import { clusterFacts, type PodSpec } from './cluster-facts.ts'
 
 const pods: PodSpec[] = ['n1', 'n2', 'n3'].flatMap((node, index) =>
@@ -156,4 +159,21 @@ test('recorded pairs are chosen again after another pod has started', () => {
   const now = clusterFacts([...pods, { namespace: 'a', name: 'new', node: 's1' }])
   expect(new Set(choosePairs(now))).not.toEqual(new Set(recorded))
   expect(new Set(choosePairs(now, [], 1, recorded))).toEqual(new Set(recorded))
+})
+
+describe('where policies forbid most connections', () => {
+  const pods = Array.from({ length: 30 }, (_, at) => ({ namespace: `n${at % 10}`, name: `p${at}`, node: `s${at % 3}` }))
+  const closed = clusterFacts(pods, { policies: [...new Set(pods.map(({ namespace }) => namespace))].slice(1) })
+  const betweenPods = (pairs) => pairs.filter(({ from, to }) => !`${from}${to}`.includes(':'))
+
+  test('most of the chosen pairs may connect all the same, and some may not', () => {
+    const verdicts = Map.groupBy(betweenPods(choosePairs(closed)), (one) => pairAllowed(closed, one, kubeRouter))
+    expect(verdicts.get(true)).toHaveLength(20)
+    expect(verdicts.get(false)).toHaveLength(8)
+  })
+
+  test('all recorded pairs are tried again, also more of one sort than would be chosen now', () => {
+    const recorded = betweenPods(choosePairs(clusterFacts(pods)))
+    expect(choosePairs(closed, [], 1, recorded)).toEqual(expect.arrayContaining(recorded))
+  })
 })

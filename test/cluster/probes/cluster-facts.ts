@@ -24,6 +24,8 @@ export function clusterFacts(pods: readonly PodSpec[], options: { policies?: str
         address: '192.0.2.1',
         unit: { role: 'agent' },
         host: { startMs: 1 },
+        k3s: { flags: {} },
+        network: { links: [] },
         sandboxes: pods.flatMap((pod, index) =>
           pod.node === name
             ? [
@@ -46,6 +48,8 @@ export function clusterFacts(pods: readonly PodSpec[], options: { policies?: str
   const kube = {
     reachable: true,
     nodes: [],
+    namespaces: [],
+    cilium: { daemonSet: null },
     pods: pods.map((pod, index) => ({
       ...pod,
       uid: `u${index}`,

@@ -5,9 +5,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { KubeApi } from '../../../src/access/kube/api.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
+import type { ChosenPair } from '../../../src/cluster/probes/candidates.ts'
 import { pair } from '../../../src/cluster/probes/pairs.ts'
 import { watchFreshPods } from '../../../src/evidence/baseline/fresh-pods.ts'
-import type { MatrixPair } from '../../../src/evidence/baseline/matrix-candidates.ts'
 import { readAttachments } from '../../../src/evidence/outages/attachments.ts'
 import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
 import { clusterFacts } from '../../cluster/probes/cluster-facts.ts'
@@ -81,7 +81,7 @@ test('a pod that starts meanwhile connects from its first moment on: refused at 
   const allowed = networkReady
     .then(() => clock.sleep(1_000))
     .then(() => new Promise<void>((resolve) => server.listen(port, '127.0.0.1', resolve)))
-  const matrix = [pair('shop/cli', 'shop/web', port)] as MatrixPair[]
+  const matrix = [pair('shop/cli', 'shop/web', port)] as ChosenPair[]
   const nodes = { names: ['n1'], get: () => node, close: async () => {} }
   const { freshPods, problem } = await watchFreshPods(nodes, kube, matrix, facts, { clock, durationMs: 3_000 })
   await allowed

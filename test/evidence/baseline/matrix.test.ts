@@ -2,10 +2,10 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import { type Answering, type ChosenPair, portsToAsk } from '../../../src/cluster/probes/candidates.ts'
 import { destinationText, locate } from '../../../src/cluster/probes/pairs.ts'
 import { targetOf } from '../../../src/evidence/baseline/fresh-pods.ts'
 import { chooseMatrix } from '../../../src/evidence/baseline/matrix.ts'
-import { type Answering, type MatrixPair, portsToAsk } from '../../../src/evidence/baseline/matrix-candidates.ts'
 import { clusterFacts, type PodSpec } from '../../cluster/probes/cluster-facts.ts'
 
 const web = { labels: { app: 'web' } }
@@ -137,7 +137,7 @@ describe('the matrix', () => {
     const then = matrix.map((one) => ({ ...one, allowed: null, address: '', attempts: [] }))
     const again = chooseMatrix(facts, all(facts), [], then)
     expect(again.map(({ id, to }) => ({ id, to }))).toEqual(matrix.map(({ id, to }) => ({ id, to })))
-    const dns = (list: readonly MatrixPair[]) => list.filter(({ sort }) => sort === 'dns').map(({ allowed }) => allowed)
+    const dns = (list: readonly ChosenPair[]) => list.filter(({ sort }) => sort === 'dns').map(({ allowed }) => allowed)
     expect(dns(again)).toEqual(dns(matrix))
   })
 
@@ -285,7 +285,7 @@ describe('the matrix of a dual-stack cluster', () => {
   for (const [at, pod] of facts.kube.pods.entries()) pod.ip6 = `fd00:42::${at + 1}`
   for (const at of [0, 4]) facts.kube.services[at].clusterIp6 = `fd00:43::${at + 1}`
   const matrix = chooseMatrix(facts, all(facts))
-  const overIpv6 = (pairs: MatrixPair[]) => pairs.filter(({ ipv6 }) => ipv6)
+  const overIpv6 = (pairs: ChosenPair[]) => pairs.filter(({ ipv6 }) => ipv6)
 
   test('has the pairs of IPv4, and others to the second addresses of pods and Services', () => {
     expect(matrix.filter(({ ipv6 }) => !ipv6)).toEqual(chooseMatrix(cluster(), all(cluster())))

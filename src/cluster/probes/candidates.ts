@@ -1,35 +1,31 @@
+/** Every pair that can be chosen, with what policies say of it. Pure. */
 import { isIP } from 'node:net'
 import type { KubePod } from '../../access/kube/facts.ts'
-import type { Facts } from '../../cluster/facts/facts.ts'
-import { inFamilyOf, isDualStack } from '../../cluster/facts/ipv6.ts'
-import { serversOf } from '../../cluster/k3s/flag-checks.ts'
-import { isOfServiceLb } from '../../cluster/pods/turns.ts'
-import { cilium, type Enforcer, kubeRouter } from '../../cluster/policies/enforcers.ts'
-import { type End, type Flow, policyVerdict, type Verdict } from '../../cluster/policies/verdict.ts'
-import {
-  compareText,
-  isDns,
-  isShortLived,
-  listenersOf,
-  representativePods,
-  sourcesOf,
-} from '../../cluster/probes/choose-pairs.ts'
-import { type Backend, backendsOf, commonVerdict, hostEnd, nodeEnd } from '../../cluster/probes/pair-policies.ts'
+import { podsBehind } from '../../access/kube/services.ts'
+import type { Facts } from '../facts/facts.ts'
+import { inFamilyOf, isDualStack } from '../facts/ipv6.ts'
+import { serversOf } from '../k3s/flag-checks.ts'
+import { isOfServiceLb } from '../pods/turns.ts'
+import { cilium, type Enforcer, kubeRouter } from '../policies/enforcers.ts'
+import { type End, type Flow, judgeOf, type Verdict } from '../policies/verdict.ts'
+import { type Backend, backendsOf, commonVerdict, hostEnd, nodeEnd } from './pair-policies.ts'
 import {
   destinationText,
   externalEnd,
   overIpv6,
   type Pair,
+  type PairEnds,
+  type PairSort,
   type ProbeKind,
   pair,
   podName,
-} from '../../cluster/probes/pairs.ts'
-import { looksLikeHttp } from '../../cluster/probes/spared.ts'
-import type { Series } from './evidence.ts'
+} from './pairs.ts'
+import { compareText } from './pick.ts'
+import { isDns, isShortLived, listenersOf, representativePods, sourcesOf } from './representatives.ts'
+import { looksLikeHttp } from './spared.ts'
 
-/** A pair with the nodes of its ends and what policies say about it: a Series before its first attempt. */
-export type MatrixPair = Pair &
-  Pick<Series, 'fromNode' | 'toNode' | 'sort' | 'fromSelected' | 'toSelected'> & { allowed: boolean | null }
+/** A pair with the nodes of its ends and what policies say about it. `toNode` is null unless one pod or node answers. */
+export type ChosenPair = Pair & Verdict & { sort: PairSort; fromNode: string; toNode: string | null }
 
 /**
  * What answers at a `destinationText`, tried from the pod's own node, which policies never stop. null: nothing.
@@ -42,12 +38,14 @@ const portsOfPod = 2
 const mostHostPods = 12
 
 /** A pair that can be chosen. */
-export interface Candidate extends MatrixPair {
+export interface Candidate extends ChosenPair {
   /** What the chosen pairs should differ in. */
   traits: readonly string[]
   /** A policy means to allow a hostNetwork pod on the source node, but its selector does not match such pods. */
   meant?: boolean
 }
+
+export const withoutTraits = ({ traits: _, meant: __, ...one }: Candidate): ChosenPair => one
 
 /** The ports of pods that can be destinations. It must be tried first whether anything answers there. */
 export function portsToAsk(facts: Facts): Pair[] {
@@ -57,21 +55,27 @@ export function portsToAsk(facts: Facts): Pair[] {
       .map((port) =>
         pair(`node:${pod.node}`, podName(pod), port, looksLikeHttp(facts, { to: podName(pod), port }) ? 'http' : 'tcp'),
       )
-  const ofPods = servers(facts).flatMap(portsOf)
+  const ofPods = representativePods(listenersOf(facts), facts).flatMap(portsOf)
   // Many servers listen on IPv4 alone.
   return [...ofPods, ...hostServers(facts).flatMap(portsOf), ...(isDualStack(facts.kube) ? ofPods.map(overIpv6) : [])]
 }
 
-/** All pairs that can be chosen. Services are left out if policies allow some of their backends and deny others. */
-export function candidates(facts: Facts, answering: Answering, externalTargets: readonly string[]): Candidate[] {
-  const view = viewOf(facts, answering, {})
-  const view6 = isDualStack(facts.kube) ? viewOf(facts, answering, { ipv6: true }) : null
+interface Known {
+  externalTargets: readonly string[]
+  answering?: Answering
+  /** Their pods are among those that stand for a large cluster. */
+  recorded?: readonly PairEnds[]
+}
+
+export function candidates(facts: Facts, known: Known): Candidate[] {
+  const view = viewOf(facts, known, {})
+  const view6 = isDualStack(facts.kube) ? viewOf(facts, known, { ipv6: true }) : null
   return [
     ...toPods(view),
     ...toServices(view),
     ...toHostPorts(view),
     ...toHostNetwork(view),
-    ...toExternal(view, externalTargets),
+    ...toExternal(view, known.externalTargets),
     ...(view6 ? [...toPods(view6), ...toServices(view6)].map(overIpv6) : []),
   ]
 }
@@ -80,21 +84,24 @@ export function candidates(facts: Facts, answering: Answering, externalTargets: 
 interface View {
   facts: Facts
   sources: readonly KubePod[]
+  servers: readonly KubePod[]
   answerAt(pod: KubePod, port: number): ReturnType<Answering['get']>
   verdictOf(flow: Flow): Verdict
 }
 
-function viewOf(both: Facts, answering: Answering, family: Pick<Pair, 'ipv6'>): View {
-  const [facts, enforcer] = [inFamilyOf(both, family), enforcerOf(both)]
+function viewOf(both: Facts, { answering, recorded = [] }: Known, family: Pick<Pair, 'ipv6'>): View {
+  const facts = inFamilyOf(both, family)
+  const recordedAs = (end: 'from' | 'to') => recorded.map((one) => one[end])
   return {
     facts,
-    sources: representativePods(sourcesOf(facts), facts),
-    answerAt: (pod, port) => answering.get(destinationText({ to: podName(pod), port, ...family })),
-    verdictOf: (flow) => policyVerdict(facts.kube, flow, enforcer),
+    sources: representativePods(sourcesOf(facts), facts, recordedAs('from')),
+    servers: representativePods(listenersOf(facts), facts, recordedAs('to')),
+    answerAt: (pod, port) => answering?.get(destinationText({ to: podName(pod), port, ...family })),
+    verdictOf: judgeOf(facts.kube, enforcerOf(both)).verdict,
   }
 }
 
-function candidate(one: Pair, rest: Omit<MatrixPair, keyof Pair>, traits: readonly string[]): Candidate {
+function candidate(one: Pair, rest: Omit<ChosenPair, keyof Pair>, traits: readonly string[]): Candidate {
   return { ...one, ...rest, traits: [`from ${one.from}`, `to ${one.to}`, ...traits] }
 }
 
@@ -108,9 +115,9 @@ function destinations(pods: readonly KubePod[], answerAt: View['answerAt']) {
   )
 }
 
-function toPods({ facts, answerAt, sources, verdictOf }: View): Candidate[] {
+function toPods({ facts, answerAt, sources, servers, verdictOf }: View): Candidate[] {
   const hostPods = facts.kube.pods.filter((pod) => pod.hostNetwork && pod.phase === 'Running')
-  return destinations(servers(facts), answerAt).flatMap(({ pod, port, kind }) => {
+  return destinations(servers, answerAt).flatMap(({ pod, port, kind }) => {
     const to: End = { kind: 'pod', pod }
     const toNode = pod.node
     const fromPods = sources.flatMap((from) => {
@@ -145,6 +152,7 @@ function toPods({ facts, answerAt, sources, verdictOf }: View): Candidate[] {
   })
 }
 
+/** `allowed` is null for a Service without pods, and if policies allow only some of them. */
 function toServices({ facts, answerAt, sources, verdictOf }: View): Candidate[] {
   return facts.kube.services.flatMap((service) => {
     const name = podName(service)
@@ -154,17 +162,17 @@ function toServices({ facts, answerAt, sources, verdictOf }: View): Candidate[] 
     if (!service.clusterIp || service.clusterIp === 'None' || !port) return []
     const backends = sort === 'api' ? apiBackends(facts) : backendsOf(service, port, facts)
     const answers = backends.map(({ end, port }) => (end.kind === 'pod' ? answerAt(end.pod, port) : undefined))
-    if (backends.length === 0 || (sort === 'service' && answers.includes(null))) return []
-    const kind: ProbeKind = sort === 'dns' ? 'dns' : answers.every((one) => one?.http) ? 'http' : 'tcp'
+    if (sort === 'service' && answers.includes(null)) return []
+    const isHttp = answers.length > 0 && answers.every((one) => one?.http)
+    const kind: ProbeKind = sort === 'dns' ? 'dns' : isHttp ? 'http' : 'tcp'
     const [first, second] = backends
     const toNode = first && !second ? nodeOf(first.end) : null
     return sources.flatMap((from) => {
-      // Policies treat a pod that connects to itself through its Service in a way of their own.
-      if (backends.some(({ end }) => end.kind === 'pod' && end.pod === from)) return []
+      // A pod's connection to itself proves nothing, and sets off a fault of Cilium 1.20.
+      if (podsBehind([from], service).length > 0) return []
       const verdict = commonVerdict(
         backends.map((one) => verdictOf({ from: { kind: 'pod', pod: from }, to: one.end, port: one.port, protocol })),
       )
-      if (verdict.allowed === null) return []
       const to = sort === 'dns' ? `dns:${name}` : `service:${name}`
       return candidate(
         pair(podName(from), to, port.port, kind),
@@ -241,7 +249,6 @@ function toExternal({ sources, verdictOf }: View, externalTargets: readonly stri
 }
 
 const nodeNames = (facts: Facts) => Object.keys(facts.nodes).toSorted(compareText)
-const servers = (facts: Facts) => representativePods(listenersOf(facts), facts)
 const hostServers = (facts: Facts) =>
   facts.kube.pods
     .filter((pod) => pod.hostNetwork && pod.phase === 'Running' && pod.ready && !isShortLived(pod))
