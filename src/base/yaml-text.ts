@@ -112,3 +112,6 @@ export function rewritten(text: string, wanted: Members): string {
   const result = document.toString({ lineWidth: 0 })
   return isLikeYaml11(result) && isDeepStrictEqual(parseYaml(result), wanted) ? result : yamlText(wanted)
 }
+
+/** Compares what the values say, not how they are written: helm stores them as JSON. */
+export const sameValues = (a: string, b: string): boolean => a === b || isDeepStrictEqual(parseYaml(a), parseYaml(b))

@@ -1,11 +1,11 @@
 /** `cni-migrate/steps`: what our own runbooks are made of (docs/steps.md). Every name here keeps working in every later release. */
 
-export { isRouted } from '../cluster/agents/release-change.ts'
 export { unsettled } from '../cluster/recovery/steps.ts'
+export { isNothingStuck } from '../cluster/recovery/stuck/steps.ts'
+export { isRouted } from '../cluster/release/release-change.ts'
 export { isKubeProxyReplaced } from '../cluster/stages/kube-proxy-steps.ts'
 export { singleStage } from '../cluster/stages/single.ts'
 export { type Stage, wavesOf } from '../cluster/stages/stage.ts'
 export { stagesOf } from '../cluster/stages/stages.ts'
 export { waves } from '../cluster/steps/waves.ts'
-export { isNothingStuck } from '../cluster/stuck/steps.ts'
 export { builtin, isDone, onRollback } from './builtin.ts'

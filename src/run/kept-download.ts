@@ -1,10 +1,10 @@
 /** A run keeps the chart that a repository gave at its start, and uses that copy when the repository no longer does. */
 import type { Nodes } from '../access/ssh/node.ts'
 import { MigrateError } from '../base/errors.ts'
-import { type Helm, helmHere } from '../cluster/chart/helm.ts'
-import { helmOnServer } from '../cluster/chart/render.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
+import { helmOnServer } from '../cluster/stages/render.ts'
 import type { Backups, World } from '../cluster/steps/world.ts'
+import { type Helm, helmHere } from '../cluster/values/chart/helm.ts'
 import { CLUSTER, type Plan } from '../engine/model.ts'
 import { releaseOfPlan } from './kept-files.ts'
 

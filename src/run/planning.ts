@@ -75,7 +75,7 @@ export async function withChart(
   cluster?: Connections,
 ): Promise<Facts> {
   if (!stepsOf(choice, facts).some(({ id, when }) => id === 'values-fit' && when?.(facts))) return facts
-  const { withRenderings } = await import('../cluster/chart/render.ts')
+  const { withRenderings } = await import('../cluster/stages/render.ts')
   return await withRenderings(facts, inventory, cluster)
 }
 

@@ -1,7 +1,7 @@
 import { BlockedError } from '../base/errors.ts'
-import { ciliumInstalled, isUninstalledByUndo } from '../cluster/agents/installed.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { hasRunFlannel } from '../cluster/flannel/network.ts'
+import { ciliumInstalled, isUninstalledByUndo } from '../cluster/release/installed.ts'
 import type { Plan } from '../engine/model.ts'
 import type { RollbackStep } from '../engine/rollback.ts'
 

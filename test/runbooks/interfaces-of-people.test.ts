@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { releaseChange } from '../../src/cluster/agents/release-change.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
+import { releaseChange } from '../../src/cluster/release/release-change.ts'
 import { stagesOf } from '../../src/cluster/stages/stages.ts'
 import { devicesOf, mtuOf, vlanFilterOf } from '../../src/cluster/values/devices.ts'
 import { k3sValues, valuesAtEnd } from '../../src/cluster/values/ends.ts'

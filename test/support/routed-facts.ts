@@ -1,5 +1,5 @@
 import { stringify } from 'yaml'
-import type { RoutingMode } from '../../src/cluster/cilium/routing-values.ts'
+import type { RoutingMode } from '../../src/cluster/cilium/health.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { someFacts } from './some-facts.ts'
 

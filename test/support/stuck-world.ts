@@ -1,6 +1,6 @@
 import type { Facts } from '../../src/cluster/facts/facts.ts'
+import { readStuck } from '../../src/cluster/recovery/stuck/read.ts'
 import type { World } from '../../src/cluster/steps/world.ts'
-import { readStuck } from '../../src/cluster/stuck/read.ts'
 import type { TaskContext } from '../../src/engine/model.ts'
 import { memoryBackups } from './memory-backups.ts'
 import { someFacts } from './some-facts.ts'

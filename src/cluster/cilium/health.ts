@@ -1,8 +1,10 @@
-import { parseYaml } from '../../base/yaml-text.ts'
+import { parseYaml, sameValues } from '../../base/yaml-text.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { switchesFlannelOff } from '../flannel/flags.ts'
 import { admittedLabel, hasLabels, labelsOf, stageAnnotation } from './labels.ts'
-import { type RoutingMode, sameValues } from './routing-values.ts'
+
+/** How packets travel between pods of different nodes. native: as they are, through routes. tunnel: inside VXLAN packets. */
+export type RoutingMode = 'native' | 'tunnel'
 
 /*
  * What is wrong with Cilium, in a phrase that a person reads while waiting; null: nothing.

@@ -2,11 +2,11 @@ import { mustWrite, script } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
-import type { CniFacts } from '../cni/facts.ts'
-import { defaultConfDir } from '../cni/files.ts'
 import { type Facts, withNode } from '../facts/facts.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
 import { underGuard } from '../guard/under-guard.ts'
+import type { CniFacts } from '../host/cni.ts'
+import { defaultConfDir } from '../host/cni-files.ts'
 import { askHost } from '../host/orders.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { waitFor } from '../steps/wait-for.ts'
@@ -26,7 +26,7 @@ export const ciliumFiles = [
   '/etc/sysctl.d/99-zzz-override_cilium.conf',
   '/opt/cni/bin/cilium-cni',
   '/opt/cni/bin/loopback',
-  // This program copies it there for Cilium (src/cluster/cni/files.ts).
+  // This program copies it there for Cilium (src/cluster/host/cni-files.ts).
   '/opt/cni/bin/portmap',
   // K3s' plugin folder with flannel; it depends on the release. `loopback` is K3s' own there.
   '/var/lib/rancher/k3s/data/cni/cilium-cni',

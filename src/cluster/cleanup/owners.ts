@@ -1,13 +1,13 @@
 import { ciliumLink } from '../cilium/kept-range.ts'
 import { ciliumRules, isCiliumSet } from '../cilium/rules.ts'
-import { ciliumNetworks } from '../cni/files.ts'
 import type { NodeFacts } from '../facts/facts.ts'
 import { flannelNetwork } from '../flannel/names.ts'
 import { flannelRules } from '../flannel/rules.ts'
-import { kubeProxyRules } from '../kube-proxy/rules.ts'
-import { isKubeRouterSet, kubeRouterJump, kubeRouterRules } from '../kube-router/rules.ts'
+import { ciliumNetworks } from '../host/cni-files.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
 import type { IpSet } from '../netfilter/ipset.ts'
+import { kubeProxyRules } from '../netfilter/kube-proxy.ts'
+import { isKubeRouterSet, kubeRouterJump, kubeRouterRules } from '../netfilter/kube-router.ts'
 import type { RuleFinder } from '../netfilter/removal.ts'
 import {
   chainNames,

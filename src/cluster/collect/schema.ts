@@ -4,12 +4,11 @@ import { InputError } from '../../base/errors.ts'
 import { untilFirstIssue } from '../../base/nesting.ts'
 import { refuseLaterFormat, refuseOtherKind } from '../../engine/formats.ts'
 import { parsedJson } from '../../engine/records.ts'
-import { chartSchema } from '../chart/facts.ts'
-import { cniSchema } from '../cni/facts.ts'
 import { etcdSchema } from '../datastore/facts.ts'
 import type { ClusterFamily, Facts, NodeFacts, NodeFamily } from '../facts/facts.ts'
 import { flowsSchema } from '../flows/facts.ts'
 import { guardsSchema } from '../guard/facts.ts'
+import { cniSchema } from '../host/cni.ts'
 import { firewallSchema } from '../host/firewall.ts'
 import { hostSchema } from '../host/host.ts'
 import { kernelSchema } from '../host/kernel.ts'
@@ -33,7 +32,8 @@ import {
   reachabilitySchema,
   trafficPathSchema,
 } from '../probes/facts.ts'
-import { stuckSchema } from '../stuck/facts.ts'
+import { stuckSchema } from '../recovery/stuck/facts.ts'
+import { chartSchema } from '../values/chart/facts.ts'
 import { operatorSchema } from './operator.ts'
 
 /** One node's facts, by family. The compiler compares this schema with NodeFacts. */

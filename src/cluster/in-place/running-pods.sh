@@ -4,7 +4,7 @@
 results=/var/lib/cni/results
 # Prints `ID NETNS ADDRESSES NAMESPACE NAME UID` of each pod, from what containerd remembers of its network.
 list_pods() {
-  find "$results" -name 'cbr0-*-eth0' -exec awk "$(cat ../cni/list-pods.awk)" {} + | while read -r id netns rest; do
+  find "$results" -name 'cbr0-*-eth0' -exec awk "$(cat ../host/list-pods.awk)" {} + | while read -r id netns rest; do
     [ ! -e "$netns" ] || echo "$id $netns $rest"
   done
 }

@@ -1,8 +1,8 @@
 import { FailedError } from '../../base/errors.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import { onCiliumLabel } from '../cilium/labels.ts'
-import { conflistName } from '../cni/files.ts'
 import type { Facts } from '../facts/facts.ts'
+import { conflistName } from '../host/cni-files.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 

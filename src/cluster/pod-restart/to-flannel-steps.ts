@@ -1,7 +1,7 @@
 import { bind } from '../../engine/model.ts'
-import { guardedLeftovers } from '../agents/guarded-steps.ts'
 import { ciliumAbsent } from '../cleanup/cilium.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
+import { guardedLeftovers } from '../release/guarded-steps.ts'
 import { ciliumUninstalled } from '../release/uninstalled.ts'
 import { includeUnreachable, nodesFor, type StepTable, withOptions } from '../steps/declare.ts'
 import { minutes, onCluster, onNodes } from '../steps/step.ts'

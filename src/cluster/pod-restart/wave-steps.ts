@@ -1,6 +1,5 @@
 import { bind } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import { guardedAgents } from '../agents/guarded-steps.ts'
 import { podsOnCilium } from '../cilium/carried-pods.ts'
 import { guardedRules } from '../cleanup/guarded-steps.ts'
 import { purgedForGood } from '../cleanup/purge.ts'
@@ -8,6 +7,7 @@ import { flannelRuns } from '../flannel/flags.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { nodeCordoned } from '../pods/node-cordoned.ts'
 import { connectivityKept, connectivityWithin } from '../probes/connectivity.ts'
+import { guardedAgents } from '../release/guarded-steps.ts'
 import {
   nodesFor,
   type PlanningContext,

@@ -88,7 +88,7 @@ function portsOf(text: string): Omit<Allowance, keyof Entry> {
   return { protocol, firstPort: Number(first ?? 0), lastPort: Number(last ?? 0) || 65_535 }
 }
 
-/** Of the lines of cni/list-pods.awk. */
+/** Of the lines of host/list-pods.awk. */
 function podsBySandbox(text: string): Map<string, string> {
   const lines = text.split('\n').map((line) => line.split(' '))
   return new Map(lines.map(([id = '', , , namespace, name]) => [id, `${namespace}/${name}`]))

@@ -10,5 +10,5 @@ if find_agent; then
   emit endpoints.maps in_agent cilium-dbg bpf policy get --all -n
   emit endpoints.list in_agent cilium-dbg endpoint list -o json
   # From 1.20 on, the list names an endpoint's sandbox, and not its pod.
-  emit endpoints.pods find /var/lib/cni/results -name '*-eth0' -exec awk "$(cat ../cni/list-pods.awk)" {} +
+  emit endpoints.pods find /var/lib/cni/results -name '*-eth0' -exec awk "$(cat ../host/list-pods.awk)" {} +
 fi

@@ -2,11 +2,11 @@ import { z } from 'zod'
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { Finding } from '../../engine/model.ts'
 import { apiAddress, type Inventory } from '../../inventory/schema.ts'
-import { routingOf } from '../cilium/routing-values.ts'
 import type { Facts } from '../facts/facts.ts'
 import { localApi } from '../k3s/checks.ts'
 import { about, firstFew, onEachNode, orFine, readAgain } from '../steps/finding.ts'
 import { dangerousWithTunnel } from '../values/routing-checks.ts'
+import { routingOf } from '../values/routing-values.ts'
 import { alwaysDangerous, dangersIn } from '../values/value-checks.ts'
 
 const apiValues = z.looseObject({

@@ -1,16 +1,17 @@
 /** Cilium's programs read their settings only when they start. */
 import { z } from 'zod'
+import { sameValues } from '../../base/yaml-text.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
-import { agentsReplaced, deleteAgents, recreateAgent } from '../agents/agents-restarted.ts'
-import { releaseOf } from '../agents/release-change.ts'
-import { routingOf, sameValues } from '../cilium/routing-values.ts'
 import type { Facts } from '../facts/facts.ts'
 import { underGuard } from '../guard/under-guard.ts'
+import { agentsReplaced, deleteAgents, recreateAgent } from '../release/agents-restarted.ts'
+import { releaseOf } from '../release/release-change.ts'
 import { setValues, valuesInForce } from '../release/values-set.ts'
 import type { PlanningContext, Wave } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
+import { routingOf } from '../values/routing-values.ts'
 
 /** A pod does not tell which settings it has read. So this is always a change, and a resume repeats it. */
 const always = { reads: [], diff: () => ({}), predict: (facts: Facts) => facts, fingerprint: () => 'restart' }

@@ -1,7 +1,6 @@
 /** What kube-proxy leaves behind, and whether Services still answer. */
 
 import { bind } from '../../engine/model.ts'
-import { hasValues } from '../agents/release-change.ts'
 import { guardedRules } from '../cleanup/guarded-steps.ts'
 import { purgedForGood } from '../cleanup/purge.ts'
 import { refusalsGone, refusalsGoneOnRollback } from '../cleanup/stale-refusals.ts'
@@ -11,6 +10,7 @@ import { flagsInForce } from '../k3s/flag-checks.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { connectivityKept } from '../probes/connectivity.ts'
 import { entrancesKept } from '../probes/traffic-paths-kept.ts'
+import { hasValues } from '../release/release-change.ts'
 import {
   includeUnreachable,
   nodesFor,

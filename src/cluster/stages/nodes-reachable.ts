@@ -1,18 +1,19 @@
 /** Gives an installed Cilium the value that lets pods reach the nodes beside ServiceLB. */
 
+import { sameValues } from '../../base/yaml-text.ts'
 import { bind, type Operation, type TaskContext } from '../../engine/model.ts'
-import { recreateAgent } from '../agents/agents-restarted.ts'
-import { guardedAgents } from '../agents/guarded-steps.ts'
-import { releaseOf } from '../agents/release-change.ts'
 import { withCilium } from '../cilium/predicted.ts'
-import { edited, markedFor, markOf, sameValues } from '../cilium/routing-values.ts'
 import type { Facts } from '../facts/facts.ts'
+import { recreateAgent } from '../release/agents-restarted.ts'
+import { guardedAgents } from '../release/guarded-steps.ts'
+import { releaseOf } from '../release/release-change.ts'
 import { type ReleaseRef, setValues, valuesInForce } from '../release/values-set.ts'
 import type { StepTable } from '../steps/declare.ts'
 import { minutes, onCluster } from '../steps/step.ts'
 import { waves } from '../steps/waves.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { lackingValues } from '../values/node-addresses.ts'
+import { edited, markedFor, markOf } from '../values/routing-values.ts'
 
 interface Change {
   release: ReleaseRef

@@ -1,8 +1,8 @@
 /** The stages from the cluster as it is to the person's values. Pure. */
 
-import { releaseOf } from '../agents/release-change.ts'
 import { isMigrated } from '../cilium/health.ts'
 import { isOfSeries, provedReleases } from '../cilium/proved.ts'
+import { releaseOf } from '../release/release-change.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { isNative, valuesAtEnd, valuesAtStart } from '../values/ends.ts'
 import { isOn, type Values } from '../values/paths.ts'

@@ -1,6 +1,6 @@
 import { bind } from '../../engine/model.ts'
-import { imagesToPull } from '../chart/value-sets.ts'
 import type { Facts } from '../facts/facts.ts'
+import { imagesToPull } from '../stages/value-sets.ts'
 import type { PlanningContext, StepTable } from '../steps/declare.ts'
 import { minutes, onEveryNode } from '../steps/step.ts'
 import { originGone, originKept, originOf } from './origin.ts'

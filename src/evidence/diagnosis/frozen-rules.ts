@@ -1,4 +1,4 @@
-import { kubeRouterRules } from '../../cluster/kube-router/rules.ts'
+import { kubeRouterRules } from '../../cluster/netfilter/kube-router.ts'
 import { nodesWithRules, policyControllerIsOff, rulesByNode, sumOf } from './cni-traces.ts'
 import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 

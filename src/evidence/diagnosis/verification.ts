@@ -1,7 +1,6 @@
 /** Whether the cluster works as before. `migrate verify` and the last gate of a run both ask this. */
 
 import { z } from 'zod'
-import { policyMapsFinding } from '../../cluster/agents/policy-maps.ts'
 import { podsOnCilium } from '../../cluster/cilium/carried-pods.ts'
 import { isMigrated } from '../../cluster/cilium/health.ts'
 import { leftoversGone } from '../../cluster/cleanup/flannel.ts'
@@ -20,6 +19,7 @@ import { pairAllowed } from '../../cluster/probes/pair-policies.ts'
 import { nodeAddress } from '../../cluster/probes/pairs.ts'
 import { dnsAnswered, hostPortsLead, largePacketsCross, policiesEnforced } from '../../cluster/probes/state-checks.ts'
 import { trafficPathsKept } from '../../cluster/probes/traffic-paths-kept.ts'
+import { policyMapsFinding } from '../../cluster/release/policy-maps.ts'
 import { chartPodsReady } from '../../cluster/stages/checks.ts'
 import { stage } from '../../cluster/stages/stage.ts'
 import { type PlanningContext, type StepTable, withOptions } from '../../cluster/steps/declare.ts'

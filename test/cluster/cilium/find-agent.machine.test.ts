@@ -40,7 +40,7 @@ look; ${namesakes} look; ${agent}; look; echo $pid`,
     const k3s = `printf '#!/bin/sh\\ncase $2 in ps) echo a1 ;; exec) echo $4 >> /run/ran ;; esac\\n' > /mnt/bin/k3s; chmod +x /mnt/bin/k3s`
     for (const script of [
       `pace=1; emit() { shift; "$@"; }\n${source('policies/read-endpoints.sh')}`,
-      source('agents/apply-policies-again.sh'),
+      source('release/apply-policies-again.sh'),
     ]) {
       const said = onContainerHost(`${namesakes}${start}\n${k3s}\nsh -c "$SCRIPT" || :; sort -u /run/ran`, {
         SCRIPT: script,

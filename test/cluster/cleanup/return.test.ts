@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { kubeRouterRules } from '../../../src/cluster/kube-router/rules.ts'
+import { kubeRouterRules } from '../../../src/cluster/netfilter/kube-router.ts'
 import { applyRemoval, planRemoval, returnScript } from '../../../src/cluster/netfilter/removal.ts'
 import { parse, print, rulesOf, tablesOf } from '../../../src/cluster/netfilter/ruleset.ts'
 import { fixture, foreign, plant } from '../netfilter/fixtures.ts'

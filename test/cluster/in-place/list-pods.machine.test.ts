@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
 import { shellFile } from '../../../src/base/shell-file.ts'
 
-const program = shellFile(import.meta.url, '../../../src/cluster/cni/list-pods.awk')
+const program = shellFile(import.meta.url, '../../../src/cluster/host/list-pods.awk')
 const linesOf = (text: string) => text.split('\n').filter(Boolean)
 
 describe.each([

@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
 import { isCiliumSet } from '../../../src/cluster/cilium/rules.ts'
-import { isKubeRouterSet } from '../../../src/cluster/kube-router/rules.ts'
 import {
   destroyOrder,
   destroyScript,
@@ -8,6 +7,7 @@ import {
   printIpsets,
   withoutSets,
 } from '../../../src/cluster/netfilter/ipset.ts'
+import { isKubeRouterSet } from '../../../src/cluster/netfilter/kube-router.ts'
 import { fixture } from './fixtures.ts'
 
 const set = (name: string, type = 'hash:ip') => ({ name, type, lines: [`create ${name} ${type} family inet`] })

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, expect, it } from 'vitest'
 import { shellFile } from '../../../src/base/shell-file.ts'
-import type { CniFacts } from '../../../src/cluster/cni/facts.ts'
+import type { CniFacts } from '../../../src/cluster/host/cni.ts'
 import { deletedContainers } from '../../../src/cluster/pod-restart/pod-leftovers.ts'
 import type { Sandbox } from '../../../src/cluster/pods/containerd.ts'
 

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { parse } from 'yaml'
-import { sameValues } from '../../../src/cluster/cilium/routing-values.ts'
+import { sameValues } from '../../../src/base/yaml-text.ts'
 import type { EnginePromise } from './promise.ts'
 
 /** Every text under a key `values` or `back`, wherever it is: changes of Cilium's release have them. */

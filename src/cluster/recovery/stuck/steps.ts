@@ -1,0 +1,91 @@
+import { bind } from '../../../engine/model.ts'
+import { apiAnswers } from '../../guard/checks.ts'
+import type { PlanningContext, StepTable } from '../../steps/declare.ts'
+import { all, type ChangeBody, minutes, onCluster, onEveryNode, preflightGate } from '../../steps/step.ts'
+import { stillStuck, stuckLeftAlone } from './checks.ts'
+import { stuckFinalizersRemoved, stuckNamespacesFinalized } from './finalizers.ts'
+import { stuckPodsDeleted, stuckSandboxesStopped } from './pods.ts'
+import { isAnythingStuck } from './stuck.ts'
+
+const skippable = 'they stay stuck, and nothing else depends on it'
+
+const stuckPods: ChangeBody = {
+  kind: 'change',
+  title: 'Delete stuck pods that a controller recreates',
+  why: 'Their kubelet never finishes deleting them, so their controller does not replace them.',
+  operation: bind(stuckPodsDeleted, () => ({ owned: true })),
+  targets: all,
+  order: 'serial',
+  risk: 'their nodes report that none of their containers runs. What they left on a node stays until its kubelet cleans up',
+  timeoutMs: minutes(2),
+  skippable,
+}
+
+export const stuckSteps = {
+  'api-answers': preflightGate({
+    title: 'The API answers',
+    why: 'It says what is stuck.',
+    reads: ['kube'],
+    check: apiAnswers,
+  }),
+
+  'left-alone': preflightGate({
+    title: 'What is stuck and stays untouched',
+    why: 'Listed with the reason and with what helps instead.',
+    reads: ['stuck', 'kube', 'sandboxes', 'containers'],
+    check: stuckLeftAlone,
+  }),
+
+  'stuck-sandboxes': {
+    ...onEveryNode,
+    title: 'Create a new sandbox for pods in ContainerCreating',
+    why: 'Their sandbox belongs to a network that is gone. A new sandbox keeps the pod, its name and its node.',
+    operation: bind(stuckSandboxesStopped, () => undefined),
+    risk: 'none: their containers do not run',
+    timeoutMs: minutes(2),
+    skippable,
+  },
+
+  'stuck-pods': stuckPods,
+
+  'stuck-bare-pods': {
+    ...stuckPods,
+    title: 'Delete stuck pods that NOTHING recreates',
+    why: 'They do not run and never will. Skip this step if you still want to look at them.',
+    operation: bind(stuckPodsDeleted, () => ({ owned: false })),
+    risk: "they are gone for good, with their logs. Their manifests stay in the run's folder",
+  },
+
+  'stuck-finalizers': {
+    ...onCluster,
+    title: 'Remove finalizers whose controller is gone',
+    why: 'These objects are deleted and wait for that controller. Finalizers of Kubernetes itself stay.',
+    operation: bind(stuckFinalizersRemoved, () => undefined),
+    risk: 'what the controller would have cleaned up stays: a volume, a DNS record, a machine elsewhere. Make sure that the controller is gone for good',
+    timeoutMs: minutes(3),
+    skippable,
+  },
+
+  'stuck-namespaces': {
+    ...onCluster,
+    title: 'Finalize stuck namespaces that are empty',
+    why: 'Every kind of object in the API was listed, and nothing is left in them. Their controller gets the first try.',
+    operation: bind(stuckNamespacesFinalized, () => undefined),
+    risk: 'an object that is created at this very moment stays in the datastore without its namespace',
+    timeoutMs: minutes(15),
+    skippable,
+  },
+
+  'still-stuck': {
+    kind: 'gate',
+    title: 'Report what is still stuck',
+    why: 'Steps may have been skipped, and not everything can be fixed from here.',
+    reads: ['stuck', 'kube', 'sandboxes', 'containers'],
+    check: stillStuck,
+    timeoutMs: minutes(1),
+  },
+} satisfies StepTable
+
+/** An API that can't be read does not mean that nothing is stuck. */
+export const isNothingStuck = ({ facts }: PlanningContext): boolean =>
+  facts.kube.reachable && facts.stuck?.error === null && !isAnythingStuck(facts)

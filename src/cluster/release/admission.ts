@@ -1,0 +1,89 @@
+import { FailedError } from '../../base/errors.ts'
+import type { Operation } from '../../engine/model.ts'
+import { agentProblem, linksProblem } from '../cilium/health.ts'
+import { admittedLabel, hasLabels, type Labels, labelRemoval, labelsOf, withLabels } from '../cilium/labels.ts'
+import type { Facts } from '../facts/facts.ts'
+import { waitFor } from '../steps/wait-for.ts'
+import { readKube, type World } from '../steps/world.ts'
+import { unmarkNode } from './uninstalled.ts'
+import { mapsToSettle, waitForAgents } from './wait-for-agents.ts'
+
+const node = { apiVersion: 'v1', kind: 'Node' }
+const label = Object.entries(admittedLabel).map(([key, value]) => `${key}=${value}`)
+
+/**
+ * Allows Cilium on a node, while its DaemonSet is limited to nodes with this label. Where Cilium is already installed,
+ * waits until the node's agent is ready and its tunnel is up.
+ */
+export const ciliumAdmitted: Operation<Facts, World, undefined, Record<never, never>> = {
+  name: 'cilium.admitted',
+  reads: ['kube'],
+  diff: (facts, target) => (hasLabels(labelsOf(facts, target), admittedLabel) ? null : {}),
+  predict: (facts, target) => withLabels(facts, target, admittedLabel),
+  fingerprint: () => label,
+  render: () => ({ summary: `set the label ${label} on the node` }),
+  async apply({ kube }, target) {
+    await kube.patch(node, target, undefined, { metadata: { labels: admittedLabel } })
+  },
+  async verify(world, target, _change, task) {
+    const kube = await readKube(world)
+    if (!hasLabels(labelsOf({ kube }, target), admittedLabel))
+      throw new FailedError(`${target} does not have the label ${label}`, { host: target })
+    const values = kube.cilium.chart?.values
+    if (values === undefined) return
+    // Only this node's agent: others may be kept stopped until later.
+    const problem = (facts: Facts) => agentProblem(facts, target, values)
+    await waitForAgents(world, task, `Cilium on ${target}`, ['kube'], problem, mapsToSettle(world, [target]))
+    await waitFor(world, task, `Cilium's tunnel on ${target}`, async () =>
+      linksProblem(await world.look(['network'], [target]), world.inventory.cilium.tunnelPort, [target]),
+    )
+  },
+  undo: {
+    how: "remove the label, which also removes the node's Cilium agent",
+    async run(world, target, _change, task) {
+      await world.kube.patch(node, target, undefined, { metadata: { labels: labelRemoval(admittedLabel) } })
+      await waitFor(world, task, `Cilium's agent on ${target} to stop`, async () => {
+        const { cilium } = await readKube(world)
+        const hasAgent = cilium.daemonSet !== null && cilium.agents.some((agent) => agent.node === target)
+        return hasAgent ? 'it still runs' : null
+      })
+      // The operator taints a node while its agent ends. The uninstall removes that, but waits for nodes that are down.
+      const tainted = task.down === undefined ? null : await world.kube.get(node, target)
+      if (tainted !== null) await unmarkNode(world.kube, tainted)
+    },
+  },
+}
+
+/** Removes labels that `migrate` has set on a node. Labels with another value stay. */
+export const nodeLabelsAbsent: Operation<Facts, World, Labels, { labels: Labels }> = {
+  name: 'node.labels-absent',
+  reads: ['kube'],
+  diff(facts, target, unwanted) {
+    const present = labelsOf(facts, target)
+    const labels = Object.fromEntries(Object.entries(unwanted).filter(([key, value]) => present[key] === value))
+    return Object.keys(labels).length === 0 ? null : { labels }
+  },
+  predict(facts, target, { labels }) {
+    const left = Object.entries(labelsOf(facts, target)).filter(([key]) => labels[key] === undefined)
+    const nodes = facts.kube.nodes.map((one) =>
+      one.name === target ? { ...one, labels: Object.fromEntries(left) } : one,
+    )
+    return { ...facts, kube: { ...facts.kube, nodes } }
+  },
+  fingerprint: ({ labels }) => ({ ...labels }),
+  render: ({ labels }) => ({ summary: `remove the node's labels ${Object.keys(labels).join(', ')}` }),
+  async apply({ kube }, target, { labels }) {
+    await kube.patch(node, target, undefined, { metadata: { labels: labelRemoval(labels) } })
+  },
+  async verify({ kube }, target, { labels }) {
+    const now = (await kube.get(node, target))?.metadata.labels ?? {}
+    const left = Object.keys(now).filter((key) => labels[key] !== undefined)
+    if (left.length > 0) throw new FailedError(`${target} still has the labels ${left.join(', ')}`, { host: target })
+  },
+  undo: {
+    how: 'set the labels again',
+    async run({ kube }, target, { labels }) {
+      await kube.patch(node, target, undefined, { metadata: { labels } })
+    },
+  },
+}

@@ -1,0 +1,126 @@
+import { isDeepStrictEqual } from 'node:util'
+import { z } from 'zod'
+import { listOf } from '../../access/kube/read.ts'
+import type { Json } from '../../engine/json.ts'
+import type { Operation, TaskContext } from '../../engine/model.ts'
+import { ciliumProblem, linksProblem, nodesOfAgents } from '../cilium/health.ts'
+import { withCilium } from '../cilium/predicted.ts'
+import type { Facts } from '../facts/facts.ts'
+import { waitFor } from '../steps/wait-for.ts'
+import type { World } from '../steps/world.ts'
+import { withoutSafeguards } from '../values/safeguards.ts'
+import { type ChartRelease, chartText, type InstalledBy, installerOf } from './installers.ts'
+import { isOwnKind, kindsGone, uninstallRelease } from './uninstalled.ts'
+import { mapsToSettle, waitForAgents } from './wait-for-agents.ts'
+
+interface CiliumWanted extends ChartRelease {
+  install: InstalledBy
+  tunnelPort: number
+  /** Keys of the values that are only safeguards. Absent in changes of an older version. */
+  safeguards?: readonly string[]
+}
+
+const meaningOf = (values: string, { safeguards = [] }: CiliumWanted) => withoutSafeguards(values, safeguards) as Json
+
+interface CiliumChange {
+  before: { version: string | null; values: string } | null
+  after: CiliumWanted
+  /** Cilium's kinds (CustomResourceDefinitions) that existed before. They stay, because their objects are the user's. */
+  kindsBefore: string[]
+}
+
+/** Whether undoing an installation leaves no Cilium at all. */
+export const isUninstalledByUndo = (change: unknown): boolean => (change as CiliumChange).before === null
+
+/** Installs Cilium with exactly these values, or changes them. Waits until it is ready on every node and its tunnel is up. */
+export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange> = {
+  name: 'cilium.installed',
+  reads: ['kube', 'network'],
+  diff(facts, _target, wanted) {
+    const now = facts.kube.cilium.chart
+    const isSame = now && isDeepStrictEqual(meaningOf(now.values, wanted), meaningOf(wanted.values, wanted))
+    if (isSame && (now.version === null || now.version === wanted.version)) return null
+    return { before: now, after: wanted, kindsBefore: facts.kube.cilium.kinds }
+  },
+  predict(facts, _target, change) {
+    const agents = nodesOfAgents(facts, change.after.values).length
+    return withCilium(facts, {
+      chart: { by: change.after.install, version: change.after.version, values: change.after.values },
+      daemonSet: { desired: agents, ready: agents, updated: agents, generation: 1, observed: 1 },
+    })
+  },
+  fingerprint: (change) => ({
+    before: change.before && meaningOf(change.before.values, change.after),
+    after: meaningOf(change.after.values, change.after),
+    version: change.after.version,
+    chart: change.after.chart,
+  }),
+  render: (change) => ({
+    summary: change.before
+      ? `change the values of Cilium ${change.after.version}`
+      : `install Cilium ${change.after.version}`,
+    diffs: [
+      {
+        subject: 'values of the chart kube-system/cilium',
+        before: change.before?.values ?? null,
+        after: change.after.values,
+      },
+    ],
+    notes: [`the chart comes ${chartText(change.after.chart)}`],
+  }),
+  apply: (world, _target, change, task) => installerOf(world, change.after.install).apply(change.after, task),
+  async verify(world, _target, change, task) {
+    const problem = (facts: Facts) => ciliumProblem(facts, change.after.values)
+    await waitForAgents(world, task, 'Cilium', ['kube'], problem, mapsToSettle(world))
+    await waitFor(world, task, "Cilium's tunnel", async () => {
+      const facts = await world.look(['network'])
+      return linksProblem(facts, change.after.tunnelPort, nodesOfAgents(facts, change.after.values))
+    })
+  },
+  undo: {
+    how: 'restore the old values; if Cilium was not installed before, uninstall it and delete its CRDs, except those of which people have objects',
+    async run(world, _target, change, task) {
+      if (!change.before) return await uninstall(world, change.kindsBefore, task)
+      const { before, after } = change
+      const old = { ...after, version: before.version ?? after.version, values: before.values }
+      await installerOf(world, after.install).apply(old, task)
+      const problem = (facts: Facts) => ciliumProblem(facts, before.values)
+      await waitForAgents(world, task, 'Cilium with its old values', ['kube'], problem)
+    },
+  },
+}
+
+async function uninstall(world: World, kindsBefore: readonly string[], task: TaskContext): Promise<void> {
+  await uninstallRelease(world, world.inventory.cilium.install, task)
+  // An uninstall leaves the kinds and their objects.
+  const ref = { apiVersion: 'apiextensions.k8s.io/v1', kind: 'CustomResourceDefinition' }
+  // Others end the same way: Tetragon's tracingpolicies.cilium.io.
+  const isNew = (kind: string) => /^cilium\w+\.cilium\.io$/.test(kind) && !kindsBefore.includes(kind)
+  const definitions = z.array(definitionSchema).parse(await world.kube.list(ref))
+  const kept = new Set<string>()
+  for (const { metadata, spec } of definitions.filter((one) => isNew(one.metadata.name))) {
+    const { name } = metadata
+    const served = {
+      apiVersion: `cilium.io/${spec.versions.find(({ storage }) => storage)?.name}`,
+      kind: spec.names.kind,
+    }
+    const objects = isOwnKind(name) ? [] : await listOf(world.kube, served, z.unknown())
+    if (objects.length === 0) await world.kube.delete(ref, name)
+    else {
+      kept.add(name)
+      await task.note(
+        `kept ${name}`,
+        `${objects.length} objects of the kind ${spec.names.kind} are kept: they were written after the installation`,
+      )
+    }
+  }
+  await kindsGone(world, (kind) => isNew(kind) && !kept.has(kind), task)
+}
+
+const definitionSchema = z.object({
+  metadata: z.object({ name: z.string() }),
+  spec: z.object({
+    names: z.object({ kind: z.string() }),
+    versions: z.array(z.object({ name: z.string(), storage: z.boolean() })),
+  }),
+})

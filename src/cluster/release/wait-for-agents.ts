@@ -1,0 +1,94 @@
+import type { KubePod } from '../../access/kube/facts.ts'
+import { readSystemPod } from '../../access/kube/read.ts'
+import { MigrateError } from '../../base/errors.ts'
+import { visible } from '../../base/visible.ts'
+import type { TaskContext } from '../../engine/model.ts'
+import { failingAgents, keepAgentLog, whereAgentLog } from '../cilium/agent-logs.ts'
+import type { Facts, FamilyName } from '../facts/facts.ts'
+import { HopelessError, waitFor } from '../steps/wait-for.ts'
+import type { World } from '../steps/world.ts'
+import { isHelmJobWaiting, letHelmJobStart } from './helm-job.ts'
+import { settlePolicyMaps } from './policy-maps.ts'
+
+/**
+ * As waitFor, reading these families each time. Ends early when an agent can't start, with the reason and the last lines
+ * of its log. Then waits until the kernel has the policies of the agents on `nodes`, or of all: see policy-maps.ts.
+ */
+export async function waitForAgents(
+  world: World,
+  task: TaskContext,
+  what: string,
+  families: readonly FamilyName[],
+  problem: (facts: Facts) => string | null,
+  nodes?: readonly string[],
+): Promise<void> {
+  const failing = failingAgents()
+  let starting: KubePod | undefined
+  const look = async () => {
+    starting = undefined
+    const facts = await world.look(families)
+    if (isHelmJobWaiting(facts.kube)) await letHelmJobStart(world.kube)
+    const found = problem(facts)
+    const agent = found === null ? null : failing(facts)
+    if (agent) throw await cannotStart(world, agent)
+    starting = facts.kube.pods.findLast(isStarting)
+    return found
+  }
+  await waitFor(
+    world,
+    task,
+    what,
+    look,
+    async () => starting !== undefined && (await whileStarting(world, starting, task)),
+  )
+  if (nodes?.length !== 0) await settlePolicyMaps(world, task, nodes)
+}
+
+const isStarting = ({ namespace, labels, owner, ready, phase, restarts, node }: KubePod): boolean =>
+  namespace === 'kube-system' &&
+  node !== null &&
+  restarts === 0 &&
+  (owner === 'Job/helm-install-cilium'
+    ? ['Pending', 'Running'].includes(phase)
+    : labels['k8s-app'] === 'cilium' && !ready)
+
+/**
+ * A starting agent needs the CPU that the API spends on all facts. So for some seconds only its pod is asked for.
+ * @returns false if the API did not answer
+ */
+async function whileStarting({ kube, clock }: World, { name }: KubePod, { signal }: TaskContext): Promise<boolean> {
+  for (let asked = 0; asked < 20 && !signal.aborted; asked++) {
+    await clock.sleep(250, signal)
+    try {
+      const now = await readSystemPod(kube, name)
+      if (now === null || !isStarting(now)) break
+    } catch (error) {
+      if (error instanceof MigrateError) return false
+      throw error
+    }
+  }
+  return true
+}
+
+/**
+ * The `nodes` of waitForAgents while Cilium is installed. None where the range is kept: policies are never off there, and `proved`
+ * and the last verification read the maps.
+ */
+export const mapsToSettle = ({ inventory }: World, nodes?: readonly string[]): readonly string[] | undefined =>
+  inventory.cilium.move.kind === 'in-place' ? [] : nodes
+
+async function cannotStart(
+  world: World,
+  { name, node, ended }: Facts['kube']['cilium']['agents'][number],
+): Promise<HopelessError> {
+  const lines = await keepAgentLog(world, node).catch((error: unknown) => {
+    if (error instanceof MigrateError) return []
+    throw error
+  })
+  const log = lines.length === 0 ? '' : `. Its log says: ${lines.join(' | ')}`
+  const why = visible(`${name} on ${node} can't start. It exited three times for the same reason: ${ended}${log}`)
+  return new HopelessError(why, {
+    host: node,
+    next: `repair the cause${lines.length === 0 ? '' : `. The full log is in ${whereAgentLog(node)}`}`,
+  })
+}

@@ -1,0 +1,30 @@
+import { bind } from '../../engine/model.ts'
+import { imagesPresent } from '../pods/images-present.ts'
+import type { StepTable } from '../steps/declare.ts'
+import { minutes, onEveryNode, preflightGate } from '../steps/step.ts'
+import { valuesFit } from './chart-checks.ts'
+import { hasOwnValues, imagesToPull } from './value-sets.ts'
+
+export const chartSteps = {
+  /** Where a runbook has this step, helm is asked before the plan is made (src/run/planning.ts). */
+  'values-fit': (context) => ({
+    ...preflightGate({
+      title: "Cilium's chart, its agents and the nodes accept your values",
+      why: 'What the chart refuses would stop the run half-way. What an agent refuses makes it crash.',
+      reads: [],
+      check: () => valuesFit(context),
+    }),
+    when: () => hasOwnValues(context.inventory.cilium),
+  }),
+
+  'stage-images': (context) => ({
+    ...onEveryNode,
+    title: 'Pull the images that your values add, on every node',
+    why: 'A registry that is down must not stop a stage half-way.',
+    operation: bind(imagesPresent, () => imagesToPull(context, 'stages')),
+    risk: 'disk space and bandwidth',
+    timeoutMs: minutes(15),
+    takesMs: 60_000,
+    skippable: 'they are then pulled when their pods start',
+  }),
+} satisfies StepTable

@@ -1,0 +1,76 @@
+/** Which keys a chart reads. Its schema allows any other, and helm says nothing about them. */
+import { parse } from 'yaml'
+import { inPackedChart } from '../../../inventory/chart-images.ts'
+import { suggest } from '../../../inventory/problems.ts'
+import { isValues } from '../../../inventory/values-file/wanted.ts'
+import type { PlanningContext } from '../../steps/declare.ts'
+import { valuesAtEnd, valuesAtStart } from '../ends.ts'
+import { keysDigest } from '../ignored-keys.ts'
+import { differences } from '../paths.ts'
+import { valueAt } from '../value-checks.ts'
+import type { ChartFacts, Rendering } from './facts.ts'
+
+export interface ChartKeys {
+  defaults: unknown
+  /** Paths that a template names, and all above them. Many have no default. */
+  named: ReadonlySet<string>
+  /** Paths that a template takes with all below them. */
+  whole: ReadonlySet<string>
+}
+
+export function keysIn(defaults: unknown, templates: string): ChartKeys {
+  const [named, whole] = [new Set<string>(), new Set<string>()]
+  const name = (keys: string[]) => keys.map((_, at) => named.add(keys.slice(0, at + 1).join('.')))
+  for (const [, test, path = '', key] of templates.matchAll(
+    /(hasKey |if |and \(?|or \(?|not )?\$?\.Values((?:\.\w+)*)(?: "(\w+)")?/g,
+  )) {
+    name([...path.split('.').slice(1), ...(key === undefined ? [] : [key])])
+    if (test === undefined) whole.add(path.slice(1))
+  }
+  return { defaults, named, whole }
+}
+
+/** undefined: the archive can't be read. */
+export function keysOfChart(packed: Uint8Array): ChartKeys | undefined {
+  const [defaults, templates, files] = ['values.yaml', 'templates', 'files'].map((path) => inPackedChart(packed, path))
+  if (defaults === undefined || templates === undefined) return undefined
+  try {
+    return keysIn(parse(defaults, { logLevel: 'error', uniqueKeys: false }), `${templates}\n${files ?? ''}`)
+  } catch {
+    return undefined
+  }
+}
+
+/** The topmost keys of the values that the chart neither has a default for, nor names. */
+export function unreadKeys(
+  keys: ChartKeys,
+  values: unknown,
+  above = '',
+  defaults = keys.defaults,
+): Rendering['unread'] {
+  if (!isValues(values)) return []
+  const known = isValues(defaults) ? defaults : {}
+  return Object.entries(values).flatMap(([key, value]) => {
+    const path = above + key
+    if (keys.whole.has(path)) return []
+    if (keys.named.has(path)) {
+      const hasNamedKeys = [...keys.named].some((other) => other.startsWith(`${path}.`))
+      return hasNamedKeys ? unreadKeys(keys, value, `${path}.`, known[key] ?? null) : []
+    }
+    if (Object.hasOwn(known, key) || value === null) return []
+    const beside = [...keys.named].filter((other) => other.startsWith(above)).map((other) => other.slice(above.length))
+    const meant = suggest(key.slice(0, 80), beside)
+    return [{ path, meant: meant === null ? null : above + meant }]
+  })
+}
+
+/** What the stages must know of the chart. */
+export function keysOnTheWay(context: PlanningContext, keys: ChartKeys): NonNullable<ChartFacts['keys']> {
+  const [start, end] = [valuesAtStart(context), valuesAtEnd(context)]
+  const defaults = differences(start, end).map((path) => [path, valueAt(keys.defaults, path)])
+  return {
+    digest: keysDigest(context),
+    unread: [start, end].flatMap((values) => unreadKeys(keys, values)).map(({ path }) => path),
+    defaults: Object.fromEntries(defaults.filter(([, value]) => value !== undefined)),
+  }
+}

@@ -1,0 +1,123 @@
+/** Values that these nodes' kernels or network can't carry. */
+
+import semver from 'semver'
+import { ciliumPodRanges } from '../../cilium/kept-range.ts'
+import { isInCidr } from '../../facts/cidr.ts'
+import type { NodeFacts } from '../../facts/facts.ts'
+import { ipv6PodRange } from '../../flannel/network.ts'
+import { clusterDevice } from '../../host/cluster-device.ts'
+import type { PlanningContext } from '../../steps/declare.ts'
+import { firstFew } from '../../steps/finding.ts'
+import { isNamed, wordsAt } from '../devices.ts'
+import { isOn, type Values } from '../paths.ts'
+import { valueAt } from '../value-checks.ts'
+import { type Problem, usesBbr } from './agent-rules.ts'
+import { placementProblems } from './placement.ts'
+
+/** Cilium's Documentation/operations/performance/tuning.rst and system_requirements.rst. */
+const kernels: readonly [path: string, kernel: string, isUsed: (values: Values) => boolean][] = [
+  [
+    'encryption.type',
+    '5.6',
+    (values) => isOn(values, 'encryption.enabled') && valueAt(values, 'encryption.type') === 'wireguard',
+  ],
+  ['bandwidthManager.bbr', '5.18', usesBbr],
+  ['enableIPv6BIGTCP', '5.19', (values) => isOn(values, 'enableIPv6BIGTCP')],
+  ['enableIPv4BIGTCP', '6.3', (values) => isOn(values, 'enableIPv4BIGTCP')],
+  ['bpf.datapathMode', '6.8', (values) => /^netkit/.test(String(valueAt(values, 'bpf.datapathMode')))],
+]
+
+/** Drivers of small machines that are not among those with XDP in Cilium's Documentation/reference-guides/bpf/progtypes.rst. */
+const withoutXdp = /^(e1000e?|r8169|r8152|bcmgenet|macb|lan78xx|smsc95xx|tg3)$/
+
+export function nodeProblems({ facts, inventory }: PlanningContext, values: Values): Problem[] {
+  const nodes = Object.values(facts.nodes)
+  const deviceOf = ({ name }: NodeFacts) => clusterDevice(facts, name)
+  const problems: Problem[] = []
+  const add = (level: Problem['level'], path: string, what: string, instead: string) =>
+    problems.push({ level, path, what, instead })
+  /** The nodes of which `told` has something to tell, with that. */
+  const those = (told: (node: NodeFacts) => string | false | null | undefined) =>
+    firstFew(nodes.flatMap((node) => (told(node) ? `${node.name} (${told(node)})` : [])))
+
+  for (const [path, kernel, isUsed] of kernels) {
+    const older =
+      isUsed(values) &&
+      those(({ host }) => semver.satisfies(semver.coerce(host.kernel) ?? '', `<${kernel}`) && host.kernel)
+    // Distributions bring WireGuard to older kernels.
+    const level = path === 'encryption.type' ? 'warns' : 'blocks'
+    if (older)
+      add(level, path, `needs Linux ${kernel}, which is newer than on ${older}`, `update the kernel, or remove ${path}`)
+  }
+
+  const patterns = wordsAt(values, 'devices')
+  const leftOut = those((node) => !isNamed(deviceOf(node)?.name ?? '', patterns) && deviceOf(node)?.name)
+  if (leftOut && patterns.length > 0 && !isOn(values, 'forceDeviceDetection')) {
+    const hasNone = nodes.some(({ network }) => !network.links.some(({ name }) => isNamed(name, patterns)))
+    const what = `leaves out the interface with the node's address on ${leftOut}`
+    add(hasNone ? 'blocks' : 'warns', 'devices', what, 'remove devices: Cilium finds them. Or add these interfaces')
+  }
+
+  const smaller = those((node) => (deviceOf(node)?.mtu ?? Number.NaN) < Number(values.MTU) && `${deviceOf(node)?.mtu}`)
+  if (smaller) add('blocks', 'MTU', `is larger than that of the network on ${smaller}`, 'remove MTU: Cilium finds it')
+
+  const slow = those((node) => withoutXdp.exec(node.kernel?.drivers[deviceOf(node)?.name ?? ''] ?? '')?.[0])
+  if (valueAt(values, 'loadBalancer.acceleration') === 'native' && slow) {
+    const what = `needs a driver with XDP, and Cilium does not list the one of ${slow}`
+    add('warns', 'loadBalancer.acceleration', what, 'write loadBalancer.acceleration: best-effort')
+  }
+
+  const small = those(({ kernel }) => {
+    const bits = [36, 39, 42].find((count) => kernel?.config?.options[`ARM64_VA_BITS_${count}`])
+    return bits !== undefined && `${bits} bits`
+  })
+  const forEnvoy = small && envoyAskedBy(values)
+  if (forEnvoy) {
+    const what = `starts Envoy, which crashes with the few address bits of the kernel on ${small} (cilium/proxy#1027)`
+    const without = "write envoy.enabled: false, and do without HTTP policies, Cilium's ingress and gateways"
+    const mayRunElsewhere = ['envoy.nodeSelector', 'envoy.affinity'].some((path) => valueAt(values, path) !== undefined)
+    add(
+      mayRunElsewhere ? 'warns' : 'blocks',
+      forEnvoy,
+      what,
+      `${without}. Or boot a kernel with 48 address bits, such as Ubuntu's`,
+    )
+  }
+
+  // pkg/option/config.go
+  if (isOn(values, 'ipv6.enabled') && valueAt(values, 'ipam.mode') === 'kubernetes' && !ipv6PodRange(facts))
+    add(
+      'blocks',
+      'ipv6.enabled',
+      'makes the agent wait for an IPv6 pod range, which K3s gives no node',
+      'remove ipv6.enabled',
+    )
+
+  for (const range of values.routingMode === 'native' ? ciliumPodRanges(facts, inventory.cilium.move) : []) {
+    const path = `${range.includes(':') ? 'ipv6' : 'ipv4'}NativeRoutingCIDR`
+    const native = values[path]
+    if (typeof native !== 'string' || native === '' || isInCidr(range, native)) continue
+    const what = `does not contain the pods' range ${range}. Packets between pods would be masqueraded, and policies would drop them`
+    add('blocks', path, what, `write ${path}: ${range}`)
+  }
+  if (values.routingMode === 'native' && !isOn(values, 'autoDirectNodeRoutes') && nodes.length > 1) {
+    const what =
+      "is native, and Cilium writes no routes between the nodes. Pods reach other nodes only if your router has the routes to every node's range"
+    add('warns', 'routingMode', what, 'write autoDirectNodeRoutes: true, if all nodes are in one network')
+  }
+
+  // K3s tells containerd of its own folders only while flannel runs.
+  for (const path of ['cni.confPath', 'cni.binPath']) {
+    if (!/\/rancher\/k3s\//.test(String(valueAt(values, path)))) continue
+    add('blocks', path, 'is a folder of K3s, where containerd does not look without flannel', `remove ${path}`)
+  }
+  return [...problems, ...placementProblems(facts, values)]
+}
+
+/** The chart has Envoy's DaemonSet on by default. Without it, the agent starts its own Envoy when something needs one. */
+function envoyAskedBy(values: Values): string | undefined {
+  if (String(values.l7Proxy) === 'false') return undefined
+  const isDefault = !semver.satisfies(semver.coerce(String(values.upgradeCompatibility)) ?? '', '<1.16')
+  if (String(valueAt(values, 'envoy.enabled') ?? isDefault) === 'true') return 'envoy.enabled'
+  return ['ingressController.enabled', 'gatewayAPI.enabled', 'envoyConfig.enabled'].find((path) => isOn(values, path))
+}

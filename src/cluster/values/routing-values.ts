@@ -1,0 +1,146 @@
+import { isDeepStrictEqual } from 'node:util'
+import { YAMLError } from 'yaml'
+import { z } from 'zod'
+import { FailedError } from '../../base/errors.ts'
+import { parseYaml, rewritten } from '../../base/yaml-text.ts'
+import type { RoutingMode } from '../cilium/health.ts'
+
+const valuesSchema = z.looseObject({
+  routingMode: z.string().nullish(),
+  autoDirectNodeRoutes: z.union([z.boolean(), z.string()]).nullish(),
+  ipv4NativeRoutingCIDR: z.string().nullish(),
+  kubeProxyReplacement: z.union([z.boolean(), z.string()]).nullish(),
+  tunnelPort: z.coerce.number().nullish(),
+  annotations: z.looseObject({}).nullish(),
+  nodePort: z.looseObject({}).nullish(),
+  socketLB: z.looseObject({}).nullish(),
+  updateStrategy: z.looseObject({ type: z.string().nullish() }).nullish(),
+})
+type Values = z.infer<typeof valuesSchema>
+
+/** @throws FailedError when these cannot be values of Cilium's chart */
+function read(values: string): Values {
+  try {
+    return valuesSchema.parse(parseYaml(values) ?? {})
+  } catch (error) {
+    if (!(error instanceof z.ZodError || error instanceof YAMLError)) throw error
+    const why = error instanceof z.ZodError ? z.prettifyError(error) : error.message
+    const next = 'correct them first: helm get values cilium -n kube-system shows them'
+    throw new FailedError(`the values of the release kube-system/cilium are not valid: ${why}`, { next }, error)
+  }
+}
+
+/** Values of Cilium's chart for Services without kube-proxy. */
+export interface ServiceValues {
+  kubeProxyReplacement: true
+  socketLB: { hostNamespaceOnly: true }
+  nodePort?: { range: string }
+}
+
+export interface RoutingWanted {
+  mode: RoutingMode
+  /** Cilium's pod range. With native routing, packets to it keep their source address. */
+  podCidr: string
+  podCidr6?: string | undefined
+  /** The range was flannel's. Then the release may name it with a tunnel too, and that stays. */
+  isKept?: boolean
+  /** Absent: stays as it is in the release. */
+  kubeProxyReplacement?: boolean
+}
+
+/**
+ * The values with another routing mode, and everything else as it is. For a tunnel, autoDirectNodeRoutes must go too: an
+ * agent with both exits.
+ */
+export function withRouting(
+  values: string,
+  { mode, podCidr, podCidr6, isKept, kubeProxyReplacement }: RoutingWanted,
+): string {
+  const isOther = kubeProxyReplacement !== undefined && kubeProxyReplacement !== replacesKubeProxy(read(values))
+  return edited(values, {
+    routingMode: mode,
+    autoDirectNodeRoutes: mode === 'native' ? true : undefined,
+    ipv4NativeRoutingCIDR: mode === 'native' ? podCidr : isKept ? read(values).ipv4NativeRoutingCIDR : undefined,
+    ...(mode === 'native' && podCidr6 && { ipv6NativeRoutingCIDR: podCidr6 }),
+    ...(mode === 'tunnel' && { tunnelProtocol: 'vxlan' }),
+    ...(isOther && { kubeProxyReplacement }),
+  })
+}
+
+/**
+ * The values with which Cilium replaces kube-proxy, and everything else as it is.
+ * @param services as servicesByCilium has them. socketLB stays as it is if Cilium replaces kube-proxy already, or it is set.
+ */
+export function withServices(values: string, { socketLB, nodePort, ...rest }: ServiceValues): string {
+  const now = read(values)
+  return edited(values, {
+    ...rest,
+    ...(!replacesKubeProxy(now) && { socketLB: { ...socketLB, ...now.socketLB } }),
+    ...(nodePort !== undefined && { nodePort: { ...now.nodePort, ...nodePort } }),
+  })
+}
+
+/** The same values, with an update strategy that restarts no agent until its pod is deleted. */
+export const withoutRollout = (values: string): string =>
+  edited(values, { updateStrategy: { ...read(values).updateStrategy, type: 'OnDelete' } })
+
+const heldFor = 'cni-migrate.io/held-for'
+
+/** With an annotation of the DaemonSet, which makes helm's new record differ from the last one. undefined: without it. */
+export function markedFor(values: string, what: string | undefined): string {
+  const all = Object.entries({ ...read(values).annotations, [heldFor]: what }).filter(([, one]) => one !== undefined)
+  return edited(values, { annotations: all.length === 0 ? undefined : Object.fromEntries(all) })
+}
+
+export const markOf = (values: string): unknown => read(values).annotations?.[heldFor]
+
+export const heldBack = (values: string, what: string): string => markedFor(withoutRollout(values), what)
+
+/** Changes these keys. `undefined` removes a key. */
+export function edited(values: string, edits: Readonly<Record<string, unknown>>): string {
+  read(values)
+  const wanted = Object.entries({ ...parseYaml(values), ...edits }).filter(([, value]) => value !== undefined)
+  return rewritten(values, Object.fromEntries(wanted))
+}
+
+const isTrue = (value: boolean | string | null | undefined): boolean => String(value ?? false) === 'true'
+const replacesKubeProxy = (values: Values): boolean => isTrue(values.kubeProxyReplacement)
+
+/** How the values set up routing. What they leave out has the chart's default. */
+export function routingOf(values: string): { mode: RoutingMode; tunnelPort: number; strategy: string } {
+  const { routingMode, tunnelPort, updateStrategy } = read(values)
+  return {
+    mode: routingMode === 'native' ? 'native' : 'tunnel',
+    tunnelPort: tunnelPort || 8472,
+    strategy: updateStrategy?.type ?? 'RollingUpdate',
+  }
+}
+
+/** The keys for routing in the ConfigMap cilium-config, as the chart makes them from these values. null: absent. */
+export function routingConfig(values: string): Record<string, string | null> {
+  const all = read(values)
+  const { mode } = routingOf(values)
+  return {
+    'routing-mode': mode,
+    'auto-direct-node-routes': String(isTrue(all.autoDirectNodeRoutes)),
+    'ipv4-native-routing-cidr': all.ipv4NativeRoutingCIDR || null,
+    'kube-proxy-replacement': String(replacesKubeProxy(all)),
+  }
+}
+
+/** Whether both set up the same routing and the same update strategy. */
+export function sameRouting(a: string, b: string): boolean {
+  const essence = (values: string) => [routingOf(values), routingConfig(values), markOf(values)]
+  return isDeepStrictEqual(essence(a), essence(b))
+}
+
+/** How the ConfigMap differs from the values, or null. Someone changed it, or helm has not written it yet. */
+export function configProblem(config: Readonly<Record<string, string>> | null, values: string): string | null {
+  if (config === null) return 'the ConfigMap cilium-config does not exist'
+  for (const [key, wanted] of Object.entries(routingConfig(values))) {
+    const found = config[key] || null
+    if (found !== wanted)
+      return `the ConfigMap cilium-config has ${key}: ${found ?? 'nothing'}, not ${wanted ?? 'nothing'}`
+  }
+  return null
+}
