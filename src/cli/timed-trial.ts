@@ -27,7 +27,7 @@ export interface TrialFlags extends DriveFlags {
 const trial = 'trial'
 /** Nodes add to their tables this often. */
 const everyMs = 10_000
-const afterStop = 'migrate resume (or, back to flannel in seconds: migrate rollback --to proved)'
+const afterStop = 'migrate resume commits; migrate rollback --to proved switches back'
 
 /** @throws InputError unless the plan has a trial that is judged by flows, and the run would come to it */
 export function refuseUnjudged({ id, steps }: Plan, { trialFor, until }: TrialFlags): void {

@@ -51,7 +51,7 @@ export function eventText(event: EngineEvent): string | null {
     case 'lock-taken': {
       const unasked =
         event.unasked.length === 0 ? '' : `; not locked, because it does not answer: ${event.unasked.join(', ')}`
-      const tookOver = event.tookOver ? ', taken over from an earlier process of this run that is gone' : ''
+      const tookOver = event.tookOver ? ' (this run had kept the lock)' : ''
       return visible(`locked: ${event.places.join(', ')}${tookOver}${unasked}`)
     }
     case 'locks-awaited':

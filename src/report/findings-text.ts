@@ -47,8 +47,16 @@ function untried(findings: readonly Finding[]): Group[] {
   return [{ finding: { ...first, detail }, targets: [] }]
 }
 
+/** These name this cluster's own connections and policies, so they stand before the risks of a release. */
+export const changesTraffic = ({ id, level, kind }: Finding): boolean =>
+  level === 'warns' && kind === undefined && (id === 'policies-same' || id === 'foretold-paths')
+
 const plainWarnings = (findings: readonly Finding[]): Group[] =>
-  alike(findings.filter(({ level, kind }) => level === 'warns' && kind === undefined))
+  alike(
+    findings
+      .filter(({ level, kind }) => level === 'warns' && kind === undefined)
+      .toSorted((a, b) => Number(changesTraffic(b)) - Number(changesTraffic(a))),
+  )
 
 /** What this person must decide or do. */
 export const warningsOf = (findings: readonly Finding[]): Group[] => [...plainWarnings(findings), ...untried(findings)]
@@ -121,5 +129,6 @@ export function verdict(findings: readonly Finding[]): string {
   const warnings = warningsOf(findings).length
   if (blocking > 0) return `Blocked: ${counted(blocking, 'finding')} must be fixed before a run.`
   if (warnings === 0) return 'Nothing blocks a run.'
-  return `Nothing blocks a run. Read the ${warnings === 1 ? 'warning' : `${warnings} warnings`} first.`
+  const but = findings.some(changesTraffic) ? ', but it may change who can connect' : ''
+  return `Nothing blocks a run${but}. Read the ${warnings === 1 ? 'warning' : `${warnings} warnings`} first.`
 }

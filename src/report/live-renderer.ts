@@ -1,3 +1,4 @@
+import wrapAnsi from 'wrap-ansi'
 import { timeLeft } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import type { EngineEvent } from '../engine/operator.ts'
@@ -27,11 +28,16 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, prob
   const ticker = setInterval(tick, 1000)
   ticker.unref()
 
+  /** The terminal would break a line in the middle of a word. */
+  const print = (text: string) => {
+    const lines = wrapAnsi(text, stream.columns || Number.POSITIVE_INFINITY, { trim: false })
+    queue = queue.then(() => stream.write(`${lines}\n`))
+  }
   const close = () => {
     const last = display
     display = null
     if (last !== null) queue = queue.then(() => last.close())
-    for (const text of noted.splice(0)) queue = queue.then(() => stream.write(`${text}\n`))
+    for (const text of noted.splice(0)) print(text)
   }
   const open = (title: string, targets: readonly string[], parallel: boolean) => {
     close()
@@ -42,7 +48,7 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, prob
   }
   const say = (event: EngineEvent) => {
     const text = eventText(event)
-    if (text !== null) queue = queue.then(() => stream.write(`${text}\n`))
+    if (text !== null) print(text)
   }
 
   const handle = (event: EngineEvent): void => {

@@ -45,7 +45,7 @@ export function planMarkdown(plan: Plan): string {
           `Open from ${code(from)} to ${to === null ? 'the end' : code(to)}`,
           plain(`${what}: about ${duration(lastsMs)}`),
         ]),
-        ...summary.pointsOfNoReturn.map(({ from, why }) => [`No return from ${code(from)} on`, plain(why)]),
+        ...summary.pointsOfNoReturn.map(({ from, why }) => [`Rollback from ${code(from)} on`, plain(why)]),
         ['Digest of the changes', code(plan.changesDigest)],
         ['Digest of the facts', code(plan.factsDigest)],
         ['Digest of the inventory', code(plan.inventoryDigest)],

@@ -187,7 +187,7 @@ export function stepText(plan: Plan, step: PlannedStep, options: DiffOptions): s
     ['rollback', step.undo && undoText(step.undo)],
     ['interrupts', step.outage && `${duration(step.outage.expectedMs)}: ${step.outage.what}`],
     ['unprotected', step.exposure],
-    ['no return', step.pointOfNoReturn],
+    ['from here', step.pointOfNoReturn],
     ['etcd up', step.membersUp],
     ['guard', step.guard && guardText(step.guard)],
   ] as const

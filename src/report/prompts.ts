@@ -115,7 +115,7 @@ function stepChoices(
   info: StepInfo,
   { steps, next }: ReturnType<typeof stretchAfter>,
 ): Choice<StepAnswer | 'go-on' | 'diff'>[] {
-  const yes = step.pointOfNoReturn === undefined ? 'Yes' : 'Yes, past the point of no return'
+  const yes = step.pointOfNoReturn === undefined ? 'Yes' : 'Yes, give up the quick rollback'
   const until = next === undefined ? 'go on to the end' : `ask again at ${visible(next.stepId)}`
   const goOn = { value: 'go-on' as const, name: `${yes}, and ${until}` }
   const skip = { value: 'skip' as const, name: `Skip it: ${visible(step.skippable ?? '')}` }

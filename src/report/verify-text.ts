@@ -9,7 +9,7 @@ import { level, type PairCompared, type PairSide } from '../evidence/baseline/co
 import { type Change, type Compared, isWorse, type PeriodsCompared } from '../evidence/baseline/compare-periods.ts'
 import type { Proportion, Rate } from '../evidence/statistics/intervals.ts'
 import type { EvidenceComparison, EvidenceCounts } from './evidence-counts.ts'
-import { alike, findingsText, warningsOf } from './findings-text.ts'
+import { alike, changesTraffic, findingsText, warningsOf } from './findings-text.ts'
 import { flowsText } from './flows-text.ts'
 import type { Verified } from './json-reports.ts'
 import { timeText } from './status-text.ts'
@@ -26,11 +26,14 @@ function verdictText(verified: Verified, { colour, width }: TextOptions): string
   const open =
     warningsOf(verified.findings).length + alike(verified.findings.filter(({ level }) => level === 'unknown')).length
   const read = open === 0 ? '' : ` Read the ${open === 1 ? 'finding' : `${open} findings`} below.`
+  const same = verified.findings.some(changesTraffic)
+    ? 'Some connections are lost, as the plan said. Nothing else that was checked is worse than before.'
+    : 'Nothing that was checked is worse than before.'
   const [text, style] = (
     {
       worse: ['WORSE than before.', red],
       unknown: ['Not verified: a check could not be made.', magenta],
-      same: [`Nothing that was checked is worse than before.${read}`, green],
+      same: [`${same}${read}`, green],
     } as const
   )[verdictOf(verified)]
   return paragraph(text, width).map((line) => bold(style(line)))
@@ -120,7 +123,9 @@ function periodsText(compared: PeriodsCompared, options: TextOptions & { verbose
     return count > 0 ? `${count} ${words}` : []
   })
   const lacking =
-    notMeasured.length > 0 && !options.verbose ? `. Not measured: ${counted(notMeasured.length, 'thing')}` : ''
+    notMeasured.length > 0 && !options.verbose
+      ? `. Not measured: ${counted(notMeasured.length, 'thing')} (--verbose)`
+      : ''
   const short = [
     ...figures(compared, options),
     ...paragraph(`${pairs.length} pairs: ${counts.join(', ') || 'none'}${lacking}`, options.width),
@@ -152,7 +157,7 @@ function figures({ failures, rejects }: PeriodsCompared, { colour, width }: Text
       : [title, shown(one.before), shown(one.after), { text: one.change, style: style[one.change] }, probability(one.p)]
   return table(
     [
-      ['', 'before', 'now', '', ''],
+      ['in brackets: 95 % interval', 'before', 'now', '', ''],
       row('attempts that failed or were late', failures, percentages),
       row('packets refused by kube-router, per hour', rejects, perHour),
     ],

@@ -39,7 +39,7 @@ describe('the plan as text', () => {
     expect(text).toMatch(/^ *unprotected +every pod, from purge-kube-router to policies-on, about \d+ s$/m)
     expect(text).toMatch(/^ *rollback +from purge-kube-router on: it takes a restart$/m)
     expect(changesText(planFixture, steps, diffs)).toMatch(
-      /^ {2}unprotected +every pod\n {2}no return +it takes a restart$/m,
+      /^ {2}unprotected +every pod\n {2}from here +it takes a restart$/m,
     )
   })
 

@@ -90,8 +90,8 @@ test('the point of no return is told, and agreed to in words', async () => {
   const { operator, log, named } = scripted(['go'])
   const step = { ...stepOf('stop-agents'), pointOfNoReturn: 'it takes a restart' }
   expect(await operator.confirm(step, infoOf(stepOf('stop-agents')))).toBe('go')
-  expect(log[1]).toMatch(/^ {2}no return +it takes a restart$/m)
-  expect(named).toEqual([expect.arrayContaining(['Yes, past the point of no return'])])
+  expect(log[1]).toMatch(/^ {2}from here +it takes a restart$/m)
+  expect(named).toEqual([expect.arrayContaining(['Yes, give up the quick rollback'])])
 })
 
 test('Ctrl-C at a question stops, it does not go on; the display is given back', async () => {
@@ -130,7 +130,7 @@ test('told to go on, a run asks again only where there is something to decide', 
   expect(named.map(([, goOn]) => goOn)).toEqual([
     'Yes, and ask again at switch',
     'Yes, and ask again at commit',
-    'Yes, past the point of no return, and ask again at services-values',
+    'Yes, give up the quick rollback, and ask again at services-values',
     'Yes, and ask again at settings-values',
     'Yes, and ask again at envoy-values',
     'Yes, and go on to the end',

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
 import { warningsOf } from '../../src/report/findings-text.ts'
 import { listedSteps, summarise } from '../../src/report/plan-summary.ts'
 import { planText } from '../../src/report/plan-text.ts'
@@ -31,4 +32,16 @@ test('the phases show every interruption, and --verbose every step and finding',
   for (const { what } of summarise(plan).outages) expect(short).toContain(what)
   for (const { title } of listedSteps(plan)) expect(whole).toContain(title)
   for (const { level, detail } of plan.findings) if (level === 'warns') expect(whole).toContain(detail)
+})
+
+test('a policy that will cut off DNS is the first warning, and the verdict does not pass over it', async () => {
+  const spec = policySpecSchema.parse({
+    podSelector: { matchLabels: { app: 'shop' } },
+    policyTypes: ['Egress'],
+    egress: [{ to: [{ ipBlock: { cidr: '0.0.0.0/0' } }] }],
+  })
+  const plan = await homePlan(undefined, [{ namespace: 'web', name: 'out', spec }])
+  const text = planText(plan, { colour: false, width: 120, verbose: false })
+  expect(text).toMatch(/^Warnings \(3\)\n {2}- web\/out cuts off DNS: /m)
+  expect(text).toContain('Nothing blocks a run, but it may change who can connect.')
 })

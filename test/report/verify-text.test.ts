@@ -122,3 +122,10 @@ test('before and now. What was not measured is not a zero', () => {
   expect(verifyTable({ before: untried, now, pairs: none }, 100)[1]).toMatch(/^pairs that connect +- +31$/)
   expect(verifyTable({ before: untried, now: untried, pairs: none }, 100)[1]).toMatch(/^packets refused/)
 })
+
+test('a loss that the plan named is not called nothing', () => {
+  const findings = [
+    about('foretold-paths', 'pods reach NodePorts').warns('as the plan said, a/b lost one', 'use its name'),
+  ]
+  expect(verifyText({ ...well, findings }, screen)[0]).toMatch(/^Some connections are lost, as the plan said\./)
+})

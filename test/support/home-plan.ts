@@ -5,8 +5,11 @@ import { join } from 'node:path'
 import { loadInventory } from '../../src/inventory/load.ts'
 import { choose, planFrom } from '../../src/run/planning.ts'
 
-/** @param values those of a values file */
-export async function homePlan(values?: object) {
+/**
+ * @param values those of a values file
+ * @param policies added to the cluster's own
+ */
+export async function homePlan(values?: object, policies: object[] = []) {
   const folder = mkdtempSync(join(tmpdir(), 'home-'))
   try {
     const put = (name: string, text: string) => writeFileSync(join(folder, name), text, { mode: 0o600 })
@@ -17,6 +20,7 @@ export async function homePlan(values?: object) {
     )
     const inventory = loadInventory(join(folder, 'inventory.yaml'), { checkFiles: false })
     const facts = JSON.parse(readFileSync('examples/home/facts.json', 'utf8'))
+    facts.kube.policies.push(...policies)
     return planFrom(facts, inventory, await choose(inventory, undefined, {}))
   } finally {
     rmSync(folder, { recursive: true })

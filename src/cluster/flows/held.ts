@@ -16,6 +16,7 @@ export const isBroken = ({ state, accepted }: JudgedFlow): boolean => state === 
 /** `41 of 57 flows of before were seen working on Cilium in 2 h; 14 not seen yet, 2 dropped` */
 export function flowCounts({ flows, fromMs, untilMs }: JudgedFlows): string {
   const known = flows.filter(({ state }) => state !== 'new-drop')
+  if (known.length === 0) return 'No flow of your own was recorded on flannel, so none can be compared'
   const count = (state: JudgedFlow['state']) => known.filter((flow) => flow.state === state).length
   const [works, unseen] = [count('works'), count('not-seen')]
   return `${works} of ${known.length} flows of before were seen working on Cilium in ${duration(untilMs - fromMs)}; ${unseen} not seen yet, ${known.length - works - unseen} dropped`

@@ -167,7 +167,7 @@ export const handoverSteps = {
     title: 'End the trial: the nodes stay on Cilium',
     why: 'The next steps take flannel away. To go on trying, stop here.',
     operation: bind(committed, () => undefined),
-    risk: 'none',
+    risk: 'flannel can no longer take over within seconds',
     pointOfNoReturn: 'a rollback takes minutes and restarts K3s on every node, but no pod',
     timeoutMs: minutes(10),
   },

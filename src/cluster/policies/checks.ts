@@ -46,8 +46,9 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
     const { why, fix } = reasons[reason]
     const what =
       effect === 'opens' ? 'refused today, and allowed under Cilium' : 'allowed today, and time out under Cilium'
+    const dns = effect === 'closes' && connections.some((one) => one.endsWith(':53/udp')) ? ' cuts off DNS' : ''
     return check.warns(
-      `${policy}: ${why}. These connections are ${what}: ${firstFew(connections, 8)}`,
+      `${policy}${dns}: ${why}. These connections are ${what}: ${firstFew(connections)}`,
       `${fix}. To get the corrected policies: migrate policies -o FOLDER`,
     )
   })

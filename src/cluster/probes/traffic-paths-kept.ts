@@ -151,7 +151,7 @@ function compare(
         ? []
         : [
             here.unsure(
-              `${failing.length} fail, and were not seen to work before: ${listed(failing)}${cause ? `. ${cause.says}` : ''}`,
+              `${failing.length === 1 ? '1 fails, and was' : `${failing.length} fail, and were`} not seen to work before: ${listed(failing)}${cause ? `. ${cause.says}` : ''}`,
               `if they should work, ${cause?.fix ?? subjects[kind].look}`,
             ),
           ]),

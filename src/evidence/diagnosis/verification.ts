@@ -142,7 +142,7 @@ function forRun(findings: readonly Finding[], atStart: readonly Finding[], now: 
 /** It waits for what comes back slowly, such as metrics-server. */
 export const verified = (inventory: Inventory, ifOpened: Options['ifOpened']): GateBody => ({
   kind: 'gate',
-  title: 'Verify: everything that worked before works now',
+  title: 'Verify: what worked before works now, unless the plan named it',
   why: 'Every traffic path into and out of the cluster is tested, as migrate verify does.',
   reads: verifiedFamilies,
   check(now, { before }) {
@@ -179,7 +179,7 @@ export const verificationSteps = {
     ...verified(inventory, 'blocks'),
     title: 'Verify on Cilium, while flannel stands by',
     why: 'Stop here to try it for as long as you like: migrate run --until trial',
-    nextCommand: 'migrate resume (or, back to flannel in seconds: migrate rollback --to proved)',
+    nextCommand: 'migrate resume commits; migrate rollback --to proved switches back',
   }),
 
   /** The last step of a stage. It has the stage's id. */
