@@ -176,7 +176,12 @@ function makeObjects(nodes: readonly string[]): Record<string, KubeObject> {
       metadata: { name, uid: `uid-of-${name}` },
     })),
     service('shop', 'web', '10.43.7.1', 80, { app: 'web' }, 30080),
-    service('kube-system', 'kube-dns', '10.43.0.10', 53, { 'k8s-app': 'kube-dns' }),
+    namespaced('v1', 'Service', 'kube-system', 'kube-dns', {
+      type: 'ClusterIP',
+      clusterIP: '10.43.0.10',
+      selector: { 'k8s-app': 'kube-dns' },
+      ports: ['TCP', 'UDP'].map((protocol) => ({ protocol, port: 53, targetPort: 53 })),
+    }),
     namespaced('networking.k8s.io/v1', 'NetworkPolicy', 'shop', 'db-from-shop', {
       podSelector: { matchLabels: { app: 'db' } },
       policyTypes: ['Ingress'],
