@@ -97,7 +97,7 @@ function directRouting(facts: Facts): Finding[] {
       "allow the pod range in the nodes' firewalls",
     ),
     here.warns(
-      'without a tunnel, other nodes learn of a new pod only from the API. While K3s restarts, their policies refuse it',
+      'without a tunnel, other nodes learn of a new pod only from the API. While K3s or their agent restarts, their policies refuse it',
       'if such a pod must not wait for half a minute, hold your deployments during the commit',
     ),
     ...(local.length === 0
