@@ -1,4 +1,5 @@
 import { existsSync, mkdirSync, readdirSync, rmdirSync, rmSync, writeFileSync } from 'node:fs'
+import { openBuilds } from '../access/program/builds.ts'
 import { FailedError, InputError } from '../base/errors.ts'
 import { type Ended, type ProgramOptions, run, runInTerminal } from '../base/program.ts'
 import { contentsOf } from './archives.ts'
@@ -119,6 +120,8 @@ export async function up(options: LabOptions = {}): Promise<Lab> {
   checkNameIsFree(name)
   const k3s = typeof chosen === 'function' ? await chosen() : chosen
   await prepareHost(say)
+  // A clone builds it at first use, with downloads. Commands in the lab reach nothing outside.
+  await openBuilds(say)(process.arch === 'arm64' ? 'arm64' : 'amd64')
   const { names, digests } = await contentsOf(archivesOf(k3s), say)
   const { running, lacking } = chooseComponents(names, options.disabled)
   if (isKit(k3s)) say(`the nodes run ${k3s.summary}. For a release of K3s: --k3s stable`)
