@@ -49,7 +49,9 @@ function untried(findings: readonly Finding[]): Group[] {
 
 /** These name this cluster's own connections and policies, so they stand before the risks of a release. */
 export const changesTraffic = ({ id, level, kind }: Finding): boolean =>
-  level === 'warns' && kind === undefined && (id === 'policies-same' || id === 'foretold-paths')
+  level === 'warns' &&
+  kind === undefined &&
+  ['policies-same', 'policies-node-ports', 'foretold-paths'].includes(id ?? '')
 
 const plainWarnings = (findings: readonly Finding[]): Group[] =>
   alike(

@@ -1,7 +1,20 @@
 import { spawn } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { once } from 'node:events'
+import {
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
+import { createServer } from 'node:http'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { mustRun } from '../../src/base/program.ts'
+import { mustRun, run } from '../../src/base/program.ts'
 import { prepareHost, waitUntil } from '../../src/lab/host.ts'
 import { breakNode, down, find, type Lab, list, mendNode, power, up } from '../../src/lab/lab.ts'
 import { places } from '../../src/lab/layout.ts'
@@ -234,6 +247,22 @@ test.each([
   await down(killed)
   expect(list().map((one) => one.name)).not.toContain(killed)
   expect(ownProcesses().filter((text) => text.includes(killed))).toEqual([])
+})
+
+test("a lab has no way out, so none is made while the nodes' program can't be built", async ({ onTestFinished }) => {
+  const folder = mkdtempSync(join(tmpdir(), 'no-go-'))
+  symlinkSync('/bin/false', join(folder, 'go'))
+  const proxy = createServer((_, answer) => answer.writeHead(404).end()).listen(0, '127.0.0.1')
+  await once(proxy, 'listening')
+  onTestFinished(() => {
+    proxy.close()
+    rmSync(folder, { recursive: true })
+  })
+  const GOPROXY = `http://127.0.0.1:${proxy.address().port}`
+  const env = { XDG_CACHE_HOME: folder, PATH: `${folder}:${process.env.PATH}`, GOPROXY }
+  const { stderr } = await run([process.execPath, 'src/cli/main.js', 'lab', 'up', '--name', killed], { env })
+  expect(stderr).toContain("the nodes' program can't be built")
+  expect(list().map((one) => one.name)).not.toContain(killed)
 })
 
 test('a removed lab leaves nothing on the host', async () => {
