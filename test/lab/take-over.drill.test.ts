@@ -31,6 +31,8 @@ const keepers = () => onBoth('readlink /proc/$(systemctl show -P MainPID cni-mig
 async function earlierTrial(): Promise<void> {
   // An earlier release can't read the journals that this one has written to.
   rmSync(join(lab.stateDir, '.migrate'), { recursive: true, force: true })
+  // systemd remembers a removed service until a reload, and 0.11.3 would start it as this release had written it.
+  await onBoth('systemctl daemon-reload')
   const main = join(await checkOut('318c86aa'), 'src/cli/main.js')
   const env = { MIGRATE_INVENTORY: lab.inventoryFile }
   const old = await lab.run([process.execPath, main, 'run', '--until', 'trial', '--yes'], { env })
