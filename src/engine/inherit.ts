@@ -1,4 +1,4 @@
-/** A run can take over what another one began. Its journal then opens with what was found, and goes on as any other. */
+/** Takes over another run's work. The new journal begins with the steps that were found done. */
 import { formats } from './formats.ts'
 import { type JournalStore, openJournal } from './journal.ts'
 import { digestOf } from './json.ts'

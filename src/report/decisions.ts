@@ -1,4 +1,4 @@
-/** Where a guided run that was told to go on asks again. */
+/** The steps at which a guided run always asks. */
 import type { Plan, PlannedStep } from '../engine/model.ts'
 import { mayChange } from './plan-summary.ts'
 

@@ -51,7 +51,7 @@ export function agentConfig(merged: Record<string, string>): AgentConfig {
 }
 
 /**
- * Where packets go is told by routes, and which of them keep their source by this range.
+ * Routes decide where packets go. This range decides which of them keep their source.
  */
 const wrongWhenNative = (config: AgentConfig): string | null =>
   config['enable-ipv4-masquerade'] && config['ipv4-native-routing-cidr'] === ''

@@ -125,20 +125,20 @@ test.each(seeds)('story %d: kills, lost folders, nodes, restarts and reloads, in
   const ids = first.run.plan.steps.map(({ stepId }) => stepId)
   const places = ids.slice(ids.indexOf('decision'), ids.indexOf('origin-gone'))
   let go = (one: Simulation, way, stepId?: string) => arrive(one, first, way, stepId)
-  const anew = async () => {
+  const startOver = async () => {
     go = (await takeOver(simulation, first, inventoryOf(state.nodes.a2 ? large : small))).go
   }
   const events = {
-    'the folder is lost': anew,
+    'the folder is lost': startOver,
     async 'a node joins, or is replaced'() {
       if (!state.nodes.s1.runs.flannel) return
       remove(simulation)()
       await simulation.idle(20_000)
-      await anew()
+      await startOver()
     },
     async 'a node is deleted'() {
       remove(simulation)
-      await anew()
+      await startOver()
     },
     'K3s restarts'() {
       const node = state.nodes[oneOf(random, ['s1', 'a1'])]
@@ -168,6 +168,6 @@ test.each(seeds)('story %d: kills, lost folders, nodes, restarts and reloads, in
     reconcile(state)
     await simulation.idle(40_000)
   }
-  await anew()
+  await startOver()
   await expectEnds(simulation, go, story.join('\n'))
 })

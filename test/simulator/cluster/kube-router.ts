@@ -29,7 +29,7 @@ export const selects = (policy: KubeObject, pod: { namespace: string; labels: Re
   Object.entries((policy.spec as PolicySpec).podSelector.matchLabels).every(([key, value]) => pod.labels[key] === value)
 
 /**
- * The policy controller's rules and sets, as a sync leaves them. Every sync names the chains of pods and policies anew.
+ * The policy controller's rules and sets, as a sync leaves them. Every sync gives the chains of pods and policies new names.
  * It runs in the k3s process: when that has ended, all stays as it was, frozen.
  */
 export function syncPolicies(state: ClusterState, node: NodeState): void {
