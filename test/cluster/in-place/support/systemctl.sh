@@ -12,7 +12,8 @@ start() {
   env -i PATH=/usr/bin:/bin sh -c "$(sed -n 's/^ExecStartPre=//p' "$file")" >> "/run/$unit.log" 2>&1 || return
   setsid -f env -i PATH=/usr/bin:/bin sh -c "echo \$\$ > /run/$unit.pid; exec $(sed -n 's/^ExecStart=//p' "$file")" \
     >> "/run/$unit.log" 2>&1 </dev/null
-  until is_active; do sleep 0.01; done
+  # Not until it is active: a unit may have ended by then.
+  until [ -s "/run/$unit.pid" ]; do sleep 0.01; done
 }
 
 case $1 in
