@@ -7,7 +7,7 @@ import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
 import { onNode } from '../../test/lab/support/lab-access.ts'
 import type { Figures, Newcomer } from '../in-place/figures.ts'
 import { controlGapMs, judgedPaths } from '../in-place/judge.ts'
-import { observe } from '../in-place/observe.ts'
+import { type Allowed, observe } from '../in-place/observe.ts'
 import { show } from '../in-place/show.ts'
 import { stepsOf, undoneAt } from '../in-place/steps.ts'
 import { cells, isFromPod } from '../matrix/cells.ts'
@@ -24,9 +24,10 @@ export async function probed(
   lab: Lab,
   work: () => Promise<unknown>,
   judge: (figures: Figures) => string[],
+  allowed?: Allowed,
 ): Promise<Judged> {
   const failures: string[] = []
-  const figures = await observe(lab, () => work().catch((error: unknown) => failures.push(messageOf(error))))
+  const figures = await observe(lab, () => work().catch((error: unknown) => failures.push(messageOf(error))), allowed)
   console.log(show(figures))
   const { held, forbidden, newcomers } = figures
   return {
@@ -91,6 +92,12 @@ export async function nothingOnNodes(lab: Lab, script: (node: string) => Promise
   const found = await Promise.all(lab.nodes.map(async ({ name }) => [name, (await script(name)).trim()]))
   return { problems: found.flatMap(([name, left]) => (left ? `${name} still has:\n${left}` : [])) }
 }
+
+/** @param pattern of links and rules that no node should have */
+export const leftovers = (lab: Lab, pattern: string) => (): Promise<Judged> =>
+  nothingOnNodes(lab, (node) => onNode(lab, node, `{ ip -o link; iptables-save; } | grep -E '${pattern}' || :`))
+
+export const ofFlannel = '^[0-9]+: (flannel|cni0)|KUBE-ROUTER|FLANNEL'
 
 export const routesOf = async (lab: Lab): Promise<string> =>
   (

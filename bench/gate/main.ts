@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { availableParallelism, release } from 'node:os'
 import { basename, join, relative } from 'node:path'
-import { Command, Option } from 'commander'
+import { Command, InvalidArgumentError, Option } from 'commander'
 import { duration } from '../../src/base/duration.ts'
 import { InputError, MigrateError } from '../../src/base/errors.ts'
 import { mustRun } from '../../src/base/program.ts'
@@ -17,9 +17,11 @@ import { up } from '../../src/lab/lab.ts'
 import type { RealK3s } from '../../src/lab/real-k3s.ts'
 import { namespace } from '../../src/lab/scenarios/manifests.ts'
 import { defaultCilium } from '../../src/lab/state.ts'
+import { operatorOf } from '../../test/lab/support/default-k3s/operator.ts'
 import { takeDown } from '../../test/lab/support/fresh-lab.ts'
 import { onNode } from '../../test/lab/support/lab-access.ts'
-import { partsFrom, prepare, type Start } from './parts.ts'
+import { livingPart } from './living.ts'
+import { partsFrom, prepare } from './parts.ts'
 import { type PlannedPart, runPart, verdictLine, verdictText } from './report.ts'
 import { fileNameOf, type Part, type Result, resultsFolder } from './result.ts'
 
@@ -31,6 +33,12 @@ interface Options {
   flannelBackend: Backend
   dualStack?: true
   servers: string
+  seed?: number
+}
+
+function seedOf(text: string): number {
+  if (!/^\d{1,5}$/.test(text)) throw new InvalidArgumentError('Expected up to five digits.')
+  return Number(text)
 }
 
 const name = 'gate'
@@ -42,6 +50,9 @@ const options = new Command('npm run gate --')
   .addOption(new Option('--flannel-backend <kind>').choices(backendNames).default('vxlan'))
   .option('--dual-stack', 'pods and Services have IPv6 addresses too')
   .addOption(new Option('--servers <n>', 'one has an agent beside it').choices(['1', '3']).default('1'))
+  .addOption(
+    new Option('--seed <n>', 'only a move, with the events of this seed').argParser(seedOf).conflicts('servers'),
+  )
   .parse()
   .opts<Options>()
 
@@ -69,8 +80,8 @@ async function gate(): Promise<Result> {
   const files = [k3s.binary, ...k3s.archives, ...(options.chart ? [options.chart] : [])]
   const sums = files.map((file) => [basename(file), createHash('sha256').update(readFileSync(file)).digest('hex')])
   const builds = { k3s: 'unknown', cilium: 'unknown', areDownloaded: !options.images, sha256: Object.fromEntries(sums) }
-  const { flannelBackend, dualStack = false } = options
-  const shape = { servers: Number(options.servers), agents: options.servers === '1' ? 1 : 0 }
+  const { flannelBackend, dualStack = false, seed } = options
+  const shape = { servers: Number(options.servers), agents: seed !== undefined ? 2 : options.servers === '1' ? 1 : 0 }
 
   const parts: Part[] = []
   async function judge(planned: PlannedPart): Promise<void> {
@@ -79,20 +90,24 @@ async function gate(): Promise<Result> {
     console.log(verdictText(part))
     parts.push(part)
   }
-  let start: Start | undefined
+  let later: PlannedPart[] = []
   async function setUp() {
     await takeDown(name)
     const twin = { summary: 'the gate', minNodes: 2, workload: () => ({ pods: 0, objects: [namespace('empty')] }) }
     const disabled = ['traefik', 'metrics-server', 'local-storage'] as const
     const lab = await up({ name, ...shape, flannelBackend, dualStack, disabled, twin, k3s, say: console.log })
     builds.k3s = /^k3s version (.*)/.exec(await onNode(lab, 's1', 'k3s --version'))?.[1] ?? builds.k3s
-    start = await prepare(lab, flannelBackend)
-    builds.cilium = start.operator.ciliumVersion
+    const operator = await operatorOf(lab)
+    builds.cilium = operator.ciliumVersion
+    later =
+      seed === undefined
+        ? partsFrom(await prepare(lab, operator, flannelBackend))
+        : [await livingPart(lab, operator, seed)]
     return { problems: [] }
   }
   await judge({ id: 'flannel', title: 'the cluster on flannel, and the plan', checks: [setUp] })
   // The other parts follow from the plan.
-  for (const part of start ? partsFrom(start) : []) await judge(part)
+  for (const part of later) await judge(part)
 
   return {
     commit: commit.trim(),
@@ -102,6 +117,7 @@ async function gate(): Promise<Result> {
     builds,
     machine: { linux: release(), cores: availableParallelism() },
     cluster: { backend: flannelBackend, isDualStack: dualStack, ...shape },
+    ...(seed !== undefined && { seed }),
     parts,
   }
 }

@@ -7,16 +7,24 @@ import type { Backend } from '../../src/cluster/flannel/network.ts'
 import type { PlannedStep } from '../../src/engine/model.ts'
 import { readPlanFile } from '../../src/engine/plan-file.ts'
 import type { Lab } from '../../src/lab/lab.ts'
-import { type Operator, operatorOf } from '../../test/lab/support/default-k3s/operator.ts'
+import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
 import { kubectl } from '../../test/lab/support/default-k3s/ways.ts'
-import { onNode } from '../../test/lab/support/lab-access.ts'
 import { addNamesakes, namesakesTouched } from '../../test/lab/support/namesakes.ts'
 import { traces } from '../../test/lab/support/traces.ts'
 import { noticed, unannounced } from '../in-place/judge.ts'
 import { addWorkload } from '../in-place/workload.ts'
 import type { Recording } from '../matrix/outcome.ts'
 import { addWorkload as addMatrix } from '../matrix/workload.ts'
-import { asOnFlannel, nothingOnNodes, probed, recordings, routesOf, startedInRestart } from './judges.ts'
+import {
+  asOnFlannel,
+  leftovers,
+  nothingOnNodes,
+  ofFlannel,
+  probed,
+  recordings,
+  routesOf,
+  startedInRestart,
+} from './judges.ts'
 import type { Judged, PlannedPart } from './report.ts'
 import { type EndTap, tapWire } from './wiretap.ts'
 
@@ -33,7 +41,7 @@ const valuesFor = (backend: Backend) => ({
 })
 
 /** The cluster on flannel, and what `migrate` has said of its move. */
-export interface Start {
+interface Start {
   lab: Lab
   backend: Backend
   operator: Operator
@@ -44,9 +52,8 @@ export interface Start {
   endTap: EndTap
 }
 
-export async function prepare(lab: Lab, backend: Backend): Promise<Start> {
+export async function prepare(lab: Lab, operator: Operator, backend: Backend): Promise<Start> {
   await Promise.all([addWorkload(lab, probePods), addMatrix(lab), addNamesakes(lab)])
-  const operator = await operatorOf(lab)
   writeFileSync(join(operator.home, 'values.yaml'), stringify(valuesFor(backend)))
   // Cilium up to 1.19.4 needs this beside a policy with an ipBlock (CVE-2026-56743).
   const values = { clustermesh: { policyDefaultLocalCluster: false } }
@@ -103,8 +110,6 @@ export function partsFrom(start: Start): PlannedPart[] {
       probed(lab, work, (figures) => noticed(figures, newPodsWait))
   const matrix = (stop: string, words: string) => async () =>
     asOnFlannel(flannel, await recordings(lab, operator, stop), words)
-  const leftovers = (pattern: string) => () =>
-    nothingOnNodes(lab, (node) => onNode(lab, node, `{ ip -o link; iptables-save; } | grep -E '${pattern}' || :`))
   const restarts = restartsOf(steps)
 
   const toTrial = async () => {
@@ -118,7 +123,7 @@ export function partsFrom(start: Start): PlannedPart[] {
   const stagePart = ({ stages, announced }: (typeof restarts)[number], at: number): PlannedPart => {
     const isLast = at === restarts.length - 1
     const work = () => (isLast ? operator.must('resume', '--yes') : until(stages.at(-1) ?? ''))
-    const atEnd = [() => agentsAsWanted(start), leftovers('KUBE-SERVICES|CNI-DN|cni-migrate'), matrix('end', plan)]
+    const atEnd = [() => agentsAsWanted(start), leftovers(lab, 'KUBE-SERVICES|CNI-DN|cni-migrate'), matrix('end', plan)]
     return {
       id: `stage-${stages[0]}`,
       title: stages.join(', '),
@@ -156,11 +161,7 @@ export function partsFrom(start: Start): PlannedPart[] {
       id: 'commit',
       title: 'the commit',
       stages: ['move'],
-      checks: [
-        unnoticed(() => until('move'), backend === 'host-gw'),
-        leftovers('^[0-9]+: (flannel|cni0)|KUBE-ROUTER|FLANNEL'),
-        matrix('move', plan),
-      ],
+      checks: [unnoticed(() => until('move'), backend === 'host-gw'), leftovers(lab, ofFlannel), matrix('move', plan)],
     },
     ...restarts.map(stagePart),
     {

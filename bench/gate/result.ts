@@ -20,6 +20,12 @@ const figuresSchema = z
     cellsUnnamed: z.int(),
     frames: z.int(),
     framesWithPayload: z.int(),
+    /** How often `migrate` ended before the move had finished. */
+    stops: z.int(),
+    /** There are as many Jobs. */
+    rollouts: z.int(),
+    requests: z.int(),
+    requestsLost: z.int(),
   })
   .partial()
 export type PartFigures = z.infer<typeof figuresSchema>
@@ -51,6 +57,8 @@ const resultSchema = z.object({
   }),
   machine: z.object({ linux: z.string(), cores: z.int() }),
   cluster: z.object({ backend: z.enum(backendNames), isDualStack: z.boolean(), servers: z.int(), agents: z.int() }),
+  /** Of a run with events, which has no stages and no rollback. */
+  seed: z.int().exactOptional(),
   parts: z.array(partSchema),
 })
 export type Result = z.infer<typeof resultSchema>
@@ -58,10 +66,11 @@ export type Result = z.infer<typeof resultSchema>
 export const resultsFolder = join(import.meta.dirname, 'results')
 
 /** One file for each kind of cluster: a later run takes the place of an earlier one. */
-export function fileNameOf({ builds: { k3s, cilium }, cluster }: Result): string {
+export function fileNameOf({ builds: { k3s, cilium }, cluster, seed }: Result): string {
   const series = /\d+\.\d+/.exec(k3s)?.[0] ?? 'unknown'
   const families = cluster.isDualStack ? 'dual-stack' : 'ipv4'
-  return `k3s-${series}_cilium-${cilium}_${cluster.backend}_${families}_${cluster.servers}.json`
+  const events = seed === undefined ? '' : `_seed-${seed}`
+  return `k3s-${series}_cilium-${cilium}_${cluster.backend}_${families}_${cluster.servers}${events}.json`
 }
 
 export const readResults = (): Result[] =>

@@ -9,7 +9,16 @@ import { z } from 'zod'
 import { waitUntil } from '../../src/lab/host.ts'
 import { find, type Lab, runFromOperator } from '../../src/lab/lab.ts'
 import { ask, followPods, type Pod } from './api.ts'
-import { type Figures, graceMs, isProven, newcomerFigures, pathFigures, podLedger, type Recorded } from './figures.ts'
+import {
+  type Attempt,
+  type Figures,
+  graceMs,
+  isProven,
+  newcomerFigures,
+  pathFigures,
+  podLedger,
+  type Recorded,
+} from './figures.ts'
 import { lastingPaths, newcomerPaths, type Path, type ServiceAddresses } from './paths.ts'
 import { addressesOfNode, namespaceOfNode, namespaceOfPod } from './places.ts'
 import { startProbe } from './probe.ts'
@@ -35,8 +44,17 @@ async function serviceAddresses(lab: Lab): Promise<ServiceAddresses> {
   return { far, several, dns, far6, several6 }
 }
 
+export interface Allowed {
+  /** Names of paths that need not work at the start. Cilium carries no multicast, for example. */
+  mayBeDown?: readonly string[]
+  /** Whether a pod that is not the probe's is meant to end. */
+  isPassing?: (pod: Pod) => boolean
+  /** Such an attempt is left out. */
+  isExcused?: (path: Path, attempt: Attempt) => boolean
+}
+
 /** Keeps the probe on the pods of the workload while they come, go and restart. */
-function stageOf(lab: Lab, services: ServiceAddresses, probe: ReturnType<typeof startProbe>) {
+function stageOf(lab: Lab, services: ServiceAddresses, probe: ReturnType<typeof startProbe>, allowed: Allowed) {
   const ledger = podLedger()
   /** In the order in which they first ran. */
   const cast = new Map<string, { pod: Pod; file: string; sinceMs: number }>()
@@ -50,7 +68,11 @@ function stageOf(lab: Lab, services: ServiceAddresses, probe: ReturnType<typeof 
     all = pods
     const own = lab.nodes.flatMap(({ name }) => addressesOfNode(lab.name, name).map((one) => [one, name] as const))
     // K3s installs charts with Jobs.
-    ledger.see(pods, (pod) => isPassing(pod) || pod.name.startsWith('helm-'), new Map(own))
+    ledger.see(
+      pods,
+      (pod) => isPassing(pod) || pod.name.startsWith('helm-') || allowed.isPassing?.(pod) === true,
+      new Map(own),
+    )
     const wanted = pods.filter(
       (pod) => pod.namespace === space && !pod.app.startsWith('app-') && !pod.isEnding && !retired.has(pod.uid),
     )
@@ -118,17 +140,13 @@ function unsettled(paths: Record<string, Path>, { attempts }: Recorded): string[
 
 /**
  * What `work` does to the workload. It starts when every path behaves; meanwhile a pod is replaced every five seconds.
- * @param options.mayBeDown names of paths that need not work at the start. Cilium carries no multicast, for example
  * @throws what `work` throws; and before it, when a path does not behave within a minute
  */
-export async function observe(
-  lab: Lab,
-  work: () => Promise<unknown>,
-  { mayBeDown = ['multicast, same node'] }: { mayBeDown?: readonly string[] } = {},
-): Promise<Figures> {
+export async function observe(lab: Lab, work: () => Promise<unknown>, allowed: Allowed = {}): Promise<Figures> {
+  const { mayBeDown = ['multicast, same node'], isExcused = () => false } = allowed
   const services = await serviceAddresses(lab)
   const probe = startProbe()
-  const stage = stageOf(lab, services, probe)
+  const stage = stageOf(lab, services, probe, allowed)
   const [watching, replacing] = [new AbortController(), new AbortController()]
   const followed = followPods(lab, stage.see, watching.signal)
   let replaced = Promise.resolve()
@@ -160,6 +178,9 @@ export async function observe(
   }
   await followed
   probe.check()
+  const { attempts } = probe.recorded
+  for (const [id, path] of Object.entries(stage.paths()))
+    attempts.set(id, attempts.get(id)?.filter((attempt) => !isExcused(path, attempt)) ?? [])
   return {
     startedAt: new Date(startedMs).toISOString(),
     tookMs,

@@ -1,5 +1,5 @@
 /** The steps of an operator's newest run, by its journal. */
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
 import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
@@ -23,6 +23,16 @@ const entriesOf = (operator: Operator) =>
     .trimEnd()
     .split('\n')
     .map((line) => entrySchema.parse(JSON.parse(line)))
+
+/** Whether the run that is going on has come to this checkpoint. Its journal may end in half a line. */
+export function hasPassed(operator: Operator, stepId: string): boolean {
+  const file = join(operator.newestRun() ?? operator.home, 'journal.jsonl')
+  const lines = existsSync(file) ? readFileSync(file, 'utf8').split('\n').slice(0, -1) : []
+  const entries = lines.map((line) => entrySchema.parse(JSON.parse(line)))
+  const isAtWork =
+    entries.findLastIndex(({ kind }) => kind === 'checkpoint') > entries.findLastIndex(({ kind }) => kind === 'resumed')
+  return isAtWork && entries.some((entry) => entry.kind === 'checkpoint' && entry.stepId === stepId)
+}
 
 /** The step that a rollback was undoing at that time. */
 export function undoneAt(operator: Operator, atMs: number): string | undefined {

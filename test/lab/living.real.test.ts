@@ -3,11 +3,13 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parseDocument } from 'yaml'
+import { keepJoinerOut } from '../../bench/gate/strikes.ts'
 import { noticed } from '../../bench/in-place/judge.ts'
+import { answersDuring, busybox, slowApp } from '../../bench/in-place/slow-app.ts'
 import { addWorkload, applyAndWait, space } from '../../bench/in-place/workload.ts'
 import { exitCodes } from '../../src/base/errors.ts'
 import { find, type Lab, list, power } from '../../src/lab/lab.ts'
-import { deployment, namespace, service } from '../../src/lab/scenarios/manifests.ts'
+import { deployment, namespace } from '../../src/lab/scenarios/manifests.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
@@ -18,7 +20,6 @@ import { traces } from './support/traces.ts'
 // REAL_LAB names a lab that stays afterwards.
 const { REAL_LAB } = process.env
 const name = REAL_LAB ?? 'real-living'
-const image = 'docker.io/rancher/mirrored-library-busybox:1.37.0'
 const patiently = { timeout: 180_000, interval: 1_000 }
 /** Without a2, which the probe leaves alone. */
 let lab: Lab
@@ -34,8 +35,7 @@ beforeAll(async () => {
   newcomer = whole.nodes[2]
   operator = await operatorOf(lab)
   if (isThere) return
-  await onNode(lab, 'a2', 'systemctl stop k3s-agent; rm /run/flannel/subnet.env')
-  await kubectl(lab, 'delete node a2')
+  await keepJoinerOut(lab)
   await addWorkload(lab, 16)
   await operator.init({ podCidr: 'keep' })
 })
@@ -54,7 +54,7 @@ async function loseMachine(): Promise<string> {
 test('a node that joins in the trial is named at once, and brought along with its pod', async () => {
   await until('run', 'trial')
   await onNode(lab, 'a2', 'systemctl start k3s-agent')
-  const container = { name: 'late', image, command: ['sleep', '1d'] }
+  const container = { name: 'late', image: busybox, command: ['sleep', '1d'] }
   await applyAndWait(lab, [
     deployment({ namespace: space, name: 'late', labels: { role: 'newcomer' } }, [container], { nodes: ['a2'] }),
   ])
@@ -90,39 +90,12 @@ test('without that node and without the folder, another machine switches back', 
   })
 })
 
-/** One replica, which says "early" for its first 6 s. */
-const slowApp = [
-  deployment(
-    { namespace: 'living', name: 'slow' },
-    [
-      {
-        name: 'slow',
-        image,
-        command: [
-          'sh',
-          '-c',
-          'cd /tmp; echo early >index.html; httpd -p 8080; sleep 6; echo ok >ok; cp ok index.html; sleep 1d',
-        ],
-        readinessProbe: { httpGet: { path: '/ok', port: 8080 }, periodSeconds: 1, timeoutSeconds: 3 },
-      },
-    ],
-    { nodes: ['a1'] },
-  ),
-  service({ namespace: 'living', name: 'slow' }, [{ port: 80, targetPort: 8080, nodePort: 30_771 }]),
-]
-
-/** Deploys it again every 30 s, and asks it five times a second. @returns the answers, counted */
+/** Deploys the slow application again every 30 s. @returns its answers, counted */
 async function whileDeploying(work: () => Promise<unknown>): Promise<Record<string, number>> {
-  const ask = `while :; do curl -sm 2 http://${lab.nodes[0].address}:30771/ || echo lost; sleep 0.2; done >/run/answers`
   const deploy = 'while :; do sleep 30; k3s kubectl -n living rollout restart deployment slow; done'
-  await onNode(lab, 's1', `systemd-run -u asking sh -c '${ask}'; systemd-run -u deploying sh -c '${deploy}'`)
-  try {
-    await work()
-  } finally {
-    await onNode(lab, 's1', 'systemctl stop asking deploying')
-  }
-  const answers = (await onNode(lab, 's1', 'cat /run/answers')).trim().split('\n')
-  return Object.fromEntries([...Map.groupBy(answers, String)].map(([answer, all]) => [answer, all.length]))
+  await onNode(lab, 's1', `systemd-run -u deploying sh -c '${deploy}'`)
+  const answers = await answersDuring(lab, work).finally(() => onNode(lab, 's1', 'systemctl stop deploying'))
+  return Object.fromEntries([...Map.groupBy(answers, ({ text }) => text)].map(([text, all]) => [text, all.length]))
 }
 
 test('the folder is lost in the commit, and a third machine finishes. No pod gets a client early', async () => {

@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parse, parseDocument } from 'yaml'
 import { multicastGroup } from '../../../../bench/in-place/paths.ts'
@@ -38,10 +38,16 @@ export async function operatorOf(lab: Lab, program = application().commandLine) 
   writeFileSync(join(bin, 'ssh'), `#!/bin/sh\nexec ${ssh} "$@"\n`, { mode: 0o755 })
   const { cilium } = parse(readFileSync(lab.inventoryFile, 'utf8'))
 
+  const pidFile = join(home, 'pid')
+  let running: Promise<Ended> | undefined
+
   /** Its output is also added to migrate.log. `killAt`: the fault point that kills it. */
   async function migrate(args: readonly string[], killAt?: string): Promise<Ended & { said: string }> {
     const env = { PATH: `${bin}:${process.env.PATH}`, MIGRATE_INVENTORY: inventoryFile, MIGRATE_FAULT_POINT: killAt }
-    const ended = await lab.run([process.execPath, program, ...args], { env })
+    const notingPid = ['sh', '-c', 'echo $$ >"$0"; exec "$@"', pidFile] as const
+    running = lab.run([...notingPid, process.execPath, program, ...args], { env })
+    const ended = await running
+    rmSync(pidFile, { force: true })
     const said = `$ migrate ${args.join(' ')}\n${ended.stdout}${ended.stderr}`
     writeFileSync(join(home, 'migrate.log'), said, { flag: 'a' })
     return { ...ended, said }
@@ -60,6 +66,11 @@ export async function operatorOf(lab: Lab, program = application().commandLine) 
     ends,
     must: (...args: string[]) => ends(0, args),
     killedAt: (point: string, ...args: string[]) => ends(128 + 9, args, point),
+    /** The command that is running, as when its machine is lost. */
+    async kill(): Promise<void> {
+      process.kill(Number(readFileSync(pidFile, 'utf8')), 'SIGKILL')
+      await running
+    },
     /** Then chooses the Cilium whose chart and images the lab has. */
     async init({ values = {}, ...settings }: { values?: Values; [key: string]: unknown } = {}): Promise<void> {
       await ends(0, ['init', lab.nodes[0]?.address ?? ''])

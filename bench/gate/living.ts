@@ -1,0 +1,153 @@
+/** The gate with `--seed`: one move in place, while the cluster lives and things go wrong. */
+import { setTimeout as pause } from 'node:timers/promises'
+import type { Lab } from '../../src/lab/lab.ts'
+import { namespace, toYaml } from '../../src/lab/scenarios/manifests.ts'
+import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
+import { kubectl } from '../../test/lab/support/default-k3s/ways.ts'
+import { between } from '../../test/simulator/random.ts'
+import { noticed } from '../in-place/judge.ts'
+import { type Answer, answersDuring, busybox, livingSpace, slowApp } from '../in-place/slow-app.ts'
+import { hasPassed } from '../in-place/steps.ts'
+import { addWorkload, applyAndWait } from '../in-place/workload.ts'
+import { leftovers, ofFlannel, probed } from './judges.ts'
+import type { Judged, PlannedPart } from './report.ts'
+import { type Strike, storyOf } from './story.ts'
+import { joiner, keepJoinerOut, mendInventory, soonOn, strike } from './strikes.ts'
+
+/** From then on a restarted K3s has reported its pods, and updated Services (src/cluster/k3s-restart). */
+const settledAfterMs = 30_000
+
+const say = (text: string) => console.log(`${new Date().toISOString().slice(11, 19)} ${text}`)
+const withoutJoiner = (lab: Lab): Lab => ({ ...lab, nodes: lab.nodes.filter(({ name }) => name !== joiner) })
+
+async function prepare(whole: Lab, operator: Operator): Promise<void> {
+  await keepJoinerOut(whole)
+  const lab = withoutJoiner(whole)
+  await Promise.all([addWorkload(lab, 16), applyAndWait(lab, [namespace(livingSpace), ...slowApp])])
+  await operator.init({ podCidr: 'keep' })
+}
+
+interface Struck extends Strike {
+  fromMs: number
+  untilMs: number
+}
+
+/** Types `run`, and `resume` whenever it stops. It may stop only if something has struck it, and must name that command. */
+async function moveThrough(lab: Lab, operator: Operator, story: readonly Strike[], struck: Struck[]): Promise<number> {
+  const has = (kind: Strike['kind']) => struck.some((one) => one.kind === kind)
+  for (let stops = 0; ; stops++) {
+    const before = struck.length
+    let isRunning = true
+    const running = operator.migrate([stops === 0 ? 'run' : 'resume', '--yes']).finally(() => {
+      isRunning = false
+    })
+    while (isRunning) {
+      const next = story[struck.length]
+      const isDue = next !== undefined && hasPassed(operator, next.after)
+      await pause(isDue ? next.delayMs : 200)
+      if (!isDue || !isRunning) continue
+      const fromMs = Date.now()
+      say(`${next.kind}, after ${next.after}`)
+      await strike(lab, operator, next)
+      struck.push({ ...next, fromMs, untilMs: Date.now() })
+    }
+    const { code, said } = await running
+    if (code === 0 && struck.length === story.length) return stops
+    say(`migrate ended with ${code}:\n${said.trimEnd().split('\n').slice(-6).join('\n')}`)
+    if (code === 0) throw new Error(`the move finished before ${story[struck.length]?.kind}`)
+    if (struck.length === before) throw new Error(`migrate stopped, though nothing struck:\n${said.slice(-3_000)}`)
+    if (operator.hasInventory() && !/migrate\s+resume/.test(said.slice(-1_000)))
+      throw new Error(`migrate stopped, and did not say how to go on:\n${said.slice(-3_000)}`)
+    const hasJoiner = has('a node joins') && !has('that node is deleted')
+    await mendInventory(lab, operator, hasJoiner ? lab.nodes : withoutJoiner(lab).nodes)
+  }
+}
+
+/** It calls the application by its name. A policy of kube-router or Cilium does not select it. */
+const job = (number: number) => ({
+  apiVersion: 'batch/v1',
+  kind: 'Job',
+  metadata: { name: `job-${number}`, namespace: livingSpace },
+  spec: {
+    backoffLimit: 0,
+    template: {
+      spec: {
+        restartPolicy: 'Never',
+        nodeSelector: { 'kubernetes.io/hostname': number % 2 === 0 ? 's1' : 'a1' },
+        containers: [
+          {
+            name: 'job',
+            image: busybox,
+            command: ['sh', '-c', 'for try in $(seq 30); do wget -T 2 -qO- http://slow && exit; sleep 1; done; exit 1'],
+          },
+        ],
+      },
+    },
+  },
+})
+
+/** A rollout and a Job every 20 to 40 s. @returns how many of each */
+async function keepDeploying(lab: Lab, seed: number, over: AbortSignal): Promise<number> {
+  const random = { random: seed }
+  for (let count = 0; ; count++) {
+    await pause(between(random, 20_000, 40_000), undefined, { signal: over }).catch(() => {})
+    if (over.aborted) return count
+    await soonOn(lab, 's1', `k3s kubectl -n ${livingSpace} rollout restart deployment slow`)
+    await soonOn(lab, 's1', `k3s kubectl apply -f - <<'END'\n${toYaml([job(count)])}END`)
+  }
+}
+
+export async function livingPart(whole: Lab, operator: Operator, seed: number): Promise<PlannedPart> {
+  await prepare(whole, operator)
+  const [lab, story] = [withoutJoiner(whole), storyOf(seed)]
+  const struck: Struck[] = []
+  let [answers, rollouts, stops]: [Answer[], number, number] = [[], 0, 0]
+  /** What a plain restart of K3s costs is not the move's: pods with a readiness probe drop out, and kube-router stands still. */
+  const isInRestart = (atMs: number) =>
+    struck.some(
+      ({ kind, fromMs, untilMs }) => kind === 'K3s restarts' && fromMs <= atMs && atMs <= untilMs + settledAfterMs,
+    )
+
+  async function live(): Promise<void> {
+    const over = new AbortController()
+    const moved = moveThrough(whole, operator, story, struck).finally(() => over.abort())
+    ;[stops, rollouts] = await Promise.all([moved, keepDeploying(lab, seed, over.signal)])
+  }
+  const unnoticed = () =>
+    probed(
+      lab,
+      async () => {
+        answers = await answersDuring(lab, live)
+      },
+      (figures) => {
+        const newcomers = figures.newcomers.filter(({ runningAt }) => !isInRestart(Date.parse(runningAt ?? '')))
+        return noticed({ ...figures, newcomers })
+      },
+      {
+        isPassing: ({ namespace, node }) => namespace === livingSpace || node === joiner,
+        isExcused: ({ name }, { startMs }) => name === 'DNS' && isInRestart(startMs),
+      },
+    )
+  async function requestsAnswered(): Promise<Judged> {
+    const failed = answers.filter(({ text }) => text !== 'ok')
+    const wrong = failed.filter(({ text, atMs }) => text !== 'lost' || !isInRestart(atMs))
+    return {
+      problems: [
+        ...(rollouts === 0 ? ['no rollout was counted'] : []),
+        ...wrong.slice(0, 10).map(({ text, atMs }) => `a request of ${new Date(atMs).toISOString()}: ${text}`),
+      ],
+      figures: { stops, rollouts, requests: answers.length, requestsLost: failed.length },
+    }
+  }
+  async function allEnded(): Promise<Judged> {
+    await kubectl(lab, `-n ${livingSpace} wait --for=condition=Complete job --all --timeout=90s`)
+    await kubectl(lab, `-n ${livingSpace} rollout status deployment slow --timeout=90s`)
+    const isMarked = /publishNotReady|cni-migrate/.test(await kubectl(lab, 'get services -A -o yaml'))
+    return { problems: isMarked ? ['a Service keeps our mark'] : [] }
+  }
+  return {
+    id: 'living',
+    title: story.map(({ kind, after }) => `${kind} (${after})`).join(', '),
+    checks: [unnoticed, requestsAnswered, allEnded, leftovers(lab, ofFlannel)],
+  }
+}

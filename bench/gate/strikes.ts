@@ -1,0 +1,68 @@
+/** Does to the cluster what a story says, and to the operator's folder what its owner then would. */
+import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { parse, stringify } from 'yaml'
+import { waitUntil } from '../../src/lab/host.ts'
+import { type Lab, power } from '../../src/lab/lab.ts'
+import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
+import { onNode } from '../../test/lab/support/lab-access.ts'
+import { ask } from '../in-place/api.ts'
+import type { Kind, Strike } from './story.ts'
+
+export const joiner = 'a2'
+
+/** The run may be restarting the server or the node just then. */
+export const soonOn = (lab: Lab, node: string, script: string): Promise<unknown> =>
+  waitUntil({ waitingFor: () => `${node} to do: ${script}`, timeoutMs: 180_000, everyMs: 2_000 }, async () =>
+    (await lab.exec(node, ['sh', '-s'], { stdin: script })).code === 0 ? true : undefined,
+  )
+
+const apiHas = (lab: Lab, path: string) =>
+  waitUntil({ waitingFor: () => path, timeoutMs: 180_000, everyMs: 500 }, () => ask(lab, 'GET', path))
+
+/** The lab starts every node. This one waits outside the cluster, as a machine that has never run flannel. */
+export async function keepJoinerOut(lab: Lab): Promise<void> {
+  await onNode(lab, joiner, 'systemctl stop k3s-agent; rm /run/flannel/subnet.env')
+  await onNode(lab, 's1', `k3s kubectl delete node ${joiner}`)
+}
+
+const strikes: Record<Kind, (lab: Lab, node: Strike['node'], operator: Operator) => Promise<unknown>> = {
+  async 'a node joins'(lab) {
+    await onNode(lab, joiner, 'systemctl start --no-block k3s-agent')
+    await apiHas(lab, `/api/v1/nodes/${joiner}`)
+  },
+  async 'that node is deleted'(lab) {
+    await power(lab.name, joiner, 'off')
+    await soonOn(lab, 's1', `k3s kubectl delete node ${joiner} --ignore-not-found`)
+  },
+  async 'K3s restarts'(lab, node) {
+    const unit = node === 's1' ? 'k3s' : 'k3s-agent'
+    // The run's own restart would cancel this one's job.
+    await onNode(lab, node, `systemctl restart ${unit} || :`)
+    await soonOn(lab, node, `systemctl is-active ${unit}`)
+  },
+  'an agent is killed': (lab, node) =>
+    soonOn(lab, node, `id=$(k3s crictl ps -q --name '^cilium-agent$') && k3s crictl stop --timeout 0 "$id"`),
+  // Not `filter` and `nat`: without them a cluster has no policies and no host ports, also without any move.
+  'a firewall reloads': (lab, node) =>
+    onNode(lab, node, `printf '*mangle\\nCOMMIT\\n*raw\\nCOMMIT\\n' | iptables-restore --wait`),
+  async 'the folder is lost'(_lab, _node, operator) {
+    await operator.kill()
+    for (const file of ['.migrate', 'inventory.yaml']) rmSync(join(operator.home, file), { recursive: true })
+  },
+}
+
+export const strike = (lab: Lab, operator: Operator, { kind, node }: Strike): Promise<unknown> =>
+  strikes[kind](lab, node, operator)
+
+/** What the manual says to do before `resume`. @param nodes those that the cluster has now */
+export async function mendInventory(lab: Lab, operator: Operator, nodes: Lab['nodes']): Promise<void> {
+  await apiHas(lab, '/readyz')
+  if (!operator.hasInventory()) return await operator.init({ podCidr: 'keep' })
+  const file = join(operator.home, 'inventory.yaml')
+  const inventory: { nodes: { name: string }[] } = parse(readFileSync(file, 'utf8'))
+  const entries = nodes.map(
+    ({ name, role, address }) => inventory.nodes.find((one) => one.name === name) ?? { name, role, address },
+  )
+  writeFileSync(file, stringify({ ...inventory, nodes: entries }))
+}
