@@ -32,13 +32,14 @@ interface Struck extends Strike {
   untilMs: number
 }
 
-/** Types `run`, and `resume` whenever it stops. It may stop only if something has struck it, and must name that command. */
+/** Types `run`, and whenever that stops, the command that it names. It may stop only if something has struck it. */
 async function moveThrough(lab: Lab, operator: Operator, story: readonly Strike[], struck: Struck[]): Promise<number> {
   const has = (kind: Strike['kind']) => struck.some((one) => one.kind === kind)
-  for (let stops = 0; ; stops++) {
+  let command = 'run'
+  for (let stops = 0; ; ) {
     const before = struck.length
     let isRunning = true
-    const running = operator.migrate([stops === 0 ? 'run' : 'resume', '--yes']).finally(() => {
+    const running = operator.migrate([...command.split(' '), '--yes']).finally(() => {
       isRunning = false
     })
     while (isRunning) {
@@ -52,12 +53,18 @@ async function moveThrough(lab: Lab, operator: Operator, story: readonly Strike[
       struck.push({ ...next, fromMs, untilMs: Date.now() })
     }
     const { code, said } = await running
-    if (code === 0 && struck.length === story.length) return stops
-    say(`migrate ended with ${code}:\n${said.trimEnd().split('\n').slice(-6).join('\n')}`)
-    if (code === 0) throw new Error(`the move finished before ${story[struck.length]?.kind}`)
-    if (struck.length === before) throw new Error(`migrate stopped, though nothing struck:\n${said.slice(-3_000)}`)
-    if (operator.hasInventory() && !/migrate\s+resume/.test(said.slice(-1_000)))
-      throw new Error(`migrate stopped, and did not say how to go on:\n${said.slice(-3_000)}`)
+    const end = said.slice(-3_000)
+    if (code === 0 && /the run is finished/.test(end)) {
+      if (struck.length === story.length) return stops
+      throw new Error(`the move finished before ${story[struck.length]?.kind}`)
+    }
+    say(`migrate ended with ${code}:\n${end.trimEnd().split('\n').slice(-6).join('\n')}`)
+    if (code !== 0 && struck.length === before) throw new Error(`migrate stopped, though nothing struck:\n${end}`)
+    stops += code === 0 ? 0 : 1
+    const named = /next: .*?migrate (resume|rollback --to proved)/.exec(end.replaceAll(/\s+/g, ' '))?.[1]
+    if (named === undefined && code !== 0 && operator.hasInventory())
+      throw new Error(`migrate did not say how to go on:\n${end}`)
+    command = named ?? 'resume'
     const hasJoiner = has('a node joins') && !has('that node is deleted')
     await mendInventory(lab, operator, hasJoiner ? lab.nodes : withoutJoiner(lab).nodes)
   }

@@ -4,6 +4,7 @@ import { runChangeStep } from './change-step.ts'
 import { faultPoint } from './fault-point.ts'
 import { runGate } from './gate-step.ts'
 import type { PlannedStep, RecordStep, Step } from './model.ts'
+import { rollbackTowards } from './next-commands.ts'
 import { noteUnrenewed, renew } from './renewal.ts'
 import { undoSteps } from './rollback.ts'
 import { awaitLocks, lostStep, type RunContext, type Session, stopRun, withSession } from './session.ts'
@@ -48,8 +49,9 @@ async function runSteps<Facts, World>(session: Session<Facts, World>, until: str
   const { context, journal } = session
   const state = session.state()
   if (state.direction === 'rollback') {
-    const to = state.rollbackTo === null ? '' : ` --to ${state.rollbackTo}`
-    throw new BlockedError(`run ${context.runId} is being rolled back`, { nextCommand: `migrate rollback${to}` })
+    throw new BlockedError(`run ${context.runId} is being rolled back`, {
+      nextCommand: rollbackTowards(state.rollbackTo),
+    })
   }
   if (state.finished !== null) return state.finished === 'done' ? 'finished' : 'rolled-back'
   await requireNodes(session)

@@ -5,7 +5,7 @@ import { type ChangeStep, type Finding, type GateStep, isBlocking, type PlannedS
 import { nextCommandText } from './next-commands.ts'
 import { limitAfterProgress, newFindings } from './patience.ts'
 import { pauses } from './pause.ts'
-import { refuseObstacle, type Session, stopRun } from './session.ts'
+import { deletion, refuseObstacle, type Session, stopRun } from './session.ts'
 
 /**
  * Checks until nothing blocks. Pre-flight gates in a row judge one reading, as they do in a plan, until one of them has to wait.
@@ -36,6 +36,11 @@ export async function runGate<Facts, World>(
       context.emit({ kind: 'gate-passed', stepId: step.id, findings })
       session.readFor = isFirst ? following.map(({ id }) => id) : []
       return
+    }
+    const deleted = await deletion(session)
+    if (deleted !== null) {
+      await journal.append({ kind: 'stopped', reason: `blocked: ${deleted.message}` })
+      throw new BlockedError(deleted.message, deleted.context)
     }
     const waitedMs = clock.nowMs() - beganMs
     if (isNew(linesOf(blockers).join()) && !step.isLimitFixed) limitMs = limitAfterProgress(step.timeoutMs, waitedMs)

@@ -50,3 +50,6 @@ export function rollbackCommand(state: RunState): string | null {
   const isAnyLeft = later.some(({ tasks }) => [...tasks.values()].flatMap(notUndone).length > 0)
   return isAnyLeft ? `migrate rollback --to ${to}` : null
 }
+
+/** @param to the checkpoint that is kept. null: none */
+export const rollbackTowards = (to: string | null): string => `migrate rollback${to === null ? '' : ` --to ${to}`}`

@@ -1,7 +1,7 @@
 import { BlockedError, InputError, messageOf } from '../base/errors.ts'
 import { faultPoint } from './fault-point.ts'
 import { type Plan, type PlannedStep, type Target, undoNote } from './model.ts'
-import { nextCommandText, reachableCheckpoints } from './next-commands.ts'
+import { nextCommandText, reachableCheckpoints, rollbackTowards } from './next-commands.ts'
 import {
   acts,
   type Down,
@@ -111,7 +111,7 @@ export async function undoSteps<Facts, World>(
   if (state.finished === 'rolled-back') return
   const wanted = rollbackSteps(context.plan, state, to)
   refuseImpossible(session, state, wanted)
-  const command = `migrate rollback${to === null ? '' : ` --to ${to}`}`
+  const command = rollbackTowards(to)
   const slow = locks.unlocked
   await renew(session, (target) => !slow.includes(target), 'note')
   const lookAround = async (): Promise<Down> => {
@@ -218,7 +218,7 @@ async function undoIntent<Facts, World>(
 ): Promise<Trouble | null> {
   const { context, journal } = session
   const { stepId, target, change, seq } = intent
-  const { operation, timeoutMs } = changeStep(session, stepId)
+  const { operation, timeoutMs, undoWhileDown } = changeStep(session, stepId)
   const { undo } = operation
   // refuseImpossible has ruled out the last one.
   const how = 'how' in undo ? undo.how : 'notNeeded' in undo ? undo.notNeeded : undo.impossible
@@ -227,7 +227,8 @@ async function undoIntent<Facts, World>(
   await journal.append({ kind: 'undo-intent', ...about })
   context.emit({ kind: 'undo-started', stepId, target, taskId, how, timeoutMs })
   const startedMs = context.clock.nowMs()
-  const trouble = await runTask(session, { stepId, target, timeoutMs, down: session.locks.unlocked }, async (task) => {
+  const limits = { timeoutMs, down: session.locks.unlocked, copesWithDown: undoWhileDown !== undefined }
+  const trouble = await runTask(session, { stepId, target, ...limits }, async (task) => {
     faultPoint('task.beforeUndo', stepId)
     if ('run' in undo) await undo.run(context.world, target, change, task)
     if ('run' in undo && isLast) await undo.verify?.(context.world, target, change, task)

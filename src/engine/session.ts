@@ -15,7 +15,7 @@ import {
   type Step,
   type Target,
 } from './model.ts'
-import { nextCommandText } from './next-commands.ts'
+import { nextCommandText, rollbackTowards } from './next-commands.ts'
 import { type Emit, type Interrupts, type Operator, StoppedError } from './operator.ts'
 import { stepsById } from './planner.ts'
 import { followState, hasNoChanges, notUndone, type RunState, takenOverKey } from './state.ts'
@@ -50,7 +50,9 @@ export interface RunContext<Facts, World> {
   /** Whether another machine could take the run over where it stands. Then it goes on only if it finds its locks. */
   canBeTakenOver?(state: RunState): boolean
   /** What stops the way forward at once, whichever step has read these facts. */
-  obstacle?(facts: Facts): BlockedError | null
+  obstacle?(facts: Facts, state: RunState): Promise<BlockedError | null>
+  /** Nodes that have left the cluster, if the run can go on without them. */
+  deletedTargets?(state: RunState): Promise<Target[]>
 }
 
 /** A run while a process works on it: the locks are held, the journal is open and checked. */
@@ -97,7 +99,7 @@ export async function withSession<Facts, World, Result>(
   } catch (error) {
     // The operator must see what ended the run, not a lock that could not be released.
     if (mayRelease(session?.state() ?? null, locks)) await locks.release().catch(() => undefined)
-    throw error
+    throw (error instanceof FailedError && session && (await deletion(session, error))) || error
   } finally {
     context.interrupts.stop.removeEventListener('abort', stopRequested)
   }
@@ -121,11 +123,32 @@ async function refuseIfTakenOver<Facts, World>(session: Session<Facts, World>): 
   })
 }
 
-/** Call it when facts were read on the way forward. */
-export async function refuseObstacle<Facts, World>({ context, facts, journal }: Session<Facts, World>): Promise<void> {
-  const obstacle = context.obstacle?.(facts)
+/**
+ * null: no node is known to be deleted.
+ * @param failure what has gone wrong meanwhile
+ */
+export async function deletion<Facts, World>(
+  { context, state }: Session<Facts, World>,
+  failure?: FailedError,
+): Promise<FailedError | null> {
+  const deleted = (await context.deletedTargets?.(state())) ?? []
+  if (deleted.length === 0) return null
+  const [gone, them] = [`the cluster no longer has ${deleted.join(', ')}`, deleted.length === 1 ? 'it' : 'them']
+  const { direction, rollbackTo } = state()
+  const command = direction === 'forward' ? nextCommandText(state()) : rollbackTowards(rollbackTo)
+  const message = failure?.message.includes(gone) ? failure.message : [failure?.message ?? [], gone].flat().join('\n')
+  return new FailedError(
+    message,
+    { ...failure?.context, next: `Take ${them} out of the inventory`, nextCommand: command },
+    failure,
+  )
+}
+
+/** Call it on the way forward, when facts were read. */
+export async function refuseObstacle<Facts, World>(session: Session<Facts, World>): Promise<void> {
+  const obstacle = await session.context.obstacle?.(session.facts, session.state())
   if (!obstacle) return
-  await journal.append({ kind: 'stopped', reason: `blocked: ${obstacle.message}` })
+  await session.journal.append({ kind: 'stopped', reason: `blocked: ${obstacle.message}` })
   throw obstacle
 }
 

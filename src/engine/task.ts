@@ -3,7 +3,7 @@ import { JournalFailure } from './journal.ts'
 import type { Target, TaskContext } from './model.ts'
 import { nextCommandText } from './next-commands.ts'
 import { limitAfterProgress } from './patience.ts'
-import { type Session, stopRun } from './session.ts'
+import { deletion, type Session, stopRun } from './session.ts'
 
 /** One change on one target: made, or undone. */
 export interface Task {
@@ -11,6 +11,8 @@ export interface Task {
   target: Target
   timeoutMs: number
   down?: readonly Target[]
+  /** It does its work also if another node is gone. */
+  copesWithDown?: boolean
 }
 
 /** How a task ended when it did not succeed. */
@@ -26,7 +28,7 @@ export type Trouble =
  */
 export async function runTask<Facts, World>(
   session: Session<Facts, World>,
-  { stepId, target, timeoutMs, down = [] }: Task,
+  { stepId, target, timeoutMs, down = [], copesWithDown = false }: Task,
   work: (task: TaskContext) => Promise<void>,
 ): Promise<Trouble | null> {
   const { runId, idOnNodes = runId, clock, emit, interrupts } = session.context
@@ -51,6 +53,11 @@ export async function runTask<Facts, World>(
     },
     () => undefined,
   )
+  if (session.context.deletedTargets)
+    untilDeletion(session, copesWithDown ? target : null, over.signal).then(
+      (error) => deadline.abort(error),
+      () => undefined,
+    )
   const context: TaskContext = {
     runId: idOnNodes,
     signal,
@@ -76,6 +83,26 @@ export async function runTask<Facts, World>(
     return { kind: isInDoubt(error) ? 'in-doubt' : 'failed', error }
   } finally {
     over.abort()
+  }
+}
+
+const deletionLookEveryMs = 10_000
+
+/**
+ * A task would wait for a deleted node until its time is up. Rejects when `over` is aborted.
+ * @param only null: any node counts
+ */
+async function untilDeletion<Facts, World>(
+  session: Session<Facts, World>,
+  only: Target | null,
+  over: AbortSignal,
+): Promise<FailedError> {
+  const { clock, deletedTargets } = session.context
+  for (;;) {
+    await clock.sleep(deletionLookEveryMs, over)
+    if (only !== null && !(await deletedTargets?.(session.state()))?.includes(only)) continue
+    const error = await deletion(session)
+    if (error !== null) return error
   }
 }
 

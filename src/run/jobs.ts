@@ -11,7 +11,7 @@ import type { World } from '../cluster/steps/world.ts'
 import { execute, type RunEnd } from '../engine/execute.ts'
 import { linesOf } from '../engine/gate-step.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
-import { toRollBack } from '../engine/next-commands.ts'
+import { rollbackTowards, toRollBack } from '../engine/next-commands.ts'
 import { type RollbackStep, rollback, rollbackSteps } from '../engine/rollback.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
 import type { RunContext } from '../engine/session.ts'
@@ -117,7 +117,7 @@ export async function resumeJob(
     next: 'To see all runs: migrate status. To start one: migrate run',
   })
   const { begin, state, ...job } = await runToGoOn(inventory, person, unfinished ?? none, direction, runbook)
-  if (job.succession && state.direction === 'forward') admitTakeOver(job, isForward)
+  if (job.succession && state.direction === 'forward') admitTakeOver(job, unfinished?.state)
   const last = lastStep(job.plan, until)
   const work: Job['work'] = async (context) => {
     const { note } = person
@@ -128,10 +128,12 @@ export async function resumeJob(
 }
 
 /** Nobody has approved the plan of a take-over, and only its new nodes were checked. */
-function admitTakeOver({ inventory, plan }: Pick<Job, 'inventory' | 'plan'>, wasForward: boolean): void {
+function admitTakeOver({ inventory, plan }: Pick<Job, 'inventory' | 'plan'>, earlier: RunState | undefined): void {
   const back = 'migrate rollback'
-  if (!wasForward)
-    throw new InputError('the nodes have changed since the rollback began', { next: `Go on with it: ${back}` })
+  if (earlier?.direction === 'rollback')
+    throw new InputError('the nodes have changed since the rollback began', {
+      next: `Go on with it: ${rollbackTowards(earlier.rollbackTo)}`,
+    })
   if (inventory.approvals !== undefined)
     throw new InputError(`${inventory.file} demands approved plans, and a take-over has none. Nothing was changed`, {
       next: `Roll back, and have a new plan approved: ${back}`,

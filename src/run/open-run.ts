@@ -3,14 +3,13 @@ import { leaseLock } from '../access/kube/lease-lock.ts'
 import type { Nodes } from '../access/ssh/node.ts'
 import { nodeLock } from '../access/ssh/node-lock.ts'
 import type { Connect } from '../access/tcp.ts'
-import { BlockedError, MigrateError } from '../base/errors.ts'
+import { MigrateError } from '../base/errors.ts'
 import { isMigrated } from '../cluster/cilium/health.ts'
 import { type FactsSources, factsReader } from '../cluster/collect/reader.ts'
 import { clusterFamilies, nodeFamilies } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { talkingPairs } from '../cluster/flows/talking.ts'
 import { guardMsOf, networkGuards } from '../cluster/guard/network-guards.ts'
-import { newcomers } from '../cluster/in-place/newcomers.ts'
 import { isInTrial } from '../cluster/in-place/trial.ts'
 import { choosePairs } from '../cluster/probes/choose-pairs.ts'
 import { readDatagrams } from '../cluster/probes/datagrams.ts'
@@ -23,13 +22,14 @@ import { followed } from '../cluster/probes/successors.ts'
 import { readTrafficPaths } from '../cluster/probes/traffic-paths.ts'
 import type { OutageProbe, World } from '../cluster/steps/world.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
-import { type Clock, type FactsReader, isBlocking, type Plan } from '../engine/model.ts'
+import type { Clock, FactsReader, Plan } from '../engine/model.ts'
 import type { RunContext } from '../engine/session.ts'
 import { isInForce, type RunState } from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { withAnswers } from '../library/answers.ts'
 import { askingSteps } from '../library/for-engine.ts'
 import { runbookOfRun } from './chosen-runbook.ts'
+import { deletedNodes, newcomerLookout } from './node-changes.ts'
 import type { RunbookFile } from './runbook-file.ts'
 
 /** A cluster's nodes and API: real ones, or those of a simulation. */
@@ -148,13 +148,6 @@ export function isUnderWay(state: RunState): boolean {
   return state.finished === null && isInForce(state, first) && !isInForce(state, last)
 }
 
-/** Waiting would not bring the node along. */
-function newcomerIn(facts: Facts, inventory: Inventory): BlockedError | null {
-  const found = newcomers(facts, inventory).filter(isBlocking)
-  const [{ fix = '' } = {}] = found
-  return found.length === 0 ? null : new BlockedError(found.map(({ detail }) => detail).join('\n'), { next: fix })
-}
-
 /** Everything that the engine needs for one run. */
 export function openRun(parts: RunParts): Context {
   const { inventory, nodes, kube, clock, backups, locks, probe, own, lostChart, ...rest } = parts
@@ -168,9 +161,15 @@ export function openRun(parts: RunParts): Context {
     return known
   }
   const { local, ...lockOptions } = locks
+  const cluster = { inventory, kube, clock, reader }
   return {
     ...rest,
-    ...(isInPlace(parts.plan) && { canBeTakenOver: isUnderWay, obstacle: (facts) => newcomerIn(facts, inventory) }),
+    ...(isInPlace(parts.plan) && {
+      canBeTakenOver: isUnderWay,
+      obstacle: newcomerLookout(cluster),
+      // A run of one's own runbook can't be planned again with other nodes.
+      deletedTargets: async (state) => (isUnderWay(state) && own === undefined ? await deletedNodes(cluster) : []),
+    }),
     runbook,
     reader,
     clock,

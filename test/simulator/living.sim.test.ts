@@ -1,17 +1,19 @@
 /** Nodes come and go during a move in place. LIVING_SEEDS=1000 plays more stories. */
 import { expect, test } from 'vitest'
 import { isBlocking } from '../../src/engine/model.ts'
-import { inventoryOf, planNow } from './base.ts'
+import { type Base, inventoryOf, planNow } from './base.ts'
 import { inPlace } from './campaign.ts'
 import { end, reconcile, start } from './cluster/evolve.ts'
 import { hostMark } from './cluster/handover.ts'
-import { makeCluster } from './cluster/make.ts'
+import { makeCluster, makeNode, pod } from './cluster/make.ts'
 import { chainOf, tableOf } from './cluster/netfilter.ts'
+import { sandboxOf, stopSandbox } from './cluster/pods.ts'
+import { kubeletLives, podKey } from './cluster/state.ts'
 import { endStateOf } from './end-state.ts'
 import { settle } from './in-place.ts'
 import { arrive, runState } from './play.ts'
-import { podsUndisturbed } from './promises/pods-undisturbed.ts'
-import { between, oneOf } from './random.ts'
+import { brokenPromises } from './promises/all.ts'
+import { between, oneOf, type RandomState } from './random.ts'
 import { Simulation } from './simulation.ts'
 import { takeOver } from './take-over.ts'
 
@@ -21,17 +23,15 @@ const large = { ...small, agents: 2 }
 
 /** a2 is taken out of the cluster. @returns what brings it back, as a new machine with its pods */
 function remove({ state }: Simulation): () => void {
-  const fresh = makeCluster(large, 1)
-  const pods = fresh.pods.filter(({ node }) => node === 'a2')
+  const pods = [pod('shop', 'web-a2', 'a2', { app: 'web' }), pod('shop', 'db-1', 'a2', { app: 'db' })]
   delete state.nodes.a2
   for (const part of [state.cilium.agents, state.cilium.enforcing, state.cilium.ranges]) delete part.a2
-  for (const { namespace, name } of pods) delete state.cilium.endpoints[`${namespace}/${name}`]
+  for (const one of state.pods) if (one.node === 'a2') delete state.cilium.endpoints[podKey(one)]
   state.pods = state.pods.filter(({ node }) => node !== 'a2')
   for (const node of Object.values(state.nodes)) node.kubeRouter.dirty = true
   reconcile(state)
   return () => {
-    const node = fresh.nodes.a2
-    state.nodes.a2 = { ...node, unit: { ...node.unit, phase: 'inactive' } }
+    state.nodes.a2 = { ...makeNode('a2', 2, 'agent', 'nowhere'), joinedMs: state.nowMs }
     state.pods.push(...pods)
     start(state, state.nodes.a2)
     reconcile(state)
@@ -50,13 +50,15 @@ async function moveTo(stepId: string, shape: typeof small) {
 }
 
 const ofPods = ({ state }: Simulation) =>
-  Object.values(state.nodes).flatMap(({ sandboxes }) => sandboxes.map(({ id, ip, ready }) => [id, ip, ready]))
+  Object.values(state.nodes).flatMap(({ sandboxes }) =>
+    sandboxes.flatMap(({ id, ip, ready }) => (ready ? [[id, ip]] : [])),
+  )
 const traces = ({ state }: Simulation) =>
   Object.entries(endStateOf(state))
     .flatMap(([part, lines]) => (/ (files|rules|routes)$/.test(part) ? lines : []))
     .filter((line) => /cni-migrate|proto 197/.test(line) && !line.includes('config.yaml.d'))
 
-async function expectEnds(simulation: Simulation, go, story = '') {
+async function expectEnds(simulation: Simulation, first: Base, go, story = '') {
   const pods = ofPods(simulation)
   for (const [way, network] of [
     ['forward', 'cilium'],
@@ -76,9 +78,10 @@ async function expectEnds(simulation: Simulation, go, story = '') {
       when,
     ).toEqual([])
     // A new node's pods are apart until it is brought along, and a replaced one has others.
-    const broken = podsUndisturbed.broken({ trace: one.trace, simulation: one })
+    // One server has no quorum to keep (P4), and a node that joins comes after the lifeboat (P5).
+    const broken = brokenPromises({ base: first, trace: one.trace, simulation: one })
     expect(
-      broken.filter((line) => !line.includes('did not reach') && !/-a2|db-1/.test(line)),
+      broken.filter((line) => !/^P[45]:|did not reach|-a2|db-1/.test(line)),
       when,
     ).toEqual([])
     expect([ofPods(one), traces(one)], when).toEqual([pods, []])
@@ -98,13 +101,13 @@ test.each([
   expect(simulation.state.nowMs - beganMs).toBeLessThan(30_000)
   const { go, planned } = await takeOver(simulation, first, inventoryOf(large))
   expect([planned.move.newNodes, planned.plan.findings.filter(isBlocking)]).toEqual([['a2'], []])
-  await expectEnds(simulation, go)
+  await expectEnds(simulation, first, go)
 })
 
 test.each(['adopt', 'trial', 'commit-servers'])('one that is deleted after %s stops neither way', async (stepId) => {
   const { simulation, first } = await moveTo(stepId, large)
   remove(simulation)
-  await expectEnds(simulation, (await takeOver(simulation, first, inventoryOf(small))).go)
+  await expectEnds(simulation, first, (await takeOver(simulation, first, inventoryOf(small))).go)
 })
 
 test('one that is replaced under its name stops neither way', async () => {
@@ -113,12 +116,85 @@ test('one that is replaced under its name stops neither way', async () => {
   await simulation.idle(20_000)
   expect(await arrive(simulation.fork(), first, 'back')).toBe('arrived')
   expect(await arrive(simulation, first, 'forward')).toMatch('a2 is new or was replaced: it has no keeper')
-  await expectEnds(simulation, (await takeOver(simulation, first)).go)
+  await expectEnds(simulation, first, (await takeOver(simulation, first)).go)
 })
 
-const seeds = Array.from({ length: Number(process.env.LIVING_SEEDS ?? 30) }, (_, at) => at + 1)
+test.each([
+  ['forward', 'cilium-beside'],
+  ['forward', 'commit-flags'],
+  ['back', 'flannel-rules'],
+])('one that is deleted on the way %s from %s ends the waits, and is named', async (way, stepId) => {
+  const { simulation, first } = await moveTo(stepId, large)
+  let deletedMs = 0
+  const from = simulation.instants
+  simulation.onInstant = (_process, point = '') => {
+    if (deletedMs > 0 || simulation.instants < from + 20 || !/^task\.(afterApply|beforeUndo)/.test(point)) return
+    deletedMs = simulation.state.nowMs
+    remove(simulation)
+  }
+  expect(await arrive(simulation, first, way)).toContain('the cluster no longer has a2')
+  expect(simulation.state.nowMs - deletedMs).toBeLessThan(30_000)
+})
 
-test.each(seeds)('story %d: kills, lost folders, nodes, restarts and reloads, in both directions', async (seed) => {
+test('one that joins with flannel in the commit is named by a step that does not read the API', async () => {
+  const { simulation, first, join } = await moveTo('services-kept', small)
+  join()
+  await simulation.idle(20_000)
+  expect(await arrive(simulation, first, 'forward')).toMatch(/^a2 .* has joined/)
+  expect((await runState(simulation)).checkpoints.at(-1)).toBe('services-kept')
+})
+
+test('one that is replaced before the switch gets no agent: that would take its routes', async () => {
+  const { simulation, first } = await moveTo('canary-healthy', large)
+  remove(simulation)()
+  await simulation.idle(20_000)
+  expect(await arrive(simulation, first, 'forward')).toBe('a2 is new or was replaced: it has no keeper')
+  expect(simulation.state.cilium.agents.a2).toBeUndefined()
+})
+
+test('one that joins when the servers run without flannel needs nothing', async () => {
+  const { simulation, first, join } = await moveTo('commit-servers', small)
+  join()
+  expect(await arrive(simulation, first, 'forward')).toBe('arrived')
+  expect(endStateOf(simulation.state).pods).toContainEqual(expect.stringMatching(/web-a2.* cilium /))
+})
+
+/** What may happen at any moment. Those that return true may stop a run. */
+function lifeOf(simulation: Simulation, random: RandomState) {
+  const { state } = simulation
+  const someNode = () => state.nodes[oneOf(random, ['s1', 'a1'])]
+  /** Starts a pod, and ends the one before it once that runs. */
+  const replace = (prefix: string, labels: Record<string, string>) => {
+    const old = state.pods.find(
+      (one) => one.name.startsWith(prefix) && one.ready && kubeletLives(state.nodes[one.node]),
+    )
+    if (old) stopSandbox(state, state.nodes[old.node], sandboxOf(state.nodes[old.node], old))
+    const fresh = pod('shop', `${prefix}${state.lastId++}`, someNode().name, labels)
+    state.pods = [...state.pods.filter((one) => one !== old), fresh]
+    return false
+  }
+  return {
+    'a rollout': () => replace('web-rolled-', { app: 'web' }),
+    'a Job': () => replace('job-', { app: 'db' }),
+    'a node joins, or is replaced': () =>
+      Boolean(simulation.wakeAfter(between(random, 5_000, 30_000), remove(simulation))),
+    'a node is deleted': () => Boolean(remove(simulation)),
+    'K3s restarts': () => !end(someNode(), 'auto-restart'),
+    'an agent is killed': () => Boolean(Object.assign(state.cilium.agents[someNode().name] ?? {}, { ready: false })),
+    'a firewall reloads'() {
+      const chain = chainOf(tableOf(someNode(), 'mangle'), 'POSTROUTING')
+      chain.rules = chain.rules.filter((rule) => rule !== hostMark)
+      return true
+    },
+  }
+}
+
+const seeds = Array.from(
+  { length: Number(process.env.LIVING_SEEDS ?? 30) },
+  (_, at) => at + Number(process.env.FROM ?? 1),
+)
+
+test.each(seeds)('story %d: the cluster lives and the folder is lost, in both directions', async (seed) => {
   const random = { random: seed * 7_919 }
   const { simulation, first } = await moveTo('origin-kept', oneOf(random, [small, large]))
   const { state } = simulation
@@ -128,46 +204,47 @@ test.each(seeds)('story %d: kills, lost folders, nodes, restarts and reloads, in
   const startOver = async () => {
     go = (await takeOver(simulation, first, inventoryOf(state.nodes.a2 ? large : small))).go
   }
-  const events = {
-    'the folder is lost': startOver,
-    async 'a node joins, or is replaced'() {
-      if (!state.nodes.s1.runs.flannel) return
-      remove(simulation)()
-      await simulation.idle(20_000)
-      await startOver()
-    },
-    async 'a node is deleted'() {
-      remove(simulation)
-      await startOver()
-    },
-    'K3s restarts'() {
-      const node = state.nodes[oneOf(random, ['s1', 'a1'])]
-      end(node, 'auto-restart')
-    },
-    'an agent is killed': () => Object.assign(state.cilium.agents.a1 ?? {}, { ready: false }),
-    'a firewall reloads'() {
-      const chain = chainOf(tableOf(state.nodes.a1, 'mangle'), 'POSTROUTING')
-      chain.rules = chain.rules.filter((rule) => rule !== hostMark)
-    },
-  }
+  const life = lifeOf(simulation, random)
   const story: string[] = []
   for (let round = 0; round < 4; round++) {
     const { checkpoints, direction, rollbackTo } = await runState(simulation)
     const chosen = places[between(random, 0, places.length - 1)]
     const [way, stepId] =
       direction === 'rollback' ? ['back', rollbackTo] : [checkpoints.includes(chosen) ? 'back' : 'forward', chosen]
-    const killAt = simulation.instants + between(random, 1, 1_500)
-    simulation.onInstant = (process) => simulation.instants === killAt && process.die()
+    const [from, to] = [checkpoints.at(-1), stepId ?? ids[0]].map((id) => ids.indexOf(id)).sort((a, b) => a - b)
+    const chance = oneOf(random, Object.keys(life))
+    const kinds = ['a rollout', 'a Job', 'a rollout', chance, ...oneOf(random, [[], ['a kill']])]
+    // Each comes a few instants after the run has reached its step.
+    let due = kinds.map((kind) => ({ kind, step: ids[between(random, from, to)], at: Number.POSITIVE_INFINITY }))
+    let mayStop = false
+    const happen = (event, process?) => {
+      due = due.filter((one) => one !== event)
+      story.push(`  ${event.kind}, ${process ? `in ${event.step}` : 'while nobody works'}`)
+      if (event.kind === 'a kill') return process?.die()
+      mayStop = life[event.kind]() || mayStop
+      reconcile(state)
+    }
+    simulation.onInstant = (process, point = '') => {
+      for (const event of due) {
+        if (point.endsWith(`:${event.step}`))
+          event.at = Math.min(event.at, simulation.instants + between(random, 0, 60))
+        if (event.at <= simulation.instants) happen(event, process)
+      }
+    }
+    story.push(`${way} to ${stepId}`)
     const ended = await go(simulation, way, stepId)
     simulation.onInstant = () => undefined
-    const event = oneOf(random, Object.keys(events))
-    story.push(`${way} to ${stepId}: ${ended}; ${event}`)
-    expect(ended, story.join('\n')).toMatch(/^(arrived|killed)$/)
-    await simulation.idle(40_000)
-    await events[event]()
-    reconcile(state)
-    await simulation.idle(40_000)
+    story.push(`  ${ended}`)
+    if (!mayStop) expect(ended, story.join('\n')).toMatch(/^(arrived|killed)$/)
+    for (const event of due) happen(event)
+    await simulation.idle(80_000)
+    // A rollback refuses a node that has joined without flannel, and says to take it out.
+    if (chance.includes('joins') && !state.nodes.a2.runs.flannel) remove(simulation)
+    if (chance.includes('node') || between(random, 0, 3) === 0) {
+      story.push('  planned again, without the folder')
+      await startOver()
+    }
   }
   await startOver()
-  await expectEnds(simulation, go, story.join('\n'))
+  await expectEnds(simulation, first, go, story.join('\n'))
 })

@@ -29,6 +29,7 @@ export async function takeOver(simulation: Simulation, first: Base, inventory: I
     .toString()
     .split(/(?<=\n)/)
   simulation.disk = { ...emptyDisk(), journal: { lines, synced: lines.length } }
+  simulation.trace.push(...lines.map((line) => ({ kind: 'synced' as const, process: 0, record: JSON.parse(line) })))
   for (const [node, files] of move.backups)
     for (const [name, content] of files)
       simulation.disk.files[`backups/${node}/${name}`] = { text: Buffer.from(content).toString(), synced: true }

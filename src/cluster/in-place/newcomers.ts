@@ -19,8 +19,11 @@ const check = about('nodes-in-move', 'every node takes part in the move')
 export const lacksKeeper = 'it has no keeper'
 const bringAlong = 'migrate resume --until trial'
 
-/** One that joins when flannel is off needs nothing: it is not Ready until Cilium runs there. */
-export function newcomers(facts: Facts, { nodes }: Pick<Inventory, 'nodes'>): Finding[] {
+/**
+ * One that joins when flannel is off needs nothing: it is not Ready until Cilium runs there.
+ * @param haveKeepers whether every node was given one. Once Cilium carries the pods, the facts show that
+ */
+export function newcomers(facts: Facts, { nodes }: Pick<Inventory, 'nodes'>, haveKeepers = false): Finding[] {
   const listed = Object.values(facts.nodes)
   // flannel's annotation stays on a node that has moved.
   const hasFlannel = (node: Facts['kube']['nodes'][number]) =>
@@ -41,9 +44,14 @@ export function newcomers(facts: Facts, { nodes }: Pick<Inventory, 'nodes'>): Fi
     })
   const isSwitched = listed.some(({ handover }) => handover?.network === 'cilium')
   const without = listed
-    .filter((node) => isSwitched && !node.handover && runsFlannel(node))
+    .filter((node) => (isSwitched || haveKeepers) && !node.handover && runsFlannel(node))
     .map(({ name }) =>
-      check.on(name).blocks(`${name} is new or was replaced: ${lacksKeeper}, and policies refuse its pods`, bringAlong),
+      check
+        .on(name)
+        .blocks(
+          `${name} is new or was replaced: ${lacksKeeper}${isSwitched ? ', and policies refuse its pods' : ''}`,
+          bringAlong,
+        ),
     )
   return [...joined, ...without]
 }

@@ -109,7 +109,14 @@ const marked = new WeakMap<TaskContext, KubeFacts>()
 export async function keepServices(world: World, node: string, task: TaskContext): Promise<void> {
   const { kube } = await world.look(['kube'])
   marked.set(task, kube)
-  await publish(world.kube, servicesAtRisk(kube, node), true)
+  const atRisk = servicesAtRisk(kube, node)
+  // Nobody watches those that an interrupted restart has left.
+  await publish(
+    world.kube,
+    keptByUs(kube).filter((one) => !atRisk.includes(one)),
+    false,
+  )
+  await publish(world.kube, atRisk, true)
 }
 
 /** Watches the Services that this task has kept until K3s is back, and then releases them. */

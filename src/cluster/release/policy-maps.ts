@@ -95,9 +95,16 @@ export async function settlePolicyMaps(world: World, task: TaskContext, among?: 
 /** Whether the kernel enforces what Cilium's agents say, as far as rules for every port go. */
 export function policyMapsFinding(facts: Facts): Finding {
   const here = about('policy-maps', "the kernel has the agents' policies")
-  const nodes = facts.kube.cilium.agents.map(({ node }) => node)
-  if (nodes.length === 0) return here.fine('Cilium does not run')
+  const all = facts.kube.cilium.agents.map(({ node }) => node)
+  if (all.length === 0) return here.fine('Cilium does not run')
+  const [nodes, joined] = [all.filter((node) => node in facts.nodes), all.filter((node) => !(node in facts.nodes))]
   const problem = problemOf(facts, nodes)
+  // A run can't read a node that has joined without flannel, and must be able to end.
+  if (problem === null && joined.length > 0)
+    return here.unsure(
+      `the policies on ${firstFew(joined, 3)} were not compared`,
+      'once the inventory has every node: migrate verify',
+    )
   if (problem === null) return here.fine(`on ${nodes.length} nodes. Rules for single ports were not compared`)
   return silentAgents(facts, nodes).length > 0
     ? here.unknown(problem.text, 'when all agents are ready, run migrate verify again')

@@ -17,7 +17,7 @@ function nodeObject(state: ClusterState, node: NodeState): KubeObject {
     kind: 'Node',
     metadata: {
       name: node.name,
-      uid: `uid-of-${node.name}`,
+      uid: `uid-of-${node.name}-${node.joinedMs ?? 0}`,
       labels: node.labels,
       annotations: {
         ...node.annotations,

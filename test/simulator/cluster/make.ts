@@ -57,7 +57,7 @@ function unitText(role: string, args: readonly string[]): string {
   return `[Service]\nType=notify\nKillMode=process\nRestart=always\nExecStart=/usr/local/bin/k3s \\\n    ${role} \\\n${words}\n`
 }
 
-function makeNode(name: string, index: number, role: NodeState['role'], flags: Shape['flags']): NodeState {
+export function makeNode(name: string, index: number, role: NodeState['role'], flags: Shape['flags']): NodeState {
   const unit = role === 'server' ? 'k3s' : 'k3s-agent'
   const places = ['nowhere', 'config', 'unit'] as const
   const place = role === 'agent' ? 'nowhere' : flags === 'mixed' ? (places[index % 3] ?? 'nowhere') : flags

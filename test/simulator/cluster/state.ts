@@ -189,6 +189,8 @@ export interface NodeState {
   cutOffs: { fromMs: number; toMs: number | null }[]
   boots: number
   bootedMs: number
+  /** Of one that came later than the others. */
+  joinedMs?: number
   clockSkewMs: number
   diskFull: boolean
   /** Until then its etcd member has no connection to its peers. */

@@ -9,8 +9,8 @@ const isProbing = (what: string) => what.startsWith('[follow-targets]')
 const isVerifying = (what: string) =>
   /^\[((arm|renew|disarm|forget)-guard|release-agent|apply-policies-again)\]|^\[handover\] (ask|adopt)$/.test(what)
 
-/** Another release's keeper is replaced under the intent that installed it. */
-const isRenewing = (what: string) => what.startsWith('[handover] take-over')
+/** Another release's keeper, watcher or recorder is replaced under the intent that installed it. */
+const isRenewing = (what: string) => /^\[handover\] take-over|^\[renew-watcher\]|^\[flows\] remove flows/.test(what)
 
 /** A restart of K3s marks its Services, and takes the marks away, under its own intent. */
 const isKeepingService = (what: string) => what.includes('"kind":"Service"') && what.includes(publishedAnnotation)

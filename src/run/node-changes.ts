@@ -1,0 +1,60 @@
+/** Notices nodes that come or go during a move in place. Waiting would neither bring one along nor back. */
+import type { KubeApi, KubeObject } from '../access/kube/api.ts'
+import { BlockedError, MigrateError } from '../base/errors.ts'
+import type { Facts } from '../cluster/facts/facts.ts'
+import { newcomers } from '../cluster/in-place/newcomers.ts'
+import { type Clock, type FactsReader, isBlocking } from '../engine/model.ts'
+import { isInForce, type RunState } from '../engine/state.ts'
+import type { Inventory } from '../inventory/schema.ts'
+
+interface Cluster {
+  inventory: Inventory
+  kube: KubeApi
+  clock: Clock
+  reader: FactsReader<Facts>
+}
+
+/** The API is away while K3s restarts, and no step may wait for it on that account. */
+const patienceMs = 3_000
+
+/** null: the API does not say. */
+async function listNodes({ kube, clock }: Cluster): Promise<KubeObject['metadata'][] | null> {
+  const over = new AbortController()
+  const nodes = kube.list({ apiVersion: 'v1', kind: 'Node' }).then((all) => all.map(({ metadata }) => metadata))
+  try {
+    return await Promise.race([nodes, clock.sleep(patienceMs, over.signal).then(() => null)])
+  } catch (error) {
+    if (error instanceof MigrateError) return null
+    throw error
+  } finally {
+    over.abort()
+  }
+}
+
+export async function deletedNodes(cluster: Cluster): Promise<string[]> {
+  const listed = await listNodes(cluster)
+  const names = cluster.inventory.nodes.map(({ name }) => name)
+  return names.filter((name) => listed?.every((node) => node.name !== name))
+}
+
+const haveKeepers = (state: RunState): boolean =>
+  state.steps.get('keeper')?.status === 'done' && !isInForce(state, 'keeper-gone')
+
+/** Few steps read the API or the keepers, so it reads them itself when the list of nodes gives a reason. */
+export function newcomerLookout(cluster: Cluster): (known: Facts, state: RunState) => Promise<BlockedError | null> {
+  const { inventory, reader } = cluster
+  // K3s takes another machine under an old name only with a new Node, which has a new uid.
+  let uidsWithKeepers = ''
+  return async (known, state) => {
+    const listed = (await listNodes(cluster)) ?? []
+    const isOurs = (name: string) => inventory.nodes.some((node) => node.name === name)
+    const uids = listed.flatMap(({ name, uid }) => (isOurs(name) ? uid : [])).join()
+    const asksKeepers = listed.length > 0 && haveKeepers(state) && uids !== uidsWithKeepers
+    let facts = listed.every(({ name }) => isOurs(name)) ? known : await reader.read(['kube'], [], known)
+    if (asksKeepers) facts = await reader.read(['handover', 'cni-dirs'], 'all', facts)
+    const found = newcomers(facts, inventory, asksKeepers).filter(isBlocking)
+    if (asksKeepers) uidsWithKeepers = uids
+    const [{ fix = '' } = {}] = found
+    return found.length === 0 ? null : new BlockedError(found.map(({ detail }) => detail).join('\n'), { next: fix })
+  }
+}
