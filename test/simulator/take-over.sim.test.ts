@@ -3,9 +3,9 @@ import { describe, expect, test } from 'vitest'
 import { originFile } from '../../src/cluster/take-over/origin.ts'
 import { planNow, prepare } from './base.ts'
 import { inPlace } from './campaign.ts'
-import { execWords, putFile, unitFile } from './cluster/k3s.ts'
+import { adoptingConflist, execWords, putFile, unitFile } from './cluster/k3s.ts'
 import { differences, endStateOf } from './end-state.ts'
-import { killAt, networksOf, settle } from './in-place.ts'
+import { killAt, networksOf, settle, whenSent } from './in-place.ts'
 import { arrive, runState } from './play.ts'
 import { podsUndisturbed } from './promises/pods-undisturbed.ts'
 import { quorumKept } from './promises/quorum-kept.ts'
@@ -87,6 +87,30 @@ describe('without the folder, another machine finishes the move or rolls it back
     expect(await arrive(simulation, base, 'back')).toBe('killed')
     await settle(simulation)
     await expectBothWays(simulation)
+  })
+
+  test('after a kill between the two orders that bring a keeper back', async () => {
+    const simulation = at('admission-ends')
+    whenSent(simulation, 'stand-by', (process) => process.die())
+    expect(await arrive(simulation, base, 'back')).toBe('killed')
+    await settle(simulation)
+    const { go } = await takeOver(simulation, base)
+    expect(await go(simulation, 'back', 'trial')).toBe('arrived')
+    expect(Object.values(simulation.state.nodes).filter(({ files }) => !files[adoptingConflist])).toEqual([])
+  })
+
+  test('after guards have fired whose step had changed nothing yet', async () => {
+    const simulation = at('flannel-rules')
+    simulation.onInstant = (process) =>
+      Object.values(simulation.state.nodes).every(({ guard }) => guard?.state === 'armed') && process.die()
+    expect(await arrive(simulation, base, 'forward')).toBe('killed')
+    simulation.onInstant = () => undefined
+    await simulation.idle(200_000)
+    expect(simulation.state.nodes.a1.agentHeld).toBe(true)
+    const { go } = await takeOver(simulation, base)
+    await expectEnd(simulation.fork(), go, 'forward')
+    expect(await go(simulation, 'back', 'trial')).toBe('arrived')
+    expect(simulation.state.nodes.a1.agentHeld).toBe(false)
   })
 
   test('after it has switched back and forth', async () => {

@@ -30,7 +30,8 @@ function tracesOf({ facts, origins, keepingOrigin }: Sighting): Record<string, T
     (target) =>
       facts.nodes[target] !== undefined && has(facts.nodes[target]) === true
   const somewhere = (trace: Trace) => () => Object.keys(facts.nodes).some(trace)
-  const keeperGone = on((node) => isAlone && !node.handover && !runsFlannel(node))
+  // Also in part: a keeper without its plugin would let flannel give out the addresses of running pods.
+  const keeperGone = on((node) => isAlone && !node.handover?.adoptsPods && !runsFlannel(node))
   const ofKeeper = (has: (handover: NonNullable<NodeFacts['handover']>) => boolean): Trace =>
     on(({ name, handover }) => (handover ? has(handover) : keeperGone(name)))
   const hasLabel: Trace = (target) => hasLabels(labelsOf(facts, target), admittedLabel)
@@ -81,15 +82,18 @@ export function progressOf({ steps }: Plan, sighting: Sighting, hasRecord: boole
 
   const reached = steps.findLastIndex((step) => traced(step).length > 0)
   const next = steps.findIndex((step, index) => index > reached && isTraced(step))
+  // A step arms its guards before it leaves a trace. Only its own undo lets an agent start that they have stopped.
+  const hasGuards = Object.values(sighting.facts.nodes).some(({ guards }) => guards?.holdsAgent || guards?.runs.length)
+  const armed = hasGuards && steps[next]?.guard !== undefined ? next : -1
   const preparesAgain = reached < at('switch') || steps.slice(at('keeper'), at('proved')).some(lacks)
 
-  const found = steps.slice(0, next === -1 ? undefined : next).map((step, index): FoundStep => {
+  const found = steps.slice(0, next === -1 ? undefined : Math.max(next, armed + 1)).map((step, index): FoundStep => {
     const { stepId, order, undo = {} } = step
     const isPreparation = index >= at(preparation.first) && index <= at(preparation.last)
     // It writes several files, and one of them is its trace.
     const isRepeated = (preparesAgain && isPreparation) || stepId === 'commit-flags'
     const isNote = isRollbackNote(step.tasks[0]?.change)
-    const targets = isTraced(step) ? traced(step) : 'notNeeded' in undo ? [] : targetsOf(step)
+    const targets = isTraced(step) && index !== armed ? traced(step) : 'notNeeded' in undo ? [] : targetsOf(step)
     // One node after the other: the next one began only when this one was done.
     const isOver = (target: Target) => index === reached && order === 'serial' && target !== targets.at(-1)
     // The canary's step would wait for an agent that a guard has stopped. The next step lets it start.
