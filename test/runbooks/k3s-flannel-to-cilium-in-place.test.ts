@@ -58,7 +58,7 @@ test("from the start, Cilium enforces policies and has K3s' range and the name o
     })
     expect(JSON.parse(Object(values.extraConfig)['cni-config'])).toMatchObject({
       name: 'cbr0',
-      plugins: [{ type: 'cilium-cni' }, { type: 'portmap' }],
+      plugins: [{ type: 'cilium-cni' }, { type: 'portmap' }, ...(values === trial ? [{ type: 'cni-migrate' }] : [])],
     })
   }
 })

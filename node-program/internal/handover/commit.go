@@ -13,9 +13,21 @@ import (
 	"cni-migrate/node-program/internal/store"
 )
 
+// Where containerd looks for plugins once K3s runs without flannel. Cilium's configuration names ours until its final values.
+const (
+	ciliumsPlugins  = "/opt/cni/bin"
+	ciliumsConflist = "/etc/cni/net.d/05-cilium.conflist"
+)
+
+func plugInBehindCilium() error { return store.Link(pluginIn(ciliumsPlugins), current) }
+
+func unplugBehindCilium() error {
+	return store.Remove(pluginIn(ciliumsPlugins), store.Fresh(pluginIn(ciliumsPlugins)))
+}
+
 // Commit keeps the node on Cilium from now on, because flannel may be gone.
 func (node *Node) Commit(nothing) (nothing, error) {
-	for _, file := range []string{"/etc/cni/net.d/05-cilium.conflist", "/opt/cni/bin/cilium-cni", "/opt/cni/bin/loopback", "/opt/cni/bin/portmap"} {
+	for _, file := range []string{ciliumsConflist, "/opt/cni/bin/cilium-cni", "/opt/cni/bin/loopback", "/opt/cni/bin/portmap"} {
 		if !store.Exists(file) {
 			return nothing{}, fmt.Errorf("%s is missing: without flannel, no pod could start", file)
 		}
@@ -26,7 +38,7 @@ func (node *Node) Commit(nothing) (nothing, error) {
 		}
 		return store.Put(store.Committed, "", 0o600)
 	}
-	return node.withKeeper(func() error { return store.Switching.During(note) }, node.keepAddresses, func() error {
+	return node.withKeeper(plugInBehindCilium, func() error { return store.Switching.During(note) }, node.keepAddresses, func() error {
 		// No pod can hold the commit back. The last gate names one that keeps a route of flannel.
 		_ = pods.MendAll()
 		return nil
@@ -62,7 +74,7 @@ func (node *Node) dropAddresses() error {
 // Uncommit needs flannel back.
 func (node *Node) Uncommit(nothing) (nothing, error) {
 	if !store.Exists(store.Committed) {
-		return nothing{}, nil
+		return nothing{}, unplugBehindCilium()
 	}
 	if link := node.settings.FlannelLink; link != "" && !kernel.Has(link) {
 		return nothing{}, fmt.Errorf("%s does not exist yet", link)
@@ -73,6 +85,7 @@ func (node *Node) Uncommit(nothing) (nothing, error) {
 		node.prepareFlannel,
 		func() error { return pods.Each(func(pod pods.Pod) error { return pod.BackToTrial(node.settings) }) },
 		node.dropAddresses,
+		unplugBehindCilium,
 		func() error { return store.Remove(store.Committed) },
 		func() error { return store.Sync(store.Folder) },
 	)

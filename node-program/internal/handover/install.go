@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -51,9 +52,10 @@ func (node *Node) StandBy(order orders.StandBy) (nothing, error) {
 		// The keeper only notes what fails.
 		func() error { return store.Switching.During(node.converge) },
 		func() error {
-			if order.Network == orders.Flannel {
-				putK3sFirst()
+			if order.Network == orders.Cilium {
+				return plugInBehindCilium()
 			}
+			putK3sFirst()
 			return nil
 		},
 	)
@@ -123,6 +125,9 @@ func (node *Node) StandDown(order orders.StandDown) (nothing, error) {
 	if !node.hasKeeper() {
 		return nothing{}, nil
 	}
+	if order.Network == orders.Cilium && strings.Contains(store.Text(ciliumsConflist), `"cni-migrate"`) {
+		return nothing{}, fmt.Errorf("%s still names our plugin, and no pod could start without it", ciliumsConflist)
+	}
 	unit.Stop()
 	files := []string{looseBridge.File()}
 	for _, file := range []string{store.Conflist, pluginIn(order.PluginFolder)} {
@@ -131,6 +136,7 @@ func (node *Node) StandDown(order orders.StandDown) (nothing, error) {
 	return nothing{}, store.Switching.During(func() error {
 		return kernel.InOrder(
 			func() error { return store.Remove(files...) },
+			unplugBehindCilium,
 			unit.Uninstall,
 			func() error {
 				if order.Network == orders.Cilium {

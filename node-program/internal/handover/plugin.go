@@ -27,16 +27,48 @@ const delegate = "flannel"
 // Plugin is the CNI plugin for pods that start and end during the move. After an error, it ends the process.
 func (node *Node) Plugin() {
 	skel.PluginMainFuncs(skel.CNIFuncs{
-		Add: node.addPod,
+		Add: func(call *skel.CmdArgs) error {
+			if result, isBehind := behindCilium(call); isBehind {
+				waitForIdentity(call.ContainerID)
+				_, err := os.Stdout.Write(result)
+				return err
+			}
+			return node.addPod(call)
+		},
 		Del: func(call *skel.CmdArgs) error {
+			if _, isBehind := behindCilium(call); isBehind {
+				return nil
+			}
 			cilium.ForgetEndpoint(call.ContainerID)
 			warn(store.Remove(filepath.Join(store.Started, call.ContainerID)))
 			return invoke.DelegateDel(context.Background(), delegate, call.StdinData, nil)
 		},
 		Check: func(call *skel.CmdArgs) error {
+			if _, isBehind := behindCilium(call); isBehind {
+				return nil
+			}
 			return invoke.DelegateCheck(context.Background(), delegate, call.StdinData, nil)
 		},
 	}, version.All, "cni-migrate")
+}
+
+// In the commit, Cilium's plugin starts the pods. This one then stands behind it, only to wait.
+func behindCilium(call *skel.CmdArgs) (result json.RawMessage, isBehind bool) {
+	var given struct {
+		OnlyWaits  bool
+		PrevResult json.RawMessage
+	}
+	isBehind = json.Unmarshal(call.StdinData, &given) == nil && given.OnlyWaits
+	return given.PrevResult, isBehind
+}
+
+// After K3s has restarted, the agent may watch the API again only 60 s later (client-go's reflector). A pod that starts
+// meanwhile passes the kubelet's probes, and all its clients are dropped. A static pod may never be in the API, so it starts anyway.
+func waitForIdentity(sandbox string) {
+	limit := time.Now().Add(70 * time.Second)
+	for store.Network() == orders.Cilium && cilium.IsUnidentified(sandbox) && time.Now().Before(limit) {
+		time.Sleep(250 * time.Millisecond)
+	}
 }
 
 func tryAgain(err error) error {
@@ -80,6 +112,7 @@ func (node *Node) addPod(call *skel.CmdArgs) error {
 			if err := node.join(call, result); err != nil {
 				return tryAgain(err)
 			}
+			waitForIdentity(call.ContainerID)
 		}
 		return result.Print()
 	})

@@ -29,7 +29,7 @@ interface SeedChange {
 export const ciliumNetworks = ['portmap', 'cilium'] as const
 
 /** As Cilium's agent (1.16 to 1.19) writes it, so that the agent has nothing to change. */
-export const conflistText = (portmap: boolean, name = portmap ? 'portmap' : 'cilium'): string =>
+export const conflistText = (portmap: boolean, name = portmap ? 'portmap' : 'cilium', more: object[] = []): string =>
   `${JSON.stringify(
     {
       cniVersion: '0.3.1',
@@ -37,6 +37,7 @@ export const conflistText = (portmap: boolean, name = portmap ? 'portmap' : 'cil
       plugins: [
         { type: 'cilium-cni', 'enable-debug': false, 'log-file': '/var/run/cilium/cilium-cni.log' },
         ...(portmap ? [{ type: 'portmap', capabilities: { portMappings: true } }] : []),
+        ...more,
       ],
     },
     null,

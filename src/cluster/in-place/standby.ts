@@ -120,7 +120,11 @@ export const stoodDown: Operation<Facts, World, Layout | null, Keeper> = {
         world.inventory.cilium.tunnelPort,
       ),
     )
-    await standDown(world, target, layout, 'cilium')
+    // An agent writes its configuration a moment after it is ready.
+    await waitFor(world, task, `the keeper of ${target} to go`, async () => {
+      await standDown(world, target, layout, 'cilium')
+      return null
+    })
   },
   verify: mustBeGone,
   undoUses: keeperSchema,

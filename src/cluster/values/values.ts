@@ -157,13 +157,20 @@ const underFlannelsName = {
   extraConfig: { 'cni-config': conflistText(true, flannelNetwork) },
 }
 
-/** */
+/** It holds a new pod back while the agent does not know it, as after the commit's restarts. The keeper installs it. */
+export const waitingPlugin = { type: 'cni-migrate', onlyWaits: true }
+
+/**
+ * Without these, Cilium would masquerade flannel's packets between nodes, and take a pod's address for its health endpoint.
+ * kube-router overwrites the bits of its identity mark. Our filter must come before its programs. And by default an agent
+ * makes one endpoint in two seconds.
+ */
 const besideRunningPods = (facts: Facts): Values => ({
   ...nativeRanges(facts),
   endpointHealthChecking: { enabled: false },
   enableIdentityMark: false,
   bpf: { enableTCX: false },
-  extraConfig: { 'bpf-filter-priority': '2' },
+  extraConfig: { 'bpf-filter-priority': '2', 'cni-config': conflistText(true, flannelNetwork, [waitingPlugin]) },
   apiRateLimit: JSON.stringify(
     Object.fromEntries(
       ['endpoint-create', 'endpoint-get', 'endpoint-delete'].map((call) => [

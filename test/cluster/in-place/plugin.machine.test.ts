@@ -63,6 +63,33 @@ describeOnNodes('pods that start and end during the handover', () => {
     expect(await carrier(there, await starting)).toBe('cilium')
   })
 
+  test('one that the agent has not seen in the API waits for that, in the trial and in the commit', async () => {
+    const { cluster, n0, there } = await twoPods()
+    await cluster.adopt()
+    await cluster.switchTo('cilium')
+    async function expectHeld(name: string) {
+      await n0.agent.call('lag', true)
+      const starting = startPod(n0, name)
+      await eventually(async () => (await n0.agent.call('known')).pods).toContain(name)
+      // Another pod starts and ends meanwhile, which takes longer than the rest of this one's start.
+      const other = startPod(cluster.nodes[1], `beside-${name}`).then((pod) => pod.end())
+      expect(await Promise.race([starting.then(() => 'started'), other.then(() => 'held')])).toBe('held')
+      await n0.agent.call('lag', false)
+      const pod = await starting
+      expect(await carrier(there, pod)).toBe('cilium')
+      await pod.end()
+    }
+    await expectHeld('in-trial')
+    await cluster.tellAll('commit')
+    await cluster.onAll((node) => node.setFlannel(false))
+    await expectHeld('in-commit')
+    await n0.sh(`echo '"cni-migrate"' >/etc/cni/net.d/05-cilium.conflist`)
+    await expect(n0.tell(...n0.commands.standDown('cilium'))).rejects.toThrow('still names our plugin')
+    await n0.sh(': >/etc/cni/net.d/05-cilium.conflist')
+    await cluster.standDown('cilium')
+    expect(await n0.sh('ls /opt/cni/bin')).not.toContain('cni-migrate')
+  })
+
   test('one that the agent refuses starts on flannel and holds the switch up, and does not start on Cilium', async () => {
     const { cluster, n0, here, there } = await twoPods()
     await cluster.adopt()

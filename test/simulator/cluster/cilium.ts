@@ -217,7 +217,8 @@ export function startAgent(state: ClusterState, node: NodeState, settings: Agent
   if (!settings.customConf) {
     const own = `${settings.confDir}/05-cilium.conflist`
     const text = settings.conflist ?? conflist(settings.portmap)
-    const isSame = node.files[own]?.text.includes('portmap') === settings.portmap
+    const was = node.files[own]?.text
+    const isSame = settings.conflist === null ? was?.includes('portmap') === settings.portmap : was === text
     if (!isSame) putFile(node, own, text, 0o600)
     if (settings.exclusive) putOthersAside(node, settings.confDir)
   }

@@ -109,6 +109,15 @@ export function becomeActive(state: ClusterState, node: NodeState, runs: Runs): 
   })
   for (const other of Object.values(state.nodes))
     if (other !== node) replaceRoute(node, `10.42.${other.index}.0/24 via 10.42.${other.index}.0 dev flannel.1 onlink`)
+  // The others' flannel learns of a node that joins.
+  for (const other of Object.values(state.nodes))
+    if (
+      node.joinedMs &&
+      other.runs?.flannel &&
+      !other.routes.some((one) => one.startsWith(`${range}.0/24 `)) &&
+      other !== node
+    )
+      replaceRoute(other, `${range}.0/24 via ${range}.0 dev flannel.1 onlink`)
   putFile(node, `${agentConfDir}/10-flannel.conflist`, '{"name":"cbr0","plugins":[{"type":"flannel"}]}\n')
   putFile(node, '/var/lib/rancher/k3s/agent/etc/flannel/net-conf.json', `{"Network":"${clusterCidr}"}\n`)
   putFile(node, '/run/flannel/subnet.env', `FLANNEL_NETWORK=${clusterCidr}\nFLANNEL_SUBNET=${range}.1/24\n`)
@@ -152,3 +161,6 @@ export function networkInForce(node: NodeState): 'flannel' | 'cilium' | null {
   if (first === adoptingConflist || first.endsWith('/10-flannel.conflist')) return 'flannel'
   return first.endsWith('/05-cilium.conflist') ? 'cilium' : null
 }
+
+/** Cilium's configuration names it until its final values. */
+export const waitingPlugin = '/opt/cni/bin/cni-migrate'

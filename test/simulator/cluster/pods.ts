@@ -1,5 +1,5 @@
 import { adopt, leases, lxcOf, makeBridge, runningSandboxes, syncLeases } from './handover.ts'
-import { adoptingConflist, confDirOf, networkInForce, putFile, putLink, removeLink } from './k3s.ts'
+import { adoptingConflist, confDirOf, networkInForce, putFile, putLink, removeLink, waitingPlugin } from './k3s.ts'
 import { chainOf, ensureRule, freshChain, tableOf } from './netfilter.ts'
 import {
   type ClusterState,
@@ -98,6 +98,9 @@ export function makeSandbox(state: ClusterState, node: NodeState, pod: PodState)
   if (network === null) return false
   const handover = network === 'flannel' && isPluggedIn(node) ? node.handover : undefined
   if ((handover?.network ?? network) === 'cilium' && !state.cilium.agents[node.name]?.ready) return false
+  const names = (plugin: string) => node.files[`${confDirOf(node)}/05-cilium.conflist`]?.text.includes(plugin)
+  if (network === 'cilium' && names('cni-migrate') && !node.files[waitingPlugin])
+    throw new Error(`${node.name} lacks a plugin that Cilium's configuration names`)
   state.lastId += 1
   const sandbox: Sandbox = {
     id: hexId(state.lastId),

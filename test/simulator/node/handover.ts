@@ -3,7 +3,7 @@ import { programDigests } from '../../../src/access/program/builds.ts'
 import { routeText } from '../../../src/cluster/in-place/layout.ts'
 import { type Answer, type Given, type OrderName, orders } from '../../../src/cluster/in-place/orders.ts'
 import { adopt, hostMark, makeBridge, markHost, release, runningSandboxes, syncLeases } from '../cluster/handover.ts'
-import { adoptingConflist, putFile, removeLink } from '../cluster/k3s.ts'
+import { adoptingConflist, putFile, removeLink, waitingPlugin } from '../cluster/k3s.ts'
 import { askCluster, startKeeper, wakeForSwitch } from '../cluster/keeper.ts'
 import { chainOf, tableOf } from '../cluster/netfilter.ts'
 import { replaceRoutes } from '../cluster/routes.ts'
@@ -55,6 +55,7 @@ const standBy: Command<'stand-by'> = (
     decision: network,
     committed: network === 'cilium' || node.handover?.committed === true,
   }
+  if (network === 'cilium') putFile(node, waitingPlugin, 'the program', 0o700)
   restartKeeper(state, node)
   return replaceRoutes(node, node.handover.routes[network]) ? answer({}, 200) : noDevice
 }
@@ -62,6 +63,7 @@ const standBy: Command<'stand-by'> = (
 const standDown: Command<'stand-down'> = (_state, node, { network, pluginFolder, routes }) => {
   delete node.files[adoptingConflist]
   delete node.files[`${pluginFolder}/cni-migrate`]
+  delete node.files[waitingPlugin]
   if (network === 'flannel') {
     for (const link of ['cilium_host', 'cilium_net']) removeLink(node, link)
     if (node.handover && !replaceRoutes(node, batch(routes))) return noDevice
@@ -142,15 +144,17 @@ const commit: Order<'commit'> = (_state, node, handover) => {
   const plugins = ['cilium-cni', 'loopback', 'portmap'].map((name) => `/opt/cni/bin/${name}`)
   const missing = ['/etc/cni/net.d/05-cilium.conflist', ...plugins].find((path) => !node.files[path])
   if (missing !== undefined) return failed(`${missing} is missing: without flannel, no pod could start`)
-  if (handover.network !== 'cilium') return failed('flannel carries the pods of this node')
   if (node.diskFull) return noSpace
+  putFile(node, waitingPlugin, 'the program', 0o700)
+  if (handover.network !== 'cilium') return failed('flannel carries the pods of this node')
   handover.committed = true
   return answer({})
 }
 
 const uncommit: Command<'uncommit'> = (_state, node) => {
+  if (node.handover?.committed && !has(node, 'flannel.1')) return failed('flannel.1 does not exist yet')
+  delete node.files[waitingPlugin]
   if (!node.handover?.committed) return answer({})
-  if (!has(node, 'flannel.1')) return failed('flannel.1 does not exist yet')
   makeBridge(node)
   syncLeases(node)
   const ofPods = runningSandboxes(node).map(({ lxc }) => lxc)

@@ -10,6 +10,7 @@ const policy = {
 }
 let frontends = []
 let refusedPod: string | undefined
+let isBehind = false
 
 const { endpoints, sync } = await startDaemon({
   ...node,
@@ -18,6 +19,7 @@ const { endpoints, sync } = await startDaemon({
   cluster: {
     async identify(namespace, pod) {
       if (pod === refusedPod) throw new Error('unable to insert endpoint into manager')
+      if (isBehind) return null
       return { identity: 1000, labels: { 'io.kubernetes.pod.namespace': namespace }, namedPorts: [] }
     },
     view: () => ({ nodes: others, pods: [], policies: [policy], frontends }),
@@ -35,6 +37,11 @@ serve({
   }),
   refuse(pod?: string) {
     refusedPod = pod
+  },
+  /** As after a restart of K3s: it has not seen new pods in the API. */
+  async lag(lags: boolean) {
+    isBehind = lags
+    if (await endpoints.identifyTheRest()) await sync()
   },
   /** The Service's ADDRESS:PORT, then its two backends. The first is terminating, so new connections get the second. */
   balance([front, first, second]: string[]) {

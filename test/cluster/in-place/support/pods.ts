@@ -1,13 +1,19 @@
 /** Starts and ends pods as containerd does: it calls the CNI plugins, and caches their result. */
 import { createHash, randomBytes, randomUUID } from 'node:crypto'
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, lstatSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { waitingPlugin } from '../../../../src/cluster/values/values.ts'
 import type { TestNode } from './node.ts'
 
 const portmap = { type: 'portmap', capabilities: { portMappings: true } }
-const networkOf = (type: string) => ({ name: 'cbr0', cniVersion: '1.0.0', plugins: [{ type }, portmap] })
+const networkOf = (type: string, more = []) => ({
+  name: 'cbr0',
+  cniVersion: '1.0.0',
+  plugins: [{ type }, portmap, ...more],
+})
 
 function networkNow(node: TestNode) {
-  if (!node.hasFlannel) return networkOf('cilium-cni')
+  const waits = lstatSync(node.path('/opt/cni/bin/cni-migrate'), { throwIfNoEntry: false })
+  if (!node.hasFlannel) return networkOf('cilium-cni', waits ? [waitingPlugin] : [])
   const ours = node.path('/var/lib/rancher/k3s/agent/etc/cni/net.d/00-cni-migrate.conflist')
   return existsSync(ours) ? JSON.parse(readFileSync(ours, 'utf8')) : networkOf('flannel')
 }
@@ -52,7 +58,8 @@ export async function startPod(
         runtimeConfig: { portMappings, bandwidth },
         prevResult: result,
       })
-      const said = await node.must([...before, 'env', ...variables, args, `${folder}/${plugin.type}`], input)
+      const program = `${plugin.onlyWaits ? '/opt/cni/bin' : folder}/${plugin.type}`
+      const said = await node.must([...before, 'env', ...variables, args, program], input)
       if (command === 'ADD') result = JSON.parse(said)
     }
   }
