@@ -73,13 +73,13 @@ func HasEndpoint(sandbox string) (bool, error) {
 // The identity of an endpoint whose pod the agent has not seen in the API.
 const initIdentity = 5
 
-// IsUnidentified tells whether the agent drops the sandbox's packets because it does not know its pod.
-func IsUnidentified(sandbox string) bool {
+// IsUnidentified tells whether the agent drops the sandbox's packets because it does not know its pod. It fails with ErrSilent.
+func IsUnidentified(sandbox string) (bool, error) {
 	var endpoint struct {
 		Status struct{ Identity struct{ ID int } }
 	}
 	_, said, err := call(http.MethodGet, endpointOf(sandbox), nil)
-	return err == nil && json.Unmarshal(said, &endpoint) == nil && endpoint.Status.Identity.ID == initIdentity
+	return json.Unmarshal(said, &endpoint) == nil && endpoint.Status.Identity.ID == initIdentity, err
 }
 
 // ForgetEndpoint frees the address too. An agent that is down forgets the endpoint when it starts and misses the interface.

@@ -63,11 +63,17 @@ func behindCilium(call *skel.CmdArgs) (result json.RawMessage, isBehind bool) {
 }
 
 // After K3s has restarted, the agent may watch the API again only 60 s later (client-go's reflector). A pod that starts
-// meanwhile passes the kubelet's probes, and all its clients are dropped. A static pod may never be in the API, so it starts anyway.
+// meanwhile passes the kubelet's probes, and all its clients are dropped. The commit may also restart that agent.
+// A static pod may never be in the API, so it starts anyway, in half the time that the kubelet allows.
 func waitForIdentity(sandbox string) {
-	limit := time.Now().Add(70 * time.Second)
-	for store.Network() == orders.Cilium && cilium.IsUnidentified(sandbox) && time.Now().Before(limit) {
-		time.Sleep(250 * time.Millisecond)
+	limit := time.Now().Add(2 * time.Minute)
+	for isWaiting := false; store.Network() == orders.Cilium && time.Now().Before(limit); time.Sleep(250 * time.Millisecond) {
+		if isUnidentified, silent := cilium.IsUnidentified(sandbox); silent == nil {
+			isWaiting = isUnidentified
+		}
+		if !isWaiting {
+			return
+		}
 	}
 }
 
