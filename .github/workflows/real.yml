@@ -18,6 +18,9 @@ jobs:
       matrix:
         options:
           - --k3s v1.34 --cilium 1.19.4
+          - --k3s v1.34 --cilium 1.19.4 --seed 1
+          - --k3s v1.34 --cilium 1.19.4 --seed 2
+          - --k3s v1.34 --cilium 1.19.4 --seed 3
           - --k3s v1.35 --cilium 1.19.11
           - --k3s v1.36 --cilium 1.20.5
           - --k3s v1.36 --cilium 1.20.5 --servers 3

@@ -10,6 +10,9 @@ const networkOf = ({ cluster: { backend, isDualStack } }: Result): string[] => [
   ...(isDualStack ? ['dual-stack'] : []),
 ]
 
+/** The others have only a move, with events. */
+const isWhole = ({ seed }: Result): boolean => seed === undefined
+
 /** A stage is proved if each part that ran it has passed, and the way back. */
 function provedStages({ parts }: Result): string[] {
   const stages = [...new Set(parts.flatMap((part) => part.stages))]
@@ -18,7 +21,9 @@ function provedStages({ parts }: Result): string[] {
 }
 
 export const proofsOf = (results: readonly Result[]): Proof[] =>
-  results.map((one) => ({ cilium: one.builds.cilium, network: networkOf(one), stages: provedStages(one) }))
+  results
+    .filter(isWhole)
+    .map((one) => ({ cilium: one.builds.cilium, network: networkOf(one), stages: provedStages(one) }))
 
 const seconds = (ms: number | undefined, digits: number): string =>
   ms === undefined ? '' : (ms / 1000).toFixed(digits)
@@ -33,13 +38,15 @@ const originOf = ({ builds }: Result): string => (builds.areDownloaded ? 'as rel
 export const triedTable = (results: readonly Result[]): string =>
   table(
     ['releases', 'cluster', 'commit', 'the gate', 'proved'],
-    results.map((one) => [
-      `${releasesOf(one)}, ${originOf(one)}`,
-      clusterOf(one),
-      one.commit,
-      one.passed ? 'passed' : '**failed**',
-      provedStages(one).map(code).join(', ') || 'nothing',
-    ]),
+    results
+      .filter(isWhole)
+      .map((one) => [
+        `${releasesOf(one)}, ${originOf(one)}`,
+        clusterOf(one),
+        one.commit,
+        one.passed ? 'passed' : '**failed**',
+        provedStages(one).map(code).join(', ') || 'nothing',
+      ]),
   )
 
 function figuresOf(result: Result): string {
@@ -69,7 +76,36 @@ function figuresOf(result: Result): string {
   ].join('\n')
 }
 
-export const figureTables = (results: readonly Result[]): string => results.map(figuresOf).join('\n')
+function eventsTable(results: readonly Result[]): string {
+  const head = [
+    'seed',
+    'cluster',
+    'commit',
+    'stops',
+    'longest gap, s',
+    'open connections ended',
+    'rollouts',
+    'requests lost',
+  ]
+  const rows = results.map((one) => {
+    const { stops, longestGapMs, ended, openConnections, rollouts, requests, requestsLost } =
+      one.parts.at(-1)?.figures ?? {}
+    return [
+      `${one.seed}${one.passed ? '' : ': **failed**'}`,
+      `${releasesOf(one)}, ${one.cluster.backend}`,
+      one.commit,
+      `${stops ?? ''}`,
+      seconds(longestGapMs, 2),
+      outOf(ended?.length, openConnections),
+      `${rollouts ?? ''}`,
+      outOf(requestsLost, requests),
+    ]
+  })
+  return rows.length === 0 ? '' : `**With events:**\n\n${table(head, rows)}`
+}
+
+export const figureTables = (results: readonly Result[]): string =>
+  [...results.filter(isWhole).map(figuresOf), eventsTable(results.filter((one) => !isWhole(one)))].join('\n')
 
 const ofMove = ({ parts }: Result): Part[] => parts.filter(({ stages }) => stages.includes('move'))
 

@@ -189,14 +189,16 @@ function lifeOf(simulation: Simulation, random: RandomState) {
   }
 }
 
+const beginnings = [await moveTo('origin-kept', small), await moveTo('origin-kept', large)] as const
 const seeds = Array.from(
   { length: Number(process.env.LIVING_SEEDS ?? 30) },
-  (_, at) => at + Number(process.env.FROM ?? 1),
+  (_, at) => at + Number(process.env.LIVING_FROM ?? 1),
 )
 
 test.each(seeds)('story %d: the cluster lives and the folder is lost, in both directions', async (seed) => {
   const random = { random: seed * 7_919 }
-  const { simulation, first } = await moveTo('origin-kept', oneOf(random, [small, large]))
+  const { simulation: begun, first } = oneOf(random, beginnings)
+  const simulation = begun.fork()
   const { state } = simulation
   const ids = first.run.plan.steps.map(({ stepId }) => stepId)
   const places = ids.slice(ids.indexOf('decision'), ids.indexOf('origin-gone'))
