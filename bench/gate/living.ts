@@ -70,13 +70,15 @@ async function moveThrough(lab: Lab, operator: Operator, story: readonly Strike[
   }
 }
 
-/** It calls the application by its name. A policy of kube-router or Cilium does not select it. */
+/** It calls the application by its name. */
 const job = (number: number) => ({
   apiVersion: 'batch/v1',
   kind: 'Job',
   metadata: { name: `job-${number}`, namespace: livingSpace },
   spec: {
     backoffLimit: 0,
+    // containerd loses the exit code of a container that ends just as K3s stops, also in a plain restart.
+    podFailurePolicy: { rules: [{ action: 'Ignore', onExitCodes: { operator: 'In', values: [255] } }] },
     template: {
       spec: {
         restartPolicy: 'Never',
