@@ -1,5 +1,5 @@
-/** One move, during which a node joins and leaves, the folder is lost twice, and an application is deployed. The tests build on each other. */
-import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+/** Moves during which the folder is lost, a node joins and leaves, and an application is deployed. The tests build on each other. */
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parseDocument } from 'yaml'
@@ -8,6 +8,7 @@ import { noticed } from '../../bench/in-place/judge.ts'
 import { answersDuring, busybox, slowApp } from '../../bench/in-place/slow-app.ts'
 import { addWorkload, applyAndWait, space } from '../../bench/in-place/workload.ts'
 import { exitCodes } from '../../src/base/errors.ts'
+import { originFile } from '../../src/cluster/take-over/origin.ts'
 import { find, type Lab, list, power } from '../../src/lab/lab.ts'
 import { deployment, namespace } from '../../src/lab/scenarios/manifests.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
@@ -50,6 +51,26 @@ async function loseMachine(): Promise<string> {
   await expect.poll(() => kubectl(lab, 'get --raw /readyz'), patiently).toBe('ok')
   return oneLine(await operator.must('init', lab.nodes[0].address))
 }
+
+test("the folder is lost in the trial, a server's note is hostile, and another machine rolls back", async () => {
+  await until('run', 'trial')
+  await loseMachine()
+  const note = await onNode(lab, 's1', `cat ${originFile}`)
+  const plant = (more: object) =>
+    lab.exec('s1', ['tee', originFile], { stdin: JSON.stringify({ ...JSON.parse(note), ...more }) })
+  const command = '$(touch /tmp/cni-migrate-planted)'
+  await plant({ lackedImages: [command] })
+  const refused = await operator.migrate(['rollback', '--yes'])
+  expect([refused.code, oneLine(refused.said)]).toEqual([2, expect.stringContaining('was not written by migrate')])
+
+  await plant({ runId: command, cniFiles: [...JSON.parse(note).cniFiles, command], script: command })
+  await expectUnnoticed(lab, 'The rollback of a trial', () => operator.must('rollback', '--yes'))
+  for (const { name } of lab.nodes)
+    expect([await traces(lab, name), await onNode(lab, name, 'ls /tmp | grep planted || :')]).toEqual(['', ''])
+  expect(existsSync('/tmp/cni-migrate-planted')).toBe(false)
+  rmSync(join(operator.home, 'inventory.yaml'))
+  await operator.init({ podCidr: 'keep' })
+})
 
 test('a node that joins in the trial is named at once, and brought along with its pod', async () => {
   await until('run', 'trial')
