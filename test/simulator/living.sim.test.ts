@@ -163,7 +163,7 @@ test('one that joins when the servers run without flannel needs nothing', async 
 function lifeOf(simulation: Simulation, random: RandomState) {
   const { state } = simulation
   const someNode = () => state.nodes[oneOf(random, ['s1', 'a1'])]
-  /** Starts a pod, and ends the one before it once that runs. */
+  /** Starts a pod, and ends an earlier one that runs. */
   const replace = (prefix: string, labels: Record<string, string>) => {
     const old = state.pods.find(
       (one) => one.name.startsWith(prefix) && one.ready && kubeletLives(state.nodes[one.node]),
