@@ -24,7 +24,7 @@ const entriesOf = (operator: Operator) =>
     .split('\n')
     .map((line) => entrySchema.parse(JSON.parse(line)))
 
-/** Whether the run that is going on has come to this checkpoint. Its journal may end in half a line. */
+/** Whether the current run has passed this checkpoint. The last line of its journal may be incomplete. */
 export function hasPassed(operator: Operator, stepId: string): boolean {
   const file = join(operator.newestRun() ?? operator.home, 'journal.jsonl')
   const lines = existsSync(file) ? readFileSync(file, 'utf8').split('\n').slice(0, -1) : []
