@@ -102,12 +102,9 @@ async function payloadOnWire({ backend, endTap }: Start): Promise<Judged> {
 }
 
 export function partsFrom(start: Start): PlannedPart[] {
-  const { lab, backend, operator, plan, steps, flannel } = start
+  const { lab, operator, plan, steps, flannel } = start
   const until = (step: string) => operator.ends(exitCodes.stopped, ['resume', '--until', step, '--yes'])
-  const unnoticed =
-    (work: () => Promise<unknown>, newPodsWait = false) =>
-    () =>
-      probed(lab, work, (figures) => noticed(figures, newPodsWait))
+  const unnoticed = (work: () => Promise<unknown>) => () => probed(lab, work, noticed)
   const matrix = (stop: string, words: string) => async () =>
     asOnFlannel(flannel, await recordings(lab, operator, stop), words)
   const restarts = restartsOf(steps)
@@ -161,7 +158,7 @@ export function partsFrom(start: Start): PlannedPart[] {
       id: 'commit',
       title: 'the commit',
       stages: ['move'],
-      checks: [unnoticed(() => until('move'), backend === 'host-gw'), leftovers(lab, ofFlannel), matrix('move', plan)],
+      checks: [unnoticed(() => until('move')), leftovers(lab, ofFlannel), matrix('move', plan)],
     },
     ...restarts.map(stagePart),
     {

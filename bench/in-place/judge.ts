@@ -48,11 +48,8 @@ const newPodProblems = (newcomers: readonly Newcomer[], mayWait: (pod: Newcomer)
     ...(isProven(pod) || mayWait(pod) ? [] : [`the new pod ${pod.name} of ${pod.runningAt} never worked`]),
   ])
 
-/**
- * For the move in place and its switches: nobody notices them.
- * @param newPodsWait the plan says that policies refuse pods that start while K3s restarts. The last ones must work
- */
-export function noticed(figures: Figures, newPodsWait = false): string[] {
+/** For the move in place and its switches: nobody notices them. */
+export function noticed(figures: Figures): string[] {
   const { held, newcomers } = figures
   const limitMs = switchGapMs + controlGapMs(figures)
   return [
@@ -62,7 +59,7 @@ export function noticed(figures: Figures, newPodsWait = false): string[] {
     ...held.flatMap(({ name, longestStall: { ms, at } }) =>
       ms > limitMs ? `an open connection stalled for ${ms} ms at ${at}: ${name}` : [],
     ),
-    ...newPodProblems(newcomers, (pod) => newPodsWait && newcomers.slice(0, -4).includes(pod)),
+    ...newPodProblems(newcomers, () => false),
     ...podsDisturbed(figures),
   ]
 }

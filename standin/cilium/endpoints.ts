@@ -70,6 +70,8 @@ export class Endpoints {
   all: Endpoint[] = []
   /** By endpoint: what its policy map was last given. */
   verdicts = new Map<number, Verdict>()
+  /** By address: the identity that the ipcache was last given. */
+  identities = new Map<string, number>()
   readonly allocated = new Set<string>()
   enforcement: Enforcement
   readonly node: OwnNode
@@ -150,6 +152,7 @@ export class Endpoints {
       this.saved = state
       await this.write(entries)
       this.verdicts = verdicts
+      this.identities = new Map(pods.map(({ address, identity }) => [`${address}/32`, identity]))
       this.cluster.onEndpoints()
     })
   }

@@ -63,7 +63,14 @@ async function answer(endpoints: Endpoints, mtus: Mtus, method: string, url: URL
     return url.searchParams.get('pool') === 'default'
       ? ipam(endpoints, method, id)
       : [500, `unable to restore IP ${id}: pool name must be provided`]
+  if (kind === 'ip') {
+    const identity = endpoints.identities.get(url.searchParams.get('cidr') ?? '')
+    return identity === undefined ? [404] : [200, [{ identity }]]
+  }
+  if (kind === 'identity')
+    return [...endpoints.identities.values()].includes(Number(id)) ? [200, { id: Number(id) }] : [404]
   if (kind !== 'endpoint') return [404, `path ${url.pathname} was not found`]
+  if (id === undefined) return [200, endpoints.all.map((one) => described(endpoints, one))]
   if (method === 'PUT') return await create(endpoints, body)
   const endpoint = endpoints.all.find((one) => `cni-attachment-id:${attachmentOf(one)}` === id)
   if (endpoint === undefined) return [404]

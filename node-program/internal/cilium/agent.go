@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"time"
 )
 
@@ -80,6 +81,32 @@ func IsUnidentified(sandbox string) (bool, error) {
 	}
 	_, said, err := call(http.MethodGet, endpointOf(sandbox), nil)
 	return json.Unmarshal(said, &endpoint) == nil && endpoint.Status.Identity.ID == initIdentity, err
+}
+
+func read(path string, into any) bool {
+	status, said, _ := call(http.MethodGet, path, nil)
+	return status == http.StatusOK && json.Unmarshal(said, into) == nil
+}
+
+// IsBuilt tells whether the kernel does what the agent knows. After its start, the programs of the agent before it still run.
+func IsBuilt() bool {
+	type endpoint struct{ Status struct{ State string } }
+	var all []endpoint
+	return read("/endpoint", &all) && !slices.ContainsFunc(all, func(one endpoint) bool {
+		return slices.Contains([]string{"restoring", "waiting-to-regenerate", "regenerating"}, one.Status.State)
+	})
+}
+
+// IdentityAt is 0 until the agent knows whose the address is, and the labels of that identity.
+func IdentityAt(address netip.Addr) int {
+	var entries []struct{ Identity int }
+	if !read("/ip?cidr="+url.QueryEscape(netip.PrefixFrom(address, address.BitLen()).String()), &entries) || len(entries) != 1 {
+		return 0
+	}
+	if identity := entries[0].Identity; identity != initIdentity && read(fmt.Sprint("/identity/", identity), &struct{}{}) {
+		return identity
+	}
+	return 0
 }
 
 // ForgetEndpoint frees the address too. An agent that is down forgets the endpoint when it starts and misses the interface.

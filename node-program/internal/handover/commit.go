@@ -13,18 +13,6 @@ import (
 	"cni-migrate/node-program/internal/store"
 )
 
-// Where containerd looks for plugins once K3s runs without flannel. Cilium's configuration names ours until its final values.
-const (
-	ciliumsPlugins  = "/opt/cni/bin"
-	ciliumsConflist = "/etc/cni/net.d/05-cilium.conflist"
-)
-
-func plugInBehindCilium() error { return store.Link(pluginIn(ciliumsPlugins), current) }
-
-func unplugBehindCilium() error {
-	return store.Remove(pluginIn(ciliumsPlugins), store.Fresh(pluginIn(ciliumsPlugins)))
-}
-
 // Commit keeps the node on Cilium from now on, because flannel may be gone.
 func (node *Node) Commit(nothing) (nothing, error) {
 	for _, file := range []string{ciliumsConflist, "/opt/cni/bin/cilium-cni", "/opt/cni/bin/loopback", "/opt/cni/bin/portmap"} {

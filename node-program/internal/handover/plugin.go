@@ -29,13 +29,14 @@ func (node *Node) Plugin() {
 	skel.PluginMainFuncs(skel.CNIFuncs{
 		Add: func(call *skel.CmdArgs) error {
 			if result, isBehind := behindCilium(call); isBehind {
-				waitForIdentity(call.ContainerID)
+				waitFor(call.ContainerID, result)
 				_, err := os.Stdout.Write(result)
 				return err
 			}
 			return node.addPod(call)
 		},
 		Del: func(call *skel.CmdArgs) error {
+			warn(store.Remove(filepath.Join(held, call.ContainerID)))
 			if _, isBehind := behindCilium(call); isBehind {
 				return nil
 			}
@@ -62,18 +63,11 @@ func behindCilium(call *skel.CmdArgs) (result json.RawMessage, isBehind bool) {
 	return given.PrevResult, isBehind
 }
 
-// After K3s has restarted, the agent may watch the API again only 60 s later (client-go's reflector). A pod that starts
-// meanwhile passes the kubelet's probes, and all its clients are dropped. The commit may also restart that agent.
-// A static pod may never be in the API, so it starts anyway, in half the time that the kubelet allows.
-func waitForIdentity(sandbox string) {
-	limit := time.Now().Add(2 * time.Minute)
-	for isWaiting := false; store.Network() == orders.Cilium && time.Now().Before(limit); time.Sleep(250 * time.Millisecond) {
-		if isUnidentified, silent := cilium.IsUnidentified(sandbox); silent == nil {
-			isWaiting = isUnidentified
-		}
-		if !isWaiting {
-			return
-		}
+// It starts all the same if the wait can't be noted.
+func waitFor(sandbox string, given json.RawMessage) {
+	var result pods.Result
+	if json.Unmarshal(given, &result) == nil && len(result.Addresses()) > 0 {
+		warn(waitUntilKnown(sandbox, result.Addresses()[0]))
 	}
 }
 
@@ -115,10 +109,14 @@ func (node *Node) addPod(call *skel.CmdArgs) error {
 			return err
 		}
 		if store.Exists(store.Conflist) {
-			if err := node.join(call, result); err != nil {
+			pod, err := podOf(call, result)
+			if err == nil {
+				err = node.join(pod)
+			}
+			if err != nil {
 				return tryAgain(err)
 			}
-			waitForIdentity(call.ContainerID)
+			warn(waitUntilKnown(pod.ID, pod.Addresses[0]))
 		}
 		return result.Print()
 	})
@@ -144,11 +142,7 @@ func podOf(call *skel.CmdArgs, result types.Result) (pods.Pod, error) {
 }
 
 // While flannel carries the pods, they start without the agent too. They are adopted before the switch.
-func (node *Node) join(call *skel.CmdArgs, result types.Result) error {
-	pod, err := podOf(call, result)
-	if err != nil {
-		return err
-	}
+func (node *Node) join(pod pods.Pod) error {
 	mtus, unadopted := cilium.ReadMTUs()
 	if unadopted == nil {
 		unadopted = pod.Adopt(node.settings, mtus, true)

@@ -27,6 +27,8 @@ type Handover interface {
 	Renew(Renew) (Nothing, error)
 	Commit(Nothing) (Nothing, error)
 	Uncommit(Nothing) (Nothing, error)
+	Hold(Hold) (HoldAnswer, error)
+	Identify(Identify) (IdentifyAnswer, error)
 }
 
 // OfHandover finds them by their names.
@@ -48,6 +50,8 @@ func OfHandover(node Handover) Handlers {
 		"renew":       handle(node.Renew),
 		"commit":      handle(node.Commit),
 		"uncommit":    handle(node.Uncommit),
+		"hold":        handle(node.Hold),
+		"identify":    handle(node.Identify),
 	}
 }
 
@@ -242,6 +246,24 @@ type ProposeAnswer struct {
 type Renew struct {
 	Network Network `json:"network"`
 	ForMs   int     `json:"forMs"`
+}
+
+type Hold struct {
+	ForMs    int          `json:"forMs"`
+	Released []netip.Addr `json:"released"`
+}
+
+type HoldAnswer struct {
+	Waiting []netip.Addr `json:"waiting"`
+}
+
+type Identify struct {
+	Addresses []netip.Addr `json:"addresses"`
+}
+
+type IdentifyAnswer struct {
+	IsBuilt    bool  `json:"isBuilt"`
+	Identities []int `json:"identities"`
 }
 
 type Target struct {

@@ -42,6 +42,8 @@ export const kubeSchema = z.object({
       /** Status of the condition EtcdIsVoter; null: the node does not have it. */
       etcdVoter: z.string().nullable(),
       kubeletVersion: z.string(),
+      /** Such as containerd://2.1.5-k3s1. Absent in facts of an older version. */
+      runtime: z.string().exactOptional(),
       /** How many pods the kubelet accepts: 110, or its `max-pods`. Absent in facts of an older version. */
       mostPods: z.number().exactOptional(),
     }),

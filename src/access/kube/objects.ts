@@ -76,7 +76,11 @@ export const node = z.object({
   status: z.object({
     conditions,
     addresses: list(z.object({ type: z.string(), address: z.string() })),
-    nodeInfo: z.object({ kubeletVersion: z.string(), kernelVersion: z.string().nullish() }),
+    nodeInfo: z.object({
+      kubeletVersion: z.string(),
+      kernelVersion: z.string().nullish(),
+      containerRuntimeVersion: z.string().nullish(),
+    }),
     capacity: z.object({ pods: z.string().nullish() }).nullish(),
   }),
 })
@@ -235,6 +239,7 @@ export function nodeFacts(
   own: z.infer<typeof lease> | undefined,
 ): KubeFacts['nodes'][number] {
   const ready = one.status.conditions.find((condition) => condition.type === 'Ready')
+  const runtime = one.status.nodeInfo.containerRuntimeVersion
   const mostPods = countOf(one.status.capacity?.pods)
   const internal = one.status.addresses.filter(({ type }) => type === 'InternalIP').map(({ address }) => address)
   const [internalIp6, podCidr6] = [ipv6Among(internal), one.spec.podCIDRs.slice(1).find((cidr) => cidr.includes(':'))]
@@ -252,6 +257,7 @@ export function nodeFacts(
     annotations: one.metadata.annotations,
     etcdVoter: one.status.conditions.find((condition) => condition.type === 'EtcdIsVoter')?.status ?? null,
     kubeletVersion: one.status.nodeInfo.kubeletVersion,
+    ...(runtime && { runtime }),
     ...(mostPods === null ? {} : { mostPods }),
   }
 }

@@ -96,10 +96,6 @@ function directRouting(facts: Facts): Finding[] {
       "Cilium masquerades nothing between nodes. Nodes and policies then see the true client of what another node passes on, and of a pod's own packets",
       "allow the pod range in the nodes' firewalls",
     ),
-    here.warns(
-      'without a tunnel, other nodes learn of a new pod only from the API. While K3s or their agent restarts, their policies refuse it',
-      'if such a pod must not wait for half a minute, hold your deployments during the commit',
-    ),
     ...(local.length === 0
       ? []
       : [

@@ -43,6 +43,8 @@ const packet = z
   .object({ name: z.string(), by: address.exactOptional(), frame: z.base64().meta({ go: '[]byte' }) })
   .meta({ go: 'Packet' })
 
+const held = z.array(z.ipv4().meta({ go: 'netip.Addr' }))
+
 const plain = order(nothing, nothing)
 
 /** Each is safe to repeat. Times are the node's uptime, because a wall clock can be set. */
@@ -84,6 +86,10 @@ export const orders = {
   renew: order(z.object({ network, forMs: ms }), nothing),
   commit: plain,
   uncommit: plain,
+  /** For `forMs` from now, a new pod waits until an order has released its address. */
+  hold: order(z.object({ forMs: ms, released: held }), z.object({ waiting: held })),
+  /** `isBuilt`: the kernel does what the agent knows. An identity is 0 until then, and for an address that it does not know. */
+  identify: order(z.object({ addresses: held }), z.object({ isBuilt: z.boolean(), identities: z.array(z.int()) })),
 }
 
 export type OrderName = keyof typeof orders

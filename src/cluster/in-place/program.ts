@@ -12,7 +12,7 @@ const runProgram = withDigests(shellFile(import.meta.url, './run-program.sh'))
 const hasNoKeeper = 96
 
 /** They do not wait for the node's other commands. */
-const ofSwitch: readonly OrderName[] = ['clock', 'measure', 'propose', 'renew', 'ask']
+const urgent: readonly OrderName[] = ['clock', 'measure', 'propose', 'renew', 'ask', 'hold', 'identify']
 /** A node without a keeper is as these would leave it. */
 const undoing: readonly OrderName[] = ['stand-down', 'release', 'uncommit']
 
@@ -24,7 +24,7 @@ export const orderCommand = <Name extends OrderName>(name: Name, given: Given<Na
   ...scriptWithInput('handover', runProgram, [name], orderText(given)),
   mode: 'write',
   needsProgram: true,
-  isUrgent: ofSwitch.includes(name),
+  isUrgent: urgent.includes(name),
 })
 
 /** @throws CommandFailedError with what the program says of a failure */

@@ -14,6 +14,7 @@ import { committed } from './committed.ts'
 import { decisionGone, decisionMade } from './decision.ts'
 import { layoutOf } from './layout.ts'
 import { movedPodsAlike, podsMended } from './moved-pods.ts'
+import { newPodsHeld } from './new-pods.ts'
 import { holdMs, nodesQuick } from './pace.ts'
 import { policyMapsAgree } from './policy-proof.ts'
 import { allOnCilium, endpointsReady, keepersWork, tunnelsCarry } from './proof.ts'
@@ -51,6 +52,7 @@ export const handoverSteps = {
         ...nodesQuick(facts),
         podsAdoptable(facts),
         ...addressesInReach(facts),
+        ...newPodsHeld(facts),
       ],
     }),
 

@@ -9,6 +9,7 @@ import { ciliumRollback, formerCniAbsent } from '../cleanup/cilium.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelRuns } from '../flannel/flags.ts'
 import { cniPortmap, cniSeeded } from '../host/cni-files.ts'
+import { holdingNewPods } from '../in-place/new-pods.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { ciliumNodeConfig } from '../pod-restart/node-config.ts'
 import { imagesPresent } from '../pods/images-present.ts'
@@ -194,14 +195,17 @@ export const installSteps = {
 
   /** After a move in place, in which policies were enforced from the start. */
   'cilium-alone': ({ inventory }) =>
-    guardedAgents({
-      ...onCluster,
-      title: 'Give Cilium its final values, without what it needed beside flannel',
-      why: 'It is then as if the cluster had been built with it, also for nodes that join later.',
-      operation: ciliumAt(inventory, 'enforcing'),
-      risk: 'its agents restart one after the other. Their pods stay connected, and policies stay enforced',
-      ...agentsInTurn(inventory),
-    }),
+    holdingNewPods(
+      guardedAgents({
+        ...onCluster,
+        title: 'Give Cilium its final values, without what it needed beside flannel',
+        why: 'It is then as if the cluster had been built with it, also for nodes that join later.',
+        operation: ciliumAt(inventory, 'enforcing'),
+        risk: 'its agents restart one after the other. Their pods stay connected, and policies stay enforced',
+        ...agentsInTurn(inventory),
+      }),
+      'agents',
+    ),
 
   /** Only after a move node by node, in which Cilium used K3s' own CNI directories. */
   'former-cni': {

@@ -4,6 +4,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { membersUp } from '../datastore/health.ts'
 import type { Facts } from '../facts/facts.ts'
 import { withoutFlannel } from '../flannel/flags.ts'
+import { holdingNewPods } from '../in-place/new-pods.ts'
 import { k3sFlags } from '../k3s/flags.ts'
 import { kubeProxyRuns, serviceLbRuns, withoutKubeProxy, withoutServiceLb } from '../k3s/service-flags.ts'
 import { type PlanningContext, policies, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
@@ -130,6 +131,11 @@ const restartAgents =
     availability: membersUp((count) => `${count} of ${count}`),
   })
 
+const holding =
+  <Step extends ChangeBody>(step: (context: PlanningContext) => Step) =>
+  (context: PlanningContext): Step =>
+    holdingNewPods(step(context), 'K3s')
+
 const exposureIfClosed =
   'no policy protects pods that start on a node before it moves. Pods of a node that is moving are open to each other for some seconds. The rules that kube-router left protect all other pods'
 
@@ -170,11 +176,11 @@ export const rollingSteps = {
   'flannel-off-servers': restartServers(flannelOff),
   'flannel-off-agents': restartAgents(flannelOff),
 
-  'commit-agents-back': restartOnRollback(commit, 'agent'),
-  'commit-servers-back': restartOnRollback(commit, 'server'),
+  'commit-agents-back': holding(restartOnRollback(commit, 'agent')),
+  'commit-servers-back': holding(restartOnRollback(commit, 'server')),
   'commit-flags': setFlags(commit),
-  'commit-servers': restartServers(commit),
-  'commit-agents': restartAgents(commit),
+  'commit-servers': holding(restartServers(commit)),
+  'commit-agents': holding(restartAgents(commit)),
 
   'kube-proxy-off-kept': { ...keepServices, when: kubeProxyRuns },
   'kube-proxy-off-released': { ...releaseServices, when: kubeProxyRuns },

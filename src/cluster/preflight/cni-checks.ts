@@ -1,3 +1,4 @@
+import { posix } from 'node:path'
 import { z } from 'zod'
 import { parseJson } from '../../base/nesting.ts'
 import type { Finding } from '../../engine/model.ts'
@@ -41,7 +42,9 @@ function pluginsIn(text: string): string[] | null {
 /** Configurations in a folder, in the order in which containerd reads them: the first one decides. */
 const configurationsIn = ({ files }: CniFacts, folder: string) =>
   Object.values(files)
-    .filter(({ path, type }) => type !== 'dir' && path.startsWith(`${folder}/`) && /\.(conf|conflist|json)$/.test(path))
+    .filter(
+      ({ path, type }) => type !== 'dir' && posix.dirname(path) === folder && /\.(conf|conflist|json)$/.test(path),
+    )
     .sort((a, b) => (a.path < b.path ? -1 : 1))
 
 /**

@@ -150,7 +150,12 @@ export async function loadNetworkList(confDir: string): Promise<NetworkList | nu
   for (const name of names) {
     const source = await readIfThere(join(confDir, name))
     const list = source === null ? null : parseNetworkList(source, name.endsWith('.conflist'))
-    if (list !== null) return list
+    if (list === null) continue
+    const folder = join(confDir, list.name)
+    // As containerd does from 2.1 on.
+    for (const file of (await readdir(folder).catch(() => [])).filter((one) => one.endsWith('.conf')).sort())
+      list.plugins.push(...JSON.parse(`[${(await readIfThere(join(folder, file))) ?? ''}]`))
+    return list
   }
   return null
 }

@@ -201,6 +201,9 @@ const commands: { [Name in Exclude<OrderName, 'look'>]: Command<Name> } = {
   renew: order(locked(renew)),
   commit: order(commit),
   uncommit,
+  // No simulated pod waits in its start. The program's own tests run that.
+  hold: order(() => answer({ waiting: [] })),
+  identify: (state, node) => answer({ isBuilt: state.cilium.agents[node.name]?.ready === true, identities: [] }),
 }
 
 function carryOut(state: ClusterState, node: NodeState, name: string, input: string): Ended {
