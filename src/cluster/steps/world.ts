@@ -56,8 +56,8 @@ export interface OutageProbe {
    * @param moving a node whose pods may have moved since the facts were read
    */
   follow(runId: string, facts: Facts, moving?: string): Promise<void>
-  /** Stops it, saves its results in the run's folder, and removes its files from the nodes. */
-  stop(runId: string): Promise<void>
+  /** Stops it, saves its results in the run's folder, and removes its files from the nodes. `facts` tell which pods are gone. */
+  stop(runId: string, facts: Facts): Promise<void>
 }
 
 /** The operator's copies of what is changed or removed: `runs/<id>/backups/<target>/<name>`, mode 0600. */

@@ -14,6 +14,7 @@ import { pathsToFollow } from '../../cluster/probes/traffic-paths.ts'
 import { mustAnswer, type World } from '../../cluster/steps/world.ts'
 import type { Clock, Operation } from '../../engine/model.ts'
 import { type Attachments, readAttachments, withAttachments } from './attachments.ts'
+import { withoutReplaced } from './replaced.ts'
 
 type ProbingChange = { running: boolean }
 
@@ -33,7 +34,7 @@ export const measuring: Operation<Facts, World, { running: boolean }, ProbingCha
       : 'stop trying connections and save the results',
   }),
   async apply(world, _target, change, task) {
-    if (!change.running) return await world.probe.stop(task.runId)
+    if (!change.running) return await world.probe.stop(task.runId, await world.look(['kube']))
     const facts = await world.look(['kube', 'sandboxes'])
     mustAnswer(facts.kube)
     await world.probe.start(task.runId, facts)
@@ -42,7 +43,7 @@ export const measuring: Operation<Facts, World, { running: boolean }, ProbingCha
   undo: {
     how: 'stop a running probe and remove it from the nodes; start a stopped one again, to measure the rollback',
     async run(world, _target, change, task) {
-      if (change.running) return await world.probe.stop(task.runId)
+      if (change.running) return await world.probe.stop(task.runId, await world.look(['kube']))
       try {
         await world.probe.start(task.runId, await world.look(['kube', 'sandboxes']))
       } catch (error) {
@@ -160,11 +161,14 @@ export function outageProbe(options: OutageProbeOptions) {
      * Stops the probe on all nodes, saves its results in the run's folder, and removes it from the nodes. Can be repeated.
      * @throws FailedError if a node could not be reached, after the others are done
      */
-    async stop(runId: string): Promise<void> {
+    async stop(runId: string, { kube }: Facts): Promise<void> {
       await mkdir(folder(runId), { recursive: true, mode: 0o700 })
       const results = await Promise.allSettled(
         nodes.names.map(async (name) => {
-          await collectProbe(nodes.get(name), runId, resultsFile(runId, name))
+          const file = resultsFile(runId, name)
+          await collectProbe(nodes.get(name), runId, file)
+          const text = kube.reachable ? await unlessMissing(readFile(file, 'utf8')) : null
+          if (text !== null) await writeWhole(file, withoutReplaced(text, kube))
           await forgetProbe(nodes.get(name), runId)
         }),
       )
@@ -201,7 +205,11 @@ async function readPairs(path: string): Promise<Pair[] | null> {
 
 async function savePairs(folder: string, path: string, pairs: readonly Pair[]): Promise<void> {
   await mkdir(folder, { recursive: true, mode: 0o700 })
-  await writeFile(`${path}.new`, JSON.stringify(pairs, null, 1), { mode: 0o600 })
+  await writeWhole(path, JSON.stringify(pairs, null, 1))
+}
+
+async function writeWhole(path: string, text: string): Promise<void> {
+  await writeFile(`${path}.new`, text, { mode: 0o600 })
   await rename(`${path}.new`, path)
 }
 

@@ -75,7 +75,7 @@ function ofPair(id: string, all: readonly Attempt[], failedBefore: boolean): Pai
   }
 }
 
-/** False: the source is being recreated, and its new network namespace is not known yet. Nothing was tried. */
+/** False: the source is being recreated, and its new network namespace is not known yet. Or the destination was deleted. */
 const isMeasured = ({ outcome }: Attempt): boolean => outcome !== 'no-netns'
 
 function outagesIn(all: readonly Attempt[]): Outage[] {
@@ -161,12 +161,12 @@ export interface PodOutage {
   isBack: boolean
 }
 
-/** Matches ids whose destination is a pod: `source>namespace/pod:port`. */
-const toPod = /^[^>]*>([^/:]+\/[^/:]+):\d+$/
+/** Of a pair whose destination is a pod: `source>namespace/pod:port`. */
+export const podCalledBy = (id: string): string | null => /^[^>]*>([^/:]+\/[^/:]+):\d+$/.exec(id)?.[1] ?? null
 
 /** The outage of each pod that is the destination of a pair, the longest first. Includes pods without an outage. */
 export function podOutages(pairs: readonly PairOutages[]): PodOutage[] {
-  const byPod = Map.groupBy(pairs, ({ id }) => toPod.exec(id)?.[1] ?? null)
+  const byPod = Map.groupBy(pairs, ({ id }) => podCalledBy(id))
   return [...byPod]
     .flatMap(([pod, list]) =>
       pod !== null && list.some(({ workedAtFirst }) => workedAtFirst) ? [ofPod(pod, list)] : [],

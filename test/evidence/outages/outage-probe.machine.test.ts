@@ -61,8 +61,8 @@ test('the probe of a run starts once, follows the pods, and leaves only its resu
   // After a resume, another process reads the pairs from the run's folder.
   now = factsWith([port])
   await outageProbe(options()).follow('r1', now)
-  await probe.stop('r1')
-  await probe.stop('r1')
+  await probe.stop('r1', factsWith([port]))
+  await probe.stop('r1', factsWith([port]))
   expect(existsSync(unit)).toBe(false)
   expect(await node.left()).toEqual([])
   const { attempts, broken } = await probe.attempts('r1')
@@ -89,7 +89,7 @@ test('a node that does not answer is left alone for a minute, then gets the new 
   nowMs += 60_000
   await probe.follow('r1', moved)
   expect(targets()).toContain('127.0.0.2')
-  await probe.stop('r1')
+  await probe.stop('r1', factsWith([port]))
 })
 
 test('a Service that was deleted in the trial is not probed in the commit, and one that lost its address is', async () => {
@@ -100,7 +100,7 @@ test('a Service that was deleted in the trial is not probed in the commit, and o
     await outageProbe(options()).start('r1', { ...facts, kube: { ...facts.kube, services } })
     const targets = join(node.varLib, 'cni-migrate/r1/probe/order')
     const text = existsSync(targets) ? readFileSync(targets, 'utf8') : ''
-    await outageProbe(options()).stop('r1')
+    await outageProbe(options()).stop('r1', factsWith([port]))
     return text
   }
   expect(await probed([{ ...service, addresses: ['127.0.0.1'] }])).toContain('load-balancer:127.0.0.1')
