@@ -90,6 +90,35 @@ describeOnNodes('pods that start and end during the handover', () => {
     expect(await n0.sh('ls /opt/cni/bin')).not.toContain('cni-migrate')
   })
 
+  test('in a hold, one starts when it is released or the hold has ended', async () => {
+    const { cluster, n0, n1 } = await twoPods()
+    await cluster.adopt()
+    await cluster.switchTo('cilium')
+    await cluster.tellAll('commit')
+    const hold = async (released = [], forMs = 600_000) => (await n0.tell('hold', { forMs, released })).waiting
+    async function expectHeld(name: string, release) {
+      await hold()
+      const starting = startPod(n0, name)
+      await eventually(() => hold()).toHaveLength(1)
+      const addresses = await hold(['10.42.0.250'])
+      const identities = await cluster.tellAll('identify', { addresses })
+      expect(identities).toEqual([[1000], [0]].map((identities) => ({ isBuilt: true, identities })))
+      const other = startPod(n1, `beside-${name}`).then((pod) => pod.end())
+      expect(await Promise.race([starting.then(() => 'started'), other.then(() => 'held')])).toBe('held')
+      await release(addresses)
+      expect([(await starting).address]).toEqual(addresses)
+      expect(await hold()).toEqual([])
+    }
+    await expectHeld('with-flannel', hold)
+    await cluster.onAll((node) => node.setFlannel(false))
+    await expectHeld('without-flannel', hold)
+    await expectHeld('left-alone', () => hold([], 0))
+    await n1.agent.stop()
+    expect(await n1.tell('identify', { addresses: [] })).toMatchObject({ isBuilt: false })
+    await cluster.standDown('cilium')
+    expect(await n0.sh('ls -A /etc/cni/net.d')).toBe('05-cilium.conflist\n')
+  })
+
   test('one that the agent refuses starts on flannel and holds the switch up, and does not start on Cilium', async () => {
     const { cluster, n0, here, there } = await twoPods()
     await cluster.adopt()

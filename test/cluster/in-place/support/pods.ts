@@ -13,7 +13,9 @@ const networkOf = (type: string, more = []) => ({
 
 function networkNow(node: TestNode) {
   const waits = lstatSync(node.path('/opt/cni/bin/cni-migrate'), { throwIfNoEntry: false })
-  if (!node.hasFlannel) return networkOf('cilium-cni', waits ? [waitingPlugin] : [])
+  const dropIn = node.path('/etc/cni/net.d/cbr0/cni-migrate.conf')
+  const added = existsSync(dropIn) ? [JSON.parse(readFileSync(dropIn, 'utf8'))] : []
+  if (!node.hasFlannel) return networkOf('cilium-cni', [...(waits ? [waitingPlugin] : []), ...added])
   const ours = node.path('/var/lib/rancher/k3s/agent/etc/cni/net.d/00-cni-migrate.conflist')
   return existsSync(ours) ? JSON.parse(readFileSync(ours, 'utf8')) : networkOf('flannel')
 }

@@ -20,6 +20,9 @@ const alike = (words: string) =>
 /** Agents that restart may keep old entries of policies, and these are then written again. The imitation's keep none. */
 const isRepairOfPolicies = (words: string) => words.startsWith('[apply-policies-again]')
 
+/** These go on beside a step's own commands, for as long as it takes. */
+const isOfHold = (words: string) => /^\[handover\] (hold|identify)/.test(words)
+
 /**
  * Nodes that write down what changes them, and how it ended. What is tried until it succeeds stands there once: how often
  * that is depends on how quick the nodes are.
@@ -44,7 +47,7 @@ export function recorded(nodes: Nodes): { nodes: Nodes; take: () => Commands } {
           async run(command) {
             const outcome = await node.run(command)
             const words = describeCommand(command)
-            if (command.mode === 'write' && !isRepairOfPolicies(words)) {
+            if (command.mode === 'write' && !isRepairOfPolicies(words) && !isOfHold(words)) {
               commands[name] ??= []
               const line = `${alike(words)}: ${codeOf(outcome)}`
               if (commands[name].at(-1) !== line) commands[name].push(line)
