@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"syscall"
 
+	"cni-migrate/node-program/internal/baseline"
 	"cni-migrate/node-program/internal/flows"
 	"cni-migrate/node-program/internal/handover"
 	"cni-migrate/node-program/internal/host"
@@ -54,7 +55,7 @@ func run() error {
 	if job, isJob := jobs[name]; isJob {
 		return job()
 	}
-	for _, handlers := range []orders.Handlers{orders.OfProbe(probe.Node{}), orders.OfFlows(flows.Node{}), orders.OfHost(host.Node{})} {
+	for _, handlers := range []orders.Handlers{orders.OfProbe(probe.Node{}), orders.OfFlows(flows.Node{}), orders.OfHost(host.Node{}), orders.OfBaseline(baseline.Node{})} {
 		if handlers[name] != nil {
 			return handlers.CarryOut(name, os.Stdin, os.Stdout)
 		}

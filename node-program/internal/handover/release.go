@@ -37,6 +37,7 @@ func (node *Node) Look(nothing) (answer orders.LookAnswer, err error) {
 	if filter := hostFilter(); filter != nil {
 		answer.FilterPriority = int(filter.Priority)
 	}
+	answer.Tunnels = node.tryTunnels()
 	return answer, nil
 }
 

@@ -17,8 +17,8 @@ import (
 	"cni-migrate/node-program/internal/store"
 )
 
-// The files of a guard's folder. src/cluster/guard/save.sh writes the last two.
-const savedFile, holdsAgent, hadCilium = "network", "holds-agent", "had-cilium"
+// The files of a guard's folder. src/cluster/guard/save.sh writes the last three.
+const savedFile, holdsAgent, hadCilium, savedSysctls = "network", "holds-agent", "had-cilium", "sysctls"
 
 // network is what a guard knows of a node. The first three are restored. By the others it tells what Cilium has added.
 type network struct {
@@ -80,6 +80,7 @@ func try(what string, err error) {
 
 // Restore prints `done: WHAT` or `failed: WHAT` for each change. Anything else stays as it is.
 func Restore() error {
+	restoreGuardedSysctls()
 	var saved network
 	if err := json.Unmarshal([]byte(store.Text(savedFile)), &saved); err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/google/nftables"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -89,4 +90,28 @@ func removeFiles(order orders.CiliumLeftovers) (err error) {
 		_ = unix.Rmdir(folder)
 	}
 	return err
+}
+
+// EmptyRawTable deletes the table that Cilium's first rule has made: iptables never deletes one. A kernel may lack nftables.
+func (Node) EmptyRawTable(nothing) (nothing, error) {
+	var conn nftables.Conn
+	tables, _ := conn.ListTables()
+	chains, unlisted := conn.ListChains()
+	for _, table := range tables {
+		isUsed := func(chain *nftables.Chain) bool {
+			if chain.Table.Name != table.Name || chain.Table.Family != table.Family {
+				return false
+			}
+			rules, err := conn.GetRules(table, chain)
+			isPlain := (chain.Name == "PREROUTING" || chain.Name == "OUTPUT") && chain.Policy != nil && *chain.Policy == nftables.ChainPolicyAccept
+			return err != nil || len(rules) > 0 || !isPlain
+		}
+		if table.Name != "raw" || table.Family != nftables.TableFamilyIPv4 && table.Family != nftables.TableFamilyIPv6 {
+			continue
+		}
+		if sets, err := conn.GetSets(table); unlisted == nil && err == nil && len(sets) == 0 && !slices.ContainsFunc(chains, isUsed) {
+			conn.DelTable(table)
+		}
+	}
+	return nothing{}, conn.Flush()
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/store"
 )
@@ -73,4 +74,9 @@ func (Node) FreeDevices(nothing) (nothing, error) {
 		}
 	}
 	return nothing{}, err
+}
+
+// ApplyPoliciesAgain runs to its end also if its connection is lost.
+func (Node) ApplyPoliciesAgain(nothing) (nothing, error) {
+	return nothing{}, cilium.WritePoliciesAgain()
 }

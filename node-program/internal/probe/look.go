@@ -2,14 +2,8 @@ package probe
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
-	"net"
-	"slices"
 	"time"
-
-	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/orders"
@@ -39,34 +33,6 @@ func (Node) WatchDrops(order orders.WatchDrops) (nothing, error) {
 // ReadDrops ends the monitor.
 func (Node) ReadDrops(order orders.ReadDrops) (orders.ReadDropsAnswer, error) {
 	return release[orders.ReadDropsAnswer](order.Token)
-}
-
-var routeKinds = map[int]string{
-	unix.RTN_UNICAST: "unicast", unix.RTN_LOCAL: "local", unix.RTN_BROADCAST: "broadcast", unix.RTN_ANYCAST: "anycast",
-	unix.RTN_MULTICAST: "multicast", unix.RTN_BLACKHOLE: "blackhole", unix.RTN_UNREACHABLE: "unreachable", unix.RTN_PROHIBIT: "prohibit",
-}
-
-// AskRoutes leaves out a namespace that is gone.
-func (Node) AskRoutes(order orders.AskRoutes) (answer orders.AskRoutesAnswer, _ error) {
-	answer.Routes = slices.Concat(together(order.Targets, func(target orders.Target) (kinds []orders.RouteKind) {
-		leave, err := enter(target.Netns)
-		if err != nil {
-			return nil
-		}
-		defer leave()
-		for range order.Times {
-			var errno unix.Errno
-			kind := ""
-			if routes, err := netlink.RouteGet(net.ParseIP(target.Address)); errors.As(err, &errno) {
-				kind = unix.ErrnoName(errno)
-			} else if len(routes) > 0 {
-				kind = routeKinds[routes[0].Type]
-			}
-			kinds = append(kinds, orders.RouteKind{ID: target.ID, Kind: cmp.Or(kind, "other")})
-		}
-		return kinds
-	})...)
-	return answer, nil
 }
 
 // ReadAttachments sends nothing else of a pod: its annotations may be secret.

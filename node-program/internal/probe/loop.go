@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"cni-migrate/node-program/internal/flows"
+	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/service"
 	"cni-migrate/node-program/internal/store"
@@ -43,6 +44,15 @@ func (Node) FollowTargets(order orders.FollowTargets) (nothing, error) {
 		}
 	}
 	return nothing{}, nil
+}
+
+// FinishProbe lets no new attempt begin, and waits for the others.
+func (Node) FinishProbe(order orders.FinishProbe) (nothing, error) {
+	err := os.WriteFile(filepath.Join(order.Folder, endFile), nil, 0o600)
+	for until := after(order.WithinMs); err == nil && time.Now().Before(until) && service.Unit(order.Unit+".service").IsActive(); {
+		time.Sleep(100 * time.Millisecond)
+	}
+	return nothing{}, kernel.Ignore(err, os.ErrNotExist)
 }
 
 // results gathers the attempts of a round for one write.

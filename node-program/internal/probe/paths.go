@@ -1,9 +1,7 @@
 package probe
 
 import (
-	"bytes"
 	"context"
-	"crypto/rand"
 	"io"
 	"maps"
 	"net"
@@ -12,10 +10,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"golang.org/x/net/icmp"
-	"golang.org/x/net/ipv4"
-	"golang.org/x/net/ipv6"
 
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
@@ -121,24 +115,10 @@ func (Node) TryPaths(order orders.TryPaths) (answer orders.TryPathsAnswer, _ err
 
 // ping asks once a second.
 func ping(to netip.Addr, until time.Time) string {
-	network, question, answer := "ip4:1", icmp.Type(ipv4.ICMPTypeEcho), byte(ipv4.ICMPTypeEchoReply)
-	if to.Is6() {
-		network, question, answer = "ip6:58", ipv6.ICMPTypeEchoRequest, byte(ipv6.ICMPTypeEchoReply)
-	}
-	socket, err := net.ListenPacket(network, "")
-	if err != nil {
+	if isAnswered, err := kernel.Ping(netip.Addr{}, to, 0, until); err != nil {
 		return "not-tried"
-	}
-	defer func() { _ = socket.Close() }()
-	mark, packet := []byte(rand.Text()), make([]byte, 128)
-	for number := 1; time.Now().Before(until); number++ {
-		echo, _ := (&icmp.Message{Type: question, Body: &icmp.Echo{ID: int(mark[0])<<8 | int(mark[1]), Seq: number, Data: mark}}).Marshal(nil)
-		_, _ = socket.WriteTo(echo, &net.IPAddr{IP: to.AsSlice()})
-		for err, length := socket.SetReadDeadline(after(1000)), 0; err == nil; {
-			if length, _, err = socket.ReadFrom(packet); err == nil && packet[0] == answer && bytes.HasSuffix(packet[:length], mark) {
-				return "open"
-			}
-		}
+	} else if isAnswered {
+		return "open"
 	}
 	return "timeout"
 }

@@ -21,6 +21,8 @@ import (
 //	ROUTER OWN_RANGE CLUSTER_RANGE of IPv6, if the cluster is dual-stack
 const Settings = Folder + "/settings"
 
+const peersFile = Folder + "/peers"
+
 func routesFile(network orders.Network) string { return Folder + "/routes-" + string(network) }
 
 // StandBy writes all that a keeper needs, and Settings last.
@@ -35,7 +37,7 @@ func StandBy(order orders.StandBy) error {
 	files := [][2]string{
 		{routesFile(orders.Flannel), routesText(order.FlannelRoutes)},
 		{routesFile(orders.Cilium), routesText(order.CiliumRoutes)},
-		{Folder + "/peers", strings.Join(peers, "\n")},
+		{peersFile, strings.Join(peers, "\n")},
 	}
 	if order.Tried != "" {
 		files = append(files, [2]string{Tried, order.Tried})
@@ -69,6 +71,17 @@ func settingsText(settings orders.Settings) string {
 
 // ReadSettings fails with fs.ErrNotExist on a node without a keeper.
 func ReadSettings() (orders.Settings, error) { return read(Settings, parseSettings) }
+
+// Peers are the nodes to which this one tries its tunnel.
+func Peers() (peers []orders.Peer) {
+	for line := range strings.Lines(Text(peersFile)) {
+		w := &words{left: strings.Fields(line)}
+		if peer := (orders.Peer{Router: next(w, netip.ParseAddr), Flannel: next(w, netip.ParseAddr)}); w.err == nil {
+			peers = append(peers, peer)
+		}
+	}
+	return peers
+}
 
 // Routes reads the routes that a network needs.
 func Routes(network orders.Network) ([]orders.Route, error) {

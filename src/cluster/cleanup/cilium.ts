@@ -1,6 +1,5 @@
-import { mustWrite, script } from '../../access/ssh/run.ts'
+import { mustWrite } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
-import { shellFile } from '../../base/shell-file.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import { type Facts, withNode } from '../facts/facts.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
@@ -37,8 +36,6 @@ export const ciliumFiles = [
   ]),
 ] as const
 
-const removeEmptyTable = shellFile(import.meta.url, './remove-empty-table.sh')
-
 /**
  * Removes everything that an uninstalled Cilium left on a node. Run it under a guard: it changes the node's network.
  * @param kept paths that are not Cilium's, or existed before it
@@ -51,7 +48,7 @@ async function cleanNode(world: World, target: string, kept: readonly string[], 
     return null
   })
   await purge(world, target, owners.cilium, task)
-  await mustWrite(world.nodes.get(target), script('empty-raw-table', removeEmptyTable, []), 30_000)
+  await askHost(world.nodes.get(target), 'empty-raw-table', {}, { mode: 'write', timeoutMs: 30_000 })
 }
 
 /** Longer than a sync of kube-router with thousands of rules. */

@@ -1,7 +1,6 @@
 /** The sysctls that Cilium changes get their former values in a rollback. */
-import { mustWrite, script } from '../../access/ssh/run.ts'
-import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../facts/facts.ts'
+import { askHost } from '../host/orders.ts'
 import { rollbackOnly } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { all, minutes } from '../steps/step.ts'
@@ -13,8 +12,6 @@ import { valueAt } from '../values/value-checks.ts'
  * An agent never takes a sysctl back. A guard and a rollback restore those that still have Cilium's value. Source:
  * Cilium 1.19.4 pkg/datapath/loader/base.go, pkg/datapath/linux/bandwidth/bandwidth.go, tools/sysctlfix/main.go.
  */
-
-const restoreScript = shellFile(import.meta.url, './restore-sysctls.sh')
 
 /** Which of those in sysctls.sh an agent sets. A run may last days, and what a person sets meanwhile must stay. */
 const groups: readonly [names: RegExp, isSetWith: (values: Values) => boolean][] = [
@@ -42,9 +39,9 @@ export function changedBy(before: Values | null, after: Values, saved: Sysctls):
 
 /** An agent that still has the new values would set them again. */
 export async function restoreSysctls(world: World, node: string, saved: Sysctls): Promise<void> {
-  const args = Object.entries(saved).map(([name, value]) => `${name} ${value}`)
-  if (args.length === 0) return
-  await mustWrite(world.nodes.get(node), script('restore-sysctls', restoreScript, args), 30_000)
+  const lines = Object.entries(saved).map(([name, value]) => `${name} ${value}`)
+  if (lines.length === 0) return
+  await askHost(world.nodes.get(node), 'restore-sysctls', { saved: lines }, { mode: 'write', timeoutMs: 30_000 })
 }
 
 /** It stands before the way back of the agents, so a rollback does this when they have their former values. */

@@ -7,7 +7,6 @@
 . ./section.sh
 . ../cilium/find-agent.sh
 . ../cilium/sysctl-file.sh
-. ../host/sysctls.sh
 . ../netfilter/restorer.sh
 . ../netfilter/whole-rules.sh
 set -u
@@ -21,12 +20,9 @@ if [ -e holds-agent ]; then
   find_agents | while read -r _ pid; do kill -s KILL "$pid" && echo "done: end Cilium's agent"; done
   # The file is kept: an agent that may start again does so without the init container that wrote it.
   [ -e had-sysctl-file ] || [ ! -e "$sysctl_file" ] || try "set $sysctl_file aside" mv "$sysctl_file" "$held_sysctl_file"
-  set --
-  while IFS= read -r saved; do set -- "$@" "$saved"; done < sysctls
-  restore_sysctls "$@"
 fi
 
-timeout 60 ./program guard-restore || echo 'failed: restore links, addresses, routes and rules'
+timeout 60 ./program guard-restore || echo 'failed: restore sysctls, links, addresses, routes and rules'
 
 # Where Cilium carried pods before, its chains stay.
 if [ -e holds-agent ] && [ ! -e had-cilium ]; then

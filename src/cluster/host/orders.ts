@@ -15,6 +15,12 @@ export const hostOrders = {
     z.object({ files: z.array(z.string()).readonly(), kept: z.array(z.string()).readonly() }),
     nothing,
   ),
+  /** Deletes the table `raw` of nftables if nothing is in it. */
+  'empty-raw-table': plain,
+  /** Each is `NAME VALUE`. Only one that still has Cilium's value is set. */
+  'restore-sysctls': order(z.object({ saved: z.array(z.string()) }), nothing),
+  /** Makes the agent write the policy maps of all pods again. That opens them for about two seconds. */
+  'apply-policies-again': plain,
   /** The copy of Cilium's direct routes that stands in while an agent starts. */
   'copy-routes': plain,
   'drop-copied-routes': plain,

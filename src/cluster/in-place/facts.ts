@@ -2,7 +2,7 @@ import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
 import { type Facts, withNode } from '../facts/facts.ts'
 import type { Family } from '../facts/family.ts'
-import { networks, orders } from './orders.ts'
+import { networks, orders, tunnelResult } from './orders.ts'
 
 export type Network = (typeof networks)[number]
 
@@ -23,8 +23,8 @@ export const handoverSchema = z
     adoptsPods: z.boolean(),
     /** The ports of flannel's bridge. */
     bridged: z.array(z.string()),
-    /** By another node's router address: whether a large packet arrives through Cilium's tunnel. `clear`: but not through its WireGuard. Only before the switch. */
-    tunnels: z.record(z.string(), z.enum(['passed', 'stuck', 'unknown', 'clear'])),
+    /** By another node's router address. Only before the switch. */
+    tunnels: z.record(z.string(), tunnelResult),
     /** Of Cilium's tc filter on cilium_host. Only before the switch. */
     filterPriority: z.int().exactOptional(),
     /** What the order try-release tried, each with its results. Absent until it has run. */
@@ -60,7 +60,9 @@ export const handoverFamily: Family<Handover | null> = {
       said.map((one) => one[2]),
     ])
     const [error] = all('error')
-    const { filterPriority } = orders.look.answer.parse(JSON.parse(word('look') || '{"filterPriority":0}'))
+    const { filterPriority, tunnels = [] } = orders.look.answer.parse(
+      JSON.parse(word('look') || '{"filterPriority":0}'),
+    )
     return handoverSchema.parse({
       keeperRuns: word('keeper') === 'active',
       ...(error && { error: errorOf(error) }),
@@ -69,7 +71,7 @@ export const handoverFamily: Family<Handover | null> = {
       committed: all('committed').length > 0,
       adoptsPods: all('plugin').length > 0,
       bridged: all('bridged').map(([, link]) => link),
-      tunnels: Object.fromEntries(all('tunnel').map(([, peer, result]) => [peer, result])),
+      tunnels: Object.fromEntries(tunnels.map(({ peer, result }) => [peer, result])),
       ...(filterPriority > 0 && { filterPriority }),
       ...(tried.length > 0 ? { tried: Object.fromEntries(tried) } : {}),
     })

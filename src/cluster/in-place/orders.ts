@@ -38,6 +38,9 @@ const settings = z
 
 /** The node's own pings try the tunnel to `router`. `flannel` shows whether that node answers pings at all. */
 const peer = z.object({ router: address, flannel: address }).meta({ go: 'Peer' })
+/** Whether a large packet arrives through Cilium's tunnel. `clear`: but not through its WireGuard. */
+export const tunnelResult = z.enum(['passed', 'stuck', 'unknown', 'clear'])
+const tunnel = z.object({ peer: address, result: tunnelResult }).meta({ go: 'Tunnel' })
 /** `by`: the address of the pod whose program gets the frame. Absent: the node's program. */
 const packet = z
   .object({ name: z.string(), by: address.exactOptional(), frame: z.base64().meta({ go: '[]byte' }) })
@@ -75,8 +78,8 @@ export const orders = {
     z.object({ apiService: z.string().meta({ go: 'netip.AddrPort' }), packets: z.array(packet) }),
     nothing,
   ),
-  /** For read-handover.sh. 0: Cilium has no tc filter on cilium_host. */
-  look: order(nothing, z.object({ filterPriority: z.int() })),
+  /** For read-handover.sh. 0: Cilium has no tc filter on cilium_host. Up to 0.15.0 it tried no tunnel. */
+  look: order(nothing, z.object({ filterPriority: z.int(), tunnels: z.array(tunnel).exactOptional() })),
   'get-ready': plain,
   clock: order(nothing, z.object({ uptimeMs: ms })),
   /** Tries what comes before a switch. `aheadMs`: how long before the moment the node must begin. */

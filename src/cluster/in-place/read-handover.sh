@@ -16,25 +16,5 @@ handover_state() (
   for port in /sys/class/net/cni0/brif/*; do [ ! -e "$port" ] || echo "bridged ${port##*/}"; done
   [ -e /sys/class/net/cilium_host ] && [ "$(line_of "$live/network")" = flannel ] || exit 0
   [ ! -x "$programs/current" ] || echo "look $(echo '{}' | "$programs/current" look)"
-  [ -e /sys/class/net/cilium_vxlan ] || exit 0
-  { read -r router _ cilium_mtu _; read -r _ least_mtu _ tunnel_port; } < "$folder/settings"
-  # An earlier release wrote only the first line.
-  cilium_mtu=${least_mtu:-$cilium_mtu}
-  # A packet as large as a pod's, through Cilium's tunnel to another node's router (layout.ts has the route).
-  # One to its address on flannel shows whether that node answers pings.
-  read_encrypted() { encrypted=$(line_of /sys/class/net/cilium_wg0/statistics/tx_bytes); }
-  read_encrypted
-  before=${encrypted:-0}
-  answers() { ping -c 1 -W 1 "$@" >/dev/null 2>&1; }
-  while read -r peer flannel_peer; do
-    [ -n "$peer" ] || continue
-    if answers -I "$router" -s $((cilium_mtu - 28)) "$peer"; then
-      read_encrypted
-      if [ -z "$tunnel_port" ] || [ "${encrypted:-0}" -ge $((before + cilium_mtu)) ]; then echo "tunnel $peer passed"; else echo "tunnel $peer clear"; fi
-    elif answers "$flannel_peer"; then echo "tunnel $peer stuck"
-    else echo "tunnel $peer unknown"
-    fi &
-  done < "$folder/peers"
-  wait
 )
 emit handover.state handover_state

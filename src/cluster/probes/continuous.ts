@@ -7,7 +7,6 @@ import { shellFile } from '../../base/shell-file.ts'
 import { askProbe } from './orders.ts'
 import type { Target } from './pairs.ts'
 
-const finishScript = shellFile(import.meta.url, './finish-probe.sh')
 const stopScript = shellFile(import.meta.url, './stop-probe.sh')
 const forgetScript = shellFile(import.meta.url, './forget-probe.sh')
 const latestScript = shellFile(import.meta.url, './latest-attempts.sh')
@@ -56,9 +55,8 @@ export async function probeContinuously(
  * attempts would be missing, and those are the ones that fail.
  */
 export async function finishProbe(node: Node, run: string, { intervalMs, attemptMs }: Pace): Promise<void> {
-  const longestMs = intervalMs + attemptMs + 1000
-  const args = [probeFolder(run), unitOf(run), String(Math.ceil(longestMs / 100))]
-  await mustWrite(node, script('finish-probe', finishScript, args), longestMs + timeoutMs)
+  const order = { folder: probeFolder(run), unit: unitOf(run), withinMs: intervalMs + attemptMs + 1000 }
+  await askProbe(node, 'finish-probe', order, { mode: 'write', timeoutMs: order.withinMs + timeoutMs })
 }
 
 /** Stops the probe on a node. Its results stay there. Returns whether there are any. Can be repeated. */

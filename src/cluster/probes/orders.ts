@@ -35,6 +35,23 @@ const path = z.object({ id: z.int(), protocol: z.string(), address, port: z.int(
 const sink = z.object({ netns: z.string(), marks: z.array(z.string()) }).meta({ go: 'Sink' })
 const datagram = z.object({ mark: z.string(), bytes: z.int() }).meta({ go: 'Datagram' })
 
+const texts = z.array(z.string().max(300)).max(100)
+const count = z.int().min(0)
+const podNetwork = z
+  .object({
+    exists: z.boolean(),
+    /** `kind`: the kernel's own, or the name of its error. */
+    routes: z.array(z.object({ destination: z.string(), kind: z.string().max(40) }).meta({ go: 'RouteKind' })),
+    neighbours: z.array(z.object({ address: z.string(), state: z.string() }).meta({ go: 'Neighbour' })).max(100),
+    sockets: z.object({ tcp: count, tcpListening: count, udp: count, timeWait: count }).meta({ go: 'Sockets' }),
+    /** Routing rules, multicast groups, and tables of netfilter. */
+    rules: texts,
+    groups: texts,
+    tables: texts,
+  })
+  .meta({ go: 'PodNetwork' })
+export type PodLook = z.infer<typeof podNetwork>
+
 export const probeOrders = {
   /** One attempt for each target, all at the same time. */
   'connect-probe': order(z.object({ targets, attemptMs: ms }), attempts),
@@ -43,6 +60,7 @@ export const probeOrders = {
     z.object({ folder: z.string(), unit: z.string(), targets, intervalMs: ms, attemptMs: ms, lifetimeMs: ms }),
     nothing,
   ),
+  'finish-probe': order(z.object({ folder: z.string(), unit: z.string(), withinMs: ms }), nothing),
   /** Waits for a pod's network. Then knocks from there, until ten knocks in a row were answered or the pod is gone. */
   'try-fresh-pod': order(
     z.object({ uid: z.string(), address, port: z.int(), networkWithinMs: ms, forMs: ms }),
@@ -93,10 +111,15 @@ export const probeOrders = {
   /** The first megabyte that `cilium-dbg monitor` has printed. */
   'read-drops': order(z.object({ token }), z.object({ said: z.string() })),
 
-  /** The kernel's own kind of route to each address, or the name of its error. No program in between can misread it. */
-  'ask-routes': order(
-    z.object({ targets, times: z.int() }),
-    z.object({ routes: z.array(z.object({ id: z.string(), kind: z.string().max(40) }).meta({ go: 'RouteKind' })) }),
+  /** Asks for the route to each destination so many times. */
+  'look-into-pods': order(
+    z.object({
+      pods: z.array(
+        z.object({ netns: z.string(), destinations: z.array(z.string()).readonly() }).meta({ go: 'Looked' }),
+      ),
+      times: z.int(),
+    }),
+    z.object({ networks: z.array(podNetwork) }),
   ),
   /** The pods that got a network in that time, the oldest first. */
   'read-attachments': order(

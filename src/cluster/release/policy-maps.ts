@@ -1,7 +1,6 @@
-import { mustWrite, script } from '../../access/ssh/run.ts'
-import { shellFile } from '../../base/shell-file.ts'
 import type { Finding, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { askHost } from '../host/orders.ts'
 import { apiAskedMs } from '../host/pace.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { waitFor } from '../steps/wait-for.ts'
@@ -17,8 +16,6 @@ import type { World } from '../steps/world.ts'
  * policies, and compares only every 15 minutes. After policies were switched on, pods stay open to everybody meanwhile
  * (docs/policies.md#old-entries).
  */
-
-const againScript = shellFile(import.meta.url, './apply-policies-again.sh')
 
 interface Problem {
   text: string
@@ -83,11 +80,8 @@ export async function settlePolicyMaps(world: World, task: TaskContext, among?: 
     const problem = problemOf(await world.look(['endpoints'], nodes), nodes)
     // That opens pods for a moment. Where the range is kept, policies were never off, so there are no old entries.
     const again = world.inventory.cilium.move.kind === 'in-place' ? [] : (problem?.nodes ?? [])
-    await Promise.all(
-      again.map((node) => {
-        return mustWrite(world.nodes.get(node), script('apply-policies-again', againScript, []), 180_000)
-      }),
-    )
+    const how = { mode: 'write', timeoutMs: 180_000 } as const
+    await Promise.all(again.map((node) => askHost(world.nodes.get(node), 'apply-policies-again', {}, how)))
     return problem?.text ?? null
   })
 }

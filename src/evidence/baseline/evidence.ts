@@ -124,7 +124,7 @@ export const podNetworkSchema = z.object({
   namespace: z.string(),
   pod: z.string(),
   node: z.string(),
-  /** Repeated route look-ups for each destination, by `ip route get` and by netlink. */
+  /** Repeated route look-ups for each destination. */
   routes: z.array(z.object({ destination: z.string(), asked: count, unicast: count, answers: z.array(z.string()) })),
   neighbours: z.array(z.object({ address: z.string(), state: z.string() })),
   multicastGroups: z.array(z.string()),

@@ -12,11 +12,7 @@ lock_journal() {
   journalctl -q --no-pager -o cat --since "@$since" "$@" | grep -i 'xtables lock' | cut -c 1-300 |
     awk '{ if (++count <= 3) example[count] = $0 } END { print count + 0; for (i = 1; i <= 3 && i <= count; i++) print example[i] }'
 }
-bundled() { "$k3s_data/data/current/bin/aux/iptables" --version; }
-conntrack() { cat /proc/sys/net/netfilter/nf_conntrack_count /proc/sys/net/netfilter/nf_conntrack_max; }
 ! has journalctl || emit signals.lock-journal lock_journal
-emit signals.lock-containers bash -c "$(cat ./lock-messages.sh)" lock-messages "$since"
 ! has iptables || emit signals.iptables-host iptables --version
-[ ! -x "$k3s_data/data/current/bin/aux/iptables" ] || emit signals.iptables-k3s bundled
-emit signals.iptables-containers timeout 20 bash -c "$(cat ./rule-writers.sh)" rule-writers
-emit signals.conntrack conntrack
+[ ! -x "$k3s_data/data/current/bin/aux/iptables" ] || emit signals.iptables-k3s "$k3s_data/data/current/bin/aux/iptables" --version
+emit signals.conntrack cat /proc/sys/net/netfilter/nf_conntrack_count /proc/sys/net/netfilter/nf_conntrack_max

@@ -1,24 +1,24 @@
+import type { z } from 'zod'
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import type { Node } from '../../access/ssh/node.ts'
-import { mustRun, outcomeError, script } from '../../access/ssh/run.ts'
+import { mustRun, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { collect } from '../../cluster/collect/collect.ts'
 import { parseSections, type Sections, sectionsScript } from '../../cluster/facts/sections.ts'
 import { type NetfilterFacts, type RulesetName, rulesetNames } from '../../cluster/netfilter/facts.ts'
 import { malformedRules, ruleCounts } from '../../cluster/preflight/netfilter-checks.ts'
 import type { NodeSignals } from './evidence.ts'
+import { askBaseline, type baselineOrders } from './orders.ts'
 import { between, bucketsOf, type Metric, parseMetrics, quantile } from './prometheus.ts'
 import { messageOf, pause, type WatchTime } from './watch-time.ts'
 
-const kubeProxyScript = shellFile(import.meta.url, './kube-proxy-metrics.sh')
 const signalsScript = shellFile(import.meta.url, './node-signals.sh')
 
 const everyMs = 10_000
 const timeoutMs = 30_000
-/** Exit code of kube-proxy-metrics.sh if nothing answers. */
-const noAnswer = 7
 
 type Pods = KubeFacts['pods']
+type Containers = z.infer<(typeof baselineOrders)['read-containers']['answer']>
 
 interface WatchSignalsOptions extends WatchTime {
   /** The node's address in the inventory. */
@@ -67,14 +67,16 @@ export async function watchSignals(node: Node, options: WatchSignalsOptions): Pr
   const sections = await readAtEnd(node, fromMs).catch(problem)
   if (sections && sections.optional('signals.lock-journal') === null)
     problems.push(`${node.name}: the journal cannot be read`)
+  const how = { mode: 'read', timeoutMs, maxOutputBytes: 8 * 1024 ** 2 } as const
+  const containers = await askBaseline(node, 'read-containers', { sinceMs: fromMs }, how).catch(problem)
   const collected = await collect(node, ['netfilter'], { address: options.address, nodeNames: [], clock }).catch(
     problem,
   )
   const pods = (await options.pods().catch(problem)) ?? []
   return {
     kubeProxy: first && last && first.metrics.length > 0 ? kubeProxyOf(first, last, pendingChanges) : null,
-    xtablesLock: sections && lockOf(sections, fromMs, watchedMs),
-    iptables: sections ? iptablesOf(sections, pods) : [],
+    xtablesLock: sections && lockOf(sections, containers?.lockMessages ?? [], watchedMs),
+    iptables: sections ? iptablesOf(sections, containers?.writers ?? [], pods) : [],
     ...rulesOf(collected?.netfilter ?? null),
     conntrack: conntrackOf(sections?.optional('signals.conntrack') ?? null),
     cniRestarts: cniRestarts(pods, node.name),
@@ -84,13 +86,8 @@ export async function watchSignals(node: Node, options: WatchSignalsOptions): Pr
 }
 
 async function readKubeProxy(node: Node): Promise<Reading> {
-  const command = script('kube-proxy-metrics', kubeProxyScript, [], 'bash')
-  const outcome = await node.run({ ...command, mode: 'read', timeoutMs })
-  const [at = '', mode = '', ...lines] = outcome.stdout.split('\n')
-  const atMs = Number(/^at (\d{13})$/.exec(at)?.[1] ?? Number.NaN)
-  const answers = outcome.kind === 'exited' && (outcome.code === 0 || outcome.code === noAnswer)
-  if (!answers || Number.isNaN(atMs)) throw outcomeError(node.name, command, outcome)
-  return { atMs, mode: /^mode ([a-z]+)$/.exec(mode)?.[1] ?? null, metrics: parseMetrics(lines.join('\n')) }
+  const { atMs, mode, metrics } = await askBaseline(node, 'read-kube-proxy', {}, { mode: 'read', timeoutMs })
+  return { atMs, mode: mode || null, metrics: parseMetrics(metrics) }
 }
 
 /** Logs and counters, read once for the whole time. */
@@ -122,15 +119,10 @@ function kubeProxyOf(first: Reading, last: Reading, pendingChanges: [number, num
 }
 
 /** null: the journal cannot be read. */
-function lockOf(sections: Sections, fromMs: number, watchedMs: number): NodeSignals['xtablesLock'] {
+function lockOf(sections: Sections, ofContainers: readonly string[], watchedMs: number): NodeSignals['xtablesLock'] {
   const journal = sections.optional('signals.lock-journal')
   if (journal === null) return null
   const [count = '0', ...examples] = journal.split('\n').filter((line) => line !== '')
-  // Lines of container logs: `TIME stderr F TEXT`. The node also sends some that are too old.
-  const ofContainers = (sections.optional('signals.lock-containers') ?? '').split('\n').flatMap((line) => {
-    const [, time = '', text = ''] = /^(\S+) (?:stdout|stderr) [FP] (.*)$/.exec(line) ?? []
-    return Date.parse(time) >= fromMs ? [text] : []
-  })
   const messages = Number(count) + ofContainers.length
   return {
     messages,
@@ -139,7 +131,7 @@ function lockOf(sections: Sections, fromMs: number, watchedMs: number): NodeSign
   }
 }
 
-function iptablesOf(sections: Sections, pods: Pods): NodeSignals['iptables'] {
+function iptablesOf(sections: Sections, writers: Containers['writers'], pods: Pods): NodeSignals['iptables'] {
   const own = (['host', 'k3s'] as const).flatMap((where) => {
     const output = sections.optional(`signals.iptables-${where}`)
     const [, version, backend] = /v(\d[\d.]*)(?: \((nf_tables|legacy)\))?/.exec(output ?? '') ?? []
@@ -153,18 +145,13 @@ function iptablesOf(sections: Sections, pods: Pods): NodeSignals['iptables'] {
       },
     ]
   })
-  const containers = (sections.optional('signals.iptables-containers') ?? '').split('\n').flatMap((line) => {
-    const [, uid, version = '', program = ''] = /^(\S+) (\S+) (\S+)$/.exec(line) ?? []
-    if (uid === undefined) return []
+  const containers = writers.map(({ uid, version, program }) => {
     const pod = pods.find((one) => one.uid === uid)
-    const backend = program.includes('nft') ? 'nft' : program.includes('legacy') ? 'legacy' : null
-    return [
-      {
-        where: pod ? `${pod.namespace}/${pod.name}` : `a container of pod ${uid}`,
-        version: version === '-' ? 'unknown' : version,
-        backend: backend as 'nft' | 'legacy' | null,
-      },
-    ]
+    return {
+      where: pod ? `${pod.namespace}/${pod.name}` : `a container of pod ${uid}`,
+      version: version || 'unknown',
+      backend: (['nft', 'legacy'] as const).find((backend) => program.includes(backend)) ?? null,
+    }
   })
   return [...own, ...containers]
 }

@@ -1,16 +1,12 @@
 import { isIP } from 'node:net'
 import type { KubePod } from '../../access/kube/facts.ts'
-import type { Command, Node, Nodes } from '../../access/ssh/node.ts'
-import { mustRun, script } from '../../access/ssh/run.ts'
-import { shellFile } from '../../base/shell-file.ts'
+import type { Node, Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
-import { askProbe } from '../../cluster/probes/orders.ts'
+import { askProbe, type PodLook } from '../../cluster/probes/orders.ts'
 import { podName, sandboxOf } from '../../cluster/probes/pairs.ts'
 import { compareText } from '../../cluster/probes/pick.ts'
 import type { Evidence, PodNetwork, Series } from './evidence.ts'
 import { messageOf, pause, type WatchTime } from './watch-time.ts'
-
-const lookScript = shellFile(import.meta.url, './look-into-pods.sh')
 
 /** On each node: pods whose connections fail, and one without failures to compare them with. */
 const failingPods = 3
@@ -81,13 +77,11 @@ interface PodChoice {
   destinations: readonly string[]
 }
 
-/** Often enough to see a rule that exists for seconds only. Each look starts a dozen processes for each pod. */
+/** Often enough to see a rule that exists for seconds only. */
 const shortestPauseS = 2
 const mostLooks = 60
-/** A command ends after this time, even if the operator's machine is gone. */
-const commandS = 10
 /** How often each address is looked up in one look. */
-const lookups = 5
+const lookups = 10
 const timeoutMs = 60_000
 
 /**
@@ -105,12 +99,10 @@ export async function watchPodNetworks(
   const problems = new Set<string>()
   let looks = 0
   while (choices.length > 0 && !signal?.aborted) {
-    const leftS = Math.max(0, untilMs - clock.nowMs()) / 1000
-    const rounds = Math.max(1, Math.floor(Math.min(commandS, leftS) / pauseS))
     try {
-      const { stdout } = await mustRun(node, commandOf(choices, rounds, pauseS))
-      for (const line of stdout.split('\n')) addLine(seen, line)
-      for (const line of await kernelsAnswers(node, choices)) addLine(seen, line)
+      const pods = choices.map(({ netns, destinations }) => ({ netns, destinations }))
+      const { networks } = await askProbe(node, 'look-into-pods', { pods, times: lookups }, { mode: 'read', timeoutMs })
+      for (const [index, look] of networks.entries()) if (look.exists) seen[index]?.add(look)
       looks += 1
     } catch (error) {
       problems.add(messageOf(error))
@@ -129,29 +121,8 @@ export async function watchPodNetworks(
   return { networks, problem: problems.size > 0 ? [...problems].join('; ') : null }
 }
 
-function commandOf(choices: readonly PodChoice[], rounds: number, pauseS: number): Command {
-  const lines = choices.map(({ netns, destinations }, index) => `${index}\t${netns}\t${destinations.join(' ')}`)
-  const args = [String(rounds), String(pauseS), String(lookups), ...lines]
-  return { ...script('pod-network', lookScript, args, 'bash'), mode: 'read', timeoutMs, maxOutputBytes: 8 * 1024 ** 2 }
-}
-
-/** As lines of the script. */
-async function kernelsAnswers(node: Node, choices: readonly PodChoice[]): Promise<string[]> {
-  const targets = choices.flatMap(({ netns, destinations }, index) =>
-    destinations.map((address) => ({ id: `${index} netlink ${address}`, netns, address, port: 0, kind: 'route' })),
-  )
-  const { routes } = await askProbe(node, 'ask-routes', { targets, times: lookups }, { mode: 'read', timeoutMs })
-  return routes.map(({ id, kind }) => `${id} ${kind}`)
-}
-
-function addLine(seen: readonly Seen[], line: string): void {
-  const [, number, kind = '', rest = ''] = /^(\d+) (\S+)(?: (.*))?$/.exec(line) ?? []
-  seen[Number(number ?? -1)]?.add(kind, rest)
-}
-
 /** The kernel's own three routing rules, as `ip rule` prints them. */
-const kernelRules = /^(0:\s+from all lookup local|32766:\s+from all lookup main|32767:\s+from all lookup default)\s*$/
-const routeKinds = /^(local|broadcast|anycast|multicast|blackhole|unreachable|prohibit|throw|nat)\b/
+const kernelRules = /^(0: from all lookup local|32766: from all lookup main|32767: from all lookup default)$/
 const mostRules = 100
 
 /** What was read from one namespace, in all looks together. */
@@ -164,33 +135,20 @@ class Seen {
   private readonly rules = new Set<string>()
   private sockets = { tcp: 0, tcpListening: 0, udp: 0, timeWait: 0 }
 
-  add(kind: string, text: string): void {
-    if (kind === 'gone') return
+  add({ routes, neighbours, sockets, rules, groups, tables }: PodLook): void {
     this.exists = true
-    if (kind === 'ip' || kind === 'netlink') this.addRoute(kind, text)
-    else if (kind === 'rule') {
-      if (!kernelRules.test(text) && this.rules.size < mostRules) this.rules.add(text.replace(/\s+/g, ' ').trim())
-    } else if (kind === 'neigh') {
-      const [address = '', ...words] = text.trim().split(/\s+/)
-      const state = words.at(-1) ?? ''
-      if (/^[A-Z]+$/.test(state)) this.neighbours.set(address, state)
-    } else if (kind === 'group') this.groups.add(text)
-    else if (kind === 'table') this.tables.add(text.trim())
-    else if (kind === 'sockets') {
-      const [tcp = 0, tcpListening = 0, udp = 0, timeWait = 0] = text.split(' ').map(Number)
-      this.sockets = { tcp, tcpListening, udp, timeWait }
+    this.sockets = sockets
+    for (const { destination, kind } of routes) {
+      const route = this.routes.get(destination) ?? { asked: 0, unicast: 0, answers: new Set() }
+      this.routes.set(destination, route)
+      route.asked += 1
+      if (kind === 'unicast') route.unicast += 1
+      route.answers.add(`netlink: ${kind}`)
     }
-  }
-
-  private addRoute(by: 'ip' | 'netlink', text: string): void {
-    const [, destination, words = ''] = /^(\S+) (.*)$/.exec(text) ?? []
-    if (destination === undefined) return
-    const route = this.routes.get(destination) ?? { asked: 0, unicast: 0, answers: new Set() }
-    this.routes.set(destination, route)
-    const answer = by === 'netlink' ? words : answerOf(words, destination)
-    route.asked += 1
-    if (answer === 'unicast') route.unicast += 1
-    route.answers.add(`${by === 'ip' ? 'ip route get' : 'netlink'}: ${answer}`)
+    for (const { address, state } of neighbours) this.neighbours.set(address, state)
+    for (const rule of rules) if (!kernelRules.test(rule) && this.rules.size < mostRules) this.rules.add(rule)
+    for (const group of groups) this.groups.add(group)
+    for (const table of tables) this.tables.add(table)
   }
 
   network({ namespace, pod }: PodChoice, node: string): PodNetwork {
@@ -211,10 +169,4 @@ class Seen {
       foreignRules: [...this.rules],
     }
   }
-}
-
-/** The kind of route that `ip route get` printed. It does not name unicast. */
-function answerOf(words: string, destination: string): string {
-  if (words.startsWith(`${destination} `)) return 'unicast'
-  return routeKinds.exec(words)?.[1] ?? words.replace('RTNETLINK answers: ', '').slice(0, 80)
 }

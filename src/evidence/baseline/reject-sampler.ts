@@ -1,12 +1,20 @@
-import type { Command, Node, Outcome } from '../../access/ssh/node.ts'
-import { outcomeError, script } from '../../access/ssh/run.ts'
+import type { z } from 'zod'
+import { UnknownOutcomeError, UnreachableError } from '../../access/ssh/errors.ts'
+import type { Node } from '../../access/ssh/node.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { clockOffsetMs } from '../../cluster/facts/family.ts'
 import type { RejectSamples } from './evidence.ts'
-import { difference, parseSlice, type RejectSample, type Slice } from './reject-samples.ts'
+import { askBaseline, type baselineOrders } from './orders.ts'
+import { difference, parseSamples, type RejectSample } from './reject-samples.ts'
 import { messageOf, pause, type WatchTime } from './watch-time.ts'
 
-const sampleScript = shellFile(import.meta.url, './sample-rejects.sh')
+/** Only the host's own iptables can read its rules. */
+export const readingRules = {
+  savers: `${shellFile(import.meta.url, './savers.sh')}\nlist_savers`,
+  reduce: shellFile(import.meta.url, './reject-counters.awk'),
+}
+
+type Slice = z.infer<(typeof baselineOrders)['sample-rejects']['answer']>
 
 /**
  * Each command on the node samples for this long. Progress is reported that often, and sampling ends then even if the operator's
@@ -40,63 +48,38 @@ export async function sampleRejects(node: Node, options: SampleRejectsOptions): 
   let cpuMs = 0
   while (!signal?.aborted && clock.nowMs() < untilMs) {
     const sentMs = clock.nowMs()
-    const command = commandOf(Math.min(sliceMs, untilMs - sentMs), cpuMs, sentMs - startedMs)
-    const result = await runSlice(node, command, signal)
-    if (result === 'aborted') break
-    const { outcome, error } = result
-    const answeredMs = clock.nowMs()
-    const slice = outcome && parseSlice(outcome.stdout)
-    if (slice) {
+    const pace = { lengthMs: Math.min(sliceMs, untilMs - sentMs), spentMs: cpuMs, sinceMs: sentMs - startedMs }
+    const how = { mode: 'read', timeoutMs: pace.lengthMs + slackMs, maxOutputBytes: 8 * 1024 ** 2 } as const
+    try {
+      const slice = await unlessAborted(askBaseline(node, 'sample-rejects', { ...pace, ...readingRules }, how), signal)
+      if (slice === null) break
       cpuMs += slice.cpuMs
-      tally.add(slice, sentMs, answeredMs)
+      tally.add(slice, sentMs, clock.nowMs())
       options.onSample?.(tally.progress)
-    }
-    if (outcome?.kind === 'exited' && outcome.code !== 0) {
-      tally.problems.push(outcomeError(node.name, commandOf(0, 0, 0), outcome).message)
-      break
-    }
-    if (error !== undefined || outcome?.kind !== 'exited') {
+      await pause(clock, Math.min(slice.dueMs - slice.endMs, untilMs - clock.nowMs()), signal)
+    } catch (error) {
+      if (!(error instanceof UnknownOutcomeError || error instanceof UnreachableError)) {
+        tally.problems.push(messageOf(error))
+        break
+      }
       await pause(clock, retryMs, signal)
-      tally.lostMs += clock.nowMs() - answeredMs + (slice ? 0 : answeredMs - sentMs)
-      tally.lostWhy = error ?? (outcome?.kind === 'unknown' ? outcome.reason : 'the sampler was killed')
-    } else if (slice?.dueMs && slice.endMs) {
-      await pause(clock, Math.min(slice.dueMs - slice.endMs, untilMs - answeredMs), signal)
-    } else {
-      tally.problems.push(`${node.name}: unexpected output of the sampler`)
-      break
+      tally.lostMs += clock.nowMs() - sentMs
+      tally.lostWhy = error.message
     }
   }
   return tally.result(cpuMs / Math.max(clock.nowMs() - startedMs, 1))
 }
 
-function commandOf(lengthMs: number, spentMs: number, sinceMs: number): Command {
-  const numbers = [lengthMs, spentMs, sinceMs].map((ms) => String(Math.round(ms)))
-  // On stdin, because sudo would write an argument into the node's log every few seconds.
-  return {
-    ...script('reject-sampler', sampleScript, numbers, 'bash'),
-    mode: 'read',
-    timeoutMs: lengthMs + slackMs,
-    maxOutputBytes: 8 * 1024 ** 2,
-  }
-}
-
-type SliceResult = { outcome: Outcome | null; error?: string }
-
-/** After an abort, it does not wait for the node. The script there ends by itself. */
-async function runSlice(node: Node, command: Command, signal?: AbortSignal): Promise<SliceResult | 'aborted'> {
-  const running = node.run(command).then(
-    (outcome): SliceResult => ({ outcome }),
-    (error: unknown): SliceResult => ({ outcome: null, error: messageOf(error) }),
-  )
-  if (!signal) return running
-  const { promise: aborted, resolve } = Promise.withResolvers<'aborted'>()
-  const stop = () => resolve('aborted')
-  signal.addEventListener('abort', stop, { once: true })
-  if (signal.aborted) stop()
+/** After an abort, it does not wait for the node. The order there ends by itself. */
+async function unlessAborted(running: Promise<Slice>, signal?: AbortSignal): Promise<Slice | null> {
+  const { promise: aborted, resolve } = Promise.withResolvers<null>()
+  const stop = () => resolve(null)
+  signal?.addEventListener('abort', stop, { once: true })
+  if (signal?.aborted) stop()
   try {
     return await Promise.race([aborted, running])
   } finally {
-    signal.removeEventListener('abort', stop)
+    signal?.removeEventListener('abort', stop)
     running.catch(() => {})
   }
 }
@@ -125,9 +108,8 @@ class Tally {
   }
 
   add(slice: Slice, sentMs: number, answeredMs: number): void {
-    const endMs = slice.endMs ?? slice.samples.at(-1)?.atMs ?? slice.beginMs
-    const offsetMs = clockOffsetMs({ beginMs: slice.beginMs, endMs }, { sentMs, answeredMs })
-    for (const sample of slice.samples) this.addSample(sample, Math.round(sample.atMs - offsetMs))
+    const offsetMs = clockOffsetMs(slice, { sentMs, answeredMs })
+    for (const sample of parseSamples(slice.samples)) this.addSample(sample, Math.round(sample.atMs - offsetMs))
     for (const failure of slice.failures) {
       const text = `${this.node}: iptables-save failed: ${failure}`
       if (!this.problems.includes(text)) this.problems.push(text)

@@ -25,32 +25,11 @@ type PodGap = PodName & {
   readonly certain: boolean
 }
 
-/** The output of one run of sample-rejects.sh. Times by the node's clock. */
-export interface Slice {
-  beginMs: number
-  /** null: the connection was lost before the end. */
-  endMs: number | null
-  /** When the next sample may be taken. */
-  dueMs: number | null
-  cpuMs: number
-  samples: RejectSample[]
-  /** Why samples failed, in the words of iptables-save. */
-  failures: string[]
-}
-
-const epochMs = z.string().regex(/^\d{13}$/)
-const milliseconds = z.string().regex(/^\d{1,9}$/)
 const setName = z.enum(['ip-nft', 'ip-legacy', 'ip6-nft', 'ip6-legacy'])
 const chain = z.string().regex(/^KUBE-POD-FW-[A-Z2-7]{16}$/)
 // These names come from a rule's comment, which any program on the node may have written.
 const objectName = z.string().regex(/^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$/)
 
-const headLine = z.union([
-  z.tuple([z.literal('begin'), epochMs]),
-  z.tuple([z.literal('sample'), epochMs, milliseconds, z.enum(['new', 'same'])]),
-  z.tuple([z.literal('failed'), epochMs, milliseconds, z.string().max(400)]),
-  z.tuple([z.literal('end'), epochMs, epochMs]),
-])
 const stateLine = z.union([
   z.tuple([z.literal('G'), setName, z.string().max(120)]),
   z.tuple([z.literal('R'), setName, chain, z.string().regex(/^\d{1,16}$/), objectName, objectName]),
@@ -58,35 +37,15 @@ const stateLine = z.union([
   z.tuple([z.enum(['M', 'D', 'E']), setName, chain, objectName, objectName]),
 ])
 
-/** Reads the output of sample-rejects.sh, as far as it is complete. null: it did not even begin. */
-export function parseSlice(text: string): Slice | null {
-  // The text after the last line end is an incomplete line.
-  const lines = text.split('\n').slice(0, -1)
-  let slice: Slice | null = null
-  for (let at = 0; at < lines.length; at++) {
-    const head = headLine.safeParse((lines[at] ?? '').split(' ')).data
-    if (head?.[0] === 'begin')
-      slice ??= { beginMs: Number(head[1]), endMs: null, dueMs: null, cpuMs: 0, samples: [], failures: [] }
-    if (!head || !slice) continue
-    if (head[0] === 'end') {
-      slice.endMs = Number(head[1])
-      slice.dueMs = Number(head[2])
-    } else if (head[0] === 'failed') {
-      slice.cpuMs = Number(head[2])
-      slice.failures.push(Buffer.from(head[3], 'base64').toString('utf8'))
-    } else if (head[0] === 'sample') {
-      const atMs = Number(head[1])
-      const last = slice.samples.at(-1)
-      if (head[3] === 'new') {
-        const end = lines.indexOf('.', at + 1)
-        if (end < 0) break
-        slice.samples.push(parseState(atMs, lines.slice(at + 1, end)))
-        at = end
-      } else if (last) slice.samples.push({ ...last, atMs })
-      slice.cpuMs = Number(head[2])
-    }
+/** @param given a state is null where it is that of the sample before */
+export function parseSamples(given: readonly { atMs: number; state: string | null }[]): RejectSample[] {
+  const samples: RejectSample[] = []
+  for (const { atMs, state } of given) {
+    const last = samples.at(-1)
+    if (state !== null) samples.push(parseState(atMs, state.split('\n')))
+    else if (last) samples.push({ ...last, atMs })
   }
-  return slice
+  return samples
 }
 
 /** The lines of reject-counters.awk. */

@@ -6,21 +6,15 @@
 set -u
 export LC_ALL=C
 proc=$2
-. ../../cluster/netfilter/programs.sh
+. ../baseline/savers.sh
 . ./metric.sh
 
 # The lines of reject-counters.awk, of all pods and rule sets.
 look() {
-  for name in ip-nft ip-legacy ip6-nft ip6-legacy; do
-    # The legacy program creates the tables that it reads.
-    case $name in
-      ip-legacy) grep -qsx filter /proc/net/ip_tables_names || continue ;;
-      ip6-legacy) grep -qsx filter /proc/net/ip6_tables_names || continue ;;
-    esac
-    saver=$(xtables_saver "$name") || continue
+  list_savers | while read -r name saver; do
     # The asterisk is a table without an end, which awk refuses.
     { "$saver" -c -t filter || echo '*'; } |
-      awk -v set="$name" -v all=1 "$(cat ../baseline/reject-counters.awk)" || return 1
+      awk -v set="$name" -v all=1 "$(cat ../baseline/reject-counters.awk)" || exit 1
   done
 }
 # Seconds since boot.

@@ -36,16 +36,11 @@ look; ${namesakes} look; ${agent}; look; echo $pid`,
   test.each([
     ['only the agent', agent, ['f1']],
     ['nobody while it is down', '', []],
-  ])('endpoints are read from, and policies are switched in, %s', (_, start, entered) => {
+  ])('endpoints are read from %s', (_, start, entered) => {
     const k3s = `printf '#!/bin/sh\\ncase $2 in ps) echo a1 ;; exec) echo $4 >> /run/ran ;; esac\\n' > /mnt/bin/k3s; chmod +x /mnt/bin/k3s`
-    for (const script of [
-      `pace=1; emit() { shift; "$@"; }\n${source('policies/read-endpoints.sh')}`,
-      source('release/apply-policies-again.sh'),
-    ]) {
-      const said = onContainerHost(`${namesakes}${start}\n${k3s}\nsh -c "$SCRIPT" || :; sort -u /run/ran`, {
-        SCRIPT: script,
-      })
-      expect(said.split('\n').filter(Boolean)).toEqual(entered)
-    }
+    const said = onContainerHost(`${namesakes}${start}\n${k3s}\nsh -c "$SCRIPT" || :; sort -u /run/ran`, {
+      SCRIPT: `pace=1; emit() { shift; "$@"; }\n${source('policies/read-endpoints.sh')}`,
+    })
+    expect(said.split('\n').filter(Boolean)).toEqual(entered)
   })
 })

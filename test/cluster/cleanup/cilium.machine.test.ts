@@ -1,6 +1,5 @@
 import { spawnSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
-import { shellFile } from '../../../src/base/shell-file.ts'
 import { ciliumFiles } from '../../../src/cluster/cleanup/cilium.ts'
 import { placeProgram } from '../../support/program.ts'
 
@@ -79,7 +78,6 @@ touch /var/lib/rancher/k3s/agent/etc/cni/net.d/10-flannel.conflist.cilium_bak`,
   })
 })
 
-const emptyTable = shellFile(import.meta.url, '../../../src/cluster/cleanup/remove-empty-table.sh')
 const hasNft = spawnSync('nft', ['--version'], { env: { ...process.env, PATH: path } }).status === 0
 
 test.skipIf(reason !== undefined || !hasNft)('the table raw is deleted only when nothing is in it', () => {
@@ -91,10 +89,11 @@ for hook in PREROUTING OUTPUT; do
   nft add chain ip raw $hook "{ type filter hook $(echo $hook | tr A-Z a-z) priority raw; }"
 done
 ${rules}
-sh -c ${quoted(emptyTable)}
-sh -c ${quoted(emptyTable)}
+mount -t tmpfs tmpfs /var/lib
+${placeProgram}
+for _ in 1 2; do echo {} | $program empty-raw-table >/dev/null; done
 nft list tables`
-    const ended = spawnSync('unshare', ['--net', 'sh', '-s'], {
+    const ended = spawnSync('unshare', ['--net', '--mount', 'sh', '-s'], {
       input,
       encoding: 'utf8',
       env: { ...process.env, PATH: path },

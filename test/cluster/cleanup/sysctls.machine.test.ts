@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { quote } from '../../../src/base/quote.ts'
 import { shellFile } from '../../../src/base/shell-file.ts'
 import { changedBy } from '../../../src/cluster/cleanup/sysctls.ts'
+import { placeProgram } from '../../support/program.ts'
 import { userlands } from '../host/userlands.ts'
 
 const reason = process.getuid?.() !== 0 ? 'needs root' : undefined
@@ -14,7 +15,7 @@ const text = (name: string) => shellFile(import.meta.url, `../../../src/cluster/
 function run(lines: string): string[] {
   const input = `set -e
 PATH=/mnt/bin:$PATH:/usr/sbin:/sbin
-for place in /mnt /proc/sys/kernel /proc/sys/net/core; do mount -t tmpfs tmpfs $place; done
+for place in /mnt /var/lib /proc/sys/kernel /proc/sys/net/core; do mount -t tmpfs tmpfs $place; done
 mkdir /mnt/bin
 # A namespace may choose only among the algorithms that the machine allows.
 echo reno > /mnt/algorithm; mount --bind /mnt/algorithm /proc/sys/net/ipv4/tcp_congestion_control
@@ -23,7 +24,8 @@ put kernel/timer_migration 1; put net/core/bpf_jit_enable 0; put net/core/fb_tun
 put net/core/netdev_max_backlog 500; put net/core/somaxconn 128; put net/core/default_qdisc fq_codel
 ip link add eth0.20 type veth peer name eth0
 list() { sh -c ${quote(`${text('host/sysctls.sh')}\nlist_sysctls`)}; }
-restore() { sh -c ${quote(text('cleanup/restore-sysctls.sh'))} restore "$@"; }
+${placeProgram}
+restore() { printf '"%s",' "$@" | sed 's/^/{"saved":[/; s/,$/]}/' | $program restore-sysctls >/dev/null; }
 restore_saved() { set --; while IFS= read -r line; do set -- "$@" "$line"; done < /mnt/saved; restore "$@"; }
 ${lines}`
   const { status, stdout, stderr } = spawnSync('unshare', ['--net', '--mount', 'sh', '-s'], { input, encoding: 'utf8' })
@@ -79,11 +81,11 @@ cat /proc/sys/net/ipv4/conf/all/rp_filter /proc/sys/net/ipv4/ip_forward`)
     expect(lines).toEqual(['2', '1'])
   })
 
-  test('one that the kernel refuses fails the script, after the others are back', () => {
+  test('one that the kernel refuses fails the order, after the others are back', () => {
     const lines = run(`
 ${asCilium}
 restore 'net.ipv4.conf.all.rp_filter none' 'kernel.timer_migration 1' 2>/mnt/said || echo $?
-grep ^failed /mnt/said; cat /proc/sys/kernel/timer_migration`)
+grep -o '^failed.* none' /mnt/said; cat /proc/sys/kernel/timer_migration`)
     expect(lines).toEqual(['1', 'failed: set net.ipv4.conf.all.rp_filter back to none', '1'])
   })
 

@@ -18,11 +18,11 @@ const facts = onFlannel(({ kernel }) =>
   }),
 )
 
-/** The arguments of each call of restore-sysctls.sh. */
+/** What each order restore-sysctls is given. */
 async function restored<Change>(undo: Undo<World, Change>, change: Change, cilium = {}): Promise<string[][]> {
   const calls: string[][] = []
   const run = async ({ argv, stdin }: Command) => {
-    if (String(stdin).startsWith('# restore-sysctls\n')) calls.push(argv.slice(3))
+    if (argv.includes('restore-sysctls')) calls.push(JSON.parse(String(stdin)).saved)
     return { kind: 'exited', code: 0, stdout: '{}', stderr: '' }
   }
   const clean: Facts = someFacts()

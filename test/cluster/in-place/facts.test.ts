@@ -3,6 +3,8 @@ import { handoverFamily } from '../../../src/cluster/in-place/facts.ts'
 import { about, answered } from '../collect/sections.ts'
 
 const parsed = (...lines: string[]) => handoverFamily.parse(answered({ 'handover.state': lines.join('\n') }), about)
+const look = (...results: string[]) =>
+  `look ${JSON.stringify({ filterPriority: 0, tunnels: results.map((result, at) => ({ peer: `10.42.${at + 1}.1`, result })) })}`
 
 test('a node that says nothing is in no handover, but one whose script failed is not taken for that', () => {
   expect(parsed()).toBeNull()
@@ -11,7 +13,7 @@ test('a node that says nothing is in no handover, but one whose script failed is
 
 test('all that a node says', () => {
   const links = ['bridged lxc0123456789ab', 'bridged veth01234567']
-  const tunnels = ['tunnel 10.42.1.1 passed', 'tunnel 10.42.2.1 stuck']
+  const tunnels = [look('passed', 'stuck')]
   expect(
     parsed('keeper active', 'network flannel', 'decision cilium', 'committed', 'plugin', ...links, ...tunnels),
   ).toEqual({
@@ -38,5 +40,5 @@ test.each(['', 'switching'])('with the network "%s", a node is on neither', (wor
 })
 
 test("a tunnel's result that is not understood is an error", () => {
-  expect(() => parsed('keeper active', 'tunnel 10.42.1.1 fine')).toThrow()
+  expect(() => parsed('keeper active', look('fine'))).toThrow()
 })

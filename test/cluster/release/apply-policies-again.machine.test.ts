@@ -1,47 +1,43 @@
-import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { shellFile } from '../../../src/base/shell-file.ts'
 import { isRoot, onContainerHost } from '../../support/containers.ts'
-
-const script = shellFile(import.meta.url, '../../../src/cluster/release/apply-policies-again.sh')
+import { agentSocket, placeProgram } from '../../support/program.ts'
 
 /** An agent whose mode is in a file. Its table is as Cilium 1.18 prints it. `broken`: a mode that it refuses. */
-const k3s = `#!/bin/sh
-cd "$(dirname "$0")"
+const ciliumDbg = `#!/bin/sh
+cd /run
 case "$*" in
-  'crictl stop abc') echo stopped >> log ;;
-  *'cilium-dbg config') echo "PolicyEnforcement                 : $(cat mode)" ;;
-  *'cilium-dbg config PolicyEnforcement='*)
-    echo "\${*##*=}" >> log
-    [ "\${*##*=}" != "$(cat broken)" ] || exit 1
-    echo "\${*##*=}" > mode ;;
-  *'cilium-dbg endpoint list')
+  config) echo "PolicyEnforcement                 : $(cat mode)" ;;
+  'config PolicyEnforcement='*)
+    echo "\${2##*=}" >> log
+    [ "\${2##*=}" != "$BROKEN" ] || exit 1
+    echo "\${2##*=}" > mode ;;
+  'endpoint list')
     [ "$(cat mode)" = never ] && is=Disabled || is=Enabled
     echo 'ENDPOINT   POLICY (ingress)   POLICY (egress)   IDENTITY   LABELS   IPv6   IPv4   STATUS'
-    echo "87         $is            Disabled          41481      k8s:app=web       10.52.1.7     ready" ;;
+    echo "87         $is            Disabled          41481      k8s:app=web       10.52.1.7     ready   " ;;
 esac
-`.replaceAll('\\$', '$')
+`
 
-function applied(mode: string, broken = '') {
-  const folder = mkdtempSync(join(tmpdir(), 'policies-again-'))
-  writeFileSync(join(folder, 'k3s'), k3s, { mode: 0o755 })
-  for (const [name, text] of Object.entries({ mode, broken, log: '' })) writeFileSync(join(folder, name), text)
-  const env = { PATH: `${folder}:${process.env.PATH}`, SCRIPT: script }
-  const status = Number(onContainerHost('start abc kube-system; set +e; sh -c "$SCRIPT"; echo $?', env))
-  return { status, log: readFileSync(join(folder, 'log'), 'utf8').trim().split('\n') }
-}
+/** The modes that were set, then how the order and the agent ended. The test ends an agent that still runs: 143. */
+const applied = (mode: string, broken = '') =>
+  onContainerHost(
+    `mount -t tmpfs tmpfs /var/lib; mount --bind /mnt/bin /usr/local/sbin
+printf %s "$DBG" > /mnt/bin/cilium-dbg; chmod +x /mnt/bin/cilium-dbg; echo ${mode} > /run/mode
+${placeProgram}
+${agentSocket}
+set +e
+echo {} | $program apply-policies-again >/dev/null; echo $? >> /run/log
+kill $!; wait $!; echo $? >> /run/log
+xargs < /run/log`,
+    { DBG: ciliumDbg, BROKEN: broken },
+  ).trim()
 
 test.skipIf(!isRoot)('policies are switched off and on again, or on and off', () => {
-  expect(applied('default')).toEqual({ status: 0, log: ['never', 'default'] })
-  expect(applied('always')).toEqual({ status: 0, log: ['never', 'always'] })
-  expect(applied('never')).toEqual({ status: 0, log: ['default', 'never'] })
+  expect(applied('default')).toBe('never default 0 143')
+  expect(applied('always')).toBe('never always 0 143')
+  expect(applied('never')).toBe('default never 0 143')
 })
 
-test.skipIf(!isRoot)(
-  'an agent that cannot be switched back is restarted, so that it takes the mode of its configuration',
-  () => {
-    expect(applied('default', 'default')).toEqual({ status: 1, log: ['never', 'default', 'stopped'] })
-  },
-)
+test.skipIf(!isRoot)('an agent that cannot be switched back is restarted, so that it takes its own mode', () => {
+  expect(applied('default', 'default')).toBe('never default 1 137')
+})

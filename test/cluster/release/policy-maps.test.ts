@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import type { Command } from '../../../src/access/ssh/node.ts'
+import { describeCommand } from '../../../src/access/ssh/run.ts'
 import { Sections } from '../../../src/cluster/facts/sections.ts'
 import { endpointsFamily } from '../../../src/cluster/policies/endpoints.ts'
 import { policyMapsFinding, settlePolicyMaps } from '../../../src/cluster/release/policy-maps.ts'
@@ -80,18 +81,18 @@ function openCluster() {
 test('agents write the maps again where they differ, until none does', async () => {
   const { facts, s1 } = openCluster()
   const sent: string[] = []
-  const run = async ({ stdin }: Command) => {
-    sent.push(String(stdin).split('\n')[0] ?? '')
+  const run = async (command: Command) => {
+    sent.push(describeCommand(command))
     // The first time does not help.
     if (sent.length === 2) s1.endpoints = []
-    return { kind: 'exited', code: 0, stdout: '', stderr: '', durationMs: 1 }
+    return { kind: 'exited', code: 0, stdout: '{}', stderr: '', durationMs: 1 }
   }
   const said: string[] = []
   const task = { ...noting(new Map()), say: (line: string) => void said.push(line) }
   const nodes = { get: (name: string) => ({ name, run }) }
   const world = { look: async () => facts, inventory: someInventory, nodes, clock: new ToyClock() }
   await settlePolicyMaps(world as unknown as World, task)
-  expect(sent).toEqual(['# apply-policies-again', '# apply-policies-again'])
+  expect(sent).toEqual(['[apply-policies-again]', '[apply-policies-again]'])
   expect(said[0]).toBe('waiting for the policies of each pod: old entries leave shop/web open')
 })
 

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import type { KubeFacts } from '../../../src/access/kube/facts.ts'
 import { UnreachableError } from '../../../src/access/ssh/errors.ts'
 import type { Command, Node, Outcome } from '../../../src/access/ssh/node.ts'
+import { describeCommand } from '../../../src/access/ssh/run.ts'
 import { watchSignals } from '../../../src/evidence/baseline/node-signals.ts'
 import { framed as framedAnswer } from '../../cluster/collect/sections.ts'
 import { fixture } from '../../cluster/netfilter/fixtures.ts'
@@ -13,16 +14,17 @@ const behindMs = 60_000
 const framed = (sections: Record<string, string>) => framedAnswer(Object.entries(sections))
 
 const metrics = (atMs: number, fast: number, slow: number, pending: number) =>
-  [
-    `at ${atMs}`,
-    'mode iptables',
-    `kubeproxy_sync_proxy_rules_duration_seconds_bucket{ip_family="IPv4",le="1"} ${fast}`,
-    `kubeproxy_sync_proxy_rules_duration_seconds_bucket{ip_family="IPv4",le="8"} ${fast + slow}`,
-    `kubeproxy_sync_proxy_rules_duration_seconds_bucket{ip_family="IPv4",le="+Inf"} ${fast + slow}`,
-    `kubeproxy_sync_proxy_rules_last_timestamp_seconds{ip_family="IPv4"} ${(atMs - 70_000) / 1000}`,
-    `kubeproxy_sync_proxy_rules_endpoint_changes_pending{ip_family="IPv4"} ${pending}`,
-    '',
-  ].join('\n')
+  JSON.stringify({
+    atMs,
+    mode: 'iptables',
+    metrics: [
+      `kubeproxy_sync_proxy_rules_duration_seconds_bucket{ip_family="IPv4",le="1"} ${fast}`,
+      `kubeproxy_sync_proxy_rules_duration_seconds_bucket{ip_family="IPv4",le="8"} ${fast + slow}`,
+      `kubeproxy_sync_proxy_rules_duration_seconds_bucket{ip_family="IPv4",le="+Inf"} ${fast + slow}`,
+      `kubeproxy_sync_proxy_rules_last_timestamp_seconds{ip_family="IPv4"} ${(atMs - 70_000) / 1000}`,
+      `kubeproxy_sync_proxy_rules_endpoint_changes_pending{ip_family="IPv4"} ${pending}`,
+    ].join('\n'),
+  })
 
 const pods = [
   { name: 'cilium-x', node: 'n1', phase: 'Running', labels: { 'k8s-app': 'cilium' }, restarts: 3, ip: '10.0.0.1' },
@@ -37,7 +39,7 @@ const pods = [
   ...pod,
 }))
 
-function scene(answer: (kind: string, nowMs: number, command: Command) => string | Error | number) {
+function scene(answer: (kind: string, nowMs: number, command: Command) => string | Error) {
   let nowMs = startMs
   const commands: Command[] = []
   const node: Node = {
@@ -46,11 +48,8 @@ function scene(answer: (kind: string, nowMs: number, command: Command) => string
     reconnect: () => Promise.reject(new Error('not used')),
     async run(command): Promise<Outcome> {
       commands.push(command)
-      const kind = String(command.stdin).split('\n')[0] ?? ''
-      const said = answer(kind.replace('# ', ''), nowMs, command)
+      const said = answer(/^\[(.*?)\]/.exec(describeCommand(command))?.[1], nowMs, command)
       if (said instanceof Error) throw said
-      if (typeof said === 'number')
-        return { kind: 'exited', code: said, stdout: `at ${nowMs - behindMs}\n`, stderr: 'refused', durationMs: 1 }
       return { kind: 'exited', code: 0, stdout: said, stderr: '', durationMs: 1 }
     },
   }
@@ -82,23 +81,24 @@ const facts = (nowMs: number) =>
   })
 const atEnd = {
   'signals.lock-journal': '4\nAnother app is currently holding the xtables lock\n',
-  'signals.lock-containers': [
-    `${new Date(startMs - behindMs + 5_000).toISOString()} stderr F xtables lock held`,
-    `${new Date(startMs - behindMs - 5_000).toISOString()} stderr F xtables lock held before`,
-    'broken xtables lock',
-  ].join('\n'),
   'signals.iptables-host': 'iptables v1.8.9 (nf_tables)\n',
   'signals.iptables-k3s': 'iptables v1.8.8 (legacy)\n',
-  'signals.iptables-containers': 'uid-of-cilium-x 1.8.10 xtables-legacy-multi\nother - iptables-wrapper\n',
   'signals.conntrack': '349\n131072\n',
+}
+const containers = {
+  lockMessages: ['xtables lock held'],
+  writers: [
+    { uid: 'uid-of-cilium-x', version: '1.8.10', program: 'xtables-legacy-multi' },
+    { uid: 'other', version: '', program: 'iptables-wrapper' },
+  ],
 }
 
 test('all signals are read, for the time watched only', async () => {
   let reading = 0
   const { node, options, commands } = scene((kind, nowMs) => {
     // 100 earlier syncs, which do not count. Then 49 fast ones and one of 1 to 8 s.
-    if (kind === 'kube-proxy-metrics')
-      return metrics(nowMs - behindMs, 100 + 7 * reading++, reading > 3 ? 1 : 0, reading)
+    if (kind === 'read-containers') return JSON.stringify(containers)
+    if (kind === 'read-kube-proxy') return metrics(nowMs - behindMs, 100 + 7 * reading++, reading > 3 ? 1 : 0, reading)
     return kind === 'facts' ? facts(nowMs) : framed(atEnd)
   })
   const found = await watchSignals(node, options)
@@ -128,11 +128,13 @@ test('all signals are read, for the time watched only', async () => {
   // The start, by the node's clock.
   const signals = commands.find((command) => String(command.stdin).startsWith('# node-signals'))
   expect(signals?.argv.at(-1)).toBe(String((startMs - behindMs) / 1000))
+  expect(commands.map(({ stdin }) => stdin)).toContain(`{"sinceMs":${startMs - behindMs}}`)
 })
 
 test('without metrics or a journal, values are null and the reasons are listed', async () => {
   const { node, options } = scene((kind, nowMs) => {
-    if (kind === 'kube-proxy-metrics') return 7
+    if (kind === 'read-containers') return JSON.stringify({ lockMessages: [], writers: [] })
+    if (kind === 'read-kube-proxy') return JSON.stringify({ atMs: nowMs, mode: '', metrics: '' })
     return kind === 'facts' ? facts(nowMs) : framed({ 'signals.conntrack': '1\n2\n' })
   })
   const found = await watchSignals(node, options)

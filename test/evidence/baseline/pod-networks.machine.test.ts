@@ -52,13 +52,13 @@ test.skipIf(reason)('it reads routes, neighbours and sockets of a healthy namesp
   expect(problem).toBeNull()
   const [found] = networks
   expect(found?.routes).toEqual([
-    { destination: '192.0.2.9', asked: 10, unicast: 10, answers: ['ip route get: unicast', 'netlink: unicast'] },
-    { destination: '10.42.0.9', asked: 10, unicast: 0, answers: ['ip route get: local', 'netlink: local'] },
+    { destination: '192.0.2.9', asked: 10, unicast: 10, answers: ['netlink: unicast'] },
+    { destination: '10.42.0.9', asked: 10, unicast: 0, answers: ['netlink: local'] },
     {
       destination: '255.255.255.255',
       asked: 10,
       unicast: 0,
-      answers: ['ip route get: broadcast', 'netlink: broadcast'],
+      answers: ['netlink: broadcast'],
     },
   ])
   expect(found?.neighbours).toEqual([{ address: '10.42.0.1', state: 'PERMANENT' }])
@@ -76,7 +76,7 @@ exec 3<>/dev/udp/192.0.2.9/53 4<>/dev/udp/192.0.2.9/53`)
   const { networks } = await watchPodNetworks(here(), [choice], options)
   // Every route look-up succeeds, but connections fail.
   expect(networks[0]?.routes[0]).toMatchObject({ asked: 10, unicast: 10 })
-  expect(networks[0]?.foreignRules).toEqual(['100: from all ipproto tcp sport 32768-60999 unreachable'])
+  expect(networks[0]?.foreignRules).toEqual(['100: from all ipproto tcp sport 32768-60999 no table'])
   expect(networks[0]?.multicastGroups).toContain('239.255.255.250')
   expect(networks[0]?.netfilterTables.join()).toContain('filter')
   expect(networks[0]?.sockets.udp).toBe(2)
@@ -92,7 +92,7 @@ test.skipIf(reason)('it reports a missing route, and a namespace that does not e
   expect(networks.map(({ pod }) => pod)).toEqual(['b'])
   expect(networks[0]?.routes[0]).toMatchObject({
     unicast: 0,
-    answers: ['ip route get: Network is unreachable', 'netlink: ENETUNREACH'],
+    answers: ['netlink: ENETUNREACH'],
   })
   expect(problem).toBe('here: a/gone has no network namespace any longer')
 })

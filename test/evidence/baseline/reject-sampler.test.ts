@@ -24,7 +24,7 @@ function scene(slices: ((nodeMs: number, command: Command) => string | Outcome |
     async run(command) {
       commands.push(command)
       const beginMs = nowMs + offsetMs
-      nowMs += Number(command.argv.at(-3))
+      nowMs += JSON.parse(command.stdin).lengthMs
       const answer = slices[Math.min(commands.length, slices.length) - 1]?.(beginMs, command) ?? ''
       if (answer instanceof Error) throw answer
       if (typeof answer !== 'string') return answer
@@ -34,17 +34,17 @@ function scene(slices: ((nodeMs: number, command: Command) => string | Outcome |
   return { node, clock, commands, startMs: nowMs }
 }
 
-const sampled = (atMs: number, count: number, name = chain, cpuMs = 10) =>
-  [
-    `begin ${atMs}`,
-    `sample ${atMs} ${cpuMs} new`,
-    `G ip-nft KUBE-NWPLCY-A/${name}/2`,
-    'L ip-nft',
-    ...(count > 0 ? [`R ip-nft ${name} ${count} shop web-0`] : []),
-    '.',
-    `end ${atMs + 4000} ${atMs + 5000}`,
-    '',
-  ].join('\n')
+const slice = (atMs: number, lines: string[]) =>
+  JSON.stringify({
+    beginMs: atMs,
+    endMs: atMs + 4000,
+    dueMs: atMs + 5000,
+    cpuMs: 10,
+    samples: [{ atMs, state: lines.join('\n') }],
+    failures: [],
+  })
+const sampled = (atMs: number, count: number, name = chain) =>
+  slice(atMs, [`G ip-nft KUBE-NWPLCY-A/${name}/2`, 'L ip-nft', `R ip-nft ${name} ${count} shop web-0`])
 
 test("samples of several commands are joined, with times by the operator's clock", async () => {
   const { node, clock, commands, startMs } = scene(
@@ -74,21 +74,20 @@ test("samples of several commands are joined, with times by the operator's clock
   expect(reported.at(-1)).toEqual({ samples: 3, rejects: 7, reconciles: 1 })
   expect(commands.every((command) => command.mode === 'read')).toBe(true)
   // The CPU time used so far, so that the node keeps to its limit.
-  expect(commands.map((command) => command.argv.at(-2))).toEqual(['0', '10', '20'])
+  expect(commands.map((command) => JSON.parse(command.stdin).spentMs)).toEqual([0, 10, 20])
 })
 
 test('after a lost connection it goes on, keeps what was read, and reports the time without one', async () => {
-  const lost: Outcome = {
-    kind: 'unknown',
-    reason: 'the connection was lost',
-    stdout: sampled(1_795_245_158_000, 100).replace(/end .*\n/, ''),
-    stderr: '',
-    durationMs: 1,
-  }
-  const { node, clock } = scene([() => lost, () => new UnreachableError('n1: no route'), (at) => sampled(at, 130)])
-  const found = await sampleRejects(node, { clock, durationMs: 16_000 })
+  const lost: Outcome = { kind: 'unknown', reason: 'the connection was lost', stdout: '', stderr: '', durationMs: 1 }
+  const { node, clock } = scene([
+    (at) => sampled(at, 100),
+    () => lost,
+    () => new UnreachableError('n1: no route'),
+    (at) => sampled(at, 130),
+  ])
+  const found = await sampleRejects(node, { clock, durationMs: 22_000 })
   expect(found.rejects[0]?.increments.map(([, count]) => count)).toEqual([30])
-  expect(found.problem).toMatch(/^n1: no connection for 7 s: n1: no route$/)
+  expect(found.problem).toMatch(/^n1: no connection for 12 s: n1: no route$/)
 })
 
 test('if the sampler cannot work on a node, it reports why and does not try again', async () => {
@@ -116,9 +115,7 @@ test('if it is stopped early, it keeps the samples so far', async () => {
 
 test('an empty chain is a gap only on versions where every policy has a rule that logs', async () => {
   const gap = (logs: boolean) => (atMs: number) =>
-    [`begin ${atMs}`, `sample ${atMs} 1 new`, 'G ip-nft a/b/2', `E ip-nft ${chain} shop web-0`]
-      .concat(logs ? ['L ip-nft'] : [], ['.', `end ${atMs + 1} ${atMs + 5000}`, ''])
-      .join('\n')
+    slice(atMs, ['G ip-nft a/b/2', `E ip-nft ${chain} shop web-0`, ...(logs ? ['L ip-nft'] : [])])
   const old = scene([gap(false)])
   expect((await sampleRejects(old.node, { clock: old.clock, durationMs: 15_000 })).gaps).toEqual([])
   // The first sample is taken in the gap, where no chain has a rule. The second one shows the version.

@@ -1,36 +1,25 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { difference, parseSlice, type RejectSample } from '../../../src/evidence/baseline/reject-samples.ts'
+import { difference, parseSamples, type RejectSample } from '../../../src/evidence/baseline/reject-samples.ts'
 
 const chain = (letter: string) => `KUBE-POD-FW-${letter.repeat(16)}`
 const at = (second: number) => String(1_795_245_158_000 + second * 1000)
 
-const slice = (...lines: string[]) => parseSlice(`${lines.join('\n')}\n`)
+const sampled = (...lines: string[]) => ({ atMs: Number(at(0)), state: lines.join('\n') })
 
-describe('parseSlice', () => {
+describe('parseSamples', () => {
   test('reads samples, including those that did not change', () => {
-    const parsed = slice(
-      `begin ${at(0)}`,
-      `sample ${at(0)} 11 new`,
-      'G ip-nft KUBE-NWPLCY-A/KUBE-POD-FW-Z/68',
-      `R ip-nft ${chain('A')} 29 ops cli-896c755b-z5cz2`,
-      `E ip-nft ${chain('B')} shop web-0`,
-      `D ip-nft ${chain('D')} shop web-2`,
-      `M ip-nft ${chain('C')} shop web-1`,
-      'L ip-nft',
-      '.',
-      `sample ${at(1)} 14 same`,
-      `failed ${at(2)} 17 ${Buffer.from('table in use').toString('base64')}`,
-      `end ${at(3)} ${at(4)}`,
-    )
-    expect(parsed).toMatchObject({
-      beginMs: Number(at(0)),
-      endMs: Number(at(3)),
-      dueMs: Number(at(4)),
-      cpuMs: 17,
-      failures: ['table in use'],
-    })
-    const [first, second] = parsed?.samples ?? []
+    const [first, second] = parseSamples([
+      sampled(
+        'G ip-nft KUBE-NWPLCY-A/KUBE-POD-FW-Z/68',
+        `R ip-nft ${chain('A')} 29 ops cli-896c755b-z5cz2`,
+        `E ip-nft ${chain('B')} shop web-0`,
+        `D ip-nft ${chain('D')} shop web-2`,
+        `M ip-nft ${chain('C')} shop web-1`,
+        'L ip-nft',
+      ),
+      { atMs: Number(at(1)), state: null },
+    ])
     expect(first?.counters.get(`ip-nft ${chain('A')}`)).toEqual({
       namespace: 'ops',
       pod: 'cli-896c755b-z5cz2',
@@ -45,50 +34,18 @@ describe('parseSlice', () => {
     expect(second).toEqual({ ...first, atMs: Number(at(1)) })
   })
 
-  test('leaves out a sample that a lost connection cut off', () => {
-    const whole = [`begin ${at(0)}`, `sample ${at(0)} 11 new`, 'G ip-nft a/b/2', '.', `sample ${at(1)} 13 same`]
-    const cut = [`sample ${at(2)} 16 new`, 'G ip-nft c/d/2', `R ip-nft ${chain('A')} 1 a b`]
-    const text = [...whole, ...cut].join('\n')
-    for (let length = 0; length <= text.length; length++) {
-      const samples = parseSlice(text.slice(0, length))?.samples ?? []
-      expect(samples.length).toBeLessThanOrEqual(2)
-      expect(samples.every((one) => one.generations.get('ip-nft') === 'a/b/2')).toBe(true)
-    }
-    expect(parseSlice(text)?.samples).toHaveLength(2)
-  })
-
-  test.each(['', 'bash: not found', `sample ${at(0)} 1 new\n.\n`, 'begin x\n'])('reads %j as null', (text) => {
-    expect(parseSlice(text)).toBeNull()
-  })
-
   test('ignores comments that are not names of pods', () => {
     const lines = [
       'R ip-nft KUBE-POD-FW-x 1 a b',
       `R ip-nft ${chain('A')} 1 a $(reboot)`,
       `R ip-nft ${chain('A')} -1 a b`,
     ]
-    const parsed = slice(`begin ${at(0)}`, `sample ${at(0)} 1 new`, ...lines, '.')
-    expect(parsed?.samples[0]?.counters.size).toBe(0)
+    expect(parseSamples([sampled(...lines)])[0]?.counters.size).toBe(0)
   })
 
   test('reads any text without an error', () => {
-    const word = fc.constantFrom(
-      'begin',
-      'sample',
-      'failed',
-      'end',
-      'new',
-      'same',
-      '.',
-      'G',
-      'R',
-      'E',
-      at(0),
-      '5',
-      '\n',
-      ' ',
-    )
-    fc.assert(fc.property(fc.array(fc.oneof(word, fc.string())), (words) => void parseSlice(words.join(' '))))
+    const word = fc.oneof(fc.constantFrom('G', 'R', 'E', 'ip-nft', chain('A'), '5', '\n', ' '), fc.string())
+    fc.assert(fc.property(fc.array(word), (words) => void parseSamples([sampled(words.join(' '))])))
   })
 })
 

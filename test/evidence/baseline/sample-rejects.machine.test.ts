@@ -1,11 +1,15 @@
 import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
-import { shellFile } from '../../../src/base/shell-file.ts'
-import { difference, parseSlice, type Slice } from '../../../src/evidence/baseline/reject-samples.ts'
+import { readingRules } from '../../../src/evidence/baseline/reject-sampler.ts'
+import { difference, parseSamples } from '../../../src/evidence/baseline/reject-samples.ts'
 import { fixture, tornOnce } from '../../cluster/netfilter/fixtures.ts'
+import { placeProgram } from '../../support/program.ts'
 
-const rejectSamplerScript = shellFile(import.meta.url, '../../../src/evidence/baseline/sample-rejects.sh')
+const order = JSON.stringify({ spentMs: 0, sinceMs: 0, ...readingRules })
+const look = `mount -t tmpfs none /var/lib
+${placeProgram}
+look() { printf '{"lengthMs":%s,%s' "\${1:-1}" "\${ORDER#?}" | $program sample-rejects; }`
 
 const missing = ['unshare', 'ip', 'ipset', 'iptables-nft-restore', 'iptables-legacy-restore'].filter(
   (program) => spawnSync('sh', ['-c', `PATH=$PATH:/usr/sbin:/sbin command -v ${program}`]).status !== 0,
@@ -17,7 +21,7 @@ if (reason !== undefined) console.warn(`test/evidence/baseline/sample-rejects.ma
  * Runs bash lines in a new network namespace, which has the address of a pod in the fixtures. `look` takes one sample. Returns
  * the samples in order.
  */
-function inNamespace(lines: string, rules: string, ipsets: string, backend: string): Slice[] {
+function inNamespace(lines: string, rules: string, ipsets: string, backend: string) {
   const script = `PATH=$PATH:/usr/sbin:/sbin
 set -e
 ip link set lo up
@@ -26,29 +30,26 @@ ip link set pods up
 ip link set other up
 ip addr add 10.42.0.20/32 dev pods
 ip route add default dev pods src 10.42.0.20
-look() { bash -c "$SAMPLER" reject-sampler "\${1:-1}" 0 0; echo ------; }
+${look}
 packets() { for _ in $(seq "$1"); do echo x >/dev/udp/192.0.2.9/9 || :; done 2>/dev/null; }
 printf %s "$IPSETS" | ipset restore
 printf %s "$RULES" | iptables-${backend}-restore
 ${lines}`
-  const env = { ...process.env, LC_ALL: 'C', SAMPLER: rejectSamplerScript, RULES: rules, IPSETS: ipsets }
+  const env = { ...process.env, LC_ALL: 'C', ORDER: order, RULES: rules, IPSETS: ipsets }
   const { status, stdout, stderr } = spawnSync('unshare', ['-n', '-m', 'bash', '-s'], {
     input: script,
     env,
     encoding: 'utf8',
   })
   if (status !== 0) throw new Error(stderr)
-  return stdout
-    .split('------\n')
-    .slice(0, -1)
-    .map((text) => {
-      const slice = parseSlice(text)
-      if (!slice) throw new Error(`no slice: ${text}`)
-      return slice
-    })
+  const slices = stdout
+    .trimEnd()
+    .split('\n')
+    .map((line) => JSON.parse(line))
+  return slices.map((slice) => ({ ...slice, samples: parseSamples(slice.samples) }))
 }
 
-const sampleOf = (slice: Slice | undefined) => {
+const sampleOf = (slice) => {
   const sample = slice?.samples.at(-1)
   if (!sample) throw new Error(`no sample: ${slice?.failures.join('; ')}`)
   return sample
@@ -146,7 +147,7 @@ cat >/run/iptables-nft-save <<'END'
 ${tornOnce('/KUBE-POD-FW-/p')}
 END
 chmod +x /run/iptables-nft-save
-PATH=/run:$PATH
+mount --bind /run /usr/local/sbin
 look
 look`,
     fixture('kube-router-2.6.3.rules'),
@@ -158,9 +159,9 @@ look`,
 })
 
 test.skipIf(reason !== undefined)('it reports missing programs', () => {
-  const script = `mount --bind /dev/null "$(readlink -f /usr/bin/awk)"; /bin/bash -c "$SAMPLER" reject-sampler 1 0 0`
-  const { status, stderr } = spawnSync('/usr/bin/unshare', ['--mount', '/bin/bash', '-c', script], {
-    env: { SAMPLER: rejectSamplerScript, BASH_ENV: '' },
+  const script = `${look}\nmount --bind /dev/null "$(readlink -f /usr/bin/awk)"; look`
+  const { status, stderr } = spawnSync('unshare', ['--mount', 'sh', '-c', script], {
+    env: { ...process.env, ORDER: order },
     encoding: 'utf8',
   })
   expect(status).not.toBe(0)

@@ -239,6 +239,7 @@ export const handoverSections: SectionsOf = (state, node) => {
   const { handover, links, files } = node
   if (!handover) return [['handover.state', '']]
   const triesTunnels = handover.network === 'flannel' && links.some(({ name }) => name === 'cilium_vxlan')
+  const tunnels = handover.peers.map((peer) => ({ peer, result: tunnelTo(state, node, peer) }))
   const lines = [
     'keeper active',
     `network ${handover.network ?? ''}`,
@@ -247,8 +248,7 @@ export const handoverSections: SectionsOf = (state, node) => {
     ...(files[adoptingConflist] ? ['plugin'] : []),
     ...links.filter(({ master }) => master === 'cni0').map(({ name }) => `bridged ${name}`),
     ...(files[`${folder}/tried`]?.text.split('\n') ?? []).map((line) => `tried ${line}`),
-    ...(triesTunnels ? ['look {"filterPriority":2}'] : []),
-    ...(triesTunnels ? handover.peers : []).map((peer) => `tunnel ${peer} ${tunnelTo(state, node, peer)}`),
+    ...(triesTunnels ? [`look ${JSON.stringify({ filterPriority: 2, tunnels })}`] : []),
   ]
   return [['handover.state', `${lines.join('\n')}\n`]]
 }

@@ -146,18 +146,10 @@ const stopEach: Handler = (state, node, { args: [_pause, ...ids] }) =>
     ? said(ids.map((id) => stopSandboxes(state, node, [id.replace('!', '')]).stderr).join(''), 500)
     : said('containerd: connection refused')
 
-const applyPoliciesAgain: Handler = (state, node) => {
-  delete state.cilium.opened[node.name]
-  return said('', 4_000)
-}
-
 export const changeScripts: Readonly<Record<string, Handler>> = {
-  'apply-policies-again': applyPoliciesAgain,
   'stop-sandboxes': stopEach,
   // The simulated agents write no log.
   'agent-logs': () => said(''),
-  // A simulated node has only tables that were there before.
-  'empty-raw-table': () => said(''),
   'ipset-restore': ipsetRestore,
   'iptables-add': iptablesRestore,
   'iptables-remove': iptablesRestore,
@@ -172,10 +164,15 @@ export const changeScripts: Readonly<Record<string, Handler>> = {
     'copy-routes': () => answered({}),
     'drop-copied-routes': () => answered({}),
     'free-devices': () => answered({}),
+    // A simulated node has only tables that were there before, and its agent sets no sysctl.
+    'empty-raw-table': () => answered({}),
+    'restore-sysctls': () => answered({}),
+    'apply-policies-again'(state, node) {
+      delete state.cilium.opened[node.name]
+      return answered({}, 4_000)
+    },
   }),
   masquerade: () => said(''),
-  // Simulated agents set no sysctl.
-  'restore-sysctls': () => said(''),
   'forget-results': forgetResults,
   'forget-containers': forgetContainers,
   'give-cni-back': giveCniBack,

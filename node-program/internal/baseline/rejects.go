@@ -1,0 +1,125 @@
+// Package baseline reads signs of trouble with a node's rules. It changes nothing.
+package baseline
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/orders"
+)
+
+// Node carries out the orders.
+type Node struct{}
+
+// At most 2 % of a core.
+const msPerCPUMs = 50
+
+// How reject-counters.awk ends for a table that has a chain twice.
+const isTorn = 75
+
+var errTorn = errors.New("the table changed while it was read")
+
+type saver struct{ set, program string }
+
+func (one saver) read(reduce string) (string, error) {
+	var said bytes.Buffer
+	save, awk := exec.Command(one.program, "-c", "-t", "filter"), exec.Command("awk", "-v", "set="+one.set, reduce)
+	table, err := save.StdoutPipe()
+	awk.Stdin, save.Stderr = table, &said
+	if err := errors.Join(err, save.Start()); err != nil {
+		return "", err
+	}
+	state, unreduced := awk.Output()
+	// Otherwise a saver would wait for an awk that has ended.
+	_ = table.Close()
+	if err := save.Wait(); err != nil {
+		return "", fmt.Errorf("%w: %s", err, bytes.TrimSpace(said.Bytes()))
+	}
+	if awk.ProcessState.ExitCode() == isTorn {
+		return "", errTorn
+	}
+	return string(state), unreduced
+}
+
+func readAll(savers []saver, reduce string) (state string, err error) {
+	for _, one := range savers {
+		own, err := one.read(reduce)
+		if err != nil {
+			return "", err
+		}
+		state += own
+	}
+	return state, nil
+}
+
+func findSavers(script string) (savers []saver, err error) {
+	if _, err := exec.LookPath("awk"); err != nil {
+		return nil, errors.New("awk is missing")
+	}
+	said, err := exec.Command("sh", "-c", script).Output()
+	for line := range strings.Lines(string(said)) {
+		set, program, _ := strings.Cut(strings.TrimSpace(line), " ")
+		savers = append(savers, saver{set, program})
+	}
+	if err == nil && len(savers) == 0 {
+		err = errors.New("no iptables-save, and none that came with K3s")
+	}
+	return savers, err
+}
+
+// Of this process, and of those that it has run.
+func cpuMs() (ms int) {
+	for _, who := range []int{unix.RUSAGE_SELF, unix.RUSAGE_CHILDREN} {
+		var usage unix.Rusage
+		_ = unix.Getrusage(who, &usage)
+		ms += int((usage.Utime.Nano() + usage.Stime.Nano()) / 1e6)
+	}
+	return ms
+}
+
+func nowMs() int { return int(time.Now().UnixMilli()) }
+
+// SampleRejects takes at most one sample a second, and fewer where they are dear.
+func (Node) SampleRejects(order orders.SampleRejects) (answer orders.SampleRejectsAnswer, _ error) {
+	answer.BeginMs = nowMs()
+	savers, err := findSavers(order.Savers)
+	if err != nil {
+		return answer, err
+	}
+	var last *string
+	for {
+		atMs, beforeMs := nowMs(), answer.CPUMs
+		state, err := readAll(savers, order.Reduce)
+		switch {
+		case errors.Is(err, errTorn):
+			// The next sample has its packets, unless a sync comes first.
+		case err != nil:
+			answer.Failures = append(answer.Failures, fmt.Sprintf("%.100s", err))
+		case last != nil && state == *last:
+			answer.Samples = append(answer.Samples, orders.Sample{AtMs: atMs})
+		default:
+			if last == nil && state != "" {
+				// The other rule sets have nothing of kube-router's. The next order reads them again.
+				savers = slices.DeleteFunc(savers, func(one saver) bool { return !strings.Contains(state, "G "+one.set+" ") })
+			}
+			last = &state
+			answer.Samples = append(answer.Samples, orders.Sample{AtMs: atMs, State: last})
+		}
+		answer.CPUMs = cpuMs()
+		costMs := answer.CPUMs - beforeMs
+		// The limit holds for this sample, and for all since the first order with the next one.
+		wholeMs := answer.BeginMs - order.SinceMs + msPerCPUMs*(order.SpentMs+answer.CPUMs+costMs)
+		if answer.DueMs = max(atMs+1000, atMs+msPerCPUMs*costMs, wholeMs); answer.DueMs-answer.BeginMs >= order.LengthMs {
+			answer.EndMs = nowMs()
+			return answer, nil
+		}
+		time.Sleep(time.Duration(answer.DueMs-nowMs()) * time.Millisecond)
+	}
+}
