@@ -48,10 +48,13 @@ describeOnNodes('a slow node', () => {
   test('waits for an API that takes longer than from one renewal to the next', async () => {
     const { cluster, n0 } = await twoPods()
     await cluster.standBy()
+    // Without a lease, the node would follow a decision that it hears before the first renewal.
+    const renew = () => n0.tell('renew', { network: 'flannel', forMs: 600_000 })
+    await renew()
     await cluster.api.call('behave', { delayMs: 3_000 })
     await cluster.decide('cilium')
     await eventually(async () => {
-      await n0.tell('renew', { network: 'flannel', forMs: 10_000 })
+      await renew()
       return n0.decision()
     }).toBe('cilium')
   })
