@@ -10,7 +10,8 @@ import { about, firstFew } from '../steps/finding.ts'
 import type { ChangeBody } from '../steps/step.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
-import { NoKeeperError, tell } from './program.ts'
+import { handoverOf } from './facts.ts'
+import { tell } from './program.ts'
 
 /**
  * A hold outlasts its step by this long: an agent may watch the API again only so late, and the next step lets pods go that
@@ -40,16 +41,21 @@ export function newPodsHeld({ kube }: Facts): Finding[] {
   ]
 }
 
+interface Hold {
+  world: World
+  task: TaskContext
+  /** Those with a keeper. A node that has joined may have none yet. */
+  nodes: readonly string[]
+}
+
 /** The answers of the nodes. One that gives none holds nobody up: its pods are lost anyway, if it is down. */
-async function askAll<Answer>(world: World, task: TaskContext, ask: (node: string) => Promise<Answer>) {
-  const asked = world.nodes.names.filter((node) => !task.down?.includes(node))
-  const answers = asked.map(async (node) => {
+async function askAll<Answer>({ task, nodes }: Hold, ask: (node: string) => Promise<Answer>): Promise<Answer[]> {
+  const answers = nodes.map(async (node) => {
     try {
       return [await ask(node)]
     } catch (error) {
       if (!(error instanceof MigrateError)) throw error
-      if (!(error instanceof NoKeeperError))
-        await task.note(`not held ${node}`, `new pods may have started before ${node} knew them: ${error.message}`)
+      await task.note(`not held ${node}`, `new pods may have started before ${node} knew them: ${error.message}`)
       return []
     }
   })
@@ -57,13 +63,13 @@ async function askAll<Answer>(world: World, task: TaskContext, ask: (node: strin
 }
 
 /** @returns the addresses of the pods that still wait */
-async function hold(world: World, task: TaskContext, released: string[]): Promise<string[]> {
-  const answers = await askAll(world, task, (node) => tell(world, node, 'hold', { forMs: holdMs, released }, timeoutMs))
+async function renew(hold: Hold, released: string[]): Promise<string[]> {
+  const answers = await askAll(hold, (node) => tell(hold.world, node, 'hold', { forMs: holdMs, released }, timeoutMs))
   return answers.flatMap(({ waiting }) => waiting).slice(0, mostHeld)
 }
 
-const identify = (world: World, task: TaskContext, addresses: string[]) =>
-  askAll(world, task, (node) => tell(world, node, 'identify', { addresses }, timeoutMs))
+const identify = (hold: Hold, addresses: string[]) =>
+  askAll(hold, (node) => tell(hold.world, node, 'identify', { addresses }, timeoutMs))
 
 /** An agent that is behind may still have an address as that of a pod which has ended. */
 const knownToAll = (addresses: readonly string[], answers: readonly { identities: number[] }[]): string[] =>
@@ -71,33 +77,39 @@ const knownToAll = (addresses: readonly string[], answers: readonly { identities
     answers.every(({ identities }) => identities[at] && identities[at] === answers[0]?.identities[at]),
   )
 
-async function releaseKnown(world: World, task: TaskContext, first: string[], over: AbortSignal): Promise<void> {
+async function releaseKnown(hold: Hold, first: string[], over: AbortSignal): Promise<void> {
   for (let waiting = first; !over.aborted; ) {
-    const known = waiting.length === 0 ? [] : knownToAll(waiting, await identify(world, task, waiting))
-    if (known.length > 0) await task.note('pods held', 'new pods were held back until all nodes knew them')
-    else await world.clock.sleep(waiting.length > 0 ? pauseMs.whilePodsWait : pauseMs.idle, over).catch(() => undefined)
-    waiting = await hold(world, task, known)
+    const known = waiting.length === 0 ? [] : knownToAll(waiting, await identify(hold, waiting))
+    if (known.length > 0) await hold.task.note('pods held', 'new pods were held back until all nodes knew them')
+    else await hold.world.clock.sleep(waiting.length > 0 ? pauseMs.whilePodsWait : pauseMs.idle, over).catch(() => {})
+    waiting = await renew(hold, known)
   }
 }
 
-/** Read once for a task, before it takes the API down. */
-const seen = new WeakMap<TaskContext, Facts['kube']>()
+/** null: no policy could refuse a pod. */
+async function holdFor(world: World, task: TaskContext): Promise<Hold | null> {
+  const up = world.nodes.names.filter((node) => !task.down?.includes(node))
+  const facts = await world.look(['kube', 'handover'], up)
+  if (facts.kube.reachable && !hasPolicies(facts.kube)) return null
+  return { world, task, nodes: up.filter((node) => handoverOf(facts, node) !== null) }
+}
 
-async function whileHolding(world: World, task: TaskContext, work: (isHeld: boolean) => Promise<void>): Promise<void> {
-  const kube = seen.get(task) ?? (await world.look(['kube'])).kube
-  seen.set(task, kube)
-  if (kube.reachable && !hasPolicies(kube)) return await work(false)
+/** Read once for a task, before it takes the API down. */
+const holds = new WeakMap<TaskContext, Hold | null>()
+
+async function whileHolding(hold: Hold, work: () => Promise<void>): Promise<void> {
   const over = new AbortController()
-  const releasing = releaseKnown(world, task, await hold(world, task, []), AbortSignal.any([over.signal, task.signal]))
-  const ends = await Promise.allSettled([work(true).finally(() => over.abort()), releasing])
+  const releasing = releaseKnown(hold, await renew(hold, []), AbortSignal.any([over.signal, hold.task.signal]))
+  const ends = await Promise.allSettled([work().finally(() => over.abort()), releasing])
   for (const end of ends) if (end.status === 'rejected') throw end.reason
 }
 
 /** An agent is ready before its programs are, and the hold ends with the keeper. One that takes longer has another reason. */
-function untilBuilt(world: World, task: TaskContext): Promise<void> {
+function untilBuilt(hold: Hold): Promise<void> {
+  const { world, task } = hold
   const untilMs = world.clock.nowMs() + holdMs
   return waitFor(world, task, "Cilium's agents", async () => {
-    const building = (await identify(world, task, [])).filter(({ isBuilt }) => !isBuilt).length
+    const building = (await identify(hold, [])).filter(({ isBuilt }) => !isBuilt).length
     return building === 0 || world.clock.nowMs() > untilMs ? null : `${building} still load their programs`
   })
 }
@@ -107,11 +119,15 @@ export function holdingNewPods<Step extends ChangeBody>(step: Step, restarts: 'K
   const { apply, verify, undo, actsOnlyOnRollback } = step.operation
   const holding =
     (effect: typeof apply, isLast = true): typeof apply =>
-    (world, target, change, task) =>
-      whileHolding(world, task, async (isHeld) => {
+    async (world, target, change, task) => {
+      if (!holds.has(task)) holds.set(task, await holdFor(world, task))
+      const hold = holds.get(task)
+      if (!hold) return await effect(world, target, change, task)
+      await whileHolding(hold, async () => {
         await effect(world, target, change, task)
-        if (isHeld && isLast && restarts === 'agents') await untilBuilt(world, task)
+        if (isLast && restarts === 'agents') await untilBuilt(hold)
       })
+    }
   const operation = {
     ...step.operation,
     ...(!actsOnlyOnRollback && { apply: holding(apply, false), verify: holding(verify) }),

@@ -30,8 +30,9 @@ async function restarted(ofOther: (number | Error)[], policies = [{}]) {
       return { kind: 'exited', code: 0, stdout: JSON.stringify(said), stderr: '' }
     },
   })
-  const look = async () => ({ kube: { reachable: true, policies, cilium: {} } })
-  const world = { nodes: { names: ['s1', 'a1'], get }, clock: new ToyClock(), look }
+  const nodes = { s1: { handover: {} }, a1: { handover: {} }, joiner: { handover: null } }
+  const look = async () => ({ kube: { reachable: true, policies, cilium: {} }, nodes })
+  const world = { nodes: { names: Object.keys(nodes), get }, clock: new ToyClock(), look }
   const apply = async () => {
     orders.push('restart')
     if (policies.length > 0) await promise

@@ -116,7 +116,7 @@ describeOnNodes('pods that start and end during the handover', () => {
     await n1.agent.stop()
     expect(await n1.tell('identify', { addresses: [] })).toMatchObject({ isBuilt: false })
     await cluster.standDown('cilium')
-    expect(await n0.sh('ls -A /etc/cni/net.d')).toBe('05-cilium.conflist\n')
+    expect(await n0.sh('ls -A /etc/cni/net.d')).toBe('05-cilium.conflist')
   })
 
   test('one that the agent refuses starts on flannel and holds the switch up, and does not start on Cilium', async () => {

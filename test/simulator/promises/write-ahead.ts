@@ -16,6 +16,9 @@ const isRenewing = (what: string) => /^\[handover\] take-over|^\[renew-watcher\]
 const isKeepingService = (what: string) => what.includes('"kind":"Service"') && what.includes(publishedAnnotation)
 const restarts = /-(servers|agents)(-back)?$/
 
+/** Each restart of the commit tells all keepers to hold new pods. The undo of `keeper` removes what that leaves on a node. */
+const isHolding = (what: string) => /^\[handover\] (hold|identify)$/.test(what)
+
 /** P2. What writes goes to a target, or is of a step for the cluster, of which this process has an intent on the disk. */
 export const writeAhead: EnginePromise = {
   id: 'P2',
@@ -23,6 +26,7 @@ export const writeAhead: EnginePromise = {
   broken({ trace }) {
     const open = new Map<string, string>()
     const standing = new Map<number, string>()
+    const keepers = new Map<number, string>()
     let isMeasured = false
     let lastStep = ''
     const broken: string[] = []
@@ -34,7 +38,8 @@ export const writeAhead: EnginePromise = {
         if (record.kind === 'intent') open.set(`${record.seq}`, record.target)
         if (record.kind === 'intent') standing.set(record.seq, record.target)
         if (record.kind === 'intent' || record.kind === 'undo-intent') lastStep = record.stepId
-        if (record.kind === 'undone') standing.delete(record.intent)
+        if (record.kind === 'intent' && record.stepId === 'keeper') keepers.set(record.seq, record.target)
+        if (record.kind === 'undone') for (const intents of [standing, keepers]) intents.delete(record.intent)
         if (record.kind === 'undo-intent') open.set(`undo ${record.intent}`, record.target)
         if (record.kind === 'done' || record.kind === 'failed') open.delete(`${record.intent}`)
         if (record.kind === 'undone' || record.kind === 'undo-failed') open.delete(`undo ${record.intent}`)
@@ -42,6 +47,7 @@ export const writeAhead: EnginePromise = {
       }
       if (entry.kind !== 'sent' || isLocking(entry.what)) continue
       if (isMeasured && isProbing(entry.what)) continue
+      if (isHolding(entry.what) && [...keepers.values()].includes(entry.to)) continue
       if (open.size > 0 && restarts.test(lastStep) && isKeepingService(entry.what)) continue
       const targets = [...(isVerifying(entry.what) || isRenewing(entry.what) ? standing : open).values()]
       if (!targets.includes(entry.to) && !targets.includes('cluster')) broken.push(`${entry.what} on ${entry.to}`)
