@@ -64,18 +64,16 @@ async function chosenK3s(): Promise<RealK3s> {
   return given
 }
 
+/** The result of the run before is no change. */
+async function commitNow(): Promise<string> {
+  const git = async (...words: string[]) => (await mustRun(['git', '-c', 'safe.directory=*', ...words])).trim()
+  const changed = await git('status', '--porcelain', '--untracked-files=no', '--', ':/', `:(exclude)${resultsFolder}`)
+  return `${await git('rev-parse', '--short=8', 'HEAD')}${changed === '' ? '' : '-dirty'}`
+}
+
 async function gate(): Promise<Result> {
   const started = new Date()
-  const commit = await mustRun([
-    'git',
-    '-c',
-    'safe.directory=*',
-    'describe',
-    '--always',
-    '--dirty',
-    '--abbrev=8',
-    '--exclude=*',
-  ])
+  const commit = await commitNow()
   const k3s = await chosenK3s()
   const files = [k3s.binary, ...k3s.archives, ...(options.chart ? [options.chart] : [])]
   const sums = files.map((file) => [basename(file), createHash('sha256').update(readFileSync(file)).digest('hex')])
@@ -110,7 +108,7 @@ async function gate(): Promise<Result> {
   for (const part of later) await judge(part)
 
   return {
-    commit: commit.trim(),
+    commit,
     startedAt: started.toISOString(),
     tookMs: Date.now() - started.getTime(),
     passed: parts.every(({ problems }) => problems.length === 0),
