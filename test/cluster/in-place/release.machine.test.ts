@@ -92,4 +92,16 @@ describeOnNodes('what is tried of a release', () => {
     expect(await table()).toBe(before)
     await open(client, server)
   })
+
+  test("a pod's largest packet is tried through the tunnel, and a small one through flannel", async () => {
+    const cluster = await makeCluster()
+    const [n0, n1] = cluster.nodes
+    await cluster.installCilium()
+    const tunnels = async () => (await n0.tell('look')).tunnels
+    expect(await tunnels()).toEqual([{ peer: '10.42.1.1', result: 'passed' }])
+    await n1.sh('ip link set eth0 mtu 1400')
+    expect(await tunnels()).toMatchObject([{ result: 'stuck' }])
+    await n1.sh('ip link set eth0 down')
+    expect(await tunnels()).toMatchObject([{ result: 'unknown' }])
+  })
 })
