@@ -27,10 +27,11 @@ const hasPolicies = ({ policies, cilium }: Facts['kube']): boolean =>
   policies.length + (cilium.policies?.length ?? 0) > 0
 
 export function newPodsHeld({ kube }: Facts): Finding[] {
-  if (!hasPolicies(kube)) return []
+  // Facts of an earlier release do not name the runtime.
+  if (!hasPolicies(kube) || kube.nodes.some(({ runtime }) => runtime === undefined)) return []
   const here = about('new-pods-held', 'in the commit, no policy refuses a pod for being new')
   // An agent with its final values leaves our plugin out. Only containerd 2.1 and later adds it again.
-  const old = kube.nodes.filter(({ runtime }) => runtime && semver.lt(semver.coerce(runtime) ?? '0.0.0', '2.1.0'))
+  const old = kube.nodes.filter(({ runtime }) => semver.lt(semver.coerce(runtime) ?? '0.0.0', '2.1.0'))
   if (old.length === 0 || kube.nodes.length < 2)
     return [here.fine('it waits until all nodes know it. That can take a minute')]
   return [

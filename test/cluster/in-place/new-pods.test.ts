@@ -64,6 +64,17 @@ test.each([
   ['containerd://2.1.5-k3s1', 'fine', /waits until all nodes know it/],
   ['containerd://2.0.5-k3s2', 'warns', /^containerd on a1 is older than 2.1/],
 ])('with %s, the plan says what becomes of a new pod', (runtime, level, detail) => {
-  const kube = { policies: [{}], cilium: {}, nodes: [{ name: 's1' }, { name: 'a1', runtime }] }
+  const kube = {
+    policies: [{}],
+    cilium: {},
+    nodes: [
+      { name: 's1', runtime: 'containerd://2.2.0' },
+      { name: 'a1', runtime },
+    ],
+  }
   expect(newPodsHeld({ kube }).map((one) => [one.level, one.detail])).toEqual([[level, expect.stringMatching(detail)]])
+})
+
+test('facts that do not name the runtime are not called fine', () => {
+  expect(newPodsHeld({ kube: { policies: [{}], cilium: {}, nodes: [{ name: 's1' }, { name: 'a1' }] } })).toEqual([])
 })
