@@ -13,6 +13,7 @@ import { outagesOf, podOutages } from '../evidence/outages/outages.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { waitingFile, waitsFor } from '../report/event-text.ts'
 import { jsonRenderer } from '../report/json-renderer.ts'
+import { leftOpenText } from '../report/left-open.ts'
 import { type Live, liveRenderer } from '../report/live-renderer.ts'
 import { failedBefore, interruptedBeforehand, stepOutages } from '../report/outages.ts'
 import { guidedOperator, unattendedOperator } from '../report/prompts.ts'
@@ -59,6 +60,11 @@ export async function drive(
     return result
   } finally {
     await renderer.close()
+    // A journal that can't be read must not hide the error that ended the run.
+    const state = await readJournal(run.journal)
+      .then(foldState)
+      .catch(() => null)
+    if (state !== null) process.stderr.write(leftOpenText(job.plan, state, terminal.width))
   }
 }
 

@@ -58,7 +58,7 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
       ? [
           '',
           "K3s' helm controller keeps Cilium now. Before Flux, Argo CD or helm does, detach it from K3s.",
-          'This does not touch Cilium:',
+          'Deleting the HelmChart object would uninstall Cilium. This does not touch it:',
           ...releaseFromK3s.map((line) => `  ${line}`),
         ]
       : []),

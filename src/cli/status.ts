@@ -1,10 +1,11 @@
 import type { Command } from 'commander'
 import { statusOf } from '../api/status.ts'
-import { InputError } from '../base/errors.ts'
-import { printedJson } from '../base/visible.ts'
+import { InputError, messageOf } from '../base/errors.ts'
+import { printedJson, visible } from '../base/visible.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
 import { lastFlowsText } from '../report/flows-text.ts'
 import { journalLine } from '../report/journal-text.ts'
+import { leftOpenText } from '../report/left-open.ts'
 import { isShown } from '../report/run-story.ts'
 import { statusText } from '../report/status-text.ts'
 import { isWatched, lastFlows } from '../run/flows.ts'
@@ -28,8 +29,20 @@ export async function status({ follow }: { follow?: true }, command: Command): P
   if (json) process.stdout.write(printedJson({ ...statusOf(name, runs, lock?.owner ?? null), ...(flows && { flows }) }))
   else
     process.stdout.write(
-      statusText(name, runs, lock, terminal.width) + (watched ? lastFlowsText(flows, terminal.width) : ''),
+      statusText(name, runs, lock, terminal.width) +
+        (watched ? lastFlowsText(flows, terminal.width) : '') +
+        (await leftOpen(store, terminal.width)),
     )
+}
+
+async function leftOpen(store: RunStore, width: number): Promise<string> {
+  const run = await store.newestUnfinished()
+  if (run === null) return ''
+  const text = await (await store.openRun(run.runId)).plan().then(
+    ({ plan }) => leftOpenText(plan, run.state, width),
+    (error: unknown) => `Whether the cluster can stay like this is not known: ${visible(messageOf(error))}\n`,
+  )
+  return text && `\n${text}`
 }
 
 /** Prints what the newest run does, from its start, until its command ends. */

@@ -1,51 +1,16 @@
 import { describe, expect, test } from 'vitest'
 import type { Plan } from '../../src/engine/model.ts'
-import { plan as makePlan } from '../../src/engine/planner.ts'
-import type { JournalRecord } from '../../src/engine/records.ts'
 import { rollbackSteps } from '../../src/engine/rollback.ts'
-import { foldState } from '../../src/engine/state.ts'
 import { rollbackText } from '../../src/report/rollback-text.ts'
-import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { keepInventory } from '../support/kept-facts.ts'
 import { routedFacts } from '../support/routed-facts.ts'
-import { someFacts, someInventory } from '../support/some-facts.ts'
+import { someFacts } from '../support/some-facts.ts'
+import { type Course, planOf, stateAfter } from './course.ts'
 
-const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
-const planOf = (name: string, params = {}, facts = someFacts()) =>
-  makePlan(runbookOf(name, someInventory), params, facts, meta)
-
-interface Course {
-  /** The last step that the run has done. */
-  through?: string
-  /** An earlier rollback went to this checkpoint. */
-  backAt?: string
-  to?: string
-}
-
-function preview(plan: Plan, { through, backAt, to }: Course = {}): string {
-  const records: JournalRecord[] = [
-    { kind: 'run-started', runId: 'r', planId: 'p', planDigest: 'd', runbook: plan.runbook, params: {}, operator: 'a' },
-  ]
-  const state = () => foldState(records.map((record, seq) => ({ seq, time: meta.createdAt, prev: '', ...record })))
-  for (const { stepId, tasks, undo = { how: '' } } of plan.steps) {
-    for (const { target, change } of tasks) {
-      const about = { taskId: `${stepId}_${target}`, stepId, target }
-      records.push({ kind: 'intent', ...about, change, undo }, { kind: 'done', ...about, intent: records.length })
-    }
-    records.push({ kind: 'checkpoint', stepId })
-    if (stepId === through) break
-  }
-  if (backAt !== undefined) {
-    const intents = rollbackSteps(plan, state(), backAt).flatMap((step) => step.intents)
-    records.push({ kind: 'rollback-started', to: backAt, operator: 'a' })
-    for (const { taskId, stepId, target, seq } of intents) {
-      const about = { taskId: `${taskId}_undo`, stepId, target, intent: seq }
-      records.push({ kind: 'undo-intent', ...about }, { kind: 'undone', ...about })
-    }
-    records.push({ kind: 'rollback-finished', to: backAt })
-  }
-  const steps = rollbackSteps(plan, state(), to ?? null)
-  return rollbackText({ runId: 'r', plan, state: state(), steps, to: to ?? null }, { colour: false, width: 80 })
+function preview(plan: Plan, { to, ...course }: Course & { to?: string } = {}): string {
+  const state = stateAfter(plan, course)
+  const steps = rollbackSteps(plan, state, to ?? null)
+  return rollbackText({ runId: 'r', plan, state, steps, to: to ?? null }, { colour: false, width: 80 })
 }
 
 /** What stands between the title and the steps, each statement on one line. */
@@ -142,7 +107,7 @@ test('a rollback that will be refused announces no outage', () => {
 })
 
 describe('in place', () => {
-  const plan = makePlan(runbookOf('k3s-flannel-to-cilium-in-place', keepInventory), {}, someFacts(), meta)
+  const plan = planOf('k3s-flannel-to-cilium-in-place', {}, someFacts(), keepInventory)
 
   test('from the trial, no pod restarts, the API stays and policies hold', () => {
     for (const to of [{}, { to: 'proved' }])
@@ -168,14 +133,14 @@ test('a stage interrupts on the way back only if its agents have restarted', () 
   const values = { kubeProxyReplacement: true, bpf: { masquerade: true }, socketLB: { hostNamespaceOnly: true } }
   const wanted = { file: 'values.yaml', values, lines: {}, release: {} }
   const inventory = { ...keepInventory, cilium: { ...keepInventory.cilium, wanted } }
-  const plan = makePlan(runbookOf('your-cilium', inventory), {}, someFacts(), meta)
+  const plan = planOf('your-cilium', {}, someFacts(), inventory)
   expect(effects(plan, { through: 'services-operator', to: 'move' })).toEqual([])
   const restarted = { through: 'services-agents-1', to: 'move' }
   const open = expect.stringMatching(/^interrupted {2}1 s: open connections from outside/)
   expect(effects(plan, restarted)).toEqual([open])
   // A host firewall is in the programs on the nodes' devices, so they stay until the agents replace them.
   const walled = { ...inventory, cilium: { ...inventory.cilium, values: { hostFirewall: { enabled: true } } } }
-  expect(effects(makePlan(runbookOf('your-cilium', walled), {}, someFacts(), meta), restarted)).toEqual([
+  expect(effects(planOf('your-cilium', {}, someFacts(), walled), restarted)).toEqual([
     open,
     expect.stringMatching(/^interrupted {2}10 s: LoadBalancer addresses on each node in turn/),
   ])
@@ -189,7 +154,7 @@ test('taking Maglev back interrupts host ports, also where it shared a restart',
   const values = { kubeProxyReplacement: true, bpf: { masquerade: true }, loadBalancer: { algorithm: 'maglev' } }
   const wanted = { file: 'values.yaml', values, lines: {}, release: {} }
   const inventory = { ...keepInventory, cilium: { ...keepInventory.cilium, wanted } }
-  const plan = makePlan(runbookOf('your-cilium', inventory), {}, someFacts(), meta)
+  const plan = planOf('your-cilium', {}, someFacts(), inventory)
   const hostPorts = expect.stringMatching(/^interrupted {2}11 s: host ports and ServiceLB's/)
   expect(effects(plan, { to: 'services' })).toContainEqual(hostPorts)
   expect(effects(plan, { to: 'maglev' })).not.toContainEqual(hostPorts)

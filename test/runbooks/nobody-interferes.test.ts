@@ -13,6 +13,14 @@ eachIsTold([
     /ManageForeignRoutes=no/,
   ],
   [
+    'a unit that calls k3s-killall.sh',
+    on('s1', (node) => {
+      node.upkeep.killing = ['/etc/systemd/system/halt-pods.service']
+    }),
+    'warns',
+    /halt-pods\.service runs k3s-killall\.sh/,
+  ],
+  [
     'upgrades',
     on('s1', (node) => {
       node.upkeep.aptInstalls = true

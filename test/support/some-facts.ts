@@ -144,7 +144,7 @@ export function someNode(name: string, index: number, role: 'server' | 'agent'):
       drivers: { eth0: 'e1000e' },
     },
     firewall: { ufw: null, firewalld: null, silent: [] },
-    upkeep: { units: { ...noManagers }, aptInstalls: false, networkd: {}, flannelTuning: [] },
+    upkeep: { units: { ...noManagers }, aptInstalls: false, networkd: {}, flannelTuning: [], killing: [] },
   }
 }
 

@@ -13,13 +13,18 @@ emit upkeep.units unit_states apt-daily-upgrade.timer dnf-automatic.timer dnf-au
   puppet.service chef-client.service chef-client.timer salt-minion.service
 ! has apt-config || emit upkeep.apt apt-config dump APT::Periodic::Unattended-Upgrade
 emit upkeep.networkd upkeep_networkd
-# Units and scripts also have K3s' flags, so there only the name of an interface counts. K3s' own scripts delete these.
+# Units, jobs and scripts with a line that matches, but for K3s' own scripts, which delete flannel's interfaces.
 upkeep_naming() {
-  grep -rlsF flannel /etc/udev/rules.d /etc/systemd/network /etc/networkd-dispatcher /etc/NetworkManager/dispatcher.d
-  find -L /etc/systemd/system /etc/network /etc/rc.local /etc/crontab /etc/cron.d /var/spool/cron /usr/local/bin /usr/local/sbin \
+  find -L /etc/systemd/system /etc/network /etc/rc.local /etc/crontab /etc/cron.* /var/spool/cron /usr/local/bin /usr/local/sbin \
     \( -name '*.wants' -o -name '*.requires' -o -name 'k3s-killall.sh' -o -name 'k3s*-uninstall.sh' -o -name 'cni-migrate*' \) -prune \
-    -o -type f -size -128 -exec grep -lsE '^[^#]*flannel(\.[0-9]|-v6\.|-wg)' {} + 2>/dev/null
+    -o -type f -size -128 -exec grep -lsE "^[^#]*$1" {} + 2>/dev/null
+}
+# Units and scripts also have K3s' flags, so there only the name of an interface counts.
+upkeep_tuning() {
+  grep -rlsF flannel /etc/udev/rules.d /etc/systemd/network /etc/networkd-dispatcher /etc/NetworkManager/dispatcher.d
+  upkeep_naming 'flannel(\.[0-9]|-v6\.|-wg)'
 }
 # A file that names an interface of Cilium too has been adapted.
-upkeep_tuning() { upkeep_naming | while read -r file; do grep -qs cilium_ "$file" || echo "$file"; done; }
-emit upkeep.tuning upkeep_tuning
+upkeep_unadapted() { "$@" | while read -r file; do grep -qs cilium_ "$file" || echo "$file"; done; }
+emit upkeep.tuning upkeep_unadapted upkeep_tuning
+emit upkeep.killing upkeep_unadapted upkeep_naming 'k3s-(killall|uninstall|agent-uninstall)\.sh'

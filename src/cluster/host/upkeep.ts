@@ -12,6 +12,8 @@ export const upkeepSchema = z.object({
   networkd: z.record(z.string(), z.string()),
   /** Files that change flannel's network interfaces. Such changes do not apply to Cilium's. */
   flannelTuning: z.array(z.string()),
+  /** Files that call k3s-killall.sh, or a script of K3s that does. Absent in facts of an older version. */
+  killing: z.array(z.string()).exactOptional(),
 })
 type UpkeepFacts = z.infer<typeof upkeepSchema>
 
@@ -46,6 +48,7 @@ export const upkeepFamily: Family<UpkeepFacts> = {
       aptInstalls: sections.get('upkeep.apt') ? /"[1-9]\d*"/.test(said('upkeep.apt')) : null,
       networkd: settings(said('upkeep.networkd')),
       flannelTuning: lines(said('upkeep.tuning')),
+      killing: lines(said('upkeep.killing')),
     }
   },
 }

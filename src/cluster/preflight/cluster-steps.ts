@@ -25,7 +25,7 @@ import { type StepTable, withOptions } from '../steps/declare.ts'
 import { type Gate, preflightGate } from '../steps/step.ts'
 import { backendKnown, familiesKnown } from './flannel-checks.ts'
 import { apiPaths, type Goal, goal, goals, timed } from './goal.ts'
-import { filesLeftAlone, networkdKeepsRoutes, noAutomaticUpgrades } from './host-checks.ts'
+import { filesLeftAlone, killallUnused, networkdKeepsRoutes, noAutomaticUpgrades } from './host-checks.ts'
 import { gitopsPaused } from './pod-checks.ts'
 
 const ifLeftOut: Record<Goal, string> = {
@@ -176,7 +176,7 @@ export const clusterChecks = {
       why: 'An upgrade or a GitOps tool in the middle of the run would undo or break it.',
       reads: ['upkeep', 'host', 'kube', 'obstacles'],
       check: (facts) => [
-        ...(goal === 'cilium' ? networkdKeepsRoutes(facts) : []),
+        ...(goal === 'cilium' ? [...networkdKeepsRoutes(facts), ...killallUnused(facts)] : []),
         ...noAutomaticUpgrades(facts),
         ...filesLeftAlone(facts),
         ...gitopsPaused(

@@ -170,3 +170,17 @@ export function networkdKeepsRoutes(facts: Facts): Finding[] {
         )
   })
 }
+
+/** The script rewrites every iptables table, and with Cilium's interfaces in place that can cut the host off (k3s#7618). */
+export function killallUnused(facts: Facts): Finding[] {
+  const check = about('killall-called', 'nothing on the nodes calls k3s-killall.sh')
+  return onEachNode(facts, 'upkeep', check, ({ killing }, here) => {
+    if (killing === undefined) return null
+    return killing.length === 0
+      ? here.fine('no unit, script or cron job in the usual places does')
+      : here.warns(
+          `${firstFew(killing)} runs k3s-killall.sh. With Cilium, that can cut the node off`,
+          "remove Cilium's interfaces first in that file: docs/after-the-move.md#stop-or-remove-a-node",
+        )
+  })
+}

@@ -17,8 +17,7 @@ while read -r key dns _; do [ "$key" != nameserver ] || break; done </etc/resolv
 
 tried=0 failed=0
 count
-# kube-router refuses every new pod until its next sync. That is
-# no news each time this pod starts.
+# kube-router refuses every new pod until its next sync. That is no news each time this pod starts.
 sleep 10
 while :; do
   tried=$((tried + 1))

@@ -14,7 +14,13 @@ const named = {
   '/etc/udev/rules.d/90-offload.rules': `KERNEL=="flannel*", RUN+="${off('%k')}`,
   '/usr/local/bin/tune.sh': `link=flannel-wg\n${off('$link')}`,
 }
+const killing = {
+  '/etc/cron.weekly/restart': 'k3s-killall.sh && systemctl start k3s\n',
+  '/etc/systemd/system/halt-pods.service': 'ExecStart=/usr/local/bin/k3s-killall.sh\n',
+}
 const others = {
+  '/usr/local/bin/k3s-uninstall.sh': '/usr/local/bin/k3s-killall.sh\n',
+  '/usr/local/bin/stop.sh': 'ip link delete cilium_host\nk3s-killall.sh\n',
   '/etc/systemd/system/adapted.service': `ExecStart=${off('flannel.1')}ExecStart=${off('cilium_vxlan')}`,
   '/etc/systemd/system/former.service': `# ExecStart=${off('flannel.1')}`,
   '/etc/systemd/system/k3s.service':
@@ -22,10 +28,13 @@ const others = {
   '/usr/local/bin/k3s-killall.sh': 'ip link delete flannel.1\n',
 }
 
-test.skipIf(noMachine !== undefined)("whatever sets something on flannel's interface alone is found, once", () => {
+test.skipIf(noMachine !== undefined).each([
+  ["sets something on flannel's interface alone", 'tuning', named],
+  ["calls k3s-killall.sh and leaves Cilium's interfaces", 'killing', killing],
+])('whatever %s is found, once', (_, section, wanted) => {
   const root = mkdtempSync(join(tmpdir(), 'upkeep-'))
   onTestFinished(() => rmSync(root, { recursive: true }))
-  for (const [path, text] of Object.entries({ ...named, ...others })) {
+  for (const [path, text] of Object.entries({ ...named, ...killing, ...others })) {
     mkdirSync(dirname(root + path), { recursive: true })
     writeFileSync(root + path, text)
   }
@@ -33,8 +42,8 @@ test.skipIf(noMachine !== undefined)("whatever sets something on flannel's inter
   symlinkSync('../offload.service', `${root}/etc/systemd/system/multi-user.target.wants/offload.service`)
   const script = `mount --bind "$1/etc" /etc && mount --bind "$1/usr/local" /usr/local || exit
     has() { false; }
-    emit() { [ "$1" != upkeep.tuning ] || { shift; "$@"; }; }
+    emit() { [ "$1" != upkeep.${section} ] || { shift; "$@"; }; }
     ${upkeepFamily.script}`
   const found = execFileSync('unshare', ['--mount', 'sh', '-c', script, 'sh', root], { encoding: 'utf8' })
-  expect(found.trim().split('\n').sort()).toEqual(Object.keys(named))
+  expect(found.trim().split('\n').sort()).toEqual(Object.keys(wanted))
 })

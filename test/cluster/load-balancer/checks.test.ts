@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { addressesCanMove } from '../../../src/cluster/load-balancer/checks.ts'
+import { addressesCanMove, readyForAddresses } from '../../../src/cluster/load-balancer/checks.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import {
   addressPool,
@@ -44,6 +44,11 @@ async function serving(nodes: string[], localOnly: boolean, ...objects) {
 test('the usual MetalLB moves without a warning', async () => {
   const facts = await serving(['s1'], false, announcedBySpeaker(web))
   expect(addressesCanMove(facts, inventoryWith()).filter(({ level }) => level !== 'fine')).toEqual([])
+})
+
+test('a MetalLB that was removed since the plan blocks the stage', async () => {
+  const found = readyForAddresses(await factsWith(web), inventoryWith())
+  expect(said(found.filter(isBlocking))).toBe('MetalLB is gone since the plan. migrate rollback, then plan again')
 })
 
 test("a tenant's DaemonSet with the speaker's image is not taken for MetalLB", async () => {

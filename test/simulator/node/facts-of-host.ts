@@ -66,4 +66,5 @@ export const upkeepSections: SectionsOf = () => [
   ['upkeep.units', lines(idleUnits.map((unit) => `${unit} inactive`))],
   ['upkeep.networkd', { code: 1 }],
   ['upkeep.tuning', { code: 1 }],
+  ['upkeep.killing', ''],
 ]

@@ -1,0 +1,40 @@
+/** Places in the runbooks at which a cluster must not stay. Ids of steps never change, so this holds for old plans too. */
+import { visible } from '../base/visible.ts'
+import type { Plan } from '../engine/model.ts'
+import { isInForce, notUndone, type RunState } from '../engine/state.ts'
+import { paragraph } from './table.ts'
+
+/** Each begins with a change of a step in `from`, and ends with the checkpoint `to`. */
+const spans = [
+  {
+    from: ['stop-agents', 'stop-servers', 'policies-off-flags'],
+    to: 'policies-on',
+    what: 'NetworkPolicies may not be enforced',
+  },
+  { from: ['routing-values'], to: 'agents', what: "An agent of Cilium that restarts cuts off its node's pods" },
+  { from: ['cilium-uninstalled'], to: 'services-served', what: 'Pods may not start, or reach each other' },
+]
+
+function stoppedNodes({ steps }: RunState): string[] {
+  const tasks = (verb: string) =>
+    ['servers', 'agents'].flatMap((role) => [...(steps.get(`${verb}-${role}`)?.tasks.values() ?? [])])
+  const started = tasks('start').flatMap(({ status, target }) => (status === 'done' ? target : []))
+  return tasks('stop').flatMap((task) =>
+    notUndone(task).length > 0 && !started.includes(task.target) ? task.target : [],
+  )
+}
+
+/** What harms the cluster for as long as the run stays where it is. Empty: nothing that is known. */
+export function leftOpenText({ steps }: Plan, state: RunState, width: number): string {
+  if (state.finished !== null || state.isTakenOver) return ''
+  const stopped = stoppedNodes(state)
+  const harms = [
+    ...(stopped.length > 0 ? [`K3s is stopped on ${stopped.join(', ')}. Pods there are evicted after 5 min`] : []),
+    ...spans
+      .filter(({ to }) => steps.some(({ stepId }) => stepId === to) && !state.checkpoints.includes(to))
+      .filter(({ from }) => from.some((stepId) => isInForce(state, stepId)))
+      .map(({ what, to }) => `${what}, until the step ${to} is done`),
+  ]
+  const lines = harms.flatMap((harm) => paragraph(visible(harm), width, '  ', '    '))
+  return harms.length === 0 ? '' : `The cluster is not safe where this run stands:\n${lines.join('\n')}\n`
+}
