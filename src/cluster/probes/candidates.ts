@@ -43,9 +43,11 @@ export interface Candidate extends ChosenPair {
   traits: readonly string[]
   /** A policy means to allow a hostNetwork pod on the source node, but its selector does not match such pods. */
   meant?: boolean
+  /** Of a pod's host port: the same pod, by its own address. */
+  direct?: Pair
 }
 
-export const withoutTraits = ({ traits: _, meant: __, ...one }: Candidate): ChosenPair => one
+export const withoutTraits = ({ traits: _, meant: __, direct: ___, ...one }: Candidate): ChosenPair => one
 
 /** The ports of pods that can be destinations. It must be tried first whether anything answers there. */
 export function portsToAsk(facts: Facts): Pair[] {
@@ -65,6 +67,10 @@ interface Known {
   answering?: Answering
   /** Their pods are among those that stand for a large cluster. */
   recorded?: readonly PairEnds[]
+  /** Default: those that stand for the cluster. */
+  servers?: readonly KubePod[]
+  /** Default: the one in charge. */
+  enforcer?: Enforcer
 }
 
 export function candidates(facts: Facts, known: Known): Candidate[] {
@@ -89,15 +95,16 @@ interface View {
   verdictOf(flow: Flow): Verdict
 }
 
-function viewOf(both: Facts, { answering, recorded = [] }: Known, family: Pick<Pair, 'ipv6'>): View {
+function viewOf(both: Facts, known: Known, family: Pick<Pair, 'ipv6'>): View {
+  const { answering, recorded = [], enforcer = enforcerOf(both) } = known
   const facts = inFamilyOf(both, family)
   const recordedAs = (end: 'from' | 'to') => recorded.map((one) => one[end])
   return {
     facts,
     sources: representativePods(sourcesOf(facts), facts, recordedAs('from')),
-    servers: representativePods(listenersOf(facts), facts, recordedAs('to')),
+    servers: known.servers ?? representativePods(listenersOf(facts), facts, recordedAs('to')),
     answerAt: (pod, port) => answering?.get(destinationText({ to: podName(pod), port, ...family })),
-    verdictOf: judgeOf(facts.kube, enforcerOf(both)).verdict,
+    verdictOf: judgeOf(facts.kube, enforcer).verdict,
   }
 }
 
@@ -194,11 +201,12 @@ function toHostPorts({ facts, verdictOf }: View): Candidate[] {
         const verdict = verdictOf({ from: hostEnd(name, facts), to: { kind: 'pod', pod }, port, protocol: 'TCP' })
         // ServiceLB's pods forward to a Service, whose pods may have policies of their own.
         const allowed = isOfServiceLb(pod) && verdict.allowed ? null : verdict.allowed
-        return candidate(
+        const one = candidate(
           pair(`node:${name}`, `host-port:${toNode}`, hostPort),
           { fromNode: name, toNode, sort: 'host-port', ...verdict, allowed },
           [`nodes ${name}>${toNode}`],
         )
+        return { ...one, direct: pair(one.from, podName(pod), port) }
       })
     }),
   )

@@ -3,12 +3,12 @@ import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../facts/facts.ts'
 import { probePaceOf } from '../host/pace.ts'
 import type { AttemptClass } from './attempts.ts'
+import { chooseForEachPod, type StatePair, serversToTry } from './choose-for-each-pod.ts'
 import type { largeResults, ProbedState } from './facts.ts'
 import { askProbe } from './orders.ts'
-import { locate, type Pair, podName, type Target, uniquePairs } from './pairs.ts'
+import { destinationText, locate, type Pair, podName, type Target, uniquePairs } from './pairs.ts'
 import { measure, measureRepeatedly } from './reachability.ts'
 import { isWary, looksLikeHttp } from './spared.ts'
-import { dnsPairs, hostPortPairs, policyPairs, type StatePair, serversToTry } from './state-pairs.ts'
 
 /** A pair and the outcomes of its attempts. */
 export type Tried<P extends Pair = StatePair> = P & { outcomes: AttemptClass[] }
@@ -24,10 +24,8 @@ const largeTimeoutMs = 30_000
 /** Tries connections that represent the cluster. Changes nothing. */
 export async function probeState(nodes: Nodes, kube: KubeApi, facts: Facts): Promise<ProbedState> {
   const asked = await measure(nodes, serversToTry(facts), facts)
-  const answering = new Set(asked.filter(({ outcome }) => outcome === 'ok').map(({ to }) => to))
-  const policies = policyPairs(facts, answering)
-  const dns = dnsPairs(facts)
-  const hostPorts = hostPortPairs(facts)
+  const answering = new Set(asked.filter(({ outcome }) => outcome === 'ok').map(destinationText))
+  const { policies, dns, hostPorts } = chooseForEachPod(facts, answering)
   const direct = hostPorts.map((one) => one.direct)
   const all = uniquePairs([...direct, ...policies, ...dns, ...hostPorts.map((one) => ({ ...one, allowed: true }))])
   const tries = await measureRepeatedly(nodes, all, facts, { mostTries })
