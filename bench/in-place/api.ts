@@ -46,7 +46,7 @@ const podSchema = z
   }))
 export type Pod = z.infer<typeof podSchema>
 
-const listSchema = z.object({ metadata: z.object({ resourceVersion: z.string() }), items: z.array(podSchema) })
+export const podsSchema = z.object({ metadata: z.object({ resourceVersion: z.string() }), items: z.array(podSchema) })
 const eventSchema = z.object({ type: z.enum(['ADDED', 'MODIFIED', 'DELETED']), object: podSchema })
 
 /** For each server. With curl, because kubectl costs thirty times the CPU. */
@@ -72,7 +72,7 @@ export async function ask(lab: Lab, method: 'GET' | 'DELETE', path: string) {
 /** undefined: no server answers. */
 export async function listPods(lab: Lab) {
   const answer = await ask(lab, 'GET', '/api/v1/pods')
-  return answer && { server: answer.server, ...listSchema.parse(JSON.parse(answer.text)) }
+  return answer && { server: answer.server, ...podsSchema.parse(JSON.parse(answer.text)) }
 }
 
 /** Calls `seen` with all pods at each change, also across restarts of the servers, until `signal` ends it. */

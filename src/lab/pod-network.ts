@@ -10,7 +10,7 @@ export interface PodNetwork {
   dualStack?: boolean
 }
 
-export const hasWireguard = async (): Promise<boolean> =>
+const hasWireguard = async (): Promise<boolean> =>
   (await run(['unshare', '--net', 'ip', 'link', 'add', 'tried', 'type', 'wireguard'])).code === 0
 
 /** @throws InputError for a network that these nodes can't have */

@@ -1,14 +1,13 @@
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { tapWire } from '../../bench/gate/wiretap.ts'
-import { listPods } from '../../bench/in-place/api.ts'
 import { exitCodes } from '../../src/base/errors.ts'
 import { networkGuards } from '../../src/cluster/guard/network-guards.ts'
 import { readPlanFile } from '../../src/engine/plan-file.ts'
 import { components } from '../../src/lab/components.ts'
 import { waitUntil } from '../../src/lab/host.ts'
+import type { HostKind } from '../../src/lab/hosts/kinds.ts'
 import { find, type Lab, list } from '../../src/lab/lab.ts'
-import { hasWireguard } from '../../src/lab/pod-network.ts'
 import { defaultKernel } from '../../src/lab/vm/choice.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
@@ -16,27 +15,29 @@ import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { labNode } from './support/lab-node.ts'
 import { traces } from './support/traces.ts'
-import { fewPods, heldDuring, wrongWays } from './support/vm/few-pods.ts'
+import { fewPods, heldDuring, podsOf, wrongWays } from './support/vm/few-pods.ts'
 
-// A move in place with two agents that are virtual machines, one with the habits of RHEL and one with those of Ubuntu.
+// A move in place with agents that are virtual machines, one with the habits of RHEL and one with those of Ubuntu.
 // Each test starts where the one before it ended. REAL_LAB names a lab that stays.
-const { REAL_LAB } = process.env
+// With REAL_WIREGUARD the server needs a kernel of its own too, and two cores can't emulate a third node.
+const { REAL_LAB, REAL_WIREGUARD } = process.env
 const name = REAL_LAB ?? 'real-hosts'
-const [rhel, ubuntu] = ['a1', 'a2']
-// The server is a container, because an emulated one checks a token too slowly for an agent to join. So this machine's
-// kernel decides.
-const flannelBackend = (await hasWireguard()) ? 'wireguard-native' : 'vxlan'
+const flannelBackend = REAL_WIREGUARD ? 'wireguard-native' : 'vxlan'
+const host = new Map<string, HostKind>(
+  REAL_WIREGUARD
+    ? [['a1', 'ubuntu-like']]
+    : [
+        ['a1', 'rhel-like'],
+        ['a2', 'ubuntu-like'],
+      ],
+)
 let lab: Lab
 let operator: Operator
 
 beforeAll(async () => {
   const isThere = REAL_LAB !== undefined && list().some((one) => one.name === name && one.complete)
-  const vm = new Map([rhel, ubuntu].map((node) => [node, defaultKernel]))
-  const host = new Map([
-    [rhel, 'rhel-like'],
-    [ubuntu, 'ubuntu-like'],
-  ] as const)
-  const shape = { servers: 1, agents: 2, vm, host }
+  const vm = new Map((REAL_WIREGUARD ? ['all'] : [...host.keys()]).map((node) => [node, defaultKernel]))
+  const shape = { servers: 1, agents: host.size, vm, host }
   lab = isThere
     ? find(name)
     : await freshLab({ name, ...shape, flannelBackend, twin: fewPods, disabled: components, say: console.log })
@@ -48,13 +49,10 @@ beforeAll(async () => {
 afterAll(() => (REAL_LAB === undefined ? takeDown(name) : undefined))
 
 /** What a restart changes. */
-async function pods() {
-  const listed = await listPods(lab)
-  if (listed === undefined) throw new Error('the server does not answer')
-  return listed.items
-    .filter((pod) => pod.namespace === 'few' && !pod.isEnding)
+const pods = async () =>
+  (await podsOf(lab))
+    .filter((pod) => pod.namespace === 'few')
     .map(({ name, address, restarts }) => ({ name, address, restarts }))
-}
 
 /** An emulated node is late at will, so this asks that nothing is lost, and only prints how long it took. */
 async function expectNothingLost(what: string, work: () => Promise<unknown>): Promise<void> {
@@ -89,23 +87,28 @@ async function expectOnCilium(): Promise<void> {
     expect(await lines(name, 'cat /run/cni-migrate-handover/network')).toEqual(['cilium'])
 }
 
-test('the agents have cgroup v2 and the habits of their kinds', async () => {
-  const cgroups = 'stat -f -c %T /sys/fs/cgroup'
-  const [likeUbuntu, likeRhel] = await Promise.all([
-    lines(ubuntu, cgroups, 'networkctl status eth0', 'ufw status verbose', 'aa-status'),
-    lines(
-      rhel,
-      cgroups,
+const habits = {
+  'ubuntu-like': {
+    shows: ['networkctl status eth0', 'ufw status verbose', 'aa-status'],
+    shown: /^cgroup2fs\n.*10-netplan-eth0\.network.*deny \(incoming\).*cri-containerd\.apparmor\.d/s,
+    restarts: ['systemctl restart systemd-networkd', 'netplan apply', 'ufw reload'],
+  },
+  'rhel-like': {
+    shows: [
       'nmcli -g GENERAL.STATE,GENERAL.CONNECTION device show eth0',
       'firewall-cmd --get-zone-of-interface=eth0',
       'sysctl -n net.ipv4.conf.eth0.rp_filter net.ipv4.conf.cni0.rp_filter',
       'getenforce',
       'test ! -e /usr/sbin/tc',
-    ),
-  ])
-  for (const words of ['cgroup2fs', '10-netplan-eth0.network', 'deny (incoming)', 'cri-containerd.apparmor.d'])
-    expect.soft(likeUbuntu.join('\n')).toContain(words)
-  expect(likeRhel).toEqual(['cgroup2fs', '100 (connected)', 'eth0', 'public', '1', '1', 'Enforcing'])
+    ],
+    shown: /^cgroup2fs\n100 \(connected\)\neth0\npublic\n1\n1\nEnforcing$/,
+    restarts: ['systemctl restart NetworkManager', 'nm-online -sq', 'firewall-cmd --reload'],
+  },
+}
+
+test.for([...host])('%s has cgroup v2, and is %s', async ([node, kind]) => {
+  const { shows, shown } = habits[kind]
+  expect((await lines(node, 'stat -f -c %T /sys/fs/cgroup', ...shows)).join('\n')).toMatch(shown)
 })
 
 test('the plan names the ports that the firewalls close, and its commands open them', async () => {
@@ -113,13 +116,22 @@ test('the plan names the ports that the firewalls close, and its commands open t
   await operator.ends(exitCodes.blocked, ['plan', '-o', file])
   const { findings } = (await readPlanFile(file)).plan
   const closed = findings.filter(({ id, level, target }) => id === 'ports-open' && level === 'blocks' && target)
-  expect(new Set(closed.map(({ target }) => target))).toEqual(new Set([rhel, ubuntu]))
+  expect(new Set(closed.map(({ target }) => target))).toEqual(new Set(host.keys()))
   await Promise.all(
-    [rhel, ubuntu].map((node) =>
+    [...host.keys()].map((node) =>
       lines(node, ...closed.flatMap(({ target, fix = '' }) => (target === node ? fix : []))),
     ),
   )
 })
+
+async function restartAndReload(): Promise<void> {
+  await Promise.all([...host].map(([node, kind]) => lines(node, ...habits[kind].restarts)))
+  // firewalld's reload empties iptables, so a NodePort is closed until kube-proxy notices.
+  await waysRecover()
+}
+
+test('on flannel, for comparison, the network managers are restarted and the firewalls reloaded', () =>
+  expectNothingLost('The restarts and reloads on flannel', restartAndReload))
 
 test('running pods move to the trial', async () => {
   const command = operator.newestRun() === undefined ? 'run' : 'resume'
@@ -130,18 +142,11 @@ test('running pods move to the trial', async () => {
 })
 
 test('in the trial, the network managers are restarted and the firewalls reloaded', async () => {
-  await expectNothingLost('The restarts and reloads', async () => {
-    await Promise.all([
-      lines(ubuntu, 'systemctl restart systemd-networkd', 'netplan apply', 'ufw reload'),
-      lines(rhel, 'systemctl restart NetworkManager', 'nm-online -sq', 'firewall-cmd --reload'),
-    ])
-    // firewalld's reload empties iptables, so a NodePort is closed until kube-proxy notices.
-    await waysRecover()
-  })
+  await expectNothingLost('The restarts and reloads', restartAndReload)
   await expectOnCilium()
 })
 
-test('in the trial, pods start on both kinds and are reached', async () => {
+test('in the trial, pods start on the agents and are reached', async () => {
   await kubectl(lab, "-n few delete pod -l 'app in (guarded, door)'")
   await kubectl(lab, '-n few wait --for=condition=Ready pod --all --timeout=300s')
   await waysRecover()
@@ -157,19 +162,23 @@ test('the rollback leaves nothing', async () => {
   for (const { name } of lab.nodes) expect(await traces(lab, name)).toBe('')
 })
 
-test('under SELinux, a guard restores the link, a route and the rules of a node that is cut off', async () => {
-  const node = labNode(lab, rhel)
-  const guards = networkGuards({ get: () => node }, 600_000)
-  const [route, rule] = ['192.0.2.0/24 via 192.168.77.1', 'OUTPUT -t raw -d 192.0.2.1 -j DROP']
-  await lines(rhel, `ip route add ${route}`, `iptables -A ${rule}`)
-  await guards.arm(rhel, 'r1', { agent: false, tables: ['ip-nft raw'] }, 15_000)
-  await lines(rhel, `iptables -D ${rule}`, '(sleep 1; ip link set eth0 down) > /dev/null 2>&1 &')
-  const fired = await waitUntil({ waitingFor: () => 'the guard', timeoutMs: 300_000, everyMs: 2_000 }, async () => {
-    // The node does not answer until then.
-    const state = await guards.look(rhel, 'r1').catch(() => undefined)
-    return state?.kind === 'fired' ? state : undefined
-  })
-  expect(fired).toMatchObject({ whole: true, failed: [], done: expect.arrayContaining(['set eth0 up']) })
-  expect(await lines(rhel, `ip route delete ${route}`, `iptables -D ${rule}`, 'getenforce')).toEqual(['Enforcing'])
-  await guards.forget(rhel, 'r1')
-})
+test.skipIf(REAL_WIREGUARD)(
+  'under SELinux, a guard restores the link, a route and the rules of a node that is cut off',
+  async () => {
+    const rhel = 'a1'
+    const node = labNode(lab, rhel)
+    const guards = networkGuards({ get: () => node }, 600_000)
+    const [route, rule] = ['192.0.2.0/24 via 192.168.77.1', 'OUTPUT -t raw -d 192.0.2.1 -j DROP']
+    await lines(rhel, `ip route add ${route}`, `iptables -A ${rule}`)
+    await guards.arm(rhel, 'r1', { agent: false, tables: ['ip-nft raw'] }, 15_000)
+    await lines(rhel, `iptables -D ${rule}`, '(sleep 1; ip link set eth0 down) > /dev/null 2>&1 &')
+    const fired = await waitUntil({ waitingFor: () => 'the guard', timeoutMs: 300_000, everyMs: 2_000 }, async () => {
+      // The node does not answer until then.
+      const state = await guards.look(rhel, 'r1').catch(() => undefined)
+      return state?.kind === 'fired' ? state : undefined
+    })
+    expect(fired).toMatchObject({ whole: true, failed: [], done: expect.arrayContaining(['set eth0 up']) })
+    expect(await lines(rhel, `ip route delete ${route}`, `iptables -D ${rule}`, 'getenforce')).toEqual(['Enforcing'])
+    await guards.forget(rhel, 'r1')
+  },
+)

@@ -30,11 +30,14 @@ ControlPersist 60
 export const writeSshConfig = (lab: string, node: string, address: string): void =>
   writeFileSync(configOf(lab, node), configText(lab, node, address), { mode: 0o600 })
 
-/** Runs a program on a virtual machine as root. The exit code 255 says that it can't be reached. */
-export function overSsh(lab: string, node: string, argv: readonly string[], options: ProgramOptions): Promise<Ended> {
+/** What runs a program on a virtual machine as root. The exit code 255 says that it can't be reached. */
+export function sshCommand(lab: string, node: string, argv: readonly string[]): [string, ...string[]] {
   const ssh = ['ssh', '-F', configOf(lab, node), node, commandLine(argv)]
-  return run(['nsenter', `--net=/run/netns/${namespaceOf(lab, 'operator')}`, '--', ...ssh], options)
+  return ['nsenter', `--net=/run/netns/${namespaceOf(lab, 'operator')}`, '--', ...ssh]
 }
+
+export const overSsh = (lab: string, node: string, argv: readonly string[], options: ProgramOptions): Promise<Ended> =>
+  run(sshCommand(lab, node, argv), options)
 
 /** Ends the connection that `overSsh` keeps, if there is one. */
 export async function hangUp(lab: string, node: string): Promise<void> {

@@ -1,11 +1,14 @@
 import { spawn } from 'node:child_process'
-import { createInterface } from 'node:readline'
-import { listPods, type Pod } from '../../../../bench/in-place/api.ts'
+import { once } from 'node:events'
+import { type Pod, podsSchema } from '../../../../bench/in-place/api.ts'
 import { namespaceOfPod } from '../../../../bench/in-place/places.ts'
 import { run } from '../../../../src/base/program.ts'
 import type { Lab } from '../../../../src/lab/lab.ts'
 import { app, deployment, namespace, policy, server, service } from '../../../../src/lab/scenarios/manifests.ts'
 import type { Scenario } from '../../../../src/lab/scenarios/scenario.ts'
+import { isVm } from '../../../../src/lab/vm/qemu.ts'
+import { sshCommand } from '../../../../src/lab/vm/ssh.ts'
+import { onNode } from '../lab-access.ts'
 
 const space = 'few'
 const ports = { web: 8080, echo: 7700, node: 30_080 }
@@ -38,66 +41,74 @@ export const fewPods: Scenario = {
   },
 }
 
+/** Asked on the server, which may be a virtual machine. kubectl takes one that is emulated too long. */
+export async function podsOf(lab: Lab): Promise<Pod[]> {
+  const keys = '--cacert server-ca.crt --cert client-admin.crt --key client-admin.key'
+  const ask = `cd /var/lib/rancher/k3s/server/tls && curl -sSf ${keys} https://127.0.0.1:6443/api/v1/pods`
+  return podsSchema.parse(JSON.parse(await onNode(lab, 's1', ask))).items.filter(({ isEnding }) => !isEnding)
+}
+
 async function podCalled(lab: Lab, name: string): Promise<Pod> {
-  const pod = (await listPods(lab))?.items.find((one) => one.namespace === space && one.app === name && !one.isEnding)
+  const pod = (await podsOf(lab)).find((one) => one.namespace === space && one.app === name)
   if (pod === undefined) throw new Error(`there is no pod ${name}`)
   return pod
 }
 
-const inPod = async (lab: Lab, name: string) =>
-  ['nsenter', `--net=${namespaceOfPod(lab.name, await podCalled(lab, name))}`, '--'] as const
+/** What runs a program of the pod's node in the pod's network. */
+async function inPod(lab: Lab, name: string, ...argv: string[]): Promise<[string, ...string[]]> {
+  const pod = await podCalled(lab, name)
+  const node = pod.node ?? ''
+  if (!isVm(lab.name, node)) return ['nsenter', `--net=${namespaceOfPod(lab.name, pod)}`, '--', ...argv]
+  const cgroups = `grep -l '${pod.uid.replaceAll('-', '.')}' /proc/[0-9]*/cgroup | head -1`
+  const network = (await onNode(lab, node, cgroups)).trim().replace('cgroup', 'ns/net')
+  return sshCommand(lab.name, node, ['nsenter', `--net=${network}`, '--', ...argv])
+}
 
 /** The ways to the agent's pods that are open and should be shut, or shut and should be open. */
 export async function wrongWays(lab: Lab): Promise<string[]> {
-  const guarded = `${(await podCalled(lab, 'guarded')).address}:${ports.web}`
+  const curl = (to: string) => ['curl', '--silent', '--noproxy', '*', '--max-time', '10', `http://${to}/`]
+  const toGuarded = curl(`${(await podCalled(lab, 'guarded')).address}:${ports.web}`)
   const outside = ['nsenter', `--net=/run/netns/${lab.operatorNamespace}`, '--'] as const
   const ways = [
-    ['client to guarded', await inPod(lab, 'client'), guarded, true],
-    ['stranger to guarded', await inPod(lab, 'stranger'), guarded, false],
+    ['client to guarded', await inPod(lab, 'client', ...toGuarded), true],
+    ['stranger to guarded', await inPod(lab, 'stranger', ...toGuarded), false],
     ...lab.nodes.map(
-      ({ name, address }) => [`NodePort on ${name}`, outside, `${address}:${ports.node}`, true] as const,
+      ({ name, address }) => [`NodePort on ${name}`, [...outside, ...curl(`${address}:${ports.node}`)], true] as const,
     ),
   ] as const
-  const tried = ways.map(async ([name, from, to, isOpen]) => {
-    const { code } = await run([...from, 'curl', '--silent', '--noproxy', '*', '--max-time', '10', `http://${to}/`])
-    return (code === 0) === isOpen ? [] : [name]
-  })
+  const [refused, timedOut] = [7, 28]
+  const tried = ways.map(async ([name, command, isOpen]) =>
+    (isOpen ? [0] : [refused, timedOut]).includes((await run(command)).code) ? [] : [name],
+  )
   return (await Promise.all(tried)).flat()
 }
 
 /** What bench/gate/wiretap.py looks for. */
 const payload = '\nkubernetes\x07default\x03svc'
 
-const holder = `
-const socket = require('net').connect(${ports.echo}, process.argv[1], () => console.log('open'))
-socket.on('error', () => {}).on('close', () => process.exit(1))
-let last = Date.now(), longestMs = 0
-const note = () => { longestMs = Math.max(longestMs, Date.now() - last); last = Date.now() }
-socket.on('data', note)
-setInterval(() => socket.write(${JSON.stringify(payload)}), 200)
-process.stdin.resume().on('end', () => {
-  socket.once('data', () => { console.log(longestMs); process.exit(0) })
-  setTimeout(() => process.exit(1), 30_000)
-})`
-
 /**
  * Holds one connection from `client` to another pod while `work` runs.
  * @returns its longest silence in ms. null: it was lost
  */
 export async function heldDuring(lab: Lab, work: () => Promise<unknown>, to = 'guarded'): Promise<number | null> {
-  const [program, ...enter] = await inPod(lab, 'client')
-  const { address = '' } = await podCalled(lab, to)
-  const child = spawn(program, [...enter, process.execPath, '--eval', holder, address], {
-    stdio: ['pipe', 'pipe', 'inherit'],
-  })
-  child.stdin.on('error', () => {})
-  const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]()
+  const { address } = await podCalled(lab, to)
+  const relay = `exec 3<>/dev/tcp/${address}/${ports.echo} && { cat <&3 & cat >&3; kill $!; }`
+  const [program, ...words] = await inPod(lab, 'client', 'bash', '-c', relay)
+  const { stdin, stdout } = spawn(program, words, { stdio: ['pipe', 'pipe', 'inherit'] })
+  stdin.on('error', () => {})
+  const sending = setInterval(() => stdin.write(payload), 200)
+  const isAnswered = () => once(stdout, 'data', { signal: AbortSignal.timeout(30_000) }).then(Boolean, () => false)
   try {
-    if ((await lines.next()).done) throw new Error(`client does not reach ${to}`)
+    if (!(await isAnswered())) throw new Error(`client does not reach ${to}`)
+    let [lastMs, longestMs] = [performance.now(), 0]
+    stdout.on('data', () => {
+      longestMs = Math.max(longestMs, performance.now() - lastMs)
+      lastMs = performance.now()
+    })
     await work()
+    return (await isAnswered()) ? Math.round(longestMs) : null
   } finally {
-    child.stdin.end()
+    clearInterval(sending)
+    stdin.end()
   }
-  const { done, value } = await lines.next()
-  return done ? null : Number(value)
 }
