@@ -1,10 +1,11 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { exitCodes } from '../../src/base/errors.ts'
 import { outagesOf, summarize } from '../../src/evidence/outages/outages.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { type ClusterState, expectState, settledState } from './support/cluster-state.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
-import { attemptsOfNewestRun, mustMigrate, type PlanJson, planOf } from './support/migrate.ts'
+import { attemptsOfNewestRun, migrate, mustMigrate, type PlanJson, planOf } from './support/migrate.ts'
 import { expectPlanted, plant } from './support/planted.ts'
 import { quietCronJob } from './support/workload.ts'
 
@@ -32,8 +33,16 @@ beforeAll(async () => {
 })
 afterAll(() => takeDown(name))
 
+test('a run that stops with K3s stopped says that the cluster is not safe, and so does status', async () => {
+  const notSafe = /not safe where this run stands:\n +K3s is stopped on a1\..*\n +NetworkPolicies may not be enforced/
+  const { code, stderr } = await migrate(lab, ['run', planFile, '--yes', '--until', 'stop-agents'])
+  expect({ code, stderr }).toEqual({ code: exitCodes.stopped, stderr: expect.stringMatching(notSafe) })
+  expect(await mustMigrate(lab, 'status')).toMatch(notSafe)
+})
+
 test('the order flannel-first on iptables-legacy, with the flags in ExecStart, changes nothing else and ends the move', async () => {
-  await mustMigrate(lab, 'run', planFile, '--yes')
+  await mustMigrate(lab, 'resume', '--yes')
+  expect(await mustMigrate(lab, 'status')).not.toContain('not safe')
   await expectPlanted(lab, planted)
   const measured = summarize(outagesOf(attemptsOfNewestRun(lab)))
   expect(measured.working).toBeGreaterThanOrEqual(15)
