@@ -58,6 +58,10 @@ jobs:
           - runbooks
           - vm
           - wary-servers
+        wireguard: ['']
+        include:
+          - file: hosts
+            wireguard: '1'
     steps:
       - uses: actions/checkout@v6
         with:
@@ -89,5 +93,5 @@ jobs:
       - run: |
           sudo env "PATH=$PATH" REAL_K3S=v1.34 "REAL_INVENTORY=$PWD/real.yaml" "REAL_INSTALL_SH=$PWD/install-k3s.sh" \
             "REAL_METALLB=$PWD/metallb.yaml" "REAL_METALLB_IMAGES=$PWD/metallb-controller.tar:$PWD/metallb-speaker.tar" \
-            REAL_SSHD=/opt/openssh/bin/sshd \
+            REAL_SSHD=/opt/openssh/bin/sshd REAL_WIREGUARD=${{ matrix.wireguard }} \
             npm run test:real -- lab/${{ matrix.file }}.real
