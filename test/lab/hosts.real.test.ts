@@ -130,8 +130,11 @@ async function restartAndReload(): Promise<void> {
   await waysRecover()
 }
 
-test('on flannel, for comparison, the network managers are restarted and the firewalls reloaded', () =>
-  expectNothingLost('The restarts and reloads on flannel', restartAndReload))
+// Not with firewalld: on flannel, its reload opens the policies until kube-router's next sync.
+test.runIf(REAL_WIREGUARD)(
+  'on flannel, for comparison, the network manager is restarted and the firewall reloaded',
+  () => expectNothingLost('The restarts and reloads on flannel', restartAndReload),
+)
 
 test('running pods move to the trial', async () => {
   const command = operator.newestRun() === undefined ? 'run' : 'resume'
