@@ -43,8 +43,15 @@ beforeAll(async () => {
     : await freshLab({ name, ...shape, flannelBackend, twin: fewPods, disabled: components, say: console.log })
   operator = await operatorOf(lab)
   // Emulated, Cilium's operator starts too slowly for its liveness probe.
-  const values = { operator: { replicas: 1, nodeSelector: { 'kubernetes.io/hostname': 's1' } } }
-  if (!operator.hasInventory()) await operator.init({ podCidr: 'keep', values })
+  const onServer = { replicas: 1, nodeSelector: { 'kubernetes.io/hostname': 's1' } }
+  // An emulated server has no time for Helm's job, or to renew a lease every 2 s.
+  const extraArgs = ['lease-duration=60s', 'renew-deadline=50s', 'retry-period=10s'].map(
+    (flag) => `--leader-election-${flag}`,
+  )
+  const cilium = REAL_WIREGUARD
+    ? { install: 'helm', values: { operator: { ...onServer, extraArgs } } }
+    : { values: { operator: onServer } }
+  if (!operator.hasInventory()) await operator.init({ podCidr: 'keep', ...cilium })
 })
 afterAll(() => (REAL_LAB === undefined ? takeDown(name) : undefined))
 
