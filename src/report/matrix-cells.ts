@@ -1,6 +1,6 @@
 import { type AttemptClass, isConclusive } from '../cluster/probes/attempts.ts'
 import type { ReachabilityFacts } from '../cluster/probes/facts.ts'
-import { destinationText, type PairEnds, pairText } from '../cluster/probes/pairs.ts'
+import { destinationText, type Path, pairText } from '../cluster/probes/pairs.ts'
 import type { PairCompared } from '../evidence/baseline/compare-pairs.ts'
 import type { Series } from '../evidence/baseline/evidence.ts'
 
@@ -28,7 +28,7 @@ export interface Cell {
 
 export type Tried = ReadonlyMap<string, { from: string; to: string; seen: Seen }>
 
-const triedBy = <P extends PairEnds>(pairs: readonly P[], seen: (pair: P) => Seen): Tried =>
+const triedBy = <P extends Path>(pairs: readonly P[], seen: (pair: P) => Seen): Tried =>
   new Map(pairs.map((one) => [pairText(one), { from: one.from, to: destinationText(one), seen: seen(one) }]))
 
 export const fromRecord = (attempts: ReachabilityFacts): Tried =>

@@ -1,6 +1,6 @@
 /** Pairs to probe that really talk to each other. Pure. */
 import type { Facts } from '../facts/facts.ts'
-import { type PairEnds, pair, pairId, podName } from '../probes/pairs.ts'
+import { type Path, pair, pairId, podName } from '../probes/pairs.ts'
 import { listenersOf, sourcesOf } from '../probes/representatives.ts'
 import { workloadOf } from './names.ts'
 
@@ -8,7 +8,7 @@ import { workloadOf } from './names.ts'
 const most = 6
 
 /** Only a server's first port is probed. */
-export function talkingPairs(facts: Facts): PairEnds[] {
+export function talkingPairs(facts: Facts): Path[] {
   const [sources, servers] = [Map.groupBy(sourcesOf(facts), workloadOf), Map.groupBy(listenersOf(facts), workloadOf)]
   const services = new Map(facts.kube.services.map((service) => [podName(service), service]))
   const pairs = (facts.flows?.flows ?? []).flatMap(({ client, server, protocol, port, answered, service }) => {

@@ -6,7 +6,7 @@ import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf, isDualStack } from '../facts/ipv6.ts'
 import { serversOf } from '../k3s/flag-checks.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
-import { cilium, type Enforcer, kubeRouter } from '../policies/enforcers.ts'
+import { ciliumOf, type Enforcer, kubeRouter } from '../policies/enforcers.ts'
 import { type End, type Flow, judgeOf, type Verdict } from '../policies/verdict.ts'
 import { type Backend, backendsOf, commonVerdict, hostEnd, nodeEnd } from './pair-policies.ts'
 import {
@@ -14,8 +14,8 @@ import {
   externalEnd,
   overIpv6,
   type Pair,
-  type PairEnds,
   type PairSort,
+  type Path,
   type ProbeKind,
   pair,
   podName,
@@ -66,7 +66,7 @@ interface Known {
   externalTargets: readonly string[]
   answering?: Answering
   /** Their pods are among those that stand for a large cluster. */
-  recorded?: readonly PairEnds[]
+  recorded?: readonly Path[]
   /** Default: those that stand for the cluster. */
   servers?: readonly KubePod[]
   /** Default: the one in charge. */
@@ -268,7 +268,7 @@ export function enforcerOf(facts: Facts): Enforcer {
   const isOn = Object.values(facts.nodes).some(
     ({ k3s }) => k3s.flags['disable-network-policy']?.value.toLowerCase() !== 'true',
   )
-  return facts.kube.cilium.daemonSet !== null && !isOn ? cilium : kubeRouter
+  return facts.kube.cilium.daemonSet !== null && !isOn ? ciliumOf(facts) : kubeRouter
 }
 
 /** The name of no node. Policies then see a node without pods. */

@@ -3,7 +3,7 @@ import type { Facts } from '../facts/facts.ts'
 import { isDualStack } from '../facts/ipv6.ts'
 import { type Candidate, type ChosenPair, candidates, withoutTraits } from './candidates.ts'
 import { nextNode } from './node-paths.ts'
-import { overIpv6, type Pair, type PairEnds, type PairSort, pair, pairId, podName, uniquePairs } from './pairs.ts'
+import { overIpv6, type Pair, type PairSort, type Path, pair, pairId, podName, uniquePairs } from './pairs.ts'
 import { compareText, pickVaried } from './pick.ts'
 import { representativePods, sourcesOf } from './representatives.ts'
 
@@ -68,7 +68,7 @@ export function choosePairs(
   facts: Facts,
   externalTargets: readonly string[] = [],
   share = 1,
-  recorded: readonly PairEnds[] = [],
+  recorded: readonly Path[] = [],
 ): Pair[] {
   const found = candidates(facts, { externalTargets, recorded }).filter(({ sort }) => sort !== 'host-port')
   return [
@@ -81,7 +81,7 @@ const kubeletPort = 10_250
 const toNodesQuota = 4
 
 /** The paths into and out of the cluster are tried over IPv4 alone. */
-function toNodesOverIpv6(facts: Facts, share: number, recorded: readonly PairEnds[]): Pair[] {
+function toNodesOverIpv6(facts: Facts, share: number, recorded: readonly Path[]): Pair[] {
   const names = Object.keys(facts.nodes).toSorted(compareText)
   const sources = representativePods(
     sourcesOf(facts),

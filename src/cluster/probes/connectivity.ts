@@ -1,19 +1,19 @@
 import type { Finding } from '../../engine/model.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
-import { cilium, ciliumOf, kubeRouter } from '../policies/enforcers.ts'
+import { ciliumOf, kubeRouter } from '../policies/enforcers.ts'
 import { faultAfterItself } from '../policies/release-faults.ts'
 import { about, firstFew } from '../steps/finding.ts'
+import { compared } from './compared.ts'
 import type { ReachabilityFacts } from './facts.ts'
 import { isWitness, pairAllowed, podsOf, policiesThatDiffer } from './pair-policies.ts'
-import { type PairEnds, pairText } from './pairs.ts'
+import { type Path, pairText } from './pairs.ts'
 import { followed } from './successors.ts'
 
 type Recorded = ReachabilityFacts[number]
 
 /**
- * Compares which pairs connected before and which do now. It does not matter how an attempt fails, because Cilium drops what
- * kube-router rejects (docs/policies.md#differences). A lost pair blocks. An opened pair is good if policies allow it,
+ * Compares which pairs connected before and which do now. A lost pair blocks. An opened pair is good if policies allow it,
  * because kube-router also refuses such pairs at times. If policies forbid it, they are not enforced.
  * @param ifOpened level of pairs that connect now although policies forbid them. `warns` if nothing has to enforce policies.
  */
@@ -46,22 +46,19 @@ export function pairsCompared(
   ifOpened: 'blocks' | 'warns',
 ): { lost: Recorded[]; untried: Recorded[]; kept: number; others: Finding[] } {
   const before = followed(recorded, now)
-  const after = new Map(now.reachability?.map((attempt) => [pairText(attempt), attempt]))
-  const old = (before.reachability ?? []).map((attempt) => ({ ...attempt, pair: pairText(attempt) }))
-  const both = old.filter((one) => after.has(one.pair) && isWitness(before, one) && isWitness(now, one))
-  const gone = both.filter(({ pair, outcome }) => outcome === 'ok' && after.get(pair)?.outcome !== 'ok')
-  const why = Map.groupBy(gone, (pair) => whyGone(before, now, pair))
-  const opened = both.filter(({ pair, outcome }) => outcome !== 'ok' && after.get(pair)?.outcome === 'ok')
-  const untried = [...old.filter(({ pair }) => !after.has(pair)), ...(why.get('no-pod') ?? [])]
-  const names = (reason: WhyGone) => (why.get(reason) ?? []).map(({ pair }) => pair)
+  const all = compared(before.reachability ?? [], now.reachability ?? [], pairText)
+  const witnesses = (pairs: readonly Recorded[]) => pairs.filter((one) => isWitness(before, one) && isWitness(now, one))
+  const why = Map.groupBy(witnesses(all.lost), (pair) => whyGone(before, now, pair))
+  const untried = [...all.untried, ...(why.get('no-pod') ?? [])]
+  const names = (reason: WhyGone) => (why.get(reason) ?? []).map(pairText)
   return {
-    lost: names('lost').flatMap((pair) => after.get(pair) ?? []),
+    lost: why.get('lost') ?? [],
     untried,
-    kept: both.filter(({ outcome }) => outcome === 'ok').length - gone.length,
+    kept: witnesses(all.kept).length,
     others: [
       ...foretoldPairs(before, now, why.get('foretold') ?? []),
       ...closedPairs(names('forbidden'), names('unjudged')),
-      ...openedPairs(before, now, opened, ifOpened),
+      ...openedPairs(before, now, witnesses(all.opened), ifOpened),
       ...halfOpenPairs(now.reachability?.filter(({ outcome }) => outcome === 'half-open') ?? []),
       ...missingPairs(untried.map(pairText)),
     ],
@@ -77,11 +74,11 @@ export function pairsCompared(
 type WhyGone = 'foretold' | 'forbidden' | 'unjudged' | 'no-pod' | 'lost'
 
 function whyGone(before: Facts, now: Facts, pair: Recorded): WhyGone {
-  // Judged as Cilium does, which ignores the pods' addresses: they have changed.
+  const cilium = ciliumOf(now)
   const isForbidden = pairAllowed(now, pair, cilium) === false
   if (isForbidden && pairAllowed(before, pair, cilium) !== false) return 'forbidden'
   if (isForbidden && pairAllowed(now, pair, kubeRouter) === false) return 'forbidden'
-  if (policiesThatDiffer(before, pair, ciliumOf(now)).length > 0) return 'foretold'
+  if (policiesThatDiffer(before, pair, cilium).length > 0) return 'foretold'
   if (hasNewCiliumPolicy(before, now, pair)) return 'unjudged'
   return pair.to.startsWith('service:') && podsOf(before, pair).length > 0 && podsOf(now, pair).length === 0
     ? 'no-pod'
@@ -120,6 +117,7 @@ function closedPairs(forbidden: readonly string[], unjudged: readonly string[]):
 }
 
 function openedPairs(before: Facts, now: Facts, opened: readonly Recorded[], ifOpened: 'blocks' | 'warns'): Finding[] {
+  const cilium = ciliumOf(now)
   const by = Map.groupBy(opened, (one) => (hasNewCiliumPolicy(before, now, one) ? null : pairAllowed(now, one, cilium)))
   const names = (allowed: boolean | null) => (by.get(allowed) ?? []).map(pairText)
   const [forbidden, allowed, unknown] = [names(false), names(true), names(null)]
@@ -148,7 +146,7 @@ function openedPairs(before: Facts, now: Facts, opened: readonly Recorded[], ifO
   return findings
 }
 
-export function halfOpenPairs(pairs: readonly PairEnds[]): Finding[] {
+export function halfOpenPairs(pairs: readonly Path[]): Finding[] {
   if (pairs.length === 0) return []
   return [
     about('pairs-half-open', 'forbidden pairs get no answer').warns(

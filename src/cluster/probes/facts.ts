@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { pairSchema } from './pairs.ts'
+import { pairSchema, pathSchema } from './pairs.ts'
 
 /**
  * How one connection attempt ended. A REJECT may look like a timeout: the kernel sends one address six ICMP errors at
@@ -20,17 +20,7 @@ export const attemptClasses = [
 
 /** Which pods could connect to which: one new connection for each chosen pair, from the pod's own network namespace. */
 export const reachabilitySchema = z.array(
-  z.object({
-    /** `namespace/pod`, or `node:NAME` for a source on the host network. */
-    from: z.string(),
-    /** `namespace/pod`, `service:namespace/name` or `dns:name`. A name, because addresses change. */
-    to: z.string(),
-    address: z.string(),
-    port: z.number(),
-    ipv6: pairSchema.shape.ipv6,
-    outcome: z.enum(attemptClasses),
-    durationMs: z.number(),
-  }),
+  pathSchema.extend({ address: z.string(), outcome: z.enum(attemptClasses), durationMs: z.number() }),
 )
 export type ReachabilityFacts = z.infer<typeof reachabilitySchema>
 
@@ -84,18 +74,13 @@ export const pathKinds = [
 ] as const
 
 /** A path into or out of the cluster, tried from a node, a pod or the API server. */
-export const trafficPathSchema = z.object({
+export const trafficPathSchema = pathSchema.omit({ ipv6: true }).extend({
   kind: z.enum(pathKinds),
-  /** `namespace/pod`, `node:NAME` or `api-server`. */
-  from: z.string(),
   fromNode: z.string().nullable(),
-  /** As in a pair, or `ingress:namespace/name@host/path`. */
-  to: z.string(),
   /** The destination for people to read. */
   what: z.string(),
   /** null: the API server chooses it, or there is none. */
   address: z.string().nullable(),
-  port: z.number(),
   outcome: z.enum(attemptClasses),
   /** Of an HTTP answer. */
   status: z.number().exactOptional(),
@@ -112,20 +97,14 @@ export const datagramKinds = [
 ] as const
 
 /** UDP datagrams of several sizes on one path. */
-export const datagramsSchema = z.object({
+export const datagramsSchema = pathSchema.extend({
   /** The same for as long as some pod stands for each end. */
   id: z.string(),
   kind: z.enum(datagramKinds),
-  /** `namespace/pod` or `node:NAME`. */
-  from: z.string(),
   fromNode: z.string(),
-  /** As in a pair. */
-  to: z.string(),
   /** The destination for people to read. */
   what: z.string(),
   address: z.string(),
-  port: z.number(),
-  ipv6: pairSchema.shape.ipv6,
   /** The pods of which one gets them, each with its own port. */
   receivers: z.array(z.object({ pod: z.string(), node: z.string(), port: z.number() })),
   /** Their payloads, the smallest first. */
@@ -169,7 +148,7 @@ export const probedSchema = z.object({
       fromNode: z.string(),
       toNode: z.string(),
       /** One for each pair that was tried. Empty: no pair connects in this direction. */
-      results: z.array(z.object({ from: z.string(), to: z.string(), port: z.number(), result: z.enum(largeResults) })),
+      results: z.array(pathSchema.omit({ ipv6: true }).extend({ result: z.enum(largeResults) })),
     }),
   ),
 })

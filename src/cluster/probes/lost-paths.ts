@@ -8,18 +8,14 @@ import { pairsCompared } from './connectivity.ts'
 import { lossesOf, lostSizes } from './datagrams-kept.ts'
 import type { Drop, Drops, PacketEnd } from './drops.ts'
 import { backendsOf } from './pair-policies.ts'
-import { nodeAddress, podName, socketText } from './pairs.ts'
+import { nodeAddress, type Path, podName, socketText } from './pairs.ts'
 import { outcomeText, sourceText, trafficPathsLost } from './traffic-paths-kept.ts'
 
-export interface LostPath {
+export interface LostPath extends Path {
   protocol: 'TCP' | 'UDP'
-  /** `namespace/pod`, `node:NAME`, `api-server` or `outside`. */
-  from: string
   /** For people to read. */
   what: string
   address: string | null
-  port: number
-  ipv6?: true
   /** How it fails. */
   how: string
 }

@@ -7,10 +7,10 @@ import { isFlannelTunnel } from '../flannel/names.ts'
 import { decidersOf } from '../policies/compare.ts'
 import { ciliumOf, type Enforcer, kubeRouter } from '../policies/enforcers.ts'
 import { type End, type Flow, judgeOf, policyVerdict, type Verdict } from '../policies/verdict.ts'
-import { type Judged, nodeAddress, type Pair, type PairEnds, podName, podOf, withoutQuestion } from './pairs.ts'
+import { type Judged, nodeAddress, type Pair, type Path, podName, podOf, withoutQuestion } from './pairs.ts'
 
 /** One flow for each pod that may answer a pair. Empty: an end does not exist, or is external. */
-export function flowsOf(both: Facts, pair: PairEnds): Flow[] {
+export function flowsOf(both: Facts, pair: Path): Flow[] {
   const [facts, { from, to, port }] = [inFamilyOf(both, pair), pair]
   const source = sourceOf(facts, from)
   if (source === null) return []
@@ -22,7 +22,7 @@ export function flowsOf(both: Facts, pair: PairEnds): Flow[] {
  * What NetworkPolicies say about a pair, by its names. null: unknown, because an end does not exist or is external, or because
  * the answer differs between the backends of a Service.
  */
-export const pairAllowed = (facts: Facts, pair: PairEnds, enforcer: Enforcer): boolean | null =>
+export const pairAllowed = (facts: Facts, pair: Path, enforcer: Enforcer): boolean | null =>
   commonVerdict(flowsOf(facts, pair).map((flow) => policyVerdict(facts.kube, flow, enforcer))).allowed
 
 /** The pairs with Cilium's verdicts, if it runs. So a handshake that Cilium lets slip is told from a connection. */
@@ -35,7 +35,7 @@ export const judgedByCilium = (facts: Facts, pairs: readonly Pair[]): readonly J
  * Whether the same attempt gives the same answer again. A pod that reaches itself through its Service, or a Service whose pods
  * have different policies, answers by the pod that is hit.
  */
-export function isWitness(facts: Facts, pair: PairEnds): boolean {
+export function isWitness(facts: Facts, pair: Path): boolean {
   if (!pair.to.startsWith('service:')) return true
   const flows = flowsOf(facts, pair)
   if (flows.some(({ from, to }) => from.kind === 'pod' && to.kind === 'pod' && from.pod === to.pod)) return false
@@ -46,7 +46,7 @@ export function isWitness(facts: Facts, pair: PairEnds): boolean {
 }
 
 /** The API's Service has no pods: the servers answer. */
-function flowsToApi(facts: Facts, { from, to }: PairEnds): Flow[] {
+function flowsToApi(facts: Facts, { from, to }: Path): Flow[] {
   const source = to === 'service:default/kubernetes' ? sourceOf(facts, from) : null
   const servers = Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server')
   return servers.flatMap(({ name, k3s }) => {
@@ -56,7 +56,7 @@ function flowsToApi(facts: Facts, { from, to }: PairEnds): Flow[] {
 }
 
 /** Policies that allow a pair under kube-router, and not under Cilium. Empty: both decide alike. */
-export function policiesThatDiffer(facts: Facts, pair: PairEnds, later: Enforcer): string[] {
+export function policiesThatDiffer(facts: Facts, pair: Path, later: Enforcer): string[] {
   const judges = { today: judgeOf(facts.kube, kubeRouter), later: judgeOf(facts.kube, later) }
   const policies = [...flowsOf(facts, pair), ...flowsToApi(facts, pair)].flatMap((flow) => {
     const differ = judges.today.verdict(flow).allowed !== false && judges.later.verdict(flow).allowed === false
@@ -66,7 +66,7 @@ export function policiesThatDiffer(facts: Facts, pair: PairEnds, later: Enforcer
 }
 
 /** The pods at both ends of a pair. Empty: one end does not exist. */
-export const podsOf = (facts: Facts, pair: PairEnds): KubePod[] =>
+export const podsOf = (facts: Facts, pair: Path): KubePod[] =>
   flowsOf(facts, pair).flatMap(({ from, to }) => [from, to].flatMap((end) => (end.kind === 'pod' ? [end.pod] : [])))
 
 /** A pod or a node, by its name in a pair. */

@@ -4,23 +4,28 @@ import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf } from '../facts/ipv6.ts'
 import { isExcluded, isExcludedStop, isWary } from './spared.ts'
 
-/** A connection to try: who connects to whom, by name, because addresses change when pods are recreated. */
-export const pairSchema = z.object({
-  /** Unique. Printable characters without blanks. */
-  id: z.string(),
-  /** `namespace/pod`, or `node:NAME` for the node itself. */
+/** Who connects to whom, by name, because addresses change when pods are recreated. Whatever is tried or stored extends it. */
+export const pathSchema = z.object({
+  /** `namespace/pod`, `node:NAME` for the node itself and its hostNetwork pods, `api-server`, or `outside` for the operator's machine. */
   from: z.string(),
   /**
    * `namespace/pod`, `service:namespace/name`, `node:NODE`, `host-port:NODE`, `node-port:NODE`, `load-balancer:ADDRESS`,
-   * `external:HOST` or `dns:namespace/name`. The last one may say which name to ask for,
+   * `ingress:namespace/name@host/path`, `external:HOST` or `dns:namespace/name`. The last one may say which name to ask for,
    * `@namespace/service` or `@HOST`. Otherwise it asks for the DNS Service itself.
    */
   to: z.string(),
   port: z.number(),
-  /** `tcp` waits for the answer to its SYN. `http` connects, sends a request and waits for the first byte of the answer. */
-  kind: z.enum(['tcp', 'http', 'dns']),
   /** To the second address of a dual-stack destination. */
   ipv6: z.literal(true).exactOptional(),
+})
+export type Path = z.infer<typeof pathSchema>
+
+/** A path, and how to try it. */
+export const pairSchema = pathSchema.extend({
+  /** Unique. Printable characters without blanks. */
+  id: z.string(),
+  /** `tcp` waits for the answer to its SYN. `http` connects, sends a request and waits for the first byte of the answer. */
+  kind: z.enum(['tcp', 'http', 'dns']),
 })
 export type Pair = z.infer<typeof pairSchema>
 
@@ -30,7 +35,6 @@ export type PairSort = (typeof pairSorts)[number]
 /** With what policies say of it, where that is known. */
 export type Judged = Pair & { allowed?: boolean | null }
 export type ProbeKind = Pair['kind']
-export type PairEnds = Pick<Pair, 'from' | 'to' | 'port' | 'ipv6'>
 
 /** Where a pair's ends are now. */
 export interface Target {
@@ -48,7 +52,7 @@ export interface Target {
 
 export const podName = (pod: Pick<KubePod, 'namespace' | 'name'>) => `${pod.namespace}/${pod.name}`
 
-export const pairId = ({ from, to, port, ipv6 }: PairEnds): string => `${from}>${to}:${port}${ipv6 ? '/ipv6' : ''}`
+export const pairId = ({ from, to, port, ipv6 }: Path): string => `${from}>${to}:${port}${ipv6 ? '/ipv6' : ''}`
 
 export const uniquePairs = <P extends Pair>(all: readonly P[]): P[] => [
   ...new Map(all.map((one) => [one.id, one])).values(),
@@ -63,11 +67,11 @@ export const overIpv6 = <P extends Pair>(one: P): P => ({ ...one, ipv6: true, id
 export const socketText = (address: string, port: number): string =>
   address.includes(':') ? `[${address}]:${port}` : `${address}:${port}`
 
-export const destinationText = ({ to, port, ipv6 }: Omit<PairEnds, 'from'>): string =>
+export const destinationText = ({ to, port, ipv6 }: Omit<Path, 'from'>): string =>
   `${to}:${port}${ipv6 ? ' over IPv6' : ''}`
 
 /** `a/x -> b/y:80`, for people to read. */
-export const pairText = (one: PairEnds): string => `${one.from} -> ${destinationText(one)}`
+export const pairText = (one: Path): string => `${one.from} -> ${destinationText(one)}`
 
 /** Host and port of an external target: `example.org:443`, `[2001:db8::1]:443`. null: it has another form. */
 export function externalEnd(target: string): { host: string; port: number } | null {

@@ -5,6 +5,7 @@ import type { Facts } from '../facts/facts.ts'
 import { serviceLbRuns } from '../k3s/service-flags.ts'
 import { about, type Check, firstFew } from '../steps/finding.ts'
 import { mostExtensions } from './api-extensions.ts'
+import { compared } from './compared.ts'
 import { entrancesOf, mostEntrances, outside, pathsFromOutside } from './entrances.ts'
 import { pathKinds, type TrafficPath } from './facts.ts'
 import { foretold, foretoldLosses } from './foretold.ts'
@@ -81,8 +82,8 @@ function listed(paths: readonly TrafficPath[], outcomeOf = outcomeText): string 
 }
 
 /** A controller that drops a route without pods answers 404. */
-const works = (now: TrafficPath, before: TrafficPath): boolean =>
-  now.outcome === 'ok' && !(now.kind === 'ingress' && now.status === 404 && before.status !== 404)
+const keepsRoute = (now: TrafficPath, before: TrafficPath): boolean =>
+  now.kind !== 'ingress' || now.status !== 404 || before.status === 404
 
 /** A load balancer withdraws an address when its pods fail. That is no Service that its owner removed. */
 function isWithdrawn({ kind, what, address, port }: TrafficPath, facts: Facts): boolean {
@@ -113,19 +114,14 @@ function lostFindings(lost: readonly TrafficPath[], explain: Explain): Finding[]
   )
 }
 
-/** The paths that worked before, by what has become of them. */
+/** Without those whose loss the plan has named. Of those that worked, `withdrawn` have lost their address, and `gone` were not tried. */
 function outcomesOf(before: readonly TrafficPath[], now: readonly TrafficPath[], facts: Facts) {
-  const tried = new Map(now.map((one) => [keyOf(one), one]))
-  const worked = before.filter(({ outcome }) => outcome === 'ok')
-  const missing = worked.filter((one) => !tried.has(keyOf(one)))
+  const { kept, lost, failing, untried } = compared(before, now, keyOf, keepsRoute)
+  const unnamed = (paths: readonly TrafficPath[]) => paths.filter((one) => !foretold(one, facts))
+  const missing = untried.filter(({ outcome }) => outcome === 'ok')
   const withdrawn = missing.filter((one) => isWithdrawn(one, facts))
   const gone = missing.filter((one) => !withdrawn.includes(one))
-  const both = worked.flatMap((was) => {
-    const is = tried.get(keyOf(was))
-    return is && !foretold(is, facts) ? [{ is, isKept: works(is, was) }] : []
-  })
-  const lost = both.flatMap(({ is, isKept }) => (isKept ? [] : [is]))
-  return { worked, withdrawn, gone, both, lost }
+  return { working: unnamed(kept), lost: unnamed(lost), never: unnamed(failing), withdrawn, gone }
 }
 
 /** What worked before and does not now blocks. What did not work before does not, and is not called fine. */
@@ -135,13 +131,11 @@ function compare(
   facts: Facts,
   explain: Explain,
 ): Finding[] {
-  const { worked, withdrawn, gone, both, lost } = outcomesOf(before, now, facts)
-  const workedKeys = new Set(worked.map(keyOf))
-  const never = now.filter((one) => one.outcome !== 'ok' && !workedKeys.has(keyOf(one)) && !foretold(one, facts))
+  const { working, lost, never, withdrawn, gone } = outcomesOf(before, now, facts)
   const ofKinds = pathKinds.flatMap((kind): Finding[] => {
     const isOfKind = (one: TrafficPath) => one.kind === kind
     const here = subjects[kind].check
-    const kept = both.filter(({ is }) => isOfKind(is)).length
+    const kept = working.filter(isOfKind).length
     // A machine that reaches nothing there says nothing about what the nodes reach. What policies forbid is meant to fail.
     const failing = never.filter((one) => isOfKind(one) && one.from !== outside && !explain(one)?.isHarmless)
     const cause = failing.map(explain).find((one) => one !== null)
@@ -209,7 +203,6 @@ function beyondLimits(now: Facts): Finding[] {
 
 const all = (facts: Facts): TrafficPath[] => [...(facts.ways ?? []), ...pathsFromOutside(facts)]
 
-/** Of the paths that worked. `withdrawn`: their Services no longer have the address. `gone`: they were not tried. */
 export const trafficPathsLost = (before: Facts, now: Facts): Record<'lost' | 'withdrawn' | 'gone', TrafficPath[]> =>
   outcomesOf(all(before), all(now), now)
 

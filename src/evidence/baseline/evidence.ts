@@ -8,19 +8,11 @@ const milliseconds = z.number()
 const count = z.int().nonnegative()
 
 /** A watched pair, and how each attempt to connect ended. */
-const seriesSchema = z.object({
-  /** Pair.id */
-  id: z.string(),
-  /** `namespace/pod`, or `node:NAME` for the node's own processes. To a policy, hostNetwork pods are those too. */
-  from: z.string(),
+const seriesSchema = pairSchema.extend({
   fromNode: z.string(),
-  to: z.string(),
   /** null: not a pod of this cluster. */
   toNode: z.string().nullable(),
   address: z.string(),
-  port: z.number(),
-  kind: pairSchema.shape.kind,
-  ipv6: pairSchema.shape.ipv6,
   sort: z.enum(pairSorts),
   /** Whether a NetworkPolicy selects this end in its direction: the source for egress, the destination for ingress. */
   fromSelected: z.boolean(),

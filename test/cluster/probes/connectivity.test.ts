@@ -77,6 +77,19 @@ describe('connectivity before and now', () => {
     )
   })
 
+  test('judges by the settings of the Cilium that runs', () => {
+    const byRange = [{ podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '10.42.0.0/16' } }] }] }]
+    const matchingPods = (outcome: 'ok' | 'timeout', specs: readonly object[]) => {
+      const now = underPolicies(outcome, specs)
+      const config = { ipam: 'kubernetes', 'policy-cidr-match-mode': 'pods' }
+      Object.assign(now.kube.cilium, { config, chart: { version: '1.20.0' } })
+      return now
+    }
+    expect(levels(underPolicies('refused', byRange), matchingPods('ok', byRange))).toEqual(['fine', 'fine'])
+    // The new policy allows the pair, so it does not excuse its loss.
+    expect(levels(underPolicies('ok', []), matchingPods('timeout', byRange))).toEqual(['blocks'])
+  })
+
   test('a policy that appears during the run closes pairs, and does not stop it', () => {
     expect(levels(underPolicies('ok', []), underPolicies('timeout', forbid))).toEqual(['fine', 'warns'])
     expect(levels(underPolicies('ok', allow), underPolicies('timeout', forbid))).toEqual(['fine', 'warns'])

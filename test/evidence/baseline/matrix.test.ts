@@ -152,7 +152,7 @@ describe('the matrix', () => {
     const asked = chooseMatrix(closed, all(closed)).filter(({ sort }) => sort === 'api')
     expect(asked.every(({ allowed }) => allowed)).toBe(true)
     // Under Cilium, an ipBlock does not match the API: docs/policies.md#ipblock
-    closed.kube.cilium = { daemonSet: {} } as never
+    closed.kube.cilium = { daemonSet: {}, config: null } as never
     for (const node of Object.values(closed.nodes)) {
       node.k3s.flags['disable-network-policy'] = { value: 'true', from: 'config' } as never
     }
