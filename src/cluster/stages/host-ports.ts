@@ -8,9 +8,9 @@ import type { Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 
 /*
- * Nothing would remove portmap's rules when a pod ends, so the stage removes them all. Why a restart may end
- * connections is inferred: ServiceLB's address and its pod's host port are one entry, which the agent writes twice in
- * any order.
+ * Nothing would remove portmap's rules when a pod ends, so the stage removes them all. ServiceLB's address and its pod's
+ * host port are one entry, which a starting agent writes twice in any order. The last write wins, also after a change
+ * of the Service. That this is why a restart may end connections is inferred.
  */
 
 export const hasPortmap = (values: Values): boolean => valueAt(values, 'cni.chainingMode') === 'portmap'
