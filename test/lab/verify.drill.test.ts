@@ -4,6 +4,7 @@ import { z } from 'zod'
 import { waitUntil } from '../../src/lab/host.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { type Verified, verifiedSchema } from '../../src/report/json-reports.ts'
+import { globals, u32 } from '../../standin/cilium/maps.ts'
 import { quietLab, takeDown } from './support/fresh-lab.ts'
 import { type ClusterObject, objectsOf, onNode, serverOf } from './support/lab-access.ts'
 import { migrate, mustMigrate } from './support/migrate.ts'
@@ -16,6 +17,8 @@ let baseline: string
 
 beforeAll(async () => {
   lab = await quietLab({ name, servers: 1, agents: 2 })
+  // Policies close its NodePort to clients outside, and `verify` would ask whether that is meant.
+  await kubectl('-n data delete service web')
   const kept = z
     .object({ file: z.string() })
     .parse(JSON.parse(await mustMigrate(lab, 'baseline', '--duration', '20s', '--json')))
@@ -31,8 +34,13 @@ async function verify(...args: string[]): Promise<{ code: number; verified: Veri
   return { code, verified: verifiedSchema.parse(JSON.parse(stdout)) }
 }
 
+/** The workload's egress policies name pods, so under Cilium they no longer allow host ports. The plan says so. */
+const foretold = 'foretold-paths'
+
 const shown = ({ findings }: Verified) =>
-  findings.filter(({ level }) => level !== 'fine').map(({ level, title, detail }) => `${level}: ${title}: ${detail}`)
+  findings
+    .filter(({ id, level }) => level !== 'fine' && id !== foretold)
+    .map(({ level, title, detail }) => `${level}: ${title}: ${detail}`)
 
 const expectClean = () =>
   waitUntil({ waitingFor: () => 'verify to find nothing', timeoutMs: 60_000, everyMs: 1_000 }, async () => {
@@ -67,6 +75,23 @@ nsenter --net="$netns" sh -e <<'END'
 ${script}
 END
 `,
+  )
+}
+
+const agentState = z.object({ endpoints: z.array(z.object({ id: z.number(), 'k8s-pod-name': z.string().optional() })) })
+
+/** An entry of the policy map that lets everybody in, behind the agent's back. */
+async function letAllIn(namespace: string, app: string, verb: 'update' | 'delete'): Promise<void> {
+  const { pod, node } = await podOf(namespace, app)
+  const { endpoints } = agentState.parse(JSON.parse(await onNode(lab, node, 'cat /run/cilium/state/endpoints.json')))
+  const endpoint = endpoints.find((one) => one['k8s-pod-name'] === pod)
+  if (!endpoint) throw new Error(`${pod} has no endpoint`)
+  const key = [72, endpoint.id, 0, 0].map(u32).join('').replace(/../g, ' $&')
+  const value = verb === 'update' ? 'value 0 0 0 0' : ''
+  await onNode(
+    lab,
+    node,
+    `/usr/lib/migrate-lab/bin/bpftool map ${verb} pinned ${globals}/cilium_policy key hex${key} ${value}`,
   )
 }
 
@@ -159,8 +184,8 @@ const plants: {
         'a2',
         'iptables -w 10 -t nat -D PREROUTING -p tcp --dport 9100 -j DNAT --to-destination 10.52.250.9:8080',
       ),
-    title: 'host ports forward to their pods',
-    detail: /^1 of 3 host ports do not answer.*a2:9100 of edge\/probe-/,
+    title: 'host ports answer',
+    detail: /worked before and do not now: host port of edge\/probe-\w+ at 192\.168\.77\.22:9100 \([^)]*\)\. /,
   },
   {
     what: 'DNS broken for one namespace',
@@ -175,14 +200,8 @@ const plants: {
   },
   {
     what: 'a policy not enforced',
-    plant: () => inPod('pay', 'web', 'nft insert rule inet standin_cilium ingress accept'),
-    repair: () =>
-      inPod(
-        'pay',
-        'web',
-        `handle=$(nft -a list chain inet standin_cilium ingress | sed -n 's/^[[:space:]]*accept # handle //p')
-nft delete rule inet standin_cilium ingress handle $handle`,
-      ),
+    plant: () => letAllIn('pay', 'web', 'update'),
+    repair: () => letAllIn('pay', 'web', 'delete'),
     title: 'pairs that policies deny do not connect',
     detail: /denied pairs connect, so policies are not enforced there: .*-> pay\/web-/,
   },
@@ -192,12 +211,12 @@ nft delete rule inet standin_cilium ingress handle $handle`,
       inPod(
         'shop',
         'web',
-        `mac=$(nft list chain inet standin_cilium ingress | sed -n 's/.*ether saddr \\([0-9a-f:]*\\) accept.*/\\1/p')
+        `router=$(ip route show default | cut -d ' ' -f 3)
 nft -f - <<NFT
 table inet planted {
   chain ingress {
     type filter hook input priority -10
-    ether saddr != $mac tcp dport 8080 drop
+    ip saddr != $router tcp dport 8080 drop
   }
 }
 NFT`,
@@ -223,8 +242,11 @@ NFT`,
   },
 ]
 
-test('after the migration verify finds nothing', async () => {
+test('after the migration verify finds only what the plan said', async () => {
   const { code, verified } = await verify()
+  expect(verified.findings.filter(({ id }) => id === foretold)).toMatchObject([
+    { level: 'warns', detail: expect.stringContaining('an egress policy that allows a pod') },
+  ])
   expect(shown(verified)).toEqual([])
   expect(code).toBe(0)
 })
