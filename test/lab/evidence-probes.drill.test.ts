@@ -126,10 +126,13 @@ test('Ctrl-C keeps what was measured, says so, and leaves nothing on the nodes',
   expect(await traces()).toEqual([])
 })
 
-test('after a kill, the units on the nodes go on, and the next command removes them', async () => {
+test('after a kill, the units on the nodes go on, and the next commands remove them', async () => {
   const { code } = await signalled('SIGKILL')
   expect(code).toBe(137)
   expect((await traces()).length).toBeGreaterThan(0)
   await mustMigrate(lab, 'diagnose', '--duration', '5s')
+  // A recording of flows must outlast other commands. It ends by itself, or with the next baseline.
+  expect(new Set(await traces())).toEqual(new Set(['/run/cni-migrate-flows']))
+  await mustMigrate(lab, 'baseline', '--duration', '5s')
   expect(await traces()).toEqual([])
 })
