@@ -16,7 +16,7 @@ const globalSetup = 'test/machine-setup.ts'
 
 /** Only a test that hangs takes that long. Slow machines need a quarter of an hour for one. */
 const simulated = { ...common, testTimeout: 1_800_000 }
-const measuresMemory = ['test/simulator/hostile-node.sim.test.ts']
+const measuresMemory = ['test/simulator/hostile-node.*.test.ts']
 
 /** Practice clusters share one machine, so one file runs at a time. */
 const onNodes = { testTimeout: 900_000, hookTimeout: 600_000, fileParallelism: false, bail: 1 }
@@ -26,7 +26,7 @@ const projects = [
     ...common,
     name: 'unit',
     include: ['test/**/*.test.ts'],
-    exclude: files('{machine,sim,lab,drill,real}'),
+    exclude: files('{machine,sim,campaign,lab,drill,real}'),
     testTimeout: 30_000,
     // Pure logic leaves nothing behind that a fresh process would clean: one process for all halves the time.
     isolate: false,
@@ -34,6 +34,7 @@ const projects = [
   { ...common, name: 'machine', include: files('machine'), testTimeout: 60_000, globalSetup },
   // The files share a process, and with it the optimised code and the prepared scenarios.
   { ...simulated, name: 'simulator', include: files('sim'), exclude: measuresMemory, isolate: false },
+  { ...simulated, name: 'campaign', include: files('campaign'), exclude: measuresMemory, isolate: false },
   // Garbage is collected early, so that the memory measured is memory needed.
   { ...simulated, name: 'memory', include: measuresMemory, execArgv: ['--max-old-space-size=800'] },
   { ...onNodes, name: 'lab', include: files('lab'), globalSetup },

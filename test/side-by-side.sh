@@ -4,7 +4,7 @@ set -uo pipefail
 logs=$(mktemp -d)
 trap 'rm -r "$logs"' EXIT
 
-{ nice -n 19 sh -c 'vitest run --project simulator --project memory --maxWorkers=100% && node test/node-program.ts' 2>&1 | tee "$logs/simulator and Go"; } &
+{ nice -n 19 sh -c 'vitest run --project simulator --project campaign --project memory --maxWorkers=100% && node test/node-program.ts' 2>&1 | tee "$logs/simulator and Go"; } &
 simulator=$!
 failed=()
 { vitest run --project machine --maxWorkers=100% && vitest run --project lab; } 2>&1 |
