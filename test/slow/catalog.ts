@@ -1,0 +1,41 @@
+/** The slow tests, by the names under which they are run and recorded. */
+import { globSync } from 'node:fs'
+import { basename, join } from 'node:path'
+import { InputError } from '../../src/base/errors.ts'
+
+export const root = join(import.meta.dirname, '../..')
+
+export type SlowTest = { name: string } & (
+  | { kind: 'drill' | 'real'; file: string; env?: Record<string, string> }
+  | { kind: 'gate'; options: string[] }
+)
+
+const filesOf = (kind: 'drill' | 'real'): SlowTest[] =>
+  globSync(`test/**/*.${kind}.test.ts`, { cwd: root })
+    .sort()
+    .map((file) => ({ name: `${kind}/${basename(file, `.${kind}.test.ts`)}`, kind, file }))
+
+const gate = (name: string, ...options: string[]): SlowTest => ({ name: `gate/${name}`, kind: 'gate', options })
+
+export const slowTests: readonly SlowTest[] = [
+  ...filesOf('drill'),
+  ...filesOf('real'),
+  { name: 'real/hosts-wireguard', kind: 'real', file: 'test/lab/hosts.real.test.ts', env: { REAL_WIREGUARD: '1' } },
+  gate('vxlan'),
+  gate('vxlan-dual-stack', '--dual-stack'),
+  gate('host-gw', '--flannel-backend', 'host-gw'),
+  gate('host-gw-dual-stack', '--flannel-backend', 'host-gw', '--dual-stack'),
+  gate('wireguard', '--flannel-backend', 'wireguard-native'),
+  gate('three-servers', '--servers', '3'),
+  ...['1', '2', '3'].map((seed) => gate(`seed-${seed}`, '--seed', seed)),
+]
+
+/** The tests with these names or of these kinds, in the order given. No word chooses all. */
+export function choose(words: readonly string[]): SlowTest[] {
+  const chosen = words.flatMap((word) => {
+    const found = slowTests.filter(({ name, kind }) => word === name || word === kind)
+    if (found.length > 0) return found
+    throw new InputError(`there is no slow test ${word}`, { next: 'For their names: npm run test:slow -- --list' })
+  })
+  return [...new Set(words.length === 0 ? slowTests : chosen)]
+}

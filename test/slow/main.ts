@@ -1,0 +1,95 @@
+/** `npm run test:slow`: runs drills, real tests and the gate, and records each result. See CONTRIBUTING.md#slow-tests. */
+import { Command, Option } from 'commander'
+import { InputError, MigrateError } from '../../src/base/errors.ts'
+import { toolVersion } from '../../src/base/version.ts'
+import { choose, type SlowTest } from './catalog.ts'
+import { commitNow, commitsSince } from './commits.ts'
+import { type Outcome, readRecord, recordFile, type Wanted, whyDue, writeEntry } from './record.ts'
+import { runTest } from './run.ts'
+
+interface Options {
+  list?: true
+  due?: true
+  since?: string
+  cannotRun?: string
+  yes?: true
+}
+
+/** Prints each test's last result, and returns how many tests are due. */
+function list(tests: readonly SlowTest[], wanted: Wanted): number {
+  const record = readRecord(recordFile)
+  const width = Math.max(...tests.map(({ name }) => name.length))
+  for (const { name } of tests) {
+    const entry = record[name]
+    const when = entry ? `${entry.startedAt.slice(0, 10)} ${entry.commit}` : ''
+    console.log(`${name.padEnd(width)}  ${when.padEnd(19)}  ${whyDue(entry, wanted) ?? 'passed'}`)
+    for (const title of entry?.skipped ?? []) console.log(`  skipped: ${title}`)
+  }
+  return tests.filter(({ name }) => whyDue(record[name], wanted) !== undefined).length
+}
+
+/** Records each test as it ends, and goes on after a failure. Returns whether all passed. */
+async function recordEach(tests: readonly SlowTest[], run: (test: SlowTest) => Promise<Outcome>): Promise<boolean> {
+  let isInterrupted = false
+  process.once('SIGINT', () => {
+    isInterrupted = true
+  })
+  let havePassed = true
+  for (const [index, test] of tests.entries()) {
+    console.log(`\n== ${test.name} (${index + 1} of ${tests.length})`)
+    const started = new Date()
+    const tested = { commit: await commitNow(), release: toolVersion(), startedAt: started.toISOString() }
+    const outcome = await run(test)
+    // Ctrl-C says nothing about the test, so its last result stays.
+    if (isInterrupted) return false
+    writeEntry(recordFile, test.name, { ...outcome, ...tested, tookMs: Date.now() - started.getTime() })
+    havePassed &&= outcome.result === 'passed'
+  }
+  return havePassed
+}
+
+async function main(words: string[], { since, cannotRun, ...options }: Options): Promise<boolean> {
+  const wanted = { release: toolVersion(), ...(since !== undefined && { commits: await commitsSince(since) }) }
+  const record = readRecord(recordFile)
+  const tests = choose(words).filter(({ name }) => !options.due || whyDue(record[name], wanted) !== undefined)
+  if (options.list) {
+    const due = list(tests, wanted)
+    console.log(`\nDue: ${due} of ${choose(words).length}.`)
+    return due === 0
+  }
+  if (tests.length === 0) throw new InputError('no test ran, because none is due')
+  if (cannotRun !== undefined) {
+    if (words.length === 0 || cannotRun.trim() === '') throw new InputError('--cannot-run needs a reason and a test')
+    await recordEach(tests, async () => ({ result: 'not run', reason: cannotRun }))
+    list(tests, wanted)
+    return false
+  }
+  if (!process.env.REAL_K3S && tests.some(({ kind }) => kind !== 'drill'))
+    throw new InputError('no test ran: real tests and the gate need REAL_K3S', {
+      next: 'Set it as CONTRIBUTING.md#a-real-k3s says, or run only the drills: npm run test:slow -- drill',
+    })
+  const first = since ?? (await commitNow()).replace('-dirty', '')
+  const havePassed = await recordEach(tests, runTest)
+  console.log()
+  list(tests, wanted)
+  const rest = options.due && since === undefined ? ['--due'] : ['--since', first]
+  if (!havePassed) console.log(`\nTo run what has not passed: npm run test:slow -- ${[...words, ...rest].join(' ')}`)
+  return havePassed
+}
+
+const command = new Command('npm run test:slow --')
+  .argument('[tests...]', 'names, such as drill/guard, or kinds: drill, real, gate (default: all)')
+  .option('--list', 'show the last results, and exit with 1 if a test is due')
+  .option('--due', 'only the tests that have not passed in this release')
+  .addOption(new Option('--since <commit>', 'as --due, and no pass before this commit counts').implies({ due: true }))
+  .addOption(new Option('--cannot-run <reason>', "record why this machine can't run the tests").conflicts('list'))
+  .option('--yes', 'install and change what the tests need without asking')
+  .parse()
+
+try {
+  process.exitCode = (await main(command.args, command.opts<Options>())) ? 0 : 1
+} catch (error) {
+  if (!(error instanceof MigrateError)) throw error
+  console.error([error.message, error.context.next].filter(Boolean).join('\n'))
+  process.exitCode = error.exitCode
+}

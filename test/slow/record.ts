@@ -1,0 +1,48 @@
+/** The last result of each slow test. */
+import { readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import semver from 'semver'
+import { z } from 'zod'
+
+export const recordFile = join(import.meta.dirname, 'record.json')
+
+const entrySchema = z.strictObject({
+  result: z.enum(['passed', 'failed', 'not run']),
+  /** What failed, or why the machine could not run the test. */
+  reason: z.string().exactOptional(),
+  /** The titles of the cases that a passed file left out. */
+  skipped: z.array(z.string()).exactOptional(),
+  commit: z.string().regex(/^[0-9a-f]{8,40}(-dirty)?$/),
+  release: z.string(),
+  startedAt: z.iso.datetime(),
+  tookMs: z.int(),
+})
+export type Entry = z.infer<typeof entrySchema>
+export type Outcome = Pick<Entry, 'result' | 'reason' | 'skipped'>
+
+export const readRecord = (file: string): Record<string, Entry> =>
+  z.record(z.string(), entrySchema).parse(JSON.parse(readFileSync(file, 'utf8')))
+
+/** Replaces one test's entry. It reads the file again, because another runner may have written since this one began. */
+export function writeEntry(file: string, name: string, entry: Entry): void {
+  const entries = Object.entries({ ...readRecord(file), [name]: entry }).sort(([a], [b]) => (a < b ? -1 : 1))
+  const draft = `${file}.${process.pid}`
+  writeFileSync(draft, `${JSON.stringify(Object.fromEntries(entries), null, 2)}\n`)
+  renameSync(draft, file)
+}
+
+/** Which passes count: those of this release and, if `commits` is given, of one of these. */
+export interface Wanted {
+  release: string
+  commits?: readonly string[]
+}
+
+/** Says why a test must run again, or returns undefined if it has a pass that counts. */
+export function whyDue(entry: Entry | undefined, { release, commits }: Wanted): string | undefined {
+  if (entry === undefined) return 'never run'
+  if (entry.result !== 'passed') return `${entry.result}: ${entry.reason}`
+  if (entry.commit.endsWith('-dirty')) return 'passed with changes that were not committed'
+  if (semver.lt(entry.release, release)) return `passed in ${entry.release}, which is older than ${release}`
+  if (commits?.every((commit) => !commit.startsWith(entry.commit))) return 'passed, but not since the given commit'
+  return undefined
+}

@@ -1,0 +1,47 @@
+/** Runs one slow test in this terminal, and says how it ended. */
+import { existsSync, mkdtempDisposableSync, readFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { z } from 'zod'
+import { runInTerminal } from '../../src/base/program.ts'
+import { root, type SlowTest } from './catalog.ts'
+import type { Outcome } from './record.ts'
+
+const caseSchema = z.object({ fullName: z.string(), status: z.string() })
+const reportSchema = z.object({ testResults: z.array(z.object({ assertionResults: z.array(caseSchema) })) })
+
+/** Judges a run of vitest. Its exit code is not enough: that is 0 also when every case was skipped. */
+export function outcomeOf(code: number, cases: readonly z.infer<typeof caseSchema>[]): Outcome {
+  if (code !== 0) {
+    const failed = cases.find(({ status }) => status === 'failed')
+    return { result: 'failed', reason: failed?.fullName ?? `vitest exited with ${code} before or after the cases` }
+  }
+  const skipped = cases.filter(({ status }) => status !== 'passed').map(({ fullName }) => fullName)
+  if (skipped.length === cases.length) return { result: 'not run', reason: 'every case was skipped' }
+  return { result: 'passed', ...(skipped.length > 0 && { skipped }) }
+}
+
+async function runFile({ kind, file, env }: Extract<SlowTest, { file: string }>): Promise<Outcome> {
+  using folder = mkdtempDisposableSync(join(tmpdir(), 'slow-test-'))
+  const report = join(folder.path, 'report.json')
+  const reporters = ['--reporter=verbose', '--reporter=json', `--outputFile.json=${report}`]
+  // A drill stays on the imitation when the same command runs real tests too.
+  const imitation = { REAL_K3S: undefined, REAL_IMAGES: undefined, REAL_CHART: undefined }
+  const argv = ['vitest', 'run', '--root', root, '--project', kind, ...reporters, file] as const
+  const code = await runInTerminal(argv, kind === 'drill' ? imitation : env)
+  const files = existsSync(report) ? reportSchema.parse(JSON.parse(readFileSync(report, 'utf8'))).testResults : []
+  const cases = files.flatMap(({ assertionResults }) => assertionResults)
+  return outcomeOf(code, cases)
+}
+
+async function runGate(options: readonly string[]): Promise<Outcome> {
+  const builds = ['k3s', 'cilium', 'images', 'chart'].flatMap((option) => {
+    const value = process.env[`REAL_${option.toUpperCase()}`]
+    return value ? [`--${option}`, value] : []
+  })
+  const code = await runInTerminal([process.execPath, join(root, 'bench/gate/main.ts'), ...builds, ...options])
+  return code === 0 ? { result: 'passed' } : { result: 'failed', reason: `the gate exited with ${code}` }
+}
+
+export const runTest = (test: SlowTest): Promise<Outcome> =>
+  test.kind === 'gate' ? runGate(test.options) : runFile(test)
