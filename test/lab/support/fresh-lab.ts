@@ -30,7 +30,7 @@ export async function freshLab(options: LabOptions & { name: string }): Promise<
   const k3s = await namedK3s()
   const lab = await up(isKit(k3s) ? options : { ...options, k3s })
   if (options.twin === undefined) avoidIpBlockFault(lab)
-  if (isKit(k3s)) letPodsRestart(lab)
+  letPodsRestart(lab)
   return lab
 }
 

@@ -67,7 +67,6 @@ const labels: Record<string, Record<string, string>> = {
 export const policyKinds: Scenario = {
   summary: 'policies that mean something else under Cilium',
   minNodes: 1,
-  real: true,
   workload(nodes, images) {
     const apps = [...Object.keys(specs), 'client', 'talker', 'other-way']
     return {

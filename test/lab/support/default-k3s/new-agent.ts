@@ -1,4 +1,5 @@
 import { readFileSync, rmSync } from 'node:fs'
+import { machineOf } from '../../../../src/lab/boot.ts'
 import { k3sFiles } from '../../../../src/lab/k3s-files.ts'
 import type { Lab } from '../../../../src/lab/lab.ts'
 import { nodeDir, type PlannedNode } from '../../../../src/lab/layout.ts'
@@ -13,7 +14,9 @@ import { kubectl } from './ways.ts'
  * @param installer the path of K3s' install.sh. Without it, the machine gets the unit that it would write
  */
 export async function joinAgent(lab: Lab, node: PlannedNode, k3s: RealK3s, installer?: string): Promise<void> {
-  const machine = { lab: lab.name, name: node.name, address: node.address, rootfs: readState(lab.name)?.rootfs ?? '' }
+  const state = readState(lab.name)
+  if (!state) throw new Error(`there is no lab ${lab.name}`)
+  const machine = machineOf(state, node)
   const firstServer = lab.nodes[0]?.address ?? ''
   const token = (await onNode(lab, serverOf(lab), 'cat /var/lib/rancher/k3s/server/node-token')).trim()
   const files =

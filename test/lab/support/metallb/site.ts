@@ -36,7 +36,7 @@ export async function startWithCilium(lab: Lab, values: object): Promise<void> {
   await kubectl(lab, 'wait --for=create node/s1 node/a1 --timeout=600s')
   await kubectl(lab, 'wait --for=condition=Ready nodes --all --timeout=900s')
   await applyWorkload(
-    { lab: lab.name, nodes: lab.nodes, fromArchives: true, running: [], say: console.log },
+    { lab: lab.name, nodes: lab.nodes, fromArchives: true, running: [], patience: 1, say: console.log },
     withoutNetwork,
   )
 }
