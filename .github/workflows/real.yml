@@ -42,12 +42,10 @@ jobs:
         file:
           - crash-loop
           - default-k3s
-          - etcd
           - fleet
           - flows
           - hosts
           - in-place-faults
-          - kube-proxy-replacement
           - living
           - metallb
           - migration

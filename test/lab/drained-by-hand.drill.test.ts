@@ -56,3 +56,12 @@ test('a node that was drained by hand is moved with the pods that stayed on it',
   expect(await mustMigrate(lab, 'resume', '--yes')).toMatch(/one of their pods no longer exists/)
   expect(await mustMigrate(lab, 'plan', ...live)).toMatch(/Nothing to do/)
 })
+
+test('the move node by node is rolled back from its end', async () => {
+  await mustMigrate(lab, 'rollback', '--yes')
+  for (const node of lab.nodes) {
+    const links = await onNode(lab, node.name, 'ip -brief link')
+    expect(links).toContain('flannel.1')
+    expect(links).not.toContain('cilium')
+  }
+})

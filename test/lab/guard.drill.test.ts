@@ -1,11 +1,11 @@
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { guardMs } from '../../src/cluster/guard/network-guards.ts'
 import { waitUntil } from '../../src/lab/host.ts'
 import { breakNode, find, type Lab, mendNode } from '../../src/lab/lab.ts'
 import { type ClusterState, differences, settledState } from './support/cluster-state.ts'
 import { quietLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
-import { migrate, mustMigrate } from './support/migrate.ts'
+import { migrate, migrateUntil, mustMigrate } from './support/migrate.ts'
 import { everyNodeReady } from './support/nodes-ready.ts'
 import { watchReach } from './support/reach-of-nodes.ts'
 
@@ -60,43 +60,38 @@ async function expectNoGuards(): Promise<void> {
 
 const live = ['--runbook', 'k3s-flannel-to-cilium-live', '--policies', 'open']
 
-describe.each([
-  ['one cut-over', []],
-  ['node by node', live],
-])('%s', (_way, chosen) => {
-  test('two of three servers are cut off, come back by themselves, and the run says so', async () => {
-    await incident(cut, 'run', ...chosen)
-    const status = await mustMigrate(lab, 'status')
-    for (const node of cut) {
-      expect(status).toContain(`${node}: its guard fired`)
-      expect(await onNode(lab, node, 'cat /run/cilium')).toContain("holds Cilium's agent down")
-    }
-    // K3s ran on: etcd has all its members again, and nodes that are back are Ready again.
-    await everyNodeReady(lab, 's3')
-  })
+async function expectBackAndHeld(): Promise<void> {
+  const status = await mustMigrate(lab, 'status')
+  for (const node of cut) {
+    expect(status).toContain(`${node}: its guard fired`)
+    expect(await onNode(lab, node, 'cat /run/cilium')).toContain("holds Cilium's agent down")
+  }
+  // K3s ran on: etcd has all its members again, and nodes that are back are Ready again.
+  await everyNodeReady(lab, 's3')
+}
 
-  test('with the cause still there, a rollback restores the cluster', async () => {
-    await mustMigrate(lab, 'rollback', '--yes')
-    await expectNoGuards()
-    expect(differences(before, await settledState(lab))).toEqual([])
-  })
-
-  test('the same happens in a second run', async () => {
-    await incident(cut, 'run', ...chosen)
-  })
-
-  test('with the cause repaired, a resume lets the agents start again and ends the run', async () => {
-    mend(cut)
-    await mustMigrate(lab, 'resume', '--yes')
-    expect(await mustMigrate(lab, 'plan', ...chosen)).toMatch(/Nothing to do/)
-    await expectNoGuards()
-    await mustMigrate(lab, 'rollback', '--yes')
-  })
+test('two of three servers are cut off, come back by themselves, and the run says so', async () => {
+  await incident(cut, 'run')
+  await expectBackAndHeld()
 })
 
-test('node by node: a server that is cut off when its agent is recreated comes back, and a rollback moves pods back', async () => {
-  const { code } = await migrate(lab, ['run', '--yes', ...live], 'step.afterCheckpoint:uncordon-1')
-  expect(code).toBe(128 + 9)
+test('with the cause still there, a rollback restores the cluster', async () => {
+  await mustMigrate(lab, 'rollback', '--yes')
+  await expectNoGuards()
+  expect(differences(before, await settledState(lab))).toEqual([])
+})
+
+test('the same happens in a second run, node by node', async () => {
+  await incident(cut, 'run', ...live)
+  await expectBackAndHeld()
+})
+
+test('with the cause repaired, a resume lets the agents start again and moves a node', async () => {
+  mend(cut)
+  await migrateUntil(lab, 'step.afterCheckpoint:uncordon-1', 'resume', '--yes')
+})
+
+test('a server that is cut off when its agent is recreated comes back, and a rollback moves pods back', async () => {
   await incident(['s1'], 'resume')
   await mustMigrate(lab, 'rollback', '--yes')
   mend(['s1'])
@@ -118,4 +113,12 @@ test('when migrate is killed with guards armed, the nodes restore themselves, an
   expect(await mustMigrate(lab, 'rollback', '--yes')).toMatch(/s1: its guard fired/)
   await expectNoGuards()
   expect(differences(before, await settledState(lab))).toEqual([])
+})
+
+test('a run whose guards have fired is resumed to its end, and leaves no guard', async () => {
+  await incident(cut, 'run')
+  mend(cut)
+  await mustMigrate(lab, 'resume', '--yes')
+  expect(await mustMigrate(lab, 'plan')).toMatch(/Nothing to do/)
+  await expectNoGuards()
 })

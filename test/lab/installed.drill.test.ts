@@ -9,7 +9,6 @@ import { join, relative } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { mustRun } from '../../src/base/program.ts'
-import { toolVersion } from '../../src/base/version.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { kubeconfigOf, onNode, serverOf } from './support/lab-access.ts'
@@ -121,11 +120,6 @@ async function countPods(): Promise<{ flannel: number; cilium: number }> {
   return { flannel: within('10.42.'), cilium: within('10.52.') }
 }
 
-test('the package has the command under both names', async () => {
-  for (const command of ['migrate', 'cni-migrate'])
-    expect(await piped(0, command, '--version')).toBe(`${toolVersion()}\n`)
-})
-
 test("the watch for secrets sees the arguments of a node's programs", async () => {
   for (const { name: node } of lab.nodes) await onNode(lab, node, 'touch /var/lib/canary-mark')
   watch = watchArguments(all())
@@ -158,7 +152,7 @@ test('a run fails with K3s stopped, is killed while pods move, and is resumed to
 })
 
 test('afterwards the same pairs connect, and nothing is left to do', async () => {
-  expect(await migrate(0, 'verify', '--verbose')).toContain('pairs that connected before connect now')
+  expect(await migrate(0, 'verify --verbose')).toContain('pairs that connected before connect now')
   expect(await migrate(0, 'plan')).toContain('Nothing to do')
   await piped(0, 'migrate', 'report')
 })

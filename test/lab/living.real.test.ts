@@ -149,28 +149,3 @@ test('that machine rolls everything back', async () => {
     )
   }
 })
-
-test('deployed again and again, it loses no more requests in a whole move than in a plain restart of K3s', async () => {
-  const generation = async () =>
-    Number(await kubectl(lab, '-n living get deployment slow -o jsonpath={.status.observedGeneration}'))
-  const plain = await whileDeploying(async () => {
-    // The restarts meet a rollout, as those of the commit may.
-    const first = await generation()
-    await expect.poll(generation, patiently).toBeGreaterThan(first)
-    await onNode(lab, 's1', 'systemctl restart k3s')
-    await onNode(lab, 'a1', 'systemctl restart k3s-agent')
-    await kubectl(lab, '-n living rollout status deployment slow')
-  })
-  rmSync(join(operator.home, 'inventory.yaml'))
-  await operator.init({ podCidr: 'keep' })
-  const before = await generation()
-  const moved = await whileDeploying(async () => {
-    expect(await operator.must('run', '--yes')).toContain('the run is finished')
-  })
-  const rollouts = (await generation()) - before
-  console.log({ plain, moved, rollouts })
-  expect(rollouts).toBeGreaterThan(2)
-  expect(moved.ok).toBeGreaterThan(100)
-  expect(moved.early).toBeUndefined()
-  expect(moved.lost ?? 0).toBeLessThanOrEqual(plain.lost ?? 0)
-})

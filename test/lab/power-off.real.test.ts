@@ -2,6 +2,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Lab, power } from '../../src/lab/lab.ts'
 import { type ClusterState, expectState, settledState } from './support/cluster-state.ts'
 import { quietLab, takeDown } from './support/fresh-lab.ts'
+import { onNode } from './support/lab-access.ts'
 import { mustMigrate } from './support/migrate.ts'
 import { migrateWhile } from './support/migrate-while.ts'
 import { everyNodeReady } from './support/nodes-ready.ts'
@@ -13,6 +14,7 @@ let before: ClusterState
 
 beforeAll(async () => {
   lab = await quietLab({ name, servers: 3, agents: 0 })
+  expect((await onNode(lab, 's1', 'k3s kubectl get nodes')).match(/etcd/g)).toHaveLength(3)
   before = await settledState(lab)
 })
 afterAll(() => takeDown(name))
