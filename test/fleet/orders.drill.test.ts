@@ -109,7 +109,7 @@ test('pause ends at a checkpoint; a closed window and a drift hold a cluster bac
   await expectTruth(fleet)
   const following = fleet.start('fleet', 'resume')
   await until('the third is held', async () => (await statesOf(fleet)).join() === 'moved,approved,held drift')
-  await until('it names its wait', () => following.stderr.includes('Waiting for a window that opens'), 30_000)
+  await until('it names its wait', () => following.stderr.includes('Waiting for a window that opens'))
   expect((await fleet.fleet('status', '--label', 'shift=late')).stdout).toContain('waits for its window')
   // Planned again, the third needs a new approval. The second keeps its own.
   await fleet.fleet('plan')
@@ -127,10 +127,10 @@ test("who follows sees the canary's step, and until when its wave is verified", 
   await fleet.worker('w1')
   await planAndApprove(fleet)
   const run = fleet.start('fleet', 'run')
-  await until('it names the step', () => run.stderr.includes(`wave 1: 1 moving. ${first} is at `), 30_000)
+  await until('it names the step', () => run.stderr.includes(`wave 1: 1 moving. ${first} is at `))
   answer(fleet)
   const waiting = /wave 1: 1 in the trial\. Verifying until (.*) UTC/
-  await until('it names its wait', () => waiting.test(run.stderr), 30_000)
+  await until('it names its wait', () => waiting.test(run.stderr))
   const shown = waiting.exec(run.stderr)?.[1]
   expect((Date.parse(`${shown}Z`) - Date.now()) / 3_600_000).toBeCloseTo(2, 1)
   expect((await fleet.status()).clusters[0]?.doing).toBe(`verifying until ${shown} UTC`)

@@ -3,8 +3,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { z } from 'zod'
-import { down, type Lab, up } from '../../src/lab/lab.ts'
+import { type Lab, up } from '../../src/lab/lab.ts'
 import { controlledTestSchema } from '../../src/report/controlled-test-report.ts'
+import { takeDown } from './support/fresh-lab.ts'
 import { objectsOf, onNode } from './support/lab-access.ts'
 import { migrate, mustMigrate } from './support/migrate.ts'
 
@@ -14,11 +15,12 @@ let jobs: string[]
 let scratch: string
 beforeAll(async () => {
   scratch = mkdtempSync(join(tmpdir(), 'controlled-test-'))
+  await takeDown(name)
   lab = await up({ name, scenario: 'reject-gap' })
   jobs = [...(await cronJobs()).keys()]
 })
 afterAll(async () => {
-  await down(name)
+  await takeDown(name)
   rmSync(scratch, { recursive: true })
 })
 

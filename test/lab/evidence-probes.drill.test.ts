@@ -6,7 +6,8 @@ import { z } from 'zod'
 import { InputError } from '../../src/base/errors.ts'
 import { openBaselines, readBaseline } from '../../src/evidence/baseline/baselines.ts'
 import type { Evidence, Series } from '../../src/evidence/baseline/evidence.ts'
-import { down, type Lab, up } from '../../src/lab/lab.ts'
+import { type Lab, up } from '../../src/lab/lab.ts'
+import { takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { mustMigrate } from './support/migrate.ts'
 import { quietCronJob } from './support/workload.ts'
@@ -16,12 +17,13 @@ let lab: Lab
 let scratch: string
 beforeAll(async () => {
   scratch = mkdtempSync(join(tmpdir(), 'evidence-'))
+  await takeDown(name)
   lab = await up({ name })
   // kube-router may refuse a new pod until its next sync. Another test covers that.
   await quietCronJob(lab)
 })
 afterAll(async () => {
-  await down(name)
+  await takeDown(name)
   rmSync(scratch, { recursive: true })
 })
 
@@ -68,7 +70,12 @@ describe('a baseline of a healthy cluster', () => {
       expect(sorts).toContain(sort)
     expect(evidence.series.length).toBeGreaterThan(40)
     expect(evidence.series.length).toBeLessThanOrEqual(70)
-    for (const one of evidence.series) expect(one.attempts.length).toBeGreaterThan(one.allowed === false ? 2 : 25)
+    for (const { id, allowed, attempts } of evidence.series) {
+      expect(attempts.length, id).toBeGreaterThan(2)
+      // A busy node leaves attempts out, so the shortest step shows the pace.
+      const stepsMs = attempts.slice(1).map(([atMs], index) => atMs - attempts[index][0])
+      if (allowed !== false) expect(Math.min(...stepsMs), id).toBeLessThan(750)
+    }
     expect(evidence.untilMs - evidence.fromMs).toBeGreaterThanOrEqual(20_000)
     expect(new Set(evidence.series.map(({ from }) => from)).size).toBeGreaterThan(10)
   })

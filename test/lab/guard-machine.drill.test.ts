@@ -13,6 +13,8 @@ import { reached } from './support/reach-of-nodes.ts'
 // Machines only: what a real systemd makes of a guard.
 const name = 'guard-machine'
 const run = 'r1'
+/** For a guard that must not fire during its test. */
+const hourMs = 3_600_000
 let lab: Lab
 let node: Node
 
@@ -39,7 +41,7 @@ const left = () =>
   )
 
 test('a disarmed guard leaves nothing on the node', async () => {
-  expect(await arm(60_000)).toBe('armed')
+  expect(await arm(hourMs)).toBe('armed')
   expect(await guards.look('s1', run)).toEqual({ kind: 'armed' })
   await guards.disarm('s1', run)
   expect(await guards.look('s1', run)).toEqual({ kind: 'none' })
@@ -47,15 +49,23 @@ test('a disarmed guard leaves nothing on the node', async () => {
   await guards.disarm('s1', run)
 })
 
+test("its timer has the guard's time, and systemd may delay it by a second at most", async () => {
+  await arm(hourMs)
+  const timer = await onNode(lab, 's1', 'systemctl show -p TimersMonotonic -p AccuracyUSec cni-migrate-r1-guard.timer')
+  expect(timer).toContain('OnActiveUSec=1h ')
+  expect(timer).toMatch(/^AccuracyUSec=(1s|\d+[mu]s)$/m)
+  await guards.disarm('s1', run)
+})
+
 test('renewing or arming it again restarts its time, and keeps what it saved first', async () => {
-  await arm(60_000)
+  await arm(hourMs)
   const due = () => onNode(lab, 's1', 'systemctl show -p NextElapseUSecMonotonic --value cni-migrate-r1-guard.timer')
   const first = await due()
   await guards.renew('s1', run)
   const second = await due()
   expect(second).not.toBe(first)
   await onNode(lab, 's1', 'ip address add 192.0.2.1/32 dev lo')
-  expect(await arm(60_000)).toBe('renewed')
+  expect(await arm(hourMs)).toBe('renewed')
   expect(await due()).not.toBe(second)
   expect(await onNode(lab, 's1', 'cat /var/lib/cni-migrate/r1/guard/network')).not.toContain('"192.0.2.1"')
   await onNode(lab, 's1', 'ip address del 192.0.2.1/32 dev lo')
@@ -64,24 +74,28 @@ test('renewing or arming it again restarts its time, and keeps what it saved fir
 })
 
 test('it outlasts a reload of systemd, as an upgrade of any package makes one', async () => {
-  await arm(5_000)
+  await arm(hourMs)
   await onNode(lab, 's1', 'systemctl daemon-reload')
   await guards.renew('s1', run)
+  await guards.disarm('s1', run)
+  await arm(5_000)
   await onNode(lab, 's1', 'systemctl daemon-reload')
   expect(await fired()).toMatchObject({ whole: true, failed: [] })
   await guards.release('s1')
   await guards.forget('s1', run)
 })
 
-test('a node that was cut off comes back by itself, and says what it did', async () => {
+test('it brings back a node that was cut off, and says what it did', async () => {
   expect(await reached(lab, 's1')).toBe(true)
-  await arm(3_000)
+  await arm(hourMs)
   await onNode(
     lab,
     's1',
     'mkdir -p /run/cilium/state; ip link add cilium_host type veth peer name cilium_net; ip link set eth0 down',
   )
   expect(await reached(lab, 's1')).toBe(false)
+  // What the timer does when its time has come.
+  await onNode(lab, 's1', 'systemctl start --no-block cni-migrate-r1-guard.service')
   const state = await fired()
   expect(state).toMatchObject({ whole: true, failed: [] })
   expect(state.done).toEqual(expect.arrayContaining(['set eth0 up', "hold Cilium's agent down"]))
@@ -95,7 +109,7 @@ test('a node that was cut off comes back by itself, and says what it did', async
   // After it has fired, every call fails until its report was read.
   await expect(guards.disarm('s1', run)).rejects.toThrow(GuardFiredError)
   await expect(guards.renew('s1', run)).rejects.toThrow(GuardFiredError)
-  await expect(arm(60_000)).rejects.toThrow(GuardFiredError)
+  await expect(arm(hourMs)).rejects.toThrow(GuardFiredError)
   await guards.forget('s1', run)
   expect(await left()).toBe('')
 })
@@ -107,7 +121,7 @@ async function reboot(): Promise<void> {
 }
 
 test('after each reboot, the agent is kept from starting before K3s starts, until the guard is removed', async () => {
-  await arm(60_000)
+  await arm(hourMs)
   for (const _boot of ['first', 'second']) {
     await reboot()
     expect(await guards.look('s1', run)).toMatchObject({
@@ -121,7 +135,7 @@ test('after each reboot, the agent is kept from starting before K3s starts, unti
       /\bk3s\.service\b/,
     )
   }
-  await expect(arm(60_000)).rejects.toThrow(GuardFiredError)
+  await expect(arm(hourMs)).rejects.toThrow(GuardFiredError)
   await guards.forget('s1', run)
   expect(await left()).toBe('')
   await reboot()
@@ -129,7 +143,7 @@ test('after each reboot, the agent is kept from starting before K3s starts, unti
 })
 
 test('released by hand as docs/recovery.md#guards says, the agent starts again, also after the next boot', async () => {
-  await arm(60_000)
+  await arm(hourMs)
   await reboot()
   await onNode(lab, 's1', 'rm -r /var/lib/cni-migrate/*/guard; rm /run/cilium')
   await reboot()
@@ -140,19 +154,19 @@ test('released by hand as docs/recovery.md#guards says, the agent starts again, 
 })
 
 test('a reboot does nothing after disarming, or with a guard that does not stop the agent', async () => {
-  await arm(60_000)
+  await arm(hourMs)
   await guards.disarm('s1', run)
-  await guards.arm('s1', 'r2', withoutAgent, 60_000)
+  await guards.arm('s1', 'r2', withoutAgent, hourMs)
   await reboot()
   expect(await onNode(lab, 's1', 'ls /run/cilium 2>&1 || :')).toContain('No such file')
   expect(await guards.look('s1', 'r2')).toEqual({ kind: 'gone' })
-  expect(await guards.arm('s1', 'r2', withoutAgent, 60_000)).toBe('armed')
+  expect(await guards.arm('s1', 'r2', withoutAgent, hourMs)).toBe('armed')
   await guards.disarm('s1', 'r2')
 })
 
 test('two runs have two guards', async () => {
-  await arm(60_000)
-  await guards.arm('s1', 'r2', withoutAgent, 60_000)
+  await arm(hourMs)
+  await guards.arm('s1', 'r2', withoutAgent, hourMs)
   await guards.disarm('s1', run)
   expect(await guards.look('s1', 'r2')).toEqual({ kind: 'armed' })
   await guards.disarm('s1', 'r2')

@@ -1,6 +1,4 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { guardMs } from '../../src/cluster/guard/network-guards.ts'
-import { waitUntil } from '../../src/lab/host.ts'
 import { breakNode, find, type Lab, mendNode } from '../../src/lab/lab.ts'
 import { type ClusterState, differences, settledState } from './support/cluster-state.ts'
 import { quietLab, takeDown } from './support/fresh-lab.ts'
@@ -15,8 +13,6 @@ import { watchReach } from './support/reach-of-nodes.ts'
  */
 const name = 'guard'
 const cut = ['s1', 's2']
-/** Restoring, and what the machine under the lab needs for it. */
-const restoringMs = 30_000
 let lab: Lab
 let before: ClusterState
 
@@ -26,7 +22,7 @@ beforeAll(async () => {
 })
 afterAll(() => takeDown(name))
 
-/** A run into the incident; gives what was said, and for how long each server was out of reach. */
+/** A run into the incident. When a guard fires is tested in under-guard.test.ts, and its timer in guard-machine. */
 async function incident(nodes: readonly string[], ...command: string[]) {
   for (const node of nodes) breakNode(name, node, { name: 'cilium-crash', value: 'link-down' })
   const pids = find(name).nodes.map(({ pid }) => pid)
@@ -39,10 +35,7 @@ async function incident(nodes: readonly string[], ...command: string[]) {
     'nobody touched a power switch',
   ).toEqual(pids)
   const said = stdout + stderr
-  for (const ms of awayMs) {
-    expect(ms, said).toBeGreaterThan(10_000)
-    expect(ms, said).toBeLessThan(guardMs + restoringMs)
-  }
+  for (const ms of awayMs) expect(ms, said).toBeGreaterThan(10_000)
   for (const node of nodes) expect(said).toMatch(new RegExp(`${node}: its guard fired at .*set eth0 up`))
   expect(said).toMatch(/next: .*migrate resume/i)
 }
@@ -102,14 +95,7 @@ test('a server that is cut off when its agent is recreated comes back, and a rol
 test('when migrate is killed with guards armed, the nodes restore themselves, and a rollback goes on from there', async () => {
   const { code } = await migrate(lab, ['run', '--yes'], 'task.afterApply:cilium-beside')
   expect(code).toBe(128 + 9)
-  await Promise.all(
-    lab.nodes.map(({ name: node }) =>
-      waitUntil(
-        { waitingFor: () => `the guard of ${node}`, timeoutMs: guardMs + restoringMs, everyMs: 1_000 },
-        async () => ((await lab.exec(node, ['test', '-f', '/run/cilium'])).code === 0 ? true : undefined),
-      ),
-    ),
-  )
+  for (const { name: node } of lab.nodes) await onNode(lab, node, 'until [ -f /run/cilium ]; do sleep 1; done')
   expect(await mustMigrate(lab, 'rollback', '--yes')).toMatch(/s1: its guard fired/)
   await expectNoGuards()
   expect(differences(before, await settledState(lab))).toEqual([])

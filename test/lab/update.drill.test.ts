@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { Lab } from '../../src/lab/lab.ts'
-import { checkOut, isInHistory } from '../support/earlier-release.ts'
+import { checkOut } from '../support/earlier-release.ts'
 import { type ClusterState, expectState, settledState } from './support/cluster-state.ts'
 import { quietLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
@@ -29,10 +29,7 @@ const releases = [
 /** Each takes minutes. test/stored has the runs of all releases, without nodes. */
 const chosen = process.env.ALL_RELEASES ? releases : releases.slice(-1)
 
-test.for(chosen)('a run of %s, killed with K3s stopped, is resumed and rolled back', async ([commit, main], {
-  skip,
-}) => {
-  skip(!(await isInHistory(commit)), 'this clone lacks the release: git fetch --unshallow')
+test.for(chosen)('a run of %s, killed with K3s stopped, is resumed and rolled back', async ([commit, main]) => {
   // An earlier release can't read the journals that this one has written to.
   rmSync(join(lab.stateDir, '.migrate'), { recursive: true, force: true })
   const env = { MIGRATE_INVENTORY: lab.inventoryFile, MIGRATE_FAULT_POINT: 'task.afterApply:flags' }
