@@ -31,7 +31,7 @@ export const moveChecks = ({ besideFlannel }: { besideFlannel: boolean }) => [
   builtin['cluster-whole'](),
   builtin['k3s-as-expected'](),
   builtin['api-found'](),
-  builtin['rule-sets'](),
+  builtin['rule-sets']({ besideFlannel }),
   builtin['ranges-free']({ besideFlannel }),
   builtin['installer-ready'](),
   builtin['values-fit'](),

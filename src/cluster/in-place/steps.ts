@@ -2,6 +2,7 @@
 
 import { bind } from '../../engine/model.ts'
 import { agentsHealthy } from '../cilium/agent-checks.ts'
+import { firewallsNotBypassed } from '../cilium/old-iptables.ts'
 import type { Facts } from '../facts/facts.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
 import { inventoryComplete } from '../k3s/checks.ts'
@@ -153,13 +154,14 @@ export const handoverSteps = {
     kind: 'gate',
     title: 'The cluster is still on Cilium, and healthy',
     why: 'The trial may have lasted for days.',
-    reads: ['kube', 'k3s', 'etcd', 'network', 'handover'],
+    reads: ['kube', 'k3s', 'etcd', 'network', 'netfilter', 'handover'],
     check: (facts) => [
       ...inventoryComplete(facts, inventory),
       ...clusterHealthy(facts),
       ...agentsHealthy(facts, inventory.cilium.tunnelPort),
       ...keepersWork(facts),
       allOnCilium(facts),
+      ...firewallsNotBypassed(facts, 'warns'),
     ],
     timeoutMs: minutes(5),
   }),

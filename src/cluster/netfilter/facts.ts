@@ -17,12 +17,20 @@ import { isEmpty, normalise, parse, print, type Ruleset, rulesOf, tablesOf, targ
 export const rulesetNames = ['ip-nft', 'ip-legacy', 'ip6-nft', 'ip6-legacy'] as const
 export type RulesetName = (typeof rulesetNames)[number]
 
+const programSchema = z.object({ version: z.string().max(20), backend: z.enum(['nft', 'legacy']) })
+export type IptablesProgram = z.infer<typeof programSchema>
+
 /** The output of `iptables-save`, without counters and comments, and of `ipset save`. */
 export const netfilterSchema = z.object({
   /** null: the rule set is empty, or the node has no program that reads it. */
   rulesets: z.record(z.enum(rulesetNames), z.string().nullable()),
   /** The backend of the node's own `iptables`. */
   defaultBackend: z.enum(['nft', 'legacy']).nullable(),
+  /**
+   * The iptables of the host, of the running K3s, of K3s after its next start, and the one that read the nft rule sets.
+   * null: not known. Absent in facts of an older version.
+   */
+  programs: z.record(z.enum(['host', 'running', 'next', 'reader']), programSchema.nullable()).exactOptional(),
   ipsets: z.string(),
   /** Packets that kube-router's REJECT rules counted. Each sync starts again at 0. */
   rejected: z.number().exactOptional(),
@@ -80,6 +88,12 @@ const unreadableTables = (sections: Sections): string[] =>
     ),
   )
 
+/** @param said such as `iptables v1.8.7 (nf_tables)`. Before 1.8 there was only one backend, without a name. */
+function programOf(said: string | null): IptablesProgram | null {
+  const [, version, nft] = / v(\d{1,3}\.\d{1,3}\.\d{1,3})\S*( \(nf_tables\))?/.exec(said ?? '') ?? []
+  return version === undefined ? null : { version, backend: nft ? 'nft' : 'legacy' }
+}
+
 export const netfilterFamily: Family<NetfilterFacts> = {
   script: shellFile(import.meta.url, './read-rules.sh'),
   parse(sections) {
@@ -89,6 +103,12 @@ export const netfilterFamily: Family<NetfilterFacts> = {
     return {
       ...iptablesOf(sections),
       defaultBackend: version === null ? null : version.includes('nf_tables') ? 'nft' : 'legacy',
+      programs: {
+        host: programOf(version),
+        running: programOf(sections.optional('netfilter.running')),
+        next: programOf(sections.optional('netfilter.next')),
+        reader: programOf(sections.optional('netfilter.reader')),
+      },
       nftTables: tables.filter((line) => line !== '' && !compatible.test(line)),
       nativeRules: [...native, ...unreadableTables(sections)],
     }

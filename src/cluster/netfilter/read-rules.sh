@@ -4,6 +4,7 @@
 # shellcheck disable=SC2154 # prelude.sh sets pace
 
 . ./read-iptables.sh
+. ./read-versions.sh
 list_tables() { printf '%s\n' "$nft_tables"; return "$nft_code"; }
 # Rules of nft's own in the tables of iptables: `ip filter insert rule ... drop`. iptables-save prints them without their
 # conditions, or not at all. Every rule of iptables has a counter, and none looks into sets of nft. Only the bytecode tells

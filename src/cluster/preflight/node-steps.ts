@@ -1,5 +1,6 @@
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
+import { iptablesFitsCilium } from '../cilium/old-iptables.ts'
 import type { Facts } from '../facts/facts.ts'
 import { backendOf } from '../flannel/network.ts'
 import { bpfMounted, cgroupV2, kernelHasBtf, kernelOptions, kernelVersion, rpFilter } from '../host/kernel-checks.ts'
@@ -40,7 +41,7 @@ function valuesFitNodes(facts: Facts, inventory: Inventory): Finding[] {
 }
 
 export const nodeChecks = {
-  'rule-sets': withOptions({ goal }, ({ inventory, goal }) =>
+  'rule-sets': withOptions({ goal, besideFlannel }, ({ inventory, goal, besideFlannel }) =>
     timed(
       goal,
       preflightGate({
@@ -50,6 +51,7 @@ export const nodeChecks = {
         check: (facts) => [
           ...rulesOfIptablesOnly(facts),
           ...oneIptablesBackend(facts),
+          ...(goal === 'cilium' && besideFlannel ? iptablesFitsCilium(facts) : []),
           ...(goal === 'cilium'
             ? [...policiesEnforcedNow(facts), ...foreignRules(facts, inventory.cilium.move)]
             : programsInstalled(facts)),

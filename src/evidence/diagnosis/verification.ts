@@ -3,6 +3,7 @@
 import { z } from 'zod'
 import { podsOnCilium } from '../../cluster/cilium/carried-pods.ts'
 import { isMigrated } from '../../cluster/cilium/health.ts'
+import { firewallsNotBypassed } from '../../cluster/cilium/old-iptables.ts'
 import { leftoversGone } from '../../cluster/cleanup/flannel.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { flowsHold, watchesFlows } from '../../cluster/flows/held.ts'
@@ -119,6 +120,7 @@ export function verification(inventory: Inventory, before: Facts, now: Facts, op
     ...datagramsKept(before, now),
     ...virtualAddressKept(before, now),
     ...keepersWork(now),
+    ...firewallsNotBypassed(now, 'blocks'),
     ...(isInTrial(now) || isMigrated(now) ? newcomers(now, inventory) : []),
     ...stateOf(inventory, before, now, options),
   ]
@@ -131,6 +133,8 @@ function forRun(findings: readonly Finding[], atStart: readonly Finding[], now: 
   return findings.map((finding): Finding => {
     if (!isBlocking(finding)) return finding
     if (finding.level === 'unknown') return finding.fix === undefined ? { ...finding, atWorst: 'warns' } : finding
+    // The commit ends it. To stop would keep the firewall off for longer.
+    if (finding.id === 'firewall-bypassed' && isInTrial(now)) return { ...finding, level: 'warns' }
     // Once the keeper has gone, only another run can mend what an earlier release did in this one.
     if (finding.id === 'moved-pods' && !now.nodes[finding.target ?? '']?.handover) return { ...finding, level: 'warns' }
     return wasWrong(finding)

@@ -237,6 +237,7 @@ describe.skipIf(noMachine !== undefined)('a server', () => {
         'ip6-legacy': null,
       },
       defaultBackend: expect.stringMatching(/^(nft|legacy)$/),
+      programs: expect.objectContaining({ next: expect.objectContaining({ version: expect.stringMatching(/^1\./) }) }),
       ipsets: expect.stringMatching(/^create mine hash:ip .*\n$/),
       rejected: 0,
       nftTables: ['inet mine'],

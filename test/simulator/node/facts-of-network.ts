@@ -48,7 +48,10 @@ export const netfilterSections: SectionsOf = (state, node) => {
   syncPolicies(state, node)
   return [
     ['netfilter.ip-nft', savedTables(node.tables)],
-    ['netfilter.version', 'iptables v1.8.9 (nf_tables)\n'],
+    ...['version', 'running', 'next', 'reader'].map((whose): [string, string] => [
+      `netfilter.${whose}`,
+      'iptables v1.8.9 (nf_tables)\n',
+    ]),
     ['netfilter.ipsets', savedSets(node.ipsets)],
     ['netfilter.tables', 'table ip filter\ntable ip nat\ntable ip mangle\n'],
   ]

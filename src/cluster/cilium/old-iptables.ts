@@ -1,0 +1,89 @@
+/** Hosts on which kube-router would damage Cilium's rules, and so turn the firewall off: docs/old-iptables.md. Pure. */
+import type { Finding } from '../../engine/model.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import type { IptablesProgram } from '../netfilter/facts.ts'
+import { about, orFine } from '../steps/finding.ts'
+
+/*
+ * From 1.8.8 on, as in Cilium's image, iptables-nft writes `-m mark` as an expression of nftables. Earlier versions print
+ * such a rule without that match (kube-router#1370). kube-router saves and restores the whole table filter at each sync,
+ * so Cilium's "ACCEPT for proxy traffic" comes back for every packet, ahead of the host's rules.
+ */
+const losesMarks = (program: IptablesProgram | null | undefined): boolean =>
+  program?.backend === 'nft' && program.version.localeCompare('1.8.8', 'en', { numeric: true }) < 0
+
+const check = about('iptables-beside-cilium', "K3s' iptables leaves Cilium's rules whole")
+const page = 'docs/old-iptables.md'
+
+/** Not prefer-bundled-bin, as the first choice: the host's own iptables, and so ufw, could no longer read the table. */
+const useLegacy = (node: string): string =>
+  `on ${node}: update-alternatives --set iptables /usr/sbin/iptables-legacy && update-alternatives --set ip6tables /usr/sbin/ip6tables-legacy && reboot. If only K3s uses iptables there, a restart of K3s can do: ${page}`
+
+const wouldOpen = (program: IptablesProgram | null): string =>
+  `iptables ${program?.version} (nf_tables). Beside Cilium, kube-router would rewrite a rule so that the host's firewall accepts every packet`
+
+const runsKubeRouter = ({ nodes }: Facts): boolean =>
+  Object.values(nodes).some(
+    ({ unit, k3s }) => unit.role === 'server' && k3s.flags['disable-network-policy']?.value !== 'true',
+  )
+
+function afterRestart({ name, netfilter: { programs } }: NodeFacts): Finding[] {
+  if (programs === undefined) return []
+  const here = check.on(name)
+  if (programs.next === null)
+    return [here.unknown("K3s' iptables does not tell its version", `on ${name}, find out why: iptables --version`)]
+  return losesMarks(programs.next)
+    ? [here.blocks(`at its next start, K3s uses ${wouldOpen(programs.next)}`, useLegacy(name))]
+    : []
+}
+
+function nowAndAfterRestart(node: NodeFacts): Finding[] {
+  const { name, unit, netfilter } = node
+  const { running = null, next = null, host = null } = netfilter.programs ?? {}
+  const here = check.on(name)
+  const restart = `K3s takes another iptables when it starts. On ${name}: systemctl restart ${unit.name}`
+  if (losesMarks(running))
+    return [here.blocks(`K3s uses ${wouldOpen(running)}`, losesMarks(next) ? useLegacy(name) : restart)]
+  if (running === null && losesMarks(host) && !losesMarks(next))
+    return [here.unknown(`K3s may still use the host's ${wouldOpen(host)}`, restart)]
+  return afterRestart(node)
+}
+
+/** Before Cilium starts beside kube-router. Older saved facts lack the versions: the run reads them before its first change. */
+export function iptablesFitsCilium(facts: Facts): Finding[] {
+  const nodes = Object.values(facts.nodes).filter(({ netfilter }) => netfilter.programs)
+  if (nodes.length === 0 || !runsKubeRouter(facts)) return []
+  return orFine(nodes.flatMap(nowAndAfterRestart), check, 'yes')
+}
+
+/** Before a rollback restarts K3s with kube-router while Cilium still runs. Reads `netfilter`. */
+export const iptablesFitsWayBack = (facts: Facts): Finding[] => Object.values(facts.nodes).flatMap(afterRestart)
+
+const acceptsAll = /^-A CILIUM_(INPUT|OUTPUT) (-m comment --comment "[^"\n]*" )?-j ACCEPT$/m
+
+/**
+ * Nodes whose firewall is off now, or will be after kube-router's next sync: Cilium writes its rules anew every 30 minutes.
+ * @param level `warns` in a run, where stopping would only keep the firewall off for longer
+ */
+export function firewallsNotBypassed(facts: Facts, level: 'blocks' | 'warns'): Finding[] {
+  const bypass = about('firewall-bypassed', "Cilium's rules leave packets to the host's firewall")
+  const hasKubeRouter = runsKubeRouter(facts)
+  return Object.values(facts.nodes).flatMap(({ name, netfilter: { programs, rulesets } }) => {
+    const rules = `${rulesets['ip-nft'] ?? ''}\n${rulesets['ip6-nft'] ?? ''}`
+    if (programs === undefined || !rules.includes('\n:CILIUM_INPUT ')) return []
+    const found = bypass.on(name)[level]
+    const ofK3s = programs.running ?? programs.next
+    if (hasKubeRouter && losesMarks(ofK3s))
+      return found(
+        `the firewall of ${name} is off: with iptables ${ofK3s?.version}, kube-router makes CILIUM_INPUT and CILIUM_OUTPUT accept every packet`,
+        `end the move now: finish it with migrate resume, or remove Cilium with migrate rollback. A switch back does not help. To stay in the trial: ${page}#in-a-running-trial`,
+      )
+    // An old program prints a whole rule like a damaged one.
+    const [damaged] = (!losesMarks(programs.reader) && acceptsAll.exec(rules)) || []
+    if (damaged === undefined) return []
+    return found(
+      `the firewall of ${name} is off: a rule has lost its condition, as when an iptables before 1.8.8 restores it: ${damaged}`,
+      `let Cilium write its rules again: kubectl -n kube-system delete pod -l k8s-app=cilium --field-selector spec.nodeName=${name}`,
+    )
+  })
+}

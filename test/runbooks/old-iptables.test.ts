@@ -1,0 +1,46 @@
+import { expect, test } from 'vitest'
+import { iptablesFitsWayBack } from '../../src/cluster/cilium/old-iptables.ts'
+import { someFacts, someInventory } from '../support/some-facts.ts'
+import { both, flag, found, foundInPlace, on, onServers } from './spoiled.ts'
+
+const nft = (version) => ({ version, backend: 'nft' })
+const [old, recent, legacy] = [nft('1.8.7'), nft('1.8.11'), { version: '1.8.7', backend: 'legacy' }]
+const has = (host, running = host, next = host) =>
+  on('s2', (node) => {
+    node.netfilter.programs = { host, running, next, reader: recent }
+  })
+const told = (findings) =>
+  findings
+    .filter(({ id }) => id === 'iptables-beside-cilium')
+    .map(({ level, target, fix }) => `${level} ${target}: ${fix}`)
+    .join('\n')
+function factsWith(spoil) {
+  const facts = structuredClone(someFacts())
+  spoil(facts)
+  return facts
+}
+
+test.each([
+  ['Ubuntu 22.04', has(old), /^blocks s2: .*iptables-legacy/],
+  ['prefer-bundled-bin without a restart', has(old, old, recent), /^blocks s2: .*systemctl restart k3s$/],
+  ['prefer-bundled-bin, removed since the start', has(old, recent, old), /^blocks s2: .*iptables-legacy/],
+  ['a K3s whose PATH is not known', has(old, null, recent), /^unknown s2/],
+  ['no version at all', has(null), /^unknown s2/],
+  ['prefer-bundled-bin in force', has(old, recent, recent), /^$/],
+  ['the legacy backend', has(legacy), /^$/],
+  ['1.8.8', has(nft('1.8.8')), /^$/],
+  ['1.8.10, whatever the PATH of K3s', has(nft('1.8.10'), null), /^$/],
+  ['no kube-router', both(has(old), onServers(flag('disable-network-policy', 'true'))), /^$/],
+])('%s', (_, spoil, expected) => {
+  expect(told(found(spoil))).toMatch(expected)
+})
+
+test('it blocks the move in place, and not the order that removes kube-router first', () => {
+  expect(told(foundInPlace(factsWith(has(old)), someInventory))).toMatch(/^blocks s2/)
+  expect(told(found(has(old), 'flannel-first'))).toBe('')
+})
+
+test('a rollback restarts K3s, so only the next start counts', () => {
+  expect(told(iptablesFitsWayBack(factsWith(has(old))))).toMatch(/^blocks s2/)
+  expect(iptablesFitsWayBack(factsWith(has(old, old, recent)))).toEqual([])
+})
