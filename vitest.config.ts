@@ -12,7 +12,7 @@ const common = {
   // Node loads the modules itself. Vite is slower at that, and makes a call of every use of an import.
   experimental: { viteModuleRunner: false, nodeLoader: false },
 }
-const globalSetup = 'test/machine-setup.ts'
+const globalSetup = 'test/setup/before-nodes.ts'
 
 /** Only a test that hangs takes that long. Slow machines need a quarter of an hour for one. */
 const simulated = { ...common, testTimeout: 1_800_000 }

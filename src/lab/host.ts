@@ -18,7 +18,13 @@ export async function waitUntil<T>(
   }
 }
 
-const hostPackages = [
+/** Debian packages, each with a file that it installs, or several alternatives with `|` between them. */
+export type Packages = readonly (readonly [name: string, files: string])[]
+
+export const missingPackages = (packages: Packages): string[] =>
+  packages.filter(([, files]) => !files.split('|').some(existsSync)).map(([name]) => name)
+
+export const hostPackages: Packages = [
   ['debootstrap', '/usr/sbin/debootstrap'],
   ['debian-archive-keyring', '/usr/share/keyrings/debian-archive-keyring.gpg'],
   ['systemd-container', '/usr/bin/systemd-nspawn'],
@@ -27,7 +33,7 @@ const hostPackages = [
   ['util-linux', '/usr/bin/nsenter'],
   ['procps', '/usr/sbin/sysctl|/sbin/sysctl'],
   ['kmod', '/usr/sbin/modprobe|/sbin/modprobe'],
-] as const
+]
 
 /** Whether this machine can run practice nodes: containers with their own systemd, networks and mounts. */
 export const canRunNodes = (): boolean => process.platform === 'linux' && process.getuid?.() === 0
@@ -50,15 +56,10 @@ export async function prepareHost(say: (line: string) => void): Promise<void> {
 
 /**
  * Installs missing Debian packages with apt-get.
- * @param packages each with a file that it installs, or several alternatives with `|` between them
  * @throws InputError when something is missing and there is no apt-get
  */
-export async function installMissing(
-  packages: readonly (readonly [name: string, files: string])[],
-  why: string,
-  say: (line: string) => void,
-): Promise<void> {
-  const missing = packages.filter(([, files]) => !files.split('|').some(existsSync)).map(([name]) => name)
+export async function installMissing(packages: Packages, why: string, say: (line: string) => void): Promise<void> {
+  const missing = missingPackages(packages)
   if (missing.length === 0) return
   if (!existsSync('/usr/bin/apt-get')) {
     throw new InputError(`these packages are missing on this machine: ${missing.join(', ')}`, {
@@ -74,12 +75,18 @@ export async function installMissing(
 }
 
 /** Nodes cannot load kernel modules. The kernel loads others by itself when they are first used. */
+export const missingModules = (): ('overlay' | 'br_netfilter')[] => [
+  ...(/\boverlay$/m.test(readFileSync('/proc/filesystems', 'utf8')) ? [] : (['overlay'] as const)),
+  ...(existsSync('/proc/sys/net/bridge') ? [] : (['br_netfilter'] as const)),
+]
+
 async function loadModules(say: (line: string) => void): Promise<void> {
-  if (!/\boverlay$/m.test(readFileSync('/proc/filesystems', 'utf8'))) {
+  const missing = missingModules()
+  if (missing.includes('overlay')) {
     say('loading the kernel module overlay, so that the nodes can share one root file system')
     await mustRun(['modprobe', 'overlay'])
   }
-  if (!existsSync('/proc/sys/net/bridge')) {
+  if (missing.includes('br_netfilter')) {
     say(
       'loading the kernel module br_netfilter, which K3s nodes need. It is switched off for the bridges of this machine',
     )

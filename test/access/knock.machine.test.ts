@@ -7,7 +7,6 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { tryTcp } from '../../src/access/tcp.ts'
 import { askProbe } from '../../src/cluster/probes/orders.ts'
-import { canRunNodes } from '../../src/lab/host.ts'
 import { localNode } from './ssh/local-node.ts'
 
 let folder: string
@@ -63,7 +62,7 @@ test.each(['perl', 'python3'])("so does the operator's, without %s", async (miss
   expect(await seenByServer()).toBe(0)
 })
 
-test.skipIf(!canRunNodes())('a knock that is lost times out, and one without a route says so', async () => {
+test('a knock that is lost times out, and one without a route says so', async () => {
   const drop = 'ip link set lo up && iptables -A INPUT -p tcp --dport 81 -j DROP && echo && exec sleep 60'
   const pod = spawn('unshare', ['--net', 'sh', '-c', drop])
   onTestFinished(() => void pod.kill())

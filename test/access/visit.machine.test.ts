@@ -1,6 +1,5 @@
 import { describe, expect, test } from 'vitest'
 import { askProbe } from '../../src/cluster/probes/orders.ts'
-import { noMachine } from '../cluster/collect/machine.ts'
 import { someNamespaces } from '../cluster/probes/some-namespaces.ts'
 import { digest, programs, visited } from '../support/program.ts'
 
@@ -20,7 +19,7 @@ async function oneNode(setup = '') {
   return { visit: () => visited(['s1'], counting), sh: (text: string) => sh('s1', text), sent, left }
 }
 
-describe.skipIf(noMachine !== undefined)("the nodes' program", { timeout: 60_000 }, () => {
+describe("the nodes' program", { timeout: 60_000 }, () => {
   test('is sent once for orders that come together, and leaves with the connections', async () => {
     const { visit, sent, left } = await oneNode()
     const nodes = visit()

@@ -1,11 +1,10 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { exchange } from '../../bench/matrix/exchange.ts'
 import { outcomeOf, outcomeText } from '../../bench/matrix/outcome.ts'
-import { canRunNodes } from '../../src/lab/host.ts'
 import { openNamespace, within } from './namespace.ts'
 
 // A client, a router and a server, each in a network namespace. The router's link to the server has an MTU of 1450.
-describe.skipIf(!canRunNodes())('the exchanges of the matrix', () => {
+describe('the exchanges of the matrix', () => {
   let [client, router, server] = []
   const fileOf = ({ argv }) => argv[1].replace('--net=', '')
   const sh = ({ argv }, script) => within(argv, ['sh', '-ec', script])

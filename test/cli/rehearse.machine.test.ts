@@ -7,7 +7,6 @@ import { join } from 'node:path'
 import { afterAll, describe, expect, test } from 'vitest'
 import { run } from '../../src/base/program.ts'
 import { ownCommand } from '../../src/lab/application.ts'
-import { canRunNodes } from '../../src/lab/host.ts'
 import { someFacts } from '../support/some-facts.ts'
 
 const inventory = new URL('../../inventory/lab.yaml', import.meta.url).pathname
@@ -39,7 +38,7 @@ async function refused(versions: readonly string[], ...args: string[]) {
   return ended
 }
 
-describe.skipIf(!canRunNodes())('migrate rehearse', () => {
+describe('migrate rehearse', () => {
   test("asks for the cluster's own K3s, and says what to give when that fails", async () => {
     const { code, stderr } = await refused(['v1.33.99+k3s7'])
     expect(asked).toEqual([expect.stringContaining('/v1.33.99%2Bk3s7/sha256sum-')])

@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest'
 import { shellFile } from '../../src/base/shell-file.ts'
-import { machine, noMachine } from './collect/machine.ts'
+import { machine } from './collect/machine.ts'
 
 const scriptOf = (file: string) => shellFile(import.meta.url, `../../src/cluster/${file}`)
 const onNode = async (lines: string, file: string) =>
   (await machine('n1', {}).run({ argv: ['sh', '-c', lines, scriptOf(file)] })).stdout
 
-describe.skipIf(noMachine)('what is repeated on a node does not pile up', () => {
+describe('what is repeated on a node does not pile up', () => {
   test('uploads of the program that are cut short', async () => {
     const lines = `sum=$(echo whole | sha256sum | cut -c -64)
       for cut in 0 10 15; do echo whole | gzip | head -c $cut | sh -c "$0" put $sum || echo refused; done

@@ -4,14 +4,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { fleetPage } from '../../src/fleet/page.ts'
-import { lacksChromium, launchChromium } from '../support/chromium.ts'
+import { launchChromium } from '../support/chromium.ts'
 import { someStatus } from './support/some-status.ts'
 
 const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core'), 'utf8')
 
 /** With PICTURES=FOLDER, it saves what it saw. */
 test('in Chromium, 5,000 rows can be searched, light and dark, narrow and wide', {
-  skip: lacksChromium,
   timeout: 900_000,
 }, async () => {
   const folder = mkdtempSync(join(tmpdir(), 'fleet-page-'))

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { mustRun } from '../../../src/access/ssh/run.ts'
 import { asRoot } from '../../../src/access/ssh/sudo.ts'
-import { machine, noMachine } from '../../cluster/collect/machine.ts'
+import { machine } from '../../cluster/collect/machine.ts'
 
 const bundled = '/var/lib/rancher/k3s/data/current/bin'
 
@@ -18,7 +18,7 @@ async function pathOf(program: string, setup = ''): Promise<string> {
   return stdout.replace(mark, '').trim()
 }
 
-describe.skipIf(noMachine !== undefined)('programs of a command', () => {
+describe('programs of a command', () => {
   test("are the host's, and K3s' where the host has none", async () => {
     expect(await pathOf('ip')).not.toContain(bundled)
     expect(await pathOf('only-here')).toBe(`${bundled}/only-here`)

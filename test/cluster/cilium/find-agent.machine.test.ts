@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { shellFile } from '../../../src/base/shell-file.ts'
-import { isRoot, onContainerHost } from '../../support/containers.ts'
+import { onContainerHost } from '../../support/containers.ts'
 import { userlands } from '../host/userlands.ts'
 
 const source = (path: string) => shellFile(import.meta.url, `../../../src/cluster/${path}`)
@@ -21,7 +21,7 @@ start a8 tenant; bundle a0 kube-system cilium-agent $pid
 `
 const agent = 'start f1 kube-system'
 
-describe.skipIf(!isRoot)("among namesakes of Cilium's agent", () => {
+describe("among namesakes of Cilium's agent", () => {
   test.each(userlands)('only the agent is found, with $name', ({ into }) => {
     const said = onContainerHost(
       `mkdir /mnt/userland; ${into('/mnt/userland')}

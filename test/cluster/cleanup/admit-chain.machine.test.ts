@@ -9,10 +9,6 @@ const sh = (script: string, argv = ['sh']) => {
   const [program = '', ...args] = [...argv, '-s']
   return spawnSync(program, args, { input: script, encoding: 'utf8', env: { ...process.env, PATH: path, LC_ALL: 'C' } })
 }
-const canRun =
-  process.getuid?.() === 0 && sh('command -v unshare iptables-nft-restore iptables-legacy-restore').status === 0
-if (!canRun)
-  console.warn('test/cluster/cleanup/admit-chain.machine.test.ts is skipped: needs root, unshare and iptables')
 
 /** What kube-router has for a pod that a policy selects, with no connection allowed. */
 const kubeRouter = `*filter
@@ -23,15 +19,13 @@ const kubeRouter = `*filter
 COMMIT
 `
 
-test.skipIf(!canRun).each(['nft', 'legacy'])(
-  'kube-router lets in whom migrate admits, and nobody else, %s',
-  (backend) => {
-    const input = admittingInput(['10.42.1.0', '0.0.0.0/0 -j MARK --set-mark 0x10000\n#'])
-    const removal = removalScript(
-      planRemoval(parse(`${input.replace('*mangle\n', '*mangle\n:FORWARD ACCEPT [0:0]\n')}`), [admitChainRules]),
-    )
-    const { stdout, stderr } = sh(
-      `
+test.each(['nft', 'legacy'])('kube-router lets in whom migrate admits, and nobody else, %s', (backend) => {
+  const input = admittingInput(['10.42.1.0', '0.0.0.0/0 -j MARK --set-mark 0x10000\n#'])
+  const removal = removalScript(
+    planRemoval(parse(`${input.replace('*mangle\n', '*mangle\n:FORWARD ACCEPT [0:0]\n')}`), [admitChainRules]),
+  )
+  const { stdout, stderr } = sh(
+    `
 set -e
 echo 1 > /proc/sys/net/ipv4/ip_forward
 mine=$(readlink /proc/self/ns/net)
@@ -70,10 +64,9 @@ restore <<'RULES'
 ${removal}RULES
 echo "after: $(refused 10.42.1.0)"
 `,
-      ['unshare', '--net', 'sh'],
-    )
-    expect(stderr).toBe('')
-    // TCP sends its SYN again after a second, so one attempt can count twice.
-    expect(stdout).toMatch(/^before: [1-9]\nadmitted: 0\nanother: [1-9]\nafter: [1-9]\n/)
-  },
-)
+    ['unshare', '--net', 'sh'],
+  )
+  expect(stderr).toBe('')
+  // TCP sends its SYN again after a second, so one attempt can count twice.
+  expect(stdout).toMatch(/^before: [1-9]\nadmitted: 0\nanother: [1-9]\nafter: [1-9]\n/)
+})

@@ -3,9 +3,6 @@ import { describe, expect, test } from 'vitest'
 import { ciliumFiles } from '../../../src/cluster/cleanup/cilium.ts'
 import { placeProgram } from '../../support/program.ts'
 
-const reason = process.getuid?.() !== 0 ? 'needs root' : undefined
-if (reason !== undefined) console.warn(`test/cluster/cleanup/cilium.machine.test.ts is skipped: ${reason}`)
-
 const quoted = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`
 const path = `${process.env.PATH}:/usr/sbin:/sbin`
 
@@ -30,7 +27,7 @@ ${parts.after}
   return ended.stdout
 }
 
-describe.skipIf(reason !== undefined)("the nodes' program removes what Cilium left, and nothing else", () => {
+describe("the nodes' program removes what Cilium left, and nothing else", () => {
   test('the sysctl file that a guard has set aside', () => {
     const before =
       'mkdir /etc/sysctl.d; cd /etc/sysctl.d; touch 50-mine.conf 99-zzz-override_cilium.held-by-cni-migrate'
@@ -78,9 +75,7 @@ touch /var/lib/rancher/k3s/agent/etc/cni/net.d/10-flannel.conflist.cilium_bak`,
   })
 })
 
-const hasNft = spawnSync('nft', ['--version'], { env: { ...process.env, PATH: path } }).status === 0
-
-test.skipIf(reason !== undefined || !hasNft)('the table raw is deleted only when nothing is in it', () => {
+test('the table raw is deleted only when nothing is in it', () => {
   const tables = (rules: string) => {
     const input = `
 set -e

@@ -6,9 +6,6 @@ import { changedBy } from '../../../src/cluster/cleanup/sysctls.ts'
 import { placeProgram } from '../../support/program.ts'
 import { userlands } from '../host/userlands.ts'
 
-const reason = process.getuid?.() !== 0 ? 'needs root' : undefined
-if (reason !== undefined) console.warn(`test/cluster/cleanup/sysctls.machine.test.ts is skipped: ${reason}`)
-
 const text = (name: string) => shellFile(import.meta.url, `../../../src/cluster/${name}`)
 
 /** In namespaces of its own. Sysctls that belong to the whole kernel are plain files there. */
@@ -54,7 +51,7 @@ const asCilium = Object.entries({
   .map(([name, value]) => `put ${name} ${value}`)
   .join('\n')
 
-describe.skipIf(reason !== undefined)('the sysctls that Cilium sets', () => {
+describe('the sysctls that Cilium sets', () => {
   test.each(userlands)('come back, and an interface with IPv6 keeps its address: $name', ({ into }) => {
     const lines = run(`
 put net/ipv4/conf/all/rp_filter 2; put net/ipv4/ip_local_reserved_ports 8080; put net/ipv4/tcp_max_syn_backlog 128

@@ -4,13 +4,10 @@ import { collect, collectScript } from '../../../src/cluster/collect/collect.ts'
 import { nodeFamilies } from '../../../src/cluster/collect/schema.ts'
 import type { NodeFacts } from '../../../src/cluster/facts/facts.ts'
 import { parseSections } from '../../../src/cluster/facts/sections.ts'
-import { machine, noMachine } from './machine.ts'
+import { machine } from './machine.ts'
 
 // Each fake node starts dozens of processes, and this machine may be busy.
 vi.setConfig({ testTimeout: 60_000 })
-
-if (noMachine !== undefined)
-  console.warn(`part of test/cluster/collect/collect.machine.test.ts is skipped: ${noMachine}`)
 
 const recorded = (path: string) => readFileSync(new URL(`../../fixtures/${path}`, import.meta.url), 'utf8')
 const clock = { nowMs: Date.now, sleep: () => Promise.resolve() }
@@ -138,7 +135,7 @@ nft add table inet mine
 chmod 644 ${unit}; ln -s /opt/cni/bin/portmap /opt/cni/bin/link`,
 }
 
-describe.skipIf(noMachine !== undefined)('a server', () => {
+describe('a server', () => {
   test('a part brings up to date what a step changes, and keeps the rest of its family', async () => {
     const node = machine('k1', server)
     const { netfilter, k3s, etcd } = await collect(node, ['netfilter', 'k3s', 'etcd'], options)
@@ -305,7 +302,7 @@ diff /mnt/before /mnt/after`
   })
 })
 
-describe.skipIf(noMachine !== undefined)('other nodes', () => {
+describe('other nodes', () => {
   const agentShow = show
     .replace(/argv\[\]=\/usr\/local\/bin\/k3s server [^;]* ;/g, 'argv[]=/usr/local/bin/k3s agent ;')
     .replaceAll('k3s.service', 'k3s-agent.service')

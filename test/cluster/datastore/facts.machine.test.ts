@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { collect } from '../../../src/cluster/collect/collect.ts'
-import { machine, noMachine } from '../collect/machine.ts'
+import { machine } from '../collect/machine.ts'
 
 const db = '/var/lib/rancher/k3s/server/db'
 const clock = { nowMs: Date.now, sleep: async () => {} }
@@ -14,7 +14,7 @@ esac`
   return (await collect(node, ['etcd'], { address: '192.168.77.11', nodeNames: [], clock })).etcd
 }
 
-test.skipIf(noMachine).each([
+test.each([
   ['config.yaml', { '/etc/rancher/k3s/config.yaml': 'etcd-snapshot-dir: "/opt/snapshots/"\n' }, ''],
   ['a drop-in', { '/etc/rancher/k3s/config.yaml.d/1.yaml': 'etcd-snapshot-dir: /opt/snapshots\n' }, ''],
   [
@@ -27,7 +27,7 @@ test.skipIf(noMachine).each([
   expect(found?.snapshots.map(({ path }) => path)).toEqual(['/opt/snapshots/cni-migrate-s1-1'])
 })
 
-test.skipIf(noMachine)("SQLite's size includes its log", async () => {
+test("SQLite's size includes its log", async () => {
   const found = await datastoreOf({ [`${db}/state.db`]: '12345', [`${db}/state.db-wal`]: '678' })
   expect(found).toMatchObject({ initialized: false, sqliteSizeBytes: 8 })
 })

@@ -3,7 +3,6 @@ import { flowName } from '../../../src/cluster/flows/names.ts'
 import { namingOf } from '../../../src/cluster/flows/nodes.ts'
 import { readRecording, recordingEnded, startRecording } from '../../../src/cluster/flows/recorder.ts'
 import { readTraffic, removeWatcher, renewWatcher, startWatcher } from '../../../src/cluster/flows/watcher.ts'
-import { noMachine } from '../collect/machine.ts'
 import { planned } from './shop.ts'
 import { cached, denied, eventually, smallNode } from './small-node.ts'
 
@@ -13,7 +12,7 @@ const started = { recording: ['s1'], problems: [] }
 const before = planned(['pod:shop/web pod:shop/vpn 6 5432 - 1 0'])
 const toDb = denied('10.42.0.5:40000 -> 10.42.0.6:5432 tcp SYN')
 
-describe.skipIf(noMachine !== undefined)('what the services of flows write', { timeout: 120_000 }, () => {
+describe('what the services of flows write', { timeout: 120_000 }, () => {
   test('a paused recorder notes no pod, forgets what probes told it, and a move removes it', async () => {
     const { access, facts, sh, write, traces } = await smallNode()
     await startRecording(access, facts.kube, forADay)
@@ -128,7 +127,7 @@ const namingArguments = (kube, node) => {
   return ['-([a-z0-9]+-)?[a-z0-9]+$', own.join(), ...nodes]
 }
 
-describe.skipIf(noMachine !== undefined)('what 0.11.3 left running', { timeout: 120_000 }, () => {
+describe('what 0.11.3 left running', { timeout: 120_000 }, () => {
   test('its recorder is read, and a new baseline goes on with its table', async () => {
     const { access, facts, sh, earlier } = await smallNode()
     await earlier('recorder', ['start', '86400', '2592000', ...namingArguments(facts.kube, 's1')])

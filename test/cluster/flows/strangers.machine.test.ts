@@ -4,7 +4,6 @@ import { flowFindings, isBroken } from '../../../src/cluster/flows/held.ts'
 import { judgeFlows } from '../../../src/cluster/flows/judge.ts'
 import { readTraffic, startWatcher } from '../../../src/cluster/flows/watcher.ts'
 import { wanting } from '../../support/hosts.ts'
-import { noMachine } from '../collect/machine.ts'
 import { cluster, planned } from './shop.ts'
 import { denied, smallNode } from './small-node.ts'
 
@@ -43,10 +42,10 @@ async function inTrial(worked: string[], policies: object[] = []) {
   }
 }
 
-describe.skipIf(noMachine !== undefined)('in the trial', { timeout: 120_000 }, () => {
+describe('in the trial', { timeout: 120_000 }, () => {
   test('a host that is rightly denied breaks no flow of its network, and an allowed one does', async () => {
     const only = [{ ipBlock: { cidr: '192.168.1.7/32' } }]
-    const after = await inTrial(
+    const seenAfter = await inTrial(
       ['net:192.168.1.0/24 pod:shop/web 6 80', 'pod:shop/web net:192.168.1.0/24 17 53'],
       [
         {
@@ -61,35 +60,35 @@ describe.skipIf(noMachine !== undefined)('in the trial', { timeout: 120_000 }, (
       denied(`${web}:40000 -> ${host}:53 udp`),
     ]
     const unasked = denied(`192.168.1.7:53 -> ${web}:40000 udp`)
-    expect(await after([...withHost('192.168.1.8'), unasked])).toEqual({ broken: [], leftOut: [], warnings: [] })
-    expect((await after(withHost('192.168.1.7'))).broken).toEqual([
+    expect(await seenAfter([...withHost('192.168.1.8'), unasked])).toEqual({ broken: [], leftOut: [], warnings: [] })
+    expect((await seenAfter(withHost('192.168.1.7'))).broken).toEqual([
       '192.168.1.0/24 -> shop/web:80/tcp',
       'shop/web -> 192.168.1.0/24:53/udp',
     ])
   })
 
   test('a forged source breaks no flow, unless it comes from the pod that routes it', async () => {
-    const after = await inTrial([
+    const seenAfter = await inTrial([
       'pod:shop/web pod:shop/vpn 6 80',
       'net:10.8.0.0/24:shop/vpn pod:shop/web 6 80',
       'pod:shop/web net:10.8.0.0/24:shop/vpn 6 80',
     ])
     const routed = [`10.8.0.77:40000 -> ${web}:80 tcp SYN`, `10.8.0.77:80 -> ${web}:40000 tcp SYN, ACK`]
     const ofPods = [`${web}:40000 -> ${vpn}:80 tcp SYN`, `${vpn}:80 -> ${web}:40000 tcp SYN, ACK`]
-    const seen = await after([...routed, ...ofPods].map((packet) => forged('guest', packet)))
+    const seen = await seenAfter([...routed, ...ofPods].map((packet) => forged('guest', packet)))
     expect(seen).toMatchObject({ broken: [], leftOut: [] })
     expect(seen.warnings).toEqual(Array(4).fill(expect.stringContaining('Invalid source ip')))
-    expect((await after(routed.map((packet) => forged('vpn', packet)))).broken).toEqual([
+    expect((await seenAfter(routed.map((packet) => forged('vpn', packet)))).broken).toEqual([
       '10.8.0.0/24 -> shop/web:80/tcp',
       'shop/web -> 10.8.0.0/24:80/tcp',
     ])
   })
 
   test('thousands of forged sources, strangers and ports hold up nothing, and hide no true drop', async () => {
-    const after = await inTrial(['pod:shop/web pod:shop/vpn 6 80', 'net:192.168.1.0/24 pod:shop/web 6 80'])
+    const seenAfter = await inTrial(['pod:shop/web pod:shop/vpn 6 80', 'net:192.168.1.0/24 pod:shop/web 6 80'])
     const many = (line: (host: string, at: number) => string) =>
       Array.from({ length: 5000 }, (_, at) => line(`${at >> 8}.${at & 255}`, at))
-    const seen = await after([
+    const seen = await seenAfter([
       ...many((host) => forged('guest', `10.42.${host}:40000 -> ${vpn}:80 tcp SYN`)),
       ...many((host) => forged('guest', `100.${host}.1:40000 -> ${web}:80 tcp SYN`)),
       ...many((host) => denied(`101.${host}.1:40000 -> ${web}:80 tcp SYN`)),
@@ -99,15 +98,15 @@ describe.skipIf(noMachine !== undefined)('in the trial', { timeout: 120_000 }, (
     expect(seen).toMatchObject({ broken: [], leftOut: [] })
     expect(seen.warnings).toContainEqual(expect.stringContaining('s1 had too many flows that the baseline lacks'))
     const lines = [denied(`${web}:40000 -> ${vpn}:80 tcp SYN`), denied(`192.168.1.7:40000 -> ${web}:80 tcp SYN`)]
-    expect((await after(lines)).broken).toEqual(['192.168.1.0/24 -> shop/web:80/tcp', 'shop/web -> shop/vpn:80/tcp'])
+    expect((await seenAfter(lines)).broken).toEqual(['192.168.1.0/24 -> shop/web:80/tcp', 'shop/web -> shop/vpn:80/tcp'])
   })
 
   test('drops of one flow from more addresses than its share are said to be missing, and displace no other', async () => {
-    const after = await inTrial(['pod:shop/web at:10.42.1.5 6 5432', 'pod:shop/web pod:shop/vpn 6 80'])
+    const seenAfter = await inTrial(['pod:shop/web at:10.42.1.5 6 5432', 'pod:shop/web pod:shop/vpn 6 80'])
     const scan = Array.from({ length: 2000 }, (_, at) =>
       denied(`${web}:40000 -> 10.42.${2 + (at >> 7)}.${2 + (at & 127)}:5432 tcp SYN`),
     )
-    expect(await after([...scan, denied(`${web}:40000 -> ${vpn}:80 tcp SYN`)])).toMatchObject({
+    expect(await seenAfter([...scan, denied(`${web}:40000 -> ${vpn}:80 tcp SYN`)])).toMatchObject({
       broken: ['shop/web -> shop/vpn:80/tcp'],
       leftOut: [expect.stringContaining('than its table holds')],
     })

@@ -7,16 +7,12 @@ import { placeProgram } from '../../support/program.ts'
 import { userlands } from '../host/userlands.ts'
 import { tornOnce } from '../netfilter/fixtures.ts'
 
-const tools = ['unshare', 'ip', 'ipset', 'nft', 'iptables-nft-restore', 'iptables-legacy-restore']
 const sh = (script: string, args: readonly string[] = [], argv: readonly string[] = ['sh']) => {
   const [program = '', ...more] = [...argv, '-s', '--', ...args]
   const path = `${process.env.PATH}:/usr/sbin:/sbin`
   const env = { ...process.env, PATH: path, LC_ALL: 'C' }
   return spawnSync(program, more, { input: script, encoding: 'utf8', env })
 }
-const missing = tools.filter((tool) => sh(`command -v ${tool}`).status !== 0)
-const reason = process.getuid?.() !== 0 ? 'needs root' : missing.length > 0 ? `needs ${missing.join(', ')}` : undefined
-if (reason !== undefined) console.warn(`test/cluster/guard/network-guards.machine.test.ts is skipped: ${reason}`)
 
 const saveScript = shellFile(import.meta.url, '../../../src/cluster/guard/save.sh')
 const restoreScript = shellFile(import.meta.url, '../../../src/cluster/guard/restore.sh')
@@ -66,7 +62,7 @@ ${parts.after}
   return { said: said.trimEnd().split('\n'), after }
 }
 
-describe.skipIf(reason !== undefined)('a guard that fires', () => {
+describe('a guard that fires', () => {
   test('changes nothing if nothing was broken, and keeps the agent stopped', () => {
     const before = 'iptables-nft -A INPUT -s 198.51.100.7 -j DROP; ip rule add fwmark 0x7 lookup 77 priority 9'
     const show = 'ip -o link; ip -o address; ip route show table all; ip rule; iptables-nft-save | grep -v "^#"'

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { collect } from '../../../src/cluster/collect/collect.ts'
 import { oddIp } from '../../support/odd-ip.ts'
-import { machine, noMachine } from '../collect/machine.ts'
+import { machine } from '../collect/machine.ts'
 
 const real = '/usr/bin/ip'
 const bundled = '/var/lib/rancher/k3s/data/current/bin'
@@ -19,7 +19,7 @@ async function read(ip: string, setup = '') {
   return network.links.map(({ name, kind, vxlanPort }) => `${name} ${kind} ${vxlanPort}`).sort()
 }
 
-describe.skipIf(noMachine).each([
+describe.each([
   ['adds a word', 8472],
   ['crashes', null],
 ])('with an ip that %s on a VXLAN', (habit, port) => {

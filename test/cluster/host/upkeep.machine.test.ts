@@ -4,7 +4,6 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { upkeepFamily } from '../../../src/cluster/host/upkeep.ts'
-import { noMachine } from '../collect/machine.ts'
 
 const off = (link: string) => `/usr/sbin/ethtool -K ${link} tx-checksum-ip-generic off\n`
 const named = {
@@ -28,7 +27,7 @@ const others = {
   '/usr/local/bin/k3s-killall.sh': 'ip link delete flannel.1\n',
 }
 
-test.skipIf(noMachine !== undefined).each([
+test.each([
   ["sets something on flannel's interface alone", 'tuning', named],
   ["calls k3s-killall.sh and leaves Cilium's interfaces", 'killing', killing],
 ])('whatever %s is found, once', (_, section, wanted) => {

@@ -9,7 +9,7 @@ import { collect } from '../../../src/cluster/collect/collect.ts'
 import { networkGuards } from '../../../src/cluster/guard/network-guards.ts'
 import { firedText } from '../../../src/cluster/guard/under-guard.ts'
 import { localNode } from '../../access/ssh/local-node.ts'
-import { machine, noMachine } from '../collect/machine.ts'
+import { machine } from '../collect/machine.ts'
 import { userlands } from './userlands.ts'
 
 const text = (path: string) => shellFile(import.meta.url, `../../../src/${path}`)
@@ -26,7 +26,7 @@ function nodeWith(into: (folder: string) => string) {
   return { node, folder, leaveGuard, guards: networkGuards({ get: () => node }) }
 }
 
-describe.skipIf(noMachine !== undefined).each(userlands)('a node with $name', ({ into }) => {
+describe.each(userlands)('a node with $name', ({ into }) => {
   test('files are written, read, fetched and removed', async () => {
     const { node } = nodeWith(into)
     const [path, copy] = ['/var/lib/own/config.yaml', join(node.root, 'copy')]
@@ -103,7 +103,7 @@ show) printf '%s\\n' 'ExecStart={ path=/usr/local/bin/k3s ; argv[]=/usr/local/bi
   })
 })
 
-test.skipIf(noMachine !== undefined).each([
+test.each([
   ['1763719200123456789\n', 'at 10:00:00 UTC'],
   ['17637192001234567\n', 'at 10:00:00 UTC'],
   ['', 'at an unknown time'],

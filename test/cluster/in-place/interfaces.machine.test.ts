@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { collectScript } from '../../../src/cluster/collect/collect.ts'
 import { parseSections } from '../../../src/cluster/facts/sections.ts'
 import { interfacesFamily } from '../../../src/cluster/in-place/interfaces.ts'
-import { isRoot, onContainerHost } from '../../support/containers.ts'
+import { onContainerHost } from '../../support/containers.ts'
 
 const cached = JSON.stringify({
   containerId: 'ID',
@@ -10,7 +10,7 @@ const cached = JSON.stringify({
   result: { interfaces: [{ sandbox: '/var/run/netns/cni-ID' }], ips: [{ address: '10.42.0.ID/24' }] },
 })
 
-test.skipIf(!isRoot)("only a pod whose eth0 is not flannel's veth is found", () => {
+test("only a pod whose eth0 is not flannel's veth is found", () => {
   const output = onContainerHost(
     `mount -t sysfs sysfs /sys; mount -t tmpfs tmpfs /var/lib; mkdir -p /var/lib/cni/results
 ip link add cni0 type bridge

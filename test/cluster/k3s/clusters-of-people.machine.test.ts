@@ -11,14 +11,12 @@ import { plan } from '../../../src/engine/planner.ts'
 import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 import { onSqlite } from '../../support/sqlite.ts'
-import { machine, noMachine } from '../collect/machine.ts'
+import { machine } from '../collect/machine.ts'
 
 const restarting = { kind: 'restart' }
 
 // Configurations from public reports and repositories, read by the scripts that run on nodes.
 vi.setConfig({ testTimeout: 60_000 })
-if (noMachine !== undefined)
-  console.warn(`test/cluster/k3s/clusters-of-people.machine.test.ts is skipped: ${noMachine}`)
 
 const unitFile = '/etc/systemd/system/k3s.service'
 const config = '/etc/rancher/k3s/config.yaml'
@@ -71,7 +69,7 @@ const blocking = (findings: readonly Finding[]) =>
   findings.filter(({ level }) => level !== 'fine').map(({ level, detail }) => `${level}: ${detail}`)
 const inConfig = (text: string): Cluster => ({ files: { [config]: text } })
 
-test.skipIf(noMachine)('flannel-conf replaces the backend of the flag', async () => {
+test('flannel-conf replaces the backend of the flag', async () => {
   const facts = await clusterOf(inConfig('cluster-init: true\nflannel-conf: /etc/rancher/k3s/flannel.json\n'))
   expect(blocking(backendKnown(facts, restarting))[0]).toMatch(/^blocks: flannel does not say .* reads .*flannel\.json/)
   const node = facts.kube.nodes.find(({ name }) => name === 's1')
@@ -81,7 +79,7 @@ test.skipIf(noMachine)('flannel-conf replaces the backend of the flag', async ()
   expect(blocking(backendKnown(facts, restarting))).toEqual([])
 })
 
-test.skipIf(noMachine).each<[string, Cluster, RegExp]>([
+test.each<[string, Cluster, RegExp]>([
   ['vpn-auth', inConfig('vpn-auth: "name=tailscale,joinKey=EXAMPLE"\n'), /vpn-auth .* VPN/],
   ['vpn-auth as a variable', { environment: 'K3S_VPN_AUTH=name=tailscale' }, /vpn-auth .* VPN/],
   [
@@ -95,13 +93,13 @@ test.skipIf(noMachine).each<[string, Cluster, RegExp]>([
   expect(blocking(flagsSupported(await clusterOf(cluster), [])).join('\n')).toMatch(said)
 })
 
-test.skipIf(noMachine)('a flag that the inventory calls harmless does not', async () => {
+test('a flag that the inventory calls harmless does not', async () => {
   expect(blocking(flagsSupported(await clusterOf(inConfig('cni-of-tomorrow: fast\n')), ['cni-of-tomorrow']))).toEqual(
     [],
   )
 })
 
-test.skipIf(noMachine)('dual-stack and IPVS', async () => {
+test('dual-stack and IPVS', async () => {
   const dual = await clusterOf(inConfig('cluster-cidr: 10.42.0.0/16,fd00:42::/56\nservice-cidr: 10.43.0.0/16\n'))
   expect(blocking(familiesKnown(dual, restarting))).toEqual([
     expect.stringContaining('cluster-cidr is 10.42.0.0/16,fd00:42::/56'),
@@ -113,21 +111,18 @@ test.skipIf(noMachine)('dual-stack and IPVS', async () => {
 const editsOf = (facts: Facts) =>
   k3sFlags.diff(facts, 's1', { flags: { 'flannel-backend': 'none' } })?.files.map(({ path }) => path)
 
-test.skipIf(noMachine)(
-  'a configuration elsewhere gets its drop-in there; the variable wins over the flag',
-  async () => {
-    const elsewhere = '/etc/cluster/k3s.yaml'
-    const args = `server --config ${elsewhere}`
-    expect(editsOf(await clusterOf({ args, files: { [elsewhere]: 'cluster-init: true\n' } }))).toEqual([
-      `${elsewhere}.d/90-cni-migrate.yaml`,
-    ])
-    const environment = 'K3S_CONFIG_FILE=/etc/other.yaml'
-    const both = await clusterOf({ args, environment, files: { '/etc/other.yaml': 'flannel-backend: host-gw\n' } })
-    expect(both.nodes.s1?.k3s.flags['flannel-backend']).toEqual({ value: 'host-gw', from: '/etc/other.yaml' })
-  },
-)
+test('a configuration elsewhere gets its drop-in there; the variable wins over the flag', async () => {
+  const elsewhere = '/etc/cluster/k3s.yaml'
+  const args = `server --config ${elsewhere}`
+  expect(editsOf(await clusterOf({ args, files: { [elsewhere]: 'cluster-init: true\n' } }))).toEqual([
+    `${elsewhere}.d/90-cni-migrate.yaml`,
+  ])
+  const environment = 'K3S_CONFIG_FILE=/etc/other.yaml'
+  const both = await clusterOf({ args, environment, files: { '/etc/other.yaml': 'flannel-backend: host-gw\n' } })
+  expect(both.nodes.s1?.k3s.flags['flannel-backend']).toEqual({ value: 'host-gw', from: '/etc/other.yaml' })
+})
 
-test.skipIf(noMachine)('arguments in a variable are read, and cannot be edited', async () => {
+test('arguments in a variable are read, and cannot be edited', async () => {
   const files = {
     '/etc/k3s.env': 'K3S_EXEC_OPTS=--cluster-init --flannel-backend=vxlan --cluster-cidr=10.200.0.0/16\n',
   }
@@ -138,14 +133,14 @@ test.skipIf(noMachine)('arguments in a variable are read, and cannot be edited',
   )
 })
 
-test.skipIf(noMachine)('a unit on a read-only file system, as on NixOS', async () => {
+test('a unit on a read-only file system, as on NixOS', async () => {
   const store =
     'mkdir -p /run/store; mv /etc/systemd/system/k3s.service /run/store/; mount -t tmpfs none /opt; cp /run/store/k3s.service /opt/; mount -o remount,ro /opt; ln -s /opt/k3s.service /etc/systemd/system/k3s.service'
   const facts = await clusterOf({ args: 'server --flannel-backend=vxlan', setup: store })
   expect(blocking(flagsEditable(facts, () => withoutFlannel))[0]).toContain(`${unitFile} on s1 cannot be written`)
 })
 
-test.skipIf(noMachine).each([
+test.each([
   [
     'a GPU runtime beside the base',
     '{{ template "base" . }}\n# cni: as K3s has it\n[plugins.x.runtimes.nvidia]\n',
@@ -158,12 +153,12 @@ test.skipIf(noMachine).each([
   expect((await read({ files })).k3s).toMatchObject({ containerdTemplate: true, templateKeepsCni: keeps })
 })
 
-test.skipIf(noMachine)('a shell in ExecStart is refused, with the reason', async () => {
+test('a shell in ExecStart is refused, with the reason', async () => {
   const args = '-c "exec /usr/local/bin/k3s server --cluster-init"'
   await expect(read({ program: '/bin/bash', args })).rejects.toThrow(/k3s\.service starts K3s through another program/)
 })
 
-test.skipIf(noMachine)('a program that is not in PATH is found by its unit', async () => {
+test('a program that is not in PATH is found by its unit', async () => {
   const program = '/var/lib/tools/k3s'
   const setup = `mkdir -p /var/lib/tools; mv /mnt/bin/k3s ${program}`
   const { k3s } = await read({ program, setup })
@@ -197,7 +192,7 @@ const disabling = (...names: string[]) => names.map((name) => `--disable ${name}
 
 // Repositories on GitHub, as a search for installations of K3s listed them. Their flags are retyped, with our addresses and
 // names. Model-labelled.
-test.skipIf(noMachine).each<[string, Cluster, RegExp[]]>([
+test.each<[string, Cluster, RegExp[]]>([
   ['war-turtle/homeTurtle', { ...server('--disable=traefik'), environment: 'K3S_KUBECONFIG_MODE=644' }, []],
   ['technoavengers/swift_training', server('--disable=traefik'), []],
   ['ulrich-sun/datascientest', server('--disable=traefik --tls-san=192.0.2.1'), []],
@@ -237,7 +232,7 @@ test.skipIf(noMachine).each<[string, Cluster, RegExp[]]>([
   expect(steps.find(({ stepId }) => stepId === 'flags')?.tasks).not.toHaveLength(0)
 })
 
-test.skipIf(noMachine)('alexwaibel/home-cluster-proxmox is refused: k3OS has no systemd', async () => {
+test('alexwaibel/home-cluster-proxmox is refused: k3OS has no systemd', async () => {
   const node = machine('s1', { programs: { systemctl: 'exit 127' } })
   const clock = { nowMs: Date.now, sleep: () => Promise.resolve() }
   await expect(

@@ -20,12 +20,6 @@ const run = (argv: readonly string[], input = '') => {
   return { code: result.status ?? -1, stdout: stdout ?? '', stderr: stderr || String(result.error ?? '') }
 }
 
-const missing = ['unshare', 'ipset', 'iptables-nft-restore', 'iptables-legacy-restore'].filter(
-  (program) => run(['sh', '-c', `PATH=$PATH:/usr/sbin:/sbin command -v ${program}`]).code !== 0,
-)
-const reason = process.getuid?.() !== 0 ? 'needs root' : missing.length > 0 ? `needs ${missing.join(', ')}` : undefined
-if (reason !== undefined) console.warn(`test/cluster/netfilter/kernel.machine.test.ts is skipped: ${reason}`)
-
 /** Runs a script in a new network namespace. Each text in `files` is a variable of the script. */
 function inNamespace(script: string, files: Readonly<Record<string, string>>): string {
   const named = Object.entries(files).map(
@@ -50,7 +44,7 @@ const owners = [kubeRouterRules, flannelRules('10.42.0.0/16'), ciliumRules, stal
 const plain = (text: string) =>
   print({ parts: tablesOf(normalise(parse(text))).sort((a, b) => a.name.localeCompare(b.name)) })
 
-describe.skipIf(reason !== undefined).each(['nft', 'legacy'])('in the kernel, %s', (backend) => {
+describe.each(['nft', 'legacy'])('in the kernel, %s', (backend) => {
   const save = `iptables-${backend}-save`
   const restore = `iptables-${backend}-restore`
   const name = `ip-${backend}`

@@ -3,11 +3,9 @@ import { expect, test, vi } from 'vitest'
 import { collect } from '../../../src/cluster/collect/collect.ts'
 import { rulesOfIptablesOnly } from '../../../src/cluster/preflight/netfilter-checks.ts'
 import { someFacts, someNode } from '../../support/some-facts.ts'
-import { machine, noMachine } from '../collect/machine.ts'
+import { machine } from '../collect/machine.ts'
 
 vi.setConfig({ testTimeout: 60_000 })
-if (noMachine !== undefined)
-  console.warn(`test/cluster/netfilter/native-rules.machine.test.ts is skipped: ${noMachine}`)
 
 const recorded = (name: string) => readFileSync(new URL(`../../fixtures/netfilter/${name}`, import.meta.url), 'utf8')
 
@@ -19,18 +17,17 @@ async function nativeRules(setup: string, rules = ''): Promise<string[]> {
   return netfilter.nativeRules ?? []
 }
 
-test
-  .skipIf(noMachine)
-  .each(['k3s-1.21.3-hostport.nft.rules', 'kube-router-2.6.3.rules', 'cilium-1.13.9-beside-flannel.nft.rules'])(
-  'every rule of iptables is recognised: %s',
-  async (rules) => {
-    const setup = `grep -oE 'match-set [^ ]+' /run/rules | sort -u | while read -r _ set; do ipset create "$set" hash:net; done
+test.each([
+  'k3s-1.21.3-hostport.nft.rules',
+  'kube-router-2.6.3.rules',
+  'cilium-1.13.9-beside-flannel.nft.rules',
+])('every rule of iptables is recognised: %s', async (rules) => {
+  const setup = `grep -oE 'match-set [^ ]+' /run/rules | sort -u | while read -r _ set; do ipset create "$set" hash:net; done
 iptables-nft-restore </run/rules`
-    expect(await nativeRules(setup, recorded(rules))).toEqual([])
-  },
-)
+  expect(await nativeRules(setup, recorded(rules))).toEqual([])
+})
 
-test.skipIf(noMachine)('rules with sets, maps and counts of nft stop a run', async () => {
+test('rules with sets, maps and counts of nft stop a run', async () => {
   const found = await nativeRules(`iptables-nft -A INPUT -p tcp --dport 22 -m comment --comment 'a @b' -j ACCEPT
 nft add set ip filter blocked '{ type ipv4_addr; flags interval; }'
 nft add element ip filter blocked '{ 203.0.113.0/24 }'
@@ -49,7 +46,7 @@ nft add table inet mine`)
   expect(rulesOfIptablesOnly(facts)).toMatchObject([{ level: 'blocks' }])
 })
 
-test.skipIf(noMachine)('a table that iptables cannot read stops a run', async () => {
+test('a table that iptables cannot read stops a run', async () => {
   const found = await nativeRules(`iptables-nft -A INPUT -p tcp --dport 22 -j ACCEPT
 nft add rule ip filter INPUT ct state established,related counter accept`)
   expect(found).toEqual(['ip filter: iptables cannot read this table'])

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { mustRun, script } from '../../../src/access/ssh/run.ts'
 import { shellFile } from '../../../src/base/shell-file.ts'
-import { machine, noMachine } from '../collect/machine.ts'
+import { machine } from '../collect/machine.ts'
 
 const bundled = '/var/lib/rancher/k3s/data/current/bin'
 const functions = shellFile(import.meta.url, '../../../src/cluster/netfilter/restorer.sh')
@@ -49,7 +49,7 @@ rm -f $sbin/iptables* $sbin/ipset`,
 const config = '/etc/rancher/k3s/config.yaml'
 const recent = { iptables: '1.8.10', ipset: '7.19' }
 
-describe.skipIf(noMachine !== undefined)('whose programs read rules, write rules and handle sets', () => {
+describe('whose programs read rules, write rules and handle sets', () => {
   test.each<[string, Host, string]>([
     ['a host without any', {}, 'K3s K3s K3s'],
     ['recent ones', recent, 'host host host'],

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { mustRun, script } from '../../../src/access/ssh/run.ts'
 import { shellFile } from '../../../src/base/shell-file.ts'
 import { collect } from '../../../src/cluster/collect/collect.ts'
-import { machine, noMachine } from '../collect/machine.ts'
+import { machine } from '../collect/machine.ts'
 import { userlands } from '../host/userlands.ts'
 import { tornOnce } from './fixtures.ts'
 
@@ -12,7 +12,7 @@ const clock = { nowMs: Date.now, sleep: () => Promise.resolve() }
 const chains = (prefix: string, count: number) =>
   Array.from({ length: count }, (_, index) => `:${prefix}-${index} - [0:0]\n`).join('')
 
-describe.skipIf(noMachine !== undefined)('rules that another program is writing', () => {
+describe('rules that another program is writing', () => {
   test('every read has each chain once, beside transactions that the kernel refuses', async () => {
     const node = machine('n1', {
       files: {

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { collect } from '../../../src/cluster/collect/collect.ts'
 import type { SandboxesFacts } from '../../../src/cluster/pods/containerd.ts'
-import { machine, noMachine } from '../collect/machine.ts'
+import { machine } from '../collect/machine.ts'
 
 interface Pod {
   /** Its id is this digit, 64 times. */
@@ -50,7 +50,7 @@ esac`
 
 const [one, two, three] = [1, 2, 3].map((n) => ({ digit: `${n}`, ip: `10.42.0.${n}` })) as [Pod, Pod, Pod]
 
-describe.skipIf(noMachine !== undefined)('sandboxes', () => {
+describe('sandboxes', () => {
   test('when one ends meanwhile, the others are inspected together', async () => {
     expect(await read([one, { ...two, fate: 'gone' }, three])).toMatchObject({
       ips: [one.ip, three.ip],

@@ -3,7 +3,6 @@ import { readDatagrams } from '../../../src/cluster/probes/datagrams.ts'
 import { datagramsKept } from '../../../src/cluster/probes/datagrams-kept.ts'
 import { askProbe } from '../../../src/cluster/probes/orders.ts'
 import { onNetwork } from '../../support/on-network.ts'
-import { noMachine } from '../collect/machine.ts'
 import { someNamespaces } from './some-namespaces.ts'
 import { twoNodesWithUdp } from './some-paths.ts'
 
@@ -66,7 +65,7 @@ async function cluster({ dualStack = false } = {}) {
   return { nodes, sh, read: async () => ({ ...facts, datagrams: await readDatagrams(nodes, facts) }) }
 }
 
-describe.skipIf(noMachine !== undefined)('datagrams', () => {
+describe('datagrams', () => {
   test('of every size arrive, reach no socket, and leave nothing behind', async () => {
     const { read, sh } = await cluster()
     const now = await read()

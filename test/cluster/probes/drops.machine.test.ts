@@ -2,7 +2,6 @@ import { describe, expect, test } from 'vitest'
 import { watchingDrops } from '../../../src/cluster/probes/drops.ts'
 import { containerFunctions } from '../../support/containers.ts'
 import { agentSocket } from '../../support/program.ts'
-import { noMachine } from '../collect/machine.ts'
 import { someNamespaces } from './some-namespaces.ts'
 
 const line =
@@ -14,7 +13,7 @@ ip netns add s1; mkfifo /run/dropped
 printf '#!/bin/sh\\necho Press Ctrl-C to quit >&2\\nexec cat 0<>/run/dropped\\n' >/mnt/bin/cilium-dbg; chmod +x /mnt/bin/cilium-dbg
 ${agent}`
 
-describe.skipIf(noMachine !== undefined)('drops', () => {
+describe('drops', () => {
   test('are read while the work lasts, and then the monitor ends', async () => {
     const { nodes, sh } = await someNamespaces(['s1'], withAgent(agentSocket))
     const [result, seen] = await watchingDrops(nodes, async () => {

@@ -3,7 +3,6 @@ import { describe, expect, test } from 'vitest'
 import type { Command, Nodes } from '../../../src/access/ssh/node.ts'
 import { readPaths } from '../../../src/cluster/probes/node-paths.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
-import { noMachine } from '../collect/machine.ts'
 import { someNamespaces } from './some-namespaces.ts'
 
 /** What s1 and a1 find out about Cilium's ports. `onA1` prepares that node, and `before` comes before each of its commands. */
@@ -28,7 +27,7 @@ async function tried(onA1: string, before = async (command: Command, _sh) => com
 
 const allOpen = { 's1:8473': 'open', 'a1:8473': 'open', 's1:4240': 'open', 'a1:4240': 'open' }
 
-describe.skipIf(noMachine !== undefined)('the ports between two nodes', () => {
+describe('the ports between two nodes', () => {
   test('are open where the nodes listen, and refused elsewhere. Nothing stays', async () => {
     const { found, sh } = await tried(':')
     expect(found).toMatchObject({ ...allOpen, 's1:6443': 'refused', 's1:0': 'open' })

@@ -7,7 +7,6 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, onTestFin
 import { parseAttempts } from '../../../src/cluster/probes/attempts.ts'
 import { finishProbe, latestAttempts, probeContinuously, stopProbe } from '../../../src/cluster/probes/continuous.ts'
 import { askProbe } from '../../../src/cluster/probes/orders.ts'
-import { canRunNodes } from '../../../src/lab/host.ts'
 import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
 
 let node: LocalNode
@@ -242,7 +241,7 @@ describe('loop', () => {
   })
 })
 
-test.skipIf(!canRunNodes())('of a forbidden pair, a handshake alone is no connection', async () => {
+test('of a forbidden pair, a handshake alone is no connection', async () => {
   const inPod = `ip link set lo up && iptables -A INPUT -p tcp --dport 81 ! --syn -j DROP && exec "$0" -e "$1"`
   const listen = `let left = 2
     for (const port of [80, 81]) require('net').createServer().listen(port, '127.0.0.1', () => --left || console.log('ready'))`

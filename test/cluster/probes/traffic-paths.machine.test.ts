@@ -1,10 +1,9 @@
-import { existsSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import type { KubeApi } from '../../../src/access/kube/api.ts'
 import { readTrafficPaths } from '../../../src/cluster/probes/traffic-paths.ts'
 import { trafficPathsKept } from '../../../src/cluster/probes/traffic-paths-kept.ts'
 import { someFacts } from '../../support/some-facts.ts'
-import { machine, noMachine } from '../collect/machine.ts'
+import { machine } from '../collect/machine.ts'
 import { addPod } from './some-paths.ts'
 
 const facts = structuredClone(someFacts())
@@ -42,25 +41,22 @@ nsenter --net=/run/netns/web ${listen(8080)}`
   return { ...facts, ways: await readTrafficPaths(nodes, { list: async () => [] } as unknown as KubeApi, facts) }
 }
 
-test.skipIf(noMachine !== undefined || !existsSync(python))(
-  "a node that drops its pods' packets, and a host port that leads nowhere, are found in real namespaces",
-  async () => {
-    const [before, cutOff, stale] = await Promise.all([
-      triedWith(''),
-      triedWith(`iptables -A INPUT -i veth0 -d ${s1?.address} -m conntrack --ctstate NEW -j DROP`),
-      triedWith(
-        'for chain in PREROUTING OUTPUT; do iptables -t nat -I $chain -p tcp --dport 80 -j DNAT --to-destination 10.42.9.99; done',
-      ),
-    ])
-    expect(before.ways.map(({ from, to, port, outcome }) => `${from}>${to}:${port} ${outcome}`)).toEqual([
-      'shop/web>node:s1:10250 ok',
-      'shop/web>node:s1:6443 ok',
-      'node:s1>shop/web:8080 ok',
-      'node:s1>host-port:s1:80 ok',
-      'shop/web>host-port:s1:80 ok',
-    ])
-    const blocked = (now: typeof before) =>
-      trafficPathsKept(before, now, () => null).flatMap(({ level, title }) => (level === 'blocks' ? [title] : []))
-    expect([before, cutOff, stale].map(blocked)).toEqual([[], ['pods reach the nodes'], ['host ports answer']])
-  },
-)
+test("a node that drops its pods' packets, and a host port that leads nowhere, are found in real namespaces", async () => {
+  const [before, cutOff, stale] = await Promise.all([
+    triedWith(''),
+    triedWith(`iptables -A INPUT -i veth0 -d ${s1?.address} -m conntrack --ctstate NEW -j DROP`),
+    triedWith(
+      'for chain in PREROUTING OUTPUT; do iptables -t nat -I $chain -p tcp --dport 80 -j DNAT --to-destination 10.42.9.99; done',
+    ),
+  ])
+  expect(before.ways.map(({ from, to, port, outcome }) => `${from}>${to}:${port} ${outcome}`)).toEqual([
+    'shop/web>node:s1:10250 ok',
+    'shop/web>node:s1:6443 ok',
+    'node:s1>shop/web:8080 ok',
+    'node:s1>host-port:s1:80 ok',
+    'shop/web>host-port:s1:80 ok',
+  ])
+  const blocked = (now: typeof before) =>
+    trafficPathsKept(before, now, () => null).flatMap(({ level, title }) => (level === 'blocks' ? [title] : []))
+  expect([before, cutOff, stale].map(blocked)).toEqual([[], ['pods reach the nodes'], ['host ports answer']])
+})

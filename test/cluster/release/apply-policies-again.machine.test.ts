@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { isRoot, onContainerHost } from '../../support/containers.ts'
+import { onContainerHost } from '../../support/containers.ts'
 import { agentSocket, placeProgram } from '../../support/program.ts'
 
 /** An agent whose mode is in a file. Its table is as Cilium 1.18 prints it. `broken`: a mode that it refuses. */
@@ -32,12 +32,12 @@ xargs < /run/log`,
     { DBG: ciliumDbg, BROKEN: broken },
   ).trim()
 
-test.skipIf(!isRoot)('policies are switched off and on again, or on and off', () => {
+test('policies are switched off and on again, or on and off', () => {
   expect(applied('default')).toBe('never default 0 143')
   expect(applied('always')).toBe('never always 0 143')
   expect(applied('never')).toBe('default never 0 143')
 })
 
-test.skipIf(!isRoot)('an agent that cannot be switched back is restarted, so that it takes its own mode', () => {
+test('an agent that cannot be switched back is restarted, so that it takes its own mode', () => {
   expect(applied('default', 'default')).toBe('never default 1 137')
 })

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { afterAll, afterEach, describe, expect, test, vi } from 'vitest'
 import { run } from '../../../src/base/program.ts'
 import { parseFacts } from '../../../src/cluster/collect/schema.ts'
@@ -16,17 +16,15 @@ import { isBlocking } from '../../../src/engine/model.ts'
 import { withPodCidr } from '../../../src/inventory/move.ts'
 import { planAgain } from '../../../src/run/plan-check.ts'
 import { choose, planFrom, withChart } from '../../../src/run/planning.ts'
-import { folderOfHelm } from '../../support/helm.ts'
+import { helm } from '../../setup/tools.ts'
 import { someFacts } from '../../support/some-facts.ts'
 import { contextWith } from '../values/chart/context.ts'
 
-const helm = await folderOfHelm()
-if (helm === null) console.warn('The tests of the chart are skipped: install helm, or micromamba')
 const folder = mkdtempSync(join(tmpdir(), 'chart-'))
 const path = join(folder, 'cilium.tgz')
 execFileSync('tar', ['-czf', path, '-C', `${import.meta.dirname}/../values/chart`, 'cilium'])
 const chart = { path, sha256: sha256(readFileSync(path)) }
-const withHelm = `${helm}:${process.env.PATH}`
+const withHelm = `${dirname(helm)}:${process.env.PATH}`
 afterAll(() => rmSync(folder, { recursive: true }))
 afterEach(() => vi.unstubAllEnvs())
 
@@ -44,7 +42,7 @@ async function judged(text: string | null, settings = {}, facts = someFacts(), c
   return { context, findings, said: findings.map(({ detail, fix }) => `${detail} => ${fix}`) }
 }
 
-describe.skipIf(helm === null)('with helm', () => {
+describe('with helm', () => {
   test.each([
     [
       'hubble:\n  enabled: false\n  relay: {enabled: true}',

@@ -4,10 +4,6 @@ import { quote } from '../../../src/base/quote.ts'
 import { shellFile } from '../../../src/base/shell-file.ts'
 import { placeProgram } from '../../support/program.ts'
 
-const canRun =
-  process.getuid?.() === 0 && spawnSync('sh', ['-c', 'PATH=$PATH:/usr/sbin command -v iptables']).status === 0
-if (!canRun) console.warn('test/cluster/stages/scripts.machine.test.ts is skipped: needs root and iptables')
-
 const masquerade = shellFile(import.meta.url, '../../../src/cluster/stages/masquerade.sh')
 
 /** In namespaces of its own, with the functions `masquerade`, and `order NAME [JSON]` for the nodes' program. */
@@ -22,7 +18,7 @@ ${lines}`
   return stdout.trim().split(/ *\n/)
 }
 
-test.skipIf(!canRun)('the rule is added once and deleted once, however often that is asked', () => {
+test('the rule is added once and deleted once, however often that is asked', () => {
   const counts = onNode(
     `for what in delete add add delete delete; do
       masquerade $what 10.42.0.0/16 10.42.0.0/16
@@ -32,7 +28,7 @@ test.skipIf(!canRun)('the rule is added once and deleted once, however often tha
   expect(counts).toEqual(['0', '1', '1', '0', '0'])
 })
 
-test.skipIf(!canRun)('the copy of the direct routes counts until it is deleted', () => {
+test('the copy of the direct routes counts until it is deleted', () => {
   const ways = onNode(
     `for link in eth0 cilium_host; do ip link add $link up type veth peer name $link- && ip link set $link- up; done
     ip address add 192.168.77.11/24 dev eth0
@@ -49,7 +45,7 @@ test.skipIf(!canRun)('the copy of the direct routes counts until it is deleted',
   expect(ways).toEqual(['dev eth0', 'dev cilium_host', '0', '10.9.0.0/16'])
 })
 
-test.skipIf(!canRun)('only devices on which Cilium serves Services lose their programs', () => {
+test('only devices on which Cilium serves Services lose their programs', () => {
   const lines = onNode(
     `mount -t tmpfs none /sys/fs
     mkdir -p /sys/fs/bpf/cilium/devices; cd /sys/fs/bpf/cilium/devices
@@ -60,7 +56,7 @@ test.skipIf(!canRun)('only devices on which Cilium serves Services lose their pr
   expect(lines).toEqual(['cilium_host/links/cil_to_host', 'eth1/links/cil_from_netdev'])
 })
 
-test.skipIf(!canRun)("portmap gets each running pod's own ports and addresses, whatever its annotations say", () => {
+test("portmap gets each running pod's own ports and addresses, whatever its annotations say", () => {
   const port = { HostPort: 80, ContainerPort: 8080, Protocol: 'tcp', HostIP: '' }
   const annotations = { portMappings: '"portMappings":[{"HostPort":22}]', address: '10.9.9.9/32', result: '"result":{' }
   const ips = [{ address: 'fd00:42::7/128' }, { address: '10.42.0.7/32' }]

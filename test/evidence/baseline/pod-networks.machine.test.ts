@@ -3,9 +3,6 @@ import { afterEach, expect, test } from 'vitest'
 import { watchPodNetworks } from '../../../src/evidence/baseline/pod-networks.ts'
 import { localNode } from '../../access/ssh/local-node.ts'
 
-const reason = process.getuid?.() !== 0 ? 'needs root' : undefined
-if (reason !== undefined) console.warn(`test/evidence/baseline/pod-networks.machine.test.ts is skipped: ${reason}`)
-
 const closers: (() => void)[] = []
 afterEach(() => {
   for (const close of closers.splice(0)) close()
@@ -45,7 +42,7 @@ ip addr add 10.42.0.9/24 dev eth0
 ip route add default via 10.42.0.1
 ip neigh add 10.42.0.1 lladdr 02:00:00:00:00:01 dev eth0 nud permanent`
 
-test.skipIf(reason)('it reads routes, neighbours and sockets of a healthy namespace', async () => {
+test('it reads routes, neighbours and sockets of a healthy namespace', async () => {
   const netns = await namespaceWith(plumbing)
   const choice = { namespace: 'a', pod: 'b', netns, destinations: ['192.0.2.9', '10.42.0.9', '255.255.255.255'] }
   const { networks, problem } = await watchPodNetworks(here(), [choice], options)
@@ -66,7 +63,7 @@ test.skipIf(reason)('it reads routes, neighbours and sockets of a healthy namesp
   expect(found?.sockets).toEqual({ tcp: 0, tcpListening: 0, udp: 0, timeWait: 0 })
 })
 
-test.skipIf(reason)('it shows what a process has changed in its namespace', async () => {
+test('it shows what a process has changed in its namespace', async () => {
   const netns = await namespaceWith(`${plumbing}
 ip rule add priority 100 ipproto tcp sport 32768-60999 unreachable
 ip addr add 239.255.255.250/32 dev eth0 autojoin
@@ -82,7 +79,7 @@ exec 3<>/dev/udp/192.0.2.9/53 4<>/dev/udp/192.0.2.9/53`)
   expect(networks[0]?.sockets.udp).toBe(2)
 })
 
-test.skipIf(reason)('it reports a missing route, and a namespace that does not exist', async () => {
+test('it reports a missing route, and a namespace that does not exist', async () => {
   const netns = await namespaceWith('ip link set lo up')
   const choices = [
     { namespace: 'a', pod: 'b', netns, destinations: ['192.0.2.9'] },

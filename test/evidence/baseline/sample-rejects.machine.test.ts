@@ -11,12 +11,6 @@ const look = `mount -t tmpfs none /var/lib
 ${placeProgram}
 look() { printf '{"lengthMs":%s,%s' "\${1:-1}" "\${ORDER#?}" | $program sample-rejects; }`
 
-const missing = ['unshare', 'ip', 'ipset', 'iptables-nft-restore', 'iptables-legacy-restore'].filter(
-  (program) => spawnSync('sh', ['-c', `PATH=$PATH:/usr/sbin:/sbin command -v ${program}`]).status !== 0,
-)
-const reason = process.getuid?.() !== 0 ? 'needs root' : missing.length > 0 ? `needs ${missing.join(', ')}` : undefined
-if (reason !== undefined) console.warn(`test/evidence/baseline/sample-rejects.machine.test.ts is skipped: ${reason}`)
-
 /**
  * Runs bash lines in a new network namespace, which has the address of a pod in the fixtures. `look` takes one sample. Returns
  * the samples in order.
@@ -55,7 +49,7 @@ const sampleOf = (slice) => {
   return sample
 }
 
-describe.skipIf(reason !== undefined).each(['nft', 'legacy'])('the reject sampler with iptables-%s', (backend) => {
+describe.each(['nft', 'legacy'])('the reject sampler with iptables-%s', (backend) => {
   const rules = fixture('kube-router-2.6.3.rules')
   const ipsets = fixture('kube-router-2.6.3.ipset')
 
@@ -139,7 +133,7 @@ look`,
   })
 })
 
-test.skipIf(reason !== undefined)('a read that has chains twice is no sample, and no failure', () => {
+test('a read that has chains twice is no sample, and no failure', () => {
   const [torn, whole] = inNamespace(
     `mount -t tmpfs none /run
 cat >/run/iptables-nft-save <<'END'
@@ -158,7 +152,7 @@ look`,
   expect(sampleOf(whole).generations.size).toBe(1)
 })
 
-test.skipIf(reason !== undefined)('it reports missing programs', () => {
+test('it reports missing programs', () => {
   const script = `${look}\nmount --bind /dev/null "$(readlink -f /usr/bin/awk)"; look`
   const { status, stderr } = spawnSync('unshare', ['--mount', 'sh', '-c', script], {
     env: { ...process.env, ORDER: order },

@@ -5,10 +5,7 @@ import { afterAll, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { run } from '../../../src/base/program.ts'
 import { alertGroups, alerts } from '../../../src/evidence/watch/alerts.ts'
-import { findPromtool } from './promtool.ts'
-
-const promtool = await findPromtool()
-if (promtool === null) console.warn('test/evidence/watch/alerts.machine.test.ts is skipped: needs promtool')
+import { promtool } from '../../setup/tools.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'alerts-'))
 afterAll(() => rmSync(folder, { recursive: true }))
@@ -98,7 +95,7 @@ test('each alert fires somewhere', () => {
   expect([...firing].sort()).toEqual(alerts.map(({ alert }) => alert).sort())
 })
 
-test.skipIf(promtool === null).each(cases)('$name', async ({ series, firing }) => {
+test.each(cases)('$name', async ({ series, firing }) => {
   writeFileSync(join(folder, 'alerts.yaml'), stringify(alertGroups))
   const tests = {
     rule_files: ['alerts.yaml'],
@@ -115,7 +112,7 @@ test.skipIf(promtool === null).each(cases)('$name', async ({ series, firing }) =
     ],
   }
   writeFileSync(join(folder, 'tests.yaml'), stringify(tests))
-  const { code, stdout, stderr } = await run([promtool ?? '', 'test', 'rules', 'tests.yaml'], { cwd: folder })
+  const { code, stdout, stderr } = await run([promtool, 'test', 'rules', 'tests.yaml'], { cwd: folder })
   expect(`${stdout}${stderr}`).toContain('SUCCESS')
   expect(code).toBe(0)
 })

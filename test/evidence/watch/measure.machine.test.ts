@@ -9,11 +9,6 @@ import { fixture } from '../../cluster/netfilter/fixtures.ts'
 
 const pathOf = (program: string) =>
   spawnSync('sh', ['-c', `PATH=$PATH:/usr/sbin:/sbin command -v ${program}`], { encoding: 'utf8' }).stdout.trim()
-const missing = ['unshare', 'ip', 'ipset', 'iptables-nft-restore', 'iptables-legacy', 'busybox'].filter(
-  (program) => pathOf(program) === '',
-)
-const reason = process.getuid?.() !== 0 ? 'needs root' : missing.length > 0 ? `needs ${missing.join(', ')}` : undefined
-if (reason !== undefined) console.warn(`test/evidence/watch/measure.machine.test.ts is skipped: ${reason}`)
 
 const scripts = {
   rules: shellFile(import.meta.url, '../../../src/evidence/watch/measure-rules.sh'),
@@ -80,7 +75,7 @@ function measure(name: keyof typeof scripts, prepare: string, steps: readonly st
   )
 }
 
-test.skipIf(reason !== undefined)("kube-router's refusals are added up through syncs, and stay when it is gone", () => {
+test("kube-router's refusals are added up through syncs, and stay when it is gone", () => {
   writeFileSync(join(folder, 'rules'), fixture('kube-router-2.6.3.rules'))
   writeFileSync(join(folder, 'ipsets'), fixture('kube-router-2.6.3.ipset'))
   const prepare = `mount -t sysfs none /sys
@@ -114,7 +109,7 @@ ip link add veth1234 type veth peer name peer`,
   )
 })
 
-test.skipIf(reason !== undefined)('the time in which iptables waits for its lock is counted', () => {
+test('the time in which iptables waits for its lock is counted', () => {
   const [before, after] = measure('rules', '', [
     `export XTABLES_LOCKFILE="$T/lock"
 flock "$T/lock" tail -f /dev/null &
@@ -125,7 +120,7 @@ until grep -q -- '-> FLOCK' /proc/locks; do :; done`,
   expect(after?.xtables_lock_wait_seconds_total).toBeGreaterThan(before?.xtables_lock_wait_seconds_total ?? 0)
 })
 
-test.skipIf(reason !== undefined)("a pod's iptables that waits in its own network is not counted", () => {
+test("a pod's iptables that waits in its own network is not counted", () => {
   const [before, after] = measure('rules', '', [
     `export XTABLES_LOCKFILE="$T/lock"
 flock "$T/lock" tail -f /dev/null &
@@ -136,7 +131,7 @@ until grep -q -- '-> FLOCK' /proc/locks; do :; done`,
   expect([before, after].map((metrics) => metrics?.xtables_lock_wait_seconds_total)).toEqual([0, 0])
 })
 
-test.skipIf(reason !== undefined)('rules that cannot be read are not taken for none', () => {
+test('rules that cannot be read are not taken for none', () => {
   const broken = `mkdir "$T/bin"
 printf '#!/bin/sh\\nexit 1\\n' >"$T/bin/iptables-nft-save"
 chmod +x "$T/bin/iptables-nft-save"
@@ -146,7 +141,7 @@ PATH=$T/bin:$PATH`
   expect(metrics?.kube_router_pods).toBeUndefined()
 })
 
-test.skipIf(reason !== undefined)('connections that fail are counted', () => {
+test('connections that fail are counted', () => {
   // The third of each four fails. Only every 30th is written down.
   const nc = `#!/bin/sh
 echo "$*" >>"$T/tried"
@@ -159,7 +154,7 @@ read -r turn <"$T/turn"
   expect(columns('failed_connections_total')).toEqual([0, 7, 15])
 })
 
-test.skipIf(reason !== undefined)('pods are counted by their workload, and hostile names as others', () => {
+test('pods are counted by their workload, and hostile names as others', () => {
   const program = shellFile(import.meta.url, '../../../src/evidence/watch/add-refusals.awk')
   const workloads: Record<string, string> = {
     'homeassistant-5d8f7c9b6d-x2x4z': 'n/homeassistant',

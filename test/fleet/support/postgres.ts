@@ -9,9 +9,11 @@ import { installMissing } from '../../../src/lab/host.ts'
 
 const programs = (): string | undefined => globSync('/usr/lib/postgresql/*/bin/initdb').map(dirname).sort().at(-1)
 
+export const hasPostgres = (): boolean => programs() !== undefined
+
 /** The package would create and start a server for the whole machine. A setting that stands while it installs prevents that. */
 export async function installPostgres(say: (line: string) => void): Promise<void> {
-  if (programs() !== undefined) return
+  if (hasPostgres()) return
   if (process.getuid?.() !== 0 || !existsSync('/usr/bin/apt-get'))
     throw new Error("Debian's or Ubuntu's PostgreSQL is missing. Install it: sudo apt-get install postgresql")
   const setting = '/etc/postgresql-common/createcluster.d/cni-migrate.conf'

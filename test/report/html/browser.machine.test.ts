@@ -10,7 +10,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { servePage } from '../../../src/cli/page-server.ts'
 import { livePage, liveSections } from '../../../src/report/html/live-page.ts'
 import { reportPage } from '../../../src/report/html/page.ts'
-import { lacksChromium, launchChromium } from '../../support/chromium.ts'
+import { launchChromium } from '../../support/chromium.ts'
 import { measuredRun, oneServerRun, recordedRun } from './report-fixture.ts'
 
 const axeSource = readFileSync(createRequire(import.meta.url).resolve('axe-core'), 'utf8')
@@ -34,7 +34,7 @@ const textOnText = `[...document.querySelectorAll('svg')].flatMap((svg) => {
     .map(([other]) => one + ' on ' + other))
 })`
 
-describe.skipIf(lacksChromium)('in Chromium', () => {
+describe('in Chromium', () => {
   let browser: Browser
   let folder = ''
   beforeAll(async () => {

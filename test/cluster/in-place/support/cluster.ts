@@ -6,7 +6,6 @@ import { join } from 'node:path'
 import { buildSync } from 'esbuild'
 import { afterAll, beforeAll, describe, expect } from 'vitest'
 import { mustRun } from '../../../../src/base/program.ts'
-import { canRunNodes } from '../../../../src/lab/host.ts'
 import { makeHost, standin, support } from './host.ts'
 import { lanAddress, makeNode, type TestNode } from './node.ts'
 import { startPod } from './pods.ts'
@@ -37,7 +36,7 @@ function build() {
 
 export function describeOnNodes(title: string, tests: () => void) {
   // Some start thousands of programs one after the other, and a busy machine lets each wait.
-  describe.skipIf(!canRunNodes())(title, { timeout: 300_000 }, () => {
+  describe(title, { timeout: 300_000 }, () => {
     beforeAll(build, 60_000)
     afterAll(() => rmSync(built, { recursive: true }))
     tests()
