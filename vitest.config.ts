@@ -1,8 +1,17 @@
+import { realpathSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { defineConfig } from 'vitest/config'
 
 // Hundreds of processes load the same TypeScript. With this they compile it once.
 process.env.NODE_COMPILE_CACHE ??= join(import.meta.dirname, 'node_modules/.cache/compiled')
+
+// On macOS it is behind a link, and a process that runs in it reports another path.
+process.env.TMPDIR = realpathSync(tmpdir())
+// migrate refuses files that others can write.
+process.umask(0o022)
+// No test may reach the cluster of whoever runs it.
+for (const name of Object.keys(process.env)) if (name.startsWith('MIGRATE_')) delete process.env[name]
 
 /** The kind of a test stands in its name. CONTRIBUTING.md lists the kinds and what each needs. */
 const files = (kind: string) => [`test/**/*.${kind}.test.ts`]
@@ -26,11 +35,12 @@ const projects = [
     ...common,
     name: 'unit',
     include: ['test/**/*.test.ts'],
-    exclude: files('{machine,sim,campaign,lab,drill,real}'),
+    exclude: files('{integration,machine,sim,campaign,lab,drill,real}'),
     testTimeout: 30_000,
     // Pure logic leaves nothing behind that a fresh process would clean: one process for all halves the time.
     isolate: false,
   },
+  { ...common, name: 'integration', include: files('integration'), testTimeout: 60_000, isolate: false },
   { ...common, name: 'machine', include: files('machine'), testTimeout: 60_000, globalSetup },
   // The files share a process, and with it the optimised code and the prepared scenarios.
   { ...simulated, name: 'simulator', include: files('sim'), exclude: measuresMemory, isolate: false },
@@ -43,4 +53,4 @@ const projects = [
   { name: 'standin', include: ['standin/**/*.test.ts'], testTimeout: 30_000, isolate: false },
 ]
 
-export default defineConfig({ test: { projects: projects.map((test) => ({ test })) } })
+export default defineConfig({ test: { maxWorkers: '100%', projects: projects.map((test) => ({ test })) } })

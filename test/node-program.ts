@@ -1,12 +1,17 @@
 /**
  * Checks the nodes' program: gofmt, go vet, staticcheck, its tests under the race detector, and its digests.
- * With `arm64`: only the tests that need no kernel, built for that CPU and emulated.
+ * With `arm64`: only the tests that need no kernel, built for that CPU and emulated by qemu-user.
  */
 import { dirname } from 'node:path'
 import { architectures, compile, goEnvironment, programDigests, sourceFolder } from '../src/access/program/builds.ts'
 import { findGo } from '../src/access/program/toolchain.ts'
 import { mustRun, runInTerminal } from '../src/base/program.ts'
-import { canRunNodes, installMissing } from '../src/lab/host.ts'
+import { exitWithReason } from './setup/prepare.ts'
+import { probeMachine } from './setup/probe.ts'
+
+const isEmulated = process.argv[2] === 'arm64'
+// Without root, Go would skip the tests that need a kernel.
+if (!isEmulated) await probeMachine().catch(exitWithReason)
 
 const go = await findGo(console.log)
 const env = { ...goEnvironment, PATH: `${dirname(go)}:${process.env.PATH}` }
@@ -18,21 +23,15 @@ async function check(command: string, more = {}): Promise<void> {
   )
     failed.push(`go ${command}`)
 }
-const install = async (name: string, file: string) =>
-  canRunNodes() && (await installMissing([[name, file]], "the tests of the nodes' program need it", console.log))
-
-if (process.argv[2] === 'arm64') {
-  await install('qemu-user', '/usr/bin/qemu-aarch64')
+if (isEmulated) {
   await check('test -short -exec qemu-aarch64 ./...', { GOARCH: 'arm64' })
-} else if (process.platform !== 'linux') console.log("Skipped: the nodes' program is checked only on Linux")
-else {
+} else {
   for (const one of architectures)
     if ((await compile(one, console.log)) !== programDigests[one]) failed.push(`the digest for ${one}: npm run program`)
   const unformatted = await mustRun([go, 'run', 'cmd/gofmt', '-l', sourceFolder()], { env })
   if (unformatted !== '') failed.push(`gofmt: ${unformatted.trim().replaceAll('\n', ', ')}`)
   await check('vet ./...')
   await check('tool -modfile=tools/go.mod staticcheck ./...')
-  await install('gcc', '/usr/bin/gcc')
   await check('test -race ./...', { CGO_ENABLED: '1' })
 }
 for (const what of failed) console.error(`Failed: ${what}`)

@@ -40,4 +40,5 @@ jobs:
         with:
           node-version: 24
       - run: npm ci
-      - run: sudo env "PATH=$PATH" CI=true npx node test/node-program.ts arm64
+      - run: sudo apt-get update && sudo apt-get install --yes qemu-user
+      - run: npx node test/node-program.ts arm64

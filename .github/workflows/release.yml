@@ -11,20 +11,17 @@ env:
   IMAGE: ghcr.io/${{ github.repository }}
 
 jobs:
-  check:
+  version:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
-        with:
-          # Earlier releases come from the history.
-          fetch-depth: 0
       - uses: actions/setup-node@v6
         with:
           node-version: 24
       - run: test "v$(node -p 'require("./package.json").version')" = "$GITHUB_REF_NAME"
-      # The tests need root.
-      - run: sudo env "PATH=$PATH" CI=true npm cit
+
+  test:
+    uses: ./.github/workflows/test.yml
 
   gate:
     uses: ./.github/workflows/gate.yml
@@ -32,7 +29,7 @@ jobs:
       options: --k3s v1.34 --cilium 1.19.4
 
   package:
-    needs: [check, gate]
+    needs: [version, test, gate]
     strategy:
       matrix:
         os: [ubuntu-24.04, ubuntu-24.04-arm, macos-15-intel, macos-15]

@@ -4,12 +4,13 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 import { afterAll, describe, expect, test } from 'vitest'
 import { run } from '../../src/base/program.ts'
 import { ownCommand } from '../../src/lab/application.ts'
 import { someFacts } from '../support/some-facts.ts'
 
-const inventory = new URL('../../inventory/lab.yaml', import.meta.url).pathname
+const inventory = fileURLToPath(new URL('../../inventory/lab.yaml', import.meta.url))
 const folder = mkdtempSync(join(tmpdir(), 'rehearse-'))
 const asked: string[] = []
 const mirror = createServer((request, response) => {

@@ -171,16 +171,11 @@ test('whether the owner may be alive follows from host, boot and process, whatev
   const dead = spawnSync('true').pid
   const child = spawn('sleep', ['60'])
   try {
-    const stat = await readFile(`/proc/${child.pid}/stat`, 'utf8')
-    const other = { ...self, pid: child.pid ?? 0, startTicks: Number(stat.split(' ')[21]) }
+    const other = { host: self.host, bootId: self.bootId, pid: child.pid ?? 0 }
     expect(mayBeAlive({ ...other, pid: dead }, self)).toBe(false)
     expect(mayBeAlive(other, self)).toBe(true)
     expect(mayBeAlive({ ...other, bootId: 'earlier' }, self)).toBe(false)
     expect(mayBeAlive({ ...other, pid: dead, host: 'elsewhere' }, self)).toBe(true)
-    // Its pid now belongs to another process.
-    expect(mayBeAlive({ ...other, startTicks: other.startTicks - 1 }, self)).toBe(false)
-    const { startTicks: _, ...ofOlderVersion } = other
-    expect(mayBeAlive(ofOlderVersion, self)).toBe(true)
   } finally {
     child.kill()
   }

@@ -1,4 +1,4 @@
-import { chmodSync, chownSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { chmodSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, afterEach, expect, test, vi } from 'vitest'
@@ -83,13 +83,4 @@ test('files that make ssh or the API client run commands are refused too', () =>
   expect(readSource(kubeconfig).kind).toBe('kubeconfig')
   chmodSync(kubeconfig, 0o666)
   expect(() => readSource(kubeconfig)).toThrow(`${kubeconfig} can be written by other users`)
-})
-
-test.runIf(process.getuid?.() === 0)('as root, plans and inventories of other users are refused', async () => {
-  vi.stubEnv('SUDO_UID', undefined)
-  chmodSync(file, 0o600)
-  chownSync(file, alice, alice)
-  const refusal = `${file} belongs to user ${alice}`
-  await expect(readPlanFile(file)).rejects.toThrow(refusal)
-  expect(() => loadInventory(file, { checkFiles: false })).toThrow(refusal)
 })

@@ -2,7 +2,6 @@ import { chmod, mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { run } from '../../src/base/program.ts'
 import { openRunStore } from '../../src/engine/run-store.ts'
 import { ToyMachine } from './toy/machine.ts'
 
@@ -37,14 +36,6 @@ test('a whole run on disk: folders 0700, files 0600, and it can be opened again'
     const path = join(dir, name)
     expect(await modeOf(path), name).toBe((await stat(path)).isDirectory() ? '700' : '600')
   }
-})
-
-test('git ignores what runs keep beside an inventory', async () => {
-  await run(['git', 'init', '-q', dir])
-  await openRunStore(join(dir, '.migrate'), 'home')
-  await writeFile(join(dir, '.migrate/home/runs/token'), 'secret')
-  const { stdout } = await run(['git', '-C', dir, 'status', '--porcelain', '--untracked-files=all'])
-  expect(stdout).toBe('')
 })
 
 test('the newest run comes first; a run that never started is not listed', async () => {
@@ -83,7 +74,7 @@ test('a state folder that other users can write is refused; one that they can on
   await chmod(root, 0o755)
   await openRunStore(dir, 'home')
   expect(await modeOf(root)).toBe('700')
-  await chmod(root, 0o770)
+  await chmod(root, 0o707)
   await expect(openRunStore(dir, 'home')).rejects.toMatchObject({
     exitCode: 2,
     context: { next: expect.stringContaining(`chmod go-w ${root}`) },

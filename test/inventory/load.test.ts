@@ -1,6 +1,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { homedir, tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 import { afterAll, expect, test } from 'vitest'
 import { loadInventory } from '../../src/inventory/load.ts'
 import { defaultLabName, labDir, planNodes } from '../../src/lab/layout.ts'
@@ -69,12 +70,12 @@ test('a missing inventory, or a folder, is refused', () => {
 })
 
 test('the example loads', () => {
-  const example = new URL('../../inventory/example.yaml', import.meta.url).pathname
+  const example = fileURLToPath(new URL('../../inventory/example.yaml', import.meta.url))
   expect(loadInventory(example, { checkFiles: true }).cluster.name).toBe('home')
 })
 
 test('lab.yaml describes the practice cluster', () => {
-  const lab = loadInventory(new URL('../../inventory/lab.yaml', import.meta.url).pathname, { checkFiles: false })
+  const lab = loadInventory(fileURLToPath(new URL('../../inventory/lab.yaml', import.meta.url)), { checkFiles: false })
   expect(lab.nodes.map(({ name, role, address }) => ({ name, role, address }))).toEqual(planNodes(3, 1))
   expect(lab.nodes[0]?.ssh.identityFile).toBe(`${labDir(defaultLabName)}/id_ed25519`)
 })

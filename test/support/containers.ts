@@ -38,8 +38,6 @@ start() {
 }
 `
 
-export const isRoot = process.getuid?.() === 0
-
 /** Runs a script with these functions, in namespaces of its own with an empty /run and /mnt. Its processes end with it. */
 export function onContainerHost(script: string, env: Record<string, string> = {}): string {
   const input = `set -e

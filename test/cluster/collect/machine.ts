@@ -1,4 +1,4 @@
-import { spawn, spawnSync } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import type { Command, Node, Outcome } from '../../../src/access/ssh/node.ts'
 import { placeProgram } from '../../support/program.ts'
 
@@ -27,14 +27,6 @@ export function ended(argv: readonly string[], stdin: string | Uint8Array): Prom
 }
 
 const quoted = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`
-
-/** Why this test cannot make a fake node; undefined: it can. */
-export const noMachine =
-  process.getuid?.() !== 0
-    ? 'needs root'
-    : spawnSync('unshare', ['-m', '-n', 'true']).status !== 0
-      ? 'needs namespaces'
-      : undefined
 
 export interface Machine {
   /** By absolute path, in /etc, /opt, /var/lib or /run. */

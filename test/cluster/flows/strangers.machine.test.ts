@@ -98,7 +98,10 @@ describe('in the trial', { timeout: 120_000 }, () => {
     expect(seen).toMatchObject({ broken: [], leftOut: [] })
     expect(seen.warnings).toContainEqual(expect.stringContaining('s1 had too many flows that the baseline lacks'))
     const lines = [denied(`${web}:40000 -> ${vpn}:80 tcp SYN`), denied(`192.168.1.7:40000 -> ${web}:80 tcp SYN`)]
-    expect((await seenAfter(lines)).broken).toEqual(['192.168.1.0/24 -> shop/web:80/tcp', 'shop/web -> shop/vpn:80/tcp'])
+    expect((await seenAfter(lines)).broken).toEqual([
+      '192.168.1.0/24 -> shop/web:80/tcp',
+      'shop/web -> shop/vpn:80/tcp',
+    ])
   })
 
   test('drops of one flow from more addresses than its share are said to be missing, and displace no other', async () => {

@@ -1,6 +1,7 @@
 import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { migrate } from '../../src/cli/root-command.ts'
 import { localLock } from '../../src/engine/local-lock.ts'
@@ -9,7 +10,7 @@ import { type EvidenceKind, openBaselines } from '../../src/evidence/baseline/ba
 import { ToyMachine } from '../engine/toy/machine.ts'
 import { someEvidence } from '../report/html/report-fixture.ts'
 
-const lab = new URL('../../inventory/lab.yaml', import.meta.url).pathname
+const lab = fileURLToPath(new URL('../../inventory/lab.yaml', import.meta.url))
 let dir = ''
 let said = ''
 beforeEach(async () => {

@@ -2,13 +2,14 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 import { afterAll, describe, expect, test } from 'vitest'
 import type { Plan } from '../../src/engine/model.ts'
 import { readPlanFile } from '../../src/engine/plan-file.ts'
 import { someFacts } from '../support/some-facts.ts'
 
-const main = new URL('../../src/cli/main.js', import.meta.url).pathname
-const lab = new URL('../../inventory/lab.yaml', import.meta.url).pathname
+const main = fileURLToPath(new URL('../../src/cli/main.js', import.meta.url))
+const lab = fileURLToPath(new URL('../../inventory/lab.yaml', import.meta.url))
 const folder = mkdtempSync(join(tmpdir(), 'plan-'))
 afterAll(() => rmSync(folder, { recursive: true }))
 

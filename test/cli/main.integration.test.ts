@@ -2,11 +2,12 @@ import { execFile, spawn as startProcess } from 'node:child_process'
 import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 import { afterAll, describe, expect, test, vi } from 'vitest'
 import { migrate } from '../../src/cli/root-command.ts'
 
-const main = new URL('../../src/cli/main.js', import.meta.url).pathname
-const example = new URL('../../inventory/example.yaml', import.meta.url).pathname
+const main = fileURLToPath(new URL('../../src/cli/main.js', import.meta.url))
+const example = fileURLToPath(new URL('../../inventory/example.yaml', import.meta.url))
 const folder = mkdtempSync(join(tmpdir(), 'cli-'))
 afterAll(() => rmSync(folder, { recursive: true }))
 

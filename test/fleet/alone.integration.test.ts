@@ -1,6 +1,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { afterAll, expect, test } from 'vitest'
 import { run } from '../../src/base/program.ts'
 
@@ -17,7 +18,7 @@ async function loadedBy(...args: string[]): Promise<string[]> {
     `data:text/javascript,${encodeURIComponent(tell)}`,
     ...args,
   ])
-  const ofProject = stderr.replaceAll(process.cwd(), '').split('\n')
+  const ofProject = stderr.replaceAll(pathToFileURL(process.cwd()).pathname, '').split('\n')
   expect(ofProject).toContain('file:///src/base/errors.ts')
   return ofProject.filter((url) => /fleet|dbos|node_modules\/pg/.test(url))
 }

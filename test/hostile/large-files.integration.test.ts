@@ -2,10 +2,11 @@ import { spawnSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 import { expect, onTestFinished, test } from 'vitest'
 import { largeFiles } from './support/large-files.ts'
 
-const main = new URL('../../src/cli/main.js', import.meta.url).pathname
+const main = fileURLToPath(new URL('../../src/cli/main.js', import.meta.url))
 
 test.each(largeFiles)('$name: refused with a heap of 512 MB', ({ files, call, said }) => {
   const cwd = mkdtempSync(join(tmpdir(), 'large-'))

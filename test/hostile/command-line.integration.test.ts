@@ -11,23 +11,21 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { fileURLToPath } from 'node:url'
+import { afterAll, expect, test } from 'vitest'
 import { someFacts } from '../support/some-facts.ts'
 import { expectPrintable } from './support/oracle.ts'
 
-const main = new URL('../../src/cli/main.js', import.meta.url).pathname
+const main = fileURLToPath(new URL('../../src/cli/main.js', import.meta.url))
 const good = readFileSync(new URL('../../inventory/lab.yaml', import.meta.url), 'utf8').replaceAll(
   /\/var\/lib\/cni-migrate-lab\/lab\//g,
   '',
 )
-let folder: string
-beforeAll(() => {
-  folder = mkdtempSync(join(tmpdir(), 'hostile-cli-'))
-})
+const folder = mkdtempSync(join(tmpdir(), 'hostile-cli-'))
 afterAll(() => rmSync(folder, { recursive: true }))
 
 const facts = JSON.stringify({ ...someFacts(), cluster: 'lab' })
-const canary = join(tmpdir(), 'hostile-was-run')
+const canary = join(folder, 'was-run')
 
 /** What is wrong, the files there are, the call, and what must be said of it. */
 const calls: [what: string, files: Record<string, string | Buffer>, call: string[], said: RegExp][] = [
