@@ -4,6 +4,7 @@ import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { backendNames } from '../../src/cluster/flannel/network.ts'
 import config from '../../vitest.config.ts'
+import { anywhere, withNodes } from '../setup/parts.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 const read = (file: string) => readFileSync(`${root}${file}`, 'utf8')
@@ -19,14 +20,14 @@ test.each(
 
 test('each test file is run by .ci/run or by a workflow', () => {
   const { scripts } = JSON.parse(read('package.json'))
-  expect(read('.ci/run')).toMatch(/^npm cit$/m)
-  expect(scripts.test).toBe('npm run check && test/side-by-side.sh')
+  expect(read('.ci/run')).toMatch(/^npm cit\nnpm run test:nodes -- --yes$/m)
+  expect(scripts).toMatchObject({ test: 'node test/anywhere.ts', 'test:nodes': 'node test/with-nodes.ts' })
   const weekly: string[] = jobsOf('drills.yml').drill.strategy.matrix.tests
   const shards = weekly.flatMap((args) => /--shard (\S+)/.exec(args)?.[1] ?? [])
   expect(shards).toEqual(shards.map((_, index) => `${index + 1}/${shards.length}`))
 
   // A word after the project's name would choose among its files. The next test has those of real.yml.
-  const commands = [scripts.check, read('test/side-by-side.sh'), ...weekly].join('\n')
+  const commands = [...[...anywhere, ...withNodes].flat().map(({ argv }) => argv.join(' ')), ...weekly].join('\n')
   const whole = ['real', ...[...commands.matchAll(/--project (\w+)(?= --|;|$)/gm)].map(([, name]) => name)]
   const run = config.test.projects
     .filter(({ test }) => whole.includes(test.name))
@@ -51,9 +52,11 @@ test('real.yml runs the gate on each backend', () => {
   expect(new Set(backends)).toEqual(new Set(backendNames))
 })
 
-test('nothing is published before npm cit and the gate have passed', () => {
-  const { check, gate, package: packed, publish, ...others } = jobsOf('release.yml')
-  expect(check.steps.at(-1).run).toMatch(/ npm cit$/)
+test('nothing is published before both test commands and the gate have passed', () => {
+  const { version: _, test: tests, gate, package: packed, publish, ...others } = jobsOf('release.yml')
+  expect(tests.uses).toBe('./.github/workflows/test.yml')
+  const lastSteps = Object.values(jobsOf('test.yml')).map(({ steps }) => steps.at(-1).run)
+  expect(lastSteps).toEqual(['npm cit', expect.stringMatching(/ npm run test:nodes -- --yes$/)])
   expect(gate.uses).toBe('./.github/workflows/gate.yml')
-  expect([packed.needs, publish.needs, others]).toEqual([['check', 'gate'], 'package', {}])
+  expect([packed.needs, publish.needs, others]).toEqual([['version', 'test', 'gate'], 'package', {}])
 })

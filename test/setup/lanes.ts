@@ -18,7 +18,7 @@ interface Result {
 export const vitest = (...projects: string[]): Part['argv'] => [
   'vitest',
   'run',
-  ...projects.map((name) => `--project=${name}`),
+  ...projects.flatMap((name) => ['--project', name]),
   '--reporter=default',
   `--reporter=${import.meta.dirname}/no-skips.ts`,
 ]

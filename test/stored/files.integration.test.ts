@@ -25,13 +25,15 @@ describe.each(releases)('what %s stored', (release) => {
     expect(JSON.parse(stdout).steps.length).toBeGreaterThan(30)
   })
 
-  test.runIf(existsSync(path('baseline.json')))('its baseline opens whole, and can be diagnosed', async () => {
-    expect(await readBaseline(path('baseline.json'), cluster)).toMatchObject(json(path('baseline.json')))
-    const baseline = await readBaseline(path('baseline.json'), cluster)
-    expect(flowsLacking(baseline)).toMatchObject(baseline.flows ? [] : [{ id: 'flows-compared', atWorst: 'warns' }])
-    const { stdout, stderr } = await migrate('diagnose', '--baseline', path('baseline.json'), '--json')
-    expect([JSON.parse(stdout).kind, stderr]).toEqual(['diagnose', ''])
-  })
+  // Not every sample has one.
+  if (existsSync(path('baseline.json')))
+    test('its baseline opens whole, and can be diagnosed', async () => {
+      expect(await readBaseline(path('baseline.json'), cluster)).toMatchObject(json(path('baseline.json')))
+      const baseline = await readBaseline(path('baseline.json'), cluster)
+      expect(flowsLacking(baseline)).toMatchObject(baseline.flows ? [] : [{ id: 'flows-compared', atWorst: 'warns' }])
+      const { stdout, stderr } = await migrate('diagnose', '--baseline', path('baseline.json'), '--json')
+      expect([JSON.parse(stdout).kind, stderr]).toEqual(['diagnose', ''])
+    })
 
   test('its plan is shown as it was written', async () => {
     const { code, stdout, stderr } = await migrate('plan', '--show', path('plan.json'), '--json')
