@@ -1,4 +1,4 @@
-# The tests that take too long for `npm test`. They run on the imitation of K3s.
+# The tests that take too long for every change. They run on the imitation of K3s.
 name: drills
 on:
   schedule:
@@ -10,27 +10,40 @@ permissions:
 
 jobs:
   drill:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 350
     strategy:
       fail-fast: false
       matrix:
-        tests:
-          - --project drill --shard 1/3
-          - --project drill --shard 2/3
-          - --project drill --shard 3/3
-          - --project standin
+        test:
+          - drill/controlled-test
+          - drill/diagnose
+          - drill/drained-by-hand
+          - drill/evidence-probes
+          - drill/failing-server
+          - drill/guard
+          - drill/guard-machine
+          - drill/home
+          - drill/installed
+          - drill/installed-library
+          - drill/migration-legacy
+          - drill/orders
+          - drill/simulator
+          - drill/take-over
+          - drill/update
+          - drill/verify
+          - drill/vm
+    uses: ./.github/workflows/slow-test.yml
+    with:
+      test: ${{ matrix.test }}
+
+  standin:
+    runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v6
-        with:
-          # Earlier releases come from the history.
-          fetch-depth: 0
       - uses: actions/setup-node@v6
         with:
           node-version: 24
       - run: npm ci
-      # The nodes of a practice cluster need root.
-      - run: sudo env "PATH=$PATH" CI=true ALL_RELEASES=1 npx vitest run ${{ matrix.tests }}
+      - run: sudo env "PATH=$PATH" CI=true npx vitest run --project standin
 
   arm64:
     runs-on: ubuntu-24.04

@@ -24,9 +24,9 @@ jobs:
     uses: ./.github/workflows/test.yml
 
   gate:
-    uses: ./.github/workflows/gate.yml
+    uses: ./.github/workflows/slow-test.yml
     with:
-      options: --k3s v1.34 --cilium 1.19.4
+      test: gate/vxlan
 
   package:
     needs: [version, test, gate]

@@ -9,7 +9,6 @@ import { basename, join, relative } from 'node:path'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { duration } from '../../src/base/duration.ts'
 import { InputError, MigrateError } from '../../src/base/errors.ts'
-import { mustRun } from '../../src/base/program.ts'
 import { download, localK3s } from '../../src/cli/lab-k3s.ts'
 import { type Backend, backendNames } from '../../src/cluster/flannel/network.ts'
 import { isKit } from '../../src/lab/kit.ts'
@@ -20,6 +19,7 @@ import { defaultCilium } from '../../src/lab/state.ts'
 import { operatorOf } from '../../test/lab/support/default-k3s/operator.ts'
 import { takeDown } from '../../test/lab/support/fresh-lab.ts'
 import { onNode } from '../../test/lab/support/lab-access.ts'
+import { commitNow } from '../../test/slow/commits.ts'
 import { livingPart } from './living.ts'
 import { partsFrom, prepare } from './parts.ts'
 import { type PlannedPart, runPart, verdictLine, verdictText } from './report.ts'
@@ -62,13 +62,6 @@ async function chosenK3s(): Promise<RealK3s> {
   if (isKit(given) || given.chart === undefined)
     throw new InputError('the gate needs a real K3s, and a chart', { next: 'Use --k3s FILE --images DIR --chart FILE' })
   return given
-}
-
-/** The result of the run before is no change. */
-async function commitNow(): Promise<string> {
-  const git = async (...words: string[]) => (await mustRun(['git', '-c', 'safe.directory=*', ...words])).trim()
-  const changed = await git('status', '--porcelain', '--untracked-files=no', '--', ':/', `:(exclude)${resultsFolder}`)
-  return `${await git('rev-parse', '--short=8', 'HEAD')}${changed === '' ? '' : '-dirty'}`
 }
 
 async function gate(): Promise<Result> {

@@ -16,7 +16,7 @@ let scratch: string
 beforeAll(async () => {
   scratch = mkdtempSync(join(tmpdir(), 'controlled-test-'))
   await takeDown(name)
-  lab = await up({ name, scenario: 'reject-gap' })
+  lab = await up({ name, agents: 0, scenario: 'reject-gap' })
   jobs = [...(await cronJobs()).keys()]
 })
 afterAll(async () => {

@@ -4,7 +4,6 @@ import { listPods } from '../../bench/in-place/api.ts'
 import { observe } from '../../bench/in-place/observe.ts'
 import { addWorkload, space } from '../../bench/in-place/workload.ts'
 import { exitCodes } from '../../src/base/errors.ts'
-import { installMissing } from '../../src/lab/host.ts'
 import { find, type Lab, list } from '../../src/lab/lab.ts'
 import { checkOut } from '../support/earlier-release.ts'
 import { frontDoors } from './support/default-k3s/front-door.ts'
@@ -20,7 +19,6 @@ let lab: Lab
 let operator: Operator
 
 beforeAll(async () => {
-  await installMissing([['ethtool', '/usr/sbin/ethtool|/sbin/ethtool']], 'it reads offloads', console.log)
   const isThere = REAL_LAB !== undefined && list().some((one) => one.name === name && one.complete)
   lab = isThere
     ? find(name)

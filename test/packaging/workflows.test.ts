@@ -5,6 +5,7 @@ import { parse } from 'yaml'
 import { backendNames } from '../../src/cluster/flannel/network.ts'
 import config from '../../vitest.config.ts'
 import { anywhere, withNodes } from '../setup/parts.ts'
+import { choose, slowTests } from '../slow/catalog.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 const read = (file: string) => readFileSync(`${root}${file}`, 'utf8')
@@ -22,13 +23,11 @@ test('each test file is run by .ci/run or by a workflow', () => {
   const { scripts } = JSON.parse(read('package.json'))
   expect(read('.ci/run')).toMatch(/^npm cit\nnpm run test:nodes -- --yes$/m)
   expect(scripts).toMatchObject({ test: 'node test/anywhere.ts', 'test:nodes': 'node test/with-nodes.ts' })
-  const weekly: string[] = jobsOf('drills.yml').drill.strategy.matrix.tests
-  const shards = weekly.flatMap((args) => /--shard (\S+)/.exec(args)?.[1] ?? [])
-  expect(shards).toEqual(shards.map((_, index) => `${index + 1}/${shards.length}`))
+  const weekly: string = jobsOf('drills.yml').standin.steps.at(-1).run
 
-  // A word after the project's name would choose among its files. The next test has those of real.yml.
-  const commands = [...[...anywhere, ...withNodes].flat().map(({ argv }) => argv.join(' ')), ...weekly].join('\n')
-  const whole = ['real', ...[...commands.matchAll(/--project (\w+)(?= --|;|$)/gm)].map(([, name]) => name)]
+  // A word after the project's name would choose among its files. The next test has the slow ones.
+  const commands = [...[...anywhere, ...withNodes].flat().map(({ argv }) => argv.join(' ')), weekly].join('\n')
+  const whole = ['drill', 'real', ...[...commands.matchAll(/--project (\w+)(?= --|;|$)/gm)].map(([, name]) => name)]
   const run = config.test.projects
     .filter(({ test }) => whole.includes(test.name))
     .flatMap(({ test: { include, exclude = [] } }) => globSync(include, { cwd: root, exclude }))
@@ -37,17 +36,24 @@ test('each test file is run by .ci/run or by a workflow', () => {
   expect(run.sort()).toEqual(all.sort())
 })
 
-test('real.yml runs each real test in a job of its own, and sets each variable without which one is skipped or fails', () => {
-  const tests = globSync('test/**/*.real.test.ts', { cwd: root })
-  const { strategy, steps } = jobsOf('real.yml')['own-cluster']
-  expect(strategy.matrix.file.map((name) => `test/lab/${name}.real.test.ts`).sort()).toEqual(tests.sort())
-  const withDefault = ['REAL_LAB', 'REAL_SERVERS', 'REAL_KERNEL', 'REAL_TRIAL']
-  const needed = tests.flatMap((file) => read(file).match(/REAL_[A-Z_]+/g) ?? [])
-  expect(needed.filter((name) => !withDefault.includes(name) && !steps.at(-1).run.includes(`${name}=`))).toEqual([])
+test('each slow test has a weekly job', () => {
+  const { gate, 'own-cluster': real } = jobsOf('real.yml')
+  const names = [
+    ...[jobsOf('drills.yml').drill, real].flatMap(({ strategy }) => strategy.matrix.test),
+    ...gate.strategy.matrix.include.map(({ test }) => test),
+  ]
+  expect([...new Set(names)].sort()).toEqual(slowTests.map(({ name }) => name).sort())
 })
 
-test('real.yml runs the gate on each backend', () => {
-  const options: string[] = jobsOf('real.yml').gate.strategy.matrix.options
+test('that job sets each variable without which a real test is skipped or fails', () => {
+  const { run } = jobsOf('slow-test.yml').run.steps.find(({ id }) => id === 'test')
+  const withDefault = ['REAL_LAB', 'REAL_SERVERS', 'REAL_KERNEL', 'REAL_TRIAL', 'REAL_WIREGUARD']
+  const needed = choose(['real']).flatMap(({ file }) => read(file).match(/REAL_[A-Z0-9_]+/g) ?? [])
+  expect(needed.filter((name) => !withDefault.includes(name) && !run.includes(`${name}=`))).toEqual([])
+})
+
+test('the gate runs on each backend', () => {
+  const options = choose(['gate']).map((gate) => gate.options.join(' '))
   const backends = options.map((one) => /--flannel-backend (\S+)/.exec(one)?.[1] ?? 'vxlan')
   expect(new Set(backends)).toEqual(new Set(backendNames))
 })
@@ -57,6 +63,6 @@ test('nothing is published before both test commands and the gate have passed', 
   expect(tests.uses).toBe('./.github/workflows/test.yml')
   const lastSteps = Object.values(jobsOf('test.yml')).map(({ steps }) => steps.at(-1).run)
   expect(lastSteps).toEqual(['npm cit', expect.stringMatching(/ npm run test:nodes -- --yes$/)])
-  expect(gate.uses).toBe('./.github/workflows/gate.yml')
+  expect(gate).toEqual({ uses: './.github/workflows/slow-test.yml', with: { test: 'gate/vxlan' } })
   expect([packed.needs, publish.needs, others]).toEqual([['version', 'test', 'gate'], 'package', {}])
 })

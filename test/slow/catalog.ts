@@ -2,6 +2,8 @@
 import { globSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { InputError } from '../../src/base/errors.ts'
+import type { Packages } from '../../src/lab/host.ts'
+import { vmPackages } from '../../src/lab/vm/prepare.ts'
 
 export const root = join(import.meta.dirname, '../..')
 
@@ -39,3 +41,18 @@ export function choose(words: readonly string[]): SlowTest[] {
   })
   return [...new Set(words.length === 0 ? slowTests : chosen)]
 }
+
+const ownPackages: Record<string, Packages> = {
+  'drill/vm': vmPackages,
+  'real/vm': vmPackages,
+  'real/hosts': vmPackages,
+  'real/hosts-wireguard': vmPackages,
+  'real/moved-pods': [['ethtool', '/usr/sbin/ethtool|/sbin/ethtool']],
+}
+/** K3s publishes its images in this format. */
+const zstd = ['zstd', '/usr/bin/zstd|/bin/zstd'] as const
+
+/** What these tests need beyond the packages of every test with nodes. */
+export const packagesOf = (tests: readonly SlowTest[]): Packages => [
+  ...new Set(tests.flatMap(({ name, kind }) => [...(ownPackages[name] ?? []), ...(kind === 'drill' ? [] : [zstd])])),
+]

@@ -3,7 +3,7 @@ import { root } from './catalog.ts'
 
 /** The slow tests run as root, often in a clone that belongs to another user. */
 const git = async (...words: string[]): Promise<string> =>
-  (await mustRun(['git', '-c', 'safe.directory=*', ...words], { cwd: root })).trim()
+  (await mustRun(['git', '--no-optional-locks', '-c', 'safe.directory=*', ...words], { cwd: root })).trim()
 
 /** The commit under test, with `-dirty` if files differ from it. The results of earlier runs are no difference. */
 export async function commitNow(): Promise<string> {

@@ -1,8 +1,9 @@
 /** `npm run test:slow`: runs drills, real tests and the gate, and records each result. See CONTRIBUTING.md#slow-tests. */
 import { Command, Option } from 'commander'
-import { InputError, MigrateError } from '../../src/base/errors.ts'
+import { InputError } from '../../src/base/errors.ts'
 import { toolVersion } from '../../src/base/version.ts'
-import { choose, type SlowTest } from './catalog.ts'
+import { exitWithReason, prepareMachine } from '../setup/prepare.ts'
+import { choose, packagesOf, type SlowTest } from './catalog.ts'
 import { commitNow, commitsSince } from './commits.ts'
 import { type Outcome, readRecord, recordFile, type Wanted, whyDue, writeEntry } from './record.ts'
 import { runTest } from './run.ts'
@@ -68,6 +69,7 @@ async function main(words: string[], { since, cannotRun, ...options }: Options):
     throw new InputError('no test ran: real tests and the gate need REAL_K3S', {
       next: 'Set it as CONTRIBUTING.md#a-real-k3s says, or run only the drills: npm run test:slow -- drill',
     })
+  await prepareMachine({ yes: options.yes === true, packages: packagesOf(tests) })
   const first = since ?? (await commitNow()).replace('-dirty', '')
   const havePassed = await recordEach(tests, runTest)
   console.log()
@@ -86,10 +88,4 @@ const command = new Command('npm run test:slow --')
   .option('--yes', 'install and change what the tests need without asking')
   .parse()
 
-try {
-  process.exitCode = (await main(command.args, command.opts<Options>())) ? 0 : 1
-} catch (error) {
-  if (!(error instanceof MigrateError)) throw error
-  console.error([error.message, error.context.next].filter(Boolean).join('\n'))
-  process.exitCode = error.exitCode
-}
+process.exitCode = (await main(command.args, command.opts<Options>()).catch(exitWithReason)) ? 0 : 1

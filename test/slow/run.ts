@@ -26,7 +26,7 @@ async function runFile({ kind, file, env }: Extract<SlowTest, { file: string }>)
   const report = join(folder.path, 'report.json')
   const reporters = ['--reporter=verbose', '--reporter=json', `--outputFile.json=${report}`]
   // A drill stays on the imitation when the same command runs real tests too.
-  const imitation = { REAL_K3S: undefined, REAL_IMAGES: undefined, REAL_CHART: undefined }
+  const imitation = { REAL_K3S: undefined }
   const argv = ['vitest', 'run', '--root', root, '--project', kind, ...reporters, file] as const
   const code = await runInTerminal(argv, kind === 'drill' ? imitation : env)
   const files = existsSync(report) ? reportSchema.parse(JSON.parse(readFileSync(report, 'utf8'))).testResults : []

@@ -4,7 +4,7 @@ import { isKit } from '../kit.ts'
 import { isDebianKernel, kernelsOfNodes, type VmChoice } from './choice.ts'
 import { ensureKernel, type Kernel, readKernel } from './kernel.ts'
 
-const packages = [
+export const vmPackages = [
   ['qemu-system-x86', '/usr/bin/qemu-system-x86_64'],
   ['e2fsprogs', '/usr/sbin/mke2fs|/sbin/mke2fs'],
   ['cpio', '/usr/bin/cpio|/bin/cpio'],
@@ -35,7 +35,7 @@ export function checkVms(choice: VmChoice | undefined, nodes: readonly { name: s
 
 /** Installs QEMU if there are virtual machines, and gets the kernel of each. */
 export async function prepareVms(vms: VmChoice, say: (line: string) => void): Promise<Map<string, Kernel>> {
-  if (vms.size > 0) await installMissing(packages, 'they build and run virtual machines', say)
+  if (vms.size > 0) await installMissing(vmPackages, 'they build and run virtual machines', say)
   const kernels = new Map<string, Kernel>()
   for (const [node, named] of vms) kernels.set(node, await ensureKernel(named, say))
   return kernels

@@ -1,11 +1,12 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import semver from 'semver'
 import { parseDocument } from 'yaml'
-import { chosenK3s } from '../../../src/cli/lab-k3s.ts'
+import { download, localK3s } from '../../../src/cli/lab-k3s.ts'
 import { components } from '../../../src/lab/components.ts'
 import { isKit } from '../../../src/lab/kit.ts'
 import { down, type Lab, type LabOptions, list, up } from '../../../src/lab/lab.ts'
 import type { RealK3s } from '../../../src/lab/real-k3s.ts'
+import { defaultCilium } from '../../../src/lab/state.ts'
 import { quietCronJob, servicesServed } from './workload.ts'
 
 /** The lab of that name, if there is one: also of a test that was killed. */
@@ -13,22 +14,18 @@ export async function takeDown(name: string): Promise<void> {
   if (list().some((one) => one.name === name)) await down(name)
 }
 
-function namedK3s() {
-  const { REAL_K3S, REAL_IMAGES, REAL_CHART, REAL_INVENTORY } = process.env
-  return chosenK3s({ k3s: REAL_K3S, images: REAL_IMAGES, chart: REAL_CHART, inventory: REAL_INVENTORY })
-}
-
+/** The K3s and Cilium that the variables name, as the gate's options do. */
 export async function realK3s(): Promise<RealK3s> {
-  const k3s = await namedK3s()
-  if (isKit(k3s)) throw new Error('REAL_K3S is not set')
-  return typeof k3s === 'function' ? await k3s() : k3s
+  const { REAL_K3S, REAL_IMAGES, REAL_CHART, REAL_CILIUM = defaultCilium.version } = process.env
+  const given = await localK3s({ k3s: REAL_K3S, images: REAL_IMAGES, chart: REAL_CHART })
+  if (!REAL_K3S || (given !== undefined && isKit(given))) throw new Error('REAL_K3S must name a real K3s')
+  return given ?? (await download(REAL_K3S, { ...defaultCilium, version: REAL_CILIUM }))
 }
 
-/** With the imitation of K3s, or with the real one that `npm run test:real` names. In its inventory, a move restarts pods. */
+/** With the imitation of K3s, or with the real one that REAL_K3S names. In its inventory, a move restarts pods. */
 export async function freshLab(options: LabOptions & { name: string }): Promise<Lab> {
   await takeDown(options.name)
-  const k3s = await namedK3s()
-  const lab = await up(isKit(k3s) ? options : { ...options, k3s })
+  const lab = await up(process.env.REAL_K3S ? { ...options, k3s: await realK3s() } : options)
   if (options.twin === undefined) avoidIpBlockFault(lab)
   letPodsRestart(lab)
   return lab

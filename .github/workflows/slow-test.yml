@@ -1,0 +1,72 @@
+# One slow test, for drills.yml, real.yml and release.yml. What it records is kept as a patch, also if it failed.
+name: slow test
+on:
+  workflow_call:
+    inputs:
+      test:
+        type: string
+        required: true
+      k3s:
+        type: string
+        default: v1.34
+      cilium:
+        type: string
+        default: 1.19.4
+
+permissions:
+  contents: read
+
+jobs:
+  run:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    env:
+      TEST: ${{ inputs.test }}
+      K3S: ${{ inputs.k3s }}
+      CILIUM: ${{ inputs.cilium }}
+      METALLB: v0.15.3
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          # Earlier releases come from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      - run: npm ci
+      # A node that is a container can't load them.
+      - run: sudo modprobe -a br_netfilter overlay vxlan wireguard ip_set xt_set xt_socket sch_ingress cls_bpf
+      - if: inputs.test == 'real/default-k3s'
+        run: curl --fail --silent --show-error --location --output install-k3s.sh https://get.k3s.io
+      - if: inputs.test == 'real/metallb'
+        run: |
+          curl --fail --silent --show-error --location --output metallb.yaml \
+            "https://raw.githubusercontent.com/metallb/metallb/$METALLB/config/manifests/metallb-native.yaml"
+          for part in controller speaker; do
+            docker pull --quiet "quay.io/metallb/$part:$METALLB"
+            docker save --output "metallb-$part.tar" "quay.io/metallb/$part:$METALLB"
+          done
+      # Ubuntu 24.04's OpenSSH is too old to penalise a client.
+      - if: inputs.test == 'real/wary-servers'
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes mariadb-server mariadb-client
+          "$CONDA/bin/conda" create --yes --prefix /opt/openssh --override-channels --channel conda-forge 'openssh>=10'
+      - id: test
+        run: |
+          sudo env "PATH=$PATH" CI=true ALL_RELEASES=1 "REAL_K3S=$K3S" "REAL_CILIUM=$CILIUM" \
+            "REAL_INSTALL_SH=$PWD/install-k3s.sh" REAL_SSHD=/opt/openssh/bin/sshd \
+            "REAL_METALLB=$PWD/metallb.yaml" "REAL_METALLB_IMAGES=$PWD/metallb-controller.tar:$PWD/metallb-speaker.tar" \
+            npm run test:slow -- --yes "$TEST"
+      - if: always()
+        id: record
+        run: |
+          git add test/slow/record.json bench/gate/results
+          git diff --cached > record.patch
+          echo "name=${TEST/\//-} $K3S $CILIUM" >> "$GITHUB_OUTPUT"
+      - if: always()
+        uses: actions/upload-artifact@v6
+        with:
+          name: ${{ steps.record.outputs.name }}
+          path: record.patch

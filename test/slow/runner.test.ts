@@ -1,0 +1,56 @@
+import { mkdtempDisposableSync, readdirSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { choose, slowTests } from './catalog.ts'
+import { readRecord, recordFile, whyDue, writeEntry } from './record.ts'
+import { outcomeOf } from './run.ts'
+
+const pass = { result: 'passed', commit: '0123abcd', release: '0.10.0', startedAt: '2026-01-01T00:00:00Z', tookMs: 1 }
+const namesOf = (tests) => tests.map(({ name }) => name)
+
+test('the record holds only tests that exist', () => {
+  expect(namesOf(slowTests)).toEqual(expect.arrayContaining(Object.keys(readRecord(recordFile))))
+})
+
+test('a name chooses one test, a kind all of its tests, and a mistake none', () => {
+  expect(namesOf(choose(['drill/guard']))).toEqual(['drill/guard'])
+  expect(choose(['gate/vxlan', 'gate'])).toEqual(slowTests.filter(({ kind }) => kind === 'gate'))
+  expect(choose([])).toEqual(slowTests)
+  expect(() => choose(['drill/guard', 'guard'])).toThrow('there is no slow test guard')
+})
+
+test.each([
+  [undefined, pass, undefined],
+  [undefined, pass, ['0123abcdef']],
+  ['passed, but not since the given commit', pass, ['fedcba3210']],
+  ['never run', undefined, undefined],
+  ['failed: a case', { ...pass, result: 'failed', reason: 'a case' }, undefined],
+  ['not run: no KVM', { ...pass, result: 'not run', reason: 'no KVM' }, undefined],
+  ['passed with changes that were not committed', { ...pass, commit: '0123abcd-dirty' }, undefined],
+  ['passed in 0.9.0, which is older than 0.10.0', { ...pass, release: '0.9.0' }, undefined],
+])('why a test is due: %s', (why, entry, commits) => {
+  expect(whyDue(entry, { release: '0.10.0', commits })).toBe(why)
+})
+
+test.each([
+  [0, ['passed'], { result: 'passed' }],
+  [0, ['passed', 'skipped'], { result: 'passed', skipped: ['case 1'] }],
+  [0, ['skipped'], { result: 'not run', reason: 'every case was skipped' }],
+  [0, [], { result: 'not run', reason: 'every case was skipped' }],
+  [1, ['passed', 'failed'], { result: 'failed', reason: 'case 1' }],
+  [1, ['passed'], { result: 'failed', reason: 'vitest exited with 1 before or after the cases' }],
+])('exit code %i with the cases %j', (code, statuses, outcome) => {
+  const cases = statuses.map((status, index) => ({ status, fullName: `case ${index}` }))
+  expect(outcomeOf(code, cases)).toEqual(outcome)
+})
+
+test("a result replaces that test's last one, and no other", () => {
+  using folder = mkdtempDisposableSync(join(tmpdir(), 'record-'))
+  const file = join(folder.path, 'record.json')
+  const failure = { ...pass, result: 'failed', reason: 'a case' }
+  writeFileSync(file, JSON.stringify({ a: failure, b: failure }))
+  writeEntry(file, 'a', pass)
+  expect(readRecord(file)).toEqual({ a: pass, b: failure })
+  expect(readdirSync(folder.path)).toEqual(['record.json'])
+})
