@@ -18,7 +18,7 @@ let scratch: string
 beforeAll(async () => {
   scratch = mkdtempSync(join(tmpdir(), 'evidence-'))
   await takeDown(name)
-  lab = await up({ name })
+  lab = await up({ name, servers: 1, agents: 3 })
   // kube-router may refuse a new pod until its next sync. Another test covers that.
   await quietCronJob(lab)
 })

@@ -10,7 +10,7 @@ const name = 'home'
 let lab: Lab
 
 beforeAll(async () => {
-  lab = await freshLab({ name, scenario: 'home' })
+  lab = await freshLab({ name, scenario: 'home', servers: 1, agents: 2 })
   await symptomOf(lab)
 })
 afterAll(() => takeDown(name))

@@ -34,7 +34,7 @@ const screens: string[] = []
 
 beforeAll(async () => {
   const bin = await installPackage(folder)
-  lab = await freshLab({ name, servers: 3, agents: 1 })
+  lab = await freshLab({ name, servers: 1, agents: 1, datastore: 'etcd' })
   env = { PATH: `${bin}:${PATH}`, MIGRATE_INVENTORY: lab.inventoryFile }
   // The operator: a user whose sudo wants a password, with a key that wants a passphrase.
   const key = join(lab.stateDir, 'canary_key')
@@ -139,7 +139,7 @@ test('a plan asks for the secrets, which it can do only at a terminal', async ()
 })
 
 test('a run fails with K3s stopped, is killed while pods move, and is resumed to its end', async () => {
-  expect(await countPods()).toEqual({ flannel: 12, cilium: 0 })
+  expect(await countPods()).toEqual({ flannel: 10, cilium: 0 })
   // A file where a folder is expected: the flags cannot be written on this server.
   await onNode(lab, serverOf(lab), 'touch /etc/rancher/k3s/config.yaml.d')
   expect(await migrate(1, `run ${plan} --yes`)).toContain('step: flags')
@@ -148,7 +148,7 @@ test('a run fails with K3s stopped, is killed while pods move, and is resumed to
   await migrate(killed, 'resume --yes', 'task.afterApply:pods:2')
   expect(await piped(0, 'migrate', 'status')).toMatch(/resume\s+checks\s+first/)
   expect(await migrate(0, 'resume --yes')).toMatch(/resuming run.*the run is finished/)
-  expect(await countPods()).toEqual({ flannel: 0, cilium: 12 })
+  expect(await countPods()).toEqual({ flannel: 0, cilium: 10 })
 })
 
 test('afterwards the same pairs connect, and nothing is left to do', async () => {

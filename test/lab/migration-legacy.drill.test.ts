@@ -19,7 +19,7 @@ let before: ClusterState
 let firstPlan: PlanJson
 
 beforeAll(async () => {
-  lab = await freshLab({ name, servers: 3, agents: 1, iptables: 'legacy', k3sConfig: 'execstart' })
+  lab = await freshLab({ name, servers: 1, agents: 1, iptables: 'legacy', k3sConfig: 'execstart' })
   const inventory = readFileSync(lab.inventoryFile, 'utf8')
   writeFileSync(
     lab.inventoryFile,

@@ -55,7 +55,7 @@ export async function symptomOf(lab: Lab): Promise<void> {
       return await waitFor('the first refusal', 120_000, () => fails(lab, address, 'refused'))
     }
     case 'process-specific': {
-      const address = (await addresses(lab, 'devices', 'app=ccu3')).get('s2') ?? ''
+      const address = await firstOf(lab, 'devices', 'app=ccu3')
       return await waitFor('the first block of failures', 60_000, () => fails(lab, address, 'unreachable'))
     }
     case 'rule-conflict':
