@@ -166,6 +166,8 @@ export function removeKind(state: ClusterState, name: string): void {
   for (const [at, { kind }] of Object.entries(state.objects)) if (kind === ciliumKinds[plural]) delete state.objects[at]
 }
 
+const markedRule = '-m mark --mark 0x200/0xf00 -m comment --comment "cilium: rule" -j ACCEPT'
+
 const feeders = [
   ['filter', 'INPUT', 'CILIUM_INPUT'],
   ['filter', 'FORWARD', 'CILIUM_FORWARD'],
@@ -211,7 +213,7 @@ export function startAgent(state: ClusterState, node: NodeState, settings: Agent
   putFile(node, '/etc/sysctl.d/99-zzz-override_cilium.conf', 'net.ipv4.conf.lxc*.rp_filter = 0\n')
   putFile(node, '/run/cilium/cilium.pid', '1\n')
   for (const [table, builtin, chain] of feeders) {
-    freshChain(tableOf(node, table), chain).rules.push('-m comment --comment "cilium: rule" -j ACCEPT')
+    freshChain(tableOf(node, table), chain).rules.push(markedRule)
     ensureRule(tableOf(node, table), builtin, `-m comment --comment "cilium-feeder: ${chain}" -j ${chain}`, 'first')
   }
   if (!settings.customConf) {
