@@ -10,6 +10,7 @@ import { connect, type Person } from '../run/connections.ts'
 import { admit, carryOut, type Job, resumeJob, rollbackJob, runJob, storeOf } from '../run/jobs.ts'
 import { heldLock } from '../run/locks.ts'
 import { choose, planNow, readPlan } from '../run/planning.ts'
+import { openForRollback } from '../run/rollback-inventory.ts'
 import { verifyRun } from '../run/verify.ts'
 import { driftOf, outlineOf } from './compare.ts'
 import { isConnectionError } from './errors.ts'
@@ -118,7 +119,10 @@ export function openCluster(inventoryFile: string, settings: ClusterOptions = {}
       return await drive(await runJob(inventory, planned, options.until), person, options)
     },
     resume: async (options = {}) => await drive(await resumeJob(open(), person, options), person, options),
-    rollback: async (options = {}) => await drive(await rollbackJob(open(), person, options), person, options),
+    async rollback(options = {}) {
+      const inventory = await openForRollback(file, folder.stateDir, person)
+      return await drive(await rollbackJob(inventory, person, options), person, options)
+    },
     async status() {
       const inventory = open(false)
       const store = await storeOf(inventory)

@@ -4,7 +4,8 @@ import type { RollbackStep } from '../engine/rollback.ts'
 import { confirmsRollback } from '../report/prompts.ts'
 import { rollbackText } from '../report/rollback-text.ts'
 import { rollbackJob } from '../run/jobs.ts'
-import { commonOptions, inventoryOfRuns, requireAnswers } from './call.ts'
+import { openForRollback } from '../run/rollback-inventory.ts'
+import { commonOptions, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
 import type { DriveFlags } from './options.ts'
 import { confirmTakeOver } from './taking-over.ts'
@@ -17,7 +18,8 @@ interface RollbackFlags extends DriveFlags {
 export async function rollBack(given: RollbackFlags, self: Command): Promise<void> {
   const options = commonOptions(self)
   requireAnswers(given, options, 'rollback')
-  const job = await rollbackJob(inventoryOfRuns(options, true), personAt(options.terminal), given)
+  const person = personAt(options.terminal)
+  const job = await rollbackJob(await openForRollback(options.inventoryFile, options.stateDir, person), person, given)
   const flags = await confirmTakeOver(job, options, given)
   const { run, plan, state, steps } = job
   const preview = { runId: run.runId, plan, state, steps, to: flags.to ?? null }

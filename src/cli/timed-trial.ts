@@ -14,6 +14,7 @@ import { restsInTrial } from '../report/status-text.ts'
 import { connect, systemClock } from '../run/connections.ts'
 import { readFlows } from '../run/flows.ts'
 import { type Job, resumeJob, rollbackJob, storeOf } from '../run/jobs.ts'
+import { openForRollback } from '../run/rollback-inventory.ts'
 import { type CommonOptions, inventoryOfRuns } from './call.ts'
 import { drive } from './driving.ts'
 import type { DriveFlags } from './options.ts'
@@ -126,14 +127,14 @@ export async function driveThroughTrial(
   const state = await stateOf(job)
   if (state === undefined || !restsInTrial(state)) throw stopped
   const broken = await stay(job, forMs, options)
-  // flows.accept may have changed meanwhile.
-  const inventory = inventoryOfRuns(options, true)
   if (broken === null) {
     if (until === trial) throw stopped
-    await drive(await resumeJob(inventory, person, { until }), options, rest)
+    // flows.accept may have changed meanwhile.
+    await drive(await resumeJob(inventoryOfRuns(options, true), person, { until }), options, rest)
     return
   }
   printNote(broken.what)
+  const inventory = await openForRollback(options.inventoryFile, options.stateDir, person)
   await drive(await rollbackJob(inventory, person, { to: 'proved' }), options, { ...rest, yes: true })
   throw new MigrateError(
     `switched back to flannel, because ${broken.because}:\n${linesOf(broken.findings).join('\n')}`,

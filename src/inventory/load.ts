@@ -16,7 +16,7 @@ import type { ChartSource, Inventory, InventoryFile, InventoryNode } from './sch
 import { parseValuesFile } from './values-file/parse.ts'
 import type { Wanted } from './values-file/wanted.ts'
 
-interface LoadOptions {
+export interface LoadOptions {
   /**
    * Whether SSH keys and known_hosts must exist. False when no node is contacted, as when planning from a facts file.
    */
@@ -46,7 +46,7 @@ export interface OpenedInventory extends Omit<Inventory, 'digests' | 'cilium'> {
  * @throws InputError with file, line, column and key of every mistake
  */
 export function loadInventory(file: string, options: LoadOptions): Inventory {
-  const opened = open(file, options, (inventory, absolute) => [
+  const opened = open(readBytes(file), file, options, (inventory, absolute) => [
     ...unreadableValuesFile(inventory, absolute),
     ...(options.checkFiles ? unreadableChart(inventory, absolute) : []),
   ])
@@ -55,9 +55,22 @@ export function loadInventory(file: string, options: LoadOptions): Inventory {
 }
 
 /** For commands about runs that have begun. @throws as loadInventory */
-export const openInventory = (file: string, options: LoadOptions): OpenedInventory => open(file, options, () => [])
+export const openInventory = (file: string, options: LoadOptions): OpenedInventory =>
+  open(readBytes(file), file, options, () => [])
+
+/** The same for a text that stands in for the file. */
+export const openText = (text: string, file: string, options: LoadOptions): OpenedInventory =>
+  open(Buffer.from(text), file, options, () => [])
+
+/** Unchecked. @throws InputError when it can't be read, or others can change it */
+export const inventoryText = (file: string): string => textOf(readBytes(file), file)
+
+/** @param written the key of the inventory in `file` */
+export const stateDirOf = (file: string, written: string | undefined, { stateDir }: LoadOptions): string =>
+  stateDir === undefined ? resolvePath(dirname(resolve(file)), written ?? '.migrate') : resolve(stateDir)
 
 function open(
+  bytes: Uint8Array,
   file: string,
   options: LoadOptions,
   more: (inventory: InventoryFile, absolute: (name: string) => string) => Problem[],
@@ -69,7 +82,6 @@ function open(
     ...(options.checkFiles ? unreadableSshFiles(inventory, absolute) : []),
     ...more(inventory, absolute),
   ]
-  const bytes = readBytes(path, file)
   const parsed = parseInventory(bytes, file, missing)
   const { valuesFile, chart: source, ...cilium } = parsed.cilium
   const lifeboat = lifeboatOf(parsed)
@@ -85,7 +97,7 @@ function open(
     ...(parsed.flows === undefined ? {} : { flows: parsed.flows }),
     ...(parsed.approvals === undefined ? {} : { approvals: parsed.approvals }),
     ...(runbook === undefined ? {} : { runbook: isRunbookFile(runbook) ? absolute(runbook) : runbook }),
-    stateDir: options.stateDir === undefined ? absolute(parsed.stateDir ?? '.migrate') : resolve(options.stateDir),
+    stateDir: stateDirOf(file, parsed.stateDir, options),
   }
   return {
     ...common,
@@ -131,7 +143,8 @@ function canaryOf({ canary, nodes }: InventoryFile, lifeboat: string): string {
   return canary ?? first?.name ?? lifeboat
 }
 
-function readBytes(path: string, file: string): Uint8Array {
+function readBytes(file: string): Uint8Array {
+  const path = resolve(file)
   const hint = {
     next: 'Name your inventory with -i FILE. To write one: migrate init ADDRESS, with the address of a server. To practise without a cluster: migrate lab up',
   }

@@ -9,7 +9,12 @@ import { parseMove } from './move.ts'
 import { describe, fromIssues, type KeySchema, type Problem } from './problems.ts'
 import { type InventoryFile, inventorySchema } from './schema.ts'
 
-const jsonSchema = z.toJSONSchema(inventorySchema, { io: 'input' })
+export const inventoryKeys = z.toJSONSchema(inventorySchema, { io: 'input' }) as KeySchema
+
+export function isInventory(value: unknown): boolean {
+  const { data } = inventorySchema.safeParse(value)
+  return data !== undefined && contradictions(data).length === 0
+}
 
 /** Finds problems that are not in the text, such as missing files. */
 export type ExtraRule = (inventory: InventoryFile) => Problem[]
@@ -43,7 +48,7 @@ const bySchema = memoized((text, file): InventoryFile => {
   const checked = (candidate: unknown): InventoryFile => {
     const { data, error } = inventorySchema.safeParse(candidate)
     if (error === undefined) return data
-    throw mistakes(describe(file, lines, document, fromIssues(error.issues, candidate, jsonSchema as KeySchema)), next)
+    throw mistakes(describe(file, lines, document, fromIssues(error.issues, candidate, inventoryKeys)), next)
   }
   const plain = checked(value)
   const { values = {} } = Object(helmValue()).cilium

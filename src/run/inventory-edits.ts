@@ -39,6 +39,9 @@ export async function keepApproved(run: RunFiles, inventory: Inventory): Promise
   if (!existsSync(fileOf(run))) await writeDurably(fileOf(run), `${JSON.stringify(approvedOf(inventory), null, 2)}\n`)
 }
 
+export const keptApproved = (run: RunFiles): Json | undefined =>
+  unlessThrown(() => JSON.parse(readSaved(fileOf(run), refuseOthers).toString()))
+
 const plannedSchema = z.object({
   nodes: z.record(z.string(), z.object({ address: z.string(), unit: z.object({ role: z.enum(['server', 'agent']) }) })),
 })
@@ -49,6 +52,12 @@ export const plannedNodes = ({ facts }: PlanFile) =>
     role: unit.role,
     address,
   }))
+
+/** The nodes of the plan that the inventory lacks, or has at another address. As keys: `nodes.a2` */
+export const missingNodes = ({ nodes }: Inventory, file: PlanFile): string[] =>
+  plannedNodes(file)
+    .filter(({ name, address }) => !nodes.some((node) => node.name === name && node.address === address))
+    .map(({ name }) => `nodes.${name}`)
 
 /** The defaults of these follow from the nodes. */
 export const isOfNodes = (key: string): boolean => /^(nodes\b|lifeboat$|canary$)/.test(key)
@@ -63,7 +72,7 @@ export function changedKeys(
   run: RunFiles,
   file: PlanFile,
 ): string[] | null {
-  const kept = unlessThrown(() => JSON.parse(readSaved(fileOf(run), refuseOthers).toString()) as Json)
+  const kept = keptApproved(run)
   const nodes = plannedNodes(file)
   const isElseSame = opened.with({ ...inventory.cilium, nodes }).digests.includes(file.plan.inventoryDigest)
   const asPlanned = { ...inventory, nodes: nodes.map((node) => ({ ...node, ssh: {} })) }
@@ -72,14 +81,13 @@ export function changedKeys(
   return differences(before, approvedOf(inventory)).map(({ path }) => path.replace(/^\$\./, ''))
 }
 
-/**
- * An edited inventory as the plan has it. Waves follow the order of the nodes.
- * @param hasJoined it has more nodes, which are left out
- */
-export function withPlannedNodes(inventory: Inventory, file: PlanFile, hasJoined: boolean): Inventory {
-  const planned = plannedNodes(file).map(({ name }) => name)
+/** An edited inventory with the nodes as the plan has them. Waves follow their order. */
+export function withPlannedNodes(inventory: Inventory, file: PlanFile): Inventory {
+  const roleOf = new Map(plannedNodes(file).map(({ name, role }) => [name, role]))
+  const planned = [...roleOf.keys(), ...Object.keys(Object(file.facts).silent ?? {})]
   const nodes = inventory.nodes
-    .filter(({ name }) => !hasJoined || planned.includes(name))
+    .filter(({ name }) => planned.includes(name))
+    .map((node) => ({ ...node, role: roleOf.get(node.name) ?? node.role }))
     .toSorted((a, b) => planned.indexOf(a.name) - planned.indexOf(b.name))
   const named = (wanted: string) => nodes.find(({ name }) => name === wanted)
   const lifeboat = named(inventory.lifeboat) ?? nodes.findLast(({ role }) => role === 'server')

@@ -161,6 +161,7 @@ export async function rollbackJob(
     toRollBack(await store.runs()) ?? none,
     'rollback',
     runbook,
+    to,
   )
   const kept = to === undefined ? null : stepNamed(job.plan.steps, to)
   const steps = rollbackSteps(job.plan, job.state, kept)

@@ -1,11 +1,11 @@
 /**
- * A run keeps its chart and its values file, so that it can go on and go back whatever becomes of them. They are among its backups,
+ * A run keeps its inventory, chart and values file, so that it can go on and go back whatever becomes of them. They are among its backups,
  * because values can be secrets.
  */
 import { existsSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
-import { InputError, MigrateError } from '../base/errors.ts'
+import { InputError, MigrateError, unlessThrown } from '../base/errors.ts'
 import { readSaved } from '../base/files/read.ts'
 import { fileBackups } from '../cluster/steps/backups.ts'
 import { sha256 } from '../engine/json.ts'
@@ -14,12 +14,13 @@ import { readOwnFile, refuseOthers } from '../engine/own-file.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
 import type { RunFiles } from '../engine/run-store.ts'
 import type { RunState } from '../engine/state.ts'
-import { type OpenedInventory, packedChart } from '../inventory/load.ts'
+import { inventoryText, type LoadOptions, type OpenedInventory, openText, packedChart } from '../inventory/load.ts'
 import type { ChartSource, Inventory } from '../inventory/schema.ts'
 import type { Wanted } from '../inventory/values-file/wanted.ts'
 import { keepApproved, plannedNodes } from './inventory-edits.ts'
 
 export const chartName = 'cilium-chart.tgz'
+const inventoryName = 'inventory.yaml'
 const valuesName = 'values-file.json'
 
 const stated = z.object({ text: z.string(), line: z.number() }).exactOptional()
@@ -38,6 +39,7 @@ export const chartCopyIn = (backupsDir: string): string => fileBackups(backupsDi
 export async function keepFiles(run: RunFiles, inventory: Inventory): Promise<void> {
   const { chart, wanted } = inventory.cilium
   await keepApproved(run, inventory)
+  await keepInventory(run, inventory)
   const backups = fileBackups(run.backupsDir)
   if (wanted !== undefined && !existsSync(copyOf(run, valuesName)))
     await backups.put(CLUSTER, valuesName, Buffer.from(`${JSON.stringify(wanted, null, 2)}\n`))
@@ -46,9 +48,26 @@ export async function keepFiles(run: RunFiles, inventory: Inventory): Promise<vo
   if (packed !== null && sha256(packed) === chart.sha256) await backups.put(CLUSTER, chartName, packed)
 }
 
+export const inventoryCopyOf = (run: RunFiles): string => copyOf(run, inventoryName)
+
+const keptText = (run: RunFiles): string => readSaved(inventoryCopyOf(run), refuseOthers).toString()
+
+/** The latest text that fits the plan: the way to the nodes may change during a run. */
+async function keepInventory(run: RunFiles, { file, cilium, digests }: Inventory): Promise<void> {
+  const text = unlessThrown(() => inventoryText(file))
+  if (text === undefined || text === unlessThrown(() => keptText(run))) return
+  const isSame = unlessThrown(() => openText(text, file, { checkFiles: false }).with(cilium).digests[0]) === digests[0]
+  if (isSame) await fileBackups(run.backupsDir).put(CLUSTER, inventoryName, Buffer.from(text))
+}
+
+/** The run's copy, as if it stood in `file`. undefined: it has none that can be used. */
+export const keptInventory = (run: RunFiles, file: string, options: LoadOptions): OpenedInventory | undefined =>
+  unlessThrown(() => openText(keptText(run), file, options))
+
 const releaseChange = z.object({
   after: z.object({
     version: z.string(),
+    values: z.string().optional(),
     chart: z.union([z.object({ repo: z.string() }), z.object({ sha256: z.string() })]),
   }),
 })
@@ -61,18 +80,18 @@ export const releaseOfPlan = ({ steps }: Plan) =>
     .find(Boolean)
 
 /** A run of 0.6.0 or earlier has no copy. Its plan still has the digest, and most steps need no more. */
-function chartOfRun({ named }: OpenedInventory, run: RunFiles, plan: Plan): ChartSource {
-  if ('repo' in named.chart) return named.chart
+export function chartOfRun(named: OpenedInventory['named']['chart'], run: RunFiles, plan: Plan): ChartSource {
+  if ('repo' in named) return named
   const planned = releaseOfPlan(plan)?.chart
   const digest = planned && 'sha256' in planned ? planned.sha256 : undefined
-  for (const path of [copyOf(run, chartName), named.chart.path]) {
+  for (const path of [copyOf(run, chartName), named.path]) {
     const found = packedChart(path)
     if (found.sha256 !== null && found.sha256 === (digest ?? found.sha256)) return found
   }
-  return { path: named.chart.path, sha256: digest ?? null }
+  return { path: named.path, sha256: digest ?? null }
 }
 
-function unlessUnreadable(read: () => Wanted | undefined): Wanted | undefined {
+export function unlessUnreadable(read: () => Wanted | undefined): Wanted | undefined {
   try {
     return read()
   } catch (error) {
@@ -82,14 +101,14 @@ function unlessUnreadable(read: () => Wanted | undefined): Wanted | undefined {
   }
 }
 
-const keptValues = (run: RunFiles): Wanted | undefined =>
+export const keptValues = (run: RunFiles): Wanted | undefined =>
   unlessUnreadable(() => wantedSchema.parse(JSON.parse(readSaved(copyOf(run, valuesName), refuseOthers).toString())))
 
 /** The inventory with the run's copies, or else with what is left of the files that it names. */
 export function inventoryOfRun(opened: OpenedInventory, run: RunFiles, plan: Plan): Inventory {
   const hasValuesFile = opened.named.valuesFile !== undefined
   const wanted = hasValuesFile ? (keptValues(run) ?? unlessUnreadable(opened.readValuesFile)) : undefined
-  return opened.with({ chart: chartOfRun(opened, run, plan), wanted })
+  return opened.with({ chart: chartOfRun(opened.named.chart, run, plan), wanted })
 }
 
 /**

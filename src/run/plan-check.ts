@@ -14,20 +14,19 @@ import type { RunbookFile } from './runbook-file.ts'
 
 export const inventoryDigest = (inventory: Inventory): string => inventory.digests[0]
 
-const asItWas = {
-  next: 'Use the inventory as it was then: -i FILE. A run that has begun needs it. If only an address is new, keep the old one, and name the new one as its HostName in ~/.ssh/config. For a new run, make a new plan: migrate plan',
-}
+const asItWas = { next: 'Use the inventory as it was then: -i FILE. Or make a new plan: migrate plan' }
 
 /** @param keys those that have changed, if that is known */
 export function otherInventory(
   plan: Plan,
   { file, cilium: { chart, wanted } }: Inventory,
   keys: readonly string[],
+  advice: { next: string } = asItWas,
 ): InputError {
   const files = [file, 'path' in chart && 'its chart file', wanted && `its values file ${wanted.file}`]
   const what = keys.length > 0 ? file : files.filter(Boolean).join(' or ')
   const where = keys.length > 0 ? `: ${firstFew(keys)}` : ''
-  return new InputError(`the inventory ${what} has changed since plan ${plan.id} was made${where}`, asItWas)
+  return new InputError(`the inventory ${what} has changed since plan ${plan.id} was made${where}`, advice)
 }
 
 /** @throws InputError when the plan was made for another cluster or inventory */

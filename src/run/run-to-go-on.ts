@@ -1,21 +1,24 @@
 /** The run that `resume` and `rollback` work on: this machine's own, or a take-over of the move that the cluster shows. */
+import { existsSync } from 'node:fs'
 import { FailedError, InputError } from '../base/errors.ts'
 import { lacksKeeper } from '../cluster/in-place/newcomers.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
+import { rollbackCommand, rollbackTowards } from '../engine/next-commands.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
 import { openRunStore, type RunFiles, type RunStore, type RunSummary } from '../engine/run-store.ts'
-import type { RunState } from '../engine/state.ts'
+import { isInForce, type RunState } from '../engine/state.ts'
 import { type OpenedInventory, packedChart } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { fileOfRun } from './chosen-runbook.ts'
 import type { Person } from './connections.ts'
-import { changedKeys, isOfNodes, plannedNodes, withPlannedNodes } from './inventory-edits.ts'
-import { inventoryToGoOn } from './kept-files.ts'
+import { changedKeys, isOfNodes, missingNodes, withPlannedNodes } from './inventory-edits.ts'
+import { inventoryCopyOf, inventoryToGoOn, unlessUnreadable } from './kept-files.ts'
 import { buildForTakeOver } from './needed-builds.ts'
 import { isInPlace, isUnderWay } from './open-run.ts'
 import { continuedPlan, otherInventory } from './plan-check.ts'
+import { withSettingsOfRun } from './rollback-inventory.ts'
 import type { RunbookFile } from './runbook-file.ts'
-import { inheritedRun, readTakeOver, type Succession, successionOf } from './take-over.ts'
+import { goesByRelease, inheritedRun, readTakeOver, type Succession, successionOf } from './take-over.ts'
 import type { TakeOver } from './take-over-plan.ts'
 
 export interface RunToGoOn {
@@ -36,6 +39,7 @@ export interface RunToGoOn {
 /**
  * @param found this machine's run. Or the error, if it has none and the cluster shows no move either
  * @param named a corrected runbook file
+ * @param to the checkpoint that a rollback keeps
  */
 export async function runToGoOn(
   opened: OpenedInventory,
@@ -43,53 +47,84 @@ export async function runToGoOn(
   found: RunSummary | InputError,
   direction: RunState['direction'],
   named: string | undefined,
+  to?: string,
 ): Promise<RunToGoOn> {
   const store = await openRunStore(opened.stateDir, opened.cluster.name)
-  if (found instanceof InputError) return await fromCluster(opened, person, store, found)
+  if (found instanceof InputError) {
+    const written = inventoryToTakeOver(opened, direction, to)
+    if (written === null) throw found
+    return await fromCluster(written, person, store, found)
+  }
   const { runId, state } = found
   const run = await store.openRun(runId)
   const file = await run.plan()
-  const written = await inventoryToGoOn(opened, run, file, { direction, state, note: person.note })
+  const stored = direction === 'rollback' ? withSettingsOfRun(opened, run, file) : null
+  const written = stored ?? (await inventoryToGoOn(opened, run, file, { direction, state, note: person.note }))
   const isUnedited = written.digests.includes(file.plan.inventoryDigest)
-  const keys = isUnedited ? [] : changedKeys(opened, written, run, file)
-  if (keys === null) throw otherInventory(file.plan, written, [])
-  const followsNodes = isInPlace(file.plan) && isUnderWay(state) && file.plan.source === undefined
-  const hasOtherNodes = followsNodes && keys.some((key) => key.startsWith('nodes'))
-  const refused = hasOtherNodes ? keys.filter((key) => !isOfNodes(key)) : keys
-  if (refused.length > 0) throw otherInventory(file.plan, written, refused)
-
-  const hasAllNodes = plannedNodes(file).every(({ name, address }) =>
-    written.nodes.some((node) => node.name === name && node.address === address),
-  )
+  const refusal = (keys: readonly string[]): InputError => {
+    const canGoBack = missingNodes(written, file).length === 0 && withSettingsOfRun(opened, run, file) !== null
+    return otherInventory(file.plan, written, keys, { next: afterEdit(run, state, keys, canGoBack) })
+  }
   // A node that has only joined needs nothing from a rollback, and the switch back is urgent.
-  const mustPlanAgain = hasOtherNodes && (direction === 'forward' || !hasAllNodes)
+  const keys = isUnedited ? [] : stored ? missingNodes(written, file) : changedKeys(opened, written, run, file)
+  if (keys === null) throw refusal([])
+  const followsNodes = isInPlace(file.plan) && isUnderWay(state) && file.plan.source === undefined
+  const mustPlanAgain = followsNodes && keys.some((key) => key.startsWith('nodes'))
+  const edits = mustPlanAgain ? keys.filter((key) => !isOfNodes(key)) : keys
+  // Nobody has approved the inventory of a take-over, which may even have had mistakes.
+  const refused = goesByRelease(run) ? edits.filter((key) => key.startsWith('nodes')) : edits
+  if (refused.length > 0) throw refusal(refused)
+  if (stored || edits.some((key) => key.startsWith('cilium')))
+    person.note(`${opened.file} has changed. Run ${runId} keeps the settings that it began with`)
+
   if (mustPlanAgain || (followsNodes && direction === 'forward' && waitsForNewNode(file.plan, state))) {
     const takeOver = await readTakeOver(written, person, store, found)
     if (takeOver !== null && (mustPlanAgain || takeOver.move.newNodes.length > 0))
       return await takingOver(takeOver, written, person, store, found)
-    if (mustPlanAgain) throw otherInventory(file.plan, written, keys)
+    if (mustPlanAgain) throw refusal(keys)
   }
-  const fitting = isUnedited ? written : withPlannedNodes(written, file, hasOtherNodes)
+  const fitting = isUnedited ? written : withPlannedNodes(written, file)
   const { inventory = fitting, ...succession } = successionOf(run, fitting) ?? {}
   const own = await fileOfRun(run, file.plan, named, person.note)
   const plan = continuedPlan(file, inventory, own)
   return { inventory, run, file, own, plan, state, ...succession, begin: (work) => work() }
 }
 
+function afterEdit(run: RunFiles, state: RunState, keys: readonly string[], canGoBack: boolean): string {
+  const copy = inventoryCopyOf(run)
+  const isInTrial = isInForce(state, 'switch') && !isInForce(state, 'commit')
+  const back = canGoBack && (isInTrial ? rollbackTowards('proved') : rollbackCommand(state))
+  return [
+    'Take the edit back until the run has ended, and type the command again',
+    existsSync(copy) && `The inventory as it was is ${copy}`,
+    (keys.length === 0 || keys.some(isOfNodes)) &&
+      'If only an address is new, keep the old one, and name the new one as its HostName in ~/.ssh/config',
+    keys.some((key) => key.startsWith('probes')) && 'To let a lost path go, name it under flows.accept',
+    back && `This works with the edit too: ${back}`,
+  ]
+    .filter(Boolean)
+    .join('. ')
+}
+
 /** A node that was replaced under its name changes nothing in the inventory, and neither does mending what blocked a new one. */
 const waitsForNewNode = ({ findings }: Plan, { stopped }: RunState): boolean =>
   findings.some(isBlocking) || stopped?.includes(lacksKeeper) === true
 
-async function fromCluster(
+/** For a machine without the run's folder. null: no move in place is to be looked for. */
+export function inventoryToTakeOver(
   opened: OpenedInventory,
-  person: Person,
-  store: RunStore,
-  none: InputError,
-): Promise<RunToGoOn> {
+  direction: RunState['direction'],
+  to: string | undefined,
+): Inventory | null {
   const { chart: named } = opened.named
   const chart = 'path' in named ? packedChart(named.path) : named
-  if (opened.with({ chart }).cilium.move.kind !== 'in-place') throw none
-  const written = opened.with({ chart, wanted: opened.readValuesFile() })
+  // Only a move in place has this checkpoint, whatever the inventory says by now.
+  if (to !== 'proved' && opened.with({ chart }).cilium.move.kind !== 'in-place') return null
+  const wanted = direction === 'rollback' ? unlessUnreadable(opened.readValuesFile) : opened.readValuesFile()
+  return opened.with({ chart, wanted })
+}
+
+async function fromCluster(written: Inventory, person: Person, store: RunStore, none: InputError): Promise<RunToGoOn> {
   const takeOver = await readTakeOver(written, person, store).catch((cause: unknown) => {
     if (!(cause instanceof FailedError)) throw cause
     const { next = 'Taking a move over needs every node and the API: docs/recovery.md#from-another-machine' } =

@@ -121,15 +121,10 @@ async function recordOfBefore(from: RunFiles, { records }: RunState, to: RunFile
   return [{ kind: 'recorded', stepId: 'evidence-before', name: record.name, ...saved }]
 }
 
-/** For a run that goes on. null: it has taken no other over. */
-export function successionOf(
-  run: RunFiles,
-  written: Inventory,
-): { succession: Succession; inventory: Inventory } | null {
+function savedOf(run: RunFiles): z.infer<typeof savedSchema> | null {
   if (!existsSync(fileOf(run))) return null
-  let saved: z.infer<typeof savedSchema>
   try {
-    saved = savedSchema.parse(JSON.parse(readSaved(fileOf(run), refuseOthers).toString()))
+    return savedSchema.parse(JSON.parse(readSaved(fileOf(run), refuseOthers).toString()))
   } catch (cause) {
     if (cause instanceof InputError) throw cause
     throw new InputError(
@@ -138,6 +133,18 @@ export function successionOf(
       cause,
     )
   }
+}
+
+/** Whether the run has Cilium's settings from the cluster, and not from the inventory. */
+export const goesByRelease = (run: RunFiles): boolean => savedOf(run)?.installed !== undefined
+
+/** For a run that goes on. null: it has taken no other over. */
+export function successionOf(
+  run: RunFiles,
+  written: Inventory,
+): { succession: Succession; inventory: Inventory } | null {
+  const saved = savedOf(run)
+  if (saved === null) return null
   const chart = saved.repo === undefined ? packedChart(chartCopyIn(run.backupsDir)) : { repo: saved.repo }
   return { succession: saved, inventory: asFound(written, saved, chart) }
 }

@@ -109,11 +109,11 @@ test('of a run that an earlier release began, only a change of the nodes can be 
   expect(await changed()).toBeNull()
 })
 
-test('an inventory that has changed is still refused', async () => {
+test('an inventory that has changed is refused on the way forward', async () => {
   const { goOn } = await begun()
   removeFiles()
   edit('1.17.6', '1.17.7')
-  await expect(goOn('rollback')).rejects.toThrow('has changed since plan')
+  await expect(goOn('forward')).rejects.toThrow('has changed since plan')
 })
 
 describe('a run without copies', () => {
@@ -130,7 +130,7 @@ describe('a run without copies', () => {
     withoutCopies()
     put('chart.tgz', 'newer')
     expect((await goOn('forward')).chart).toEqual({ path: path('chart.tgz'), sha256: sha256('planned') })
-    expect(readdirSync(join(run.backupsDir, 'cluster'))).toEqual(['values-file.json'])
+    expect(readdirSync(join(run.backupsDir, 'cluster'))).toEqual(['inventory.yaml', 'values-file.json'])
   })
 
   test('is rolled back without its values file, until a stage has begun', async () => {

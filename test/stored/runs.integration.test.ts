@@ -18,6 +18,7 @@ import { factsSoFar, type RunContext } from '../../src/engine/session.ts'
 import { foldState, hasNoChanges } from '../../src/engine/state.ts'
 import { rollbackEffects } from '../../src/report/rollback-effects.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
+import { rollbackJob } from '../../src/run/jobs.ts'
 import { inventoryOfRun } from '../../src/run/kept-files.ts'
 import { continuedPlan, refuseOtherInventory } from '../../src/run/plan-check.ts'
 import { ToyClock } from '../engine/toy/clock.ts'
@@ -109,14 +110,19 @@ describe.each(releases)('a run of %s', (release) => {
     expect(await state()).toMatchObject({ finished: 'rolled-back' })
   })
 
-  test('is refused with an inventory that really has changed', async () => {
+  test('is not resumed after an edit of the inventory, and rolled back if it moves in place', async () => {
     using sample = unpack(release)
+    const { version, move, install, tunnelPort } = sample.inventory().cilium
     const file = sample.path('inventory.yaml')
     writeFileSync(file, readFileSync(file, 'utf8').replace(/version: 1\.\d+\.\d+/, 'version: 1.17.7'))
-    for (const command of ['resume', 'rollback']) {
-      const { code, stderr } = await sample.migrate(command, '--yes', '--state-dir', sample.path(sample.unfinished))
-      expect([code, stderr]).toEqual([2, expect.stringContaining('has changed since plan')])
-    }
+    const stateDir = sample.path(sample.unfinished)
+    const { code, stderr } = await sample.migrate('resume', '--yes', '--state-dir', stateDir)
+    expect([code, stderr]).toEqual([2, expect.stringContaining('has changed since plan')])
+    const isInPlace = move.kind === 'in-place'
+    expect(stderr.includes('rollback')).toBe(isInPlace)
+    const job = rollbackJob({ ...sample.opened(), stateDir }, { note() {} }, {})
+    if (isInPlace) expect((await job).inventory.cilium).toMatchObject({ version, move, install, tunnelPort })
+    else await expect(job).rejects.toThrow('has changed since plan')
   })
 })
 
