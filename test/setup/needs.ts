@@ -13,6 +13,7 @@ import {
 import { hasPostgres, installPostgres } from '../fleet/support/postgres.ts'
 import { standin } from '../lab/support/standin.ts'
 import { chromiumPlaces } from '../support/chromium.ts'
+import { downloadOldIptables, oldIptables } from './old-iptables.ts'
 import { fetchHelm, fetchPromtool, helm, helmVersion, onPath, promtool, toolsFolder } from './tools.ts'
 
 const isUbuntu = existsSync('/etc/os-release') && /^ID=ubuntu$/m.test(readFileSync('/etc/os-release', 'utf8'))
@@ -70,6 +71,8 @@ export function neededChanges(morePackages: Packages = []): Change[] {
     add(`install with apt-get: ${missing.join(', ')}`, () => installMissing(all, 'tests run them', console.log))
   if (!hasPostgres()) add('install postgresql with apt-get, and start no server', () => installPostgres(console.log))
   if (!existsSync(promtool)) add(`download promtool with apt-get into ${toolsFolder}`, fetchPromtool)
+  if (!existsSync(oldIptables))
+    add(`download Debian 11's iptables with apt-get into ${toolsFolder}`, downloadOldIptables)
   if (changes.length > 0 && onPath('apt-get') === null)
     throw new InputError(
       `this machine has no apt-get, and the tests must ${changes.map(({ what }) => what).join('; ')}`,

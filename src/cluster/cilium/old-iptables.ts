@@ -15,7 +15,7 @@ const losesMarks = (program: IptablesProgram | null | undefined): boolean =>
 const check = about('iptables-beside-cilium', "K3s' iptables leaves Cilium's rules whole")
 const page = 'docs/old-iptables.md'
 
-/** Not prefer-bundled-bin, as the first choice: the host's own iptables, and so ufw, could no longer read the table. */
+/** prefer-bundled-bin comes second: with it, the host's own iptables misreads the owner's rules, and can't delete them. */
 const useLegacy = (node: string): string =>
   `on ${node}: update-alternatives --set iptables /usr/sbin/iptables-legacy && update-alternatives --set ip6tables /usr/sbin/ip6tables-legacy && reboot. If only K3s uses iptables there, a restart of K3s can do: ${page}`
 
