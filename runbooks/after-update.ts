@@ -1,24 +1,40 @@
 /**
  * Mends what an earlier release of migrate left wrong in a cluster that it has moved. No pod restarts, and K3s is not touched.
- * Only the steps that the cluster needs change anything.
+ * It also removes what is left of flannel, kube-router and the move. Only the steps that the cluster needs change anything.
  */
-import { defineRunbook, phase } from '../src/library/authoring.ts'
+import { defineRunbook, phase, type RunbookContext } from '../src/library/authoring.ts'
 import { builtin, isDone } from '../src/library/steps.ts'
 import { evidenceBefore, safety, verification } from './shared.ts'
 
 const goal = 'services'
 
 const mending = [builtin['pods-mended'](), builtin['nodes-reachable']()]
+const cleaning = [
+  builtin['kube-router-rules'](),
+  builtin['flannel-files'](),
+  builtin['flannel-rules'](),
+  builtin['former-cni'](),
+  builtin['admission-ends'](),
+]
+
+/** Nothing is a leftover while K3s runs flannel or kube-router. */
+const hasLeftovers = (context: RunbookContext): boolean =>
+  isDone(context, [builtin.flags()]) && !isDone(context, cleaning)
 
 export const afterUpdate = defineRunbook({
   name: 'after-update',
   description: 'Mend what an earlier release of migrate left wrong in a moved cluster',
-  phases: () => [
-    phase('checks', 'Checks', [builtin['inventory-complete']({ goal }), builtin['cluster-whole']({ goal })]),
+  startsFrom: ['cilium'],
+  phases: (context) => [
+    phase('checks', 'Checks', [
+      builtin['inventory-complete']({ goal }),
+      builtin['cluster-whole']({ goal }),
+      hasLeftovers(context) ? [builtin['rule-sets']({ goal: 'purge' }), builtin['pods-carried']()] : [],
+    ]),
     evidenceBefore,
     safety,
-    phase('mend', 'Mend', mending),
+    phase('mend', 'Mend', [mending, hasLeftovers(context) ? cleaning : []]),
     phase('validate', 'Validate', [verification({ ifOpened: 'warns' })]),
   ],
-  finished: (context) => isDone(context, mending),
+  finished: (context) => isDone(context, mending) && !hasLeftovers(context),
 })

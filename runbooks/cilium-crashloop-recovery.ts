@@ -19,6 +19,7 @@ const everyNode = { includeUnreachable: true }
 export const ciliumCrashloopRecovery = defineRunbook({
   name: 'cilium-crashloop-recovery',
   description: "Recover from an incident: Cilium's agents crash and cut their nodes off",
+  startsFrom: ['flannel', 'restarting', 'cilium', 'both', 'neither', 'unknown'],
   phases(context) {
     const flannelRuns = isDone(context, [builtin.flags({ flannel: 'on' })])
     return [

@@ -16,6 +16,7 @@ const goal = 'routing'
 export const ciliumRevertToVxlan = defineRunbook({
   name: 'cilium-revert-to-vxlan',
   description: 'Emergency: bring nodes with mixed routing, or a patched ConfigMap, back to a VXLAN tunnel, all at once',
+  startsFrom: ['cilium', 'both'],
   phases: () => [
     phase('checks', 'Checks', [
       builtin['inventory-complete']({ goal }),

@@ -14,6 +14,7 @@ const goal = 'flannel'
 export const ciliumToFlannel = defineRunbook({
   name: 'cilium-to-flannel',
   description: 'Move the whole cluster from Cilium to flannel and kube-router, whoever installed Cilium',
+  startsFrom: ['flannel', 'restarting', 'cilium', 'both', 'neither'],
   phases: () => [
     phase('checks', 'Checks', [
       builtin['inventory-complete']({ goal }),

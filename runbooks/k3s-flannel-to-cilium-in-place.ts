@@ -5,8 +5,8 @@
  * From top to bottom, the list is the run. From bottom to top, it is the rollback, which also runs each `onRollback` that it passes.
  */
 import { defineRunbook, phase } from '../src/library/authoring.ts'
-import { builtin, isDone, onRollback } from '../src/library/steps.ts'
-import { evidenceBefore, moveChecks, moved, safety, verification } from './shared.ts'
+import { builtin, onRollback } from '../src/library/steps.ts'
+import { evidenceBefore, isMoved, moveChecks, moved, safety, verification } from './shared.ts'
 
 export const inPlaceChecks = [moveChecks({ besideFlannel: true }), builtin['handover-fits']()]
 
@@ -62,6 +62,7 @@ export const inPlace = [
 export const flannelToCiliumInPlace = defineRunbook({
   name: 'k3s-flannel-to-cilium-in-place',
   description: 'Move running pods from flannel and kube-router to Cilium, with their addresses and connections',
+  startsFrom: ['flannel'],
   phases: () => [
     phase('checks', 'Checks', inPlaceChecks),
     evidenceBefore,
@@ -74,14 +75,5 @@ export const flannelToCiliumInPlace = defineRunbook({
       builtin['origin-gone'](),
     ]),
   ],
-  finished: (context) =>
-    isDone(context, [
-      builtin['commit-flags'](),
-      builtin['kube-router-rules'](),
-      builtin['flannel-files'](),
-      builtin['flannel-rules'](),
-      builtin['cilium-alone'](),
-      builtin['keeper-gone'](),
-      builtin['admission-ends'](),
-    ]),
+  finished: (context) => isMoved(context),
 })

@@ -6,7 +6,7 @@
  * From top to bottom, the list is the run. From bottom to top, it is the rollback, which also runs each `onRollback` that it passes.
  */
 import { defineRunbook, phase, z } from '../src/library/authoring.ts'
-import { builtin, isDone, onRollback, waves } from '../src/library/steps.ts'
+import { builtin, onRollback, waves } from '../src/library/steps.ts'
 import { evidenceBefore, isMoved, moveChecks, quietBeforeMove, safety, validateMove } from './shared.ts'
 
 const choose = `NetworkPolicies can't be enforced as usual while pods are on two networks. Choose one:
@@ -17,6 +17,7 @@ Or use --runbook k3s-flannel-to-cilium`
 export const flannelToCiliumLive = defineRunbook({
   name: 'k3s-flannel-to-cilium-live',
   description: 'Move the cluster from flannel and kube-router to Cilium node by node; each pod restarts',
+  startsFrom: ['flannel', 'restarting'],
   options: z.object({
     policies: z
       .enum(['open', 'closed'], { error: choose })
@@ -78,5 +79,5 @@ export const flannelToCiliumLive = defineRunbook({
     ]),
     validateMove,
   ],
-  finished: (context) => isMoved(context) && isDone(context, [builtin['former-cni']()]),
+  finished: (context) => isMoved(context),
 })

@@ -87,6 +87,7 @@ const flannelFirst = [
 export const flannelToCilium = defineRunbook({
   name: 'k3s-flannel-to-cilium',
   description: 'Move the whole cluster from flannel and kube-router to Cilium in one go',
+  startsFrom: ['flannel', 'restarting'],
   options: z.object({
     order: z
       // Scripts, plans and runs from before 0.3.0 say seed.

@@ -12,6 +12,7 @@ const goal = 'purge'
 export const kubeRouterPurge = defineRunbook({
   name: 'kube-router-purge',
   description: 'Remove only the rules that kube-router left when it was switched off',
+  startsFrom: ['flannel', 'restarting', 'cilium', 'both', 'neither'],
   phases: () => [
     phase('checks', 'Checks', [
       builtin['inventory-complete']({ goal }),

@@ -12,6 +12,7 @@ const goal = 'routing'
 export const routingModeChange = defineRunbook({
   name: 'routing-mode-change',
   description: "Change Cilium's routing from tunnel to native or back, on all nodes at once",
+  startsFrom: ['cilium', 'both'],
   options: z.object({ to: z.enum(['native', 'tunnel']).describe('how packets of pods reach other nodes') }),
   phases: ({ options: { to } }) => [
     phase('checks', 'Checks', [

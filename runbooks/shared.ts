@@ -1,6 +1,6 @@
 /** What several runbooks have in common. */
 import { phase, type RunbookContext } from '../src/library/authoring.ts'
-import { builtin, isDone, onRollback } from '../src/library/steps.ts'
+import { builtin, onRollback, stagesOf, standingOf } from '../src/library/steps.ts'
 
 /** Only the steps of the cluster's datastore are planned. */
 export const datastoreBackup = [
@@ -60,17 +60,9 @@ export const validateMove = phase('validate', 'Validate', [
   verification({ ifOpened: 'blocks' }),
 ])
 
-/** Whether a cluster has moved, all at once or node by node. */
+/** Whether a cluster is on Cilium, with the values that the inventory wants. */
 export const isMoved = (context: RunbookContext): boolean =>
-  isDone(context, [
-    builtin.flags(),
-    builtin['policies-on'](),
-    builtin.pods(),
-    builtin['kube-router-rules'](),
-    builtin['flannel-rules'](),
-    builtin['flannel-files'](),
-    builtin['admission-ends'](),
-  ])
+  standingOf(context.facts).state === 'cilium' && stagesOf(context).length === 0
 
 // From Cilium to flannel
 

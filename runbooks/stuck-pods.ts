@@ -11,6 +11,7 @@ import { builtin, isNothingStuck } from '../src/library/steps.ts'
 export const stuckPods = defineRunbook({
   name: 'stuck-pods',
   description: 'Free pods and namespaces that are stuck after an incident',
+  startsFrom: ['flannel', 'prepared', 'trial', 'commit', 'restarting', 'cilium', 'both', 'neither', 'unknown'],
   phases: () => [
     phase('checks', 'Checks', [
       builtin['api-answers'](),

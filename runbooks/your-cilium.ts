@@ -6,7 +6,7 @@ import { defineRunbook, type Phase, phase, type Step } from '../src/library/auth
 import { builtin, type Stage, stagesOf } from '../src/library/steps.ts'
 import { staged } from './k3s-flannel-to-cilium.ts'
 import { inPlace, inPlaceChecks } from './k3s-flannel-to-cilium-in-place.ts'
-import { backupsAndProbes, evidenceBefore, moveChecks, quiet } from './shared.ts'
+import { backupsAndProbes, evidenceBefore, isMoved, moveChecks, quiet } from './shared.ts'
 import { stagePhase } from './stages.ts'
 
 const goal = 'services'
@@ -58,11 +58,12 @@ const withoutMove = (stages: Stage[]): Phase[] => [
 export const yourCilium = defineRunbook({
   name: 'your-cilium',
   description: 'Arrive at the Cilium of your values file: the move, then only the stages that the values need',
+  startsFrom: ['flannel', 'cilium'],
   phases(context) {
     const stages = stagesOf(context)
     const [first, ...later] = stages
     if (first?.id !== 'move') return withoutMove(stages)
     return context.inventory.cilium.move.kind === 'in-place' ? withMoveInPlace(first, later) : withPodRestarts(stages)
   },
-  finished: (context) => stagesOf(context).length === 0,
+  finished: (context) => isMoved(context),
 })

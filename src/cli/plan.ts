@@ -2,6 +2,7 @@ import { join } from 'node:path'
 import type { Command } from 'commander'
 import { exitCodes, InputError } from '../base/errors.ts'
 import { printedJson } from '../base/visible.ts'
+import { standingOf } from '../cluster/cilium/standing.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import type { Plan, PlannedStep } from '../engine/model.ts'
 import { readPlanFile, writePlanFile } from '../engine/plan-file.ts'
@@ -78,7 +79,7 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
       process.stdout.write(`${wrap(note, terminal.width).join('\n')}\n`)
   }
   if (plan.steps.length === 0 && needsMending(facts, inventory))
-    printNote('An earlier release may have left something to mend: migrate plan --runbook after-update')
+    printNote('The move, or an earlier release, may have left something to mend: migrate plan --runbook after-update')
   if (output !== undefined) {
     await writeNamed(output, () => writePlanFile(output, { plan, facts }))
     process.stderr.write(`Saved the plan in ${output}. To run it: migrate run ${output}${namedAgain(flags)}\n`)
@@ -104,7 +105,7 @@ async function showSaved(path: string, inventory: Inventory, flags: PlanFlags, o
 }
 
 const needsMending = (facts: Facts, inventory: Inventory): boolean =>
-  !runbookOf('after-update', inventory).finished(facts, {})
+  standingOf(facts).state === 'cilium' && !runbookOf('after-update', inventory).finished(facts, {})
 
 const betterMove = 'Better: with cilium.podCidr: keep, no pod restarts. See migrate plan --compare'
 
@@ -116,7 +117,7 @@ async function notesOn(plan: Plan, facts: Facts, inventory: Inventory): Promise<
     inventory.digests.find((one) => one === rehearsal?.outline.inventoryDigest) ?? plan.inventoryDigest
   const changed =
     rehearsal === null ? [] : changedSince(rehearsal.outline, outlineOfNow({ ...plan, inventoryDigest }, facts))
-  const canKeep = restartsPods(plan.runbook) && facts.kube.cilium.chart === null
+  const canKeep = restartsPods(plan.runbook) && standingOf(facts).state === 'flannel'
   const policies = facts.kube.policies.length > 0 ? policiesAfter(plan, facts, inventory) : null
   return [
     ...(policies === null ? [] : [policiesLine(policies)]),

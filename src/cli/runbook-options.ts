@@ -36,7 +36,7 @@ const specsOf = new WeakMap<Command, readonly OptionSpec[]>()
 /** The runbook's own options follow in addRunbookOptions. */
 export function withRunbookOptions(command: Command): Command {
   specsOf.set(command, [])
-  const does = `what to do: a runbook from below, or your own file, such as ./ours.ts (default: the inventory's, else ${valuesRunbook} with cilium.valuesFile, else ${inPlaceRunbook} with cilium.podCidr: keep, else ${restartingRunbook})`
+  const does = `what to do: a runbook from below, or your own file, such as ./ours.ts (default: the inventory's, else ${valuesRunbook} with cilium.valuesFile or on a cluster that has moved, else ${inPlaceRunbook} with cilium.podCidr: keep, else ${restartingRunbook})`
   const option = new Option('--runbook <name>', does).argParser((name) => {
     if (isRunbookFile(name) || runbookNames.includes(name)) return name
     throw new InvalidArgumentError(`Allowed choices are ${runbookNames.join(', ')}, or a file such as ./ours.ts.`)

@@ -8,8 +8,9 @@ import { seeManual } from './definition.ts'
 import { parseOptions } from './options.ts'
 import { calling, mistake } from './place.ts'
 import { type Insertion, partsOf, type Runbook, type RunbookContext, type RunbookParts, type Step } from './runbook.ts'
+import { startingFrom } from './start-states.ts'
 
-export type EngineRunbook = engine.Runbook<Facts, World, unknown>
+export type EngineRunbook = engine.Runbook<Facts, World, unknown> & Pick<RunbookParts, 'startsFrom'>
 type EngineStep = engine.Step<Facts, World>
 
 /**
@@ -17,10 +18,18 @@ type EngineStep = engine.Step<Facts, World>
  * @param begun the plan of a run. Never that of a plan file, which nobody has checked yet
  */
 export function forEngine(runbook: Runbook, whole: Inventory, begun?: engine.Plan): EngineRunbook {
+  const plain = fromAnyState(runbook, whole, begun)
+  // A run keeps its steps, or it could not be rolled back.
+  return begun === undefined && plain.startsFrom !== undefined ? startingFrom(plain, plain.startsFrom) : plain
+}
+
+/** The same, but it plans its changes wherever the cluster stands. */
+export function fromAnyState(runbook: Runbook, whole: Inventory, begun?: engine.Plan): EngineRunbook {
   const parts = partsOf(runbook)
-  const { name, description, unsettled } = parts
+  const { name, description, unsettled, startsFrom } = parts
   const inventory = inventoryWithoutSecrets(whole)
   return {
+    ...(startsFrom && { startsFrom }),
     name,
     description,
     parseParams: (input) => parseOptions(name, parts.options, input),

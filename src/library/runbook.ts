@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { type ClusterState, clusterStates } from '../cluster/cilium/standing.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import type { World } from '../cluster/steps/world.ts'
 import type { Step as EngineStep } from '../engine/model.ts'
@@ -41,6 +42,8 @@ export interface RunbookDefinition<Options> {
   readonly description: string
   /** Each key becomes an option of `preflight`, `plan` and `run`: `appUrl` is `--app-url`. The plan holds the values. */
   readonly options?: z.ZodObject & z.ZodType<Options>
+  /** In any other state of the cluster, the plan has no change, and names the command that fits. Absent: every state. */
+  readonly startsFrom?: readonly ClusterState[]
   /** Read from top to bottom, they are the run. Read from bottom to top, they are the rollback. */
   phases(context: RunbookContext<Options>): readonly Phase<NoInfer<Options>>[]
   /** True when nothing is left to do. The plan is then empty. */
@@ -90,6 +93,7 @@ const definitionSchema = z.strictObject({
   name: id,
   description: text,
   options: optionsSchema.optional(),
+  startsFrom: z.array(z.enum(clusterStates)).min(1).optional(),
   phases: isFunction,
   finished: isFunction.optional(),
   unsettled: isFunction.optional(),

@@ -1,5 +1,6 @@
 /** `cni-migrate/steps`: what our own runbooks are made of (docs/steps.md). Every name here keeps working in every later release. */
 
+export { standingOf } from '../cluster/cilium/standing.ts'
 export { unsettled } from '../cluster/recovery/steps.ts'
 export { isNothingStuck } from '../cluster/recovery/stuck/steps.ts'
 export { isRouted } from '../cluster/release/release-change.ts'

@@ -1,6 +1,7 @@
 /** What a person reads before this machine takes a move over. */
 import { visible } from '../base/visible.ts'
-import { runsFlannel } from '../cluster/k3s/facts.ts'
+import { standingOf } from '../cluster/cilium/standing.ts'
+import { standingText } from '../cluster/cilium/standing-checks.ts'
 import type { FoundMove } from '../cluster/take-over/find-move.ts'
 import type { FoundStep } from '../engine/inherit.ts'
 import type { Plan } from '../engine/model.ts'
@@ -9,16 +10,10 @@ import { listedSteps } from './plan-summary.ts'
 import { timeText } from './status-text.ts'
 import { indentedTable, type TextOptions } from './table.ts'
 
-/** Where the move stands, by the nodes' own words. */
-export function moveStanding({ facts, newNodes }: Pick<FoundMove, 'facts' | 'newNodes'>): string {
-  const nodes = Object.values(facts.nodes).filter(({ name }) => !newNodes.includes(name))
-  const onCilium = nodes.filter(({ handover }) => handover?.network === 'cilium').map(({ name }) => name)
-  if (nodes.some((node) => node.handover?.committed || !runsFlannel(node)))
-    return 'in the commit: Cilium carries the pods'
-  if (onCilium.length === 0) return 'before the switch: flannel carries the pods'
-  return onCilium.length === nodes.length
-    ? 'in the trial: Cilium carries the pods, and flannel stands by'
-    : `in a switch: Cilium carries only the pods of ${onCilium.join(', ')}`
+/** Goes on from "the move is". Before the first keeper and after the last, only the nodes' notes show that there is one. */
+export function moveStanding({ facts }: Pick<FoundMove, 'facts'>): string {
+  const { state, ...rest } = standingOf(facts)
+  return standingText({ ...rest, state: state === 'flannel' ? 'prepared' : state === 'cilium' ? 'commit' : state })
 }
 
 interface Shown {

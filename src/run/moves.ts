@@ -16,13 +16,8 @@ export const moveOf = ({ cilium }: Inventory): string =>
 export const defaultRunbookOf = (inventory: Inventory): string =>
   inventory.cilium.wanted === undefined ? moveOf(inventory) : valuesRunbook
 
-/** @throws InputError when the runbook needs another kind of pod range than the inventory has, or a values file */
+/** @throws InputError when the runbook needs another kind of pod range than the inventory has */
 export function refuseOtherRange(runbook: string, { cilium, file }: Inventory): void {
-  if (runbook === valuesRunbook && cilium.wanted === undefined) {
-    throw new InputError(`${runbook} leads to the values of a file, but ${file} names none`, {
-      next: 'Write cilium.valuesFile there',
-    })
-  }
   if (cilium.move.kind === 'in-place' && restartsPods(runbook)) {
     throw new InputError(`${runbook} restarts pods into a new range, but ${file} has cilium.podCidr: keep`, {
       next: `Write a free range there, such as cilium.podCidr: ${defaultPodCidr}. Or restart no pod: --runbook ${inPlaceRunbook}`,

@@ -3,16 +3,18 @@ import { isDeepStrictEqual } from 'node:util'
 import { createRedactor } from '../access/ssh/secrets.ts'
 import { InputError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
+import { standingOf } from '../cluster/cilium/standing.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { digestOf } from '../engine/json.ts'
 import type { Plan } from '../engine/model.ts'
 import { type PlanFile, readPlanFile } from '../engine/plan-file.ts'
 import { plan as makePlan } from '../engine/planner.ts'
+import { valuesRunbook } from '../inventory/runbook-name.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { familyOf, readAgain, withAnswers } from '../library/answers.ts'
 import { askingSteps } from '../library/for-engine.ts'
 import { flagOf } from '../library/options.ts'
-import { type Chosen, chooseRunbook, fileOfPlan } from './chosen-runbook.ts'
+import { type Chosen, chooseRunbook, fileOfPlan, runbookOf } from './chosen-runbook.ts'
 import type { Connections, Person } from './connections.ts'
 import { inventoryDigest, planAgain } from './plan-check.ts'
 import { type RunbookFile, sourceOf } from './runbook-file.ts'
@@ -20,6 +22,8 @@ import { type RunbookFile, sourceOf } from './runbook-file.ts'
 /** A runbook, and its options with their defaults. */
 export interface Choice extends Chosen {
   options: unknown
+  /** The person has named neither a runbook nor an option. */
+  isDefault?: boolean
 }
 
 /** A plan that is known to follow from its facts and its runbook. */
@@ -51,7 +55,15 @@ export async function choose(inventory: Inventory, named: string | undefined, gi
       next: 'Let the runbook read it from a variable: secret(process.env.NAME)',
     })
   }
-  return { ...chosen, options }
+  const isDefault = (named ?? inventory.runbook) === undefined && Object.keys(given).length === 0
+  return { ...chosen, options, isDefault }
+}
+
+/** On a cluster that has moved, the default is no move, but the difference to the wanted values. */
+function fitting(choice: Choice, facts: Facts, inventory: Inventory): Choice {
+  const isMoved = choice.isDefault && standingOf(facts).state === 'cilium'
+  if (!isMoved || choice.runbook.finished(facts, choice.options)) return choice
+  return { runbook: runbookOf(valuesRunbook, inventory), options: {} }
 }
 
 /** What a step reads depends on its code and on the options. */
@@ -74,7 +86,8 @@ export async function withChart(
   choice: Choice,
   cluster?: Connections,
 ): Promise<Facts> {
-  if (!stepsOf(choice, facts).some(({ id, when }) => id === 'values-fit' && when?.(facts))) return facts
+  if (!stepsOf(fitting(choice, facts, inventory), facts).some(({ id, when }) => id === 'values-fit' && when?.(facts)))
+    return facts
   const { withRenderings } = await import('../cluster/stages/render.ts')
   return await withRenderings(facts, inventory, cluster)
 }
@@ -98,7 +111,8 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
 }
 
 /** Makes a plan from facts, without the cluster. */
-export function planFrom(facts: Facts, inventory: Inventory, choice: Choice): Plan {
+export function planFrom(facts: Facts, inventory: Inventory, chosen: Choice): Plan {
+  const choice = fitting(chosen, facts, inventory)
   const [asking] = facts.answersFor === askerOf(choice) ? [] : askedWhenPlanning(choice, facts)
   if (asking !== undefined) {
     throw new InputError(

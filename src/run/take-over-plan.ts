@@ -2,6 +2,8 @@
  * Plans a move in place that is under way from what the cluster shows: for a machine without its folder, or when nodes have come or
  * gone. The plan is that of the whole move, and what is found to be done opens its journal.
  */
+
+import { runbooks } from '../../runbooks/runbooks.ts'
 import { toolVersion } from '../base/version.ts'
 import { admittedLabel, hasLabels, labelsOf } from '../cluster/cilium/labels.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
@@ -25,7 +27,7 @@ import { isInForce, type RunState } from '../engine/state.ts'
 import { chartOfBytes } from '../inventory/load.ts'
 import { inPlaceRunbook } from '../inventory/runbook-name.ts'
 import type { ChartSource, Inventory } from '../inventory/schema.ts'
-import { runbookOf } from './chosen-runbook.ts'
+import { fromAnyState } from '../library/for-engine.ts'
 import type { Connections } from './connections.ts'
 import { inventoryDigest } from './plan-check.ts'
 
@@ -95,14 +97,14 @@ export async function planTakeOver(
   const { version = written.cilium.version, repo, packed } = await readInstalledChart(cluster.kube, move.facts)
   const source = packed ? chartOfBytes(chartPath, packed) : repo ? { repo } : written.cilium.chart
   const roles = rolesOf(written, move.facts)
-  const release = chart && { chart, source, version }
+  const release = move.isSecondMove ? null : chart && { chart, source, version }
   const installed =
     release && installedSettings(asFound(written, roles, source), facts, release, move.newNodes.length > 0)
   const found = { ...roles, ...(installed && { installed }) }
   const inventory = asFound(written, found, source)
 
   const meta = { id, createdAt, toolVersion: toolVersion(), cluster: inventory.cluster.name }
-  const runbook = runbookOf(inPlaceRunbook, inventory)
+  const runbook = { ...fromAnyState(runbooks[inPlaceRunbook], inventory), finished: () => false }
   const planned = makePlan(runbook, {}, facts, { ...meta, inventoryDigest: inventoryDigest(written) })
   const progress = progressOf(planned, move, earlier?.hasRecord === true)
   const installs = progress.found.every(({ stepId, place }) => stepId !== 'cilium-beside' || place !== 'passed')

@@ -1,6 +1,5 @@
 import { parseYaml, sameValues } from '../../base/yaml-text.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { switchesFlannelOff } from '../flannel/flags.ts'
 import { admittedLabel, hasLabels, labelsOf, stageAnnotation } from './labels.ts'
 
 /** How packets travel between pods of different nodes. native: as they are, through routes. tunnel: inside VXLAN packets. */
@@ -9,13 +8,6 @@ export type RoutingMode = 'native' | 'tunnel'
 /*
  * What is wrong with Cilium, in a phrase that a person reads while waiting; null: nothing.
  */
-
-/** Whether Cilium has replaced flannel: it is installed, and no server's K3s runs flannel. */
-export const isMigrated = (facts: Facts): boolean =>
-  facts.kube.cilium.chart !== null &&
-  Object.values(facts.nodes)
-    .filter(({ unit }) => unit.role === 'server')
-    .every(switchesFlannelOff)
 
 interface AgentValues {
   podAnnotations?: Record<string, unknown>

@@ -39,3 +39,6 @@ export function withLabels(facts: Facts, target: string, labels: Labels): Facts 
  * chart values alone does not.
  */
 export const stageAnnotation = 'cni-migrate.io/stage'
+
+/** The ConfigMap in kube-system that says which network carries the pods during a move in place. */
+export const decisionName = 'cni-migrate-handover'

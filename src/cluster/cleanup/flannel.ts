@@ -79,6 +79,6 @@ export function leftoversGone(facts: Facts): Finding[] {
     const toDo = [...rules, ...(rest ? [flannelAbsent.render(rest).summary] : [])]
     return toDo.length === 0
       ? here.fine('no rules, interfaces or files')
-      : here.blocks(`still to do: ${toDo.join('; ')}`, 'to see the details: migrate plan')
+      : here.blocks(`still to do: ${toDo.join('; ')}`, 'once no run is under way: migrate plan --runbook after-update')
   })
 }

@@ -5,6 +5,7 @@ import type { Nodes } from '../../access/ssh/node.ts'
 import { FailedError, InputError, messageOf } from '../../base/errors.ts'
 import type { Clock, FactsReader } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
+import { readInstallation } from '../cilium/installation.ts'
 import type { Facts, NodeFacts, NodeFamily, NodePart } from '../facts/facts.ts'
 import { factsWithoutSecrets } from '../facts/secrets.ts'
 import { readTraffic } from '../flows/watcher.ts'
@@ -62,7 +63,7 @@ const isNoAnswer = (error: unknown): error is Error =>
 /**
  * Reads facts from nodes and the API, all at the same time. A node without facts is read completely, whatever was asked for. A
  * node that did not answer before is read only when it is asked for. Slow families, or those that only pre-flight needs, are read
- * only when they are asked for: reachability, paths, entrances, ways, datagrams, probed, obstacles, stuck, balancers, traffic.
+ * only when they are asked for: reachability, paths, entrances, ways, datagrams, probed, obstacles, stuck, balancers, installation, traffic.
  */
 export function factsReader(sources: FactsSources): FactsReader<Facts> {
   const nodeNames = sources.inventory.nodes.map((node) => node.name)
@@ -114,13 +115,16 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
       const operatorWanted = families.includes('operator') || previous === null
       const askedMs = sources.clock.nowMs()
       const dated = <T>(answer: T) => ({ ...factsWithoutSecrets(answer), askedMs })
-      const [read, kube, operator, obstacles, stuck, balancers] = await Promise.all([
+      const [read, kube, operator, obstacles, stuck, balancers, installation] = await Promise.all([
         waitForAll(names.map(readOne)),
         previous && !kubeWanted ? previous.kube : readKube(sources.kube).then(dated),
         operatorWanted ? sources.operator?.() : previous.operator,
         families.includes('obstacles') ? readObstacles(sources.kube).then(factsWithoutSecrets) : previous?.obstacles,
         families.includes('stuck') ? readStuck(sources.kube).then(dated) : previous?.stuck,
         families.includes('balancers') ? readBalancers(sources.kube).then(factsWithoutSecrets) : previous?.balancers,
+        families.includes('installation')
+          ? readInstallation(sources.kube).then(factsWithoutSecrets)
+          : previous?.installation,
       ])
       const nodes = { ...previous?.nodes }
       const silent = { ...previous?.silent }
@@ -147,6 +151,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         ...(obstacles === undefined ? {} : { obstacles }),
         ...(stuck === undefined ? {} : { stuck }),
         ...(balancers === undefined ? {} : { balancers }),
+        ...(installation === undefined ? {} : { installation }),
         ...(previous?.flows === undefined ? {} : { flows: previous.flows }),
         ...(previous?.paths === undefined ? {} : { paths: previous.paths }),
         ...(previous?.entrances === undefined ? {} : { entrances: previous.entrances }),

@@ -4,6 +4,7 @@ import { InputError } from '../../base/errors.ts'
 import { untilFirstIssue } from '../../base/nesting.ts'
 import { refuseLaterFormat, refuseOtherKind } from '../../engine/formats.ts'
 import { parsedJson } from '../../engine/records.ts'
+import { installationSchema } from '../cilium/installation.ts'
 import { etcdSchema } from '../datastore/facts.ts'
 import type { ClusterFamily, Facts, NodeFacts, NodeFamily } from '../facts/facts.ts'
 import { flowsSchema } from '../flows/facts.ts'
@@ -89,6 +90,7 @@ export const factsSchema = z.object({
   probed: probedSchema.nullable().exactOptional(),
   stuck: stuckSchema.exactOptional(),
   chart: chartSchema.exactOptional(),
+  installation: installationSchema.exactOptional(),
   balancers: balancersSchema.exactOptional(),
   flows: flowsSchema.exactOptional(),
 }) satisfies z.ZodType<Facts>

@@ -1,11 +1,12 @@
 /** Which network carries the pods: one ConfigMap, which the keeper of every node reads. */
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import type { Operation } from '../../engine/model.ts'
+import { decisionName } from '../cilium/labels.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { World } from '../steps/world.ts'
 import type { Network } from './facts.ts'
 
-const metadata = { name: 'cni-migrate-handover', namespace: 'kube-system' }
+const metadata = { name: decisionName, namespace: 'kube-system' }
 const configMap = { apiVersion: 'v1', kind: 'ConfigMap' }
 const rbac = 'rbac.authorization.k8s.io'
 

@@ -1,7 +1,7 @@
 /** Nodes that join, or are replaced, during a move in place. Their pods are on flannel, and Cilium takes them for strangers. Pure. */
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import { isMigrated } from '../cilium/health.ts'
+import { isMigrated } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
 import { hasRunFlannel } from '../flannel/network.ts'
 import { runsFlannel } from '../k3s/facts.ts'

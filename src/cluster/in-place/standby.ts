@@ -6,7 +6,9 @@ import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import { routingProblem } from '../cilium/health.ts'
+import { flannelAbsent } from '../cleanup/flannel.ts'
 import type { Facts } from '../facts/facts.ts'
+import { recreateAgent } from '../release/agents-restarted.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { adoptingConflist } from './adopted.ts'
@@ -96,6 +98,23 @@ export const standingBy: Operation<Facts, World, Layout | null, Layout> = {
   undo: {
     how: "restore flannel's own routes, and remove the service, its files and the pinned routes",
     run: (world, target, layout) => standDown(world, target, layout, 'flannel'),
+  },
+}
+
+/**
+ * Up to 0.17.2, a second run started keepers on a cluster that had moved. They made flannel's bridge and routed the pods to it.
+ * `cilium_host` is the agent's there, and that release's rollback has deleted it. A new agent makes it again, with its routes.
+ */
+export const standingByWithoutFlannel: typeof standingBy = {
+  ...standingBy,
+  undo: {
+    how: "remove the service, its routes and flannel's bridge, and restart Cilium's agent",
+    async run(world, target, layout, task) {
+      await standDown(world, target, layout, 'cilium')
+      const left = flannelAbsent.diff(await world.look(['network', 'cni'], [target]), target, undefined)
+      if (left !== null) await flannelAbsent.apply(world, target, { links: left.links, paths: [] }, task)
+      await recreateAgent(world, target, task)
+    },
   },
 }
 

@@ -3,6 +3,7 @@
 import { bind } from '../../engine/model.ts'
 import { agentsHealthy } from '../cilium/agent-checks.ts'
 import { firewallsNotBypassed } from '../cilium/old-iptables.ts'
+import { isMigrated } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
 import { inventoryComplete } from '../k3s/checks.ts'
@@ -21,7 +22,7 @@ import { policyMapsAgree } from './policy-proof.ts'
 import { allOnCilium, endpointsReady, keepersWork, tunnelsCarry } from './proof.ts'
 import { releaseHolds, roomForFlannel } from './release-proof.ts'
 import { releaseTried } from './release-tried.ts'
-import { standingBy, stoodDown } from './standby.ts'
+import { standingBy, standingByWithoutFlannel, stoodDown } from './standby.ts'
 import { switched } from './switched.ts'
 
 /** The nodes are those of the plan: after the commit, K3s names no backend, and another folder for plugins. */
@@ -72,7 +73,7 @@ export const handoverSteps = {
     ...onEveryNode,
     title: "Start a service on each node that keeps the pods' routes on flannel",
     why: "Cilium's agent writes routes for the same addresses. The service also switches back when a switch is not confirmed.",
-    operation: bind(standingBy, layout(context)),
+    operation: bind(isMigrated(context.facts) ? standingByWithoutFlannel : standingBy, layout(context)),
     undoWhileDown: 'goes-on',
     risk: 'none: the routes lead where they did',
     // Each node may be sent the program, all through this machine's line.

@@ -2,16 +2,12 @@
 import { InputError } from '../../base/errors.ts'
 import type { Finding } from '../../engine/model.ts'
 import { readAgentLog } from '../cilium/agent-checks.ts'
-import { isMigrated, stageOf } from '../cilium/health.ts'
+import { stageOf } from '../cilium/health.ts'
 import { ciliumLinkOf } from '../cilium/kept-range.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { Sandbox } from '../pods/containerd.ts'
 import { podName } from '../pods/turns.ts'
 import { about, firstFew } from '../steps/finding.ts'
-
-/** One node is enough: the others are then found to have pods on flannel. */
-export const isInTrial = (facts: Facts): boolean =>
-  !isMigrated(facts) && Object.values(facts.nodes).some((node) => node.handover?.network === 'cilium')
 
 export const trialFinding: Finding = about('in-trial', 'the cluster is in the trial').fine(
   'Cilium carries the pods; flannel and kube-router stand by',

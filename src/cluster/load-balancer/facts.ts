@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { managerSchema } from '../../access/kube/managed-by.ts'
 import { markNames } from './names.ts'
 
 const labels = z.record(z.string(), z.string())
@@ -50,11 +51,8 @@ const advertisement = z.object({
   interfaces: z.array(z.string()),
 })
 
-/** Who writes MetalLB's objects. `namespace` is empty where they don't say it. */
-const keeper = z.object({
-  ...named,
-  kind: z.enum(['Kustomization', 'HelmRelease', 'Application', 'Addon', 'Helm', 'MetalLB']),
-})
+/** Who writes MetalLB's objects. */
+const keeper = managerSchema.extend({ kind: z.enum([...managerSchema.shape.kind.options, 'MetalLB']) })
 
 const workload = z.object({ name: z.string(), isOff: z.boolean() })
 

@@ -1,27 +1,17 @@
 /** Programs that installed MetalLB, and would switch it on again. */
 import type { KubeObject } from '../../access/kube/api.ts'
+import { isApplicationOf, managersOf } from '../../access/kube/managed-by.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { about, orFine } from '../steps/finding.ts'
 import type { Keeper } from './facts.ts'
 import { titleOf } from './names.ts'
 
-function keeperOf({ metadata }: KubeObject): Keeper | null {
-  const all = { ...metadata.labels, ...metadata.annotations }
-  const keeper = (kind: Keeper['kind'], name?: string, namespace = '') => (name ? { kind, namespace, name } : null)
-  const by = (kind: Keeper['kind'], prefix: string) => keeper(kind, all[`${prefix}name`], all[`${prefix}namespace`])
-  const owners = (metadata as { ownerReferences?: { kind?: string; name?: string }[] }).ownerReferences
-  // Argo CD before 3.0 marks with the label that Helm's charts have too. It leaves no annotation of Helm.
-  const application = all['argocd.argoproj.io/tracking-id']?.split(':')[0] ?? all['argocd.argoproj.io/instance']
-  return (
-    keeper('MetalLB', owners?.find(({ kind }) => kind === 'MetalLB')?.name, metadata.namespace) ??
-    by('HelmRelease', 'helm.toolkit.fluxcd.io/') ??
-    by('Kustomization', 'kustomize.toolkit.fluxcd.io/') ??
-    keeper('Application', application) ??
-    by('Addon', 'objectset.rio.cattle.io/owner-') ??
-    by('Helm', 'meta.helm.sh/release-') ??
-    keeper('Application', all['app.kubernetes.io/instance'])
-  )
+function keeperOf(object: KubeObject): Keeper | undefined {
+  const { namespace = '' } = object.metadata
+  const owners = (object.metadata as { ownerReferences?: { kind?: string; name?: string }[] }).ownerReferences
+  const name = owners?.find(({ kind }) => kind === 'MetalLB')?.name
+  return name ? { kind: 'MetalLB', namespace, name } : managersOf(object)[0]
 }
 
 export function keepersOf(objects: readonly KubeObject[]): Keeper[] {
@@ -66,8 +56,7 @@ function judged({ kube, obstacles }: Facts, keeper: Keeper): Finding[] {
     ]
   }
   if (kind === 'Application') {
-    // An Application outside Argo CD's own namespace is tracked as NAMESPACE_NAME.
-    const syncing = obstacles?.argo.find((one) => [one.name, `${one.namespace}_${one.name}`].includes(name))
+    const syncing = obstacles?.argo.find((one) => isApplicationOf(keeper, one))
     const what = `Argo CD's Application ${name}`
     if (obstacles === undefined || obstacles.unread.Application !== undefined)
       return [check.unknown(`whether ${what} syncs by itself was not read`, 'plan again when Applications can be read')]

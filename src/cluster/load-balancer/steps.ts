@@ -1,5 +1,6 @@
 /** LoadBalancer addresses move to Cilium: from MetalLB, or from ServiceLB to a pool. Cilium serves all Services by then. */
 import { bind, CLUSTER } from '../../engine/model.ts'
+import { chartVersionOf } from '../cilium/standing.ts'
 import type { PlanningContext, StepTable } from '../steps/declare.ts'
 import { minutes, preflightGate } from '../steps/step.ts'
 import { addressesAnnounced } from './announced.ts'
@@ -82,7 +83,7 @@ export const loadBalancerSteps = {
     why: "Cilium's operator is stopped meanwhile, so that it sees all pools at once.",
     operation: bind(poolsCreated, (facts) => ({
       layout: layoutOf(facts, context.inventory),
-      version: context.facts.kube.cilium.chart?.version ?? context.inventory.cilium.version,
+      version: chartVersionOf(context.facts) ?? context.inventory.cilium.version,
     })),
     risk: "if migrate is killed, Cilium's operator stays off until you resume. Pods run and start without it",
     takesMs: 30_000,

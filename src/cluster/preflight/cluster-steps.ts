@@ -1,4 +1,5 @@
 import type { Inventory } from '../../inventory/schema.ts'
+import { nodesAgree } from '../cilium/standing-checks.ts'
 import { datastoreReady, oneDatastore } from '../datastore/checks.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelOn, withoutFlannel } from '../flannel/flags.ts'
@@ -101,6 +102,7 @@ export const clusterChecks = {
         check: (facts) => [
           ...inventoryComplete(facts, inventory, goal === 'stuck' ? 'warns' : 'blocks'),
           ...(goal === 'cilium' || goal === 'stuck' ? [] : noMoveInPlace(facts)),
+          ...(goal === 'cilium' || goal === 'services' ? nodesAgree(facts) : []),
         ],
       }),
     ),

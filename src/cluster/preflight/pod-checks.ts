@@ -1,6 +1,7 @@
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
+import { standingOf } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
 import { type Pod, podName, workloadOf } from '../pods/turns.ts'
 import { cilium } from '../policies/enforcers.ts'
@@ -334,7 +335,8 @@ export function gitopsPaused(
       ),
     )
   const cilium = facts.kube.flux.filter(({ kind, name }) => kind === 'HelmRelease' && name === 'cilium')
-  if (cilium.length > 0)
+  // Once Cilium is installed, `managerPaused` says it.
+  if (cilium.length > 0 && standingOf(facts).cilium === null)
     found.push(
       check.warns(
         `Flux has a HelmRelease ${cilium.map(podName).join(', ')}: after the run it would replace Cilium's values by its own`,

@@ -3,9 +3,11 @@ import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import { isInstalledByRun } from '../cilium/health.ts'
 import { bestRelease, testedKubernetes, versionsOf } from '../cilium/releases.ts'
+import { chartVersionOf } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
 import { about, readAgain } from '../steps/finding.ts'
 import type { InstalledBy } from './installers.ts'
+import { managerPaused, valuesAsDeclared, versionAsDeclared } from './ownership.ts'
 
 /** Whether the inventory's installer works, and is the one that installed Cilium: two installers would fight. */
 export function installerReady(facts: Facts, install: InstalledBy): Finding[] {
@@ -113,8 +115,11 @@ export function releaseChangeable(facts: Facts, { install, chart: source, versio
           `Cilium ${chart.version} is installed, but the inventory's chart is ${version}: the version would change too`,
           'set cilium.version and cilium.chart in the inventory to what is installed',
         )
-      : here.fine(`version ${chart.version ?? 'unknown'}, installed by ${chart.by}`),
-    agentsUnderstood(chart.version ?? version),
+      : here.fine(`version ${chartVersionOf(facts) ?? 'unknown'}, installed by ${chart.by}`),
+    agentsUnderstood(chartVersionOf(facts) ?? version),
+    ...managerPaused(facts, 'change'),
+    ...versionAsDeclared(facts),
+    ...valuesAsDeclared(facts),
     ...installerReady(facts, install),
   ]
 }
@@ -125,6 +130,7 @@ export function ciliumRemovable(facts: Facts, install: InstalledBy): Finding[] {
   const here = about('cilium-uninstallable', 'Cilium can be uninstalled')
   if (chart) {
     return [
+      ...managerPaused(facts, 'remove'),
       ...installerReady(facts, install),
       here.warns(
         "Cilium's own policies (CRDs) stay as objects, but nothing will enforce them",

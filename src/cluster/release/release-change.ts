@@ -4,6 +4,7 @@ import { z } from 'zod'
 import { parseYaml, rewritten, sameValues } from '../../base/yaml-text.ts'
 import { CLUSTER } from '../../engine/model.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
+import { chartVersionOf } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
@@ -59,7 +60,7 @@ function changed(before: string, { inventory, facts }: PlanningContext, wanted: 
 export const releaseOf = ({ inventory: { cilium }, facts }: PlanningContext): ReleaseRef => ({
   install: cilium.install,
   chart: plannedChart(cilium.chart),
-  version: facts.kube.cilium.chart?.version ?? cilium.version,
+  version: chartVersionOf(facts) ?? cilium.version,
 })
 
 export function releaseChange(context: PlanningContext, wanted: Values): ReleaseChange {

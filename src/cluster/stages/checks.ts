@@ -6,10 +6,10 @@ import type { Finding } from '../../engine/model.ts'
 import { isLoopback } from '../../inventory/schema.ts'
 import { placeOf } from '../../inventory/values-file/wanted.ts'
 import { agentsEverywhere } from '../cilium/agent-checks.ts'
-import { isMigrated } from '../cilium/health.ts'
 import { ciliumPodRange, k3sPodRange } from '../cilium/kept-range.ts'
 import { provedReleases, setUpOf } from '../cilium/proved.ts'
 import { rehearseFirst } from '../cilium/releases.ts'
+import { isMigrated } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
 import { backendOf } from '../flannel/network.ts'
 import { localApi } from '../k3s/checks.ts'
@@ -28,6 +28,7 @@ import { nodesSparedAtEnd } from '../values/node-addresses.ts'
 import { isOn } from '../values/paths.ts'
 import { podsInRange } from '../values/pod-range-checks.ts'
 import { alwaysDangerous, dangersIn, valueAt } from '../values/value-checks.ts'
+import { ownersValuesKept, versionKept } from './installed-values.ts'
 import { beyondSettings, inForce } from './settings.ts'
 import type { Stage } from './stage.ts'
 import { stageOrder, stagesOf } from './stages.ts'
@@ -228,6 +229,8 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
     ...(isMigrated(facts)
       ? [
           ...releaseChangeable(now, inventory.cilium),
+          ...versionKept(context),
+          ...ownersValuesKept(context),
           ...agentsEverywhere(now),
           ...podsInRange(now, inventory.cilium.move),
         ]

@@ -141,7 +141,7 @@ export const settings: StageDefinition = {
     if (paths.length === 0 && !isAtConnect) return null
     const values = taken(now, end, isAtConnect ? [...paths, 'socketLB.hostNamespaceOnly'] : paths)
     return {
-      title: 'Your settings, in place of those of the move',
+      title: context.inventory.cilium.wanted ? 'Your settings, in place of those of the move' : 'Your settings',
       values,
       isProved: !isAtConnect,
       ...(isAtConnect && { outage: { what: 'open connections of pods to Services. They end', expectedMs: 1_000 } }),

@@ -1,11 +1,11 @@
 /** The stages from the cluster as it is to the person's values. Pure. */
 
-import { isMigrated } from '../cilium/health.ts'
 import { isOfSeries, provedReleases } from '../cilium/proved.ts'
+import { isMigrated } from '../cilium/standing.ts'
 import { releaseOf } from '../release/release-change.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { isNative, valuesAtEnd, valuesAtStart } from '../values/ends.ts'
-import { isOn, type Values } from '../values/paths.ts'
+import { differences, isOn, type Values } from '../values/paths.ts'
 import { addresses, addressesAlone, nodeAddresses } from './addresses.ts'
 import { bandwidth } from './bandwidth.ts'
 import { stagesBegun } from './begun.ts'
@@ -81,6 +81,8 @@ function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
   for (const { id, plan } of stageOrder) {
     const planned = plan({ ...context, now: now() })
     if (planned === null) continue
+    // Only a values file describes all of Cilium. A line in the inventory asks for no change of K3s or MetalLB beside it.
+    if (context.inventory.cilium.wanted === undefined && differences(now(), planned.values).length === 0) continue
     const { canShare, ...own } = planned
     const isProved = own.isProved && provedReleases(id, context.facts).some((one) => isOfSeries(version, one))
     const lacksGate = own.isProved && !isProved

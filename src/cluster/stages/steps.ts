@@ -11,8 +11,10 @@ import { guardedAgents } from '../release/guarded-steps.ts'
 import { releaseOf } from '../release/release-change.ts'
 import { ciliumValuesSet } from '../release/values-set.ts'
 import { nodesFor, type PlanningContext, rollbackOnly, type StepTable, wave, withOptions } from '../steps/declare.ts'
+import { firstFew } from '../steps/finding.ts'
 import { all, type ChangeBody, minutes, onCluster, onEveryNode, onNodes, preflightGate } from '../steps/step.ts'
-import { k3sValues } from '../values/ends.ts'
+import { k3sValues, valuesAtEnd, valuesAtStart } from '../values/ends.ts'
+import { differences } from '../values/paths.ts'
 import { heldBack } from '../values/routing-values.ts'
 import { valuesText } from '../values/values.ts'
 import { agentRestarted, agentsRollback, operatorRestarted, restartInWaves } from './agents.ts'
@@ -31,6 +33,8 @@ const dropsPortmap = ({ before, values }: Stage) => hasPortmap(before) && !hasPo
 
 /** What the plan says first of the last stage. */
 function addedValues(context: PlanningContext): string {
+  if (context.inventory.cilium.wanted === undefined)
+    return `Cilium keeps its version and its values, except ${firstFew(differences(valuesAtStart(context), valuesAtEnd(context)))}`
   const added = k3sValues(context).map(({ path, value, why }) => {
     const text = inYaml(value)
     return `${path}${text.length > 30 ? '' : `: ${text}`} (${why})`

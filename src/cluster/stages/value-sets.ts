@@ -1,7 +1,7 @@
 /** Every set of values that the chart gets on the way, and what helm said about it. Pure. */
 import { digestOf } from '../../engine/json.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
-import { isMigrated } from '../cilium/health.ts'
+import { chartVersionOf, isMigrated, standingOf } from '../cilium/standing.ts'
 import { plannedChart } from '../release/installers.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import type { Rendering } from '../values/chart/facts.ts'
@@ -35,13 +35,14 @@ const stagesOfMove = (cilium: CiliumSettings): CiliumStage[] =>
 export function valueSets(context: PlanningContext): ValueSet[] {
   const { inventory, facts } = context
   const { cilium } = inventory
-  const isMoved = cilium.wanted !== undefined && isMigrated(facts)
-  const version = (isMoved && facts.kube.cilium.chart?.version) || cilium.version
+  const isMoved = isMigrated(facts) && standingOf(facts).state !== 'restarting'
+  const version = (isMoved && chartVersionOf(facts)) || cilium.version
   const ofMove = (isMoved ? [] : stagesOfMove(cilium)).map((stage) => ({
     id: 'move',
     values: ciliumValues(inventory, facts, stage),
   }))
-  const later = cilium.wanted === undefined ? [] : withOwnRestart(stagesOf(context)).filter(({ id }) => id !== 'move')
+  const later =
+    cilium.wanted === undefined && !isMoved ? [] : withOwnRestart(stagesOf(context)).filter(({ id }) => id !== 'move')
   return [...ofMove, ...later].map(({ id, values }) => {
     const digest = digestOf({ values, version, chart: plannedChart(cilium.chart) })
     return { stage: id, values, version, digest, rendering: facts.chart?.renderings[digest] }

@@ -4,9 +4,10 @@ import { nodeLock } from '../../access/ssh/node-lock.ts'
 import { InputError } from '../../base/errors.ts'
 import type { LockOwner } from '../../engine/lock.ts'
 import type { FactsReader } from '../../engine/model.ts'
-import { stageOf } from '../cilium/health.ts'
+import { standingFamilies, standingOf } from '../cilium/standing.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { hasRunFlannel } from '../flannel/network.ts'
+import { defaultConfDir } from '../host/cni-files.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { mustAnswer } from '../steps/world.ts'
 import { formerFlags } from './former-flags.ts'
@@ -45,14 +46,16 @@ export async function findMove(
   known: Readonly<Record<string, Origin>> = {},
 ): Promise<FoundMove | null> {
   const [all, onNodes, locks] = await Promise.all([
-    reader.read(['kube'], 'all', null),
+    reader.read(standingFamilies, 'all', null),
     Promise.all(nodes.names.map(async (name) => [name, await readOrigin(nodes.get(name))] as const)),
     Promise.all(nodes.names.map((name) => nodeLock(nodes.get(name)).inspect())),
   ])
   const kept = new Map(onNodes.flatMap(([name, origin]) => (origin ? [[name, origin]] : [])))
   const hasPart = (node: NodeFacts) => kept.has(node.name) || Boolean(node.handover)
-  const { chart } = all.kube.cilium
-  if (!Object.values(all.nodes).some(hasPart) && stageOf(chart?.values ?? '') !== 'trial') return null
+  const { state } = standingOf(all)
+  if (!Object.values(all.nodes).some(hasPart) && !['prepared', 'trial', 'commit'].includes(state)) return null
+  const hadFlannel = ({ cni }: Origin) => cni.confDir !== defaultConfDir
+  const isSecondMove = state === 'stray-keepers' || (state === 'cilium' && !kept.values().some(hadFlannel))
   const registered = new Map(mustAnswer(all.kube).nodes.map((node) => [node.name, node]))
   const gone = nodes.names.find((name) => !registered.has(name))
   if (gone !== undefined)
@@ -79,11 +82,14 @@ export async function findMove(
     facts,
     origins: byName(moving, originOf),
     keepingOrigin: [...kept.keys()],
-    unmoved: {
-      ...facts,
-      kube: unmovedKube(facts.kube),
-      nodes: Object.fromEntries(former.map(({ node }) => [node.name, node])),
-    },
+    isSecondMove,
+    unmoved: isSecondMove
+      ? facts
+      : {
+          ...facts,
+          kube: unmovedKube(facts.kube),
+          nodes: Object.fromEntries(former.map(({ node }) => [node.name, node])),
+        },
     newNodes: unknown.filter((node) => !isTouched(facts, node)).map(({ name }) => name),
     withoutOrigin: unknown.filter((node) => isTouched(facts, node) && !known[node.name]).map(({ name }) => name),
     backups: new Map(former.map(({ node, backups }) => [node.name, backups])),

@@ -36,7 +36,7 @@ const originSchema = z.object({
   cni: z.object({ confDir: pathSchema, binDir: pathSchema }),
   /** Only servers have them. */
   flags: z.object({
-    'flannel-backend': flag(z.enum(backendNames)),
+    'flannel-backend': flag(z.enum([...backendNames, 'none'])),
     'disable-network-policy': flag(z.enum(['true', 'false'])),
   }),
   hadKubeRouter: z.boolean(),

@@ -3,6 +3,7 @@ import type { FoundStep } from '../../engine/inherit.ts'
 import type { Plan, PlannedStep, Target } from '../../engine/model.ts'
 import { stageOf } from '../cilium/health.ts'
 import { admittedLabel, hasLabels, labelsOf } from '../cilium/labels.ts'
+import { standingOf } from '../cilium/standing.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { isRollbackNote } from '../steps/on-rollback.ts'
@@ -17,6 +18,8 @@ export interface Sighting {
   origins: Readonly<Record<string, Origin>>
   /** The nodes that keep theirs. */
   keepingOrigin: readonly string[]
+  /** It began on a cluster that had moved already. Such a run never got past `keeper`. */
+  isSecondMove: boolean
 }
 
 /** Whether a step has begun on a target. A later step that takes its trace away counts as its trace. */
@@ -36,7 +39,9 @@ function tracesOf({ facts, origins, keepingOrigin }: Sighting): Record<string, T
     on(({ name, handover }) => (handover ? has(handover) : keeperGone(name)))
   const hasLabel: Trace = (target) => hasLabels(labelsOf(facts, target), admittedLabel)
   const admitted: Trace = (target) => hasLabel(target) || keeperGone(target)
-  const restarted = on((node) => !runsFlannel(node))
+  // What follows the commit restarts every K3s, so one node's word does not show it.
+  const isCommitted = isAlone || standingOf(facts).state === 'commit'
+  const restarted = on((node) => isCommitted && !runsFlannel(node))
   return {
     'origin-kept': (target) => keepingOrigin.includes(target),
     keeper: ofKeeper(() => true),
@@ -47,7 +52,7 @@ function tracesOf({ facts, origins, keepingOrigin }: Sighting): Record<string, T
     adopt: ofKeeper((one) => one.adoptsPods || one.committed || one.bridged.some((link) => link.startsWith('lxc'))),
     switch: somewhere(ofKeeper((one) => one.committed || [one.network, one.decision].includes('cilium'))),
     commit: ofKeeper((one) => one.committed),
-    'commit-flags': on(({ name, k3s }) => origins[name] && editedFlags(k3s, origins[name]).length > 0),
+    'commit-flags': on(({ name, k3s }) => isCommitted && origins[name] && editedFlags(k3s, origins[name]).length > 0),
     'commit-servers': restarted,
     'commit-agents': restarted,
     'cilium-alone': () => isAlone,
@@ -73,6 +78,7 @@ export interface Progress {
  * @param hasRecord the run gets the record of before from elsewhere
  */
 export function progressOf({ steps }: Plan, sighting: Sighting, hasRecord: boolean): Progress {
+  if (sighting.isSecondMove) return progressOfSecondMove(steps, sighting)
   const traces = tracesOf(sighting)
   const at = (id: string) => steps.findIndex(({ stepId }) => stepId === id)
   const targetsOf = ({ tasks }: PlannedStep) => tasks.map(({ target }) => target)
@@ -81,17 +87,21 @@ export function progressOf({ steps }: Plan, sighting: Sighting, hasRecord: boole
   const lacks = (step: PlannedStep) => isTraced(step) && traced(step).length < step.tasks.length
 
   const reached = steps.findLastIndex((step) => traced(step).length > 0)
-  const next = steps.findIndex((step, index) => index > reached && isTraced(step))
+  // Some nodes say that the switch or the commit has begun, and the cluster does not. No check is passed on their word.
+  const { state } = standingOf(sighting.facts)
+  const lastAgreed = state === 'prepared' ? at('adopt') : state === 'trial' ? at('switch') : steps.length
+  const next = reached > lastAgreed ? reached + 1 : steps.findIndex((step, index) => index > reached && isTraced(step))
   // A step arms its guards before it leaves a trace. Only its own undo lets an agent start that they have stopped.
   const hasGuards = Object.values(sighting.facts.nodes).some(({ guards }) => guards?.holdsAgent || guards?.runs.length)
   const armed = hasGuards && steps[next]?.guard !== undefined ? next : -1
-  const preparesAgain = reached < at('switch') || steps.slice(at('keeper'), at('proved')).some(lacks)
+  const preparesAgain =
+    Math.min(reached, lastAgreed) < at('switch') || steps.slice(at('keeper'), at('proved')).some(lacks)
 
   const found = steps.slice(0, next === -1 ? undefined : Math.max(next, armed + 1)).map((step, index): FoundStep => {
     const { stepId, order, undo = {} } = step
     const isPreparation = index >= at(preparation.first) && index <= at(preparation.last)
     // It writes several files, and one of them is its trace.
-    const isRepeated = (preparesAgain && isPreparation) || stepId === 'commit-flags'
+    const isRepeated = (preparesAgain && isPreparation) || stepId === 'commit-flags' || index > lastAgreed
     const isNote = isRollbackNote(step.tasks[0]?.change)
     const targets = isTraced(step) && index !== armed ? traced(step) : 'notNeeded' in undo ? [] : targetsOf(step)
     // One node after the other: the next one began only when this one was done.
@@ -110,4 +120,17 @@ export function progressOf({ steps }: Plan, sighting: Sighting, hasRecord: boole
     reached: steps[reached]?.stepId ?? '',
     found: found.filter(({ place, tasks }) => place !== 'ahead' || tasks.length > 0),
   }
+}
+
+/** Only what it has left is undone. Cilium, K3s' flags and all else are the work of the first move, and stay. */
+function progressOfSecondMove(steps: readonly PlannedStep[], { facts }: Sighting): Progress {
+  const found = steps
+    .filter(({ stepId }) =>
+      ['traffic-way-back', 'origin-kept', 'flows-recorded', 'decision', 'keeper'].includes(stepId),
+    )
+    .map(({ stepId, tasks }): FoundStep => {
+      const begun = tasks.filter(({ target }) => stepId !== 'keeper' || facts.nodes[target]?.handover)
+      return { stepId, tasks: begun.map(({ target }) => ({ target, isInDoubt: true })), place: 'ahead' }
+    })
+  return { reached: 'keeper', found }
 }

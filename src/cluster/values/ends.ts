@@ -1,8 +1,8 @@
 /** Where the way begins, and where it ends: at the person's values, and the few that K3s needs. */
 
 import { parseYaml } from '../../base/yaml-text.ts'
-import { isMigrated } from '../cilium/health.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
+import { chartVersionOf, isMigrated } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
 import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
@@ -12,9 +12,9 @@ import { canServeWith, cutsVlans, everyVlan, findsUplinks, mtuToKeep, servingDev
 import { needsDevices } from './devices.ts'
 import { protectingValues } from './node-addresses.ts'
 import { isOn, unquoted, type Values, withValue } from './paths.ts'
-import { withPortmapLink } from './safeguards.ts'
+import { keepingPortmapLink, withPortmapLink } from './safeguards.ts'
 import { valueAt } from './value-checks.ts'
-import { ciliumValues, mergeValues, servicesByCilium } from './values.ts'
+import { ciliumValues, mergeValues, servicesByCilium, withServingDevices } from './values.ts'
 
 /** The values of the installed Cilium, or those with which the move will end. */
 export const valuesAtStart = ({ inventory, facts }: PlanningContext): Values =>
@@ -71,6 +71,7 @@ function deviceValues(context: PlanningContext, start: Values, own: Values): K3s
 export function k3sValues(context: PlanningContext): K3sValue[] {
   const { inventory, facts } = context
   const { cilium } = inventory
+  if (cilium.wanted === undefined) return []
   const [own, start] = [ownValues(context), valuesAtStart(context)]
   const need = (isNeeded: boolean, path: string, why: string, value = valueAt(start, path)): K3sValue[] =>
     isNeeded && value !== undefined && valueAt(own, path) === undefined ? [{ path, value, why }] : []
@@ -82,7 +83,7 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
   const hasPortmap = !servesServices && valueAt(start, 'cni.chainingMode') === 'portmap'
   const hasOwnName = hasPortmap && valueAt(start, 'extraConfig.cni-config') !== undefined
   const packetUsers = packetServiceUsers(facts)
-  const version = facts.kube.cilium.chart?.version ?? cilium.version
+  const version = chartVersionOf(facts) ?? cilium.version
   const [api, range] = ['K3s serves the API there on every node', 'the pods have their addresses from it']
   const [backend, ipv6] = [backendOf(facts), ipv6PodRange(facts)]
   const staysNative = backend === 'host-gw' && isNative(start) && own.routingMode !== 'tunnel'
@@ -130,11 +131,31 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
       hasPortmap,
       'extraInitContainers',
       "it gives a new node K3s' portmap",
-      withPortmapLink({}, cilium).extraInitContainers,
+      (version !== cilium.version && start.extraInitContainers) || withPortmapLink({}, cilium).extraInitContainers,
     ),
   ]
 }
 
+/** Without a values file, the inventory's settings go over the installed values, and no value is removed. */
+function withInventorySettings(context: PlanningContext): Values {
+  const { inventory, facts } = context
+  const { hubble, kubeProxyReplacement, devices, mtu } = inventory.cilium
+  const [start, own] = [valuesAtStart(context), ownValues(context)]
+  const beginsToServe =
+    (kubeProxyReplacement || isOn(own, 'kubeProxyReplacement')) && !isOn(start, 'kubeProxyReplacement')
+  const base = beginsToServe
+    ? withServingDevices(inventory, facts, mergeValues(start, { ...servicesByCilium(facts) }))
+    : start
+  const settings = {
+    ...((hubble || isOn(own, 'hubble.relay.enabled')) && { hubble: { enabled: true } }),
+    ...(devices && { devices }),
+    ...(mtu && { MTU: mtu }),
+  }
+  return keepingPortmapLink(start, [settings, own].reduce(mergeValues, base))
+}
+
 /** What is installed when the last stage is done. */
 export const valuesAtEnd = (context: PlanningContext): Values =>
-  k3sValues(context).reduce((values, { path, value }) => withValue(values, path, value), ownValues(context))
+  context.inventory.cilium.wanted === undefined
+    ? withInventorySettings(context)
+    : k3sValues(context).reduce((values, { path, value }) => withValue(values, path, value), ownValues(context))

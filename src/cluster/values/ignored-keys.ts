@@ -1,14 +1,14 @@
 /** A key that the chart ignores is no change, and neither is one that only repeats the chart's default. */
 import semver from 'semver'
 import { digestOf } from '../../engine/json.ts'
+import { chartVersionOf } from '../cilium/standing.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { ownValues } from './ends.ts'
 import { differences, isSameValue, isUnder, type Values } from './paths.ts'
 import { retiredKeys } from './retired-keys.ts'
 import { valueAt } from './value-checks.ts'
 
-const versionOf = ({ facts, inventory }: PlanningContext): string =>
-  facts.kube.cilium.chart?.version ?? inventory.cilium.version
+const versionOf = ({ facts, inventory }: PlanningContext): string => chartVersionOf(facts) ?? inventory.cilium.version
 
 /** What the chart said holds only for these values and this release. Saved facts may be of others. */
 export const keysDigest = (context: PlanningContext): string =>

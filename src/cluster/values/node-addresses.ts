@@ -6,6 +6,7 @@ import semver from 'semver'
 import { parseYaml } from '../../base/yaml-text.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
+import { chartVersionOf } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelRuns } from '../flannel/flags.ts'
 import { serviceLbRuns } from '../k3s/service-flags.ts'
@@ -128,7 +129,7 @@ export const nodesSpared = (facts: Facts, release: Release): Finding[] =>
 export function nodesSparedAtEnd(facts: Facts, cilium: CiliumSettings, values: unknown): Finding[] {
   // The run switches ServiceLB off.
   if (cilium.loadBalancerPool !== undefined) return []
-  const version = facts.kube.cilium.chart?.version ?? cilium.version
+  const version = chartVersionOf(facts) ?? cilium.version
   return nodesSpared(facts, { version, values, replacesKubeProxy: replacesKubeProxyBy(values) }).filter(isBlocking)
 }
 

@@ -59,6 +59,15 @@ export const withPortmapLink = (values: Values, cilium: CiliumSettings): Values 
   ],
 })
 
+/** A person's list of init containers replaces the installed one. Ours stays in it. */
+export function keepingPortmapLink(installed: Values, values: Values): Values {
+  const ours = initContainersOf(installed).filter((one) => !isOthers(one))
+  const containers = initContainersOf(values)
+  return ours.length > 0 && containers.every(isOthers)
+    ? { ...values, extraInitContainers: [...containers, ...ours] }
+    : values
+}
+
 /** What values say apart from the safeguards. */
 export function withoutSafeguards(text: string, safeguarding: readonly string[]): unknown {
   const values: unknown = parseYaml(text)

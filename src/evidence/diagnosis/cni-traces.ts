@@ -21,8 +21,6 @@ export const flannelIsOff = (facts: Facts): boolean =>
 export const policyControllerIsOff = (facts: Facts): boolean =>
   isOff(facts, ({ k3s }) => k3s.flags['disable-network-policy']?.value === 'true') && !runs(facts, /^kube-router-/)
 
-export const ciliumIsOn = ({ kube }: Facts): boolean => kube.cilium.daemonSet !== null
-
 /** A CNI other than flannel and Cilium. The addresses of its pods are not known here. */
 export const hasOtherCni = (facts: Facts): boolean =>
   runs(facts, /^(calico-node|canal|weave-net|antrea-agent|kube-ovn-cni|cni-plugin)-/)

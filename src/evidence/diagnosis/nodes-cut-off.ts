@@ -1,3 +1,4 @@
+import { chartVersionOf } from '../../cluster/cilium/standing.ts'
 import { nodesSparedNow, servicesAtNodes } from '../../cluster/values/node-addresses.ts'
 import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
@@ -5,7 +6,7 @@ import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 export const nodesCutOff: Rule = {
   id: 'nodes-cut-off',
   judge({ facts }) {
-    const [services, version] = [servicesAtNodes(facts), facts.kube.cilium.chart?.version]
+    const [services, version] = [servicesAtNodes(facts), chartVersionOf(facts)]
     if (services.length === 0) return notFound
     // A packed chart names no version. The values still tell whether any release could do it.
     const [found] = nodesSparedNow(facts, version ?? '1.19.0')

@@ -1,9 +1,10 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import { ciliumLink } from '../../cluster/cilium/kept-range.ts'
+import { standingOf } from '../../cluster/cilium/standing.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { flannelBridge } from '../../cluster/flannel/names.ts'
 import { apiAskedMs } from '../../cluster/host/pace.ts'
-import { ciliumIsOn, clusterCidrs, flannelIsOff, hasOtherCni, isIn } from './cni-traces.ts'
+import { clusterCidrs, flannelIsOff, hasOtherCni, isIn } from './cni-traces.ts'
 import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
 /** Cilium's endpoint appears in the API a moment after its pod runs. */
@@ -30,7 +31,7 @@ export const unmanagedPods: Rule = {
       return { diagnosis: null, notMeasured: ['pods on the network of an old CNI: the API did not answer'] }
     // If flannel is on, it serves all pods that Cilium does not.
     if (!flannelIsOff(facts)) return notFound
-    if (hasOtherCni(facts) || !ciliumIsOn(facts))
+    if (hasOtherCni(facts) || standingOf(facts).cilium === null)
       return {
         diagnosis: null,
         notMeasured: [

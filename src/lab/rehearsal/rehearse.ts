@@ -5,6 +5,7 @@ import { parse, stringify } from 'yaml'
 import { duration } from '../../base/duration.ts'
 import { exitCodes, FailedError, MigrateError } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
+import { standingOf } from '../../cluster/cilium/standing.ts'
 import { parseFacts } from '../../cluster/collect/schema.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { whyDifferent } from '../../cluster/policies/checks.ts'
@@ -160,7 +161,7 @@ function otherVersions({ k3s, facts, inventory: { cilium } }: RehearsalOptions, 
 
 /** Nothing for runbooks that leave the enforcer of policies as it is. */
 const policiesThatDiffer = (facts: Facts, { cilium }: Inventory): Rehearsal['policies'] =>
-  facts.kube.cilium.daemonSet === null
+  standingOf(facts).cilium === null
     ? comparePolicies(facts, ciliumWith(cilium)).differences.map(({ reason, ...difference }) => ({
         ...difference,
         why: whyDifferent(reason).why,

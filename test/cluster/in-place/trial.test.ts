@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { runbooks } from '../../../runbooks/runbooks.ts'
-import { isInTrial, refuseValuesOfTrial } from '../../../src/cluster/in-place/trial.ts'
+import { isInTrial } from '../../../src/cluster/cilium/standing.ts'
+import { refuseValuesOfTrial } from '../../../src/cluster/in-place/trial.ts'
 import { podsOnFlannel } from '../../../src/cluster/pod-restart/to-flannel.ts'
 import { releaseChange } from '../../../src/cluster/release/release-change.ts'
 import { verification } from '../../../src/evidence/diagnosis/verification.ts'

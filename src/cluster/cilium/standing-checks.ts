@@ -1,0 +1,74 @@
+/** Where the cluster stands, in words and as findings. Pure. */
+import type { Manager } from '../../access/kube/managed-by.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import { type ClusterState, type Standing, standingOf } from './standing.ts'
+
+export function managerText({ kind, namespace, name }: Manager): string {
+  if (kind === 'Application') return `Argo CD's Application ${name}`
+  return kind === 'Addon' ? `K3s' manifest ${name}` : `Flux's ${kind} ${namespace}/${name}`
+}
+
+const stateTexts: Record<ClusterState, string> = {
+  flannel: 'on flannel',
+  prepared: 'before the switch: flannel carries the pods',
+  trial: 'in the trial: Cilium carries the pods, and flannel stands by',
+  commit: 'in the commit: Cilium carries the pods',
+  restarting: 'in the middle of a move that restarts pods',
+  cilium: 'on Cilium',
+  'stray-keepers': 'on Cilium, with what a second move has left',
+  both: "on flannel by K3s' flags, with Cilium installed beside it",
+  neither: "on neither K3s' flannel nor Cilium",
+  unknown: 'in a state that is not known',
+}
+
+/** Goes on from "the cluster is". */
+export function standingText({ state, cilium, dissenters }: Standing): string {
+  const { version, manager } = (state === 'cilium' && cilium) || {}
+  const which = `${version ? ` ${version}` : ''}${manager ? `, managed by ${managerText(manager)}` : ''}`
+  const others = [...Map.groupBy(dissenters, ({ says }) => says)].map(
+    ([says, same]) =>
+      `. ${same.length > 1 ? 'Each of ' : ''}${firstFew(same.map(({ node }) => node))} says that ${says}`,
+  )
+  return stateTexts[state] + which + others.join('')
+}
+
+const endTheMove = "end that move first: migrate resume (or: migrate rollback). Neither needs the run's folder"
+
+const commandsThatFit: Record<ClusterState, string> = {
+  flannel: 'move it to Cilium first: migrate plan',
+  prepared: endTheMove,
+  trial: endTheMove,
+  commit: endTheMove,
+  restarting:
+    'end that move first: migrate resume (or: migrate rollback). If its run is lost: migrate plan --runbook k3s-flannel-to-cilium',
+  cilium: "to change only Cilium's values: migrate plan --runbook your-cilium",
+  'stray-keepers': 'remove that, and stay on Cilium: migrate rollback',
+  both: 'to remove Cilium: migrate plan --runbook cilium-to-flannel. To keep it, switch flannel off on every server',
+  neither: 'if a run has stopped half-way: migrate resume (or: migrate rollback)',
+  unknown: 'make sure that the API answers, and that all servers have the same flannel-backend',
+}
+
+export function startsHere(facts: Facts, runbook: string, states: readonly ClusterState[]): Finding {
+  const here = about('cluster-state', 'the runbook starts from where the cluster stands')
+  const standing = standingOf(facts)
+  const found = `the cluster is ${standingText(standing)}`
+  if (states.includes(standing.state)) return here.fine(found)
+  const level = standing.state === 'unknown' ? here.unknown : here.blocks
+  return level(`${found}. ${runbook} does not start from there`, commandsThatFit[standing.state])
+}
+
+/** Outside a move, a node that differs from its servers has not restarted since their flags changed. */
+export function nodesAgree(facts: Facts): Finding[] {
+  const { state, dissenters } = standingOf(facts)
+  if (state !== 'flannel' && state !== 'cilium') return []
+  return dissenters.map(({ node, says }) =>
+    about('nodes-agree', "every node is on the cluster's network")
+      .on(node)
+      .blocks(
+        `the servers' flags say that the cluster is ${stateTexts[state]}, but ${node} says that ${says}`,
+        `if the flags are right, restart K3s on ${node}, and recreate its pods`,
+      ),
+  )
+}

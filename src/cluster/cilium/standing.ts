@@ -1,0 +1,133 @@
+/** Where the cluster stands. Every command and runbook asks here, and none guesses by itself. Pure. */
+import type { Manager } from '../../access/kube/managed-by.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { switchesFlannelOff } from '../flannel/flags.ts'
+import { runsFlannel } from '../k3s/facts.ts'
+import { stageOf } from './health.ts'
+
+/**
+ * - flannel: K3s runs it, and Cilium is not installed.
+ * - prepared, trial, commit: the three parts of a move in place.
+ * - restarting: a move that restarts pods has not ended.
+ * - cilium: it has replaced flannel.
+ * - stray-keepers: the same, but nodes have a keeper that belongs to no move. Up to 0.17.2, a second run left one.
+ * - both: Cilium is installed beside flannel, and no move is under way.
+ * - neither: flannel is off, and Cilium is not installed.
+ */
+export const clusterStates = [
+  'flannel',
+  'prepared',
+  'trial',
+  'commit',
+  'restarting',
+  'cilium',
+  'stray-keepers',
+  'both',
+  'neither',
+  'unknown',
+] as const
+export type ClusterState = (typeof clusterStates)[number]
+
+/** What `standingOf` looks at. */
+export const standingFamilies = ['kube', 'installation', 'k3s', 'handover'] as const
+
+export interface Standing {
+  state: ClusterState
+  /** null: Cilium is not installed. */
+  cilium: {
+    /** Of the agents that run. null: not known. */
+    version: string | null
+    /** null: it has no release of helm. */
+    installedBy: 'helm-chart-object' | 'helm' | null
+    /** The tool that would write it again. */
+    manager: Manager | null
+  } | null
+  /** Nodes whose own word does not fit `state`, with that word. */
+  dissenters: { node: string; says: string }[]
+}
+
+const serversOf = ({ nodes }: Facts): NodeFacts[] => Object.values(nodes).filter(({ unit }) => unit.role === 'server')
+const isFlannelOff = (facts: Facts): boolean => serversOf(facts).every(switchesFlannelOff)
+
+export function standingOf(facts: Facts): Standing {
+  const state = stateOfMoveInPlace(facts) ?? stateWithoutKeepers(facts)
+  const dissenters = Object.values(facts.nodes).flatMap((node) => {
+    const says = dissentOf(facts, node, state)
+    return says === null ? [] : { node: node.name, says }
+  })
+  return { state, cilium: ciliumOf(facts), dissenters }
+}
+
+/** A part of the move has begun when the API, all servers or all keepers say so. One node's word is not enough. */
+function stateOfMoveInPlace(facts: Facts): ClusterState | null {
+  const { kube, installation } = facts
+  const keepers = Object.values(facts.nodes).flatMap(({ handover }) => handover ?? [])
+  const stage = stageOf(kube.cilium.chart?.values ?? '')
+  if (keepers.length === 0 && stage !== 'trial') return null
+  const decision = installation?.error === null ? installation.decision : undefined
+  const allSay = (says: (keeper: (typeof keepers)[number]) => boolean) => keepers.length > 0 && keepers.every(says)
+  const isNoneCommitted = allSay(({ committed }) => !committed)
+  const isOver = kube.reachable && stage !== 'trial' && !serversOf(facts).some(runsFlannel) && isFlannelOff(facts)
+  if (isOver && (isNoneCommitted || decision === null)) return 'stray-keepers'
+  if (allSay(({ committed }) => committed) || (isFlannelOff(facts) && !isNoneCommitted)) return 'commit'
+  return decision === 'cilium' || allSay(({ network }) => network === 'cilium') ? 'trial' : 'prepared'
+}
+
+function stateWithoutKeepers(facts: Facts): ClusterState {
+  const { reachable, cilium } = facts.kube
+  if (!reachable) return 'unknown'
+  const stage = stageOf(cilium.chart?.values ?? '')
+  if (stage !== undefined && stage !== 'enforcing') return 'restarting'
+  const hasCilium = ciliumOf(facts) !== null
+  if (isFlannelOff(facts)) return hasCilium ? 'cilium' : 'neither'
+  if (serversOf(facts).some(switchesFlannelOff)) return 'unknown'
+  return hasCilium ? 'both' : 'flannel'
+}
+
+const keeperWords = {
+  prepared: 'flannel carries its pods',
+  trial: 'Cilium carries its pods',
+  commit: 'it has committed',
+}
+
+function dissentOf(facts: Facts, node: NodeFacts, state: ClusterState): string | null {
+  const { handover, k3s } = node
+  if (handover) {
+    if (state === 'stray-keepers') return 'it has a keeper'
+    const own = handover.committed ? 'commit' : handover.network === 'cilium' ? 'trial' : 'prepared'
+    if (own !== state) return keeperWords[own]
+  }
+  if (state === 'unknown')
+    return switchesFlannelOff(node) && !isFlannelOff(facts) ? 'its flags switch flannel off' : null
+  // With a template of the owner, containerd's configuration does not show what K3s runs.
+  if (k3s.containerdTemplate) return null
+  if (runsFlannel(node)) return state === 'cilium' ? 'its K3s runs flannel' : null
+  return ['flannel', 'prepared', 'trial'].includes(state) ? 'its K3s runs without flannel' : null
+}
+
+function ciliumOf(facts: Facts): Standing['cilium'] {
+  const { kube, installation } = facts
+  const { chart, daemonSet } = kube.cilium
+  if (chart === null && daemonSet === null) return null
+  // Flux marks the DaemonSet only once it has applied the release.
+  const named = kube.flux.find(({ kind, name }) => kind === 'HelmRelease' && name === 'cilium')
+  return {
+    version: installation?.agentVersion ?? installation?.deployed?.version ?? chartVersionOf(facts),
+    installedBy: chart?.by ?? null,
+    manager:
+      installation?.manager ?? (named ? { kind: 'HelmRelease', namespace: named.namespace, name: named.name } : null),
+  }
+}
+
+/** Of the chart that a change of values is rendered with. null: there is none, or it is not known. */
+export function chartVersionOf({ kube, installation }: Pick<Facts, 'kube' | 'installation'>): string | null {
+  const { chart } = kube.cilium
+  return chart && (chart.version ?? installation?.declared?.version ?? installation?.deployed?.version ?? null)
+}
+
+/** Whether the servers' flags leave the pods to Cilium: from the middle of a move on. */
+export const isMigrated = (facts: Facts): boolean => ciliumOf(facts) !== null && isFlannelOff(facts)
+
+/** Whether to check the cluster as in a trial. One node is enough: the others are then found to have pods on flannel. */
+export const isInTrial = (facts: Facts): boolean =>
+  !isMigrated(facts) && Object.values(facts.nodes).some((node) => node.handover?.network === 'cilium')
