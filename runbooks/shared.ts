@@ -12,7 +12,7 @@ export const datastoreBackup = [
 
 export const evidenceBefore = phase('evidence', 'Evidence before', [builtin['evidence-before']()])
 /** The probes measure every outage from here on. */
-export const backupsAndProbes = [builtin.backup(), datastoreBackup, builtin.measure()]
+export const backupsAndProbes = [builtin.backup(), datastoreBackup, onRollback['traffic-way-back'](), builtin.measure()]
 export const safety = phase('safety', 'Safety', backupsAndProbes)
 /** CronJobs and Flux are suspended until `unquiet`. */
 export const quiet = phase('quiet', 'Quiet', [builtin.quiet()])

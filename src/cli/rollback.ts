@@ -3,7 +3,8 @@ import { StoppedError } from '../engine/operator.ts'
 import type { RollbackStep } from '../engine/rollback.ts'
 import { confirmsRollback } from '../report/prompts.ts'
 import { rollbackText } from '../report/rollback-text.ts'
-import { rollbackJob } from '../run/jobs.ts'
+import { type Job, rollbackJob } from '../run/jobs.ts'
+import { beginsWithSwitch } from '../run/look-first.ts'
 import { openForRollback } from '../run/rollback-inventory.ts'
 import { commonOptions, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
@@ -23,10 +24,23 @@ export async function rollBack(given: RollbackFlags, self: Command): Promise<voi
   const flags = await confirmTakeOver(job, options, given)
   const { run, plan, state, steps } = job
   const preview = { runId: run.runId, plan, state, steps, to: flags.to ?? null }
-  if (!options.json) process.stdout.write(rollbackText(preview, options.terminal))
-  if (!flags.yes) await confirm(steps)
+  const work: Job['work'] = async (context, person) => {
+    // A switch back waits for no node. The rollback checks the cluster in any case, once it has the locks.
+    const isRead = !options.json && !beginsWithSwitch(state)
+    const findings =
+      (isRead &&
+        (await context.checkRollback?.(
+          state,
+          steps.flatMap(({ intents }) => intents),
+          null,
+        ))) ||
+      []
+    if (!options.json) process.stdout.write(rollbackText({ ...preview, findings }, options.terminal))
+    if (!flags.yes) await confirm(steps)
+    return await job.work(context, person)
+  }
   // One question for the whole rollback: between two steps there is no good place to stop.
-  await drive(job, options, { ...flags, yes: true })
+  await drive({ ...job, work }, options, { ...flags, yes: true })
 }
 
 async function confirm({ length }: readonly RollbackStep[]): Promise<void> {

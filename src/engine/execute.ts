@@ -55,6 +55,7 @@ async function runSteps<Facts, World>(session: Session<Facts, World>, until: str
   }
   if (state.finished !== null) return state.finished === 'done' ? 'finished' : 'rolled-back'
   await requireNodes(session)
+  await context.checkWayForward?.(state)
   const { steps } = context.plan
   const reached = steps.findLastIndex(({ stepId }) => (state.steps.get(stepId)?.status ?? 'undone') !== 'undone')
   const wanted = until === undefined ? steps : steps.slice(0, steps.findIndex(({ stepId }) => stepId === until) + 1)

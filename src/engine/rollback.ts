@@ -88,24 +88,15 @@ async function recordMissed<Facts, World>(
  * Undoes the run's changes in reverse order, with a journal record before each undo. Continues a rollback that was
  * interrupted. While nodes are down, it undoes what is safe without them, and stops.
  * @param to id of the step whose checkpoint is kept; null undoes everything
- * @param check may refuse by throwing. What is urgent does not wait for it
- * @throws BlockedError: one of the changes can't be undone. Nothing was undone
+ * @throws BlockedError: one of the changes can't be undone, or the context's check refuses. Nothing was undone
  * @throws StoppedError, FailedError, InputError as execute
  */
-export async function rollback<Facts, World>(
-  context: RunContext<Facts, World>,
-  to: string | null,
-  check?: () => Promise<void>,
-): Promise<void> {
-  await withSession(context, (session) => undoSteps(session, to, check), { inHurry: true })
+export async function rollback<Facts, World>(context: RunContext<Facts, World>, to: string | null): Promise<void> {
+  await withSession(context, (session) => undoSteps(session, to), { inHurry: true })
 }
 
 /** As rollback, within a session. */
-export async function undoSteps<Facts, World>(
-  session: Session<Facts, World>,
-  to: string | null,
-  check?: () => Promise<void>,
-): Promise<void> {
+export async function undoSteps<Facts, World>(session: Session<Facts, World>, to: string | null): Promise<void> {
   const { context, journal, locks } = session
   const state = session.state()
   if (state.finished === 'rolled-back') return
@@ -114,15 +105,22 @@ export async function undoSteps<Facts, World>(
   const command = rollbackTowards(to)
   const slow = locks.unlocked
   await renew(session, (target) => !slow.includes(target), 'note')
+  const check = (down: readonly Target[] | null) =>
+    context.checkRollback?.(
+      session.state(),
+      wanted.flatMap(({ intents }) => intents),
+      down,
+    )
   const lookAround = async (): Promise<Down> => {
     const down = await awaitSlowNodes(session, slow)
-    await check?.()
+    await check([...down.keys()])
     return down
   }
   const stepsLeft = () => rollbackSteps(context.plan, session.state(), to).map((step) => undoing(session, step))
   const atFirst = stepsLeft()
   const known = acts(atFirst.slice(0, urgentCount(atFirst))) ? undefined : await lookAround()
-  if (known !== undefined && state.direction === 'forward') refuseIfAllWaits(atFirst, known, command)
+  if (known === undefined) await check(null)
+  else if (state.direction === 'forward') refuseIfAllWaits(atFirst, known, command)
   if (state.direction !== 'rollback' || state.rollbackTo !== to) {
     const { user, host } = context.locks.owner
     await journal.append({ kind: 'rollback-started', to, operator: `${user}@${host}` })

@@ -10,6 +10,7 @@ import {
   CLUSTER,
   type Clock,
   type FactsReader,
+  type Finding,
   type Plan,
   type Runbook,
   type Step,
@@ -18,7 +19,7 @@ import {
 import { nextCommandText, rollbackTowards } from './next-commands.ts'
 import { type Emit, type Interrupts, type Operator, StoppedError } from './operator.ts'
 import { stepsById } from './planner.ts'
-import { followState, hasNoChanges, notUndone, type RunState, takenOverKey } from './state.ts'
+import { followState, hasNoChanges, type IntentState, notUndone, type RunState, takenOverKey } from './state.ts'
 
 /** The facts that record steps save in the run's folder. */
 export interface RecordFiles {
@@ -49,6 +50,18 @@ export interface RunContext<Facts, World> {
   emit: Emit
   /** Whether another machine could take the run over where it stands. Then it goes on only if it finds its locks. */
   canBeTakenOver?(state: RunState): boolean
+  /** Called under the locks, before the run begins or goes on. It refuses by throwing. */
+  checkWayForward?(state: RunState): Promise<void>
+  /**
+   * The same before a rollback.
+   * @param undone what it would undo
+   * @param down nodes that do not answer. null: urgent steps come before that is known, and then it is called again
+   */
+  checkRollback?(
+    state: RunState,
+    undone: readonly IntentState[],
+    down: readonly Target[] | null,
+  ): Promise<readonly Finding[]>
   /** What stops the way forward at once, whichever step has read these facts. */
   obstacle?(facts: Facts, state: RunState): Promise<BlockedError | null>
   /** Nodes that have left the cluster, if the run can go on without them. */

@@ -32,6 +32,7 @@ import { stageSteps } from '../cluster/stages/steps.ts'
 import type { Declaration, PlanningContext, RollbackBody, StepBody, StepTable, Wave } from '../cluster/steps/declare.ts'
 import { isDone as areDone, type Change, type Gate, type Recording } from '../cluster/steps/step.ts'
 import { originSteps } from '../cluster/take-over/steps.ts'
+import { trafficWayBackSteps } from '../evidence/diagnosis/traffic-way-back.ts'
 import { verificationSteps } from '../evidence/diagnosis/verification.ts'
 import { outageSteps } from '../evidence/outages/steps.ts'
 import { parseDefinition } from './definition.ts'
@@ -61,6 +62,7 @@ export const tables = [
   kubeRouterSteps,
   flannelSteps,
   verificationSteps,
+  trafficWayBackSteps,
   singleStageSteps,
   nodesReachableSteps,
   kubeProxySteps,

@@ -10,6 +10,7 @@ import { phaseLines } from './plan-phases.ts'
 import {
   alike,
   guardText,
+  isBlocked,
   isEffective,
   listedSteps,
   type PlanSummary,
@@ -42,17 +43,21 @@ export function planText(plan: Plan, options: TextOptions & { verbose: boolean }
   const colours = createColors(options.colour)
   const head = [colours.bold(visible(`Plan ${plan.id} for the cluster ${plan.cluster}`))]
   const isWhole = verbose || listedSteps(plan).length <= mostListedSteps
+  // The runbook does not start from where the cluster stands, so only the reason matters.
+  const isRefused = isBlocked(plan.findings) && plan.steps.every(({ kind }) => kind === 'gate')
   const parts =
     plan.steps.length === 0
       ? [head, ['Nothing to do: the cluster is already as the runbook wants it.']]
       : [
-          [...head, ...totals(plan, colours, width, isWhole)],
+          [...head, ...(isRefused ? [] : totals(plan, colours, width, isWhole))],
           plan.findings.length === 0
             ? []
             : [...findingsText(plan.findings, options), ...wrap(verdict(plan.findings), width).map(colours.bold)],
-          ...(isWhole
-            ? [stepLines(plan, width, colours), rollbackLines(plan, width, colours)]
-            : [phaseLines(plan, options)]),
+          ...(isRefused
+            ? []
+            : isWhole
+              ? [stepLines(plan, width, colours), rollbackLines(plan, width, colours)]
+              : [phaseLines(plan, options)]),
         ]
   return `${parts
     .filter((part) => part.length > 0)

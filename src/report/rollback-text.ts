@@ -1,9 +1,10 @@
 import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
-import type { Plan } from '../engine/model.ts'
+import type { Finding, Plan } from '../engine/model.ts'
 import type { RollbackStep } from '../engine/rollback.ts'
 import type { RunState } from '../engine/state.ts'
+import { findingsText } from './findings-text.ts'
 import { roughly, undoText } from './plan-summary.ts'
 import { type RollbackEffects, rollbackEffects } from './rollback-effects.ts'
 import { restsInTrial } from './status-text.ts'
@@ -15,10 +16,15 @@ interface Rollback {
   state: RunState
   steps: readonly RollbackStep[]
   to: string | null
+  /** Of its pre-flight. */
+  findings?: readonly Finding[]
 }
 
 /** What a rollback interrupts and leaves unprotected, then what it will undo, in its order. */
-export function rollbackText({ runId, plan, state, steps, to }: Rollback, { colour, width }: TextOptions): string {
+export function rollbackText(
+  { runId, plan, state, steps, to, findings = [] }: Rollback,
+  { colour, width }: TextOptions,
+): string {
   const title = visible(`Rollback of run ${runId}${to === null ? '' : ` to ${to}`}`)
   if (steps.length === 0) return `${wrap(`${title}: there is nothing to undo.`, width).join('\n')}\n`
   const colours = createColors(colour)
@@ -38,6 +44,7 @@ export function rollbackText({ runId, plan, state, steps, to }: Rollback, { colo
     '',
     colours.bold('It undoes these steps, in this order:'),
     ...undone,
+    ...(findings.length === 0 ? [] : ['', ...findingsText(findings, { colour, width, verbose: false })]),
     ...(to === null && restsInTrial(state) ? ['', ...wrap(fromTrial, width)] : []),
   ].join('\n')}\n`
 }

@@ -25,7 +25,6 @@ import { keepFiles } from './kept-files.ts'
 import { buildFor, buildForWayBack } from './needed-builds.ts'
 import { continuedPlan } from './plan-check.ts'
 import { type Planned, timeId } from './planning.ts'
-import { refuseNewNodes, removesCilium } from './rollback-check.ts'
 import { type RunToGoOn, runToGoOn } from './run-to-go-on.ts'
 import { resumeMove } from './take-over-plan.ts'
 
@@ -167,10 +166,7 @@ export async function rollbackJob(
   const steps = rollbackSteps(job.plan, job.state, kept)
   const work: Job['work'] = async (context) => {
     await buildForWayBack(job.plan, context.initialFacts, person.note)
-    const check = async () => {
-      if (removesCilium(job.file.plan, steps)) refuseNewNodes(await context.world.look(['kube']), job.inventory.nodes)
-    }
-    await begin(() => rollback(context, kept, check))
+    await begin(() => rollback(context, kept))
     return 'rolled-back'
   }
   return { ...job, steps, work }

@@ -1,6 +1,7 @@
 /** Notices nodes that come or go during a move in place. Waiting would neither bring one along nor back. */
 import type { KubeApi, KubeObject } from '../access/kube/api.ts'
 import { BlockedError, MigrateError } from '../base/errors.ts'
+import { within } from '../base/within.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { newcomers } from '../cluster/in-place/newcomers.ts'
 import { type Clock, type FactsReader, isBlocking } from '../engine/model.ts'
@@ -19,15 +20,12 @@ const patienceMs = 3_000
 
 /** null: the API does not say. */
 async function listNodes({ kube, clock }: Cluster): Promise<KubeObject['metadata'][] | null> {
-  const over = new AbortController()
   const nodes = kube.list({ apiVersion: 'v1', kind: 'Node' }).then((all) => all.map(({ metadata }) => metadata))
   try {
-    return await Promise.race([nodes, clock.sleep(patienceMs, over.signal).then(() => null)])
+    return await within(clock, patienceMs, nodes)
   } catch (error) {
     if (error instanceof MigrateError) return null
     throw error
-  } finally {
-    over.abort()
   }
 }
 

@@ -20,14 +20,16 @@ import { measure } from '../cluster/probes/reachability.ts'
 import { followed } from '../cluster/probes/successors.ts'
 import { readTrafficPaths } from '../cluster/probes/traffic-paths.ts'
 import type { OutageProbe, World } from '../cluster/steps/world.ts'
+import { readJournal } from '../engine/journal.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
 import type { Clock, FactsReader, Plan } from '../engine/model.ts'
 import type { RunContext } from '../engine/session.ts'
-import { isInForce, type RunState } from '../engine/state.ts'
+import { foldState, isInForce, type RunState } from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { withAnswers } from '../library/answers.ts'
 import { askingSteps } from '../library/for-engine.ts'
 import { runbookOfRun } from './chosen-runbook.ts'
+import { checkRollback, checkWayForward } from './look-first.ts'
 import { deletedNodes, newcomerLookout } from './node-changes.ts'
 import type { RunbookFile } from './runbook-file.ts'
 
@@ -161,8 +163,11 @@ export function openRun(parts: RunParts): Context {
   }
   const { local, ...lockOptions } = locks
   const cluster = { inventory, kube, clock, reader }
+  const run = { ...cluster, plan: parts.plan, facts: parts.initialFacts }
   return {
     ...rest,
+    checkWayForward: (state) => checkWayForward(run, state, runbook.startsFrom),
+    checkRollback: (...given) => checkRollback(run, ...given),
     ...(isInPlace(parts.plan) && {
       canBeTakenOver: isUnderWay,
       obstacle: newcomerLookout(cluster),
@@ -177,6 +182,13 @@ export function openRun(parts: RunParts): Context {
       nodes,
       kube,
       look,
+      async compare(families) {
+        const record = foldState(await readJournal(parts.journal)).records.get('before')
+        // `load` has checked the digest, so these are the facts that the run saved.
+        const before = record && ((await parts.records.load(record.file, record.sha256)) as Facts)
+        known = await reader.read(families, 'all', known, before && { before })
+        return { before, now: known }
+      },
       backups,
       clock,
       guards: networkGuards(nodes, guardMsOf(parts.initialFacts)),

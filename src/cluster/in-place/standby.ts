@@ -110,6 +110,8 @@ export const standingByWithoutFlannel: typeof standingBy = {
   undo: {
     how: "remove the service, its routes and flannel's bridge, and restart Cilium's agent",
     async run(world, target, layout, task) {
+      // Only a switch takes off the filters that lead the pods' packets past Cilium.
+      await standBy(world, target, layout, 'cilium', task)
       await standDown(world, target, layout, 'cilium')
       const left = flannelAbsent.diff(await world.look(['network', 'cni'], [target]), target, undefined)
       if (left !== null) await flannelAbsent.apply(world, target, { links: left.links, paths: [] }, task)

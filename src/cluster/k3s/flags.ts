@@ -197,7 +197,7 @@ export const isConfig = ({ config = defaultConfig }: K3s, path: string): boolean
   path === config || path.startsWith(`${config}.d/`)
 
 /** What the other configuration files and K3s' defaults say. */
-function flagsWithout(k3s: K3s, own: string): K3s['flags'] {
+export function flagsWithout(k3s: K3s, own: string): K3s['flags'] {
   const files = Object.keys(k3s.files)
     .filter((path) => path !== own && isConfig(k3s, path))
     .sort()

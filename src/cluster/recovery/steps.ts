@@ -7,6 +7,7 @@ import { noMoveInPlace } from '../in-place/trial.ts'
 import { k3sRunning } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { dnsReached } from '../probes/state-checks.ts'
+import { managerPaused } from '../release/ownership.ts'
 import { includeUnreachable, nodesFor, type PlanningContext, type StepTable, withOptions } from '../steps/declare.ts'
 import { about } from '../steps/finding.ts'
 import { minutes, onCluster, onNodes, preflightGate } from '../steps/step.ts'
@@ -33,6 +34,8 @@ export const recoverySteps = {
         ...silentNodes(facts),
         ciliumFails(facts),
         ...noMoveInPlace(facts),
+        // In this incident the API comes and goes, and nothing may wait for a second reading.
+        ...(facts.installation?.error ? [] : managerPaused(facts, 'remove')),
         ...k3sRunning(facts).map((one) => (one.level === 'blocks' ? { ...one, level: 'warns' as const } : one)),
       ],
     }),

@@ -110,7 +110,7 @@ async function uninstall(world: World, kindsBefore: readonly string[], task: Tas
       kept.add(name)
       await task.note(
         `kept ${name}`,
-        `${objects.length} objects of the kind ${spec.names.kind} are kept: they were written after the installation`,
+        `${objects.length} objects of the kind ${spec.names.kind} were written after the installation. They stay in the API, and have no effect without Cilium`,
       )
     }
   }

@@ -25,8 +25,10 @@ export function managerPaused(facts: Facts, what: 'change' | 'remove'): Finding[
   const active = (pause: string) => [here.blocks(undoes, `${pause}. Before it is applied again, ${inSource}`)]
   if (kind === 'Addon') return paused
   if (kind === 'Application') {
-    const isRead = obstacles !== undefined && obstacles.unread.Application === undefined
-    const syncs = !isRead || obstacles.argo.some((one) => isApplicationOf(manager, one))
+    // An incident's facts lack the Applications.
+    if (obstacles === undefined) return paused
+    const syncs =
+      obstacles.unread.Application !== undefined || obstacles.argo.some((one) => isApplicationOf(manager, one))
     return syncs ? active('remove syncPolicy.automated from it, in Git if it comes from there') : paused
   }
   const object = kube.flux.find((one) => one.kind === kind && one.namespace === namespace && one.name === name)

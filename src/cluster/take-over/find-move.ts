@@ -4,11 +4,12 @@ import { nodeLock } from '../../access/ssh/node-lock.ts'
 import { InputError } from '../../base/errors.ts'
 import type { LockOwner } from '../../engine/lock.ts'
 import type { FactsReader } from '../../engine/model.ts'
-import { standingFamilies, standingOf } from '../cilium/standing.ts'
+import { isMigrated, standingFamilies, standingOf } from '../cilium/standing.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { hasRunFlannel } from '../flannel/network.ts'
 import { defaultConfDir } from '../host/cni-files.ts'
 import { runsFlannel } from '../k3s/facts.ts'
+import { nodesOfRole } from '../steps/step.ts'
 import { mustAnswer } from '../steps/world.ts'
 import { formerFlags } from './former-flags.ts'
 import { type Origin, readOrigin, runIdSchema } from './origin.ts'
@@ -54,8 +55,9 @@ export async function findMove(
   const hasPart = (node: NodeFacts) => kept.has(node.name) || Boolean(node.handover)
   const { state } = standingOf(all)
   if (!Object.values(all.nodes).some(hasPart) && !['prepared', 'trial', 'commit'].includes(state)) return null
+  const notes = nodesOfRole(all, 'server').flatMap((name) => kept.get(name) ?? [])
   const hadFlannel = ({ cni }: Origin) => cni.confDir !== defaultConfDir
-  const isSecondMove = state === 'stray-keepers' || (state === 'cilium' && !kept.values().some(hadFlannel))
+  const isSecondMove = state === 'stray-keepers' || (isMigrated(all) && notes.length > 0 && !notes.some(hadFlannel))
   const registered = new Map(mustAnswer(all.kube).nodes.map((node) => [node.name, node]))
   const gone = nodes.names.find((name) => !registered.has(name))
   if (gone !== undefined)

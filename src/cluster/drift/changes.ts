@@ -1,0 +1,57 @@
+/** What the changes of a run mean for Cilium's release and K3s' flags. They may be those of an earlier release. Pure. */
+import { z } from 'zod'
+import { k3sFlags } from '../k3s/flags.ts'
+import { ciliumInstalled, isUninstalledByUndo } from '../release/installed.ts'
+import { ciliumValuesSet } from '../release/values-set.ts'
+
+/** A change in a plan or a journal. */
+export interface RunChange {
+  operation: string
+  target: string
+  change: unknown
+}
+
+const onRelease = [ciliumInstalled.name, ciliumValuesSet.name, 'cilium.nodes-reachable']
+const onReleaseInRollback = ['stage.agents-way-back', 'cilium.agents-way-back']
+
+export const writesRelease = ({ operation }: RunChange): boolean => onRelease.includes(operation)
+
+export const undoRemovesCilium = ({ operation, change }: RunChange): boolean =>
+  operation === ciliumInstalled.name && isUninstalledByUndo(change)
+
+export const undoWritesValues = (one: RunChange): boolean =>
+  (writesRelease(one) && !undoRemovesCilium(one)) || onReleaseInRollback.includes(one.operation)
+
+const text = z.string().nullish()
+const release = z
+  .union([z.string().transform((values) => ({ values })), z.object({ version: text, values: text })])
+  .nullish()
+const releases = z.object({ before: release, after: release, remember: release })
+
+/** Each release that these changes have found or set. */
+export const releasesIn = (
+  changes: readonly RunChange[],
+): { version?: string | null | undefined; values?: string | null | undefined }[] =>
+  changes
+    .filter((one) => writesRelease(one) || undoWritesValues(one))
+    .flatMap(({ change }) => Object.values(releases.safeParse(change).data ?? {}).flatMap((one) => one ?? []))
+
+const flagFiles = z.object({
+  files: z.array(z.object({ path: z.string(), edits: z.array(z.object({ key: z.string(), value: z.string() })) })),
+})
+
+export interface FlagSet {
+  target: string
+  path: string
+  key: string
+  value: string
+}
+
+export const flagsSetBy = (changes: readonly RunChange[]): FlagSet[] =>
+  changes
+    .filter(({ operation }) => operation === k3sFlags.name)
+    .flatMap(({ target, change }) =>
+      (flagFiles.safeParse(change).data?.files ?? []).flatMap(({ path, edits }) =>
+        edits.map((edit) => ({ target, path, ...edit })),
+      ),
+    )

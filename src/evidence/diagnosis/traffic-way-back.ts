@@ -1,0 +1,52 @@
+/** The last step of a rollback. Undone steps do not show that the cluster works. */
+import { isInTrial, isMigrated } from '../../cluster/cilium/standing.ts'
+import type { Facts } from '../../cluster/facts/facts.ts'
+import { dnsReached } from '../../cluster/probes/state-checks.ts'
+import { rollbackOnly, type StepTable } from '../../cluster/steps/declare.ts'
+import { onRollback } from '../../cluster/steps/on-rollback.ts'
+import { minutes, onCluster } from '../../cluster/steps/step.ts'
+import { HopelessError, waitFor } from '../../cluster/steps/wait-for.ts'
+import { mustAnswer, type World } from '../../cluster/steps/world.ts'
+import { linesOf } from '../../engine/gate-step.ts'
+import { type Finding, isBlocking, type TaskContext } from '../../engine/model.ts'
+import { verified, verifiedFamilies } from './verification.ts'
+
+const isOnCilium = (facts: Facts): boolean => isInTrial(facts) || isMigrated(facts)
+
+async function failures(world: World): Promise<Finding[]> {
+  const { before, now } = await world.compare(verifiedFamilies)
+  mustAnswer(now.kube)
+  // A take-over has no record, or one that was made on Cilium.
+  const isComparable = before !== undefined && isOnCilium(before) === isOnCilium(now)
+  return (isComparable ? verified(world.inventory, 'warns').check(now, { before }, {}) : dnsReached(now)).filter(
+    isBlocking,
+  )
+}
+
+/** As long as a run's own verify. It ends before the task's limit, so that the error can list all that fails. */
+const patienceMs = minutes(5)
+
+async function trafficWorks(world: World, task: TaskContext): Promise<void> {
+  const beganMs = world.clock.nowMs()
+  const problem = async (): Promise<string | null> => {
+    const failed = await failures(world)
+    if (failed.length === 0 || world.clock.nowMs() - beganMs < patienceMs) return failed[0]?.detail ?? null
+    throw new HopelessError(['every change is undone, but not all works as before:', ...linesOf(failed)].join('\n'))
+  }
+  await waitFor(world, task, 'the traffic of before', problem, 3_000)
+}
+
+export const trafficWayBackSteps = {
+  'traffic-way-back': rollbackOnly({
+    ...onCluster,
+    title: 'try the traffic that worked before',
+    why: 'Only then is the run called rolled back.',
+    operation: onRollback({
+      name: 'traffic.way-back',
+      how: 'try the traffic paths that worked before the run, as migrate verify does',
+      run: (world, _target, _note, task) => trafficWorks(world, task),
+    }),
+    undoWhileDown: 'waits',
+    timeoutMs: 2 * patienceMs,
+  }),
+} satisfies StepTable

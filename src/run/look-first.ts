@@ -1,0 +1,180 @@
+/** Reads the cluster before a run begins, goes on or is rolled back, and refuses what no longer fits it. */
+import { BlockedError, FailedError } from '../base/errors.ts'
+import { within } from '../base/within.ts'
+import { type ClusterState, isMigrated, standingFamilies, standingOf } from '../cluster/cilium/standing.ts'
+import { standingText } from '../cluster/cilium/standing-checks.ts'
+import { flagsSetBy, type RunChange, undoRemovesCilium, writesRelease } from '../cluster/drift/changes.ts'
+import { needsLook, releaseStillOurs, rollbackFits } from '../cluster/drift/checks.ts'
+import type { KnownRun } from '../cluster/drift/release.ts'
+import type { Facts } from '../cluster/facts/facts.ts'
+import { inventoryWithoutSecrets } from '../cluster/facts/secrets.ts'
+import { managerPaused } from '../cluster/release/ownership.ts'
+import { ciliumUninstalled } from '../cluster/release/uninstalled.ts'
+import { about } from '../cluster/steps/finding.ts'
+import { linesOf } from '../engine/gate-step.ts'
+import { type Clock, type FactsReader, type Finding, isBlocking, type Plan, type PlannedStep } from '../engine/model.ts'
+import { hasNoChanges, type IntentState, isInForce, type RunState } from '../engine/state.ts'
+import type { Inventory } from '../inventory/schema.ts'
+
+export interface RunOnCluster {
+  inventory: Inventory
+  plan: Plan
+  /** Of the plan. */
+  facts: Facts
+  reader: FactsReader<Facts>
+  clock: Clock
+}
+
+const plannedChanges = (steps: readonly PlannedStep[]): RunChange[] =>
+  steps.flatMap(({ operation = '', tasks }) => tasks.map(({ target, change }) => ({ operation, target, change })))
+
+function changesOf({ steps }: Plan, intents: readonly IntentState[]): RunChange[] {
+  const operations = new Map(steps.map(({ stepId, operation }) => [stepId, operation]))
+  return intents.map(({ stepId, target, change }) => ({ operation: operations.get(stepId) ?? '', target, change }))
+}
+
+function knownRun({ inventory, plan, facts }: RunOnCluster, { steps }: RunState): KnownRun {
+  const intents = [...steps.values()].flatMap(({ tasks }) => [...tasks.values()].flatMap((task) => task.intents))
+  const changes = [...plannedChanges(plan.steps), ...changesOf(plan, intents)]
+  return { inventory: inventoryWithoutSecrets(inventory), facts, begun: plan, changes }
+}
+
+const ofRelease = ['kube', 'installation', 'obstacles']
+
+/** Up to 0.17.2, a move in place could be planned for a cluster that had moved. */
+const isSecondMove = ({ plan, facts }: RunOnCluster): boolean =>
+  isMigrated(facts) && plan.steps.some(({ stepId }) => stepId === 'keeper')
+
+/**
+ * @param startsFrom of the run's runbook. One that names no state, or is made for an incident, goes on in any
+ * @throws BlockedError
+ */
+export async function checkWayForward(
+  run: RunOnCluster,
+  state: RunState,
+  startsFrom: readonly ClusterState[] | undefined,
+): Promise<void> {
+  const { plan, facts, reader } = run
+  if (isSecondMove(run))
+    throw new BlockedError('this run would move a cluster that is on Cilium already. Nothing was changed', {
+      next: 'To remove what it has left, and stay on Cilium: migrate rollback',
+    })
+  if (startsFrom === undefined || startsFrom.includes('unknown')) return
+  const left = plannedChanges(plan.steps.filter(({ stepId }) => !state.checkpoints.includes(stepId)))
+  const [writes, removes] = [
+    left.some(writesRelease),
+    left.some(({ operation }) => operation === ciliumUninstalled.name),
+  ]
+  // From its first change on, its locks keep other runs away.
+  const isFresh = hasNoChanges(state)
+  if (!isFresh && !writes && !removes) return
+  const now = await reader.read([...ofRelease, ...(isFresh ? standingFamilies : [])], 'all', facts)
+  if (isFresh) refuseOtherState(plan, facts, now)
+  // The run itself may have stopped K3s. Each step still compares what it finds with the plan.
+  if (!now.kube.reachable) return
+  const found = writes ? releaseStillOurs(knownRun(run, state), now) : removes ? managerPaused(now, 'remove') : []
+  refuseBlocking(
+    found,
+    'the run',
+    `Fix these findings, then: migrate resume${isFresh ? '. Or plan again: migrate plan' : ''}`,
+  )
+}
+
+function refuseOtherState({ id }: Plan, planned: Facts, now: Facts): void {
+  if (!now.kube.reachable)
+    throw new BlockedError(`the Kubernetes API does not answer: ${now.kube.error}. Nothing was changed`, {
+      next: 'When it answers: migrate resume',
+    })
+  const [then, today] = [standingOf(planned), standingOf(now)]
+  if (then.state === today.state) return
+  throw new BlockedError(
+    `plan ${id} is for a cluster that is ${standingText(then)}. Now it is ${standingText(today)}. Nothing was changed`,
+    { next: 'Make a new plan: migrate plan' },
+  )
+}
+
+function refuseBlocking(findings: readonly Finding[], what: string, next: string): void {
+  const lines = linesOf(findings.filter(isBlocking))
+  if (lines.length > 0)
+    throw new BlockedError([`${what} does not fit the cluster as it is now, and stops here:`, ...lines].join('\n'), {
+      next,
+    })
+}
+
+/** So long may a switch back wait for the checks of the rollback that it is part of. */
+const urgentPatienceMs = 3_000
+
+const looked = about('rollback-checked', 'the cluster was read before the rollback')
+
+/** @param down nodes that do not answer. null: that is not known yet */
+async function rollbackFindings(
+  run: RunOnCluster,
+  state: RunState,
+  undone: readonly RunChange[],
+  down: readonly string[] | null,
+): Promise<Finding[]> {
+  const { inventory, facts, reader, clock } = run
+  if (isSecondMove(run))
+    return [
+      looked.warns(
+        "this run began on a cluster that was on Cilium already, and it stays there. In place of restoring flannel's routes, the rollback removes the keepers and flannel's bridge, and restarts Cilium's agents",
+      ),
+    ]
+  if (!needsLook(undone)) return []
+  const restartsK3s = flagsSetBy(undone).length > 0
+  const asked = inventory.nodes.filter(({ name, role }) => !down?.includes(name) && (restartsK3s || role === 'server'))
+  const families = [...ofRelease, 'k3s', ...(restartsK3s ? ['netfilter'] : [])]
+  const reading = reader
+    .read(
+      families,
+      asked.map(({ name }) => name),
+      facts,
+    )
+    .catch((error: unknown) => {
+      if (down === null && error instanceof FailedError) return null
+      throw error
+    })
+  const now = await (down === null && beginsWithSwitch(state) ? within(clock, urgentPatienceMs, reading) : reading)
+  if (now === null)
+    return [
+      looked.unsure('the cluster could not be read at once. The rollback checks it before it changes Cilium or K3s'),
+    ]
+  const found = rollbackFits(knownRun(run, state), now, undone)
+  if (now.kube.reachable) return found
+  const unread = `the Kubernetes API does not answer, so it is not known whether somebody has changed Cilium: ${now.kube.error}`
+  // A run that has not ended may be why: then its rollback brings the API back.
+  return [
+    ...found,
+    state.finished === null ? looked.unsure(unread) : looked.unknown(unread, 'repair that first: docs/recovery.md'),
+  ]
+}
+
+/** Whether a rollback would first switch the pods back to flannel, which is urgent. */
+export const beginsWithSwitch = (state: RunState): boolean => isInForce(state, 'switch') && !isInForce(state, 'commit')
+
+/**
+ * @param down as for `rollbackFindings`
+ * @returns what the person should know before they confirm it
+ * @throws BlockedError
+ */
+export async function checkRollback(
+  run: RunOnCluster,
+  state: RunState,
+  intents: readonly IntentState[],
+  down: readonly string[] | null,
+): Promise<Finding[]> {
+  const undone = changesOf(run.plan, intents)
+  const findings = await rollbackFindings(run, state, undone, down)
+  const isLate = state.finished !== null && undone.some(undoRemovesCilium)
+  const next = [
+    'Fix these findings, then type the command again',
+    ...(beginsWithSwitch(state) ? ['To switch back to flannel now: migrate rollback --to proved'] : []),
+    ...(isLate
+      ? [
+          'Or plan a way to flannel from where the cluster stands, which restarts every pod: migrate plan --runbook cilium-to-flannel',
+        ]
+      : []),
+  ]
+  refuseBlocking(findings, 'the rollback', next.join('. '))
+  return findings
+}
