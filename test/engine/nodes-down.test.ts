@@ -90,14 +90,23 @@ test.each(nodes)('what is urgent does not wait until the connection to %s has fa
   expect(switchedMs - beganMs).toBeLessThan(failsAfterMs / 3)
 })
 
-test('a check that refuses comes after what is urgent, and before everything else', async () => {
-  const refuse = () => Promise.reject(new BlockedError('a node has joined'))
+test('a check that refuses at once comes before everything', async () => {
+  const { machine, has } = await after(move)
+  const before = has('network')
+  const checkRollback = () => Promise.reject(new BlockedError('a node has joined'))
+  await expect(rollback({ ...machine.context(), checkRollback }, null)).rejects.toThrow('a node has joined')
+  expect([has('network'), (await machine.state()).direction]).toEqual([before, 'forward'])
+})
+
+test('one that must first know which nodes are down comes after what is urgent, and before everything else', async () => {
+  const checkRollback = async (_state, _undone, down) =>
+    down ? Promise.reject(new BlockedError('a node has joined')) : []
   for (const [steps, direction] of [
     [move, 'rollback'],
     [move.slice(0, -1), 'forward'],
   ] as const) {
     const { machine, has } = await after(steps)
-    await expect(rollback(machine.context(), null, refuse)).rejects.toThrow('a node has joined')
+    await expect(rollback({ ...machine.context(), checkRollback }, null)).rejects.toThrow('a node has joined')
     expect([has('network'), has('adopted'), (await machine.state()).direction]).toEqual([[], nodes, direction])
   }
 })

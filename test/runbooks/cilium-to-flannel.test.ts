@@ -43,6 +43,7 @@ test('every step of the way, in its order; from the uninstallation on there is n
   expect(changes.map(({ stepId }) => stepId)).toEqual([
     'backup',
     'etcd-snapshot',
+    'traffic-way-back',
     'measure',
     'quiet',
     'cilium-uninstalled',

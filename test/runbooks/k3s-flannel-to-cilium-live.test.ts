@@ -34,6 +34,11 @@ it('says which parameter it does not know', () => {
 
 const flagsSet = (flags: Record<string, string>) => {
   const facts = someFacts()
+  facts.kube.cilium.chart = {
+    by: 'helm-chart-object',
+    version: '1.17.6',
+    values: 'podAnnotations: { cni-migrate.io/stage: carrying }',
+  }
   for (const { k3s } of Object.values(facts.nodes))
     for (const [key, value] of Object.entries(flags)) k3s.flags[key] = { value, from: '/etc/rancher/k3s/config.yaml' }
   return plan(runbook, params, facts, meta)

@@ -26,6 +26,7 @@ function moved(over: object = {}): Facts {
   facts.kube.cilium.chart = { by: 'helm-chart-object', version: '1.17.6', values }
   for (const { k3s, unit, netfilter } of Object.values(facts.nodes)) {
     netfilter.rulesets['ip-nft'] = proxyRules
+    k3s.cni = { confDir: '/etc/cni/net.d', binDir: '/opt/cni/bin' }
     if (unit.role !== 'server') continue
     k3s.flags['flannel-backend'] = { value: 'none', from: '/etc/rancher/k3s/config.yaml' }
     k3s.flags['disable-network-policy'] = { value: 'true', from: '/etc/rancher/k3s/config.yaml' }

@@ -25,6 +25,7 @@ test('frozen rules: nothing but those is changed, on every node, and all that un
   expect(changes.map(({ stepId }) => stepId)).toEqual([
     'backup',
     'etcd-snapshot',
+    'traffic-way-back',
     'measure',
     'frozen-rules',
     'measured',

@@ -26,6 +26,7 @@ test('values first, with the agents held back; then all agents at once, under gu
   expect(changes.map(({ stepId }) => stepId)).toEqual([
     'backup',
     'etcd-snapshot',
+    'traffic-way-back',
     'measure',
     'quiet',
     'agents-way-back',

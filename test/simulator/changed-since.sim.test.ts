@@ -30,6 +30,11 @@ test('a rollback keeps what people have changed since the run', async () => {
   })
   expect(edited).not.toEqual([])
 
+  expect(await play(simulation, base, 'back', 'stop', unaltered)).toEqual({
+    error: expect.stringContaining('what they forbid would be open: shop/own'),
+  })
+  // Such a policy only allows what kube-router allows.
+  Object.assign(policy.metadata, { labels: { 'app.kubernetes.io/managed-by': 'cni-migrate' } })
   expect(await play(simulation, base, 'back', 'stop', unaltered)).toBe('rolled-back')
   expect(state.cilium.kinds.toSorted()).toEqual(['ciliumnetworkpolicies', 'tracingpolicies'])
   expect(state.objects['CiliumNetworkPolicy shop/own']).toEqual(policy)
@@ -42,5 +47,5 @@ test('a rollback keeps what people have changed since the run', async () => {
   }
   const notes = (await runState(simulation)).notes.map(({ message }) => message).join('\n')
   expect(notes).toContain('was changed after the run')
-  expect(notes).toContain('1 objects of the kind CiliumNetworkPolicy are kept')
+  expect(notes).toContain('1 objects of the kind CiliumNetworkPolicy were written after the installation. They stay')
 })

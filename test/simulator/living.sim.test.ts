@@ -3,40 +3,24 @@ import { expect, test } from 'vitest'
 import { isBlocking } from '../../src/engine/model.ts'
 import { type Base, inventoryOf, planNow } from './base.ts'
 import { inPlace } from './campaign.ts'
-import { end, reconcile, start } from './cluster/evolve.ts'
+import { end, reconcile } from './cluster/evolve.ts'
 import { hostMark } from './cluster/handover.ts'
-import { makeCluster, makeNode, pod } from './cluster/make.ts'
+import { makeCluster, pod } from './cluster/make.ts'
 import { chainOf, tableOf } from './cluster/netfilter.ts'
 import { sandboxOf, stopSandbox } from './cluster/pods.ts'
-import { kubeletLives, podKey } from './cluster/state.ts'
+import { kubeletLives } from './cluster/state.ts'
 import { endStateOf } from './end-state.ts'
 import { settle } from './in-place.ts'
 import { arrive, runState } from './play.ts'
 import { brokenPromises } from './promises/all.ts'
 import { between, oneOf, type RandomState } from './random.ts'
 import { Simulation } from './simulation.ts'
+import { remove } from './spare-node.ts'
 import { takeOver } from './take-over.ts'
 
 const runId = '20260101-200000-abcd'
 const small = { ...inPlace, servers: 1, agents: 1 }
 const large = { ...small, agents: 2 }
-
-/** a2 is taken out of the cluster. @returns what brings it back, as a new machine with its pods */
-function remove({ state }: Simulation): () => void {
-  const pods = [pod('shop', 'web-a2', 'a2', { app: 'web' }), pod('shop', 'db-1', 'a2', { app: 'db' })]
-  delete state.nodes.a2
-  for (const part of [state.cilium.agents, state.cilium.enforcing, state.cilium.ranges]) delete part.a2
-  for (const one of state.pods) if (one.node === 'a2') delete state.cilium.endpoints[podKey(one)]
-  state.pods = state.pods.filter(({ node }) => node !== 'a2')
-  for (const node of Object.values(state.nodes)) node.kubeRouter.dirty = true
-  reconcile(state)
-  return () => {
-    state.nodes.a2 = { ...makeNode('a2', 2, 'agent', 'nowhere'), joinedMs: state.nowMs }
-    state.pods.push(...pods)
-    start(state, state.nodes.a2)
-    reconcile(state)
-  }
-}
 
 async function moveTo(stepId: string, shape: typeof small) {
   const simulation = new Simulation(makeCluster(large, 1))

@@ -41,6 +41,8 @@ export async function takeOver(simulation: Simulation, first: Base, inventory: I
   })
   return {
     planned,
+    run: base.run,
+    breaking,
     async go(one: Simulation, way: 'forward' | 'back', stepId?: string): Promise<string> {
       if (way === 'forward' && catchesUp(await runState(one))) await arrive(one, base, 'back', 'proved', breaking)
       return await arrive(one, base, way, stepId, breaking)

@@ -31,6 +31,7 @@ const served = new Set([
   'DaemonSet',
   'Deployment',
   'HelmChart',
+  'HelmRelease',
   'CustomResourceDefinition',
   'PodDisruptionBudget',
   'ValidatingWebhookConfiguration',

@@ -1,0 +1,120 @@
+/** OWNER_SEEDS=1000 plays more stories, from OWNER_FROM on. */
+import { describe, expect, test } from 'vitest'
+import { runbooks } from '../../runbooks/runbooks.ts'
+import { standingBy } from '../../src/cluster/in-place/standby.ts'
+import { fromAnyState } from '../../src/library/for-engine.ts'
+import { differences, endStateOf } from './end-state.ts'
+import { deeds, deployed, rest } from './owner/deeds.ts'
+import { beginnings, playStory, storyOf } from './owner/stories.ts'
+import { sight } from './sighting.ts'
+
+const seeds = Array.from(
+  { length: Number(process.env.OWNER_SEEDS ?? 6) },
+  (_, at) => at + Number(process.env.OWNER_FROM ?? 1),
+)
+
+test.each(seeds)('story %d: each command refuses with nothing changed, or leaves a working cluster', async (seed) => {
+  await playStory(storyOf(seed))
+})
+
+const secondRun = ['moved', 'adds a value to the inventory', 'run']
+
+/** The move is planned and run wherever the cluster stands, as up to 0.17.2. */
+const noStartStates = {
+  choice: (choice, inventory) => ({ options: {}, runbook: fromAnyState(runbooks[choice.runbook.name], inventory) }),
+  context: ({ checkWayForward: _, ...context }) => context,
+}
+const noPreflight = { context: ({ checkRollback: _, ...context }) => context }
+
+test('after the move, a new value in the inventory changes only that value', async () => {
+  const { version, values } = deployed(beginnings.moved.state)
+  const site = await playStory(secondRun.toSpliced(1, 0, 'writes another version'))
+  expect(deployed(site.state)).toEqual({ version, values: { ...values, prometheus: { enabled: true } } })
+  expect((await site.plan()).plan.steps).toEqual([])
+})
+
+describe('the stories find what a repair prevents', () => {
+  test('a second move', () => expect(playStory(secondRun, noStartStates)).rejects.toThrow(/^[^\n]*is cut off/))
+
+  test.each([
+    ['switches kube-proxy off', /^[^\n]*has no Services/],
+    ['upgrades Cilium', /^Cilium's version changed/],
+    ['switches WireGuard on', /^WireGuard is gone/],
+    ['gives Flux a HelmRelease', /^it acted behind the back of Flux/],
+    ['writes a CiliumNetworkPolicy', /^the owner's policy is no longer enforced/],
+  ])('a late rollback after the owner %s', async (deed, harm) => {
+    await expect(playStory(['moved', deed, 'rollback'], noPreflight)).rejects.toThrow(harm)
+    expect(deployed((await playStory(['moved', deed, 'rollback'])).state)).toBeNull()
+  })
+})
+
+test('a rollback does not end while traffic that worked fails', async () => {
+  const site = beginnings.prepared.fork()
+  const { a1 } = site.state.nodes
+  const tunnel = a1.links.find(({ name }) => name === 'flannel.1')
+  tunnel.up = false
+  expect(await site.type('rollback')).toMatch('every change is undone, but not all works as before')
+  tunnel.up = true
+  expect(await site.type('rollback')).toBeNull()
+})
+
+describe('a cluster that a second move has broken', () => {
+  const formerUndo = (context) => {
+    const former = (step) =>
+      step.id === 'keeper' ? { ...step, operation: { ...step.operation, undo: standingBy.undo } } : step
+    const phases = (...given) =>
+      context.runbook.phases(...given).map((one) => ({ ...one, steps: one.steps.map(former) }))
+    return { ...context, runbook: { ...context.runbook, phases } }
+  }
+
+  test.each([
+    { wasRolledBack: false, hasFolder: true },
+    { wasRolledBack: true, hasFolder: true },
+    { wasRolledBack: true, hasFolder: false },
+  ])('is as before after a rollback: %o', async ({ wasRolledBack, hasFolder }) => {
+    const site = Object.assign(beginnings.moved.fork(), { mistake: noStartStates })
+    deeds[secondRun[1]](site)
+    expect(await site.type('run')).toMatch('Cannot find device')
+    site.mistake = { context: formerUndo }
+    if (wasRolledBack) expect(await site.type('rollback')).toMatch('Cannot find device')
+    expect(sight(site.state).apart).not.toEqual([])
+
+    site.mistake = {}
+    if (!hasFolder) site.runs = []
+    expect(await site.type('run')).toMatch('stay on Cilium: migrate rollback')
+    if (!wasRolledBack) expect(await site.type('resume')).toMatch('stay on Cilium: migrate rollback')
+    expect(await site.type('rollback')).toBeNull()
+    await rest(site)
+    expect(differences(endStateOf(beginnings.moved.state), endStateOf(site.state))).toEqual([])
+  })
+})
+
+describe("in a take-over, one agent's word decides for no other", () => {
+  const passedGates = ({ runs }) =>
+    runs[0].disk.journal.lines
+      .map((line) => JSON.parse(line))
+      .flatMap(({ kind, stepId }) => (kind === 'gate-passed' ? stepId : []))
+
+  test('that it has committed', async () => {
+    const site = Object.assign(beginnings.trial.fork(), { runs: [] })
+    site.state.nodes.a1.handover.committed = true
+    expect(await site.type('run')).toMatch('flannel stands by. a1 says that it has committed')
+    const back = site.fork()
+    expect(await back.type('rollback --to proved')).toBeNull()
+    expect(Object.values(back.state.nodes).map(({ unit, handover }) => [unit.starts, handover.network])).toEqual([
+      [1, 'flannel'],
+      [1, 'flannel'],
+    ])
+    expect(await site.type('resume --until commit')).toBeNull()
+    expect(passedGates(site)).toEqual(expect.arrayContaining(['trial', 'trial-holds']))
+  })
+
+  test('that it is on Cilium', async () => {
+    const site = Object.assign(beginnings.prepared.fork(), { runs: [] })
+    site.state.nodes.a1.handover.proposal = { network: 'cilium', untilMs: site.state.nowMs + 10_000 }
+    await site.simulation.idle(2_000)
+    expect(await site.type('run')).toMatch('a1 says that Cilium carries its pods')
+    expect(await site.type('resume --until switch')).toBeNull()
+    expect(passedGates(site)).toContain('proved')
+  })
+})

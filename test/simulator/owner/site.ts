@@ -1,0 +1,127 @@
+/** A cluster, and its owner's machine with the inventory and all runs. */
+import { MigrateError } from '../../../src/base/errors.ts'
+import { resume } from '../../../src/engine/execute.ts'
+import { toRollBack } from '../../../src/engine/next-commands.ts'
+import { StoppedError } from '../../../src/engine/operator.ts'
+import { rollback } from '../../../src/engine/rollback.ts'
+import { verification, verifiedFamilies } from '../../../src/evidence/diagnosis/verification.ts'
+import type { Inventory } from '../../../src/inventory/schema.ts'
+import { admit } from '../../../src/run/jobs.ts'
+import { isInPlace, isUnderWay, readForPlan } from '../../../src/run/open-run.ts'
+import { type Choice, choose, planFrom } from '../../../src/run/planning.ts'
+import { resumeMove } from '../../../src/run/take-over-plan.ts'
+import { contextOf, type RunOf, readerOf, unattended } from '../operator/context.ts'
+import { type Disk, emptyDisk } from '../operator/disk.ts'
+import { type Alter, runState, unaltered } from '../play.ts'
+import type { Simulation } from '../simulation.ts'
+import { takeOver } from '../take-over.ts'
+
+interface Run {
+  of: RunOf
+  disk: Disk
+  alter: Alter
+}
+
+/** A repair that a test takes out of the product. */
+export interface Mistake {
+  choice?(choice: Choice, inventory: Inventory): Choice
+  context?: Alter
+}
+
+export class Site {
+  simulation: Simulation
+  inventory: Inventory
+  /** The newest first. */
+  runs: Run[] = []
+  /** plan.json */
+  saved: Omit<RunOf, 'runId'> | undefined
+  /** Cilium's values before the owner first changed them. */
+  valuesLeft: object | undefined
+  mistake: Mistake = {}
+
+  constructor(simulation: Simulation, inventory: Inventory) {
+    this.simulation = simulation
+    this.inventory = inventory
+  }
+
+  get state() {
+    return this.simulation.state
+  }
+
+  fork(): Site {
+    const runs = this.runs.map((run) => ({ ...run, disk: structuredClone(run.disk) }))
+    return Object.assign(new Site(this.simulation.fork(), this.inventory), { runs, saved: this.saved })
+  }
+
+  /** @param line what follows `migrate`. @returns null, or the error with its advice */
+  async type(line: string): Promise<string | null> {
+    const [verb, word] = line.split(' ')
+    const flags = Object.fromEntries([...line.matchAll(/--(\S+) (\S+)/g)].map(([, key, value]) => [key, value]))
+    const { runbook, until, ...options } = flags
+    try {
+      if (verb === 'run') await this.#run(word === 'plan.json' ? this.saved : await this.plan(runbook, options), until)
+      else if (verb === 'verify') await this.#verify()
+      else return await this.#goOn(verb, until, flags.to)
+      return null
+    } catch (error) {
+      if (error instanceof StoppedError && error.message.endsWith('as asked')) return null
+      if (error instanceof MigrateError) return `${error.message}\nnext: ${error.context.next}`
+      throw error
+    }
+  }
+
+  async plan(runbook?: string, options = {}) {
+    const { inventory } = this
+    const choice = await choose(inventory, runbook, options)
+    const facts = await this.#process((process) => readForPlan(readerOf(process, inventory), 'all'))
+    return { inventory, facts, plan: planFrom(facts, inventory, this.mistake.choice?.(choice, inventory) ?? choice) }
+  }
+
+  async #run(planned, until) {
+    if (planned === undefined) return
+    await admit(planned.inventory, planned.plan, undefined, until)
+    if (planned.plan.steps.length === 0) return
+    this.saved = planned
+    const runId = `20260101-200000-${(this.state.lastId % 0x10000).toString(16).padStart(4, '0')}`
+    this.runs.unshift({ of: { ...planned, runId }, disk: emptyDisk(), alter: unaltered })
+    await this.#work(this.runs[0], (context) => resume(context, until))
+  }
+
+  async #verify() {
+    const record = this.runs.map(({ disk }) => disk.files['records/before.json']).find(Boolean)
+    if (record === undefined) return
+    const before = JSON.parse(record.text)
+    const now = await this.#process((one) =>
+      readerOf(one, this.inventory).read(verifiedFamilies, 'all', null, { before }),
+    )
+    verification(this.inventory, before, now, { ifOpened: 'blocks' })
+  }
+
+  /** The choice of the run is that of src/run/run-to-go-on.ts, which needs real files. */
+  async #goOn(verb, until, to) {
+    const runs = await Promise.all(this.runs.map(async (run) => ({ ...run, state: await runState(run) })))
+    let run = verb === 'resume' ? runs.find(({ state }) => state.next.includes('resume')) : toRollBack(runs)
+    const more = this.inventory.nodes.length - (run?.of.inventory.nodes.length ?? 0)
+    const hasOtherNodes = verb === 'resume' ? more !== 0 : more < 0
+    if (!run || (hasOtherNodes && isInPlace(run.of.plan) && isUnderWay(run.state))) {
+      const taken = await takeOver(this.simulation, {}, this.inventory)
+      if (taken === null) return 'there is no such run'
+      run = { of: taken.run, disk: this.simulation.disk, alter: taken.breaking, state: await runState(this.simulation) }
+      this.runs = [run]
+    }
+    await this.#work(run, (context) =>
+      verb === 'resume' ? resumeMove(context, run.state, until) : rollback(context, to ?? null),
+    )
+    return null
+  }
+
+  #work({ of, disk, alter }: Run, work) {
+    const { simulation, mistake } = this
+    const altered = (context) => (mistake.context ?? unaltered)(alter(context, simulation), simulation)
+    return this.#process((process) => work(altered(contextOf(process, of, disk, unattended('stop')))))
+  }
+
+  #process(work) {
+    return this.simulation.drive(() => this.simulation.process('alice', work))
+  }
+}
