@@ -12,7 +12,7 @@ const values = 'services'
 export const kubeProxyReplacement = defineRunbook({
   name: 'kube-proxy-replacement',
   description: 'Let Cilium serve Services, and switch kube-proxy off',
-  startsFrom: ['cilium'],
+  startsFrom: ['cilium', 'both'],
   phases: (context) => [
     phase('checks', 'Checks', [
       builtin['inventory-complete']({ goal }),

@@ -26,6 +26,7 @@ jobs:
           - drill/installed-library
           - drill/migration-legacy
           - drill/orders
+          - drill/second-move
           - drill/simulator
           - drill/take-over
           - drill/update

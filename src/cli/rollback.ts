@@ -27,14 +27,8 @@ export async function rollBack(given: RollbackFlags, self: Command): Promise<voi
   const work: Job['work'] = async (context, person) => {
     // A switch back waits for no node. The rollback checks the cluster in any case, once it has the locks.
     const isRead = !options.json && !beginsWithSwitch(state)
-    const findings =
-      (isRead &&
-        (await context.checkRollback?.(
-          state,
-          steps.flatMap(({ intents }) => intents),
-          null,
-        ))) ||
-      []
+    const undone = steps.flatMap(({ intents }) => intents)
+    const findings = (isRead && (await context.checkRollback?.(state, undone, null))) || []
     if (!options.json) process.stdout.write(rollbackText({ ...preview, findings }, options.terminal))
     if (!flags.yes) await confirm(steps)
     return await job.work(context, person)

@@ -15,10 +15,10 @@ import { planSchema } from '../../src/engine/plan-file.ts'
 import * as library from '../../src/index.ts'
 import { inventorySchema } from '../../src/inventory/schema.ts'
 import { tables } from '../../src/library/builtin.ts'
+import { fromAnyState } from '../../src/library/for-engine.ts'
 import * as steps from '../../src/library/steps.ts'
 import { titlesById } from '../../src/report/former-titles.ts'
 import { eventKinds, eventLineSchema } from '../../src/report/json-renderer.ts'
-import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { unpack } from '../stored/samples.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
@@ -87,7 +87,8 @@ const allParams = [
 
 function stepParts(name: string): string[] {
   const cilium = { ...someInventory.cilium, auditPolicies: true, correctPolicies: true }
-  const runbook = runbookOf(name, { ...someInventory, cilium })
+  const wanted = name === 'your-cilium' && { wanted: { file: 'values.yaml', values: {}, lines: {}, release: {} } }
+  const runbook = fromAnyState(runbooks[name], { ...someInventory, cilium: { ...cilium, ...wanted } })
   return allParams.flatMap((params) => {
     try {
       const steps = runbook.phases(runbook.parseParams(params), someFacts()).flatMap((phase) => phase.steps)

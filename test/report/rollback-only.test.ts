@@ -11,7 +11,7 @@ import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
 const plan = makePlan(runbookOf('k3s-flannel-to-cilium', someInventory), {}, someFacts(), meta)
-const ids = ['mixed', 'cluster', 'reconnect', 'pods', 'policies', 'cilium', 'services'].map(
+const ids = ['mixed', 'cluster', 'reconnect', 'pods', 'policies', 'cilium', 'services', 'traffic'].map(
   (what) => `${what}-way-back`,
 )
 

@@ -89,6 +89,7 @@ export function keptFacts(): Facts {
     delete node.cni.files['/run/flannel/subnet.env']
     addFile(node, '/etc/cni/net.d/05-cilium.conflist', '{"name": "cbr0", "plugins": [{"type": "cilium-cni"}]}')
   }
+  facts.kube.cilium.chart.values = facts.kube.cilium.chart.values.replace('trial', 'enforcing')
   for (const agent of facts.kube.cilium.agents) agent.annotations = { 'cni-migrate.io/stage': 'enforcing' }
   return facts
 }

@@ -3,7 +3,7 @@ import type { Manager } from '../../access/kube/managed-by.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { about, firstFew } from '../steps/finding.ts'
-import { type ClusterState, type Standing, standingOf } from './standing.ts'
+import { type ClusterState, isMovingInPlace, type Standing, standingOf } from './standing.ts'
 
 export function managerText({ kind, namespace, name }: Manager): string {
   if (kind === 'Application') return `Argo CD's Application ${name}`
@@ -50,13 +50,23 @@ const commandsThatFit: Record<ClusterState, string> = {
   unknown: 'make sure that the API answers, and that all servers have the same flannel-backend',
 }
 
+/** Other runbooks know nothing of what a move in place keeps on the nodes. */
+export function noMoveInPlace(facts: Facts): Finding[] {
+  const standing = standingOf(facts)
+  if (!isMovingInPlace(standing.state) && standing.state !== 'stray-keepers') return []
+  const here = about('no-move-in-place', 'no move in place is under way')
+  return [here.blocks(`the cluster is ${standingText(standing)}`, commandsThatFit[standing.state])]
+}
+
 export function startsHere(facts: Facts, runbook: string, states: readonly ClusterState[]): Finding {
   const here = about('cluster-state', 'the runbook starts from where the cluster stands')
   const standing = standingOf(facts)
   const found = `the cluster is ${standingText(standing)}`
   if (states.includes(standing.state)) return here.fine(found)
   const level = standing.state === 'unknown' ? here.unknown : here.blocks
-  return level(`${found}. ${runbook} does not start from there`, commandsThatFit[standing.state])
+  return (
+    noMoveInPlace(facts)[0] ?? level(`${found}. ${runbook} does not start from there`, commandsThatFit[standing.state])
+  )
 }
 
 /** Outside a move, a node that differs from its servers has not restarted since their flags changed. */

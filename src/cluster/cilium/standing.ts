@@ -28,6 +28,8 @@ export const clusterStates = [
 ] as const
 export type ClusterState = (typeof clusterStates)[number]
 
+export const isMovingInPlace = (state: ClusterState): boolean => ['prepared', 'trial', 'commit'].includes(state)
+
 /** What `standingOf` looks at. */
 export const standingFamilies = ['kube', 'installation', 'k3s', 'handover'] as const
 

@@ -40,22 +40,10 @@ export function everyPodHasEndpoint({ kube, nodes }: Facts): Finding[] {
   })
 }
 
-const endTheMove = 'finish it with migrate resume, or go back to flannel with migrate rollback'
-
-/** For the other runbooks: they know nothing of what a move in place keeps on the nodes. */
-export function noMoveInPlace({ nodes }: Facts): Finding[] {
-  const moving = Object.values(nodes).filter((node) => node.handover)
-  if (moving.length === 0) return []
-  return [
-    about('no-move-in-place', 'no move in place is under way').blocks(
-      `flannel and Cilium share the pods of ${firstFew(moving.map(({ name }) => name))}, for a move that has not ended`,
-      endTheMove,
-    ),
-  ]
-}
-
 /** @throws InputError for the values of a Cilium that still depends on flannel */
 export function refuseValuesOfTrial(values: string): void {
   if (stageOf(values) !== 'trial') return
-  throw new InputError("Cilium's release has the values of a move that has not ended", { next: `First ${endTheMove}` })
+  throw new InputError("Cilium's release has the values of a move that has not ended", {
+    next: 'First finish it with migrate resume, or go back to flannel with migrate rollback',
+  })
 }

@@ -1,9 +1,8 @@
 import type { Inventory } from '../../inventory/schema.ts'
-import { nodesAgree } from '../cilium/standing-checks.ts'
+import { nodesAgree, noMoveInPlace } from '../cilium/standing-checks.ts'
 import { datastoreReady, oneDatastore } from '../datastore/checks.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelOn, withoutFlannel } from '../flannel/flags.ts'
-import { noMoveInPlace } from '../in-place/trial.ts'
 import {
   containerdOwn,
   containersSurviveStop,

@@ -4,7 +4,7 @@ import { nodeLock } from '../../access/ssh/node-lock.ts'
 import { InputError } from '../../base/errors.ts'
 import type { LockOwner } from '../../engine/lock.ts'
 import type { FactsReader } from '../../engine/model.ts'
-import { isMigrated, standingFamilies, standingOf } from '../cilium/standing.ts'
+import { isMigrated, isMovingInPlace, standingFamilies, standingOf } from '../cilium/standing.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { hasRunFlannel } from '../flannel/network.ts'
 import { defaultConfDir } from '../host/cni-files.ts'
@@ -54,7 +54,7 @@ export async function findMove(
   const kept = new Map(onNodes.flatMap(([name, origin]) => (origin ? [[name, origin]] : [])))
   const hasPart = (node: NodeFacts) => kept.has(node.name) || Boolean(node.handover)
   const { state } = standingOf(all)
-  if (!Object.values(all.nodes).some(hasPart) && !['prepared', 'trial', 'commit'].includes(state)) return null
+  if (!Object.values(all.nodes).some(hasPart) && !isMovingInPlace(state)) return null
   const notes = nodesOfRole(all, 'server').flatMap((name) => kept.get(name) ?? [])
   const hadFlannel = ({ cni }: Origin) => cni.confDir !== defaultConfDir
   const isSecondMove = state === 'stray-keepers' || (isMigrated(all) && notes.length > 0 && !notes.some(hadFlannel))

@@ -126,7 +126,7 @@ export function progressOf({ steps }: Plan, sighting: Sighting, hasRecord: boole
 function progressOfSecondMove(steps: readonly PlannedStep[], { facts }: Sighting): Progress {
   const found = steps
     .filter(({ stepId }) =>
-      ['traffic-way-back', 'origin-kept', 'flows-recorded', 'decision', 'keeper'].includes(stepId),
+      ['traffic-way-back', 'measure', 'origin-kept', 'flows-recorded', 'decision', 'keeper'].includes(stepId),
     )
     .map(({ stepId, tasks }): FoundStep => {
       const begun = tasks.filter(({ target }) => stepId !== 'keeper' || facts.nodes[target]?.handover)

@@ -90,6 +90,7 @@ function setUp(over: { fail?: readonly string[]; refuse?: Error; nowMs?: () => n
       kubeReads++
       throw new KubeUnreachableError('down')
     },
+    get: () => Promise.reject(new KubeUnreachableError('down')),
     list: () => Promise.reject(new KubeUnreachableError('down')),
   } as unknown as KubeApi
   const inventory = {
