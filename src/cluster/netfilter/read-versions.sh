@@ -3,6 +3,7 @@
 # Runs after facts/prelude.sh, programs.sh and find-k3s.sh. Changes nothing.
 # shellcheck disable=SC2154 # find-k3s.sh sets k3s_pid, path.sh sets bundled
 # shellcheck disable=SC3013 # dash, bash and BusyBox all know -ef
+# shellcheck disable=SC2030,SC2031 # the other PATH is meant for one lookup
 
 . ./prefers-bundled.sh
 # K3s overwrites its environment when it sets its process title, but its containerd has a copy. With --log, that is a
