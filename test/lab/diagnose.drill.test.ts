@@ -4,6 +4,7 @@ import { diagnosisReportSchema } from '../../src/report/json-reports.ts'
 import { takeDown } from './support/fresh-lab.ts'
 import { mustMigrate } from './support/migrate.ts'
 import { symptomOf } from './support/symptoms.ts'
+import { servicesServed } from './support/workload.ts'
 
 const labs: string[] = []
 afterEach(async () => {
@@ -28,6 +29,8 @@ test.each([
   labs.push(name)
   await takeDown(name)
   const lab = await up({ name, scenario, servers: 1, agents: 1 })
+  // A new cluster can refuse a Service for a while, and diagnose would rightly name that.
+  await servicesServed(lab)
   await symptomOf(lab)
   const told = await named(lab)
   const mostLikely = told.filter(({ confidence }) => confidence === told[0].confidence).map(({ rule }) => rule)

@@ -10,7 +10,7 @@ import { type Lab, up } from '../../src/lab/lab.ts'
 import { takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { mustMigrate } from './support/migrate.ts'
-import { quietCronJob } from './support/workload.ts'
+import { quietCronJob, servicesServed } from './support/workload.ts'
 
 const name = 'ev-prober'
 let lab: Lab
@@ -21,6 +21,7 @@ beforeAll(async () => {
   lab = await up({ name, servers: 1, agents: 3 })
   // kube-router may refuse a new pod until its next sync. Another test covers that.
   await quietCronJob(lab)
+  await servicesServed(lab)
 })
 afterAll(async () => {
   await takeDown(name)
