@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { compiled } from './compiled.ts'
 
 /** Our files are nested far less; deeper values could overflow the stack of code that walks them. */
 export const maxLevels = 100
@@ -50,7 +51,7 @@ export const listOf = <T extends z.ZodType>(item: T) =>
   z.array(z.unknown()).transform((items, context) => {
     const list: z.output<T>[] = []
     for (const [at, one] of items.entries()) {
-      const { data, error } = item.safeParse(one)
+      const { data, error } = compiled(item).safeParse(one)
       const issue = error?.issues[0]
       if (issue !== undefined) {
         context.issues.push({ code: 'custom', message: issue.message, path: [at, ...issue.path], input: one })

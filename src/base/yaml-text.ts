@@ -43,7 +43,11 @@ export function memoized<Result>(
     sizeCalculation: (_result, text) => text.length + 1,
     memoMethod: (text, _stale, { context }) => [read(text, context.file)],
   })
-  return (text, file = '') => structuredClone(results.memo(text, { context: { file } })[0])
+  return (text, file = '') => {
+    // A text that was cut out of a long answer would keep all of that in memory.
+    const [result] = results.get(text) ?? results.memo(structuredClone(text), { context: { file } })
+    return typeof result === 'object' ? structuredClone(result) : result
+  }
 }
 
 function asHelmReads(contents: unknown): unknown {

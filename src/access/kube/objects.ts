@@ -359,9 +359,11 @@ export const leaseFacts = ({ metadata: { namespace, name }, spec }: z.infer<type
   renewMs: timeMs(spec?.renewTime),
 })
 
+const versionInfo = z.object({ gitVersion: z.string() })
+
 /** `gitVersion` from the answer of /version; null when the answer has another form. */
 export const gitVersion = (body: string): string | null =>
-  unlessThrown(() => z.object({ gitVersion: z.string() }).parse(JSON.parse(body)).gitVersion) ?? null
+  unlessThrown(() => versionInfo.parse(JSON.parse(body)).gitVersion) ?? null
 
 const resourceList = z.object({ resources: z.array(z.object({ name: z.string() })) })
 

@@ -1,8 +1,15 @@
 import { z } from 'zod'
 
+/** Nearly all are empty, and `structuredClone` would take longer than the rest of the parsing. */
+function copyOf(absent: unknown): unknown {
+  if (typeof absent !== 'object' || absent === null) return absent
+  if (Array.isArray(absent)) return absent.map(copyOf)
+  return Object.keys(absent).length === 0 ? {} : structuredClone(absent)
+}
+
 /** The API leaves an empty value out, or sends null for it. */
 export const orElse = <T extends z.ZodType, Absent extends z.output<T> | null>(schema: T, absent: Absent) =>
-  schema.nullish().transform((value) => (value ?? structuredClone(absent)) as z.output<T> | Extract<Absent, null>)
+  schema.nullish().transform((value) => (value ?? copyOf(absent)) as z.output<T> | Extract<Absent, null>)
 
 /** The API leaves out empty lists. */
 export const list = <T extends z.ZodType>(item: T) => orElse(z.array(item), [])

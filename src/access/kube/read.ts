@@ -1,4 +1,5 @@
 import type { z } from 'zod'
+import { compiled } from '../../base/compiled.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { KindRef, KubeApi } from './api.ts'
 import { KubeError, KubeUnreachableError } from './errors.ts'
@@ -19,7 +20,7 @@ const fluxKinds: readonly { kind: string; apiVersions: readonly string[] }[] = [
 ]
 
 function parsed<S extends z.ZodType>(schema: S, { kind }: KindRef, object: unknown): z.infer<S> {
-  const result = schema.safeParse(object)
+  const result = compiled(schema).safeParse(object)
   if (result.success) return result.data
   const issue = result.error.issues[0]
   throw new FailedError(`${kind} ${nameOf(object)}: ${issue?.path.join('.')}: ${issue?.message}`, {

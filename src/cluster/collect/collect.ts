@@ -1,6 +1,8 @@
 import { z } from 'zod'
 import type { Node, Progress } from '../../access/ssh/node.ts'
 import { mustRun, script } from '../../access/ssh/run.ts'
+import { cached } from '../../base/cached.ts'
+import { compiled } from '../../base/compiled.ts'
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Clock } from '../../engine/model.ts'
@@ -69,12 +71,15 @@ const progress: Progress = {
 
 const findK3s = shellFile(import.meta.url, '../facts/find-k3s.sh')
 
-/** The script that reads these families and parts. */
-export function collectScript(wanted: readonly (NodeFamily | NodePart)[]): string {
+const scriptOf = cached((names) => {
+  const wanted = JSON.parse(names) as (NodeFamily | NodePart)[]
   const scripts = wanted.map((name) => (isNodePart(name) ? parts[name] : families[name]).script)
   // Finding K3s takes longer than reading a small family, and a run reads those again and again.
   return sectionsScript(scripts.some((text) => /\$\{?k3s_/.test(text)) ? [findK3s, ...scripts] : scripts)
-}
+})
+
+/** The script that reads these families and parts. */
+export const collectScript = (wanted: readonly (NodeFamily | NodePart)[]): string => scriptOf(JSON.stringify(wanted))
 
 function describe(error: unknown): string {
   if (error instanceof z.ZodError)
@@ -88,7 +93,7 @@ function describe(error: unknown): string {
 /** An error gets the names of the node and the family. */
 function checked(name: NodeFamily, about: About, parse: () => unknown): [NodeFamily, unknown] {
   try {
-    return [name, nodeFactsSchema.shape[name].parse(parse())]
+    return [name, compiled(nodeFactsSchema.shape[name]).parse(parse())]
   } catch (error) {
     const context = { host: about.node, ...(error instanceof MigrateError ? error.context : {}) }
     throw new FailedError(`${about.node}: facts of ${name}: ${describe(error)}`, context, error)

@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { createRedactor, maskKnownPatterns } from '../../access/ssh/secrets.ts'
+import { cached } from '../../base/cached.ts'
 import { FailedError } from '../../base/errors.ts'
 import { isMembers, type Members } from '../../base/files/yaml-value.ts'
 import { parseJson } from '../../base/nesting.ts'
@@ -37,18 +38,22 @@ const ownAnnotations =
   /^(cni-migrate\.io\/|flannel\.alpha\.coreos\.com\/|k3s\.io\/node-args$|helm\.sh\/resource-policy$)/
 const harmless = /^(true|false|\d{1,5}[A-Za-z%]{0,2}|)$/
 
-/** Whether the place of a value says that it is a secret, or may be one. */
-function isSecretPlace(path: Path, members: Members, key: string): boolean {
-  if (key === 'key' && besideNames.some((name) => name in members)) return false
-  if (isSecretName(key)) return true
-  const isFree = freeTexts.test(String(path.at(-1)))
-    ? !ownAnnotations.test(key)
-    : key === 'value' && typeof members.name === 'string'
-  return isFree && !harmless.test(String(members[key]))
-}
-
 /** Labels, rules and images are compared word for word. */
 const comparedAsTheyAre = /(labels|selector)$|^(netfilter|images)$/i
+
+const aboutKey = cached((key) => ({
+  isSecret: isSecretName(key),
+  hasFreeTexts: freeTexts.test(key),
+  isComparedAsItIs: comparedAsTheyAre.test(key),
+}))
+
+/** Whether the place of a value says that it is a secret, or may be one. */
+function isSecretPlace(members: Members, areFreeTexts: boolean, key: string): boolean {
+  if (key === 'key' && besideNames.some((name) => name in members)) return false
+  if (aboutKey(key).isSecret) return true
+  const isFree = areFreeTexts ? !ownAnnotations.test(key) : key === 'value' && typeof members.name === 'string'
+  return isFree && !harmless.test(String(members[key]))
+}
 
 /** In a list of arguments, `--password` comes before its value. */
 const isSecretFlag = (value: unknown): boolean =>
@@ -68,12 +73,17 @@ function mapped(root: unknown, replace: (leaf: Leaf, isSecret: boolean, path: Pa
   }
   const copy = (value: unknown, isSecret: boolean): unknown => {
     if (isLeaf(value)) return replace(value, isSecret, path)
-    if (Array.isArray(value)) return value.map((one, at) => copyAt(at, one, isSecret || isSecretFlag(value[at - 1])))
+    if (Array.isArray(value))
+      return value.map((one, at) => copyAt(at, one, isSecret || (at > 0 && isSecretFlag(value[at - 1]))))
     if (!isMembers(value)) return value
     const members = { ...value }
-    for (const key of Object.keys(members)) {
-      if (!comparedAsTheyAre.test(key))
-        members[key] = copyAt(key, value[key], isSecret || isSecretPlace(path, value, key))
+    const parent = path.at(-1)
+    const areFreeTexts = typeof parent === 'string' && aboutKey(parent).hasFreeTexts
+    for (const key in members) {
+      if (aboutKey(key).isComparedAsItIs) continue
+      const inner = members[key]
+      const replaced = copyAt(key, inner, isSecret || isSecretPlace(value, areFreeTexts, key))
+      if (replaced !== inner) members[key] = replaced
     }
     return members
   }
@@ -172,9 +182,7 @@ export const valuesWithoutSecrets = memoized((text): string => {
     : yamlText(masked)
 })
 
-/** A message, or a file: those of CNI plugins are JSON. */
-function textWithoutSecrets(text: string): string {
-  if (!/^\s*[{[]/.test(text)) return maskKnownPatterns(text)
+const jsonWithoutSecrets = memoized((text): string => {
   try {
     const settings = parseJson(text)
     const masked = settingsWithoutSecrets(settings)
@@ -182,7 +190,11 @@ function textWithoutSecrets(text: string): string {
   } catch {
     return maskKnownPatterns(text)
   }
-}
+})
+
+/** A message, or a file: those of CNI plugins are JSON. */
+const textWithoutSecrets = (text: string): string =>
+  /^\s*[{[]/.test(text) ? jsonWithoutSecrets(text) : maskKnownPatterns(text)
 
 /** What a node or the API answered, with marks in place of secrets. The only way into the facts. */
 export const factsWithoutSecrets = <T>(facts: T): T =>

@@ -1,6 +1,7 @@
 import { isMap, isNode, isSeq, parseDocument, visit } from 'yaml'
 import { FailedError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
+import { memoized } from '../../base/yaml-text.ts'
 import { type Flag, fullName, judged, takesValue, unsupported, useOf } from './known-flags.ts'
 
 /*
@@ -179,18 +180,21 @@ export const isFromVariable = (from: string): boolean => from.startsWith('the va
 function fromFiles(files: FlagSources['files']): Map<string, Given[]> {
   const given = new Map<string, Given[]>()
   for (const { path, text } of files) {
-    for (const [written, value] of entriesOf(path, text)) {
+    for (const [written, texts] of entriesOf(text, path)) {
       const name = written.replace(/\+$/, '')
-      const values = (Array.isArray(value) ? value : [value]).map((one) => ({ value: String(one ?? ''), from: path }))
+      const values = (texts ?? ['']).map((value) => ({ value, from: path }))
       const former = written.endsWith('+') ? given.get(name) : undefined
-      given.set(name, former === undefined ? values : [...former, ...(value === null ? [] : values)])
+      given.set(name, former === undefined ? values : [...former, ...(texts === null ? [] : values)])
     }
   }
   return given
 }
 
+const textsOf = (value: unknown): string[] | null =>
+  value === null ? null : [value].flat().map((one) => String(one ?? ''))
+
 /** The keys of a file with their values. A key can be there twice: then the order counts. */
-function entriesOf(path: string, text: string): [string, unknown][] {
+const entriesOf = memoized((text, path): [string, string[] | null][] => {
   // As K3s reads it: `yes` and `on` are true.
   const document = parseDocument(text, { uniqueKeys: false, version: '1.1' })
   const { contents, errors } = document
@@ -209,5 +213,5 @@ function entriesOf(path: string, text: string): [string, unknown][] {
   if (contents === null || document.toJS() === null) return []
   if (!isMap(contents))
     throw new FailedError(`${path}: expected keys with values, got ${isSeq(contents) ? 'a list' : 'a text'}`)
-  return contents.items.map(({ key, value }) => [String(key), isNode(value) ? value.toJS(document) : value])
-}
+  return contents.items.map(({ key, value }) => [String(key), textsOf(isNode(value) ? value.toJS(document) : value)])
+})

@@ -60,11 +60,13 @@ export function serverFlagsAgree(facts: Facts): Finding[] {
 /** Flags that the move changes or depends on. Only servers have them. */
 const serverOnly = ['flannel-backend', 'disable-network-policy', 'disable-kube-proxy', 'cluster-cidr', 'service-cidr']
 
+const wordsSchema = z.array(z.string())
+
 /** The flags that a server was started with, from the annotation that K3s writes at each start; null: there is none. */
 function startedWith(nodeArgs: string | undefined) {
   let words: string[]
   try {
-    words = z.array(z.string()).parse(JSON.parse(nodeArgs ?? ''))
+    words = wordsSchema.parse(JSON.parse(nodeArgs ?? ''))
   } catch {
     return null
   }

@@ -204,6 +204,7 @@ const word = /(?:[^\s"]+|"(?:[^"\\]|\\[\s\S])*(?:"|\\?$))+/g
 
 /** Splits a rule into words, as iptables-restore does. Inside quotes, a backslash escapes the next character. */
 export function splitWords(text: string): string[] {
+  if (!text.includes('"')) return text.match(/\S+/g) ?? []
   return (text.match(word) ?? []).map((one) =>
     one.includes('"')
       ? one.replace(/"((?:[^"\\]|\\[\s\S])*)(?:"|\\?$)/g, (_, inside: string) => inside.replace(/\\([\s\S])/g, '$1'))

@@ -87,6 +87,17 @@ export function locate(pairs: readonly Judged[], facts: Facts): Map<string, Targ
   const pods = new Map(facts.kube.pods.map((pod) => [podName(pod), pod]))
   const services = new Map(facts.kube.services.map((service) => [`${service.namespace}/${service.name}`, service]))
   const targets = new Map<string, Target[]>(Object.keys(facts.nodes).map((name) => [name, []]))
+  // Many pairs have the same destination, and each look at one goes through all pods.
+  const destinations = new Map<string, { isExcluded: boolean; isWary: boolean }>()
+  const about = (to: string, port: number) => {
+    const key = `${port} ${to}`
+    const found = destinations.get(key) ?? {
+      isExcluded: isExcluded(facts, { to, port }),
+      isWary: isWary(facts, { to, port }),
+    }
+    destinations.set(key, found)
+    return found
+  }
   for (const one of pairs) {
     const { id, from, to, port, kind, allowed, ipv6 } = one
     const source = sourceOf(from, facts, pods)
@@ -102,9 +113,9 @@ export function locate(pairs: readonly Judged[], facts: Facts): Map<string, Targ
             ? nodeAddress(name, inFamilyOf(facts, one))
             : services.get(name)?.[ipv6 ? 'clusterIp6' : 'clusterIp']
     if (!source || !address) continue
-    if (isExcludedStop(facts, { namespace: pods.get(from)?.namespace ?? '' }) || isExcluded(facts, { to, port }))
-      continue
-    const ofTcp = kind === 'tcp' && allowed === false ? 'forbidden' : isWary(facts, { to, port }) ? 'wary' : kind
+    const destination = about(to, port)
+    if (isExcludedStop(facts, { namespace: pods.get(from)?.namespace ?? '' }) || destination.isExcluded) continue
+    const ofTcp = kind === 'tcp' && allowed === false ? 'forbidden' : destination.isWary ? 'wary' : kind
     const asked = kind === 'dns' ? (`dns:${questionOf(to, facts)}` as const) : ofTcp
     if (![id, source.netns, address, asked].every((text) => harmless.test(text))) continue
     targets.get(source.node)?.push({ id, netns: source.netns, address, port, kind: asked })
