@@ -19,7 +19,8 @@ export function sight(state: ClusterState): Sighting {
   let first: End | undefined
   for (const node of Object.values(state.nodes).filter(({ powered }) => powered)) {
     syncPolicies(state, node)
-    const running = runningSandboxes(node).filter((one) => node.links.some(({ name }) => name === linkOf(one)))
+    const links = node.links.map(({ name }) => name)
+    const running = runningSandboxes(node).filter((one) => links.includes(linkOf(one)))
     for (const pod of state.pods.filter((one) => one.node === node.name && !one.hostNetwork)) {
       const key = podKey(pod)
       const sandbox = running.find((one) => one.pod === key)

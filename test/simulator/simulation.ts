@@ -12,6 +12,7 @@ import {
   type SentCommand,
 } from './cluster/state.ts'
 import { nextEvent } from './cluster/step.ts'
+import { copyOf } from './copy.ts'
 import type { Fault } from './faults.ts'
 import { foreignChanged } from './foreign.ts'
 import { type Disk, emptyDisk } from './operator/disk.ts'
@@ -62,7 +63,7 @@ export class Simulation {
 
   /** The same moment once more, without its processes. */
   fork(): Simulation {
-    const copy = new Simulation(structuredClone(this.state), this.origin, structuredClone(this.disk))
+    const copy = new Simulation(structuredClone(this.state), this.origin, copyOf(this.disk))
     copy.trace = [...this.trace]
     copy.instants = this.instants
     copy.faults = this.faults
@@ -185,11 +186,16 @@ export class Simulation {
       },
       () => wake(),
     )
-    return () => this.#waiting.delete(reply)
+    return () => {
+      if (!this.#waiting.delete(reply)) return
+      // Each task has a deadline, and hundreds of them would lie in the queue.
+      const at = this.state.events.findLastIndex((event) => event.kind === 'reply' && event.reply === reply)
+      if (at >= 0) this.state.events.splice(at, 1)
+    }
   }
 
-  sent(process: OperatorProcess, to: string, what: string, mode: 'read' | 'write', words: readonly string[]): void {
-    if (mode === 'read') return
+  /** A command or request that writes. */
+  sent(process: OperatorProcess, to: string, what: string, words: readonly string[]): void {
     const [line = ''] = what.split('\n')
     this.trace.push({ kind: 'sent', process: process.id, to, what: startOf(line, 160), words })
   }

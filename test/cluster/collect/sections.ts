@@ -21,5 +21,8 @@ export type Frame = readonly [name: string, stdout: string | Buffer, code?: numb
 export function framed(sections: readonly Frame[]): string {
   const mark = '6f1c2a9e-0b7d-4c53-9a41-d2e8f5b03c76'
   const parts = sections.flatMap(([name, stdout, code = 0]) => [`${mark}${name}\n`, stdout, `${mark}${code} `])
-  return `${Buffer.concat([...parts, `${mark}.`].map((part) => Buffer.from(part))).toString('base64')}\n`
+  parts.push(`${mark}.`)
+  const isText = parts.every((part) => typeof part === 'string')
+  const bytes = isText ? Buffer.from(parts.join('')) : Buffer.concat(parts.map((part) => Buffer.from(part)))
+  return `${bytes.toString('base64')}\n`
 }

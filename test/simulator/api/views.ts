@@ -1,6 +1,6 @@
 import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { ciliumKinds, hasAgent } from '../cluster/cilium.ts'
-import { type ClusterState, hexId, type NodeState, type PodState, podKey } from '../cluster/state.ts'
+import { type ClusterState, hexId, type NodeState, type PodState, podKey, storedOf } from '../cluster/state.ts'
 
 const iso = (ms: number) => new Date(ms).toISOString()
 const condition = (type: string, isTrue: boolean, message = '') => ({
@@ -161,7 +161,7 @@ const ciliumEndpoints = ({ cilium }: ClusterState): KubeObject[] =>
 
 /** What the API has of a kind, made of the state where the state has a form of its own for it. */
 export function objectsOf(state: ClusterState, kind: string): KubeObject[] {
-  const stored = Object.values(state.objects).filter((object) => object.kind === kind)
+  const stored = storedOf(state, kind)
   switch (kind) {
     case 'Node':
       return Object.values(state.nodes).map((node) => nodeObject(state, node))

@@ -3,7 +3,7 @@ import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { parseYaml } from '../../../src/base/yaml-text.ts'
 import { defaultConfDir, putFile, putLink, removeLink } from './k3s.ts'
 import { ensureRule, freshChain, tableOf } from './netfilter.ts'
-import { replaceRoute } from './routes.ts'
+import { replaceRoute, routeTo } from './routes.ts'
 import type { AgentSettings, ClusterState, NodeState } from './state.ts'
 
 export function agentSettings(values: string): AgentSettings {
@@ -230,7 +230,7 @@ export function startAgent(state: ClusterState, node: NodeState, settings: Agent
 
 /** How a node's packets get to the pods of another: by the tunnel, to the other itself, or not at all. */
 export function wayTo(from: NodeState, to: NodeState, second: 42 | 52): 'tunnel' | 'native' | null {
-  const route = from.routes.find((one) => one.startsWith(`10.${second}.${to.index}.0/24 `))
+  const route = routeTo(from, `10.${second}.${to.index}.0/24`)
   if (route === undefined) return null
   return route.endsWith(' dev eth0') ? 'native' : 'tunnel'
 }

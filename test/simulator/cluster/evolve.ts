@@ -40,8 +40,11 @@ export function advanceTo(state: ClusterState, atMs: number): void {
   state.nowMs = Math.max(state.nowMs, atMs)
   if (!isApiUp) return
   if (state.control.led) state.control.renewedMs = state.nowMs
-  for (const node of Object.values(state.nodes))
-    if (kubeletLives(node) && isReached(node)) node.heartbeatMs = state.nowMs - (state.nowMs % heartbeatEveryMs)
+  const beatMs = Math.floor(state.nowMs / heartbeatEveryMs) * heartbeatEveryMs
+  for (const name in state.nodes) {
+    const node = state.nodes[name]
+    if (kubeletLives(node) && isReached(node)) node.heartbeatMs = beatMs
+  }
 }
 
 /** Looks at everything and starts what has to happen: controllers look at levels, not at edges. */

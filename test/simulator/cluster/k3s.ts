@@ -1,3 +1,4 @@
+import { cached } from '../../../src/base/cached.ts'
 import { parseYaml } from '../../../src/base/yaml-text.ts'
 import { chainOf, ensureRule, freshChain, tableOf } from './netfilter.ts'
 import { replaceRoute } from './routes.ts'
@@ -150,11 +151,14 @@ function proxyRules(node: NodeState): void {
 export const confDirOf = (node: NodeState): string =>
   node.files[containerdConfig]?.text.includes('[plugins.cri.cni]') ? agentConfDir : defaultConfDir
 
+/** The folder of a network's configuration. Empty for other files. */
+const folderOfConf = cached((path) => /^(.*)\/[^/]*\.(conf|conflist|json)$/.exec(path)?.[1] ?? '')
+
 /** The network that containerd would give a new pod, or null: none is configured. */
 export function networkInForce(node: NodeState): 'flannel' | 'cilium' | null {
-  const dir = `${confDirOf(node)}/`
+  const dir = confDirOf(node)
   const confs = Object.keys(node.files)
-    .filter((path) => path.startsWith(dir) && /\.(conf|conflist|json)$/.test(path))
+    .filter((path) => folderOfConf(path) === dir)
     .sort()
   const first = confs[0]
   if (first === undefined) return null

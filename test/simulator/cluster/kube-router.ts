@@ -1,7 +1,7 @@
 import type { KubeObject } from '../../../src/access/kube/api.ts'
 import type { PolicySpec } from '../../../src/access/kube/policy-spec.ts'
 import { chainOf, ensureRule, freshChain, tableOf } from './netfilter.ts'
-import { type ClusterState, isOfK3sRange, kubeletLives, type NodeState, podKey } from './state.ts'
+import { type ClusterState, isOfK3sRange, kubeletLives, type NodeState, podKey, storedOf } from './state.ts'
 
 const builtins = ['INPUT', 'FORWARD', 'OUTPUT'] as const
 const explicitAccept =
@@ -20,8 +20,7 @@ function named(text: string): string {
   return Array.from({ length: 16 }, (_, at) => digits[(at < 8 ? a >>> (at * 3) : b >>> (at * 3 - 24)) & 31]).join('')
 }
 
-export const policiesOf = (state: ClusterState): KubeObject[] =>
-  Object.values(state.objects).filter(({ kind }) => kind === 'NetworkPolicy')
+export const policiesOf = (state: ClusterState): KubeObject[] => storedOf(state, 'NetworkPolicy')
 
 /** The labels that a policy of the simulated clusters selects by, all of which a pod must have. */
 export const selects = (policy: KubeObject, pod: { namespace: string; labels: Record<string, string> }): boolean =>

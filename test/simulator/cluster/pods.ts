@@ -172,5 +172,7 @@ export function collectDead(state: ClusterState, node: NodeState): void {
   if (node.sandboxes.some(isOver)) node.sandboxes = node.sandboxes.filter((sandbox) => !isOver(sandbox))
 }
 
-export const sandboxOf = (node: NodeState, pod: PodState): Sandbox | undefined =>
-  node.sandboxes.findLast((one) => one.ready && one.pod === podKey(pod))
+export function sandboxOf(node: NodeState, pod: PodState): Sandbox | undefined {
+  const key = podKey(pod)
+  return node.sandboxes.findLast((one) => one.ready && one.pod === key)
+}

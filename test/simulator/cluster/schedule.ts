@@ -4,14 +4,16 @@ import { type ClusterState, isReached, type NodeState, type WorldEvent } from '.
 
 export const electionMs = 1_500
 
-type NewEvent = WorldEvent extends infer Event ? (Event extends WorldEvent ? Omit<Event, 'id'> : never) : never
-
-export function schedule(state: ClusterState, event: NewEvent): void {
+export function schedule(state: ClusterState, event: WorldEvent): void {
   state.lastId += 1
-  const whole = { ...event, id: state.lastId } as WorldEvent
-  let at = state.events.length
-  while (at > 0 && (state.events[at - 1]?.atMs ?? 0) > whole.atMs) at -= 1
-  state.events.splice(at, 0, whole)
+  const { events } = state
+  let [at, end] = [0, events.length]
+  while (at < end) {
+    const middle = (at + end) >> 1
+    if (events[middle].atMs > event.atMs) end = middle
+    else at = middle + 1
+  }
+  events.splice(at, 0, event)
 }
 
 /** Has something happen after a while, unless it is on its way already. */
@@ -38,5 +40,16 @@ export const hasQuorum = (state: ClusterState): boolean =>
   votingMembers(state).length > Math.floor(servers(state).length / 2)
 
 /** Servers whose API answers: active, and etcd has a quorum that they are part of. */
-export const apiServers = (state: ClusterState): NodeState[] =>
-  hasQuorum(state) ? votingMembers(state).filter((node) => node.unit.phase === 'active') : []
+export function apiServers(state: ClusterState): NodeState[] {
+  // In one pass: every event asks.
+  const active: NodeState[] = []
+  let lead = 0
+  for (const name in state.nodes) {
+    const node = state.nodes[name]
+    if (node.role !== 'server') continue
+    const votes = memberVotes(state, node)
+    lead += votes ? 1 : -1
+    if (votes && node.unit.phase === 'active') active.push(node)
+  }
+  return lead > 0 ? active : []
+}

@@ -1,5 +1,6 @@
 import type { DeleteOptions, KubeObject } from '../../../src/access/kube/api.ts'
 import type { Command, Outcome } from '../../../src/access/ssh/node.ts'
+import { cached } from '../../../src/base/cached.ts'
 import type { RandomState } from '../random.ts'
 
 /**
@@ -33,7 +34,7 @@ export interface ClusterState extends RandomState {
   cilium: CiliumState
 }
 
-export type WorldEvent = { atMs: number; id: number } & (
+export type WorldEvent = { atMs: number } & (
   | { kind: 'due'; key: string }
   | { kind: 'command'; node: string; command: SentCommand; reply: number; fate: CommandFate }
   | { kind: 'request'; request: ApiRequest; reply: number; fate: RequestFate }
@@ -324,4 +325,12 @@ export const hasEndpoint = ({ lxc, network }: Sandbox): boolean => lxc !== undef
 
 export const isOfK3sRange = (address: string | null): address is string => address?.startsWith('10.42.') === true
 
-export const podKey = (pod: { namespace: string; name: string }): string => `${pod.namespace}/${pod.name}`
+/** Always the same string, which is compared far faster than one that was just put together. */
+const keysIn = cached((namespace) => cached((name) => [namespace, name].join('/')))
+export const podKey = (pod: { namespace: string; name: string }): string => keysIn(pod.namespace)(pod.name)
+
+/** In the order of their creation. `Object.values` is slow on an object that has lost a key. */
+export const storedOf = ({ objects }: ClusterState, kind: string): KubeObject[] =>
+  Object.keys(objects)
+    .map((key) => objects[key])
+    .filter((object) => object.kind === kind)

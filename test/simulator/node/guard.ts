@@ -1,5 +1,6 @@
 import { due } from '../cluster/schedule.ts'
 import type { GuardOfNode, NodeState } from '../cluster/state.ts'
+import { copyOf } from '../copy.ts'
 import { failed, type Handler, noSpace, said } from './answer.ts'
 import { mkdirs, removeEmpty, removeTree } from './files.ts'
 
@@ -22,7 +23,7 @@ const armGuard: Handler = (state, node, { args }) => {
     if (node.diskFull) return noSpace
     mkdirs(node, folder)
     node.files[`${folder}/armed`] = { text: '', mode: 0o600 }
-    const saved = structuredClone({ links: node.links, tables: node.tables, ipsets: node.ipsets, rules: node.rules })
+    const saved = copyOf({ links: node.links, tables: node.tables, ipsets: node.ipsets, rules: node.rules })
     const made: GuardOfNode = { state: 'armed', firesAtMs, holdsAgent: agent === 'agent', tables, saved, did: [] }
     node.guard = made
   }

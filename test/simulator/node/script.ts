@@ -12,8 +12,8 @@ export function recognise({ argv, stdin }: SentCommand): Recognised {
   const [shell = '', option, text = '', name = '', ...rest] = argv
   if (shell === 'sh' || shell === 'bash') {
     if (option === '-c') return { kind: 'script', name, text, args: rest, input: stdin }
-    const [, script] = /^# (\S+)\n\{\n[\s\S]*\nexit\n\} <\/dev\/null\n$/.exec(stdin) ?? []
-    return script === undefined
+    const [, script] = /^# (\S+)\n\{\n/.exec(stdin) ?? []
+    return script === undefined || !stdin.endsWith('\nexit\n} </dev/null\n')
       ? { kind: 'torn' }
       : { kind: 'script', name: script, text: stdin, args: argv.slice(3), input: '' }
   }

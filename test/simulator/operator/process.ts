@@ -114,7 +114,7 @@ export class OperatorProcess {
       throw new HostKeyError(`${node}: the host key is not the one that is known`, { host: node })
     const stdin = typeof command.stdin === 'string' ? command.stdin : Buffer.from(command.stdin ?? '').toString('utf8')
     const { argv, mode, timeoutMs } = command
-    simulation.sent(this, node, describeCommand({ argv, stdin }), mode, [...argv, stdin])
+    if (mode !== 'read') simulation.sent(this, node, describeCommand({ argv, stdin }), [...argv, stdin])
     const waiting = this.wait((reply) => simulation.sendCommand(node, { argv, mode, timeoutMs, stdin }, reply))
     this.instant()
     const answer = await waiting
@@ -127,8 +127,10 @@ export class OperatorProcess {
     if (this.dead) return never()
     this.instant()
     const isRead = request.verb === 'list' || request.verb === 'get' || request.verb === 'raw'
-    const text = JSON.stringify(request)
-    this.simulation.sent(this, placeOf(request), text.slice(0, 160), isRead ? 'read' : 'write', isRead ? [] : [text])
+    if (!isRead) {
+      const text = JSON.stringify(request)
+      this.simulation.sent(this, placeOf(request), text.slice(0, 160), [text])
+    }
     const waiting = this.wait((reply) => this.simulation.sendRequest(request, reply))
     if (!isRead) this.instant()
     const answer = await waiting

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { parse } from 'yaml'
-import { sameValues } from '../../../src/base/yaml-text.ts'
+import { memoized, sameValues } from '../../../src/base/yaml-text.ts'
 import type { EnginePromise } from './promise.ts'
 
 /** Every text under a key `values` or `back`, wherever it is: changes of Cilium's release have them. */
@@ -11,9 +11,11 @@ function valuesIn(value: unknown): string[] {
   )
 }
 
+const asYaml11 = memoized((text) => parse(text, { version: '1.1' }))
+
 /** For `migrate`, and for helm, which reads YAML 1.1. */
 const isSame = (planned: string, sent: string): boolean =>
-  sameValues(planned, sent) && isDeepStrictEqual(parse(planned, { version: '1.1' }), parse(sent, { version: '1.1' }))
+  sameValues(planned, sent) && isDeepStrictEqual(asYaml11(planned), asYaml11(sent))
 
 /** In a request: the values for a HelmChart object, as a text of JSON. */
 const sentValues = /"valuesContent":("(?:[^"\\]|\\.)*")/g
@@ -29,7 +31,9 @@ export const nothingUnread: EnginePromise = {
       const sent = entry.words.flatMap((word) =>
         [...word.matchAll(sentValues)].map(([, text = '']) => JSON.parse(text)),
       )
-      const others = sent.filter((values) => !shown.some((planned) => isSame(planned, values)))
+      const others = sent.filter(
+        (values) => !shown.includes(values) && !shown.some((planned) => isSame(planned, values)),
+      )
       return others.map((values) => `the plan does not show these values: ${values.slice(0, 200)}`)
     })
   },
