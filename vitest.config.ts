@@ -24,7 +24,7 @@ const common = {
 const globalSetup = 'test/setup/before-nodes.ts'
 
 /** Only a test that hangs takes that long. Slow machines need a quarter of an hour for one. */
-const simulated = { ...common, testTimeout: 1_800_000 }
+const simulated = { ...common, testTimeout: 1_800_000, hookTimeout: 1_800_000 }
 const measuresMemory = ['test/simulator/hostile-node.*.test.ts']
 
 /** Practice clusters share one machine, so one file runs at a time. */

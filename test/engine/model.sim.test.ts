@@ -167,6 +167,6 @@ test('any sequence of commands leaves the cluster in one of two states, or locke
       expect(machine.world.snapshot()).toEqual(machine.initial)
       expect(machine.planNow().changesDigest).toBe(machine.plan.changesDigest)
     }),
-    { numRuns: 80, interruptAfterTimeLimit: 10_000, markInterruptAsFailure: false },
+    { numRuns: 80 },
   )
 })

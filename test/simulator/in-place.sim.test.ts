@@ -4,14 +4,14 @@ import { holdMs } from '../../src/cluster/in-place/pace.ts'
 import { cutOff } from './cluster/evolve.ts'
 import { leases, runningSandboxes } from './cluster/handover.ts'
 import { differences, endStateOf } from './end-state.ts'
-import { keepPodsStarting, killAt, networksOf, ownSteps, settle, walk, whenSent } from './in-place.ts'
+import { expectKillsSurvived, keepPodsStarting, networksOf, settle, walk, whenSent } from './in-place.ts'
 import { withOperation, withoutUndo, withSteps } from './mutants.ts'
 import type { OperatorProcess } from './operator/process.ts'
 import type { Alter } from './play.ts'
 import { timesApartMs } from './promises/pods-undisturbed.ts'
 import type { Simulation } from './simulation.ts'
 
-const { base, before, at, go, broken, expectToReach } = await walk()
+const { base, at, go, broken, expectToReach } = await walk()
 const origin = endStateOf(base.simulation.state)
 
 const sightings = ({ trace }: Simulation) => trace.filter((entry) => entry.kind === 'seen')
@@ -54,24 +54,9 @@ test('pods start and end in every phase: no address is given out twice, and none
   )
 })
 
-// Those of the journal and of checkpoints lie between these, and are the same in every runbook.
-test.each(ownSteps)('killed at each fault point of %s and of its undo, it resumes and rolls back', async (stepId) => {
-  for (const point of ['beforeApply', 'afterApply', 'beforeVerify', 'afterVerify']) {
-    const simulation = at(before(stepId))
-    killAt(simulation, `task.${point}:${stepId}`)
-    expect(await go(simulation, 'forward'), point).toBe('killed')
-    await settle(simulation)
-    await expectToReach(simulation.fork(), 'forward', stepId, `${point}, resumed`)
-    await expectToReach(simulation, 'back', before(stepId), `${point}, rolled back`)
-  }
-  for (const point of ['beforeUndo', 'afterUndo']) {
-    const simulation = at(stepId)
-    killAt(simulation, `task.${point}:${stepId}`)
-    expect(await go(simulation, 'back', before(stepId)), point).toBe('killed')
-    await settle(simulation)
-    await expectToReach(simulation, 'back', before(stepId), point)
-  }
-})
+// The other steps are in in-place-kills.campaign.test.ts.
+test('killed at each fault point of the switch and of its undo, it resumes and rolls back', () =>
+  expectKillsSurvived('switch'))
 
 describe('in the switch', () => {
   const troubles: Record<string, (simulation: Simulation, process: OperatorProcess) => void> = {

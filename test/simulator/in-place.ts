@@ -48,8 +48,15 @@ interface Walk {
   expectToReach(simulation: Simulation, way: 'forward' | 'back', stepId: string, when: string): Promise<void>
 }
 
-/** Plans the move, and runs it from checkpoint to checkpoint. */
-export async function walk(): Promise<Walk> {
+let walked: Promise<Walk> | undefined
+
+/** Plans the move, and runs it from checkpoint to checkpoint. All tests of a process share it: fork `base.simulation`. */
+export function walk(): Promise<Walk> {
+  walked ??= walkOnce()
+  return walked
+}
+
+async function walkOnce(): Promise<Walk> {
   const base = await prepare(inPlace)
   const ids = base.run.plan.steps.map(({ stepId }) => stepId)
   const before = (stepId: string) => ids[ids.indexOf(stepId) - 1] ?? ''
@@ -98,6 +105,29 @@ export const killAt = (simulation: Simulation, wanted: string): void =>
     (point) => point === wanted,
     (process) => process.die(),
   )
+
+/**
+ * Kills at each fault point of a task.
+ * Those of the journal and of checkpoints lie between these, and are the same in every runbook.
+ */
+export async function expectKillsSurvived(stepId: string): Promise<void> {
+  const { before, at, go, expectToReach } = await walk()
+  for (const point of ['beforeApply', 'afterApply', 'beforeVerify', 'afterVerify']) {
+    const simulation = at(before(stepId))
+    killAt(simulation, `task.${point}:${stepId}`)
+    expect(await go(simulation, 'forward'), point).toBe('killed')
+    await settle(simulation)
+    await expectToReach(simulation.fork(), 'forward', stepId, `${point}, resumed`)
+    await expectToReach(simulation, 'back', before(stepId), `${point}, rolled back`)
+  }
+  for (const point of ['beforeUndo', 'afterUndo']) {
+    const simulation = at(stepId)
+    killAt(simulation, `task.${point}:${stepId}`)
+    expect(await go(simulation, 'back', before(stepId)), point).toBe('killed')
+    await settle(simulation)
+    await expectToReach(simulation, 'back', before(stepId), point)
+  }
+}
 
 /** When the first node has been sent this command of the handover, and the others have not. `patch`: the decision. */
 export function whenSent(simulation: Simulation, command: string, trouble: Trouble): void {

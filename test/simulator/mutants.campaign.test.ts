@@ -31,12 +31,8 @@ async function firstCaught(name: string, alter: Alter): Promise<{ seed: number; 
   return null
 }
 
-test.each(Object.entries(mutants))(
-  '%s: caught',
-  async (name, alter) => {
-    const caught = await firstCaught(name, alter)
-    expect(caught).not.toBeNull()
-    process.stderr.write(`  seed ${caught?.seed}: ${caught?.how.slice(0, 160)}\n`)
-  },
-  300_000,
-)
+test.each(Object.entries(mutants))('%s: caught', async (name, alter) => {
+  const caught = await firstCaught(name, alter)
+  expect(caught).not.toBeNull()
+  process.stderr.write(`  seed ${caught?.seed}: ${caught?.how.slice(0, 160)}\n`)
+})

@@ -17,8 +17,6 @@ import type { Simulation } from './simulation.ts'
 
 const cases = Number(process.env.ALTERED_PLANS ?? 200)
 
-const timeout = 300_000 + cases * 200
-
 interface Done {
   stepId: string
   target: string
@@ -85,7 +83,7 @@ async function routingModeChange(): Promise<Base> {
   return { ...base, simulation, run: { inventory, runId: 'second', ...planned } }
 }
 
-test('values with a comment that helm would read otherwise are not sent', { timeout }, async () => {
+test('values with a comment that helm would read otherwise are not sent', async () => {
   const base = await routingModeChange()
   const { inventory, plan, facts } = base.run
   const altered = structuredClone(facts)
@@ -106,7 +104,7 @@ test('values with a comment that helm would read otherwise are not sent', { time
 test.each([
   ['migration', migration],
   ['routing-mode-change', routingModeChange],
-])('%s: a plan file changed in one place runs only what it shows', { timeout }, async (_name, prepared) => {
+])('%s: a plan file changed in one place runs only what it shows', async (_name, prepared) => {
   const base = await prepared()
   const { inventory, plan, facts } = base.run
   const whole = base.simulation.fork()

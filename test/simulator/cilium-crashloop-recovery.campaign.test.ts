@@ -103,7 +103,7 @@ describe.each([
     back = await planned(incident)
     switchOn(incident.simulation)
     start = incident.simulation
-  }, 600_000)
+  })
 
   test('a plan is made while servers are silent, and names the nodes that were not read', () => {
     const { plan } = back.run

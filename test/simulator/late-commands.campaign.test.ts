@@ -30,7 +30,7 @@ beforeAll(async () => {
       if (!isLocking(what) && writes.findIndex((other) => kindOf(other) === kindOf(what)) === nth)
         cases.push({ moment, nth, what })
   }
-}, 600_000)
+})
 
 /** A step goes on without these, so there may be no second try. They run 2 s late. */
 const optional = /^\S+ \[(follow-targets|renew-guard)\]/

@@ -41,9 +41,7 @@ afterEach(() => {
   OperatorProcess.prototype.node = node
 })
 
-test(`${seeds} runs in which one node answers whatever it likes: the others keep their guards and end as they should`, {
-  timeout: 120_000 + seeds * 10_000,
-}, async () => {
+test(`${seeds} runs in which one node answers whatever it likes: the others keep their guards and end as they should`, async () => {
   const random: RandomState = { random: 1 }
   const heard: string[] = []
   let lying = false

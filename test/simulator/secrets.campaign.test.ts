@@ -50,7 +50,7 @@ beforeAll(async () => {
   const end = await run(simulation, base, 'forward')
   await keep(simulation, base)
   moved = { simulation, base, end, inValues }
-}, 300_000)
+})
 afterAll(() => {
   vi.restoreAllMocks()
   rmSync(logs, { recursive: true })
