@@ -1,7 +1,6 @@
 import { z } from 'zod'
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import { tolerating } from '../../access/kube/errors.ts'
-import { withKubeconfig } from '../../access/kube/forward.ts'
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import { run } from '../../base/program.ts'
 import { readableCommand } from '../../base/quote.ts'
@@ -122,8 +121,10 @@ async function deleteSecretsNamespace(kube: KubeApi): Promise<void> {
 function helm(world: World): ChartInstaller {
   const { inventory, kube, nodes } = world
   const servers = inventory.nodes.filter(({ role }) => role === 'server').map((server) => nodes.get(server.name))
-  const runHelm = (args: readonly string[], stdin: string, { signal }: TaskContext) =>
-    withKubeconfig(servers, async (kubeconfig) => {
+  const runHelm = async (args: readonly string[], stdin: string, { signal }: TaskContext) => {
+    // Its HTTP client is a hundred modules, and commands that reach no cluster load this file too.
+    const { withKubeconfig } = await import('../../access/kube/forward.ts')
+    await withKubeconfig(servers, async (kubeconfig) => {
       // Detached, because Ctrl-C lets the running task finish.
       const options = { stdin, env: helmEnvironment(kubeconfig), signal, detached: true }
       const { code, stderr } = await run(['helm', ...args], options)
@@ -133,6 +134,7 @@ function helm(world: World): ChartInstaller {
         command: readableCommand(['helm', ...args]),
       })
     })
+  }
 
   async function apply({ chart, version, values }: ChartRelease, task: TaskContext): Promise<void> {
     const file = 'repo' in chart ? await world.lostChart?.(chart.repo, version) : await packedChart(world, chart)
