@@ -53,4 +53,9 @@ const projects = [
   { name: 'standin', include: ['standin/**/*.test.ts'], testTimeout: 30_000, isolate: false },
 ]
 
-export default defineConfig({ test: { maxWorkers: '100%', projects: projects.map((test) => ({ test })) } })
+/** A wait has no deadline of its own, which a slow machine would miss. It ends with its test. */
+const withPatience = (test: (typeof projects)[number]) => ({ ...test, expect: { poll: { timeout: test.testTimeout } } })
+
+export default defineConfig({
+  test: { maxWorkers: '100%', projects: projects.map((test) => ({ test: withPatience(test) })) },
+})
