@@ -1,7 +1,8 @@
 /** What a person tells the fleet. Each order is one transaction, and is kept with who gave it. */
-import { hostname, userInfo } from 'node:os'
+import { hostname } from 'node:os'
 import { DBOSClient } from '@dbos-inc/dbos-sdk'
 import type { PoolClient } from 'pg'
+import { userName } from '../base/user.ts'
 import { exitCodes, MigrateError } from '../index.ts'
 import { application, type Database, rolloutQueue, type Tables } from './database.ts'
 import type { Listed } from './file.ts'
@@ -20,7 +21,7 @@ export interface Listing {
   settings: Settings
 }
 
-const person = (): string => `${process.env.SUDO_USER ?? userInfo().username}@${hostname()}`
+const person = (): string => `${process.env.SUDO_USER ?? userName()}@${hostname()}`
 const namesOf = (members: readonly Member[]): string[] => members.map(({ name }) => name)
 
 /** @throws MigrateError for a name that the fleet does not have */

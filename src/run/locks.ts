@@ -4,8 +4,8 @@
  */
 import { randomUUID } from 'node:crypto'
 import { appendFile, readdir, readFile } from 'node:fs/promises'
-import { userInfo } from 'node:os'
 import { join } from 'node:path'
+import { userName } from '../base/user.ts'
 import { localLock, mayBeAlive, thisProcess } from '../engine/local-lock.ts'
 import type { LockOptions, LockOwner, LockPlace } from '../engine/lock.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
@@ -45,7 +45,7 @@ export async function lockOptions(
       nonce: randomUUID(),
       runId,
       cluster: name,
-      user: userInfo().username,
+      user: userName(),
       ...(await thisProcess()),
       since: new Date().toISOString(),
       ...(succeeds && { succeeds }),

@@ -1,11 +1,12 @@
 /** Makes a run of a take-over: its folder, and the journal that opens with what was found. */
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
-import { hostname, userInfo } from 'node:os'
+import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { z } from 'zod'
 import { InputError } from '../base/errors.ts'
 import { readSaved } from '../base/files/read.ts'
+import { userName } from '../base/user.ts'
 import { parseFacts } from '../cluster/collect/schema.ts'
 import { fileBackups } from '../cluster/steps/backups.ts'
 import { installedSchema } from '../cluster/take-over/installed-settings.ts'
@@ -88,7 +89,7 @@ export async function inheritedRun(
   const source = 'repo' in inventory.cilium.chart && inventory.cilium.chart
   await writeDurably(fileOf(run), `${JSON.stringify({ format: 1, ...succession, ...asFound, ...source }, null, 2)}\n`)
 
-  const { username } = userInfo()
+  const username = userName()
   const stages = `The stages of ${written.cilium.wanted?.file} are left: migrate run`
   const records: JournalRecord[] = [
     ...(earlier ? await recordOfBefore(await store.openRun(earlier.runId), earlier.state, run) : []),

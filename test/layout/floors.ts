@@ -29,12 +29,13 @@ const executable = 'src/cli/main.js'
 /** All that our runbooks may use, besides each other: what `cni-migrate` and `cni-migrate/steps` give to everyone. */
 const publicLibrary = ['src/library/authoring.ts', 'src/library/steps.ts']
 
-/** The fleet reaches clusters through the library alone. Beside it: how people's files are read, and how texts and pages look. */
+/** The fleet reaches clusters through the library alone. Beside it: who the person is, how their files are read, and how texts and pages look. */
 const forFleet = [
   'src/fleet/',
   'src/index.ts',
   'src/base/files/',
   'src/base/duration.ts',
+  'src/base/user.ts',
   'src/inventory/problems.ts',
   'src/engine/own-file.ts',
   'src/base/visible.ts',

@@ -1,6 +1,7 @@
-import { homedir, userInfo } from 'node:os'
+import { homedir } from 'node:os'
 import { InputError } from '../../base/errors.ts'
 import { run } from '../../base/program.ts'
+import { userName } from '../../base/user.ts'
 import type { HostKeyPlace } from './host-keys.ts'
 import type { SshHost, SshSettings } from './settings.ts'
 
@@ -35,7 +36,7 @@ export interface OperatorEnvironment {
 }
 
 export function operatorEnvironment(): OperatorEnvironment {
-  return { home: homedir(), user: userInfo().username, agentSocket: process.env.SSH_AUTH_SOCK, ssh: 'ssh' }
+  return { home: homedir(), user: userName(), agentSocket: process.env.SSH_AUTH_SOCK, ssh: 'ssh' }
 }
 
 /**
