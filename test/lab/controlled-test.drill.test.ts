@@ -6,7 +6,7 @@ import { z } from 'zod'
 import { type Lab, up } from '../../src/lab/lab.ts'
 import { controlledTestSchema } from '../../src/report/controlled-test-report.ts'
 import { takeDown } from './support/fresh-lab.ts'
-import { objectsOf, onNode } from './support/lab-access.ts'
+import { onNode } from './support/lab-access.ts'
 import { migrate, mustMigrate } from './support/migrate.ts'
 
 const name = 'ev-diagnosis'
@@ -28,7 +28,7 @@ const jobSchema = z.looseObject({ spec: z.looseObject({ suspend: z.boolean().opt
 
 /** `namespace/name` of each CronJob, and whether it is suspended and by whom. */
 async function cronJobs(): Promise<Map<string, string>> {
-  const objects = (await objectsOf(lab)).filter(({ kind }) => kind === 'CronJob')
+  const objects = JSON.parse(await onNode(lab, 's1', 'k3s kubectl get cronjobs -A -o json')).items
   return new Map(
     objects.map((object) => {
       const mark = object.metadata.annotations?.['cni-migrate.io/suspended'] ?? ''
@@ -53,7 +53,8 @@ async function ended(how: 'SIGINT' | 'SIGKILL') {
   const script = 'echo $$ > "$0"; exec migrate diagnose --suspend-cronjobs "$1" --duration 5s --for 1h'
   const env = { MIGRATE_INVENTORY: lab.inventoryFile }
   const running = lab.run(['sh', '-c', script, pidFile, jobs.join(',')], { env })
-  await expect.poll(cronJobs, { timeout: 120_000, interval: 500 }).toEqual(all('true controlled-test'))
+  const suspended = expect.poll(cronJobs, { interval: 2_000 }).toEqual(all('true controlled-test'))
+  expect(await Promise.race([running, suspended.then(() => 'suspended')])).toBe('suspended')
   process.kill(Number(readFileSync(pidFile, 'utf8')), how)
   return await running
 }
@@ -87,7 +88,7 @@ describe('killed while the CronJobs are suspended', () => {
     const [server = ''] = await timers()
     // What the timer does when its time has come.
     await onNode(lab, server, 'systemctl start cni-migrate-resume-cronjobs.service')
-    await expect.poll(cronJobs, { timeout: 20_000 }).toEqual(all('false'))
+    await expect.poll(cronJobs, { interval: 1_000 }).toEqual(all('false'))
     await mustMigrate(lab, 'diagnose', '--restore')
     expect(await timers()).toEqual([])
   })

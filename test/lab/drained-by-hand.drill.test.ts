@@ -44,7 +44,7 @@ async function drain(node: string): Promise<string[]> {
   await onNode(lab, serverOf(lab), `set -e\n${calls.join('\n')}`)
   const gone = new Set(evicted.map(({ name: pod }) => pod))
   await expect
-    .poll(async () => (await podsOn(node)).filter(({ metadata }) => gone.has(metadata.name)), { timeout: 120_000 })
+    .poll(async () => (await podsOn(node)).filter(({ metadata }) => gone.has(metadata.name)), { interval: 1_000 })
     .toEqual([])
   return [...gone]
 }

@@ -49,7 +49,7 @@ async function signalled(signal: 'SIGINT' | 'SIGKILL') {
   const running = lab.run(['sh', '-c', script, pidFile], { env })
   const results = 'cat /var/lib/cni-migrate/evidence*/probe/results 2>/dev/null | wc -l'
   await expect
-    .poll(async () => Number(await onNode(lab, lab.nodes[0]?.name ?? '', results)), { timeout: 60_000, interval: 500 })
+    .poll(async () => Number(await onNode(lab, lab.nodes[0]?.name ?? '', results)), { interval: 500 })
     .toBeGreaterThan(20)
   process.kill(Number(readFileSync(pidFile, 'utf8')), signal)
   return running

@@ -3,7 +3,6 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { z } from 'zod'
-import { waitUntil } from '../../src/lab/host.ts'
 import { breakNode, type Lab, mendNode, power } from '../../src/lab/lab.ts'
 import { quietLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
@@ -52,9 +51,7 @@ test('without a server that never comes back nothing is changed, until a new pla
   expect(stopped.code, stopped.stderr).toBe(3)
   expect(stopped.stdout).toMatch(/start it on a1: systemctl start --no-block k3s-agent/)
   await onNode(lab, 'a1', 'systemctl start --no-block k3s-agent')
-  await waitUntil({ waitingFor: () => 'nothing to stand in the way', timeoutMs: 180_000, everyMs: 1_000 }, async () =>
-    (await migrate(lab, ['preflight', '-i', fewer])).code === 0 ? true : undefined,
-  )
+  await expect.poll(() => migrate(lab, ['preflight', '-i', fewer]), { interval: 1_000 }).toMatchObject({ code: 0 })
   const { code, stderr } = await migrate(lab, ['run', '--yes', '-i', fewer])
   expect(code, stderr).toBe(3)
   const [, nonce = ''] = /--break-lock (\S+)/.exec(stderr) ?? []

@@ -121,9 +121,7 @@ async function blocked(): Promise<string[]> {
 test('the plan names all six, also from what the nodes record after the baseline, and nothing else', async () => {
   console.log(await operator.must('baseline', '--duration', '15s', '--flows-for', '1h'))
   expect(await working()).toHaveLength(6)
-  await expect
-    .poll(async () => (await blocked()).toSorted(), { timeout: 180_000, interval: 20_000 })
-    .toEqual(lost.toSorted())
+  await expect.poll(async () => (await blocked()).toSorted(), { interval: 20_000 }).toEqual(lost.toSorted())
   console.log(await operator.ends(exitCodes.blocked, ['plan']))
 })
 
@@ -149,7 +147,7 @@ test('accepted unread, they block no run, and verify names all six in the trial'
     for (const flow of dropped(await verified())) if (!namedMs.has(flow)) namedMs.set(flow, Date.now())
     return [...namedMs.keys()]
   }
-  await expect.poll(named, { timeout: 150_000 }).toEqual(expect.arrayContaining(lost))
+  await expect.poll(named, { interval: 1_000 }).toEqual(expect.arrayContaining(lost))
   // The CronJob sends its next packet at the full minute.
   const packetMs = (flow: string) => (flow.includes('backup') ? Math.ceil(sentMs / 60_000) * 60_000 : sentMs)
   const afterS = lost.map((flow) => Math.round((namedMs.get(flow) - packetMs(flow)) / 1000))

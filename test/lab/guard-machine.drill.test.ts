@@ -2,7 +2,6 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { Node } from '../../src/access/ssh/node.ts'
 import { mustRun } from '../../src/base/program.ts'
 import { GuardFiredError, networkGuards } from '../../src/cluster/guard/network-guards.ts'
-import { waitUntil } from '../../src/lab/host.ts'
 import { type Lab, power } from '../../src/lab/lab.ts'
 import { namespaceOf } from '../../src/lab/layout.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
@@ -28,11 +27,10 @@ const guards = networkGuards({ get: () => node })
 const withAgent = { agent: true, tables: [] }
 const withoutAgent = { agent: false, tables: [] }
 const arm = (afterMs: number) => guards.arm('s1', run, withAgent, afterMs)
-const fired = () =>
-  waitUntil({ waitingFor: () => 'the guard', timeoutMs: 30_000, everyMs: 200 }, async () => {
-    const state = await guards.look('s1', run)
-    return state.kind === 'fired' ? state : undefined
-  })
+async function fired() {
+  await expect.poll(() => guards.look('s1', run), { interval: 200 }).toMatchObject({ kind: 'fired' })
+  return await guards.look('s1', run)
+}
 const left = () =>
   onNode(
     lab,

@@ -84,7 +84,7 @@ async function expectNothingLost(what: string, work: () => Promise<unknown>): Pr
   expect.soft(await wrongWays(lab)).toEqual([])
 }
 
-const waysRecover = () => expect.poll(() => wrongWays(lab), { timeout: 120_000, interval: 1_000 }).toEqual([])
+const waysRecover = () => expect.poll(() => wrongWays(lab), { interval: 1_000 }).toEqual([])
 
 const lines = async (node: string, ...commands: string[]) =>
   (await onNode(lab, node, ['set -e', ...commands].join('\n'))).trim().split('\n')

@@ -127,7 +127,7 @@ test("the watch for secrets sees the arguments of a node's programs", async () =
   // This one runs until it was seen, because a busy machine can keep the watch waiting.
   const waits = 'until [ -e /tmp/seen ]; do sleep 0.1; done'
   const waiting = onNode(lab, serverOf(lab), `sh -c '${waits}' ${decoy}`)
-  await expect.poll(watch.seen, { timeout: 60_000 }).toContain(`sh -c ${waits} ${decoy}`)
+  await expect.poll(watch.seen, { interval: 1_000 }).toContain(`sh -c ${waits} ${decoy}`)
   await Promise.all([waiting, onNode(lab, serverOf(lab), 'touch /tmp/seen')])
 })
 

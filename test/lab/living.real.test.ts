@@ -21,7 +21,7 @@ import { traces } from './support/traces.ts'
 // REAL_LAB names a lab that stays afterwards.
 const { REAL_LAB } = process.env
 const name = REAL_LAB ?? 'real-living'
-const patiently = { timeout: 180_000, interval: 1_000 }
+const patiently = { interval: 1_000 }
 /** Without a2, which the probe leaves alone. */
 let lab: Lab
 let newcomer: Lab['nodes'][number]

@@ -111,7 +111,7 @@ describe.skipIf(REAL_METALLB === undefined)('from MetalLB to Cilium', () => {
   test('a new Service gets an address of the pool for everyone, and clients reach it', async () => {
     await kubectl(lab, '-n web expose deployment shop --name later --type LoadBalancer --port 80 --target-port 8080')
     const curl = ['curl', '--silent', '--noproxy', '*', '--max-time', '2', 'http://192.168.77.240/'] as const
-    await expect.poll(async () => (await lab.run(curl)).stdout, { timeout: 30_000 }).toBe('shop\n')
+    await expect.poll(async () => (await lab.run(curl)).stdout, { interval: 1_000 }).toBe('shop\n')
     await kubectl(lab, '-n web delete service later')
   })
 

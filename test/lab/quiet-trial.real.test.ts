@@ -96,7 +96,7 @@ test('clients and servers that come and go give no finding', async () => {
 test('a pod that restarts is named beside its flows', async () => {
   await kubectl(lab, '-n shop exec deployment/worker -- kill 1')
   const unwell = async () => (await verified()).flows.flows.find(({ client }) => client === 'shop/worker').unwell
-  await expect.poll(unwell, { timeout: 120_000 }).toEqual([expect.stringMatching(/^worker-\S+ has restarted$/)])
+  await expect.poll(unwell, { interval: 1_000 }).toEqual([expect.stringMatching(/^worker-\S+ has restarted$/)])
 })
 
 test('a later stage ends with the same judgement, and the run leaves no watcher', async () => {
@@ -105,10 +105,10 @@ test('a later stage ends with the same judgement, and the run leaves no watcher'
   await applyAndWait(lab, [closed])
   const state = async () => (await verified()).flows.flows.find(({ name }) => name === flow).state
   const flow = 'shop/visitor -> shop/web:8080/tcp'
-  await expect.poll(state, { timeout: 180_000 }).toBe('dropped')
+  await expect.poll(state, { interval: 1_000 }).toBe('dropped')
   expect(await operator.ends(exitCodes.blocked, ['resume', '--yes'])).toContain(`${flow} is dropped: Policy denied`)
   await kubectl(lab, '-n shop delete networkpolicy web')
-  await expect.poll(state, { timeout: 180_000 }).toBe('works')
+  await expect.poll(state, { interval: 1_000 }).toBe('works')
   await operator.must('resume', '--yes')
   for (const { name } of lab.nodes)
     expect(

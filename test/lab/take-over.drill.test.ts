@@ -63,7 +63,7 @@ test('one keeps its flows, and is committed', async () => {
   // Without the time of each line's last sighting.
   const tables = () =>
     onBoth(`sed -nE 's/^(record [0-9]+) .*/\\1/p; s/^(flow .* 1 0 [0-9]+) [0-9]+$/\\1/p' /run/cni-migrate-drops/table`)
-  await expect.poll(async () => (await tables()).join(), { timeout: 60_000, interval: 1_000 }).toContain('flow ')
+  await expect.poll(async () => (await tables()).join(), { interval: 1_000 }).toContain('flow ')
   const before = await tables()
   const renewed = await migrate(lab, ['resume', '--until', 'trial', '--yes'])
   for (const what of ['the keeper', 'the service cni-migrate-drops'])

@@ -1,7 +1,6 @@
 import { renameSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { z } from 'zod'
-import { waitUntil } from '../../src/lab/host.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { type Verified, verifiedSchema } from '../../src/report/json-reports.ts'
 import { globals, u32 } from '../../standin/cilium/maps.ts'
@@ -42,11 +41,10 @@ const shown = ({ findings }: Verified) =>
     .filter(({ id, level }) => level !== 'fine' && id !== foretold)
     .map(({ level, title, detail }) => `${level}: ${title}: ${detail}`)
 
-const expectClean = () =>
-  waitUntil({ waitingFor: () => 'verify to find nothing', timeoutMs: 60_000, everyMs: 1_000 }, async () => {
-    const { code, verified } = await verify()
-    return code === 0 && shown(verified).length === 0 ? true : undefined
-  })
+async function expectClean(): Promise<void> {
+  const found = () => verify().then(({ code, verified }) => ({ code, shown: shown(verified) }))
+  await expect.poll(found, { interval: 1_000 }).toEqual({ code: 0, shown: [] })
+}
 
 const podSchema = z.looseObject({ spec: z.looseObject({ nodeName: z.string() }) })
 
