@@ -1,5 +1,4 @@
 import { closeSync, constants, openSync, readSync } from 'node:fs'
-import { password, select } from '@inquirer/prompts'
 import type { Secrets } from '../access/ssh/secrets.ts'
 import { hasErrno, InputError } from '../base/errors.ts'
 import { visible } from '../base/visible.ts'
@@ -35,6 +34,9 @@ export function terminalOf(streams: Streams, env: NodeJS.ProcessEnv, wantsColour
   }
 }
 
+/** Most commands ask nothing, and start sooner without it. */
+const prompts = () => import('@inquirer/prompts')
+
 /** Whether the prompt was left with Ctrl-C or ended by our signal. */
 function isLeft(error: unknown): boolean {
   return error instanceof Error && (error.name === 'ExitPromptError' || error.name === 'AbortPromptError')
@@ -60,6 +62,7 @@ function discardTypedAhead(): void {
 export function promptAsk(signal: AbortSignal): Ask {
   return {
     async select(message, choices) {
+      const { select } = await prompts()
       discardTypedAhead()
       try {
         return await select({ message, choices }, { signal })
@@ -80,6 +83,7 @@ export function promptSecrets(terminal: Terminal): Secrets {
           next: 'For runs without a terminal, load the key into an SSH agent (ssh-add) and let sudo work without a password (NOPASSWD).',
         })
       }
+      const { password } = await prompts()
       try {
         return await password({ message: visible(prompt), mask: false })
       } catch (error) {
