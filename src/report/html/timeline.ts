@@ -3,7 +3,7 @@ import { CLUSTER, type Plan } from '../../engine/model.ts'
 import type { JournalEntry } from '../../engine/records.ts'
 import { stepOutages } from '../outages.ts'
 import { isEffective, rollbackTitle, stepNumber } from '../plan-summary.ts'
-import { activeMs, type RunStory, runStory, type TaskEnd, whyEnded } from '../run-story.ts'
+import { activeMs, type RunStory, runStory, type TaskEnd, whyPaused } from '../run-story.ts'
 import { figure } from './figure.ts'
 import { html, htmlTable, type Markup, numeric } from './html.ts'
 import type { ReportData, RunData } from './report-data.ts'
@@ -140,7 +140,8 @@ function notableEvents(plan: Plan, journal: readonly JournalEntry[]): Markup {
   const fromMs = Date.parse(journal[0]?.time ?? '')
   const titleOf = (stepId: string) => plan.steps.find((step) => step.stepId === stepId)?.title ?? stepId
   const rows = journal.flatMap((entry, index) => {
-    const said = sayings(entry, journal[index - 1], titleOf)
+    const wasKilled = entry.kind === 'resumed' && whyPaused(journal.slice(0, index)) === null
+    const said = sayings(entry, wasKilled ? journal[index - 1] : undefined, titleOf)
     const atMs = Date.parse(entry.time)
     return said === null ? [] : [[clockSince(atMs, fromMs), since(atMs, fromMs), said]]
   })
@@ -149,14 +150,14 @@ function notableEvents(plan: Plan, journal: readonly JournalEntry[]): Markup {
 
 function sayings(
   entry: JournalEntry,
-  before: JournalEntry | undefined,
+  beforeKill: JournalEntry | undefined,
   titleOf: (id: string) => string,
 ): Markup | null {
   switch (entry.kind) {
     case 'run-started':
       return html`Started by ${entry.operator}`
     case 'resumed':
-      return html`Resumed by ${entry.operator}${before === undefined || whyEnded(before) !== null ? '' : `, ${duration(Date.parse(entry.time) - Date.parse(before.time))} after the last entry. migrate had been killed, or its machine had failed`}`
+      return html`Resumed by ${entry.operator}${beforeKill === undefined ? '' : `, ${duration(Date.parse(entry.time) - Date.parse(beforeKill.time))} after the last entry. migrate had been killed, or its machine had failed`}`
     case 'lock-taken':
       return entry.unasked.length === 0
         ? null
