@@ -103,7 +103,12 @@ export async function verifyAfterWatching(
   const options = { ifOpened: 'blocks', watched: before.series } as const
   const families = verifiedFamilies.filter((family) => family !== 'reachability')
   try {
-    return verification(inventory, before.facts, await reader.read(families, 'all', known), options)
+    return verification(
+      inventory,
+      before.facts,
+      await reader.read(families, 'all', known, { before: before.facts }),
+      options,
+    )
   } catch (error) {
     if (!(error instanceof FailedError)) throw error
     const notTested = about('state-tested', 'the cluster works at the end of the watch').unknown(

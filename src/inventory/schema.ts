@@ -321,7 +321,7 @@ export const inventorySchema = z.strictObject({
         )
         .max(1000)
         .default([])
-        .describe('Flows that may stop, as the plan names them. `*` stands for every client.')
+        .describe('Flows and traffic paths that may stop, as a finding names them. `*` stands for every client.')
         .meta({ examples: [['home/assistant -> 224.0.0.251:5353/udp']] }),
     })
     .optional()

@@ -2,10 +2,9 @@ import { z } from 'zod'
 import type { OwnerName } from '../cluster/cleanup/owners.ts'
 import { purgeOf } from '../cluster/cleanup/purge.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
-import { followed } from '../cluster/probes/successors.ts'
 import { sum } from '../evidence/statistics/blocks.ts'
 import { countSchema } from '../evidence/statistics/intervals.ts'
-import { type Cell, cellsOf, fromRecord } from './matrix-cells.ts'
+import { type Cell, recordedCells } from './matrix-cells.ts'
 
 /** Connectivity and rules of the whole cluster, in numbers. */
 const countsSchema = z.object({
@@ -46,16 +45,19 @@ export const evidenceComparisonSchema = z.object({
   before: countsSchema,
   now: countsSchema,
   /**
-   * lost: worked before, not now. opened: works now, not before. notComparable: not tried, or no result, before or now.
+   * lost: worked before, not now. opened: works now, not before. notComparable: not tried, or no result, before or now, or meant
+   * to fail.
    */
   pairs: z.object({ lost: countSchema, opened: countSchema, notComparable: countSchema }),
 })
 export type EvidenceComparison = z.infer<typeof evidenceComparisonSchema>
 
 export function compareEvidence(before: Facts, now: Facts): EvidenceComparison {
-  const cells = cellsOf(fromRecord(followed(before, now).reachability ?? []), fromRecord(now.reachability ?? []))
+  const cells = recordedCells(before, now)
   const of = (wanted: Cell['change']) => cells.filter(({ change }) => change === wanted).length
-  const unknown = cells.filter((cell) => [cell.before, cell.after].some((seen) => !seen || seen.look === 'unknown'))
+  const unknown = cells.filter(
+    (cell) => cell.note !== '' || [cell.before, cell.after].some((seen) => !seen || seen.look === 'unknown'),
+  )
   return {
     before: countEvidence(before),
     now: countEvidence(now),

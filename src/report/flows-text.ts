@@ -26,7 +26,12 @@ export function flowsText(
   const lastRan = ({ name, beforeMs }: JudgedFlow) => `${name}, last seen ${duration(untilMs - Number(beforeMs))} ago`
   return [
     ...paragraph(flowCounts(judged), width, '', '  '),
-    ...list('Dropped', dropped, (flow) => `${dropText(flow, untilMs)}${flow.accepted ? ' (accepted)' : ''}`),
+    ...list(
+      'Dropped',
+      dropped,
+      (flow) =>
+        `${dropText(flow, untilMs)}${flow.accepted ? ' (accepted)' : flow.intended ? `. ${flow.intended}` : ''}`,
+    ),
     ...list('Not seen yet', unseen, lastRan),
   ]
 }

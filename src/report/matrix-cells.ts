@@ -1,6 +1,9 @@
+import type { Facts } from '../cluster/facts/facts.ts'
 import { type AttemptClass, isConclusive } from '../cluster/probes/attempts.ts'
 import type { ReachabilityFacts } from '../cluster/probes/facts.ts'
+import { intentionsOf } from '../cluster/probes/intended.ts'
 import { destinationText, type Path, pairText } from '../cluster/probes/pairs.ts'
+import { followed } from '../cluster/probes/successors.ts'
 import type { PairCompared } from '../evidence/baseline/compare-pairs.ts'
 import type { Series } from '../evidence/baseline/evidence.ts'
 
@@ -96,5 +99,17 @@ export function judgedCells(before: Tried, after: Tried, pairs: readonly PairCom
     const change = pair.verdict === 'worse' ? 'worse' : pair.verdict === 'fixed' ? 'better' : 'none'
     const p = pair.correctedP === null ? '' : ` (p ${pair.correctedP < 0.001 ? '< 0.001' : pair.correctedP.toFixed(3)})`
     return { ...cell, change, note: `${pair.note}${p}` }
+  })
+}
+
+/** The cells of a run's two records. A loss that the owner meant is no change, and its note says why. */
+export function recordedCells(before: Facts, after: Facts | null): Cell[] {
+  const pairs = (after ? followed(before, after) : before).reachability ?? []
+  const byText = new Map(pairs.map((pair) => [pairText(pair), pair]))
+  const intentions = after && intentionsOf(before, after)
+  return cellsOf(fromRecord(pairs), fromRecord(after?.reachability ?? [])).map((cell) => {
+    const lost = cell.change === 'worse' && byText.get(`${cell.from} -> ${cell.to}`)
+    const note = lost && intentions?.whyClosed(lost)
+    return note ? { ...cell, change: 'none', note } : cell
   })
 }

@@ -3,6 +3,7 @@ import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { keeperRecovered } from '../cluster/in-place/proof.ts'
 import { afterTrial, trialFinding } from '../cluster/in-place/trial.ts'
+import { orAccept } from '../cluster/probes/intended.ts'
 import { pairText } from '../cluster/probes/pairs.ts'
 import { isBlocking } from '../engine/model.ts'
 import { level, type PairCompared, type PairSide } from '../evidence/baseline/compare-pairs.ts'
@@ -126,17 +127,25 @@ function periodsText(compared: PeriodsCompared, options: TextOptions & { verbose
     notMeasured.length > 0 && !options.verbose
       ? `. Not measured: ${counted(notMeasured.length, 'thing')} (--verbose)`
       : ''
+  const lost = of('worse').flatMap(({ loss }) => loss ?? [])
+  const meant = pairs.filter(({ loss }) => loss?.intended)
   const short = [
     ...figures(compared, options),
     ...paragraph(`${pairs.length} pairs: ${counts.join(', ') || 'none'}${lacking}`, options.width),
     ...section('Worse', of('worse'), options),
+    ...(lost.length === 0 ? [] : paragraph(visible(orAccept(lost)), options.width, '  ')),
+    ...section('Accepted or closed by you', meant, options),
   ]
   if (!options.verbose) return short
   return [
     ...short,
     ...section('Fixed', of('fixed'), options),
     ...section('Blocked in another way', of('changed-kind'), options),
-    ...section('Not comparable', of('not-comparable'), options),
+    ...section(
+      'Not comparable',
+      of('not-comparable').filter((one) => !meant.includes(one)),
+      options,
+    ),
     ...(notMeasured.length === 0
       ? []
       : ['', 'Not measured', ...notMeasured.flatMap((one) => paragraph(visible(one), options.width, '  ', '    '))]),

@@ -67,7 +67,7 @@ export function clusterReader(
       ),
     paths: (facts) => readPaths(nodes, facts, inventory.cilium),
     entrances: (facts) => readEntrances(facts, connect),
-    ways: (facts) => readTrafficPaths(nodes, kube, facts),
+    ways: (facts, before) => readTrafficPaths(nodes, kube, facts, before),
     datagrams: (facts) => readDatagrams(nodes, facts),
     probed: async (facts) => (isMigrated(facts) || isInTrial(facts) ? await probeState(nodes, kube, facts) : null),
   })

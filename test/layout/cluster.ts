@@ -22,7 +22,7 @@ const work = {
 
 /** What is known of one thing. Each may use those that it names, and the ground. */
 const things = {
-  policies: ['cilium', 'flannel', 'netfilter', 'host'],
+  policies: ['cilium', 'flannel', 'pods', 'netfilter', 'host'],
   values: ['cilium', 'flannel', 'k3s', 'pods', 'host'],
   cilium: ['flannel', 'k3s', 'pods', 'netfilter', 'host'],
   flannel: ['k3s', 'netfilter'],

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { ciliumRuleSchema } from './cilium-policy.ts'
 import { policySpecSchema } from './policy-spec.ts'
 
 /** Marks what this run suspended, so that only that is resumed, also by another operator. */
@@ -205,6 +206,8 @@ export const kubeSchema = z.object({
     ),
     /** Namespaces with a CiliumNetworkPolicy. Absent in facts of an older version. */
     policies: z.array(z.string()).exactOptional(),
+    /** Of the policies of its own kinds. Absent: none, or facts of an older version. */
+    rules: z.array(ciliumRuleSchema).exactOptional(),
   }),
 })
 export type KubeFacts = z.infer<typeof kubeSchema>

@@ -60,8 +60,6 @@ export const suspendable = z.object({ metadata, spec: z.object({ suspend: z.bool
 export const cronJob = suspendable.extend({
   spec: z.object({ suspend: z.boolean().nullish(), schedule: z.string() }),
 })
-/** Any object of a namespace. */
-export const inNamespace = z.object({ metadata })
 export const namespace = z.object({ metadata: clusterMetadata })
 export const policy = z.object({ metadata, spec: policySpecSchema })
 

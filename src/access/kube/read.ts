@@ -2,6 +2,7 @@ import type { z } from 'zod'
 import { compiled } from '../../base/compiled.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { KindRef, KubeApi } from './api.ts'
+import { ciliumPolicy, ciliumRulesOf } from './cilium-policy.ts'
 import { KubeError, KubeUnreachableError } from './errors.ts'
 import { type KubeFacts, type KubePod, suspendedAnnotation, suspendedByTest } from './facts.ts'
 import { readHelmRelease } from './helm-release.ts'
@@ -99,7 +100,7 @@ export async function readChart(api: KubeApi): Promise<KubeFacts['cilium']['char
 }
 
 async function readCilium(api: KubeApi, listing: Promise<z.infer<typeof objects.pod>[]>): Promise<KubeFacts['cilium']> {
-  const [pods, kinds, chart, config, daemonSet, operator, nodes, endpoints, policies] = await Promise.all([
+  const [pods, kinds, chart, config, daemonSet, operator, nodes, endpoints, policies, clusterwide] = await Promise.all([
     listing,
     readKinds(api),
     readChart(api),
@@ -109,8 +110,10 @@ async function readCilium(api: KubeApi, listing: Promise<z.infer<typeof objects.
     listOf(api, { apiVersion: 'cilium.io/v2', kind: 'CiliumNode' }, objects.ciliumNode),
     // After the pods, or a new pod could seem to have none.
     listing.then(() => listOf(api, { apiVersion: 'cilium.io/v2', kind: 'CiliumEndpoint' }, objects.ciliumEndpoint)),
-    listOf(api, { apiVersion: 'cilium.io/v2', kind: 'CiliumNetworkPolicy' }, objects.inNamespace),
+    listOf(api, { apiVersion: 'cilium.io/v2', kind: 'CiliumNetworkPolicy' }, ciliumPolicy),
+    listOf(api, { apiVersion: 'cilium.io/v2', kind: 'CiliumClusterwideNetworkPolicy' }, ciliumPolicy),
   ])
+  const rules = [...policies, ...clusterwide].flatMap(ciliumRulesOf)
   const agents = pods.filter(
     (pod) => pod.metadata.namespace === 'kube-system' && pod.metadata.labels['k8s-app'] === 'cilium',
   )
@@ -148,7 +151,8 @@ async function readCilium(api: KubeApi, listing: Promise<z.infer<typeof objects.
       ip: endpoint.status.networking.addressing[0]?.ipv4 ?? endpoint.status.networking.addressing[0]?.ipv6 ?? null,
       state: endpoint.status.state,
     })),
-    policies: [...new Set(policies.map(({ metadata }) => metadata.namespace))].sort(),
+    policies: [...new Set(policies.flatMap(({ metadata }) => metadata.namespace ?? []))].sort(),
+    ...(rules.length > 0 && { rules }),
   }
 }
 

@@ -17,7 +17,7 @@ import type { OperatorFacts } from './operator.ts'
 import { nodeFamilies } from './schema.ts'
 
 export interface FactsSources {
-  inventory: Pick<Inventory, 'cluster' | 'nodes' | 'probes'>
+  inventory: Pick<Inventory, 'cluster' | 'nodes' | 'probes' | 'flows'>
   nodes: Nodes
   kube: KubeApi
   /** Tests which pods can connect to which. Gets all other facts, and the record that it will be compared with. */
@@ -27,7 +27,7 @@ export interface FactsSources {
   /** Tries Services from the operator's machine, as clients outside the cluster do. Gets all other facts. */
   entrances(facts: Facts): Promise<NonNullable<Facts['entrances']>>
   /** Tries the paths into and out of the cluster from inside. Gets all other facts. */
-  ways(facts: Facts): Promise<NonNullable<Facts['ways']>>
+  ways(facts: Facts, before?: Facts): Promise<NonNullable<Facts['ways']>>
   /** Tries small and large UDP. Gets all other facts. */
   datagrams(facts: Facts): Promise<NonNullable<Facts['datagrams']>>
   /** Tries what must hold on a migrated cluster. Gets all other facts. */
@@ -138,6 +138,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         }
       }
       const unprobed = sources.inventory.probes.exclude
+      const accepted = [...(sources.inventory.flows?.accept ?? [])]
       const facts: Facts = {
         format: 1,
         cluster: sources.inventory.cluster.name,
@@ -145,6 +146,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         nodes,
         ...(Object.keys(silent).length === 0 ? {} : { silent }),
         ...(unprobed === undefined ? {} : { unprobed }),
+        ...(accepted.length > 0 && { accepted }),
         kube,
         reachability: previous?.reachability ?? null,
         ...(operator === undefined ? {} : { operator }),

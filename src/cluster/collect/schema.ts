@@ -73,6 +73,7 @@ export const factsSchema = z.object({
   nodes: z.record(z.string(), nodeFactsSchema),
   /** Nodes that did not answer, with the reason, in a run that can go on without them. */
   silent: z.record(z.string(), z.string()).exactOptional(),
+  accepted: z.array(z.string()).exactOptional(),
   unprobed: z.object({ namespaces: z.array(z.string()), ports: z.array(z.number()) }).exactOptional(),
   answers: z.record(z.string(), z.record(z.string(), parsedJson)).exactOptional(),
   answersFor: z.string().exactOptional(),
@@ -105,6 +106,7 @@ export const clusterFamilies: readonly ClusterFamily[] = factsSchema
     'nodes',
     'silent',
     'unprobed',
+    'accepted',
     'answers',
     'answersFor',
     'chart',

@@ -23,6 +23,8 @@ export interface Facts {
   silent?: Record<string, string>
   /** What the inventory kept the probes from. Absent: nothing. */
   unprobed?: { namespaces: string[]; ports: number[] }
+  /** `flows.accept` of the inventory when they were read. Absent: none. */
+  accepted?: string[]
   /** What the steps and checks of a person's runbook have read, by step and target. */
   answers?: Record<string, Record<string, Json>>
   /** Digest of the runbook and the options that `answers` were first read for. */
@@ -40,6 +42,7 @@ export type ClusterFamily = Exclude<
   | 'nodes'
   | 'silent'
   | 'unprobed'
+  | 'accepted'
   | 'answers'
   | 'answersFor'
   | 'chart'

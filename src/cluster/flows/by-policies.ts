@@ -29,7 +29,7 @@ type PodsOf = (workload: string) => readonly KubePod[]
 type Asked = RecordedFlow & { range?: string | undefined }
 
 /** The connections that stand for a flow before the policies. */
-function connectionFinder({ policies }: Facts['kube'], podsOf: PodsOf) {
+export function connectionFinder({ policies }: Facts['kube'], podsOf: PodsOf) {
   const ranges = policies.flatMap(blocksOf).map(({ cidr }) => cidr)
   function endsOf(end: FlowEnd, { ipv6, range: known }: Asked): End[] {
     if (end.kind === 'workload')

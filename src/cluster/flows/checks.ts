@@ -1,10 +1,11 @@
 import { duration } from '../../base/duration.ts'
 import type { Finding } from '../../engine/model.ts'
+import { howToAccept, isAccepted } from '../facts/accepted.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import type { Flows } from './facts.ts'
 import { type Loss, lossesOf } from './foresee.ts'
-import { flowName, isAccepted, serverName } from './names.ts'
+import { flowName, serverName } from './names.ts'
 
 /** Of more clients, the finding suggests accepting all. */
 const namedClients = 3
@@ -20,17 +21,17 @@ function findingOf(alike: readonly Loss[]): Finding[] {
   const { flow, stage, why, fix, doubt } = first
   const clients = [...new Set(alike.map((one) => one.flow.client.name))]
   const server = serverName(flow)
-  const names = (clients.length > namedClients ? ['*'] : clients).map((client) => `"${client} -> ${server}"`)
+  const names = (clients.length > namedClients ? ['*'] : clients).map((client) => `${client} -> ${server}`)
   const what = `${firstFew(clients)} -> ${server}${flow.service === null ? '' : ` (Service ${flow.service})`}`
   const detail = `${what} would stop${stage === 'move' ? '' : ` in the stage ${stage}`}: ${why}`
-  const remedy = `${fix}. To do without it, add to flows.accept in the inventory: ${names.join(', ')}`
+  const remedy = `${fix}. To do without it, ${howToAccept(names)}`
   return [doubt === undefined ? check.blocks(detail, remedy) : check.warns(`${detail}. But ${doubt}`, remedy)]
 }
 
 export function flowsKept(context: PlanningContext, recorded: Flows): Finding[] {
   const accepted = context.inventory.flows?.accept ?? []
   const losses = lossesOf(context, recorded)
-  const open = losses.filter(({ flow }) => !isAccepted(flow, accepted))
+  const open = losses.filter(({ flow }) => !isAccepted(flowName(flow), accepted))
   const groups = Map.groupBy(open, ({ flow, ...cause }) => JSON.stringify([serverName(flow), cause]))
   const found = [...groups.values()].flatMap(findingOf).toSorted((a, b) => a.level.localeCompare(b.level))
   const counted = (flows: readonly Loss['flow'][]) => new Set(flows.map(flowName)).size

@@ -1,10 +1,12 @@
 /** Makes the cluster's flows of the nodes' tables. Pure. */
+
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import { duration } from '../../base/duration.ts'
 import { isDualStack, kubeOverIpv6 } from '../facts/ipv6.ts'
+import { workloadOf } from '../pods/workload-name.ts'
 import { nodeEnds } from '../policies/ends.ts'
 import type { FlowEnd, Flows, RecordedFlow } from './facts.ts'
-import { flowName, workloadOf } from './names.ts'
+import { flowName } from './names.ts'
 import type { Row, Table } from './table.ts'
 
 const protocols: Readonly<Record<number, string>> = {

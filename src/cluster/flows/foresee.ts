@@ -5,6 +5,7 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import { CLUSTER } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
+import { workloadOf } from '../pods/workload-name.ts'
 import { policiesCorrected } from '../policies/corrected.ts'
 import { ciliumWith } from '../policies/enforcers.ts'
 import { servesServices } from '../stages/stage.ts'
@@ -15,7 +16,6 @@ import { isOn } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { type Cause, policyJudge } from './by-policies.ts'
 import type { FlowEnd, Flows, RecordedFlow } from './facts.ts'
-import { workloadOf } from './names.ts'
 
 export interface Loss extends Cause {
   flow: RecordedFlow

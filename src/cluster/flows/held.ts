@@ -1,6 +1,8 @@
 /** What the comparison of flows says to a person. Pure. */
+
 import { duration } from '../../base/duration.ts'
 import type { Finding } from '../../engine/model.ts'
+import { howToAccept } from '../facts/accepted.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { about, firstFew } from '../steps/finding.ts'
@@ -11,7 +13,9 @@ const mostFindings = 20
 
 const check = about('flows-hold', 'flows that worked on flannel work on Cilium')
 
-export const isBroken = ({ state, accepted }: JudgedFlow): boolean => state === 'dropped' && !accepted
+const isMeant = ({ accepted, intended }: JudgedFlow): boolean => accepted || intended !== undefined
+
+export const isBroken = (flow: JudgedFlow): boolean => flow.state === 'dropped' && !isMeant(flow)
 
 /** `41 of 57 flows of before were seen working on Cilium in 2 h; 14 not seen yet, 2 dropped` */
 export function flowCounts({ flows, fromMs, untilMs }: JudgedFlows): string {
@@ -31,9 +35,9 @@ export function dropText({ name, state, reason, droppedMs, unwell }: JudgedFlow,
 /** @param waits whether the caller asks again, so that a drop of the last seconds can hold it up */
 export function flowFindings(judged: JudgedFlows, { waits }: { waits: boolean }): Finding[] {
   const { flows, untilMs, leftOut, crowded = [] } = judged
-  const open = (state: JudgedFlow['state']) => flows.filter((flow) => flow.state === state && !flow.accepted)
+  const open = (state: JudgedFlow['state']) => flows.filter((flow) => flow.state === state && !isMeant(flow))
   const mend = ({ name, remedy }: JudgedFlow) =>
-    `${remedy ?? 'see docs/flows.md#in-the-trial'}. It counts as mended at its next answer. To do without it, add to flows.accept in the inventory: "${name}"`
+    `${remedy ?? 'see docs/flows.md#in-the-trial'}. It counts as mended at its next answer. To do without it, ${howToAccept([name])}`
   const dropped = [
     ...open('dropped').map((flow) => check.blocks(dropText(flow, untilMs), mend(flow))),
     ...open('just-dropped').map(({ name, reason }) =>
@@ -41,8 +45,8 @@ export function flowFindings(judged: JudgedFlows, { waits }: { waits: boolean })
     ),
     ...open('partly-dropped').map((flow) => check.warns(dropText(flow, untilMs), mend(flow))),
     ...flows
-      .filter(({ state, accepted }) => accepted && state.endsWith('dropped'))
-      .map((flow) => check.warns(`${dropText(flow, untilMs)}. You accepted that`)),
+      .filter((flow) => isMeant(flow) && flow.state.endsWith('dropped'))
+      .map((flow) => check.warns(`${dropText(flow, untilMs)}. ${flow.intended ?? 'You accepted that'}`)),
     ...open('new-drop').map((flow) =>
       check.warns(`${dropText(flow, untilMs)}. The baseline has no answer to it`, 'find out whether you need it'),
     ),

@@ -1,13 +1,16 @@
 /** Compares the flows on Cilium with those before. Pure. */
+
 import { z } from 'zod'
+import { isAccepted } from '../facts/accepted.ts'
 import type { Facts } from '../facts/facts.ts'
+import { closedSince } from '../policies/changed-since.ts'
 import { kubeRouterEnforces } from '../policies/checks.ts'
 import type { PlanningContext } from '../steps/declare.ts'
-import { refusalFinder } from './by-policies.ts'
+import { connectionFinder, refusalFinder } from './by-policies.ts'
 import { dropWeigher } from './drop-weight.ts'
-import type { Flows, RecordedFlow, Traffic } from './facts.ts'
+import type { Flows, RecordedFlow, SeenFlow, Traffic } from './facts.ts'
 import { lossesOf, mayHaveWorked, noGroups, podsByWorkload } from './foresee.ts'
-import { flowName, isAccepted } from './names.ts'
+import { flowName } from './names.ts'
 
 const judgedFlowSchema = z.object({
   name: z.string(),
@@ -20,6 +23,8 @@ const judgedFlowSchema = z.object({
    */
   state: z.enum(['dropped', 'just-dropped', 'partly-dropped', 'new-drop', 'not-seen', 'works']),
   accepted: z.boolean(),
+  /** Which change of the owner's policies explains its drops. Absent: none. */
+  intended: z.string().exactOptional(),
   /** When it was last seen on flannel, answered on Cilium, and dropped. */
   beforeMs: z.number().nullable(),
   answeredMs: z.number().nullable(),
@@ -64,7 +69,7 @@ const keysOf = (flow: RecordedFlow): string[] => [
 const latest = <T extends RecordedFlow>(flows: readonly T[]): T | undefined =>
   flows.toSorted((a, b) => a.lastMs - b.lastMs).at(-1)
 
-type Seen = Pick<JudgedFlow, 'state' | 'answeredMs' | 'droppedMs' | 'reason'>
+type Seen = Pick<JudgedFlow, 'state' | 'answeredMs' | 'droppedMs' | 'reason' | 'intended'>
 
 function seenOf(seen: Traffic['flows'], nowMs: number): Seen {
   const answeredMs = latest(seen.filter(({ answered }) => answered))?.lastMs ?? null
@@ -123,7 +128,7 @@ export function judgeFlows(
       client: flow.client.name,
       server: flow.server.name,
       ...now,
-      accepted: isAccepted(flow, context.inventory.flows?.accept ?? []),
+      accepted: isAccepted(name, context.inventory.flows?.accept ?? []),
       beforeMs,
       remedy: now.state === 'dropped' ? (remedies?.get(name) ?? null) : null,
       unwell: traffic.unwell.filter(({ workload }) => workloadsOf(flow).includes(workload)).map(({ text }) => text),
@@ -141,17 +146,27 @@ export function judgeFlows(
     (flow) => flow.answered && workloadsOf(flow).every((name) => pods.has(name)) && !hasSlipped(flow),
   )
   const weightOf = dropWeigher(context.facts.kube, podsBefore, wasEnforced)
+  const closedBy = closedSince(context.facts, { ...context.facts, kube })
+  const connectionsOf = connectionFinder(kube, (workload) => pods.get(workload) ?? [])
+  const whyMeant = (drop: SeenFlow) => (drop.reason?.startsWith('Policy denied') ? closedBy(connectionsOf(drop)) : null)
   const known = [...Map.groupBy(worked, flowName).values()].flatMap((ways) => {
     const flow = latest(ways)
     if (flow === undefined) return []
     const keys = [...new Set(ways.flatMap(keysOf))]
-    const { counts = [], doubtful = [] } = Object.groupBy(
+    const {
+      counts = [],
+      doubtful = [],
+      meant = [],
+    } = Object.groupBy(
       keys.flatMap((key) => seen.get(key) ?? []),
-      (one) => (one.answered ? 'counts' : weightOf(one, ways)),
+      (one) => (one.answered ? 'counts' : whyMeant(one) ? 'meant' : weightOf(one, ways)),
     )
     const [sure, all] = [seenOf(counts, untilMs), seenOf([...counts, ...doubtful], untilMs)]
     const isInDoubt = !sure.state.endsWith('dropped') && ['dropped', 'partly-dropped'].includes(all.state)
-    const now: Seen = isInDoubt ? { ...all, state: 'partly-dropped' } : sure
+    const unmeant: Seen = isInDoubt ? { ...all, state: 'partly-dropped' } : sure
+    const [closed, intended] = [seenOf([...counts, ...meant], untilMs), meant[0] && whyMeant(meant[0])]
+    const isClosed = intended && closed.state.endsWith('dropped') && !unmeant.state.endsWith('dropped')
+    const now = isClosed ? { ...closed, intended } : unmeant
     return judged(
       flow,
       flow.lastMs,

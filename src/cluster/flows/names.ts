@@ -1,20 +1,6 @@
 /** Names that outlive pods. Pure. */
 import type { RecordedFlow } from './facts.ts'
 
-/** Kubernetes makes random names and hashes of these. */
-const random = '[bcdfghjklmnpqrstvwxz24-9]'
-
-/**
- * What a StatefulSet, DaemonSet, Job, Deployment or CronJob appends to its name for a pod. A long name is cut, and loses the last
- * dash with it. For Go and JavaScript alike.
- */
-export const podSuffix = `-([0-9]+|${random}{5,15}|(${random}{6,10}|[0-9]{5,8})-?${random}{5})$`
-const suffixPattern = new RegExp(podSuffix)
-
-/** By the pod's name alone, as a node must do it. */
-export const workloadOf = ({ namespace, name }: { namespace: string; name: string }): string =>
-  `${namespace}/${name}`.replace(suffixPattern, '')
-
 type Target = Pick<RecordedFlow, 'server' | 'port' | 'protocol' | 'ipv6'>
 
 /** `shop/db:5432/tcp`, and over IPv6 `shop/db:5432/tcp6` */
@@ -23,7 +9,3 @@ export const serverName = ({ server, port, protocol, ipv6 }: Target): string =>
 
 /** `shop/web -> shop/db:5432/tcp` */
 export const flowName = (flow: RecordedFlow): string => `${flow.client.name} -> ${serverName(flow)}`
-
-/** `*` stands for every client. */
-export const isAccepted = (flow: RecordedFlow, accepted: readonly string[]): boolean =>
-  accepted.includes(flowName(flow)) || accepted.includes(`* -> ${serverName(flow)}`)

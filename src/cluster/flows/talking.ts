@@ -1,8 +1,8 @@
 /** Pairs to probe that really talk to each other. Pure. */
 import type { Facts } from '../facts/facts.ts'
+import { workloadOf } from '../pods/workload-name.ts'
 import { type Path, pair, pairId, podName } from '../probes/pairs.ts'
 import { listenersOf, sourcesOf } from '../probes/representatives.ts'
-import { workloadOf } from './names.ts'
 
 /** To pods, and as many to Services. A run probes each of them twice a second. */
 const most = 6

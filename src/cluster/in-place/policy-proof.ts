@@ -1,7 +1,9 @@
 /** Compares the policy maps in the kernel with what the NetworkPolicies say, before any packet depends on them. Pure. */
+
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { selects } from '../policies/cilium-rules.ts'
 import type { Allowance } from '../policies/endpoints.ts'
 import { ciliumOf } from '../policies/enforcers.ts'
 import { type Direction, type Flow, type Judge, judgeOf, rulesOf } from '../policies/verdict.ts'
@@ -79,12 +81,20 @@ export function policyMapsAgree(facts: Facts): Finding {
   const judge = judgeOf(facts.kube, ciliumOf(facts))
   const peers = oneOfEach(known, ({ identity }) => identity).slice(0, mostPeers)
   const maps = oneOfEach(known, ({ identity, allows }) => JSON.stringify([identity, allows]))
+  const { kube } = facts
+  // Their maps also hold what policies of Cilium's own kinds say.
+  const isUnderRules = ({ pod }: Known, direction: Direction) =>
+    kube.cilium.rules?.some((rule) => selects(kube, rule, { kind: 'pod', pod }, direction))
   const compared = maps.flatMap((own) =>
-    (['Ingress', 'Egress'] as const).flatMap((direction) => differences(judge, own, direction, peers)),
+    (['Ingress', 'Egress'] as const).flatMap((direction) =>
+      isUnderRules(own, direction) ? [] : differences(judge, own, direction, peers),
+    ),
   )
   const wrong = compared.filter((one) => one !== null)
   return wrong.length === 0
-    ? here.fine(`${known.length} pods; ${compared.length} combinations of pod, peer and port`)
+    ? here.fine(
+        `${known.length} pods; ${compared.length} combinations of pod, peer and port${kube.cilium.rules ? "; none that a policy of Cilium's own kinds decides" : ''}`,
+      )
     : here.blocks(
         `${wrong.length} of ${compared.length} combinations differ: ${firstFew(wrong, 3)}`,
         'flannel still carries every packet. Compare with migrate policies, or roll back: migrate rollback',

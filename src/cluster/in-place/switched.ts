@@ -3,6 +3,7 @@ import { isBlocking, type Operation, type TaskContext } from '../../engine/model
 import type { Facts } from '../facts/facts.ts'
 import { pairsCompared } from '../probes/connectivity.ts'
 import { watchingDrops } from '../probes/drops.ts'
+import { orAccept } from '../probes/intended.ts'
 import { type LostPath, lostPaths, lostPathsText } from '../probes/lost-paths.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
@@ -40,7 +41,11 @@ async function pathsKept(world: World, before: Facts, task: TaskContext): Promis
   const lines = [
     ...(lost.length === 0
       ? []
-      : [`${lost.length} paths worked on flannel and fail on Cilium:`, ...lostPathsText(lost, drops, now)]),
+      : [
+          `${lost.length} paths worked on flannel and fail on Cilium:`,
+          ...lostPathsText(lost, drops, now),
+          orAccept(lost),
+        ]),
     ...opened.map(({ detail }) => detail),
     ...(fault ? [fault.detail] : []),
   ]

@@ -3,8 +3,9 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { firstFew } from '../steps/finding.ts'
 import { allPairsTried, pairsCompared } from './connectivity.ts'
+import { intentionsOf, isUnintended, orAccept, weighed } from './intended.ts'
 import { podsOf } from './pair-policies.ts'
-import { podName, podOf, sandboxOf } from './pairs.ts'
+import { type Path, podName, podOf, sandboxOf } from './pairs.ts'
 import { isShortLived } from './representatives.ts'
 import { trafficPathsLost } from './traffic-paths-kept.ts'
 
@@ -17,15 +18,18 @@ const isLeaving = (pod: KubePod): boolean =>
  */
 export function podsAwaited(before: Facts, now: Facts): Finding[] {
   const untried = [...pairsCompared(before, now, 'warns').untried, ...trafficPathsLost(before, now).gone]
-  const ends = untried.flatMap((one) => [podOf(before, one.from), ...podsOf(before, one)])
+  const paths = weighed(untried, intentionsOf(before, now)).filter(isUnintended)
+  const endsOf = (one: Path) => [podOf(before, one.from), ...podsOf(before, one)]
+  const ends = paths.flatMap(endsOf)
   const wereReady = new Set(ends.flatMap((pod) => (pod?.ready ? [pod.uid] : [])))
   const isBack = (pod: KubePod) => pod.ready && (pod.hostNetwork || sandboxOf(pod, now) !== undefined)
   const awaited = now.kube.pods.filter((pod) => wereReady.has(pod.uid) && !isLeaving(pod) && !isBack(pod))
   if (awaited.length === 0) return []
+  const theirs = paths.filter((one) => endsOf(one).some((end) => awaited.some(({ uid }) => uid === end?.uid)))
   return [
     allPairsTried.blocks(
       `these pods were ready before and are not now, so their connections were not tried: ${firstFew(awaited.map(podName), 10)}`,
-      'see why: kubectl describe pod -n NAMESPACE NAME. If a pod fails for a reason of its own, delete it, then: migrate resume',
+      `see why: kubectl describe pod -n NAMESPACE NAME. If a pod fails for a reason of its own, delete it, then: migrate resume. ${orAccept(theirs)}`,
     ),
   ]
 }

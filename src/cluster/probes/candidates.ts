@@ -275,7 +275,7 @@ export function enforcerOf(facts: Facts): Enforcer {
 const withoutPods = ''
 
 /** The Service of the API leads to the servers themselves. */
-function apiBackends(facts: Facts): Backend[] {
+export function apiBackends(facts: Facts): Backend[] {
   return serversOf(facts).map((node) => ({
     end: hostEnd(node.name, facts),
     port: Number(node.k3s.flags['https-listen-port']?.value ?? 6443),

@@ -6,11 +6,22 @@ import { faultAfterItself } from '../policies/release-faults.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { compared } from './compared.ts'
 import type { ReachabilityFacts } from './facts.ts'
+import {
+  type Intentions,
+  intendedFindings,
+  intentionsOf,
+  isUnintended,
+  orAccept,
+  type Weighed,
+  weighed,
+} from './intended.ts'
 import { isWitness, pairAllowed, podsOf, policiesThatDiffer } from './pair-policies.ts'
 import { type Path, pairText } from './pairs.ts'
 import { followed } from './successors.ts'
 
 type Recorded = ReachabilityFacts[number]
+
+const check = about('pairs-kept', 'pairs that connected before connect now')
 
 /**
  * Compares which pairs connected before and which do now. A lost pair blocks. An opened pair is good if policies allow it,
@@ -18,7 +29,6 @@ type Recorded = ReachabilityFacts[number]
  * @param ifOpened level of pairs that connect now although policies forbid them. `warns` if nothing has to enforce policies.
  */
 export function connectivityKept(before: Facts | null, now: Facts, ifOpened: 'blocks' | 'warns' = 'blocks'): Finding[] {
-  const check = about('pairs-kept', 'pairs that connected before connect now')
   if (!before?.reachability || !now.reachability) {
     const when = before?.reachability ? 'now' : 'before'
     return [check.unknown(`it was not recorded which pairs connect ${when}`)]
@@ -33,7 +43,7 @@ export function connectivityKept(before: Facts | null, now: Facts, ifOpened: 'bl
             lost.map((one) => `${pairText(one)} (${one.outcome})`),
             10,
           )}`,
-          'look for policies whose ipBlock is meant for pods, nodes or the API (docs/policies.md#ipblock), or roll back: migrate rollback. If only one application is concerned and does not work itself: scale it to 0, then: migrate resume',
+          `look for policies whose ipBlock is meant for pods, nodes or the API (docs/policies.md#ipblock), or roll back: migrate rollback. ${orAccept(lost)}`,
         ),
     ...others,
   ]
@@ -44,21 +54,23 @@ export function pairsCompared(
   recorded: Facts,
   now: Facts,
   ifOpened: 'blocks' | 'warns',
-): { lost: Recorded[]; untried: Recorded[]; kept: number; others: Finding[] } {
+): { lost: Weighed<Recorded>[]; untried: Recorded[]; kept: number; others: Finding[] } {
   const before = followed(recorded, now)
   const all = compared(before.reachability ?? [], now.reachability ?? [], pairText)
   const witnesses = (pairs: readonly Recorded[]) => pairs.filter((one) => isWitness(before, one) && isWitness(now, one))
-  const why = Map.groupBy(witnesses(all.lost), (pair) => whyGone(before, now, pair))
+  const intentions = intentionsOf(before, now)
+  const failing = weighed(witnesses(all.lost), intentions)
+  const why = Map.groupBy(failing.filter(isUnintended), (pair) => whyGone(before, now, pair))
   const untried = [...all.untried, ...(why.get('no-pod') ?? [])]
-  const names = (reason: WhyGone) => (why.get(reason) ?? []).map(pairText)
   return {
     lost: why.get('lost') ?? [],
     untried,
     kept: witnesses(all.kept).length,
     others: [
       ...foretoldPairs(before, now, why.get('foretold') ?? []),
-      ...closedPairs(names('forbidden'), names('unjudged')),
-      ...openedPairs(before, now, witnesses(all.opened), ifOpened),
+      ...intendedFindings(check, failing),
+      ...closedPairs((why.get('forbidden') ?? []).map(pairText)),
+      ...openedPairs(intentions, now, witnesses(all.opened), ifOpened),
       ...halfOpenPairs(now.reachability?.filter(({ outcome }) => outcome === 'half-open') ?? []),
       ...missingPairs(untried.map(pairText)),
     ],
@@ -66,12 +78,10 @@ export function pairsCompared(
 }
 
 /**
- * Why a pair no longer connects. The owners of its pods can change policies and pods during the run, which must not stop
- * it. foretold: kube-router allowed it by a policy that forbids it under Cilium, as the plan said. forbidden: by policies that
- * are new, or were not enforced before. unjudged: there are new policies of Cilium's own kinds. no-pod: its Service has no
- * ready pod.
+ * Why a pair no longer connects, if its owner did not mean that. foretold: kube-router allowed it by a policy that forbids it under
+ * Cilium, as the plan said. forbidden: by policies that did not hold for it before. no-pod: its Service has no ready pod.
  */
-type WhyGone = 'foretold' | 'forbidden' | 'unjudged' | 'no-pod' | 'lost'
+type WhyGone = 'foretold' | 'forbidden' | 'no-pod' | 'lost'
 
 function whyGone(before: Facts, now: Facts, pair: Recorded): WhyGone {
   const cilium = ciliumOf(now)
@@ -79,7 +89,6 @@ function whyGone(before: Facts, now: Facts, pair: Recorded): WhyGone {
   if (isForbidden && pairAllowed(before, pair, cilium) !== false) return 'forbidden'
   if (isForbidden && pairAllowed(now, pair, kubeRouter) === false) return 'forbidden'
   if (policiesThatDiffer(before, pair, cilium).length > 0) return 'foretold'
-  if (hasNewCiliumPolicy(before, now, pair)) return 'unjudged'
   return pair.to.startsWith('service:') && podsOf(before, pair).length > 0 && podsOf(now, pair).length === 0
     ? 'no-pod'
     : 'lost'
@@ -96,29 +105,24 @@ function foretoldPairs(before: Facts, now: Facts, pairs: readonly Recorded[]): F
   ]
 }
 
-/** Whether one of its namespaces has its first policy of Cilium's own kinds since. These are not read here. */
-function hasNewCiliumPolicy(before: Facts, now: Facts, pair: Recorded): boolean {
-  const had = before.kube.cilium.policies ?? []
-  const has = (now.kube.cilium.policies ?? []).filter((namespace) => !had.includes(namespace))
-  return podsOf(now, pair).some(({ namespace }) => has.includes(namespace))
-}
-
-function closedPairs(forbidden: readonly string[], unjudged: readonly string[]): Finding[] {
-  const here = about('pairs-newly-denied', 'pairs that policies forbid no longer connect')
-  const fix = 'make sure that no application needs these connections'
-  const closed = (pairs: readonly string[], why: string) =>
-    pairs.length === 0
-      ? []
-      : [here.warns(`${pairs.length} pairs connected before, ${why}: ${firstFew(pairs, 10)}`, fix)]
+function closedPairs(pairs: readonly string[]): Finding[] {
+  if (pairs.length === 0) return []
   return [
-    ...closed(forbidden, 'because policies were not enforced, or others were there. NetworkPolicies forbid them'),
-    ...closed(unjudged, 'and their namespaces have new CiliumNetworkPolicies'),
+    about('pairs-newly-denied', 'pairs that policies forbid no longer connect').warns(
+      `${pairs.length} pairs connected before, because policies were not enforced for them. NetworkPolicies forbid them: ${firstFew(pairs, 10)}`,
+      'make sure that no application needs these connections',
+    ),
   ]
 }
 
-function openedPairs(before: Facts, now: Facts, opened: readonly Recorded[], ifOpened: 'blocks' | 'warns'): Finding[] {
+function openedPairs(
+  { mayBeOpened }: Intentions,
+  now: Facts,
+  opened: readonly Recorded[],
+  ifOpened: 'blocks' | 'warns',
+): Finding[] {
   const cilium = ciliumOf(now)
-  const by = Map.groupBy(opened, (one) => (hasNewCiliumPolicy(before, now, one) ? null : pairAllowed(now, one, cilium)))
+  const by = Map.groupBy(opened, (one) => (mayBeOpened(one) ? null : pairAllowed(now, one, cilium)))
   const names = (allowed: boolean | null) => (by.get(allowed) ?? []).map(pairText)
   const [forbidden, allowed, unknown] = [names(false), names(true), names(null)]
   const here = about('pairs-still-closed', 'pairs that did not connect before still do not')

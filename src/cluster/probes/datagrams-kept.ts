@@ -1,4 +1,5 @@
 /** Judges which UDP datagrams arrive, by themselves and against those of before. Pure. */
+
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf } from '../facts/ipv6.ts'
@@ -7,6 +8,7 @@ import { policyVerdict } from '../policies/verdict.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import type { Datagrams } from './facts.ts'
 import { externalIpsLeave, leavesForNetwork } from './foretold.ts'
+import { intendedFindings, intentionsOf, isUnintended, orAccept, type Weighed, weighed } from './intended.ts'
 import { sourceOf } from './pair-policies.ts'
 import { socketText } from './pairs.ts'
 
@@ -32,9 +34,9 @@ function isForbidden(path: Datagrams, both: Facts): boolean {
   })
 }
 
-export function lossesOf(before: Facts, now: Facts): Loss[] {
+export function lossesOf(before: Facts, now: Facts): Weighed<Loss>[] {
   const recorded = new Map(before.datagrams?.map((one) => [one.id, one.arrivedBytes]))
-  return (now.datagrams ?? []).flatMap((path): Loss[] => {
+  const losses = (now.datagrams ?? []).flatMap((path): Loss[] => {
     const { id, kind, fromNode, receivers, sentBytes, arrivedBytes } = path
     const lostBytes = sentBytes.filter((bytes) => arrivedBytes?.includes(bytes) === false)
     if (lostBytes.length === 0) return []
@@ -47,6 +49,11 @@ export function lossesOf(before: Facts, now: Facts): Loss[] {
     const isLost = isWorse || (arrivedBefore === null && isOpen && isWithinNode)
     return [{ ...path, lostBytes, verdict: isLost ? 'lost' : 'doubtful' }]
   })
+  const intentions = intentionsOf(before, now)
+  // No policy lets some sizes through and stops others, so only its name excuses that.
+  return weighed(losses, intentions).map((one) =>
+    one.arrivedBytes?.length && !intentions.isLetGo(one) ? { ...one, intended: null } : one,
+  )
 }
 
 export const lostSizes = ({ lostBytes, sentBytes }: Loss): string =>
@@ -71,8 +78,9 @@ function whereToLook(losses: readonly Loss[]): string {
 export function datagramsKept(before: Facts, now: Facts): Finding[] {
   if (!now.datagrams?.length) return []
   const check = about('datagrams', 'small and large UDP datagrams arrive')
-  const losses = Map.groupBy(lossesOf(before, now), ({ verdict }) => verdict)
-  const of = (verdict: Verdict, finding: (some: Loss[]) => Finding) => {
+  const all = lossesOf(before, now)
+  const losses = Map.groupBy(all.filter(isUnintended), ({ verdict }) => verdict)
+  const of = (verdict: Verdict, finding: (some: Weighed<Loss>[]) => Finding) => {
     const some = losses.get(verdict)
     return some ? [finding(some)] : []
   }
@@ -80,7 +88,10 @@ export function datagramsKept(before: Facts, now: Facts): Finding[] {
   const whole = now.datagrams.filter(({ sentBytes, arrivedBytes }) => arrivedBytes?.length === sentBytes.length)
   const sizes = [...new Set(whole.flatMap(({ sentBytes }) => sentBytes))].toSorted((a, b) => a - b)
   const findings = [
-    ...of('lost', (some) => check.blocks(`${some.length} paths lose datagrams: ${listed(some)}`, whereToLook(some))),
+    ...of('lost', (some) =>
+      check.blocks(`${some.length} paths lose datagrams: ${listed(some)}`, `${whereToLook(some)}. ${orAccept(some)}`),
+    ),
+    ...intendedFindings(check, all),
     ...of('doubtful', (some) =>
       check.unsure(
         `${some.length} paths lose datagrams that were not seen to arrive before: ${listed(some)}`,

@@ -84,6 +84,8 @@ export const trafficPathSchema = pathSchema.omit({ ipv6: true }).extend({
   outcome: z.enum(attemptClasses),
   /** Of an HTTP answer. */
   status: z.number().exactOptional(),
+  /** Behind an ingress, as `namespace/name`. Absent: none, or facts of an older version. */
+  service: z.string().exactOptional(),
 })
 export type TrafficPath = z.infer<typeof trafficPathSchema>
 

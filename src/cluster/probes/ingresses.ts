@@ -17,15 +17,18 @@ const tlsPort = 443
 /** What a proxy says when it does not reach the application. */
 const gatewayErrors = [502, 503, 504]
 
+const backend = z.object({ service: z.object({ name: z.string() }).nullish() }).nullish()
+
 const ingressSchema = z.object({
   metadata: z.object({ namespace: z.string(), name: z.string() }),
   spec: z.object({
+    defaultBackend: backend,
     tls: z.array(z.unknown()).nullish(),
     rules: z
       .array(
         z.object({
           host: z.string().nullish(),
-          http: z.object({ paths: z.array(z.object({ path: z.string().nullish() })) }).nullish(),
+          http: z.object({ paths: z.array(z.object({ path: z.string().nullish(), backend })) }).nullish(),
         }),
       )
       .nullish(),
@@ -47,6 +50,7 @@ interface Question {
   /** null: the rule is for every host. */
   host: string | null
   path: string
+  service: string | undefined
 }
 
 /** One request for each rule, and one with TLS: without it, many controllers only redirect. */
@@ -63,6 +67,7 @@ function questionsOf(object: KubeObject, addresses: ReadonlySet<string>): Questi
     const host = /^[a-z0-9.-]{1,253}$/.test(named) ? named : null
     // Some controllers take a regular expression here.
     const path = /^\/[\w/.~-]{0,200}/.exec(rule.http?.paths[0]?.path ?? '')?.[0] ?? '/'
+    const service = (rule.http?.paths[0]?.backend ?? spec.defaultBackend)?.service?.name
     const place = `${host ?? '*'}${path}`
     return (spec.tls?.length ? [80, tlsPort] : [80]).map((port) => ({
       to: `ingress:${name}@${place}`,
@@ -70,6 +75,7 @@ function questionsOf(object: KubeObject, addresses: ReadonlySet<string>): Questi
       port,
       host,
       path,
+      service: service && `${metadata.namespace}/${service}`,
       what: `${port === tlsPort ? 'https' : 'http'}://${place} of ${name}`,
     }))
   })
@@ -132,9 +138,18 @@ export async function tryIngresses(node: Node, kube: KubeApi, facts: Facts): Pro
   )
   return Promise.all(
     pickVaried(questions, mostIngressRequests).map(async (question): Promise<TrafficPath> => {
-      const { to, what, address, port } = question
+      const { to, what, address, port, service } = question
       const from = { from: `node:${node.name}`, fromNode: node.name }
-      return { kind: 'ingress', ...from, to, what, address, port, ...(await ask(node, question)) }
+      return {
+        kind: 'ingress',
+        ...from,
+        to,
+        what,
+        address,
+        port,
+        ...(service && { service }),
+        ...(await ask(node, question)),
+      }
     }),
   )
 }

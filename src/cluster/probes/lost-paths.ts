@@ -1,4 +1,4 @@
-/** Every path that worked before and does not now, with what Cilium dropped on it. Pure. */
+/** Every path that worked before and does not now, unless its owner meant that, with what Cilium dropped on it. Pure. */
 
 import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf } from '../facts/ipv6.ts'
@@ -12,6 +12,8 @@ import { nodeAddress, type Path, podName, socketText } from './pairs.ts'
 import { outcomeText, sourceText, trafficPathsLost } from './traffic-paths-kept.ts'
 
 export interface LostPath extends Path {
+  /** For `flows.accept`. */
+  name: string
   protocol: 'TCP' | 'UDP'
   /** For people to read. */
   what: string
@@ -34,7 +36,7 @@ export function lostPaths(before: Facts, now: Facts): LostPath[] {
     ...lost.map((one): LostPath => ({ ...one, protocol: 'TCP', how: outcomeText(one) })),
     ...withdrawn.map((one): LostPath => ({ ...one, protocol: 'TCP', how: 'address withdrawn' })),
     ...lossesOf(before, now)
-      .filter(({ verdict }) => verdict === 'lost')
+      .filter(({ verdict, intended }) => verdict === 'lost' && intended === null)
       .map((one): LostPath => ({ ...one, protocol: 'UDP', how: lostSizes(one) })),
   ]
 }

@@ -2,6 +2,7 @@ import type { KubeApi } from '../../access/kube/api.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../facts/facts.ts'
 import { probePaceOf } from '../host/pace.ts'
+import { ruleName } from '../policies/cilium-rules.ts'
 import type { AttemptClass } from './attempts.ts'
 import { chooseForEachPod, type StatePair, serversToTry } from './choose-for-each-pod.ts'
 import type { largeResults, ProbedState } from './facts.ts'
@@ -39,7 +40,7 @@ export async function probeState(nodes: Nodes, kube: KubeApi, facts: Facts): Pro
     })
   return {
     policies: tried(policies),
-    otherPolicies: await countOwnPolicies(kube),
+    otherPolicies: new Set(facts.kube.cilium.rules?.map(ruleName)).size,
     dns: tried(dns),
     hostPorts: tried(hostPorts),
     direct: Object.fromEntries(direct.map(({ id }) => [id, tries.get(id)?.at(-1)?.outcome === 'ok'])),
@@ -56,12 +57,6 @@ async function endedPods(kube: KubeApi, facts: Facts): Promise<Set<string>> {
   const now = await kube.list({ apiVersion: 'v1', kind: 'Pod' })
   const living = new Set(now.flatMap(({ metadata }) => (metadata.deletionTimestamp ? [] : metadata.uid)))
   return new Set(facts.kube.pods.filter(({ uid }) => !living.has(uid)).map(podName))
-}
-
-async function countOwnPolicies(kube: KubeApi): Promise<number> {
-  const kinds = ['CiliumNetworkPolicy', 'CiliumClusterwideNetworkPolicy']
-  const lists = await Promise.all(kinds.map((kind) => kube.list({ apiVersion: 'cilium.io/v2', kind })))
-  return lists.flat().length
 }
 
 /** Sends large data from each node to each other one, through pairs that connect. Their servers see these connections. */

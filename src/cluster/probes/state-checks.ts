@@ -5,19 +5,28 @@ import { about, firstFew } from '../steps/finding.ts'
 import { isConclusive } from './attempts.ts'
 import { halfOpenPairs } from './connectivity.ts'
 import type { ProbedState } from './facts.ts'
+import { orAccept } from './intended.ts'
 import { pairAllowed } from './pair-policies.ts'
 import { pairText } from './pairs.ts'
 import { connects, type LargePath, type Tried } from './probe-state.ts'
 import { isDns } from './representatives.ts'
 import type { Cause } from './traffic-paths-kept.ts'
 
+/** With the name by which it can be accepted, where the caller knows it. */
+type Named<Pair> = Pair & { name?: string }
+
+function withNames(fix: string, failing: readonly Named<unknown>[]): string {
+  const named = failing.flatMap(({ name }) => (name === undefined ? [] : { name }))
+  return named.length === 0 ? fix : `${fix}. ${orAccept(named)}`
+}
+
 /**
  * Whether the cluster's DNS answers pods of every namespace.
- * @param answeredBefore those of these pods that would have got an answer before the migration. null: unknown.
+ * @param allowedBefore those of these pods that were there before the migration, and allowed to ask. null: unknown.
  */
 export function dnsAnswered(
-  tried: readonly Pick<Tried, 'from' | 'outcomes' | 'allowed'>[],
-  answeredBefore: ReadonlySet<string> | null,
+  tried: readonly Named<Pick<Tried, 'from' | 'outcomes' | 'allowed'>>[],
+  allowedBefore: ReadonlySet<string> | null,
 ): Finding[] {
   const check = about('dns', 'the cluster DNS answers pods of every namespace')
   if (tried.length === 0) return [check.unknown('not tried: there is no running pod, or no kube-dns Service')]
@@ -33,13 +42,16 @@ export function dnsAnswered(
     if (unanswered.some(({ allowed }) => allowed)) {
       return check.blocks(
         `${detail}. No policy denies it`,
-        "see whether all pods fail or only those on one node, and what is dropped there: run cilium-dbg monitor --type drop in that node's Cilium pod",
+        withNames(
+          "see whether all pods fail or only those on one node, and what is dropped there: run cilium-dbg monitor --type drop in that node's Cilium pod",
+          unanswered,
+        ),
       )
     }
-    const worked = unanswered.some(({ from }) => answeredBefore?.has(from))
-    const denied = `${detail}. Egress policies in ${namespace} deny it${worked ? ', but it worked before' : ''}`
+    const isLost = unanswered.some(({ from }) => allowedBefore?.has(from))
+    const denied = `${detail}. Egress policies in ${namespace} deny it${isLost ? ' under Cilium, and allowed it under kube-router' : ''}`
     const fix = `unless this is intended, allow UDP and TCP port 53 to the namespace kube-system in an egress policy of ${namespace}`
-    return worked ? check.blocks(denied, fix) : check.warns(denied, fix)
+    return isLost ? check.blocks(denied, withNames(fix, unanswered)) : check.warns(denied, fix)
   })
   if (findings.length > 0) return findings
   return [check.fine(`${tried.length} pods in ${byNamespace.size} namespaces asked, and all got an answer`)]
@@ -127,18 +139,14 @@ const isCovered = ({ fromNode, toNode }: LargePath, passed: readonly LargePath[]
 
 /**
  * Whether pairs connect exactly if NetworkPolicies allow them.
- * @param otherPolicies number of Cilium's own policies. They decide too, and are not read here.
+ * @param unjudged number of further pairs, which policies of Cilium's own kinds decide
  * @param ifOpened level of denied pairs that connect
  */
 export function policiesEnforced(
-  tried: readonly Tried[],
-  otherPolicies: number,
+  tried: readonly Named<Tried>[],
+  unjudged: number,
   ifOpened: 'blocks' | 'warns' = 'blocks',
 ): Finding[] {
-  if (otherPolicies > 0) {
-    const detail = `not checked, because there are ${otherPolicies} policies of Cilium's own kinds. This check reads NetworkPolicies only`
-    return [about('policies-enforced', 'NetworkPolicies are enforced').unknown(detail)]
-  }
   const measured = tried.filter(({ outcomes }) => outcomes.every(isConclusive))
   const of = (allowed: boolean) => measured.filter((one) => one.allowed === allowed)
   // One attempt that got through is a leak, whatever the later ones did.
@@ -148,6 +156,14 @@ export function policiesEnforced(
   return [
     deniedPairs(open, of(false).length, ifOpened),
     allowedPairs(shut, of(true).length),
+    ...(unjudged === 0
+      ? []
+      : [
+          about('policies-enforced', 'NetworkPolicies are enforced').unsure(
+            `${unjudged} pairs were not judged, because policies of Cilium's own kinds select their pods`,
+            'try these policies yourself',
+          ),
+        ]),
     ...halfOpenPairs(measured.filter(({ outcomes }) => outcomes.includes('half-open'))),
     ...(narrower.length === 0
       ? []
@@ -170,7 +186,7 @@ function deniedPairs(open: readonly Tried[], denied: number, ifOpened: 'blocks' 
   )
 }
 
-function allowedPairs(shut: readonly Tried[], allowed: number): Finding {
+function allowedPairs(shut: readonly Named<Tried>[], allowed: number): Finding {
   const here = about('pairs-allowed', 'pairs that policies allow connect')
   if (shut.length === 0) return here.fine(`${allowed} allowed pairs were tried: all connect`)
   const which = firstFew(
@@ -179,6 +195,9 @@ function allowedPairs(shut: readonly Tried[], allowed: number): Finding {
   )
   return here.blocks(
     `${shut.length} of ${allowed} allowed pairs do not connect in ${shut[0]?.outcomes.length} attempts: ${which}`,
-    "see what is dropped: run cilium-dbg monitor --type drop in the Cilium pod of the destination's node. If all pods on a node fail, look at its tunnel: ip -s link show cilium_vxlan",
+    withNames(
+      "see what is dropped: run cilium-dbg monitor --type drop in the Cilium pod of the destination's node. If all pods on a node fail, look at its tunnel: ip -s link show cilium_vxlan",
+      shut,
+    ),
   )
 }

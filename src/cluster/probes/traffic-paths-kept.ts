@@ -10,6 +10,7 @@ import { entrancesOf, mostEntrances, outside, pathsFromOutside } from './entranc
 import { pathKinds, type TrafficPath } from './facts.ts'
 import { foretold, foretoldLosses } from './foretold.ts'
 import { mostIngressRequests } from './ingresses.ts'
+import { intendedFindings, intentionsOf, isUnintended, orAccept, type Weighed, weighed } from './intended.ts'
 import { nodeAt, podName } from './pairs.ts'
 
 /** Why a path is lost, where the facts show it. */
@@ -55,7 +56,7 @@ const subjects: Record<TrafficPath['kind'], { check: Check; look: string }> = {
 }
 
 /** Another pod may stand for its node by now, and another pod may have the host port. */
-function keyOf({ kind, from, fromNode, to, port, what }: TrafficPath): string {
+export function keyOf({ kind, from, fromNode, to, port, what }: Omit<TrafficPath, 'address' | 'outcome'>): string {
   const source = from.includes('/') ? `pod on ${fromNode}` : from
   // One Service may serve several APIs.
   return [kind, source, to, port, from === 'api-server' ? what : ''].join(' ')
@@ -97,7 +98,7 @@ function isWithdrawn({ kind, what, address, port }: TrafficPath, facts: Facts): 
   return addresses.length === 0 || (!localOnly && isOfNode(address) && !hasMoved)
 }
 
-function lostFindings(lost: readonly TrafficPath[], explain: Explain): Finding[] {
+function lostFindings(lost: readonly Weighed<TrafficPath>[], explain: Explain): Finding[] {
   const explained = lost.map((path) => ({ path, cause: explain(path) }))
   // One cause is one finding, whatever it cuts off.
   return [
@@ -108,30 +109,47 @@ function lostFindings(lost: readonly TrafficPath[], explain: Explain): Finding[]
       const here = subjects[path.kind].check
       const detail = `${paths.length} worked before and ${paths.length === 1 ? 'does' : 'do'} not now: ${listed(paths)}`
       if (cause === null)
-        return here.blocks(`${detail}. The cause is not known`, `${subjects[path.kind].look}. Or: migrate rollback`)
-      return here[cause.isHarmless ? 'warns' : 'blocks'](`${cause.says}. ${detail}`, cause.fix)
+        return here.blocks(
+          `${detail}. The cause is not known`,
+          `${subjects[path.kind].look}. Or: migrate rollback. ${orAccept(paths)}`,
+        )
+      const said = `${cause.says}. ${detail}`
+      return cause.isHarmless ? here.warns(said, cause.fix) : here.blocks(said, `${cause.fix}. ${orAccept(paths)}`)
     }),
   )
 }
 
 /** Without those whose loss the plan has named. Of those that worked, `withdrawn` have lost their address, and `gone` were not tried. */
-function outcomesOf(before: readonly TrafficPath[], now: readonly TrafficPath[], facts: Facts) {
-  const { kept, lost, failing, untried } = compared(before, now, keyOf, keepsRoute)
-  const unnamed = (paths: readonly TrafficPath[]) => paths.filter((one) => !foretold(one, facts))
+type Outcomes = Record<'working' | 'never' | 'gone', TrafficPath[]> &
+  Record<'lost' | 'withdrawn' | 'intended', Weighed<TrafficPath>[]>
+
+function outcomesOf(before: Facts, now: Facts, pathsOf: (facts: Facts) => TrafficPath[]): Outcomes {
+  const { kept, lost, failing, untried } = compared(pathsOf(before), pathsOf(now), keyOf, keepsRoute)
+  const intentions = intentionsOf(before, now)
+  const unnamed = (paths: readonly TrafficPath[]) => paths.filter((one) => !foretold(one, now))
   const missing = untried.filter(({ outcome }) => outcome === 'ok')
-  const withdrawn = missing.filter((one) => isWithdrawn(one, facts))
-  const gone = missing.filter((one) => !withdrawn.includes(one))
-  return { working: unnamed(kept), lost: unnamed(lost), never: unnamed(failing), withdrawn, gone }
+  const withdrawn = weighed(
+    missing.filter((one) => isWithdrawn(one, now)),
+    intentions,
+  )
+  // It was another application that reached them from this node.
+  const unseen = lost.filter(intentions.hasNewClient)
+  const closed = weighed(
+    unnamed(lost).filter((one) => !unseen.includes(one)),
+    intentions,
+  )
+  return {
+    working: unnamed(kept),
+    never: unnamed([...failing, ...unseen]),
+    gone: missing.filter((one) => !isWithdrawn(one, now)),
+    lost: closed.filter(isUnintended),
+    withdrawn: withdrawn.filter(isUnintended),
+    intended: [...closed, ...withdrawn].filter((one) => !isUnintended(one)),
+  }
 }
 
 /** What worked before and does not now blocks. What did not work before does not, and is not called fine. */
-function compare(
-  before: readonly TrafficPath[],
-  now: readonly TrafficPath[],
-  facts: Facts,
-  explain: Explain,
-): Finding[] {
-  const { working, lost, never, withdrawn, gone } = outcomesOf(before, now, facts)
+function compare({ working, lost, never, withdrawn, gone, intended }: Outcomes, explain: Explain): Finding[] {
   const ofKinds = pathKinds.flatMap((kind): Finding[] => {
     const isOfKind = (one: TrafficPath) => one.kind === kind
     const here = subjects[kind].check
@@ -158,8 +176,11 @@ function compare(
     ...when(withdrawn, () =>
       subjects['load-balancer'].check.blocks(
         `their Services no longer have these addresses: ${firstFew([...new Set(withdrawn.map(({ what, address }) => `${what} (${address})`))])}`,
-        `${subjects['load-balancer'].look}. ServiceLB's pods are kube-system/svclb-*`,
+        `${subjects['load-balancer'].look}. ServiceLB's pods are kube-system/svclb-*. ${orAccept(withdrawn)}`,
       ),
+    ),
+    ...[...Map.groupBy(intended, (one) => one.intended).values()].flatMap((some) =>
+      some.slice(0, 1).flatMap(({ kind }) => intendedFindings(subjects[kind].check, some)),
     ),
     ...ofKinds,
     ...when(unreached, () =>
@@ -203,8 +224,7 @@ function beyondLimits(now: Facts): Finding[] {
 
 const all = (facts: Facts): TrafficPath[] => [...(facts.ways ?? []), ...pathsFromOutside(facts)]
 
-export const trafficPathsLost = (before: Facts, now: Facts): Record<'lost' | 'withdrawn' | 'gone', TrafficPath[]> =>
-  outcomesOf(all(before), all(now), now)
+export const trafficPathsLost = (before: Facts, now: Facts): Outcomes => outcomesOf(before, now, all)
 
 /** Compares every path. If an earlier release recorded `before`, it says what can't be compared. */
 export function trafficPathsKept(before: Facts, now: Facts, explain: Explain): Finding[] {
@@ -213,7 +233,7 @@ export function trafficPathsKept(before: Facts, now: Facts, explain: Explain): F
     'read what fails now, and try your applications',
   )
   return [
-    ...compare(all(before), all(now), now, explain),
+    ...compare(outcomesOf(before, now, all), explain),
     ...foretoldLosses(now),
     ...(before.ways ? [] : [unrecorded]),
     ...beyondLimits(now),
@@ -226,5 +246,5 @@ export function entrancesKept(before: Facts | null, now: Facts): Finding[] {
     return [fromOutside.unknown('these addresses were not tried', 'plan and run again')]
   if (before.entrances.length === 0 && !now.unprobed)
     return [fromOutside.fine('no Service or pod has a TCP port outside the cluster')]
-  return [...compare(pathsFromOutside(before), pathsFromOutside(now), now, () => null), ...beyondLimits(now)]
+  return [...compare(outcomesOf(before, now, pathsFromOutside), () => null), ...beyondLimits(now)]
 }

@@ -6,7 +6,7 @@ import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../facts/facts.ts'
 import { serversOf } from '../k3s/flag-checks.ts'
 import { askExtension, readExtensions } from './api-extensions.ts'
-import { chooseEntrances, type Entrance, isClosedToOthers } from './entrances.ts'
+import { chooseEntrances, type Entrance, entrancesOf, isClosedToOthers } from './entrances.ts'
 import type { TrafficPath } from './facts.ts'
 import { tryIngresses } from './ingresses.ts'
 import { nextNode, peersOf } from './node-paths.ts'
@@ -15,6 +15,7 @@ import { pickVaried } from './pick.ts'
 import { measureRepeatedly } from './reachability.ts'
 import { listenersOf, podOfEachNode, sourcesOf } from './representatives.ts'
 import { isExcluded } from './spared.ts'
+import { keyOf } from './traffic-paths-kept.ts'
 
 type PathPair = Pair & Pick<TrafficPath, 'fromNode' | 'what'> & { pathKind: TrafficPath['kind'] }
 
@@ -40,8 +41,27 @@ function pathsFrom(fromNode: string, source: KubePod | 'host' | undefined) {
     from === undefined ? [] : [{ ...pair(from, to, port), fromNode, pathKind, what }]
 }
 
-/** Pods to nodes, nodes to pods, and both to what clients outside connect to. The same facts give the same pairs. */
-export function chooseTrafficPaths(facts: Facts): PathPair[] {
+/** The recorded paths whose destinations are still there, each from its own pod while that runs. */
+function stillThere(facts: Facts, recorded: readonly TrafficPath[]): PathPair[] {
+  const pods = sourcesOf(facts)
+  const [own, standIns] = [new Map(pods.map((pod) => [podName(pod), pod])), podOfEachNode(facts, pods, 'Egress')]
+  const listening = new Set(listenersOf(facts).flatMap((pod) => pod.ports.map((port) => `${podName(pod)} ${port}`)))
+  const entrances = new Map(entrancesOf(facts).map((one) => [`${one.to} ${one.port}`, one]))
+  return recorded.flatMap(({ kind, from, fromNode, to, what, port }) => {
+    const entrance = entrances.get(`${to} ${port}`)
+    const isOffered = entrance && (entrance.node === fromNode || !isClosedToOthers(entrance))
+    const isThere = isOffered || listening.has(`${to} ${port}`) || kind === 'pod-to-node'
+    if (!isThere || fromNode === null || facts.nodes[fromNode] === undefined) return []
+    const pod = own.get(from)?.node === fromNode ? own.get(from) : standIns.get(fromNode)
+    return pathsFrom(fromNode, from.startsWith('node:') ? 'host' : pod)(kind, entrance?.what ?? what, to, port)
+  })
+}
+
+/**
+ * Pods to nodes, nodes to pods, and both to what clients outside connect to. The same facts give the same pairs.
+ * @param recorded are tried again. Otherwise a new pod or node would change the choice, and leave less to compare
+ */
+export function chooseTrafficPaths(facts: Facts, recorded: readonly TrafficPath[] = []): PathPair[] {
   const names = Object.keys(facts.nodes)
   const servers = serversOf(facts).map(({ name }) => name)
   const sources = podOfEachNode(facts, sourcesOf(facts), 'Egress')
@@ -69,7 +89,8 @@ export function chooseTrafficPaths(facts: Facts): PathPair[] {
       ...pathsFrom(name, clients.get(name) ?? sources.get(name))(kind, what, to, port),
     ])
   })
-  return uniquePairs([...between, ...entering])
+  const all = [...between, ...entering, ...stillThere(facts, recorded)]
+  return [...new Map(all.map((one) => [keyOf({ ...one, kind: one.pathKind }), one])).values()]
 }
 
 /** How many of each kind are probed during a run. Each costs a node two attempts a second. */
@@ -103,7 +124,12 @@ async function tryPairs(nodes: Nodes, facts: Facts, pairs: readonly PathPair[]):
  * Tries all paths at the same time. Changes nothing.
  * @throws FailedError if a node or the API does not answer
  */
-export async function readTrafficPaths(nodes: Nodes, kube: KubeApi, facts: Facts): Promise<TrafficPath[]> {
+export async function readTrafficPaths(
+  nodes: Nodes,
+  kube: KubeApi,
+  facts: Facts,
+  before?: Facts,
+): Promise<TrafficPath[]> {
   const servers = serversOf(facts).map(({ name }) => name)
   const extensions = (await readExtensions(kube)).filter((one) => !isExcluded(facts, one))
   // Only one API server can be asked. The others connect from their own hosts.
@@ -111,7 +137,7 @@ export async function readTrafficPaths(nodes: Nodes, kube: KubeApi, facts: Facts
     extensions.flatMap(({ kind, what, to, port }) => pathsFrom(fromNode, 'host')(kind, what, to, port)),
   )
   const found = await Promise.all([
-    tryPairs(nodes, facts, uniquePairs([...chooseTrafficPaths(facts), ...fromServers])),
+    tryPairs(nodes, facts, uniquePairs([...chooseTrafficPaths(facts, before?.ways), ...fromServers])),
     tryIngresses(nodes.get(servers[0] ?? ''), kube, facts),
     Promise.all(extensions.map((one) => askExtension(kube, one))),
   ])

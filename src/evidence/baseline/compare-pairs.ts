@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { type AttemptClass, isConclusive } from '../../cluster/probes/attempts.ts'
 import { attemptClasses } from '../../cluster/probes/facts.ts'
+import { intentionsOf } from '../../cluster/probes/intended.ts'
 import { pairSchema, pairSorts } from '../../cluster/probes/pairs.ts'
 import { compareShares, holm } from '../statistics/comparisons.ts'
 import { countSchema, type Proportion, probabilitySchema, proportionSchema } from '../statistics/intervals.ts'
@@ -48,6 +49,8 @@ export const pairComparedSchema = z.object({
   /** The same, corrected for the number of comparisons. */
   correctedP: probabilitySchema.nullable(),
   note: z.string(),
+  /** Of one that fails more often: its name for `flows.accept`, and why it is meant to, or null. */
+  loss: z.object({ name: z.string(), intended: z.string().nullable() }).exactOptional(),
 })
 export type PairCompared = z.infer<typeof pairComparedSchema>
 
@@ -64,15 +67,26 @@ export const isBad =
   ([, durationMs, outcome]: SeriesAttempt): boolean =>
     allowed === false ? outcome === 'ok' : outcome !== 'ok' || durationMs >= lateMs
 
+const notComparable = { verdict: 'not-comparable', p: null, correctedP: null } as const
+
 /** Compares each pair in two periods, by name because addresses may change. `judgePairs` gives the verdicts. */
 export function comparePairs(before: Evidence, after: Evidence): PairCompared[] {
   const was = new Map(before.series.map((one) => [one.id, one]))
   const is = new Map(after.series.map((one) => [one.id, one]))
-  return [...new Set([...was.keys(), ...is.keys()])].flatMap((id) => {
+  const intentions = intentionsOf(before.facts, after.facts)
+  return [...new Set([...was.keys(), ...is.keys()])].flatMap((id): PairCompared[] => {
     const [one, other] = [was.get(id), is.get(id)]
     const named = one ?? other
     if (!named) return []
-    return [comparePair(named, one, other, one && other ? obstacle(one, other, before, after) : null)]
+    const pair = comparePair(named, one, other, one && other ? obstacle(one, other, before, after) : null)
+    if (!pair.before || !pair.after || pair.after.bad.share <= pair.before.bad.share) return [pair]
+    if (pair.allowed === false) {
+      const note = "policies of Cilium's own kinds were changed in between"
+      return [intentions.mayBeOpened(pair) ? { ...pair, ...notComparable, note } : pair]
+    }
+    const intended = intentions.whyClosed(pair)
+    const loss = { name: intentions.nameOf(pair), intended }
+    return [{ ...pair, loss, ...(intended !== null && { ...notComparable, note: intended }) }]
   })
 }
 
@@ -102,7 +116,6 @@ function comparePair(
   why: string | null,
 ): PairCompared {
   const named = { id, from, to, port, ...(ipv6 && { ipv6 }), sort, allowed }
-  const notComparable = { verdict: 'not-comparable' as const, p: null, correctedP: null }
   if (!one || !other) {
     const note = one ? 'not tried now: one end no longer exists' : 'not tried before'
     const sides = { before: one ? sideAlone(one) : null, after: other ? sideAlone(other) : null }

@@ -3,13 +3,14 @@
 import { podsBehind } from '../../access/kube/services.ts'
 import { isInCidr } from '../../cluster/facts/cidr.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
+import { sidesOf } from '../../cluster/policies/cilium-rules.ts'
 import { ciliumOf, kubeRouter } from '../../cluster/policies/enforcers.ts'
-import { type End, judgeOf } from '../../cluster/policies/verdict.ts'
+import { judgeOf } from '../../cluster/policies/verdict.ts'
 import { forFirewalld } from '../../cluster/preflight/firewalls.ts'
 import { outside } from '../../cluster/probes/entrances.ts'
 import type { TrafficPath } from '../../cluster/probes/facts.ts'
-import { type Backend, backendsOf, nodeEnd } from '../../cluster/probes/pair-policies.ts'
 import { nodeAt, podName, podOf } from '../../cluster/probes/pairs.ts'
+import { hopsOf, legsOf } from '../../cluster/probes/path-ends.ts'
 import type { Cause, Explain } from '../../cluster/probes/traffic-paths-kept.ts'
 import { firstFew } from '../../cluster/steps/finding.ts'
 import { whyNodesCutOff } from '../../cluster/values/node-addresses.ts'
@@ -63,31 +64,8 @@ const firewall: Finder = ({ kind, from, address }, now, before) => {
   return { says: `${name} allows the pods' former range, and not their new one`, fix: `on these nodes: ${command}` }
 }
 
-/** The pods that answer a path. Empty: a node does, or it is not known. */
-function backendsOfPath({ kind, to, what, address, port }: TrafficPath, now: Facts): Backend[] {
-  const pods = kind === 'node-to-pod' ? [podOf(now, to)] : []
-  if (kind === 'host-port')
-    return now.kube.pods
-      .filter((pod) => what.endsWith(` of ${podName(pod)}`) && pod.node === nodeAt(now, address))
-      .map((pod) => ({
-        end: { kind: 'pod', pod },
-        port: pod.containerPorts?.find(({ hostPort }) => hostPort === port)?.port ?? port,
-      }))
-  const service = serviceOf({ to, what }, now)
-  const served = service?.ports.find((one) => (kind === 'node-port' ? one.nodePort : one.port) === port)
-  if (service && served) return backendsOf(service, served, now)
-  return pods.flatMap((pod) => (pod ? [{ end: { kind: 'pod', pod }, port }] : []))
-}
-
-const serviceOf = ({ to, what }: Pick<TrafficPath, 'to' | 'what'>, { kube }: Facts) =>
-  kube.services.find(
-    (one) =>
-      to === `service:${podName(one)}` ||
-      (/^(node-port|load-balancer):/.test(to) && what.endsWith(` of ${podName(one)}`)),
-  )
-
 const noReadyPod: Finder = (path, now) => {
-  const service = serviceOf(path, now)
+  const service = hopsOf(path, now).at(-1)?.service
   if (!service || Object.keys(service.selector).length === 0) return null
   if (podsBehind(now.kube.pods, service).some(({ ready }) => ready)) return null
   return {
@@ -96,56 +74,18 @@ const noReadyPod: Finder = (path, now) => {
   }
 }
 
-/** Who the pod may see as the source. Our own address is not known, so one that no policy names stands for it. */
-function sourcesOfPath({ from, fromNode }: TrafficPath, now: Facts): End[] {
-  const pod = podOf(now, from)
-  if (pod) return [{ kind: 'pod', pod }]
-  if (fromNode !== null) return [nodeEnd(fromNode, now)]
-  const nodes = Object.values(now.nodes)
-  return from === outside
-    ? [{ kind: 'address', address: '192.0.2.1' }, ...nodes.map(({ name }) => nodeEnd(name, now, ''))]
-    : nodes.flatMap(({ name, unit }) => (unit.role === 'server' ? [nodeEnd(name, now)] : []))
-}
-
-/** Connections of which a path needs at least one. */
-interface Leg {
-  sources: End[]
-  backends: Backend[]
-}
-
-/**
- * Cilium judges what a pod sends before iptables translates the address, kube-router afterwards. So a pod must be allowed to
- * reach the address itself, and from there on it may have its node's.
- */
-function legsOf(path: TrafficPath, now: Facts): Leg[] {
-  const { kind, from, fromNode, address, port } = path
-  const [sources, backends] = [sourcesOfPath(path, now), backendsOfPath(path, now)]
-  if (!podOf(now, from) || fromNode === null || address === null) return [{ sources, backends }]
-  const node = nodeAt(now, address)
-  const end: End = node === undefined ? { kind: 'address', address } : nodeEnd(node, now)
-  const toAddress = { sources, backends: [{ end, port }] }
-  return kind === 'pod-to-node'
-    ? [toAddress]
-    : [toAddress, { sources, backends }, { sources: [nodeEnd(fromNode, now)], backends }]
-}
-
-const policies: Finder = (path, now, before) => {
+const policies: Finder = (path, now) => {
   const judge = judgeOf(now.kube, now.kube.cilium.config === null ? kubeRouter : ciliumOf(now))
-  const isDenied = (from: End, { end, port }: Backend) =>
-    judge.verdict({ from, to: end, port, protocol: 'TCP' }).allowed === false
   const denied = legsOf(path, now).find(
-    ({ sources, backends }) =>
-      backends.length > 0 && sources.every((from) => backends.every((backend) => isDenied(from, backend))),
+    (flows) => flows.length > 0 && flows.every((flow) => judge.verdict(flow).allowed === false),
   )
   if (denied === undefined) return null
-  const selecting = [
-    ...denied.sources.flatMap((end) => (end.kind === 'pod' ? judge.selecting(end.pod, 'Egress') : [])),
-    ...denied.backends.flatMap(({ end }) => (end.kind === 'pod' ? judge.selecting(end.pod, 'Ingress') : [])),
-  ]
+  const selecting = denied
+    .flatMap(sidesOf)
+    .flatMap(([end, direction]) => (end.kind === 'pod' ? judge.selecting(end.pod, direction) : []))
   const names = [...new Set(selecting.map(podName))].sort()
-  // Policies may forbid what only we try, and owners may close their applications. Clients and the API server need the rest.
-  const isNew = !before.kube.policies.some((one) => names.includes(podName(one)))
-  const isHarmless = path.kind !== 'aggregated-api' && path.kind !== 'webhook' && (path.from !== outside || isNew)
+  // Policies may forbid what only we try. Clients and the API server need the rest.
+  const isHarmless = !['aggregated-api', 'webhook', 'ingress'].includes(path.kind) && path.from !== outside
   return {
     says: `NetworkPolicies forbid it: ${firstFew(names)}`,
     fix: 'if an application needs these connections, allow them. To see what changed under Cilium: migrate policies',

@@ -12,12 +12,15 @@ import { newcomers } from '../../cluster/in-place/newcomers.ts'
 import { keepersWork } from '../../cluster/in-place/proof.ts'
 import { everyPodHasEndpoint, trialFinding } from '../../cluster/in-place/trial.ts'
 import { virtualAddressKept } from '../../cluster/k3s/virtual-address.ts'
+import { isUnderRules } from '../../cluster/policies/cilium-rules.ts'
 import { kubeRouter } from '../../cluster/policies/enforcers.ts'
 import { podsAwaited } from '../../cluster/probes/awaited-pods.ts'
 import { connectivityKept } from '../../cluster/probes/connectivity.ts'
 import { datagramsKept } from '../../cluster/probes/datagrams-kept.ts'
-import { pairAllowed } from '../../cluster/probes/pair-policies.ts'
+import { intendedFindings, intentionsOf, weighed } from '../../cluster/probes/intended.ts'
+import { flowsOf, pairAllowed } from '../../cluster/probes/pair-policies.ts'
 import { nodeAddress } from '../../cluster/probes/pairs.ts'
+import { connects, type Tried } from '../../cluster/probes/probe-state.ts'
 import { dnsAnswered, hostPortsLead, largePacketsCross, policiesEnforced } from '../../cluster/probes/state-checks.ts'
 import { trafficPathsKept } from '../../cluster/probes/traffic-paths-kept.ts'
 import { policyMapsFinding } from '../../cluster/release/policy-maps.ts'
@@ -78,28 +81,50 @@ function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, w
   const answered = new Set(asked.map(namespaceOf))
   // A policy may always have denied DNS to one pod of a namespace.
   const asBefore = { ...now, kube: { ...now.kube, policies: before.kube.policies } }
+  const intentions = intentionsOf(before, now)
   const served = probed.dns.filter(
-    (one) => answered.has(namespaceOf(one)) && pairAllowed(asBefore, one, kubeRouter) !== false,
+    (one) =>
+      !intentions.hasNewClient(one) &&
+      answered.has(namespaceOf(one)) &&
+      pairAllowed(asBefore, one, kubeRouter) !== false,
   )
+  // An older record has only the number of Cilium's own policies.
+  const isJudged = (one: Tried) =>
+    now.kube.cilium.rules ? !flowsOf(now, one).some((flow) => isUnderRules(now.kube, flow)) : probed.otherPolicies === 0
+  const judged = probed.policies.filter(isJudged)
+  const expected = [...judged, ...probed.dns, ...(before.ways ? [] : probed.hostPorts)].filter(
+    (one) => one.allowed || served.includes(one),
+  )
+  const failing = weighed(
+    expected.filter((one) => !connects(one)),
+    intentions,
+  )
+  const byId = new Map(failing.map((one) => [one.id, one]))
+  const unintended = <Pair extends Tried>(pairs: readonly Pair[]) =>
+    pairs.flatMap((one) => (byId.get(one.id)?.intended ? [] : [{ ...one, ...byId.get(one.id) }]))
+  const dns = unintended(probed.dns)
   const causeOf = causesIn(cilium, before, now)
   return [
     ...listed,
-    ...policiesEnforced(probed.policies, probed.otherPolicies, ifOpened),
-    ...dnsAnswered(probed.dns, new Set(served.map(({ from }) => from))),
+    ...intendedFindings(about('pairs-allowed', 'pairs that policies allow connect'), failing),
+    ...policiesEnforced(unintended(judged), probed.policies.length - judged.length, ifOpened),
+    ...(dns.length === 0 && probed.dns.length > 0 ? [] : dnsAnswered(dns, new Set(served.map(({ from }) => from)))),
     // Without a record of host ports, their pods show which ones should answer.
     ...(before.ways
       ? []
-      : hostPortsLead(probed, ({ from, fromNode, to, toNode, port, pod }) =>
-          causeOf({
-            kind: 'host-port',
-            from,
-            fromNode,
-            to,
-            port,
-            outcome: 'other',
-            what: `host port of ${pod}`,
-            address: nodeAddress(toNode ?? '', now),
-          }),
+      : hostPortsLead(
+          { ...probed, hostPorts: unintended(probed.hostPorts) },
+          ({ from, fromNode, to, toNode, port, pod }) =>
+            causeOf({
+              kind: 'host-port',
+              from,
+              fromNode,
+              to,
+              port,
+              outcome: 'other',
+              what: `host port of ${pod}`,
+              address: nodeAddress(toNode ?? '', now),
+            }),
         )),
     ...largePacketsCross(probed.large),
   ]

@@ -58,10 +58,10 @@ function compared(judged: JudgedFlows): Markup {
   const drops = htmlTable(
     'Dropped',
     ['Flow', 'State', 'Why', 'Pods since the switch'],
-    dropped.map(({ name, state, accepted, reason, remedy, unwell }) => [
+    dropped.map(({ name, state, accepted, intended, reason, remedy, unwell }) => [
       html`<code>${name}</code>`,
       `${states[state]}${accepted ? ', accepted' : ''}`,
-      `${reason}${remedy === null ? '' : `. To do: ${remedy}`}`,
+      `${reason}${intended ? `. ${intended}` : remedy === null ? '' : `. To do: ${remedy}`}`,
       unwell.join(', '),
     ]),
   )

@@ -1,7 +1,6 @@
 import * as Plot from '@observablehq/plot'
 import { duration } from '../../base/duration.ts'
-import { followed } from '../../cluster/probes/successors.ts'
-import { type Cell, cellsOf, fromRecord, fromSeries, judgedCells, type Look, type Seen } from '../matrix-cells.ts'
+import { type Cell, fromSeries, judgedCells, type Look, recordedCells, type Seen } from '../matrix-cells.ts'
 import { figure, isNarrow, shortened, shownText } from './figure.ts'
 import { html, htmlTable, type Markup, notMeasured } from './html.ts'
 import type { Measured, ReportData } from './report-data.ts'
@@ -55,10 +54,7 @@ function sourceOf({ baseline, verification, comparison, before, after }: ReportD
     ? `, and once at the end, ${shownDate(after.readAt)} UTC.`
     : '. The run recorded nothing at its end.'
   return {
-    cells: cellsOf(
-      fromRecord((after ? followed(before, after) : before).reachability ?? []),
-      fromRecord(after?.reachability ?? []),
-    ),
+    cells: recordedCells(before, after),
     from: `Each pair was tried once before the first change, ${shownDate(before.readAt)} UTC${atEnd}`,
   }
 }

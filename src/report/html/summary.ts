@@ -1,9 +1,8 @@
 import { duration } from '../../base/duration.ts'
-import { followed } from '../../cluster/probes/successors.ts'
 import { foldState, type RunState } from '../../engine/state.ts'
 import type { Compared } from '../../evidence/baseline/compare-periods.ts'
 import { summarize } from '../../evidence/outages/outages.ts'
-import { cellsOf, fromRecord } from '../matrix-cells.ts'
+import { recordedCells } from '../matrix-cells.ts'
 import { stepOutages } from '../outages.ts'
 import { listedSteps } from '../plan-summary.ts'
 import { activeMs, runStory } from '../run-story.ts'
@@ -113,16 +112,17 @@ function longestOutage({ pairs, beforehand }: ReportData): KeyFigure {
 function kept({ before, after }: ReportData): KeyFigure {
   const name = 'Pairs that still connect'
   if (!before?.reachability || !after?.reachability) return missing(name, 'not recorded before and after')
-  const compared = cellsOf(fromRecord(followed(before, after).reachability ?? []), fromRecord(after.reachability))
+  const compared = recordedCells(before, after)
   const workedBefore = compared.filter((pair) => pair.before?.look === 'works')
   const worked = workedBefore.filter((pair) => pair.after !== null)
   const untried = workedBefore.length - worked.length
   const lost = worked.filter(({ change }) => change === 'worse').length
+  const meant = worked.filter(({ note }) => note !== '').length
   const opened = compared.filter(({ change }) => change === 'better').length
   return {
     name,
     value: `${worked.filter((pair) => pair.after?.look === 'works').length} of ${worked.length}`,
-    note: `${lost} lost, ${opened} new, of ${compared.length} tried${untried === 0 ? '' : `. ${untried} of before could not be tried again`}`,
+    note: `${lost} lost, ${meant === 0 ? '' : `${meant} accepted or closed by you, `}${opened} new, of ${compared.length} tried${untried === 0 ? '' : `. ${untried} of before could not be tried again`}`,
   }
 }
 

@@ -1,9 +1,10 @@
 import { describe, expect, test } from 'vitest'
 import { flowsKept } from '../../../src/cluster/flows/checks.ts'
 import { continued, flowsOf } from '../../../src/cluster/flows/flows.ts'
-import { flowName, workloadOf } from '../../../src/cluster/flows/names.ts'
+import { flowName } from '../../../src/cluster/flows/names.ts'
 import { parseTable } from '../../../src/cluster/flows/table.ts'
 import { rangesOf } from '../../../src/cluster/flows/watch-list.ts'
+import { workloadOf } from '../../../src/cluster/pods/workload-name.ts'
 import { noKubeProxy, wanting } from '../../support/hosts.ts'
 import { cluster, nowMs, recorded, table } from './shop.ts'
 

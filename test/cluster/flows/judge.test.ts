@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
+import { ciliumPolicy, ciliumRulesOf } from '../../../src/access/kube/cilium-policy.ts'
 import { namedRows } from '../../../src/cluster/flows/flows.ts'
-import { flowFindings } from '../../../src/cluster/flows/held.ts'
+import { flowFindings, isBroken } from '../../../src/cluster/flows/held.ts'
 import { judgeFlows } from '../../../src/cluster/flows/judge.ts'
 import { flowsText } from '../../../src/report/flows-text.ts'
 import { wanting } from '../../support/hosts.ts'
@@ -12,7 +13,11 @@ const worked = `${toDb} - 1 0`
 const answer = (lastS: number, flow = toDb) => `flow ${flow} - 1 0 400 ${lastS}\n`
 const drop = (firstS: number, lastS: number, flow = toDb) => `flow ${flow} !Policy_denied 0 0 ${firstS} ${lastS}\n`
 
-function judged(before: string[], seen: string[], { facts = cluster(), accept = [], unwell = [], probed = [] } = {}) {
+function judged(
+  before: string[],
+  seen: string[],
+  { facts = cluster(), now = facts, accept = [], unwell = [], probed = [] } = {},
+) {
   const tables = [table('s1', [], seen.join('')), table('s2', [], 'pod 10.42.1.5 shop/db-0 400 id ns\n')]
   const flows = namedRows(tables, facts.kube).map(({ row, flow }) => ({
     ...flow,
@@ -21,7 +26,7 @@ function judged(before: string[], seen: string[], { facts = cluster(), accept = 
   }))
   const inventory = { ...wanting(null, facts).inventory, flows: { accept } }
   const traffic = { fromMs: nowMs - 600_000, untilMs: nowMs, flows, unwell, probed, crowded: [], leftOut: [] }
-  return judgeFlows({ inventory, facts }, recorded(before, facts), facts.kube, traffic)
+  return judgeFlows({ inventory, facts }, recorded(before, facts), now.kube, traffic)
 }
 const states = (...given: Parameters<typeof judged>) => judged(...given).flows.map(({ state }) => state)
 const said = (...given: Parameters<typeof judged>) =>
@@ -144,4 +149,30 @@ test('the summary says when a flow last ran', () => {
     '  Not seen yet',
     '    shop/report -> shop/db:5432/tcp, last seen 1 min 40 s ago',
   ])
+})
+
+describe('a policy that the owner writes in the trial', () => {
+  function onCilium(specs, spec?) {
+    const facts = cluster(specs)
+    const rules = ciliumRulesOf(ciliumPolicy.parse({ metadata: { namespace: 'shop', name: 'own' }, spec }))
+    return { ...facts, kube: { ...facts.kube, cilium: { ...facts.kube.cilium, config: {}, rules } } }
+  }
+  const ofCilium = { endpointSelector: {}, ingress: [{}] }
+
+  test.each([
+    ['NetworkPolicy', onCilium([{ policyTypes: ['Ingress'] }])],
+    ['CiliumNetworkPolicy', onCilium([], ofCilium)],
+  ])('explains what policies drop, and nothing else: %s', (_kind, now) => {
+    for (const seen of [drop(900, 990), drop(995, 995)]) {
+      expect(said([worked], [seen], { now })[0]).toMatch(/^warns: .*Since a change of yours/)
+      expect(judged([worked], [seen], { now }).flows.some(isBroken)).toBe(false)
+    }
+    expect(said([worked], [drop(900, 990).replace('Policy_denied', 'No_tunnel')], { now })[0]).toMatch(/^blocks/)
+  })
+
+  test('does not excuse an old one that Cilium reads differently', () => {
+    const byRange = [{ ingress: [{ from: [{ ipBlock: { cidr: '10.42.0.0/16' } }] }] }]
+    const given = { facts: cluster(byRange), now: onCilium(byRange, ofCilium) }
+    expect(said([worked], [drop(900, 990)], given)[0]).toMatch(/^blocks/)
+  })
 })

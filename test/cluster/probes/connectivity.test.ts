@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { ciliumPolicy, ciliumRulesOf } from '../../../src/access/kube/cilium-policy.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { connectivityKept, connectivityWithin } from '../../../src/cluster/probes/connectivity.ts'
 import type { ReachabilityFacts } from '../../../src/cluster/probes/facts.ts'
@@ -98,7 +99,8 @@ describe('connectivity before and now', () => {
 
   test("new policies of Cilium's own kinds are not judged, and do not stop the run", () => {
     const withOwn = (now: ReturnType<typeof underPolicies>) => {
-      now.kube.cilium.policies = ['shop']
+      const policy = { metadata: { namespace: 'shop', name: 'own' }, spec: { endpointSelector: {}, ingress: [{}] } }
+      Object.assign(now.kube.cilium, { config: {}, rules: ciliumRulesOf(ciliumPolicy.parse(policy)) })
       return now
     }
     expect(levels(underPolicies('ok', []), withOwn(underPolicies('timeout', [])))).toEqual(['fine', 'warns'])

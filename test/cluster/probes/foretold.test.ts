@@ -83,7 +83,8 @@ test.each([
   const fails = (path) => path.from === from && path.address === address
   expect(onCilium(facts, '1.19.4', fails, 'timeout', config).blocks).toBe(level === 'blocks')
   facts.kube.cilium.config = config
-  const path = { id: 'a', kind: 'load-balancer', from, address, receivers: [], sentBytes: [8] }
+  const to = `load-balancer:${address}`
+  const path = { id: 'a', kind: 'load-balancer', from, address, to, port: 53, receivers: [], sentBytes: [8] }
   const arriving = (arrivedBytes) => ({ ...facts, datagrams: [{ ...path, arrivedBytes }] })
   expect(datagramsKept(arriving([8]), arriving([]))).toMatchObject([{ level }])
 })

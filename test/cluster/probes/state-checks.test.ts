@@ -63,8 +63,9 @@ describe('NetworkPolicies', () => {
     })
   })
 
-  test("are not judged if there are policies of Cilium's own kinds", () => {
-    expect(levels([allowed, denied], 2)).toEqual(['unknown'])
+  test("are judged where no policy of Cilium's own kinds has a say", () => {
+    expect(levels([allowed, denied], 2)).toEqual(['fine', 'fine', 'unknown'])
+    expect(policiesEnforced([allowed, denied], 2)[2]).toMatchObject({ atWorst: 'warns' })
   })
 
   test('are not judged by pairs that could not be tried', () => {
@@ -95,7 +96,7 @@ describe('the cluster DNS', () => {
     const denied = [tried('pay/cli', dns, false, ['timeout'])]
     expect(dnsAnswered(denied, new Set(['pay/cli']))[0]).toMatchObject({
       level: 'blocks',
-      detail: expect.stringMatching(/Egress policies in pay deny it, but it worked before$/),
+      detail: expect.stringMatching(/Egress policies in pay deny it under Cilium, and allowed it under kube-router$/),
     })
     expect(dnsAnswered(denied, new Set(['pay/other']))[0]?.level).toBe('warns')
     expect(dnsAnswered(denied, null)[0]?.level).toBe('warns')

@@ -138,7 +138,7 @@ describe('the cause', () => {
       kube.cilium.config = { 'cluster-pool-ipv4-cidr': '10.52.0.0/16' }
     }, is('pod-to-node'))
     expect(notFine(before, now)).toMatchObject([
-      { level: 'blocks', fix: 'on these nodes: ufw allow from 10.52.0.0/16' },
+      { level: 'blocks', fix: expect.stringContaining('on these nodes: ufw allow from 10.52.0.0/16. To do without') },
     ])
   })
 

@@ -91,6 +91,23 @@ export const isEnforced = (state: ClusterState, to: End): boolean =>
     : (state.cilium.enforcing[to.node.name] ?? false) &&
       !state.cilium.opened[to.node.name]?.includes(to.sandbox?.pod ?? '')
 
+/** Of egress, only a policy without rules is simulated. */
+const isShutIn = (state: ClusterState, from: End): boolean =>
+  from.pod !== null &&
+  policiesOf(state).some((policy) => {
+    const { policyTypes, egress = [] } = policy.spec as PolicySpec
+    return (
+      policyTypes?.includes('Egress') && egress.length === 0 && selects(policy, from.pod) && isEnforced(state, from)
+    )
+  })
+
+/** Of CiliumNetworkPolicies, only one that denies all ingress. */
+const isShutOff = (state: ClusterState, to: End): boolean =>
+  networkOf(to) === 'cilium' &&
+  Object.values(state.objects).some(
+    (one) => one.spec?.ingressDeny && selects({ ...one, spec: { podSelector: one.spec.endpointSelector } }, to.pod),
+  )
+
 function endOf(state: ClusterState, address: string): End | null {
   for (const node of Object.values(state.nodes)) {
     if (!isReached(node)) continue
@@ -138,8 +155,11 @@ export function attempt(
   if (netns !== '-' && sandbox === null) return 'no-netns'
   const pod = sandbox === null ? null : (state.pods.find((one) => podKey(one) === sandbox.pod) ?? null)
   const from: End = { node, pod, sandbox }
+  if (isShutIn(state, from)) return 'timeout'
   const reaches = (to: End) =>
-    isConnected(from, to) && (to.pod === null || !isEnforced(state, to) || admits(state, from, to, to.pod))
+    !isShutOff(state, to) &&
+    isConnected(from, to) &&
+    (to.pod === null || !isEnforced(state, to) || admits(state, from, to, to.pod))
   if (address.startsWith('10.43.')) {
     const backends = isServed(from) ? backendsOf(state, ({ clusterIP }) => clusterIP === address) : []
     return backends.length > 0 && backends.every(reaches) ? 'ok' : 'timeout'
@@ -173,5 +193,5 @@ export function attemptFromOutside(state: ClusterState, address: string, port: n
   if (mapped !== undefined) return endOf(state, mapped) === null ? 'timeout' : 'open'
   if (!isServed({ node, pod: null, sandbox: null })) return 'timeout'
   const backends = backendsOf(state, ({ ports }) => ports.some(({ nodePort }) => nodePort === port))
-  return backends.length > 0 ? 'open' : 'timeout'
+  return backends.some((one) => !isShutOff(state, one)) ? 'open' : 'timeout'
 }

@@ -1,0 +1,51 @@
+/** Policies of Cilium's own kinds: whom they restrict. What they allow is not read. */
+import { createHash } from 'node:crypto'
+import { z } from 'zod'
+import { list, orElse, selectorSchema } from './policy-spec.ts'
+
+const directions = z.array(z.enum(['Ingress', 'Egress']))
+
+/** A policy's `spec`, or one of its `specs`. */
+export const ciliumRuleSchema = z.object({
+  /** null: of a CiliumClusterwideNetworkPolicy. */
+  namespace: z.string().nullable(),
+  name: z.string(),
+  /** Changes with the rule. */
+  digest: z.string(),
+  /** null: it is for nodes. */
+  pods: selectorSchema.nullable(),
+  directions,
+  /** In these, it can forbid what another policy allows. */
+  denies: directions,
+})
+export type CiliumRule = z.infer<typeof ciliumRuleSchema>
+
+const entries = list(z.unknown())
+const rule = z.looseObject({
+  endpointSelector: orElse(selectorSchema, null),
+  ingress: entries,
+  ingressDeny: entries,
+  egress: entries,
+  egressDeny: entries,
+})
+
+export const ciliumPolicy = z.object({
+  metadata: z.object({ name: z.string(), namespace: orElse(z.string(), null) }),
+  spec: orElse(rule, null),
+  specs: list(rule),
+})
+
+const having = (ingress: readonly unknown[], egress: readonly unknown[]): CiliumRule['directions'] => [
+  ...(ingress.length > 0 ? (['Ingress'] as const) : []),
+  ...(egress.length > 0 ? (['Egress'] as const) : []),
+]
+
+export const ciliumRulesOf = ({ metadata, spec, specs }: z.infer<typeof ciliumPolicy>): CiliumRule[] =>
+  [...(spec ? [spec] : []), ...specs].map((one) => ({
+    ...metadata,
+    // Short, because a rule for HTTP can hold a password.
+    digest: createHash('sha256').update(JSON.stringify(one)).digest('hex').slice(0, 6),
+    pods: one.endpointSelector,
+    directions: having([...one.ingress, ...one.ingressDeny], [...one.egress, ...one.egressDeny]),
+    denies: having(one.ingressDeny, one.egressDeny),
+  }))

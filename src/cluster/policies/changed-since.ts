@@ -1,0 +1,71 @@
+/** What the owner's policies have changed between two readings. That is no effect of the move. Pure. */
+import type { CiliumRule } from '../../access/kube/cilium-policy.ts'
+import type { Facts } from '../facts/facts.ts'
+import { podName } from '../pods/turns.ts'
+import { workloadOf } from '../pods/workload-name.ts'
+import { firstFew } from '../steps/finding.ts'
+import { ruleName, selects, sidesOf } from './cilium-rules.ts'
+import { ciliumOf, kubeRouter } from './enforcers.ts'
+import { type End, type Flow, judgeOf } from './verdict.ts'
+
+/** Of Cilium's own kinds. A rule that was edited is in both lists. */
+export function changedRules(before: Facts, now: Facts): Record<'added' | 'removed', CiliumRule[]> {
+  const [was, is] = [before.kube.cilium, now.kube.cilium]
+  const rules = is.config === null ? [] : (is.rules ?? [])
+  // Written in a trial, they had no effect after the switch back.
+  if (was.config !== null && Object.values(before.nodes).some(({ handover }) => handover?.network === 'flannel'))
+    return { added: rules, removed: [] }
+  // Older facts have only the namespaces.
+  const had = was.rules ?? rules.filter(({ namespace }) => was.policies?.includes(namespace ?? ''))
+  const without = (these: readonly CiliumRule[], those: readonly CiliumRule[]) => {
+    const keys = new Set(those.map((rule) => `${ruleName(rule)} ${rule.digest}`))
+    return these.filter((rule) => !keys.has(`${ruleName(rule)} ${rule.digest}`))
+  }
+  return { added: without(rules, had), removed: was.config === null ? [] : without(had, rules) }
+}
+
+const listed = (names: readonly string[]): string => firstFew([...new Set(names)].sort())
+
+/**
+ * Says which change forbids one of these connections. null: none does. Both readings are judged as the same enforcer would, so an
+ * old policy that only means something else under Cilium is no change.
+ */
+export function closedSince(before: Facts, now: Facts): (flows: readonly Flow[]) => string | null {
+  const enforcers = now.kube.cilium.config ? [kubeRouter, ciliumOf(now)] : [kubeRouter]
+  const judges = enforcers.map((one) => ({ was: judgeOf(before.kube, one), is: judgeOf(now.kube, one) }))
+  const { selecting } = judgeOf(now.kube)
+  const { added, removed } = changedRules(before, now)
+  const earlier = new Map(
+    [workloadOf, podName].flatMap((key) => before.kube.pods.map((pod) => [key(pod), pod] as const)),
+  )
+
+  /** With the labels that its workload had. */
+  function asBefore(end: End): End {
+    if (end.kind !== 'pod') return end
+    const { labels } = earlier.get(podName(end.pod)) ?? earlier.get(workloadOf(end.pod)) ?? end.pod
+    return { kind: 'pod', pod: { ...end.pod, labels } }
+  }
+  const isNewlyDenied = (flow: Flow): boolean =>
+    judges.some(
+      ({ was, is }) =>
+        is.verdict(flow).allowed === false &&
+        was.verdict({ ...flow, from: asBefore(flow.from), to: asBefore(flow.to) }).allowed !== false,
+    )
+
+  return (flows) => {
+    const policies = flows
+      .filter(isNewlyDenied)
+      .flatMap(sidesOf)
+      .flatMap(([end, direction]) => (end.kind === 'pod' ? selecting(end.pod, direction) : []))
+    if (policies.length > 0)
+      return `Since a change of yours, NetworkPolicies forbid it: ${listed(policies.map(podName))}`
+    const rules = flows.flatMap(sidesOf).flatMap(([end, direction]) => {
+      // Beside a NetworkPolicy, a rule that denies nothing can only allow more.
+      const isIsolated = end.kind === 'pod' && selecting(end.pod, direction).length > 0
+      const tighter = added.filter(({ denies }) => !isIsolated || denies.includes(direction))
+      return [...tighter, ...removed].filter((rule) => selects(now.kube, rule, end, direction))
+    })
+    if (rules.length === 0) return null
+    return `Since a change of yours, policies of Cilium's own kinds may forbid it: ${listed(rules.map(ruleName))}`
+  }
+}
