@@ -79,9 +79,12 @@ test('the same happens in a second run, node by node', async () => {
   await expectBackAndHeld()
 })
 
-test('with the cause repaired, a resume lets the agents start again and moves a node', async () => {
+test('with the cause repaired, a resume lets the agents start again, moves a node, and leaves no guard', async () => {
   mend(cut)
   await migrateUntil(lab, 'step.afterCheckpoint:uncordon-1', 'resume', '--yes')
+  const left =
+    'ls -d /var/lib/cni-migrate/*/guard /etc/systemd/system/cni-migrate*guard* 2>/dev/null; [ -d /run/cilium ]'
+  for (const { name: node } of lab.nodes) expect(await onNode(lab, node, left), node).toBe('')
 })
 
 test('a server that is cut off when its agent is recreated comes back, and a rollback moves pods back', async () => {
@@ -99,12 +102,4 @@ test('when migrate is killed with guards armed, the nodes restore themselves, an
   expect(await mustMigrate(lab, 'rollback', '--yes')).toMatch(/s1: its guard fired/)
   await expectNoGuards()
   expect(differences(before, await settledState(lab))).toEqual([])
-})
-
-test('a run whose guards have fired is resumed to its end, and leaves no guard', async () => {
-  await incident(cut, 'run')
-  mend(cut)
-  await mustMigrate(lab, 'resume', '--yes')
-  expect(await mustMigrate(lab, 'plan')).toMatch(/Nothing to do/)
-  await expectNoGuards()
 })

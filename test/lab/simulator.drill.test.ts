@@ -46,20 +46,12 @@ beforeAll(async () => {
 }, 1_500_000)
 afterAll(() => takeDown(name))
 
-test('each step runs the same commands, with the same results', () => {
+// One test, so that one run of the story shows every difference.
+test('simulated nodes tell the same story as practice nodes', () => {
   const done = ({ forward }: Story) => forward.map(({ at, commands }) => ({ at, commands }))
-  expect(done(simulated)).toEqual(done(real))
-})
-
-test('nodes and API are in the same state before each step', () => {
   const stood = ({ forward }: Story) => forward.map(({ at, standing }) => ({ at, standing }))
-  expect(stood(simulated)).toEqual(stood(real))
-})
-
-test('a rollback is the same, step by step', () => {
-  expect(simulated.back).toEqual(real.back)
-})
-
-test('actions that no run takes have the same results', () => {
-  expect(simulated.turns).toEqual(real.turns)
+  expect.soft(done(simulated), "each step's commands and their results").toEqual(done(real))
+  expect.soft(stood(simulated), 'nodes and API before each step').toEqual(stood(real))
+  expect.soft(simulated.back, 'the rollback, step by step').toEqual(real.back)
+  expect.soft(simulated.turns, 'actions that no run takes').toEqual(real.turns)
 })
