@@ -24,7 +24,7 @@ const common = {
 const globalSetup = 'test/setup/before-nodes.ts'
 
 /** Only a test that hangs takes that long. Slow machines need a quarter of an hour for one. */
-const simulated = { ...common, testTimeout: 1_800_000, hookTimeout: 1_800_000 }
+const simulated = { ...common, testTimeout: 1_800_000 }
 const measuresMemory = ['test/simulator/hostile-node.*.test.ts']
 
 /** Practice clusters share one machine, so one file runs at a time. */
@@ -53,8 +53,12 @@ const projects = [
   { name: 'standin', include: ['standin/**/*.test.ts'], testTimeout: 30_000, isolate: false },
 ]
 
-/** A wait has no deadline of its own, which a slow machine would miss. It ends with its test. */
-const withPatience = (test: (typeof projects)[number]) => ({ ...test, expect: { poll: { timeout: test.testTimeout } } })
+/** Vitest gives a wait 1 s and a hook 10 s, which a slow machine would miss. Here they have the limit of their test. */
+const withPatience = (test: (typeof projects)[number]) => ({
+  hookTimeout: test.testTimeout,
+  ...test,
+  expect: { poll: { timeout: test.testTimeout } },
+})
 
 export default defineConfig({
   test: { maxWorkers: '100%', projects: projects.map((test) => ({ test: withPatience(test) })) },

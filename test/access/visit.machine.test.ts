@@ -27,7 +27,7 @@ describe("the nodes' program", { timeout: 60_000 }, () => {
     expect(sent).toEqual(['read'])
     expect(await left()).toContain(`${programs}/${digest}.visit expire`)
     await nodes.close()
-    await expect.poll(left, { timeout: 10_000 }).toBe('')
+    await expect.poll(left).toBe('')
   })
 
   test('is sent again when another migrate has left, and stays for a service that has it', async () => {
@@ -47,9 +47,9 @@ describe("the nodes' program", { timeout: 60_000 }, () => {
     await ask(visit().get('s1'))
     // It listens for the signal once it watches its folder.
     const pid = '$(ps -eo pid=,args= | awk \'$3 == "expire" { print $1 }\')'
-    await expect.poll(() => sh(`ls -l /proc/${pid}/fd`), { timeout: 10_000 }).toContain('inotify')
+    await expect.poll(() => sh(`ls -l /proc/${pid}/fd`)).toContain('inotify')
     await sh(`kill ${pid}`)
-    await expect.poll(left, { timeout: 10_000 }).not.toContain('cni-migrate')
+    await expect.poll(left).not.toContain('cni-migrate')
   })
 
   test('names a full disk, and leaves no part', async () => {

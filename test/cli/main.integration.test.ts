@@ -18,8 +18,8 @@ interface Ended {
 }
 
 async function spawn(args: readonly string[], env: Record<string, string> = {}, program = main): Promise<Ended> {
-  const { PATH = '' } = process.env
-  const options = { cwd: folder, env: { PATH, TMPDIR: folder, ...env } }
+  const { PATH, NODE_COMPILE_CACHE } = process.env
+  const options = { cwd: folder, env: { PATH, NODE_COMPILE_CACHE, HOME: folder, TMPDIR: folder, ...env } }
   return await new Promise((resolve) => {
     execFile(process.execPath, [program, ...args], options, (error, stdout, stderr) => {
       resolve({ code: error === null ? 0 : Number(error.code), stdout, stderr })
@@ -97,7 +97,7 @@ describe('a wrong call', () => {
     expect(all).not.toMatch(/[\u0000-\u0009\u000b-\u001f\u007f-\u009f]/)
   })
 
-  test.concurrent('without a terminal, --yes is required', async () => {
+  test('without a terminal, --yes is required', async () => {
     const { code, stdout, stderr } = await spawn(['run', '-i', example])
     expect([code, stdout]).toEqual([2, ''])
     expect(stderr).toBe(
@@ -119,7 +119,7 @@ test('a closed pipe does not change how the command ends', async () => {
 })
 
 describe('a correct call', () => {
-  test.concurrent('--version and --help end with 0', async () => {
+  test('--version and --help end with 0', async () => {
     expect(await spawn(['--version'])).toMatchObject({ code: 0, stdout: expect.stringMatching(/^\d+\.\d+\.\d+\n$/) })
     const help = await spawn(['--help'])
     expect(help.code).toBe(0)
@@ -128,7 +128,7 @@ describe('a correct call', () => {
     }
   })
 
-  test.concurrent('completion knows commands, and choices of options', async () => {
+  test('completion knows commands, and choices of options', async () => {
     const { code, stdout } = await spawn(['completion', 'bash'])
     expect([code, stdout]).toEqual([0, expect.stringContaining('migrate complete -- ')])
     // A shell can read it twice, and completes files where nothing else fits.
@@ -139,7 +139,7 @@ describe('a correct call', () => {
     expect((await spawn(['complete', '--', 'lab', 'up', '--scenario', 'heal'])).stdout).toMatch(/^healthy\t/)
   })
 
-  test.concurrent('installed as cni-migrate, it names itself so, except in JSON', async () => {
+  test('installed as cni-migrate, it names itself so, except in JSON', async () => {
     const program = at('cni-migrate')
     symlinkSync(main, program)
     const call = (...args: string[]) => spawn(args, {}, program)
@@ -152,7 +152,7 @@ describe('a correct call', () => {
     expect(JSON.parse(failed.stdout).next).toBe('To go on without questions: migrate run --yes')
   })
 
-  test.concurrent('status of a cluster without runs', async () => {
+  test('status of a cluster without runs', async () => {
     const { code, stdout } = await spawn(['status', '-i', example, '--state-dir', 'state'])
     expect([code, stdout]).toEqual([
       0,
@@ -160,12 +160,12 @@ describe('a correct call', () => {
     ])
   })
 
-  test.concurrent('MIGRATE_INVENTORY names the inventory, and -i overrides it', async () => {
+  test('MIGRATE_INVENTORY names the inventory, and -i overrides it', async () => {
     expect((await spawn(['status', '--state-dir', 'state'], { MIGRATE_INVENTORY: example })).code).toBe(0)
     expect((await spawn(['status', '-i', bad], { MIGRATE_INVENTORY: example })).code).toBe(2)
   })
 
-  test.concurrent('--json: everything on stdout is JSON, errors too', async () => {
+  test('--json: everything on stdout is JSON, errors too', async () => {
     const fine = await spawn(['--json', '--state-dir', 'state', '-i', example, 'status'])
     expect(JSON.parse(fine.stdout)).toEqual({ kind: 'status', cluster: 'home', lock: null, runs: [] })
     const failed = await spawn(['status', '--json', '-i', bad])

@@ -118,7 +118,8 @@ test('--live: a browser sees the run as it goes on, until it ends', async () => 
   const running = machine.run({ runId: 'r1', locks, journal, records })
   await asked.promise
   const live = report('--live', '--json')
-  const { address } = await vi.waitFor(() => JSON.parse(said))
+  await expect.poll(() => said).toContain('address')
+  const { address } = JSON.parse(said)
   expect(await (await fetch(address)).text()).toMatch(/<p class="outcome running"><b>Running/)
   const changes = await fetch(`${address}/changes`)
   answer.resolve('go')
@@ -140,4 +141,4 @@ test('following a run whose command was killed ends, and says what can be done',
   await writeFile(journal, `${lines.slice(0, -1).join('\n')}\n`)
   expect(await migrate(['status', '--follow', '-i', lab, '--state-dir', dir])).toBe(0)
   expect(said).toContain('migrate resume')
-}, 20_000)
+})

@@ -51,6 +51,7 @@ test('/dev/null is nobody’s file: as ssh’s configuration it means none', () 
 test('only the own group of a user may write', () => {
   expect(accepts(alice, alice, 0o664, alice)).toBe(true)
   expect(accepts(alice, alice, 0o664)).toBe(false)
+  expect(accepts(0, 0, 0o664, 0)).toBe(false)
   expect(accepts(alice, alice, 0o666, alice)).toBe(false)
   // On a file, the sticky bit protects nothing.
   expect(accepts(alice, alice, 0o1666)).toBe(false)

@@ -77,9 +77,9 @@ test('jobs begin side by side, but none overtakes a pause that waits for them', 
   expect(await database.change(async (_, { state }) => state, 'cluster')).toBe('running')
 
   const paused = pause(database)
-  await expect.poll(waiting, { timeout: 20_000 }).toBe(1)
+  await expect.poll(waiting).toBe(1)
   const late = database.change((tables, control) => begin(tables, control, 'b'), 'cluster')
-  await expect.poll(waiting, { timeout: 20_000 }).toBe(2)
+  await expect.poll(waiting).toBe(2)
   mayEnd.resolve(null)
   await Promise.all([slow, paused])
   expect(await late).toBeNull()

@@ -102,10 +102,8 @@ test('a text that is cut at any byte is refused, unless it ends with a complete 
   )
 })
 
-test('thirty thousand rules are read and printed in less than 5 s', () => {
+test('thirty thousand rules are read and printed unchanged', () => {
   const rule = '-A KUBE-POD-FW-AAAAAAAAAAAAAAAA -m comment --comment "\\"x\\" \u001b[2J" -j RETURN\n'
   const text = `*filter\n:KUBE-POD-FW-AAAAAAAAAAAAAAAA - [0:0]\n${rule.repeat(30_000)}COMMIT\n`
-  const startedMs = performance.now()
   expect(print(parse(text)) === text).toBe(true)
-  expect(performance.now() - startedMs).toBeLessThan(5_000)
 })

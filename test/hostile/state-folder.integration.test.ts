@@ -46,6 +46,10 @@ test('as written, no file or folder is open to other users', async () => {
   expect(modes.filter(([, wanted, mode]) => mode !== wanted)).toEqual([])
 })
 
+/** A group with the number of its user has nobody else in it, and may write. */
+const { uid, gid } = statSync(stateDir)
+const othersWrite = uid === gid && uid !== 0 ? [0o002] : [0o020, 0o002]
+
 test.each(
   [
     '.',
@@ -60,7 +64,7 @@ test.each(
     'runs/r1/journal.jsonl',
     'runs/r1/plan.json',
     'a baseline',
-  ].flatMap((name) => [0o020, 0o002].map((bit) => [name, bit] as const)),
+  ].flatMap((name) => othersWrite.map((bit) => [name, bit] as const)),
 )('%s is refused when other users can write it (mode +%i), with the command that repairs it', async (name, bit) => {
   const [baseline = ''] = readdirSync(join(root, 'baselines'))
   const known: Record<string, string> = {

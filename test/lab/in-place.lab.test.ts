@@ -102,7 +102,7 @@ async function expectCarrier(link: string): Promise<void> {
 async function addPod(pod: string): Promise<void> {
   const asks = 'until bash -c "exec 3<>/dev/tcp/10.43.0.10/53"; do sleep 0.2; done'
   await startPod(lab, pod, 'a1', `${asks}; touch /run/${pod}; exec sleep 1d`)
-  await expect.poll(() => onNode(lab, 'a1', `ls /run/${pod}`), { timeout: 120_000, interval: 250 }).toContain(pod)
+  await expect.poll(() => onNode(lab, 'a1', `ls /run/${pod}`), { interval: 250 }).toContain(pod)
   pods.push(...(await listPods()).filter((line) => line.startsWith(`${pod} `)))
 }
 

@@ -4,13 +4,11 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { InputError } from '../../src/base/errors.ts'
-import { labCommand } from '../../src/cli/lab.ts'
 import { sha256 } from '../../src/engine/json.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
 import { inventorySchema } from '../../src/inventory/schema.ts'
 import { parseFault } from '../../src/lab/faults.ts'
 import { projectKit, readKit } from '../../src/lab/kit.ts'
-import { find } from '../../src/lab/lab.ts'
 import { planNodes } from '../../src/lab/layout.ts'
 import { checkRealK3s } from '../../src/lab/real-k3s.ts'
 import { ciliumFrom, defaultCilium, writeInventory } from '../../src/lab/state.ts'
@@ -79,31 +77,4 @@ test('a wrong kit.json is named with its key', () => {
   expect(read('{')).toThrow(InputError)
   expect(read(JSON.stringify({ ...kit, datastores: ['mysql'] }))).toThrow(/kit\.json: .*datastores/s)
   expect(read(JSON.stringify({ ...kit, program: 'none' }))).toThrow(/kit\.json: program: .*none does not exist/)
-})
-
-test('an unknown lab is an input error with its name', () => {
-  expect(() => find('no-such-lab')).toThrow('there is no lab "no-such-lab"')
-})
-
-test.each([
-  ['up', '--servers', '3x'],
-  ['up', '--servers', '0'],
-  ['up', '--datastore', 'sqlite'],
-  ['up', '--k3s', '/bin/sh'],
-  ['up', '--k3s', 'v1.34.4'],
-  ['up', '--k3s', 'v1.34.4+k3s1/../..'],
-  ['up', '--k3s', 'like', '-i', '/no/inventory.yaml'],
-  ['up', '--images', '/tmp'],
-  ['up', '--mirror', 'quay.io=https://mirror.example.org'],
-  ['up', '--vm', 'a9'],
-  ['up', '--vm', 'a1=/no/vmlinuz'],
-  ['up', '--name', 'Not a name'],
-  ['exec', '--name', 'no-such-lab', '--', 'true'],
-  ['break', '--name', 'no-such-lab', 's1', 'no-such-fault'],
-  ['break', 's1'],
-  ['break', 's1', 'power-off', '--mend', 'reject-gap'],
-  ['down', '--name', 'no-such-lab'],
-])('migrate lab %s %s %s ... is an input error, and changes nothing', async (...args) => {
-  const command = labCommand()
-  await expect(command.parseAsync(args, { from: 'user' })).rejects.toThrow(InputError)
 })

@@ -44,9 +44,7 @@ test.each([
 
 test('after a power cut during a command, its outcome is unknown', async () => {
   const running = drill('power-cut', 's2')
-  await expect
-    .poll(async () => (await lab.exec('s2', ['ls', '/root'])).stdout.trim(), { timeout: 20_000 })
-    .toContain('begun')
+  await expect.poll(async () => (await lab.exec('s2', ['ls', '/root'])).stdout.trim()).toContain('begun')
   await power(name, 's2', 'off')
   expect(await running).toEqual({ kind: 'unknown' })
   await power(name, 's2', 'on')

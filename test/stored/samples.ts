@@ -17,7 +17,7 @@ export function unpack(release: string) {
   const dir = mkdtempSync(join(tmpdir(), 'stored-'))
   const input = brotliDecompressSync(readFileSync(join(folder, `${release}.tar.br`)))
   execFileSync('tar', ['-x', '--no-same-owner', '-f', '-', '-C', dir], { input })
-  execFileSync('chmod', ['-R', 'go-w', dir])
+  execFileSync('chmod', ['-R', 'u+w,go-w', dir])
   const path = (name: string) => join(dir, name)
   return {
     path,

@@ -1,4 +1,4 @@
-import { readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import net from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -6,6 +6,7 @@ import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { HostKeyError, UnreachableError } from '../../../src/access/ssh/errors.ts'
 import type { Command } from '../../../src/access/ssh/node.ts'
 import type { SshNode } from '../../../src/access/ssh/ssh-node.ts'
+import { neverMs } from '../../support/never.ts'
 import { type Exec, type FakeOptions, type FakeSshd, fakeSshd, nodeOn, runInShell } from './fake-sshd.ts'
 import { keyPair } from './key-pair.ts'
 
@@ -31,7 +32,7 @@ function node(...args: Parameters<typeof nodeOn>) {
 const sh = (text: string, more: Partial<Command> = {}): Command => ({
   argv: ['sh', '-c', text],
   mode: 'read',
-  timeoutMs: 5_000,
+  timeoutMs: neverMs,
   ...more,
 })
 
@@ -152,14 +153,13 @@ describe('lost connections', () => {
     expect(await node(await server({ onExec: exec })).run(sh('true'))).toMatchObject({ kind: 'unknown' })
   })
 
-  test('a reset during a command: the outcome is unknown at once', async () => {
+  test('a reset during a command: the outcome is unknown, without a time-out', async () => {
     const exec = (asked: Exec) => {
       startedChannel(asked)
       setTimeout(() => asked.socket.resetAndDestroy(), 20)
     }
-    const outcome = await node(await server({ onExec: exec })).run(sh('true', { timeoutMs: 60_000 }))
+    const outcome = await node(await server({ onExec: exec })).run(sh('true'))
     expect(outcome).toMatchObject({ kind: 'unknown' })
-    expect(outcome.durationMs).toBeLessThan(5_000)
   })
 
   test('a reset while idle: the next command opens a new connection', async () => {
@@ -178,21 +178,52 @@ describe('lost connections', () => {
     expect(s.seen.filter((line) => line.startsWith('exec'))).toHaveLength(1)
   })
 
+  function stopClock() {
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] })
+    onTestFinished(() => void vi.useRealTimers())
+  }
+
+  /** Starts a command whose server and clock are the test's. */
+  async function held(more: Partial<Command>) {
+    const started = Promise.withResolvers<ReturnType<typeof startedChannel>>()
+    const end = (channel) => {
+      channel.exit(0)
+      channel.end()
+    }
+    const onExec = (asked: Exec) => (asked.command.includes('held') ? started.resolve : end)(startedChannel(asked))
+    const n = node(await server({ onExec }))
+    await n.reconnect()
+    stopClock()
+    const outcome = n.run(sh('held', more))
+    const channel = await started.promise
+    async function pass(ms: number) {
+      // Its answer comes after all that the server has sent so far.
+      expect(await n.run(sh('another'))).toMatchObject({ code: 0 })
+      vi.advanceTimersByTime(ms)
+    }
+    return { outcome, pass, print: (text: string) => channel.stderr.write(text), end: () => end(channel) }
+  }
+
   test('a command that hangs times out, and others go on', async () => {
-    const n = node(await server())
-    const [hung, other] = await Promise.all([n.run(sh('sleep 5', { timeoutMs: 200 })), n.run(sh('echo fine'))])
-    expect(hung).toMatchObject({ kind: 'unknown', reason: 'timed out' })
-    expect(other).toMatchObject({ stdout: 'fine\n' })
+    const { outcome, pass } = await held({ timeoutMs: 200 })
+    await pass(200)
+    expect(await outcome).toMatchObject({ kind: 'unknown', reason: 'timed out' })
   })
 
   test.each([
-    ['ends well', 'echo 5', 60_000, { kind: 'exited', code: 0 }],
-    ['falls silent', 'sleep 9', 60_000, { kind: 'unknown', reason: 'timed out while at 4' }],
-    ['reaches its outer limit', 'echo 5', 2_200, { kind: 'unknown' }],
-  ])('a command that prints goes on past its limit, and %s', async (_end, last, mostMs, outcome) => {
+    ['ends well', 0, 60_000, { kind: 'exited', code: 0 }],
+    ['falls silent', 2_000, 60_000, { kind: 'unknown', reason: 'timed out while at 4' }],
+    ['reaches its outer limit', 0, 2_200, { kind: 'unknown' }],
+  ])('a command that prints goes on past its limit, and %s', async (_end, silentMs, mostMs, expected) => {
     const progress = { mostMs, doing: (tail: string) => `at ${tail.trim().at(-1)}` }
-    const command = sh(`for n in 1 2 3 4; do echo $n >&2; sleep 0.7; done; ${last}`, { timeoutMs: 2_000, progress })
-    expect(await node(await server()).run(command)).toMatchObject(outcome)
+    const { outcome, pass, print, end } = await held({ timeoutMs: 2_000, progress })
+    for (const number of [1, 2, 3, 4]) {
+      print(`${number}\n`)
+      await pass(700)
+    }
+    await pass(silentMs)
+    end()
+    expect(await outcome).toMatchObject(expected)
   })
 
   test('a command that takes long is named with its node, until it has ended', async () => {
@@ -211,10 +242,14 @@ describe('lost connections', () => {
   })
 
   test('a session that never opens times out', async () => {
-    const s = await server({ onExec: () => {} })
-    const outcome = await node(s).run(sh('true', { timeoutMs: 200 }))
-    expect(outcome).toMatchObject({ kind: 'unknown' })
-    expect(outcome.durationMs).toBeLessThan(2_000)
+    const asked = Promise.withResolvers()
+    const n = node(await server({ onExec: asked.resolve }))
+    await n.reconnect()
+    stopClock()
+    const outcome = n.run(sh('true', { timeoutMs: 200 }))
+    await asked.promise
+    vi.advanceTimersByTime(200)
+    expect(await outcome).toMatchObject({ kind: 'unknown', reason: 'timed out before the server opened a session' })
   })
 
   test('a closed connection is reset, so that nothing unsent arrives later', async () => {
@@ -333,7 +368,7 @@ process.stdin.pipe(socket).pipe(process.stdout)`,
     const n = node(s, { port: 1, proxyCommand: `${process.execPath} ${script} ${s.port} ${pid}` })
     expect(await n.run(sh('echo in'))).toMatchObject({ stdout: 'in\n' })
     n.close()
-    await vi.waitFor(() => expect(() => process.kill(Number(readFileSync(pid, 'utf8')), 0)).toThrow('ESRCH'))
+    await expect.poll(() => existsSync(`/proc/${readFileSync(pid, 'utf8')}`)).toBe(false)
   })
 
   test('a passphrase is asked for, and asked for again when it is wrong', async () => {

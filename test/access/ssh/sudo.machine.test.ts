@@ -4,6 +4,7 @@ import { afterEach, describe, expect, test } from 'vitest'
 import type { Command } from '../../../src/access/ssh/node.ts'
 import { createRedactor } from '../../../src/access/ssh/secrets.ts'
 import { SudoPasswords } from '../../../src/access/ssh/sudo.ts'
+import { neverMs } from '../../support/never.ts'
 import { type FakeSshd, fakeSshd, nodeOn, type TestNode } from './fake-sshd.ts'
 
 /**
@@ -57,7 +58,7 @@ async function nodeWith(need: Parameters<typeof sudo>[0], answers: string[] = []
   return { node, server, attempts: () => readFileSync(attempts, 'utf8').split('\n').filter(Boolean) }
 }
 
-const cat: Command = { argv: ['cat'], mode: 'read', stdin: 'payload\n', timeoutMs: 5_000 }
+const cat: Command = { argv: ['cat'], mode: 'read', stdin: 'payload\n', timeoutMs: neverMs }
 
 describe('becoming root', () => {
   test('without a password: nobody is asked, and the command gets only its own input', async () => {

@@ -19,7 +19,7 @@ ${agentSocket}
 # The first process must reap the services.
 exec python3 -c 'import os, signal, sys; signal.signal(signal.SIGCHLD, signal.SIG_IGN); os.write(1, b"ready\\n"); sys.stdin.read()'`
 
-export const eventually = <T>(look: () => T) => expect.poll(look, { timeout: 40_000, interval: 200 })
+export const eventually = <T>(look: () => T) => expect.poll(look, { interval: 200 })
 
 /** What containerd caches of a pod's network. */
 export const cached = (name: string, addresses: string[], netns = name) =>

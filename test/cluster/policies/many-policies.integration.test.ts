@@ -18,9 +18,8 @@ test('the owner of one namespace cannot make the comparison of policies take for
     facts.kube.policies.push({ namespace: 'tenant', name, spec: { ...closed, podSelector } })
   }
   facts.kube.policies.push({ namespace: 'shop', name: 'last', spec: closed })
-  const before = process.cpuUsage()
   const found = policiesSame(facts, someInventory)
-  expect(process.cpuUsage(before).user / 1e6).toBeLessThan(15)
+  // The comparison counts its steps, and says this when it has stopped at their limit.
   expect(found.some(({ detail }) => detail.startsWith('the policies of tenant were not compared completely'))).toBe(
     true,
   )

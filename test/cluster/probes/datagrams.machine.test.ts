@@ -61,7 +61,7 @@ async function cluster({ dualStack = false } = {}) {
   const { nodes, sh } = await someNamespaces(['s1', 'a1'], setup + (dualStack ? secondFamily : ''))
   // A node asks for its neighbours only once its link-local addresses are proved.
   for (const node of ['s1', 'a1'])
-    if (dualStack) await expect.poll(() => sh(node, 'ip -6 addr show tentative'), { timeout: 10_000 }).toBe('')
+    if (dualStack) await expect.poll(() => sh(node, 'ip -6 addr show tentative')).toBe('')
   return { nodes, sh, read: async () => ({ ...facts, datagrams: await readDatagrams(nodes, facts) }) }
 }
 
@@ -78,9 +78,7 @@ describe('datagrams', () => {
     // InDatagrams and NoPorts.
     expect(await sh('dns', 'grep ^Udp: /proc/net/snmp | tail -n 1')).toMatch(/^Udp: 0 0 /)
     expect(await sh('s1', 'ip route get 192.168.77.14')).not.toContain('mtu')
-    await expect
-      .poll(() => sh('dns', 'nft list tables; ls /run /mnt/a1'), { timeout: 10_000 })
-      .not.toMatch(/cni.migrate/)
+    await expect.poll(() => sh('dns', 'nft list tables; ls /run /mnt/a1')).not.toMatch(/cni.migrate/)
   })
 
   test("are missed when a pod's end of its veth has a smaller MTU than the node's, also without a record", async () => {
@@ -134,6 +132,6 @@ describe('datagrams', () => {
     const order = { token: 'ab', forMs: 500, isIpv6: false, sinks }
     const answer = await askProbe(nodes.get('s1'), 'expect-datagrams', order, { mode: 'read', timeoutMs: 10_000 })
     expect(answer.expecting).toEqual([sinks[0].netns])
-    await expect.poll(() => sh('web-s1', 'nft list tables; ls /run'), { timeout: 10_000 }).not.toMatch(/cni.migrate/)
+    await expect.poll(() => sh('web-s1', 'nft list tables; ls /run')).not.toMatch(/cni.migrate/)
   })
 })

@@ -31,7 +31,7 @@ describe('drops', () => {
     ])
     const left = () =>
       sh('s1', 'ls /run | grep cni-migrate || :; ps -eo stat=,comm= | grep -E "^[^Z]* (cat|timeout|bash)$" || :')
-    await expect.poll(left, { timeout: 10_000 }).toBe('')
+    await expect.poll(left).toBe('')
   })
 
   test('take 1 MB at most', async () => {

@@ -69,9 +69,10 @@ for datagram in [b"", b"no token s1", *[bytes(60000)] * 100]: one.send(datagram)
   })
 
   test('are not called lost when the listener has ended by itself', async () => {
-    const { found } = await tried('iptables -A INPUT -p udp -j DROP', async (command) => {
+    const { found } = await tried('iptables -A INPUT -p udp -j DROP', async (command, sh) => {
       if (command.argv[3] === 'listen-on-paths') return { ...command, stdin: command.stdin.replace('30000', '500') }
-      return sleep(1_000, command)
+      await expect.poll(() => sh('a1', 'ss -lntuH')).toBe('')
+      return command
     })
     expect(found['a1:8473']).toBe('the second node stopped listening before all nodes had tried')
   })

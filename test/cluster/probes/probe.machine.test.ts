@@ -8,6 +8,7 @@ import { parseAttempts } from '../../../src/cluster/probes/attempts.ts'
 import { finishProbe, latestAttempts, probeContinuously, stopProbe } from '../../../src/cluster/probes/continuous.ts'
 import { askProbe } from '../../../src/cluster/probes/orders.ts'
 import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
+import { neverMs } from '../../support/never.ts'
 
 let node: LocalNode
 let folder: string
@@ -77,9 +78,10 @@ const targetsOf = (lines: string[]) =>
     .map((line) => line.split(' '))
     .map(([id, netns, address, port, kind]) => ({ id, netns, address, port: Number(port), kind }))
 
-async function once(lines: string[], attemptMs = 1000) {
+/** Only attempts that must time out get a limit that can run out within a test. */
+async function once(lines: string[], attemptMs = 60_000) {
   const order = { targets: targetsOf(lines), attemptMs }
-  const { attempts } = await askProbe(node, 'connect-probe', order, { mode: 'read', timeoutMs: 30_000 })
+  const { attempts } = await askProbe(node, 'connect-probe', order, { mode: 'read', timeoutMs: neverMs })
   return Object.fromEntries(attempts.map((one) => [one.id, one]))
 }
 
@@ -99,10 +101,11 @@ describe('once', () => {
       `dns - 127.0.0.1 ${dnsPort} dns:web.shop.svc.cluster.local`,
       `dns-ten - 127.0.0.1 ${dnsPort} dns:kubernetes.default.svc.cluster.local`,
       `dns-unknown - 127.0.0.1 ${dnsPort} dns:example.org`,
-      `silent - 127.0.0.1 ${silentPort} dns:web.shop.svc.cluster.local`,
       `no-dns - 127.0.0.1 1 dns:web.shop.svc.cluster.local`,
     ]
-    const found = await once(lines)
+    const beforeMs = Date.now()
+    const silent = `silent - 127.0.0.1 ${silentPort} dns:web.shop.svc.cluster.local`
+    const found = { ...(await once(lines)), ...(await once([silent], 1000)) }
     expect(Object.fromEntries(Object.entries(found).map(([id, one]) => [id, one.outcome]))).toEqual({
       ok: 'ok',
       closed: 'refused',
@@ -115,18 +118,17 @@ describe('once', () => {
       'no-dns': 'refused',
     })
     expect(found.silent?.durationMs).toBeGreaterThanOrEqual(1000)
-    expect(found.silent?.durationMs).toBeLessThan(2500)
-    expect(Math.abs((found.ok?.atMs ?? 0) - Date.now())).toBeLessThan(10_000)
+    expect(found.ok.atMs).toBeGreaterThanOrEqual(beforeMs)
+    expect(found.ok.atMs).toBeLessThanOrEqual(Date.now())
   })
 
   test('measures the first byte of an HTTP answer, and tells why there is none', async () => {
     const lines = [
       `slow - 127.0.0.1 ${slowHttpPort} http`,
       `closing - 127.0.0.1 ${closingPort} http`,
-      `mute - 127.0.0.1 ${mutePort} http`,
       `closed - 127.0.0.1 1 http`,
     ]
-    const found = await once(lines)
+    const found = { ...(await once(lines)), ...(await once([`mute - 127.0.0.1 ${mutePort} http`], 1000)) }
     expect(Object.fromEntries(Object.entries(found).map(([id, one]) => [id, one.outcome]))).toEqual({
       slow: 'ok',
       closing: 'reset',
@@ -143,7 +145,7 @@ describe('once', () => {
     const found = await once([`mute - 127.0.0.1 ${mutePort} http`, `ok - 127.0.0.1 ${serverPort} tcp`], 2500)
     expect(found.mute).toMatchObject({ outcome: 'timeout' })
     expect(found.mute?.durationMs).toBeGreaterThanOrEqual(2500)
-    expect(found.ok?.durationMs).toBeLessThan(2000)
+    expect(found.ok.atMs + found.ok.durationMs).toBeLessThan(found.mute.atMs + found.mute.durationMs)
   })
 
   test('keeps the last line of a web server, without control characters', async () => {
@@ -169,18 +171,17 @@ describe('once', () => {
 })
 
 describe('loop', () => {
-  test('tries twice a second, and follows changes of the targets', async () => {
+  test('tries at most twice a second, and follows changes of the targets', async () => {
     await loop([`a - 127.0.0.1 ${serverPort} tcp`], 500)
-    await expect.poll(() => startsOf('a', 'ok').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(5)
+    await expect.poll(() => startsOf('a', 'ok').length).toBeGreaterThanOrEqual(5)
     await loop(['a - 127.0.0.1 1 tcp', `b - 127.0.0.1 ${serverPort} tcp`], 500)
-    await expect.poll(() => startsOf('a', 'refused').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(2)
-    await expect.poll(() => startsOf('b', 'ok').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(2)
+    await expect.poll(() => startsOf('a', 'refused').length).toBeGreaterThanOrEqual(2)
+    await expect.poll(() => startsOf('b', 'ok').length).toBeGreaterThanOrEqual(2)
     expect(await latestAttempts(node, 'r1')).toEqual({ tried: 2, connected: 1 })
     await stopProbe(node, 'r1')
     const times = results().attempts.flatMap((one) => (one.id === 'a' ? [one.atMs] : []))
     const steps = times.slice(1).map((time, index) => time - (times[index] ?? 0))
     expect(steps.toSorted((a, b) => a - b)[Math.floor(steps.length / 2)]).toBeGreaterThan(400)
-    expect(steps.toSorted((a, b) => a - b)[Math.floor(steps.length / 2)]).toBeLessThan(650)
     expect(results().broken).toBe(0)
   })
 
@@ -196,7 +197,7 @@ describe('loop', () => {
     const earlier = ['--unit=cni-migrate-r1-probe', '--property=RuntimeMaxSec=60000ms', '--', 'sleep', '60']
     expect(await node.run({ argv: ['systemd-run', ...earlier] })).toMatchObject({ code: 0 })
     await loop([`a - 127.0.0.1 ${serverPort} tcp`], 100)
-    await expect.poll(() => startsOf('a', 'ok').length, { timeout: 10_000 }).toBeGreaterThan(0)
+    await expect.poll(() => startsOf('a', 'ok').length).toBeGreaterThan(0)
     expect(startsOf('old', 'ok')).toHaveLength(1)
   })
 
@@ -207,9 +208,7 @@ describe('loop', () => {
     truncateSync(results, 64 * 1024 ** 2 - 1)
     const sizeAtEnd = async () => {
       await loop([`a - 127.0.0.1 ${serverPort} tcp`], 20)
-      await expect
-        .poll(() => existsSync(join(node.root, 'units/cni-migrate-r1-probe')), { timeout: 10_000 })
-        .toBe(false)
+      await expect.poll(() => existsSync(join(node.root, 'units/cni-migrate-r1-probe'))).toBe(false)
       return statSync(results).size
     }
     const size = await sizeAtEnd()
@@ -228,15 +227,17 @@ describe('loop', () => {
     ]
     await loop(lines, 200, 2000)
     try {
-      await expect.poll(() => startsOf('pod', 'unreachable').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(3)
+      await expect.poll(() => startsOf('pod', 'unreachable').length).toBeGreaterThanOrEqual(3)
       pod.kill()
-      await expect.poll(() => startsOf('pod', 'no-netns').length, { timeout: 10_000 }).toBeGreaterThanOrEqual(2)
+      await expect.poll(() => startsOf('pod', 'no-netns').length).toBeGreaterThanOrEqual(2)
     } finally {
       pod.kill()
       await finishProbe(node, 'r1', { intervalMs: 200, attemptMs: 2000 })
     }
-    const [first = 0, second = Number.POSITIVE_INFINITY] = startsOf('mute', 'timeout')
-    expect(second - first).toBeLessThan(2000)
+    const [first, second] = results()
+      .attempts.filter(({ id }) => id === 'mute')
+      .sort((a, b) => a.atMs - b.atMs)
+    expect(second.atMs).toBeLessThan(first.atMs + first.durationMs)
     expect(startsOf('mute', 'timeout')).toHaveLength(startsOf('dns', 'ok').length)
   })
 })

@@ -163,7 +163,7 @@ test('ends a helm that hangs when the task is aborted', async () => {
     { version: '1.17.6', values, chart: repo },
     task(giveUp.signal),
   )
-  await vi.waitUntil(() => existsSync(join(folder, 'answer')), { timeout: 10_000 })
+  await expect.poll(() => existsSync(join(folder, 'answer'))).toBe(true)
   giveUp.abort(new Error('given up'))
   await expect(installing).rejects.toThrow('given up')
 })

@@ -59,7 +59,7 @@ describe('watching', () => {
     const watch = watchConnections(nodes(), watchName(now(), 1), await owner(), { ...pace, attemptMs: 1500 })
     await watch.point(new Map([['n1', [target, { ...target, id: 'mute', port, kind: 'http' }]]]))
     const quick = () => watch.read().then((seen) => attemptsOf(seen).filter(({ id }) => id === target.id).length)
-    await expect.poll(quick, { timeout: 10_000 }).toBeGreaterThan(0)
+    await expect.poll(quick).toBeGreaterThan(0)
     const { seen } = await watch.end()
     mute.close()
     const ended = attemptsOf(seen).filter(({ id }) => id === 'mute')
@@ -77,7 +77,7 @@ describe('watching', () => {
     }
     expect(await watch.read()).toEqual([])
     node.before = undefined
-    await expect.poll(async () => attemptsOf(await watch.read()).length, { timeout: 10_000 }).toBeGreaterThan(0)
+    await expect.poll(async () => attemptsOf(await watch.read()).length).toBeGreaterThan(0)
     node.before = () => {
       throw new UnreachableError('n1: the cable is out', { host: 'n1' })
     }
@@ -93,7 +93,7 @@ describe('watching', () => {
     const watch = watchConnections(nodes(), watchName(now(), 1), await owner(), { ...pace, lifetimeMs: 1000 })
     await watch.point(new Map([['n1', [target]]]))
     expect(units().length).toBe(1)
-    await expect.poll(() => units(), { timeout: 10_000 }).toEqual([])
+    await expect.poll(() => units()).toEqual([])
     await watch.end()
   })
 

@@ -11,6 +11,7 @@ import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { type GatherProgress, gather } from '../../../src/evidence/baseline/gather.ts'
 import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
 import { clusterFacts } from '../../cluster/probes/cluster-facts.ts'
+import { neverMs } from '../../support/never.ts'
 
 let node: LocalNode
 let server: net.Server
@@ -102,11 +103,11 @@ test('it tries the pairs again and again, lists what was not measured, and leave
 
 test('after Ctrl-C, the results until then are kept', async () => {
   const controller = new AbortController()
-  const evidence = await watching(600_000, {
+  const evidence = await watching(neverMs, {
     interrupts: { stop: controller.signal, abort: new AbortController().signal },
     onProgress: ({ attempts }) => attempts > 8 && controller.abort(),
   })
-  expect(evidence.untilMs - evidence.fromMs).toBeLessThan(60_000)
+  expect(evidence.untilMs - evidence.fromMs).toBeLessThan(neverMs)
   expect(evidence.series.flatMap(({ attempts }) => attempts).length).toBeGreaterThan(8)
   expect(await clean()).toBe(true)
 })

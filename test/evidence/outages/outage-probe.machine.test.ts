@@ -57,7 +57,7 @@ test('the probe of a run starts once, follows the pods, and leaves only its resu
   expect(existsSync(unit)).toBe(true)
   const results = join(node.varLib, 'cni-migrate/r1/probe/results')
   const lines = () => readFileSync(results, 'utf8').split('\n').length
-  await expect.poll(lines, { timeout: 10_000 }).toBeGreaterThan(4)
+  await expect.poll(lines).toBeGreaterThan(4)
   // After a resume, another process reads the pairs from the run's folder.
   now = factsWith([port])
   await outageProbe(options()).follow('r1', now)

@@ -30,8 +30,9 @@ export function hostile<T>(
 ) {
   const total = Object.values(shares).reduce((sum, share) => sum + share, 0)
   const numRuns = Math.ceil((all * shares[name]) / total)
-  const timeoutMs = 30_000 + numRuns * 100
-  test(`${name} (${numRuns} cases)`, { timeout: timeoutMs }, () =>
+  // A search with more cases takes as long as it takes.
+  const limit = process.env.HOSTILE_CASES === undefined ? {} : { timeout: 0 }
+  test(`${name} (${numRuns} cases)`, limit, () =>
     fc.assert(
       fc.asyncProperty(input, async (one) => {
         await judge(one)

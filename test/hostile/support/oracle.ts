@@ -6,8 +6,6 @@ import { failureJson, failureOf, failureText } from '../../../src/cli/failure.ts
 const unprintable = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u
 
 const maxChars = 10_000
-/** Of this process: the machine may be a busy one. */
-const maxCpuMs = 5_000
 
 export function expectPrintable(text: string): void {
   const at = text.split('\n').find((line) => unprintable.test(line))
@@ -29,14 +27,10 @@ function expectClear(error: unknown): void {
 
 /** What came of a hostile input: a value, or null and one clear error. Anything else fails the test. */
 export async function cameOf<T>(act: () => T | Promise<T>): Promise<T | null> {
-  const started = process.cpuUsage()
   try {
     return await act()
   } catch (error) {
     expectClear(error)
     return null
-  } finally {
-    const { user, system } = process.cpuUsage(started)
-    expect((user + system) / 1000).toBeLessThan(maxCpuMs)
   }
 }

@@ -93,7 +93,7 @@ test('a download goes on where the connection broke', async () => {
 test('the next command goes on with what the last one got', async () => {
   internet.breaks.set(imagesName, 300_000)
   const first = download(version)
-  await vi.waitUntil(() => internet.breaks.size === 0, { timeout: 50_000 })
+  await expect.poll(() => internet.breaks.size).toBe(0)
   await internet[Symbol.asyncDispose]()
   await expect(first).rejects.toThrow('cannot be reached')
   internet = await anInternet()

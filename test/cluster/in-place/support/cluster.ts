@@ -44,7 +44,7 @@ export function describeOnNodes(title: string, tests: () => void) {
 }
 
 /** Waits for what a keeper does by itself. */
-export const eventually = <T>(look: () => T) => expect.poll(look, { timeout: 30_000, interval: 50 })
+export const eventually = <T>(look: () => T) => expect.poll(look, { interval: 50 })
 
 async function makeLan() {
   const host = await makeHost(built)

@@ -13,6 +13,7 @@ import type { Node } from '../../../src/access/ssh/node.ts'
 import { handleApi } from '../../../standin/api/handler.ts'
 import { operationsInMemory } from '../../../standin/api/memory-etcd.ts'
 import { createAuthority, issue } from '../../../standin/certificates.ts'
+import { neverMs } from '../../support/never.ts'
 
 /** The client that operations use, over TLS, with the API of the stand-in cluster. */
 let server: Server
@@ -144,7 +145,7 @@ test('a list of several pages is read whole, and an answer without end is given 
   expect((await api.list(pods)).map(({ metadata }) => metadata.name)).toEqual(['a', 'b'])
   await expect(api.raw('/endless')).rejects.toThrow('the Kubernetes API sent more than')
   const follow = async () => {
-    for await (const _ of api.follow('/endless', { idleMs: 1000 }));
+    for await (const _ of api.follow('/endless', { idleMs: neverMs }));
   }
   await expect(follow()).rejects.toThrow('the Kubernetes API sent more than')
 })
