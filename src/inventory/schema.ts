@@ -321,7 +321,9 @@ export const inventorySchema = z.strictObject({
         )
         .max(1000)
         .default([])
-        .describe('Flows and traffic paths that may stop, as a finding names them. `*` stands for every client.')
+        .describe(
+          'Flows and traffic paths that may stop, and ports that may open, as a finding names them. `*` stands for every client.',
+        )
         .meta({ examples: [['home/assistant -> 224.0.0.251:5353/udp']] }),
     })
     .optional()

@@ -12,6 +12,7 @@ import { talkingPairs } from '../cluster/flows/talking.ts'
 import { guardMsOf, networkGuards } from '../cluster/guard/network-guards.ts'
 import { choosePairs } from '../cluster/probes/choose-pairs.ts'
 import { readDatagrams } from '../cluster/probes/datagrams.ts'
+import { readDoors } from '../cluster/probes/doors.ts'
 import { readEntrances } from '../cluster/probes/entrances.ts'
 import { readPaths } from '../cluster/probes/node-paths.ts'
 import { judgedByCilium } from '../cluster/probes/pair-policies.ts'
@@ -67,6 +68,7 @@ export function clusterReader(
       ),
     paths: (facts) => readPaths(nodes, facts, inventory.cilium),
     entrances: (facts) => readEntrances(facts, connect),
+    doors: (facts, before) => readDoors(facts, connect, before),
     ways: (facts, before) => readTrafficPaths(nodes, kube, facts, before),
     datagrams: (facts) => readDatagrams(nodes, facts),
     probed: async (facts) => (isMigrated(facts) || isInTrial(facts) ? await probeState(nodes, kube, facts) : null),
@@ -78,7 +80,7 @@ export function clusterReader(
  * @param required `answering`: nodes and the API may be silent. Then nothing is read that needs them all.
  */
 export function readForPlan(reader: FactsReader<Facts>, required: 'all' | 'answering'): Promise<Facts> {
-  const tried = ['reachability', 'entrances', 'ways', 'datagrams', 'probed']
+  const tried = ['reachability', 'entrances', 'doors', 'ways', 'datagrams', 'probed']
   const leftOut = required === 'all' ? tried : [...tried, 'paths', 'obstacles', 'stuck', 'balancers']
   const families = [...nodeFamilies, ...clusterFamilies].filter((family) => !leftOut.includes(family))
   return reader.read(families, required, null)

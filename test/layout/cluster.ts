@@ -22,6 +22,7 @@ const work = {
 
 /** What is known of one thing. Each may use those that it names, and the ground. */
 const things = {
+  firewall: ['policies', 'values', 'cilium', 'flannel', 'k3s', 'pods', 'netfilter'],
   policies: ['cilium', 'flannel', 'pods', 'netfilter', 'host'],
   values: ['cilium', 'flannel', 'k3s', 'pods', 'host'],
   cilium: ['flannel', 'k3s', 'pods', 'netfilter', 'host'],

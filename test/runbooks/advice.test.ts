@@ -234,7 +234,7 @@ const ofTheHosts: Case[] = [
 
 /** No command ends these: they tell what differs, or what to leave alone during the run. */
 const notices =
-  /^warns (firewall-reload|handover-release|native-like-host-gw|ipv4-only|policies-denial|kernel-btf|cilium-kubernetes-version)/
+  /^warns (firewall-reload|tunnel-new|handover-release|native-like-host-gw|ipv4-only|policies-denial|kernel-btf|cilium-kubernetes-version)/
 
 /** Each connection ends as the destination's firewall says. */
 function withPathsTried(facts: Facts, { cilium }: Inventory): Facts {

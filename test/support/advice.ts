@@ -66,6 +66,13 @@ const firewalls: Action[] = [
       editRules(scene, `${family}-${backend}`, (text) => text.replace(/^(?=-A|COMMIT)/m, `-A ${rule}\n`)),
   ],
   [
+    /add the same rule for Cilium's pod range (\S+\/\d+)/g,
+    (scene, range) =>
+      editRules({ ...scene, node: scene.facts.nodes[/ on (\w+)/.exec(scene.finding.detail)?.[1]] }, 'ip-nft', (text) =>
+        text.replace(/^(-A .*)-i cni0(.*\n)/gm, `$&$1-s ${range}$2`),
+      ),
+  ],
+  [
     /add the same rules for the pod range ([^,]+),/g,
     (scene, range) =>
       editRules(scene, scene.finding.detail.split(' ')[0] ?? '', (text) =>

@@ -26,6 +26,8 @@ export interface FactsSources {
   paths(facts: Facts): Promise<NonNullable<Facts['paths']>>
   /** Tries Services from the operator's machine, as clients outside the cluster do. Gets all other facts. */
   entrances(facts: Facts): Promise<NonNullable<Facts['entrances']>>
+  /** Knocks at a few ports that the nodes' rules close. Gets the same as `reachability`. */
+  doors(facts: Facts, before?: Facts): Promise<NonNullable<Facts['doors']>>
   /** Tries the paths into and out of the cluster from inside. Gets all other facts. */
   ways(facts: Facts, before?: Facts): Promise<NonNullable<Facts['ways']>>
   /** Tries small and large UDP. Gets all other facts. */
@@ -37,7 +39,7 @@ export interface FactsSources {
   clock: Clock
 }
 
-const probes = ['reachability', 'paths', 'entrances', 'ways', 'datagrams', 'probed'] as const
+const probes = ['reachability', 'paths', 'entrances', 'doors', 'ways', 'datagrams', 'probed'] as const
 
 const isNodeFamily = (name: string): name is NodeFamily => nodeFamilies.some((family) => family === name)
 
@@ -63,7 +65,7 @@ const isNoAnswer = (error: unknown): error is Error =>
 /**
  * Reads facts from nodes and the API, all at the same time. A node without facts is read completely, whatever was asked for. A
  * node that did not answer before is read only when it is asked for. Slow families, or those that only pre-flight needs, are read
- * only when they are asked for: reachability, paths, entrances, ways, datagrams, probed, obstacles, stuck, balancers, installation, traffic.
+ * only when they are asked for: reachability, paths, entrances, doors, ways, datagrams, probed, obstacles, stuck, balancers, installation, traffic.
  */
 export function factsReader(sources: FactsSources): FactsReader<Facts> {
   const nodeNames = sources.inventory.nodes.map((node) => node.name)

@@ -25,6 +25,7 @@ import { netfilterSchema } from '../netfilter/facts.ts'
 import { containersSchema, imagesSchema, sandboxesSchema } from '../pods/containerd.ts'
 import { obstaclesSchema } from '../pods/obstacles.ts'
 import { endpointsSchema } from '../policies/endpoints.ts'
+import { doorsSchema } from '../probes/doors.ts'
 import {
   datagramsSchema,
   entrancesSchema,
@@ -86,6 +87,7 @@ export const factsSchema = z.object({
   obstacles: obstaclesSchema.exactOptional(),
   paths: pathsSchema.exactOptional(),
   entrances: entrancesSchema.exactOptional(),
+  doors: doorsSchema.exactOptional(),
   ways: z.array(trafficPathSchema).exactOptional(),
   datagrams: z.array(datagramsSchema).exactOptional(),
   probed: probedSchema.nullable().exactOptional(),

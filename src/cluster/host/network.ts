@@ -30,6 +30,8 @@ export const networkSchema = z.object({
   rules: z.array(z.string()),
   /** UDP ports on which a program listens. */
   udpPorts: z.array(z.number()),
+  /** Not those on loopback. `*` is every address. Absent: none, or facts of an older version. */
+  tcpListeners: z.array(z.object({ address: z.string(), port: z.number() })).exactOptional(),
 })
 type NetworkFacts = z.infer<typeof networkSchema>
 
@@ -97,6 +99,19 @@ const udpPorts = (text: string) => {
   return [...new Set(ports.filter((port) => Number.isInteger(port)))].sort((a, b) => a - b)
 }
 
+const mostListeners = 256
+
+/** The same column of `ss -ltnH`: `0.0.0.0:22`, `[::]:22`, `*:22`, `192.0.2.1%eth0:53`. The lowest ports first. */
+function tcpListeners(text: string): Pick<NetworkFacts, 'tcpListeners'> {
+  const found = trimmed(text).flatMap((line) => {
+    const [, address, port] =
+      /^\[?([\da-f.:*]{1,45})\]?(?:%\S{1,15})?:(\d{1,5})$/.exec(line.split(/\s+/)[3] ?? '') ?? []
+    if (address === undefined || /^(127\.|::1$)/.test(address) || Number(port) > 65_535) return []
+    return { address: ['0.0.0.0', '::'].includes(address) ? '*' : address, port: Number(port) }
+  })
+  return found.length === 0 ? {} : { tcpListeners: found.sort((a, b) => a.port - b.port).slice(0, mostListeners) }
+}
+
 export const networkFamily: Family<NetworkFacts> = {
   script: `link_kinds='${linkKinds.join(' ')}'\n${shellFile(import.meta.url, './read-network.sh')}`,
   parse(sections) {
@@ -122,6 +137,7 @@ export const networkFamily: Family<NetworkFacts> = {
       routes: both('network.routes'),
       rules: both('network.rules'),
       udpPorts: udpPorts(sections.optional('network.udp') ?? ''),
+      ...tcpListeners(sections.optional('network.tcp') ?? ''),
     }
   },
 }

@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# Facts "network": links, routes, routing rules and UDP ports. Runs after facts/prelude.sh. Changes nothing.
+# Facts "network": links, routes, routing rules and ports that listen. Runs after facts/prelude.sh. Changes nothing.
 # shellcheck disable=SC2154,SC2086 # the prelude sets `bundled`, and network.ts `link_kinds`, which is several words
 
 links_by_kind() { printf 'link show type %s\n' $link_kinds | ip -j -batch -; }
@@ -15,3 +15,4 @@ emit network.routes6 ip -6 route show table all
 emit network.rules ip -4 rule show
 emit network.rules6 ip -6 rule show
 ! has ss || emit network.udp ss -lunH
+! has ss || emit network.tcp ss -ltnH

@@ -2,6 +2,7 @@ import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import { isBlocking, type Operation, type TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { pairsCompared } from '../probes/connectivity.ts'
+import { doorsKept } from '../probes/doors-kept.ts'
 import { watchingDrops } from '../probes/drops.ts'
 import { orAccept } from '../probes/intended.ts'
 import { type LostPath, lostPaths, lostPathsText } from '../probes/lost-paths.ts'
@@ -20,7 +21,7 @@ export const notSwitched = (facts: Facts): string[] =>
     return handover?.network !== 'cilium' || handover.decision !== 'cilium'
   })
 
-const probed = ['kube', 'sandboxes', 'reachability', 'entrances', 'ways', 'datagrams'] as const
+const probed = ['kube', 'sandboxes', 'reachability', 'entrances', 'doors', 'ways', 'datagrams'] as const
 
 /** A path must fail twice: one attempt can meet a pod that is ending. The second time, the agents tell what they drop. */
 async function pathsKept(world: World, before: Facts, task: TaskContext): Promise<void> {
@@ -28,7 +29,9 @@ async function pathsKept(world: World, before: Facts, task: TaskContext): Promis
   const attempt = async () => {
     const now = await world.look(probed)
     const lost = lostPaths(before, now)
-    const opened = pairsCompared(before, now, 'blocks').others.filter(({ level }) => level === 'blocks')
+    const opened = [...pairsCompared(before, now, 'blocks').others, ...doorsKept(before, now, world.inventory)].filter(
+      ({ level }) => level === 'blocks',
+    )
     return { now, lost, opened, isKept: lost.length === 0 && opened.length === 0 }
   }
   if ((await attempt()).isKept) return
@@ -46,7 +49,7 @@ async function pathsKept(world: World, before: Facts, task: TaskContext): Promis
           ...lostPathsText(lost, drops, now),
           orAccept(lost),
         ]),
-    ...opened.map(({ detail }) => detail),
+    ...opened.map(({ id, detail, fix }) => (id === 'doors-closed' ? `${detail}. To go on, ${fix}` : detail)),
     ...(fault ? [fault.detail] : []),
   ]
   throw new FailedError(lines.join('\n'), fault ? { next: fault.fix } : {})

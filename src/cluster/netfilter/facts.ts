@@ -36,6 +36,8 @@ export const netfilterSchema = z.object({
   rejected: z.number().exactOptional(),
   /** Names of nftables tables that iptables does not show. */
   nftTables: z.array(z.string()),
+  /** What nft prints of each of them, if it printed all. Absent: none, or facts of an older version. */
+  nftListings: z.record(z.string(), z.string()).exactOptional(),
   /** Rules of nft's own in the tables of iptables, as `ip filter INPUT: ...`. Absent in facts of an older version. */
   nativeRules: z.array(z.string()).exactOptional(),
 })
@@ -94,6 +96,14 @@ function programOf(said: string | null): IptablesProgram | null {
   return version === undefined ? null : { version, backend: nft ? 'nft' : 'legacy' }
 }
 
+function listingsOf(sections: Sections): Pick<NetfilterFacts, 'nftListings'> {
+  const whole = (sections.optional('netfilter.listings') ?? '').split(/^(?=table )/m).flatMap((listing) => {
+    const [, table] = /^table (\S+ \S+) \{/.exec(listing) ?? []
+    return table !== undefined && listing.endsWith('\n}\n') ? [[table, listing]] : []
+  })
+  return whole.length === 0 ? {} : { nftListings: Object.fromEntries(whole) }
+}
+
 export const netfilterFamily: Family<NetfilterFacts> = {
   script: shellFile(import.meta.url, './read-rules.sh'),
   parse(sections) {
@@ -110,6 +120,7 @@ export const netfilterFamily: Family<NetfilterFacts> = {
         reader: programOf(sections.optional('netfilter.reader')),
       },
       nftTables: tables.filter((line) => line !== '' && !compatible.test(line)),
+      ...listingsOf(sections),
       nativeRules: [...native, ...unreadableTables(sections)],
     }
   },

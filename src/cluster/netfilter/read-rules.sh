@@ -24,10 +24,21 @@ native_rules() {
       }'
   done
 }
+# The other tables. A block list may have a million addresses, so the elements of a long set are left out.
+other_tables() {
+  list_tables | sed -E '/^table ip6? (filter|nat|mangle|raw|security|kube-proxy)$/d' | head -n 64 | while read -r _ family table; do
+    [ -z "$table" ] || timeout $((20 * pace)) nft -s -y list table "$family" "$table" | awk '
+      /^\t\telements = / { inside = 1; count = 0; held = "" }
+      inside && /^\t}/ { inside = 0; if (count <= 200) printf "%s", held }
+      inside { if (++count <= 200) held = held $0 "\n"; next }
+      ++lines <= 20000'
+  done
+}
 ! has iptables || emit netfilter.version iptables --version
 if has nft; then
   nft_tables=$(nft list tables 2>/dev/null)
   nft_code=$?
   emit netfilter.tables list_tables
   emit netfilter.native native_rules
+  emit netfilter.listings other_tables
 fi

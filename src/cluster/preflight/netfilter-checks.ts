@@ -3,6 +3,7 @@ import type { Move } from '../../inventory/move.ts'
 import { ciliumPodRange, ciliumPodRanges } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { nftRulesForFlannel } from '../firewall/idle-rules.ts'
 import { flannelBridge, isFlannelTunnel } from '../flannel/names.ts'
 import { backendOf, backends } from '../flannel/network.ts'
 import { commandOn, installAdvice } from '../host/programs.ts'
@@ -73,7 +74,7 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
   const found = Object.values(facts.nodes).flatMap((node) => {
     const { name, netfilter } = node
     const here = check.on(name)
-    const native = netfilter.nftTables.filter((table) => !/cilium|kube|firewalld/.test(table))
+    const native = nftRulesForFlannel(node, isKept ? [] : clusterCidrs, podRanges)
     return [
       ...rulesetNames.flatMap((ruleset) => {
         const text = netfilter.rulesets[ruleset]
@@ -92,7 +93,7 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
             ? []
             : [
                 here.warns(
-                  `${ruleset} has rules for ${isKept ? '' : `today's pod range ${ranges} or `}flannel's interfaces, which will not apply to Cilium's pods: ${firstFew(named, 3)}`,
+                  `${ruleset} has rules for ${isKept ? '' : `today's pod range ${ranges} or `}flannel's interfaces, which will not apply to Cilium's pods: ${firstFew(named, 20)}`,
                   isKept
                     ? `add the same rules for the pod range ${clusterCidrs[Number(ruleset.startsWith('ip6'))] ?? ranges}, or for Cilium's interfaces: ${interfaces}`
                     : `add the same rules for Cilium's pod range ${podCidr}`,
@@ -111,9 +112,9 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
       ...(native.length === 0
         ? []
         : [
-            here.unsure(
-              `migrate does not read these nftables tables: ${firstFew(native)}`,
-              `look at them with "${commandOn(node, 'nft')} list ruleset". They must not depend on ${goesAway}, or drop forwarded packets`,
+            here.warns(
+              `nftables has rules for flannel's pods, which will not apply to Cilium's: ${firstFew(native, 20)}`,
+              `add the same rules for ${podRanges.join(' and ')}`,
             ),
           ]),
     ]

@@ -2,6 +2,7 @@ import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { iptablesFitsCilium } from '../cilium/old-iptables.ts'
 import type { Facts } from '../facts/facts.ts'
+import { firewallKept } from '../firewall/checks.ts'
 import { backendOf } from '../flannel/network.ts'
 import { bpfMounted, cgroupV2, kernelHasBtf, kernelOptions, kernelVersion, rpFilter } from '../host/kernel-checks.ts'
 import { programsInstalled } from '../host/programs.ts'
@@ -40,6 +41,12 @@ function valuesFitNodes(facts: Facts, inventory: Inventory): Finding[] {
   ]
 }
 
+/** Without the nodes' interfaces there are no values, and `ranges-free` blocks. */
+const firewallKeptInMove = (facts: Facts, inventory: Inventory): Finding[] =>
+  mtuFits(facts, inventory).some(isBlocking)
+    ? []
+    : firewallKept(facts, inventory, 'flannel', ciliumValues(inventory, facts, 'enforcing'))
+
 export const nodeChecks = {
   'rule-sets': withOptions({ goal, besideFlannel }, ({ inventory, goal, besideFlannel }) =>
     timed(
@@ -47,13 +54,17 @@ export const nodeChecks = {
       preflightGate({
         title: 'The firewall rules are understood',
         why: 'Rules that are not understood stay in force.',
-        reads: goal === 'cilium' ? ['netfilter', 'k3s', 'kube', 'host'] : ['netfilter', 'host'],
+        reads: goal === 'cilium' ? ['netfilter', 'k3s', 'kube', 'host', 'network'] : ['netfilter', 'host'],
         check: (facts) => [
           ...rulesOfIptablesOnly(facts),
           ...oneIptablesBackend(facts),
           ...(goal === 'cilium' && besideFlannel ? iptablesFitsCilium(facts) : []),
           ...(goal === 'cilium'
-            ? [...policiesEnforcedNow(facts), ...foreignRules(facts, inventory.cilium.move)]
+            ? [
+                ...policiesEnforcedNow(facts),
+                ...foreignRules(facts, inventory.cilium.move),
+                ...firewallKeptInMove(facts, inventory),
+              ]
             : programsInstalled(facts)),
         ],
       }),

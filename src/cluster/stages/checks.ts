@@ -11,6 +11,7 @@ import { provedReleases, setUpOf } from '../cilium/proved.ts'
 import { rehearseFirst } from '../cilium/releases.ts'
 import { isMigrated } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
+import { firewallKept } from '../firewall/checks.ts'
 import { backendOf } from '../flannel/network.ts'
 import { localApi } from '../k3s/checks.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
@@ -221,6 +222,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
   return [
     ...valuesReachable(context),
     ...encryptionKept(context, valuesAtStart(context), end, (path) => whereIs(context, path)),
+    ...firewallKept(now, inventory, valuesAtStart(context), end),
     ...stagesProved(context, stages),
     ...apiAtEnd(context, now),
     ...virtualAddressMoves(now, restarts),

@@ -9,6 +9,7 @@ import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { flagsInForce } from '../k3s/flag-checks.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { connectivityKept } from '../probes/connectivity.ts'
+import { doorsKept } from '../probes/doors-kept.ts'
 import { entrancesKept } from '../probes/traffic-paths-kept.ts'
 import { hasValues } from '../release/release-change.ts'
 import {
@@ -48,16 +49,17 @@ const tried = {
   timeoutMs: minutes(2),
 } as const
 
-export const servedAsBefore: GateBody = {
+export const servedAsBefore = ({ inventory }: PlanningContext): GateBody => ({
   ...tried,
   title: 'Services answer as before, from pods and from outside',
-  reads: ['kube', 'sandboxes', 'reachability', 'entrances', 'etcd'],
+  reads: ['kube', 'sandboxes', 'reachability', 'entrances', 'doors', 'etcd'],
   check: (facts, records) => [
     ...clusterHealthy(facts),
     ...connectivityKept(records.before ?? null, facts, 'warns'),
     ...entrancesKept(records.before ?? null, facts),
+    ...(records.before ? doorsKept(records.before, facts, inventory) : []),
   ],
-}
+})
 
 export const kubeProxySteps = {
   'kube-proxy-rules': kubeProxyRules,

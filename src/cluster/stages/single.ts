@@ -1,10 +1,12 @@
 /** A stage's steps, under the ids that they have in kube-proxy-replacement, routing-mode-change and cilium-revert-to-vxlan. */
+
 import type { z } from 'zod'
 import { parseYaml } from '../../base/yaml-text.ts'
 import { bind, type Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { agentsEverywhere } from '../cilium/agent-checks.ts'
 import type { Facts } from '../facts/facts.ts'
+import { firewallKept } from '../firewall/checks.ts'
 import { apiPaths } from '../preflight/goal.ts'
 import { apiWithoutServices, servicesSafe } from '../preflight/kube-proxy-checks.ts'
 import { ciliumAgentsRestarted } from '../release/agents-restarted.ts'
@@ -46,7 +48,13 @@ function releaseFitsNodes(facts: Facts, inventory: Inventory, wanted: z.output<t
   if (facts.kube.cilium.chart === null) return []
   const stage = singleStage({ inventory, facts }, wanted)
   const found = devicesFit(facts, stage.values, stage.before)
-  return wanted === 'services' ? [...found, ...servedWithoutKubeProxy(facts, inventory, stage.values)] : found
+  return wanted === 'services'
+    ? [
+        ...found,
+        ...servedWithoutKubeProxy(facts, inventory, stage.values),
+        ...firewallKept(facts, inventory, stage.before, stage.values),
+      ]
+    : found
 }
 
 export const singleStageSteps = {
@@ -55,7 +63,17 @@ export const singleStageSteps = {
       ? preflightGate({
           title: "Cilium's release can be changed, and its agents need no kube-proxy",
           why: 'An agent that finds no API never starts, and its node has no Services.',
-          reads: ['kube', 'operator', 'k3s', 'host', 'network', 'kernel', 'obstacles', ...apiPaths(inventory)],
+          reads: [
+            'kube',
+            'operator',
+            'k3s',
+            'host',
+            'network',
+            'netfilter',
+            'kernel',
+            'obstacles',
+            ...apiPaths(inventory),
+          ],
           check: (facts) => [
             ...releaseChangeable(facts, inventory.cilium),
             ...agentsEverywhere(facts),
@@ -105,7 +123,7 @@ export const singleStageSteps = {
     ),
   ),
 
-  served: withOptions({ wave }, () => servedAsBefore),
+  served: withOptions({ wave }, servedAsBefore),
 
   'routing-values': withOptions({ values: routing }, (given) =>
     stageSteps['stage-values'].body(inStage(given, given.values)),

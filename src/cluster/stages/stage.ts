@@ -82,7 +82,6 @@ export function bothOutages(one?: Outage, other?: Outage): Pick<Stage, 'outage'>
 
 export const podsApart: Outage = { what: 'pods on different nodes', expectedMs: 30_000 }
 
-export const servesServices = (values: Values): boolean => isOn(values, 'kubeProxyReplacement')
-export const masquerades = (values: Values): boolean => servesServices(values) && isOn(values, 'bpf.masquerade')
-export const routesInBpf = (values: Values): boolean => masquerades(values) && !isOn(values, 'bpf.hostLegacyRouting')
+export { masquerades, routesInBpf, servesServices } from '../values/datapath.ts'
+
 export const routesDirectly = (values: Values): boolean => isNative(values) && isOn(values, 'autoDirectNodeRoutes')

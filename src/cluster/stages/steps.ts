@@ -81,6 +81,7 @@ export const stageSteps = {
         'kernel',
         'network',
         'firewall',
+        'netfilter',
         'obstacles',
         'operator',
         ...apiPaths(context.inventory),
@@ -162,7 +163,7 @@ export const stageSteps = {
     ),
   ),
 
-  'stage-served': withOptions({ stage, wave }, () => servedAsBefore),
+  'stage-served': withOptions({ stage, wave }, servedAsBefore),
 
   'stage-portmap': withOptions({ stage }, (given) =>
     guardedRules({

@@ -6,6 +6,7 @@ import { firewallsNotBypassed } from '../../cluster/cilium/old-iptables.ts'
 import { isInTrial, isMigrated } from '../../cluster/cilium/standing.ts'
 import { leftoversGone } from '../../cluster/cleanup/flannel.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
+import { firewallKept } from '../../cluster/firewall/checks.ts'
 import { flowsHold, watchesFlows } from '../../cluster/flows/held.ts'
 import { movedPodsAlike } from '../../cluster/in-place/moved-pods.ts'
 import { newcomers } from '../../cluster/in-place/newcomers.ts'
@@ -17,6 +18,7 @@ import { kubeRouter } from '../../cluster/policies/enforcers.ts'
 import { podsAwaited } from '../../cluster/probes/awaited-pods.ts'
 import { connectivityKept } from '../../cluster/probes/connectivity.ts'
 import { datagramsKept } from '../../cluster/probes/datagrams-kept.ts'
+import { doorsKept } from '../../cluster/probes/doors-kept.ts'
 import { intendedFindings, intentionsOf, weighed } from '../../cluster/probes/intended.ts'
 import { flowsOf, pairAllowed } from '../../cluster/probes/pair-policies.ts'
 import { nodeAddress } from '../../cluster/probes/pairs.ts'
@@ -25,10 +27,11 @@ import { dnsAnswered, hostPortsLead, largePacketsCross, policiesEnforced } from 
 import { trafficPathsKept } from '../../cluster/probes/traffic-paths-kept.ts'
 import { policyMapsFinding } from '../../cluster/release/policy-maps.ts'
 import { chartPodsReady } from '../../cluster/stages/checks.ts'
-import { stage } from '../../cluster/stages/stage.ts'
+import { type Stage, stage } from '../../cluster/stages/stage.ts'
 import { type PlanningContext, type StepTable, withOptions } from '../../cluster/steps/declare.ts'
 import { about } from '../../cluster/steps/finding.ts'
 import { type GateBody, minutes } from '../../cluster/steps/step.ts'
+import { valuesAtEnd } from '../../cluster/values/ends.ts'
 import { nodesSparedNow } from '../../cluster/values/node-addresses.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
@@ -49,6 +52,7 @@ export const verifiedFamilies = [
   'moved',
   'reachability',
   'entrances',
+  'doors',
   'ways',
   'datagrams',
   'probed',
@@ -143,6 +147,7 @@ export function verification(inventory: Inventory, before: Facts, now: Facts, op
     ...trafficPathsKept(before, now, causesIn(inventory.cilium, before, now)),
     ...(options.watched ? [] : connectivityKept(before, now, options.ifOpened)),
     ...datagramsKept(before, now),
+    ...doorsKept(before, now, inventory),
     ...virtualAddressKept(before, now),
     ...keepersWork(now),
     ...firewallsNotBypassed(now, 'blocks'),
@@ -198,6 +203,10 @@ function withFlows(context: PlanningContext, gate: GateBody): GateBody {
   }
 }
 
+/** A trial may last for days, in which the owner writes rules that the plan has not seen. */
+const openedByLaterStages = (given: PlanningContext & { stage: Stage }, now: Facts): Finding[] =>
+  firewallKept(now, given.inventory, given.stage.values, valuesAtEnd(given)).filter(isBlocking)
+
 export const verificationSteps = {
   /** The last gate of a run. `ifOpened`: what a connection counts as that was refused before and works now. */
   'connectivity-kept': withOptions({ ifOpened: z.enum(['blocks', 'warns']).default('blocks') }, (given) =>
@@ -226,7 +235,7 @@ export const verificationSteps = {
     return {
       ...gate,
       why: 'Every traffic path is tested, as migrate verify does. You can stop here, or roll back to here.',
-      check: (now, ...rest) => [...gate.check(now, ...rest), chartPodsReady(now)],
+      check: (now, ...rest) => [...gate.check(now, ...rest), chartPodsReady(now), ...openedByLaterStages(given, now)],
     }
   }),
 } satisfies StepTable

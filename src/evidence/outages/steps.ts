@@ -31,7 +31,7 @@ export const outageSteps = {
     kind: 'record',
     title: 'Record connectivity, REJECT counters and all firewall rules',
     why: 'The end of the run is compared with it.',
-    reads: [...recorded, 'endpoints', 'ways', 'datagrams', 'probed'],
+    reads: [...recorded, 'endpoints', 'doors', 'ways', 'datagrams', 'probed'],
     saveAs: 'before',
   },
 

@@ -111,6 +111,7 @@ function setUp(over: { fail?: readonly string[]; refuse?: Error; nowMs?: () => n
     },
     paths: async () => [],
     entrances: async () => [],
+    doors: async () => [],
     ways: async () => [],
     datagrams: async () => [],
     probed: async () => null,

@@ -20,7 +20,7 @@ chain() { $1 -w 10 -t $2 -S $3 >/dev/null 2>&1 || $1 -w 10 -t $2 -N $3; }
 both() {
   program=$1
   chain $program filter PLANTED-DOCKER
-  add $program filter -A PLANTED-DOCKER -p tcp --dport 2375 -m comment --comment "planted docker" -j DROP
+  add $program filter -A PLANTED-DOCKER -i docker0 -p tcp --dport 2375 -m comment --comment "planted docker" -j DROP
   add $program filter -A PLANTED-DOCKER -m comment --comment "planted" -j RETURN
   add $program filter -I FORWARD -m comment --comment "planted: jump like KUBE-ROUTER-FORWARD" -j PLANTED-DOCKER
   add $program filter -A INPUT -p udp --dport 8472 -m comment --comment "planted: flannel may come in, see KUBE-ROUTER notes" -j ACCEPT
@@ -60,8 +60,8 @@ table inet planted {
   counter refused { }
   chain forward {
     type filter hook forward priority 10; policy accept;
-    ip daddr 10.42.99.0/24 ip saddr @blocked counter name refused drop
-    tcp dport vmap @ports
+    iifname "docker0" ip daddr 10.42.99.0/24 ip saddr @blocked counter name refused drop
+    iifname "docker0" tcp dport vmap @ports
   }
 }
 END

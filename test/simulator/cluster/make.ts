@@ -33,7 +33,7 @@ const bootTables = (): Table[] => [
       chain('INPUT', ['-s 192.0.2.7/32 -j DROP', '-m set --match-set mine src -j ACCEPT']),
       chain('FORWARD', ['-m comment --comment "see KUBE-notes" -j MINE', '-o eth0 -j MINE']),
       chain('OUTPUT'),
-      own('MINE', ['-p tcp -m tcp --dport 25 -j REJECT --reject-with icmp-port-unreachable']),
+      own('MINE', ['-i docker0 -p tcp -m tcp --dport 25 -j REJECT --reject-with icmp-port-unreachable']),
       own('KUBE-POD-FW-mine', ['-j RETURN']),
     ],
   },

@@ -1,0 +1,148 @@
+/** Whether what the nodes' firewalls close stays closed: docs/firewalls.md */
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import { ciliumPodRanges } from '../cilium/kept-range.ts'
+import { howToAccept, isAccepted } from '../facts/accepted.ts'
+import type { Facts } from '../facts/facts.ts'
+import { ciliumWith } from '../policies/enforcers.ts'
+import { about, firstFew, orFine } from '../steps/finding.ts'
+import { isOn, type Values } from '../values/paths.ts'
+import { ciliumDatapath, flannelDatapath } from './datapath.ts'
+import { closesAnything, firewallOf, unjudgedRules } from './firewall.ts'
+import { idleRules } from './idle-rules.ts'
+import { type Cause, type Opening, openingsOn, type Transition } from './openings.ts'
+import { servedPorts } from './served-ports.ts'
+
+const check = about('firewall-kept', "what the nodes' firewalls close stays closed")
+
+/** `keep` lets the rule work, and `close` is the better way where something opens. */
+const causes: Record<Cause, { why: string; keep: string; close?: string }> = {
+  services: {
+    why: 'without kube-proxy, Cilium takes the packets of Services before any rule sees them',
+    keep: 'keep kube-proxy',
+    close:
+      'give the pods behind it a NetworkPolicy that admits only their real clients (docs/firewalls.md#keep-it-closed), or keep kube-proxy',
+  },
+  'host-routing': {
+    why: "with eBPF host routing, pods' packets to and from outside pass no rule",
+    keep: "write bpf.hostLegacyRouting: true in Cilium's values",
+  },
+  forward: {
+    why: "Cilium accepts its pods' packets at the top of FORWARD",
+    keep: 'add the same rule to FORWARD of the table mangle: docs/firewalls.md#keep-it-closed',
+  },
+  'between-pods': {
+    why: 'Cilium carries packets between pods past the rules',
+    keep: 'write a NetworkPolicy in its place, and let the rule spare the pod range',
+  },
+  names: {
+    why: "Cilium's pods have other interfaces or addresses",
+    keep: "add the same rule for Cilium's pod range",
+  },
+  tunnel: {
+    why: "pods' packets between nodes move to another port, or out of conntrack",
+    keep: 'add the same rule for the new port, without a condition on the state',
+  },
+  listener: {
+    why: "Cilium listens there, and only the pod network's UDP port is closed",
+    keep: 'close them to all but the nodes and your monitoring',
+  },
+}
+
+const unique = (items: readonly string[]): string[] => [...new Set(items)]
+const nodesOf = (some: readonly { node: string }[]): string => firstFew(unique(some.map(({ node }) => node)))
+const rulesOf = (some: readonly { rule: string }[]): string =>
+  firstFew(
+    unique(some.map(({ rule }) => `"${rule.length > 240 ? `${rule.slice(0, 160)} ... ${rule.slice(-60)}` : rule}"`)),
+    20,
+  )
+
+/** One finding for each cause, however many nodes have it. */
+const byCause = <One extends { cause: Cause }>(all: readonly One[], find: (cause: Cause, some: One[]) => Finding) =>
+  [...Map.groupBy(all, ({ cause }) => cause)].map(([cause, some]) => find(cause, some))
+
+const openingText = (cause: Cause, some: readonly Opening[]): string =>
+  `${firstFew(unique(some.map(({ what }) => what)), 10)} would open on ${nodesOf(some)}: ${causes[cause].why}. Your rules: ${rulesOf(some)}`
+
+function openingFindings(
+  openings: readonly Opening[],
+  accepted: readonly string[],
+  podRanges: readonly string[],
+): Finding[] {
+  const wayToClose = (cause: Cause) =>
+    cause === 'names' ? `${causes.names.keep} ${podRanges.join(' or ')}` : (causes[cause].close ?? causes[cause].keep)
+  const { given = [], open = [] } = Object.groupBy(openings, ({ name }) =>
+    isAccepted(name, accepted) ? 'given' : 'open',
+  )
+  return [
+    ...byCause(open, (cause, some) =>
+      // No rule was written for these ports, and none leads to a pod.
+      check[cause === 'listener' ? 'warns' : 'blocks'](
+        openingText(cause, some),
+        `${wayToClose(cause)}. To let it open, ${howToAccept(some.map(({ name }) => name))}`,
+      ),
+    ),
+    ...byCause(given, (cause, some) => check.notes(`${openingText(cause, some)} (accepted)`)),
+  ]
+}
+
+/** WireGuard and host-gw had no port that takes a stranger's packets for pods. */
+function firstTunnel({ from, to }: Transition): Finding[] {
+  const [former, next] = [from, to].map(({ listeners }) => listeners.find(({ isTunnel }) => isTunnel))
+  if (former !== undefined || next === undefined) return []
+  return [
+    about('tunnel-new', 'no new port leads to the pods').notes(
+      `Cilium's tunnel listens at ${next.port}/udp, and takes packets for pods from whoever reaches it. Today no port does`,
+      'close it to all but the nodes: docs/firewalls.md#ports',
+    ),
+  ]
+}
+
+/** @param before Cilium's values, or flannel */
+export function firewallKept(facts: Facts, inventory: Inventory, before: Values | 'flannel', after: Values): Finding[] {
+  const { cilium } = inventory
+  const ranges = ciliumPodRanges(facts, cilium.move)
+  const staysEnforced =
+    (before !== 'flannel' || cilium.move.kind === 'in-place') &&
+    after.policyEnforcementMode !== 'never' &&
+    !isOn(after, 'policyAuditMode')
+  const transition: Transition = {
+    facts,
+    from: before === 'flannel' ? flannelDatapath(facts) : ciliumDatapath(before, ranges),
+    to: ciliumDatapath(after, ranges),
+    served: servedPorts(facts),
+    enforcer: staysEnforced ? ciliumWith({ ...cilium, values: after as typeof cilium.values }) : null,
+  }
+  const nodes = Object.values(facts.nodes).map((node) => ({ node, firewall: firewallOf(node) }))
+  const openings = nodes.flatMap(({ node, firewall }) =>
+    closesAnything(firewall) ? openingsOn(transition, node, firewall) : [],
+  )
+  const named = new Set(openings.map(({ rule }) => rule))
+  const idle = nodes
+    .flatMap(({ node, firewall }) => idleRules(transition, firewall).map((one) => ({ ...one, node: node.name })))
+    .filter(({ rule }) => !named.has(rule))
+  const unjudged = nodes.flatMap(({ node, firewall }) =>
+    [...firewall.unread.map((table) => `nft list table ${table}`), ...unjudgedRules(firewall)].map((rule) => ({
+      node: node.name,
+      rule,
+    })),
+  )
+  const found = [
+    ...openingFindings(openings, inventory.flows?.accept ?? [], ranges),
+    ...byCause(idle, (cause, some) =>
+      check.warns(
+        `rules on ${nodesOf(some)} will stop working: ${causes[cause].why}. Your rules: ${rulesOf(some)}`,
+        `if you need them, ${causes[cause].keep}`,
+      ),
+    ),
+    ...(unjudged.length === 0
+      ? []
+      : [
+          check.unsure(
+            `migrate could not judge these rules on ${nodesOf(unjudged)}: ${rulesOf(unjudged)}`,
+            'compare them with docs/firewalls.md#rules-that-stop-working',
+          ),
+        ]),
+  ]
+  return [...orFine(found, check, 'no rule was found to stop working'), ...firstTunnel(transition)]
+}

@@ -1,0 +1,120 @@
+/** All rules of a node's owner, and which packets they stop. Pure. */
+import type { NodeFacts } from '../facts/facts.ts'
+import { rulesetNames } from '../netfilter/facts.ts'
+import type { Datapath } from './datapath.ts'
+import { chainsOfIptables } from './from-iptables.ts'
+import { chainsOfNft } from './from-nft.ts'
+import type { Choice, Passage } from './passages.ts'
+import {
+  type BaseChain,
+  dropperOf,
+  meets,
+  meetsAll,
+  type Packet,
+  type Reached,
+  type Rule,
+  reachedFrom,
+} from './rules.ts'
+
+export interface Firewall {
+  /** `closers`: those of `reached` that drop or reject. */
+  chains: (BaseChain & { reached: Reached[]; closers: Reached[] })[]
+  /** Tables of nftables that were not read or not understood. */
+  unread: string[]
+}
+
+/** It chooses ports or verdicts in a way that is not understood. */
+const isUnjudged = ({ conditions }: Rule): boolean =>
+  conditions.some(
+    ({ field, values }) =>
+      field === 'assumed' && /dport|vmap|@th,|--u32|--bytecode|^--match-set \S+ \w+,dst/.test(`${values}`),
+  )
+
+export const unjudgedRules = ({ chains }: Firewall): string[] =>
+  chains.flatMap(({ reached }) => reached.flatMap(({ rule }) => (isUnjudged(rule) ? rule.text : [])))
+
+/** A block list has thousands of rules that differ only in the source. These many stand for it. */
+const mostAlike = 8
+
+function closersOf(reached: readonly Reached[]): Reached[] {
+  const alike = Map.groupBy(
+    reached.filter(({ rule }) => rule.action.kind === 'drop' && !isUnjudged(rule)),
+    ({ conditions }) => JSON.stringify(conditions.filter(({ field, isNegated }) => field !== 'source' || isNegated)),
+  )
+  // The rule for all other sources comes last.
+  return [...alike.values()].flatMap((some) => some.filter((_, at) => at < mostAlike || at === some.length - 1))
+}
+
+export function nftChainsOf({ netfilter }: NodeFacts): { chains: BaseChain[]; unread: string[] } {
+  const listings = new Map(Object.entries(netfilter.nftListings ?? {}))
+  const tables = netfilter.nftTables
+    .filter((table) => !/ (kube-proxy|flannel-ipv[46]|cni[-_]migrate.*)$/.test(table))
+    .map((table) => {
+      const listing = listings.get(table)
+      return { table, chains: listing === undefined ? null : chainsOfNft(table, listing) }
+    })
+  return {
+    chains: tables.flatMap(({ chains }) => chains ?? []),
+    unread: tables.flatMap(({ table, chains }) => (chains === null ? table : [])),
+  }
+}
+
+export function firewallOf(node: NodeFacts): Firewall {
+  const { chains, unread } = nftChainsOf(node)
+  const saved = rulesetNames.flatMap((name) => chainsOfIptables(name, node.netfilter.rulesets[name] ?? '', node.name))
+  return {
+    chains: [...saved, ...chains].map((base) => {
+      const reached = reachedFrom(base)
+      return { ...base, reached, closers: closersOf(reached) }
+    }),
+    unread,
+  }
+}
+
+export const closesAnything = ({ chains }: Firewall): boolean => chains.some(({ closers }) => closers.length > 0)
+
+export const isClosed = ({ chains }: Firewall, passage: Passage, datapath: Datapath, choice: Choice): boolean =>
+  chains.some((base) => {
+    const packet = base.closers.length === 0 ? null : passage.seenBy(base, datapath, choice)
+    return packet !== null && dropperOf(base, packet) !== null
+  })
+
+/** The packets of a passage that meet a rule's conditions: the usual ones, or else some that the rule itself names. */
+function choicesFor({ conditions }: Reached, { free }: Passage, packet: Packet): Choice[] {
+  const assumed = conditions.flatMap(({ field, values, isNegated }) =>
+    field === 'assumed' && !isNegated ? values : [],
+  )
+  let choices: Choice[] = [{ assumed }]
+  const fixed = conditions.filter(({ field }) => !(field in free))
+  if (!meetsAll({ ...packet, assumed }, fixed)) return []
+  for (const [field, { usual, within }] of Object.entries(free)) {
+    const own = conditions.filter((one) => one.field === field)
+    const named = own.flatMap(({ values, isNegated }) => (isNegated ? [] : values.slice(0, 32).flatMap(within)))
+    const fitting = [...new Set([...usual, ...named])]
+      .filter((value) => own.every((one) => meets({ ...packet, [field]: value }, one)))
+      .slice(0, 4)
+    choices = choices.flatMap((choice) => fitting.map((value) => ({ ...choice, [field]: value })))
+  }
+  return choices
+}
+
+export interface Closure {
+  rule: Rule
+  base: BaseChain
+  /** A packet that the rule stops. */
+  choice: Choice
+}
+
+/** The rules that close a passage to somebody. Each is shown by a packet that really ends there. */
+export const closuresOf = ({ chains }: Firewall, passage: Passage, datapath: Datapath): Closure[] =>
+  chains.flatMap((base) => {
+    const usual = base.closers.length === 0 ? null : passage.seenBy(base, datapath, {})
+    if (usual === null) return []
+    return base.closers
+      .filter((closer) => passage.counts?.(closer, base) ?? true)
+      .flatMap((closer) =>
+        choicesFor(closer, passage, usual)
+          .filter((choice) => dropperOf(base, passage.seenBy(base, datapath, choice) ?? usual) === closer.rule)
+          .map((choice) => ({ rule: closer.rule, base, choice })),
+      )
+  })

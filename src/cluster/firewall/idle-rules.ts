@@ -1,0 +1,79 @@
+/** Rules that lose their effect although nothing opens today, such as a mark, a log or a translation. Pure. */
+import { isInCidr } from '../facts/cidr.ts'
+import type { NodeFacts } from '../facts/facts.ts'
+import { flannelInterfaces } from '../flannel/names.ts'
+import { nodePortsOf } from '../k3s/service-flags.ts'
+import { routesInBpf, servesServices } from '../values/datapath.ts'
+import { type Firewall, nftChainsOf } from './firewall.ts'
+import type { Cause, Transition } from './openings.ts'
+import { isBeforeTranslation } from './passages.ts'
+import { type BaseChain, type Condition, type Field, portRange, type Reached, reachedFrom } from './rules.ts'
+
+const valuesOf = (conditions: readonly Condition[], ...fields: Field[]): string[] =>
+  conditions.flatMap(({ field, values, isNegated }) => (fields.includes(field) && !isNegated ? values : []))
+
+const namesRange = (conditions: readonly Condition[], ranges: readonly string[]): boolean =>
+  valuesOf(conditions, 'source', 'destination').some((one) => ranges.some((range) => isInCidr(one, range)))
+
+const namesCilium = (conditions: readonly Condition[]): boolean =>
+  valuesOf(conditions, 'in', 'out').some((name) => /^(lxc|cilium)/.test(name))
+
+function causeOf(
+  { facts, from, to, served }: Transition,
+  base: BaseChain,
+  { rule, conditions }: Reached,
+): Cause | null {
+  const begins = (does: typeof routesInBpf) => does(to.values) && !does(from.values)
+  const ranges = valuesOf(conditions, isBeforeTranslation(base) ? 'port' : 'originalPort').map(portRange)
+  const isForwarding = base.hook !== 'input' && base.hook !== 'output'
+  if (isForwarding && begins(servesServices)) {
+    const nodePorts = nodePortsOf(facts)
+    const isServed = ([first, last]: [number, number]) => served.some(({ port }) => port >= first && port <= last)
+    // It would not close the next Service either.
+    const isForLater = ([first, last]: [number, number]) =>
+      first <= nodePorts.last && last >= nodePorts.first && (first < last || !isServed([first, last]))
+    if (ranges.some(rule.action.kind === 'drop' ? isForLater : isServed)) return 'services'
+  }
+  if (rule.action.kind === 'drop' || !isForwarding) return null
+  if (!namesRange(conditions, to.podRanges) && !namesCilium(conditions)) return null
+  if (base.isSharedForward) return from.isCilium ? null : 'forward'
+  return begins(routesInBpf) ? 'host-routing' : null
+}
+
+/** Rules for flannel's port, unless the same rule is there for Cilium's. */
+function forFormerPort({ from, to }: Transition, reached: readonly Reached[]): string[] {
+  const [former, next] = [from, to].map(({ listeners }) => listeners.find(({ protocol }) => protocol === 'udp')?.port)
+  const naming = (port?: number) => reached.filter(({ rule }) => valuesOf(rule.conditions, 'port').includes(`${port}`))
+  if (from.isCilium || next === undefined || naming(next).length > 0) return []
+  return naming(former).map(({ rule }) => rule.text)
+}
+
+export const idleRules = (transition: Transition, { chains }: Firewall): { rule: string; cause: Cause }[] =>
+  chains.flatMap((base) => {
+    const ofKind = (...kinds: string[]) => base.reached.filter(({ rule }) => kinds.includes(rule.action.kind))
+    return [
+      ...ofKind('other', 'drop').flatMap((one) => {
+        const cause = causeOf(transition, base, one)
+        return cause === null ? [] : [{ rule: one.rule.text, cause }]
+      }),
+      ...forFormerPort(transition, ofKind('other')).map((rule) => ({ rule, cause: 'tunnel' as const })),
+    ]
+  })
+
+/**
+ * Rules of nftables for flannel's interfaces or a range that goes, in chains that have no rule of that kind for Cilium's pods.
+ * Those that drop are judged by what opens.
+ */
+export function nftRulesForFlannel(node: NodeFacts, gone: readonly string[], podRanges: readonly string[]): string[] {
+  const isOfFlannel = (name: string) =>
+    flannelInterfaces.some((link) => link === name || (/.\*$/.test(name) && link.startsWith(name.slice(0, -1))))
+  const found = nftChainsOf(node).chains.flatMap((base) => {
+    const rules = reachedFrom(base).map(({ rule }) => rule)
+    const forCilium = rules.filter(({ conditions }) => namesCilium(conditions) || namesRange(conditions, podRanges))
+    const covered = new Set(forCilium.map(({ action }) => JSON.stringify(action)))
+    return rules
+      .filter(({ action }) => action.kind !== 'drop' && !covered.has(JSON.stringify(action)))
+      .filter(({ conditions }) => valuesOf(conditions, 'in', 'out').some(isOfFlannel) || namesRange(conditions, gone))
+  })
+  return [...new Set(found.map(({ text }) => text))]
+}

@@ -1,0 +1,150 @@
+/** What a node's rules close with one datapath, and no longer with the next. Pure. */
+
+import { isInCidr } from '../facts/cidr.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { flannelBridge } from '../flannel/names.ts'
+import { backendOf, backends } from '../flannel/network.ts'
+import { blocksOf } from '../policies/ends.ts'
+import type { Enforcer } from '../policies/enforcers.ts'
+import { type Flow, policyVerdict } from '../policies/verdict.ts'
+import { routesInBpf, servesServices } from '../values/datapath.ts'
+import { isNamed, wordsAt } from '../values/devices.ts'
+import { isOn } from '../values/paths.ts'
+import type { Datapath } from './datapath.ts'
+import { type Closure, closuresOf, type Firewall, isClosed } from './firewall.ts'
+import { type End, type Passage, toListener, toServedPort, withPods } from './passages.ts'
+import { openingName, type ServedPort, servedAt } from './served-ports.ts'
+import { addressesIn, type Side, sidesOf } from './sides.ts'
+
+export type Cause = 'services' | 'host-routing' | 'forward' | 'between-pods' | 'names' | 'tunnel' | 'listener'
+
+export interface Opening {
+  node: string
+  /** By which it is accepted. */
+  name: string
+  what: string
+  rule: string
+  cause: Cause
+}
+
+export interface Transition {
+  facts: Facts
+  from: Datapath
+  to: Datapath
+  served: readonly ServedPort[]
+  /** null: policies are not enforced all the way. */
+  enforcer: Enforcer | null
+}
+
+interface Scene extends Transition {
+  node: string
+  firewall: Firewall
+  side: Side
+}
+
+const lost = ({ firewall, from, to }: Scene, before: Passage, after = before): Closure[] =>
+  closuresOf(firewall, before, from).filter(({ choice }) => !isClosed(firewall, after, to, choice))
+
+/** Cilium's new ports are measured by the port that carries the pods' packets today. */
+function ofListeners(scene: Scene): Opening[] {
+  const { facts, from, to, node, side } = scene
+  const former = from.listeners.find(({ protocol }) => protocol === 'udp')
+  if (former === undefined) return []
+  return to.listeners
+    .filter(({ port }) => !from.isCilium || !from.listeners.some((one) => one.port === port))
+    .flatMap((listener) =>
+      lost(scene, toListener(side, former), toListener(side, listener)).map(({ rule }) => ({
+        node,
+        name: openingName(facts, { ...listener, address: null }),
+        what: `${listener.port}/${listener.protocol} (${listener.what})`,
+        rule: rule.text,
+        cause: listener.protocol === 'udp' ? 'tunnel' : 'listener',
+      })),
+    )
+}
+
+function isLeftOut({ to: { values }, side }: Scene, { address }: ServedPort): boolean {
+  const [devices, ranges] = [wordsAt(values, 'devices'), wordsAt(values, 'nodePort.addresses')]
+  if (devices.length > 0 && !isOn(values, 'forceDeviceDetection') && !isNamed(side.link, devices)) return true
+  return address === null && ranges.length > 0 && !ranges.some((range) => isInCidr(side.address, range))
+}
+
+/** The pod sees the client, or the node that passed it on. Cilium takes neither for the pod's own node. */
+function policiesDeny(scene: Scene, served: ServedPort, { choice }: Closure): boolean {
+  const { facts, enforcer, side, firewall, from: today } = scene
+  const { pods, podPort: port } = served
+  if (enforcer === null || pods.length === 0) return false
+  const protocol = served.protocol.toUpperCase() as Flow['protocol']
+  // A policy may admit a range that the rules keep out.
+  const keptOut = facts.kube.policies
+    .filter(({ namespace }) => namespace === pods[0]?.namespace)
+    .flatMap(blocksOf)
+    .flatMap(({ cidr }) => addressesIn(cidr).flatMap(side.strangers.within))
+    .filter((source) => isClosed(firewall, toServedPort(side, served, false), today, { source }))
+  const clients = [choice.source ?? '', ...keptOut].map((address): Flow['from'] => ({ kind: 'address', address }))
+  if (!served.isLocal) clients.push({ kind: 'node', name: '', addresses: [side.address] })
+  return pods.every((pod) =>
+    clients.every(
+      (from) =>
+        policyVerdict(facts.kube, { from, to: { kind: 'pod', pod }, port, protocol }, enforcer).allowed === false,
+    ),
+  )
+}
+
+function ofServedPorts(scene: Scene): Opening[] {
+  const { facts, from, to, node, side } = scene
+  const isByCilium = servesServices(to.values)
+  function causeOf({ base }: Closure): Cause {
+    if (isByCilium) return servesServices(from.values) ? 'host-routing' : 'services'
+    return base.isSharedForward ? 'forward' : 'names'
+  }
+  return servedAt(facts, scene.served, node, side.address).flatMap((served) =>
+    lost(scene, toServedPort(side, served, facts.kube.nodes.length === 1))
+      .filter((closure) => !isByCilium || !(isLeftOut(scene, served) || policiesDeny(scene, served, closure)))
+      .map((closure) => ({
+        node,
+        name: openingName(facts, served),
+        what: `${served.port}/${served.protocol} (${served.what})`,
+        rule: closure.rule.text,
+        cause: causeOf(closure),
+      })),
+  )
+}
+
+const podWays: readonly (readonly [End, End])[] = [
+  ['pods', 'outside'],
+  ['pods', 'nodes'],
+  ['pods', 'pods'],
+  ['nodes', 'pods'],
+  ['outside', 'pods'],
+]
+
+function ofPods(scene: Scene): Opening[] {
+  const { facts, from, to, node, side } = scene
+  const tunnel = backends[backendOf(facts)].links?.[Number(side.family === 'ipv6')]
+  return podWays.flatMap((ends) => {
+    const [client, server] = ends
+    function causeOf({ base }: Closure): Cause {
+      if (client === server) return 'between-pods'
+      if (ends.includes('outside') && routesInBpf(to.values)) return 'host-routing'
+      return base.isSharedForward ? 'forward' : 'names'
+    }
+    return [flannelBridge, ...(tunnel === undefined || server === 'outside' ? [] : [tunnel])]
+      .flatMap((link) => lost(scene, withPods(side, ends, from, link)))
+      .map((closure) => ({
+        node,
+        name: `${client} -> open:${server}/any`,
+        what: `the way from ${client} to ${server}`,
+        rule: closure.rule.text,
+        cause: causeOf(closure),
+      }))
+  })
+}
+
+export function openingsOn(transition: Transition, node: NodeFacts, firewall: Firewall): Opening[] {
+  const { facts, from, to } = transition
+  return sidesOf(facts, node, [...from.podRanges, ...to.podRanges]).flatMap((side) => {
+    const scene = { ...transition, node: node.name, firewall, side }
+    return [...ofListeners(scene), ...ofServedPorts(scene), ...ofPods(scene)]
+  })
+}

@@ -1,0 +1,100 @@
+import { readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { stagesOf } from '../../../src/cluster/stages/stages.ts'
+import { parseValuesFile } from '../../../src/inventory/values-file/parse.ts'
+import { builtin } from '../../../src/library/steps.ts'
+import { foundInPlace, policy } from '../../runbooks/spoiled.ts'
+import { keepInventory } from '../../support/kept-facts.ts'
+import { closedNodePort, cluster, hostRouting, moved, namesIn, told, withoutKubeProxy, withRules } from './cluster.ts'
+
+const name = 'outside -> open:nodes:30080/tcp'
+const closed = () => withRules(cluster(), 'raw', closedNodePort)
+
+test('a cluster without rules hears nothing', () => {
+  expect(told(cluster(), hostRouting)).toEqual([])
+})
+
+test('a NodePort that would open blocks until it is accepted by its name, and is still shown then', () => {
+  expect(told(closed(), moved)).toEqual([])
+  const found = told(closed(), withoutKubeProxy, ['outside -> nodes:30080/tcp', 'outside -> open:nodes:30081/tcp'])
+  expect(namesIn(found)).toEqual([name])
+  expect(found[0].detail).toContain(`iptables-nft -t raw ${closedNodePort}`)
+  expect(told(closed(), withoutKubeProxy, [name])).toMatchObject([
+    { kind: 'note', detail: expect.stringMatching(/\(accepted\)$/) },
+  ])
+})
+
+test.each([
+  ['a policy that admits only pods', [{ namespaceSelector: {} }], {}, []],
+  ['one that admits everybody', [{ ipBlock: { cidr: '0.0.0.0/0' } }], {}, [name]],
+  ['one that admits an office', [{ ipBlock: { cidr: '203.0.113.0/24' } }], {}, [name]],
+  ['one that is only audited', [{ namespaceSelector: {} }], { policyAuditMode: true }, [name]],
+  ['NodePorts on another network', [], { nodePort: { addresses: ['10.9.0.0/24'] } }, []],
+  ['Cilium on another interface', [], { devices: ['eth1'] }, []],
+])('what opens with %s', (_, from, values, names) => {
+  const facts = closed()
+  policy({ ingress: [{ from }] })(facts)
+  expect(namesIn(told(facts, { ...withoutKubeProxy, ...values }))).toEqual(names)
+})
+
+test.each([
+  ['raw', '-A PREROUTING -p tcp -m tcp --dport 31000:32767 -j DROP', moved, withoutKubeProxy],
+  ['nat', '-A POSTROUTING -s 10.42.0.0/16 -j SNAT --to-source 192.0.2.1', withoutKubeProxy, hostRouting],
+  ['mangle', '-A OUTPUT -p udp -m udp --dport 8472 -j MARK --set-xmark 0x0/0xffffffff', { tunnelPort: 8472 }, moved],
+])('a rule that opens nothing today warns: -t %s %s', (table, rule, harmless, values) => {
+  const facts = withRules(cluster(), table, rule)
+  expect(told(facts, harmless)).toEqual([])
+  expect(told(facts, values)).toMatchObject([{ level: 'warns', detail: expect.stringContaining(rule) }])
+})
+
+test("a rule behind flannel's own closes nothing today", () => {
+  expect(told(withRules(cluster(), 'filter', '-A FORWARD -j FLANNEL-FWD', '-A FORWARD -j DROP'), hostRouting)).toEqual(
+    [],
+  )
+})
+
+test("Cilium's ports must be as closed as flannel's", () => {
+  const closing = (protocol, ports) =>
+    `-A INPUT ! -s 192.168.77.0/24 -p ${protocol} -m multiport --dports ${ports} -j DROP`
+  const found = (...rules) =>
+    foundInPlace(withRules(cluster(), 'filter', ...rules), keepInventory).filter(({ id }) => id === 'firewall-kept')
+  expect(found(closing('udp', 8472))).toMatchObject([
+    { level: 'blocks', detail: expect.stringMatching(/^8473\/udp/) },
+    { level: 'warns', detail: expect.stringMatching(/^4240\/tcp.*9963\/tcp/) },
+  ])
+  expect(found(closing('udp', '8472,8473'), closing('tcp', '4240,4244,9963'))).toMatchObject([{ level: 'fine' }])
+})
+
+test("after flannel's WireGuard, the plan notes the tunnel's port", () => {
+  expect(told(cluster('wireguard-native'), moved)).toMatchObject([{ id: 'tunnel-new', kind: 'note' }])
+})
+
+test('the stages are judged in the plan, and again after the move, for a rule that was written since', () => {
+  const inventory = structuredClone(keepInventory)
+  inventory.cilium.wanted = parseValuesFile(Buffer.from('kubeProxyReplacement: true'), 'v.yaml')
+  const context = { inventory, facts: cluster() }
+  for (const step of [builtin['stages-fit'](), builtin.stage({ stage: stagesOf(context)[0] })])
+    expect(namesIn(step(context).check(closed(), {}, {}))).toEqual([name])
+})
+
+/** As iptables 1.8.9 and nft 1.0.6 printed them. Both firewalls deny by default, and trust the pods. */
+const recorded = (file: string) => readFileSync(new URL(`../../fixtures/firewalls/${file}`, import.meta.url), 'utf8')
+
+test("ufw's own rules get no finding", () => {
+  const facts = cluster()
+  const withK3s = (file) => recorded(file).replace('*filter\n', '$&:KUBE-FORWARD - [0:0]\n')
+  Object.assign(facts.nodes.s1.netfilter.rulesets, {
+    'ip-nft': withK3s('ufw-0.36.2.rules'),
+    'ip6-nft': withK3s('ufw-0.36.2.ip6.rules'),
+  })
+  for (const values of [moved, withoutKubeProxy, hostRouting]) expect(told(facts, values)).toEqual([])
+})
+
+test('firewalld, with 8472 open to the neighbours and 8473 to all', () => {
+  const facts = cluster()
+  const nftListings = { 'inet firewalld': recorded('firewalld-1.3.3.nft') }
+  Object.assign(facts.nodes.s1.netfilter, { nftTables: ['inet firewalld'], nftListings })
+  expect(namesIn(told(facts, moved))).toEqual(['outside -> open:nodes:8473/udp'])
+  expect(told(facts, { ...withoutKubeProxy, tunnelPort: 8472 })).toEqual([])
+  expect(namesIn(told(facts, hostRouting))).toContain('outside -> open:pods/any')
+})
