@@ -4,7 +4,7 @@ import { diagnosisReportSchema } from '../../src/report/json-reports.ts'
 import { takeDown } from './support/fresh-lab.ts'
 import { mustMigrate } from './support/migrate.ts'
 import { symptomOf } from './support/symptoms.ts'
-import { servicesServed } from './support/workload.ts'
+import { quietCronJob, servicesServed } from './support/workload.ts'
 
 const labs: string[] = []
 afterEach(async () => {
@@ -29,10 +29,14 @@ test.each([
   labs.push(name)
   await takeDown(name)
   const lab = await up({ name, scenario, servers: 1, agents: 1 })
+  // kube-router may refuse this CronJob's new pods, which is a second cause: fresh-pods.
+  if (scenario === 'healthy') await quietCronJob(lab)
   // A new cluster can refuse a Service for a while, and diagnose would rightly name that.
   await servicesServed(lab)
   await symptomOf(lab)
-  const told = await named(lab)
+  // Each new pod opens a gap, and may be refused in it. Then fresh-pods is true too, but it must not come first.
+  const isConsequence = (rule: string, place: number) => cause === 'reject-gap' && rule === 'fresh-pods' && place > 0
+  const told = (await named(lab)).filter(({ rule }, place) => !isConsequence(rule, place))
   const mostLikely = told.filter(({ confidence }) => confidence === told[0].confidence).map(({ rule }) => rule)
   expect(mostLikely, JSON.stringify(told)).toEqual(cause === null ? [] : [cause])
 })

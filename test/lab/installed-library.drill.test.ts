@@ -30,7 +30,7 @@ beforeAll(async () => {
   mkdirSync(project)
   await npm(project, 'install', '--prefix', project, `git+file://${root}`)
   cpSync(examples, mine, { recursive: true })
-  // The imitation can't move pods in place, so the example is changed as its header says.
+  // This lab gets a new pod range, so the example is changed as its header says.
   const longhorn = join(mine, 'longhorn.ts')
   writeFileSync(longhorn, readFileSync(longhorn, 'utf8').replace("-in-place'", "'").replace("'commit'", "'quiet'"))
   lab = await quietLab({ name, servers: 1, agents: 1 })
