@@ -9,7 +9,7 @@ import { beginnings, playStory, storyOf } from './owner/stories.ts'
 import { sight } from './sighting.ts'
 
 const seeds = Array.from(
-  { length: Number(process.env.OWNER_SEEDS ?? 6) },
+  { length: Number(process.env.OWNER_SEEDS ?? 12) },
   (_, at) => at + Number(process.env.OWNER_FROM ?? 1),
 )
 
