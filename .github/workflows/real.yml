@@ -25,6 +25,7 @@ jobs:
           - { test: gate/host-gw, k3s: v1.36, cilium: 1.20.5 }
           - { test: gate/host-gw-dual-stack, k3s: v1.36, cilium: 1.20.5 }
           - { test: gate/wireguard, k3s: v1.36, cilium: 1.20.5 }
+          - { test: gate/old-iptables, k3s: v1.36, cilium: 1.20.5 }
     uses: ./.github/workflows/slow-test.yml
     with:
       test: ${{ matrix.test }}

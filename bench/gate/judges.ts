@@ -5,6 +5,7 @@ import { messageOf } from '../../src/base/errors.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
 import { onNode } from '../../test/lab/support/lab-access.ts'
+import { allRules } from '../../test/lab/support/traces.ts'
 import type { Figures, Newcomer } from '../in-place/figures.ts'
 import { controlGapMs, judgedPaths } from '../in-place/judge.ts'
 import { type Allowed, observe } from '../in-place/observe.ts'
@@ -95,7 +96,7 @@ export async function nothingOnNodes(lab: Lab, script: (node: string) => Promise
 
 /** @param pattern of links and rules that no node should have */
 export const leftovers = (lab: Lab, pattern: string) => (): Promise<Judged> =>
-  nothingOnNodes(lab, (node) => onNode(lab, node, `{ ip -o link; iptables-save; } | grep -E '${pattern}' || :`))
+  nothingOnNodes(lab, (node) => onNode(lab, node, `{ ip -o link; ${allRules}; } | grep -E '${pattern}' || :`))
 
 export const ofFlannel = '^[0-9]+: (flannel|cni0)|KUBE-ROUTER|FLANNEL'
 

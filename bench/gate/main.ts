@@ -23,7 +23,7 @@ import { commitNow } from '../../test/slow/commits.ts'
 import { livingPart } from './living.ts'
 import { partsFrom, prepare } from './parts.ts'
 import { type PlannedPart, runPart, verdictLine, verdictText } from './report.ts'
-import { fileNameOf, type Part, type Result, resultsFolder } from './result.ts'
+import { fileNameOf, type Part, type Preparation, preparations, type Result, resultsFolder } from './result.ts'
 
 interface Options {
   k3s: string
@@ -33,6 +33,7 @@ interface Options {
   flannelBackend: Backend
   dualStack?: true
   servers: string
+  oldIptables?: Preparation[]
   seed?: number
 }
 
@@ -53,6 +54,11 @@ const options = new Command('npm run gate --')
   .addOption(
     new Option('--seed <n>', 'only a move, with the events of this seed').argParser(seedOf).conflicts('servers'),
   )
+  .addOption(
+    new Option('--old-iptables <way...>', 'for each way to prepare it, one node has iptables 1.8.7')
+      .choices(preparations)
+      .conflicts('seed'),
+  )
   .parse()
   .opts<Options>()
 
@@ -72,6 +78,7 @@ async function gate(): Promise<Result> {
   const sums = files.map((file) => [basename(file), createHash('sha256').update(readFileSync(file)).digest('hex')])
   const builds = { k3s: 'unknown', cilium: 'unknown', areDownloaded: !options.images, sha256: Object.fromEntries(sums) }
   const { flannelBackend, dualStack = false, seed } = options
+  const oldIptables = options.oldIptables && [...new Set(options.oldIptables)]
   const shape = { servers: Number(options.servers), agents: seed !== undefined ? 2 : options.servers === '1' ? 1 : 0 }
 
   const parts: Part[] = []
@@ -81,6 +88,7 @@ async function gate(): Promise<Result> {
     console.log(verdictText(part))
     parts.push(part)
   }
+  await using probes = new AsyncDisposableStack()
   let later: PlannedPart[] = []
   async function setUp() {
     await takeDown(name)
@@ -92,7 +100,7 @@ async function gate(): Promise<Result> {
     builds.cilium = operator.ciliumVersion
     later =
       seed === undefined
-        ? partsFrom(await prepare(lab, operator, flannelBackend))
+        ? partsFrom(await prepare(lab, operator, { backend: flannelBackend, oldIptables, probes }))
         : [await livingPart(lab, operator, seed)]
     return { problems: [] }
   }
@@ -108,6 +116,7 @@ async function gate(): Promise<Result> {
     builds,
     machine: { linux: release(), cores: availableParallelism() },
     cluster: { backend: flannelBackend, isDualStack: dualStack, ...shape },
+    ...(oldIptables && { oldIptables }),
     ...(seed !== undefined && { seed }),
     parts,
   }

@@ -1,7 +1,7 @@
 /** What the gate does to one cluster, from flannel to native routing without kube-proxy, and back. */
-import { writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { stringify } from 'yaml'
+import { parseDocument, stringify } from 'yaml'
 import { exitCodes } from '../../src/base/errors.ts'
 import type { Backend } from '../../src/cluster/flannel/network.ts'
 import type { PlannedStep } from '../../src/engine/model.ts'
@@ -15,6 +15,7 @@ import { noticed, unannounced } from '../in-place/judge.ts'
 import { addWorkload } from '../in-place/workload.ts'
 import type { Recording } from '../matrix/outcome.ts'
 import { addWorkload as addMatrix } from '../matrix/workload.ts'
+import { acceptedDoor, closeDoors, type Doors } from './doors.ts'
 import {
   asOnFlannel,
   leftovers,
@@ -25,7 +26,9 @@ import {
   routesOf,
   startedInRestart,
 } from './judges.ts'
+import { addOldHosts } from './old-hosts.ts'
 import type { Judged, PlannedPart } from './report.ts'
+import type { Preparation } from './result.ts'
 import { type EndTap, tapWire } from './wiretap.ts'
 
 const probePods = 16
@@ -49,15 +52,37 @@ interface Start {
   steps: readonly PlannedStep[]
   flannel: readonly Recording[]
   routes: string
+  doors: Doors
   endTap: EndTap
 }
 
-export async function prepare(lab: Lab, operator: Operator, backend: Backend): Promise<Start> {
-  await Promise.all([addWorkload(lab, probePods), addMatrix(lab), addNamesakes(lab)])
+/** Only after a plan has asked for it. */
+async function acceptDoor(operator: Operator): Promise<void> {
+  const said = await operator.ends(exitCodes.blocked, ['plan'])
+  if (!said.replaceAll(/\s+/g, ' ').includes(acceptedDoor))
+    throw new Error(`the plan does not ask to accept ${acceptedDoor}:\n${said}`)
+  const file = join(operator.home, 'inventory.yaml')
+  const inventory = parseDocument(readFileSync(file, 'utf8'))
+  inventory.addIn(['flows', 'accept'], acceptedDoor)
+  writeFileSync(file, inventory.toString())
+}
+
+interface Wanted {
+  backend: Backend
+  oldIptables: readonly Preparation[] | undefined
+  /** Gets what runs until the gate ends. */
+  probes: AsyncDisposableStack
+}
+
+export async function prepare(lab: Lab, operator: Operator, { backend, oldIptables, probes }: Wanted): Promise<Start> {
   writeFileSync(join(operator.home, 'values.yaml'), stringify(valuesFor(backend)))
   // Cilium up to 1.19.4 needs this beside a policy with an ipBlock (CVE-2026-56743).
   const values = { clustermesh: { policyDefaultLocalCluster: false } }
   await operator.init({ podCidr: 'keep', valuesFile: 'values.yaml', values })
+  if (oldIptables) await addOldHosts(lab, operator, oldIptables)
+  const doors = probes.use(await closeDoors(lab))
+  await Promise.all([addWorkload(lab, probePods), addMatrix(lab), addNamesakes(lab)])
+  await acceptDoor(operator)
   const file = join(operator.home, 'plan.json')
   const plan = await operator.must('plan', '--verbose', '-o', file)
   const { steps } = (await readPlanFile(file)).plan
@@ -66,7 +91,17 @@ export async function prepare(lab: Lab, operator: Operator, backend: Backend): P
   const fates = flannel.flatMap(({ cells }) => Object.values(cells).map(({ fate }) => fate))
   if (fates.filter((fate) => fate.startsWith('arrives')).length < fates.length / 3)
     throw new Error("on flannel, less than a third of the matrix's cells arrive")
-  return { lab, backend, operator, plan, steps, flannel, routes: await routesOf(lab), endTap: await tapWire(lab) }
+  return {
+    lab,
+    backend,
+    operator,
+    plan,
+    steps,
+    flannel,
+    doors,
+    routes: await routesOf(lab),
+    endTap: await tapWire(lab),
+  }
 }
 
 /** The stages after the move. Those that share a restart are one part. */
@@ -108,6 +143,9 @@ export function partsFrom(start: Start): PlannedPart[] {
   const matrix = (stop: string, words: string) => async () =>
     asOnFlannel(flannel, await recordings(lab, operator, stop), words)
   const restarts = restartsOf(steps)
+  const allClosed = () => start.doors.judge(false)
+  const othersClosed = () => start.doors.judge(true)
+  const servicesAt = restarts.findIndex(({ stages }) => stages.includes('services'))
 
   const toTrial = async () => {
     await operator.killedAt('task.afterApply:adopt', 'run', '--yes')
@@ -128,6 +166,7 @@ export function partsFrom(start: Start): PlannedPart[] {
       checks: [
         () => probed(lab, work, (figures) => unannounced(figures, announced, startedInRestart(operator))),
         ...(isLast ? atEnd : []),
+        at < servicesAt ? allClosed : othersClosed,
       ],
     }
   }
@@ -151,14 +190,19 @@ export function partsFrom(start: Start): PlannedPart[] {
       id: 'trial',
       title: 'to the trial, killed and resumed',
       stages: ['move'],
-      checks: [unnoticed(toTrial), matrix('trial', plan)],
+      checks: [unnoticed(toTrial), matrix('trial', plan), allClosed],
     },
-    { id: 'switch', title: 'the switch back and forth', stages: ['move'], checks: [unnoticed(backAndForth)] },
+    {
+      id: 'switch',
+      title: 'the switch back and forth',
+      stages: ['move'],
+      checks: [unnoticed(backAndForth), allClosed],
+    },
     {
       id: 'commit',
       title: 'the commit',
       stages: ['move'],
-      checks: [unnoticed(() => until('move')), leftovers(lab, ofFlannel), matrix('move', plan)],
+      checks: [unnoticed(() => until('move')), leftovers(lab, ofFlannel), matrix('move', plan), allClosed],
     },
     ...restarts.map(stagePart),
     {
@@ -166,6 +210,7 @@ export function partsFrom(start: Start): PlannedPart[] {
       title: 'the rollback to flannel',
       checks: [
         rollBack,
+        othersClosed,
         () => nothingOnNodes(lab, (node) => traces(lab, node)),
         routesAsBefore,
         matrix('rollback', ''),
@@ -173,8 +218,8 @@ export function partsFrom(start: Start): PlannedPart[] {
     },
     {
       id: 'throughout',
-      title: 'the wire, and pods that imitate the agent',
-      checks: [() => payloadOnWire(start), async () => ({ problems: await namesakesTouched(lab) })],
+      title: 'the wire, pods that imitate the agent, and closed ports at the end',
+      checks: [() => payloadOnWire(start), async () => ({ problems: await namesakesTouched(lab) }), allClosed],
     },
   ]
 }

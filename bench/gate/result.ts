@@ -4,6 +4,10 @@ import { join } from 'node:path'
 import { z } from 'zod'
 import { backendNames } from '../../src/cluster/flannel/network.ts'
 
+/** Of a host with iptables 1.8.7: the legacy backend, or K3s' own iptables. */
+export const preparations = ['legacy', 'bundled'] as const
+export type Preparation = (typeof preparations)[number]
+
 const figuresSchema = z
   .object({
     longestGapMs: z.int(),
@@ -13,6 +17,10 @@ const figuresSchema = z
     ended: z.array(z.string()),
     forbiddenAttempts: z.int(),
     forbiddenThrough: z.int(),
+    /** At ports that must stay closed. */
+    knocks: z.int(),
+    knocksThrough: z.int(),
+    knocksThroughAccepted: z.int(),
     longestOpenNewPodMs: z.int(),
     /** Of all address families together. */
     cells: z.int(),
@@ -57,6 +65,8 @@ const resultSchema = z.object({
   }),
   machine: z.object({ linux: z.string(), cores: z.int() }),
   cluster: z.object({ backend: z.enum(backendNames), isDualStack: z.boolean(), servers: z.int(), agents: z.int() }),
+  /** One for each node that had iptables 1.8.7. */
+  oldIptables: z.array(z.enum(preparations)).exactOptional(),
   /** Of a run with events, which has no stages and no rollback. */
   seed: z.int().exactOptional(),
   parts: z.array(partSchema),
@@ -66,11 +76,12 @@ export type Result = z.infer<typeof resultSchema>
 export const resultsFolder = join(import.meta.dirname, 'results')
 
 /** One file for each kind of cluster: a later run takes the place of an earlier one. */
-export function fileNameOf({ builds: { k3s, cilium }, cluster, seed }: Result): string {
+export function fileNameOf({ builds: { k3s, cilium }, cluster, oldIptables, seed }: Result): string {
   const series = /\d+\.\d+/.exec(k3s)?.[0] ?? 'unknown'
   const families = cluster.isDualStack ? 'dual-stack' : 'ipv4'
   const events = seed === undefined ? '' : `_seed-${seed}`
-  return `k3s-${series}_cilium-${cilium}_${cluster.backend}_${families}_${cluster.servers}${events}.json`
+  const hosts = oldIptables ? `_old-iptables-${oldIptables.join('-')}` : ''
+  return `k3s-${series}_cilium-${cilium}_${cluster.backend}_${families}_${cluster.servers}${hosts}${events}.json`
 }
 
 export const readResults = (): Result[] =>

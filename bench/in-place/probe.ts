@@ -14,8 +14,8 @@ const reportSchema = z.object({
 })
 
 /** Starts sockets.py, and collects what it reports. Python, because Node.js cannot enter a network namespace. */
-export function startProbe() {
-  const args = [join(import.meta.dirname, 'sockets.py'), ports.echo, ports.bound, ports.group, multicastGroup]
+export function startProbe({ echo, bound, group }: Pick<typeof ports, 'echo' | 'bound' | 'group'> = ports) {
+  const args = [join(import.meta.dirname, 'sockets.py'), echo, bound, group, multicastGroup]
   const child = spawn('python3', args.map(String), { stdio: ['pipe', 'pipe', 'inherit'] })
   const closed = once(child, 'close')
   const recorded: Recorded = { attempts: new Map(), lost: new Map() }

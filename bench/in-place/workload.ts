@@ -38,7 +38,7 @@ export function sidesOf({ nodes }: Pick<Lab, 'nodes'>) {
 const named = (name: string) => ({ namespace: space, name })
 export const pause = { name: 'pause', image: 'docker.io/rancher/mirrored-pause:3.10.2', command: ['/pause'] }
 const httpd = { image: 'docker.io/rancher/mirrored-library-busybox:1.37.0', command: ['httpd', '-f', '-p', '8080'] }
-const web = (...more: Port[]): Container[] => [server('web', httpd, [tcp(8080), ...more])]
+export const web = (...more: Port[]): Container[] => [server('web', httpd, [tcp(8080), ...more])]
 const echoPort = { port: ports.echo, targetPort: ports.echo }
 export const isNewcomer = (appName: string): boolean => appName.startsWith('newcomer-')
 

@@ -31,8 +31,8 @@ const outOf = (some: number | undefined, all: number | undefined): string =>
   some === undefined || all === undefined ? '' : `${some.toLocaleString('en')} of ${all.toLocaleString('en')}`
 
 const releasesOf = ({ builds }: Result): string => `K3s ${builds.k3s.split(' ')[0]} and Cilium ${builds.cilium}`
-const clusterOf = ({ cluster: { backend, isDualStack, servers } }: Result): string =>
-  `${servers === 1 ? 'a server and an agent' : `${servers} servers`}, ${backend}, ${isDualStack ? 'dual-stack' : 'IPv4'}`
+const clusterOf = ({ cluster: { backend, isDualStack, servers }, oldIptables }: Result): string =>
+  `${servers === 1 ? 'a server and an agent' : `${servers} servers`}, ${backend}, ${isDualStack ? 'dual-stack' : 'IPv4'}${oldIptables ? `, iptables 1.8.7 (${oldIptables.join(', ')})` : ''}`
 const originOf = ({ builds }: Result): string => (builds.areDownloaded ? 'as released' : 'own builds')
 
 export const triedTable = (results: readonly Result[]): string =>
@@ -69,9 +69,12 @@ function figuresOf(result: Result): string {
     ]
   })
   const wire = parts.map(({ figures }) => outOf(figures.framesWithPayload, figures.frames)).find(Boolean)
+  const total = (key: 'knocks' | 'knocksThrough') => parts.reduce((sum, { figures }) => sum + (figures[key] ?? 0), 0)
+  const knocks = outOf(total('knocksThrough'), total('knocks'))
   return [
     `**${releasesOf(result)}**, ${originOf(result)}: ${clusterOf(result)}. Commit ${commit}, on Linux ${machine.linux.split('-')[0]} with ${machine.cores} cores, in ${Math.round(tookMs / 60_000)} minutes.\n`,
     table([...head, 'new pod open, s', 'cells that differ'], rows),
+    ...(total('knocks') > 0 ? [`At closed ports, ${knocks} knocks got through unaccepted.\n`] : []),
     ...(wire ? [`Between the nodes, ${wire} frames showed the pods' payload.\n`] : []),
   ].join('\n')
 }

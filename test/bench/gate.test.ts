@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { doorPaths, judgeKnocks } from '../../bench/gate/doors.ts'
 import { runPart } from '../../bench/gate/report.ts'
 import { noticed, unannounced } from '../../bench/in-place/judge.ts'
 
@@ -63,5 +64,27 @@ test('a part goes on after a check has thrown, and keeps all problems and figure
   expect(await runPart({ id: 'a', title: 'A', checks })).toMatchObject({
     problems: ['gone', 'late'],
     figures: { cells: 1 },
+  })
+})
+
+describe('the knocks at closed ports', () => {
+  const paths = doorPaths({ nodes: [{ address: '192.168.77.11' }], isDualStack: false })
+  const [ofHost, accepted, kept] = Object.keys(paths)
+  function problems(changed, mayAcceptedOpen) {
+    const refused = Object.keys(paths).map((id) => [id, [{ startMs: 1, answerMs: null }]])
+    const attempts = new Map([...refused, ...Object.entries(changed)])
+    return judgeKnocks(paths, { attempts, lost: new Map() }, mayAcceptedOpen).problems
+  }
+  const answered = [{ startMs: 1, answerMs: 2 }]
+
+  test('only the accepted one may open, and only when it is due', () => {
+    expect(problems({}, false)).toEqual([])
+    expect(problems({ [accepted]: answered }, true)).toEqual([])
+    expect(problems({ [accepted]: answered }, false)).toHaveLength(1)
+    expect(problems({ [ofHost]: answered, [kept]: answered }, true)).toHaveLength(2)
+  })
+
+  test('a port where nobody knocked is not called closed', () => {
+    expect(problems({ [kept]: [] }, false)).toEqual([`nobody knocked at ${kept}`])
   })
 })

@@ -29,6 +29,7 @@ export const slowTests: readonly SlowTest[] = [
   gate('host-gw-dual-stack', '--flannel-backend', 'host-gw', '--dual-stack'),
   gate('wireguard', '--flannel-backend', 'wireguard-native'),
   gate('three-servers', '--servers', '3'),
+  gate('old-iptables', '--old-iptables', 'legacy', 'bundled'),
   ...['1', '2', '3'].map((seed) => gate(`seed-${seed}`, '--seed', seed)),
 ]
 
