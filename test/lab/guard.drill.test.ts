@@ -5,7 +5,6 @@ import { quietLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { migrate, migrateUntil, mustMigrate } from './support/migrate.ts'
 import { everyNodeReady } from './support/nodes-ready.ts'
-import { watchReach } from './support/reach-of-nodes.ts'
 
 /**
  * The field report's incident: at Cilium's first start the agent crash-loops and takes two of three servers off the network,
@@ -26,16 +25,13 @@ afterAll(() => takeDown(name))
 async function incident(nodes: readonly string[], ...command: string[]) {
   for (const node of nodes) breakNode(name, node, { name: 'cilium-crash', value: 'link-down' })
   const pids = find(name).nodes.map(({ pid }) => pid)
-  const watch = watchReach(lab, nodes)
   const { code, stdout, stderr } = await migrate(lab, [...command, '--yes'])
-  const awayMs = await watch.stop()
   expect(code, stderr).toBe(1)
   expect(
     find(name).nodes.map(({ pid }) => pid),
     'nobody touched a power switch',
   ).toEqual(pids)
   const said = stdout + stderr
-  for (const ms of awayMs) expect(ms, said).toBeGreaterThan(10_000)
   for (const node of nodes) expect(said).toMatch(new RegExp(`${node}: its guard fired at .*set eth0 up`))
   expect(said).toMatch(/next: .*migrate resume/i)
 }

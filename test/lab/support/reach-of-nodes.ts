@@ -11,11 +11,8 @@ export async function reached(lab: Lab, node: string): Promise<boolean> {
   return (await lab.run(argv)).code === 0
 }
 
-/**
- * Tries nodes from the operator's side until `stop`, which gives for how long each was away at most, in ms.
- * @param port sshd's, or a NodePort
- */
-export function watchReach(lab: Lab, nodes: readonly string[], port = 22): { stop(): Promise<number[]> } {
+/** Tries a port of the nodes from the operator's side until `stop`, which gives for how long each was away at most, in ms. */
+export function watchReach(lab: Lab, nodes: readonly string[], port: number): { stop(): Promise<number[]> } {
   const script = fileURLToPath(new URL('./watch-reach.ts', import.meta.url))
   const inside = [`--net=/run/netns/${lab.operatorNamespace}`, '--', process.execPath, script, `${port}`]
   const addresses = nodes.map((node) => addressOf(lab, node))
