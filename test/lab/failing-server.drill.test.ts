@@ -4,16 +4,17 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { z } from 'zod'
 import { breakNode, type Lab, mendNode, power } from '../../src/lab/lab.ts'
-import { quietLab, takeDown } from './support/fresh-lab.ts'
+import { takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { migrate, migrateUntil, mustMigrate } from './support/migrate.ts'
+import { smallLab } from './support/small-lab.ts'
 
 // One run: the second test resumes what the first began.
 const name = 'faults'
 let lab: Lab
 
 beforeAll(async () => {
-  lab = await quietLab({ name, servers: 3, agents: 1 })
+  lab = await smallLab({ name, servers: 3, agents: 1 })
 })
 afterAll(() => takeDown(name))
 

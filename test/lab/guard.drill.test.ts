@@ -1,10 +1,11 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { breakNode, find, type Lab, mendNode } from '../../src/lab/lab.ts'
 import { type ClusterState, differences, settledState } from './support/cluster-state.ts'
-import { quietLab, takeDown } from './support/fresh-lab.ts'
+import { takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { migrate, migrateUntil, mustMigrate } from './support/migrate.ts'
 import { everyNodeReady } from './support/nodes-ready.ts'
+import { smallLab } from './support/small-lab.ts'
 
 /**
  * The field report's incident: at Cilium's first start the agent crash-loops and takes two of three servers off the network,
@@ -16,7 +17,7 @@ let lab: Lab
 let before: ClusterState
 
 beforeAll(async () => {
-  lab = await quietLab({ name, servers: 3, agents: 1 })
+  lab = await smallLab({ name, servers: 3, agents: 1 })
   before = await settledState(lab)
 })
 afterAll(() => takeDown(name))

@@ -14,9 +14,10 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import type { Lab } from '../../src/lab/lab.ts'
-import { quietLab, takeDown } from './support/fresh-lab.ts'
+import { takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { npm, PATH } from './support/npm.ts'
+import { smallLab } from './support/small-lab.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 const folder = mkdtempSync(join(tmpdir(), 'library-'))
@@ -33,7 +34,7 @@ beforeAll(async () => {
   // This lab gets a new pod range, so the example is changed as its header says.
   const longhorn = join(mine, 'longhorn.ts')
   writeFileSync(longhorn, readFileSync(longhorn, 'utf8').replace("-in-place'", "'").replace("'commit'", "'quiet'"))
-  lab = await quietLab({ name, servers: 1, agents: 1 })
+  lab = await smallLab({ name, servers: 1, agents: 1 })
 })
 afterAll(async () => {
   await takeDown(name)
