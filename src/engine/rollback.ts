@@ -119,8 +119,9 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
   const stepsLeft = () => rollbackSteps(context.plan, session.state(), to).map((step) => undoing(session, step))
   const atFirst = stepsLeft()
   const known = acts(atFirst.slice(0, urgentCount(atFirst))) ? undefined : await lookAround()
-  if (known === undefined) await check(null)
-  else if (state.direction === 'forward') refuseIfAllWaits(atFirst, known, command)
+  // What is urgent has waited for a slow node once already.
+  if (known === undefined && slow.length === 0) await check(null)
+  if (known !== undefined && state.direction === 'forward') refuseIfAllWaits(atFirst, known, command)
   if (state.direction !== 'rollback' || state.rollbackTo !== to) {
     const { user, host } = context.locks.owner
     await journal.append({ kind: 'rollback-started', to, operator: `${user}@${host}` })
