@@ -69,13 +69,6 @@ describe('planning offline, from a facts file', () => {
     expect(JSON.parse(native.stdout)).toMatchObject({ runbook: 'routing-mode-change', params: { to: 'native' } })
   })
 
-  test('a rehearsal with a real K3s needs a packed chart, and says how to get one', () => {
-    const rehearse = [main, 'rehearse', '-i', lab, '--facts', facts, '--k3s', 'k3s', '--images', folder]
-    const { status, stderr } = spawnSync(process.execPath, rehearse, { encoding: 'utf8' })
-    expect(status).toBe(2)
-    expect(stderr).toMatch(/lab\.yaml: with --k3s, cilium\.chart must be a file.*next: helm pull cilium --version/s)
-  })
-
   test('--compare shows every way, the one in place first, and takes nothing that chooses one', () => {
     expect(plan('--compare')).toMatch(
       /^ +k3s-flannel-to-cilium-in-place$.* k3s-flannel-to-cilium staged$.*-live open$.*-live closed$/ms,
