@@ -18,7 +18,7 @@ interface Flags {
 
 /** `k3s crictl`: the subcommands and the JSON that a migration uses. Returns the exit code. */
 export async function crictl(argv: string[]): Promise<number> {
-  const [command = '', ...rest] = argv
+  const [command = '', ...rest] = argv[0]?.startsWith('--timeout=') ? argv.slice(1) : argv
   if (command === 'exec') return inContainer(rest)
   try {
     const { values, positionals } = parseArgs({

@@ -11,9 +11,9 @@ shift
 for id; do
   case $id in
     !*) id=${id#!} pid='' ;;
-    *) pid=$(timeout 20 k3s crictl inspectp -o go-template --template '{{.info.pid}}' "$id" 2>/dev/null) ;;
+    *) pid=$(timeout 20 k3s crictl --timeout=20s inspectp -o go-template --template '{{.info.pid}}' "$id" 2>/dev/null) ;;
   esac
   # A number may belong to another process by now.
   if grep -qs "$id" "/proc/$pid/cgroup" && kill -KILL "$pid"; then sleep "$pause"
-  else said=$(timeout 60 k3s crictl stopp "$id" 2>&1) || echo "$said"; fi
+  else said=$(timeout 60 k3s crictl --timeout=60s stopp "$id" 2>&1) || echo "$said"; fi
 done

@@ -148,7 +148,7 @@ const psOutput = z.object({
 
 export const containersFamily: Family<ContainersFacts> = {
   script: `
-emit containers.list timeout $((20 * pace)) k3s crictl ps -a -o json
+emit containers.list crictl_in 20 ps -a -o json
 `,
   parse(sections) {
     const text = sections.optional('containers.list')
@@ -172,7 +172,7 @@ const imagesOutput = z.object({
 
 export const imagesFamily: Family<ImagesFacts> = {
   script: `
-emit images.list timeout $((30 * pace)) k3s crictl images -o json
+emit images.list crictl_in 30 images -o json
 `,
   parse(sections) {
     const text = sections.optional('images.list')

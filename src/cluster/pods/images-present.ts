@@ -1,9 +1,12 @@
 import { z } from 'zod'
-import { mustRemove, mustWrite } from '../../access/ssh/run.ts'
+import { CommandFailedError } from '../../access/ssh/errors.ts'
+import type { Node } from '../../access/ssh/node.ts'
+import { mustRemove, mustWrite, scriptWithInput } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { Operation } from '../../engine/model.ts'
 import { type Facts, withNode } from '../facts/facts.ts'
 import type { World } from '../steps/world.ts'
+import { type Login, loginsFor, readLogins } from './pull-logins.ts'
 
 interface ImagesChange {
   missing: string[]
@@ -18,6 +21,25 @@ export const hasImage = (images: readonly string[] | null, image: string): boole
 
 const missingImages = (facts: Facts, target: string, wanted: readonly string[]): string[] =>
   wanted.filter((image) => !hasImage(facts.nodes[target]?.images ?? null, image))
+
+// crictl's own limit is 2 s for each call to containerd, but for the download itself.
+
+/** In a variable, because every user of a node can read a program's arguments. */
+const withLogin = 'read -r CRICTL_AUTH && export CRICTL_AUTH && exec k3s crictl --timeout=60s pull "$1"'
+
+/** Tries each login in turn, as the kubelet does. */
+async function pull(node: Node, image: string, [login, ...others]: Login[], remainingMs: () => number): Promise<void> {
+  const command =
+    login === undefined
+      ? (['k3s', 'crictl', '--timeout=60s', 'pull', image] as const)
+      : scriptWithInput('pull-with-login', withLogin, [image], `${login.auth}\n`)
+  try {
+    await mustWrite(node, command, remainingMs())
+  } catch (error) {
+    if (others.length === 0 || !(error instanceof CommandFailedError)) throw error
+    await pull(node, image, others, remainingMs)
+  }
+}
 
 /** Pulls images before they are needed, because nothing can be pulled during the outage. */
 export const imagesPresent: Operation<Facts, World, readonly string[], ImagesChange> = {
@@ -36,9 +58,10 @@ export const imagesPresent: Operation<Facts, World, readonly string[], ImagesCha
     notes: change.missing,
   }),
   async apply(world, target, change, task) {
+    const logins = await readLogins(world.kube, world.inventory.cilium, (line) => task.say(line))
     for (const image of change.missing) {
       task.say(`pulling ${image}`)
-      await mustWrite(world.nodes.get(target), ['k3s', 'crictl', 'pull', image], task.remainingMs())
+      await pull(world.nodes.get(target), image, loginsFor(logins, image), () => task.remainingMs())
     }
   },
   async verify(world, target, change) {
@@ -56,7 +79,7 @@ export const imagesPresent: Operation<Facts, World, readonly string[], ImagesCha
       const images = await pulled()
       if (images.length === 0) return
       // The kubelet deletes unused images too.
-      const argv = ['k3s', 'crictl', 'rmi', ...images] as const
+      const argv = ['k3s', 'crictl', '--timeout=50s', 'rmi', ...images] as const
       await mustRemove(
         world.nodes.get(target),
         { argv, mode: 'write', timeoutMs: 60_000 },

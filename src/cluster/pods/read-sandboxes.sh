@@ -5,7 +5,7 @@
 # shellcheck disable=SC2154 # prelude.sh sets known, find-k3s.sh k3s_pid
 
 # containerd ends with K3s.
-sandboxes_said=$([ "$k3s_pid" != 0 ] && timeout $((20 * pace)) k3s crictl pods -o json 2>/dev/null)
+sandboxes_said=$([ "$k3s_pid" != 0 ] && crictl_in 20 pods -o json 2>/dev/null)
 sandboxes_code=$?
 list_sandboxes() { printf '%s' "$sandboxes_said"; return $sandboxes_code; }
 # By the depth: the pods' annotations may be named id too. `none`: the list was understood, and all of it is known.
@@ -23,15 +23,15 @@ inspect_sandboxes() {
   [ $sandboxes_code = 0 ] || return 1
   ids=$(unknown_sandboxes)
   [ "$ids" != none ] || return 0
-  [ -n "$ids" ] || ids=$(timeout $((20 * pace)) k3s crictl pods -q 2>/dev/null) || return 1
+  [ -n "$ids" ] || ids=$(crictl_in 20 pods -q 2>/dev/null) || return 1
   # If one is gone by now, the whole command fails: then ask for those that are left.
   # shellcheck disable=SC2086 # $ids are several
-  until [ -z "$ids" ] || timeout $((30 * pace)) k3s crictl inspectp -o json $ids; do
-    left=$(timeout $((20 * pace)) k3s crictl pods -q 2>/dev/null) || return 1
+  until [ -z "$ids" ] || crictl_in 30 inspectp -o json $ids; do
+    left=$(crictl_in 20 pods -q 2>/dev/null) || return 1
     left=$(printf '%s\n' "$ids" | grep -xF -e "$left")
     if [ "$left" = "$ids" ]; then
       # None is gone, so containerd can't describe one of them.
-      for id in $ids; do timeout $((10 * pace)) k3s crictl inspectp -o json "$id"; done
+      for id in $ids; do crictl_in 10 inspectp -o json "$id"; done
       break
     fi
     ids=$left

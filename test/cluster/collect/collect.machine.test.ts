@@ -106,14 +106,14 @@ END
 esac`,
     k3s: `case "$*" in
   --version) echo 'k3s version v1.21.3-rc1+k3s1 (9c981b01)'; echo 'go version go1.19.8' ;;
-  'crictl pods -o json') printf %s '${crictl.pods}' ;;
-  'crictl pods -q') printf '%s\\n' ${['1', '2', '3', '4'].map(id).join(' ')} ;;
-  'crictl inspectp'*${id('8')}*) echo 'no sandbox, but an annotation' ;;
-  'crictl ps -a -o json') printf %s '${crictl.ps}' ;;
-  'crictl inspectp'*${id('4')}) exit 1 ;;
-  'crictl inspectp -o json ${id('1')}') printf %s '${crictl.inspectp}' ;;
-  'crictl inspectp'*) exit 0 ;;
-  'crictl images'*) printf %s '${crictl.images}' ;;
+  'crictl --timeout='??'s pods -o json') printf %s '${crictl.pods}' ;;
+  'crictl --timeout='??'s pods -q') printf '%s\\n' ${['1', '2', '3', '4'].map(id).join(' ')} ;;
+  'crictl --timeout='??'s inspectp'*${id('8')}*) echo 'no sandbox, but an annotation' ;;
+  'crictl --timeout='??'s ps -a -o json') printf %s '${crictl.ps}' ;;
+  'crictl --timeout='??'s inspectp'*${id('4')}) exit 1 ;;
+  'crictl --timeout='??'s inspectp -o json ${id('1')}') printf %s '${crictl.inspectp}' ;;
+  'crictl --timeout='??'s inspectp'*) exit 0 ;;
+  'crictl --timeout='??'s images'*) printf %s '${crictl.images}' ;;
 esac`,
     curl: `case "$*" in
   *2381/metrics*) cat <<'END'

@@ -38,9 +38,9 @@ async function read(pods: Pod[], before?: SandboxesFacts) {
   }
   const left = pods.filter(({ fate }) => fate !== 'gone').map(id)
   const k3s = `case "$*" in
-  'crictl pods -o json') printf %s '${JSON.stringify({ items }, null, 2)}' ;;
-  'crictl pods -q') printf '%s\\n' ${left.join(' ')} ;;
-  *) shift 4; cd ${folder}; printf %.1s "$@" >>asked; echo >>asked; all=$(cat "$@") && echo "$all" ;;
+  'crictl --timeout='??'s pods -o json') printf %s '${JSON.stringify({ items }, null, 2)}' ;;
+  'crictl --timeout='??'s pods -q') printf '%s\\n' ${left.join(' ')} ;;
+  *) shift 5; cd ${folder}; printf %.1s "$@" >>asked; echo >>asked; all=$(cat "$@") && echo "$all" ;;
 esac`
   const options = { address: '10.0.0.1', nodeNames: ['s1'], clock, sandboxes: before }
   const { sandboxes } = await collect(machine('s1', { programs: { k3s } }), ['sandboxes'], options)

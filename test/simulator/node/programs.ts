@@ -49,7 +49,7 @@ const ipsetRestore: Handler = (_state, node, { input }) => {
 }
 
 const k3s: Handler = (state, node, call) => {
-  const [command, verb, ...rest] = call.args
+  const [command, verb, ...rest] = call.args.filter((arg) => !arg.startsWith('--timeout='))
   if (command === 'etcd-snapshot' && verb === 'save' && rest[0] === '--name') {
     if (!kubeletLives(node) || !hasQuorum(state)) return failed('connection refused')
     if (node.diskFull) return noSpace
