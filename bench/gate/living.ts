@@ -1,12 +1,13 @@
 /** The gate with `--seed`: one move in place, while the cluster lives and things go wrong. */
 import { setTimeout as pause } from 'node:timers/promises'
 import type { Lab } from '../../src/lab/lab.ts'
-import { namespace, toYaml } from '../../src/lab/scenarios/manifests.ts'
+import { namespace } from '../../src/lab/scenarios/manifests.ts'
 import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
 import { kubectl } from '../../test/lab/support/default-k3s/ways.ts'
+import { busybox, manifestsFor } from '../../test/lab/support/own-images.ts'
 import { between } from '../../test/simulator/random.ts'
 import { noticed } from '../in-place/judge.ts'
-import { type Answer, answersDuring, busybox, livingSpace, slowApp } from '../in-place/slow-app.ts'
+import { type Answer, answersDuring, livingSpace, slowApp } from '../in-place/slow-app.ts'
 import { hasPassed } from '../in-place/steps.ts'
 import { addWorkload, applyAndWait } from '../in-place/workload.ts'
 import { leftovers, ofFlannel, probed } from './judges.ts'
@@ -102,7 +103,7 @@ async function keepDeploying(lab: Lab, seed: number, over: AbortSignal): Promise
     await pause(between(random, 20_000, 40_000), undefined, { signal: over }).catch(() => {})
     if (over.aborted) return count
     await soonOn(lab, 's1', `k3s kubectl -n ${livingSpace} rollout restart deployment slow`)
-    await soonOn(lab, 's1', `k3s kubectl apply -f - <<'END'\n${toYaml([job(count)])}END`)
+    await soonOn(lab, 's1', `k3s kubectl apply -f - <<'END'\n${await manifestsFor(lab, [job(count)])}END`)
   }
 }
 

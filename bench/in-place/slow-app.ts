@@ -1,10 +1,11 @@
 /** An application with one replica on a1, which says "early" for its first 6 s and is not ready until then. */
+
 import type { Lab } from '../../src/lab/lab.ts'
 import { deployment, service } from '../../src/lab/scenarios/manifests.ts'
 import { onNode } from '../../test/lab/support/lab-access.ts'
+import { busybox } from '../../test/lab/support/own-images.ts'
 
 export const livingSpace = 'living'
-export const busybox = 'docker.io/rancher/mirrored-library-busybox:1.37.0'
 const named = { namespace: livingSpace, name: 'slow' }
 const nodePort = 30_771
 

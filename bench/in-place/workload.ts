@@ -18,9 +18,9 @@ import {
   tcp,
   tcpPort,
   toDns,
-  toYaml,
 } from '../../src/lab/scenarios/manifests.ts'
 import { onNode, serverOf } from '../../test/lab/support/lab-access.ts'
+import { busybox, manifestsFor, pauseImage } from '../../test/lab/support/own-images.ts'
 import { listPods } from './api.ts'
 
 export const space = 'in-place'
@@ -36,8 +36,8 @@ export function sidesOf({ nodes }: Pick<Lab, 'nodes'>) {
 }
 
 const named = (name: string) => ({ namespace: space, name })
-export const pause = { name: 'pause', image: 'docker.io/rancher/mirrored-pause:3.10.2', command: ['/pause'] }
-const httpd = { image: 'docker.io/rancher/mirrored-library-busybox:1.37.0', command: ['httpd', '-f', '-p', '8080'] }
+export const pause = { name: 'pause', image: pauseImage, command: ['/pause'] }
+const httpd = { image: busybox, command: ['httpd', '-f', '-p', '8080'] }
 export const web = (...more: Port[]): Container[] => [server('web', httpd, [tcp(8080), ...more])]
 const echoPort = { port: ports.echo, targetPort: ports.echo }
 export const isNewcomer = (appName: string): boolean => appName.startsWith('newcomer-')
@@ -110,7 +110,11 @@ function policies(): Manifest[] {
 
 /** Resolves when the pods of the Deployments among them are ready. */
 export async function applyAndWait(lab: Lab, objects: readonly Manifest[]): Promise<void> {
-  await onNode(lab, serverOf(lab), `k3s kubectl apply --server-side -f - <<'END'\n${toYaml(objects)}END`)
+  await onNode(
+    lab,
+    serverOf(lab),
+    `k3s kubectl apply --server-side -f - <<'END'\n${await manifestsFor(lab, objects)}END`,
+  )
   const wanted = objects.filter(({ kind }) => kind === 'Deployment')
   let lacking = wanted
   const waitingFor = () => `the pods of ${lacking.map(({ metadata }) => metadata.name).join(', ')}`

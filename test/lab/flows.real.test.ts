@@ -24,13 +24,13 @@ import { frontDoors } from './support/default-k3s/front-door.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
+import { busybox as image } from './support/own-images.ts'
 
 // Six things that work on flannel and not on Cilium, beside ordinary traffic. The tests go in order.
 // REAL_LAB names a lab that stays.
 const { REAL_LAB } = process.env
 const name = REAL_LAB ?? 'real-flows'
 const traffic = join(import.meta.dirname, '../cluster/flows/traffic.py')
-const image = 'docker.io/rancher/mirrored-library-busybox:1.37.0'
 const named = (name: string) => ({ namespace: 'flows', name })
 const pods = new Map<string, { address: string; enter: string[] }>()
 const servers = new AbortController()

@@ -1,11 +1,12 @@
 /** Moves during which the folder is lost, a node joins and leaves, and an application is deployed. The tests build on each other. */
+
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parseDocument } from 'yaml'
 import { keepJoinerOut } from '../../bench/gate/strikes.ts'
 import { noticed } from '../../bench/in-place/judge.ts'
-import { answersDuring, busybox, slowApp } from '../../bench/in-place/slow-app.ts'
+import { answersDuring, slowApp } from '../../bench/in-place/slow-app.ts'
 import { addWorkload, applyAndWait, space } from '../../bench/in-place/workload.ts'
 import { exitCodes } from '../../src/base/errors.ts'
 import { originFile } from '../../src/cluster/take-over/origin.ts'
@@ -16,6 +17,7 @@ import { kubectl } from './support/default-k3s/ways.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { expectUnnoticed, observed } from './support/observed.ts'
+import { busybox } from './support/own-images.ts'
 import { traces } from './support/traces.ts'
 
 // REAL_LAB names a lab that stays afterwards.

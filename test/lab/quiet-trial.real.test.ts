@@ -20,11 +20,11 @@ import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
+import { busybox as image } from './support/own-images.ts'
 
 // Ordinary traffic of pods that come and go, and no baseline. The tests go in order. REAL_TRIAL: how long the trial lasts.
 const { REAL_TRIAL = '30m' } = process.env
 const name = 'real-quiet'
-const image = 'docker.io/rancher/mirrored-library-busybox:1.37.0'
 const named = (name: string) => ({ namespace: 'shop', name })
 const visits = (...hosts: string[]) => hosts.map((host) => `timeout 2 wget -q -O- ${host}:8080; `).join('')
 const loop = (body: string) => ['sh', '-c', `trap exit TERM; while :; do ${body}sleep 1; done`]

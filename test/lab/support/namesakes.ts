@@ -1,7 +1,9 @@
 /** Pods outside kube-system that imitate Cilium's agent. Each of their programs leaves a marker when somebody runs it. */
+
 import type { Lab } from '../../../src/lab/lab.ts'
-import { type Manifest, toYaml } from '../../../src/lab/scenarios/manifests.ts'
+import type { Manifest } from '../../../src/lab/scenarios/manifests.ts'
 import { kubectl } from './default-k3s/ways.ts'
+import { busybox, manifestsFor } from './own-images.ts'
 
 const namespace = 'namesakes'
 
@@ -44,7 +46,7 @@ function daemonSet(name: string, isPrivileged: boolean): Manifest {
   }
   const container = {
     name: 'cilium-agent',
-    image: 'docker.io/rancher/mirrored-library-busybox:1.37.0',
+    image: busybox,
     command: ['sh', '-c', start, agent],
     env: [{ name: 'FORGED', value: JSON.stringify(annotations) }],
     securityContext: isPrivileged ? { privileged: true } : nobody,
@@ -70,7 +72,7 @@ const daemonSets = [daemonSet('cilium', false), daemonSet('cilium-privileged', t
 /** Call it before Cilium is installed, so that they have the lower pids. */
 export async function addNamesakes(lab: Lab): Promise<void> {
   const objects = [{ apiVersion: 'v1', kind: 'Namespace', metadata: { name: namespace } }, ...daemonSets]
-  await kubectl(lab, `apply --server-side -f - <<'END'\n${toYaml(objects)}END`)
+  await kubectl(lab, `apply --server-side -f - <<'END'\n${await manifestsFor(lab, objects)}END`)
   for (const { metadata } of daemonSets)
     await kubectl(lab, `-n ${namespace} rollout status daemonset ${metadata.name} --timeout=300s`)
 }
