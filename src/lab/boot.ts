@@ -91,10 +91,12 @@ async function installOn(machine: Machine, k3s: RealK3s, kernel: Kernel | undefi
   say(`waiting until ${machine.name} has booted Linux ${kernel.release}`)
 }
 
+const inPlace = { podCidr: 'keep' }
+
 function ciliumOf(dir: string, { k3s, digests }: Installed): { version: string } {
-  if (isKit(k3s)) return { version: k3s.cilium, ...(k3s.movesInPlace && { podCidr: 'keep' }) }
-  if (k3s.chart === undefined) return { version: defaultCilium.version }
-  return ciliumFrom(dir, k3s.chart, { sysResource: hasSysResource(), imported: digests })
+  if (isKit(k3s)) return { version: k3s.cilium, ...(k3s.movesInPlace && inPlace) }
+  if (k3s.chart === undefined) return { version: defaultCilium.version, ...inPlace }
+  return { ...inPlace, ...ciliumFrom(dir, k3s.chart, { sysResource: hasSysResource(), imported: digests }) }
 }
 
 /** Puts this program on the operator's PATH as `migrate`. */

@@ -1,7 +1,8 @@
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
-import { hasErrno } from '../base/errors.ts'
+import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
+import { hasErrno, unlessThrown } from '../base/errors.ts'
 import { waitUntil } from './host.ts'
 import { cgroupOf, isCgroupOf } from './layout.ts'
+import { textOrNone } from './processes.ts'
 
 /** Where the cgroup trees are mounted: one tree with cgroup v2, one for each controller with v1, or both kinds. */
 function cgroupTrees(): string[] {
@@ -12,10 +13,22 @@ function cgroupTrees(): string[] {
   })
 }
 
+/**
+ * With cgroup v2, a cgroup has only the controllers that its parent hands down. systemd hands down no cpuset unless a
+ * unit such as Docker's asks for it, and K3s exits without one. Where the kernel refuses, K3s' log names what it lacks.
+ */
+export function handDownControllers(tree: string): void {
+  const listed = (file: string) => textOrNone(`${tree}/${file}`).split(' ')
+  const [there, handed] = [listed('cgroup.controllers'), listed('cgroup.subtree_control')]
+  for (const name of ['cpu', 'cpuset', 'memory', 'pids'].filter((one) => there.includes(one) && !handed.includes(one)))
+    unlessThrown(() => appendFileSync(`${tree}/cgroup.subtree_control`, `+${name}\n`))
+}
+
 /** Creates a cgroup for the node in every tree. Without it, the node's systemd would use the cgroup of this program. */
 export function createCgroups(lab: string, node: string): string[] {
   return cgroupTrees().map((tree) => {
     const dir = `${tree}/${cgroupOf(lab, node)}`
+    handDownControllers(tree)
     mkdirSync(dir, { recursive: true })
     // A v1 cpuset accepts processes only when it has CPUs and memory.
     for (const file of ['cpuset.cpus', 'cpuset.mems']) {

@@ -3,6 +3,7 @@ import { FailedError } from '../base/errors.ts'
 import { type Component, isMadeBy, signsOfServing } from './components.ts'
 import { waitUntil } from './host.ts'
 import { imagesOf } from './images.ts'
+import { failureOf, keepsFailing } from './k3s-failure.ts'
 import type { PlannedNode } from './layout.ts'
 import { execIn } from './node.ts'
 import { type Manifest, toYaml } from './scenarios/manifests.ts'
@@ -63,6 +64,10 @@ export async function startCluster(cluster: Cluster): Promise<void> {
       const leases = await get(lab, first.name, list(leaseObject), ['leases', '-n', 'kube-node-lease'])
       const alive = new Set(leases?.items.map((lease) => lease.metadata.name))
       missing = nodes.map((node) => node.name).filter((name) => !ready.has(name) || !alive.has(name))
+      await refuseFailing(
+        lab,
+        nodes.filter(({ name }) => missing.includes(name)),
+      )
       return missing.length === 0 ? true : undefined
     },
   )
@@ -172,14 +177,19 @@ async function waitUntilActive({ lab, patience }: Cluster, node: PlannedNode): P
   try {
     await waitUntil({ waitingFor, timeoutMs: 180_000 * patience, everyMs: 200 }, async () => {
       state = (await execIn(lab, node.name, ['systemctl', 'is-active', service])).stdout.trim()
-      return state === 'active' ? true : undefined
+      return state === 'active' || (await keepsFailing(lab, node.name, service)) ? true : undefined
     })
   } catch (error) {
-    if (!(error instanceof FailedError)) throw error
-    // systemd starts it again and again. The first failure has the cause, and later ones often only follow from it.
-    const log = `journalctl -u ${service} -o cat --no-pager | sed '/Failed with result/q' | tail -n 12`
-    const { stdout } = await execIn(lab, node.name, ['sh', '-c', log])
-    throw new FailedError(`${error.message}. Its log, until it first failed:\n${stdout.trimEnd()}`, { host: node.name })
+    throw error instanceof FailedError ? await failureOf(lab, node.name, service, error.message) : error
+  }
+  await refuseFailing(lab, [node])
+}
+
+async function refuseFailing(lab: string, nodes: readonly PlannedNode[]): Promise<void> {
+  for (const node of nodes) {
+    const service = serviceOf(node)
+    if (await keepsFailing(lab, node.name, service))
+      throw await failureOf(lab, node.name, service, `${service} on ${node.name} fails again and again`)
   }
 }
 
@@ -198,7 +208,7 @@ function busyboxOn(lab: string, server: string): Promise<string> {
 }
 
 async function imagesOn(lab: string, server: string): Promise<string[]> {
-  const { stdout, stderr, code } = await execIn(lab, server, ['k3s', 'crictl', 'images', '-o', 'json'])
+  const { stdout, stderr, code } = await execIn(lab, server, ['k3s', 'crictl', '--timeout=60s', 'images', '-o', 'json'])
   if (code !== 0) throw new FailedError(`crictl images on ${server}: ${stderr.trim()}`)
   const images = z.object({ images: z.array(z.object({ repoTags: z.array(z.string()).nullish() })) })
   return images.parse(JSON.parse(stdout)).images.flatMap((image) => image.repoTags ?? [])
