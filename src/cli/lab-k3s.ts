@@ -6,8 +6,9 @@ import { InputError } from '../base/errors.ts'
 import { loadInventory } from '../inventory/load.ts'
 import type { CiliumSettings, Inventory } from '../inventory/schema.ts'
 import { readChart } from '../lab/download/chart.ts'
-import { downloadK3s, giveFiles } from '../lab/download/download.ts'
+import { downloadK3s, downloadOneImage, giveFiles } from '../lab/download/download.ts'
 import type { Progress } from '../lab/download/file.ts'
+import type { Image } from '../lab/download/image.ts'
 import { checkRelease, isRelease, isVersion } from '../lab/download/k3s-release.ts'
 import { addHost, hostNames } from '../lab/hosts/choice.ts'
 import { hasKit, type LabK3s, projectKit, readKit } from '../lab/kit.ts'
@@ -136,13 +137,20 @@ export async function chosenK3s(
   return () => download(release, cilium, mirror)
 }
 
+const downloadsFolder = `${places.cache}/downloads`
+
 export async function download(
   release: string,
   cilium: Pick<CiliumSettings, 'version' | 'chart'>,
   mirrors: Mirrors = new Map(),
 ): Promise<RealK3s> {
   using progress = progressOn(process.stderr)
-  return await downloadK3s({ release, cilium, mirrors }, `${places.cache}/downloads`, progress)
+  return await downloadK3s({ release, cilium, mirrors }, downloadsFolder, progress)
+}
+
+export async function archiveOf(image: Image, mirrors: Mirrors = new Map()): Promise<string> {
+  using progress = progressOn(process.stderr)
+  return await downloadOneImage(image, mirrors, downloadsFolder, progress)
 }
 
 async function versionOfCluster(inventory: Inventory): Promise<string> {

@@ -18,7 +18,7 @@ import { checkNameIsFree } from '../lab/state.ts'
 import { checkVms } from '../lab/vm/prepare.ts'
 import { commonOptions, inventoryOf, printResult } from './call.ts'
 import { loadFacts } from './files.ts'
-import { download, type K3sFlags, localK3s, onlyVersion, withLabOptions } from './lab-k3s.ts'
+import { archiveOf, download, type K3sFlags, localK3s, onlyVersion, withLabOptions } from './lab-k3s.ts'
 import { withCommonOptions, withExamples } from './options.ts'
 import { argumentsOf, optionsOf, type RunbookFlags, withRunbookOptions } from './runbook-options.ts'
 import { personAt } from './terminal.ts'
@@ -89,6 +89,7 @@ export function rehearseCommand(): Command {
         inventory,
         plan,
         k3s,
+        download: local === undefined ? (image) => archiveOf(image, flags.mirror) : undefined,
         say,
         name: flags.name,
         shape: flags,

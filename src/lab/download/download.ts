@@ -4,7 +4,7 @@ import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { RealK3s } from '../real-k3s.ts'
 import { downloadChart, readChart } from './chart.ts'
 import type { Architecture, Downloads, Progress } from './file.ts'
-import { downloadImage } from './image.ts'
+import { downloadImage, type Image } from './image.ts'
 import { downloadRelease, versionOf } from './k3s-release.ts'
 
 interface Wanted {
@@ -16,6 +16,23 @@ interface Wanted {
 
 const architectures: Partial<Record<NodeJS.Architecture, Architecture>> = { x64: 'amd64', arm64: 'arm64' }
 
+function ownArchitecture(): Architecture {
+  const architecture = architectures[process.arch]
+  if (architecture === undefined) throw new InputError(`K3s is not downloaded for ${process.arch}`)
+  return architecture
+}
+
+/** @returns the path of its archive. @throws FailedError when the download fails */
+export async function downloadOneImage(
+  image: Image,
+  mirrors: Mirrors,
+  folder: string,
+  progress: Progress,
+): Promise<string> {
+  await using web = openWeb(mirrors)
+  return await downloadImage({ web, folder, architecture: ownArchitecture(), progress }, image)
+}
+
 /** What a lab can be given where nothing can be downloaded. */
 export const giveFiles = 'give files: --k3s FILE --images DIR --chart FILE'
 
@@ -26,8 +43,7 @@ export const giveFiles = 'give files: --k3s FILE --images DIR --chart FILE'
 export async function downloadK3s(wanted: Wanted, folder: string, progress: Progress): Promise<RealK3s> {
   const { release, cilium, mirrors } = wanted
   try {
-    const architecture = architectures[process.arch]
-    if (architecture === undefined) throw new InputError(`K3s is not downloaded for ${process.arch}`)
+    const architecture = ownArchitecture()
     await using web = openWeb(mirrors)
     const downloads: Downloads = { web, folder, architecture, progress }
     const { binary, archive } = await downloadRelease(downloads, await versionOf(web, release))

@@ -21,7 +21,7 @@ export interface Addresses {
 const labNetwork = ipaddr.IPv4.networkAddressFromCIDR(`${network.gateway}/${network.prefixLength}`)
 export const labRange = `${labNetwork}/${network.prefixLength}`
 /** The uplink of every node of a lab. */
-const labDevice = 'eth0'
+export const labDevice = 'eth0'
 
 export function addressesOf(facts: Facts, copies: readonly Copy[]): Addresses {
   const internal = (name: string) => facts.kube.nodes.find((node) => node.name === name)?.internalIp ?? ''

@@ -26,11 +26,14 @@ import { mayChange } from '../../report/plan-summary.ts'
 import { contentsOf } from '../archives.ts'
 import { abilitiesOf, archivesOf, isKit, type LabK3s } from '../kit.ts'
 import { down, type Lab, up } from '../lab.ts'
+import { cutPower } from '../power-cut.ts'
 import type { Shape } from '../shape.ts'
+import { bringImages, type ImageSource, imagesToBring } from './images.ts'
 import { kernelsNotTried, kernelsOfCopy } from './kernels.ts'
 import { stepToKill } from './kill.ts'
 import { outlineOf, type Rehearsal, saveRehearsal } from './rehearsal.ts'
-import { twinOf } from './twin.ts'
+import { listed, twinOf } from './twin.ts'
+import { valuesForCopy } from './values.ts'
 
 export interface RehearsalOptions {
   /** What is known of the cluster, and the plan that is made from it. */
@@ -42,6 +45,8 @@ export interface RehearsalOptions {
   /** Of the lab. */
   name: string
   k3s: LabK3s
+  /** For the images that the values need beyond those of `k3s`. */
+  download?: ImageSource['download']
   /** What must be otherwise than in the cluster. */
   shape: Shape
   /** Keeps the lab, to look at it. It also stays after a failure. */
@@ -51,13 +56,14 @@ export interface RehearsalOptions {
 
 /**
  * Makes a copy of the cluster on this machine, moves it with the same runbook, kills the run once, resumes it, compares,
- * and rolls it back. The cluster itself is not contacted.
+ * cuts its power, and rolls it back. The cluster itself is not contacted.
  * @returns what happened, and the path of its files without their endings
  */
 export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: Rehearsal; path: string }> {
   const { facts, plan, inventory, name, k3s, say } = options
   const started = new Date()
-  const twin = twinOf(facts, abilitiesOf(k3s), (await contentsOf(archivesOf(k3s), say)).names, options.shape)
+  const { names } = await contentsOf(archivesOf(k3s), say)
+  const twin = twinOf(facts, abilitiesOf(k3s), names, options.shape)
   const stages: Rehearsal['stages'] = []
   const notProved = [...twin.differences]
   const interruptions: Rehearsal['interruptions'] = []
@@ -88,11 +94,19 @@ export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: 
   let version: string | null = null
   if (lab !== undefined) {
     if (!isKit(k3s)) version = (await lab.exec('s1', ['k3s', '--version'])).stdout.split(' ')[2] ?? null
-    writeInventory(lab, inventory)
+    notProved.push(...listed('values that the copy needs otherwise', writeInventory(lab, inventory)))
     const planFile = join(lab.stateDir, 'plan.json')
-    const own = await stage('plan', async () => {
+    const planCopy = async () => {
       await migrate(lab, ['plan', ...options.runbookArguments, '-o', planFile], [exitCodes.done, exitCodes.blocked])
-      const made = (await readPlanFile(planFile)).plan
+      return (await readPlanFile(planFile)).plan
+    }
+    const own = await stage('plan', async () => {
+      let made = await planCopy()
+      const lacking = imagesToBring(made.steps)
+      if (lacking.size > 0 && !isKit(k3s)) {
+        notProved.push(...(await bringImages(lab, lacking, { names, download: options.download })))
+        made = await planCopy()
+      }
       const blocking = made.findings.filter(isBlocking)
       if (blocking.length > 0)
         throw new MigrateError(blocking.map(({ title, detail }) => `${title}: ${detail}`).join('\n'), exitCodes.blocked)
@@ -112,6 +126,11 @@ export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: 
       const canVerify = own.steps.some(({ kind }) => kind === 'record')
       if (!canVerify) notProved.push('the copy was not compared with before: the runbook records nothing')
       if (moved && canVerify) findings.push(...notFine((await stage('verify', () => verify(lab))) ?? null))
+      if (stages.every(({ problem }) => problem === null)) {
+        // A cluster can run on for weeks on what it has in memory, and still not boot.
+        const booted = await stage('power cut', () => cutPower(lab, say).then(() => true))
+        if (booted && canVerify) await stage('verify after the power cut', () => verify(lab))
+      }
       const hasRun = await reportOf(lab, interruptions)
       if (hasRun) {
         const back = await stage('rollback', () => migrate(lab, ['rollback', '--yes']))
@@ -228,11 +247,16 @@ async function migrate(lab: Lab, args: readonly string[], codes: readonly number
 
 const lastLines = (text: string) => text.trim().split('\n').slice(-12).join('\n')
 
-/** Cilium as the cluster will have it, with what the lab needs: its addresses, its copy of the chart, and values. */
-function writeInventory(lab: Lab, { cilium, k3s }: Inventory): void {
+/**
+ * Cilium as the cluster will have it, with what the lab needs: its addresses, its copy of the chart, and values.
+ * @returns the paths of the person's values that the copy can't have
+ */
+function writeInventory(lab: Lab, { cilium, k3s }: Inventory): string[] {
   const own = parse(readFileSync(lab.inventoryFile, 'utf8'))
   const { podCidr, tunnelPort, kubeProxyReplacement, hubble, auditPolicies, correctPolicies, allowClearText } = cilium
-  const values = mergeValues(cilium.values, own.cilium.values ?? {})
+  const server = lab.nodes[0]?.address ?? ''
+  const [inline, wanted] = [valuesForCopy(cilium.values, server), valuesForCopy(cilium.wanted?.values ?? {}, server)]
+  const values = mergeValues(inline.values, own.cilium.values ?? {})
   const settings = {
     podCidr,
     tunnelPort,
@@ -244,7 +268,8 @@ function writeInventory(lab: Lab, { cilium, k3s }: Inventory): void {
     values,
   }
   const valuesFile = cilium.wanted && join(lab.stateDir, 'values.yaml')
-  if (valuesFile) writeFileSync(valuesFile, valuesText(cilium.wanted?.values ?? {}), { mode: 0o600 })
+  if (valuesFile) writeFileSync(valuesFile, valuesText(wanted.values), { mode: 0o600 })
   const whole = { ...own, k3s, cilium: { ...own.cilium, ...settings, valuesFile } }
   writeFileSync(lab.inventoryFile, stringify(whole), { mode: 0o600 })
+  return [...inline.changed, ...wanted.changed]
 }

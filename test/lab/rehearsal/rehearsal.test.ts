@@ -45,7 +45,7 @@ const rehearsal = (problem: string | null): Rehearsal => ({
 
 test('the page begins with the result and ends with what is not proved', () => {
   const passed = rehearsalText(rehearsal(null), 100)
-  expect(passed[0]).toContain('was moved, killed, resumed and rolled back in 10 min, with K3s v1.34.4+k3s1')
+  expect(passed[0]).toContain('resumed, power-cycled and rolled back in 10 min')
   expect(passed.join('\n')).toMatch(/pods +each node's pods +10 s +5\.4 s +12/)
   expect(passed).toContain('  shop/office closes a -> b:80: its ranges do not match pods')
   expect(passed.join('\n')).toMatch(/pi +6\.1\.21-v8\+ +a1 +6\.1\.0-50-amd64 +emulated machine/)
