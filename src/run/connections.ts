@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { KubeApi } from '../access/kube/api.ts'
 import { openKube, readOnlyKube } from '../access/kube/client.ts'
 import { CommandLog } from '../access/ssh/logging.ts'
-import type { Nodes } from '../access/ssh/node.ts'
+import type { Awaited, Nodes } from '../access/ssh/node.ts'
 import { openNodes } from '../access/ssh/nodes.ts'
 import { awaitedText } from '../access/ssh/run.ts'
 import { createRedactor, type Secrets } from '../access/ssh/secrets.ts'
@@ -55,17 +55,17 @@ export function connect(
   run: (Pick<RunFiles, 'logDir'> & { emit: Emit }) | null = null,
 ): Connections {
   const redactor = createRedactor()
+  const tell = (awaited: Awaited) =>
+    run === null ? note(awaitedText(awaited)) : run.emit({ kind: 'node-awaited', ...awaited })
   const nodes = openNodes(inventory, {
     secrets,
     redactor,
     mode: purpose === 'read' ? 'read' : 'write',
     ...(run === null ? {} : { log: new CommandLog(run.logDir, redactor) }),
     note,
-    onAwaited(awaited) {
-      if (run !== null) run.emit({ kind: 'node-awaited', ...awaited })
-      // Those who watch have commands that are meant to take long, and show their own progress.
-      else if (purpose === 'read') note(awaitedText(awaited))
-    },
+    // Those who watch have commands that are meant to take long, and show their own progress.
+    onAwaited: run !== null || purpose === 'read' ? tell : undefined,
+    onUpload: tell,
   })
   // The lifeboat first: it is changed last.
   const names = inventory.nodes.filter(({ role }) => role === 'server').map(({ name }) => name)

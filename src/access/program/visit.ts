@@ -13,7 +13,7 @@ const leaveScript = shellFile(import.meta.url, './leave.sh')
 const lacksProgram = (outcome: Outcome): boolean => outcome.kind === 'exited' && outcome.code === 97
 const succeeded = (outcome: Outcome): boolean => outcome.kind === 'exited' && outcome.code === 0
 
-/** 5 MB for each node, all through this machine's line. */
+/** For one piece, and for unpacking and checking it all on a slow node. */
 const sendingMs = 10 * 60_000
 const leavingMs = 5_000
 
@@ -25,7 +25,7 @@ function visit(node: Node, builds: Builds): Node & { leave(): Promise<void> } {
     const architecture = architectureOf(lacking.stdout.trimEnd().split('\n').at(-1) ?? '')
     if (architecture === undefined) return { ...lacking, stderr: 'its CPU is neither amd64 nor arm64' }
     const put = scriptWithInput('put-program', putScript, [programDigests[architecture]], await builds(architecture))
-    return await node.run({ ...put, mode: 'read', timeoutMs: sendingMs })
+    return await node.run({ ...put, sends: "the nodes' program", mode: 'read', timeoutMs: sendingMs })
   }
   async function run(command: Command, sendsLeft: number): Promise<Outcome> {
     const outcome = await node.run(command)

@@ -1,5 +1,5 @@
 import { Socket } from 'node:net'
-import type { Duplex } from 'node:stream'
+import { type Duplex, Readable } from 'node:stream'
 import { Semaphore } from 'async-mutex'
 import type { Client, ClientChannel } from 'ssh2'
 import { FailedError, messageOf } from '../../base/errors.ts'
@@ -15,10 +15,12 @@ import type { Ending } from './node.ts'
 
 /** sshd allows ten, but frees a place only some time after a session was closed. */
 const sessionsAtOnce = 4
-/** Beside those. A switch renews its lease while it asks for the decision. */
-const urgentAtOnce = 2
+/** Beside those. A switch renews its lease while it asks for the decision, and a guard may be renewed just then. */
+const urgentAtOnce = 3
 const refusedRetryMs = 50
 const forwardTimeoutMs = 10_000
+export const keepaliveMs = 10_000
+export const keepalivesUnanswered = 3
 
 /** How a command line ended, with its output as bytes. */
 export type RawOutcome = Ending & { stdout: Buffer; stderr: Buffer }
@@ -42,6 +44,7 @@ export class Connection {
   private readonly socket: Duplex
   private readonly sessions = new Semaphore(sessionsAtOnce)
   private readonly urgentSessions = new Semaphore(urgentAtOnce)
+  private readonly silence: NodeJS.Timeout
   private reason: string | null = null
   private readonly onLost = new Set<(reason: string) => void>()
 
@@ -53,11 +56,16 @@ export class Connection {
     client.on('error', (error: Error) => this.lose(`the connection was lost: ${error.message}`))
     client.on('end', () => this.lose('the server closed the connection'))
     client.on('close', () => this.lose('the connection was closed'))
+    // Any byte is a sign of life. ssh2 counts only the answer to a keepalive, which may wait behind a large output.
+    const silenceMs = keepaliveMs * (keepalivesUnanswered + 1)
+    this.silence = setInterval(() => this.lose('the connection was lost: Keepalive timeout'), silenceMs)
+    socket.on('data', () => this.reason === null && this.silence.refresh())
   }
 
   private lose(reason: string): void {
     if (this.reason !== null) return
     this.reason = reason
+    clearInterval(this.silence)
     for (const listener of this.onLost) listener(reason)
     this.onLost.clear()
     // Otherwise the kernel goes on sending what it still holds: after a network stall, a command could arrive when the
@@ -79,7 +87,7 @@ export class Connection {
    * Runs one command line.
    * @throws FailedError when the output is larger than allowed
    */
-  async exec(line: string, stdin: Uint8Array | undefined, limits: ExecLimits): Promise<RawOutcome> {
+  async exec(line: string, stdin: Uint8Array | Readable | undefined, limits: ExecLimits): Promise<RawOutcome> {
     const release = await takePlace(limits.isUrgent ? this.urgentSessions : this.sessions, leftMs(limits))
     if (!release) return neverSent('timed out while it waited for a free SSH session')
     try {
@@ -90,7 +98,8 @@ export class Connection {
       }
       // A command that hangs keeps its session, and so its place.
       opened.closed.then(release, release)
-      opened.channel.end(stdin)
+      if (stdin instanceof Readable) stdin.pipe(opened.channel)
+      else opened.channel.end(stdin)
       return await opened.outcome
     } catch (error) {
       release()

@@ -5,7 +5,7 @@ import { type Config, NodeSSH } from 'node-ssh'
 import type { AuthHandlerMiddleware, KexAlgorithm, ServerHostKeyAlgorithm } from 'ssh2'
 import { MigrateError, messageOf } from '../../base/errors.ts'
 import { commandAsConnection } from '../../base/program.ts'
-import { Connection } from './connection.ts'
+import { Connection, keepaliveMs } from './connection.ts'
 import { type HostKeyError, UnreachableError } from './errors.ts'
 import { hostKeyAlgorithms, hostKeyProblem, readExpectedKeys } from './host-keys.ts'
 import { type KeyRing, noKey, offersFor, UnusableKeyError } from './identities.ts'
@@ -18,8 +18,6 @@ const handshakesAtOnceByProxy = 8
 const handshakesAtOnce = 32
 /** Time for logging in. It does not run while the operator types a passphrase. */
 const handshakeMs = 10_000
-const keepaliveMs = 10_000
-const keepalivesUnanswered = 3
 
 /** No SHA-1, and no group exchange, which can block this process for 20 s. */
 const keyExchanges: KexAlgorithm[] = [
@@ -153,7 +151,8 @@ async function handshake(endpoint: Endpoint, keys: KeyRing, channel: Duplex | un
     authHandler,
     readyTimeout: 0,
     keepaliveInterval: keepaliveMs,
-    keepaliveCountMax: keepalivesUnanswered,
+    // Connection decides when the server has been silent for too long.
+    keepaliveCountMax: Number.POSITIVE_INFINITY,
   }
   const ssh = new NodeSSH()
   const connecting = ssh.connect(config)

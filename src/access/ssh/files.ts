@@ -6,8 +6,9 @@ import { shellFile } from '../../base/shell-file.ts'
 import { syncFolder } from '../../engine/durable-file.ts'
 import { sha256 } from '../../engine/json.ts'
 import { CommandFailedError } from './errors.ts'
-import type { Command, Node } from './node.ts'
-import { mustRun, script, scriptWithInput } from './run.ts'
+import type { Command, Node, Outcome } from './node.ts'
+import { nextPieceBytes, toldEveryMs, transferText } from './pieces.ts'
+import { mustRun, outcomeError, script, scriptWithInput } from './run.ts'
 
 const readScript = shellFile(import.meta.url, './read-file.sh')
 const writeScript = shellFile(import.meta.url, './write-file.sh')
@@ -16,7 +17,7 @@ const sumScript = shellFile(import.meta.url, './sum-file.sh')
 const pieceScript = `tail -c "+$2" -- "$1" | head -c "$3" | base64`
 
 const timeoutMs = 60_000
-const pieceBytes = 8 * 1024 * 1024
+const firstPieceBytes = 256 * 1024
 /** etcd's largest database. Nothing that is copied is larger. */
 const mostFileBytes = 8 * 1024 ** 3
 const pieceTimeoutMs = 120_000
@@ -66,13 +67,15 @@ export async function readFile(node: Node, path: string): Promise<RemoteFile | n
 /**
  * Copies a file of any size from a node, in pieces, such as an etcd snapshot. The local file has mode 0600. It appears only when
  * it is complete: its sha256 is the one that the node computed.
+ * @param tell hears now and then how far it is: "3.2 of 18.6 MB, about 2 min left"
  */
 export async function fetchFile(
   node: Node,
   path: string,
   localPath: string,
+  tell?: (amount: string) => void,
 ): Promise<{ sha256: string; sizeBytes: number }> {
-  const sum = await mustRun(node, { ...script('sum-file', sumScript, [path]), mode: 'read', timeoutMs: pieceTimeoutMs })
+  const sum = await timedRead(node, script('sum-file', sumScript, [path]))
   const [, size, expected] = /^(\d+)\n([0-9a-f]{64})\b/.exec(sum.stdout) ?? []
   if (expected === undefined)
     throw new FailedError(`${node.name}: ${path}: unexpected output of sha256sum`, { host: node.name })
@@ -85,18 +88,24 @@ export async function fetchFile(
   const hash = createHash('sha256')
   const file = await open(partial, 'w', 0o600)
   try {
-    for (let offset = 0; offset < sizeBytes; offset += pieceBytes) {
+    // What a command takes on this node without any data: a slow node is no reason for small pieces.
+    let leastMs = sum.durationMs
+    let [pieceBytes, tookMs, toldAtMs] = [firstPieceBytes, 0, 0]
+    for (let offset = 0; offset < sizeBytes; ) {
       const args = [path, String(offset + 1), String(pieceBytes)]
-      const { stdout } = await mustRun(node, {
-        ...script('read-piece', pieceScript, args),
-        mode: 'read',
-        timeoutMs: pieceTimeoutMs,
-        maxOutputBytes: encodedBytes(pieceBytes),
-      })
+      const piece = { ...script('read-piece', pieceScript, args), maxOutputBytes: encodedBytes(pieceBytes) }
+      const { stdout, durationMs } = await timedRead(node, piece)
       const bytes = Buffer.from(stdout, 'base64')
       if (bytes.length !== Math.min(pieceBytes, sizeBytes - offset)) throw changed()
       hash.update(bytes)
       await file.write(bytes)
+      offset += bytes.length
+      tookMs += durationMs
+      pieceBytes = nextPieceBytes(pieceBytes, durationMs - leastMs)
+      leastMs = Math.min(leastMs, durationMs)
+      if (tookMs - toldAtMs < toldEveryMs || offset === sizeBytes) continue
+      toldAtMs = tookMs
+      tell?.(transferText(offset, sizeBytes, tookMs))
     }
     if (hash.digest('hex') !== expected) throw changed()
     await file.sync()
@@ -109,6 +118,13 @@ export async function fetchFile(
   }
   await syncFolder(dirname(localPath))
   return { sha256: expected, sizeBytes }
+}
+
+/** @throws as mustRun */
+async function timedRead(node: Node, command: Omit<Command, 'mode' | 'timeoutMs'>): Promise<Outcome> {
+  const outcome = await node.run({ ...command, mode: 'read', timeoutMs: pieceTimeoutMs })
+  if (outcome.kind === 'exited' && outcome.code === 0) return outcome
+  throw outcomeError(node.name, command, outcome)
 }
 
 interface WriteOptions extends FileMeta {

@@ -7,7 +7,9 @@ export interface Command {
   mode: 'read' | 'write'
   /** A string is sent as the bytes it was read from (text.ts). */
   stdin?: string | Uint8Array
-  /** From opening the SSH session to the last byte of output. */
+  /** What a large stdin is, for the person who waits for it: "the nodes' program". Default: "data". */
+  sends?: string
+  /** From opening the SSH session to the last byte of output. Each piece of a large stdin starts it anew (uplink.ts). */
   timeoutMs: number
   /** More output than this is an error, each for stdout and stderr. Default: 1 MiB. */
   maxOutputBytes?: number

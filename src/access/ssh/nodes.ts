@@ -11,6 +11,7 @@ import type { SshHost } from './settings.ts'
 import { type OperatorEnvironment, operatorEnvironment, resolveEndpoint } from './ssh-config.ts'
 import { SshNode } from './ssh-node.ts'
 import { SudoPasswords } from './sudo.ts'
+import { Uplink } from './uplink.ts'
 
 interface OpenNodesOptions {
   secrets: Secrets
@@ -25,6 +26,8 @@ interface OpenNodesOptions {
   note?: (message: string) => void
   /** Hears of commands that take long. */
   onAwaited?: ((awaited: Awaited) => void) | undefined
+  /** Hears how far uploads are that take long. */
+  onUpload?: (awaited: Awaited) => void
 }
 
 /** All nodes of an inventory. Each connects when it is first used. */
@@ -36,7 +39,8 @@ export function openNodes(inventory: { nodes: readonly SshHost[] }, options: Ope
     const what = options.redactor.mask(awaited.what).replace(/\s+/g, ' ')
     options.onAwaited?.({ ...awaited, what: what.length > 60 ? `${what.slice(0, 59)}…` : what })
   }
-  const shared = { connector, passwords: new SudoPasswords(options.secrets, options.redactor), onAwaited }
+  const passwords = new SudoPasswords(options.secrets, options.redactor)
+  const shared = { connector, passwords, uplink: new Uplink(options.onUpload ?? (() => {})), onAwaited }
   const noted = new Set<string>()
   const machines = inventory.nodes.map((node) => {
     const resolve = async () => {

@@ -7,7 +7,8 @@ import type { Awaited, Command, Node, Outcome } from './node.ts'
 import { describeCommand } from './run.ts'
 import type { Endpoint } from './ssh-config.ts'
 import { asRoot, type Elevation, outputAfter, type SudoPasswords } from './sudo.ts'
-import { textOf } from './text.ts'
+import { bytesOf, textOf } from './text.ts'
+import { type Uplink, Upload, uploadFromBytes } from './uplink.ts'
 
 const defaultMaxOutputBytes = 1024 * 1024
 const probeTimeoutMs = 15_000
@@ -19,6 +20,7 @@ const tailBytes = 200
 interface Shared {
   connector: Connector
   passwords: SudoPasswords
+  uplink: Uplink
   onAwaited?(awaited: Awaited): void
 }
 
@@ -45,6 +47,16 @@ export class SshNode implements Node {
    * @throws UnreachableError, HostKeyError when there is no connection, so nothing was sent
    */
   async run(command: Command): Promise<Outcome> {
+    const { stdin, sends = 'data' } = command
+    if (stdin === undefined || stdin.length <= uploadFromBytes) return await this.runNow(command, null)
+    // A node that is down, or a password that is being typed, takes no turn from the others.
+    await this.elevationOn(await this.connection())
+    const upload = new Upload(this.name, sends, typeof stdin === 'string' ? bytesOf(stdin) : stdin)
+    const outcome = await this.shared.uplink.carry(upload, () => this.runNow(command, upload))
+    return { ...outcome, stderr: upload.withoutReceipts(outcome.stderr) }
+  }
+
+  private async runNow(command: Command, upload: Upload | null): Promise<Outcome> {
     const connection = await this.connection()
     const elevation = await this.elevationOn(connection)
     // The time starts here, because the operator may have typed a password before.
@@ -56,18 +68,23 @@ export class SshNode implements Node {
       maxOutputBytes,
       isUrgent,
       onStderr(chunk) {
+        if (upload?.hear(chunk)) limits.deadline = performance.now() + timeoutMs
         if (progress === undefined) return
         tail = (tail + chunk.subarray(-tailBytes).toString('latin1')).slice(-tailBytes)
         limits.deadline = Math.min(performance.now() + timeoutMs, start + progress.mostMs)
       },
     }
     const reminder = setInterval(() => {
+      // The uplink tells of that.
+      if (upload !== null && upload.arrivedBytes < upload.bytes.length) return
       const what = progress?.doing(tail) ?? describeCommand(command)
       this.shared.onAwaited?.({ node: this.name, what, waitedMs: Math.round(performance.now() - start) })
     }, awaitedEveryMs)
-    const { line, stdin, mark } = asRoot(command.argv, command.stdin, elevation)
+    const { line, stdin, mark } = upload
+      ? asRoot(upload.around(command.argv), undefined, elevation)
+      : asRoot(command.argv, command.stdin, elevation)
     const raw = await connection
-      .exec(line, stdin, limits)
+      .exec(line, upload?.begin(stdin) ?? stdin, limits)
       .catch((error: unknown) => {
         if (error instanceof FailedError) throw new FailedError(`${this.name}: ${error.message}`, { host: this.name })
         throw error

@@ -38,8 +38,9 @@ export const etcdSnapshot: Operation<Facts, World, { name: string }, SnapshotCha
       Math.min(task.remainingMs(), 180_000),
     )
     const snapshot = await newSnapshot(world, target, change)
-    task.say(`copying ${snapshot.name} (${Math.ceil(snapshot.sizeBytes / 1024 ** 2)} MiB)`)
-    const copy = await world.backups.fetch(target, `snapshot/${snapshot.name}`, node, snapshot.path)
+    task.say(`copying ${snapshot.name} (${Math.ceil(snapshot.sizeBytes / 1e6)} MB)`)
+    const tell = (amount: string) => task.say(`copying ${snapshot.name}: ${amount}`, true)
+    const copy = await world.backups.fetch(target, `snapshot/${snapshot.name}`, node, snapshot.path, tell)
     if (copy.sizeBytes !== snapshot.sizeBytes)
       throw new FailedError(`${snapshot.name} changed while it was copied`, { host: target })
     await copyToken(world, target)

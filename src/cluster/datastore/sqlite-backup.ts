@@ -33,7 +33,9 @@ export const sqliteBackup: Operation<Facts, World, Backup, Backup> = {
     const node = world.nodes.get(target)
     const folder = await copyOnServer(world, target, task)
     const fetch = (name: string) =>
-      world.backups.fetch(target, `${folderOf(change)}/${name}`, node, `${folder}/${name}`)
+      world.backups.fetch(target, `${folderOf(change)}/${name}`, node, `${folder}/${name}`, (amount) =>
+        task.say(`copying ${name}: ${amount}`, true),
+      )
     task.say('copying state.db and its log to this machine')
     await allEnded(['state.db', 'state.db-wal'].map(fetch))
     await removeCopies(world, target)

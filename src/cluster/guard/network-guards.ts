@@ -95,6 +95,7 @@ async function change(node: Node, name: string, text: string, args: readonly str
       mode: 'write',
       timeoutMs: limitMs,
       needsProgram: text === armScript,
+      isUrgent: text === renewScript || text === disarmScript,
     })
   } catch (error) {
     if (!(error instanceof CommandFailedError) || error.status !== 95) throw error

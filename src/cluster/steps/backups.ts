@@ -27,10 +27,10 @@ export function fileBackups(folder: string): Backups {
       await makeFolder(dirname(path))
       await writeDurably(path, bytes)
     },
-    async fetch(target, name, node, path) {
+    async fetch(target, name, node, path, tell) {
       const local = pathOf(target, name)
       await makeFolder(dirname(local))
-      return await fetchFile(node, path, local)
+      return await fetchFile(node, path, local, tell)
     },
     async get(target, name) {
       try {

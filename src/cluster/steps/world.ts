@@ -64,8 +64,14 @@ export interface OutageProbe {
 export interface Backups {
   /** Resolves when the copy is written and fsynced. */
   put(target: Target, name: string, bytes: Uint8Array): Promise<void>
-  /** Copies a file of any size from a node, and compares its digest with the one on the node. */
-  fetch(target: Target, name: string, node: Node, path: string): Promise<{ sha256: string; sizeBytes: number }>
+  /** Copies a file of any size from a node, and compares its digest with the one on the node. `tell` hears how far it is. */
+  fetch(
+    target: Target,
+    name: string,
+    node: Node,
+    path: string,
+    tell?: (amount: string) => void,
+  ): Promise<{ sha256: string; sizeBytes: number }>
   /** Where a backup is on this machine, for programs that open files. */
   pathOf(target: Target, name: string): string
   /** null: there is no such backup. */

@@ -12,6 +12,7 @@ import { createRedactor } from '../../../src/access/ssh/secrets.ts'
 import type { Endpoint } from '../../../src/access/ssh/ssh-config.ts'
 import { SshNode } from '../../../src/access/ssh/ssh-node.ts'
 import { SudoPasswords } from '../../../src/access/ssh/sudo.ts'
+import { Uplink } from '../../../src/access/ssh/uplink.ts'
 import { keyPair } from './key-pair.ts'
 
 /** A command that the client sent. The test decides what happens. */
@@ -196,7 +197,12 @@ export function nodeOn(server: FakeSshd, changes: Partial<Endpoint> = {}, answer
   const connector = new Connector(new KeyRing(secrets, redactor))
   const awaited: Awaited[] = []
   const onAwaited = (one: Awaited) => awaited.push(one)
-  const shared = { connector, passwords: new SudoPasswords(secrets, redactor), onAwaited }
+  const shared = {
+    connector,
+    passwords: new SudoPasswords(secrets, redactor),
+    uplink: new Uplink(onAwaited),
+    onAwaited,
+  }
   const node = new SshNode('n1', async () => endpointOf(server, changes), shared)
   return Object.assign(node, { asked, awaited })
 }

@@ -52,3 +52,27 @@ test('a file that would fill this machine is not asked for', async () => {
   await expect(fetchFile(node, '/x', join(dir, 'x'))).rejects.toThrow('too large to be copied')
   expect(node.asked).toBe(0)
 })
+
+/** @returns the sizes of the pieces in which a file of 6 MB comes, and what the person is told */
+async function fetchedOver(bytesPerMs: number, commandMs: number) {
+  const file = Buffer.alloc(6e6)
+  const [pieces, told] = [[] as number[], [] as string[]]
+  const run = async ({ argv: [, , , , from, size] }) => {
+    const piece = file.subarray(from - 1, from - 1 + Number(size))
+    if (size) pieces.push(piece.length)
+    const stdout = size ? piece.toString('base64') : `${file.length}\n${sha256(file)}`
+    return { kind: 'exited', code: 0, stdout, stderr: '', durationMs: commandMs + piece.length / bytesPerMs }
+  }
+  await fetchFile({ name: 's1', run }, '/x', join(dir, 'x'), (amount) => told.push(amount))
+  return { pieces, told }
+}
+
+test('on a thin line a file comes in pieces of a second, and tells how far it is', async () => {
+  const { pieces, told } = await fetchedOver(125, 400)
+  expect(Math.max(...pieces.slice(1))).toBeLessThanOrEqual(125_000)
+  expect(told[0]).toBe('1.0 of 6.0 MB, about 50 s left')
+})
+
+test('a slow node on a fast line gets few commands', async () => {
+  expect((await fetchedOver(100_000, 5_000)).pieces).toHaveLength(4)
+})
