@@ -13,7 +13,7 @@ import type { Verified } from '../report/json-reports.ts'
 import { verdictOf, verifyText } from '../report/verify-text.ts'
 import { flowsLacking, verifyFlows } from '../run/flows.ts'
 import { storeOf } from '../run/jobs.ts'
-import { verifyRun } from '../run/verify.ts'
+import { endVisit, verifyRun } from '../run/verify.ts'
 import { type CommonOptions, commonOptions, inventoryOf, printResult } from './call.ts'
 import type { WatchFlags } from './options.ts'
 import { openForReading } from './session.ts'
@@ -64,7 +64,9 @@ async function againstBaseline(
   }
   const saved = await openBaselines(inventory.stateDir, inventory.cluster.name).save(now, 'after')
   await using cluster = openForReading(inventory, options.terminal)
-  const { flows, findings } = await verifyFlows(inventory, await storeOf(inventory), cluster.reader, now.facts)
+  const store = await storeOf(inventory)
+  await endVisit(cluster, store)
+  const { flows, findings } = await verifyFlows(inventory, store, cluster.reader, now.facts)
   return {
     kind: 'verify',
     against: { baseline: file, fromMs: before.fromMs, untilMs: before.untilMs },

@@ -40,6 +40,8 @@ export interface Connections extends AsyncDisposable {
   readonly nodes: Nodes
   readonly kube: KubeApi
   readonly reader: FactsReader<Facts>
+  /** No command is likely to follow, so closing also removes the nodes' program. */
+  leaveNothing(): void
 }
 
 export const systemClock: Clock = {
@@ -78,13 +80,17 @@ export function connect(
     tryTcp,
     inventory.cilium.install === 'helm' ? readOperator : undefined,
   )
+  let program: 'stays' | 'goes' = 'stays'
   return {
     nodes,
     kube,
     reader: purpose === 'probe' ? reader : notingTests(reader, note),
+    leaveNothing() {
+      program = 'goes'
+    },
     async [Symbol.asyncDispose]() {
       await kube.close()
-      await nodes.close()
+      await nodes.close(program)
     },
   }
 }
@@ -163,6 +169,11 @@ export async function connectRun(
   const backups = fileBackups(run.backupsDir)
   const context = openRun({
     ...driving,
+    emit(event) {
+      if (event.kind === 'run-finished' || (event.kind === 'rollback-finished' && event.to === null))
+        cluster.leaveNothing()
+      driving.emit(event)
+    },
     inventory,
     plan,
     own,

@@ -4,9 +4,10 @@ import type { Facts } from '../cluster/facts/facts.ts'
 import type { JudgedFlows } from '../cluster/flows/judge.ts'
 import type { Finding } from '../engine/model.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
+import { isUntouched } from '../engine/state.ts'
 import { verification, verifiedFamilies } from '../evidence/diagnosis/verification.ts'
 import type { Inventory } from '../inventory/schema.ts'
-import { connect, type Person } from './connections.ts'
+import { type Connections, connect, type Person } from './connections.ts'
 import { verifyFlows } from './flows.ts'
 
 /** The name under which a run saves its facts before its first change. */
@@ -20,6 +21,7 @@ export async function verifyRun(
   const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
   const { runId, facts: before } = await recordOf(store)
   await using cluster = connect(inventory, person, 'read')
+  await endVisit(cluster, store)
   const now = await cluster.reader.read(verifiedFamilies, 'all', null, { before })
   const { flows, findings } = await verifyFlows(inventory, store, cluster.reader, now)
   return {
@@ -29,6 +31,12 @@ export async function verifyRun(
     flows,
     findings: [...verification(inventory, before, now, { ifOpened: 'blocks' }), ...findings],
   }
+}
+
+/** `verify` is the last command of a move, unless a run is half-way. */
+export async function endVisit(cluster: Connections, store: RunStore): Promise<void> {
+  const isHalfWay = (await store.runs()).some(({ state }) => state.next.includes('resume') && !isUntouched(state))
+  if (!isHalfWay) cluster.leaveNothing()
 }
 
 async function recordOf(store: RunStore): Promise<{ runId: string; facts: Facts }> {

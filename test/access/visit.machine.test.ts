@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { staying } from '../../src/access/program/stay.ts'
 import { askProbe } from '../../src/cluster/probes/orders.ts'
 import { someNamespaces } from '../cluster/probes/some-namespaces.ts'
 import { digest, programs, visited } from '../support/program.ts'
@@ -16,7 +17,8 @@ async function oneNode(setup = '') {
     },
   })
   const left = () => sh('s1', 'find /var/lib -mindepth 1; ps -eo stat=,args= | grep "^[^Z].*[e]xpire" || :')
-  return { visit: () => visited(['s1'], counting), sh: (text: string) => sh('s1', text), sent, left }
+  const visit = (wrap = (node) => node) => visited(['s1'], (name) => wrap(counting(name)))
+  return { visit, sh: (text: string) => sh('s1', text), sent, left }
 }
 
 describe("the nodes' program", { timeout: 60_000 }, () => {
@@ -49,6 +51,56 @@ describe("the nodes' program", { timeout: 60_000 }, () => {
     const pid = '$(ps -eo pid=,args= | awk \'$3 == "expire" { print $1 }\')'
     await expect.poll(() => sh(`ls -l /proc/${pid}/fd`)).toContain('inotify')
     await sh(`kill ${pid}`)
+    await expect.poll(left).not.toContain('cni-migrate')
+  })
+
+  const visitName = `${programs}/${digest}.visit`
+  const watchers = `ps -eo pid=,args= | awk '$3 == "expire" { print $1 }'`
+  const hoursOld = `echo $((($(date +%s) - $(stat -c %Y ${visitName})) / 3600))`
+
+  test('stays for the next commands, each of which begins its time anew, and goes with the last', async () => {
+    const { visit, sent, sh, left } = await oneNode()
+    for (const _command of ['plan', 'baseline', 'run']) {
+      await sh(`touch -c -d '7 hours ago' ${visitName}`)
+      const nodes = visit(staying)
+      await ask(nodes.get('s1'))
+      await nodes.close('stays')
+      await expect.poll(() => sh(hoursOld)).toBe('0\n')
+    }
+    await expect.poll(() => sh(`${watchers} | wc -l`)).toBe('1\n')
+    const last = visit(staying)
+    await last.get('s1').run({ argv: ['true'] })
+    await last.close('goes')
+    expect(sent).toHaveLength(1)
+    await expect.poll(left).toBe('')
+  })
+
+  test('outlasts the service that had it', async () => {
+    const { visit, sent, sh, left } = await oneNode()
+    const first = visit()
+    await ask(first.get('s1'))
+    await sh(`ln ${visitName} ${programs}/${digest}`)
+    await first.close('goes')
+    await expect.poll(left).not.toContain('expire')
+    const node = visit(staying).get('s1')
+    await ask(node)
+    await expect.poll(left).toContain(`${visitName} expire`)
+    await sh(`rm ${programs}/${digest}`)
+    await ask(node)
+    expect(sent).toHaveLength(1)
+  })
+
+  test('removes itself when it is 8 hours old, and not before', async () => {
+    const { visit, sh, left } = await oneNode()
+    await ask(visit().get('s1'))
+    const watcher = () => sh(watchers)
+    await expect.poll(watcher).not.toBe('')
+    /** Ends the wait between two looks, as its time limit does. */
+    const lookAt = (age: string) => sh(`touch -c -d '${age} ago' ${visitName}; kill -KILL $(${watchers})`)
+    const first = await watcher()
+    await lookAt('470 minutes')
+    await expect.poll(watcher).toSatisfy((pid) => pid !== '' && pid !== first)
+    await lookAt('481 minutes')
     await expect.poll(left).not.toContain('cni-migrate')
   })
 

@@ -2,7 +2,10 @@ import { expect, test } from 'vitest'
 import { withProgram } from '../../src/access/program/visit.ts'
 import { UnreachableError } from '../../src/access/ssh/errors.ts'
 
-test('closing says nothing to a node that never needed the program, or that has gone silent', async () => {
+test.each([
+  ['goes', ['unused', 'used']],
+  ['stays', []],
+])('closing says nothing to a node that was never asked, or has gone silent: the program %s', async (program, expected) => {
   const left: string[] = []
   const get = (name: string) => ({
     name,
@@ -18,6 +21,7 @@ test('closing says nothing to a node that never needed the program, or that has 
     await nodes.get(name).run({ argv: ['first'], needsProgram: name !== 'unused' })
     await Promise.allSettled([nodes.get(name).run({ argv: ['later'] })])
   }
-  await nodes.close()
-  expect(left).toEqual(['used'])
+  nodes.get('never asked')
+  await nodes.close(program)
+  expect(left).toEqual(expected)
 })

@@ -1,9 +1,10 @@
 # shellcheck shell=sh
 # Saves the nodes' program for a visit. $1: its SHA-256. stdin: the program, packed with gzip.
-# leave.sh removes it. If that never comes, it removes itself after an hour.
+# leave.sh removes it. If that never comes, it removes itself.
 
 set -eu
 . ./places.sh
+. ./linger.sh
 mkdir -p "${programs%/*}"
 umask 077
 mkdir -p "$programs"
@@ -14,4 +15,4 @@ gzip -dc | head -c 67108864 > "$programs/.$$" || :
 chmod 700 "$programs/.$$"
 sync -d -- "$programs/.$$"
 mv "$programs/.$$" "$programs/$1.visit"
-"$programs/$1.visit" expire </dev/null >/dev/null 2>&1 &
+linger "$programs/$1.visit"

@@ -1,4 +1,4 @@
-/** A node gets the program when a command first needs it, and keeps it until the connections are closed. */
+/** A node gets the program when a command first needs it, and keeps it until the move has ended, or for some hours. */
 import { MigrateError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { UnreachableError } from '../ssh/errors.ts'
@@ -17,10 +17,10 @@ const succeeded = (outcome: Outcome): boolean => outcome.kind === 'exited' && ou
 const sendingMs = 10 * 60_000
 const leavingMs = 5_000
 
-/** Both scripts count as reading: together they leave nothing. */
+/** Both scripts count as reading: they leave nothing that lasts. */
 function visit(node: Node, builds: Builds): Node & { leave(): Promise<void> } {
   let sending: Promise<Outcome> | undefined
-  let [hasProgram, isSilent] = [false, false]
+  let isAnswering = false
   async function send(lacking: Outcome): Promise<Outcome> {
     const architecture = architectureOf(lacking.stdout.trimEnd().split('\n').at(-1) ?? '')
     if (architecture === undefined) return { ...lacking, stderr: 'its CPU is neither amd64 nor arm64' }
@@ -29,7 +29,6 @@ function visit(node: Node, builds: Builds): Node & { leave(): Promise<void> } {
   }
   async function run(command: Command, sendsLeft: number): Promise<Outcome> {
     const outcome = await node.run(command)
-    hasProgram = true
     if (!lacksProgram(outcome) || sendsLeft === 0) return outcome
     sending ??= send(outcome).finally(() => {
       sending = undefined
@@ -45,16 +44,16 @@ function visit(node: Node, builds: Builds): Node & { leave(): Promise<void> } {
       try {
         // Another migrate that leaves just then takes the program along.
         const outcome = await (command.needsProgram ? run(command, 2) : node.run(command))
-        isSilent = outcome.kind === 'unknown'
+        isAnswering = outcome.kind !== 'unknown'
         return outcome
       } catch (error) {
-        isSilent = error instanceof UnreachableError
+        if (error instanceof UnreachableError) isAnswering = false
         throw error
       }
     },
     async leave() {
-      // Closing must not wait for a node that is down.
-      if (!hasProgram || isSilent) return
+      // Closing must not wait for a node that is down. One that has not needed the program may have it from an earlier command.
+      if (!isAnswering) return
       try {
         await node.run({ ...script('leave', leaveScript, []), mode: 'read', timeoutMs: leavingMs, isUrgent: true })
       } catch (error) {
@@ -75,8 +74,8 @@ export function withProgram(nodes: Nodes, builds: Builds): Nodes {
       visits.set(name, known)
       return known
     },
-    async close() {
-      await Promise.all([...visits.values()].map((one) => one.leave()))
+    async close(program = 'goes') {
+      if (program === 'goes') await Promise.all([...visits.values()].map((one) => one.leave()))
       await nodes.close()
     },
   }

@@ -61,5 +61,6 @@ export interface Nodes {
   readonly names: readonly string[]
   /** @throws InputError for a name that is not in the inventory */
   get(name: string): Node
-  close(): Promise<void>
+  /** @param program whether the nodes' program stays on the nodes for the next command. Default: it goes */
+  close(program?: 'stays' | 'goes'): Promise<void>
 }

@@ -1,5 +1,6 @@
 import { FailedError, InputError } from '../../base/errors.ts'
 import { openBuilds } from '../program/builds.ts'
+import { staying } from '../program/stay.ts'
 import { withProgram } from '../program/visit.ts'
 import { Connector } from './connector.ts'
 import { KeyRing } from './identities.ts'
@@ -56,7 +57,7 @@ export function openNodes(inventory: { nodes: readonly SshHost[] }, options: Ope
   const nodes = new Map<string, Node>()
   for (const machine of machines) {
     const withLog = options.log ? logged(machine, options.log) : machine
-    nodes.set(machine.name, options.mode === 'read' ? readOnly(withLog) : withLog)
+    nodes.set(machine.name, staying(options.mode === 'read' ? readOnly(withLog) : withLog))
   }
   const overSsh: Nodes = {
     names: [...nodes.keys()],

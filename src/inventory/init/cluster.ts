@@ -110,6 +110,6 @@ async function ask(host: Host, { secrets, note }: Help) {
     }
   } finally {
     await kube.close()
-    await connections.close()
+    await connections.close('stays')
   }
 }

@@ -31,6 +31,7 @@ describe('drops', () => {
     ])
     const left = () =>
       sh('s1', 'ls /run | grep cni-migrate || :; ps -eo stat=,comm= | grep -E "^[^Z]* (cat|timeout|bash)$" || :')
+    await nodes.close()
     await expect.poll(left).toBe('')
   })
 

@@ -62,7 +62,8 @@ systemctl list-units --all --plain --no-legend 'cni-migrate*' | awk '{ print $1,
 for unit in k3s k3s-agent; do
   systemctl show -p Id,LoadState,ActiveState,UnitFileState,DropInPaths,NeedDaemonReload,FragmentPath $unit | paste -sd ' '
 done
-pgrep -fa 'connect-probe|cni-migrate' | sed 's/^[0-9]* //'
+# The nodes' program stays between commands. traces.ts looks for it where it must be gone.
+pgrep -fa 'connect-probe|cni-migrate' | grep -Ev '[.]visit( expire)?$' | sed 's/^[0-9]* //'
 :
 `
 
