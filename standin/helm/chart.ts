@@ -126,7 +126,10 @@ function operatorDeployment(values: ChartValues, { namespace, version }: ChartTa
     spec: {
       replicas: operator.replicas,
       selector: { matchLabels },
-      strategy: { type: 'RollingUpdate', rollingUpdate: { maxSurge: '25%', maxUnavailable: '50%' } },
+      strategy: {
+        type: 'RollingUpdate',
+        rollingUpdate: { maxSurge: '25%', maxUnavailable: operator.replicas === 1 ? '100%' : '50%' },
+      },
       template: {
         metadata: { labels },
         spec: {

@@ -5,6 +5,7 @@ import { releaseChange } from '../../src/cluster/release/release-change.ts'
 import { stagesOf } from '../../src/cluster/stages/stages.ts'
 import { devicesOf, mtuOf, vlanFilterOf } from '../../src/cluster/values/devices.ts'
 import { k3sValues, valuesAtEnd } from '../../src/cluster/values/ends.ts'
+import { ordinaryValues } from '../../src/cluster/values/ordinary.ts'
 import { isOn } from '../../src/cluster/values/paths.ts'
 import { ciliumValues } from '../../src/cluster/values/values.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
@@ -67,6 +68,14 @@ function expectNothingCutOff(facts: Facts, values: Record<string, unknown>): voi
 }
 
 describe.each(hosts)('%s', (name, changes) => {
+  test('without a file, the last values cut nothing off, and serve a later node with other names', () => {
+    const context = wanting(null, onFlannel(...changes))
+    const values = ordinaryValues(context)
+    expectNothingCutOff(context.facts, values)
+    const later = onFlannel(uplink({ name: 'ens18' })).nodes.a1
+    expect(devicesOf(later, values).map(({ name }) => name)).toEqual(['ens18'])
+  })
+
   test.each(files)('no stage cuts anything off: %s', (_, file) => {
     const context = wanting(file, onFlannel(...changes))
     expectNothingCutOff(context.facts, ciliumValues(context.inventory, context.facts, 'trial'))

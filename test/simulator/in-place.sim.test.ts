@@ -4,7 +4,15 @@ import { holdMs } from '../../src/cluster/in-place/pace.ts'
 import { cutOff } from './cluster/evolve.ts'
 import { leases, runningSandboxes } from './cluster/handover.ts'
 import { differences, endStateOf } from './end-state.ts'
-import { expectKillsSurvived, keepPodsStarting, networksOf, settle, walk, whenSent } from './in-place.ts'
+import {
+  expectKillsSurvived,
+  keepPodsStarting,
+  killInLastRestart,
+  networksOf,
+  settle,
+  walk,
+  whenSent,
+} from './in-place.ts'
 import { withOperation, withoutUndo, withSteps } from './mutants.ts'
 import type { OperatorProcess } from './operator/process.ts'
 import type { Alter } from './play.ts'
@@ -35,6 +43,21 @@ test('a whole move and its rollback: the same pods with the same addresses, and 
   expect(differences(origin, endStateOf(simulation.state))).toEqual([])
   expect(broken(simulation)).toEqual([])
   expect(longestApartMs(simulation)).toBeLessThan(500)
+})
+
+test('killed while the agents restart for the last time, it resumes to the same end, and rolls back', async () => {
+  const simulation = at('commit')
+  killInLastRestart(simulation)
+  expect(await go(simulation, 'forward')).toBe('killed')
+  await settle(simulation)
+  const resumed = simulation.fork()
+  await expectToReach(resumed, 'forward', 'decision-gone', 'resumed')
+  expect(resumed.state.cilium.release?.values).not.toMatch(/cni-migrate|updateStrategy/)
+  for (const one of [simulation, resumed]) {
+    expect(await go(one, 'back')).toBe('arrived')
+    await settle(one)
+    expect([differences(origin, endStateOf(one.state)), broken(one)]).toEqual([[], []])
+  }
 })
 
 test('pods start and end in every phase: no address is given out twice, and none is lost', async () => {

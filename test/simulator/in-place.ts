@@ -140,6 +140,14 @@ export function whenSent(simulation: Simulation, command: string, trouble: Troub
   once(simulation, isSent, trouble)
 }
 
+/** When the release has the values with which the agents restart in cilium-alone, and not yet the last ones. */
+export const killInLastRestart = (simulation: Simulation): void =>
+  once(
+    simulation,
+    () => simulation.state.cilium.release?.values.includes('held-for: restart') === true,
+    (process) => process.die(),
+  )
+
 export const networksOf = ({ state }: Simulation): Record<string, unknown> =>
   Object.fromEntries(Object.values(state.nodes).map(({ name, handover }) => [name, handover?.network]))
 

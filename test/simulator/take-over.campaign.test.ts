@@ -5,7 +5,7 @@ import { planNow, prepare } from './base.ts'
 import { inPlace } from './campaign.ts'
 import { adoptingConflist, execWords, putFile, unitFile } from './cluster/k3s.ts'
 import { differences, endStateOf } from './end-state.ts'
-import { killAt, networksOf, settle, whenSent } from './in-place.ts'
+import { killAt, killInLastRestart, networksOf, settle, whenSent } from './in-place.ts'
 import { arrive, runState } from './play.ts'
 import { podsUndisturbed } from './promises/pods-undisturbed.ts'
 import { quorumKept } from './promises/quorum-kept.ts'
@@ -85,6 +85,14 @@ describe('without the folder, another machine finishes the move or rolls it back
     const simulation = at('admission-ends')
     killAt(simulation, `task.afterUndo:${stepId}`)
     expect(await arrive(simulation, base, 'back')).toBe('killed')
+    await settle(simulation)
+    await expectBothWays(simulation)
+  })
+
+  test('after a kill between the two sets of values of cilium-alone', async () => {
+    const simulation = at('flannel-rules')
+    killInLastRestart(simulation)
+    expect(await arrive(simulation, base, 'forward')).toBe('killed')
     await settle(simulation)
     await expectBothWays(simulation)
   })

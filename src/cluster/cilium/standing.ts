@@ -130,6 +130,13 @@ export function chartVersionOf({ kube, installation }: Pick<Facts, 'kube' | 'ins
 /** Whether the servers' flags leave the pods to Cilium: from the middle of a move on. */
 export const isMigrated = (facts: Facts): boolean => ciliumOf(facts) !== null && isFlannelOff(facts)
 
+/** Whether the release has the values with which a move ends. Those of an ordinary Cilium name no stage. */
+export function hasLastValues(facts: Facts): boolean {
+  const { chart } = facts.kube.cilium
+  const stage = chart && stageOf(chart.values)
+  return stage === 'enforcing' || (stage === undefined && isFlannelOff(facts) && !serversOf(facts).some(runsFlannel))
+}
+
 /** Whether to check the cluster as in a trial. One node is enough: the others are then found to have pods on flannel. */
 export const isInTrial = (facts: Facts): boolean =>
   !isMigrated(facts) && Object.values(facts.nodes).some((node) => node.handover?.network === 'cilium')

@@ -18,24 +18,37 @@ import { guardedAgents } from '../release/guarded-steps.ts'
 import { ciliumInstalled } from '../release/installed.ts'
 import { plannedChart } from '../release/installers.ts'
 import { imagesToPull } from '../stages/value-sets.ts'
-import { policies, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
+import { type PlanningContext, policies, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
 import { all, minutes, onCluster, onEveryNode } from '../steps/step.ts'
+import { valuesAfterMove } from '../values/ordinary.ts'
+import type { Values } from '../values/paths.ts'
+import { restartingOneByOne } from '../values/routing-values.ts'
 import { safeguardKeys } from '../values/safeguards.ts'
 import { type CiliumStage, ciliumValues, type PoliciesMeanwhile, usesPortmap, valuesText } from '../values/values.ts'
 
+function releaseWith({ cilium }: Inventory, values: Values) {
+  const { version, chart, install, tunnelPort } = cilium
+  return {
+    version,
+    chart: plannedChart(chart),
+    install,
+    tunnelPort,
+    values: valuesText(values),
+    safeguards: safeguardKeys(cilium),
+  }
+}
+
 /** Cilium installed, or its values changed, for a stage of the move. */
 const ciliumAt = (inventory: Inventory, stage: CiliumStage, policies: PoliciesMeanwhile = 'open') =>
+  bind(ciliumInstalled, (facts: Facts) => releaseWith(inventory, ciliumValues(inventory, facts, stage, policies)))
+
+/** With the values that the move ends on. The chart would restart two agents at a time. */
+const ciliumAtEnd = (context: PlanningContext) =>
   bind(ciliumInstalled, (facts: Facts) => {
-    const { version, chart, install, tunnelPort } = inventory.cilium
-    const values = valuesText(ciliumValues(inventory, facts, stage, policies))
-    return {
-      version,
-      chart: plannedChart(chart),
-      install,
-      tunnelPort,
-      values,
-      safeguards: safeguardKeys(inventory.cilium),
-    }
+    const values = valuesAfterMove({ ...context, facts })
+    const isPaced = values.updateStrategy !== undefined || context.inventory.nodes.length === 1
+    const release = releaseWith(context.inventory, values)
+    return isPaced ? release : { ...release, meanwhile: { values: restartingOneByOne(release.values) } }
   })
 
 /** Agents restart one after the other. Each needs about ten seconds. */
@@ -169,40 +182,40 @@ export const installSteps = {
   }),
 
   /** Only if the inventory asks for it. */
-  'policies-audited': ({ inventory }) =>
+  'policies-audited': (context) =>
     guardedAgents({
       ...onCluster,
       title: 'Log what NetworkPolicies would drop, and drop nothing yet',
       why: 'Look at the log before the next step, which cuts these connections off. With hubble: true in the inventory, in each agent: kubectl -n kube-system exec POD -c cilium-agent -- hubble observe --verdict AUDIT',
-      operation: ciliumAt(inventory, 'auditing'),
+      operation: ciliumAt(context.inventory, 'auditing'),
       risk: 'none for connections: nothing is dropped yet',
-      ...agentsInTurn(inventory),
+      ...agentsInTurn(context.inventory),
       // If they are enforced already, there is nothing to look at first.
-      when: (facts) => inventory.cilium.auditPolicies && ciliumAt(inventory, 'enforcing').diff(facts, CLUSTER) !== null,
+      when: (facts) => context.inventory.cilium.auditPolicies && ciliumAtEnd(context).diff(facts, CLUSTER) !== null,
     }),
 
-  'policies-on': withOptions({ policies }, ({ inventory, policies }) =>
+  'policies-on': withOptions({ policies }, (given) =>
     guardedAgents({
       ...onCluster,
       title: 'Enforce NetworkPolicies with Cilium',
       why: 'From here on a denied connection times out. With kube-router it was refused.',
-      operation: ciliumAt(inventory, 'enforcing', policies),
+      operation: ciliumAtEnd(given),
       risk: 'policies that name addresses of pods or nodes mean something else under Cilium',
       exposure: 'nothing more than policies allow: Cilium enforces them on every pod',
-      ...agentsInTurn(inventory),
+      ...agentsInTurn(given.inventory),
     }),
   ),
 
   /** After a move in place, in which policies were enforced from the start. */
-  'cilium-alone': ({ inventory }) =>
+  'cilium-alone': (context) =>
     holdingNewPods(
       guardedAgents({
         ...onCluster,
         title: 'Give Cilium its final values, without what it needed beside flannel',
         why: 'It is then as if the cluster had been built with it, also for nodes that join later.',
-        operation: ciliumAt(inventory, 'enforcing'),
+        operation: ciliumAtEnd(context),
         risk: 'its agents restart one after the other. Their pods stay connected, and policies stay enforced',
-        ...agentsInTurn(inventory),
+        ...agentsInTurn(context.inventory),
       }),
       'agents',
     ),

@@ -8,9 +8,11 @@ import { withCilium } from '../cilium/predicted.ts'
 import type { Facts } from '../facts/facts.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
+import { markOf } from '../values/routing-values.ts'
 import { withoutSafeguards } from '../values/safeguards.ts'
 import { type ChartRelease, chartText, type InstalledBy, installerOf } from './installers.ts'
 import { isOwnKind, kindsGone, uninstallRelease } from './uninstalled.ts'
+import { valuesInForce } from './values-set.ts'
 import { mapsToSettle, waitForAgents } from './wait-for-agents.ts'
 
 interface CiliumWanted extends ChartRelease {
@@ -18,6 +20,8 @@ interface CiliumWanted extends ChartRelease {
   tunnelPort: number
   /** Keys of the values that are only safeguards. Absent in changes of an older version. */
   safeguards?: readonly string[]
+  /** The same values, with another update strategy. The agents restart with these. */
+  meanwhile?: { values: string }
 }
 
 const meaningOf = (values: string, { safeguards = [] }: CiliumWanted) => withoutSafeguards(values, safeguards) as Json
@@ -65,11 +69,26 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
         before: change.before?.values ?? null,
         after: change.after.values,
       },
+      ...[change.after.meanwhile ?? []].flat().map(({ values }) => ({
+        subject: 'the same, only while the agents restart',
+        before: change.after.values,
+        after: values,
+      })),
     ],
     notes: [`the chart comes ${chartText(change.after.chart)}`],
   }),
-  apply: (world, _target, change, task) => installerOf(world, change.after.install).apply(change.after, task),
+  async apply(world, _target, { after }, task) {
+    const installer = installerOf(world, after.install)
+    if (after.meanwhile) {
+      const { values } = after.meanwhile
+      await installer.apply({ ...after, values }, task)
+      await waitForAgents(world, task, 'Cilium', ['kube'], (facts) => ciliumProblem(facts, values), [])
+    }
+    // After that, only the DaemonSet's strategy changes, which restarts nothing.
+    await installer.apply(after, task)
+  },
   async verify(world, _target, change, task) {
+    if (change.after.meanwhile) await valuesInForce(world, change.after.values, task)
     const problem = (facts: Facts) => ciliumProblem(facts, change.after.values)
     await waitForAgents(world, task, 'Cilium', ['kube'], problem, mapsToSettle(world))
     await waitFor(world, task, "Cilium's tunnel", async () => {
@@ -84,6 +103,8 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
       const { before, after } = change
       const old = { ...after, version: before.version ?? after.version, values: before.values }
       await installerOf(world, after.install).apply(old, task)
+      // A run was stopped in the middle of `apply`. No agent restarts for these values, so only helm shows that they are back.
+      if (after.meanwhile && markOf(before.values) !== undefined) await valuesInForce(world, before.values, task)
       const problem = (facts: Facts) => ciliumProblem(facts, before.values)
       await waitForAgents(world, task, 'Cilium with its old values', ['kube'], problem)
     },

@@ -46,6 +46,7 @@ function changed(before: string, { inventory, facts }: PlanningContext, wanted: 
     podCidr: ciliumPodRange(facts, inventory.cilium.move),
     podCidr6: ipv6PodRange(facts),
     isKept: inventory.cilium.move.kind === 'in-place',
+    tunnelPort: inventory.cilium.tunnelPort,
   }
   if (wanted === 'services') {
     const after = edited(withServices(before, servicesByCilium(facts)), lackingValues(facts, inventory.cilium.version))

@@ -7,6 +7,7 @@ import type { PlanningContext } from '../steps/declare.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { valuesAtEnd, valuesAtStart } from '../values/ends.ts'
 import { changesRead } from '../values/ignored-keys.ts'
+import { ordinaryValues } from '../values/ordinary.ts'
 import { differences, isOn, isSameValue, isUnder, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { ciliumValues } from '../values/values.ts'
@@ -39,11 +40,15 @@ export function ownersValuesKept(context: PlanningContext): Finding[] {
   const [start, end] = [valuesAtStart(context), valuesAtEnd(context)]
   const lost = featuresLost(start, end).filter(({ feature }) => valueAt(end, `${feature}.enabled`) === undefined)
   const named = lost.map(({ feature }) => feature)
-  const ofMove = ciliumValues({ ...inventory, cilium: { ...inventory.cilium, values: {} } }, facts, 'enforcing')
+  const plain = { ...inventory, cilium: { ...inventory.cilium, values: {} } }
+  const ours = [ciliumValues(plain, facts, 'enforcing'), ordinaryValues({ inventory: plain, facts })]
   const others = changesRead(context, start, end)
     .filter((path) => valueAt(end, path) === undefined && !isUnder(path, named))
     .filter(
-      (path) => ![valueAt(ofMove, path), inForce(end, path)].some((one) => isSameValue(one, valueAt(start, path))),
+      (path) =>
+        ![...ours.map((one) => valueAt(one, path)), inForce(end, path)].some((one) =>
+          isSameValue(one, valueAt(start, path)),
+        ),
     )
     .map((path) => `${path}: ${inYaml(valueAt(start, path)).replace(/^(.{30}).+/s, '$1…')}`)
   const toKeep = 'from the values.yaml that migrate export writes'

@@ -4,6 +4,7 @@ import type { PlanningContext } from '../steps/declare.ts'
 import { isNative } from '../values/ends.ts'
 import { changesRead } from '../values/ignored-keys.ts'
 import { differences, isOn, isSameValue, isUnder, taken, type Values } from '../values/paths.ts'
+import { differOnlyInLink } from '../values/portmap-link.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { routesDirectly, type Stage, type StageContext, type StageDefinition, servesServices } from './stage.ts'
 
@@ -95,10 +96,12 @@ export const devicePaths = (now: Values, end: Values): string[] => [
 ]
 
 /** The end's values keep MTU and VLANs on the devices that the agents find. Other devices that a person names are no setting. */
-const deviceSettings = (now: Values, end: Values): string[] =>
-  ['devices', 'forceDeviceDetection'].every((key) => end[key] === undefined || isDeepStrictEqual(now[key], end[key]))
+function deviceSettings(now: Values, end: Values): string[] {
+  const stays = (key: string) => end[key] === undefined || isDeepStrictEqual(now[key], end[key])
+  return stays('devices') && (stays('forceDeviceDetection') || isOn(end, 'forceDeviceDetection'))
     ? [...devicePaths(now, end), ...(end.MTU === undefined ? ['MTU'] : [])]
     : []
+}
 
 /** The paths at which `now` can become `end` without a change for any packet. */
 const settingsBetween = (context: PlanningContext, now: Values, end: Values): string[] =>
@@ -106,6 +109,7 @@ const settingsBetween = (context: PlanningContext, now: Values, end: Values): st
     (path) =>
       isUnder(path, [...harmless, ...deviceSettings(now, end)]) ||
       (isUnder(path, ofTheMove) && valueAt(end, path) === undefined) ||
+      (path === 'extraInitContainers' && differOnlyInLink(now, end)) ||
       isSameValue(inForce(now, path), inForce(end, path)) ||
       isIdle(path, now, end),
   )

@@ -6,7 +6,9 @@ import { plannedChart } from '../release/installers.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import type { Rendering } from '../values/chart/facts.ts'
 import { ciliumImages } from '../values/images.ts'
+import { valuesAfterMove } from '../values/ordinary.ts'
 import type { Values } from '../values/paths.ts'
+import { busyboxOfLink } from '../values/portmap-link.ts'
 import { type CiliumStage, ciliumValues } from '../values/values.ts'
 import { withOwnRestart } from './stage.ts'
 import { stagesOf } from './stages.ts'
@@ -39,7 +41,7 @@ export function valueSets(context: PlanningContext): ValueSet[] {
   const version = (isMoved && chartVersionOf(facts)) || cilium.version
   const ofMove = (isMoved ? [] : stagesOfMove(cilium)).map((stage) => ({
     id: 'move',
-    values: ciliumValues(inventory, facts, stage),
+    values: stage === 'enforcing' ? valuesAfterMove(context) : ciliumValues(inventory, facts, stage),
   }))
   const later =
     cilium.wanted === undefined && !isMoved ? [] : withOwnRestart(stagesOf(context)).filter(({ id }) => id !== 'move')
@@ -49,12 +51,13 @@ export function valueSets(context: PlanningContext): ValueSet[] {
   })
 }
 
-/** The images in the manifests of the move, or of the stages after it. Without manifests: those of agent and operator. */
+/** The images in the manifests of the move, or of the stages after it. Without manifests: those that `migrate` names. */
 export function imagesToPull(context: PlanningContext, of: 'move' | 'stages'): string[] {
   const sets = context.facts.chart === undefined ? [] : valueSets(context)
   const images = sets.flatMap(({ stage, rendering }) =>
     (stage === 'move') === (of === 'move') ? (rendering?.images ?? []) : [],
   )
-  if (images.length > 0 || of === 'stages') return [...new Set(images)]
-  return ciliumImages(context.inventory.cilium)
+  if (images.length > 0) return [...new Set(images)]
+  if (of === 'stages') return busyboxOfLink(stagesOf(context).at(-1)?.values ?? {})
+  return [...ciliumImages(context.inventory.cilium), ...busyboxOfLink(valuesAfterMove(context))]
 }

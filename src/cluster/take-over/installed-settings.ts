@@ -10,8 +10,11 @@ import type { ChartSource, CiliumSettings, Inventory } from '../../inventory/sch
 import { stageOf } from '../cilium/health.ts'
 import type { Facts } from '../facts/facts.ts'
 import { parsedYaml } from '../facts/secrets.ts'
+import { ordinaryValues } from '../values/ordinary.ts'
 import { differences, taken } from '../values/paths.ts'
-import { ciliumValues } from '../values/values.ts'
+import { withoutOneByOne } from '../values/routing-values.ts'
+import { withoutSafeguards } from '../values/safeguards.ts'
+import { ciliumValues, tunnelMtu } from '../values/values.ts'
 
 /** Secrets stand as their marks: the release has them. */
 export const installedSchema = z.object({
@@ -58,6 +61,8 @@ interface Release {
   chart: NonNullable<Facts['kube']['cilium']['chart']>
   source: ChartSource
   version: string
+  /** It has the values with which a move ends. */
+  isLast: boolean
 }
 
 /**
@@ -68,24 +73,33 @@ interface Release {
 export function installedSettings(
   inventory: Inventory,
   unmoved: Facts,
-  { chart, source, version }: Release,
+  { chart, source, version, isLast }: Release,
   hasNewNodes: boolean,
 ): Installed {
-  const values = parsedYaml(chart.values)
-  const stage = isMembers(values) ? stageOf(chart.values) : undefined
+  const isRead = isMembers(parsedYaml(chart.values))
+  const stage = isRead ? stageOf(chart.values) : undefined
+  const isOrdinary = isRead && isLast && stage === undefined
+  // The move adds its own link to portmap.
+  const values =
+    isRead && (isOrdinary ? parsedYaml(withoutOneByOne(chart.values)) : withoutSafeguards(chart.values, []))
   const { tunnelPort = inventory.cilium.tunnelPort, MTU: mtu } = Object(values)
+  // The MTU that a move names by itself does not stay to the end.
+  const isChosen = mtu !== undefined && (inventory.cilium.mtu !== undefined || mtu !== tunnelMtu(inventory, unmoved))
   const { data: bare } = installedSchema.safeParse({
     version,
     install: chart.by,
     tunnelPort,
-    ...(mtu !== undefined && { mtu }),
+    ...(isChosen && { mtu }),
     values: {},
   })
-  if (bare === undefined || !isMembers(values) || (stage !== 'trial' && stage !== 'enforcing'))
+  if (bare === undefined || !isMembers(values) || (stage !== 'trial' && !isLast))
     throw new InputError("Cilium's release does not have the values of a move in place. Nothing was changed", {
       next: "Give it its former values again, or go on from the machine that has the run's folder",
     })
-  const own = ciliumValues(withInstalled(inventory, bare, source), unmoved, stage)
+  const plain = withInstalled(inventory, bare, source)
+  const own = isOrdinary
+    ? ordinaryValues({ inventory: plain, facts: unmoved })
+    : ciliumValues(plain, unmoved, stage === 'trial' ? 'trial' : 'enforcing')
   const hasMoreDevices = hasNewNodes && [values.devices].flat().every((one) => [own.devices].flat().includes(one))
   const paths = differences(own, values).filter((path) => path !== 'devices' || !hasMoreDevices)
   return installedSchema.parse({ ...bare, values: taken({}, values, paths) })

@@ -1,9 +1,8 @@
 /** How far a move in place has come, by what the nodes and the API show. Pure. */
 import type { FoundStep } from '../../engine/inherit.ts'
 import type { Plan, PlannedStep, Target } from '../../engine/model.ts'
-import { stageOf } from '../cilium/health.ts'
 import { admittedLabel, hasLabels, labelsOf } from '../cilium/labels.ts'
-import { standingOf } from '../cilium/standing.ts'
+import { hasLastValues, standingOf } from '../cilium/standing.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { isRollbackNote } from '../steps/on-rollback.ts'
@@ -27,7 +26,7 @@ type Trace = (target: Target) => boolean
 
 function tracesOf({ facts, origins, keepingOrigin }: Sighting): Record<string, Trace> {
   const { chart, daemonSet, nodes: ciliumNodes } = facts.kube.cilium
-  const isAlone = chart !== null && stageOf(chart.values) === 'enforcing'
+  const isAlone = hasLastValues(facts)
   const on =
     (has: (node: NodeFacts) => boolean | undefined): Trace =>
     (target) =>

@@ -1,7 +1,9 @@
 /** The values `devices`, `MTU` and `bpf.vlanBypass` that these nodes need. Pure. */
+import type { CiliumSettings } from '../../inventory/schema.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
+import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import {
   devicesOf,
   hasDefaultRoute,
@@ -9,6 +11,7 @@ import {
   type Link,
   mostVlans,
   mtuOf,
+  needsDevices,
   portsAmongDevices,
   vlanFilterOf,
 } from './devices.ts'
@@ -47,7 +50,7 @@ export const canServeWith = (facts: Facts, values: Values): boolean =>
   })
 
 /** Whether each agent would find the interface with its node's address. */
-export const findsUplinks = (facts: Facts): boolean =>
+const findsUplinks = (facts: Facts): boolean =>
   nodesOf(facts).every((node) => devicesOf(node, {}).some(({ name }) => name === clusterDevice(facts, node.name)?.name))
 
 /** The names of what the agents would find, and of what they must have and would not find, such as a bridge. */
@@ -61,9 +64,9 @@ export function servingDevices(facts: Facts): string[] {
 }
 
 /** 0 is every VLAN, as without Cilium. A list of ids would have a limit, and lack the VLANs that come later. */
-export const everyVlan = [0]
+const everyVlan = [0]
 
-export const cutsVlans = (facts: Facts, values: Values): boolean =>
+const cutsVlans = (facts: Facts, values: Values): boolean =>
   nodesOf(facts).some((node) => {
     const { passed, dropped } = vlanFilterOf(node, values)
     return dropped.length > 0 || passed.length > mostVlans
@@ -80,4 +83,38 @@ export function mtuToKeep(facts: Facts, before: Values, after: Values): number |
   const nodes = nodesOf(facts)
   if (after.MTU !== undefined || nodes.every((node) => mtuOf(node, before) === mtuOf(node, after))) return undefined
   return Math.min(...nodes.flatMap((node) => [mtuOf(node, before), clusterDevice(facts, node.name)?.mtu ?? []].flat()))
+}
+
+/** A value that the person did not write, and that this cluster needs. */
+export interface K3sValue {
+  path: string
+  value: unknown
+  why: string
+}
+
+/** The devices to name, if the agents would not find those that are needed. */
+function devicesNotFound(facts: Facts, start: Values, own: Values): unknown {
+  if (!needsDevices(own)) return findsUplinks(facts) ? undefined : start.devices
+  if (canServeWith(facts, {})) return undefined
+  return kubeProxyRuns(facts) ? servingDevices(facts) : start.devices
+}
+
+/**
+ * What `own` lacks. Each follows from those before it. None is needed where the agents choose well by themselves.
+ * @param start the values with which the pods have run so far
+ */
+export function deviceValues(facts: Facts, { devices, mtu }: CiliumSettings, start: Values, own: Values): K3sValue[] {
+  const needed: K3sValue[] = []
+  const end = () => needed.reduce((values, { path, value }) => withValue(values, path, value), own)
+  const need = (path: string, value: unknown, why: string) => {
+    if (value !== undefined && valueAt(end(), path) === undefined) needed.push({ path, value, why })
+  }
+  need('devices', devices, 'cilium.devices in the inventory')
+  const notFound = end().devices === undefined ? devicesNotFound(facts, start, own) : undefined
+  need('devices', notFound, 'Cilium would not find them all')
+  need('forceDeviceDetection', notFound === undefined ? undefined : true, 'a later node may have other interfaces')
+  need('MTU', mtu, 'cilium.mtu in the inventory')
+  need('MTU', mtuToKeep(facts, start, end()), "Cilium would take another from the nodes' interfaces")
+  need('bpf.vlanBypass', cutsVlans(facts, end()) ? everyVlan : undefined, 'Cilium would drop tagged frames')
+  return needed
 }

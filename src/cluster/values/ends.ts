@@ -3,69 +3,31 @@
 import { parseYaml } from '../../base/yaml-text.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
 import { chartVersionOf, isMigrated } from '../cilium/standing.ts'
-import type { Facts } from '../facts/facts.ts'
 import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { packetServiceUsers } from '../pods/packet-services.ts'
 import type { PlanningContext } from '../steps/declare.ts'
-import { canServeWith, cutsVlans, everyVlan, findsUplinks, mtuToKeep, servingDevices } from './device-values.ts'
-import { needsDevices } from './devices.ts'
+import { deviceValues, type K3sValue } from './device-values.ts'
 import { protectingValues } from './node-addresses.ts'
+import { isEveryNodeTainted, valuesAfterMove } from './ordinary.ts'
 import { isOn, unquoted, type Values, withValue } from './paths.ts'
-import { keepingPortmapLink, withPortmapLink } from './safeguards.ts'
+import { keepingPortmapLink, linkOf, withLastingLink } from './portmap-link.ts'
 import { valueAt } from './value-checks.ts'
-import { ciliumValues, mergeValues, servicesByCilium, withServingDevices } from './values.ts'
+import { mergeValues, servicesByCilium, withServingDevices } from './values.ts'
 
 /** The values of the installed Cilium, or those with which the move will end. */
-export const valuesAtStart = ({ inventory, facts }: PlanningContext): Values =>
-  isMigrated(facts)
-    ? (parseYaml(facts.kube.cilium.chart?.values ?? '') ?? {})
-    : ciliumValues(inventory, facts, 'enforcing')
+export const valuesAtStart = (context: PlanningContext): Values =>
+  isMigrated(context.facts)
+    ? (parseYaml(context.facts.kube.cilium.chart?.values ?? '') ?? {})
+    : valuesAfterMove(context)
 
 /** The values file, and over it `cilium.values`. */
 export const ownValues = ({ inventory: { cilium } }: Pick<PlanningContext, 'inventory'>): Values =>
   unquoted(mergeValues(cilium.wanted?.values ?? {}, cilium.values))
 
-/** A value that the person did not write, and that this cluster needs. */
-export interface K3sValue {
-  path: string
-  value: unknown
-  why: string
-}
-
 export const isNative = (values: Values): boolean => values.routingMode === 'native'
 export const returnsDirectly = (values: Values): boolean =>
   ['dsr', 'hybrid'].includes(String(valueAt(values, 'loadBalancer.mode')))
-
-/** Of the taints that nodes have for good, the chart's operator tolerates only those of the control plane. */
-const isEveryNodeTainted = ({ kube }: Facts): boolean =>
-  kube.nodes.every(({ taints }) =>
-    taints.some((taint) => !/^node(-role)?\.(kubernetes|cilium)\.io\/|PreferNoSchedule/.test(taint)),
-  )
-
-/** The devices to name, if the agents would not find those that are needed. */
-function devicesNotFound({ facts }: PlanningContext, start: Values, own: Values): unknown {
-  if (!needsDevices(own)) return findsUplinks(facts) ? undefined : start.devices
-  if (canServeWith(facts, {})) return undefined
-  return kubeProxyRuns(facts) ? servingDevices(facts) : start.devices
-}
-
-/** Each follows from those before it. None is needed where the agents choose well by themselves. */
-function deviceValues(context: PlanningContext, start: Values, own: Values): K3sValue[] {
-  const { facts, inventory } = context
-  const { devices, mtu } = inventory.cilium
-  const needed: K3sValue[] = []
-  const end = () => needed.reduce((values, { path, value }) => withValue(values, path, value), own)
-  const need = (path: string, value: unknown, why: string) => {
-    if (value !== undefined && valueAt(end(), path) === undefined) needed.push({ path, value, why })
-  }
-  need('devices', devices, 'cilium.devices in the inventory')
-  need('devices', devicesNotFound(context, start, own), 'Cilium would not find them all')
-  need('MTU', mtu, 'cilium.mtu in the inventory')
-  need('MTU', mtuToKeep(facts, start, end()), "Cilium would take another from the nodes' interfaces")
-  need('bpf.vlanBypass', cutsVlans(facts, end()) ? everyVlan : undefined, 'Cilium would drop tagged frames')
-  return needed
-}
 
 /** What K3s needs, as far as the person's values say nothing about it. The plan lists them. */
 export function k3sValues(context: PlanningContext): K3sValue[] {
@@ -108,7 +70,7 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
     ...need(endsNative, 'ipv4NativeRoutingCIDR', range, ciliumPodRange(facts, cilium.move)),
     ...need(endsNative && ipv6 !== undefined, 'ipv6NativeRoutingCIDR', range, ipv6),
     ...need(!endsNative && own.tunnelProtocol !== 'geneve', 'tunnelPort', 'the tunnel runs on this port'),
-    ...deviceValues(context, start, servesServices ? { ...own, kubeProxyReplacement: true } : own),
+    ...deviceValues(facts, cilium, start, servesServices ? { ...own, kubeProxyReplacement: true } : own),
     ...need(inventory.nodes.length === 1, 'operator.replicas', 'two replicas never run on one node', 1),
     ...need(isEveryNodeTainted(facts), 'operator.tolerations', 'every node has a taint'),
     ...need(servesServices, 'nodePort.range', "K3s' service-node-port-range", servicesByCilium(facts).nodePort?.range),
@@ -127,12 +89,15 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
     ...need(hasPortmap, 'cni.chainingMode', 'beside kube-proxy, portmap serves host ports'),
     ...need(hasOwnName, 'cni.configMap', name),
     ...need(hasOwnName, 'extraConfig.cni-config', name),
-    ...need(
-      hasPortmap,
-      'extraInitContainers',
-      "it gives a new node K3s' portmap",
-      (version !== cilium.version && start.extraInitContainers) || withPortmapLink({}, cilium).extraInitContainers,
-    ),
+    ...(hasPortmap && linkOf(own) === undefined
+      ? [
+          {
+            path: 'extraInitContainers',
+            value: withLastingLink(own, facts, start).extraInitContainers,
+            why: "it gives a new node K3s' portmap",
+          },
+        ]
+      : []),
   ]
 }
 

@@ -44,6 +44,8 @@ export interface RoutingWanted {
   podCidr6?: string | undefined
   /** The range was flannel's. Then the release may name it with a tunnel too, and that stays. */
   isKept?: boolean
+  /** For a release that gets a tunnel, and names no port. */
+  tunnelPort?: number
   /** Absent: stays as it is in the release. */
   kubeProxyReplacement?: boolean
 }
@@ -54,15 +56,20 @@ export interface RoutingWanted {
  */
 export function withRouting(
   values: string,
-  { mode, podCidr, podCidr6, isKept, kubeProxyReplacement }: RoutingWanted,
+  { mode, podCidr, podCidr6, isKept, tunnelPort, kubeProxyReplacement }: RoutingWanted,
 ): string {
-  const isOther = kubeProxyReplacement !== undefined && kubeProxyReplacement !== replacesKubeProxy(read(values))
+  const now = read(values)
+  const isOther = kubeProxyReplacement !== undefined && kubeProxyReplacement !== replacesKubeProxy(now)
+  // The chart's default needs no key.
+  const hasVxlan = mode === 'tunnel' && !now.routingMode && !now.tunnelProtocol
+  const lacksPort = mode === 'tunnel' && now.routingMode === 'native' && !now.tunnelPort
   return edited(values, {
-    routingMode: mode,
+    ...(!hasVxlan && { routingMode: mode }),
     autoDirectNodeRoutes: mode === 'native' ? true : undefined,
-    ipv4NativeRoutingCIDR: mode === 'native' ? podCidr : isKept ? read(values).ipv4NativeRoutingCIDR : undefined,
+    ipv4NativeRoutingCIDR: mode === 'native' ? podCidr : isKept ? now.ipv4NativeRoutingCIDR : undefined,
     ...(mode === 'native' && podCidr6 && { ipv6NativeRoutingCIDR: podCidr6 }),
-    ...(mode === 'tunnel' && { tunnelProtocol: 'vxlan' }),
+    ...(mode === 'tunnel' && !hasVxlan && { tunnelProtocol: 'vxlan' }),
+    ...(lacksPort && { tunnelPort }),
     ...(isOther && { kubeProxyReplacement }),
   })
 }
@@ -95,6 +102,13 @@ export function markedFor(values: string, what: string | undefined): string {
 export const markOf = (values: string): unknown => read(values).annotations?.[heldFor]
 
 export const heldBack = (values: string, what: string): string => markedFor(withoutRollout(values), what)
+
+export const restartingOneByOne = (values: string): string =>
+  markedFor(edited(values, { updateStrategy: { rollingUpdate: { maxUnavailable: 1 } } }), 'restart')
+
+/** Takes back what `restartingOneByOne` has added, if it has. */
+export const withoutOneByOne = (values: string): string =>
+  markOf(values) === 'restart' ? markedFor(edited(values, { updateStrategy: undefined }), undefined) : values
 
 /** Changes these keys. `undefined` removes a key. */
 export function edited(values: string, edits: Readonly<Record<string, unknown>>): string {

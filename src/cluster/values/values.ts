@@ -12,8 +12,9 @@ import { canServeWith, mtuToKeep, servingDevices, withVlansKept } from './device
 import { ownValuesOfMove } from './from-the-start.ts'
 import { likeFlannel, nativeRanges } from './like-flannel.ts'
 import { withValue } from './paths.ts'
+import { withPortmapLink } from './portmap-link.ts'
 import type { ServiceValues } from './routing-values.ts'
-import { safeguards, withPortmapLink } from './safeguards.ts'
+import { safeguards } from './safeguards.ts'
 
 /*
  * The values of a move follow Cilium's migration guide. Until pods move, cni.customConf keeps new ones on flannel, and
@@ -38,7 +39,7 @@ import { safeguards, withPortmapLink } from './safeguards.ts'
  * - trial: with `podCidr: keep`. Agents enforce policies on pods that flannel made, and flannel stands by.
  * - carrying: agents write the CNI configuration where containerd looks without flannel. Policies are not enforced yet.
  * - auditing: what policies forbid is logged and allowed.
- * - enforcing: the final state.
+ * - enforcing: the last of the move. ordinary.ts or the stage `settings` takes out what only the move needs.
  */
 export type CiliumStage = 'beside' | 'node-by-node' | 'trial' | 'carrying' | 'auditing' | 'enforcing'
 
@@ -138,7 +139,10 @@ export function withServingDevices({ cilium }: Inventory, facts: Facts, values: 
     uplinkNames(Object.keys(facts.nodes).flatMap((name) => clusterDevice(facts, name) ?? [])),
   )
   const isChosen = cilium.devices !== undefined || (values.devices !== undefined && !isOfMove)
-  const [named, found] = [withValue(values, 'devices', servingDevices(facts)), withValue(values, 'devices', undefined)]
+  const found = withValue(values, 'devices', undefined)
+  // Where the agents have found their devices, they go on looking: a later node may have other names.
+  const looking = values.devices === undefined ? { ...values, forceDeviceDetection: true } : values
+  const named = withValue(looking, 'devices', servingDevices(facts))
   const choices = isChosen ? [] : isOfMove ? [named, found] : [found, named]
   const serving = choices.find((one) => canServeWith(facts, one)) ?? values
   return withVlansKept(facts, withValue(serving, 'MTU', mtuToKeep(facts, values, serving) ?? values.MTU))

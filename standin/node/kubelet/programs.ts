@@ -27,14 +27,17 @@ const perlPrograms: Record<string, string> = {
 /** Commands of small images (busybox, alpine) that a node has too; everything else is a TCP server. */
 const nodeCommands = new Set(['sh', 'bash', 'true', 'false', 'sleep', 'echo', 'date'])
 
+/** For one of `extraInitContainers`. The chart mounts the node's folders below /host. */
+function withHost(command: string[]): string[] {
+  return ['unshare', '--mount', 'sh', '-ec', 'mkdir -p /host; mount --bind / /host; exec "$@"', 'sh', ...command]
+}
+
 function ofCiliumsImage(container: string, command: string[]): string[] {
   const agent = [process.execPath, join(standin, 'cilium/agent.ts')]
   if (container === 'config') return agent
   if (container === 'cilium-agent')
     return ['sh', join(standin, 'cilium/container.sh'), `${paths.bin}/bpftool`, ...agent]
-  if (command.length === 0) return ['sh', join(standin, 'cilium/init.sh')]
-  // One of `extraInitContainers`. The chart mounts the node's folders below /host.
-  return ['unshare', '--mount', 'sh', '-ec', 'mkdir -p /host; mount --bind / /host; exec "$@"', 'sh', ...command]
+  return command.length === 0 ? ['sh', join(standin, 'cilium/init.sh')] : withHost(command)
 }
 
 /** What runs for a container: argv in the pod's network namespace, on the node's own file system. */
@@ -43,6 +46,7 @@ export function programOf(pod: Pod, container: ContainerDefinition): string[] {
   const command = [...(container.command ?? []), ...(container.args ?? [])]
   const own = nodePrograms[repository]
   if (repository === 'quay.io/cilium/cilium') return ofCiliumsImage(container.name, command)
+  if (pod.containers.some(({ name }) => name === 'cilium-agent') && command[0] === 'sh') return withHost(command)
   if (own !== undefined) return [process.execPath, join(standin, own + extension), ...command]
   const ports = listeningPorts(container)
   const isDns = /(^|\/)(mirrored-)?coredns(-coredns)?$/.test(repository)

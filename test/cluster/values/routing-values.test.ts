@@ -38,10 +38,12 @@ test('keeps the order and the comments of the values', () => {
 
 test('a release without values has the chart’s defaults', () => {
   expect(routingOf('')).toEqual({ mode: 'tunnel', tunnelPort: 8472, strategy: 'RollingUpdate' })
-  expect(parse(withRouting('', { mode: 'tunnel', podCidr }))).toEqual({
-    routingMode: 'tunnel',
-    tunnelProtocol: 'vxlan',
-  })
+  expect(parse(withRouting('', { mode: 'tunnel', podCidr }))).toEqual({})
+})
+
+test('a release that gets a tunnel gets its port', () => {
+  const after = withRouting('routingMode: native', { mode: 'tunnel', podCidr, tunnelPort: 8473 })
+  expect(parse(after)).toEqual({ routingMode: 'tunnel', tunnelProtocol: 'vxlan', tunnelPort: 8473 })
 })
 
 test('writes kubeProxyReplacement only if it changes', () => {

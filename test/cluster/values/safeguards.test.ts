@@ -32,7 +32,11 @@ const owns = [
   { defaultLBServiceIPAM: 'none', extraInitContainers: [mine], secretsNamespaceAnnotations: { a: 'b' } },
 ]
 
-const policiesOn = (own) => installSteps['policies-on'].body({ inventory: inventoryWith(own), policies: 'open' })
+function policiesOn(own) {
+  const change = { after: { values: valuesText(former(own, 'enforcing')) } }
+  const begun = { steps: [{ stepId: 'policies-on', tasks: [{ target: CLUSTER, change }] }] }
+  return installSteps['policies-on'].body({ inventory: inventoryWith(own), policies: 'open', begun })
+}
 
 test.each(owns)('a run of an older version goes on without drift: %j', (own) => {
   const { operation } = policiesOn(own)

@@ -95,7 +95,7 @@ function agentPods(state: ClusterState): KubeObject[] {
       namespace: 'kube-system',
       uid: `uid-of-cilium-${serial}-${node}`,
       labels: { 'k8s-app': 'cilium', 'app.kubernetes.io/part-of': 'cilium' },
-      annotations: { 'cni-migrate.io/stage': stage },
+      annotations: stage === '' ? {} : { 'cni-migrate.io/stage': stage },
     },
     spec: { nodeName: node, hostNetwork: true, containers: [{ ports: [] }] },
     status: { phase: 'Running', podIP: state.nodes[node]?.address, conditions: [condition('Ready', ready)] },

@@ -1,0 +1,90 @@
+/** The values with which a move ends if no stage follows it: those of an ordinary Cilium on this cluster. Pure. */
+import { z } from 'zod'
+import type { Plan } from '../../engine/model.ts'
+import { stageOf } from '../cilium/health.ts'
+import type { Facts } from '../facts/facts.ts'
+import type { PlanningContext } from '../steps/declare.ts'
+import { deviceValues } from './device-values.ts'
+import { ownValuesOfMove } from './from-the-start.ts'
+import { isOn, type Values, withValue } from './paths.ts'
+import { withLastingLink } from './portmap-link.ts'
+import { valueAt } from './value-checks.ts'
+import { ciliumValues, mergeValues, usesPortmap } from './values.ts'
+
+/*
+ * k8sServiceHost stays beside kube-proxy too. The agents have used it since the canary, and nothing has tried their way
+ * through the API's Service. After the commit is too late to find that closed.
+ */
+
+/** They steer the move, keep flannel's interfaces out of Cilium's sight, or name the agent's image. */
+const ofTheMove = [
+  'podAnnotations',
+  'secretsNamespaceAnnotations',
+  'updateStrategy',
+  'devices',
+  'MTU',
+  'bpf.vlanBypass',
+  'extraInitContainers',
+]
+
+/** What the chart does anyway, from 1.16 to 1.20. */
+const chartDefaults: Values = {
+  kubeProxyReplacement: false,
+  routingMode: 'tunnel',
+  tunnelProtocol: 'vxlan',
+  policyEnforcementMode: 'default',
+  'ipam.mode': 'cluster-pool',
+  'ipam.operator.clusterPoolIPv4MaskSize': 24,
+  'cni.customConf': false,
+  'cni.exclusive': true,
+  'cni.uninstall': false,
+  'operator.replicas': 2,
+  'operator.unmanagedPodWatcher.restart': true,
+}
+
+/** Of the taints that nodes have for good, the chart's operator tolerates only those of the control plane. */
+export const isEveryNodeTainted = ({ kube }: Pick<Facts, 'kube'>): boolean =>
+  kube.nodes.every(({ taints }) =>
+    taints.some((taint) => !/^node(-role)?\.(kubernetes|cilium)\.io\/|PreferNoSchedule/.test(taint)),
+  )
+
+/** An agent leaves the host's routes by itself only if iptables has no work for the pods. That would end their connections. */
+const couldRouteInBpf = (values: Values): boolean =>
+  isOn(values, 'kubeProxyReplacement') &&
+  (isOn(values, 'bpf.masquerade') || String(values.enableIPv4Masquerade) === 'false')
+
+/** The move's last values, without all that only the move needs. What the inventory says stays. */
+export function ordinaryValues({ inventory, facts }: PlanningContext): Values {
+  const { cilium } = inventory
+  const moving = ciliumValues(inventory, facts, 'enforcing')
+  const needless = [
+    ...ofTheMove,
+    ...Object.keys(chartDefaults).filter((path) => valueAt(moving, path) === chartDefaults[path]),
+    ...(isEveryNodeTainted(facts) ? [] : ['operator.tolerations']),
+    ...(couldRouteInBpf(moving) ? [] : ['bpf.hostLegacyRouting']),
+    ...(moving.routingMode === 'native' ? ['tunnelPort'] : []),
+  ]
+  const rest = needless.reduce((values, path) => withValue(values, path, undefined), moving)
+  const plain = mergeValues(rest, ownValuesOfMove(cilium))
+  const fitted = deviceValues(facts, cilium, moving, plain).reduce(
+    (values, { path, value }) => withValue(values, path, value),
+    plain,
+  )
+  return usesPortmap(facts, inventory) ? withLastingLink(fitted, facts) : fitted
+}
+
+const installed = z.object({ after: z.object({ values: z.string() }) })
+
+function plansOrdinaryEnd({ steps }: Plan): boolean {
+  const last = steps.find(({ stepId }) => stepId === 'cilium-alone' || stepId === 'policies-on')
+  const values = installed.safeParse(last?.tasks[0]?.change).data?.after.values
+  return values !== undefined && stageOf(values) === undefined
+}
+
+/** With a values file, the stage `settings` removes what only the move needs. A run ends as its plan says. */
+export const endsOrdinary = ({ inventory, begun }: Pick<PlanningContext, 'inventory' | 'begun'>): boolean =>
+  begun === undefined ? inventory.cilium.wanted === undefined : plansOrdinaryEnd(begun)
+
+/** What the last step of the move installs. */
+export const valuesAfterMove = (context: PlanningContext): Values =>
+  endsOrdinary(context) ? ordinaryValues(context) : ciliumValues(context.inventory, context.facts, 'enforcing')
