@@ -1,6 +1,6 @@
-import { spawn } from 'node:child_process'
+import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { constants } from 'node:os'
-import { Duplex } from 'node:stream'
+import { Duplex, PassThrough, type Readable } from 'node:stream'
 import { $, type Options, type ProcessPromise } from 'zx'
 import { FailedError } from './errors.ts'
 import { quote, readableCommand } from './quote.ts'
@@ -81,6 +81,32 @@ export function commandAsConnection(command: string): Duplex {
   child.on('error', (error) => stream.destroy(error))
   stream.on('close', () => child.kill())
   return stream
+}
+
+/** A program that is talked to while it runs. */
+export interface Streaming {
+  /** Its descriptor 3 is a pipe too, which ends when this process does. */
+  child: ChildProcessWithoutNullStreams
+  /** Unlike the child's own, these keep what comes until it is read. */
+  stdout: Readable
+  stderr: Readable
+  /** With its exit code, after its last output. */
+  ended: Promise<number>
+}
+
+/** Starts a program without a terminal, so that Ctrl-C does not reach it. */
+export function startStreaming(argv: Argv, env?: NodeJS.ProcessEnv): Streaming {
+  // zx would keep everything that ever came through.
+  const nothing = Object.assign([], { push: () => 0 })
+  const store = { stdout: nothing, stderr: nothing, stdall: nothing }
+  const program = start(argv, { detached: true, stdio: ['pipe', 'pipe', 'pipe', 'pipe'], store }, env)
+  const child = program.child as ChildProcessWithoutNullStreams | undefined
+  if (!child?.stdout)
+    throw new FailedError(`${argv[0]} could not be started: this machine may be out of processes or open files`)
+  child.stdio[3]?.on('error', () => {})
+  child.once('exit', () => child.stdio[3]?.destroy())
+  const [stdout, stderr] = [child.stdout.pipe(new PassThrough()), child.stderr.pipe(new PassThrough())]
+  return { child, stdout, stderr, ended: endOf(program).then(({ code }) => code) }
 }
 
 /** Starts a program that may outlive this process. Its output goes to an open file. */

@@ -1,7 +1,7 @@
 import ipaddr from 'ipaddr.js'
 import semver from 'semver'
 import { z } from 'zod'
-import type { SshHost } from '../access/ssh/settings.ts'
+import { type SshHost, sshClients } from '../access/ssh/settings.ts'
 import { parseAddressRange } from '../base/address-range.ts'
 import type { ChartImages } from './chart-images.ts'
 import { type Move, parseMove } from './move.ts'
@@ -71,6 +71,12 @@ const ssh = {
     .refine(isProxyJump, '[user@]host[:port]')
     .describe('Jump host: [user@]host[:port]. Separate several with commas. Default: from your ssh configuration.')
     .meta({ examples: ['admin@bastion.example.org'] }),
+  client: z
+    .enum(sshClients)
+    .describe(
+      '`node-ssh` is built in, and `openssh` is your ssh program. Default: node-ssh, and openssh where that lacks something.',
+    )
+    .meta({ examples: ['openssh'] }),
 }
 
 const sshDefaults = z.strictObject(ssh).partial()

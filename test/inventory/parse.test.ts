@@ -42,7 +42,7 @@ const corpus: Record<string, [text: string, errors: string[]]> = {
   'host keys can not be ignored': [
     `${good}ssh: {hostKeyChecking: false}\n`,
     [
-      'i.yaml:7:7 ssh.hostKeyChecking: unknown key. Known keys: user, port, identityFile, configFile, knownHostsFile, proxyJump',
+      'i.yaml:7:7 ssh.hostKeyChecking: unknown key. Known keys: user, port, identityFile, configFile, knownHostsFile, proxyJump, client',
     ],
   ],
   'several errors at once, in the order of the file': [

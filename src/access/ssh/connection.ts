@@ -1,17 +1,12 @@
-import { Socket } from 'node:net'
 import { type Duplex, Readable } from 'node:stream'
 import { Semaphore } from 'async-mutex'
-import type { Client, ClientChannel } from 'ssh2'
 import { FailedError, messageOf } from '../../base/errors.ts'
+import type { Carrier, Channel, RawOutcome } from './carrier.ts'
 import { UnreachableError } from './errors.ts'
 import { takePlace } from './limiter.ts'
 import type { Ending } from './node.ts'
 
-/*
- * Of 400 short commands, sshd refused none with 4 at once, three with 6, and 159 with 10. node-ssh reports a connection
- * that is lost in a command like a success without an exit code (measured with OpenSSH 9.2, ssh2 1.17.0, node-ssh
- * 13.2.1).
- */
+// Of 400 short commands, sshd refused none with 4 at once, three with 6, and 159 with 10 (measured with OpenSSH 9.2).
 
 /** sshd allows ten, but frees a place only some time after a session was closed. */
 const sessionsAtOnce = 4
@@ -19,11 +14,6 @@ const sessionsAtOnce = 4
 const urgentAtOnce = 3
 const refusedRetryMs = 50
 const forwardTimeoutMs = 10_000
-export const keepaliveMs = 10_000
-export const keepalivesUnanswered = 3
-
-/** How a command line ended, with its output as bytes. */
-export type RawOutcome = Ending & { stdout: Buffer; stderr: Buffer }
 
 export interface ExecLimits {
   /** By when the command must have ended, in the time of performance.now(). */
@@ -34,44 +24,27 @@ export interface ExecLimits {
   onStderr?(chunk: Buffer): void
 }
 
-/**
- * An open SSH connection. Its commands go to ssh2 directly, because node-ssh reports a lost connection as a success. The
- * `error` listener stays: without one, a reset of an idle connection ends the process.
- */
+/** An open SSH connection. */
 export class Connection {
   readonly label: string
-  private readonly client: Client
-  private readonly socket: Duplex
+  readonly carrier: Carrier
   private readonly sessions = new Semaphore(sessionsAtOnce)
   private readonly urgentSessions = new Semaphore(urgentAtOnce)
-  private readonly silence: NodeJS.Timeout
   private reason: string | null = null
   private readonly onLost = new Set<(reason: string) => void>()
 
-  /** @param client logged in already, over `socket` */
-  constructor(label: string, client: Client, socket: Duplex) {
+  constructor(label: string, carrier: Carrier) {
     this.label = label
-    this.client = client
-    this.socket = socket
-    client.on('error', (error: Error) => this.lose(`the connection was lost: ${error.message}`))
-    client.on('end', () => this.lose('the server closed the connection'))
-    client.on('close', () => this.lose('the connection was closed'))
-    // Any byte is a sign of life. ssh2 counts only the answer to a keepalive, which may wait behind a large output.
-    const silenceMs = keepaliveMs * (keepalivesUnanswered + 1)
-    this.silence = setInterval(() => this.lose('the connection was lost: Keepalive timeout'), silenceMs)
-    socket.on('data', () => this.reason === null && this.silence.refresh())
+    this.carrier = carrier
+    carrier.watch((reason) => this.lose(reason))
   }
 
   private lose(reason: string): void {
     if (this.reason !== null) return
     this.reason = reason
-    clearInterval(this.silence)
     for (const listener of this.onLost) listener(reason)
     this.onLost.clear()
-    // Otherwise the kernel goes on sending what it still holds: after a network stall, a command could arrive when the
-    // operator has already resumed or rolled back.
-    if (this.socket instanceof Socket) this.socket.resetAndDestroy()
-    else this.socket.destroy()
+    this.carrier.destroy()
   }
 
   /** Why the connection was lost; null while it is open. */
@@ -98,8 +71,8 @@ export class Connection {
       }
       // A command that hangs keeps its session, and so its place.
       opened.closed.then(release, release)
-      if (stdin instanceof Readable) stdin.pipe(opened.channel)
-      else opened.channel.end(stdin)
+      if (stdin instanceof Readable) stdin.pipe(opened.channel.stdin)
+      else opened.channel.stdin.end(stdin)
       return await opened.outcome
     } catch (error) {
       release()
@@ -135,15 +108,11 @@ export class Connection {
       const lost = (reason: string) => answer(unknown(reason))
       this.onLost.add(lost)
       try {
-        this.client.exec(line, (error, channel) => {
-          if (!error) return answer(this.watch(channel, limits))
-          // With a `reason`, the session was refused and the command was not sent. Without one, it may have been.
-          if ('reason' in error) return answer({ refused: error.message })
-          if (this.reason !== null) return answer(unknown(this.reason))
-          answer(unknown(`the server did not accept the command: ${error.message}`))
+        this.carrier.start(line, (started) => {
+          if ('refused' in started) answer(started)
+          else answer('failed' in started ? unknown(this.reason ?? started.failed) : this.watch(started, limits))
         })
       } catch (error) {
-        // ssh2 throws only when the connection is lost.
         this.lose(messageOf(error))
         answer(neverSent(this.reason ?? ''))
       }
@@ -151,24 +120,23 @@ export class Connection {
   }
 
   /** Must run as soon as the session is open: its end may be in the same packet, and is reported only once. */
-  private watch(channel: ClientChannel, limits: ExecLimits): Session {
-    const closed = new Promise<void>((resolve) => channel.once('close', () => resolve()))
+  private watch(channel: Channel, limits: ExecLimits): Session {
+    const closed = new Promise<void>((resolve) => channel.onClose(resolve))
     return { channel, closed, outcome: this.outcomeOf(channel, limits) }
   }
 
-  private outcomeOf(channel: ClientChannel, limits: ExecLimits): Promise<RawOutcome> {
+  private outcomeOf(channel: Channel, limits: ExecLimits): Promise<RawOutcome> {
     return new Promise((resolve, reject) => {
       const stdout = new Collector(limits.maxOutputBytes)
       const stderr = new Collector(limits.maxOutputBytes)
-      let exit: { code: number | null; signal?: string } | undefined
       let over = false
-      const end = (outcome: Ending | FailedError) => {
+      const end = (outcome: Ending | RawOutcome | FailedError) => {
         if (over) return
         over = true
         clearTimeout(timer)
         this.onLost.delete(lost)
         if (outcome instanceof Error) reject(outcome)
-        else resolve({ ...outcome, stdout: stdout.bytes(), stderr: stderr.bytes() })
+        else resolve({ stdout: stdout.bytes(), stderr: stderr.bytes(), ...outcome })
       }
       const lost = (reason: string) => end({ kind: 'unknown', reason })
       const endWhenLate = (deadline: number): NodeJS.Timeout =>
@@ -187,17 +155,13 @@ export class Connection {
         end(new FailedError(`the command was abandoned: it wrote more than ${limits.maxOutputBytes} bytes to ${name}`))
         channel.close()
       }
-      channel.on('data', collect(stdout, 'stdout'))
+      channel.stdout.on('data', collect(stdout, 'stdout'))
       channel.stderr.on('data', (chunk: Buffer) => limits.onStderr?.(chunk))
       channel.stderr.on('data', collect(stderr, 'stderr'))
-      channel.on('exit', (code: number | null, signal?: string) => {
-        exit = { code, ...(signal === undefined ? {} : { signal }) }
-      })
-      channel.on('error', (error: Error) => end({ kind: 'unknown', reason: error.message }))
-      channel.on('close', () => {
-        if (exit && typeof exit.code === 'number') end({ kind: 'exited', code: exit.code })
-        else if (exit?.signal !== undefined) end({ kind: 'signalled', signal: exit.signal })
-        else end({ kind: 'unknown', reason: this.reason ?? 'the session was closed without an exit status' })
+      channel.onError((error) => end({ kind: 'unknown', reason: error.message }))
+      channel.onClose(() => {
+        const outcome = channel.outcome({ stdout: stdout.bytes(), stderr: stderr.bytes() })
+        end(outcome ?? { kind: 'unknown', reason: this.reason ?? 'the session was closed without an exit status' })
       })
     })
   }
@@ -217,8 +181,8 @@ export class Connection {
       if (this.reason !== null) return fail(this.reason)
       this.onLost.add(fail)
       try {
-        this.client.forwardOut('127.0.0.1', 0, host, port, (error, channel) => {
-          if (error) return fail(error.message.replace('(SSH) Channel open failure: ', ''))
+        this.carrier.forward(host, port, (channel) => {
+          if (channel instanceof Error) return fail(channel.message)
           if (settled) return channel.destroy()
           settled = true
           clearTimeout(timer)
@@ -234,7 +198,7 @@ export class Connection {
 }
 
 interface Session {
-  channel: ClientChannel
+  channel: Channel
   closed: Promise<void>
   outcome: Promise<RawOutcome>
 }

@@ -8,6 +8,9 @@ export class UnreachableError extends FailedError {
   override readonly code = 'unreachable'
 }
 
+/** The server closed the connection before it sent anything. sshd does that when many connect at once. */
+export class DroppedEarly extends UnreachableError {}
+
 /** A command ended with an exit code other than 0, or by a signal. */
 export class CommandFailedError extends FailedError {
   /** The command's exit status. null: ended by a signal. */
@@ -25,4 +28,19 @@ export class UnknownOutcomeError extends FailedError {
   override readonly code = 'unreachable'
   /** Tells the engine to look at the node before it does anything else. */
   readonly inDoubt = true
+}
+
+/** node-ssh could not log in, and the person's ssh may. */
+export class Lacking extends Error {
+  /** Of the node or jump host. */
+  readonly label: string
+  /** What the person is told if their ssh is not tried. */
+  readonly failure: unknown
+
+  /** @param what completes "node-ssh can't use" */
+  constructor(label: string, what: string, failure: unknown) {
+    super(what)
+    this.label = label
+    this.failure = failure
+  }
 }

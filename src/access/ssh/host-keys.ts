@@ -2,7 +2,7 @@ import { createHash, createHmac, timingSafeEqual } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { hasErrno, InputError } from '../../base/errors.ts'
 import { readableCommand } from '../../base/quote.ts'
-import { HostKeyError } from './errors.ts'
+import { HostKeyError, Lacking } from './errors.ts'
 
 /*
  * ssh2 accepts any key unless it is given a check. The server is asked for the type that is known, or it might show
@@ -31,14 +31,18 @@ export function readExpectedKeys(place: HostKeyPlace): ExpectedKeys {
 }
 
 /** One public key a line, as ssh reads it. As for ssh, nothing is trusted without the file. */
-function revokedEverywhere({ revokedKeysFile: path }: HostKeyPlace): KnownHost[] {
+function revokedEverywhere({ label, revokedKeysFile: path }: HostKeyPlace): KnownHost[] {
   if (path === undefined) return []
   const next = `write the revoked public keys to ${path}, one a line. Or remove RevokedHostKeys from your ssh configuration`
   if (!existsSync(path))
     throw new InputError(`RevokedHostKeys in your ssh configuration: ${path} does not exist`, { next })
   const text = readIfPresent(path)
-  if (text.startsWith('SSHKRL'))
-    throw new InputError(`${path} is a binary list of revoked host keys (KRL), which migrate cannot read`, { next })
+  if (text.startsWith('SSHKRL')) {
+    const failure = new InputError(`${path} is a binary list of revoked host keys (KRL), which only ssh can read`, {
+      next,
+    })
+    throw new Lacking(label, 'a binary list of revoked host keys', failure)
+  }
   return parseKnownHosts(text.replace(/^(?=[^#\s])/gm, '@revoked * '), path)
 }
 
@@ -84,7 +88,7 @@ export function hostKeyProblem(place: HostKeyPlace, expected: ExpectedKeys, key:
     case 'unknown': {
       const note =
         expected.ignoredAuthorities > 0
-          ? ` (${expected.ignoredAuthorities} @cert-authority lines were ignored: migrate cannot check host certificates)`
+          ? ` (${expected.ignoredAuthorities} @cert-authority lines were ignored: only ssh can check host certificates)`
           : ''
       return problem(`the host key of ${token} is unknown: ${shown}${note}`, add)
     }

@@ -9,6 +9,7 @@ import ssh2, {
   type SigningRequestOptions,
 } from 'ssh2'
 import { FailedError, hasErrno, InputError } from '../../base/errors.ts'
+import { keyForOwnSsh } from './lacks.ts'
 import type { Redactor, Secrets } from './secrets.ts'
 import type { Endpoint } from './ssh-config.ts'
 
@@ -54,7 +55,7 @@ export class KeyRing {
       throw new FailedError(`${path}: three wrong passphrases`, { next: `add the key to your agent: ssh-add ${path}` })
     if (parsed instanceof Error)
       throw new UnusableKeyError(`${path} is not a private key that migrate can use: ${parsed.message}`, {
-        next: 'use another key: hardware keys (sk-) and certificates do not work, neither from a file nor from the agent',
+        next: 'for hardware keys (sk-) and certificates, set ssh.client: openssh in the inventory',
       })
     if (!parsed.isPrivateKey()) throw new UnusableKeyError(`${path} is a public key; give the path of the private key`)
     return parsed
@@ -76,6 +77,11 @@ function asKey(parsed: ParsedKey | ParsedKey[] | Error): ParsedKey | Error {
 
 function isLocked(parsed: ParsedKey | Error): boolean {
   return parsed instanceof Error && /encrypted/i.test(parsed.message)
+}
+
+async function hasPassphrase(path: string): Promise<boolean> {
+  const bytes = await readKeyFile(path)
+  return bytes !== null && isLocked(asKey(utils.parseKey(bytes)))
 }
 
 /** An agent that offers only some of its keys: servers count every wrong key as a failed login. */
@@ -141,6 +147,8 @@ export async function offersFor(endpoint: Endpoint, keys: KeyRing): Promise<Offe
     offers.push({
       what: path,
       method: async () => {
+        // If it comes to the person's ssh, that asks for the passphrase, and only of a key that the server takes.
+        if ((await hasPassphrase(path)) && (await keyForOwnSsh(endpoint)) !== null) return null
         const key = await keys.open(path)
         return key ? { type: 'publickey', username, key } : null
       },

@@ -3,7 +3,6 @@ import { openBuilds } from '../program/builds.ts'
 import { staying } from '../program/stay.ts'
 import { withProgram } from '../program/visit.ts'
 import { Connector } from './connector.ts'
-import { KeyRing } from './identities.ts'
 import { type CommandLog, logged } from './logging.ts'
 import type { Awaited, Node, Nodes } from './node.ts'
 import { describeCommand } from './run.ts'
@@ -34,7 +33,12 @@ interface OpenNodesOptions {
 /** All nodes of an inventory. Each connects when it is first used. */
 export function openNodes(inventory: { nodes: readonly SshHost[] }, options: OpenNodesOptions): Nodes {
   const environment = options.environment ?? operatorEnvironment()
-  const connector = new Connector(new KeyRing(options.secrets, options.redactor))
+  const noted = new Set<string>()
+  const noteOnce = (note: string) => {
+    if (!noted.has(note)) options.note?.(note)
+    noted.add(note)
+  }
+  const connector = new Connector(options.secrets, options.redactor, { note: options.note ?? (() => {}), noteOnce })
   const onAwaited = (awaited: Awaited) => {
     // Masked before it is cut, because half a secret is not recognised.
     const what = options.redactor.mask(awaited.what).replace(/\s+/g, ' ')
@@ -42,14 +46,10 @@ export function openNodes(inventory: { nodes: readonly SshHost[] }, options: Ope
   }
   const passwords = new SudoPasswords(options.secrets, options.redactor)
   const shared = { connector, passwords, uplink: new Uplink(options.onUpload ?? (() => {})), onAwaited }
-  const noted = new Set<string>()
   const machines = inventory.nodes.map((node) => {
     const resolve = async () => {
       const endpoint = await resolveEndpoint(node, environment)
-      for (const note of endpoint.notes) {
-        if (!noted.has(note)) options.note?.(note)
-        noted.add(note)
-      }
+      for (const note of endpoint.notes) noteOnce(note)
       return endpoint
     }
     return new SshNode(node.name, resolve, shared)

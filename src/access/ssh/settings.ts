@@ -1,3 +1,6 @@
+export const sshClients = ['node-ssh', 'openssh'] as const
+export type SshClient = (typeof sshClients)[number]
+
 /**
  * How to reach one node: the common settings, overridden by the node's own. Missing ones come from the ssh
  * configuration.
@@ -14,6 +17,7 @@ export interface SshSettings {
   /** `type base64`. Replaces known_hosts. */
   hostKey?: string | undefined
   proxyJump?: string | undefined
+  client?: SshClient | undefined
 }
 
 export interface SshHost {

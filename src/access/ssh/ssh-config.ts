@@ -3,7 +3,7 @@ import { InputError } from '../../base/errors.ts'
 import { run } from '../../base/program.ts'
 import { userName } from '../../base/user.ts'
 import type { HostKeyPlace } from './host-keys.ts'
-import type { SshHost, SshSettings } from './settings.ts'
+import type { SshClient, SshHost, SshSettings } from './settings.ts'
 
 /** A machine to connect to over SSH, and the jump hosts on the way. Every default is filled in. */
 export interface Endpoint extends HostKeyPlace {
@@ -22,6 +22,18 @@ export interface Endpoint extends HostKeyPlace {
   jumps: readonly Endpoint[]
   /** Shown to the operator, such as "there is no ssh program". */
   notes: readonly string[]
+  /** Only this one may carry the connection. */
+  client?: SshClient | undefined
+  /** Absent when this machine has no ssh program. */
+  own?: OwnSsh | undefined
+}
+
+/** What the person's own ssh is told of a host, and what it knows of it. */
+export interface OwnSsh {
+  environment: OperatorEnvironment
+  address: string
+  settings: SshSettings
+  options: SshOptions
 }
 
 type SshOptions = ReadonlyMap<string, readonly string[]>
@@ -31,7 +43,7 @@ export interface OperatorEnvironment {
   home: string
   user: string
   agentSocket?: string | undefined
-  /** The ssh program, for `ssh -G`. */
+  /** The ssh program. */
   ssh: string
 }
 
@@ -78,20 +90,25 @@ export async function resolveEndpoint(node: SshHost, environment: OperatorEnviro
     agentSocket: agentSocket(first('identityagent'), expand, environment),
     proxyCommand: command === undefined || command === 'none' ? undefined : fillTokens(command, tokens),
     jumps: await resolveJumps(label, settings, settings.proxyJump ?? first('proxyjump'), environment, depth),
+    client: settings.client,
+    own: options ? { environment, address, settings, options } : undefined,
     notes: options
       ? []
       : ['this machine has no ssh program, so your ssh configuration was not read: only the inventory counts'],
   }
 }
 
+/** The settings on which the rest of ssh's configuration may depend. */
+export const settingArguments = ({ configFile, user, port }: SshSettings): string[] => [
+  ...(configFile === undefined ? [] : ['-F', configFile]),
+  ...(user === undefined ? [] : ['-l', user]),
+  ...(port === undefined ? [] : ['-p', String(port)]),
+]
+
 /** What `ssh -G` says; null when this machine has no ssh program. */
 async function askSsh(node: SshHost, environment: OperatorEnvironment): Promise<SshOptions | null> {
   const { name: label, address, ssh: settings } = node
-  const args = ['-G']
-  if (settings.configFile !== undefined) args.push('-F', settings.configFile)
-  if (settings.user !== undefined) args.push('-l', settings.user)
-  if (settings.port !== undefined) args.push('-p', String(settings.port))
-  const { code, stdout, stderr } = await run([environment.ssh, ...args, '--', address], {
+  const { code, stdout, stderr } = await run([environment.ssh, '-G', ...settingArguments(settings), '--', address], {
     env: { LC_ALL: 'C' },
     signal: AbortSignal.timeout(10_000),
   })
@@ -169,8 +186,8 @@ async function resolveJumps(
     const hop = parseHop(text.trim())
     if (hop === null)
       throw new InputError(`${label}: ProxyJump "${text.trim()}" is not [user@]host[:port]`, { host: label })
-    const { configFile, identityFile, knownHostsFile } = settings
-    const inherited: SshSettings = { configFile, identityFile, knownHostsFile, user: hop.user, port: hop.port }
+    const { configFile, identityFile, knownHostsFile, client } = settings
+    const inherited: SshSettings = { configFile, identityFile, knownHostsFile, client, user: hop.user, port: hop.port }
     const host = { name: `jump host ${hop.host}`, address: hop.host, ssh: inherited }
     const endpoint = await resolveEndpoint(host, environment, depth + 1)
     // Only the first jump host is reached from here, so only its own jump hosts count.

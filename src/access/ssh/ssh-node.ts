@@ -1,6 +1,7 @@
 import type { Duplex } from 'node:stream'
 import { FailedError } from '../../base/errors.ts'
-import type { Connection, ExecLimits, RawOutcome } from './connection.ts'
+import type { RawOutcome } from './carrier.ts'
+import type { Connection, ExecLimits } from './connection.ts'
 import type { Connector } from './connector.ts'
 import { HostKeyError, UnreachableError } from './errors.ts'
 import type { Awaited, Command, Node, Outcome } from './node.ts'

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { FailedError } from '../../base/errors.ts'
 import { commandLine } from '../../base/quote.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import type { RawOutcome } from './connection.ts'
+import type { RawOutcome } from './carrier.ts'
 import type { Redactor, Secrets } from './secrets.ts'
 import { bytesOf } from './text.ts'
 

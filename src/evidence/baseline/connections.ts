@@ -104,7 +104,8 @@ const readScript = `[ ! -e "$1" ] || tail -c "+$2" -- "$1" | head -c "$3"`
 async function readPiece(node: Node, watch: string, offset: number): Promise<string> {
   const args = [`${probeFolder(watch)}/results`, String(offset + 1), String(pieceBytes)]
   const command = script('read-attempts', readScript, args)
-  return (await mustRun(node, { ...command, mode: 'read', timeoutMs, maxOutputBytes: pieceBytes })).stdout
+  // The transport's own marks count as output.
+  return (await mustRun(node, { ...command, mode: 'read', timeoutMs, maxOutputBytes: pieceBytes + 1024 })).stdout
 }
 
 /** Collects attempts by pair, with times by the operator's clock. */

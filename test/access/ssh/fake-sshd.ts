@@ -6,7 +6,6 @@ import { join } from 'node:path'
 import { duplexPair, Transform } from 'node:stream'
 import ssh2, { type Connection, type ServerChannel, type ServerConfig } from 'ssh2'
 import { Connector } from '../../../src/access/ssh/connector.ts'
-import { KeyRing } from '../../../src/access/ssh/identities.ts'
 import type { Awaited } from '../../../src/access/ssh/node.ts'
 import { createRedactor } from '../../../src/access/ssh/secrets.ts'
 import type { Endpoint } from '../../../src/access/ssh/ssh-config.ts'
@@ -194,7 +193,7 @@ export function nodeOn(server: FakeSshd, changes: Partial<Endpoint> = {}, answer
     },
   }
   const redactor = createRedactor()
-  const connector = new Connector(new KeyRing(secrets, redactor))
+  const connector = new Connector(secrets, redactor, { note() {}, noteOnce() {} })
   const awaited: Awaited[] = []
   const onAwaited = (one: Awaited) => awaited.push(one)
   const shared = {

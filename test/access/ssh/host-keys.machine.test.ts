@@ -142,7 +142,7 @@ describe('the error', () => {
     writeFileSync(revokedKeysFile, `${other.line}\n${mine.line} n1\n`)
     expect(hostKeyProblem(place, expected(), mine.blob)?.message).toMatch(/IS REVOKED in .*revoked:2/)
     execFileSync('ssh-keygen', ['-k', '-f', revokedKeysFile], { stdio: 'ignore' })
-    expect(expected).toThrow(/KRL/)
+    expect(expected).toThrow('a binary list of revoked host keys')
     rmSync(folder, { recursive: true })
   })
 

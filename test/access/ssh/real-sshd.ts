@@ -89,6 +89,7 @@ export async function realSshd(keys: Keys, settings: string[] = [], line?: ThinL
   return {
     port,
     cut,
+    refuseNew: () => void listener.close(),
     logged,
     logins: () => logged(/Accepted publickey/),
     connections: () => connections,

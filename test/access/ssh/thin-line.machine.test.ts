@@ -10,12 +10,12 @@ import { thinLine } from './thin-line.ts'
 const sh = (text: string, more = {}) => ({ argv: ['sh', '-c', text], mode: 'read', timeoutMs: neverMs, ...more })
 const program = randomBytes(4_600_000)
 
-describe('uploads', () => {
+describe.each(['node-ssh', 'openssh'])('uploads with %s', (client) => {
   test('to six nodes fill no queue at 1 Mbit/s, and urgent commands pass them', async () => {
     const line = thinLine(1e6)
     const server = await realSshd(someKeys(), [], line)
     const names = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6']
-    const { nodes } = reach(names.map((name) => server.host(name)))
+    const { nodes } = reach(names.map((name) => server.host(name, { client })))
     const ended: string[] = []
     for (const name of names)
       void nodes
@@ -33,7 +33,7 @@ describe('uploads', () => {
 
   test('arrive whole, more of them than go at once, with the outputs and the exit code of their command', async () => {
     const server = await realSshd(someKeys())
-    const { node } = reach([server.host('n1')])
+    const { node } = reach([server.host('n1', { client })])
     const command = sh('echo before >&2; sha256sum; echo after >&2; exit 3', { stdin: program })
     const outcomes = await Promise.all(Array.from({ length: 6 }, () => node.run(command)))
     const expected = { kind: 'exited', code: 3, stdout: `${sha256(program)}  -\n`, stderr: 'before\nafter\n' }
@@ -42,7 +42,7 @@ describe('uploads', () => {
 
   test('end with a command that does not read them, and with a lost connection, and make room for the next', async () => {
     const server = await realSshd(someKeys())
-    const { node } = reach([server.host('n1')])
+    const { node } = reach([server.host('n1', { client })])
     for (const code of [1, 2, 3, 4, 5])
       expect(await node.run(sh(`exit ${code}`, { stdin: program }))).toMatchObject({ kind: 'exited', code })
     const before = server.logged(/request exec/)

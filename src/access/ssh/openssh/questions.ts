@@ -1,0 +1,39 @@
+import { Mutex } from 'async-mutex'
+import type { Redactor, Secrets } from '../secrets.ts'
+
+/** What ssh asks while it logs in. A passphrase is asked for once for all nodes, and kept in memory. */
+export class Questions {
+  private readonly secrets: Secrets
+  private readonly redactor: Redactor
+  private readonly terminal = new Mutex()
+  private readonly passphrases = new Map<string, Promise<string>>()
+
+  constructor(secrets: Secrets, redactor: Redactor) {
+    this.secrets = secrets
+    this.redactor = redactor
+  }
+
+  /** For one login. If it asks the same again, the answer was wrong. */
+  answering(): (question: string) => Promise<string> {
+    const given = new Map<string, Promise<string>>()
+    return (question) => {
+      // Never a PIN: a wrong one, repeated for each node, would lock the key.
+      if (!question.startsWith('Enter passphrase')) return this.ask(question)
+      const known = this.passphrases.get(question)
+      const isWrong = known !== undefined && known === given.get(question)
+      const answer =
+        known === undefined || isWrong ? this.ask(`${isWrong ? 'Wrong passphrase. ' : ''}${question}`) : known
+      this.passphrases.set(question, answer)
+      given.set(question, answer)
+      return answer
+    }
+  }
+
+  private ask(question: string): Promise<string> {
+    return this.terminal.runExclusive(async () => {
+      const answer = await this.secrets.ask(question.replace(/:$/, ''))
+      this.redactor.add(answer)
+      return answer
+    })
+  }
+}
