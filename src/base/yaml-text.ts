@@ -77,9 +77,11 @@ const numbersAsWritten = (tags: Tags): Tags =>
 
 /** Changes what differs, and nothing else. */
 function edit(map: YAMLMap<unknown, Node | null>, wanted: Members): void {
-  map.items = map.items.filter(({ key }) => Object.hasOwn(wanted, String(asHelmReads(key))))
+  // Of a key that stands twice, the last counts.
+  const pairs = new Map(map.items.map((one) => [String(asHelmReads(one.key)), one]))
+  map.items = [...pairs].flatMap(([key, pair]) => (Object.hasOwn(wanted, key) ? [pair] : []))
   for (const [key, after] of Object.entries(wanted)) {
-    const pair = map.items.find((one) => String(asHelmReads(one.key)) === key)
+    const pair = pairs.get(key)
     if (pair !== undefined && isDeepStrictEqual(asHelmReads(pair.value), after)) continue
     if (pair !== undefined && isMap<unknown, Node | null>(pair.value) && isMembers(after)) {
       edit(pair.value, after)
@@ -101,7 +103,7 @@ function edit(map: YAMLMap<unknown, Node | null>, wanted: Members): void {
  * The text, changed so that it says `wanted`. Keeps order, comments and the way of writing where nothing changes.
  */
 export function rewritten(text: string, wanted: Members): string {
-  const document = parseDocument(text, { customTags: numbersAsWritten })
+  const document = parseDocument(text, { customTags: numbersAsWritten, uniqueKeys: false })
   if (document.errors.length > 0 || !isMap<unknown, Node | null>(document.contents)) return yamlText(wanted)
   // Refuses too many aliases.
   document.toJS()

@@ -402,8 +402,8 @@ export interface Inventory {
 export function apiAddress({ values }: Inventory['cilium']): { host: string; port: number } {
   const { k8sServiceHost, k8sServicePort } = values
   return {
-    host: typeof k8sServiceHost === 'string' ? k8sServiceHost : '127.0.0.1',
-    port: Number(k8sServicePort ?? 6444),
+    host: typeof k8sServiceHost === 'string' && k8sServiceHost !== '' ? k8sServiceHost : '127.0.0.1',
+    port: Number(k8sServicePort || 6444),
   }
 }
 

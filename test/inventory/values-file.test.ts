@@ -56,6 +56,8 @@ test.each([
 
 test('what the object says of the release is kept as it is written', () => {
   expect(parsed(flux).release).toEqual({
+    name: { text: 'kube-system-network', line: 5, absentKey: 'spec.releaseName' },
+    storage: { text: 'flux-system', line: 3, absentKey: 'spec.storageNamespace' },
     version: { text: '1.20', line: 7 },
     namespace: { text: 'kube-system', line: 5 },
   })
@@ -81,7 +83,7 @@ test.each([
   ],
   [argo('      valueFiles: [v.yaml]'), 'v.yaml:8:7 spec.sources[1].helm.valueFiles'],
   [`${k3s}  set:\n    devices[0]: eth0\n`, 'v.yaml:6:5 spec.set."devices[0]": only plain keys'],
-  [`${k3s}  valuesContent: |\n    a: 1\n    a: 2\n`, /^v.yaml:7:\d+ a: this key appears twice/],
+  [`${k3s}  valuesContent: |\n    a: 1\n    b: *c\n`, /^v.yaml:7:\d+ this alias has no anchor/],
   [`a: 1\nk8sServiceHost: "$\{VIP}"\n`, 'v.yaml:2 k8sServiceHost: has a variable'],
   ['a: 1\nb: "{{ address }}"\n', 'v.yaml:2 b: has a template'],
   ['a: 1\nb: {{ address }}\n', 'v.yaml:2 this is a template'],

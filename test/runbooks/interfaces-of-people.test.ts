@@ -3,6 +3,7 @@ import { parse } from 'yaml'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { releaseChange } from '../../src/cluster/release/release-change.ts'
 import { stagesOf } from '../../src/cluster/stages/stages.ts'
+import { devicesFit } from '../../src/cluster/values/device-checks.ts'
 import { devicesOf, mtuOf, vlanFilterOf } from '../../src/cluster/values/devices.ts'
 import { k3sValues, valuesAtEnd } from '../../src/cluster/values/ends.ts'
 import { ordinaryValues } from '../../src/cluster/values/ordinary.ts'
@@ -140,8 +141,6 @@ const docker = link('docker0', { kind: 'bridge', addresses: ['172.17.0.1/16'] })
 
 test.each<[object, Change[], RegExp]>([
   [{ bpf: { vlanBypass: [10] } }, [only('a1', vlan(20, {}))], /^blocks: .*frames of eth0.20 on a1 \|/],
-  [{ bpf: { vlanBypass: [] } }, [1, 2, 3, 4, 5, 6].map((id) => vlan(id)), /^blocks: .*over 5 VLANs/],
-  [{ MTU: 0 }, [only('s2', tailscale)], /^warns: .*take 1280 from tailscale0 on s2 \| write MTU: 1500/],
   [{ devices: ['eth0'] }, [tailscale], /^warns: .*no NodePort.* behind tailscale0 on s1, s2, s3, a1/],
   [{ devices: ['eth+', 'bond0'] }, oneNameTwoThings, /^blocks: .*eth1 of bond0 on a1/],
   [{ devices: ['eth1'] }, publicCard('eth1'), /^blocks: .*lack .* eth0 on s1/],
@@ -151,6 +150,15 @@ test.each<[object, Change[], RegExp]>([
   expect(told(titles, wanting({ ...noKubeProxy, ...file }, onFlannel(...changes)))).toEqual([
     expect.stringMatching(said),
   ])
+})
+
+test.each<[object, Change[], RegExp]>([
+  [{ bpf: { vlanBypass: [] } }, [1, 2, 3, 4, 5, 6].map((id) => vlan(id)), /over 5 VLANs/],
+  [{ MTU: 0 }, [only('s2', tailscale)], /take 1280 from tailscale0 on s2/],
+])('%j would do harm, and is filled in', (file, changes, harm) => {
+  const [values, facts] = [{ ...noKubeProxy, ...file }, onFlannel(...changes)]
+  expect(devicesFit(facts, values).map(({ detail }) => detail)).toContainEqual(expect.stringMatching(harm))
+  expect(told(titles, wanting(values, facts))).toEqual([])
 })
 
 test('the advice ends the warning, and a bridge without ports gets none', () => {

@@ -188,7 +188,7 @@ test('what the chart ignores or has by default is no change, if the chart was as
   expect(unread).toContain('mtu')
   context.facts.chart = { renderings: {}, problems: [], keys: { ...rest, unread: ['mtu'] } }
   expect(idsOf(context)).toEqual(['move', 'settings'])
-  expect(stagesOf(context).at(-1)?.values).toMatchObject({ mtu: 1400, bpf: { tproxy: false } })
+  expect(stagesOf(context).at(-1)?.values).toEqual(stagesOf(wanting({ ...plain, mtu: 1400 })).at(-1)?.values)
   expect(idsOf(wanting({ ...plain, mtu: 1400, bpf: { tproxy: true } }, context.facts))).toContain('unproved')
 })
 
@@ -208,7 +208,7 @@ test("Envoy's stage says that it never ran, and the rollback that the plan names
 })
 
 test.each([
-  [{ ipam: { mode: 'cluster-pool' } }, 'values.yaml:2: ipam.mode is "cluster-pool"'],
+  [{ ipam: { mode: 'multi-pool' } }, 'values.yaml:2: ipam.mode is "multi-pool"'],
   [{ ipam: { operator: { clusterPoolIPv4PodCIDRList: ['10.69.0.0/16'] } } }, 'values.yaml:3: ipam.operator.cluster'],
   [{ bpf: { datapathMode: 'netkit' } }, 'values.yaml:2: bpf.datapathMode is "netkit"'],
   [{ tunnelPort: 8472 }, 'values.yaml:1: tunnelPort is 8472'],
@@ -222,7 +222,7 @@ test("no advice leads to a range that the file's own pool is against", () => {
   const advice = (range: string) =>
     valuesReachable(wanting({ ipam: { mode: 'cluster-pool', operator: { clusterPoolIPv4PodCIDRList: [range] } } }))[0]
       ?.fix
-  expect(advice('10.42.0.0/16')).toBe('write ipam.mode: "kubernetes" there')
+  expect(advice('10.42.0.0/16')).toBeUndefined()
   expect(advice('10.69.0.0/16')).toContain('cilium.podCidr in the inventory to 10.69.0.0/16')
 })
 

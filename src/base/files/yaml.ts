@@ -22,19 +22,33 @@ export function mistakes(lines: readonly string[], next: string): InputError {
   return new InputError(shown.join('\n'), { next })
 }
 
+/** What becomes of a key that its map has already. helm takes the last. */
+type Repeats = 'refused' | 'last wins'
+
 /**
  * Parses a YAML or JSON file that a person wrote. An empty one has the value null.
  * @throws InputError past a limit, or with `file:line:column` of each mistake. No value is quoted: it may be a secret
  */
-export function parseYamlFile(text: string, file: string, next = `Fix ${file}`): YamlFile {
-  return parseDocuments(text, file, next, 'one')[0]
+export function parseYamlFile(
+  text: string,
+  file: string,
+  next = `Fix ${file}`,
+  repeats: Repeats = 'refused',
+): YamlFile {
+  return parseDocuments(text, file, next, 'one', repeats)[0]
 }
 
 /** The same for a file that may have several documents. */
-export const parseYamlFiles = (text: string, file: string, next: string): YamlFile[] =>
-  parseDocuments(text, file, next, 'several')
+export const parseYamlFiles = (text: string, file: string, next: string, repeats: Repeats): YamlFile[] =>
+  parseDocuments(text, file, next, 'several', repeats)
 
-function parseDocuments(text: string, file: string, next: string, count: 'one' | 'several'): [YamlFile, ...YamlFile[]] {
+function parseDocuments(
+  text: string,
+  file: string,
+  next: string,
+  count: 'one' | 'several',
+  repeats: Repeats,
+): [YamlFile, ...YamlFile[]] {
   refusePast(limits.yamlLines, lineAt(text, text.length - 1), file)
   const lines = new LineCounter()
   const where = (offset: number) => {
@@ -45,7 +59,8 @@ function parseDocuments(text: string, file: string, next: string, count: 'one' |
   const wrong = (offset: number, what: string) => void found.push(`${where(offset)} ${what}`)
   const valueAs = ({ contents }: Document, asHelm: boolean) => {
     const twice = (offset: number, key: string) => wrong(offset, `${shorten(key)}: this key appears twice; remove one`)
-    const value = found.length === 0 && yamlValue(contents, { asHelm, where, wrong, twice })
+    const value =
+      found.length === 0 && yamlValue(contents, { asHelm, where, wrong, ...(repeats === 'refused' && { twice }) })
     if (found.length > 0) throw mistakes(found, next)
     return value
   }

@@ -29,7 +29,7 @@ export function datastoreReady(facts: Facts): Finding[] {
     return p99Ms > slowMs ? here.warns(`${found}. etcd needs less than ${slowMs} ms`, fix) : here.fine(found)
   })
   if (servers.length === 1) return disks
-  const here = about('server-loss', 'the cluster survives the loss of one server')
+  const here = about('server-loss', 'etcd survives the loss of one server')
   const mayFail = Math.ceil(servers.length / 2) - 1
   const members =
     mayFail > 0

@@ -16,8 +16,8 @@ import type { Inventory } from '../../inventory/schema.ts'
 type Leaf = string | number
 type Path = readonly (string | number)[]
 const isLeaf = (value: unknown): value is Leaf => typeof value === 'string' || typeof value === 'number'
-const isMark = (value: unknown): boolean => typeof value === 'string' && /^\*{3}( [0-9a-f]{6})?$/.test(value)
-const markOf = (value: Leaf): string =>
+export const isMark = (value: unknown): boolean => typeof value === 'string' && /^\*{3}( [0-9a-f]{6})?$/.test(value)
+export const markOf = (value: Leaf): string =>
   isMark(value) ? String(value) : `*** ${sha256(JSON.stringify(value)).slice(0, 6)}`
 
 /** `clientSecret`, `DB_PASS`, `vpn-auth`. Not `secretName` and `token-file`, which only refer to a secret. */

@@ -9,9 +9,6 @@ import { installAdvice } from './programs.ts'
  * Source: Cilium's system requirements of each release. 1.13.9 ran without CRYPTO_USER_API_HASH and SCHEDSTATS, so
  * these are only notes.
  *
- * Without BTF, which no file can add, 1.20.2 loads no programs and 1.20.0 fails with bpf.masquerade (cilium#48778,
- * #47718).
- *
  * Without /sys/fs/bpf on the host, the maps go with the agent's pod, and a restart can cut the node off (cilium#28755).
  *
  * Strict rp_filter drops Cilium's packets. Its file in /etc/sysctl.d loses to one that sorts later (cilium#10645,
@@ -109,23 +106,27 @@ function modulesAdvice(node: NodeFacts): string {
   return `if the kernel was upgraded, reboot ${node.name}. Otherwise install the package with the modules of ${kernel}`
 }
 
-/** Cilium 1.20 fails without BTF. Earlier releases read no kernel types. */
-export const needsBtf = (version: string): boolean => semver.gte(version, '1.20.0-0')
+export interface BtfNeed {
+  version: string
+  /** What this release can't load without BTF. null: nothing, with these values. */
+  cause: string | null
+  /** The way out that needs no other kernel. */
+  instead: string
+}
 
-export function kernelHasBtf(facts: Facts, { cilium }: Inventory): Finding[] {
-  const isNeeded = needsBtf(cilium.version)
+export function kernelHasBtf(facts: Facts, { version, cause, instead }: BtfNeed): Finding[] {
   return onEachNode(facts, 'kernel', about('kernel-btf', 'the kernel has BTF'), ({ btf }, here, { name }) => {
     if (btf === undefined)
-      return isNeeded ? here.unknown(`the saved facts of ${name} do not say whether it has`, readAgain) : []
+      return cause ? here.unknown(`the saved facts of ${name} do not say whether it has`, readAgain) : []
     if (btf) return here.fine('in /sys/kernel/btf/vmlinux')
     const lacks = 'the kernel was built without CONFIG_DEBUG_INFO_BTF, like that of Raspberry Pi OS'
     const other = `boot ${name} with a kernel that has /sys/kernel/btf/vmlinux, such as Ubuntu's`
-    return isNeeded
-      ? here.blocks(
-          `${lacks}. Cilium ${cilium.version} may fail to load its programs (cilium#48778)`,
-          `set cilium.version in the inventory to a release of 1.19, or ${other}`,
+    return cause
+      ? here.blocks(`${lacks}. Cilium ${version} needs it to load ${cause}`, `${instead}, or ${other}`)
+      : here.warns(
+          `${lacks}. Cilium needs it from 1.20 on, and without kube-proxy from 1.19.8 on`,
+          `before you upgrade Cilium, ${other}`,
         )
-      : here.warns(`${lacks}. Cilium needs it from 1.20`, `before you upgrade Cilium to 1.20, ${other}`)
   })
 }
 

@@ -28,3 +28,12 @@ upkeep_tuning() {
 upkeep_unadapted() { "$@" | while read -r file; do grep -qs cilium_ "$file" || echo "$file"; done; }
 emit upkeep.tuning upkeep_unadapted upkeep_tuning
 emit upkeep.killing upkeep_unadapted upkeep_naming 'k3s-(killall|uninstall|agent-uninstall)\.sh'
+# Behind the stub of systemd-resolved stand the servers of its own file.
+upkeep_resolvers() {
+  set -- /etc/resolv.conf
+  ! grep -qs '^nameserver 127\.0\.0\.53' "$1" || set -- /run/systemd/resolve/resolv.conf
+  awk '$1 == "nameserver" && ++n <= 20 { print $2 }' "$1"
+}
+upkeep_hosts() { awk '{ sub(/#.*/, ""); for (i = 2; i <= NF; i++) { print $i; if (++n > 200) exit } }' /etc/hosts; }
+emit upkeep.resolvers upkeep_resolvers
+emit upkeep.hosts upkeep_hosts

@@ -14,6 +14,8 @@ export const upkeepSchema = z.object({
   flannelTuning: z.array(z.string()),
   /** Files that call k3s-killall.sh, or a script of K3s that does. Absent in facts of an older version. */
   killing: z.array(z.string()).exactOptional(),
+  /** How the node resolves names. `inHostsFile` is null if there are too many. Absent in facts of an older version. */
+  names: z.object({ servers: z.array(z.string()), inHostsFile: z.array(z.string()).nullable() }).exactOptional(),
 })
 type UpkeepFacts = z.infer<typeof upkeepSchema>
 
@@ -39,6 +41,14 @@ function settings(text: string): UpkeepFacts['networkd'] {
   return Object.fromEntries(found.map(([, key = '', value = '']) => [key, value]))
 }
 
+/** The script prints one more. */
+const mostNames = 200
+
+function namesOf(servers: string, hosts: string): NonNullable<UpkeepFacts['names']> {
+  const names = lines(hosts.toLowerCase())
+  return { servers: lines(servers), inHostsFile: names.length > mostNames ? null : [...new Set(names)] }
+}
+
 export const upkeepFamily: Family<UpkeepFacts> = {
   script: shellFile(import.meta.url, './read-upkeep.sh'),
   parse(sections) {
@@ -49,6 +59,9 @@ export const upkeepFamily: Family<UpkeepFacts> = {
       networkd: settings(said('upkeep.networkd')),
       flannelTuning: lines(said('upkeep.tuning')),
       killing: lines(said('upkeep.killing')),
+      ...(sections.get('upkeep.hosts')?.code === 0 && {
+        names: namesOf(said('upkeep.resolvers'), said('upkeep.hosts')),
+      }),
     }
   },
 }

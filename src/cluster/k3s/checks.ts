@@ -247,9 +247,13 @@ export function localApi(facts: Facts, inventory: Inventory): Finding[] {
     return [check.blocks('"k8sServiceHost: auto" needs a ConfigMap of kubeadm, which K3s does not have', fix)]
   if (isLoopback(host)) {
     const agents = Object.values(facts.nodes).filter((node) => node.unit.role === 'agent')
-    return agents.length > 0 && port === 6443
-      ? [check.blocks(`on agents nothing answers there (${agents.map((node) => node.name).join(', ')})`, fix)]
-      : [check.unknown('on loopback only port 6444 is tested', fix)]
+    const servers = Object.values(facts.nodes).filter((node) => node.unit.role === 'server')
+    if (servers.some(({ k3s }) => Number(k3s.flags['https-listen-port']?.value ?? 6443) !== port))
+      return [check.unknown("on loopback, only port 6444 and the servers' own port are known", fix)]
+    if (agents.length > 0)
+      return [check.blocks(`on agents nothing answers there (${agents.map((node) => node.name).join(', ')})`, fix)]
+    // With bind-address, K3s listens on loopback too.
+    return [check.notes(`${host}:${port} answers only on servers. On an agent that joins, Cilium would not start`, fix)]
   }
   if (!ipaddr.isValid(host))
     return [

@@ -161,7 +161,7 @@ export function flagsSupported(facts: Facts, accepted: readonly string[]): Findi
             .on(name)
             .blocks(
               `${which} is not supported: ${known.why}`,
-              known.stays ? 'stay with flannel' : 'remove it and restart K3s, or stay with flannel',
+              known.instead ?? (known.stays ? 'stay with flannel' : 'remove it and restart K3s, or stay with flannel'),
             )
     })
   })

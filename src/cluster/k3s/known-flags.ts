@@ -51,6 +51,8 @@ interface Unsupported {
   isBoolean?: true
   /** Without it, nodes would leave their VPN or lose each other, etcd would change its members, or K3s would not find its data. */
   stays?: true
+  /** Where removing it is right only for some. */
+  instead?: string
 }
 
 /** Flags with which a run is refused, and why. */
@@ -61,9 +63,10 @@ export const unsupported: Readonly<Record<string, Unsupported>> = {
   'vpn-auth': { why: withTailscale, env: 'K3S_VPN_AUTH', stays: true },
   'vpn-auth-file': { why: withTailscale, env: 'K3S_VPN_AUTH_FILE', stays: true },
   'flannel-external-ip': {
-    why: "nodes reach each other by their external addresses, and Cilium's tunnel and WireGuard go to their InternalIP. It works once that is the address at which the others reach a node, as in a VPN",
+    why: "nodes reach each other by their external addresses, and Cilium's tunnel and WireGuard go to their InternalIP",
     isBoolean: true,
-    stays: true,
+    instead:
+      'if the InternalIPs are in one network that you trust, such as a VPN, remove it and restart K3s on every node. Otherwise stay with flannel',
   },
   rootless: { why: 'K3s does not run as root', isBoolean: true, stays: true },
   'disable-agent': { why: separateRoles, isBoolean: true, stays: true },

@@ -5,8 +5,9 @@ import type { Facts } from '../facts/facts.ts'
 import { serviceLbRuns } from '../k3s/service-flags.ts'
 import { matches } from '../policies/verdict.ts'
 import { about, firstFew, readAgain } from '../steps/finding.ts'
-import { ownValues } from '../values/ends.ts'
 import { isOn } from '../values/paths.ts'
+import { valueAt } from '../values/value-checks.ts'
+import { writtenValues } from '../values/written.ts'
 import type { Balancers } from './facts.ts'
 import { ifAny, kept, movable, readyPodsOf } from './findings.ts'
 import { metalLbStaysOff } from './keepers.ts'
@@ -100,13 +101,13 @@ const namesIn = (value: unknown): string[] =>
     .filter(Boolean)
 
 export const wantsAnnouncements = (inventory: Inventory): boolean =>
-  isOn(ownValues({ inventory }), 'l2announcements.enabled')
+  isOn(writtenValues(inventory.cilium), 'l2announcements.enabled')
 
 /** Without the setting, Cilium takes every interface with an address. */
 const allDevices = '+'
 
 function wantedSettings(inventory: Inventory): Settings {
-  const { enableLBIPAM, defaultLBServiceIPAM, devices } = ownValues({ inventory })
+  const { enableLBIPAM, defaultLBServiceIPAM, devices } = writtenValues(inventory.cilium)
   return {
     isIpamOn: enableLBIPAM !== false && (defaultLBServiceIPAM ?? 'lbipam') === 'lbipam',
     devices: namesIn((devices ?? inventory.cilium.devices) || allDevices),
@@ -147,7 +148,7 @@ function nothingInTheWay(
 const mostServices = 15
 
 function leasesRenewed({ placed }: Layout, inventory: Inventory): Finding[] {
-  if (placed.length <= mostServices || ownValues({ inventory }).k8sClientRateLimit !== undefined) return []
+  if (placed.length <= mostServices || valueAt(writtenValues(inventory.cilium), 'k8sClientRateLimit.qps')) return []
   return [
     movable.warns(
       `every agent asks the API for the leases of ${placed.length} Services every 2 s, and may lose one to its rate limit`,

@@ -27,6 +27,7 @@ import { backendKnown, familiesKnown } from './flannel-checks.ts'
 import { apiPaths, type Goal, goal, goals, timed } from './goal.ts'
 import { filesLeftAlone, killallUnused, networkdKeepsRoutes, noAutomaticUpgrades } from './host-checks.ts'
 import { gitopsPaused } from './pod-checks.ts'
+import { idleFlags } from './uplink.ts'
 
 const ifLeftOut: Record<Goal, string> = {
   cilium: 'A node left out would keep flannel.',
@@ -48,7 +49,7 @@ const k3sFor = (inventory: Inventory) =>
       reads: ['unit', 'k3s', 'etcd', 'kube', 'network'],
       check: (facts) => [
         ...k3sCanStop(facts),
-        ...flagsSupported(facts, inventory.k3s.harmlessFlags),
+        ...flagsSupported(facts, [...inventory.k3s.harmlessFlags, ...idleFlags(facts)]),
         ...flagsEditable(facts, () => withoutFlannel),
         ...k3sInPath(facts),
         ...backendKnown(facts, inventory.cilium.move),
@@ -73,7 +74,7 @@ const k3sFor = (inventory: Inventory) =>
       reads: ['unit', 'k3s', 'etcd', 'kube', 'network'],
       check: (facts) => [
         ...k3sCanStop(facts),
-        ...flagsSupported(facts, inventory.k3s.harmlessFlags),
+        ...flagsSupported(facts, [...inventory.k3s.harmlessFlags, ...idleFlags(facts)]),
         ...flagsEditable(facts, () => withoutKubeProxy),
         ...kubeProxyMode(facts),
         ...flagsSettled(facts),

@@ -7,6 +7,8 @@ import { flannelVxlan } from '../flannel/names.ts'
 import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { type About, about, firstFew, onEachNode, orFine, readAgain } from '../steps/finding.ts'
+import { usesWireguard } from '../values/chart/agent-flags.ts'
+import { tunnelPortOf, valuesAsked } from '../values/ports.ts'
 import { firewallVerdict, openingCommands, type Packet, trustingCommands, type Verdict } from './firewalls.ts'
 import { denyingInputs, mayAccept } from './netfilter-checks.ts'
 import { otherTunnelEnds } from './uplink.ts'
@@ -55,7 +57,7 @@ type Path = NonNullable<Facts['paths']>[number]
 const nameOf = ({ protocol, port }: Path) => (protocol === 'icmp' ? 'ICMP echo' : `${port}/${protocol}`)
 
 /** Cilium works without its health checks. Without the other ports, pods on different nodes cannot connect. */
-const isVital = ({ protocol, port }: Path) => protocol !== 'icmp' && port !== 4240 && port !== 4244
+const isVital = ({ protocol, port, what }: Path) => protocol !== 'icmp' && port !== 4240 && what !== 'Hubble'
 
 /** If a program listens there, `refused` comes from a firewall. If none does, it comes from the node, which was reached. */
 const isThrough = ({ outcome, listening }: Path) => outcome === 'open' || (outcome === 'refused' && !listening)
@@ -73,11 +75,15 @@ function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
   const ends = ({ from, to }: Path) => `${from} to ${to}`
   const open = `allow ${nameOf(first)} from the other nodes, on every node and in every firewall between them`
   const worst = isVital(first) ? here.unknown : here.unsure
-  const failed = paths.filter((path) => path.outcome !== 'not-tried' && !isThrough(path))
-  const { own = [], between: closed = [] } = Object.groupBy(failed, (path) =>
-    path.protocol !== 'icmp' && verdictOn(facts, path) === 'closed' ? 'own' : 'between',
-  )
-  const untried = paths.filter(({ outcome }) => outcome === 'not-tried')
+  const failed = paths.filter((path) => !isThrough(path))
+  const {
+    own = [],
+    closed = [],
+    untried = [],
+  } = Object.groupBy(failed, (path) => {
+    if (path.protocol !== 'icmp' && verdictOn(facts, path) === 'closed') return 'own'
+    return path.outcome === 'not-tried' ? 'untried' : 'closed'
+  })
   const findings = Object.values(facts.nodes)
     .filter(({ name }) => own.some(({ to }) => to === name))
     .map((node) => {
@@ -91,7 +97,7 @@ function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
     findings.push(isVital(first) ? here.blocks(found, open) : here.warns(found, open))
   }
   for (const [why, those] of Map.groupBy(untried, (path) => path.why ?? '')) {
-    const found = `not tried: ${firstFew(those.map(ends))}: ${why}`
+    const found = `${nameOf(first)} was not tried: ${firstFew(those.map(ends))}: ${why}`
     findings.push(otherEvidence(here, first, found, those, facts) ?? worst(found, open))
   }
   return findings.length > 0 ? findings : [here.fine(`all ${paths.length} connections worked`)]
@@ -122,13 +128,13 @@ const usesPort = (facts: Facts, node: string, name: string, port: number) =>
   facts.nodes[node]?.network.links.some((link) => link.name === name && link.up && link.vxlanPort === port) === true
 
 /** Every port between the nodes that K3s uses and Cilium will use. Each was tried. */
-export function portsOpen(facts: Facts): Finding[] {
+export function portsOpen(facts: Facts, ofValues: readonly Path[] = []): Finding[] {
   const check = about('ports-open', 'the ports between the nodes are open')
   if (Object.keys(facts.nodes).length === 1) return [check.fine('there is only one node')]
   // sameUplink blocks with the true reason: these paths were never meant to work.
   if (otherTunnelEnds(facts).length > 0) return []
   if (facts.paths === undefined) return [check.unknown('the saved facts lack "paths"', readAgain)]
-  const among = facts.paths.filter(({ to }) => facts.nodes[to] !== undefined)
+  const among = [...new Set([...facts.paths, ...ofValues])].filter(({ to }) => facts.nodes[to] !== undefined)
   const groups = Map.groupBy(among, (path) => `${path.what} ${path.protocol} ${path.port}`)
   return [...groups.values()].flatMap((paths) => judge(paths[0]?.what ?? '', paths, facts))
 }
@@ -137,8 +143,11 @@ export function portsOpen(facts: Facts): Finding[] {
  * With WireGuard, the tunnel's packets arrive once more, on an interface that does not exist yet. So only the rules can tell.
  * Where they can't, the step `proved` does.
  */
-export function tunnelOpenInWireguard(facts: Facts, { cilium: { tunnelPort: port } }: Inventory): Finding[] {
-  if (backendOf(facts) !== 'wireguard-native') return []
+export function tunnelOpenInWireguard(facts: Facts, { cilium }: Inventory): Finding[] {
+  const backend = backendOf(facts)
+  const later = usesWireguard(valuesAsked(cilium)) ? tunnelPortOf(cilium, backend) : undefined
+  const port = backend === 'wireguard-native' ? cilium.tunnelPort : later
+  if (port === undefined) return []
   const device = 'cilium_wg0'
   const all = fromNodes(facts, { port, protocol: 'udp', device })
   return Object.values(facts.nodes).flatMap((node) => {

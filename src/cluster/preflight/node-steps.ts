@@ -8,8 +8,10 @@ import { bpfMounted, cgroupV2, kernelHasBtf, kernelOptions, kernelVersion, rpFil
 import { programsInstalled } from '../host/programs.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { policiesEnforcedNow } from '../policies/checks.ts'
+import { pathsOfValues } from '../probes/node-paths.ts'
 import { besideFlannel, type StepTable, withOptions } from '../steps/declare.ts'
 import { preflightGate } from '../steps/step.ts'
+import { btfNeed } from '../values/btf.ts'
 import { devicesFit } from '../values/device-checks.ts'
 import { mtuFits } from '../values/mtu-checks.ts'
 import { nodePortsFit } from '../values/node-ports.ts'
@@ -111,7 +113,7 @@ export const nodeChecks = {
             check: (facts) => [
               ...kernelVersion(facts, inventory),
               ...kernelOptions(facts, backendOf(facts) !== 'host-gw'),
-              ...kernelHasBtf(facts, inventory),
+              ...kernelHasBtf(facts, btfNeed(facts, inventory.cilium)),
               ...bpfMounted(facts),
               ...cgroupV2(facts),
               ...rpFilter(facts, inventory),
@@ -138,7 +140,7 @@ export const nodeChecks = {
       check: (facts) => [
         ...sameUplink(facts),
         ...tunnelStaysInTailscale(facts),
-        ...portsOpen(facts),
+        ...portsOpen(facts, pathsOfValues(facts, inventory.cilium)),
         ...tunnelOpenInWireguard(facts, inventory),
         ...firewallOpen(facts, inventory),
         ...nodesAcceptPods(facts, inventory.cilium.move),

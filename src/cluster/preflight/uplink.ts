@@ -20,6 +20,15 @@ export function otherTunnelEnds({ kube: { nodes } }: Facts): { name: string; int
   })
 }
 
+/** `flannel-external-ip` changes nothing where flannel reaches every node at its InternalIP, as Cilium will. */
+export function idleFlags(facts: Facts): string[] {
+  const { nodes } = facts.kube
+  const isSame = nodes.every(
+    (node) => (node.annotations[overwriteAnnotation] || flannelAddress(node)) === node.internalIp,
+  )
+  return isSame || nodes.length === 1 ? ['flannel-external-ip'] : []
+}
+
 const linkWith = ({ network }: NodeFacts, address: string): string | undefined =>
   network.links.find(({ addresses }) => addresses.some((one) => one.split('/')[0] === address))?.name
 

@@ -10,6 +10,7 @@ import type { Facts } from '../facts/facts.ts'
 import { type Backend, backendOf } from '../flannel/network.ts'
 import { clusterPace } from '../host/pace.ts'
 import { wireguardPort } from '../values/like-flannel.ts'
+import { portsOfValues } from '../values/ports.ts'
 import type { PathsFacts } from './facts.ts'
 import { askProbe } from './orders.ts'
 
@@ -44,12 +45,7 @@ interface Target extends Port {
 }
 
 /** The ports between two nodes, of K3s and of Cilium. */
-function portsFor(
-  fromMember: boolean,
-  toServer: boolean,
-  backend: Backend,
-  { tunnelPort, hubble }: Inventory['cilium'],
-): Port[] {
+function portsFor(fromMember: boolean, toServer: boolean, backend: Backend, tunnelPort: number): Port[] {
   const tcp = (port: number, what: string): Port => ({ protocol: 'tcp', port, what, ours: false })
   const udp = (port: number, what: string): Port => ({ protocol: 'udp', port, what, ours: true })
   const between = {
@@ -65,7 +61,6 @@ function portsFor(
     tcp(10250, 'kubelet'),
     ...(toServer ? [tcp(6443, 'Kubernetes API')] : []),
     ...(fromMember && toServer ? [tcp(2379, 'etcd clients'), tcp(2380, 'etcd peers')] : []),
-    ...(hubble ? [{ protocol: 'tcp', port: 4244, what: 'Hubble', ours: true } as const] : []),
   ]
 }
 
@@ -100,18 +95,32 @@ export function choosePaths(facts: Facts, cilium: Inventory['cilium']): Target[]
           address: host,
         })),
   )
+  const ofValues = portsOfValues(cilium, backend).map((one) => ({ ...one, ours: true }))
   const between = names.flatMap((from) =>
     peersOf(names, from).flatMap((to) => {
       const address = addressOf(facts, to)
-      return portsFor(isEtcd && isServer(from), isServer(to), backend, cilium).map((one) => ({
-        ...one,
-        from,
-        to,
-        address,
-      }))
+      return [...portsFor(isEtcd && isServer(from), isServer(to), backend, cilium.tunnelPort), ...ofValues].map(
+        (one) => ({
+          ...one,
+          from,
+          to,
+          address,
+        }),
+      )
     }),
   )
   return [...between, ...api]
+}
+
+/** The paths to the ports that only the person's values need. Facts that were saved with other values have not tried them. */
+export function pathsOfValues(facts: Facts, cilium: Inventory['cilium']): PathsFacts {
+  const ports = portsOfValues(cilium, backendOf(facts))
+  const idOf = ({ from, to, protocol, port }: Omit<Target, 'ours'>) => [from, to, protocol, port].join(' ')
+  const tried = new Map(facts.paths?.map((path) => [idOf(path), path]))
+  const why = 'these facts were saved with other values'
+  return choosePaths(facts, cilium)
+    .filter(({ protocol, port }) => ports.some((one) => one.protocol === protocol && one.port === port))
+    .map(({ ours: _, ...path }) => tried.get(idOf(path)) ?? { ...path, outcome: 'not-tried', listening: false, why })
 }
 
 /** What one node has answered. */

@@ -4,8 +4,8 @@ import type { Facts } from '../facts/facts.ts'
 import { type StepTable, withOptions } from '../steps/declare.ts'
 import { about, onEachNode, readAgain } from '../steps/finding.ts'
 import { type GateBody, minutes } from '../steps/step.ts'
-import { valuesAtEnd } from '../values/ends.ts'
 import { isOn, taken, type Values } from '../values/paths.ts'
+import { runAtEnd } from './as-run.ts'
 import { changesUnder } from './settings.ts'
 import { type StageDefinition, stage } from './stage.ts'
 
@@ -48,7 +48,7 @@ export const bandwidth: StageDefinition = {
     const values = taken(context.now, context.end, ['bandwidthManager'])
     return { title: `The bandwidth manager${isOn(values, enabled) ? '' : ' goes'}`, values, isProved: false }
   },
-  check: (context, facts) => (isOn(valuesAtEnd(context), enabled) ? kernelsFit(facts, valuesAtEnd(context)) : []),
+  check: (context, facts) => (isOn(runAtEnd(context), enabled) ? kernelsFit(facts, runAtEnd(context)) : []),
 }
 
 export const bandwidthSteps = {

@@ -3,17 +3,21 @@ import { isDeepStrictEqual } from 'node:util'
 import semver from 'semver'
 import type { Json } from '../../engine/json.ts'
 import type { Finding } from '../../engine/model.ts'
-import type { CiliumSettings } from '../../inventory/schema.ts'
 import { isValues } from '../../inventory/values-file/wanted.ts'
+import { isMark } from '../facts/secrets.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { about, type Check, firstFew, orFine, readAgain } from '../steps/finding.ts'
+import { flagsAgainst } from '../values/chart/agent-flags.ts'
 import { agentRules, type Problem } from '../values/chart/agent-rules.ts'
 import { nodeProblems } from '../values/chart/node-rules.ts'
 import { ownValues } from '../values/ends.ts'
 import { isOn, type Values } from '../values/paths.ts'
 import { retiredKeys } from '../values/retired-keys.ts'
 import { valueAt } from '../values/value-checks.ts'
+import { isEmpty } from '../values/written.ts'
 import { whereIs } from './checks.ts'
+import { startsCold } from './cold-start.ts'
+import { fileFits } from './file-checks.ts'
 import { type ValueSet, valueSets } from './value-sets.ts'
 
 const isOf = (version: string, releases = '*'): boolean => semver.satisfies(semver.coerce(version) ?? '', releases)
@@ -149,6 +153,30 @@ function keysRead(
   return last.rendering === undefined ? found : orFine(found, check, 'yes')
 }
 
+/** Keys of the person that the agent does not get as they are written. */
+function overridden(context: PlanningContext, { flags }: ValueSet): Problem[] {
+  const own = ownValues(context)
+  return flagsAgainst(own, flags)
+    .filter(({ path, text }) => text !== '' && !isEmpty(valueAt(own, path) ?? null))
+    .map(({ path, flag, text }) => ({
+      path,
+      level: 'warns',
+      what: `does nothing: the agent gets ${flag}=${text}, from the chart or from extraConfig, extraArgs or extraEnv`,
+      instead: `remove ${path}, or what overrides it`,
+    }))
+}
+
+/** Any variable may be a secret, so only helm gets its value. */
+const notJudged = ({ flags, values }: ValueSet): Problem[] =>
+  Object.entries(flags)
+    .filter(([, text]) => isMark(text) && values.extraEnv !== undefined)
+    .map(([flag]) => ({
+      path: 'extraEnv',
+      level: 'warns',
+      what: `sets ${flag}, which was not judged`,
+      instead: "use the chart's own key for it",
+    }))
+
 /** One finding for each key. What only a stage on the way breaks says so. */
 function brokenIn(
   context: PlanningContext,
@@ -208,43 +236,7 @@ function kindsServed(context: PlanningContext, sets: readonly ValueSet[]): Findi
   return [...found, here.warns(detail, "install them before the run: Cilium's operator looks for them when it starts")]
 }
 
-/** Whether Flux, Argo CD or K3s would take this release over as it is. */
-function releaseSame({ wanted }: CiliumSettings, version: string): Finding[] {
-  if (wanted === undefined) return []
-  const here = about('values-release', 'your file describes the release that is installed')
-  const { version: range, name, namespace } = wanted.release
-  const at = ({ line }: { line: number }) => `${wanted.file}:${line}`
-  const second = (what: string, stated: typeof name, ours: string) =>
-    stated === undefined || stated.text === ours
-      ? []
-      : [
-          here.warns(
-            `${at(stated)}: the release's ${what} is ${stated.text}, and migrate's is ${ours}. Applied, this file would install a second Cilium`,
-            `write ${ours} there`,
-          ),
-        ]
-  const otherVersion = () => {
-    if (range === undefined || semver.satisfies(version, range.text)) return []
-    const fix = `write ${version} there`
-    return semver.validRange(range.text) === null
-      ? [
-          here.unsure(
-            `${at(range)}: the chart's version is ${range.text}, which can't be compared with ${version}`,
-            fix,
-          ),
-        ]
-      : [
-          here.blocks(
-            `${at(range)}: these values are for Cilium ${range.text}, and the cluster gets ${version}`,
-            `${fix}, or change cilium.version in the inventory before the move`,
-          ),
-        ]
-  }
-  return [...otherVersion(), ...second('name', name, 'cilium'), ...second('namespace', namespace, 'kube-system')]
-}
-
 export function valuesFit(context: PlanningContext): Finding[] {
-  const { cilium } = context.inventory
   const sets = valueSets(context)
   const last = sets.at(-1)
   if (last === undefined) return []
@@ -255,23 +247,24 @@ export function valuesFit(context: PlanningContext): Finding[] {
   const isUnclear = retired.some(
     ({ path, level }) => level === 'blocks' && ['tunnel', 'kubeProxyReplacement'].includes(path),
   )
-  const ofAgent = ({ values, version }: ValueSet) =>
-    agentRules
-      .filter(({ releases, isBroken }) => isOf(version, releases) && isBroken(values))
-      .map((rule) => ({ ...rule, what: `${rule.what} (${rule.source})` }))
+  const ofAgent = (set: ValueSet) => [
+    ...agentRules
+      .filter(({ releases, isBroken }) => isOf(set.version, releases) && isBroken(set.asRun))
+      .map((rule) => ({ ...rule, what: `${rule.what} (${rule.source})` })),
+    ...overridden(context, set),
+    ...notJudged(set),
+  ]
   return [
-    ...releaseSame(cilium, last.version),
+    ...fileFits(context, last),
     ...ofChart,
     ...keysRead(context, last, unreported, retired),
     ...(isUnclear
       ? []
       : brokenIn(context, sets, about('values-agents', "Cilium's agents work with your values"), ofAgent)),
-    ...brokenIn(
-      context,
-      sets,
-      about('values-nodes', "the nodes' kernels and network carry your values"),
-      ({ values }) => nodeProblems(context, values),
+    ...brokenIn(context, sets, about('values-nodes', "the nodes' kernels and network carry your values"), ({ asRun }) =>
+      nodeProblems(context, asRun),
     ),
     ...kindsServed(context, sets),
+    ...startsCold(context, sets),
   ]
 }

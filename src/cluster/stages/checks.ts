@@ -1,6 +1,5 @@
 /** Whether the stages lead to the person's values on this cluster. Pure. */
 
-import { isDeepStrictEqual } from 'node:util'
 import ipaddr from 'ipaddr.js'
 import type { Finding } from '../../engine/model.ts'
 import { isLoopback } from '../../inventory/schema.ts'
@@ -12,25 +11,33 @@ import { rehearseFirst } from '../cilium/releases.ts'
 import { isMigrated } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
 import { firewallKept } from '../firewall/checks.ts'
+import { ciliumDatapath } from '../firewall/datapath.ts'
 import { backendOf } from '../flannel/network.ts'
+import { kernelHasBtf } from '../host/kernel-checks.ts'
 import { localApi } from '../k3s/checks.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { virtualAddressMoves } from '../k3s/virtual-address.ts'
 import { nodePortsSame } from '../policies/node-ports.ts'
+import { portsOpen, tunnelOpenInWireguard } from '../preflight/network-checks.ts'
+import { pathsOfValues } from '../probes/node-paths.ts'
 import { releaseChangeable } from '../release/checks.ts'
 import { releaseOf } from '../release/release-change.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
+import { btfNeededFor } from '../values/btf.ts'
+import { usesWireguard } from '../values/chart/agent-flags.ts'
 import { devicesFit } from '../values/device-checks.ts'
-import { isNative, ownValues, valuesAtEnd, valuesAtStart } from '../values/ends.ts'
+import { isNative, ownValues } from '../values/ends.ts'
 import { changesRead } from '../values/ignored-keys.ts'
 import { encryptionKept } from '../values/like-flannel.ts'
 import { nodesSparedAtEnd } from '../values/node-addresses.ts'
-import { isOn } from '../values/paths.ts'
+import { isOn, isSameValue, type Values } from '../values/paths.ts'
 import { podsInRange } from '../values/pod-range-checks.ts'
+import { inForce } from '../values/usual-defaults.ts'
 import { alwaysDangerous, dangersIn, valueAt } from '../values/value-checks.ts'
+import { runAtEnd, runAtStart } from './as-run.ts'
 import { ownersValuesKept, versionKept } from './installed-values.ts'
-import { beyondSettings, inForce } from './settings.ts'
+import { beyondSettings } from './settings.ts'
 import type { Stage } from './stage.ts'
 import { stageOrder, stagesOf } from './stages.ts'
 
@@ -40,16 +47,23 @@ export function whereIs({ inventory: { cilium } }: PlanningContext, path: string
   return isInFile && cilium.wanted ? placeOf(cilium.wanted, path) : 'cilium.values in the inventory'
 }
 
+/** Up to 1.18, Cilium can serve them beside kube-proxy. */
+const servesHostPorts = (values: Values): boolean =>
+  ['kubeProxyReplacement', 'hostPort.enabled'].some((path) => isOn(values, path)) ||
+  valueAt(values, 'cni.chainingMode') === 'portmap'
+
+const hasHostPort = ({ hostNetwork, hostPorts }: Facts['kube']['pods'][number]): boolean =>
+  !hostNetwork && hostPorts.length > 0
+
 /** What a cluster with running pods can't change, and what no stage may switch on. */
 export function valuesReachable(context: PlanningContext): Finding[] {
   const check = about('values-reachable', 'a running cluster can arrive at your values')
   const { inventory, facts } = context
-  const [own, start, end] = [ownValues(context), valuesAtStart(context), valuesAtEnd(context)]
+  const [own, start, end] = [ownValues(context), runAtStart(context), runAtEnd(context)]
   const blocks = (path: string, why: string, fix: string) => [
-    check.blocks(`${whereIs(context, path)}: ${path} is ${JSON.stringify(valueAt(own, path))}. ${why}`, fix),
+    check.blocks(`${whereIs(context, path)}: ${path} is ${JSON.stringify(inForce(end, path))}. ${why}`, fix),
   ]
-  const changes = (path: string) =>
-    valueAt(own, path) !== undefined && !isDeepStrictEqual(inForce(start, path), inForce(end, path))
+  const changes = (path: string) => !isSameValue(inForce(start, path), inForce(end, path))
   const write = (path: string) => `write ${path}: ${JSON.stringify(inForce(start, path))} there`
   const orMove = (podCidr: string) =>
     isMigrated(facts) ? '' : `. Or set cilium.podCidr in the inventory to ${podCidr}`
@@ -101,13 +115,18 @@ export function valuesReachable(context: PlanningContext): Finding[] {
             )
           : [],
       ),
-      ...(valueAt(own, 'kubeProxyReplacement') !== undefined &&
-      !isOn(own, 'kubeProxyReplacement') &&
-      !kubeProxyRuns(facts)
+      ...(!isOn(end, 'kubeProxyReplacement') && (isOn(own, 'kubeProxyReplacement') || !kubeProxyRuns(facts))
         ? blocks(
             'kubeProxyReplacement',
             'K3s runs without kube-proxy, so nothing would serve Services',
             'write true there',
+          )
+        : []),
+      ...(servesHostPorts(start) && !servesHostPorts(end) && facts.kube.pods.some(hasHostPort)
+        ? blocks(
+            'cni.chainingMode',
+            'Beside kube-proxy, only portmap serves host ports and ServiceLB',
+            'write portmap there',
           )
         : []),
       ...(hasVxlan(start) && hasVxlan(end) && Number(end.tunnelPort || 8472) !== port
@@ -130,7 +149,7 @@ export function valuesReachable(context: PlanningContext): Finding[] {
 /** Whether every node reaches the API at the address that Cilium has at the end. */
 function apiAtEnd(context: PlanningContext, now: Facts): Finding[] {
   const { inventory } = context
-  const { k8sServiceHost, k8sServicePort } = valuesAtEnd(context)
+  const { k8sServiceHost, k8sServicePort } = runAtEnd(context)
   if (typeof k8sServiceHost !== 'string' || k8sServiceHost === '') return []
   const values = { k8sServiceHost, k8sServicePort: Number(k8sServicePort) }
   const fix = `in ${whereIs(context, 'k8sServiceHost')}, write k8sServiceHost: 127.0.0.1 and k8sServicePort: 6444`
@@ -141,14 +160,8 @@ function apiAtEnd(context: PlanningContext, now: Facts): Finding[] {
         fix,
       ),
     ]
-  // The move has done without it, and the first agent that gets it restarts under a guard.
-  if (k8sServiceHost !== 'auto' && !isLoopback(k8sServiceHost) && !ipaddr.isValid(k8sServiceHost))
-    return [
-      about('api-without-kube-proxy', "Cilium's agents find the API without kube-proxy").unsure(
-        `${k8sServiceHost} is a name, and was not tried. If your DNS server runs in this cluster, no agent starts after a power cut`,
-        `make sure that every node resolves it without the cluster. Or, ${fix}`,
-      ),
-    ]
+  // No node tries a name. `cold-start` judges it.
+  if (k8sServiceHost !== 'auto' && !isLoopback(k8sServiceHost) && !ipaddr.isValid(k8sServiceHost)) return []
   return localApi(now, { ...inventory, cilium: { ...inventory.cilium, values } }).map((finding) => {
     if (finding.level === 'unknown') return { ...finding, fix: `${finding.fix}. Or, ${fix}` }
     return finding.level === 'blocks' ? { ...finding, fix } : finding
@@ -210,9 +223,29 @@ export function chartPodsReady({ kube }: Facts): Finding {
       )
 }
 
+/** Where the plan has a move, `network-open` has these ports too. */
+function newPortsOpen({ inventory }: PlanningContext, now: Facts, start: Values): Finding[] {
+  const isInUse = ({ port, what }: { port: number; what: string }) =>
+    what === 'Hubble'
+      ? isOn(start, 'hubble.relay.enabled')
+      : ciliumDatapath(start, []).listeners.some((one) => one.port === port)
+  const paths = pathsOfValues(now, inventory.cilium).filter((path) => !isInUse(path))
+  return [
+    ...(paths.length === 0 ? [] : portsOpen({ ...now, paths })),
+    ...(usesWireguard(start) ? [] : tunnelOpenInWireguard(now, inventory)),
+  ]
+}
+
+/** Where the plan has a move, `kernels-fit` asks this. What runs already is not judged again. */
+function btfKept(context: PlanningContext, now: Facts, start: Values, end: Values): Finding[] {
+  const { version } = releaseOf(context)
+  const cause = btfNeededFor(version, start) ? null : btfNeededFor(version, end)
+  return cause === null ? [] : kernelHasBtf(now, { version, cause, instead: 'do without that' })
+}
+
 export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
   const { inventory, facts } = context
-  const [stages, end] = [stagesOf(context), valuesAtEnd(context)]
+  const [stages, start, end] = [stagesOf(context), runAtStart(context), runAtEnd(context)]
   const has = (id: string) => stages.some((one) => one.id === id)
   const needed = stageOrder.filter(({ id }) => has(id))
   const restarts = [
@@ -221,18 +254,20 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
   ]
   return [
     ...valuesReachable(context),
-    ...encryptionKept(context, valuesAtStart(context), end, (path) => whereIs(context, path)),
-    ...firewallKept(now, inventory, valuesAtStart(context), end),
+    ...encryptionKept(context, start, end, (path) => whereIs(context, path)),
+    ...firewallKept(now, inventory, start, end),
     ...stagesProved(context, stages),
     ...apiAtEnd(context, now),
     ...virtualAddressMoves(now, restarts),
-    ...devicesFit(now, end, isMigrated(facts) ? valuesAtStart(context) : undefined),
+    ...devicesFit(now, end, isMigrated(facts) ? start : undefined),
     ...nodesSparedAtEnd(now, inventory.cilium, end),
     ...(isMigrated(facts)
       ? [
           ...releaseChangeable(now, inventory.cilium),
           ...versionKept(context),
           ...ownersValuesKept(context),
+          ...newPortsOpen(context, now, start),
+          ...btfKept(context, now, start, end),
           ...agentsEverywhere(now),
           ...podsInRange(now, inventory.cilium.move),
         ]

@@ -6,8 +6,9 @@ import { about, firstFew, orFine } from '../steps/finding.ts'
 import { type GateBody, minutes } from '../steps/step.ts'
 import { valuesAtEnd } from '../values/ends.ts'
 import { isOn, taken, type Values } from '../values/paths.ts'
+import { inForce } from '../values/usual-defaults.ts'
 import { valueAt } from '../values/value-checks.ts'
-import { changesUnder, inForce } from './settings.ts'
+import { changesUnder } from './settings.ts'
 import { type StageDefinition, stage } from './stage.ts'
 
 /*

@@ -9,9 +9,10 @@ import { valuesAtEnd, valuesAtStart } from '../values/ends.ts'
 import { changesRead } from '../values/ignored-keys.ts'
 import { ordinaryValues } from '../values/ordinary.ts'
 import { differences, isOn, isSameValue, isUnder, type Values } from '../values/paths.ts'
+import { inForce } from '../values/usual-defaults.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { ciliumValues } from '../values/values.ts'
-import { inForce } from './settings.ts'
+import { writtenValues } from '../values/written.ts'
 
 /** Features that are off by default, and what the cluster loses without each. */
 const features: Readonly<Record<string, string>> = {
@@ -38,12 +39,13 @@ export function ownersValuesKept(context: PlanningContext): Finding[] {
   if (file === undefined) return []
   const here = about('values-dropped', 'the installed values stay, unless your file changes them')
   const [start, end] = [valuesAtStart(context), valuesAtEnd(context)]
-  const lost = featuresLost(start, end).filter(({ feature }) => valueAt(end, `${feature}.enabled`) === undefined)
+  const written = writtenValues(inventory.cilium)
+  const lost = featuresLost(start, end).filter(({ feature }) => valueAt(written, `${feature}.enabled`) === undefined)
   const named = lost.map(({ feature }) => feature)
   const plain = { ...inventory, cilium: { ...inventory.cilium, values: {} } }
   const ours = [ciliumValues(plain, facts, 'enforcing'), ordinaryValues({ inventory: plain, facts })]
   const others = changesRead(context, start, end)
-    .filter((path) => valueAt(end, path) === undefined && !isUnder(path, named))
+    .filter((path) => [end, written].every((values) => valueAt(values, path) === undefined) && !isUnder(path, named))
     .filter(
       (path) =>
         ![...ours.map((one) => valueAt(one, path)), inForce(end, path)].some((one) =>

@@ -10,9 +10,10 @@ import { type PlanningContext, type StepTable, withOptions } from '../steps/decl
 import { minutes, onEveryNode } from '../steps/step.ts'
 import type { World } from '../steps/world.ts'
 import { taken, type Values } from '../values/paths.ts'
+import { inForce } from '../values/usual-defaults.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { mergeValues } from '../values/values.ts'
-import { devicePaths, inForce, isOnlySettings } from './settings.ts'
+import { devicePaths, isOnlySettings } from './settings.ts'
 import { masquerades, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
 
 const masqueradedIpv6 = (facts: Facts, values: Values): string | undefined =>

@@ -11,7 +11,13 @@ import { sha256 } from '../../engine/json.ts'
 import { readOwnFile } from '../../engine/own-file.ts'
 import type { ChartSource, Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
-import { inventoryWithoutSecrets, messageWithoutSecrets, secretSources, withSecrets } from '../facts/secrets.ts'
+import {
+  inventoryWithoutSecrets,
+  messageWithoutSecrets,
+  secretSources,
+  settingsWithoutSecrets,
+  withSecrets,
+} from '../facts/secrets.ts'
 import { nodesOfRole } from '../steps/step.ts'
 import { type ChartKeys, keysOfChart, keysOnTheWay, unreadKeys } from '../values/chart/chart-keys.ts'
 import { type ChartFacts, chartSchema, type Rendering } from '../values/chart/facts.ts'
@@ -55,22 +61,23 @@ export async function withRenderings(facts: Facts, inventory: Inventory, cluster
   ]
   const onServer = cluster && helmOnServer(facts, cluster.nodes)
   const problems: string[] = []
+  let read: Omit<ChartFacts, 'problems'> = known
   for (const helm of onServer ? [helmHere, onServer] : [helmHere]) {
     try {
       const packed = await packedChart(chart, before[0]?.version ?? '', helm)
       const keys = keysOfChart(packed)
-      // The stages depend on which keys the chart reads.
-      const read = { ...known, ...(keys && { keys: keysOnTheWay(context, keys) }), problems: [] }
-      const sets = valueSets({ ...context, facts: { ...facts, chart: read } })
+      // The stages depend on the chart's keys and defaults. A chart file tells them also without helm.
+      read = { ...known, ...(keys && { keys: keysOnTheWay(context, keys) }) }
+      const sets = valueSets({ ...context, facts: { ...facts, chart: { ...read, problems: [] } } })
       const renderings = await rendered(helm, args, packed, sets, sets.map(textOf), keys)
-      return { ...facts, chart: { ...read, renderings, renderedOn: helm.where } }
+      return { ...facts, chart: { ...read, problems: [], renderings, renderedOn: helm.where } }
     } catch (error) {
       if (!(error instanceof MigrateError)) throw error
       problems.push(`${helm.where}: ${before.map(textOf).reduce(messageWithoutSecrets, messageOf(error))}`)
     }
   }
   if (onServer === null) problems.push("no server has K3s' image klipper-helm")
-  return { ...facts, chart: { ...known, problems } }
+  return { ...facts, chart: { ...read, problems } }
 }
 
 export const helmOnServer = (facts: Facts, nodes: Nodes): Helm | null =>
@@ -119,9 +126,12 @@ async function rendered(
 
 function renderingOf(answer: Ended, masked: unknown, real: string, keys: ChartKeys | undefined): Rendering {
   if (answer.code > 1) throw new FailedError(`helm exited with ${answer.code}`)
+  const { agent, ...manifests } = readManifests(answer.stdout)
+  const flags = settingsWithoutSecrets(agent?.flags ?? {})
   return {
     refusal: answer.code === 0 ? null : messageWithoutSecrets(wordsOf(answer), real).slice(0, 2000),
-    ...readManifests(answer.stdout),
+    ...manifests,
+    ...(agent && { agent: { ...agent, flags } }),
     unread: keys === undefined ? [] : unreadKeys(keys, masked).slice(0, 100),
   }
 }

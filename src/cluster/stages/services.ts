@@ -14,11 +14,11 @@ import { rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { all, minutes } from '../steps/step.ts'
 import { needsDevices } from '../values/devices.ts'
-import { valuesAtEnd } from '../values/ends.ts'
 import { ciliumNodePorts } from '../values/node-ports.ts'
 import { differences, isOn, taken, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { mergeValues } from '../values/values.ts'
+import { runAtEnd } from './as-run.ts'
 import { devicePaths } from './settings.ts'
 import { type StageDefinition, servesServices, stage } from './stage.ts'
 
@@ -69,7 +69,7 @@ export const services: StageDefinition = {
   check: (context, facts) => [
     ...flagsEditable(facts, () => withoutKubeProxy),
     ...firewalldLetsCiliumServe(facts),
-    ...servedWithoutKubeProxy(facts, context.inventory, valuesAtEnd(context)),
+    ...servedWithoutKubeProxy(facts, context.inventory, runAtEnd(context)),
     ...nfsThroughServices(facts),
     stickyServices(facts),
   ],

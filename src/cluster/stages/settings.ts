@@ -5,7 +5,9 @@ import { isNative } from '../values/ends.ts'
 import { changesRead } from '../values/ignored-keys.ts'
 import { differences, isOn, isSameValue, isUnder, taken, type Values } from '../values/paths.ts'
 import { differOnlyInLink } from '../values/portmap-link.ts'
+import { inForce, isUsuallyOff } from '../values/usual-defaults.ts'
 import { valueAt } from '../values/value-checks.ts'
+import { keysKnown } from '../values/written.ts'
 import { routesDirectly, type Stage, type StageContext, type StageDefinition, servesServices } from './stage.ts'
 
 /** How the chart's pods are run and watched, and what the move sets and Cilium then finds by itself. */
@@ -31,6 +33,9 @@ const harmless = [
   'secretsNamespaceAnnotations',
   'k8sServiceHost',
   'k8sServicePort',
+  // One way to the API must come when the other goes.
+  'k8sServiceHostRef',
+  'k8s.apiServerURLs',
   'cni.exclusive',
   'cni.uninstall',
   'serviceAccounts',
@@ -41,6 +46,16 @@ const harmless = [
   'bpf.monitorInterval',
   'bpf.monitorFlags',
   'bpf.events',
+  'startupProbe',
+  'livenessProbe',
+  'readinessProbe',
+  'minReadySeconds',
+  'terminationGracePeriodSeconds',
+  'podSecurityContext',
+  'cni.resources',
+  'k8sClientExponentialBackoff',
+  'configDriftDetection',
+  'certgen',
   // kube-proxy has left its port by then.
   'kubeProxyReplacementHealthzBindAddr',
 ]
@@ -48,29 +63,14 @@ const harmless = [
 /** The move sets these for a time. Without them, Cilium does the same by itself. */
 const ofTheMove = ['cni.chainingMode', 'cni.configMap', 'extraConfig.cni-config', 'extraInitContainers']
 
-/** The chart's defaults, from 1.16 to 1.20, of keys that the move sets or that people write out. */
-const defaults: Values = {
-  'bpf.datapathMode': 'veth',
-  'bpf.hostLegacyRouting': false,
-  'bpf.masquerade': false,
-  'cni.customConf': false,
-  'envoy.enabled': true,
-  'hubble.enabled': true,
-  'ipam.mode': 'cluster-pool',
-  'ipam.operator.clusterPoolIPv4MaskSize': 24,
-  'ipv4.enabled': true,
-  'loadBalancer.algorithm': 'random',
-  'loadBalancer.mode': 'snat',
-  autoDirectNodeRoutes: false,
-  enableIPv4Masquerade: true,
-  kubeProxyReplacement: false,
-  l7Proxy: true,
-  policyEnforcementMode: 'default',
-  routingMode: 'tunnel',
-  tunnelProtocol: 'vxlan',
+/** Parts that have settings of their own, and their switch. */
+const parts: Readonly<Record<string, string>> = {
+  'clustermesh.apiserver': 'clustermesh.useAPIServer',
+  'clustermesh.config': 'clustermesh.config.enabled',
+  'clustermesh.mcsapi': 'clustermesh.mcsapi.enabled',
+  'authentication.mutual.spire': 'authentication.mutual.spire.enabled',
+  'tls.caBundle': 'tls.caBundle.enabled',
 }
-
-export const inForce = (values: Values, path: string): unknown => valueAt(values, path) ?? defaults[path]
 
 /** Whether a value does nothing on either side. */
 function isIdle(path: string, now: Values, end: Values): boolean {
@@ -81,8 +81,8 @@ function isIdle(path: string, now: Values, end: Values): boolean {
   if (path === 'tunnelPort')
     return both((values) => values.routingMode === 'native' && !isOn(values, 'egressGateway.enabled'))
   if (isUnder(path, ['ipam.operator'])) return both((values) => valueAt(values, 'ipam.mode') === 'kubernetes')
-  // A feature that is off, and its settings. Features that are on by default are in `defaults`.
-  const feature = `${path.split('.')[0]}.enabled`
+  // A feature that is off, and its settings. `inForce` knows those that are on by default.
+  const feature = Object.entries(parts).find(([part]) => isUnder(path, [part]))?.[1] ?? `${path.split('.')[0]}.enabled`
   const isOff = (values: Values) => inForce(values, feature) === false || inForce(values, feature) === undefined
   return both(isOff) && [now, end].some((values) => valueAt(values, feature) === false)
 }
@@ -104,20 +104,24 @@ function deviceSettings(now: Values, end: Values): string[] {
 }
 
 /** The paths at which `now` can become `end` without a change for any packet. */
-const settingsBetween = (context: PlanningContext, now: Values, end: Values): string[] =>
-  changesRead(context, now, end).filter(
+function settingsBetween(context: PlanningContext, now: Values, end: Values): string[] {
+  const plain = [...harmless, ...deviceSettings(now, end)]
+  const isChartRead = keysKnown(context) !== undefined
+  return changesRead(context, now, end).filter(
     (path) =>
-      isUnder(path, [...harmless, ...deviceSettings(now, end)]) ||
+      isUnder(path, plain) ||
       (isUnder(path, ofTheMove) && valueAt(end, path) === undefined) ||
       (path === 'extraInitContainers' && differOnlyInLink(now, end)) ||
       isSameValue(inForce(now, path), inForce(end, path)) ||
-      isIdle(path, now, end),
+      isIdle(path, now, end) ||
+      (!isChartRead && [now, end].every((values) => isUsuallyOff(values, path))),
   )
+}
 
 /** The paths at which the two differ in more than a setting. */
 export function beyondSettings(context: PlanningContext, now: Values, end: Values): string[] {
-  const plain = settingsBetween(context, now, end)
-  return changesRead(context, now, end).filter((path) => !plain.includes(path))
+  const plain = new Set(settingsBetween(context, now, end))
+  return changesRead(context, now, end).filter((path) => !plain.has(path))
 }
 
 /** Whether these keys still need more than a setting. */

@@ -6,6 +6,7 @@ import { releaseOf } from '../release/release-change.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { isNative, valuesAtEnd, valuesAtStart } from '../values/ends.ts'
 import { differences, isOn, type Values } from '../values/paths.ts'
+import { inForce } from '../values/usual-defaults.ts'
 import { addresses, addressesAlone, nodeAddresses } from './addresses.ts'
 import { bandwidth } from './bandwidth.ts'
 import { stagesBegun } from './begun.ts'
@@ -18,7 +19,7 @@ import { maglev } from './maglev.ts'
 import { hostRouting, masquerading } from './masquerading.ts'
 import { nativeRouting, tunnelOff } from './native-routing.ts'
 import { services } from './services.ts'
-import { beyondSettings, inForce, settings } from './settings.ts'
+import { beyondSettings, settings } from './settings.ts'
 import {
   bothOutages,
   podsApart,

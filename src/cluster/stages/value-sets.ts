@@ -1,28 +1,17 @@
 /** Every set of values that the chart gets on the way, and what helm said about it. Pure. */
-import { digestOf } from '../../engine/json.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
-import { chartVersionOf, isMigrated, standingOf } from '../cilium/standing.ts'
-import { plannedChart } from '../release/installers.ts'
 import type { PlanningContext } from '../steps/declare.ts'
-import type { Rendering } from '../values/chart/facts.ts'
 import { ciliumImages } from '../values/images.ts'
 import { valuesAfterMove } from '../values/ordinary.ts'
-import type { Values } from '../values/paths.ts'
 import { busyboxOfLink } from '../values/portmap-link.ts'
 import { type CiliumStage, ciliumValues } from '../values/values.ts'
+import { isMoved, type Judged, judged } from './as-run.ts'
 import { withOwnRestart } from './stage.ts'
 import { stagesOf } from './stages.ts'
 
-export interface ValueSet {
+export interface ValueSet extends Judged {
   /** The id of its stage. The move has several sets. */
   stage: string
-  /** Without secrets. */
-  values: Values
-  version: string
-  /** Its key among the renderings. */
-  digest: string
-  /** undefined: helm was not asked. */
-  rendering: Rendering | undefined
 }
 
 export const hasOwnValues = ({ wanted, values }: CiliumSettings): boolean =>
@@ -37,18 +26,15 @@ const stagesOfMove = (cilium: CiliumSettings): CiliumStage[] =>
 export function valueSets(context: PlanningContext): ValueSet[] {
   const { inventory, facts } = context
   const { cilium } = inventory
-  const isMoved = isMigrated(facts) && standingOf(facts).state !== 'restarting'
-  const version = (isMoved && chartVersionOf(facts)) || cilium.version
-  const ofMove = (isMoved ? [] : stagesOfMove(cilium)).map((stage) => ({
+  const ofMove = (isMoved(facts) ? [] : stagesOfMove(cilium)).map((stage) => ({
     id: 'move',
     values: stage === 'enforcing' ? valuesAfterMove(context) : ciliumValues(inventory, facts, stage),
   }))
   const later =
-    cilium.wanted === undefined && !isMoved ? [] : withOwnRestart(stagesOf(context)).filter(({ id }) => id !== 'move')
-  return [...ofMove, ...later].map(({ id, values }) => {
-    const digest = digestOf({ values, version, chart: plannedChart(cilium.chart) })
-    return { stage: id, values, version, digest, rendering: facts.chart?.renderings[digest] }
-  })
+    cilium.wanted === undefined && !isMoved(facts)
+      ? []
+      : withOwnRestart(stagesOf(context)).filter(({ id }) => id !== 'move')
+  return [...ofMove, ...later].map(({ id, values }) => ({ stage: id, ...judged(context, values) }))
 }
 
 /** The images in the manifests of the move, or of the stages after it. Without manifests: those that `migrate` names. */

@@ -10,10 +10,11 @@ import type { PlanningContext } from '../steps/declare.ts'
 import { deviceValues, type K3sValue } from './device-values.ts'
 import { protectingValues } from './node-addresses.ts'
 import { isEveryNodeTainted, valuesAfterMove } from './ordinary.ts'
-import { isOn, unquoted, type Values, withValue } from './paths.ts'
+import { isOn, type Values, withValue } from './paths.ts'
 import { keepingPortmapLink, linkOf, withLastingLink } from './portmap-link.ts'
 import { valueAt } from './value-checks.ts'
 import { mergeValues, servicesByCilium, withServingDevices } from './values.ts'
+import { keysKnown, withoutDefaults, withoutHarmfulBlanks, writtenValues } from './written.ts'
 
 /** The values of the installed Cilium, or those with which the move will end. */
 export const valuesAtStart = (context: PlanningContext): Values =>
@@ -21,9 +22,12 @@ export const valuesAtStart = (context: PlanningContext): Values =>
     ? (parseYaml(context.facts.kube.cilium.chart?.values ?? '') ?? {})
     : valuesAfterMove(context)
 
-/** The values file, and over it `cilium.values`. */
-export const ownValues = ({ inventory: { cilium } }: Pick<PlanningContext, 'inventory'>): Values =>
-  unquoted(mergeValues(cilium.wanted?.values ?? {}, cilium.values))
+/** The person's values, as far as they say something. */
+export function ownValues(context: PlanningContext): Values {
+  const { cilium } = context.inventory
+  const written = writtenValues(cilium)
+  return cilium.wanted ? withoutDefaults(written, keysKnown(context)?.defaults) : withoutHarmfulBlanks(written)
+}
 
 export const isNative = (values: Values): boolean => values.routingMode === 'native'
 export const returnsDirectly = (values: Values): boolean =>

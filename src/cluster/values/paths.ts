@@ -20,9 +20,27 @@ export function withValue(values: Values, path: string, value: unknown): Values 
     : { ...values, [key]: inner }
 }
 
-/** `values`, with these paths as they are in `source`. */
-export const taken = (values: Values, source: Values, paths: readonly string[]): Values =>
-  paths.reduce((result, path) => withValue(result, path, valueAt(source, path)), values)
+/** Each top key, with the rest of its paths. null: the key itself is among them. */
+function byTopKey(paths: readonly string[]): [key: string, below: string[] | null][] {
+  return [...Map.groupBy(paths, (path) => path.split('.', 1)[0] ?? '')].map(([key, those]) => [
+    key,
+    those.includes(key) ? null : those.map((path) => path.slice(key.length + 1)),
+  ])
+}
+
+/** `values`, with these paths as they are in `source`. Each map is copied once, however many of its keys change. */
+export function taken(values: Values, source: Values, paths: readonly string[]): Values {
+  const result = new Map(Object.entries(values))
+  for (const [key, below] of byTopKey(paths)) {
+    const [had, given] = [valueAt(values, key), valueAt(source, key)]
+    const tree = isTree(had) ? had : {}
+    const inner = below === null ? given : taken(tree, isTree(given) ? given : {}, below)
+    if (below !== null && isDeepStrictEqual(inner, tree)) continue
+    if (inner === undefined || (below !== null && isDeepStrictEqual(inner, {}))) result.delete(key)
+    else result.set(key, inner)
+  }
+  return Object.fromEntries(result)
+}
 
 /** The paths at which two sets of values differ. A list is one value, and so is a map with dots in its keys. */
 export function differences(a: Values, b: Values): string[] {

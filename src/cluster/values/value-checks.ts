@@ -1,6 +1,6 @@
-import { z } from 'zod'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
+import { isValues } from '../../inventory/values-file/wanted.ts'
 import type { Facts } from '../facts/facts.ts'
 import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { about, type Check, orFine } from '../steps/finding.ts'
@@ -101,7 +101,7 @@ function unlikeFlannel(facts: Facts): Danger[] {
       'encryption.enabled',
       'warns',
       (value) => Boolean(value) && !isEncrypted,
-      'its port (UDP 51871 for WireGuard) and what it adds to each packet are not checked',
+      'what it adds to each packet is not checked',
     ],
     ...(ipv6PodRange(facts) ? ofIpv6 : []).map(
       (path): Danger => [path, 'blocks', always, "the runbook sets it by K3s' flags"],
@@ -145,11 +145,7 @@ export function dangersIn(
   })
 }
 
-const tree = z.record(z.string(), z.unknown())
-
-export function valueAt(values: unknown, path: string): unknown {
-  return path.split('.').reduce<unknown>((value, key) => {
-    const parsed = tree.safeParse(value)
-    return parsed.success ? parsed.data[key] : undefined
-  }, values)
-}
+export const valueAt = (values: unknown, path: string): unknown =>
+  path
+    .split('.')
+    .reduce((value, key) => (isValues(value) && Object.hasOwn(value, key) ? value[key] : undefined), values)

@@ -12,9 +12,10 @@ export interface Holder {
   /** Keys that take values from other places. */
   elsewhere: Path[]
   version?: Path
-  releaseName: Path
+  releaseName?: Path
   /** The first that is there counts. */
   namespace: Path[]
+  isFlux?: true
 }
 
 const under =
@@ -30,6 +31,7 @@ const flux: Holder = {
   version: spec('chart.spec.version'),
   releaseName: spec('releaseName'),
   namespace: [spec('targetNamespace'), ['metadata', 'namespace']],
+  isFlux: true,
 }
 
 const k3s: Holder = {
@@ -120,6 +122,25 @@ function holdersOf(object: unknown): Holder[] {
     default:
       return []
   }
+}
+
+/** Flux's `valuesFrom` reads this key, unless it names another. */
+export const usualValuesKey = 'values.yaml'
+
+/** Where a ConfigMap, or a Secret in plain text, has its keys. */
+export function dataOf(object: unknown): Path | undefined {
+  const kind = valueAt(object, ['kind'])
+  return kind === 'ConfigMap' ? ['data'] : kind === 'Secret' ? ['stringData'] : undefined
+}
+
+/** A ConfigMap with values, which an object in another file names. It says nothing of the release. */
+export function valuesMapOf(object: unknown): Holder[] {
+  const data = dataOf(object)
+  const keys = data ? Object.keys(Object(valueAt(object, data))).filter((key) => /values.*\.ya?ml$/.test(key)) : []
+  return keys.map((key) => {
+    const values = [...(data ?? []), key]
+    return { names: [values], values: [values], elsewhere: [], namespace: [] }
+  })
 }
 
 /** `cilium`, `cilium/cilium`, `oci://quay.io/cilium/charts/cilium`, `https://…/cilium-1.19.4.tgz`. Not `cilium-config`. */

@@ -1,14 +1,16 @@
+import { isDeepStrictEqual } from 'node:util'
 import { isMap, isScalar, isSeq, type LineCounter } from 'yaml'
 import { InputError } from '../../base/errors.ts'
 import { textOf } from '../../base/files/text.ts'
 import { mistakes, parseYamlFile, parseYamlFiles, shorten, type YamlFile } from '../../base/files/yaml.ts'
 import type { Json } from '../../engine/json.ts'
 import { describe, offsetOf, type Path, valueAt } from '../problems.ts'
-import { type Holder, holdersOfCilium } from './holders.ts'
+import { dataOf, type Holder, holdersOfCilium, usualValuesKey, valuesMapOf } from './holders.ts'
 import { hiddenTemplateLine, placeholdersIn, templateLine } from './placeholders.ts'
-import { isValues, merged, placeOf, type Wanted } from './wanted.ts'
+import { isValues, merged, placeOf, type Stated, type Wanted } from './wanted.ts'
 
-type Layer = Pick<Wanted, 'values' | 'lines'>
+type Layer = Pick<Wanted, 'values' | 'lines'> & { repeated: Stated[] }
+type Found = Layer & Pick<Wanted, 'release'>
 
 /** One document of the file, with what helm reads in it. */
 interface Source {
@@ -36,16 +38,17 @@ export function parseValuesFile(bytes: Uint8Array, file: string): Wanted {
     mistakes([`${file}:${line} this is a template, not YAML`], 'Render it, and name the result as cilium.valuesFile')
   const hidden = hiddenTemplateLine(text)
   if (hidden !== undefined) throw template(hidden)
-  let found: Omit<Wanted, 'file'>
+  let found: Found
   try {
-    const sources = parseYamlFiles(text, file, nextFor(file)).map((yaml) => sourceOf(file, yaml))
+    const sources = parseYamlFiles(text, file, nextFor(file), 'last wins').map((yaml) => sourceOf(file, yaml))
     found = chosen(file, sources)
   } catch (error) {
     const isBroken = error instanceof InputError && /not valid YAML|is no key/.test(error.message)
     const line = isBroken ? templateLine(text) : undefined
     throw line === undefined ? error : template(line)
   }
-  const wanted = { file, ...found }
+  const { repeated, ...rest } = found
+  const wanted = { file, ...rest, ...(repeated.length > 0 && { repeated: repeated.slice(0, 20) }) }
   const open = [...placeholdersIn(wanted.values), ...nonJson(wanted.values)]
   if (open.length === 0) return wanted
   throw mistakes(
@@ -64,13 +67,19 @@ const isAnsible = (value: unknown): boolean => Array.isArray(value) && value.som
 const isObject = (value: unknown): boolean =>
   isAnsible(value) || (isValues(value) && ('kind' in value || 'apiVersion' in value))
 
+/** Those with Cilium in their name. A file with nothing else needs no name. */
+const valuesMaps = (sources: readonly Source[]): { source: Source; holder?: Holder }[] =>
+  sources
+    .filter(({ value }) => sources.length === 1 || /cilium/.test(String(valueAt(value, ['metadata', 'name']))))
+    .flatMap((source) => valuesMapOf(source.value).map((holder) => ({ source, holder })))
+
 /** Of all documents, the one with Cilium's values. */
-function chosen(file: string, sources: readonly Source[]): Omit<Wanted, 'file'> {
+function chosen(file: string, sources: readonly Source[]): Found {
   const written = sources.filter(({ value }) => value !== null)
   const candidates = written.flatMap((source): { source: Source; holder?: Holder }[] =>
     isObject(source.value) ? holdersOfCilium(source.value).map((holder) => ({ source, holder })) : [{ source }],
   )
-  const [first, second] = candidates
+  const [first, second] = candidates.length > 0 ? candidates : valuesMaps(written)
   const tasks = written.find(({ value }) => isAnsible(value))
   if (first === undefined && tasks !== undefined)
     throw mistakes(
@@ -84,7 +93,7 @@ function chosen(file: string, sources: readonly Source[]): Omit<Wanted, 'file'> 
       written[0] === undefined
         ? '1 the file is empty'
         : `${lineIn(written[0], [])} no object in this file installs the chart cilium`
-    const expected = "Cilium's values, or its HelmRelease, Application or HelmChart"
+    const expected = "Cilium's values, or their ConfigMap, HelmRelease, Application or HelmChart"
     throw mistakes([`${file}:${what}; expected ${expected}`], nextFor(file))
   }
   if (second !== undefined) {
@@ -92,20 +101,57 @@ function chosen(file: string, sources: readonly Source[]): Omit<Wanted, 'file'> 
     throw mistakes([`${file}:${other} values for Cilium again, after line ${one}; merge them into one`], nextFor(file))
   }
   const { source, holder } = first
-  if (holder !== undefined) return held(source, holder)
+  if (holder !== undefined) return held(source, holder, written)
   if (valueAt(source.value, ['cluster', 'name']) !== undefined && Array.isArray(valueAt(source.value, ['nodes'])))
     throw wrong(source, ['nodes'], "this file is an inventory; expected Cilium's values")
   return { ...unwrapped(layerAt(source, [])), release: {} }
 }
 
-function held(source: Source, holder: Holder): Omit<Wanted, 'file'> {
+const valuesFrom = ['spec', 'valuesFrom']
+
+/** What a HelmRelease takes from other documents of its file. undefined: some of it is not there. */
+function layersFrom(source: Source, sources: readonly Source[]): Layer[] | undefined {
+  const layers = [valueAt(source.value, valuesFrom) ?? []].flat().map((reference) => {
+    const { kind, name, valuesKey = usualValuesKey, targetPath } = Object(reference)
+    const named = sources.find(
+      ({ value }) => valueAt(value, ['kind']) === kind && valueAt(value, ['metadata', 'name']) === name,
+    )
+    const path = [...(dataOf(named?.value) ?? []), String(valuesKey)]
+    return named && !targetPath && typeof valueAt(named.value, path) === 'string' ? layerAt(named, path) : undefined
+  })
+  return layers.every((layer) => layer !== undefined) ? layers : undefined
+}
+
+/** Flux names a release after its target namespace too, and keeps helm's record of it beside the HelmRelease. */
+function releaseOfFlux(source: Source): Wanted['release'] {
+  const at = (path: string) => valueAt(source.value, path.split('.')) ?? undefined
+  const implied = (text: string, path: string, absentKey: string): Stated => ({
+    text: shorten(text),
+    line: lineIn(source, path.split('.')),
+    absentKey,
+  })
+  const [target, name, own] = [at('spec.targetNamespace'), at('metadata.name'), at('metadata.namespace')]
+  const usual = target
+    ? implied(`${target}-${name}`, 'spec.targetNamespace', 'spec.releaseName')
+    : implied(`${name}`, 'metadata.name', 'spec.releaseName')
+  return {
+    ...(name !== undefined && { name: usual }),
+    ...(target !== undefined &&
+      own !== undefined && { storage: implied(`${own}`, 'metadata.namespace', 'spec.storageNamespace') }),
+  }
+}
+
+function held(source: Source, holder: Holder, sources: readonly Source[]): Found {
   const at = (path: Path) => valueAt(source.value, path) ?? undefined
-  const outside = holder.elsewhere.find((path) => Object.keys(at(path) ?? {}).length > 0)
+  const referenced = holder.isFlux && layersFrom(source, sources)
+  const isRead = (path: Path) => referenced && isDeepStrictEqual(path, valuesFrom)
+  const outside = holder.elsewhere.find((path) => !isRead(path) && Object.keys(at(path) ?? {}).length > 0)
   if (outside !== undefined) {
     const text = 'these values are in another file or object; name that file, with any values from here merged into it'
     throw wrong(source, outside, text)
   }
   const layers = [
+    ...(referenced || []),
     ...holder.values.filter((path) => at(path) !== undefined).map((path) => layerAt(source, path)),
     ...(holder.set === undefined ? [] : setLayers(source, holder.set)),
   ]
@@ -121,8 +167,10 @@ function held(source: Source, holder: Holder): Omit<Wanted, 'file'> {
     ...unwrapped({
       values: layers.map(({ values }) => values).reduce(merged, {}),
       lines: Object.fromEntries(layers.flatMap(({ lines }) => Object.entries(lines))),
+      repeated: layers.flatMap(({ repeated }) => repeated),
     }),
     release: {
+      ...(holder.isFlux && { ...releaseOfFlux(source), ...stated('storage', [['spec', 'storageNamespace']]) }),
       ...stated('version', [holder.version]),
       ...stated('name', [holder.releaseName]),
       ...stated('namespace', holder.namespace),
@@ -131,12 +179,17 @@ function held(source: Source, holder: Holder): Omit<Wanted, 'file'> {
 }
 
 /** An umbrella chart has them under `cilium`, Ansible's variables under `cilium_values`. Cilium's chart has no such key. */
-function unwrapped({ values, lines }: Layer): Layer {
+function unwrapped(layer: Layer): Layer {
+  const { values, lines } = layer
   const key = Object.keys(values).find((one) => /^cilium(_(helm_)?values)?$/.test(one) && isValues(values[one]))
   const inner = key === undefined ? undefined : values[key]
-  if (!isValues(inner)) return { values, lines }
+  if (!isValues(inner)) return layer
   const own = Object.entries(lines).filter(([path]) => path.startsWith(`${key}.`))
-  return { values: inner, lines: Object.fromEntries(own.map(([path, line]) => [path.replace(`${key}.`, ''), line])) }
+  return {
+    ...layer,
+    values: inner,
+    lines: Object.fromEntries(own.map(([path, line]) => [path.replace(`${key}.`, ''), line])),
+  }
 }
 
 /** The values at a path: a map, or a text with one. */
@@ -144,16 +197,33 @@ function layerAt(source: Source, path: Path): Layer {
   const { file, yaml } = source
   const value = valueAt(source.value, path)
   const node = path.length === 0 ? yaml.document.contents : yaml.document.getIn(path, true)
-  if (isValues(value)) return { values: value, lines: Object.fromEntries(linesIn(node, yaml.lines)) }
+  if (isValues(value)) {
+    const lines = linesIn(node, yaml.lines)
+    return { values: value, lines: Object.fromEntries(lines), repeated: repeatedIn(lines) }
+  }
   if (typeof value !== 'string' || path.length === 0)
     throw wrong(source, path, "expected a map (key: value) with Cilium's values")
   // With blank lines before it, the text's lines have the numbers that they have in the file.
   const line = lineIn(source, path)
-  const inner = sourceOf(file, parseYamlFile('\n'.repeat(line) + value, file, nextFor(file)))
-  if (inner.value === null) return { values: {}, lines: {} }
+  const inner = sourceOf(file, parseYamlFile('\n'.repeat(line) + value, file, nextFor(file), 'last wins'))
+  if (inner.value === null) return { values: {}, lines: {}, repeated: [] }
   const layer = layerAt(inner, [])
   if (isScalar(node) && /^BLOCK/.test(node.type ?? '')) return layer
   return { ...layer, lines: Object.fromEntries(Object.keys(layer.lines).map((key) => [key, line])) }
+}
+
+/** The topmost ones: what stands in both maps of a repeated key is no mistake of its own. */
+function repeatedIn(lines: readonly [path: string, line: number][]): Stated[] {
+  const [seen, repeated] = [new Set<string>(), [] as Stated[]]
+  let above: string | undefined
+  for (const [path, line] of lines) {
+    if (seen.has(path) && !path.startsWith(`${above}.`) && !path.endsWith('<<')) {
+      above = path
+      repeated.push({ text: shorten(path), line })
+    }
+    seen.add(path)
+  }
+  return repeated
 }
 
 function linesIn(node: unknown, lines: LineCounter, above = ''): [string, number][] {
@@ -180,6 +250,7 @@ function setLayers(source: Source, path: Path): Layer[] {
     return {
       values: keys.reduceRight((inner, key) => ({ [key]: inner }), isTyped ? JSON.parse(value) : String(value ?? '')),
       lines: Object.fromEntries(keys.map((_, at) => [keys.slice(0, at + 1).join('.'), line])),
+      repeated: [],
     }
   })
 }

@@ -6,6 +6,8 @@ export type Values = { [key: string]: Json }
 export interface Stated {
   text: string
   line: number
+  /** The text is not written, but follows from the lack of this key. */
+  absentKey?: string
 }
 
 /** The Cilium that the person wants at the end: what `cilium.valuesFile` says. */
@@ -17,7 +19,9 @@ export interface Wanted {
   /** The line of each key, by its path: `hubble.relay.enabled`, `tolerations.0.key`. */
   lines: Readonly<Record<string, number>>
   /** What an object around the values says of the release. `version` may be a range. */
-  release: { version?: Stated; name?: Stated; namespace?: Stated }
+  release: { version?: Stated; name?: Stated; namespace?: Stated; storage?: Stated }
+  /** Keys that their map has already. */
+  repeated?: Stated[]
 }
 
 /** The line of a key such as `hubble.relay.enabled`, else of the nearest key around it. undefined: there is none. */

@@ -117,7 +117,7 @@ test('no restart is advised that would leave the cluster without a CNI', () => {
 
 test('no fix takes a node out of its VPN, or a member out of etcd', () => {
   const facts = someFacts()
-  const names = ['vpn-auth', 'flannel-external-ip', 'disable-etcd']
+  const names = ['vpn-auth', 'disable-etcd']
   on('s1', ({ k3s }) => {
     k3s.otherFlags = names.map((name) => ({ name, from: '/c' }))
   })(facts)

@@ -54,6 +54,10 @@ describe('with helm', () => {
       /^v.yaml:2: .* => rename cgroup.automount to cgroup.autoMount/,
     ],
     ['monitor: false\ncgroup:\n', /^v.yaml:2: the chart says: .*nil pointer.* => remove cgroup: /],
+    // Only the rendering tells what these keys of the test's chart do.
+    ['direct: true', /autoDirectNodeRoutes needs native routing/],
+    ['kubeProxyReplacement: true\ninCluster: true', /the agents get no address of the API/],
+    ['development: true', /each start pulls quay.io\/cilium\/cilium:v1.19.6/],
     ['monitor: true', /^the cluster's APIs were not read. Your values need ServiceMonitor/],
   ])('%j', async (text, finding) => {
     vi.stubEnv('PATH', withHelm)

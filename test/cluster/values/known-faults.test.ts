@@ -142,5 +142,6 @@ test.each([
 })
 
 test('a kernel without BTF gets the newest release that runs on it', () => {
-  expect(bestRelease({ kubernetes: 'v1.36.3+k3s1', kernels: ['6.12.0'], lacksBtf: true })).toBe('1.19.11')
+  expect(bestRelease({ kubernetes: 'v1.36.3+k3s1', kernels: ['6.12.0'], lacksBtf: true })).toBe('1.19.7')
+  expect(bestRelease({ kubernetes: 'v1.36.3+k3s1', kernels: [], lacksBtf: true, hasIpv6: true })).toBe('1.18.12')
 })

@@ -67,4 +67,6 @@ export const upkeepSections: SectionsOf = () => [
   ['upkeep.networkd', { code: 1 }],
   ['upkeep.tuning', { code: 1 }],
   ['upkeep.killing', ''],
+  ['upkeep.resolvers', '192.0.2.53\n'],
+  ['upkeep.hosts', 'localhost\n'],
 ]

@@ -1,6 +1,7 @@
 /**
- * Values that the chart renders, and that Cilium then refuses or ignores. Each source is a file of github.com/cilium/cilium, read
- * at 1.19.4, and on the main branch where 1.16 and 1.18 left it and two months after 1.19 did.
+ * What an agent refuses or ignores. The rules get the values as the chart hands them on (agent-flags.ts). Each
+ * source is a file of github.com/cilium/cilium, read at 1.19.4, and on the main branch where 1.16 and 1.18 left it and
+ * two months after 1.19 did.
  */
 
 import { isOn, type Values } from '../paths.ts'
@@ -55,14 +56,11 @@ const replacesKubeProxy = on('kubeProxyReplacement')
 const servesNodePorts = any(replacesKubeProxy, on('nodePort.enabled'))
 const tunnels = not(is('routingMode', 'native'))
 const masqueradesNothing = all(off('enableIPv4Masquerade'), any(off('enableIPv6Masquerade'), not(on('ipv6.enabled'))))
-const chains = isOther('cni.chainingMode', 'none')
 const usesDsr = all(replacesKubeProxy, is('loadBalancer.mode', 'dsr', 'hybrid'))
 const usesIpsec = all(on('encryption.enabled'), not(is('encryption.type', 'wireguard')))
-/** The chart switches it off beside a chained plugin. */
-const skipsConntrack = all(on('installNoConntrackIptablesRules'), not(chains))
 export const usesBbr = all(on('bandwidthManager.enabled'), on('bandwidthManager.bbr'))
 const usesBbrInPods = all(usesBbr, not(on('bandwidthManager.bbrHostNamespaceOnly')))
-const asksForLegacyRouting = all(not(off('bpf.hostLegacyRouting')), any(on('bpf.hostLegacyRouting'), chains))
+const asksForLegacyRouting = on('bpf.hostLegacyRouting')
 const routesInBpf = all(replacesKubeProxy, any(on('bpf.masquerade'), masqueradesNothing), not(asksForLegacyRouting))
 
 const main = 'daemon/cmd/daemon_main.go'
@@ -157,26 +155,13 @@ export const agentRules: readonly Rule[] = [
   needs('egressGateway.enabled', on('bpf.masquerade'), withMasquerade, 'pkg/egressgateway/manager.go'),
   exits(
     'installNoConntrackIptablesRules',
-    all(on('installNoConntrackIptablesRules'), not(chains), tunnels),
+    all(on('installNoConntrackIptablesRules'), tunnels),
     'needs native routing',
     'remove installNoConntrackIptablesRules, or write routingMode: native and autoDirectNodeRoutes: true',
     main,
   ),
-  needs('installNoConntrackIptablesRules', replacesKubeProxy, withReplacement, replacement, skipsConntrack),
-  needs(
-    'installNoConntrackIptablesRules',
-    any(on('bpf.masquerade'), masqueradesNothing),
-    withMasquerade,
-    replacement,
-    skipsConntrack,
-  ),
-  idle(
-    'installNoConntrackIptablesRules',
-    all(on('installNoConntrackIptablesRules'), chains),
-    "kube-proxy's replacement, which takes the place of the chained portmap",
-    'remove installNoConntrackIptablesRules',
-    "the chart's cilium-configmap.yaml",
-  ),
+  needs('installNoConntrackIptablesRules', replacesKubeProxy, withReplacement, replacement),
+  needs('installNoConntrackIptablesRules', any(on('bpf.masquerade'), masqueradesNothing), withMasquerade, replacement),
 
   // Services
   oneOf('loadBalancer.mode', ['snat', 'dsr', 'hybrid'], balancer),

@@ -3,11 +3,12 @@ import { parse } from 'yaml'
 import { inPackedChart } from '../../../inventory/chart-images.ts'
 import { suggest } from '../../../inventory/problems.ts'
 import { isValues } from '../../../inventory/values-file/wanted.ts'
+import { settingsWithoutSecrets } from '../../facts/secrets.ts'
 import type { PlanningContext } from '../../steps/declare.ts'
 import { valuesAtEnd, valuesAtStart } from '../ends.ts'
-import { keysDigest } from '../ignored-keys.ts'
 import { differences } from '../paths.ts'
 import { valueAt } from '../value-checks.ts'
+import { keysDigest, writtenValues } from '../written.ts'
 import type { ChartFacts, Rendering } from './facts.ts'
 
 export interface ChartKeys {
@@ -67,7 +68,10 @@ export function unreadKeys(
 /** What the stages must know of the chart. */
 export function keysOnTheWay(context: PlanningContext, keys: ChartKeys): NonNullable<ChartFacts['keys']> {
   const [start, end] = [valuesAtStart(context), valuesAtEnd(context)]
-  const defaults = differences(start, end).map((path) => [path, valueAt(keys.defaults, path)])
+  // As the person's values are masked, so that they can be compared.
+  const masked = settingsWithoutSecrets(keys.defaults)
+  const paths = [start, end, writtenValues(context.inventory.cilium)].flatMap((values) => differences({}, values))
+  const defaults = paths.map((path) => [path, valueAt(masked, path)])
   return {
     digest: keysDigest(context),
     unread: [start, end].flatMap((values) => unreadKeys(keys, values)).map(({ path }) => path),

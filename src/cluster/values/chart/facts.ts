@@ -10,6 +10,14 @@ const renderingSchema = z.object({
   images: z.array(imageName),
   /** Kinds of the manifests that Kubernetes does not bring itself, such as `cert-manager.io/v1 Certificate`. */
   customKinds: z.array(z.object({ apiVersion: z.string(), kind: z.string() })),
+  /** Absent: the manifests have no agent, or an earlier release read them. */
+  agent: z
+    .object({
+      flags: z.record(z.string(), z.string()),
+      /** Images of agent and operator that the kubelet asks their registry for at every start. */
+      alwaysPulled: z.array(imageName),
+    })
+    .exactOptional(),
   /** Keys of the values that no template reads, each with the one that was probably meant. */
   unread: z.array(z.object({ path: z.string(), meant: z.string().nullable() })),
 })
@@ -18,7 +26,7 @@ export type Rendering = z.infer<typeof renderingSchema>
 export const chartSchema = z.object({
   /** By the digest of chart and values. */
   renderings: z.record(z.string(), renderingSchema),
-  /** What the chart makes of the keys in which the first and the last values differ. */
+  /** What the chart makes of the keys of the first and the last values, and of those that the person wrote. */
   keys: z
     .object({ digest: z.string(), unread: z.array(z.string()), defaults: z.record(z.string(), z.unknown()) })
     .exactOptional(),

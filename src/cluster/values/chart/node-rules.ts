@@ -11,16 +11,13 @@ import { firstFew } from '../../steps/finding.ts'
 import { isNamed, wordsAt } from '../devices.ts'
 import { isOn, type Values } from '../paths.ts'
 import { valueAt } from '../value-checks.ts'
+import { usesWireguard } from './agent-flags.ts'
 import { type Problem, usesBbr } from './agent-rules.ts'
 import { placementProblems } from './placement.ts'
 
 /** Cilium's Documentation/operations/performance/tuning.rst and system_requirements.rst. */
 const kernels: readonly [path: string, kernel: string, isUsed: (values: Values) => boolean][] = [
-  [
-    'encryption.type',
-    '5.6',
-    (values) => isOn(values, 'encryption.enabled') && valueAt(values, 'encryption.type') === 'wireguard',
-  ],
+  ['encryption.type', '5.6', usesWireguard],
   ['bandwidthManager.bbr', '5.18', usesBbr],
   ['enableIPv6BIGTCP', '5.19', (values) => isOn(values, 'enableIPv6BIGTCP')],
   ['enableIPv4BIGTCP', '6.3', (values) => isOn(values, 'enableIPv4BIGTCP')],
@@ -114,10 +111,8 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
   return [...problems, ...placementProblems(facts, values)]
 }
 
-/** The chart has Envoy's DaemonSet on by default. Without it, the agent starts its own Envoy when something needs one. */
-function envoyAskedBy(values: Values): string | undefined {
-  if (String(values.l7Proxy) === 'false') return undefined
-  const isDefault = !semver.satisfies(semver.coerce(String(values.upgradeCompatibility)) ?? '', '<1.16')
-  if (String(valueAt(values, 'envoy.enabled') ?? isDefault) === 'true') return 'envoy.enabled'
-  return ['ingressController.enabled', 'gatewayAPI.enabled', 'envoyConfig.enabled'].find((path) => isOn(values, path))
-}
+/** Without Envoy's own pods, the agent starts one when something needs it. */
+const envoyAskedBy = (values: Values): string | undefined =>
+  ['envoy.enabled', 'ingressController.enabled', 'gatewayAPI.enabled', 'envoyConfig.enabled'].find(
+    (path) => isOn(values, path) && String(values.l7Proxy) !== 'false',
+  )

@@ -12,11 +12,26 @@ spec:
     spec:
       nodeSelector: {{ toJson .Values.nodeSelector }}
       containers:
-        - image: {{ .Values.image.repository }}:v{{ .Chart.Version }}
+        - name: cilium-agent
+          image: {{ .Values.image.repository }}:v{{ .Chart.Version }}
+          imagePullPolicy: {{ if .Values.development }}Always{{ else }}IfNotPresent{{ end }}
+          {{- if and .Values.k8sServiceHost (not .Values.inCluster) }}
+          env:
+            - { name: KUBERNETES_SERVICE_HOST, value: "{{ .Values.k8sServiceHost }}" }
+            - { name: KUBERNETES_SERVICE_PORT, value: "{{ .Values.k8sServicePort }}" }
+          {{- end }}
           args: ["{{ .Values.cgroup.autoMount.enabled }}", "{{ .Values.MTU }}"]
         {{- if .Values.hubble.relay.enabled }}
-        - image: relay
+        - { image: relay, imagePullPolicy: IfNotPresent }
         {{- end }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: cilium-config
+data:
+  auto-direct-node-routes: "{{ or .Values.direct false }}"
+  kube-proxy-replacement: "{{ or .Values.kubeProxyReplacement false }}"
 {{- if .Values.monitor }}
 ---
 apiVersion: monitoring.coreos.com/v1
