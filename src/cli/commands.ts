@@ -221,7 +221,10 @@ const exportCommand = (): Command =>
       .description('write Cilium as files for Flux, Argo CD or helm, to keep it from now on. Changes nothing')
       .argument('<folder>', 'where to write the files')
       .action(async (folder, flags, self) => (await import('./export.ts')).exportRelease(folder, flags, self)),
-    { 'migrate export clusters/home/cilium': 'write values.yaml, flux.yaml and helmchart.yaml into this folder' },
+    {
+      'migrate export clusters/home/cilium':
+        'write values.yaml, flux.yaml, helmchart.yaml and your completed values file',
+    },
   )
 
 const watchCommand = (): Command =>

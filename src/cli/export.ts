@@ -1,17 +1,76 @@
-import { join } from 'node:path'
+import { readFileSync } from 'node:fs'
+import { basename, join } from 'node:path'
 import type { Command } from 'commander'
 import { readChart, readKube } from '../access/kube/read.ts'
 import { InputError } from '../base/errors.ts'
-import { printedJson } from '../base/visible.ts'
+import { readWritten } from '../base/files/read.ts'
+import { textOf } from '../base/files/text.ts'
+import { printedJson, visible } from '../base/visible.ts'
 import { parseYaml } from '../base/yaml-text.ts'
 import { refuseValuesOfTrial } from '../cluster/in-place/trial.ts'
-import { exportedRelease, hasSecrets, releaseFromK3s } from '../cluster/release/exported.ts'
+import {
+  type ExportedFile,
+  exportedRelease,
+  hasSecrets,
+  type Release,
+  releaseFromK3s,
+} from '../cluster/release/exported.ts'
+import { ownFile } from '../cluster/release/own-file.ts'
 import { claimsAddresses, servicesAtNodes } from '../cluster/values/node-addresses.ts'
 import { makeFolder, writeDurably } from '../engine/durable-file.ts'
-import { table } from '../report/table.ts'
+import { refuseOthers } from '../engine/own-file.ts'
+import { valuesFileOf } from '../inventory/load.ts'
+import type { Inventory } from '../inventory/schema.ts'
+import { paragraph, table } from '../report/table.ts'
 import { commonOptions, inventoryOf } from './call.ts'
-import { writeNamed } from './files.ts'
+import { isOneOf, writeNamed } from './files.ts'
 import { openForReading } from './session.ts'
+
+/** The person's values file with the installed values in it, and what they must know of it. */
+function ownFileOf(
+  inventory: Inventory,
+  release: Release,
+  isFree: (name: string) => boolean,
+): { files: ExportedFile[]; remarks: string[] } {
+  const [path, { wanted }] = [valuesFileOf(inventory), inventory.cilium]
+  if (path === undefined || wanted === undefined) return { files: [], remarks: [] }
+  const bytes = readWritten(path, refuseOthers)
+  const { text, added, remarks } = ownFile(textOf(bytes, wanted.file), wanted, inventory.cilium, release)
+  if (text === null) return { files: [], remarks }
+  const file = {
+    name: isFree(basename(path)) ? basename(path) : `your-${basename(path)}`,
+    text: Buffer.from(bytes).includes('\r\n') ? text.replaceAll('\n', '\r\n') : text,
+    reader: `your tool: your own file, with ${added === 1 ? '1 value' : `${added} values`} added`,
+  }
+  return { files: [file], remarks }
+}
+
+/** @throws InputError if a file would replace the person's values file or the inventory with something else */
+export function filesFor(
+  folder: string,
+  inventory: Inventory,
+  release: Release,
+  repo: string,
+): { files: ExportedFile[]; changing: ExportedFile[]; remarks: string[] } {
+  const ours = exportedRelease(release, repo)
+  const originals = [valuesFileOf(inventory), inventory.file]
+  const isOriginal = (name: string) => isOneOf(join(folder, name), originals)
+  const isFree = (name: string) => !isOriginal(name) && ours.every((one) => one.name !== name.toLowerCase())
+  const own = ownFileOf(inventory, release, isFree)
+  const files = [...ours, ...own.files]
+  const changing = files.filter(
+    ({ name, text }) => !isOriginal(name) || readFileSync(join(folder, name), 'utf8') !== text,
+  )
+  const replacing = changing.find(({ name }) => isOriginal(name))
+  if (replacing !== undefined)
+    throw new InputError(
+      `${join(folder, replacing.name)} is your own file, and would be replaced. Nothing was written`,
+      {
+        next: 'Name another folder: migrate export FOLDER',
+      },
+    )
+  return { files, changing, remarks: own.remarks }
+}
 
 export async function exportRelease(folder: string, _flags: object, self: Command): Promise<void> {
   const options = commonOptions(self)
@@ -24,10 +83,10 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
   refuseValuesOfTrial(release.values)
   const { chart } = inventory.cilium
   const repo = 'repo' in chart ? chart.repo : 'https://helm.cilium.io'
-  const files = exportedRelease(release, repo)
+  const { files, changing, remarks } = filesFor(folder, inventory, release, repo)
   await writeNamed(folder, async () => {
     await makeFolder(folder)
-    for (const { name, text } of files) await writeDurably(join(folder, name), text)
+    for (const { name, text } of changing) await writeDurably(join(folder, name), text)
   })
   if (json) {
     process.stdout.write(printedJson({ kind: 'exported', folder, files: files.map(({ name }) => name) }))
@@ -41,6 +100,7 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
       files.map(({ name, reader }) => [join(folder, name), `for ${reader}`]),
       terminal.width,
     ),
+    ...remarks.flatMap((remark) => ['', ...paragraph(visible(remark), terminal.width)]),
     ...('path' in chart
       ? ['', `The inventory takes the chart from a file. These files name ${repo}: change that if you use another.`]
       : []),

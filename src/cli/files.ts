@@ -26,10 +26,14 @@ export async function writeNamed(file: string, content: () => Promise<void>): Pr
   })
 }
 
+/** Also under another name, as through a link. */
+export const isOneOf = (path: string, files: readonly (string | undefined)[]): boolean =>
+  existsSync(path) &&
+  files.some((file) => file !== undefined && existsSync(file) && realpathSync(file) === realpathSync(path))
+
 /** A rollback needs the inventory as it was. @throws InputError when a command would write a file that it reads */
 export function refuseToReplace(written: string | undefined, read: readonly (string | undefined)[]): void {
-  if (written === undefined || !existsSync(written)) return
-  if (read.some((file) => file !== undefined && existsSync(file) && realpathSync(file) === realpathSync(written)))
+  if (written !== undefined && isOneOf(written, read))
     throw new InputError(`${written} is a file that this command reads. It was left as it is`, {
       next: 'Choose another name for the new file.',
     })

@@ -24,7 +24,16 @@ export interface RunEnd {
 export function runEndText(end: RunEnd, width: number): string {
   const state = foldState(end.journal)
   const next = paragraph(nextCommands(state), width, 'Next: ').join('\n')
-  return `\n${interruptedLines(end, width).join('\n')}\n${toDoText(state, width)}${next}\n`
+  return `\n${interruptedLines(end, width).join('\n')}\n${toDoText(state, width)}${handOverText(end.plan, state, width)}${next}\n`
+}
+
+/** After a run that has given Cilium its last values. */
+function handOverText({ steps }: Plan, { finished }: RunState, width: number): string {
+  const setsValues = steps.some(({ stepId }) => /^(cilium-alone|policies-on|(.+-)?strategy)$/.test(stepId))
+  if (finished !== 'done' || !setsValues) return ''
+  const text =
+    'To hand Cilium to Flux, Argo CD or helm, use the files of: migrate export FOLDER. Values that lack some of theirs can cut pods off.'
+  return `${paragraph(text, width).join('\n')}\n`
 }
 
 function nextCommands(state: RunState): string {

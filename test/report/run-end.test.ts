@@ -44,7 +44,7 @@ const probed = (id: string, from = 0, to = 0, seconds = 30): Attempt[] =>
     outcome: n / 2 >= from && n / 2 < to ? 'timeout' : 'ok',
   }))
 
-function end(story: Story, attempts: Attempt[], beforehand: string[] = []): string[] {
+function end(story: Story, attempts: Attempt[], beforehand: string[] = [], run = plan): string[] {
   const journal = story.map(
     ([second, record], seq): JournalEntry => ({
       seq,
@@ -53,7 +53,7 @@ function end(story: Story, attempts: Attempt[], beforehand: string[] = []): stri
       ...record,
     }),
   )
-  return runEndText({ plan, journal, attempts, pairs: outagesOf(attempts), beforehand }, 80)
+  return runEndText({ plan: run, journal, attempts, pairs: outagesOf(attempts), beforehand }, 80)
     .trim()
     .split('\n')
 }
@@ -123,4 +123,10 @@ test('what still fails is named, and long names stay in one piece within 80 colu
   const lines = end([...begun, ...rest], probed(`${from}>${to}`, 21, 99))
   expect(lines.slice(-4, -1)).toEqual(['STILL FAILING at the end: 1 connection', `  ${from} ->`, `    ${to}`])
   expect(lines.filter((line) => line.length > 80)).toEqual([])
+})
+
+test('a run that has given Cilium its last values says how to hand it over, and its rollback does not', () => {
+  const moving = { ...plan, steps: [...plan.steps, { ...plan.steps[0], stepId: 'cilium-alone' }] }
+  expect(end([...begun, ...rest], [], [], moving).join(' ')).toMatch(/To hand Cilium to .*migrate export FOLDER/)
+  expect(end([...begun, ...rest, ...rollback(null)], [], [], moving).join(' ')).not.toContain('export')
 })

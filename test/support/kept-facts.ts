@@ -55,7 +55,7 @@ export function trialFacts(): Facts {
       version: '1.19.10',
       values: JSON.stringify({ ipam: { mode: 'kubernetes' }, podAnnotations: annotations }),
     },
-    config: { ipam: 'kubernetes', 'routing-mode': 'tunnel' },
+    config: { ipam: 'kubernetes', 'routing-mode': 'tunnel', 'tunnel-port': '8473' },
     daemonSet: { desired: 4, ready: 4, updated: 4, generation: 1, observed: 1 },
     agents: nodes.map(({ name }) => ({
       name: `cilium-${name}`,

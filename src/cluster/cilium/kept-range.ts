@@ -25,6 +25,12 @@ export function isOnK3sRange({ kube: { cilium } }: Pick<Facts, 'kube'>): boolean
   return values?.ipam?.mode === 'kubernetes'
 }
 
+/** Whether a node has its range from K3s in Cilium too. It keeps that range, also if the release loses `ipam.mode`. */
+export const hasK3sNodeRanges = ({ kube }: Pick<Facts, 'kube'>): boolean =>
+  kube.nodes.some(({ name, podCidr }) =>
+    kube.cilium.nodes.some((one) => one.name === name && one.podCidrs.some((range) => range === podCidr)),
+  )
+
 /** The pool of an installed Cilium that has one; of several, the first. */
 export const installedPool = (facts: Pick<Facts, 'kube'>): string | undefined =>
   isOnK3sRange(facts) ? undefined : facts.kube.cilium.config?.['cluster-pool-ipv4-cidr']?.split(' ')[0]

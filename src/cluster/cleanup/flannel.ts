@@ -1,13 +1,14 @@
 import { mustRemove, mustWrite } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { Finding, Operation } from '../../engine/model.ts'
-import { ciliumHasFlannelsName, isOnK3sRange } from '../cilium/kept-range.ts'
+import { ciliumHasFlannelsName, hasK3sNodeRanges, isOnK3sRange } from '../cilium/kept-range.ts'
 import { type Facts, withNode } from '../facts/facts.ts'
 import { flannelKey, isFlannelFile, isResultFile } from '../flannel/files.ts'
 import { flannelInterfaces } from '../flannel/names.ts'
 import { backendOf } from '../flannel/network.ts'
 import { about } from '../steps/finding.ts'
 import type { World } from '../steps/world.ts'
+import { lostValues } from '../values/lost-values.ts'
 import { netfilterPurged, purgeOf } from './purge.ts'
 
 interface FlannelChange {
@@ -23,7 +24,7 @@ export const flannelAbsent: Operation<Facts, World, undefined, FlannelChange> = 
     const node = facts.nodes[target]
     if (!node) return null
     // A Cilium that kept the pod range writes results under flannel's name, and containerd needs them to stop its pods.
-    const keepsResults = ciliumHasFlannelsName(node) || isOnK3sRange(facts)
+    const keepsResults = ciliumHasFlannelsName(node) || isOnK3sRange(facts) || hasK3sNodeRanges(facts)
     const change = {
       links: node.network.links.map((link) => link.name).filter((name) => flannelInterfaces.includes(name)),
       paths: Object.values(node.cni.files)
@@ -69,10 +70,13 @@ export const flannelAbsent: Operation<Facts, World, undefined, FlannelChange> = 
 
 /** Per node: whether every rule, ipset, link and file of kube-router, flannel and this program is gone. */
 export function leftoversGone(facts: Facts): Finding[] {
+  // While Cilium lacks the network's name, rules of host ports stay behind for that reason, which `values-kept` names.
+  // Without sandboxes, none counts as stale.
+  const unread = lostValues(facts, true)['cni.configMap'] ? { sandboxes: null } : {}
   return Object.values(facts.nodes).map((node) => {
     const here = about('flannel-gone', 'nothing of flannel and kube-router is left').on(node.name)
     const rules = (['kube-router', 'flannel', 'cni-migrate'] as const).flatMap((owner) => {
-      const left = purgeOf(node, owner)
+      const left = purgeOf({ ...node, ...unread }, owner)
       return left ? [netfilterPurged.render(left).summary] : []
     })
     const rest = flannelAbsent.diff(facts, node.name, undefined)

@@ -3,13 +3,13 @@ import { valuesWithoutSecrets } from '../facts/secrets.ts'
 import { helmChartObject } from './installers.ts'
 
 /** The release as it is installed. */
-interface Release {
+export interface Release {
   version: string | null
   /** YAML, with its secrets. */
   values: string
 }
 
-interface ExportedFile {
+export interface ExportedFile {
   name: string
   text: string
   /** Whom it is for. */

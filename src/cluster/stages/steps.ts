@@ -21,6 +21,7 @@ import { agentRestarted, agentsRollback, operatorRestarted, restartInWaves } fro
 import { bandwidthSteps } from './bandwidth.ts'
 import { stagesFit } from './checks.ts'
 import { envoySteps } from './envoy.ts'
+import { fileSafeAlone } from './file-alone.ts'
 import { hasPortmap, portmapRollback } from './host-ports.ts'
 import { servedAsBefore } from './kube-proxy-steps.ts'
 import { masqueradingSteps } from './masquerading.ts'
@@ -41,7 +42,7 @@ function addedValues(context: PlanningContext): string {
   })
   return added.length === 0
     ? 'Cilium has exactly your values'
-    : `Cilium has your values and ${added.length} more, which your file should get too. They are ${added.join('; ')}`
+    : `Cilium has your values and ${added.length} more, which migrate export adds to a copy of your file. They are ${added.join('; ')}`
 }
 
 const textOf = ({ text, values }: Stage): string => text ?? valuesText(values)
@@ -86,7 +87,7 @@ export const stageSteps = {
         'operator',
         ...apiPaths(context.inventory),
       ],
-      check: (now) => stagesFit(context, now),
+      check: (now) => [...stagesFit(context, now), ...fileSafeAlone(context)],
     }),
 
   'stage-portmap-back': withOptions({ stage }, (given) =>

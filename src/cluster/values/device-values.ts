@@ -15,6 +15,7 @@ import {
   portsAmongDevices,
   vlanFilterOf,
 } from './devices.ts'
+import { type K3sValue, type NeededPath, needs } from './needs.ts'
 import { type Values, withValue } from './paths.ts'
 import { valueAt } from './value-checks.ts'
 
@@ -64,9 +65,9 @@ export function servingDevices(facts: Facts): string[] {
 }
 
 /** 0 is every VLAN, as without Cilium. A list of ids would have a limit, and lack the VLANs that come later. */
-const everyVlan = [0]
+export const everyVlan = [0]
 
-const cutsVlans = (facts: Facts, values: Values): boolean =>
+export const cutsVlans = (facts: Facts, values: Values): boolean =>
   nodesOf(facts).some((node) => {
     const { passed, dropped } = vlanFilterOf(node, values)
     return dropped.length > 0 || passed.length > mostVlans
@@ -85,13 +86,6 @@ export function mtuToKeep(facts: Facts, before: Values, after: Values): number |
   return Math.min(...nodes.flatMap((node) => [mtuOf(node, before), clusterDevice(facts, node.name)?.mtu ?? []].flat()))
 }
 
-/** A value that the person did not write, and that this cluster needs. */
-export interface K3sValue {
-  path: string
-  value: unknown
-  why: string
-}
-
 /** The devices to name, if the agents would not find those that are needed. */
 function devicesNotFound(facts: Facts, start: Values, own: Values): unknown {
   if (!needsDevices(own)) return findsUplinks(facts) ? undefined : start.devices
@@ -106,15 +100,15 @@ function devicesNotFound(facts: Facts, start: Values, own: Values): unknown {
 export function deviceValues(facts: Facts, { devices, mtu }: CiliumSettings, start: Values, own: Values): K3sValue[] {
   const needed: K3sValue[] = []
   const end = () => needed.reduce((values, { path, value }) => withValue(values, path, value), own)
-  const need = (path: string, value: unknown, why: string) => {
+  const need = (path: NeededPath, value: unknown, why = needs[path].why) => {
     if (value !== undefined && valueAt(end(), path) === undefined) needed.push({ path, value, why })
   }
   need('devices', devices, 'cilium.devices in the inventory')
   const notFound = end().devices === undefined ? devicesNotFound(facts, start, own) : undefined
-  need('devices', notFound, 'Cilium would not find them all')
-  need('forceDeviceDetection', notFound === undefined ? undefined : true, 'a later node may have other interfaces')
+  need('devices', notFound)
+  need('forceDeviceDetection', notFound === undefined ? undefined : true)
   need('MTU', mtu, 'cilium.mtu in the inventory')
-  need('MTU', mtuToKeep(facts, start, end()), "Cilium would take another from the nodes' interfaces")
-  need('bpf.vlanBypass', cutsVlans(facts, end()) ? everyVlan : undefined, 'Cilium would drop tagged frames')
+  need('MTU', mtuToKeep(facts, start, end()))
+  need('bpf.vlanBypass', cutsVlans(facts, end()) ? everyVlan : undefined)
   return needed
 }

@@ -7,7 +7,8 @@ import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { packetServiceUsers } from '../pods/packet-services.ts'
 import type { PlanningContext } from '../steps/declare.ts'
-import { deviceValues, type K3sValue } from './device-values.ts'
+import { deviceValues } from './device-values.ts'
+import { type K3sValue, type NeededPath, needed } from './needs.ts'
 import { protectingValues } from './node-addresses.ts'
 import { isEveryNodeTainted, valuesAfterMove } from './ordinary.ts'
 import { isOn, type Values, withValue } from './paths.ts'
@@ -39,8 +40,8 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
   const { cilium } = inventory
   if (cilium.wanted === undefined) return []
   const [own, start] = [ownValues(context), valuesAtStart(context)]
-  const need = (isNeeded: boolean, path: string, why: string, value = valueAt(start, path)): K3sValue[] =>
-    isNeeded && value !== undefined && valueAt(own, path) === undefined ? [{ path, value, why }] : []
+  const need = (isNeeded: boolean, path: NeededPath, value = valueAt(start, path)): K3sValue[] =>
+    isNeeded && value !== undefined && valueAt(own, path) === undefined ? [needed(path, value)] : []
 
   const servesServices = isOn(own, 'kubeProxyReplacement') || !kubeProxyRuns(facts)
   const needsApi =
@@ -50,57 +51,42 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
   const hasOwnName = hasPortmap && valueAt(start, 'extraConfig.cni-config') !== undefined
   const packetUsers = packetServiceUsers(facts)
   const version = chartVersionOf(facts) ?? cilium.version
-  const [api, range] = ['K3s serves the API there on every node', 'the pods have their addresses from it']
   const [backend, ipv6] = [backendOf(facts), ipv6PodRange(facts)]
   const staysNative = backend === 'host-gw' && isNative(start) && own.routingMode !== 'tunnel'
   const endsNative = staysNative || isNative(own)
   const staysEncrypted = backend === 'wireguard-native' && valueAt(own, 'encryption.enabled') !== false
-  const name = "portmap finds a running pod's rules by the name of its network"
+  // With a pool, ServiceLB goes.
+  const protecting = cilium.loadBalancerPool === undefined ? protectingValues(facts, { version, values: own }) : {}
   return [
-    ...need(!kubeProxyRuns(facts), 'kubeProxyReplacement', 'K3s runs without kube-proxy', true),
-    ...need(needsApi, 'k8sServiceHost', api, '127.0.0.1'),
-    ...need(needsApi, 'k8sServicePort', api, 6444),
-    ...need(valueAt(start, 'ipam.mode') !== 'cluster-pool', 'ipam.mode', "the pods have addresses of K3s' range"),
-    ...need(true, 'ipam.operator.clusterPoolIPv4PodCIDRList', range),
-    ...need(
-      valueAt(start, 'ipam.operator.clusterPoolIPv4MaskSize') !== 24,
-      'ipam.operator.clusterPoolIPv4MaskSize',
-      range,
-    ),
-    ...['routingMode', 'autoDirectNodeRoutes'].flatMap((path) => need(staysNative, path, 'flannel had host-gw')),
-    ...['encryption.enabled', 'encryption.type'].flatMap((path) => need(staysEncrypted, path, 'flannel had WireGuard')),
-    ...need(ipv6 !== undefined, 'ipv6.enabled', 'the pods have IPv6 addresses'),
-    ...need(ipv6 !== undefined, 'enableIPv6Masquerade', "K3s' flannel-ipv6-masq"),
-    ...need(endsNative, 'ipv4NativeRoutingCIDR', range, ciliumPodRange(facts, cilium.move)),
-    ...need(endsNative && ipv6 !== undefined, 'ipv6NativeRoutingCIDR', range, ipv6),
-    ...need(!endsNative && own.tunnelProtocol !== 'geneve', 'tunnelPort', 'the tunnel runs on this port'),
+    ...need(!kubeProxyRuns(facts), 'kubeProxyReplacement', true),
+    ...need(needsApi, 'k8sServiceHost', '127.0.0.1'),
+    ...need(needsApi, 'k8sServicePort', 6444),
+    ...need(valueAt(start, 'ipam.mode') !== 'cluster-pool', 'ipam.mode'),
+    ...need(true, 'ipam.operator.clusterPoolIPv4PodCIDRList'),
+    ...need(valueAt(start, 'ipam.operator.clusterPoolIPv4MaskSize') !== 24, 'ipam.operator.clusterPoolIPv4MaskSize'),
+    ...need(staysNative, 'routingMode'),
+    ...need(staysNative, 'autoDirectNodeRoutes'),
+    ...need(staysEncrypted, 'encryption.enabled'),
+    ...need(staysEncrypted, 'encryption.type'),
+    ...need(ipv6 !== undefined, 'ipv6.enabled'),
+    ...need(ipv6 !== undefined, 'enableIPv6Masquerade'),
+    ...need(endsNative, 'ipv4NativeRoutingCIDR', ciliumPodRange(facts, cilium.move)),
+    ...need(endsNative && ipv6 !== undefined, 'ipv6NativeRoutingCIDR', ipv6),
+    ...need(!endsNative && own.tunnelProtocol !== 'geneve', 'tunnelPort'),
     ...deviceValues(facts, cilium, start, servesServices ? { ...own, kubeProxyReplacement: true } : own),
-    ...need(inventory.nodes.length === 1, 'operator.replicas', 'two replicas never run on one node', 1),
-    ...need(isEveryNodeTainted(facts), 'operator.tolerations', 'every node has a taint'),
-    ...need(servesServices, 'nodePort.range', "K3s' service-node-port-range", servicesByCilium(facts).nodePort?.range),
-    ...need(
-      servesServices && packetUsers.length > 0,
-      'socketLB.hostNamespaceOnly',
-      `Services in packets, for ${packetUsers.join(', ')}`,
-      true,
-    ),
-    // With a pool, ServiceLB goes.
-    ...Object.entries(
-      cilium.loadBalancerPool === undefined ? protectingValues(facts, { version, values: own }) : {},
-    ).flatMap(([path, value]) =>
-      need(true, path, `Cilium ${version} would drop packets to the nodes' addresses, which ServiceLB uses`, value),
-    ),
-    ...need(hasPortmap, 'cni.chainingMode', 'beside kube-proxy, portmap serves host ports'),
-    ...need(hasOwnName, 'cni.configMap', name),
-    ...need(hasOwnName, 'extraConfig.cni-config', name),
+    ...need(inventory.nodes.length === 1, 'operator.replicas', 1),
+    ...need(isEveryNodeTainted(facts), 'operator.tolerations'),
+    ...need(servesServices, 'nodePort.range', servicesByCilium(facts).nodePort?.range),
+    ...need(servesServices && packetUsers.length > 0, 'socketLB.hostNamespaceOnly', true).map((one) => ({
+      ...one,
+      why: `${one.why}: ${packetUsers.join(', ')}`,
+    })),
+    ...need('defaultLBServiceIPAM' in protecting, 'defaultLBServiceIPAM', protecting.defaultLBServiceIPAM),
+    ...need(hasPortmap, 'cni.chainingMode'),
+    ...need(hasOwnName, 'cni.configMap'),
+    ...need(hasOwnName, 'extraConfig.cni-config'),
     ...(hasPortmap && linkOf(own) === undefined
-      ? [
-          {
-            path: 'extraInitContainers',
-            value: withLastingLink(own, facts, start).extraInitContainers,
-            why: "it gives a new node K3s' portmap",
-          },
-        ]
+      ? [needed('extraInitContainers', withLastingLink(own, facts, start).extraInitContainers)]
       : []),
   ]
 }

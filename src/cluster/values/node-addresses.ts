@@ -145,7 +145,8 @@ function installedRelease({ kube }: Pick<Facts, 'kube'>, version: string): Relea
 
 /** A run of an earlier release has installed Cilium without the value, or somebody has taken it out. */
 function mending(facts: Facts): string {
-  if (!flannelRuns(facts)) return 'set that value: migrate plan --runbook after-update'
+  if (!flannelRuns(facts))
+    return 'add that value where your own tool keeps the values. Without one: migrate plan --runbook after-update'
   return Object.values(facts.nodes).some(({ handover }) => handover)
     ? 'install Cilium again, now with that value: migrate rollback --to keeper, then migrate resume'
     : 'go back with migrate rollback, and plan again: the move now sets that value'

@@ -4,6 +4,7 @@ import { flannelLeftovers } from './flannel-leftovers.ts'
 import { freshPods } from './fresh-pods.ts'
 import { frozenRules } from './frozen-rules.ts'
 import { hostNetworkTarpit } from './host-network-tarpit.ts'
+import { valuesLost } from './lost-values.ts'
 import { nodesCutOff } from './nodes-cut-off.ts'
 import { processSpecific } from './process-specific.ts'
 import { refusedServices } from './refused-services.ts'
@@ -22,6 +23,7 @@ export const rules: readonly Rule[] = [
   hostNetworkTarpit,
   ruleConflict,
   vxlanPortClash,
+  valuesLost,
   refusedServices,
   nodesCutOff,
   unmanagedPods,

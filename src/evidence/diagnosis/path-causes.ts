@@ -13,6 +13,7 @@ import { nodeAt, podName, podOf } from '../../cluster/probes/pairs.ts'
 import { hopsOf, legsOf } from '../../cluster/probes/path-ends.ts'
 import type { Cause, Explain } from '../../cluster/probes/traffic-paths-kept.ts'
 import { firstFew } from '../../cluster/steps/finding.ts'
+import { lostValues } from '../../cluster/values/lost-values.ts'
 import { whyNodesCutOff } from '../../cluster/values/node-addresses.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import { staleOf } from './stale-host-ports.ts'
@@ -40,6 +41,17 @@ const staleRules: Finder = ({ kind, address, port }, now) => {
   return {
     says: `On ${node.name}, the chain CNI-HOSTPORT-DNAT still sends the port to a sandbox that is gone`,
     fix: `on ${node.name}, list the rules: iptables -t nat -L CNI-HOSTPORT-DNAT -n --line-numbers. Delete those whose id is not in k3s crictl pods --no-trunc: iptables -t nat -D CNI-HOSTPORT-DNAT NUMBER`,
+  }
+}
+
+/** Rules that portmap could not delete meanwhile stay after the repair, and are named then. */
+const lostPortmap: Finder = ({ kind }, now) => {
+  if (!['host-port', 'load-balancer'].includes(kind)) return null
+  const paths = Object.keys(lostValues(now, true)).filter((path) => /^(cni|extraConfig)\./.test(path))
+  if (paths.length === 0) return null
+  return {
+    says: `Cilium has lost ${paths.join(', ')}`,
+    fix: 'give Cilium the values that it lacks, as this report says. Then run migrate verify again',
   }
 }
 
@@ -98,6 +110,6 @@ export function causesIn(cilium: CiliumSettings, before: Facts, now: Facts): Exp
   const fault = whyNodesCutOff(now, cilium.version)
   const knownFault: Finder = (path) =>
     fault && isAtTakenAddress(path, now) ? { says: fault.detail, fix: fault.fix } : null
-  const finders = [knownFault, staleRules, firewall, noReadyPod, policies]
+  const finders = [knownFault, lostPortmap, staleRules, firewall, noReadyPod, policies]
   return (path) => finders.reduce<Cause | null>((found, finder) => found ?? finder(path, now, before), null)
 }

@@ -3,6 +3,7 @@ import type { Facts, NodeFacts } from '../../cluster/facts/facts.ts'
 import { flannelNetwork } from '../../cluster/flannel/names.ts'
 import { rulesetNames } from '../../cluster/netfilter/facts.ts'
 import { type Rule as IptablesRule, parse, wordsOf } from '../../cluster/netfilter/ruleset.ts'
+import { lostValues } from '../../cluster/values/lost-values.ts'
 import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
 
 /** Names of CNI networks that use portmap: flannel's, and those in Cilium's configurations. */
@@ -36,6 +37,8 @@ export function staleOf({ kube }: Facts, node: NodeFacts): { entries: number; po
 export const staleHostPorts: Rule = {
   id: 'stale-host-ports',
   judge({ facts }) {
+    // They follow from that loss, and would come back until it is repaired.
+    if (lostValues(facts, true)['cni.configMap']) return notFound
     const byNode = Object.values(facts.nodes).map((node) => ({ node: node.name, stale: staleOf(facts, node) }))
     const notMeasured = byNode
       .filter(({ stale }) => stale === null)

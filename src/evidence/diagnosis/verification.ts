@@ -32,6 +32,7 @@ import { type PlanningContext, type StepTable, withOptions } from '../../cluster
 import { about } from '../../cluster/steps/finding.ts'
 import { type GateBody, minutes } from '../../cluster/steps/step.ts'
 import { valuesAtEnd } from '../../cluster/values/ends.ts'
+import { tunnelPortOf, valuesKept } from '../../cluster/values/lost-values.ts'
 import { nodesSparedNow } from '../../cluster/values/node-addresses.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
@@ -70,7 +71,8 @@ function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, w
   const isTrial = isInTrial(now)
   if (!isTrial && !isMigrated(now)) return []
   const listed = [
-    ...podsOnCilium(now, cilium.move, cilium.tunnelPort),
+    ...valuesKept(now, cilium),
+    ...podsOnCilium(now, cilium.move, tunnelPortOf(now, cilium.tunnelPort)),
     ...(isTrial ? [trialFinding, ...everyPodHasEndpoint(now)] : leftoversGone(now)),
     policyMapsFinding(now),
     ...movedPodsAlike(now),

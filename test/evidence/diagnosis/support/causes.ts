@@ -285,6 +285,13 @@ export function unmanagedPods(): Evidence {
   return evidence
 }
 
+/** Cilium's values no longer name the port on which its tunnel runs. */
+function lostValues(): Evidence {
+  const evidence = onCilium()
+  evidence.facts.kube.cilium.config = { ipam: 'cluster-pool', 'cluster-pool-ipv4-cidr': '10.52.0.0/16' }
+  return evidence
+}
+
 function nodesCutOff(): Evidence {
   const evidence = onCilium()
   const { kube } = evidence.facts
@@ -325,5 +332,6 @@ export const causes: Record<string, () => Evidence> = {
   'refused-services': refusedServices,
   'vxlan-port-clash': vxlanPortClash,
   'nodes-cut-off': nodesCutOff,
+  'lost-values': lostValues,
   'unmanaged-pods': unmanagedPods,
 }

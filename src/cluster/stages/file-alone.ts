@@ -1,0 +1,30 @@
+/** What the person's values file would do if their own tool applied it, without what `migrate` adds. Pure. */
+import type { Finding } from '../../engine/model.ts'
+import type { PlanningContext } from '../steps/declare.ts'
+import { about } from '../steps/finding.ts'
+import { k3sValues, valuesAtEnd } from '../values/ends.ts'
+import { harmWithout, needs } from '../values/needs.ts'
+import { isOn } from '../values/paths.ts'
+import { valueAt } from '../values/value-checks.ts'
+
+export function fileSafeAlone(context: PlanningContext): Finding[] {
+  const { wanted } = context.inventory.cilium
+  if (wanted === undefined) return []
+  const here = about('values-alone', 'your values file can be applied as it is')
+  const [end, added] = [valuesAtEnd(context), k3sValues(context).map(({ path }) => path)]
+  // `cilium.values` may give it, too.
+  const isLacking = (path: string) =>
+    added.includes(path) || (valueAt(wanted.values, path) === undefined && Boolean(valueAt(end, path)))
+  const harm = harmWithout(
+    Object.keys(needs)
+      .filter(isLacking)
+      .filter((path) => isOn(end, 'kubeProxyReplacement') || !path.startsWith('k8sService')),
+  )
+  if (harm === '') return [here.fine('it lacks no value that the cluster needs')]
+  return [
+    here.warns(
+      `${wanted.file} would harm the cluster if helm, Flux or Argo CD applied it as it is: ${harm}. The run adds these values to the release, not to your file`,
+      'keep your tool from applying it. After the run, migrate export FOLDER writes a copy that has them',
+    ),
+  ]
+}

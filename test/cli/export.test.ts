@@ -1,0 +1,39 @@
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, onTestFinished, test } from 'vitest'
+import { filesFor } from '../../src/cli/export.ts'
+import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
+import { someInventory } from '../support/some-facts.ts'
+
+const release = { version: '1.19.4', values: 'a: 1\ntunnelPort: 8473\n' }
+
+/** For a person whose values file has this name and text. */
+function exported(name: string, text: string, folder: string) {
+  const home = mkdtempSync(join(tmpdir(), 'export-'))
+  onTestFinished(() => rmSync(home, { recursive: true }))
+  writeFileSync(join(home, name), text, { mode: 0o600 })
+  const wanted = parseValuesFile(readFileSync(join(home, name)), name)
+  const inventory = {
+    ...someInventory,
+    file: join(home, 'inventory.yaml'),
+    cilium: { ...someInventory.cilium, wanted },
+  }
+  return filesFor(join(home, folder), inventory, release, 'https://helm.cilium.io').changing
+}
+
+test.each([
+  ['cilium.yaml', 'out', 'cilium.yaml'],
+  ['cilium.yaml', '.', 'your-cilium.yaml'],
+  ['values.yaml', 'out', 'your-values.yaml'],
+])('the copy of %s in the folder %s is %s', (name, folder, copy) => {
+  expect(exported(name, 'a: 1\r\n', folder).at(-1)).toMatchObject({
+    name: copy,
+    text: 'a: 1\r\n# Added by migrate: the tunnel runs on this port\r\ntunnelPort: 8473\r\n',
+  })
+})
+
+test('the original is never written', () => {
+  expect(() => exported('values.yaml', 'a: 1\n', '.')).toThrow('values.yaml is your own file')
+  expect(exported('values.yaml', release.values, '.').map(({ name }) => name)).not.toContain('values.yaml')
+})
