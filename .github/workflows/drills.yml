@@ -14,6 +14,7 @@ jobs:
       fail-fast: false
       matrix:
         test:
+          - drill/certificates
           - drill/controlled-test
           - drill/diagnose
           - drill/drained-by-hand
