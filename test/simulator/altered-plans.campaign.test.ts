@@ -89,8 +89,8 @@ test('values with a comment that helm would read otherwise are not sent', async 
   const altered = structuredClone(facts)
   const { chart } = altered.kube.cilium
   if (chart === null) throw new Error('no chart')
-  const evil = 'routingMode: tunnel # the default\u0085image: {override: evil}\u0085# '
-  chart.values = chart.values.replace('routingMode: tunnel', evil)
+  const evil = 'tunnelPort: 8473 # the default\u0085image: {override: evil}\u0085# '
+  chart.values = chart.values.replace('tunnelPort: 8473', evil)
   expect(chart.values).toContain('evil')
   const again = makePlan(runbookOf(plan.runbook, inventory), plan.params, altered, plan)
   const read = planAgain('plan.json', { plan: again, facts: altered }, inventory, simulatedVersion)

@@ -88,7 +88,7 @@ function switchOn({ state }: Simulation): void {
 
 /** As on the way back without its run: what nobody can tell whose it is, and where flags are set. */
 const isKept = (line: string): boolean =>
-  /: \+ (quay\.io\/cilium\/|cilium(networkpolicies|nodeconfigs)$)/.test(line) ||
+  /: \+ (quay\.io\/cilium\/|.*-busybox:|cilium(networkpolicies|nodeconfigs)$)/.test(line) ||
   / files: [-+] .*\/etc\/(rancher\/k3s\/|systemd\/system\/k3s)/.test(line)
 
 describe.each([

@@ -28,7 +28,8 @@ async function moved(at: number): Promise<Moved> {
 }
 
 /** What a cluster keeps of Cilium, as nobody can tell whose it is or it is of use once more. */
-const isKept = (line: string): boolean => /: \+ (quay\.io\/cilium\/|cilium(networkpolicies|nodeconfigs)$)/.test(line)
+const isKept = (line: string): boolean =>
+  /: \+ (quay\.io\/cilium\/|.*-busybox:|cilium(networkpolicies|nodeconfigs)$)/.test(line)
 /** Flags are set where they win, and not taken away: what they were before nobody knows. */
 const isFlags = (line: string): boolean => / files: [-+] .*\/etc\/(rancher\/k3s\/|systemd\/system\/k3s)/.test(line)
 

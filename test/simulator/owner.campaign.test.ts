@@ -5,7 +5,7 @@ import { standingBy } from '../../src/cluster/in-place/standby.ts'
 import { fromAnyState } from '../../src/library/for-engine.ts'
 import { differences, endStateOf } from './end-state.ts'
 import { deeds, deployed, rest } from './owner/deeds.ts'
-import { beginnings, playStory, storyOf } from './owner/stories.ts'
+import { beginnings, movedFormerly, playStory, storyOf } from './owner/stories.ts'
 import { sight } from './sighting.ts'
 
 const seeds = Array.from(
@@ -34,7 +34,8 @@ test('after the move, a new value in the inventory changes only that value', asy
 })
 
 describe('the stories find what a repair prevents', () => {
-  test('a second move', () => expect(playStory(secondRun, noStartStates)).rejects.toThrow(/^[^\n]*is cut off/))
+  test('a second move', () =>
+    expect(playStory(secondRun.with(0, 'moved formerly'), noStartStates)).rejects.toThrow(/^[^\n]*is cut off/))
 
   test.each([
     ['switches kube-proxy off', /^[^\n]*has no Services/],
@@ -72,7 +73,7 @@ describe('a cluster that a second move has broken', () => {
     { wasRolledBack: true, hasFolder: true },
     { wasRolledBack: true, hasFolder: false },
   ])('is as before after a rollback: %o', async ({ wasRolledBack, hasFolder }) => {
-    const site = Object.assign(beginnings.moved.fork(), { mistake: noStartStates })
+    const site = Object.assign(movedFormerly.fork(), { mistake: noStartStates })
     deeds[secondRun[1]](site)
     expect(await site.type('run')).toMatch('Cannot find device')
     site.mistake = { context: formerUndo }
@@ -85,7 +86,7 @@ describe('a cluster that a second move has broken', () => {
     if (!wasRolledBack) expect(await site.type('resume')).toMatch('stay on Cilium: migrate rollback')
     expect(await site.type('rollback')).toBeNull()
     await rest(site)
-    expect(differences(endStateOf(beginnings.moved.state), endStateOf(site.state))).toEqual([])
+    expect(differences(endStateOf(movedFormerly.state), endStateOf(site.state))).toEqual([])
   })
 })
 

@@ -60,15 +60,15 @@ export function withRouting(
 ): string {
   const now = read(values)
   const isOther = kubeProxyReplacement !== undefined && kubeProxyReplacement !== replacesKubeProxy(now)
-  // The chart's default needs no key.
-  const hasVxlan = mode === 'tunnel' && !now.routingMode && !now.tunnelProtocol
+  // Values that leave the tunnel to the chart's default go back to that.
+  const isDefault = mode === 'tunnel' && !now.tunnelProtocol
   const lacksPort = mode === 'tunnel' && now.routingMode === 'native' && !now.tunnelPort
   return edited(values, {
-    ...(!hasVxlan && { routingMode: mode }),
+    routingMode: !isDefault ? mode : now.routingMode === 'native' ? undefined : now.routingMode,
     autoDirectNodeRoutes: mode === 'native' ? true : undefined,
     ipv4NativeRoutingCIDR: mode === 'native' ? podCidr : isKept ? now.ipv4NativeRoutingCIDR : undefined,
     ...(mode === 'native' && podCidr6 && { ipv6NativeRoutingCIDR: podCidr6 }),
-    ...(mode === 'tunnel' && !hasVxlan && { tunnelProtocol: 'vxlan' }),
+    ...(mode === 'tunnel' && !isDefault && { tunnelProtocol: 'vxlan' }),
     ...(lacksPort && { tunnelPort }),
     ...(isOther && { kubeProxyReplacement }),
   })

@@ -43,7 +43,7 @@ test('a release without values has the chart’s defaults', () => {
 
 test('a release that gets a tunnel gets its port', () => {
   const after = withRouting('routingMode: native', { mode: 'tunnel', podCidr, tunnelPort: 8473 })
-  expect(parse(after)).toEqual({ routingMode: 'tunnel', tunnelProtocol: 'vxlan', tunnelPort: 8473 })
+  expect(parse(after)).toEqual({ tunnelPort: 8473 })
 })
 
 test('writes kubeProxyReplacement only if it changes', () => {

@@ -38,6 +38,16 @@ export const beginnings = {
   'moved by restarts': await after(ownRange, 'run'),
 }
 
+/** Up to 0.17.2 the release kept the move's own values. Today it does so only for the stages of a values file. */
+async function withValuesOfMove(): Promise<Site> {
+  const site = flannel.fork()
+  const wanted = { file: 'values.yaml', values: {}, lines: {}, release: {} }
+  site.inventory = { ...flannel.inventory, cilium: { ...flannel.inventory.cilium, wanted } }
+  const moved = await after(site, 'run --runbook k3s-flannel-to-cilium-in-place')
+  return Object.assign(moved, { inventory: flannel.inventory })
+}
+export const movedFormerly = await withValuesOfMove()
+
 const optionsOf = { 'k3s-flannel-to-cilium-live': ' --policies open', 'routing-mode-change': ' --to native' }
 const ofRunbooks = Object.keys(runbooks).map((name) => `run --runbook ${name}${optionsOf[name] ?? ''}`)
 const usual = ['run', 'run', 'rollback', 'rollback', 'resume', 'rollback --to proved', 'run plan.json', 'verify']
@@ -118,7 +128,7 @@ async function insist(site: Site, command: string, told: string[], tries = 6): P
 
 /** @param events a beginning, and then deeds and commands */
 export async function playStory([beginning, ...events]: readonly string[], mistake: Mistake = {}): Promise<Site> {
-  const site = Object.assign(beginnings[beginning].fork(), { mistake })
+  const site = Object.assign({ ...beginnings, 'moved formerly': movedFormerly }[beginning].fork(), { mistake })
   const told = [beginning]
   for (const event of events) {
     if (event in deeds) {
