@@ -158,16 +158,18 @@ test('secrets that only the cluster has survive a change of values, and a rollba
   expect(leaks()).toEqual([])
 })
 
-test('a secret that changed since the plan was made is drift', async () => {
+test('a secret that changed since the plan was made stops the run, and stays', async () => {
   const { simulation, base } = moved
   simulation.disk = emptyDisk()
   const tunnel = await planned(simulation, base, 'routing-mode-change', { to: 'tunnel' })
   const chart = chartOf(simulation)
   chart.valuesContent = chart.valuesContent.replace(/clientSecret: .*/, `clientSecret: ${planted.at('a new secret')}`)
+  const changed = chart.valuesContent
   await simulation.idle(60_000)
   expect(await run(simulation, tunnel, 'forward')).toEqual({
-    error: expect.stringMatching(/has changed since the plan was made: .*azure\.clientSecret: "\*{3} [0-9a-f]{6}" → /),
+    error: expect.stringMatching(/changed outside the run, and that would be lost: azure\.clientSecret\n/),
   })
+  expect(chartOf(simulation).valuesContent).toBe(changed)
   await keep(simulation, tunnel)
   expect(leaks()).toEqual([])
 })
