@@ -238,6 +238,7 @@ describe('a server', () => {
       ipsets: expect.stringMatching(/^create mine hash:ip .*\n$/),
       rejected: 0,
       nftTables: ['inet mine'],
+      nftListings: { 'inet mine': 'table inet mine {\n}\n' },
       nativeRules: [],
     })
 

@@ -26,6 +26,9 @@ export function ended(argv: readonly string[], stdin: string | Uint8Array): Prom
   })
 }
 
+/** Node.js, for a command on a fake node. Its own path may lie in a folder that is empty there. */
+export const nodeJs = `/proc/${process.pid}/exe`
+
 const quoted = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`
 
 export interface Machine {

@@ -6,7 +6,7 @@ import { firewallOf, isClosed } from '../../../src/cluster/firewall/firewall.ts'
 import { toListener } from '../../../src/cluster/firewall/passages.ts'
 import { sidesOf } from '../../../src/cluster/firewall/sides.ts'
 import { foreignRules } from '../../../src/cluster/preflight/netfilter-checks.ts'
-import { machine } from '../collect/machine.ts'
+import { machine, nodeJs } from '../collect/machine.ts'
 import { cluster, hostRouting, moved, namesIn, told, withoutKubeProxy } from './cluster.ts'
 
 vi.setConfig({ testTimeout: 60_000 })
@@ -107,7 +107,7 @@ echo 1 >/proc/sys/net/ipv4/ip_forward`
 async function dropped(setup: string, from: string, address: string, ports: number[]): Promise<number[]> {
   const code = `for (const port of [${ports}]) net.connect({ port, host: '${address}', timeout: 3000 }).on('error', (error) => assert.equal(error.code, 'ECONNREFUSED')).on('timeout', function () { console.log(String(port)); this.destroy() })`
   // The node's namespace lives only as long as a process is in it.
-  const argv = ['sh', '-c', '"$@"; exit', 'sh', 'ip', 'netns', 'exec', from, process.execPath, '-e', code]
+  const argv = ['sh', '-c', '"$@"; exit', 'sh', 'ip', 'netns', 'exec', from, nodeJs, '-e', code]
   const outcome = await machine('s1', { setup: `${wired}\n${setup}` }).run({ argv })
   expect(outcome).toMatchObject({ code: 0, stderr: '' })
   return ports.filter((port) => outcome.stdout.split('\n').includes(`${port}`))
@@ -177,7 +177,7 @@ test("Cilium's rule opens what FORWARD closed, and the same rule in mangle keeps
 test('the ports that listen are read, but not those on loopback', async () => {
   const code = `for (const [port, host] of [[1, '0.0.0.0'], [2, '127.0.0.1'], [3, '192.168.77.11'], [4, '::']]) net.createServer().listen(port, host).unref()
 setImmediate(() => child_process.execFileSync('ss', process.argv.slice(1), { stdio: 'inherit' }))`
-  const programs = { ss: `PATH=\${PATH#*/mnt/bin:} exec ${process.execPath} -e "${code}" -- "$@"` }
+  const programs = { ss: `PATH=\${PATH#*/mnt/bin:} exec ${nodeJs} -e "${code}" -- "$@"` }
   const { network } = await collect(machine('s1', { setup: wired, programs }), ['network'], options)
   expect(network.tcpListeners.map(({ address, port }) => `${address}:${port}`)).toEqual([
     '*:1',
