@@ -14,8 +14,19 @@ import { hasPostgres, installPostgres } from '../fleet/support/postgres.ts'
 import { standin } from '../lab/support/standin.ts'
 import { chromiumPlaces } from '../support/chromium.ts'
 import { downloadOldIptables, oldIptables } from './old-iptables.ts'
-import { downloadSshd, sshd } from './sshd.ts'
-import { fetchHelm, fetchPromtool, helm, helmVersion, onPath, promtool, toolsFolder } from './tools.ts'
+import {
+  busybox,
+  fetchBusybox,
+  fetchHelm,
+  fetchPromtool,
+  fetchSshd,
+  helm,
+  helmVersion,
+  onPath,
+  promtool,
+  sshd,
+  toolsFolder,
+} from './tools.ts'
 
 const isUbuntu = existsSync('/etc/os-release') && /^ID=ubuntu$/m.test(readFileSync('/etc/os-release', 'utf8'))
 
@@ -72,7 +83,8 @@ export function neededChanges(morePackages: Packages = []): Change[] {
     add(`install with apt-get: ${missing.join(', ')}`, () => installMissing(all, 'tests run them', console.log))
   if (!hasPostgres()) add('install postgresql with apt-get, and start no server', () => installPostgres(console.log))
   if (!existsSync(promtool)) add(`download promtool with apt-get into ${toolsFolder}`, fetchPromtool)
-  if (!existsSync(sshd)) add(`download sshd with apt-get into ${toolsFolder}`, downloadSshd)
+  if (!existsSync(sshd)) add(`download sshd with apt-get into ${toolsFolder}`, fetchSshd)
+  if (!busybox()) add(`download BusyBox with apt-get into ${toolsFolder}`, fetchBusybox)
   if (!existsSync(oldIptables))
     add(`download Debian 11's iptables with apt-get into ${toolsFolder}`, downloadOldIptables)
   if (changes.length > 0 && onPath('apt-get') === null)

@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
 import { openNodes } from '../../../src/access/ssh/nodes.ts'
 import { createRedactor } from '../../../src/access/ssh/secrets.ts'
-import { sshd, sshdRoot } from '../../setup/sshd.ts'
+import { sshd, sshdRoot } from '../../setup/tools.ts'
 import type { ThinLine } from './thin-line.ts'
 
 const inside = `mount -t tmpfs none /run; mkdir /run/sshd

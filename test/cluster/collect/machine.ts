@@ -51,6 +51,7 @@ export function machine(name: string, { files = {}, programs = {}, setup = '', l
     `mkdir -p "$(dirname ${quoted(path)})"; printf %s ${quoted(text)} >${quoted(path)}; chmod ${mode} ${quoted(path)}`
   const make = `set -e
 export PATH=$PATH:/usr/sbin:/sbin
+cd /
 mount --make-rprivate /
 mount -t tmpfs none /mnt
 mkdir /mnt/etc /mnt/work /mnt/bin
