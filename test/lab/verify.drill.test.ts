@@ -76,6 +76,22 @@ END
   )
 }
 
+/** Behind the back of all policies, in the namespace's pod `web`. `match` may name its `$router`. */
+const dropInPod = (namespace: string, match: string) =>
+  inPod(
+    namespace,
+    'web',
+    `router=$(ip route show default | cut -d ' ' -f 3)
+nft -f - <<NFT
+table inet planted {
+  chain ingress {
+    type filter hook input priority -10
+    ${match} drop
+  }
+}
+NFT`,
+  )
+
 const agentState = z.object({ endpoints: z.array(z.object({ id: z.number(), 'k8s-pod-name': z.string().optional() })) })
 
 /** An entry of the policy map that lets everybody in, behind the agent's back. */
@@ -187,14 +203,10 @@ const plants: {
   },
   {
     what: 'DNS broken for one namespace',
-    plant: async () => {
-      await kubectl('-n data get networkpolicy web-egress-dns -o json > /root/web-egress-dns.json')
-      await kubectl('-n data delete networkpolicy web-egress-dns')
-    },
-    repair: () => kubectl('apply -f /root/web-egress-dns.json'),
+    plant: () => dropInPod('data', 'meta l4proto { tcp, udp } th sport 53'),
+    repair: () => inPod('data', 'web', 'nft delete table inet planted'),
     title: 'the cluster DNS answers pods of every namespace',
-    detail:
-      /1 of 1 tried pods in data got no answer: data\/web-.*Egress policies in data deny it, but it worked before/,
+    detail: /1 of 1 tried pods in data got no answer: data\/web-/,
   },
   {
     what: 'a policy not enforced',
@@ -205,20 +217,7 @@ const plants: {
   },
   {
     what: 'a policy enforced too much',
-    plant: () =>
-      inPod(
-        'shop',
-        'web',
-        `router=$(ip route show default | cut -d ' ' -f 3)
-nft -f - <<NFT
-table inet planted {
-  chain ingress {
-    type filter hook input priority -10
-    ip saddr != $router tcp dport 8080 drop
-  }
-}
-NFT`,
-      ),
+    plant: () => dropInPod('shop', 'ip saddr != $router tcp dport 8080'),
     repair: () => inPod('shop', 'web', 'nft delete table inet planted'),
     title: 'pairs that policies allow connect',
     detail: /allowed pairs do not connect in .*-> shop\/web-.*\(timeout\)/,
@@ -261,6 +260,20 @@ test.each(plants)('$what: found, named, and no longer found after the repair', a
   expect(found.map((one) => one.detail).join('; '), shown(verified).join('\n')).toMatch(detail)
   expect(code).toBe(5)
   await repair()
+  await expectClean()
+})
+
+test('a policy that the owner has tightened is named, and is not worse', async () => {
+  await kubectl('-n data get networkpolicy web-egress-dns -o json > /root/web-egress-dns.json')
+  await kubectl('-n data delete networkpolicy web-egress-dns')
+  const { code, verified } = await verify()
+  expect(shown(verified)).toContainEqual(
+    expect.stringMatching(
+      /^warns: .*data\/web-.*Since a change of yours, NetworkPolicies forbid it: data\/default-deny/,
+    ),
+  )
+  expect(code).toBe(0)
+  await kubectl('apply -f /root/web-egress-dns.json')
   await expectClean()
 })
 
