@@ -114,7 +114,9 @@ test('a step in the default migration is killed, resumed and rolled back; a chan
   onTestFinished(async () => void (await endApplication()))
 
   const ours = '--runbook ./longhorn.ts'
-  expect(await migrate(0, `plan ${ours} --app-url ${url} -o plan.json`)).toContain('Scale down what uses Longhorn')
+  expect(await migrate(0, `plan ${ours} --app-url ${url} -o plan.json --verbose`)).toContain(
+    'Scale down what uses Longhorn',
+  )
   expect(await migrate(2, 'run plan.json --yes')).toContain('add --runbook FILE')
   await migrate(128 + 9, `run plan.json ${ours} --yes`, { MIGRATE_FAULT_POINT: 'task.afterApply:longhorn-down' })
   expect(await replicas()).toBe(0)

@@ -5,6 +5,7 @@ import { nodeLock } from '../../../../src/access/ssh/node-lock.ts'
 import { scriptWithInput } from '../../../../src/access/ssh/run.ts'
 import { MigrateError } from '../../../../src/base/errors.ts'
 import { shellFile } from '../../../../src/base/shell-file.ts'
+import { changeSets } from '../../../../src/cluster/cleanup/purge.ts'
 import type { NodeFacts } from '../../../../src/cluster/facts/facts.ts'
 import { parseIpsets } from '../../../../src/cluster/netfilter/ipset.ts'
 import { isKubeRouterSet } from '../../../../src/cluster/netfilter/kube-router.ts'
@@ -37,10 +38,8 @@ async function endOf(work: () => Promise<unknown>): Promise<string> {
 
 /** What these do to a node: one command each, by its name. */
 function hands({ nodes, look, clock }: World) {
-  const code = async (on: string, argv: Command['argv'], stdin?: string) => {
-    const outcome = await nodes
-      .get(on)
-      .run({ argv, mode: 'write', timeoutMs, ...(stdin === undefined ? {} : { stdin }) })
+  const code = async (on: string, argv: Command['argv']) => {
+    const outcome = await nodes.get(on).run({ argv, mode: 'write', timeoutMs })
     return `${argv.slice(0, 3).join(' ')} on ${on}: ${outcome.kind === 'exited' ? outcome.code : outcome.kind}`
   }
   const factsOf = async (on: string): Promise<NodeFacts> => {
@@ -169,12 +168,13 @@ const turns: Record<string, (hands: Hands, world: World) => Promise<string[]>> =
     ]
   },
 
-  'sets and links that are not there, and a set in use': async ({ code, factsOf }) => {
+  'sets and links that are not there, and a set in use': async ({ code, factsOf }, { nodes }) => {
+    const destroy = (name: string) => endOf(() => changeSets(nodes.get('a1'), `destroy ${name}\n`))
     const setsOf = async () => parseIpsets((await factsOf('a1')).netfilter.ipsets, 'a1').filter(isKubeRouterSet)
     const used = (await setsOf()).at(0)?.name ?? 'KUBE-none'
     return [
-      await code('a1', ['ipset', 'restore'], 'destroy nobodys\n'),
-      await code('a1', ['ipset', 'restore'], `destroy ${used}\n`),
+      await destroy('nobodys'),
+      await destroy(used),
       `it stays ${(await setsOf()).some(({ name }) => name === used)}`,
       await code('a1', ['ip', 'link', 'delete', 'nobodys']),
     ]
