@@ -23,6 +23,8 @@ interface Problem {
   nodes: readonly string[]
 }
 
+const noApi = 'the Kubernetes API does not answer, so it is not known which agents run'
+
 const startingMs = 30_000
 
 /** Also a pod that the API did not list: it has just ended, or started since. */
@@ -74,6 +76,7 @@ const silentAgents = (facts: Facts, nodes: readonly string[]): string[] =>
 export async function settlePolicyMaps(world: World, task: TaskContext, among?: readonly string[]): Promise<void> {
   await waitFor(world, task, 'the policies of each pod', async () => {
     const { kube } = await world.look(['kube'])
+    if (!kube.reachable) return noApi
     // A node that joined during the run is not in the inventory, and can't be asked.
     const asked = world.inventory.nodes.map(({ name }) => name).filter((name) => among?.includes(name) ?? true)
     const nodes = kube.cilium.agents.flatMap(({ node, ready }) => (ready && asked.includes(node) ? [node] : []))
@@ -89,6 +92,7 @@ export async function settlePolicyMaps(world: World, task: TaskContext, among?: 
 /** Whether the kernel enforces what Cilium's agents say, as far as rules for every port go. */
 export function policyMapsFinding(facts: Facts): Finding {
   const here = about('policy-maps', "the kernel has the agents' policies")
+  if (!facts.kube.reachable) return here.unknown(noApi, 'when it answers, type the command again')
   const all = facts.kube.cilium.agents.map(({ node }) => node)
   if (all.length === 0) return here.fine('Cilium does not run')
   const [nodes, joined] = [all.filter((node) => node in facts.nodes), all.filter((node) => !(node in facts.nodes))]

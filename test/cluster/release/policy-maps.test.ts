@@ -110,6 +110,21 @@ test('a node that joined during the run is not waited for: nobody can ask it', a
   await settlePolicyMaps(world, noting(new Map()))
 })
 
+test('while the API does not answer, the maps are not taken for right', async () => {
+  const { facts, s1 } = openCluster()
+  s1.endpoints = []
+  const { kube } = facts
+  const silent = { ...facts, kube: { ...kube, reachable: false, cilium: { ...kube.cilium, agents: [] } } }
+  expect(policyMapsFinding(silent).level).toBe('unknown')
+  const [answers, asked] = [[silent], []]
+  async function look(_families, targets = []) {
+    asked.push(...targets)
+    return answers.shift() ?? facts
+  }
+  await settlePolicyMaps({ look, inventory: someInventory, clock: new ToyClock() }, noting(new Map()))
+  expect(asked).toEqual(['s1'])
+})
+
 test('verify blocks for an open pod, and does not know about a silent agent', () => {
   const { facts, s1 } = openCluster()
   expect(policyMapsFinding(facts)).toMatchObject({ level: 'blocks', detail: 'old entries leave shop/web open' })
