@@ -23,6 +23,10 @@ const isRepairOfPolicies = (words: string) => words.startsWith('[apply-policies-
 /** These go on beside a step's own commands, for as long as it takes. */
 const isOfHold = (words: string) => /^\[handover\] (hold|identify)/.test(words)
 
+/** A node's pods stop in as many turns as its workloads need, and its rules are removed meanwhile. So that order is not compared. */
+const inFixedOrder = (lines: string[]) =>
+  lines.some((line) => line.startsWith('[stop-sandboxes]')) ? [...new Set(lines)].sort() : lines
+
 /**
  * Nodes that write down what changes them, and how it ended. What is tried until it succeeds stands there once: how often
  * that is depends on how quick the nodes are.
@@ -31,9 +35,9 @@ export function recorded(nodes: Nodes): { nodes: Nodes; take: () => Commands } {
   let commands: Commands = {}
   return {
     take: () => {
-      const taken = commands
+      const taken = Object.entries(commands).map(([name, lines]) => [name, inFixedOrder(lines)])
       commands = {}
-      return taken
+      return Object.fromEntries(taken)
     },
     nodes: {
       names: nodes.names,
