@@ -332,7 +332,7 @@ function heldBy(holder: LockOwner, place: LockPlace, { owner, mayBeAlive }: Lock
   if (!mayBeAlive(holder))
     return new BlockedError(`${locked}. That process has ended`, {
       code: 'locked',
-      next: `Go on with that run: migrate status shows how. If it is over for good, ${breakIt}`,
+      next: `Go on with that run: migrate resume, or migrate rollback. If it is over for good, ${breakIt}`,
     })
   return new BlockedError(`${locked}${runId === owner.runId ? ', which may still be running' : ''}`, {
     code: 'locked',

@@ -5,7 +5,7 @@ import { type ClusterState, isMigrated, standingFamilies, standingOf } from '../
 import { standingText } from '../cluster/cilium/standing-checks.ts'
 import { flagsSetBy, type RunChange, undoRemovesCilium, writesRelease } from '../cluster/drift/changes.ts'
 import { needsLook, releaseStillOurs, rollbackFits } from '../cluster/drift/checks.ts'
-import type { KnownRun } from '../cluster/drift/release.ts'
+import { hasOtherValues, type KnownRun } from '../cluster/drift/release.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../cluster/facts/secrets.ts'
 import { managerPaused } from '../cluster/release/ownership.ts'
@@ -78,6 +78,11 @@ export async function checkWayForward(
     'the run',
     `Fix these findings, then: migrate resume${isFresh ? '. Or plan again: migrate plan' : ''}`,
   )
+  // Also if they are the plan's own, because it has run before.
+  if (isFresh && writes && hasOtherValues(facts, now))
+    throw new BlockedError(`Cilium's values have changed since plan ${plan.id} was made. Nothing was changed`, {
+      next: 'Make a new plan: migrate plan',
+    })
 }
 
 function refuseOtherState({ id }: Plan, planned: Facts, now: Facts): void {

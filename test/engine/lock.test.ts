@@ -75,7 +75,9 @@ test('the lock of a process that has ended: the error says how to go on', async 
   await expect(takeLocks({ places: [place], owner: owner(), ...gone })).rejects.toMatchObject({
     code: 'locked',
     message: expect.stringContaining('for run r2. That process has ended'),
-    context: { next: expect.stringMatching(/^Go on with that run: migrate status.*--break-lock theirs$/) },
+    context: {
+      next: expect.stringMatching(/^Go on with that run: migrate resume, or migrate rollback.*--break-lock theirs$/),
+    },
   })
 })
 

@@ -33,6 +33,11 @@ test('after the move, a new value in the inventory changes only that value', asy
   expect((await site.plan()).plan.steps).toEqual([])
 })
 
+test('a saved plan that has run is refused before its first change', async () => {
+  const site = await playStory(secondRun)
+  expect(await site.type('run plan.json')).toMatch("Cilium's values have changed since plan")
+})
+
 describe('the stories find what a repair prevents', () => {
   test('a second move', () =>
     expect(playStory(secondRun.with(0, 'moved formerly'), noStartStates)).rejects.toThrow(/^[^\n]*is cut off/))

@@ -44,6 +44,6 @@ export function ciliumFails({ silent = {}, kube, nodes }: Facts): Finding {
     ? here.fine(`cilium_vxlan is DOWN on ${withoutTunnel.map(({ name }) => name).join(', ')}`)
     : here.blocks(
         `it works: every node answers, and all ${daemonSet.ready} agents are ready`,
-        'to leave a working Cilium, use --runbook cilium-to-flannel',
+        'to leave a working Cilium: migrate plan --runbook cilium-to-flannel',
       )
 }

@@ -26,6 +26,12 @@ const knownReleases = ({ facts, changes }: KnownRun) => [
 
 const valuesOf = (text: string): Values => Object(parsedYaml(valuesWithoutSecrets(text)))
 
+/** Whether the release no longer has the values that a plan was made from. */
+export function hasOtherValues(planned: Facts, now: Facts): boolean {
+  const [then = {}, today = {}] = [planned, now].map(({ kube }) => valuesOf(kube.cilium.chart?.values ?? ''))
+  return differences(then, today).length > 0
+}
+
 export function installerSame({ inventory }: KnownRun, { kube }: Facts): Finding[] {
   const { install } = inventory.cilium
   const by = kube.cilium.chart?.by ?? install

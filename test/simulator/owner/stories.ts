@@ -121,9 +121,12 @@ async function insist(site: Site, command: string, told: string[], tries = 6): P
   const [, verb, flags] =
     /(?:To do|next): .*?migrate (plan|run|resume|rollback)((?: --[a-z]+ [a-z0-9-]+)*)/.exec(refusal) ?? []
   if (tries === 0 || (todo.length === 0 && !verb)) throw new Error(`its advice leads nowhere\n${told.join('\n')}`)
+  const { inventory } = site
   for (const repair of todo) await repair()
   await rest(site)
-  await insist(site, todo.length > 0 ? command : `${verb === 'plan' ? 'run' : verb}${flags}`, told, tries - 1)
+  // A saved plan is for the inventory as it was.
+  const again = command === 'run plan.json' && site.inventory !== inventory ? 'run' : command
+  await insist(site, todo.length > 0 ? again : `${verb === 'plan' ? 'run' : verb}${flags}`, told, tries - 1)
 }
 
 /** @param events a beginning, and then deeds and commands */
