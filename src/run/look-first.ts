@@ -5,12 +5,12 @@ import { type ClusterState, isMigrated, standingFamilies, standingOf } from '../
 import { standingText } from '../cluster/cilium/standing-checks.ts'
 import { flagsSetBy, type RunChange, undoRemovesCilium, writesRelease } from '../cluster/drift/changes.ts'
 import { needsLook, releaseStillOurs, rollbackFits } from '../cluster/drift/checks.ts'
-import { hasOtherValues, type KnownRun } from '../cluster/drift/release.ts'
+import { type KnownRun, valuesChangedSince } from '../cluster/drift/release.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../cluster/facts/secrets.ts'
 import { managerPaused } from '../cluster/release/ownership.ts'
 import { ciliumUninstalled } from '../cluster/release/uninstalled.ts'
-import { about } from '../cluster/steps/finding.ts'
+import { about, firstFew } from '../cluster/steps/finding.ts'
 import { linesOf } from '../engine/gate-step.ts'
 import { type Clock, type FactsReader, type Finding, isBlocking, type Plan, type PlannedStep } from '../engine/model.ts'
 import { hasNoChanges, type IntentState, isInForce, type RunState } from '../engine/state.ts'
@@ -72,17 +72,13 @@ export async function checkWayForward(
   if (isFresh) refuseOtherState(plan, facts, now)
   // The run itself may have stopped K3s. Each step still compares what it finds with the plan.
   if (!now.kube.reachable) return
+  if (isFresh && writes) refuseOtherValues(plan, facts, now)
   const found = writes ? releaseStillOurs(knownRun(run, state), now) : removes ? managerPaused(now, 'remove') : []
   refuseBlocking(
     found,
     'the run',
     `Fix these findings, then: migrate resume${isFresh ? '. Or plan again: migrate plan' : ''}`,
   )
-  // Also if they are the plan's own, because it has run before.
-  if (isFresh && writes && hasOtherValues(facts, now))
-    throw new BlockedError(`Cilium's values have changed since plan ${plan.id} was made. Nothing was changed`, {
-      next: 'Make a new plan: migrate plan',
-    })
 }
 
 function refuseOtherState({ id }: Plan, planned: Facts, now: Facts): void {
@@ -96,6 +92,18 @@ function refuseOtherState({ id }: Plan, planned: Facts, now: Facts): void {
     `plan ${id} is for a cluster that is ${standingText(then)}. Now it is ${standingText(today)}. Nothing was changed`,
     { next: 'Make a new plan: migrate plan' },
   )
+}
+
+/** Also if they are the plan's own, because it has run before. To take a change back for an old plan could do harm. */
+function refuseOtherValues({ id }: Plan, planned: Facts, now: Facts): void {
+  const paths = valuesChangedSince(planned, now)
+  if (paths.length > 0)
+    throw new BlockedError(
+      `Cilium's values have changed since plan ${id} was made: ${firstFew(paths)}. Nothing was changed`,
+      {
+        next: 'Make a new plan: migrate plan',
+      },
+    )
 }
 
 function refuseBlocking(findings: readonly Finding[], what: string, next: string): void {

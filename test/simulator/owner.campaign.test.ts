@@ -38,6 +38,14 @@ test('a saved plan that has run is refused before its first change', async () =>
   expect(await site.type('run plan.json')).toMatch("Cilium's values have changed since plan")
 })
 
+test.each([
+  ['moved', 'switches kube-proxy off', 'run --runbook cilium-to-flannel', 'rollback --to cilium-uninstalled'],
+  [...secondRun, 'switches kube-proxy off', 'run plan.json'],
+  ['prepared', "loses the runs' folder", 'upgrades Cilium', 'resume --until proved'],
+])('a rare story ends well: %s, %s, %s, %s', async (...story) => {
+  await playStory(story)
+})
+
 describe('the stories find what a repair prevents', () => {
   test('a second move', () =>
     expect(playStory(secondRun.with(0, 'moved formerly'), noStartStates)).rejects.toThrow(/^[^\n]*is cut off/))

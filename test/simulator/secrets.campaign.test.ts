@@ -167,7 +167,7 @@ test('a secret that changed since the plan was made stops the run, and stays', a
   const changed = chart.valuesContent
   await simulation.idle(60_000)
   expect(await run(simulation, tunnel, 'forward')).toEqual({
-    error: expect.stringMatching(/changed outside the run, and that would be lost: azure\.clientSecret\n/),
+    error: expect.stringMatching(/values have changed since plan \S+ was made: azure\.clientSecret\. /),
   })
   expect(chartOf(simulation).valuesContent).toBe(changed)
   await keep(simulation, tunnel)

@@ -1,7 +1,7 @@
 /** A journal says what a run did, not what is true today. These checks come before it goes on, in either direction. Pure. */
 import type { Finding } from '../../engine/model.ts'
 import { iptablesFitsWayBack } from '../cilium/old-iptables.ts'
-import { standingOf } from '../cilium/standing.ts'
+import { isMigrated, standingOf } from '../cilium/standing.ts'
 import { standingText } from '../cilium/standing-checks.ts'
 import type { Facts } from '../facts/facts.ts'
 import { parsedYaml } from '../facts/secrets.ts'
@@ -56,14 +56,16 @@ function noCiliumPolicies({ facts }: KnownRun, { installation }: Facts): Finding
 
 function releaseComesBack(run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
   const [removes, writes] = [undone.some(undoRemovesCilium), undone.some(undoWritesValues)]
-  if (!removes && !writes) return []
-  if (writes && now.kube.cilium.chart === null)
+  // The former flags leave the pods to Cilium, also where the run has uninstalled it.
+  const needsCilium = writes || (isMigrated(run.facts) && flagsSetBy(undone).length > 0)
+  if (needsCilium && now.kube.cilium.chart === null)
     return [
       about('cilium-still-installed', "Cilium's release still exists").blocks(
         `the cluster is ${standingText(standingOf(now))}, and the release that this run changed is gone`,
         'this run can no longer be rolled back. To see what is possible: migrate plan',
       ),
     ]
+  if (!removes && !writes) return []
   return [
     ...managerPaused(now, removes ? 'remove' : 'change'),
     ...installerSame(run, now),

@@ -26,10 +26,10 @@ const knownReleases = ({ facts, changes }: KnownRun) => [
 
 const valuesOf = (text: string): Values => Object(parsedYaml(valuesWithoutSecrets(text)))
 
-/** Whether the release no longer has the values that a plan was made from. */
-export function hasOtherValues(planned: Facts, now: Facts): boolean {
+/** The paths at which the release no longer has the values that a plan was made from. */
+export function valuesChangedSince(planned: Facts, now: Facts): string[] {
   const [then = {}, today = {}] = [planned, now].map(({ kube }) => valuesOf(kube.cilium.chart?.values ?? ''))
-  return differences(then, today).length > 0
+  return differences(then, today)
 }
 
 export function installerSame({ inventory }: KnownRun, { kube }: Facts): Finding[] {

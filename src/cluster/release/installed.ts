@@ -26,6 +26,13 @@ interface CiliumWanted extends ChartRelease {
 
 const meaningOf = (values: string, { safeguards = [] }: CiliumWanted) => withoutSafeguards(values, safeguards) as Json
 
+/** The installed values, if they differ from the wanted ones at most in safeguards. */
+function installedAlike({ kube }: Facts, wanted: CiliumWanted): string | undefined {
+  const values = kube.cilium.chart?.values
+  const isAlike = values !== undefined && isDeepStrictEqual(meaningOf(values, wanted), meaningOf(wanted.values, wanted))
+  return isAlike ? values : undefined
+}
+
 interface CiliumChange {
   before: { version: string | null; values: string } | null
   after: CiliumWanted
@@ -42,7 +49,7 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
   reads: ['kube', 'network'],
   diff(facts, _target, wanted) {
     const now = facts.kube.cilium.chart
-    const isSame = now && isDeepStrictEqual(meaningOf(now.values, wanted), meaningOf(wanted.values, wanted))
+    const isSame = now && installedAlike(facts, wanted) !== undefined
     if (isSame && (now.version === null || now.version === wanted.version)) return null
     return { before: now, after: wanted, kindsBefore: facts.kube.cilium.kinds }
   },
@@ -89,7 +96,7 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
   },
   async verify(world, _target, change, task) {
     if (change.after.meanwhile) await valuesInForce(world, change.after.values, task)
-    const problem = (facts: Facts) => ciliumProblem(facts, change.after.values)
+    const problem = (facts: Facts) => ciliumProblem(facts, installedAlike(facts, change.after) ?? change.after.values)
     await waitForAgents(world, task, 'Cilium', ['kube'], problem, mapsToSettle(world))
     await waitFor(world, task, "Cilium's tunnel", async () => {
       const facts = await world.look(['network'])

@@ -74,6 +74,7 @@ async function judged(site: Site, command: string, told: string[]): Promise<stri
   const { state, simulation } = site
   const [before, release] = [endStateOf(state), deployed(state)]
   const isFluxActive = state.objects[fluxKey] && !state.objects[fluxKey].spec.suspend
+  const isEncrypted = release?.values.encryption && state.nodes.s1.handover?.network !== 'flannel'
   const versions = new Set<string>()
   let applied = state.cilium.release
   simulation.onInstant = () => {
@@ -92,7 +93,7 @@ async function judged(site: Site, command: string, told: string[]): Promise<stri
     ...faultsOf(site),
     release && [...versions].some((one) => one !== release.version) && "Cilium's version changed",
     release && isFluxActive && (versions.size > 0 || !now) && 'it acted behind the back of Flux',
-    !isAskedFor && release?.values.encryption && !now?.values.encryption && 'WireGuard is gone',
+    !isAskedFor && isEncrypted && !now?.values.encryption && 'WireGuard is gone',
     !isAskedFor && release && !now && state.objects[policyKey] && "the owner's policy is no longer enforced",
     refusal !== null && changes.length > 0 && `it failed half-way: ${changes[0].slice(0, 200)}`,
   ].filter(Boolean)
@@ -118,8 +119,10 @@ async function insist(site: Site, command: string, told: string[], tries = 6): P
           repair(site, ...named),
     ),
   )
+  // The owner keeps a change that has made a plan drift, and takes the other way out.
+  const advice = refusal.replace('Undo that change; then: migrate resume', '')
   const [, verb, flags] =
-    /(?:To do|next): .*?migrate (plan|run|resume|rollback)((?: --[a-z]+ [a-z0-9-]+)*)/.exec(refusal) ?? []
+    /(?:To do|next): .*?migrate (plan|run|resume|rollback)((?: --[a-z]+ [a-z0-9-]+)*)/.exec(advice) ?? []
   if (tries === 0 || (todo.length === 0 && !verb)) throw new Error(`its advice leads nowhere\n${told.join('\n')}`)
   const { inventory } = site
   for (const repair of todo) await repair()
