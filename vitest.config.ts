@@ -1,4 +1,4 @@
-import { realpathSync } from 'node:fs'
+import { chmodSync, globSync, realpathSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { defineConfig } from 'vitest/config'
@@ -8,8 +8,13 @@ process.env.NODE_COMPILE_CACHE ??= join(import.meta.dirname, 'node_modules/.cach
 
 // On macOS it is behind a link, and a process that runs in it reports another path.
 process.env.TMPDIR = realpathSync(tmpdir())
-// migrate refuses files that others can write.
+// migrate refuses files that others can write. An archive of the project unpacks its samples so, and so do some umasks.
 process.umask(0o022)
+for (const sample of globSync('{examples,inventory,test/fixtures}/**', { cwd: import.meta.dirname })) {
+  const path = join(import.meta.dirname, sample)
+  const { mode } = statSync(path)
+  if (mode & 0o022) chmodSync(path, mode & ~0o022)
+}
 // No test may reach the cluster of whoever runs it.
 for (const name of Object.keys(process.env)) if (name.startsWith('MIGRATE_')) delete process.env[name]
 
