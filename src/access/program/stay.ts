@@ -1,4 +1,4 @@
-/** The program stays on a node from one command of an evening to the next. Each command that uses it begins that time anew. */
+/** The program stays on a node from one command of an evening to the next. Each command that uses it restarts its timer. */
 import { MigrateError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Node } from '../ssh/node.ts'

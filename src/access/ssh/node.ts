@@ -9,7 +9,7 @@ export interface Command {
   stdin?: string | Uint8Array
   /** What a large stdin is, for the person who waits for it: "the nodes' program". Default: "data". */
   sends?: string
-  /** From opening the SSH session to the last byte of output. Each piece of a large stdin starts it anew (uplink.ts). */
+  /** From opening the SSH session to the last byte of output. Each piece of a large stdin restarts it (uplink.ts). */
   timeoutMs: number
   /** More output than this is an error, each for stdout and stderr. Default: 1 MiB. */
   maxOutputBytes?: number
@@ -17,7 +17,7 @@ export interface Command {
   isUrgent?: boolean
   /** It runs the nodes' program, which a node that lacks it gets first (../program/visit.ts). */
   needsProgram?: boolean
-  /** For a command that tells on stderr how far it is: each word of that starts `timeoutMs` anew. */
+  /** For a command that tells on stderr how far it is: each word of that restarts `timeoutMs`. */
   progress?: Progress
 }
 
