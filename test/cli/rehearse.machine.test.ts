@@ -8,6 +8,8 @@ const lab = fileURLToPath(new URL('../../inventory/lab.yaml', import.meta.url))
 test('a rehearsal with a real K3s needs a packed chart, and says how to get one', async () => {
   const { code, stderr } = await typed([
     'rehearse',
+    '--name',
+    'no-chart',
     '-i',
     lab,
     '--facts',
