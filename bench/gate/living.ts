@@ -13,18 +13,17 @@ import { addWorkload, applyAndWait } from '../in-place/workload.ts'
 import { leftovers, ofFlannel, probed } from './judges.ts'
 import type { Judged, PlannedPart } from './report.ts'
 import { type Strike, storyOf } from './story.ts'
-import { joiner, keepJoinerOut, mendInventory, soonOn, strike } from './strikes.ts'
+import { joinerOf, keepJoinerOut, mendInventory, soonOn, strike, withoutJoiner } from './strikes.ts'
 
 /** From then on a restarted K3s has reported its pods, and updated Services (src/cluster/k3s-restart). */
 const settledAfterMs = 30_000
 
 const say = (text: string) => console.log(`${new Date().toISOString().slice(11, 19)} ${text}`)
-const withoutJoiner = (lab: Lab): Lab => ({ ...lab, nodes: lab.nodes.filter(({ name }) => name !== joiner) })
 
 async function prepare(whole: Lab, operator: Operator): Promise<void> {
   await keepJoinerOut(whole)
   const lab = withoutJoiner(whole)
-  await Promise.all([addWorkload(lab, 16), applyAndWait(lab, [namespace(livingSpace), ...slowApp])])
+  await Promise.all([addWorkload(lab, 16), applyAndWait(lab, [namespace(livingSpace), ...slowApp(lab)])])
   await operator.init({ podCidr: 'keep' })
 }
 
@@ -72,7 +71,7 @@ async function moveThrough(lab: Lab, operator: Operator, story: readonly Strike[
 }
 
 /** It calls the application by its name. */
-const job = (number: number) => ({
+const job = (lab: Lab, number: number) => ({
   apiVersion: 'batch/v1',
   kind: 'Job',
   metadata: { name: `job-${number}`, namespace: livingSpace },
@@ -83,7 +82,7 @@ const job = (number: number) => ({
     template: {
       spec: {
         restartPolicy: 'Never',
-        nodeSelector: { 'kubernetes.io/hostname': number % 2 === 0 ? 's1' : 'a1' },
+        nodeSelector: { 'kubernetes.io/hostname': lab.nodes[number % lab.nodes.length]?.name },
         containers: [
           {
             name: 'job',
@@ -103,7 +102,7 @@ async function keepDeploying(lab: Lab, seed: number, over: AbortSignal): Promise
     await pause(between(random, 20_000, 40_000), undefined, { signal: over }).catch(() => {})
     if (over.aborted) return count
     await soonOn(lab, 's1', `k3s kubectl -n ${livingSpace} rollout restart deployment slow`)
-    await soonOn(lab, 's1', `k3s kubectl apply -f - <<'END'\n${await manifestsFor(lab, [job(count)])}END`)
+    await soonOn(lab, 's1', `k3s kubectl apply -f - <<'END'\n${await manifestsFor(lab, [job(lab, count)])}END`)
   }
 }
 
@@ -134,7 +133,7 @@ export async function livingPart(whole: Lab, operator: Operator, seed: number): 
         return noticed({ ...figures, newcomers })
       },
       {
-        isPassing: ({ namespace, node }) => namespace === livingSpace || node === joiner,
+        isPassing: ({ namespace, node }) => namespace === livingSpace || node === joinerOf(whole),
         isExcused: ({ name }, { startMs }) => name === 'DNS' && isInRestart(startMs),
       },
     )

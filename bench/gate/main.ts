@@ -51,9 +51,7 @@ const options = new Command('npm run gate --')
   .addOption(new Option('--flannel-backend <kind>').choices(backendNames).default('vxlan'))
   .option('--dual-stack', 'pods and Services have IPv6 addresses too')
   .addOption(new Option('--servers <n>', 'one has an agent beside it').choices(['1', '3']).default('1'))
-  .addOption(
-    new Option('--seed <n>', 'only a move, with the events of this seed').argParser(seedOf).conflicts('servers'),
-  )
+  .option('--seed <n>', 'only a move, with the events of this seed. One more agent joins in it', seedOf)
   .addOption(
     new Option('--old-iptables <way...>', 'for each way to prepare it, one node has iptables 1.8.7')
       .choices(preparations)
@@ -79,7 +77,8 @@ async function gate(): Promise<Result> {
   const builds = { k3s: 'unknown', cilium: 'unknown', areDownloaded: !options.images, sha256: Object.fromEntries(sums) }
   const { flannelBackend, dualStack = false, seed } = options
   const oldIptables = options.oldIptables && [...new Set(options.oldIptables)]
-  const shape = { servers: Number(options.servers), agents: seed !== undefined ? 2 : options.servers === '1' ? 1 : 0 }
+  const servers = Number(options.servers)
+  const shape = { servers, agents: (servers === 1 ? 1 : 0) + (seed === undefined ? 0 : 1) }
 
   const parts: Part[] = []
   async function judge(planned: PlannedPart): Promise<void> {

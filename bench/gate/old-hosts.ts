@@ -8,11 +8,7 @@ import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
 import { onNode } from '../../test/lab/support/lab-access.ts'
 import { downloadOldIptables, oldIptables } from '../../test/setup/old-iptables.ts'
 import type { Preparation } from './result.ts'
-import { soonOn } from './strikes.ts'
-
-type LabNode = Lab['nodes'][number]
-
-const unitOf = ({ role }: LabNode): string => (role === 'server' ? 'k3s' : 'k3s-agent')
+import { type LabNode, soonOn, unitOf } from './strikes.ts'
 
 async function reboot(lab: Lab, node: LabNode): Promise<void> {
   await power(lab.name, node.name, 'off')

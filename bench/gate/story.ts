@@ -16,8 +16,8 @@ export interface Strike {
   /** The checkpoint after which it comes, and how much later. */
   after: string
   delayMs: number
-  /** For the kinds that choose one. */
-  node: 's1' | 'a1'
+  /** For the kinds that choose a node: that of the probe's clients, or that of its servers. */
+  side: 'here' | 'there'
 }
 
 /** Each is followed by a step that takes its time. The last leaves the restart of Cilium's agents to be struck. */
@@ -47,8 +47,8 @@ export function storyOf(seed: number): Strike[] {
       'an agent is killed': places.indexOf('room-for-flannel'),
     }[kind as string]
     const at = between(random, earliest ?? 0, places.length - 1)
-    const node = oneOf<Strike['node']>(random, ['s1', 'a1'])
-    strikes.push({ kind, at, after: places[at] ?? places[0], delayMs: between(random, 0, 8_000), node })
+    const side = oneOf<Strike['side']>(random, ['there', 'here'])
+    strikes.push({ kind, at, after: places[at] ?? places[0], delayMs: between(random, 0, 8_000), side })
   }
   return strikes.toSorted((a, b) => a.at - b.at).map(({ at: _, ...strike }) => strike)
 }

@@ -7,9 +7,15 @@ import { type Lab, power } from '../../src/lab/lab.ts'
 import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
 import { onNode } from '../../test/lab/support/lab-access.ts'
 import { ask } from '../in-place/api.ts'
+import { sidesOf } from '../in-place/workload.ts'
 import type { Kind, Strike } from './story.ts'
 
-export const joiner = 'a2'
+export type LabNode = Lab['nodes'][number]
+
+/** The lab's last node joins later. */
+export const joinerOf = ({ nodes }: Lab): string => nodes.at(-1)?.name ?? ''
+export const withoutJoiner = (lab: Lab): Lab => ({ ...lab, nodes: lab.nodes.slice(0, -1) })
+export const unitOf = ({ role }: LabNode): string => (role === 'server' ? 'k3s' : 'k3s-agent')
 
 /** The run may be restarting the server or the node just then. */
 export const soonOn = (lab: Lab, node: string, script: string): Promise<unknown> =>
@@ -22,38 +28,40 @@ const apiHas = (lab: Lab, path: string) =>
 
 /** The lab starts every node. This one waits outside the cluster, as a machine that has never run flannel. */
 export async function keepJoinerOut(lab: Lab): Promise<void> {
+  const joiner = joinerOf(lab)
   await onNode(lab, joiner, 'systemctl stop k3s-agent; rm /run/flannel/subnet.env')
   await onNode(lab, 's1', `k3s kubectl delete node ${joiner}`)
 }
 
-const strikes: Record<Kind, (lab: Lab, node: Strike['node'], operator: Operator) => Promise<unknown>> = {
+const strikes: Record<Kind, (lab: Lab, node: LabNode, operator: Operator) => Promise<unknown>> = {
   async 'a node joins'(lab) {
+    const joiner = joinerOf(lab)
     await onNode(lab, joiner, 'systemctl start --no-block k3s-agent')
     await apiHas(lab, `/api/v1/nodes/${joiner}`)
   },
   async 'that node is deleted'(lab) {
+    const joiner = joinerOf(lab)
     await power(lab.name, joiner, 'off')
     await soonOn(lab, 's1', `k3s kubectl delete node ${joiner} --ignore-not-found`)
   },
   async 'K3s restarts'(lab, node) {
-    const unit = node === 's1' ? 'k3s' : 'k3s-agent'
     // The run's own restart would cancel this one's job.
-    await onNode(lab, node, `systemctl restart ${unit} || :`)
-    await soonOn(lab, node, `systemctl is-active ${unit}`)
+    await onNode(lab, node.name, `systemctl restart ${unitOf(node)} || :`)
+    await soonOn(lab, node.name, `systemctl is-active ${unitOf(node)}`)
   },
   'an agent is killed': (lab, node) =>
-    soonOn(lab, node, `id=$(k3s crictl ps -q --name '^cilium-agent$') && k3s crictl stop --timeout 0 "$id"`),
+    soonOn(lab, node.name, `id=$(k3s crictl ps -q --name '^cilium-agent$') && k3s crictl stop --timeout 0 "$id"`),
   // Not `filter` and `nat`: without them a cluster has no policies and no host ports, also without any move.
   'a firewall reloads': (lab, node) =>
-    onNode(lab, node, `printf '*mangle\\nCOMMIT\\n*raw\\nCOMMIT\\n' | iptables-restore --wait`),
+    onNode(lab, node.name, `printf '*mangle\\nCOMMIT\\n*raw\\nCOMMIT\\n' | iptables-restore --wait`),
   async 'the folder is lost'(_lab, _node, operator) {
     await operator.kill()
     for (const file of ['.migrate', 'inventory.yaml']) rmSync(join(operator.home, file), { recursive: true })
   },
 }
 
-export const strike = (lab: Lab, operator: Operator, { kind, node }: Strike): Promise<unknown> =>
-  strikes[kind](lab, node, operator)
+export const strike = (lab: Lab, operator: Operator, { kind, side }: Strike): Promise<unknown> =>
+  strikes[kind](lab, sidesOf(withoutJoiner(lab))[side], operator)
 
 /** What the manual says to do before `resume`. @param nodes those that the cluster has now */
 export async function mendInventory(lab: Lab, operator: Operator, nodes: Lab['nodes']): Promise<void> {

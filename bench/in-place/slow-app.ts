@@ -1,9 +1,10 @@
-/** An application with one replica on a1, which says "early" for its first 6 s and is not ready until then. */
+/** An application with one replica on the last node, which says "early" for its first 6 s and is not ready until then. */
 
 import type { Lab } from '../../src/lab/lab.ts'
 import { deployment, service } from '../../src/lab/scenarios/manifests.ts'
 import { onNode } from '../../test/lab/support/lab-access.ts'
 import { busybox } from '../../test/lab/support/own-images.ts'
+import { sidesOf } from './workload.ts'
 
 export const livingSpace = 'living'
 const named = { namespace: livingSpace, name: 'slow' }
@@ -13,8 +14,8 @@ const script = 'cd /tmp; echo early >index.html; httpd -p 8080; sleep 6; echo ok
 const readinessProbe = { httpGet: { path: '/ok', port: 8080 }, periodSeconds: 1, timeoutSeconds: 3 }
 const container = { name: 'slow', image: busybox, command: ['sh', '-c', script], readinessProbe }
 
-export const slowApp = [
-  deployment(named, [container], { nodes: ['a1'] }),
+export const slowApp = (lab: Lab) => [
+  deployment(named, [container], { nodes: [sidesOf(lab).here.name] }),
   service(named, [{ port: 80, targetPort: 8080, nodePort }]),
 ]
 

@@ -95,7 +95,7 @@ function eventsTable(results: readonly Result[]): string {
       one.parts.at(-1)?.figures ?? {}
     return [
       `${one.seed}${one.passed ? '' : ': **failed**'}`,
-      `${releasesOf(one)}, ${one.cluster.backend}`,
+      `${releasesOf(one)}, ${one.cluster.backend}${one.cluster.servers > 1 ? `, ${one.cluster.servers} servers` : ''}`,
       one.commit,
       `${stops ?? ''}`,
       seconds(longestGapMs, 2),

@@ -38,7 +38,7 @@ beforeAll(async () => {
   newcomer = whole.nodes[2]
   operator = await operatorOf(lab)
   if (isThere) return
-  await keepJoinerOut(lab)
+  await keepJoinerOut(whole)
   await addWorkload(lab, 16)
   await operator.init({ podCidr: 'keep' })
 })
@@ -122,7 +122,7 @@ async function whileDeploying(work: () => Promise<unknown>): Promise<Record<stri
 }
 
 test('the folder is lost in the commit, and a third machine finishes. No pod gets a client early', async () => {
-  await applyAndWait(lab, slowApp)
+  await applyAndWait(lab, slowApp(lab))
   const answers = await whileDeploying(() =>
     observed(
       lab,

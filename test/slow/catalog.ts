@@ -28,7 +28,8 @@ export const slowTests: readonly SlowTest[] = [
   gate('host-gw', '--flannel-backend', 'host-gw'),
   gate('host-gw-dual-stack', '--flannel-backend', 'host-gw', '--dual-stack'),
   gate('wireguard', '--flannel-backend', 'wireguard-native'),
-  gate('three-servers', '--servers', '3'),
+  gate('three-servers', '--servers', '3', '--seed', '1'),
+  gate('three-servers-stages', '--servers', '3'),
   gate('old-iptables', '--old-iptables', 'legacy', 'bundled'),
   ...['1', '2', '3'].map((seed) => gate(`seed-${seed}`, '--seed', seed)),
 ]
