@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { mustRun } from '../src/base/program.ts'
-import { podSuffix } from '../src/cluster/pods/workload-name.ts'
+import { podSuffix } from '../src/cluster/pods/workload.ts'
 import { table } from '../src/report/table.ts'
 import { buildProgram, placeProgram } from '../test/support/program.ts'
 

@@ -87,8 +87,10 @@ const stepsOf: Record<string, (stage: Stage) => Step> = {
   ],
 }
 
-export const stagePhase = (stage: Stage): Phase =>
-  phase(stage.id, `Stage ${stage.id}: ${stage.title}${stage.isProved ? '' : ' (not proved)'}`, [
+export const stagePhase = (stage: Stage): Phase => ({
+  ...phase(stage.id, `Stage ${stage.id}: ${stage.title}${stage.isProved ? '' : ' (not proved)'}`, [
     stage.sharesWith ? [] : (stepsOf[stage.id] ?? usualSteps)(stage),
     builtin.stage({ stage }),
-  ])
+  ]),
+  stage: { title: stage.title, isTested: stage.isProved, isAtOnce: stage.isAtOnce === true },
+})

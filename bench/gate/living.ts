@@ -61,7 +61,7 @@ async function moveThrough(lab: Lab, operator: Operator, story: readonly Strike[
     say(`migrate ended with ${code}:\n${end.trimEnd().split('\n').slice(-6).join('\n')}`)
     if (code !== 0 && struck.length === before) throw new Error(`migrate stopped, though nothing struck:\n${end}`)
     stops += code === 0 ? 0 : 1
-    const named = /next: .*?migrate (resume|rollback --to proved)/.exec(end.replaceAll(/\s+/g, ' '))?.[1]
+    const named = /next: .*?migrate (resume|rollback --to before-switch)/.exec(end.replaceAll(/\s+/g, ' '))?.[1]
     if (named === undefined && code !== 0 && operator.hasInventory())
       throw new Error(`migrate did not say how to go on:\n${end}`)
     command = named ?? 'resume'

@@ -106,7 +106,7 @@ export async function prepare(lab: Lab, operator: Operator, { backend, oldIptabl
 
 /** The stages after the move. Those that share a restart are one part. */
 function restartsOf(steps: readonly PlannedStep[]): { stages: string[]; announced: string }[] {
-  const later = steps.filter(({ phaseId, phaseTitle }) => phaseTitle.startsWith('Stage ') && phaseId !== 'move')
+  const later = steps.filter(({ phaseId, stage }) => stage !== undefined && phaseId !== 'move')
   const restarts: ReturnType<typeof restartsOf> = []
   for (const [id, own] of Map.groupBy(later, ({ phaseId }) => phaseId)) {
     if (own.length === 1) restarts.at(-1)?.stages.push(id)
@@ -152,7 +152,7 @@ export function partsFrom(start: Start): PlannedPart[] {
     await until('trial')
   }
   const backAndForth = async () => {
-    await operator.must('rollback', '--to', 'proved', '--yes')
+    await operator.must('rollback', '--to', 'before-switch', '--yes')
     await until('trial')
   }
   const stagePart = ({ stages, announced }: (typeof restarts)[number], at: number): PlannedPart => {

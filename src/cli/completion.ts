@@ -3,6 +3,7 @@ import { ShellCompDirective } from '@bomb.sh/tab'
 import tab from '@bomb.sh/tab/commander'
 import type { Command } from 'commander'
 import { MigrateError } from '../base/errors.ts'
+import { checkpointName } from '../cluster/in-place/checkpoints.ts'
 import { toRollBack } from '../engine/next-commands.ts'
 import { openRunStore, type RunSummary } from '../engine/run-store.ts'
 import { openInventory } from '../inventory/load.ts'
@@ -55,5 +56,5 @@ export async function addCompletion(root: Command, does: string): Promise<void> 
       }
   }
   offer('report', 'run', () => runs.map(({ runId }) => runId))
-  offer('rollback', 'to', () => toRollBack(runs)?.state.checkpoints ?? [])
+  offer('rollback', 'to', () => toRollBack(runs)?.state.checkpoints.map(checkpointName) ?? [])
 }

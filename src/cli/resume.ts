@@ -1,10 +1,11 @@
 import type { Command } from 'commander'
 import { lastStep, resumeJob } from '../run/jobs.ts'
+import { refuseUnjudged } from '../run/timed-trial.ts'
 import { commonOptions, inventoryOfRuns, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
 import { confirmTakeOver } from './taking-over.ts'
 import { personAt } from './terminal.ts'
-import { driveThroughTrial, refuseUnjudged, type TrialFlags } from './timed-trial.ts'
+import { driveThroughTrial, type TrialFlags } from './timed-trial.ts'
 
 export async function resumeRun(given: TrialFlags, self: Command): Promise<void> {
   const options = commonOptions(self)

@@ -28,7 +28,7 @@ First migration:
   migrate resume                       commit, or go on after a stop
 
 If the trial goes wrong:
-  migrate rollback --to proved         switch back to flannel within seconds
+  migrate rollback --to before-switch  switch back to flannel within seconds
 
 Exit codes:
   0  done

@@ -6,11 +6,12 @@ import { planText } from '../report/plan-text.ts'
 import { runbookOfPlan } from '../run/chosen-runbook.ts'
 import { admit, refuseUnsaved, runJob, storeOf } from '../run/jobs.ts'
 import { choose, type Planned, planNow, readPlan } from '../run/planning.ts'
+import { refuseUnjudged } from '../run/timed-trial.ts'
 import { commonOptions, inventoryOf, printResult, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
 import { optionsOf } from './runbook-options.ts'
 import { personAt } from './terminal.ts'
-import { driveThroughTrial, refuseUnjudged, type TrialFlags } from './timed-trial.ts'
+import { driveThroughTrial, type TrialFlags } from './timed-trial.ts'
 
 interface RunFlags extends TrialFlags {
   verbose?: true

@@ -280,9 +280,18 @@ export interface RecordStep<Facts> extends StepBase {
 
 export type Step<Facts, World> = ChangeStep<Facts, World> | GateStep<Facts> | RecordStep<Facts>
 
+/** Of a phase that is a stage: one change of settings, which the operator is asked about. A stored run is rebuilt from these. */
+export interface StageFields {
+  title: string
+  isTested: boolean
+  /** All targets change together. */
+  isAtOnce: boolean
+}
+
 export interface Phase<Facts, World> {
   readonly id: string
   readonly title: string
+  readonly stage?: StageFields
   readonly steps: readonly Step<Facts, World>[]
 }
 
@@ -313,6 +322,8 @@ export interface PlannedTask {
 export interface PlannedStep {
   phaseId: string
   phaseTitle: string
+  /** Of its phase. Absent in plans of 0.18.0 and earlier. */
+  stage?: StageFields
   stepId: string
   title: string
   why: string

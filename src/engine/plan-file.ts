@@ -30,6 +30,7 @@ const taskSchema = z.strictObject({
 const stepSchema = z.strictObject({
   phaseId: z.string(),
   phaseTitle: z.string(),
+  stage: z.strictObject({ title: z.string(), isTested: z.boolean(), isAtOnce: z.boolean() }).exactOptional(),
   stepId: z.string(),
   title: z.string(),
   why: z.string(),

@@ -132,10 +132,11 @@ function planChanges<Facts, World>(
   return { targets, unread, tasks, facts }
 }
 
-function describe<Facts, World>({ id, title }: Phase<Facts, World>, step: Step<Facts, World>): PlannedStep {
+function describe<Facts, World>({ id, title, stage }: Phase<Facts, World>, step: Step<Facts, World>): PlannedStep {
   return {
     phaseId: id,
     phaseTitle: title,
+    ...(stage && { stage }),
     stepId: step.id,
     title: step.title,
     why: step.why,

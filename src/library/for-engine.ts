@@ -62,7 +62,12 @@ function phasesOf(parts: RunbookParts, context: RunbookContext): engine.Phase<Fa
   const lists = written.map(({ steps }) => listed(steps, context, parts.place))
   for (const insertion of parts.insertions) insert(lists, insertion, context, parts.name)
   refuseRepeated(lists.flat(), parts)
-  return written.map(({ id, title }, at) => ({ id, title, steps: (lists[at] ?? []).map(({ step }) => step) }))
+  return written.map(({ id, title, stage }, at) => ({
+    id,
+    title,
+    ...(stage && { stage }),
+    steps: (lists[at] ?? []).map(({ step }) => step),
+  }))
 }
 
 function listed(step: Step, context: RunbookContext, place: string | undefined): Listed[] {

@@ -2,7 +2,7 @@ import { z } from 'zod'
 import { type ClusterState, clusterStates } from '../cluster/cilium/standing.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import type { World } from '../cluster/steps/world.ts'
-import type { Step as EngineStep } from '../engine/model.ts'
+import type { Step as EngineStep, StageFields } from '../engine/model.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { id, isFunction, parseDefinition, text } from './definition.ts'
 import { placeOf } from './place.ts'
@@ -26,6 +26,8 @@ export type Step<Options = unknown> =
 export interface Phase<Options = unknown> {
   readonly id: string
   readonly title: string
+  /** Only for the stages of the built-in runbooks. */
+  readonly stage?: StageFields
   readonly steps: readonly Step<Options>[]
 }
 

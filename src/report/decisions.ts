@@ -1,8 +1,7 @@
 /** The steps at which a guided run always asks. */
+import { isOfStage } from '../cluster/former-texts/stages.ts'
 import type { Plan, PlannedStep } from '../engine/model.ts'
 import { mayChange } from './plan-summary.ts'
-
-export const isOfStage = ({ phaseId, phaseTitle }: PlannedStep): boolean => phaseTitle.startsWith(`Stage ${phaseId}:`)
 
 /** The steps that make a rollback dearer or impossible, and those that begin a stage or a phase's interruptions. */
 export function decisionsOf({ steps }: Plan): PlannedStep[] {

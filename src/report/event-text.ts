@@ -1,6 +1,7 @@
 import { awaitedText } from '../access/ssh/run.ts'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
+import { checkpointName } from '../cluster/in-place/checkpoints.ts'
 import type { Difference } from '../engine/json.ts'
 import { type Finding, isBlocking } from '../engine/model.ts'
 import type { EngineEvent } from '../engine/operator.ts'
@@ -112,7 +113,7 @@ export function eventText(event: EngineEvent): string | null {
     case 'undo-failed':
       return visible(`${event.target}: rollback ${event.inDoubt ? 'has an UNKNOWN RESULT' : 'FAILED'}: ${event.error}`)
     case 'rollback-finished':
-      return event.to === null ? 'everything is rolled back' : visible(`rolled back to ${event.to}`)
+      return event.to === null ? 'everything is rolled back' : visible(`rolled back to ${checkpointName(event.to)}`)
     case 'stopped':
       return visible(event.reason)
     default:

@@ -1,13 +1,13 @@
 import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
+import { restsInTrial } from '../cluster/in-place/checkpoints.ts'
 import type { Finding, Plan } from '../engine/model.ts'
 import type { RollbackStep } from '../engine/rollback.ts'
 import type { RunState } from '../engine/state.ts'
 import { findingsText } from './findings-text.ts'
 import { roughly, undoText } from './plan-summary.ts'
 import { type RollbackEffects, rollbackEffects } from './rollback-effects.ts'
-import { restsInTrial } from './status-text.ts'
 import { indentedTable, type TextOptions, wrap } from './table.ts'
 
 interface Rollback {
@@ -50,7 +50,7 @@ export function rollbackText(
 }
 
 const fromTrial =
-  'flannel carries the pods again after a few seconds. Then Cilium is removed. To keep it ready: migrate rollback --to proved'
+  'flannel carries the pods again after a few seconds. Then Cilium is removed. To keep it ready: migrate rollback --to before-switch'
 
 const afterwards = 'until you resume the run or roll back further'
 

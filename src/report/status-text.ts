@@ -1,4 +1,5 @@
 import { visible } from '../base/visible.ts'
+import { beforeSwitch, checkpointName, restsInTrial } from '../cluster/in-place/checkpoints.ts'
 import { afterTrial, trialFinding } from '../cluster/in-place/trial.ts'
 import { isRollbackNote } from '../cluster/steps/on-rollback.ts'
 import type { LockOwner } from '../engine/lock.ts'
@@ -7,13 +8,6 @@ import { nextCommands, reachableCheckpoints, toRollBack } from '../engine/next-c
 import type { RunSummary } from '../engine/run-store.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
 import { indentedTable, paragraph } from './table.ts'
-
-/** Whether a move in place has switched, and its commit has not begun. */
-export function restsInTrial({ direction, finished, checkpoints, steps }: RunState): boolean {
-  const later = [...steps].slice([...steps.keys()].indexOf('trial') + 1)
-  const hasGoneOn = later.some(([, { tasks }]) => [...tasks.values()].some((task) => notUndone(task).length > 0))
-  return finished === null && direction !== 'rollback' && checkpoints.includes('trial') && !hasGoneOn
-}
 
 /** The state of a run in a few words. */
 export function standing(state: RunState): string {
@@ -40,10 +34,12 @@ export interface HeldLock {
 
 /** A step that changed nothing leads back to the same place as the one before it. A run has dozens of them. */
 const placesToGoBackTo = (state: RunState): string[] =>
-  reachableCheckpoints(state).filter((stepId) =>
-    [...(state.steps.get(stepId)?.tasks.values() ?? [])]
-      .flatMap(notUndone)
-      .some(({ change }) => !isRollbackNote(change)),
+  reachableCheckpoints(state).filter(
+    (stepId) =>
+      stepId === beforeSwitch.stepId ||
+      [...(state.steps.get(stepId)?.tasks.values() ?? [])]
+        .flatMap(notUndone)
+        .some(({ change }) => !isRollbackNote(change)),
   )
 
 /** Of a step that people know from the plan's list. */
@@ -92,7 +88,7 @@ function checkpointLines({ runId, state }: RunSummary, width: number): string[] 
   if (checkpoints.length === 0) return []
   return [
     ...paragraph(`Checkpoints of ${visible(runId)}, for migrate rollback --to STEP`, width),
-    ...paragraph(checkpoints.map(visible).join(', '), width, '  '),
+    ...paragraph(checkpoints.map(checkpointName).map(visible).join(', '), width, '  '),
   ]
 }
 

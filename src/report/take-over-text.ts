@@ -44,7 +44,7 @@ export function takeOverText({ move, plan, found, isOwn, forward }: Shown, optio
     ],
     forward?.catchesUp && [
       'first',
-      `all nodes go back to flannel, as with rollback --to proved. ${isCommitted ? 'That restarts K3s on each, but no pod' : 'No pod restarts'}`,
+      `all nodes go back to flannel, as with rollback --to before-switch. ${isCommitted ? 'That restarts K3s on each, but no pod' : 'No pod restarts'}`,
     ],
     forward && ['steps', stepsLeft(plan, found, forward).join(', ') || 'none'],
   ].flatMap((row) => (row ? [row.map(visible)] : []))

@@ -7,6 +7,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { InputError, MigrateError, unlessThrown } from '../base/errors.ts'
 import { readSaved } from '../base/files/read.ts'
+import { isOfStage } from '../cluster/former-texts/stages.ts'
 import { fileBackups } from '../cluster/steps/backups.ts'
 import { sha256 } from '../engine/json.ts'
 import { CLUSTER, type Plan } from '../engine/model.ts'
@@ -145,7 +146,7 @@ export async function inventoryToGoOn(
 
 /** The phases of runbooks/your-cilium.ts that come after the move. */
 const hasBegunStages = ({ steps }: Plan, state: RunState): boolean =>
-  steps.some(({ stepId, phaseTitle }) => /^Stage [\w-]+: /.test(phaseTitle) && state.steps.has(stepId))
+  steps.some((step) => isOfStage(step) && state.steps.has(step.stepId))
 
 function hasSameNodes({ nodes }: Inventory, file: PlanFile): boolean {
   const addresses = (list: readonly { name: string; address: string }[]) =>

@@ -181,7 +181,7 @@ export async function checkRollback(
   const isLate = state.finished !== null && undone.some(undoRemovesCilium)
   const next = [
     'Fix these findings, then type the command again',
-    ...(beginsWithSwitch(state) ? ['To switch back to flannel now: migrate rollback --to proved'] : []),
+    ...(beginsWithSwitch(state) ? ['To switch back to flannel now: migrate rollback --to before-switch'] : []),
     ...(isLate
       ? [
           'Or plan a way to flannel from where the cluster stands, which restarts every pod: migrate plan --runbook cilium-to-flannel',

@@ -1,6 +1,8 @@
 /** The run that `resume` and `rollback` work on: this machine's own, or a take-over of the move that the cluster shows. */
+
 import { existsSync } from 'node:fs'
 import { FailedError, InputError } from '../base/errors.ts'
+import { beforeSwitch, checkpointName } from '../cluster/in-place/checkpoints.ts'
 import { lacksKeeper } from '../cluster/in-place/newcomers.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
 import { rollbackCommand, rollbackTowards } from '../engine/next-commands.ts'
@@ -93,7 +95,7 @@ export async function runToGoOn(
 function afterEdit(run: RunFiles, state: RunState, keys: readonly string[], canGoBack: boolean): string {
   const copy = inventoryCopyOf(run)
   const isInTrial = isInForce(state, 'switch') && !isInForce(state, 'commit')
-  const back = canGoBack && (isInTrial ? rollbackTowards('proved') : rollbackCommand(state))
+  const back = canGoBack && (isInTrial ? rollbackTowards(beforeSwitch.name) : rollbackCommand(state))
   return [
     'Take the edit back until the run has ended, and type the command again',
     existsSync(copy) && `The inventory as it was is ${copy}`,
@@ -119,7 +121,8 @@ export function inventoryToTakeOver(
   const { chart: named } = opened.named
   const chart = 'path' in named ? packedChart(named.path) : named
   // Only a move in place has this checkpoint, whatever the inventory says by now.
-  if (to !== 'proved' && opened.with({ chart }).cilium.move.kind !== 'in-place') return null
+  if (checkpointName(to ?? '') !== beforeSwitch.name && opened.with({ chart }).cilium.move.kind !== 'in-place')
+    return null
   const wanted = direction === 'rollback' ? unlessUnreadable(opened.readValuesFile) : opened.readValuesFile()
   return opened.with({ chart, wanted })
 }

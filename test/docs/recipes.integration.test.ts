@@ -111,7 +111,7 @@ test('every command in the manual exists, with its options', async () => {
       .flatMap(({ short, long }) => [short, long])
     return !flags || words.some((word) => word.startsWith('-') && !flags.includes(word))
   })
-  expect(lines).toContain('rollback --to proved')
+  expect(lines).toContain('rollback --to before-switch')
   expect(wrong).toEqual([])
 })
 

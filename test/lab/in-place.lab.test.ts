@@ -121,7 +121,7 @@ test('the run stops in the trial, and has tried all that it needs of Cilium', as
 })
 
 test('a rollback to `proved` switches back', async () => {
-  await migrate(0, 'rollback --to proved --yes')
+  await migrate(0, 'rollback --to before-switch --yes')
   await expectCarrier('flannel.1')
 })
 

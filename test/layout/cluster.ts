@@ -8,7 +8,7 @@ const work = {
   'take-over': ['stages', 'cleanup'],
   install: ['stages', 'preflight', 'in-place', 'pod-restart', 'release', 'cleanup'],
   flows: ['stages', 'probes'],
-  stages: ['preflight', 'probes', 'load-balancer', 'release', 'cleanup', 'guard'],
+  stages: ['preflight', 'in-place', 'probes', 'load-balancer', 'release', 'cleanup', 'guard'],
   preflight: ['in-place', 'probes', 'release'],
   'k3s-restart': ['in-place', 'cleanup'],
   'in-place': ['probes', 'release', 'cleanup'],
@@ -34,7 +34,7 @@ const things = {
   host: [],
 }
 
-const ground = { steps: ['facts'], facts: [] }
+const ground = { 'former-texts': ['steps'], steps: ['facts'], facts: [] }
 
 export const levels: Record<string, string[]>[] = [work, things, ground]
 

@@ -117,7 +117,7 @@ describe('in place', () => {
   })
 
   test('from the trial, it says that the switch back comes first, and how to stop there', () => {
-    expect(preview(plan, { through: 'trial' })).toMatch(/flannel carries the pods again.*--to proved/s)
+    expect(preview(plan, { through: 'trial' })).toMatch(/flannel carries the pods again.*--to before-switch/s)
     for (const course of [{ through: 'trial', to: 'proved' }, { through: 'proved' }, {}])
       expect(preview(plan, course)).not.toContain('flannel carries the pods again')
   })

@@ -89,7 +89,7 @@ test('a move in place is in the trial until its commit changes something', () =>
     return statusText('home', [{ runId: 'r2', dir: '/runs/r2', state }], null, 80)
   }
   expect(text()).toMatch(
-    /in the trial: Cilium carries.*migrate resume +commits.*migrate rollback --to proved +switches back/s,
+    /in the trial: Cilium carries.*migrate resume +commits.*migrate rollback --to before-switch +switches back/s,
   )
   expect(text({ kind: 'intent', taskId: 't0', stepId: 'flags', target: 's1', change: {}, undo })).toContain(
     'unfinished',

@@ -45,7 +45,13 @@ const inVpn = (name: string, device: string, ...rules: string[]): Spoil =>
   )
 
 const running = (namespace: string, name: string, kind = 'StatefulSet'): Spoil =>
-  pod({ namespace, name: `${name}-0`, owner: kind === 'ReplicaSet' ? `${kind}/${name}-5d9c` : `${kind}/${name}` })
+  pod({
+    namespace,
+    name: `${name}-0`,
+    ...(kind === 'ReplicaSet'
+      ? { owner: `${kind}/${name}-5d9c`, labels: { 'pod-template-hash': '5d9c' } }
+      : { owner: `${kind}/${name}` }),
+  })
 
 const [tunnel, dual] = [/^(vxlan|wireguard)/, /dual-stack/]
 

@@ -59,6 +59,7 @@ eachIsTold([
       namespace: 'kube-system',
       name: 'aws-cluster-autoscaler-x',
       owner: 'ReplicaSet/aws-cluster-autoscaler-5d9c',
+      labels: { 'pod-template-hash': '5d9c' },
     }),
     'warns',
     /adds and removes nodes.*kubectl -n kube-system scale deployment\/aws-cluster-autoscaler --replicas=0/,

@@ -14,6 +14,7 @@ import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
 import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
+import { decisionsOf } from '../../src/report/decisions.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { defaultRunbookOf } from '../../src/run/moves.ts'
 import { routedFacts } from '../support/routed-facts.ts'
@@ -172,11 +173,17 @@ test('a stage is proved only by the gate. One warning names all usual stages tha
   ])
 })
 
-test('a run has the stages of its plan', () => {
+test.each([
+  ['as it was made', (step) => step],
+  ['with every title reworded', (step) => ({ ...step, phaseTitle: 'Later', title: 'Do it' })],
+  ['of a release that had only titles', ({ stage: _, ...step }) => step],
+])('a run has the stages of its plan, %s', (_how, stored) => {
   const context = wanting({ ...usual, bpf: {}, ...inPackets, loadBalancer: { algorithm: 'maglev' }, envoy: {} })
   const shown = (stages: Stage[]) =>
     stages.map(({ lacksGate: _, ...one }) => (one.sharesWith ? [one.id, one.sharesWith] : one))
-  const begun = planned(context)
+  const made = planned(context)
+  const begun = { ...made, steps: made.steps.map(stored) }
+  expect(decisionsOf(begun).map(({ stepId }) => stepId)).toEqual(decisionsOf(made).map(({ stepId }) => stepId))
   expect(shown(stagesOf({ ...wanting({}), begun }))).toEqual(shown(stagesOf(context)))
 })
 

@@ -4,7 +4,9 @@ import { run } from '../../src/base/program.ts'
 test('npm run demo moves running pods to Cilium, back and there again, and says what is simulated', async () => {
   const { code, stdout, stderr } = await run(['npm', 'run', '-s', 'demo'])
   expect(code, stdout + stderr).toBe(0)
-  expect(stdout).toMatch(/Simulated:.*-in-place.*] trial:.*rolled back to proved.*] commit:.*the run is finished/s)
+  expect(stdout).toMatch(
+    /Simulated:.*-in-place.*] trial:.*rolled back to before-switch.*] commit:.*the run is finished/s,
+  )
 
   const row = (what: string) => new RegExp(`^${what} +(.*\\d)`, 'm').exec(stdout)?.[1].split(/ +/).map(Number)
   expect(row('pods on flannel')).toEqual([11, 0, 11, 0])

@@ -37,7 +37,7 @@ const parts: Part[] = [
   {
     name: 'switch back',
     title: 'The switch back: flannel carries the pods again, and Cilium stays ready',
-    command: 'migrate rollback --to proved',
+    command: 'migrate rollback --to before-switch',
     direction: 'back',
     checkpoint: 'proved',
   },

@@ -114,7 +114,7 @@ describe("in a take-over, one agent's word decides for no other", () => {
     site.state.nodes.a1.handover.committed = true
     expect(await site.type('run')).toMatch('flannel stands by. a1 says that it has committed')
     const back = site.fork()
-    expect(await back.type('rollback --to proved')).toBeNull()
+    expect(await back.type('rollback --to before-switch')).toBeNull()
     expect(Object.values(back.state.nodes).map(({ unit, handover }) => [unit.starts, handover.network])).toEqual([
       [1, 'flannel'],
       [1, 'flannel'],

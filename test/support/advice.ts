@@ -2,7 +2,7 @@
 import { parse } from 'yaml'
 import type { Facts, NodeFacts } from '../../src/cluster/facts/facts.ts'
 import { firewallFamily } from '../../src/cluster/host/firewall.ts'
-import { workloadOf } from '../../src/cluster/pods/turns.ts'
+import { workloadForKubectl } from '../../src/cluster/pods/workload.ts'
 import { withValue } from '../../src/cluster/values/paths.ts'
 import type { Finding } from '../../src/engine/model.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
@@ -176,7 +176,9 @@ const commands: Action[] = [
   [
     /kubectl -n (\S+) scale (\w+)[ /](\S+) --replicas[= ]0/g,
     ({ facts: { kube } }, namespace, kind, name) => {
-      kube.pods = kube.pods.filter((pod) => pod.namespace !== namespace || workloadOf(pod) !== `${kind}/${name}`)
+      kube.pods = kube.pods.filter(
+        (pod) => pod.namespace !== namespace || workloadForKubectl(pod) !== `${kind}/${name}`,
+      )
     },
   ],
 ]

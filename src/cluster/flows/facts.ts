@@ -1,7 +1,7 @@
 import { z } from 'zod'
 
 const endSchema = z.discriminatedUnion('kind', [
-  /** `namespace/name`, as `workloadOf` gives it. */
+  /** `namespace/name`, as `flowNameOf` gives it. */
   z.object({ kind: z.literal('workload'), name: z.string() }),
   /** `own-node` is the node of the pod that it connects to. `address`: one that was seen. */
   z.object({ kind: z.literal('node'), name: z.enum(['own-node', 'nodes']), address: z.string() }),

@@ -3,7 +3,7 @@
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import { duration } from '../../base/duration.ts'
 import { isDualStack, kubeOverIpv6 } from '../facts/ipv6.ts'
-import { workloadOf } from '../pods/workload-name.ts'
+import { flowNameOf } from '../pods/workload.ts'
 import { nodeEnds } from '../policies/ends.ts'
 import type { FlowEnd, Flows, RecordedFlow } from './facts.ts'
 import { flowName } from './names.ts'
@@ -39,7 +39,7 @@ function endFinder(tables: readonly Table[], ofNodes: ReadonlyMap<string, string
     if (kind === 'net') return { kind: 'network', name, ...(behind !== undefined && { behind }) }
     if (ofNodes.has(name)) return { kind: 'node', name: 'nodes', address: name }
     const pod = pods.get(name)
-    return pod && pod.sinceMs <= atMs + slackMs ? { kind: 'workload', name: workloadOf(pod) } : null
+    return pod && pod.sinceMs <= atMs + slackMs ? { kind: 'workload', name: flowNameOf(pod) } : null
   }
 }
 

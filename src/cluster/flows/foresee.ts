@@ -5,7 +5,7 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import { CLUSTER } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
-import { workloadOf } from '../pods/workload-name.ts'
+import { flowNameOf } from '../pods/workload.ts'
 import { policiesCorrected } from '../policies/corrected.ts'
 import { ciliumWith } from '../policies/enforcers.ts'
 import { servesServices } from '../stages/stage.ts'
@@ -79,7 +79,7 @@ export function podsByWorkload(kube: Facts['kube'], { cronJobs }: Flows): Map<st
     return sample ? [[workload, [{ ...sample, namespace, name, labels, containerPorts: [] }]]] : []
   })
   // Two, because they may talk to each other.
-  const running = [...Map.groupBy(networked, workloadOf)].map(([name, pods]) => [name, pods.slice(0, 2)] as const)
+  const running = [...Map.groupBy(networked, flowNameOf)].map(([name, pods]) => [name, pods.slice(0, 2)] as const)
   return new Map([...planned, ...running])
 }
 
@@ -89,7 +89,7 @@ export function suspectFinder(kube: Facts['kube'], pods: ReadonlyMap<string, rea
   return ({ client, server, via }: RecordedFlow): string[] => {
     if (client.kind !== 'network' || via !== 'direct') return []
     const nodes = (pods.get(server.name) ?? []).map(({ node }) => node)
-    return [...new Set(routers.filter(({ node }) => nodes.includes(node)).map(workloadOf))]
+    return [...new Set(routers.filter(({ node }) => nodes.includes(node)).map(flowNameOf))]
   }
 }
 

@@ -7,7 +7,7 @@ import { mustRun, script } from '../../access/ssh/run.ts'
 import { FailedError, MigrateError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Clock } from '../../engine/model.ts'
-import { podSuffix } from '../pods/workload-name.ts'
+import { podSuffix } from '../pods/workload.ts'
 import type { Naming } from './orders.ts'
 import { parseTable, type Table } from './table.ts'
 

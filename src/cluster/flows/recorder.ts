@@ -4,7 +4,7 @@ import type { KubeApi } from '../../access/kube/api.ts'
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import type { Operation } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
-import { workloadOf } from '../pods/workload-name.ts'
+import { flowNameOf } from '../pods/workload.ts'
 import type { World } from '../steps/world.ts'
 import type { Flows } from './facts.ts'
 import { flowsOf } from './flows.ts'
@@ -63,7 +63,7 @@ const cronJobSpec = z.object({ jobTemplate: z.object({ spec: z.object({ template
 async function readCronJobs(kube: KubeApi): Promise<Flows['cronJobs']> {
   const entries = (await kube.list({ apiVersion: 'batch/v1', kind: 'CronJob' })).map(({ metadata, spec }) => [
     // As it would name a pod.
-    workloadOf({ namespace: metadata.namespace ?? '', name: `${`${metadata.name}-29000000-`.slice(0, 58)}bcdfg` }),
+    flowNameOf({ namespace: metadata.namespace ?? '', name: `${`${metadata.name}-29000000-`.slice(0, 58)}bcdfg` }),
     cronJobSpec.safeParse(spec).data?.jobTemplate.spec.template.metadata.labels ?? {},
   ])
   return Object.fromEntries(entries)

@@ -1,6 +1,6 @@
 /** Pairs to probe that really talk to each other. Pure. */
 import type { Facts } from '../facts/facts.ts'
-import { workloadOf } from '../pods/workload-name.ts'
+import { flowNameOf } from '../pods/workload.ts'
 import { type Path, pair, pairId, podName } from '../probes/pairs.ts'
 import { listenersOf, sourcesOf } from '../probes/representatives.ts'
 
@@ -9,7 +9,7 @@ const most = 6
 
 /** Only a server's first port is probed. */
 export function talkingPairs(facts: Facts): Path[] {
-  const [sources, servers] = [Map.groupBy(sourcesOf(facts), workloadOf), Map.groupBy(listenersOf(facts), workloadOf)]
+  const [sources, servers] = [Map.groupBy(sourcesOf(facts), flowNameOf), Map.groupBy(listenersOf(facts), flowNameOf)]
   const services = new Map(facts.kube.services.map((service) => [podName(service), service]))
   const pairs = (facts.flows?.flows ?? []).flatMap(({ client, server, protocol, port, answered, service }) => {
     const [from, to] = [sources.get(client.name)?.[0], servers.get(server.name)?.[0]]

@@ -3,7 +3,7 @@ import { z } from 'zod'
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import type { Operation } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
-import { workloadOf } from '../pods/workload-name.ts'
+import { flowNameOf } from '../pods/workload.ts'
 import { readKube, type World } from '../steps/world.ts'
 import type { Traffic } from './facts.ts'
 import { gapsOf, namedRows } from './flows.ts'
@@ -90,7 +90,7 @@ async function readUnwell({ kube }: Cluster, sinceMs: number): Promise<Traffic['
     const isUnready = ready?.status === 'False' && ready.lastTransitionTime > sinceMs && data.startTime < sinceMs
     if (!hasRestarted && !isUnready) return []
     const pod = { namespace: metadata.namespace ?? '', name: metadata.name }
-    return [{ workload: workloadOf(pod), text: `${pod.name} ${hasRestarted ? 'has restarted' : 'is no longer ready'}` }]
+    return [{ workload: flowNameOf(pod), text: `${pod.name} ${hasRestarted ? 'has restarted' : 'is no longer ready'}` }]
   })
 }
 

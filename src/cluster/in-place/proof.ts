@@ -91,6 +91,6 @@ export function allOnCilium(facts: Facts): Finding {
     ? here.fine(`${Object.keys(facts.nodes).length} nodes`)
     : here.blocks(
         `flannel carries the pods of ${firstFew(left)}`,
-        'switch again: migrate rollback --to proved, then migrate resume',
+        'switch again: migrate rollback --to before-switch, then migrate resume',
       )
 }

@@ -14,9 +14,9 @@ export const trialFinding: Finding = about('in-trial', 'the cluster is in the tr
 )
 
 export const afterTrial = [
-  'migrate resume                 commits',
-  'migrate rollback --to proved   switches back to flannel in seconds',
-  'migrate rollback               does that, and then removes Cilium',
+  'migrate resume                        commits',
+  'migrate rollback --to before-switch   switches back to flannel in seconds',
+  'migrate rollback                      does that, and then removes Cilium',
 ]
 
 /** By what the agents say. The API lists an endpoint for a while after an agent has lost it. */

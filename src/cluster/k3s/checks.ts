@@ -6,7 +6,7 @@ import { apiAddress, type Inventory, isLoopback } from '../../inventory/schema.t
 import type { Facts } from '../facts/facts.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { about, onEachNode, orFine, readAgain } from '../steps/finding.ts'
-import { flagsInForce, onServers } from './flag-checks.ts'
+import { awaitsRestart, onServers } from './flag-checks.ts'
 import { defaultConfig } from './flag-edits.ts'
 import { knownK3sFaults } from './known-faults.ts'
 import { isStopped } from './unit.ts'
@@ -155,8 +155,8 @@ export function kubeProxyMode(facts: Facts, takesNftables = false): Finding[] {
     ({ unit, k3s }) => unit.role === 'server' && k3s.flags['disable-kube-proxy']?.value === 'true',
   )
   if (off !== undefined) {
-    // kube-proxy still runs, and that finding names the edit.
-    if (flagsInForce(facts).some(({ detail }) => detail.includes('disable-kube-proxy is true'))) return []
+    // kube-proxy still runs, and `flagsInForce` names the edit.
+    if (awaitsRestart(facts, 'disable-kube-proxy', 'true')) return []
     const served = facts.kube.cilium.config?.['kube-proxy-replacement'] ?? ''
     return ['true', 'strict'].includes(served)
       ? [check.fine('Cilium has replaced kube-proxy')]

@@ -92,6 +92,16 @@ const harmfulAtRestart = (key: string, value: string | undefined, runningBackend
   (key === 'disable-kube-proxy' ? value === 'true' : runningBackend === 'none' && value !== 'true') ||
   key.endsWith('-cidr')
 
+const flagsAtStart = ({ kube }: Facts, node: string) =>
+  startedWith(kube.nodes.find(({ name }) => name === node)?.annotations['k3s.io/node-args'])
+
+/** Whether a server's files have this value, and its K3s is known to run with another. */
+export const awaitsRestart = (facts: Facts, key: string, value: string): boolean =>
+  Object.values(facts.nodes).some(({ name, unit, k3s }) => {
+    const started = unit.role === 'server' ? flagsAtStart(facts, name) : null
+    return started !== null && k3s.flags[key]?.value === value && started[key]?.value !== value
+  })
+
 /**
  * Each server runs with the flags that its files have now. An edit without a restart would take effect in the middle of
  * the move.
@@ -100,7 +110,7 @@ export function flagsInForce(facts: Facts): Finding[] {
   return Object.values(facts.nodes).flatMap(({ name, unit, k3s: { flags } }) => {
     if (unit.role !== 'server') return []
     const here = about('k3s-flags-applied', 'K3s runs with the flags in its files').on(name)
-    const started = startedWith(facts.kube.nodes.find((one) => one.name === name)?.annotations['k3s.io/node-args'])
+    const started = flagsAtStart(facts, name)
     if (started === null)
       return here.unsure(
         `the flags that K3s runs with are not known: the Node object ${name} has no annotation k3s.io/node-args`,

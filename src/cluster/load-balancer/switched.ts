@@ -87,7 +87,7 @@ const workloadSchema = z.object({
     .prefault({}),
 })
 
-async function workloadOf(kube: KubeApi, which: Switched) {
+async function readWorkload(kube: KubeApi, which: Switched) {
   const workload = workloadSchema.safeParse(await existing(kube, which)).data
   if (workload === undefined) throw new HopelessError(`the ${which.kind} ${titleOf(which)} has an unknown format`)
   return workload
@@ -96,7 +96,7 @@ async function workloadOf(kube: KubeApi, which: Switched) {
 /** A status stops counting a pod as soon as it is told to end, so the pods are listed. */
 export const waitUntilStopped = (world: World, which: Switched, task: TaskContext): Promise<void> =>
   waitFor(world, task, `${titleOf(which)} to stop`, async () => {
-    const { matchLabels } = (await workloadOf(world.kube, which)).spec.selector
+    const { matchLabels } = (await readWorkload(world.kube, which)).spec.selector
     const labelSelector = Object.entries(matchLabels)
       .map((label) => label.join('='))
       .join(',')
@@ -107,7 +107,7 @@ export const waitUntilStopped = (world: World, which: Switched, task: TaskContex
 
 export const waitUntilReady = (world: World, which: Switched, task: TaskContext): Promise<void> =>
   waitFor(world, task, `${titleOf(which)} to start`, async () => {
-    const { metadata, status } = await workloadOf(world.kube, which)
+    const { metadata, status } = await readWorkload(world.kube, which)
     if (status.observedGeneration < metadata.generation) return 'Kubernetes has not seen the change yet'
     // One pod of a Deployment does all the work, and another may have no node to run on.
     const [ready, needed] =

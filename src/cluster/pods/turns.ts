@@ -1,19 +1,11 @@
 /** The order in which a node's pods restart, so that DNS and each workload keep a pod that serves. */
 import type { Facts } from '../facts/facts.ts'
 import type { Sandbox } from './containerd.ts'
+import { workloadForKubectl } from './workload.ts'
 
 export type Pod = Facts['kube']['pods'][number]
 
 export const podName = ({ namespace, name }: { namespace: string; name: string }): string => `${namespace}/${name}`
-
-/**
- * What manages a pod, for kubectl: `deployment/web`. A Deployment would scale its ReplicaSet back. Who creates a pod can
- * write anything as its owner, and people copy this into a shell.
- */
-export function workloadOf({ owner, name }: Pick<Pod, 'owner' | 'name'>): string {
-  const workload = (owner ?? '').replace(/^ReplicaSet\/(.*)-[^-]+$/, 'Deployment/$1').toLowerCase()
-  return /^[a-z]+\/[a-z0-9.-]+$/.test(workload) ? workload : `pod/${name}`
-}
 
 /** Anyone can set the label on pods of their own namespace. */
 export const isOfServiceLb = ({ labels }: Pod): boolean => 'svccontroller.k3s.cattle.io/svcname' in labels
@@ -22,7 +14,7 @@ export const isDns = ({ namespace, labels }: Pod): boolean =>
   namespace === 'kube-system' && labels['k8s-app'] === 'kube-dns'
 
 /** The same for pods that can take over each other's work. */
-const replicaKey = (pod: Pod): string => (isDns(pod) ? 'dns' : `${pod.namespace}/${workloadOf(pod)}`)
+const replicaKey = (pod: Pod): string => (isDns(pod) ? 'dns' : `${pod.namespace}/${workloadForKubectl(pod)}`)
 
 /** Other pods may end for good when they are stopped, so nothing can wait for them. */
 export const isReplica = (pod: Pod): boolean => !pod.hostNetwork && pod.restartPolicy === 'Always'

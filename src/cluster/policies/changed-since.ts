@@ -2,7 +2,7 @@
 import type { CiliumRule } from '../../access/kube/cilium-policy.ts'
 import type { Facts } from '../facts/facts.ts'
 import { podName } from '../pods/turns.ts'
-import { workloadOf } from '../pods/workload-name.ts'
+import { flowNameOf } from '../pods/workload.ts'
 import { firstFew } from '../steps/finding.ts'
 import { ruleName, selects, sidesOf } from './cilium-rules.ts'
 import { ciliumOf, kubeRouter } from './enforcers.ts'
@@ -36,13 +36,13 @@ export function closedSince(before: Facts, now: Facts): (flows: readonly Flow[])
   const { selecting } = judgeOf(now.kube)
   const { added, removed } = changedRules(before, now)
   const earlier = new Map(
-    [workloadOf, podName].flatMap((key) => before.kube.pods.map((pod) => [key(pod), pod] as const)),
+    [flowNameOf, podName].flatMap((key) => before.kube.pods.map((pod) => [key(pod), pod] as const)),
   )
 
   /** With the labels that its workload had. */
   function asBefore(end: End): End {
     if (end.kind !== 'pod') return end
-    const { labels } = earlier.get(podName(end.pod)) ?? earlier.get(workloadOf(end.pod)) ?? end.pod
+    const { labels } = earlier.get(podName(end.pod)) ?? earlier.get(flowNameOf(end.pod)) ?? end.pod
     return { kind: 'pod', pod: { ...end.pod, labels } }
   }
   const isNewlyDenied = (flow: Flow): boolean =>

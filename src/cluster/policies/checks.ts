@@ -5,6 +5,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
+import { workloadTitle } from '../pods/workload.ts'
 import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
 import { comparePolicies, type Reason, waitingPolicies } from './compare.ts'
 import { ciliumWith } from './enforcers.ts'
@@ -108,7 +109,7 @@ export function hostNetworkPeers(facts: Facts): Finding[] {
       return onHost.length > 0 && (namesPods(peer) || onHost.length === pods.length) ? onHost : []
     })
     if (meant.length === 0) return []
-    const pods = [...new Set(meant.map((pod) => `${pod.namespace}/${pod.owner?.split('/')[1] ?? pod.name}`))]
+    const pods = [...new Set(meant.map(workloadTitle))]
     return check.warns(
       `${namespace}/${name} selects ${firstFew(pods)}, which use the host network. No selector matches such pods, today or under Cilium. Their connections to or from other nodes are refused today and will time out under Cilium`,
       'allow the nodes instead: a CiliumNetworkPolicy with the entities host and remote-node, or an ipBlock with the nodes and policyCIDRMatchMode: [nodes]',

@@ -3,6 +3,7 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import type { PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
+import { workloadTitle } from '../pods/workload.ts'
 import { type End, type Flow, type Policy, policiesOf } from './verdict.ts'
 
 /** The ends of connections that a comparison of policies tries: one for everything that no policy can tell apart. */
@@ -104,10 +105,7 @@ export function portsAt(facts: Facts, to: End, { spec }: Policy): Port[] {
 function nameOf(facts: Facts, end: End, port: number | null): string {
   if (end.kind === 'address') return [outside, outside6].includes(end.address) ? 'other machines' : end.address
   if (end.kind === 'node') return port === 6443 && isServer(facts, end.name) ? 'the API servers' : 'nodes'
-  const { namespace, name, owner, labels } = end.pod
-  const hash = labels['pod-template-hash']
-  const ofOwner = owner?.split('/')[1] ?? name
-  return `${namespace}/${hash !== undefined && ofOwner.endsWith(`-${hash}`) ? ofOwner.slice(0, -hash.length - 1) : ofOwner}`
+  return workloadTitle(end.pod)
 }
 
 /** `shop/web -> shop/db:5432/tcp` */

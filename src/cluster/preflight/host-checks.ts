@@ -3,7 +3,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { backupBytes } from '../datastore/kind.ts'
 import type { Facts } from '../facts/facts.ts'
-import { workloadOf } from '../pods/turns.ts'
+import { workloadForKubectl } from '../pods/workload.ts'
 import { about, firstFew, onEachNode, orFine, readAgain } from '../steps/finding.ts'
 
 const usualDifferenceMs = 2_000
@@ -105,7 +105,7 @@ function upgradersInCluster({ kube }: Facts): Finding[] {
     if (pod === undefined) return []
     return noUpgrade.warns(
       `${pod.namespace}/${pod.name} ${does}`,
-      `pause it until the run is done: ${pause(pod.namespace, workloadOf(pod))}`,
+      `pause it until the run is done: ${pause(pod.namespace, workloadForKubectl(pod))}`,
     )
   })
 }

@@ -2,6 +2,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { nodePortsOf, type PortRange } from '../k3s/service-flags.ts'
+import { workloadTitle } from '../pods/workload.ts'
 import { about, firstFew } from '../steps/finding.ts'
 
 /**
@@ -42,11 +43,7 @@ export function hostPorts(facts: Facts, inventory: Inventory, nodePorts: PortRan
 }
 
 const portsNamed = (pods: Facts['kube']['pods']): string =>
-  firstFew([
-    ...new Set(
-      pods.map((pod) => `${pod.namespace}/${pod.owner?.split('/')[1] ?? pod.name}: ${portsOf(pod).join(', ')}`),
-    ),
-  ])
+  firstFew([...new Set(pods.map((pod) => `${workloadTitle(pod)}: ${portsOf(pod).join(', ')}`))])
 
 const portsOf = (pod: Facts['kube']['pods'][number]): number[] => [
   ...new Set([

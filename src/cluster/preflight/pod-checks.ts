@@ -3,7 +3,8 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { standingOf } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
-import { type Pod, podName, workloadOf } from '../pods/turns.ts'
+import { type Pod, podName } from '../pods/turns.ts'
+import { workloadForKubectl } from '../pods/workload.ts'
 import { cilium } from '../policies/enforcers.ts'
 import { type End, policyVerdict } from '../policies/verdict.ts'
 import { about, type Check, firstFew, orFine, readAgain } from '../steps/finding.ts'
@@ -316,7 +317,7 @@ export function gitopsPaused(
   const applications = facts.obstacles?.argo ?? []
   const argo = facts.kube.pods.find(({ name }) => /argo-?cd-application-controller-/.test(name))
   const controller = argo
-    ? `${argo.namespace} scale ${workloadOf(argo)}`
+    ? `${argo.namespace} scale ${workloadForKubectl(argo)}`
     : 'argocd scale statefulset argocd-application-controller'
   const isStopped = argo === undefined && facts.kube.pods.some(({ name }) => /argo-?cd-repo-server-/.test(name))
   if (applications.length > 0 && !isStopped && mayUndo)
@@ -331,7 +332,7 @@ export function gitopsPaused(
     found.push(
       check.warns(
         `Fleet syncs by itself: ${podName(fleet)}`,
-        `stop it until the move is done: kubectl -n ${fleet.namespace} scale ${workloadOf(fleet)} --replicas 0`,
+        `stop it until the move is done: kubectl -n ${fleet.namespace} scale ${workloadForKubectl(fleet)} --replicas 0`,
       ),
     )
   const cilium = facts.kube.flux.filter(({ kind, name }) => kind === 'HelmRelease' && name === 'cilium')

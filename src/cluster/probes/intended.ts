@@ -8,7 +8,7 @@ import { howToAccept, isAccepted } from '../facts/accepted.ts'
 import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf } from '../facts/ipv6.ts'
 import { hasEnded } from '../pods/readiness.ts'
-import { workloadOf } from '../pods/workload-name.ts'
+import { flowNameOf } from '../pods/workload.ts'
 import { changedRules, closedSince } from '../policies/changed-since.ts'
 import { isUnderRules } from '../policies/cilium-rules.ts'
 import { type About, firstFew } from '../steps/finding.ts'
@@ -31,7 +31,7 @@ export interface Intentions {
 
 function endName(end: string): string {
   const [namespace = '', name] = end.split('/')
-  return end.startsWith('node:') ? 'nodes' : name === undefined ? end : workloadOf({ namespace, name })
+  return end.startsWith('node:') ? 'nodes' : name === undefined ? end : flowNameOf({ namespace, name })
 }
 
 const nameWith = (path: AnyPath, server: string, port: number): string =>
@@ -46,7 +46,7 @@ const hasPods = ({ kube }: Facts, name: string): boolean =>
 export function intentionsOf(before: Facts, now: Facts): Intentions {
   const closedBy = closedSince(before, now)
   const rules = Object.values(changedRules(before, now)).flat()
-  const workloads = new Set(before.kube.pods.map(workloadOf))
+  const workloads = new Set(before.kube.pods.map(flowNameOf))
   const flowsOf = (path: AnyPath) => legsOf(path, inFamilyOf(now, path)).flat()
 
   function nameOf(path: AnyPath): string {
@@ -55,7 +55,7 @@ export function intentionsOf(before: Facts, now: Facts): Intentions {
     if (!['host-port', 'node-port', 'load-balancer'].includes(scheme)) return nameWith(path, name, path.port)
     const { service, backends } = hopsOf(path, now).at(-1) ?? hopsOf(path, before).at(-1) ?? {}
     const end = backends?.[0]?.end
-    return nameWith(path, service ? podName(service) : end?.kind === 'pod' ? workloadOf(end.pod) : name, path.port)
+    return nameWith(path, service ? podName(service) : end?.kind === 'pod' ? flowNameOf(end.pod) : name, path.port)
   }
 
   function isLetGo(path: AnyPath): boolean {
@@ -64,7 +64,7 @@ export function intentionsOf(before: Facts, now: Facts): Intentions {
     return (
       isNamed(nameOf(path)) ||
       (backends.length > 0 &&
-        backends.every(({ end, port }) => end.kind === 'pod' && isNamed(nameWith(path, workloadOf(end.pod), port))))
+        backends.every(({ end, port }) => end.kind === 'pod' && isNamed(nameWith(path, flowNameOf(end.pod), port))))
     )
   }
 

@@ -1,16 +1,16 @@
 /** A comparison follows workloads: a pod that was replaced is compared with the one that took its place. Pure. */
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../facts/facts.ts'
+import { workloadOf } from '../pods/workload.ts'
 import { podName } from './pairs.ts'
 
 /** A younger pod may be of a rollout that goes on, and end while it is tried. */
 const settledMs = 60_000
 
-/** A Deployment's ReplicaSets differ in the hash at their end. */
-function workloadOf({ namespace, owner, labels }: KubePod): string | null {
-  const hash = labels['pod-template-hash']
-  if (owner === null || owner.startsWith('Job/')) return null
-  return `${namespace} ${hash && owner.endsWith(hash) ? owner.slice(0, -hash.length) : owner}`
+/** The same for a pod and for one that can take its place. null: none can. */
+function placeOf(pod: KubePod): string | null {
+  const { kind, name } = workloadOf(pod)
+  return kind === 'Pod' || kind === 'Job' ? null : `${pod.namespace} ${kind}/${name}`
 }
 
 /** By the name of each pod that is gone. One of its own node comes first. */
@@ -20,13 +20,13 @@ function successors(before: Facts['kube'], now: Facts['kube']): Map<string, Kube
     ready && !terminating && startedMs !== null && (now.askedMs ?? 0) - startedMs >= settledMs
   const free = Map.groupBy(
     now.pods.filter((pod) => !were.has(podName(pod)) && isSettled(pod)),
-    workloadOf,
+    placeOf,
   )
   free.delete(null)
   const found = new Map<string, KubePod>()
   for (const needsOwnNode of [true, false]) {
     for (const pod of before.pods.filter((one) => !are.has(podName(one)) && !found.has(podName(one)))) {
-      const candidates = free.get(workloadOf(pod)) ?? []
+      const candidates = free.get(placeOf(pod)) ?? []
       const at = candidates.findIndex(({ node }) => !needsOwnNode || node === pod.node)
       const [next] = at === -1 ? [] : candidates.splice(at, 1)
       if (next) found.set(podName(pod), next)

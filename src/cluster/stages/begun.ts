@@ -2,16 +2,15 @@
 import { z } from 'zod'
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { Plan, PlannedStep } from '../../engine/model.ts'
+import { isOfStage, stageOf } from '../former-texts/stages.ts'
 import type { Values } from '../values/paths.ts'
 import type { Stage } from './stage.ts'
 
-/** Of a stage's phase. Plans have had this title since the first stage. */
-const phaseTitle = /^Stage [a-z-]+: (.*?)( \(not proved\))?$/
 const valuesSet = z.object({ after: z.object({ values: z.string() }) })
 
 function stageIn(id: string, steps: readonly PlannedStep[], before: Values, restarted: string | undefined): Stage {
   const step = (stepId: string) => steps.find((one) => one.stepId === stepId)
-  const [, title = id, isUnproved] = phaseTitle.exec(steps[0]?.phaseTitle ?? '') ?? []
+  const { title = id, isTested = false, isAtOnce } = stageOf(steps) ?? {}
   const text = valuesSet.safeParse(step(`${id}-strategy`)?.tasks[0]?.change).data?.after.values
   const firstWave = step(`${id}-agents-1`)
   return {
@@ -19,8 +18,8 @@ function stageIn(id: string, steps: readonly PlannedStep[], before: Values, rest
     title,
     before,
     values: text === undefined ? before : parseYaml(text),
-    isProved: isUnproved === undefined,
-    ...(firstWave?.title === 'Restart all agents at once' && { isAtOnce: true }),
+    isProved: isTested,
+    ...(isAtOnce && { isAtOnce: true }),
     ...(firstWave?.outage && { outage: firstWave.outage }),
     ...(step('metallb-off') && { takesOver: 'MetalLB' }),
     ...(step('servicelb-off-flags') && { takesOver: 'ServiceLB' }),
@@ -33,7 +32,7 @@ function stageIn(id: string, steps: readonly PlannedStep[], before: Values, rest
  * @param start the chart's values before the first of them
  */
 export function stagesBegun(plan: Plan, start: Values): Stage[] | undefined {
-  const ofStages = plan.steps.filter((step) => phaseTitle.test(step.phaseTitle))
+  const ofStages = plan.steps.filter(isOfStage)
   if (ofStages.length === 0) return undefined
   const stages: Stage[] = []
   for (const [id, steps] of Map.groupBy(ofStages, ({ phaseId }) => phaseId)) {

@@ -1,4 +1,5 @@
 import type { Plan } from '../../engine/model.ts'
+import { beforeSwitch } from '../in-place/checkpoints.ts'
 import { stageOrder } from './stages.ts'
 
 /**
@@ -8,6 +9,7 @@ import { stageOrder } from './stages.ts'
  */
 export function stepNamed(steps: readonly Pick<Plan['steps'][number], 'stepId'>[], id: string): string {
   const isPlanned = (wanted: string) => steps.some(({ stepId }) => stepId === wanted)
+  if (id === beforeSwitch.name && !isPlanned(id) && isPlanned(beforeSwitch.stepId)) return beforeSwitch.stepId
   const stages = stageOrder.map((stage) => stage.id)
   const stage = stages.findLast((one) => isPlanned(one) && id.startsWith(`${one}-`)) ?? 'unproved'
   const hasOwnSteps = isPlanned(`${stage}-values`)

@@ -219,7 +219,7 @@ export const verificationSteps = {
     ...verified(inventory, 'blocks'),
     title: 'Verify on Cilium, while flannel stands by',
     why: 'Stop here to try it for as long as you like: migrate run --until trial',
-    nextCommand: 'migrate resume commits; migrate rollback --to proved switches back',
+    nextCommand: 'migrate resume commits; migrate rollback --to before-switch switches back',
   }),
 
   /** The last step of a stage. It has the stage's id. */

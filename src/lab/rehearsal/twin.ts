@@ -14,7 +14,7 @@ import { addressesOf } from './addresses.ts'
 import { firewallOf } from './firewall.ts'
 import { firewallsLike, hostDifferences, hostsLike } from './hosts.ts'
 import { disabledOn, k3sFlagsOf } from './k3s-flags.ts'
-import { workloadOf } from './workload.ts'
+import { placeholdersFor } from './workload.ts'
 
 /** A lab that is like a cluster, and everything in which it is not. */
 export interface Twin extends PodNetwork {
@@ -68,7 +68,7 @@ export function twinOf(facts: Facts, k3s: Abilities, images: readonly string[] =
   if (isSet('disable-helm-controller')) off.push('traefik')
   const disabled = components.filter((component) => off.includes(component))
   const { running, lacking } = chooseComponents(images, disabled)
-  const workload = workloadOf(facts.kube, addresses, running)
+  const workload = placeholdersFor(facts.kube, addresses, running)
   const original = datastoreOf(facts)
   const wanted = asked.datastore ?? (original === 'etcd' ? original : undefined)
   const { datastore } = serversAndDatastore({ servers: serverCount, datastore: wanted }, k3s)

@@ -1,6 +1,7 @@
 import type { KubeFacts, KubePod } from '../../access/kube/facts.ts'
 import type { PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
 import { isInCidr } from '../../cluster/facts/cidr.ts'
+import { workloadOf, workloadTitle } from '../../cluster/pods/workload.ts'
 import { type Component, isMadeBy } from '../components.ts'
 import type { Images } from '../images.ts'
 import { clusterDns, cronJobWith, type Manifest, type Port } from '../scenarios/manifests.ts'
@@ -39,7 +40,7 @@ const ownLabels = (labels: Labels): Labels =>
  * Everything that runs on a cluster, with placeholders that listen on the same TCP ports.
  * @param packaged components that the copy's K3s runs itself. They get no placeholders
  */
-export function workloadOf(
+export function placeholdersFor(
   kube: KubeFacts,
   addresses: Addresses,
   packaged: readonly Component[],
@@ -48,7 +49,7 @@ export function workloadOf(
   const running = kube.pods
     .filter(isOwn)
     .filter((pod) => !isOver(pod) && !isDns(pod) && !/^(Job|Node)\//.test(pod.owner ?? ''))
-  const groups = Map.groupBy(running, (pod) => `${pod.namespace}/${workloadName(pod)}`)
+  const groups = Map.groupBy(running, workloadTitle)
   const all = [...groups.values()].flatMap(copyOf)
   // Those that most policies could be about: a namespace with policies comes first.
   const count = (namespace: string) => kube.policies.filter((policy) => policy.namespace === namespace).length
@@ -88,13 +89,6 @@ export function workloadOf(
   }
 }
 
-/** The Deployment's name, for pods of its ReplicaSets. */
-function workloadName({ owner, name, labels }: KubePod): string {
-  const [kind, ownName] = owner?.split('/') ?? ['Pod', name]
-  const hash = labels['pod-template-hash']
-  return (kind === 'ReplicaSet' && hash !== undefined ? ownName?.replace(`-${hash}`, '') : ownName) ?? name
-}
-
 function copyOf(pods: readonly KubePod[]): Copied[] {
   const [first] = pods
   if (first === undefined) return []
@@ -111,7 +105,7 @@ function copyOf(pods: readonly KubePod[]): Copied[] {
     {
       kind: first.owner?.startsWith('DaemonSet/') ? 'DaemonSet' : 'Deployment',
       namespace: first.namespace,
-      name: workloadName(first),
+      name: workloadOf(first).name,
       replicas: pods.length,
       labels: ownLabels(first.labels),
       ports,

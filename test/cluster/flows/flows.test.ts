@@ -4,7 +4,7 @@ import { continued, flowsOf } from '../../../src/cluster/flows/flows.ts'
 import { flowName } from '../../../src/cluster/flows/names.ts'
 import { parseTable } from '../../../src/cluster/flows/table.ts'
 import { rangesOf } from '../../../src/cluster/flows/watch-list.ts'
-import { workloadOf } from '../../../src/cluster/pods/workload-name.ts'
+import { flowNameOf } from '../../../src/cluster/pods/workload.ts'
 import { noKubeProxy, wanting } from '../../support/hosts.ts'
 import { cluster, nowMs, recorded, table } from './shop.ts'
 
@@ -17,7 +17,7 @@ test.each([
   [`${'a'.repeat(52)}-29971b8zzq`, 'a'.repeat(52)],
   ['redis', 'redis'],
 ])('the pod %s is of %s', (name, workload) => {
-  expect(workloadOf({ namespace: 'shop', name })).toBe(`shop/${workload}`)
+  expect(flowNameOf({ namespace: 'shop', name })).toBe(`shop/${workload}`)
 })
 
 describe("a node's table", () => {

@@ -31,9 +31,9 @@ describe('verify in the trial', () => {
     }
     expect(shown(trialFacts()).slice(-4)).toEqual([
       'This is the trial: Cilium carries the pods; flannel and kube-router stand by.',
-      'migrate resume                 commits',
-      'migrate rollback --to proved   switches back to flannel in seconds',
-      'migrate rollback               does that, and then removes Cilium',
+      'migrate resume                        commits',
+      'migrate rollback --to before-switch   switches back to flannel in seconds',
+      'migrate rollback                      does that, and then removes Cilium',
     ])
     expect(shown(keptFacts()).join()).not.toContain('trial')
   })

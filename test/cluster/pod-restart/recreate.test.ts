@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { stopSandboxes } from '../../../src/cluster/pod-restart/recreate.ts'
-import { workloadOf } from '../../../src/cluster/pods/turns.ts'
+import { workloadForKubectl } from '../../../src/cluster/pods/workload.ts'
 import type { World } from '../../../src/cluster/steps/world.ts'
 import { ToyClock } from '../../engine/toy/clock.ts'
 import { noting } from '../../support/fake-guards.ts'
@@ -51,7 +51,10 @@ test('a sandbox that never stops ends the step after a minute, with what the run
 })
 
 test('what to scale, without what a tenant may have written as the owner', () => {
-  expect(workloadOf({ name: 'web-5d9-x', owner: 'ReplicaSet/web-5d9' })).toBe('deployment/web')
-  expect(workloadOf({ name: 'db-0', owner: 'StatefulSet/db' })).toBe('statefulset/db')
-  expect(workloadOf({ name: 'evil', owner: 'Deployment/a; reboot' })).toBe('pod/evil')
+  expect(
+    workloadForKubectl({ name: 'web-5d9-x', owner: 'ReplicaSet/web-5d9', labels: { 'pod-template-hash': '5d9' } }),
+  ).toBe('deployment/web')
+  expect(workloadForKubectl({ name: 'my-web-x', owner: 'ReplicaSet/my-web', labels: {} })).toBe('replicaset/my-web')
+  expect(workloadForKubectl({ name: 'db-0', owner: 'StatefulSet/db', labels: {} })).toBe('statefulset/db')
+  expect(workloadForKubectl({ name: 'evil', owner: 'Deployment/a; reboot', labels: {} })).toBe('pod/evil')
 })

@@ -13,7 +13,14 @@ function pod(name: string, more: Partial<Pod> = {}): Pod {
   const [some] = someFacts().kube.pods
   if (!some) throw new Error('no pod')
   const dns = name.startsWith('dns') ? { namespace: 'kube-system', labels: { 'k8s-app': 'kube-dns' } } : {}
-  return { ...some, name, owner: `ReplicaSet/${name.split('-')[0]}-5d9`, ...dns, ...more }
+  return {
+    ...some,
+    name,
+    owner: `ReplicaSet/${name.split('-')[0]}-5d9`,
+    labels: { 'pod-template-hash': '5d9' },
+    ...dns,
+    ...more,
+  }
 }
 
 const sandboxOf = ({ namespace, name, uid, ip }: Pod) => ({
@@ -53,7 +60,9 @@ describe('turns', () => {
   })
 
   test('the old and the new pods of a Deployment are one workload; namesakes in other namespaces are not', () => {
-    expect(turns([pod('web-1'), pod('web-2', { owner: 'ReplicaSet/web-7f8' })])).toHaveLength(2)
+    expect(
+      turns([pod('web-1'), pod('web-2', { owner: 'ReplicaSet/web-7f8', labels: { 'pod-template-hash': '7f8' } })]),
+    ).toHaveLength(2)
     expect(turns([pod('web-1'), pod('web-2', { namespace: 'pay' })])).toHaveLength(1)
   })
 

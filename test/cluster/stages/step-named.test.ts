@@ -1,11 +1,14 @@
 import { expect, test } from 'vitest'
 import { stepNamed } from '../../../src/cluster/stages/step-named.ts'
 
-const steps = 'move settings-values settings-agents-1 settings hubble envoy-values envoy-agents-1 envoy addresses'
-  .split(' ')
-  .map((stepId) => ({ stepId }))
+const steps =
+  'proved move settings-values settings-agents-1 settings hubble envoy-values envoy-agents-1 envoy addresses'
+    .split(' ')
+    .map((stepId) => ({ stepId }))
 
 test.each([
+  ['before-switch', 'proved'],
+  ['proved', 'proved'],
   ['hubble', 'hubble'],
   ['hubble-agents-1', 'settings-agents-1'],
   ['unproved-values', 'envoy-values'],
@@ -17,3 +20,7 @@ test.each([
   ['unproved-', 'unproved-'],
   ['trail', 'trail'],
 ])('%s means %s', (id, meant) => expect(stepNamed(steps, id)).toBe(meant))
+
+test("a runbook's own step before-switch keeps its name", () => {
+  expect(stepNamed([...steps, { stepId: 'before-switch' }], 'before-switch')).toBe('before-switch')
+})

@@ -1,5 +1,7 @@
 /** A cluster, and its owner's machine with the inventory and all runs. */
+
 import { MigrateError } from '../../../src/base/errors.ts'
+import { stepNamed } from '../../../src/cluster/stages/step-named.ts'
 import { resume } from '../../../src/engine/execute.ts'
 import { toRollBack } from '../../../src/engine/next-commands.ts'
 import { StoppedError } from '../../../src/engine/operator.ts'
@@ -110,7 +112,9 @@ export class Site {
       this.runs = [run]
     }
     await this.#work(run, (context) =>
-      verb === 'resume' ? resumeMove(context, run.state, until) : rollback(context, to ?? null),
+      verb === 'resume'
+        ? resumeMove(context, run.state, until)
+        : rollback(context, to === undefined ? null : stepNamed(run.of.plan.steps, to)),
     )
     return null
   }

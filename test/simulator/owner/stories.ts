@@ -50,7 +50,7 @@ export const movedFormerly = await withValuesOfMove()
 
 const optionsOf = { 'k3s-flannel-to-cilium-live': ' --policies open', 'routing-mode-change': ' --to native' }
 const ofRunbooks = Object.keys(runbooks).map((name) => `run --runbook ${name}${optionsOf[name] ?? ''}`)
-const usual = ['run', 'run', 'rollback', 'rollback', 'resume', 'rollback --to proved', 'run plan.json', 'verify']
+const usual = ['run', 'run', 'rollback', 'rollback', 'resume', 'rollback --to before-switch', 'run plan.json', 'verify']
 
 /** By the simulator's own view. The pods of a node that joined during a move are apart until it is brought along. */
 function faultsOf({ state }: Site): string[] {

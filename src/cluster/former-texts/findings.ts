@@ -1,5 +1,5 @@
-import { otherId } from '../cluster/steps/finding.ts'
-import type { Plan } from '../engine/model.ts'
+import type { Plan } from '../../engine/model.ts'
+import { otherId } from '../steps/finding.ts'
 
 /**
  * The titles of 0.7.0 and earlier, which stored findings without ids. `*` stands for what is filled in. A new check or a new title

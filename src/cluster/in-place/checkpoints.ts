@@ -1,0 +1,14 @@
+/** The two checkpoints of a move in place that people name. Pure. */
+import { notUndone, type RunState } from '../../engine/state.ts'
+
+/** The checkpoint of the switch back. People type its name, and plans and journals have the id of its step. */
+export const beforeSwitch = { name: 'before-switch', stepId: 'proved' } as const
+
+export const checkpointName = (stepId: string): string => (stepId === beforeSwitch.stepId ? beforeSwitch.name : stepId)
+
+/** Whether a move in place has switched, and its commit has not begun. */
+export function restsInTrial({ direction, finished, checkpoints, steps }: RunState): boolean {
+  const later = [...steps].slice([...steps.keys()].indexOf('trial') + 1)
+  const hasGoneOn = later.some(([, { tasks }]) => [...tasks.values()].some((task) => notUndone(task).length > 0))
+  return finished === null && direction !== 'rollback' && checkpoints.includes('trial') && !hasGoneOn
+}

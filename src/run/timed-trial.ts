@@ -1,0 +1,97 @@
+/** A trial that nobody watches: when it switches back by itself, when it goes on, and when it waits for a person. */
+import { FailedError, InputError } from '../base/errors.ts'
+import { parseFacts } from '../cluster/collect/schema.ts'
+import { flowFindings, isBroken } from '../cluster/flows/held.ts'
+import type { JudgedFlows } from '../cluster/flows/judge.ts'
+import { restsInTrial } from '../cluster/in-place/checkpoints.ts'
+import { newcomers } from '../cluster/in-place/newcomers.ts'
+import { stepNamed } from '../cluster/stages/step-named.ts'
+import { type Finding, isBlocking, type Plan } from '../engine/model.ts'
+import { StoppedError } from '../engine/operator.ts'
+import { connect, type Person, systemClock } from './connections.ts'
+import { readFlows } from './flows.ts'
+import { type Job, storeOf } from './jobs.ts'
+
+export const trialStep = 'trial'
+/** Nodes add to their tables this often. */
+const everyMs = 10_000
+const afterStop = 'migrate resume commits; migrate rollback --to before-switch switches back'
+
+/** @throws InputError unless the plan has a trial that is judged by flows, and the run would come to it */
+export function refuseUnjudged({ id, steps }: Plan, { trialFor, until }: { trialFor?: number; until?: string }): void {
+  if (trialFor === undefined) return
+  const ids = steps.map(({ stepId }) => stepId)
+  if (!ids.includes('flows-watched') || !ids.includes(trialStep))
+    throw new InputError(`--trial-for: plan ${id} has no trial with flows to compare. Nothing was changed`, {
+      next: 'It needs a move in place. If an earlier release made the plan, plan again',
+    })
+  if (until !== undefined && ids.slice(0, ids.indexOf(trialStep)).includes(stepNamed(steps, until)))
+    throw new InputError(`--until ${until} stops before the trial. Nothing was changed`, {
+      next: 'Leave out one of the two options',
+    })
+}
+
+export async function isInTrial({ inventory, run }: Job): Promise<boolean> {
+  const state = (await (await storeOf(inventory)).runs()).find(({ runId }) => runId === run.runId)?.state
+  return state !== undefined && restsInTrial(state)
+}
+
+/** Why the run must switch back to flannel. */
+export interface SwitchBack {
+  what: string
+  because: string
+  findings: readonly Finding[]
+}
+
+const brokenFlows = (judged: JudgedFlows): SwitchBack => ({
+  what: `a flow broke in the trial, so the run switches back to flannel: ${judged.flows.find(isBroken)?.name}`,
+  because: 'Cilium dropped what worked before',
+  findings: flowFindings(judged, { waits: false }).filter(isBlocking),
+})
+
+interface Watch {
+  forMs: number
+  stop: AbortSignal
+  /** Hears of each look that found nothing wrong. null: the flows could not be read. */
+  onLook(judged: JudgedFlows | null, remainingMs: number): void
+}
+
+/**
+ * Stays in the trial until a flow breaks or a node joins. null: the time is over, and the run may commit.
+ * @throws StoppedError when a person must decide, or has done so
+ */
+export async function watchTrial(job: Job, person: Person, { forMs, stop, onLook }: Watch): Promise<SwitchBack | null> {
+  const { inventory, file, run } = job
+  await using cluster = connect(inventory, person, 'read')
+  const [store, known] = [await storeOf(inventory), parseFacts(file.facts, `the facts of run ${run.runId}`, afterStop)]
+  const endMs = systemClock.nowMs() + forMs
+  for (;;) {
+    if (!(await isInTrial(job)))
+      throw new StoppedError('another command has ended the trial', {
+        next: 'To see where the run stands: migrate status',
+      })
+    const judged = await readFlows(inventory, store, cluster.reader, known).catch((error: unknown) => {
+      if (!(error instanceof FailedError)) throw error
+      person.note(`the flows can't be read now: ${error.message}`)
+      return null
+    })
+    if (judged?.flows.some(isBroken)) return brokenFlows(judged)
+    const findings = newcomers(await cluster.reader.read(['kube'], [], known), inventory).filter(isBlocking)
+    if (findings[0] !== undefined) {
+      const what = `${findings[0].target} has joined, so the run switches back to flannel`
+      return { what, because: 'a node has joined', findings }
+    }
+    const remainingMs = endMs - systemClock.nowMs()
+    if (remainingMs <= 0) return judged === null || judged.leftOut.length > 0 ? unjudged(judged) : null
+    onLook(judged, remainingMs)
+    await systemClock.sleep(Math.min(everyMs, remainingMs), stop).catch(() => {
+      throw new StoppedError('stopped in the trial. Nothing switches back by itself now', { next: afterStop })
+    })
+  }
+}
+
+/** Nobody is there to weigh what is not known, so the run neither commits nor switches back. */
+function unjudged(judged: JudgedFlows | null): never {
+  const why = judged?.leftOut.join('; ') ?? "they can't be read"
+  throw new StoppedError(`the time is over, but the flows are not wholly known: ${why}`, { next: afterStop })
+}
