@@ -86,14 +86,33 @@ test('every page that code mentions exists, with the heading', () => {
   expect(dead).toEqual([])
 })
 
+/** Files of K3s, and those of examples. */
+const foreign = /^(k3s-[\w-]+\.sh|x(\.\w+)?\.test\.ts|ours\.ts|\.\/program\.awk)$/
+const ourFiles = find('**/*.{ts,go,sh,awk,pl,py,yaml,yml,json}').map((file) => `/${file}`)
+
+/** A name may lack the folders at its beginning: `flags.ts`, `k3s/flags.ts`. */
+const missingIn = (file: string, text: string, named: RegExp): string[] =>
+  matchesIn(text, named)
+    .filter(({ target }) => !foreign.test(target) && !existsSync(join(root, target)))
+    .filter(({ target }) => !ourFiles.some((one) => one.endsWith(`/${target.replace(/^(\.\.?\/)+/, '')}`)))
+    .map(({ line, target }) => `${file}:${line}: ${target}`)
+
 test('every file that a page names exists', () => {
-  const named = /(?<![\w./-])((?:src|runbooks|test|bench|inventory)\/[\w./-]*\.(?:ts|sh|ya?ml|json))\b/g
-  const dead = find('**/*.md').flatMap((file) =>
-    matchesIn(read(file), named)
-      .filter(({ target }) => !existsSync(join(root, target)))
-      .map(({ line, target }) => `${file}:${line}: ${target}`),
+  const withFolder =
+    /(?<![\w./-])((?:src|runbooks|test|bench|inventory|node-program)\/[\w./-]*\.(?:ts|go|sh|ya?ml|json))\b/g
+  const inCode = /`([\w./-]*\w\.(?:ts|go|sh|awk))`/g
+  expect(missingIn('a.md', '`lock.ts`, `engine/lock.ts`, `base/lock.ts`', inCode)).toEqual(['a.md:1: base/lock.ts'])
+  const pages = find('**/*.md').filter((file) => file !== 'CHANGELOG.md')
+  expect(pages.flatMap((file) => [withFolder, inCode].flatMap((named) => missingIn(file, read(file), named)))).toEqual(
+    [],
   )
-  expect(dead).toEqual([])
+})
+
+test('every file that a comment names exists', () => {
+  const named = /(?<![\w./:*-])([\w.][\w./-]*\w\.(?:ts|awk)|node-program\/[\w/]+\.go)\b/g
+  const comments = (file: string) => read(file).replace(/^(?! *(\/\/|\/?\*|#)).*$/gm, '')
+  const files = find('{src,runbooks,node-program}/**/*.{ts,go,sh}')
+  expect(files.flatMap((file) => missingIn(file, comments(file), named))).toEqual([])
 })
 
 const month = 'January|February|March|April|May|June|July|August|September|October|November|December'

@@ -24,7 +24,7 @@ import {
 } from './flag-edits.ts'
 
 interface FlagsWanted {
-  /** Names and values. For those that switch flannel off or on, see flannel-flags.ts. */
+  /** Names and values. For those that switch flannel off or on, see flannel/flags.ts. */
   flags: Readonly<Record<string, string>>
   again?: true
 }
