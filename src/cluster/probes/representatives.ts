@@ -22,11 +22,11 @@ export const listenersOf = (facts: Facts): KubePod[] =>
 /** For each node the pod that stands for it: if possible one that no policy selects. ServiceLB's pods only pass packets on. */
 export function podOfEachNode(facts: Facts, pods: readonly KubePod[], direction: Direction): Map<string, KubePod> {
   const isSelected = (pod: KubePod) => policiesOf(facts.kube.policies, pod, direction).length > 0
-  const ranked = pods
-    .map((pod) => ({ pod, rank: `${isSelected(pod)} ${pod.hostPorts.length > 0} ${podName(pod)}` }))
-    .toSorted((a, b) => compareText(b.rank, a.rank))
+  const worstFirst = pods
+    .map((pod) => ({ pod, drawback: (isSelected(pod) ? 2 : 0) + (pod.hostPorts.length > 0 ? 1 : 0) }))
+    .toSorted((a, b) => b.drawback - a.drawback || compareText(podName(b.pod), podName(a.pod)))
   // The last one of a node stays.
-  return new Map(ranked.map(({ pod }) => [pod.node ?? '', pod]))
+  return new Map(worstFirst.map(({ pod }) => [pod.node ?? '', pod]))
 }
 
 function isSource(pod: KubePod, facts: Facts): boolean {
