@@ -1,4 +1,4 @@
-/** Trials whose keeper is the shell script of 0.11.3, and that this release ends. */
+/** Trials that an earlier release began, and this one ends. */
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
@@ -28,19 +28,39 @@ afterAll(() => takeDown(name))
 const onBoth = (script: string) => Promise.all(lab.nodes.map((node) => onNode(lab, node.name, script)))
 const keepers = () => onBoth('readlink /proc/$(systemctl show -P MainPID cni-migrate-handover)/exe')
 
-async function earlierTrial(): Promise<void> {
+/** With the program that is their keeper. */
+const releases = {
+  '0.11.3': { commit: '318c86aa', keeper: /sh\n$/ },
+  '0.17.2': { commit: '0773150d', keeper: /\/data\/cni-migrate\// },
+}
+
+async function earlierTrial({ commit, keeper } = releases['0.11.3']): Promise<void> {
   // An earlier release can't read the journals that this one has written to.
   rmSync(join(lab.stateDir, '.migrate'), { recursive: true, force: true })
   // systemd remembers a removed service until a reload, and 0.11.3 would start it as this release had written it.
   await onBoth('systemctl daemon-reload')
-  const main = join(await checkOut('318c86aa'), 'src/cli/main.js')
+  const main = join(await checkOut(commit), 'src/cli/main.js')
   const env = { MIGRATE_INVENTORY: lab.inventoryFile }
   const old = await lab.run([process.execPath, main, 'run', '--until', 'trial', '--yes'], { env })
   expect(old.code, `${old.stdout}\n${old.stderr}`).toBe(exitCodes.stopped)
-  for (const program of await keepers()) expect(program).toMatch(/sh\n$/)
+  for (const program of await keepers()) expect(program).toMatch(keeper)
 }
 
-test('one is switched back, and then rolled back', async () => {
+test('one of 0.17.2 is rolled back', async () => {
+  await earlierTrial(releases['0.17.2'])
+  expect(await mustMigrate(lab, 'rollback', '--yes')).toContain('replaced the keeper')
+  for (const node of lab.nodes) expect(await traces(lab, node.name)).toBe('')
+})
+
+test('one of 0.17.2 is committed, and then rolled back', async () => {
+  await earlierTrial(releases['0.17.2'])
+  const said = await mustMigrate(lab, 'resume', '--yes')
+  for (const words of ['replaced the keeper', 'the run is finished']) expect(said).toContain(words)
+  await mustMigrate(lab, 'rollback', '--yes')
+  for (const node of lab.nodes) expect(await traces(lab, node.name)).toBe('')
+})
+
+test('one of 0.11.3 is switched back, and then rolled back', async () => {
   await earlierTrial()
   expect(await mustMigrate(lab, 'rollback', '--to', 'proved', '--yes')).toContain('replaced the keeper')
   for (const program of await keepers()) expect(program).toContain('/data/cni-migrate/')
@@ -48,7 +68,7 @@ test('one is switched back, and then rolled back', async () => {
   for (const node of lab.nodes) expect(await traces(lab, node.name)).toBe('')
 })
 
-test('one is committed and rolled back by a machine without its folder', async () => {
+test('one of 0.11.3 is committed and rolled back by a machine without its folder', async () => {
   await earlierTrial()
   rmSync(join(lab.stateDir, '.migrate'), { recursive: true })
   const said = await mustMigrate(lab, 'resume', '--yes')
@@ -58,7 +78,7 @@ test('one is committed and rolled back by a machine without its folder', async (
   for (const node of lab.nodes) expect(await traces(lab, node.name)).toBe('')
 })
 
-test('one keeps its flows, and is committed', async () => {
+test('one of 0.11.3 keeps its flows, and is committed', async () => {
   await earlierTrial()
   // Without the time of each line's last sighting.
   const tables = () =>
