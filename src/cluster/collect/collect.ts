@@ -56,7 +56,7 @@ const parts: Readonly<Record<NodePart, Part<NodeFamily>>> = {
 
 export const isNodePart = (name: string): name is NodePart => Object.hasOwn(parts, name)
 
-/** Nodes with 20,000 firewall rules answer with 8 MiB. */
+/** Nodes with 20,000 firewall rules and no gzip answer with 8 MiB. */
 const maxOutputBytes = 32 * 1024 ** 2
 
 /** A node is given up when it has printed nothing for this long. The script's own limits are shorter. */

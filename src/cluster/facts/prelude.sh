@@ -13,6 +13,7 @@
 has() { command -v "$1" >/dev/null 2>&1; }
 for tool in awk base64 head sed sort stat; do has "$tool" || { echo "$tool is missing" >&2; exit 1; }; done
 has timeout || timeout() { shift; "$@"; }
+pack() { if has gzip; then gzip -1; else cat; fi; }
 case ${1-} in ,*) known=$1 && shift ;; *) known='' ;; esac
 read -r section_mark </proc/sys/kernel/random/uuid || exit 1
 emit() {

@@ -1,5 +1,6 @@
+import { constants, gunzipSync } from 'node:zlib'
 import { textOf } from '../../access/ssh/text.ts'
-import { FailedError } from '../../base/errors.ts'
+import { FailedError, messageOf } from '../../base/errors.ts'
 import { countValues, mostValues } from '../../base/nesting.ts'
 import { shellFile } from '../../base/shell-file.ts'
 
@@ -54,9 +55,26 @@ export class Sections {
 
 const prelude = shellFile(import.meta.url, './prelude.sh')
 
-/** A script whose lines may use prelude.sh. Its output is in base64, so that no log or error shows a secret in it. */
+/**
+ * A script whose lines may use prelude.sh. Its output is packed, because every node has rules for all Services and policies of
+ * the cluster. It is in base64, so that no log or error shows a secret in it.
+ */
 export const sectionsScript = (lines: readonly string[]): string =>
-  [prelude, '{', 'begin_sections', ...lines, 'end_sections', '} | base64'].join('\n').replace(/\n{2,}/g, '\n')
+  [prelude, '{', 'begin_sections', ...lines, 'end_sections', '} | pack | base64'].join('\n').replace(/\n{2,}/g, '\n')
+
+/** Nodes with 20,000 firewall rules answer with 6 MiB. */
+const mostBytes = 24 * 1024 ** 2
+
+/** A node without gzip sends its answer as it is, so that pre-flight can name what the node lacks. */
+function unpacked(bytes: Buffer): Buffer {
+  if (bytes[0] !== 0x1f) return bytes
+  try {
+    // What is cut off is found by its frame.
+    return gunzipSync(bytes, { maxOutputLength: mostBytes, finishFlush: constants.Z_SYNC_FLUSH })
+  } catch (error) {
+    throw new FailedError(`the answer is damaged, or has more than ${mostBytes} bytes: ${messageOf(error)}`)
+  }
+}
 
 /** A UUID that the node chooses for each answer. So no output can look like the frame around it. */
 const markBytes = 36
@@ -67,7 +85,7 @@ const markBytes = 36
  * @throws FailedError when the answer is incomplete, or has more values than any real node
  */
 export function parseSections(text: string): Sections {
-  const bytes = Buffer.from(text, 'base64')
+  const bytes = unpacked(Buffer.from(text, 'base64'))
   const mark = bytes.subarray(0, markBytes)
   if (!/^[-0-9a-f]{36}$/.test(mark.toString('latin1')))
     throw new FailedError(`expected the facts, got ${JSON.stringify(text.slice(0, 80).split('\n')[0])}`)

@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs'
+import { gunzipSync } from 'node:zlib'
 import { describe, expect, test, vi } from 'vitest'
 import { collect, collectScript } from '../../../src/cluster/collect/collect.ts'
 import { nodeFamilies } from '../../../src/cluster/collect/schema.ts'
@@ -156,12 +157,8 @@ describe('a server', () => {
     const log: string[] = []
     const facts = await collect(machine('k1', { ...server, log }), nodeFamilies, options)
     expect(log).toHaveLength(2)
-    const said = [
-      ...log,
-      ...(log[0]?.split('\n').map((line) => Buffer.from(line, 'base64').toString('latin1')) ?? []),
-    ].join('\n')
-    const whole = Buffer.from(log[0] ?? '', 'base64').toString('latin1')
-    for (const text of [said, whole, JSON.stringify(facts)]) expect(text).not.toMatch(/s3cret/)
+    const whole = gunzipSync(Buffer.from(log[0] ?? '', 'base64')).toString('latin1')
+    for (const text of [...log, whole, JSON.stringify(facts)]) expect(text).not.toMatch(/s3cret/)
 
     expect(facts).toMatchObject({
       unit: {
