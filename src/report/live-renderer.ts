@@ -3,6 +3,7 @@ import { timeLeft } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import type { EngineEvent } from '../engine/operator.ts'
 import { eventText, waitingFor } from './event-text.ts'
+import { FoldedDisplay, mostRows } from './folded-display.ts'
 import type { Now, Renderer } from './renderer.ts'
 import { StepDisplay } from './step-display.ts'
 import { stepHeadings } from './step-headings.ts'
@@ -41,7 +42,8 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, prob
   }
   const open = (title: string, targets: readonly string[], parallel: boolean) => {
     close()
-    const next = new StepDisplay(title, targets, parallel, stream, now)
+    const Display = targets.length > mostRows ? FoldedDisplay : StepDisplay
+    const next = new Display(title, targets, parallel, stream, now)
     display = next
     tick()
     queue = queue.then(() => next.begin())

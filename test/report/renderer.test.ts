@@ -141,6 +141,31 @@ test('live: each step ends as a list of how its targets ended, and the cursor is
   expect(text.lastIndexOf('\u001b[?25h')).toBeGreaterThan(text.lastIndexOf('\u001b[?25l'))
 })
 
+test('live: a step on a hundred nodes is a count, the first nodes at work, and those that failed', async () => {
+  const stream = Object.assign(new PassThrough(), { isTTY: true, columns: 120, rows: 200 })
+  let text = ''
+  stream.on('data', (part: Buffer) => {
+    text += part.toString()
+  })
+  const targets = Array.from({ length: 100 }, (_, at) => `a${at + 1}`)
+  const tasks = targets.map((target) => ({ ...servers.tasks[0], target }))
+  const step = { ...servers, order: 'parallel' as const, targets, tasks }
+  const renderer = liveRenderer(stream as unknown as NodeJS.WriteStream, Date.now)
+  renderer.handle({ kind: 'run-started', runId: 'r1', plan: { ...planFixture, steps: [step] }, resumed: false })
+  renderer.handle({ kind: 'step-started', step })
+  for (const target of targets.slice(0, 90))
+    renderer.handle({ kind: 'task-started', stepId, target, taskId: target, summary: 'restart', timeoutMs: 60_000 })
+  for (const target of targets.slice(0, 60)) renderer.handle({ kind: 'task-done', stepId, target, durationMs: 1 })
+  renderer.handle({ kind: 'task-said', stepId, target: 'a61', message: 'waiting for its heartbeat' })
+  renderer.handle({ kind: 'task-failed', stepId, target: 'a90', error: 'exit 1', inDoubt: false })
+  await expect.poll(() => stripVTControlCharacters(text)).toContain('60 of 100 nodes done, 1 failed, 29 at work')
+  await renderer.close()
+  const shown = stripVTControlCharacters(text)
+  expect(shown).toContain('a61: waiting for its heartbeat')
+  expect(shown).toContain('✖ 60 of 100 nodes done, 1 failed')
+  expect([...new Set(shown.match(/\ba\d+\b/g))]).toEqual(['a90', 'a61', 'a62', 'a63', 'a64'])
+})
+
 test('a long wait shows its first two reasons, and where the rest is', () => {
   const findings = ['a', 'b', 'c', 'd'].map((target) => ({
     level: 'blocks' as const,
