@@ -29,10 +29,20 @@ async function listNodes({ kube, clock }: Cluster): Promise<KubeObject['metadata
   }
 }
 
-export async function deletedNodes(cluster: Cluster): Promise<string[]> {
-  const listed = await listNodes(cluster)
-  const names = cluster.inventory.nodes.map(({ name }) => name)
-  return names.filter((name) => listed?.every((node) => node.name !== name))
+/** Each task that runs asks every few seconds. Those that ask while the API is being asked share its answer. */
+export function deletionLookout(cluster: Cluster): () => Promise<string[]> {
+  let asking: Promise<string[]> | null = null
+  const ask = async () => {
+    const listed = await listNodes(cluster)
+    const there = new Set(listed?.map(({ name }) => name))
+    return cluster.inventory.nodes.flatMap(({ name }) => (listed === null || there.has(name) ? [] : name))
+  }
+  return () => {
+    asking ??= ask().finally(() => {
+      asking = null
+    })
+    return asking
+  }
 }
 
 const haveKeepers = (state: RunState): boolean =>

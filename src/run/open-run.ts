@@ -24,14 +24,14 @@ import type { OutageProbe, World } from '../cluster/steps/world.ts'
 import { readJournal } from '../engine/journal.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
 import type { Clock, FactsReader, Plan } from '../engine/model.ts'
-import type { RunContext } from '../engine/session.ts'
+import type { RecordFiles, RunContext } from '../engine/session.ts'
 import { foldState, isInForce, type RunState } from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { withAnswers } from '../library/answers.ts'
 import { askingSteps } from '../library/for-engine.ts'
 import { runbookOfRun } from './chosen-runbook.ts'
 import { checkRollback, checkWayForward } from './look-first.ts'
-import { deletedNodes, newcomerLookout } from './node-changes.ts'
+import { deletionLookout, newcomerLookout } from './node-changes.ts'
 import type { RunbookFile } from './runbook-file.ts'
 
 /** A cluster's nodes and API: real ones, or those of a simulation. */
@@ -143,6 +143,18 @@ function withFreshSandboxes(probe: OutageProbe, look: World['look'], planned: Fa
   }
 }
 
+/** A record has the rules of all nodes, and each check and each wave compares with it. */
+function loadedOnce(files: RecordFiles): RecordFiles {
+  const loaded = new Map<string, { sha256: string; content: unknown }>()
+  return {
+    ...files,
+    async load(file, sha256) {
+      if (loaded.get(file)?.sha256 !== sha256) loaded.set(file, { sha256, content: await files.load(file, sha256) })
+      return loaded.get(file)?.content
+    },
+  }
+}
+
 export const isInPlace = ({ steps }: Plan): boolean => steps.some(({ stepId }) => stepId === 'keeper')
 
 /** Whether the nodes show that the run is in the middle of a move in place. Up to 0.14.0, only their keepers did. */
@@ -165,16 +177,19 @@ export function openRun(parts: RunParts): Context {
   }
   const { local, ...lockOptions } = locks
   const cluster = { inventory, kube, clock, reader }
+  const deletedNodes = deletionLookout(cluster)
+  const records = loadedOnce(parts.records)
   const run = { ...cluster, plan: parts.plan, facts: parts.initialFacts }
   return {
     ...rest,
+    records,
     checkWayForward: (state) => checkWayForward(run, state, runbook.startsFrom),
     checkRollback: (...given) => checkRollback(run, ...given),
     ...(isInPlace(parts.plan) && {
       canBeTakenOver: isUnderWay,
       obstacle: newcomerLookout(cluster),
       // A run of one's own runbook can't be planned again with other nodes.
-      deletedTargets: async (state) => (isUnderWay(state) && own === undefined ? await deletedNodes(cluster) : []),
+      deletedTargets: async (state) => (isUnderWay(state) && own === undefined ? await deletedNodes() : []),
     }),
     runbook,
     reader,
@@ -187,7 +202,7 @@ export function openRun(parts: RunParts): Context {
       async compare(families) {
         const record = foldState(await readJournal(parts.journal)).records.get('before')
         // `load` has checked the digest, so these are the facts that the run saved.
-        const before = record && ((await parts.records.load(record.file, record.sha256)) as Facts)
+        const before = record && ((await records.load(record.file, record.sha256)) as Facts)
         known = await reader.read(families, 'all', known, before && { before })
         return { before, now: known }
       },
