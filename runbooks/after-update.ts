@@ -23,7 +23,7 @@ const hasLeftovers = (context: RunbookContext): boolean =>
 
 export const afterUpdate = defineRunbook({
   name: 'after-update',
-  description: 'Mend what an earlier release of migrate left wrong in a moved cluster',
+  description: 'Repair what an earlier release of migrate left wrong in a moved cluster',
   startsFrom: ['cilium'],
   phases: (context) => [
     phase('checks', 'Checks', [
@@ -33,7 +33,7 @@ export const afterUpdate = defineRunbook({
     ]),
     evidenceBefore,
     safety,
-    phase('mend', 'Mend', [mending, hasLeftovers(context) ? cleaning : []]),
+    phase('mend', 'Repair', [mending, hasLeftovers(context) ? cleaning : []]),
     phase('validate', 'Validate', [verification({ ifOpened: 'warns' })]),
   ],
   finished: (context) => isDone(context, mending) && !hasLeftovers(context),

@@ -1,5 +1,5 @@
 /**
- * Moves a cluster that runs Cilium to flannel and kube-router, whoever installed Cilium. After a run of this tool,
+ * Moves a cluster that runs Cilium to flannel and kube-router, also if migrate did not install Cilium. After a run of this tool,
  * `migrate rollback` is better: it has the files as they were.
  *
  * K3s is stopped in between: flannel can't start while Cilium's tunnel holds its port, and programs
@@ -13,7 +13,7 @@ const goal = 'flannel'
 
 export const ciliumToFlannel = defineRunbook({
   name: 'cilium-to-flannel',
-  description: 'Move the whole cluster from Cilium to flannel and kube-router, whoever installed Cilium',
+  description: 'Move the whole cluster from Cilium to flannel and kube-router, also if migrate did not install Cilium',
   startsFrom: ['flannel', 'restarting', 'cilium', 'both', 'neither'],
   phases: () => [
     phase('checks', 'Checks', [

@@ -88,7 +88,7 @@ const stepsOf: Record<string, (stage: Stage) => Step> = {
 }
 
 export const stagePhase = (stage: Stage): Phase => ({
-  ...phase(stage.id, `Stage ${stage.id}: ${stage.title}${stage.isProved ? '' : ' (not proved)'}`, [
+  ...phase(stage.id, `Stage ${stage.id}: ${stage.title}${stage.isProved ? '' : ' (not tested)'}`, [
     stage.sharesWith ? [] : (stepsOf[stage.id] ?? usualSteps)(stage),
     builtin.stage({ stage }),
   ]),

@@ -57,7 +57,7 @@ const withoutMove = (stages: Stage[]): Phase[] => [
 
 export const yourCilium = defineRunbook({
   name: 'your-cilium',
-  description: 'Arrive at the Cilium of your values file: the move, then only the stages that the values need',
+  description: 'Move to Cilium if flannel still runs, then apply your values file in stages',
   startsFrom: ['flannel', 'cilium'],
   phases(context) {
     const stages = stagesOf(context)

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The lab's imitation of K3s: /usr/local/bin/k3s on the nodes. Programs ask for the version all the time and wait only a
+# The stand-in for K3s: /usr/local/bin/k3s on the nodes. Programs ask for the version all the time and wait only a
 # moment, so the shell answers that by itself.
 case ${0##*/}:$1 in
 k3s:--version | k3s:-v)

@@ -1,4 +1,4 @@
-# The tests that take too long for every change. They run on the imitation of K3s.
+# The tests that take too long for every change. They run on the stand-in for K3s.
 name: drills
 on:
   schedule:

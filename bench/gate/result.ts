@@ -1,4 +1,4 @@
-/** What a run of the gate leaves. The manual's figures and the product's "proved" are made from these files. */
+/** What a run of the gate leaves. The manual's figures and the product's "tested" are made from these files. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'

@@ -6,9 +6,12 @@ import { code, table } from './markdown.ts'
 const nameOf = (command: Command): string =>
   command.parent?.parent ? `${nameOf(command.parent)} ${command.name()}` : command.name()
 
-/** The commands, and each option once with the commands that take it. */
+/** Their own pages explain these commands' options. */
+const withOwnPage = ['fleet', 'lab', 'rehearse']
+
+/** All commands, and each option of those for one cluster once, with the commands that take it. */
 export async function commandTables(): Promise<string> {
-  const root = await rootCommand(['fleet', 'lab', 'rehearse'])
+  const root = await rootCommand(withOwnPage)
   const help = root.createHelp()
   const commands = leaves(root)
   const usage = (command: Command): string => help.commandUsage(command).replace(/^\S+ | \[options\]/g, '')
@@ -17,7 +20,8 @@ export async function commandTables(): Promise<string> {
       ? option.description.replace('from below', 'by [its name](runbooks.md)')
       : help.optionDescription(option)
   const common = root.options.filter(({ long }) => long !== '--version')
-  const uses = commands.flatMap((command) =>
+  const forOneCluster = commands.filter((command) => !withOwnPage.some((name) => nameOf(command).startsWith(name)))
+  const uses = forOneCluster.flatMap((command) =>
     command.options
       .filter(({ flags, hidden }) => !hidden && !common.some((one) => one.flags === flags))
       .map((option) => ({ option, name: nameOf(command) })),
@@ -33,6 +37,7 @@ export async function commandTables(): Promise<string> {
       commands.map((command) => [code(usage(command)), command.description()]),
     ),
     '## Options\n',
+    'For the options of `fleet`, `lab` and `rehearse`, see their `--help`, [A fleet](fleet.md) and [Rehearse and practise](practice-cluster.md).\n',
     table(['option', 'commands', 'meaning'], [...common.map((option) => row(option, 'all')), ...own]),
   ].join('\n')
 }

@@ -1,6 +1,6 @@
-/** What follows from the gate's results: the manual's tables, and the product's word "proved". */
+/** What follows from the gate's results: the manual's tables, and the product's word "tested". */
 import type { Part, Result } from '../../bench/gate/result.ts'
-import type { Proof } from '../../src/cluster/cilium/proved.ts'
+import type { Proof } from '../../src/cluster/cilium/tested.ts'
 import { code, table } from './markdown.ts'
 
 const hasPassed = ({ problems }: Part): boolean => problems.length === 0
@@ -37,7 +37,7 @@ const originOf = ({ builds }: Result): string => (builds.areDownloaded ? 'as rel
 
 export const triedTable = (results: readonly Result[]): string =>
   table(
-    ['releases', 'cluster', 'commit', 'the gate', 'proved'],
+    ['releases', 'cluster', 'commit', 'the gate', 'tested stages'],
     results
       .filter(isWhole)
       .map((one) => [

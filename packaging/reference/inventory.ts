@@ -9,7 +9,6 @@ interface KeySchema {
   description?: string
   default?: unknown
   examples?: readonly unknown[]
-  enum?: readonly unknown[]
   properties?: Record<string, KeySchema>
   required?: readonly string[]
   items?: KeySchema
@@ -33,7 +32,7 @@ function sectionsOf(path: string, schema: KeySchema, common?: KeySchema): string
     const name = innerOf(of) === null ? `\`${key}\`` : `[\`${key}\`](#${anchor(pathOf(path, key, of))})`
     const [meaning = '', otherwise = ''] = (of.description ?? '').split(' Default: ')
     const isRequired = schema.required?.includes(key) === true
-    return [name, meaning, isRequired ? '**required**' : defaultOf(of, otherwise), exampleOf(key, of)]
+    return [name, meaning, isRequired ? '**required**' : defaultOf(of, otherwise), exampleOf(of)]
   })
   const sections = keys.flatMap(([key, of]) => {
     const inner = innerOf(of)
@@ -64,9 +63,8 @@ function defaultOf(of: KeySchema, otherwise: string): string {
   return isEmpty ? 'none' : `\`${inYaml(of.default)}\``
 }
 
-/** The schema's example, or a value that is not the default. */
-function exampleOf(key: string, of: KeySchema): string {
-  const others = of.type === 'boolean' ? [true, false] : (of.enum ?? [])
-  const [example] = of.examples ?? others.filter((value) => value !== of.default)
-  return example === undefined ? '' : `\`${key}: ${inYaml(example)}\``
+/** The schema's example. A key with a few fixed values has them in its description. */
+function exampleOf(of: KeySchema): string {
+  const [example] = of.examples ?? []
+  return example === undefined ? '' : `\`${inYaml(example)}\``
 }

@@ -35,9 +35,18 @@ function bodyOf(declaration: Declaration): StepBody {
   return declaration.body({ ...declaration.options.parse(Object.fromEntries(required)), ...context } as never)
 }
 
-function rowOf([id, declaration]: [string, Declaration]): string[] {
-  const options = optionsOf(declaration).map(([key, schema]) => (isRequired(schema) ? `**${key}**` : key))
-  return [options.length === 0 ? code(id) : `${code(id)} (${options.join(', ')})`, bodyOf(declaration).title]
+/** With `isMerged`, steps that have the same title share a row. */
+function rowsOf(steps: readonly [string, Declaration][], isMerged: boolean): string[][] {
+  const rows = steps.map(([id, declaration]) => {
+    const options = optionsOf(declaration).map(([key, schema]) => (isRequired(schema) ? `**${key}**` : key))
+    const step = options.length === 0 ? code(id) : `${code(id)} (${options.join(', ')})`
+    return { step, title: bodyOf(declaration).title }
+  })
+  if (!isMerged) return rows.map(({ step, title }) => [step, title])
+  return [...Map.groupBy(rows, ({ title }) => title)].map(([title, same]) => [
+    same.map(({ step }) => step).join(', '),
+    title,
+  ])
 }
 
 /** Every built-in step once: those of the default move in its order, then the others by subject. */
@@ -48,8 +57,20 @@ export function stepTables(): string {
   const head = ['step (options)', 'what it does or checks']
   return [
     '## The move in place\n',
-    table(head, order.flatMap((id) => all.filter(([one]) => one === id)).map(rowOf)),
+    table(
+      head,
+      rowsOf(
+        order.flatMap((id) => all.filter(([one]) => one === id)),
+        false,
+      ),
+    ),
     '## Steps of the other runbooks\n',
-    table(head, all.filter(([id]) => !order.includes(id)).map(rowOf)),
+    table(
+      head,
+      rowsOf(
+        all.filter(([id]) => !order.includes(id)),
+        true,
+      ),
+    ),
   ].join('\n')
 }

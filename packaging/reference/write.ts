@@ -28,7 +28,7 @@ export const generatedFiles = async (): Promise<Generated[]> => [
   page('docs/commands.md', await commandTables()),
   page('docs/steps.md', stepTables()),
   page('docs/findings.md', findingTable()),
-  ['src/cluster/cilium/proved.json', `${JSON.stringify(proofsOf(readResults()), null, 2)}\n`],
+  ['src/cluster/cilium/tested.json', `${JSON.stringify(proofsOf(readResults()), null, 2)}\n`],
   page('docs/versions.md', triedTable(readResults())),
   page('docs/measurements.md', figureTables(readResults())),
   page('README.md', headline(readResults())),

@@ -58,7 +58,7 @@ function baselineCommand(): Command {
     .addOption(
       durationOption(
         '--flows-for <time>',
-        'let the nodes go on recording flows for so long, such as 1d or 7d. Plans read them there',
+        'keep recording flows on the nodes for this long, such as 1d or 7d. Later plans use them',
         60_000,
         14 * 86_400_000,
       ),
@@ -88,7 +88,7 @@ function planCommand(): Command {
     .option('--diff [step...]', 'show changes as diffs: of all steps, or of the steps you name')
     .option('--verbose', 'list every step, the notes, and the checks that passed')
     .addOption(
-      new Option('--compare', 'show the kinds of move side by side, instead of one plan').conflicts([
+      new Option('--compare', 'compare the possible moves in a table, instead of showing one plan').conflicts([
         ...builtInOptionKeys,
         'runbook',
         'output',
@@ -135,12 +135,12 @@ function approveCommand(): Command {
 }
 
 const until = 'stop at the checkpoint after this step, with exit code 4'
-const correctedFile = "a corrected runbook file, instead of the run's copy of it"
+const correctedFile = "use this corrected runbook file instead of the copy in the run's folder"
 
 const trialFor = () =>
   durationOption(
     '--trial-for <time>',
-    'stay in the trial for so long, and switch back if Cilium drops a flow of the baseline',
+    'stay in the trial for this long, but switch back if Cilium drops a flow of the baseline',
     60_000,
     14 * 86_400_000,
   )
@@ -218,7 +218,9 @@ function reportCommand(): Command {
 const exportCommand = (): Command =>
   withExamples(
     withCommonOptions(new Command('export'))
-      .description('write Cilium as files for Flux, Argo CD or helm, to keep it from now on. Changes nothing')
+      .description(
+        'write the installed Cilium release as files, so that Flux, Argo CD or helm can manage it. Changes nothing',
+      )
       .argument('<folder>', 'where to write the files')
       .action(async (folder, flags, self) => (await import('./export.ts')).exportRelease(folder, flags, self)),
     {
@@ -230,9 +232,7 @@ const exportCommand = (): Command =>
 const watchCommand = (): Command =>
   withExamples(
     withCommonOptions(new Command('watch'))
-      .description(
-        'write files that show the network in Prometheus, for weeks before and after a move. Changes nothing',
-      )
+      .description('write files with which Prometheus monitors the network before and after a move. Changes nothing')
       .argument('<folder>', 'where to write the files')
       .action(async (folder, flags, self) => (await import('./watch.ts')).writeWatch(folder, flags, self)),
     { 'migrate watch monitoring': 'write a DaemonSet, alerts and a dashboard into this folder' },

@@ -117,8 +117,8 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
     ...(release.by === 'helm-chart-object'
       ? [
           '',
-          "K3s' helm controller keeps Cilium now. Before Flux, Argo CD or helm does, detach it from K3s.",
-          'Deleting the HelmChart object would uninstall Cilium. This does not touch it:',
+          "K3s' helm controller manages Cilium now. Detach it from K3s before Flux, Argo CD or helm takes over.",
+          'Only deleting the HelmChart object would uninstall Cilium. These commands leave Cilium running:',
           ...releaseFromK3s.map((line) => `  ${line}`),
         ]
       : []),

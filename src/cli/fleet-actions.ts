@@ -52,7 +52,7 @@ async function withDatabase(file: FleetFile, work: (database: Database) => Promi
   await using database = await openDatabase(file)
   await work(database).catch((error: unknown) => {
     if (error instanceof MigrateError || error instanceof TypeError) throw error
-    const next = 'When it answers, see whether the order has arrived: migrate fleet status'
+    const next = 'When it answers, see whether the request has arrived: migrate fleet status'
     throw new FailedError(`the database failed: ${problemOf(error)}`, { next }, error)
   })
 }
@@ -178,7 +178,7 @@ export const pause = (self: Command): Promise<void> =>
       ? ` Not rolled back after all: ${namesText(takenBack)}. They keep their changes, and resume would move them on. To undo them: migrate fleet rollback CLUSTER.`
       : ''
     const text = isPaused
-      ? `Paused. Runs under way stop where nothing is down.${kept} To see them: migrate fleet status. To go on: migrate fleet resume`
+      ? `Paused. Runs in progress stop at a checkpoint where nothing is down.${kept} To see them: migrate fleet status. To go on: migrate fleet resume`
       : 'The fleet is not running. Nothing was changed'
     print(self, { kind: 'fleet-paused', isPaused, notRolledBack: takenBack ?? [] }, () => sentence(self, text))
   })

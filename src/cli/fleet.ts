@@ -35,13 +35,20 @@ const withChoice = (command: Command, clusters: string): Command =>
     .argument('[cluster...]', clusters)
     .addOption(new Option('--wave <number>', 'only clusters of this wave').argParser(numberUpTo(1_000_000)))
 
-const noWait = 'give the order and end, instead of following it'
+const noWait = 'hand the work to the workers and exit, instead of showing its progress'
 
 export function fleetCommand(): Command {
   const commands = [
-    subcommand('worker', 'do the work of the fleet on this machine, until Ctrl-C')
-      .option('--name <name>', "the same at each start, and no other worker's (default: the host's name)")
-      .addOption(new Option('--concurrency <number>', 'clusters at a time').argParser(numberUpTo(1000)).default(16))
+    subcommand('worker', 'start a worker on this machine, which plans and moves clusters until Ctrl-C')
+      .option(
+        '--name <name>',
+        "name of this worker. It must be unique, and the same at each start (default: the host's name)",
+      )
+      .addOption(
+        new Option('--concurrency <number>', 'how many clusters this worker moves at a time')
+          .argParser(numberUpTo(1000))
+          .default(16),
+      )
       .option('--state-dir <folder>', "folder for plans and runs (default: each inventory's stateDir)"),
     withChoice(
       subcommand('plan', 'plan the clusters, and group the plans that do the same. Changes no cluster'),
@@ -51,7 +58,7 @@ export function fleetCommand(): Command {
       .argument('<group>', 'its id, from migrate fleet plan')
       .option('--yes', 'do not ask'),
     subcommand('run', 'move the approved clusters in waves, one canary first').option('--no-wait', noWait),
-    subcommand('pause', 'begin nothing more. Runs under way stop where nothing is down'),
+    subcommand('pause', 'start no more runs. Runs in progress stop at a checkpoint where nothing is down'),
     withChoice(subcommand('resume', 'go on after a pause or a stop'), 'held clusters to try again')
       .option('--all', 'try all held clusters again')
       .option('--no-wait', noWait),
@@ -61,11 +68,11 @@ export function fleetCommand(): Command {
       .option('--no-wait', noWait),
     withChoice(subcommand('status', 'show where the fleet stands. Contacts no node'), 'only these')
       .option('--all', 'list every cluster and every decision')
-      .option('--html <file>', 'also write a page. It opens offline'),
-    subcommand('takeover', 'give the work of a worker that is gone for good to another')
-      .argument('<worker>', 'the one that is gone')
-      .requiredOption('--to <worker>', 'the one that takes over. It needs the run folders')
-      .option('--break-locks', 'you have made sure that the worker runs no longer: break its locks'),
+      .option('--html <file>', 'also write the status as an HTML file, which opens offline'),
+    subcommand('takeover', 'move the clusters of a permanently lost worker to another worker')
+      .argument('<worker>', 'the worker that is lost')
+      .requiredOption('--to <worker>', 'the worker that takes over. It needs the run folders of the lost one')
+      .option('--break-locks', 'also break the locks of the lost worker. First make sure that it has stopped'),
   ]
   const fleet = new Command('fleet')
   for (const command of commands) fleet.addCommand(command)

@@ -60,12 +60,12 @@ export function withLabOptions(command: Command, defaults: Defaults): Command {
     .addOption(
       new Option(
         '--host <node=kind>',
-        `give this node (s1, a1, ... or all) the habits of a kind of host: ${hostNames.join(', ')}. It stays Debian, and is neither Ubuntu nor RHEL (default: ${defaults.host}). Can be repeated`,
+        `give this node (s1, a1, ... or all) the network manager and firewall of another system: ${hostNames.join(', ')}. ubuntu-like has netplan and ufw, rhel-like has NetworkManager and firewalld. Both are still Debian 12 (default: ${defaults.host}). Can be repeated`,
       ).argParser(addHost),
     )
     .option(
       '--k3s <release>',
-      `K3s to download: a version, a channel (stable, latest, v1.34), or "like": the version of your cluster. With --images, a file: the k3s program. Or the folder of a kit (default: ${defaults.k3s})`,
+      `K3s to download: a version, a channel (stable, latest, v1.34), or "like": the version of your cluster. With --images, a file: the k3s program. Or the folder of a stand-in for K3s (default: ${defaults.k3s})`,
     )
     .addOption(
       new Option('--mirror <host=url>', 'download from this URL in place of https://HOST. Can be repeated').argParser(

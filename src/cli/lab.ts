@@ -33,7 +33,7 @@ export function labCommand(): Command {
   const jsonOption = () => new Option('--json', 'print JSON')
 
   const upCommand = ofOneLab('up', 'make a lab: nodes, K3s and pods').addOption(
-    new Option('--scenario <name>', 'what runs there and what is wrong with it')
+    new Option('--scenario <name>', 'which pods the lab runs, and which network problem it has')
       .choices(scenarioNames)
       .default('healthy'),
   )
@@ -43,7 +43,7 @@ export function labCommand(): Command {
     datastore: 'sqlite for one server of a release, else etcd',
     iptables: "the scenario's, mostly nft",
     host: 'plain',
-    k3s: 'stable; with -i: like; in a clone: its kit',
+    k3s: 'stable; with -i: like; in a clone: the stand-in',
   })
     .addOption(new Option('--flannel-backend <name>', 'backend of flannel (default: vxlan)').choices(backendNames))
     .option('--dual-stack', 'give nodes, pods and Services IPv6 addresses too')

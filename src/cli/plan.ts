@@ -79,7 +79,7 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
       process.stdout.write(`${wrap(note, terminal.width).join('\n')}\n`)
   }
   if (plan.steps.length === 0 && needsMending(facts, inventory))
-    printNote('The move, or an earlier release, may have left something to mend: migrate plan --runbook after-update')
+    printNote('The move, or an earlier release, may have left something to repair: migrate plan --runbook after-update')
   if (output !== undefined) {
     await writeNamed(output, () => writePlanFile(output, { plan, facts }))
     process.stderr.write(`Saved the plan in ${output}. To run it: migrate run ${output}${namedAgain(flags)}\n`)

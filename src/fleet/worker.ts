@@ -254,7 +254,9 @@ export async function runWorker(options: WorkerOptions): Promise<void> {
   await DBOS.registerQueue(rolloutQueue, { onConflict: 'always_update' })
   await worker.beat()
   say(`worker ${name} of the fleet ${fleet.name} is up, for ${concurrency} clusters at a time`)
-  options.stop.addEventListener('abort', () => say(`ending when ${worker.jobs} clusters rest. To end at once: Ctrl-C`))
+  options.stop.addEventListener('abort', () =>
+    say(`ending when the runs on ${worker.jobs} clusters have stopped. To end at once: Ctrl-C`),
+  )
   const every = async (ms: number, task: () => Promise<void>): Promise<never> => {
     for (;;)
       await sleep(ms)

@@ -74,7 +74,7 @@ const ssh = {
   client: z
     .enum(sshClients)
     .describe(
-      '`node-ssh` is built in, and `openssh` is your ssh program. Default: node-ssh, and openssh where that lacks something.',
+      '`node-ssh` is built in, and `openssh` is your ssh program. Default: node-ssh, or openssh if node-ssh cannot log in.',
     )
     .meta({ examples: ['openssh'] }),
 }
@@ -187,7 +187,7 @@ const cilium = z.strictObject({
     .boolean()
     .optional()
     .describe(
-      'For a cluster whose flannel has WireGuard: allows values with which packets that flannel encrypted cross the wire in clear text. Default: they block.',
+      'Only if flannel uses WireGuard: allows Cilium values that would send traffic unencrypted. Default: such values block the run.',
     ),
   correctPolicies: z
     .boolean()
@@ -203,7 +203,7 @@ const cilium = z.strictObject({
   valuesFile: text
     .exactOptional()
     .describe(
-      'The Cilium that you want at the end: a file with values of its chart, or with a Flux HelmRelease, an Argo CD Application or a K3s HelmChart. Default: none.',
+      'The Helm values that Cilium should have at the end: a values file, a Flux HelmRelease, an Argo CD Application or a K3s HelmChart. Default: none.',
     )
     .meta({ examples: ['./cilium-values.yaml'] }),
   loadBalancerPool: z
@@ -274,7 +274,7 @@ export const inventorySchema = z.strictObject({
         .array(z.string().regex(/^[a-z][a-z0-9-]*$/, 'the name of a flag, without "--"'))
         .default([])
         .describe(
-          'Flags of K3s that you have looked at, and that have nothing to do with the CNI. Pre-flight stops at flags that it does not know.',
+          'Pre-flight blocks on K3s flags that it does not know. List such a flag here once you are sure that it does not affect the network.',
         )
         .meta({ examples: [['some-new-flag']] }),
       databaseBackup: z
@@ -288,7 +288,7 @@ export const inventorySchema = z.strictObject({
         .meta({ examples: ['db1:/var/backups/k3s.dump'] }),
     })
     .default({ harmlessFlags: [] })
-    .describe('What you know of K3s, and `migrate` does not.'),
+    .describe('Facts about your K3s that `migrate` cannot find out by itself.'),
   probes: z
     .strictObject({
       externalTargets: z
@@ -302,7 +302,7 @@ export const inventorySchema = z.strictObject({
             .array(z.string().regex(/^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/, 'the name of a namespace'))
             .max(1000)
             .default([])
-            .describe('No probe comes from their pods, or goes to their pods, Services and ingresses.')
+            .describe('No probe starts in these namespaces, or goes to their pods, Services and ingresses.')
             .meta({ examples: [['databases']] }),
           ports: z
             .array(z.int().min(1).max(65535))
@@ -312,7 +312,9 @@ export const inventorySchema = z.strictObject({
             .meta({ examples: [[3306]] }),
         })
         .exactOptional()
-        .describe('What is never probed. A run then says nothing about whether it works. Set it before the baseline.'),
+        .describe(
+          'Namespaces and ports that are never probed, so a run does not check them. Set this before the baseline.',
+        ),
     })
     .default({ externalTargets: [] })
     .describe('What is probed before and after the migration, in addition to pods and services.'),
@@ -328,21 +330,21 @@ export const inventorySchema = z.strictObject({
         .max(1000)
         .default([])
         .describe(
-          'Flows and traffic paths that may stop, and ports that may open, as a finding names them. `*` stands for every client.',
+          'Flows and traffic paths that may stop, and ports that may open. Copy each name from its finding. `*` stands for every client.',
         )
         .meta({ examples: [['home/assistant -> 224.0.0.251:5353/udp']] }),
     })
     .optional()
-    .describe('What you say to the flows of the baseline.'),
+    .describe('Recorded connections that may stop working without blocking the run.'),
   approvals: approvals
     .optional()
     .describe(
-      '`migrate run` then runs only plan files that enough of these people have signed with `migrate approve`. Default: no approval is needed.',
+      'Demands signed plans: `migrate run` accepts a plan file only after enough people have signed it with `migrate approve`. Default: no approval is needed.',
     ),
   runbook: text
     .optional()
     .describe(
-      'What is planned without --runbook: a built-in runbook, or a file of your own. Default: your-cilium with `cilium.valuesFile`, else the move that `cilium.podCidr` chooses.',
+      'The runbook to use if --runbook is not given: a built-in one, or a file of your own. Default: your-cilium with `cilium.valuesFile`, else the move that `cilium.podCidr` chooses.',
     )
     .meta({ examples: ['./ours.ts'] }),
   stateDir: text

@@ -63,7 +63,7 @@ export const hasKit = (folder: string): boolean => existsSync(fileOf(folder))
 /** @returns it with absolute paths. @throws InputError when kit.json is wrong */
 export function readKit(folder: string): Kit {
   if (isSea()) {
-    throw new InputError('the single executable has no Node.js to give to a kit', {
+    throw new InputError('the stand-in needs Node.js on the nodes, and the single executable cannot provide it', {
       next: 'Use --k3s stable, or the npm package.',
     })
   }
@@ -76,7 +76,11 @@ export function readKit(folder: string): Kit {
   } catch (cause) {
     if (cause instanceof MigrateError) throw cause
     const why = cause instanceof z.ZodError ? z.prettifyError(cause) : messageOf(cause)
-    throw new InputError(`${fileOf(folder)}: ${why}`, { next: 'Its keys: docs/practice-cluster.md#kits' }, cause)
+    throw new InputError(
+      `${fileOf(folder)}: ${why}`,
+      { next: 'Its keys are described in the repository, in standin/README.md' },
+      cause,
+    )
   }
 }
 

@@ -108,12 +108,12 @@ const ends: Readonly<Record<string, readonly string[]>> = {
 }
 
 const promises: Readonly<Record<EngineStep['kind'], string>> = {
-  gate: 'a run calls nothing fine that it has not checked',
-  record: 'a run that finishes has compared the cluster with how it was',
+  gate: 'a run must not skip a check',
+  record: 'a run needs this record to compare the cluster before and after',
   change: 'the steps after it and the rollback rely on it',
 }
 
-/** Our steps are proved together. So a step is needed unless it says why an operator may skip it. */
+/** Our steps are tested together. So a step is needed unless it says why an operator may skip it. */
 function refuseNeeded(step: EngineStep, ids: readonly string[], place: string | undefined): void {
   const refusal = (why: string, next: string) => mistake(place, `${step.id} can't be removed or replaced: ${why}`, next)
   if (isAsking(step)) return

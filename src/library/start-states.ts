@@ -17,7 +17,7 @@ export function startingFrom<One extends Runbook<Facts, World, unknown>>(
   states: readonly ClusterState[],
 ): One {
   const gate = preflightGate({
-    title: 'The runbook starts from where the cluster stands',
+    title: 'The runbook fits the state of the cluster',
     why: 'From another state, its steps could take the cluster down.',
     reads: standingFamilies,
     check: (facts) => [startsHere(facts, runbook.name, states)],

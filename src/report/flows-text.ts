@@ -38,7 +38,7 @@ export function flowsText(
 
 /** For `status`, which contacts no node. */
 export function lastFlowsText(judged: JudgedFlows | null, width: number): string {
-  if (judged === null) return '\nThe nodes note which flows Cilium drops. To read them: migrate verify\n'
+  if (judged === null) return '\nThe nodes record which flows Cilium drops. To read them: migrate verify\n'
   const time = new Date(judged.untilMs).toISOString().slice(0, 16).replace('T', ' ')
   const head = paragraph(`Flows as of ${time} UTC. To read them again: migrate verify`, width)
   return `\n${[...head, ...flowsText(judged, width, { drops: true })].join('\n')}\n`

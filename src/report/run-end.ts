@@ -32,7 +32,7 @@ function handOverText({ steps }: Plan, { finished }: RunState, width: number): s
   const setsValues = steps.some(({ stepId }) => /^(cilium-alone|policies-on|(.+-)?strategy)$/.test(stepId))
   if (finished !== 'done' || !setsValues) return ''
   const text =
-    'To hand Cilium to Flux, Argo CD or helm, use the files of: migrate export FOLDER. Values that lack some of theirs can cut pods off.'
+    'To hand Cilium to Flux, Argo CD or helm, use the files of: migrate export FOLDER. Applying other values that lack some of the exported ones can cut pods off.'
   return `${paragraph(text, width).join('\n')}\n`
 }
 

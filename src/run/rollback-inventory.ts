@@ -38,7 +38,7 @@ export async function openForRollback(
     const rest = salvaged(sections, { version: bestRelease({ kubernetes: null, kernels: [] }), podCidr: 'keep' })
     const opened = rest && unlessThrown(() => openText(JSON.stringify(rest), file, options))
     if (opened) {
-      note(`a rollback needs only the way to the nodes, so this can wait: ${mistake}`)
+      note(`a rollback needs only the nodes and SSH settings of the inventory, so you can fix this later: ${mistake}`)
       return opened
     }
     const { data: place } = placeSchema.safeParse(sections)
@@ -50,7 +50,7 @@ export async function openForRollback(
     // The file may be meant for another cluster of the same name.
     const words = new Set(text.split(/[\s,'"{}[\]]+/))
     if (!copy?.nodes.every(({ address }) => words.has(address))) throw error
-    note(`the rollback reaches the nodes as run ${found?.runId} did, so this can wait: ${mistake}`)
+    note(`the rollback reaches the nodes as run ${found?.runId} did, so you can fix this later: ${mistake}`)
     return copy
   }
 }

@@ -76,7 +76,7 @@ const noFlows: Flows = {
   goesOnUntilMs: null,
   flows: [],
   cronJobs: {},
-  leftOut: ['the flows of before are on the machine that began the move'],
+  leftOut: ['the flows recorded on flannel are on the machine that began the move'],
 }
 
 /** Changes nothing. null: no move in place is under way. */

@@ -93,5 +93,5 @@ export async function watchTrial(job: Job, person: Person, { forMs, stop, onLook
 /** Nobody is there to weigh what is not known, so the run neither commits nor switches back. */
 function unjudged(judged: JudgedFlows | null): never {
   const why = judged?.leftOut.join('; ') ?? "they can't be read"
-  throw new StoppedError(`the time is over, but the flows are not wholly known: ${why}`, { next: afterStop })
+  throw new StoppedError(`the time is over, but some flows could not be checked: ${why}`, { next: afterStop })
 }

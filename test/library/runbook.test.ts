@@ -23,8 +23,8 @@ test('a replacement takes the place of the step, and may take its id', () => {
 test.each([
   ['backup', 'A rollback needs these copies'],
   ['cilium-way-back', 'the rollback rely on it'],
-  ['canary-healthy', 'calls nothing fine that it has not checked'],
-  ['evidence-before', 'has compared the cluster'],
+  ['canary-healthy', 'must not skip a check'],
+  ['evidence-before', 'to compare the cluster'],
   ['unquiet', 'it ends what quiet begins'],
   ['measured', 'it ends what measure begins'],
   ['image', 'has no step "image" to remove or replace'],

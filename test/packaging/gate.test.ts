@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { figureTables, headline, proofsOf, triedTable } from '../../packaging/reference/gate.ts'
-import { isOfSeries, provedReleases } from '../../src/cluster/cilium/proved.ts'
+import { isOfSeries, testedReleases } from '../../src/cluster/cilium/tested.ts'
 import { someFacts } from '../support/some-facts.ts'
 
 function result(failed?: string, backend = 'vxlan') {
@@ -34,7 +34,7 @@ test.each([
 })
 
 test('a proof holds for its network and its series of Cilium', () => {
-  const releases = (backend: string) => provedReleases('move', someFacts(), proofsOf([result(undefined, backend)]))
+  const releases = (backend: string) => testedReleases('move', someFacts(), proofsOf([result(undefined, backend)]))
   expect([releases('vxlan'), releases('host-gw')]).toEqual([['1.19.4'], []])
   expect(['1.19.10', '1.20.0', '1.1.9'].map((one) => isOfSeries(one, '1.19.4'))).toEqual([true, false, false])
 })

@@ -61,15 +61,15 @@ test('a node that is named like a word of the finding does not split it', () => 
 })
 
 test('notes are counted, and all that was never tried is one warning. --verbose has everything', () => {
-  const check = about('proved', 'it is proved')
+  const check = about('proved', 'it is tested')
   const found = [
-    check.untried('the move is not proved with 1.20.5. The run tries it', 'rehearse'),
-    check.untried('hubble is not proved', 'try it'),
+    check.untried('the move is not tested with 1.20.5. The run tries it', 'rehearse'),
+    check.untried('hubble is not tested', 'try it'),
     check.notes('ping is dropped'),
   ]
   expect(short(found)).toEqual([
     'Warnings (1)',
-    '  - the move is not proved with 1.20.5; hubble is not proved',
+    '  - the move is not tested with 1.20.5; hubble is not tested',
     '    To do: rehearse',
     '',
     '1 note (--verbose lists them)',

@@ -297,7 +297,7 @@ describe('kinds of files', () => {
     const context = home('operator:\n  replicas: 1\n  rollOutPods: false\noperator:\n  rollOutPods: true\n')
     expect(context.inventory.cilium.wanted.values).toEqual({ operator: { rollOutPods: true } })
     expect(await problems(context, 'values-repeated')).toEqual([
-      expect.stringMatching(/^warns .* v.yaml:4: operator stands twice/),
+      expect.stringMatching(/^warns .* v.yaml:4: operator appears twice/),
     ])
   })
 })

@@ -132,13 +132,13 @@ test('a pod that may route keeps Services in packets too, but a file against tha
   expect(saidOf(limits, { socketLB: { hostNamespaceOnly: false } }, having(false))[0]).toMatch(/^warns: .*NET_ADMIN/)
 })
 
-test('the warning of a stage names the key that is not proved, and hides none', () => {
-  expect(saidOf(/every stage is proved/, {}, onFlannel())[0]).toContain(
-    'which changes hubble.enabled, socketLB.hostNamespaceOnly, is not proved. ',
+test('the warning of a stage names the key that is not tested, and hides none', () => {
+  expect(saidOf(/every stage is tested/, {}, onFlannel())[0]).toContain(
+    'which changes hubble.enabled, socketLB.hostNamespaceOnly, is not tested. ',
   )
   const many = Object.fromEntries([...'abcdefghijklmn'].map((key) => [key, 1]))
-  const all = saidOf(/every stage is proved/, { alpha: many, sctp: { a: 1 }, zeta: { b: 1 } }, onFlannel())
-  expect(all.join()).toContain('which changes alpha.*, sctp.a, zeta.b, is not proved. ')
+  const all = saidOf(/every stage is tested/, { alpha: many, sctp: { a: 1 }, zeta: { b: 1 } }, onFlannel())
+  expect(all.join()).toContain('which changes alpha.*, sctp.a, zeta.b, is not tested. ')
 })
 
 test('what the file has for clients of kube-proxy comes before kube-proxy goes', () => {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { stringify } from 'yaml'
-import { provedReleases } from '../../src/cluster/cilium/proved.ts'
+import { testedReleases } from '../../src/cluster/cilium/tested.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { virtualAddressKept } from '../../src/cluster/k3s/virtual-address.ts'
 import { entrancesOf } from '../../src/cluster/probes/entrances.ts'
@@ -144,7 +144,7 @@ test('beside kube-proxy, portmap stays under the name that running pods have', (
   ])
 })
 
-test('what is not proved is in no stage before the last; images and the name of the cluster are in all', () => {
+test('what is not tested is in no stage before the last; images and the name of the cluster are in all', () => {
   const early = { cluster: { name: 'home' }, image: { repository: 'mirror.example.org/cilium' } }
   const stages = stagesOf(wanting({ ...usual, ...early, bgpControlPlane: { enabled: true }, noSuchKey: 1 }))
   expect(stages.filter(({ values }) => 'bgpControlPlane' in values || 'noSuchKey' in values)).toEqual([stages.at(-1)])
@@ -161,22 +161,22 @@ test('from the end of each stage, a new plan has the stages that are left', () =
   expect(planned(wanting(wanted, having(stages.at(-1)?.values ?? {}))).steps).toEqual([])
 })
 
-test('a stage is proved only by the gate. One warning names all usual stages that it has not passed with', () => {
+test('a stage is tested only by the gate. One warning names all usual stages that it has not passed with', () => {
   const values = { ...usual, ...inPackets, loadBalancer: { mode: 'dsr', algorithm: 'maglev' } }
   const later = (version: string) => stagesOf(wanting(values, someFacts(), { version })).slice(1)
   for (const { id, isProved } of later('1.19.4'))
-    expect(isProved, id).toBe(provedReleases(id, someFacts()).some((one) => one.startsWith('1.19.')))
+    expect(isProved, id).toBe(testedReleases(id, someFacts()).some((one) => one.startsWith('1.19.')))
   expect(later('1.18.14').filter(({ isProved }) => isProved)).toEqual([])
   const { findings } = planned(wanting(values, someFacts(), { version: '1.18.14' }))
   expect(findings.flatMap(({ id, detail }) => (id === 'stages-proved' ? detail : []))).toEqual([
-    'services, settings, maglev, masquerading, host-routing, native-routing, tunnel-off, dsr-ready, dsr, hubble: not proved with Cilium 1.18.14',
+    'services, settings, maglev, masquerading, host-routing, native-routing, tunnel-off, dsr-ready, dsr, hubble: not tested with Cilium 1.18.14',
   ])
 })
 
 test.each([
   ['as it was made', (step) => step],
   ['with every title reworded', (step) => ({ ...step, phaseTitle: 'Later', title: 'Do it' })],
-  ['of a release that had only titles', ({ stage: _, ...step }) => step],
+  ['of a release that had only titles', ({ stage: _, ...step }) => ({ ...step, phaseTitle: step.phaseTitle.replace('(not tested)', '(not proved)') })],
 ])('a run has the stages of its plan, %s', (_how, stored) => {
   const context = wanting({ ...usual, bpf: {}, ...inPackets, loadBalancer: { algorithm: 'maglev' }, envoy: {} })
   const shown = (stages: Stage[]) =>
@@ -208,8 +208,8 @@ test("Envoy's stage says that it never ran, and the rollback that the plan names
   const { findings } = planned(wanting({ hubble: { ui: { enabled: true } } }))
   expect(findings.filter(({ id }) => id === 'stages-proved').map(({ detail, fix }) => `${detail} ${fix}`)).toEqual(
     expect.arrayContaining([
-      expect.stringMatching(/^the stage hubble, .* is not proved.*--to move$/),
-      expect.stringMatching(/^the stage envoy, .* is not proved: Envoy itself never ran.*--to hubble$/),
+      expect.stringMatching(/^the stage hubble, .* is not tested.*--to move$/),
+      expect.stringMatching(/^the stage envoy, .* is not tested: Envoy itself never ran.*--to hubble$/),
     ]),
   )
 })

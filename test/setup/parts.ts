@@ -13,7 +13,7 @@ const whenIdle = (part: Part): Part => ({ ...part, argv: ['nice', '-n', '19', ..
 export const withNodes: Part[][] = [
   [
     { title: 'namespaces, SSH, PostgreSQL and the browser', argv: vitest('machine') },
-    { title: 'the whole move on an imitated K3s', argv: vitest('lab') },
+    { title: 'the whole move on the stand-in', argv: vitest('lab') },
   ],
   [
     whenIdle({

@@ -25,10 +25,10 @@ async function runFile({ kind, file, env }: Extract<SlowTest, { file: string }>)
   using folder = mkdtempDisposableSync(join(tmpdir(), 'slow-test-'))
   const report = join(folder.path, 'report.json')
   const reporters = ['--reporter=verbose', '--reporter=json', `--outputFile.json=${report}`]
-  // A drill stays on the imitation when the same command runs real tests too.
-  const imitation = { REAL_K3S: undefined }
+  // A drill stays on the stand-in when the same command runs real tests too.
+  const standIn = { REAL_K3S: undefined }
   const argv = ['vitest', 'run', '--root', root, '--project', kind, ...reporters, file] as const
-  const code = await runInTerminal(argv, kind === 'drill' ? imitation : env)
+  const code = await runInTerminal(argv, kind === 'drill' ? standIn : env)
   const files = existsSync(report) ? reportSchema.parse(JSON.parse(readFileSync(report, 'utf8'))).testResults : []
   const cases = files.flatMap(({ assertionResults }) => assertionResults)
   return outcomeOf(code, cases)

@@ -12,12 +12,12 @@ import { about, orFine } from '../steps/finding.ts'
 const losesMarks = (program: IptablesProgram | null | undefined): boolean =>
   program?.backend === 'nft' && program.version.localeCompare('1.8.8', 'en', { numeric: true }) < 0
 
-const check = about('iptables-beside-cilium', "K3s' iptables leaves Cilium's rules whole")
+const check = about('iptables-beside-cilium', "K3s' iptables does not damage Cilium's rules")
 const page = 'docs/old-iptables.md'
 
 /** prefer-bundled-bin comes second: with it, the host's own iptables misreads the owner's rules, and can't delete them. */
 const useLegacy = (node: string): string =>
-  `on ${node}: update-alternatives --set iptables /usr/sbin/iptables-legacy && update-alternatives --set ip6tables /usr/sbin/ip6tables-legacy && reboot. If only K3s uses iptables there, a restart of K3s can do: ${page}`
+  `on ${node}: update-alternatives --set iptables /usr/sbin/iptables-legacy && update-alternatives --set ip6tables /usr/sbin/ip6tables-legacy && reboot. If only K3s uses iptables there, a restart of K3s is enough: ${page}`
 
 const wouldOpen = (program: IptablesProgram | null): string =>
   `iptables ${program?.version} (nf_tables). Beside Cilium, kube-router would rewrite a rule so that the host's firewall accepts every packet`
@@ -31,7 +31,7 @@ function afterRestart({ name, netfilter: { programs } }: NodeFacts): Finding[] {
   if (programs === undefined) return []
   const here = check.on(name)
   if (programs.next === null)
-    return [here.unknown("K3s' iptables does not tell its version", `on ${name}, find out why: iptables --version`)]
+    return [here.unknown("K3s' iptables does not report its version", `on ${name}, find out why: iptables --version`)]
   return losesMarks(programs.next)
     ? [here.blocks(`at its next start, K3s uses ${wouldOpen(programs.next)}`, useLegacy(name))]
     : []
@@ -66,7 +66,7 @@ const acceptsAll = /^-A CILIUM_(INPUT|OUTPUT) (-m comment --comment "[^"\n]*" )?
  * @param level `warns` in a run, where stopping would only keep the firewall off for longer
  */
 export function firewallsNotBypassed(facts: Facts, level: 'blocks' | 'warns'): Finding[] {
-  const bypass = about('firewall-bypassed', "Cilium's rules leave packets to the host's firewall")
+  const bypass = about('firewall-bypassed', "Cilium's rules do not bypass the host's firewall")
   const hasKubeRouter = runsKubeRouter(facts)
   return Object.values(facts.nodes).flatMap(({ name, netfilter: { programs, rulesets } }) => {
     const rules = `${rulesets['ip-nft'] ?? ''}\n${rulesets['ip6-nft'] ?? ''}`

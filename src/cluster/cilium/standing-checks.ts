@@ -59,7 +59,7 @@ export function noMoveInPlace(facts: Facts): Finding[] {
 }
 
 export function startsHere(facts: Facts, runbook: string, states: readonly ClusterState[]): Finding {
-  const here = about('cluster-state', 'the runbook starts from where the cluster stands')
+  const here = about('cluster-state', 'the runbook fits the state of the cluster')
   const standing = standingOf(facts)
   const found = `the cluster is ${standingText(standing)}`
   if (states.includes(standing.state)) return here.fine(found)

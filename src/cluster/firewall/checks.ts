@@ -92,7 +92,7 @@ function firstTunnel({ from, to }: Transition): Finding[] {
   if (former !== undefined || next === undefined) return []
   return [
     about('tunnel-new', 'no new port leads to the pods').notes(
-      `Cilium's tunnel listens at ${next.port}/udp, and takes packets for pods from whoever reaches it. Today no port does`,
+      `Cilium's tunnel listens at ${next.port}/udp, and anyone who reaches it can send packets to pods. Today no port allows that`,
       'close it to all but the nodes: docs/firewalls.md#ports',
     ),
   ]

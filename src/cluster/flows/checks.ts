@@ -24,7 +24,7 @@ function findingOf(alike: readonly Loss[]): Finding[] {
   const names = (clients.length > namedClients ? ['*'] : clients).map((client) => `${client} -> ${server}`)
   const what = `${firstFew(clients)} -> ${server}${flow.service === null ? '' : ` (Service ${flow.service})`}`
   const detail = `${what} would stop${stage === 'move' ? '' : ` in the stage ${stage}`}: ${why}`
-  const remedy = `${fix}. To do without it, ${howToAccept(names)}`
+  const remedy = `${fix}. To accept its loss, ${howToAccept(names)}`
   return [doubt === undefined ? check.blocks(detail, remedy) : check.warns(`${detail}. But ${doubt}`, remedy)]
 }
 
@@ -44,7 +44,7 @@ export function flowsKept(context: PlanningContext, recorded: Flows): Finding[] 
       ? [
           check.warns(
             `${found.length - mostFindings} more recorded flows would stop`,
-            'mend or accept these first, and plan again',
+            'repair or accept these first, and plan again',
           ),
         ]
       : []),

@@ -17,13 +17,13 @@ const isMeant = ({ accepted, intended }: JudgedFlow): boolean => accepted || int
 
 export const isBroken = (flow: JudgedFlow): boolean => flow.state === 'dropped' && !isMeant(flow)
 
-/** `41 of 57 flows of before were seen working on Cilium in 2 h; 14 not seen yet, 2 dropped` */
+/** `41 of 57 recorded flows were seen working on Cilium in 2 h; 14 not seen yet, 2 dropped` */
 export function flowCounts({ flows, fromMs, untilMs }: JudgedFlows): string {
   const known = flows.filter(({ state }) => state !== 'new-drop')
   if (known.length === 0) return 'No flow of your own was recorded on flannel, so none can be compared'
   const count = (state: JudgedFlow['state']) => known.filter((flow) => flow.state === state).length
   const [works, unseen] = [count('works'), count('not-seen')]
-  return `${works} of ${known.length} flows of before were seen working on Cilium in ${duration(untilMs - fromMs)}; ${unseen} not seen yet, ${known.length - works - unseen} dropped`
+  return `${works} of ${known.length} recorded flows were seen working on Cilium in ${duration(untilMs - fromMs)}; ${unseen} not seen yet, ${known.length - works - unseen} dropped`
 }
 
 export function dropText({ name, state, reason, droppedMs, unwell }: JudgedFlow, nowMs: number): string {
@@ -37,7 +37,7 @@ export function flowFindings(judged: JudgedFlows, { waits }: { waits: boolean })
   const { flows, untilMs, leftOut, crowded = [] } = judged
   const open = (state: JudgedFlow['state']) => flows.filter((flow) => flow.state === state && !isMeant(flow))
   const mend = ({ name, remedy }: JudgedFlow) =>
-    `${remedy ?? 'see docs/flows.md#in-the-trial'}. It counts as mended at its next answer. To do without it, ${howToAccept([name])}`
+    `${remedy ?? 'see docs/flows.md#in-the-trial'}. This finding clears when the flow gets an answer again. To accept its loss, ${howToAccept([name])}`
   const dropped = [
     ...open('dropped').map((flow) => check.blocks(dropText(flow, untilMs), mend(flow))),
     ...open('just-dropped').map(({ name, reason }) =>
@@ -48,7 +48,10 @@ export function flowFindings(judged: JudgedFlows, { waits }: { waits: boolean })
       .filter((flow) => isMeant(flow) && flow.state.endsWith('dropped'))
       .map((flow) => check.warns(`${dropText(flow, untilMs)}. ${flow.intended ?? 'You accepted that'}`)),
     ...open('new-drop').map((flow) =>
-      check.warns(`${dropText(flow, untilMs)}. The baseline has no answer to it`, 'find out whether you need it'),
+      check.warns(
+        `${dropText(flow, untilMs)}. The baseline did not see it work on flannel`,
+        'find out whether you need it',
+      ),
     ),
   ]
   const unwell = [...new Set(flows.flatMap((flow) => (flow.state.includes('drop') ? [] : flow.unwell)))]

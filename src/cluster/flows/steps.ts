@@ -13,7 +13,7 @@ export const flowSteps = {
     return {
       ...preflightGate({
         title: "The cluster's own traffic would work on Cilium",
-        why: 'Our probes try only what we thought of. The nodes know what your pods really do.',
+        why: 'Probes try only chosen pairs of pods. The recorded flows show which connections your pods really make.',
         reads: ['kube'],
         check: (facts) => (flows === undefined ? [] : flowsKept({ ...context, facts }, flows)),
       }),
@@ -34,11 +34,11 @@ export const flowSteps = {
 
   'flows-watched': (context) => ({
     ...onEveryNode,
-    title: 'Note which flows Cilium answers, and which it drops',
-    why: 'The trial is judged by them, also while this machine is off.',
+    title: 'Record which flows work on Cilium, and which it drops',
+    why: 'verify and the commit use this record. The nodes keep recording while this machine is off.',
     operation: bind(watched(context.facts), () => undefined),
     undoWhileDown: 'waits',
-    risk: "some % of a core on each node, also in Cilium's agent",
+    risk: "it uses a few percent of a core on each node, partly in Cilium's agent",
     timeoutMs: minutes(2),
     when: () => watchesFlows(context),
   }),
@@ -46,7 +46,7 @@ export const flowSteps = {
   'flows-hold': (context) => ({
     kind: 'gate',
     title: 'No flow that worked on flannel is dropped',
-    why: 'Until the commit, flannel can carry it again within seconds.',
+    why: 'Until the commit, you can repair a dropped flow within seconds by switching back to flannel.',
     reads: ['kube', 'traffic'],
     check: (now) => flowsHold(context, now),
     timeoutMs: minutes(1),
@@ -56,7 +56,7 @@ export const flowSteps = {
 
   'flows-unwatched': (context) => ({
     ...onEveryNode,
-    title: 'Stop noting flows',
+    title: 'Stop recording flows',
     why: 'The move leaves nothing on the nodes. The report has the last result.',
     operation: bind(unwatched, () => undefined),
     risk: 'none',

@@ -30,8 +30,8 @@ const needsTried: Operation<Facts, World, undefined, { tries: true }> = {
 export const hostSteps = {
   'needs-tried': {
     ...onEveryNode,
-    title: 'Try on each node what its guard and its keeper must do alone',
-    why: 'A host may forbid a systemd unit what it allows over SSH.',
+    title: 'Check on each node that systemd units may do what the guard and the keeper need',
+    why: 'SELinux or AppArmor may deny a systemd unit something that works over SSH.',
     operation: bind(needsTried, () => undefined),
     undoWhileDown: 'goes-on',
     risk: 'none: it leaves nothing',

@@ -2,8 +2,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import { provedReleases, setUpOf } from '../cilium/proved.ts'
 import { rehearseFirst } from '../cilium/releases.ts'
+import { setUpOf, testedReleases } from '../cilium/tested.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { backendOf, unusualNetwork } from '../flannel/network.ts'
@@ -20,11 +20,11 @@ const orRestart = (facts: Facts): string =>
 
 /** Never a refusal: the step `release-tried` tries on the cluster what a list of releases could only claim. */
 export function releaseProved({ cilium: { version } }: Inventory, facts: Facts): Finding {
-  const here = about('handover-release', 'running pods were moved with this Cilium before')
-  return provedReleases('move', facts).includes(version)
+  const here = about('handover-release', 'the move in place is tested with this Cilium')
+  return testedReleases('move', facts).includes(version)
     ? here.fine(version)
     : here.untried(
-        `the move is not proved with ${setUpOf(version, facts)}. Before the switch, the run tries what it needs of this release, and stops if that fails. If only its connection table differs, the run goes on, and a switch may reset open connections`,
+        `the move is not tested with ${setUpOf(version, facts)}. Before the switch, the run tries what it needs of this release, and stops if that fails. If only its connection table differs, the run goes on, and a switch may reset open connections`,
         rehearseFirst,
       )
 }

@@ -14,7 +14,7 @@ import type { World } from '../steps/world.ts'
 
 const podName = z.string().regex(/^[-a-z0-9]{1,63}\/[-a-z0-9.]{1,253}$/)
 
-/** By whether they have Cilium's MTUs and routes. null: the node has such pods, and Cilium's agent does not tell its MTUs. */
+/** By whether they have Cilium's MTUs and routes. null: the node has such pods, and Cilium's agent does not report its MTUs. */
 export const movedSchema = z.object({ like: z.array(podName), unlike: z.array(podName) }).nullable()
 type Moved = z.infer<typeof movedSchema>
 
@@ -39,18 +39,18 @@ export const movedFamily: Family<Moved> = {
   },
 }
 
-const movedPodsCheck = about('moved-pods', "moved pods have the MTU and routes of Cilium's own")
+const movedPodsCheck = about('moved-pods', 'moved pods have the same MTU and routes as new pods')
 
 /** Says nothing of a node on which no moved pod runs. */
 export function movedPodsAlike({ nodes }: Facts): Finding[] {
   return Object.values(nodes).flatMap(({ name, moved, handover }) => {
     const here = movedPodsCheck.on(name)
-    if (moved === null) return here.unknown("Cilium's agent does not tell its MTU", readAgentLog)
+    if (moved === null) return here.unknown("Cilium's agent does not report its MTU", readAgentLog)
     if (moved === undefined) return []
     if (moved.unlike.length === 0) return moved.like.length === 0 ? [] : here.fine(`${moved.like.length} pods`)
     return here.blocks(
       `large UDP packets can be lost to and from ${firstFew(moved.unlike)}, which still have flannel's`,
-      `mend them without a restart: ${handover ? 'migrate resume --until trial' : 'migrate run --runbook after-update'}`,
+      `repair them without a restart: ${handover ? 'migrate resume --until trial' : 'migrate run --runbook after-update'}`,
     )
   })
 }
@@ -81,7 +81,7 @@ export const podsMended: Operation<Facts, World, undefined, { pods: string[] | n
     const moved = (await world.look(['moved'], [target])).nodes[target]?.moved
     if (moved?.unlike.length !== 0)
       throw new FailedError(
-        moved ? `not mended: ${firstFew(moved.unlike)}` : `Cilium's agent on ${target} does not tell its MTU`,
+        moved ? `not repaired: ${firstFew(moved.unlike)}` : `Cilium's agent on ${target} does not report its MTU`,
         { host: target },
       )
   },

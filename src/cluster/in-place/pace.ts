@@ -55,9 +55,9 @@ export function whyTooSlow(paces: readonly NodePace[]): string | null {
   const mostCommandMs = answerMs.most / 2
   const reasons = paces.flatMap((pace) => {
     if (pace.commandMs > mostCommandMs)
-      return [`${pace.node} takes ${duration(pace.commandMs)} to answer, and may take ${duration(mostCommandMs)}`]
+      return [`${pace.node} takes ${duration(pace.commandMs)} to answer, and the limit is ${duration(mostCommandMs)}`]
     return leadOf(pace) > longestLeadMs.cilium
-      ? [`${pace.node} needs ${duration(leadOf(pace))} to prepare, and may take ${duration(longestLeadMs.cilium)}`]
+      ? [`${pace.node} needs ${duration(leadOf(pace))} to prepare, and the limit is ${duration(longestLeadMs.cilium)}`]
       : []
   })
   return reasons.length === 0 ? null : firstFew(reasons, 3)
@@ -75,7 +75,7 @@ export function nodesQuick(facts: Facts): Finding[] {
     return costMs <= mostStartMs
       ? here.fine(`it starts a program within ${mostStartMs} ms`)
       : here.blocks(
-          `it takes ${costMs} ms to start a program, and may take ${mostStartMs} ms. After a switch that fails, it would not be back on flannel within 15 s`,
+          `it takes ${costMs} ms to start a program, and the limit is ${mostStartMs} ms. After a switch that fails, it would not be back on flannel within 15 s`,
           `take load off ${name}, or give it more CPU, and plan again. Or let pods restart: set cilium.podCidr to a free range, such as 10.52.0.0/16`,
         )
   })

@@ -65,7 +65,7 @@ function differences(judge: Judge, own: Known, direction: Direction, peers: read
 }
 
 export function policyMapsAgree(facts: Facts): Finding {
-  const here = about('handover-policy-maps', 'the policy maps in the kernel say what the NetworkPolicies say')
+  const here = about('handover-policy-maps', 'the policy maps in the kernel match the NetworkPolicies')
   const unread = Object.values(facts.nodes).filter(({ endpoints }) => endpoints == null)
   if (unread.length > 0)
     return here.unknown(

@@ -70,7 +70,7 @@ export function tunnelsCarry(facts: Facts, tunnelPort: number): Finding[] {
     return unknown.length > 0 || passed.length === 0
       ? isEncrypted
         ? here.unknown(
-            'not every node answers pings, so WireGuard is not proved',
+            'not every node answers pings, so WireGuard could not be checked',
             'let the nodes answer pings from the pod range',
           )
         : here.unsure(

@@ -11,7 +11,7 @@ const otherRelease =
 /** Before any pod is adopted: a program that is not behind our filter would get the pod's packets at once. */
 export function roomForFlannel({ nodes, kube }: Facts): Finding[] {
   return Object.values(nodes).map(({ name, handover, network }) => {
-    const here = about('handover-room', 'Cilium leaves the packets to flannel').on(name)
+    const here = about('handover-room', 'Cilium will take no packet before the switch').on(name)
     const priority = handover?.filterPriority
     if (priority === undefined)
       return here.blocks(
@@ -19,7 +19,10 @@ export function roomForFlannel({ nodes, kube }: Facts): Finding[] {
         `while clang runs on ${name}, wait and then resume. If the filter never comes: ${otherRelease}`,
       )
     if (priority < 2)
-      return here.blocks(`its tc filter has priority ${priority}, so ours can't stand before it`, otherRelease)
+      return here.blocks(
+        `its tc filter has priority ${priority}, so the filter of migrate can't run before it`,
+        otherRelease,
+      )
     const { podCidr, podCidr6 } = kube.nodes.find((node) => node.name === name) ?? {}
     const routers = [podCidr, podCidr6].flatMap((range) => (range ? routerOf(range) : []))
     const addresses = network.links.find((link) => link.name === 'cilium_host')?.addresses ?? []
@@ -45,13 +48,13 @@ function tableFits(node: NodeFacts): Finding {
   const [result = ''] = results(node, 'table')
   if (result === 'same') return here.fine('three entries were written, and cilium-dbg read them back')
   return here.warns(
-    `${tableProblems[result] ?? 'it could not be tried'}. Switches do without it, in both directions: open TCP connections through a Service, or of a pod with policies, may be reset`,
+    `${tableProblems[result] ?? 'it could not be tried'}. So no switch hands over open connections, to Cilium or back: open TCP connections through a Service, or of a pod with policies, may be reset`,
     'go on if your applications connect again. Otherwise: migrate rollback, and set another cilium.version',
   )
 }
 
 function filterFirst(node: NodeFacts): Finding[] {
-  const here = about('handover-filter', "our filter stands before Cilium's program").on(node.name)
+  const here = about('handover-filter', "the tc filter of migrate runs before Cilium's program").on(node.name)
   const [result] = results(node, 'filters')
   if (result === 'first') return [here.fine('on the interface of every pod')]
   if (result === 'behind') return [here.blocks('Cilium gets the packets of a pod already', 'migrate rollback')]

@@ -82,8 +82,8 @@ export const handoverSteps = {
 
   'room-for-flannel': {
     kind: 'gate',
-    title: 'Cilium leaves the packets to flannel',
-    why: "Our filter must stand before Cilium's program, or a pod would be on Cilium as soon as it has an endpoint.",
+    title: 'Cilium will take no packet before the switch',
+    why: "The tc filter of migrate must run before Cilium's program, or a pod would be on Cilium as soon as it has an endpoint.",
     reads: ['kube', 'network', 'handover'],
     check: roomForFlannel,
     // An agent is ready before it has compiled its programs. `adopt` waits as long for those of the pods.
@@ -103,8 +103,8 @@ export const handoverSteps = {
 
   'release-tried': {
     ...onEveryNode,
-    title: 'Try what the switch needs of this release of Cilium',
-    why: 'Its connection table, its lists and its programs can change with every release.',
+    title: 'Check that this release of Cilium supports the switch',
+    why: 'The switch uses its connection table, its list of endpoints and its eBPF programs. Each release can change them.',
     operation: bind(releaseTried, () => undefined),
     risk: 'none: no packet is sent',
     timeoutMs: minutes(5),
@@ -135,7 +135,7 @@ export const handoverSteps = {
     operation: bind(switched, () => undefined),
     // Its keeper takes a node that returns to flannel. After `commit` it would not, so a rollback ends there.
     undoWhileDown: 'goes-on',
-    risk: 'if Cilium drops what flannel carried, that lasts until the probes have found it',
+    risk: 'if Cilium drops traffic that worked on flannel, it is lost until the probes notice and the nodes switch back',
     outage: {
       what: 'packets between nodes. Open TCP connections survive, but for two kinds: one through a Service or NodePort that is less than a second old, and one of a pod to itself through a Service, or to a NodePort with externalTrafficPolicy: Local',
       expectedMs: 500,
@@ -180,7 +180,7 @@ export const handoverSteps = {
   'keeper-gone': (context) => ({
     ...onEveryNode,
     title: 'Remove the service that kept the routes, and its files',
-    why: "Cilium's own routes lead to the same place.",
+    why: "Cilium's own routes now do the same job.",
     operation: bind(stoodDown, layout(context)),
     risk: 'none',
     // Its undo sends the program again.
@@ -198,7 +198,7 @@ export const handoverSteps = {
 
   'pods-mended': {
     ...onEveryNode,
-    title: "Give the moved pods the MTU and routes of Cilium's own",
+    title: 'Give the moved pods the same MTU and routes as new pods',
     why: "Up to 0.6.0, migrate left them flannel's smaller MTU, and large UDP packets are lost.",
     operation: bind(podsMended, () => undefined),
     risk: 'none: no pod restarts, and its connections stay',

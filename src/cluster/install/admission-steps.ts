@@ -33,7 +33,7 @@ const healthy = (
 ): GateBody => ({
   kind: 'gate',
   title: `Cilium is healthy on ${where}${besideFlannel ? ' and has no pod' : ''}`,
-  why: 'The run goes on only then.',
+  why: 'Cilium must be healthy here before the next step.',
   reads: ['kube', 'network', 'etcd', 'sandboxes'],
   check: (facts) => [
     ...agentsHealthy(facts, cilium.tunnelPort),

@@ -212,7 +212,7 @@ export const installSteps = {
       guardedAgents({
         ...onCluster,
         title: 'Give Cilium its final values, without what it needed beside flannel',
-        why: 'It is then as if the cluster had been built with it, also for nodes that join later.',
+        why: 'The cluster then works like one that was installed with Cilium, also for nodes that join later.',
         operation: ciliumAtEnd(context),
         risk: 'its agents restart one after the other. Their pods stay connected, and policies stay enforced',
         ...agentsInTurn(context.inventory),

@@ -162,7 +162,7 @@ export function kubeProxyMode(facts: Facts, takesNftables = false): Finding[] {
       ? [check.fine('Cilium has replaced kube-proxy')]
       : [
           check.blocks(
-            `disable-kube-proxy is set (${off.k3s.flags['disable-kube-proxy']?.from}), and Cilium does not serve Services: another program does, and its rules are not known here`,
+            `disable-kube-proxy is set (${off.k3s.flags['disable-kube-proxy']?.from}), and Cilium does not serve Services: another program does, and migrate does not know its rules`,
             'stay with flannel, or let K3s run kube-proxy again before the move',
           ),
         ]
@@ -184,7 +184,7 @@ export function kubeProxyMode(facts: Facts, takesNftables = false): Finding[] {
       )
     if (mode !== 'iptables')
       return here.blocks(
-        `kube-proxy uses ${mode} (${flag?.from}). ${whyNot[mode] ?? 'That mode is not known here'}`,
+        `kube-proxy uses ${mode} (${flag?.from}). ${whyNot[mode] ?? 'migrate does not know that mode'}`,
         `remove proxy-mode from kube-proxy-arg, then reboot ${name} to remove the old rules`,
       )
     return network.links.some((link) => link.name === 'kube-ipvs0')

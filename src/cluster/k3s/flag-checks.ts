@@ -164,7 +164,7 @@ export function flagsSupported(facts: Facts, accepted: readonly string[]): Findi
         ? check
             .on(name)
             .unknown(
-              `${which} is not known here: nobody has looked at what it means for the CNI`,
+              `${which} is a flag that migrate does not know, so its effect on the network is unknown`,
               `read about it. If it is harmless, add it to the inventory under k3s.harmlessFlags`,
             )
         : check

@@ -27,7 +27,7 @@ export const loadBalancerSteps = {
 
   'addresses-marked': ({ inventory }) => ({
     ...onCluster,
-    title: 'Write on the Services what Cilium must know of them',
+    title: 'Add the labels and annotations that Cilium needs to the Services',
     why: 'Cilium has its own annotations for an address and for sharing it, and selects Services by label.',
     operation: bind(servicesMarked, (facts) => layoutOf(facts, inventory)),
     risk: 'none: nothing reads them yet',

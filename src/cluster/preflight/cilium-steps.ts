@@ -13,7 +13,7 @@ export const ciliumChecks = {
   'installer-ready': ({ inventory }) =>
     preflightGate({
       title: 'Cilium can be installed',
-      why: 'Better now than in the middle of the run.',
+      why: 'A problem here would otherwise stop the run half-way.',
       reads: ['kube', 'operator', 'k3s', 'host', 'images'],
       check: (facts) => [
         ...kubernetesTested(facts, inventory.cilium),

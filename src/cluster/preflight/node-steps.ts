@@ -91,8 +91,8 @@ export const nodeChecks = {
 
   'hosts-fit': ({ inventory }) =>
     preflightGate({
-      title: 'Disks, clocks, names and programs',
-      why: 'Better now than in the middle of the run.',
+      title: 'The nodes have enough disk space, matching clocks and the needed programs',
+      why: 'A problem here would otherwise stop the run half-way.',
       reads: ['host', 'etcd'],
       check: (facts) => [
         ...clocksAgree(facts),

@@ -63,7 +63,7 @@ export const podChecks = {
     }),
 
   'clients-known': preflightGate({
-    title: 'Policies see the same clients',
+    title: 'Policies see the same client addresses',
     why: 'The source IP that a policy sees behind a NodePort depends on the routing.',
     reads: ['kube'],
     check: nodePortsSame,

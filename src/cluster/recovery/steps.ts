@@ -26,7 +26,7 @@ export function unsettled({ inventory, facts }: PlanningContext): string[] {
 export const recoverySteps = {
   'lifeboat-answers': ({ inventory }) =>
     preflightGate({
-      title: 'A server answers to begin from, and Cilium is unhealthy',
+      title: 'At least one server answers, and Cilium is unhealthy',
       why: 'Everything else that the incident broke does not block this run.',
       reads: [],
       check: (facts) => [

@@ -158,7 +158,7 @@ export function kubernetesTested(facts: Facts, cilium: CiliumSettings): Finding[
   const understood = agentsUnderstood(version)
   if (understood.level !== 'fine') return [understood]
   if (kubernetes === null || tested === undefined)
-    return [here.unsure('it is not known here which versions Cilium tests this release with', tryIt)]
+    return [here.unsure('migrate does not know which Kubernetes versions Cilium tests this release with', tryIt)]
   const [first, last] = tested
   const range = `1.${first} to 1.${last}`
   if (kubernetes.minor >= first && kubernetes.minor <= last) return [here.fine(range)]

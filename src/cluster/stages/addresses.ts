@@ -49,7 +49,7 @@ export const addressesAlone: StageDefinition = {
     if (!argsOf(now).includes(sparesNodes) || argsOf(end).includes(sparesNodes)) return null
     const args = argsOf(now).filter((one) => one !== sparesNodes)
     return {
-      title: 'The agents lose what they needed beside ServiceLB',
+      title: 'Remove the setting that protected ServiceLB addresses',
       values: withValue(now, 'extraArgs', args.length === 0 ? undefined : args),
       isProved: true,
       outage: { what: 'LoadBalancer addresses, while the agent that announces them restarts', expectedMs: 20_000 },

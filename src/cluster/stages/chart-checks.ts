@@ -261,8 +261,11 @@ export function valuesFit(context: PlanningContext): Finding[] {
     ...(isUnclear
       ? []
       : brokenIn(context, sets, about('values-agents', "Cilium's agents work with your values"), ofAgent)),
-    ...brokenIn(context, sets, about('values-nodes', "the nodes' kernels and network carry your values"), ({ asRun }) =>
-      nodeProblems(context, asRun),
+    ...brokenIn(
+      context,
+      sets,
+      about('values-nodes', "the nodes' kernels and network support your values"),
+      ({ asRun }) => nodeProblems(context, asRun),
     ),
     ...kindsServed(context, sets),
     ...startsCold(context, sets),

@@ -6,9 +6,9 @@ import { isLoopback } from '../../inventory/schema.ts'
 import { placeOf } from '../../inventory/values-file/wanted.ts'
 import { agentsEverywhere } from '../cilium/agent-checks.ts'
 import { ciliumPodRange, k3sPodRange } from '../cilium/kept-range.ts'
-import { provedReleases, setUpOf } from '../cilium/proved.ts'
 import { rehearseFirst } from '../cilium/releases.ts'
 import { isMigrated } from '../cilium/standing.ts'
+import { setUpOf, testedReleases } from '../cilium/tested.ts'
 import type { Facts } from '../facts/facts.ts'
 import { firewallKept } from '../firewall/checks.ts'
 import { ciliumDatapath } from '../firewall/datapath.ts'
@@ -57,7 +57,7 @@ const hasHostPort = ({ hostNetwork, hostPorts }: Facts['kube']['pods'][number]):
 
 /** What a cluster with running pods can't change, and what no stage may switch on. */
 export function valuesReachable(context: PlanningContext): Finding[] {
-  const check = about('values-reachable', 'a running cluster can arrive at your values')
+  const check = about('values-reachable', 'your values can be applied to a running cluster')
   const { inventory, facts } = context
   const [own, start, end] = [ownValues(context), runAtStart(context), runAtEnd(context)]
   const blocks = (path: string, why: string, fix: string) => [
@@ -178,10 +178,10 @@ function keysChanged(context: PlanningContext, { before, values }: Stage): strin
 }
 
 /** One warning for each stage in an unusual form, and one for all others with which no gate has passed here. */
-function stagesProved(context: PlanningContext, stages: readonly Stage[]): Finding[] {
+function stagesTested(context: PlanningContext, stages: readonly Stage[]): Finding[] {
   const { version } = releaseOf(context)
-  const check = about('stages-proved', 'every stage is proved on a real cluster')
-  // The plan of a run that has begun does not say why a stage is not proved.
+  const check = about('stages-proved', 'every stage is tested on a real cluster')
+  // The plan of a run that has begun does not say why a stage is not tested.
   const { begun: _, ...asPlanned } = context
   const lackingGate = stagesOf(asPlanned).flatMap(({ id, lacksGate }) => (lacksGate ? [id] : []))
   const isUsual = ({ id, isProved }: Stage) => isProved || lackingGate.includes(id)
@@ -191,16 +191,16 @@ function stagesProved(context: PlanningContext, stages: readonly Stage[]): Findi
     const earlier = stages[stages.findIndex((one) => one.id === (sharesWith ?? id)) - 1]?.id
     const { notTried } = stageOrder.find((one) => one.id === id) ?? {}
     return check.untried(
-      `the stage ${id}, which changes ${keysChanged(context, stage)}, is not proved${notTried ? `: ${notTried}` : ''}. It runs under guards, and verify follows`,
+      `the stage ${id}, which changes ${keysChanged(context, stage)}, is not tested${notTried ? `: ${notTried}` : ''}. It runs under guards, and verify follows`,
       `afterwards, try what you need of it. To go back: migrate rollback${earlier === undefined ? '' : ` --to ${earlier}`}`,
     )
   })
   const seen = stages.filter(isUsual).map(({ id }) => id)
   // `handover-release` names the move.
-  const notHere = seen.filter((id) => id !== 'move' && !provedReleases(id, context.facts).includes(version))
+  const notHere = seen.filter((id) => id !== 'move' && !testedReleases(id, context.facts).includes(version))
   if (notHere.length > 0)
     found.push(
-      check.untried(`${notHere.join(', ')}: not proved with ${setUpOf(version, context.facts)}`, rehearseFirst),
+      check.untried(`${notHere.join(', ')}: not tested with ${setUpOf(version, context.facts)}`, rehearseFirst),
     )
   return orFine(found, check, seen.join(', '))
 }
@@ -256,7 +256,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
     ...valuesReachable(context),
     ...encryptionKept(context, start, end, (path) => whereIs(context, path)),
     ...firewallKept(now, inventory, start, end),
-    ...stagesProved(context, stages),
+    ...stagesTested(context, stages),
     ...apiAtEnd(context, now),
     ...virtualAddressMoves(now, restarts),
     ...devicesFit(now, end, isMigrated(facts) ? start : undefined),

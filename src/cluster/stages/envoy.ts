@@ -59,7 +59,7 @@ function nodesFitEnvoy(context: PlanningContext, { nodes, kube }: Facts): Findin
       'before you use HTTP policies or a gateway, boot a kernel that has them',
     )
   })
-  return orFine(found, check, 'nothing is known against it')
+  return orFine(found, check, 'no obstacle is known')
 }
 
 export const envoy: StageDefinition = {

@@ -11,7 +11,7 @@ export const extras: StageDefinition = {
   plan: (context) =>
     changesUnder(context, paths)
       ? {
-          title: "Features that change no packet's way",
+          title: 'Features that do not change how packets travel',
           values: taken(context.now, context.end, paths),
           isProved: false,
           canShare: true,

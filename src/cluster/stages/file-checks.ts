@@ -63,8 +63,8 @@ function imagesSame(context: PlanningContext, { values, version }: ValueSet): Fi
 
 const keysOnce = ({ wanted }: CiliumSettings): Finding[] =>
   (wanted?.repeated ?? []).map(({ text, line }) =>
-    about('values-repeated', 'no key of your values stands twice').warns(
-      `${wanted?.file}:${line}: ${text} stands twice. As for helm, only this later one counts, and nothing of the earlier`,
+    about('values-repeated', 'no key appears twice in your values').warns(
+      `${wanted?.file}:${line}: ${text} appears twice. helm uses only this later one, and ignores all of the earlier one`,
       'merge the two',
     ),
   )

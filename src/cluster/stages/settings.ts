@@ -1,4 +1,4 @@
-/** Which changes of values leave the way of packets as it is. Every other change is a stage of its own, or not proved. */
+/** Which changes of values leave the way of packets as it is. Every other change is a stage of its own, or not tested. */
 import { isDeepStrictEqual } from 'node:util'
 import type { PlanningContext } from '../steps/declare.ts'
 import { isNative } from '../values/ends.ts'
@@ -149,7 +149,7 @@ export const settings: StageDefinition = {
     if (paths.length === 0 && !isAtConnect) return null
     const values = taken(now, end, isAtConnect ? [...paths, 'socketLB.hostNamespaceOnly'] : paths)
     return {
-      title: context.inventory.cilium.wanted ? 'Your settings, in place of those of the move' : 'Your settings',
+      title: context.inventory.cilium.wanted ? 'Your settings replace those of the move' : 'Your settings',
       values,
       isProved: !isAtConnect,
       ...(isAtConnect && { outage: { what: 'open connections of pods to Services. They end', expectedMs: 1_000 } }),

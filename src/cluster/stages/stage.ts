@@ -19,7 +19,7 @@ export interface Stage {
   text?: string
   /** Whether the gate has passed with it, this series of Cilium and this network. Of a definition: whether it has a usual form. */
   isProved: boolean
-  /** It has a usual form, and is not proved only because no gate has passed with it here. */
+  /** It has a usual form, and is not tested only because no gate has passed with it here. */
   lacksGate?: true
   /** Nodes with and without it do not reach each other's pods, so all agents restart at once. */
   isAtOnce?: true
@@ -55,7 +55,7 @@ export interface StageDefinition {
   plan(context: StageContext): PlannedStage | null
   /** Part of the pre-flight step `stages-fit`, if the stage is needed. `facts` are the latest. */
   check?(context: PlanningContext, facts: Facts): Finding[]
-  /** What the warning adds, if the stage is not proved. */
+  /** What the warning adds, if the stage is not tested. */
   notTried?: string
   /** Policies may then see other clients behind a NodePort. */
   changesSourceIps?: true

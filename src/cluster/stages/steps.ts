@@ -73,7 +73,7 @@ export const stageSteps = {
   'stages-fit': (context) =>
     preflightGate({
       title: 'The stages lead to your values',
-      why: 'Better now than after the move.',
+      why: 'A problem with your values would otherwise show only after the move.',
       reads: [
         'kube',
         'k3s',
@@ -120,7 +120,7 @@ export const stageSteps = {
     title: "Change the release's values without restarting its agents",
     why: given.stage.isProved
       ? 'The agents restart in the next steps, under guards.'
-      : 'This stage is not proved on a real cluster. The agents restart in the next steps, under guards.',
+      : 'This stage is not tested on a real cluster. The agents restart in the next steps, under guards.',
     operation: bind(ciliumValuesSet, ({ kube }: Facts) => ({
       ...releaseOf(given),
       values: heldBack(textOf(given.stage), given.stage.id),

@@ -81,7 +81,11 @@ const dayMs = 86_400_000
 export function unlessUnused({ flows }: Facts, isHit: (flow: RecordedFlow) => boolean, warning: Finding): Finding {
   const isWholeDay = flows !== undefined && flows.untilMs - flows.fromMs >= dayMs && flows.leftOut.length === 0
   if (!isWholeDay || flows.flows.some(isHit)) return warning
-  return { ...warning, kind: 'note', detail: `${warning.detail}. A day of recorded flows has no such client` }
+  return {
+    ...warning,
+    kind: 'note',
+    detail: `${warning.detail}. No such client was seen in a whole day of recorded flows`,
+  }
 }
 
 /** "a, b, c and 4 more" */

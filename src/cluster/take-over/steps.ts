@@ -13,7 +13,7 @@ const planned = (context: PlanningContext) => (_facts: Facts, name: string) => {
 export const originSteps = {
   'origin-kept': (context) => ({
     ...onEveryNode,
-    title: 'Note on each node what a rollback must know of it',
+    title: 'Save on each node the former state that a rollback needs',
     why: 'Then any machine can finish the move or roll it back.',
     operation: bind(originKept, planned(context)),
     undoWhileDown: 'goes-on',
@@ -23,7 +23,7 @@ export const originSteps = {
 
   'origin-gone': (context) => ({
     ...onEveryNode,
-    title: 'Remove the notes for a rollback from the nodes',
+    title: 'Remove the saved former state from the nodes',
     why: "The move is over. From here on, a rollback needs the run's folder.",
     operation: bind(originGone, planned(context)),
     risk: 'none',

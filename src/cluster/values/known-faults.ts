@@ -78,7 +78,7 @@ const skipsPolicyOnce: Fault = {
   releases: '1.20.x',
   what: "may skip a pod's ingress policies for one packet, after that pod has connected to itself through a Service",
   source: 'cilium#48521',
-  fix: 'go on: a move in place tries it before the switch, and says what it found. Or take 1.19',
+  fix: 'use Cilium 1.19, or go on: a move in place checks for this fault before the switch',
   judge: ({ kube }) =>
     kube.policies.length === 0
       ? { level: 'fine', here: 'The cluster has no NetworkPolicy' }

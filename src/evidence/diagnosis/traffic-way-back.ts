@@ -33,7 +33,7 @@ async function trafficWorks(world: World, task: TaskContext): Promise<void> {
     if (failed.length === 0 || world.clock.nowMs() - beganMs < patienceMs) return failed[0]?.detail ?? null
     throw new HopelessError(['every change is undone, but not all works as before:', ...linesOf(failed)].join('\n'))
   }
-  await waitFor(world, task, 'the traffic of before', problem, 3_000)
+  await waitFor(world, task, 'the traffic that worked before', problem, 3_000)
 }
 
 export const trafficWayBackSteps = {

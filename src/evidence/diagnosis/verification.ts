@@ -229,8 +229,8 @@ export const verificationSteps = {
     if (sharesWith !== undefined)
       return {
         ...gate,
-        title: `Check: it came with the restart of the stage ${sharesWith}`,
-        why: `The verify of ${sharesWith} has covered it. A rollback takes both back together.`,
+        title: `Check this stage, which was applied together with ${sharesWith}`,
+        why: `The checks of ${sharesWith} have covered it too. A rollback undoes both stages together.`,
         reads: ['kube'],
         check: (now) => [chartPodsReady(now)],
       }

@@ -79,7 +79,7 @@ export function additionsOf(kind: HostKind, isVm: boolean): Additions {
 export function hostText(nodes: readonly string[], kind: HostKind, isVm: boolean): string {
   const { like, habits, security } = hostKinds[kind]
   const confined = isVm ? `, ${security.name}` : `. ${security.name} needs --vm`
-  return `${nodes.join(', ')}: not ${like}, but Debian 12 with its habits: ${habits}${confined}`
+  return `${nodes.join(', ')}: not ${like}, but Debian 12 with ${habits}${confined}`
 }
 
 /** The file that gives eth0 to the node's network manager. */

@@ -48,7 +48,7 @@ export function hostDifferences(
   const sentences = [...originals].flatMap(([node, { name, host, firewall }]) => {
     const kind = kinds.get(node)
     const system = `${host.os.id || 'an unknown system'} ${host.os.version}`.trim()
-    const copy = kind === undefined ? 'plain Debian 12' : `Debian 12 with the habits of ${hostKinds[kind].like}`
+    const copy = kind === undefined ? 'plain Debian 12' : `Debian 12 with ${hostKinds[kind].habits}`
     const firewalld =
       kind === 'rhel-like'
         ? "firewalld's zones are not copied: the copy's firewalld trusts all nodes and pods"

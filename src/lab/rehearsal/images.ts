@@ -37,7 +37,7 @@ function parseImage(name: string): Image {
 const byTag = ({ repository, tag }: Image): string => `${repository}:${tag}`
 
 /**
- * @returns what that leaves unproved
+ * @returns what that leaves untested
  * @throws FailedError when an image can't be had
  */
 export async function bringImages(

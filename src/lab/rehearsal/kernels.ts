@@ -29,7 +29,7 @@ function seriesOf(kernel: string): string {
   return version === null ? kernel : `${version.major}.${version.minor}`
 }
 
-/** What a rehearsal has not proved: the series of Linux that the cluster has and the copy had not. */
+/** What a rehearsal has not tested: the series of Linux that the cluster has and the copy had not. */
 export function kernelsNotTried(ofCluster: readonly string[], copy: Kernels): string[] {
   const tried = new Set(copy.map(({ kernel }) => seriesOf(kernel)))
   const others = [...new Set(ofCluster.map(seriesOf))].filter((series) => !tried.has(series))

@@ -6,7 +6,7 @@ import { hasPassed, type Rehearsal } from './rehearsal.ts'
 
 const withK3s = (version: string | null) => (version === null ? 'without a real K3s' : `with K3s ${visible(version)}`)
 
-/** What `migrate rehearse` prints at its end: the result first, then what was measured, then what is not proved. */
+/** What `migrate rehearse` prints at its end: the result first, then what was measured, then what is not tested. */
 export function rehearsalText(rehearsal: Rehearsal, width: number): string[] {
   const { stages, interruptions, policies, findings, notProved, k3s, kernels } = rehearsal
   const failed = stages.find(({ problem }) => problem !== null)
@@ -59,7 +59,7 @@ export function rehearsalText(rehearsal: Rehearsal, width: number): string[] {
       findings.flatMap(({ title, target, detail }) => wrap(visible(`${target} ${title}: ${detail}`.trim()), width - 2)),
     ),
     ...section(
-      'Not proved',
+      'Not tested',
       notProved.flatMap((line) => wrap(visible(line), width - 2)),
     ),
   ]

@@ -80,7 +80,7 @@ export const rehearsalSchema = z.object({
     .default([]),
   /** What was different after the move: policies, DNS, host ports. */
   findings: z.array(z.object({ level: z.string(), title: z.string(), target: z.string(), detail: z.string() })),
-  /** What the copy does not have. It is not proved. */
+  /** What the copy does not have. It is not tested. */
   notProved: z.array(z.string()),
 })
 export type Rehearsal = z.infer<typeof rehearsalSchema>

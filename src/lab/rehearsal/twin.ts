@@ -28,7 +28,7 @@ export interface Twin extends PodNetwork {
   scenario: Scenario
   /** For each node of the copy, the node of the cluster that it stands for. */
   originals: ReadonlyMap<string, NodeFacts>
-  /** What was left out or made smaller, one sentence each. It is not proved by a rehearsal. */
+  /** What was left out or made smaller, one sentence each. It is not tested by a rehearsal. */
   differences: string[]
 }
 

@@ -40,7 +40,7 @@ source.addEventListener('end', () => source.close())
 export const livePage = (run: Pick<RunData, 'plan' | 'runId'>, sections: string): string =>
   frame(
     `${run.plan.cluster}: run ${run.runId}`,
-    html`<p class="lost missing" hidden><strong>This page is no longer renewed.</strong> To follow the run again: <code>migrate report --live</code></p>
+    html`<p class="lost missing" hidden><strong>This page is no longer updated.</strong> To follow the run again: <code>migrate report --live</code></p>
 <main>${new Markup(sections)}</main>`,
     script,
   )

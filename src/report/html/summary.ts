@@ -122,7 +122,7 @@ function kept({ before, after }: ReportData): KeyFigure {
   return {
     name,
     value: `${worked.filter((pair) => pair.after?.look === 'works').length} of ${worked.length}`,
-    note: `${lost} lost, ${meant === 0 ? '' : `${meant} accepted or closed by you, `}${opened} new, of ${compared.length} tried${untried === 0 ? '' : `. ${untried} of before could not be tried again`}`,
+    note: `${lost} lost, ${meant === 0 ? '' : `${meant} accepted or closed by you, `}${opened} new, of ${compared.length} tried${untried === 0 ? '' : `. ${untried} that worked before could not be tried again`}`,
   }
 }
 

@@ -58,7 +58,7 @@ test('a drop blocks, with the pods that suffer, unless it was accepted', () => {
 test('what was refused before, or would be, is no finding. What the baseline missed only warns', () => {
   expect(states([`${toDb} - 0 0`], [drop(500, 990)])).toEqual([])
   expect(states([], [drop(500, 990)], { facts: cluster([{ policyTypes: ['Ingress'] }]) })).toEqual([])
-  expect(said([], [drop(500, 990)])).toEqual([expect.stringMatching(/^warns: .*baseline has no answer/)])
+  expect(said([], [drop(500, 990)])).toEqual([expect.stringMatching(/^warns: .*baseline did not see it work/)])
 })
 
 test('what slipped through while kube-router had no rules for a new pod has not worked', () => {
@@ -145,7 +145,7 @@ test('a monitor that reports nothing is not fine', () => {
 test('the summary says when a flow last ran', () => {
   const flows = judged([worked, 'pod:shop/report at:10.42.1.5 6 5432 - 1 0'], [answer(990)])
   expect(flowsText(flows, 120, { drops: true })).toEqual([
-    '1 of 2 flows of before were seen working on Cilium in 10 min; 1 not seen yet, 0 dropped',
+    '1 of 2 recorded flows were seen working on Cilium in 10 min; 1 not seen yet, 0 dropped',
     '  Not seen yet',
     '    shop/report -> shop/db:5432/tcp, last seen 1 min 40 s ago',
   ])

@@ -47,7 +47,7 @@ test.each([
   [
     `${replaced}bandwidthManager: {enabled: true, bbr: true}`,
     `${fast}bandwidthManager: {enabled: true, bbr: true}`,
-    /^warns .*bbr paces no pod without eBPF host routing/,
+    /^warns .*bbr has no effect on pods without eBPF host routing/,
   ],
   [
     `${replaced}bpf: {hostLegacyRouting: true}\nbandwidthManager: {enabled: true, bbr: true}`,

@@ -138,7 +138,10 @@ describe('the cause', () => {
       kube.cilium.config = { 'cluster-pool-ipv4-cidr': '10.52.0.0/16' }
     }, is('pod-to-node'))
     expect(notFine(before, now)).toMatchObject([
-      { level: 'blocks', fix: expect.stringContaining('on these nodes: ufw allow from 10.52.0.0/16. To do without') },
+      {
+        level: 'blocks',
+        fix: expect.stringContaining('on these nodes: ufw allow from 10.52.0.0/16. To accept the loss of'),
+      },
     ])
   })
 

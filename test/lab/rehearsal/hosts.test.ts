@@ -27,9 +27,9 @@ test('each node of the copy has the kind of its original, and what differs is sa
   const { host, differences } = twinOf(mixed(), releaseAbilities, [], { vm: addVm('a1') })
   expect(Object.fromEntries(host)).toEqual({ s1: 'ubuntu-like', s2: 'ubuntu-like', s3: 'plain', a1: 'rhel-like' })
   expect(differences.filter((line) => /^[sa]\d/.test(line))).toEqual([
-    's1, s2: the cluster runs ubuntu 24.04, the copy Debian 12 with the habits of Ubuntu',
+    's1, s2: the cluster runs ubuntu 24.04, the copy Debian 12 with netplan with systemd-networkd, udev, ufw',
     's1, s2: the copy has no AppArmor. To try it: --vm NODE',
-    'a1: the cluster runs rocky 9.4, the copy Debian 12 with the habits of RHEL',
+    'a1: the cluster runs rocky 9.4, the copy Debian 12 with NetworkManager, udev, firewalld, rp_filter=1, no tc',
     "a1: the copy's SELinux enforces Debian's policy, not yours",
     "a1: firewalld's zones are not copied: the copy's firewalld trusts all nodes and pods",
   ])

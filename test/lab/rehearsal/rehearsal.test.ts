@@ -43,7 +43,7 @@ const rehearsal = (problem: string | null): Rehearsal => ({
   notProved: ['containers are placeholders'],
 })
 
-test('the page begins with the result and ends with what is not proved', () => {
+test('the page begins with the result and ends with what is not tested', () => {
   const passed = rehearsalText(rehearsal(null), 100)
   expect(passed[0]).toContain('resumed, power-cycled and rolled back in 10 min')
   expect(passed.join('\n')).toMatch(/pods +each node's pods +10 s +5\.4 s +12/)
@@ -55,7 +55,7 @@ test('the page begins with the result and ends with what is not proved', () => {
   expect(failed).toContain('  next line')
 })
 
-test('a series of Linux that no node of the copy had is not proved', () => {
+test('a series of Linux that no node of the copy had is not tested', () => {
   const vm = { kernel: '6.1.0-50-amd64', isEmulated: false }
   const nodes = planNodes(1, 1).map((node) => ({ ...node, pid: null, ...(node.name === 'a1' ? { vm } : {}) }))
   const originals = new Map(nodes.map(({ name }) => [name, { name: `my-${name}`, host: { kernel: '6.1.21' } }]))

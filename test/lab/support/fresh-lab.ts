@@ -22,7 +22,7 @@ export async function realK3s(): Promise<RealK3s> {
   return given ?? (await download(REAL_K3S, { ...defaultCilium, version: REAL_CILIUM }))
 }
 
-/** With the imitation of K3s, or with the real one that REAL_K3S names. In its inventory, a move restarts pods. */
+/** With the stand-in, or with the real one that REAL_K3S names. In its inventory, a move restarts pods. */
 export async function freshLab(options: LabOptions & { name: string }): Promise<Lab> {
   await takeDown(options.name)
   const lab = await up(process.env.REAL_K3S ? { ...options, k3s: await realK3s() } : options)

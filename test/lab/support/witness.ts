@@ -1,4 +1,4 @@
-/** Two pods on the imitation, with open connections between them, and a port that a policy closes. */
+/** Two pods on the stand-in, with open connections between them, and a port that a policy closes. */
 import { expect, vi } from 'vitest'
 import { nodeOnNodes } from '../../../src/lab/application.ts'
 import type { Lab } from '../../../src/lab/lab.ts'
@@ -18,7 +18,7 @@ const apply = (lab: Lab, ...objects: object[]) =>
 const get = async (lab: Lab, what: string) =>
   JSON.parse(await onNode(lab, serverOf(lab), `k3s kubectl -n default get ${what} -o json`))
 
-/** The imitation runs busybox's commands with the node's files. @returns the pod's address */
+/** The stand-in runs busybox's commands with the node's files. @returns the pod's address */
 export async function startPod(lab: Lab, name: string, nodeName: string, command: string): Promise<string> {
   const containers = [{ name, image: 'docker.io/library/busybox:1.37.0', command: ['sh', '-c', command] }]
   await apply(lab, { apiVersion: 'v1', kind: 'Pod', metadata: metadata(name), spec: { nodeName, containers } })

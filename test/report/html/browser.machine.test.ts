@@ -156,7 +156,7 @@ describe('in Chromium', () => {
     await server.close()
     await page.getByText('Finished', { exact: true }).waitFor()
     expect(await page.getByText('Steps in the order in which they started').isVisible()).toBe(true)
-    expect(await page.getByText('no longer renewed').isVisible()).toBe(false)
+    expect(await page.getByText('no longer updated').isVisible()).toBe(false)
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width)
     expect(said).toEqual([])
     await page.close()

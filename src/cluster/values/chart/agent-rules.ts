@@ -203,7 +203,7 @@ export const agentRules: readonly Rule[] = [
   {
     ...needsBpfRouting('bandwidthManager.bbr', usesBbrInPods, bandwidth),
     level: 'warns',
-    what: 'paces no pod without eBPF host routing',
+    what: 'has no effect on pods without eBPF host routing',
   },
   idle(
     'bandwidthManager.bbr',

@@ -1,4 +1,4 @@
-/** The imitation's agent of Cilium, in a cluster whose policy closes every TCP port of a pod but 8080. */
+/** The stand-in's agent of Cilium, in a cluster whose policy closes every TCP port of a pod but 8080. */
 import { agentConfig } from '../../../../standin/cilium/agent-config.ts'
 import { startDaemon } from '../../../../standin/cilium/daemon.ts'
 import { serve } from './calls.ts'

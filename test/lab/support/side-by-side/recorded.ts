@@ -17,7 +17,7 @@ const alike = (words: string) =>
     // What somebody else has there is kept.
     .replace(/^(\[cilium-leftovers\]).*/, '$1')
 
-/** Agents that restart may keep old entries of policies, and these are then written again. The imitation's keep none. */
+/** Agents that restart may keep old entries of policies, and these are then written again. The stand-in's keep none. */
 const isRepairOfPolicies = (words: string) => words.startsWith('[apply-policies-again]')
 
 /** These go on beside a step's own commands, for as long as it takes. */

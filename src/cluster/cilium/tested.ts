@@ -1,9 +1,9 @@
-/** What is proved: what the gate of a release has run on a real cluster, and rolled back. Pure. */
+/** What is tested: what the gate of a release has run on a real cluster, and rolled back. Pure. */
 import semver from 'semver'
 import type { Facts } from '../facts/facts.ts'
 import { unusualNetwork } from '../flannel/network.ts'
 // npm run schema writes it from the gate's results.
-import gateProofs from './proved.json' with { type: 'json' }
+import gateProofs from './tested.json' with { type: 'json' }
 
 export interface Proof {
   cilium: string
@@ -13,7 +13,7 @@ export interface Proof {
 }
 
 /** The releases of Cilium with which the stage has passed on a network like this cluster's. */
-export const provedReleases = (
+export const testedReleases = (
   stage: string,
   facts: Pick<Facts, 'nodes' | 'kube'>,
   proofs: readonly Proof[] = gateProofs,
