@@ -120,5 +120,5 @@ export function headline(results: readonly Result[]): string {
   const gapMs = Math.max(...figures.map(({ longestGapMs = 0 }) => longestGapMs))
   const controlMs = Math.max(...figures.map(({ controlGapMs = 0 }) => controlGapMs))
   const failed = result.passed ? '' : ' Later parts of that run failed.'
-  return `With ${releasesOf(result)} (${originOf(result)}), the longest gap in the pods' traffic was ${seconds(gapMs, 2)} s, and ${seconds(controlMs, 2)} s on a path that no move touches. No open connection was lost.${failed}\n`
+  return `With ${releasesOf(result)} (${originOf(result)}), the move lost no open connection. The longest gap in the pods' traffic was ${seconds(gapMs, 2)} s, against ${seconds(controlMs, 2)} s between the nodes themselves, whose traffic the move does not touch.${failed}\n`
 }

@@ -32,7 +32,7 @@ function sectionsOf(path: string, schema: KeySchema, common?: KeySchema): string
     const name = innerOf(of) === null ? `\`${key}\`` : `[\`${key}\`](#${anchor(pathOf(path, key, of))})`
     const [meaning = '', otherwise = ''] = (of.description ?? '').split(' Default: ')
     const isRequired = schema.required?.includes(key) === true
-    return [name, meaning, isRequired ? '**required**' : defaultOf(of, otherwise), exampleOf(of)]
+    return [name, meaning, isRequired ? '**required**' : defaultOf(of, otherwise), exampleOf(key, of)]
   })
   const sections = keys.flatMap(([key, of]) => {
     const inner = innerOf(of)
@@ -64,7 +64,7 @@ function defaultOf(of: KeySchema, otherwise: string): string {
 }
 
 /** The schema's example. A key with a few fixed values has them in its description. */
-function exampleOf(of: KeySchema): string {
+function exampleOf(key: string, of: KeySchema): string {
   const [example] = of.examples ?? []
-  return example === undefined ? '' : `\`${inYaml(example)}\``
+  return example === undefined ? '' : `\`${key}: ${inYaml(example)}\``
 }

@@ -12,7 +12,7 @@ import type { OwnFile } from './node.ts'
 import type { RealK3s } from './real-k3s.ts'
 import { labDatastores } from './shape.ts'
 
-/** kit.json (docs/practice-cluster.md#kits). Paths are relative to its folder. */
+/** kit.json (standin/README.md#kitjson). Paths are relative to its folder. */
 const kitSchema = z.strictObject({
   /** What it is, after "with": shown wherever a result depends on it. */
   summary: z.string().min(1),

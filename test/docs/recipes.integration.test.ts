@@ -126,3 +126,18 @@ test('docs/move.md shows how its example plan begins', async () => {
   // Each plan has an id of its own.
   await expect(page.replace(shown, now.replace(id, shownId))).toMatchFileSnapshot('../../docs/move.md')
 })
+
+test('the README shows lines of the same plan', async () => {
+  const page = read('README.md')
+  const [, command, shown] = /^\$ migrate (plan .*)\n((?: .*\n)+)/m.exec(page)
+  const { stdout } = await typed(command.split(' '))
+  const rows = [
+    /^ {2}changes .*\n/m,
+    /^ {2}afterwards .*\n/m,
+    /^ {2}interrupted .*\n(?: {3}.*\n)*/m,
+    /^ {2}rollback .*\n/m,
+  ]
+  await expect(page.replace(shown, rows.map((row) => row.exec(stdout)[0]).join(''))).toMatchFileSnapshot(
+    '../../README.md',
+  )
+})

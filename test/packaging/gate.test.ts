@@ -42,7 +42,7 @@ test('a proof holds for its network and its series of Cilium', () => {
 test('the manual shows a failure, and takes its headline only from a move that has passed', () => {
   expect(triedTable([result('stage')])).toContain('| 0123abcd | **failed** | `move` |')
   expect(figureTables([result('stage')])).toContain('| stage: **failed** |')
-  expect(headline([result()])).toMatch(/was 0.31 s, .* was lost.\n$/)
+  expect(headline([result()])).toMatch(/lost no open connection. .* was 0.31 s, .* does not touch.\n$/)
   expect(headline([result('rollback')])).toContain('Later parts of that run failed')
   expect(headline([result('commit')])).toBe('No move has passed the gate.\n')
 })

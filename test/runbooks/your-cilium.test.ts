@@ -176,7 +176,10 @@ test('a stage is tested only by the gate. One warning names all usual stages tha
 test.each([
   ['as it was made', (step) => step],
   ['with every title reworded', (step) => ({ ...step, phaseTitle: 'Later', title: 'Do it' })],
-  ['of a release that had only titles', ({ stage: _, ...step }) => ({ ...step, phaseTitle: step.phaseTitle.replace('(not tested)', '(not proved)') })],
+  [
+    'of a release that had only titles',
+    ({ stage: _, ...step }) => ({ ...step, phaseTitle: step.phaseTitle.replace('(not tested)', '(not proved)') }),
+  ],
 ])('a run has the stages of its plan, %s', (_how, stored) => {
   const context = wanting({ ...usual, bpf: {}, ...inPackets, loadBalancer: { algorithm: 'maglev' }, envoy: {} })
   const shown = (stages: Stage[]) =>
