@@ -1,9 +1,9 @@
 /**
  * The stage `services` of your-cilium alone, without a values file. Cilium and kube-proxy both serve for a while: Cilium takes
- * over wave by wave, and only then does K3s restart without kube-proxy, node by node. kube-proxy's rules go last.
+ * over wave by wave, and only then does K3s restart without kube-proxy, in waves too. kube-proxy's rules go last.
  */
 import { defineRunbook, phase } from '../src/library/authoring.ts'
-import { builtin, isKubeProxyReplaced, onRollback, singleStage, waves } from '../src/library/steps.ts'
+import { builtin, isKubeProxyReplaced, onRollback, singleStage, wavesOf } from '../src/library/steps.ts'
 import { evidenceBefore, kubeProxyOff, quiet, safety } from './shared.ts'
 
 const goal = 'services'
@@ -33,11 +33,12 @@ export const kubeProxyReplacement = defineRunbook({
       builtin['services-values'](),
       builtin['stage-operator']({ stage: singleStage(context, values) }),
     ]),
-    ...waves(context).map((wave) =>
-      phase(`services-${wave.number}`, `Services on ${wave.nodes.join(', ')}`, [
-        builtin.services({ wave }),
-        builtin.served({ wave }),
-      ]),
+    ...wavesOf(context, singleStage(context, values)).map((wave) =>
+      phase(
+        `services-${wave.number}`,
+        `Services on ${wave.nodes.length > 4 ? `${wave.nodes.length} nodes` : wave.nodes.join(', ')}`,
+        [builtin.services({ wave }), builtin.served({ wave })],
+      ),
     ),
     phase('kube-proxy-off', 'kube-proxy off', [kubeProxyOff({ again: false }), builtin.strategy({ values })]),
     phase('validate', 'Validate', [

@@ -6,6 +6,7 @@ import {
   type ChangeStep,
   type PlannedStep,
   type PlannedTask,
+  type RunningWave,
   type Target,
   type TaskContext,
   undoNote,
@@ -14,6 +15,7 @@ import { nextCommandText, rollbackCommand } from './next-commands.ts'
 import { factsSoFar, lockTargets, refuseObstacle, type Session, stopRun } from './session.ts'
 import { nextTaskId, notUndone, type TaskState } from './state.ts'
 import { allEnded, endOnTrouble, runTask, type TaskTrouble, type Trouble } from './task.ts'
+import { wavesOf } from './waves.ts'
 
 /** The change that a target needs now, by its latest facts. */
 interface Job {
@@ -46,8 +48,7 @@ export async function runChangeStep<Facts, World>(
   }
   await journal.append({ kind: 'step-started', stepId: step.id })
   context.emit({ kind: 'step-started', step: planned })
-  if (step.order === 'parallel') await runParallel(session, planned, step, open)
-  else await runSerial(session, planned, step, open)
+  await runWaves(session, planned, step, open)
   return 'done'
 }
 
@@ -64,43 +65,34 @@ async function ask<Facts, World>(session: Session<Facts, World>, planned: Planne
   return answer
 }
 
-/** Compares every target with the plan before it changes the first one. When a task fails, the others still finish. */
-async function runParallel<Facts, World>(
+/** Compares every target of a wave with the plan before it changes the first one. When a task fails, the others still finish. */
+async function runWaves<Facts, World>(
   session: Session<Facts, World>,
   planned: PlannedStep,
   step: ChangeStep<Facts, World>,
   open: readonly Target[],
 ): Promise<void> {
-  if (open.length === 0) return
-  await readFacts(session, step, open)
-  const jobs: Job[] = []
-  for (const target of open) {
-    const job = await findJob(session, planned, step, target)
-    if (job !== null) jobs.push(job)
+  // Its order and its waves are for the rollback. Now no task changes what the next one reads.
+  const isNote = step.operation.actsOnlyOnRollback === true
+  if (isNote && open.length > 0) await readFacts(session, step, open)
+  const start = {
+    left: open,
+    begun: open.filter((target) => hasBegun(taskOf(session, step.id, target))),
+    doneCount: targetsOf(planned).length - open.length,
+    isRollback: false,
   }
-  await stopIfAsked(session, planned)
-  const ends = await allEnded(
-    jobs.map(async (job) => ({ target: job.target, trouble: await makeChange(session, step, job) })),
-  )
-  await endOnTrouble(session, step.id, planned.title, ends.filter(isTrouble))
-}
-
-async function runSerial<Facts, World>(
-  session: Session<Facts, World>,
-  planned: PlannedStep,
-  step: ChangeStep<Facts, World>,
-  open: readonly Target[],
-): Promise<void> {
-  // Its order is for the rollback. Now no task changes what the next one reads.
-  const readsOnce = step.operation.actsOnlyOnRollback === true
-  if (readsOnce && open.length > 0) await readFacts(session, step, open)
-  for (const target of open) {
-    if (!readsOnce) await readFacts(session, step, [target])
-    const job = await findJob(session, planned, step, target)
+  for await (const wave of wavesOf(session, isNote ? { ...step, waves: undefined } : step, start)) {
+    if (!isNote) await readFacts(session, step, wave.targets)
+    const jobs: Job[] = []
+    for (const target of wave.targets) {
+      const job = await findJob(session, planned, step, target)
+      if (job !== null) jobs.push(job)
+    }
     await stopIfAsked(session, planned)
-    if (job === null) continue
-    const trouble = await makeChange(session, step, job)
-    if (trouble !== null) await endOnTrouble(session, step.id, planned.title, [{ target, trouble }])
+    const ends = await allEnded(
+      jobs.map(async (job) => ({ target: job.target, trouble: await makeChange(session, step, job, wave) })),
+    )
+    await endOnTrouble(session, step.id, planned.title, ends.filter(isTrouble))
   }
 }
 
@@ -237,6 +229,7 @@ async function makeChange<Facts, World>(
   session: Session<Facts, World>,
   step: ChangeStep<Facts, World>,
   job: Job,
+  wave: RunningWave,
 ): Promise<Trouble | null> {
   const { context, journal } = session
   const { operation, timeoutMs } = step
@@ -247,7 +240,7 @@ async function makeChange<Facts, World>(
   const { summary } = operation.render(change)
   const startedMs = context.clock.nowMs()
   context.emit({ kind: 'task-started', ...about, summary, timeoutMs })
-  const trouble = await runTask(session, { ...about, timeoutMs }, async (task) => {
+  const trouble = await runTask(session, { ...about, timeoutMs, wave }, async (task) => {
     faultPoint('task.beforeApply', step.id)
     await operation.apply(context.world, target, change, task)
     faultPoint('task.afterApply', step.id)

@@ -50,6 +50,37 @@ export interface TaskContext {
   note(key: string, message: string): Promise<void>
   /** Only in a rollback that goes on while nodes are down: these nodes. Nothing may be sent to them. */
   readonly down?: readonly Target[]
+  /** The tasks that run at the same time. They all get the same object. Absent outside a step's own changes. */
+  readonly wave?: RunningWave
+}
+
+export interface RunningWave {
+  readonly targets: readonly Target[]
+  /** No other wave of its step follows. */
+  readonly isLast: boolean
+}
+
+/** Where a step stands between two waves. */
+export interface WaveProgress {
+  /** Never empty. */
+  readonly left: readonly Target[]
+  /** Those of `left` that an earlier attempt has changed in part. */
+  readonly begun: readonly Target[]
+  readonly doneCount: number
+  readonly isRollback: boolean
+}
+
+/** Cuts a step's targets into waves. Each is chosen when the one before it has ended. */
+export interface Waves<Facts, World> {
+  /** How many targets each wave would have by these facts, for the plan. Pure. */
+  sizes(facts: Facts, targets: readonly Target[]): number[]
+  /** How long `next` usually takes. */
+  readonly betweenMs: number
+  /**
+   * Waits until a wave may begin, and gives its targets: at least one of those that are left.
+   * @throws BlockedError when none may
+   */
+  next(world: World, progress: WaveProgress, task: TaskContext): Promise<readonly Target[]>
 }
 
 /**
@@ -204,6 +235,8 @@ export interface ChangeStep<Facts, World> extends StepBase {
   /** Resolved when planning, from the facts predicted for this step. */
   targets(facts: Facts): readonly Target[]
   readonly order: 'parallel' | 'serial'
+  /** Takes the place of `order` in the run, or in the rollback if the step acts only there. */
+  readonly waves?: Waves<Facts, World>
   /** What can go wrong, in a sentence. */
   readonly risk: string
   /** For each task: apply and verify together. */
@@ -330,6 +363,8 @@ export interface PlannedStep {
   kind: 'change' | 'gate' | 'record'
   operation?: string
   order?: 'parallel' | 'serial'
+  /** How many targets go together, wave by wave, if the cluster stays as it is. Absent: as `order` says. */
+  waves?: number[]
   risk?: string
   undo?: UndoNote
   skippable?: string

@@ -88,6 +88,8 @@ export type EngineEvent =
   | { kind: 'step-answered'; stepId: string; answer: StepAnswer }
   | { kind: 'step-started'; step: PlannedStep }
   | { kind: 'step-skipped'; stepId: string }
+  /** Only in a step with waves, also in a rollback. `left`: how many targets wait for a later wave. */
+  | { kind: 'wave-started'; stepId: string; targets: readonly Target[]; left: number }
   /** An earlier process of the run did not finish this task. Its target is read before anything is changed. */
   | { kind: 'task-in-doubt'; stepId: string; target: Target }
   | { kind: 'task-started'; stepId: string; target: Target; taskId: string; summary: string; timeoutMs: number }

@@ -37,6 +37,7 @@ const stepSchema = z.strictObject({
   kind: z.enum(['change', 'gate', 'record']),
   operation: z.string().exactOptional(),
   order: z.enum(['parallel', 'serial']).exactOptional(),
+  waves: z.array(z.int().positive()).exactOptional(),
   risk: z.string().exactOptional(),
   undo: undoSchema.exactOptional(),
   skippable: z.string().exactOptional(),

@@ -174,14 +174,17 @@ function describeEffects<Facts, World>(
 ): Partial<PlannedStep> {
   const { outage, exposure, pointOfNoReturn, takesMs, order } = step
   const availability = step.availability?.(before, targets)
+  const waves = step.waves?.sizes(before, targets)
+  const turns = waves?.length ?? (order === 'serial' ? targets.length : 1)
   return {
+    ...(waves === undefined ? {} : { waves }),
     ...(outage === undefined ? {} : { outage: { ...outage } }),
     ...(availability === undefined ? {} : { membersUp: availability }),
     ...(step.afterwards === undefined ? {} : { afterwards: step.afterwards(before) }),
     ...(exposure === undefined ? {} : { exposure }),
     ...(pointOfNoReturn === undefined ? {} : { pointOfNoReturn }),
     ...(step.guard === undefined ? {} : { guard: step.guard(before, targets) }),
-    ...(takesMs === undefined ? {} : { takesMs: takesMs * (order === 'serial' ? targets.length : 1) }),
+    ...(takesMs === undefined ? {} : { takesMs: takesMs * turns + (step.waves?.betweenMs ?? 0) * (turns - 1) }),
   }
 }
 

@@ -1,6 +1,6 @@
 import { BlockedError, InputError, messageOf } from '../base/errors.ts'
 import { faultPoint } from './fault-point.ts'
-import { type Plan, type PlannedStep, type Target, undoNote } from './model.ts'
+import { type Plan, type PlannedStep, type RunningWave, type Target, undoNote } from './model.ts'
 import { nextCommandText, reachableCheckpoints, rollbackTowards } from './next-commands.ts'
 import {
   acts,
@@ -16,6 +16,7 @@ import { noteUnrenewed, renew } from './renewal.ts'
 import { awaitLocks, changeStep, lockTargets, type RunContext, type Session, stopRun, withSession } from './session.ts'
 import { type IntentState, nextTaskId, nextUndoTaskId, notUndone, type RunState } from './state.ts'
 import { allEnded, endOnTrouble, runTask, type TaskTrouble, type Trouble } from './task.ts'
+import { wavesOf } from './waves.ts'
 
 /** What a rollback undoes of one step. */
 export interface RollbackStep {
@@ -189,21 +190,30 @@ async function undoStep<Facts, World>(
   next: string,
 ): Promise<void> {
   const { stop } = session.context.interrupts
-  const undoTarget = async (own: readonly IntentState[]): Promise<TaskTrouble[]> => {
+  const byTarget = Map.groupBy(intents, ({ target }) => target)
+  const undoTarget = async (target: Target, wave: RunningWave): Promise<TaskTrouble[]> => {
+    const own = byTarget.get(target) ?? []
     for (const intent of own) {
       if (stop.aborted) return []
-      const trouble = await undoIntent(session, intent, intent === own.at(-1))
-      if (trouble !== null) return [{ target: intent.target, trouble }]
+      const trouble = await undoIntent(session, intent, intent === own.at(-1), wave)
+      if (trouble !== null) return [{ target, trouble }]
     }
     return []
   }
-  const endIfNeeded = async (troubles: readonly TaskTrouble[]): Promise<void> => {
-    await endOnTrouble(session, stepId, `undo of "${title}"`, troubles, next)
+  const { operation, waves, timeoutMs } = changeStep(session, stepId)
+  const paced = { id: stepId, title, order, timeoutMs, waves: operation.actsOnlyOnRollback && waves }
+  const tasks = [...(session.state().steps.get(stepId)?.tasks.values() ?? [])]
+  const start = {
+    left: [...byTarget.keys()],
+    begun: targetsOf(intents.filter(({ undo }) => undo !== 'none')),
+    doneCount: tasks.filter(({ status }) => status === 'undone').length,
+    isRollback: true,
+  }
+  for await (const wave of wavesOf(session, paced, start, next)) {
+    const troubles = await allEnded(wave.targets.map((target) => undoTarget(target, wave)))
+    await endOnTrouble(session, stepId, `undo of "${title}"`, troubles.flat(), next)
     if (stop.aborted) await stopRun(session, `rollback stopped during: ${title}`, stepId, next)
   }
-  const byTarget = [...Map.groupBy(intents, ({ target }) => target).values()]
-  if (order === 'parallel') await endIfNeeded((await allEnded(byTarget.map(undoTarget))).flat())
-  else for (const own of byTarget) await endIfNeeded(await undoTarget(own))
 }
 
 /**
@@ -214,6 +224,7 @@ async function undoIntent<Facts, World>(
   session: Session<Facts, World>,
   intent: IntentState,
   isLast: boolean,
+  wave: RunningWave,
 ): Promise<Trouble | null> {
   const { context, journal } = session
   const { stepId, target, change, seq } = intent
@@ -227,7 +238,7 @@ async function undoIntent<Facts, World>(
   context.emit({ kind: 'undo-started', stepId, target, taskId, how, timeoutMs })
   const startedMs = context.clock.nowMs()
   const limits = { timeoutMs, down: session.locks.unlocked, copesWithDown: undoWhileDown !== undefined }
-  const trouble = await runTask(session, { stepId, target, ...limits }, async (task) => {
+  const trouble = await runTask(session, { stepId, target, wave, ...limits }, async (task) => {
     faultPoint('task.beforeUndo', stepId)
     if ('run' in undo) await undo.run(context.world, target, change, task)
     if ('run' in undo && isLast) await undo.verify?.(context.world, target, change, task)

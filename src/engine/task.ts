@@ -1,6 +1,6 @@
 import { FailedError, MigrateError, messageOf } from '../base/errors.ts'
 import { JournalFailure } from './journal.ts'
-import type { Target, TaskContext } from './model.ts'
+import type { RunningWave, Target, TaskContext } from './model.ts'
 import { nextCommandText } from './next-commands.ts'
 import { limitAfterProgress } from './patience.ts'
 import { deletion, type Session, stopRun } from './session.ts'
@@ -11,6 +11,7 @@ export interface Task {
   target: Target
   timeoutMs: number
   down?: readonly Target[]
+  wave?: RunningWave
   /** It does its work also if another node is gone. */
   copesWithDown?: boolean
 }
@@ -28,7 +29,7 @@ export type Trouble =
  */
 export async function runTask<Facts, World>(
   session: Session<Facts, World>,
-  { stepId, target, timeoutMs, down = [], copesWithDown = false }: Task,
+  { stepId, target, timeoutMs, down = [], wave, copesWithDown = false }: Task,
   work: (task: TaskContext) => Promise<void>,
 ): Promise<Trouble | null> {
   const { runId, idOnNodes = runId, clock, emit, interrupts } = session.context
@@ -70,6 +71,7 @@ export async function runTask<Facts, World>(
     },
     note: (key, message) => note(session, { stepId, target }, key, message),
     ...(down.length > 0 && { down }),
+    ...(wave && { wave }),
   }
   try {
     signal.throwIfAborted()

@@ -94,6 +94,7 @@ function open(
     canary: canaryOf(parsed, lifeboat),
     k3s: parsed.k3s,
     probes: parsed.probes,
+    ...(parsed.maxWaveSize === undefined ? {} : { maxWaveSize: parsed.maxWaveSize }),
     ...(parsed.flows === undefined ? {} : { flows: parsed.flows }),
     ...(parsed.approvals === undefined ? {} : { approvals: parsed.approvals }),
     ...(runbook === undefined ? {} : { runbook: isRunbookFile(runbook) ? absolute(runbook) : runbook }),

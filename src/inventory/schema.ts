@@ -267,6 +267,15 @@ export const inventorySchema = z.strictObject({
       'The node that gets Cilium first. The others follow when Cilium is healthy there. Default: the first agent, else the first server that is not the lifeboat.',
     )
     .meta({ examples: ['a1'] }),
+  maxWaveSize: z
+    .int()
+    .min(1)
+    .max(10_000)
+    .optional()
+    .describe(
+      "At most so many nodes restart K3s or Cilium's agent together. You can change it while a run has stopped. Default: a third of the agents, at least 4.",
+    )
+    .meta({ examples: [10] }),
   cilium: cilium.describe('Which Cilium is installed, and how.'),
   k3s: z
     .strictObject({
@@ -385,6 +394,7 @@ export interface Inventory {
   lifeboat: string
   /** Name of the node that gets Cilium first. In a cluster of one node, the same as the lifeboat. */
   canary: string
+  maxWaveSize?: number
   cilium: CiliumSettings
   k3s: { harmlessFlags: readonly string[]; databaseBackup?: string }
   probes: { externalTargets: readonly string[]; exclude?: { namespaces: string[]; ports: number[] } }

@@ -2,6 +2,7 @@ import { awaitedText } from '../access/ssh/run.ts'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { checkpointName } from '../cluster/in-place/checkpoints.ts'
+import { firstFew } from '../cluster/steps/finding.ts'
 import type { Difference } from '../engine/json.ts'
 import { type Finding, isBlocking } from '../engine/model.ts'
 import type { EngineEvent } from '../engine/operator.ts'
@@ -74,6 +75,12 @@ export function eventText(event: EngineEvent): string | null {
     }
     case 'step-skipped':
       return visible(`skipped ${event.stepId}`)
+    case 'wave-started':
+      return event.targets.length === 1
+        ? null
+        : visible(
+            `a wave of ${event.targets.length} nodes, ${event.left || 'none'} left after it: ${firstFew(event.targets)}`,
+          )
     case 'task-in-doubt':
       return visible(`${event.target}: checking how this task ended last time`)
     case 'task-started':

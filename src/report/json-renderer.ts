@@ -38,6 +38,7 @@ const bodies = {
   'step-answered': { stepId, answer: z.enum(['go', 'skip', 'stop', 'rollback']) },
   'step-started': { stepId },
   'step-skipped': { stepId },
+  'wave-started': { stepId, targets: z.array(target), left: z.int().nonnegative() },
   'task-in-doubt': task,
   'task-started': { ...begun, summary: z.string() },
   'task-said': { ...task, message: z.string(), remainingMs: milliseconds.optional() },

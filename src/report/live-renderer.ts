@@ -60,7 +60,8 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, prob
     if (heading !== null) {
       const { place, step, targets } = heading
       progress = visible(heading.progress)
-      open(visible(`[${place}] ${step.title}`), targets.length > 0 ? targets : [step.kind], step.order !== 'serial')
+      const overlap = step.order !== 'serial' || step.waves !== undefined
+      open(visible(`[${place}] ${step.title}`), targets.length > 0 ? targets : [step.kind], overlap)
     }
     switch (event.kind) {
       case 'rollback-started':
@@ -121,6 +122,9 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, prob
         break
       case 'checkpoint':
         close()
+        break
+      // The rows show it.
+      case 'wave-started':
         break
       // The question about it shows it.
       case 'drift':

@@ -193,6 +193,7 @@ export function stepText(plan: Plan, step: PlannedStep, options: DiffOptions): s
     ['interrupts', step.outage && `${duration(step.outage.expectedMs)}: ${step.outage.what}`],
     ['unprotected', step.exposure],
     ['from here', step.pointOfNoReturn],
+    ['waves', step.waves?.some((size) => size > 1) ? `of ${firstFew(step.waves.map(String), 10)} nodes` : undefined],
     ['etcd up', step.membersUp],
     ['guard', step.guard && guardText(step.guard)],
   ] as const

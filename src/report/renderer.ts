@@ -78,5 +78,5 @@ export function plainRenderer(write: (text: string) => void, now: Now, until?: s
 const nothing = async (): Promise<void> => {}
 
 function isWithinStep({ kind }: EngineEvent): boolean {
-  return /^(task|undo)-|^(drift|node-awaited|gate-passed|recorded)$/.test(kind)
+  return /^(task|undo|wave)-|^(drift|node-awaited|gate-passed|recorded)$/.test(kind)
 }

@@ -186,7 +186,7 @@ function openSpan({ plan, state, undone }: Situation): RollbackEffects['open'] {
 }
 
 /** How long the undo of a step usually takes. */
-function undoMs({ operation, on, takesMs = usualStepMs, outage }: Undone): number {
+function undoMs({ operation, on, waves, takesMs = usualStepMs, outage }: Undone): number {
   switch (operation) {
     case 'cilium.installed':
     case 'node.on-cilium':
@@ -196,7 +196,7 @@ function undoMs({ operation, on, takesMs = usualStepMs, outage }: Undone): numbe
     case 'cilium.reconnect-way-back':
       return 40_000
     case 'k3s.restart-way-back':
-      return on.length * 35_000
+      return Math.min(on.length, waves?.length ?? on.length) * 35_000
     case 'pods.way-back':
       return on.length * 7_000
     default:

@@ -90,6 +90,11 @@ export function planAgain(
     throw new InputError(`${path} was made with another flows.accept than ${inventory.file} has, or was changed`, {
       next,
     })
+  // Nor does it cover maxWaveSize.
+  if (different.every((one) => /^\$\.steps\[\d+\]\.(waves|takesMs|timeoutMs)\b/.test(one.path)))
+    throw new InputError(`${path} was made with another maxWaveSize than ${inventory.file} has, or was changed`, {
+      next,
+    })
   // The digest covers the values, and findings also name the file and its lines.
   const { wanted } = inventory.cilium
   if (wanted !== undefined && different.every((one) => one.path.startsWith('$.findings'))) {

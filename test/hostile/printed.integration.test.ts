@@ -38,6 +38,7 @@ const story: EngineEvent[] = [
   { kind: 'journal-mended', line: 1, asideName: 'torn' },
   { kind: 'task-started', ...task, taskId: 't', summary: 's', timeoutMs: 1 },
   { kind: 'task-said', ...task, message: 'm' },
+  { kind: 'wave-started', stepId: task.stepId, targets: [task.target, task.target], left: 1 },
   { kind: 'task-in-doubt', ...task },
   { kind: 'drift', ...task, moved: [{ path: '$.a', before: 'x', now: { y: 'z' } }] },
   { kind: 'gate-waiting', stepId: task.stepId, remainingMs: 1, findings },

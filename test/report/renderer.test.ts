@@ -30,6 +30,7 @@ const story: EngineEvent[] = [
   { kind: 'step-asked', step: servers },
   { kind: 'step-answered', stepId, answer: 'go' },
   { kind: 'step-started', step: servers },
+  { kind: 'wave-started', stepId, targets: ['s1'], left: 0 },
   { kind: 'task-in-doubt', stepId, target: 's1' },
   { kind: 'task-started', stepId, target: 's1', taskId: 't1', summary: 'stop k3s.service', timeoutMs: 120_000 },
   { kind: 'task-said', stepId, target: 's1', message: 'deactivating \u001b[2J' },
@@ -118,7 +119,7 @@ test('json: the story has every kind of event, and what is not by the schema is 
   for (const kind of kinds) {
     expect(() => eventLineSchema(kind).parse({ kind, time: '2026-11-21T22:00:00.000Z', surplus: 1 })).toThrow()
   }
-  expect(kinds.size).toBe(26)
+  expect(kinds.size).toBe(27)
 })
 
 test('live: each step ends as a list of how its targets ended, and the cursor is given back', async () => {

@@ -20,11 +20,13 @@ import { plannedChart } from '../release/installers.ts'
 import { imagesToPull } from '../stages/value-sets.ts'
 import { type PlanningContext, policies, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
 import { all, minutes, onCluster, onEveryNode } from '../steps/step.ts'
+import { isPlannedWithoutWaves } from '../steps/waves.ts'
 import { valuesAfterMove } from '../values/ordinary.ts'
 import type { Values } from '../values/paths.ts'
 import { restartingOneByOne } from '../values/routing-values.ts'
 import { safeguardKeys } from '../values/safeguards.ts'
 import { type CiliumStage, ciliumValues, type PoliciesMeanwhile, usesPortmap, valuesText } from '../values/values.ts'
+import { installedInWaves } from '../waves/agents.ts'
 
 function releaseWith({ cilium }: Inventory, values: Values) {
   const { version, chart, install, tunnelPort } = cilium
@@ -207,18 +209,20 @@ export const installSteps = {
   ),
 
   /** After a move in place, in which policies were enforced from the start. */
-  'cilium-alone': (context) =>
-    holdingNewPods(
-      guardedAgents({
-        ...onCluster,
-        title: 'Give Cilium its final values, without what it needed beside flannel',
-        why: 'The cluster then works like one that was installed with Cilium, also for nodes that join later.',
-        operation: ciliumAtEnd(context),
-        risk: 'its agents restart one after the other. Their pods stay connected, and policies stay enforced',
-        ...agentsInTurn(context.inventory),
-      }),
+  'cilium-alone': (context) => {
+    const step = {
+      ...onCluster,
+      title: 'Give Cilium its final values, without what it needed beside flannel',
+      why: 'The cluster then works like one that was installed with Cilium, also for nodes that join later.',
+      operation: ciliumAtEnd(context),
+      risk: 'its agents restart in waves. Their pods stay connected, and policies stay enforced',
+    }
+    const isInTurn = isPlannedWithoutWaves(context) || context.inventory.nodes.length === 1
+    return holdingNewPods(
+      isInTurn ? guardedAgents({ ...step, ...agentsInTurn(context.inventory) }) : installedInWaves(context, step),
       'agents',
-    ),
+    )
+  },
 
   /** Only after a move node by node, in which Cilium used K3s' own CNI directories. */
   'former-cni': {

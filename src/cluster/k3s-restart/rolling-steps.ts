@@ -9,6 +9,8 @@ import { k3sFlags } from '../k3s/flags.ts'
 import { kubeProxyRuns, serviceLbRuns, withoutKubeProxy, withoutServiceLb } from '../k3s/service-flags.ts'
 import { type PlanningContext, policies, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
 import { type ChangeBody, minutes, nodesOfRole, onNodes } from '../steps/step.ts'
+import { isPlannedWithoutWaves } from '../steps/waves.ts'
+import { inWaves } from '../waves/in-waves.ts'
 import { servicesKept, servicesReleased } from './services-kept.ts'
 import { k3sRestarted, k3sRestartedOnRollback } from './stop-start-restart.ts'
 
@@ -21,12 +23,16 @@ interface Rolling {
   /** An earlier step of this run edits the same files. */
   again?: true
   pointOfNoReturn?: string
+  /** Some pairs may not connect until a later step, so probes can't judge a wave. */
+  breaksPairs?: true
 }
 
 const policiesOff: Rolling = {
   title: 'Switch the policy controller off in K3s',
   flags: { 'disable-network-policy': 'true' },
   flannel: true,
+  // kube-router's frozen rules refuse new pods.
+  breaksPairs: true,
 }
 
 const flannelOff: Rolling = {
@@ -51,30 +57,34 @@ const serviceLbOff: Rolling = {
   flags: withoutServiceLb,
   flannel: false,
   again: true,
+  breaksPairs: true,
 }
 
 type Role = 'server' | 'agent'
 
 const isAlone = ({ nodes }: Inventory) => nodes.filter(({ role }) => role === 'server').length === 1
 
-const inTurn = ({ flags }: Rolling, role: Role, { lifeboat }: Inventory) =>
+const inTurn = ({ flags, breaksPairs }: Rolling, role: Role, context: PlanningContext) =>
   ({
     why: 'K3s reads flags only when it starts.',
-    targets: (facts: Facts) => nodesOfRole(facts, role, lifeboat),
+    targets: (facts: Facts) => nodesOfRole(facts, role, context.inventory.lifeboat),
     order: 'serial',
+    waves: inWaves(context.inventory, {
+      check: breaksPairs ? 'health' : 'probes',
+      followsRestarts: role === 'agent',
+      limit: isPlannedWithoutWaves(context) ? 1 : undefined,
+    }),
     timeoutMs: minutes(10),
     // A second plan may find the flags set and in force: then no node is restarted.
     when: (facts: Facts) => nodesOfRole(facts, 'server').some((name) => k3sFlags.diff(facts, name, { flags }) !== null),
   }) as const
 
-const restartOnRollback =
-  (rolling: Rolling, role: Role) =>
-  ({ inventory }: PlanningContext) =>
-    rollbackOnly({
-      ...inTurn(rolling, role, inventory),
-      title: `restart K3s on the ${role === 'server' && isAlone(inventory) ? role : `${role}s`} with its former flags`,
-      operation: k3sRestartedOnRollback,
-    })
+const restartOnRollback = (rolling: Rolling, role: Role) => (context: PlanningContext) =>
+  rollbackOnly({
+    ...inTurn(rolling, role, context),
+    title: `restart K3s on the ${role === 'server' && isAlone(context.inventory) ? role : `${role}s`} with its former flags`,
+    operation: k3sRestartedOnRollback,
+  })
 
 const setFlags =
   ({ title, flags, again, pointOfNoReturn }: Rolling) =>
@@ -88,34 +98,33 @@ const setFlags =
     ...(pointOfNoReturn === undefined ? {} : { pointOfNoReturn }),
   })
 
-const lastToRestart = (facts: Facts, { lifeboat }: Inventory) =>
-  [...nodesOfRole(facts, 'server', lifeboat), ...nodesOfRole(facts, 'agent', lifeboat)].at(-1)
+const goesLast = (facts: Facts, role: Role) => role === 'agent' || nodesOfRole(facts, 'agent').length === 0
 
-const restart = (rolling: Rolling, role: Role, inventory: Inventory) =>
+const restart = (rolling: Rolling, role: Role, context: PlanningContext) =>
   ({
-    ...inTurn(rolling, role, inventory),
+    ...inTurn(rolling, role, context),
     kind: 'change',
     why: 'K3s reads flags only when it starts. Pods still talk to each other.',
-    operation: bind(k3sRestarted, (facts: Facts, target) => ({
+    operation: bind(k3sRestarted, (facts: Facts) => ({
       flannel: rolling.flannel,
       ...(rolling === commit && { leavesPoliciesToCilium: true as const }),
       // Only in the commit is it sure that kube-proxy goes on serving Services afterwards.
-      ...(rolling === commit && target === lastToRestart(facts, inventory) && { isLast: true as const }),
+      ...(rolling === commit && goesLast(facts, role) && { isLast: true as const }),
     })),
     takesMs: 35_000,
   }) as const
 
 const restartServers =
   (rolling: Rolling) =>
-  ({ inventory }: PlanningContext): ChangeBody => ({
-    ...restart(rolling, 'server', inventory),
-    title: isAlone(inventory)
+  (context: PlanningContext): ChangeBody => ({
+    ...restart(rolling, 'server', context),
+    title: isAlone(context.inventory)
       ? 'Restart K3s on the server'
       : 'Restart K3s on the servers, one after the other, the lifeboat last',
     risk: 'a server may not come up again. The run then stops',
     availability: membersUp((count) => `${count - 1} of ${count} while one restarts`),
     outage: {
-      what: isAlone(inventory)
+      what: isAlone(context.inventory)
         ? 'the Kubernetes API, while the server restarts'
         : 'some new connections to the API, while the server behind them restarts',
       expectedMs: 20_000,
@@ -124,10 +133,10 @@ const restartServers =
 
 const restartAgents =
   (rolling: Rolling) =>
-  ({ inventory }: PlanningContext): ChangeBody => ({
-    ...restart(rolling, 'agent', inventory),
-    title: 'Restart K3s on the agents, one after the other',
-    risk: 'no new pod starts on the node meanwhile',
+  (context: PlanningContext): ChangeBody => ({
+    ...restart(rolling, 'agent', context),
+    title: 'Restart K3s on the agents, in waves',
+    risk: 'no new pod starts on the nodes of a wave meanwhile',
     availability: membersUp((count) => `${count} of ${count}`),
   })
 

@@ -12,6 +12,7 @@ import { MigrateError } from '../../base/errors.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { hasEnded } from '../pods/readiness.ts'
+import { readTogether, together } from '../steps/shared-reads.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
 
@@ -40,6 +41,15 @@ export const servicesAtRisk = (kube: KubeFacts, node: string): Service[] =>
 
 const keptByUs = ({ services }: KubeFacts): Service[] => services.filter((one) => one.publishesUnready === 'ours')
 
+/** The marks that a node's task may take away. Another task of its wave looks after a Service whose pods are all on its node. */
+function keptFor(kube: KubeFacts, node: string | undefined, { wave }: TaskContext): Service[] {
+  const others = node === undefined ? [] : (wave?.targets.filter((target) => target !== node) ?? [])
+  return keptByUs(kube).filter((service) => {
+    const hosts = new Set(podsOf(kube, service).map((pod) => pod.node))
+    return hosts.size !== 1 || !others.some((other) => hosts.has(other))
+  })
+}
+
 /** Whether a restart of this node's kubelet takes pods out of a Service for a moment. */
 export const losesBackends = (kube: KubeFacts, node: string): boolean => {
   const probed = forgetsReadiness(kube, node) ? kube.pods.filter((pod) => pod.node === node && pod.probed) : []
@@ -59,14 +69,17 @@ async function publish(kube: KubeApi, services: readonly Service[], isPublished:
 /** A new pod is in the API for about a second before it has an address. */
 const lookEveryMs = 300
 
-/** Takes the mark from a Service as soon as one of its pods comes or goes. It ends when the signal does. */
-async function releaseOnChange({ kube, clock }: World, known: KubeFacts, kept: readonly Service[], over: AbortSignal) {
+/** Takes the mark from a Service as soon as one of its pods comes or goes. It ends when the task's signal does. */
+async function releaseOnChange(world: World, known: KubeFacts, kept: readonly Service[], task: TaskContext) {
+  const { kube, clock } = world
+  const over = task.signal
   const steady = new Set(known.pods.map(({ uid }) => uid))
   let left = kept
   while (left.length > 0 && !over.aborted) {
     try {
       for (const [namespace, services] of Map.groupBy(left, (one) => one.namespace)) {
-        const changed = (await kube.list({ apiVersion: 'v1', kind: 'Pod' }, { namespace }))
+        const list = () => kube.list({ apiVersion: 'v1', kind: 'Pod' }, { namespace })
+        const changed = (await readTogether(world, task, `pods of ${namespace}`, list))
           .filter(({ metadata }) => !steady.has(metadata.uid ?? '') || metadata.deletionTimestamp !== undefined)
           .map(({ metadata }) => ({ namespace, labels: metadata.labels ?? {} }))
         const moving = services.filter((service) => podsBehind(changed, service).length > 0)
@@ -89,15 +102,16 @@ async function release(world: World, task: TaskContext, restarted?: string): Pro
   const untilMs = world.clock.nowMs() + patienceMs
   let firstMs: number | null | undefined
   await waitFor(world, task, "the Services' pods to be ready again", async () => {
-    const kube = await readKube(world)
+    const kube = await readKube(together(world, task))
     const heartbeatMs = kube.nodes.find(({ name }) => name === restarted)?.heartbeatMs
     firstMs ??= heartbeatMs
-    const unsettled = keptByUs(kube)
+    const kept = keptFor(kube, restarted, task)
+    const unsettled = kept
       .flatMap((service) => podsOf(kube, service))
       .find(({ ready, node }) => node === restarted && (!ready || heartbeatMs === firstMs))
     if (unsettled !== undefined && world.clock.nowMs() < untilMs)
       return `${restarted} has not reported ${unsettled.namespace}/${unsettled.name} as ready`
-    await publish(world.kube, keptByUs(kube), false)
+    await publish(world.kube, kept, false)
     return null
   })
 }
@@ -107,13 +121,13 @@ const marked = new WeakMap<TaskContext, KubeFacts>()
 
 /** Just before a node's K3s restarts. Without the API, no Service is kept. */
 export async function keepServices(world: World, node: string, task: TaskContext): Promise<void> {
-  const { kube } = await world.look(['kube'])
+  const { kube } = await together(world, task).look(['kube'])
   marked.set(task, kube)
   const atRisk = servicesAtRisk(kube, node)
   // Nobody watches those that an interrupted restart has left.
   await publish(
     world.kube,
-    keptByUs(kube).filter((one) => !atRisk.includes(one)),
+    keptFor(kube, node, task).filter((one) => !atRisk.includes(one)),
     false,
   )
   await publish(world.kube, atRisk, true)
@@ -128,10 +142,10 @@ export async function releaseServices(
 ): Promise<void> {
   const kube = marked.get(task)
   const kept = kube ? servicesAtRisk(kube, node) : []
-  if (kube === undefined || kept.length + keptByUs(kube).length === 0) return await untilBack()
+  if (kube === undefined || kept.length + keptFor(kube, node, task).length === 0) return await untilBack()
   const over = new AbortController()
   await Promise.all([
-    releaseOnChange(world, kube, kept, AbortSignal.any([over.signal, task.signal])),
+    releaseOnChange(world, kube, kept, { ...task, signal: AbortSignal.any([over.signal, task.signal]) }),
     untilBack()
       .then(() => release(world, task, node))
       .finally(() => over.abort()),

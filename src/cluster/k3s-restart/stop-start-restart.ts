@@ -13,6 +13,7 @@ import { runsFlannel, withFlannel } from '../k3s/facts.ts'
 import { flagsInForce } from '../k3s/flag-checks.ts'
 import { isActive, isStopped, withUnitState } from '../k3s/unit.ts'
 import { onRollback } from '../steps/on-rollback.ts'
+import { together } from '../steps/shared-reads.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { keepServices, losesBackends, releaseServices } from './services-kept.ts'
@@ -195,7 +196,7 @@ interface RestartChange {
   mainPid: number
   /** Whether K3s must run flannel afterwards. */
   flannel: boolean
-  /** No other K3s stops soon after this one. */
+  /** No other K3s stops soon after the last wave of its step. */
   isLast?: true
   /** kube-router ends with the old process. Its rules would refuse every new pod, so pods' packets pass them from then on. */
   leavesPoliciesToCilium?: true
@@ -210,12 +211,12 @@ function flagProblem(facts: Facts, target: string, { flannel }: RestartChange): 
 }
 
 /**
- * Restarts K3s of one node while the others run. It waits for all etcd members to vote before the restart, and for a
- * healthy cluster after it (P4). Running pods are not touched.
+ * Restarts K3s of one node while the other servers run. It waits for all etcd members to vote before the restart, and for a
+ * healthy control plane after it (P4). Running pods are not touched.
  */
 async function restartAlone(world: World, target: string, change: RestartChange, task: TaskContext): Promise<void> {
   await waitFor(world, task, 'the datastore to be healthy before the restart', async () =>
-    datastoreProblem(await world.look(['etcd'])),
+    datastoreProblem(await together(world, task).look(['etcd'], serversOf(world))),
   )
   await keepServices(world, target, task)
   await restart(world, target, change.unit)
@@ -224,8 +225,23 @@ async function restartAlone(world: World, target: string, change: RestartChange,
 const finishRestart = (world: World, target: string, change: RestartChange, task: TaskContext): Promise<void> =>
   releaseServices(world, target, task, () => waitForRestart(world, target, change, task))
 
+const serversOf = ({ inventory }: World): string[] =>
+  inventory.nodes.filter(({ role }) => role === 'server').map(({ name }) => name)
+
+/**
+ * The API, the servers and this node. Other agents are for the check between waves: one that is broken must not fail its whole
+ * wave, nor bar the rollback that would repair it.
+ */
+async function withServers(world: World, target: string, task: TaskContext): Promise<Facts> {
+  const servers = serversOf(world)
+  const own = (await world.look(['unit', 'etcd', 'k3s'], [target])).nodes[target]
+  const facts = await together(world, task).look(['unit', 'etcd', 'kube'], servers)
+  const nodes = Object.fromEntries(Object.entries(facts.nodes).filter(([name]) => servers.includes(name)))
+  return { ...facts, nodes: { ...nodes, ...(own && { [target]: own }) } }
+}
+
 async function waitForRestart(world: World, target: string, change: RestartChange, task: TaskContext): Promise<void> {
-  const leases = newLeases(target, change)
+  const leases = newLeases(target, change.isLast === true && task.wave?.isLast !== false)
   let hasFrozenRules = change.leavesPoliciesToCilium === true
   await waitFor(world, task, `${change.unit} on ${target}, and a healthy cluster`, async () => {
     // The API and the node are busy starting, so they are asked only once the unit is active.
@@ -238,7 +254,7 @@ async function waitForRestart(world: World, target: string, change: RestartChang
     if (!isActive(node.unit)) return `${change.unit} is ${node.unit.activeState} (${node.unit.subState})`
     // Its kubelet starts seconds later, and needs the CPU that reading everything takes.
     if (!leases.isNew(await readHeartbeatMs(world.kube, target))) return 'its kubelet has sent no heartbeat yet'
-    const facts = await world.look(['unit', 'etcd', 'kube', 'k3s'])
+    const facts = await withServers(world, target, task)
     const unreported = leases.problem(facts)
     return flagProblem(facts, target, change) ?? clusterProblem(facts) ?? unreported
   })
@@ -249,7 +265,7 @@ async function waitForRestart(world: World, target: string, change: RestartChang
  * reports pods as not ready for a moment. A node whose K3s stops just then refuses their Services until it is back. So this waits for
  * the second heartbeat where a Service would notice, and for the controller that updates Services.
  */
-function newLeases(target: string, { isLast }: RestartChange) {
+function newLeases(target: string, isLast: boolean) {
   // The first renewal may be the old process's, and may have the time of another server.
   const [heartbeats, renewals] = [new Set<number>(), new Set<number>()]
   let sinceMs = Number.POSITIVE_INFINITY

@@ -3,6 +3,7 @@ import type { Operation } from '../../engine/model.ts'
 import { agentProblem, linksProblem } from '../cilium/health.ts'
 import { admittedLabel, hasLabels, type Labels, labelRemoval, labelsOf, withLabels } from '../cilium/labels.ts'
 import type { Facts } from '../facts/facts.ts'
+import { together } from '../steps/shared-reads.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { unmarkNode } from './uninstalled.ts'
@@ -26,7 +27,7 @@ export const ciliumAdmitted: Operation<Facts, World, undefined, Record<never, ne
     await kube.patch(node, target, undefined, { metadata: { labels: admittedLabel } })
   },
   async verify(world, target, _change, task) {
-    const kube = await readKube(world)
+    const kube = await readKube(together(world, task))
     if (!hasLabels(labelsOf({ kube }, target), admittedLabel))
       throw new FailedError(`${target} does not have the label ${label}`, { host: target })
     const values = kube.cilium.chart?.values
@@ -43,7 +44,7 @@ export const ciliumAdmitted: Operation<Facts, World, undefined, Record<never, ne
     async run(world, target, _change, task) {
       await world.kube.patch(node, target, undefined, { metadata: { labels: labelRemoval(admittedLabel) } })
       await waitFor(world, task, `Cilium's agent on ${target} to stop`, async () => {
-        const { cilium } = await readKube(world)
+        const { cilium } = await readKube(together(world, task))
         const hasAgent = cilium.daemonSet !== null && cilium.agents.some((agent) => agent.node === target)
         return hasAgent ? 'it still runs' : null
       })

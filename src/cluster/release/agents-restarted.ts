@@ -2,6 +2,8 @@ import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { RoutingMode } from '../cilium/health.ts'
 import { agentsProblem, routingProblem } from '../cilium/health.ts'
 import type { Facts } from '../facts/facts.ts'
+import { firstFew } from '../steps/finding.ts'
+import { together } from '../steps/shared-reads.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { waitForAgents } from './wait-for-agents.ts'
 
@@ -67,18 +69,25 @@ export const agentsReplaced = (
     return agentsProblem(facts) ?? routingProblem(facts, mode, tunnelPort)
   })
 
-const agentsOn = ({ kube }: Facts, node: string) => kube.cilium.agents.filter((agent) => agent.node === node)
-
 /** An agent reads its settings, and the CiliumNodeConfig, only when its pod is created. */
-export async function recreateAgent(world: World, target: string, task: TaskContext): Promise<void> {
-  const { agents } = (await readKube(world)).cilium
-  const old = agents.filter(({ node }) => node === target).map(({ name }) => name)
+export async function recreateAgents(world: World, nodes: readonly string[], task: TaskContext): Promise<void> {
+  const { agents } = (await readKube(together(world, task))).cilium
+  const old = agents.filter(({ node }) => nodes.includes(node)).map(({ name }) => name)
   await deleteAgents(world, old)
-  const problem = (facts: Facts) => {
-    if (!facts.kube.reachable) return 'the API does not answer'
-    const own = agentsOn(facts, target)
+  const problemOn = ({ kube }: Facts, node: string) => {
+    const own = kube.cilium.agents.filter((agent) => agent.node === node)
     if (own.some(({ name }) => old.includes(name))) return 'the old one still runs'
     return own.some(({ ready }) => ready) ? null : (own[0]?.waiting ?? 'it is not ready yet')
   }
-  await waitForAgents(world, task, `a new agent on ${target}`, ['kube'], problem, [target])
+  const problem = (facts: Facts) => {
+    if (!facts.kube.reachable) return 'the API does not answer'
+    const late = nodes.filter((node) => problemOn(facts, node) !== null)
+    if (late[0] === undefined) return null
+    const why = problemOn(facts, late[0])
+    return nodes.length === 1 ? why : `${nodes.length - late.length} of ${nodes.length} are ready (${late[0]}: ${why})`
+  }
+  await waitForAgents(world, task, `a new agent on ${firstFew(nodes, 3)}`, ['kube'], problem, nodes)
 }
+
+export const recreateAgent = (world: World, node: string, task: TaskContext): Promise<void> =>
+  recreateAgents(world, [node], task)

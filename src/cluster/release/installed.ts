@@ -33,7 +33,7 @@ function installedAlike({ kube }: Facts, wanted: CiliumWanted): string | undefin
   return isAlike ? values : undefined
 }
 
-interface CiliumChange {
+export interface CiliumChange {
   before: { version: string | null; values: string } | null
   after: CiliumWanted
   /** Cilium's kinds (CustomResourceDefinitions) that existed before. They stay, because their objects are the user's. */

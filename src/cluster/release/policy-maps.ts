@@ -3,6 +3,7 @@ import type { Facts } from '../facts/facts.ts'
 import { askHost } from '../host/orders.ts'
 import { apiAskedMs } from '../host/pace.ts'
 import { about, firstFew } from '../steps/finding.ts'
+import { together } from '../steps/shared-reads.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 
@@ -75,7 +76,7 @@ const silentAgents = (facts: Facts, nodes: readonly string[]): string[] =>
  */
 export async function settlePolicyMaps(world: World, task: TaskContext, among?: readonly string[]): Promise<void> {
   await waitFor(world, task, 'the policies of each pod', async () => {
-    const { kube } = await world.look(['kube'])
+    const { kube } = await together(world, task).look(['kube'])
     if (!kube.reachable) return noApi
     // A node that joined during the run is not in the inventory, and can't be asked.
     const asked = world.inventory.nodes.map(({ name }) => name).filter((name) => among?.includes(name) ?? true)

@@ -4,7 +4,9 @@ import { MigrateError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import { failingAgents, keepAgentLog, whereAgentLog } from '../cilium/agent-logs.ts'
+import { withCilium } from '../cilium/predicted.ts'
 import type { Facts, FamilyName } from '../facts/facts.ts'
+import { hasCompany, together } from '../steps/shared-reads.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { isHelmJobWaiting, letHelmJobStart } from './helm-job.ts'
@@ -26,12 +28,13 @@ export async function waitForAgents(
   let starting: KubePod | undefined
   const look = async () => {
     starting = undefined
-    const facts = await world.look(families)
+    const facts = await together(world, task).look(families)
     if (isHelmJobWaiting(facts.kube)) await letHelmJobStart(world.kube)
     const found = problem(facts)
-    const agent = found === null ? null : failing(facts)
+    const agent = found === null ? null : failing(withAgentsOn(facts, nodes))
     if (agent) throw await cannotStart(world, agent)
-    starting = facts.kube.pods.findLast(isStarting)
+    // A wave has one look for all its tasks, which is cheaper than a question from each.
+    if (!hasCompany(task)) starting = facts.kube.pods.findLast(isStarting)
     return found
   }
   await waitFor(
@@ -43,6 +46,12 @@ export async function waitForAgents(
   )
   if (nodes?.length !== 0) await settlePolicyMaps(world, task, nodes)
 }
+
+/** An agent that fails elsewhere may be the next to restart. */
+const withAgentsOn = (facts: Facts, nodes: readonly string[] = []): Facts =>
+  nodes.length === 0
+    ? facts
+    : withCilium(facts, { agents: facts.kube.cilium.agents.filter(({ node }) => nodes.includes(node)) })
 
 const isStarting = ({ namespace, labels, owner, ready, phase, restarts, node }: KubePod): boolean =>
   namespace === 'kube-system' &&

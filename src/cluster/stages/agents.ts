@@ -4,14 +4,16 @@ import { sameValues } from '../../base/yaml-text.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { underGuard } from '../guard/under-guard.ts'
-import { agentsReplaced, deleteAgents, recreateAgent } from '../release/agents-restarted.ts'
+import { agentsReplaced, deleteAgents, recreateAgent, recreateAgents } from '../release/agents-restarted.ts'
 import { releaseOf } from '../release/release-change.ts'
 import { setValues, valuesInForce } from '../release/values-set.ts'
-import type { PlanningContext, Wave } from '../steps/declare.ts'
+import type { PlanningContext } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { routingOf } from '../values/routing-values.ts'
+import { restartAgents } from '../waves/agents.ts'
+import type { Stage } from './stage.ts'
 
 /** A pod does not tell which settings it has read. So this is always a change, and a resume repeats it. */
 const always = { reads: [], diff: () => ({}), predict: (facts: Facts) => facts, fingerprint: () => 'restart' }
@@ -60,15 +62,12 @@ interface Restart {
   run(world: World, touched: readonly string[], values: string, task: TaskContext): Promise<void>
 }
 
-export const restartInWaves = (waves: readonly Wave[]): Restart => ({
+export const restartAsIn = ({ isAtOnce }: Stage): Restart => ({
   how: 'restart the operator, and under guards the agents that this stage has restarted',
   async run(world, touched, _values, task) {
-    const { agents } = (await readKube(world)).cilium
     await restartOperator(world, task)
-    // First those that are down: they may be why this is rolled back.
-    const isDown = (node: string) => !agents.some((one) => one.node === node && one.ready)
-    for (const { nodes } of waves.toSorted((a, b) => Number(b.nodes.some(isDown)) - Number(a.nodes.some(isDown))))
-      await Promise.all(nodes.filter((node) => touched.includes(node)).map((node) => recreateAgent(world, node, task)))
+    if (!isAtOnce) await restartAgents(world, touched, task)
+    else if (touched.length > 0) await recreateAgents(world, touched, task)
   },
 })
 

@@ -4,16 +4,16 @@ import { sameValues } from '../../base/yaml-text.ts'
 import { bind, type Operation, type TaskContext } from '../../engine/model.ts'
 import { withCilium } from '../cilium/predicted.ts'
 import type { Facts } from '../facts/facts.ts'
-import { recreateAgent } from '../release/agents-restarted.ts'
 import { guardedAgents } from '../release/guarded-steps.ts'
 import { releaseOf } from '../release/release-change.ts'
 import { type ReleaseRef, setValues, valuesInForce } from '../release/values-set.ts'
 import type { StepTable } from '../steps/declare.ts'
 import { minutes, onCluster } from '../steps/step.ts'
-import { waves } from '../steps/waves.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { lackingValues } from '../values/node-addresses.ts'
 import { edited, markedFor, markOf } from '../values/routing-values.ts'
+import { agentRestartMs, restartAgents } from '../waves/agents.ts'
+import { inWaves, wavesTakeMs } from '../waves/in-waves.ts'
 
 interface Change {
   release: ReleaseRef
@@ -26,7 +26,7 @@ const mark = 'nodes-reachable'
 /** An agent does not tell which values it has read. So the release has a mark until the last agent has restarted. */
 async function rollOut(world: World, release: ReleaseRef, values: string, task: TaskContext): Promise<void> {
   await setValues(world, { ...release, values: markedFor(values, mark) }, task)
-  for (const { nodes } of waves(world)) await Promise.all(nodes.map((node) => recreateAgent(world, node, task)))
+  await restartAgents(world, world.nodes.names, task)
   await setValues(world, { ...release, values }, task)
 }
 
@@ -69,6 +69,6 @@ export const nodesReachableSteps = {
       risk: 'its agents restart. Their pods stay connected, and policies stay enforced',
       afterwards: () => "Cilium's own pools give addresses only to Services with one of its loadBalancerClasses",
       timeoutMs: minutes(10) + context.inventory.nodes.length * 30_000,
-      takesMs: 20_000 + context.inventory.nodes.length * 10_000,
+      takesMs: 20_000 + wavesTakeMs(inWaves(context.inventory, { check: 'nothing' }), context.facts, agentRestartMs),
     }),
 } satisfies StepTable

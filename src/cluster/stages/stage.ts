@@ -3,7 +3,7 @@ import { z } from 'zod'
 import type { Finding, Outage } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { PlanningContext, Wave } from '../steps/declare.ts'
-import { waves } from '../steps/waves.ts'
+import { isPlannedWithoutWaves, numberedWaves, waveRule, waves } from '../steps/waves.ts'
 import { isNative } from '../values/ends.ts'
 import { isOn, type Values } from '../values/paths.ts'
 
@@ -68,8 +68,10 @@ export const stage = z.custom<Stage>((given) => typeof Object(given).id === 'str
 export const withOwnRestart = (stages: readonly Stage[]): Stage[] => stages.filter((one) => !one.sharesWith)
 
 /** The nodes in the order in which their agents restart. */
-export const wavesOf = (context: PlanningContext, { isAtOnce }: Stage): Wave[] =>
-  isAtOnce ? [{ number: 1, nodes: context.inventory.nodes.map(({ name }) => name) }] : waves(context)
+export function wavesOf(context: PlanningContext, { isAtOnce }: Stage): Wave[] {
+  if (isAtOnce) return [{ number: 1, nodes: context.inventory.nodes.map(({ name }) => name) }]
+  return isPlannedWithoutWaves(context) ? waves(context) : numberedWaves(waveRule(context.inventory))
+}
 
 /** Of two changes that come with one restart. */
 export function bothOutages(one?: Outage, other?: Outage): Pick<Stage, 'outage'> {

@@ -17,7 +17,9 @@ import { k3sValues, valuesAtEnd, valuesAtStart } from '../values/ends.ts'
 import { differences } from '../values/paths.ts'
 import { heldBack } from '../values/routing-values.ts'
 import { valuesText } from '../values/values.ts'
-import { agentRestarted, agentsRollback, operatorRestarted, restartInWaves } from './agents.ts'
+import { agentRestartMs } from '../waves/agents.ts'
+import { inWaves } from '../waves/in-waves.ts'
+import { agentRestarted, agentsRollback, operatorRestarted, restartAsIn } from './agents.ts'
 import { bandwidthSteps } from './bandwidth.ts'
 import { stagesFit } from './checks.ts'
 import { envoySteps } from './envoy.ts'
@@ -27,7 +29,7 @@ import { servedAsBefore } from './kube-proxy-steps.ts'
 import { masqueradingSteps } from './masquerading.ts'
 import { nativeRoutingSteps } from './native-routing.ts'
 import { servicesSteps } from './services.ts'
-import { type Stage, stage, wavesOf, withOwnRestart } from './stage.ts'
+import { type Stage, stage, withOwnRestart } from './stage.ts'
 import { stagesOf } from './stages.ts'
 
 const dropsPortmap = ({ before, values }: Stage) => hasPortmap(before) && !hasPortmap(values)
@@ -108,7 +110,7 @@ export const stageSteps = {
     rollbackOnly({
       title: "restart Cilium's operator and agents with their former values",
       why: 'They read their values only when they start, so the former values must be back first.',
-      operation: agentsRollback(given, restartInWaves(wavesOf(given, given.stage))),
+      operation: agentsRollback(given, restartAsIn(given.stage)),
       targets: () => [CLUSTER],
       order: 'serial',
       timeoutMs: minutes(10) + given.inventory.nodes.length * 30_000,
@@ -149,14 +151,15 @@ export const stageSteps = {
         ...onNodes(nodesFor(given)),
         title: given.stage.isAtOnce
           ? 'Restart all agents at once'
-          : `Restart Cilium's agent on ${given.wave.nodes.join(', ')}`,
+          : `Restart Cilium's agent on ${firstFew(given.wave.nodes)}`,
         why: given.stage.isAtOnce
           ? 'Nodes with the old and the new values exchange no pod packets, so all change together.'
           : 'It reads the new values. Its pods stay connected, and policies stay enforced.',
         operation: bind(agentRestarted, () => undefined),
         risk: 'an agent that crashes could cut its node off. Until it is back, policies there drop pods that start elsewhere',
         timeoutMs: minutes(10),
-        takesMs: 20_000,
+        takesMs: agentRestartMs,
+        ...(!given.stage.isAtOnce && { waves: inWaves(given.inventory, { check: 'probes', isNumbered: true }) }),
         ...(given.stage.outage && given.wave.number === 1 && { outage: given.stage.outage }),
       },
       // With these values it could cut its node off again. The stage's way back lets it start.

@@ -44,7 +44,7 @@ export const rollbackOnly = <Note>({
   title,
   operation,
   ...rest
-}: Pick<Change, 'title' | 'why' | 'targets' | 'order' | 'timeoutMs' | 'when' | 'undoWhileDown'> & {
+}: Pick<Change, 'title' | 'why' | 'targets' | 'order' | 'waves' | 'timeoutMs' | 'when' | 'undoWhileDown'> & {
   operation: Operation<Facts, World, undefined, Note> & { actsOnlyOnRollback: true }
 }): RollbackBody => ({
   ...rest,

@@ -12,7 +12,7 @@ import type { Facts } from '../facts/facts.ts'
 import { parsedYaml } from '../facts/secrets.ts'
 import { ordinaryValues } from '../values/ordinary.ts'
 import { differences, taken } from '../values/paths.ts'
-import { withoutOneByOne } from '../values/routing-values.ts'
+import { withoutPace } from '../values/routing-values.ts'
 import { withoutSafeguards } from '../values/safeguards.ts'
 import { ciliumValues, tunnelMtu } from '../values/values.ts'
 
@@ -81,7 +81,7 @@ export function installedSettings(
   const isOrdinary = isRead && isLast && stage === undefined
   // The move adds its own link to portmap.
   const values =
-    isRead && (isOrdinary ? parsedYaml(withoutOneByOne(chart.values)) : withoutSafeguards(chart.values, []))
+    isRead && (isOrdinary ? parsedYaml(withoutPace(chart.values)) : withoutSafeguards(withoutPace(chart.values), []))
   const { tunnelPort = inventory.cilium.tunnelPort, MTU: mtu } = Object(values)
   // The MTU that a move names by itself does not stay to the end.
   const isChosen = mtu !== undefined && (inventory.cilium.mtu !== undefined || mtu !== tunnelMtu(inventory, unmoved))

@@ -3,9 +3,13 @@ import type { FoundStep } from '../../engine/inherit.ts'
 import type { Plan, PlannedStep, Target } from '../../engine/model.ts'
 import { admittedLabel, hasLabels, labelsOf } from '../cilium/labels.ts'
 import { hasLastValues, standingOf } from '../cilium/standing.ts'
+import { forwardJump } from '../cleanup/owners.ts'
+import { ownedBy } from '../cleanup/purge.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { runsFlannel } from '../k3s/facts.ts'
+import { isActive } from '../k3s/unit.ts'
 import { isRollbackNote } from '../steps/on-rollback.ts'
+import { isHeldForWaves } from '../values/routing-values.ts'
 import { editedFlags } from './former-flags.ts'
 import type { Origin } from './origin.ts'
 
@@ -54,10 +58,17 @@ function tracesOf({ facts, origins, keepingOrigin }: Sighting): Record<string, T
     'commit-flags': on(({ name, k3s }) => isCommitted && origins[name] && editedFlags(k3s, origins[name]).length > 0),
     'commit-servers': restarted,
     'commit-agents': restarted,
-    'cilium-alone': () => isAlone,
+    // A rollback restores the values first, and then restarts the agents.
+    'cilium-alone': () => isAlone || isHeldForWaves(chart?.values ?? ''),
     'keeper-gone': keeperGone,
     'admission-ends': (target) => keeperGone(target) && !hasLabel(target),
   }
+}
+
+/** All that the commit's restart does on a node is done. */
+function hasRestarted({ nodes }: Facts, target: Target): boolean {
+  const node = nodes[target]
+  return node !== undefined && isActive(node.unit) && ownedBy(node, forwardJump) === null
 }
 
 /** They are safe while flannel carries the pods, and then bring every node to the same place. */
@@ -97,14 +108,15 @@ export function progressOf({ steps }: Plan, sighting: Sighting, hasRecord: boole
     Math.min(reached, lastAgreed) < at('switch') || steps.slice(at('keeper'), at('proved')).some(lacks)
 
   const found = steps.slice(0, next === -1 ? undefined : Math.max(next, armed + 1)).map((step, index): FoundStep => {
-    const { stepId, order, undo = {} } = step
+    const { stepId, undo = {} } = step
     const isPreparation = index >= at(preparation.first) && index <= at(preparation.last)
     // It writes several files, and one of them is its trace.
     const isRepeated = (preparesAgain && isPreparation) || stepId === 'commit-flags' || index > lastAgreed
     const isNote = isRollbackNote(step.tasks[0]?.change)
     const targets = isTraced(step) && index !== armed ? traced(step) : 'notNeeded' in undo ? [] : targetsOf(step)
-    // One node after the other: the next one began only when this one was done.
-    const isOver = (target: Target) => index === reached && order === 'serial' && target !== targets.at(-1)
+    // Nodes restart in waves, and nothing shows which was the last. One of them is repeated, so that its health is waited for.
+    const isOver = (target: Target) =>
+      index === reached && step.waves !== undefined && target !== targets.at(-1) && hasRestarted(sighting.facts, target)
     // The canary's step would wait for an agent that a guard has stopped. The next step lets it start.
     const isOpen = (isRepeated || index >= reached) && stepId !== 'canary'
     const tasks = targets.map((target) => ({ target, isInDoubt: isOpen && !isNote && !isOver(target) }))

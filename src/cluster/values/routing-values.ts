@@ -3,7 +3,7 @@ import { YAMLError } from 'yaml'
 import { z } from 'zod'
 import { FailedError } from '../../base/errors.ts'
 import { parseYaml, rewritten } from '../../base/yaml-text.ts'
-import type { RoutingMode } from '../cilium/health.ts'
+import { type RoutingMode, stageOf } from '../cilium/health.ts'
 
 const valuesSchema = z.looseObject({
   routingMode: z.string().nullish(),
@@ -106,9 +106,26 @@ export const heldBack = (values: string, what: string): string => markedFor(with
 export const restartingOneByOne = (values: string): string =>
   markedFor(edited(values, { updateStrategy: { rollingUpdate: { maxUnavailable: 1 } } }), 'restart')
 
-/** Takes back what `restartingOneByOne` has added, if it has. */
-export const withoutOneByOne = (values: string): string =>
-  markOf(values) === 'restart' ? markedFor(edited(values, { updateStrategy: undefined }), undefined) : values
+const forWaves = /^restart in waves \(stage \S+, strategy (\w+)\)$/
+
+/** The mark differs from stage to stage, and lets another machine restore the strategy. */
+export const heldForWaves = (values: string): string =>
+  heldBack(
+    values,
+    `restart in waves (stage ${stageOf(values) ?? 'none'}, strategy ${read(values).updateStrategy?.type ?? 'default'})`,
+  )
+
+export const isHeldForWaves = (values: string): boolean => forWaves.test(String(markOf(values)))
+
+/** Takes back what `restartingOneByOne` or `heldForWaves` has added, if one has. */
+export function withoutPace(values: string): string {
+  const mark = String(markOf(values))
+  const [, type] = forWaves.exec(mark) ?? []
+  if (type === undefined && mark !== 'restart') return values
+  const { type: _, ...rest } = read(values).updateStrategy ?? {}
+  const former = type === undefined ? {} : type === 'default' ? rest : { type, ...rest }
+  return markedFor(edited(values, { updateStrategy: Object.keys(former).length > 0 ? former : undefined }), undefined)
+}
 
 /** Changes these keys. `undefined` removes a key. */
 export function edited(values: string, edits: Readonly<Record<string, unknown>>): string {

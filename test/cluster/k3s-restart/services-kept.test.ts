@@ -90,6 +90,18 @@ test.each([
   expect(sent.at(-1)).toEqual(['web', null])
 })
 
+test.each([
+  ['stays while that node is in the wave', ['s1', 's2'], []],
+  ['goes if it is not', ['s2'], [['web', null]]],
+])("the mark of another node's Service %s", async (_what, targets, expected) => {
+  // That node's new kubelet has just reported its pod as not ready.
+  const { api, sent, task } = shop([pod({ ready: false })], { publishesUnready: 'ours' })
+  const inWave = { ...task, wave: { targets, isLast: false } }
+  await keepServices(api.world, 's2', inWave)
+  await releaseServices(api.world, 's2', inWave, async () => {})
+  expect(sent).toEqual(expected)
+})
+
 test('what an interrupted restart has left is removed, and what an owner has set stays', async () => {
   for (const [publishesUnready, expected] of [
     ['ours', [['web', null]]],

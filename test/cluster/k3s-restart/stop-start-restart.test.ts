@@ -91,6 +91,7 @@ test.each([
   { when: 'no Service would notice', probed: false, heartbeats: [] },
   { when: 'a Service has a pod with a probe there', probed: true, heartbeats: ['1 of 2'] },
   { when: 'no K3s stops after it', probed: true, isLast: true, heartbeats: [] },
+  { when: 'another wave follows', probed: true, isLast: true, isLastWave: false, heartbeats: ['1 of 2'] },
 ])('a restart is complete with a new process, its flags, a healthy cluster and new leases: $when', async (given) => {
   const { api, world, shown, task, s2, etcd, change } = onS2()
   const labels = { app: 'web' }
@@ -117,9 +118,10 @@ test.each([
       for (const lease of api.facts.kube.leases) lease.renewMs = world.clock.nowMs()
     },
   ]
+  const wave = { targets: ['s2'], isLast: given.isLastWave ?? true }
   let happened = 0
   api.onLook = () => happened < shown.length && events[happened++]?.()
-  await k3sRestarted.verify(world, 's2', { ...change, isLast: given.isLast }, task)
+  await k3sRestarted.verify(world, 's2', { ...change, isLast: given.isLast }, { ...task, wave })
   expect(shown).toEqual(
     [
       'the old process of k3s still runs',

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { parseYaml } from '../../../src/base/yaml-text.ts'
 import { installSteps } from '../../../src/cluster/install/steps.ts'
 import { stagesOf } from '../../../src/cluster/stages/stages.ts'
 import { imagesToPull } from '../../../src/cluster/stages/value-sets.ts'
@@ -6,7 +7,7 @@ import { installedSettings } from '../../../src/cluster/take-over/installed-sett
 import { valuesAtEnd } from '../../../src/cluster/values/ends.ts'
 import { ordinaryValues } from '../../../src/cluster/values/ordinary.ts'
 import { differences } from '../../../src/cluster/values/paths.ts'
-import { restartingOneByOne } from '../../../src/cluster/values/routing-values.ts'
+import { heldForWaves, restartingOneByOne, withoutPace } from '../../../src/cluster/values/routing-values.ts'
 import { ciliumValues, valuesText } from '../../../src/cluster/values/values.ts'
 import { CLUSTER } from '../../../src/engine/model.ts'
 import { type Change, onCilium, onFlannel, wanting } from '../../support/hosts.ts'
@@ -73,11 +74,21 @@ test.each<[string, Change, string]>([
   expect(imagesToPull(wanting(null, onFlannel(change)), 'move')).toContain(image)
 })
 
-test('the agents restart one by one, although the last values do not say so', () => {
+test('the DaemonSet restarts no agent by itself, although the last values do not say so', () => {
   const context = wanting(null, onFlannel())
   const { after } = Object(installSteps['cilium-alone'](context).operation.diff(context.facts, CLUSTER))
-  expect(after.values).not.toContain('maxUnavailable')
-  expect(after.meanwhile.values).toContain('maxUnavailable: 1')
+  expect(after.values).not.toContain('updateStrategy')
+  expect(after.meanwhile.values).toContain('type: OnDelete')
+})
+
+test.each([
+  undefined,
+  { type: 'OnDelete' },
+  { type: 'RollingUpdate' },
+  { rollingUpdate: { maxUnavailable: 3 } },
+])('values that are held for waves give their own strategy back: %j', (updateStrategy) => {
+  const values = { debug: { enabled: true }, ...(updateStrategy && { updateStrategy }) }
+  expect(parseYaml(withoutPace(heldForWaves(valuesText(values))))).toEqual(values)
 })
 
 test('another machine takes nothing of the move for a wish of the owner', () => {
@@ -90,5 +101,7 @@ test('another machine takes nothing of the move for a wish of the owner', () => 
   expect(found(valuesText(ciliumValues(inventory, facts, 'trial')), false)).toEqual(plain)
   expect(found(valuesText(ciliumValues(inventory, facts, 'enforcing')), true)).toEqual(plain)
   expect(found(restartingOneByOne(valuesText(ordinary())), true)).toEqual(plain)
+  expect(found(heldForWaves(valuesText(ordinary())), true)).toEqual(plain)
+  expect(found(heldForWaves(valuesText(ciliumValues(inventory, facts, 'trial'))), false)).toEqual(plain)
   expect(() => found(valuesText(ordinary()), false)).toThrow('does not have the values of a move in place')
 })

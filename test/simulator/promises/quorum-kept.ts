@@ -25,7 +25,9 @@ export const quorumKept: EnginePromise = {
         continue
       const { before, after } = entry.voting
       const step = open.get(entry.node)
-      if (!announced.has(step ?? '') && (after.length < quorum || before.length < servers.length))
+      // Plans announce that the API goes away with the only server.
+      const isAnnounced = announced.has(step ?? '') || servers.length === 1
+      if (!isAnnounced && (after.length < quorum || before.length < servers.length))
         broken.push(
           `${entry.what} on ${entry.node} in step ${step}: ${before.length}, then ${after.length} members vote`,
         )

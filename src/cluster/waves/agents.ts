@@ -1,0 +1,119 @@
+/** Cilium's agents, restarted in waves within one task. */
+import type { BoundOperation, TaskContext } from '../../engine/model.ts'
+import { stageOf } from '../cilium/health.ts'
+import { stageAnnotation } from '../cilium/labels.ts'
+import type { Facts } from '../facts/facts.ts'
+import { underGuard } from '../guard/under-guard.ts'
+import { recreateAgents } from '../release/agents-restarted.ts'
+import { guardedAgents } from '../release/guarded-steps.ts'
+import type { CiliumChange } from '../release/installed.ts'
+import { installerOf } from '../release/installers.ts'
+import { valuesInForce } from '../release/values-set.ts'
+import type { PlanningContext } from '../steps/declare.ts'
+import { type ChangeBody, minutes } from '../steps/step.ts'
+import { waitFor } from '../steps/wait-for.ts'
+import { readKube, type World } from '../steps/world.ts'
+import { heldForWaves, isHeldForWaves } from '../values/routing-values.ts'
+import { eachWave, inWaves, wavesTakeMs } from './in-waves.ts'
+
+/** How long a wave of Cilium's agents usually takes, for the plan. */
+export const agentRestartMs = 20_000
+
+/** For a rollback or a repair: first the nodes that are down, and nothing is probed. The caller has the guards. */
+export const restartAgents = (world: World, nodes: readonly string[], task: TaskContext): Promise<void> =>
+  eachWave(
+    world,
+    inWaves(world.inventory, { check: 'nothing' }),
+    { left: nodes, begun: [], doneCount: 0, isRollback: true },
+    task,
+    (wave) => recreateAgents(world, wave, task),
+  )
+
+type Release = CiliumChange['after']
+
+const scope = { agent: true, tables: [] }
+
+/** Gives the release these values. No agent restarts, and each that is deleted comes back with them. */
+async function holdWith(world: World, release: Release, values: string, task: TaskContext): Promise<void> {
+  await installerOf(world, release.install).apply({ ...release, values }, task)
+  await valuesInForce(world, values, task)
+  await waitFor(world, task, "Cilium's DaemonSet", async () => {
+    const { daemonSet } = (await readKube(world)).cilium
+    return daemonSet && daemonSet.observed >= daemonSet.generation ? null : 'it has not taken the new values yet'
+  })
+}
+
+/** The nodes without a ready agent that has these values. An agent's annotation tells, so a resume knows them too. */
+async function nodesLeft(world: World, values: string): Promise<{ left: string[]; begun: string[] }> {
+  const { agents } = (await readKube(world)).cilium
+  const stage = stageOf(values)
+  const ready = agents.filter((agent) => agent.ready)
+  const done = new Set(
+    ready.filter(({ annotations }) => annotations[stageAnnotation] === stage).map(({ node }) => node),
+  )
+  const left = world.nodes.names.filter((node) => !done.has(node))
+  return { left, begun: left.filter((node) => !ready.some((agent) => agent.node === node)) }
+}
+
+/** Each wave has guards of its own. So a failure stops the agents of that wave, and no others. */
+async function rollOut(world: World, { after }: CiliumChange, task: TaskContext): Promise<void> {
+  const { names } = world.nodes
+  // This also ends the guards of an attempt that was interrupted.
+  await underGuard(world, names, scope, task, (own) => holdWith(world, after, heldForWaves(after.values), own))
+  const { left, begun } = await nodesLeft(world, after.values)
+  const start = { left, begun, doneCount: names.length - left.length, isRollback: false }
+  await eachWave(world, inWaves(world.inventory, { check: 'probes' }), start, task, (wave) =>
+    underGuard(world, wave, scope, task, (own) => recreateAgents(world, wave, own)),
+  )
+  // Only the DaemonSet's strategy changes, which restarts nothing.
+  await installerOf(world, after.install).apply(after, task)
+}
+
+/** `back`: the former values, as a rollback holds them. */
+type HeldChange = CiliumChange & { back?: string }
+
+function heldBack(installed: BoundOperation<Facts, World>): BoundOperation<Facts, World> {
+  const { undo } = installed
+  if (!('run' in undo)) throw new Error(`${installed.name} can't be undone`)
+  return {
+    ...installed,
+    diff(facts, target): HeldChange | null {
+      const change = installed.diff(facts, target) as CiliumChange | null
+      if (change === null) return null
+      const { before, after } = change
+      const back = before !== null && !isHeldForWaves(before.values) && { back: heldForWaves(before.values) }
+      return { ...change, after: { ...after, meanwhile: { values: heldForWaves(after.values) } }, ...back }
+    },
+    undo: {
+      how: 'restore the old values, and restart the agents in waves',
+      async run(world, target, change, task) {
+        const { before, after, back } = change as HeldChange
+        if (before !== null) {
+          const release = { ...after, version: before.version ?? after.version }
+          // A resume has made this change. The undo of the first one follows.
+          if (back === undefined) return await holdWith(world, release, before.values, task)
+          await holdWith(world, release, back, task)
+          await restartAgents(world, (await nodesLeft(world, back)).left, task)
+        }
+        await undo.run(world, target, change, task)
+        if (before !== null) await valuesInForce(world, before.values, task)
+      },
+    },
+  }
+}
+
+/**
+ * A step of `ciliumInstalled` whose agents restart in waves, and not as their DaemonSet chooses. The new values must name another
+ * stage than the old ones.
+ */
+export function installedInWaves(
+  { inventory, facts }: PlanningContext,
+  step: Omit<ChangeBody, 'timeoutMs' | 'takesMs'>,
+): ChangeBody {
+  const takesMs = 20_000 + wavesTakeMs(inWaves(inventory, { check: 'probes' }), facts, agentRestartMs)
+  const timeoutMs = minutes(15) + 3 * takesMs
+  const guarded = guardedAgents({ ...step, operation: heldBack(step.operation), takesMs, timeoutMs })
+  const apply: ChangeBody['operation']['apply'] = (world, _target, change, task) =>
+    rollOut(world, change as CiliumChange, task)
+  return { ...guarded, operation: { ...guarded.operation, apply } }
+}
