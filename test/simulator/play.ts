@@ -1,5 +1,6 @@
 import { MigrateError } from '../../src/base/errors.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
+import { stepNamed } from '../../src/cluster/stages/step-named.ts'
 import type { World } from '../../src/cluster/steps/world.ts'
 import { execute, resume } from '../../src/engine/execute.ts'
 import { readJournal } from '../../src/engine/journal.ts'
@@ -33,7 +34,7 @@ const never = () => Promise.reject(new Error('only read'))
 function refuseRuledOut({ run: { plan } }: Base, state: RunState, next: string): void {
   const offered = /migrate rollback(?: --to ([\w-]+))?/.exec(next)
   if (offered === null || state.runId === null) return
-  for (const { stepId } of rollbackSteps(plan, state, offered[1] ?? null)) {
+  for (const { stepId } of rollbackSteps(plan, state, offered[1] ? stepNamed(plan.steps, offered[1]) : null)) {
     const { undo = {} } = plan.steps.find((step) => step.stepId === stepId) ?? {}
     if ('impossible' in undo) throw new Error(`"${next}" is offered, but ${stepId} can't be rolled back`)
   }
