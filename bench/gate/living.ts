@@ -1,5 +1,6 @@
 /** The gate with `--seed`: one move in place, while the cluster lives and things go wrong. */
 import { setTimeout as pause } from 'node:timers/promises'
+import { joinerKey } from '../../src/cluster/in-place/joiner-taint.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { namespace } from '../../src/lab/scenarios/manifests.ts'
 import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
@@ -152,7 +153,10 @@ export async function livingPart(whole: Lab, operator: Operator, seed: number): 
     await kubectl(lab, `-n ${livingSpace} wait --for=condition=Complete job --all --timeout=90s`)
     await kubectl(lab, `-n ${livingSpace} rollout status deployment slow --timeout=90s`)
     const isMarked = /publishNotReady|cni-migrate/.test(await kubectl(lab, 'get services -A -o yaml'))
-    return { problems: isMarked ? ['a Service keeps our mark'] : [] }
+    const isTainted = (await kubectl(lab, 'get nodes -o yaml')).includes(joinerKey)
+    return {
+      problems: [...(isMarked ? ['a Service keeps our mark'] : []), ...(isTainted ? ['a node keeps our taint'] : [])],
+    }
   }
   return {
     id: 'living',

@@ -2,6 +2,8 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parse, stringify } from 'yaml'
+import { decisionName } from '../../src/cluster/cilium/labels.ts'
+import { joinerKey } from '../../src/cluster/in-place/joiner-taint.ts'
 import { waitUntil } from '../../src/lab/host.ts'
 import { type Lab, power } from '../../src/lab/lab.ts'
 import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
@@ -33,11 +35,29 @@ export async function keepJoinerOut(lab: Lab): Promise<void> {
   await onNode(lab, 's1', `k3s kubectl delete node ${joiner}`)
 }
 
+/** While the cluster's decision is Cilium, a node that joins must get the taint, and an Event with the command to type. */
+function untilTainted(lab: Lab, node: string): Promise<unknown> {
+  const textOf = async (path: string) => (await apiHas(lab, path)).text
+  const waitingFor = () => `the taint ${joinerKey} on ${node}, and its Event`
+  return waitUntil({ waitingFor, timeoutMs: 120_000, everyMs: 500 }, async () => {
+    const decision = await textOf(
+      `/api/v1/namespaces/kube-system/configmaps?fieldSelector=metadata.name=${decisionName}`,
+    )
+    if (!/"network": ?"cilium"/.test(decision)) return true
+    const { spec } = JSON.parse(await textOf(`/api/v1/nodes/${node}`))
+    const events = await textOf(`/api/v1/events?fieldSelector=reason=JoinedDuringMove,involvedObject.name=${node}`)
+    if (!JSON.stringify(spec).includes(joinerKey) || !events.includes('migrate resume')) return undefined
+    console.log(`${node} has the taint, and its Event`)
+    return true
+  })
+}
+
 const strikes: Record<Kind, (lab: Lab, node: LabNode, operator: Operator) => Promise<unknown>> = {
   async 'a node joins'(lab) {
     const joiner = joinerOf(lab)
     await onNode(lab, joiner, 'systemctl start --no-block k3s-agent')
     await apiHas(lab, `/api/v1/nodes/${joiner}`)
+    await untilTainted(lab, joiner)
   },
   async 'that node is deleted'(lab) {
     const joiner = joinerOf(lab)

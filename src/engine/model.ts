@@ -257,6 +257,8 @@ export interface ChangeStep<Facts, World> extends StepBase {
   availability?(facts: Facts, targets: readonly Target[]): string | undefined
   /** What is different for good, and concerns the cluster's users. The plan says it first. */
   afterwards?(facts: Facts): string
+  /** What must wait while it runs, and for how long. Unlike an outage, it loses nothing. */
+  readonly delays?: string
   /** What is open to whom from this step on, until a later step says otherwise. */
   readonly exposure?: string
   /**
@@ -372,6 +374,7 @@ export interface PlannedStep {
   /** The step's `availability`. Plan files have it under this name. */
   membersUp?: string
   afterwards?: string
+  delays?: string
   exposure?: string
   pointOfNoReturn?: string
   guard?: Guard

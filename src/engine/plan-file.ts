@@ -56,6 +56,7 @@ const stepSchema = z.strictObject({
     .exactOptional(),
   membersUp: z.string().exactOptional(),
   afterwards: z.string().exactOptional(),
+  delays: z.string().exactOptional(),
   exposure: z.string().exactOptional(),
   pointOfNoReturn: z.string().exactOptional(),
   guard: z.strictObject({ targets: z.array(z.string()), timeMs: z.number(), does: z.string() }).exactOptional(),

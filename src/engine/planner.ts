@@ -181,6 +181,7 @@ function describeEffects<Facts, World>(
     ...(outage === undefined ? {} : { outage: { ...outage } }),
     ...(availability === undefined ? {} : { membersUp: availability }),
     ...(step.afterwards === undefined ? {} : { afterwards: step.afterwards(before) }),
+    ...(step.delays === undefined ? {} : { delays: step.delays }),
     ...(exposure === undefined ? {} : { exposure }),
     ...(pointOfNoReturn === undefined ? {} : { pointOfNoReturn }),
     ...(step.guard === undefined ? {} : { guard: step.guard(before, targets) }),

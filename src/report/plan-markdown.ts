@@ -34,6 +34,7 @@ export function planMarkdown(plan: Plan): string {
         ['Made', `${plain(plan.createdAt)} by migrate ${plain(plan.toolVersion)}`],
         ['Parameters', plain(paramsText(plan.params))],
         ...summary.afterwards.map((text) => ['Afterwards', plain(text)]),
+        ...summary.delays.map((text) => ['Delayed', plain(text)]),
         ['Changes', `${summary.changes} in ${effective.length} of ${summary.steps} steps, in ${summary.phases} phases`],
         ['Nodes changed', summary.nodes.map(code).join(' ') || 'none'],
         ['Kubernetes objects changed', summary.changesCluster ? 'yes' : 'no'],

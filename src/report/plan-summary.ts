@@ -24,6 +24,8 @@ export interface PlanSummary {
   changesCluster: boolean
   /** What is different for good. */
   afterwards: string[]
+  /** What must wait, and for how long. */
+  delays: string[]
   /** Expected outages: one for each thing that is interrupted, added up over the steps. */
   outages: { what: string; expectedMs: number }[]
   /** Steps with changes that cannot be rolled back. */
@@ -55,6 +57,7 @@ export function summarise(plan: Plan): PlanSummary {
     nodes: [...targets].filter((target) => target !== CLUSTER),
     changesCluster: targets.has(CLUSTER),
     afterwards: plan.steps.flatMap(({ afterwards }) => afterwards ?? []),
+    delays: [...new Set(changing.flatMap(({ delays }) => delays ?? []))],
     outages: [...outages].map(([what, expectedMs]) => ({ what, expectedMs })),
     open: openSpans(plan.steps),
     estimatedMs: takesMs(plan.steps),

@@ -54,7 +54,7 @@ export const policiesJson = (compared: Compared): z.infer<typeof policiesSchema>
 export function policiesLine({ differences, unchanged }: PolicyComparison): string {
   const count = (wanted: PolicyDifference['effect']) =>
     new Set(differences.flatMap(({ effect, connections }) => (effect === wanted ? connections : []))).size
-  return `Under Cilium, policies newly block ${count('closes')} direct connections and newly allow ${count('opens')}; ${unchanged} stay as they are. Details: migrate policies`
+  return `Under Cilium, policies newly block ${count('closes')} direct connections and newly allow ${count('opens')}; ${unchanged} are unchanged. Details: migrate policies`
 }
 
 /** More connections of one policy are counted. */

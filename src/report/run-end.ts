@@ -1,5 +1,6 @@
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
+import { longestPodWaitMs } from '../cluster/in-place/new-pods.ts'
 import type { Attempt } from '../cluster/probes/attempts.ts'
 import type { Plan } from '../engine/model.ts'
 import { nextCommandText } from '../engine/next-commands.ts'
@@ -24,7 +25,13 @@ export interface RunEnd {
 export function runEndText(end: RunEnd, width: number): string {
   const state = foldState(end.journal)
   const next = paragraph(nextCommands(state), width, 'Next: ').join('\n')
-  return `\n${interruptedLines(end, width).join('\n')}\n${toDoText(state, width)}${handOverText(end.plan, state, width)}${next}\n`
+  return `\n${interruptedLines(end, width).join('\n')}\n${podWaitText(end.journal)}${toDoText(state, width)}${handOverText(end.plan, state, width)}${next}\n`
+}
+
+function podWaitText(journal: readonly JournalEntry[]): string {
+  const sinceMs = beginningOf(journal)
+  const longestMs = longestPodWaitMs(journal.filter(({ time }) => Date.parse(time) >= sinceMs))
+  return longestMs === null ? '' : `New pods waited up to ${duration(longestMs)} for their network.\n`
 }
 
 /** After a run that has given Cilium its last values. */

@@ -9,6 +9,7 @@ import { noticed } from '../../bench/in-place/judge.ts'
 import { answersDuring, slowApp } from '../../bench/in-place/slow-app.ts'
 import { addWorkload, applyAndWait, space } from '../../bench/in-place/workload.ts'
 import { exitCodes } from '../../src/base/errors.ts'
+import { joinerKey } from '../../src/cluster/in-place/joiner-taint.ts'
 import { originFile } from '../../src/cluster/take-over/origin.ts'
 import { find, type Lab, list, power } from '../../src/lab/lab.ts'
 import { deployment, namespace } from '../../src/lab/scenarios/manifests.ts'
@@ -77,6 +78,9 @@ test("the folder is lost in the trial, a server's note is hostile, and another m
 test('a node that joins in the trial is named at once, and brought along with its pod', async () => {
   await until('run', 'trial')
   await onNode(lab, 'a2', 'systemctl start k3s-agent')
+  await expect.poll(() => kubectl(lab, 'get events -n default'), patiently).toMatch(/JoinedDuringMove +node\/a2/)
+  // Its owner wants a pod there anyway.
+  await kubectl(lab, `taint node a2 ${joinerKey}-`)
   const container = { name: 'late', image: busybox, command: ['sleep', '1d'] }
   await applyAndWait(lab, [
     deployment({ namespace: space, name: 'late', labels: { role: 'newcomer' } }, [container], { nodes: ['a2'] }),
@@ -97,6 +101,7 @@ test('a node that joins in the trial is named at once, and brought along with it
   const far = await kubectl(lab, `-n ${space} get pods -l app=far -o jsonpath='{..podIP}'`)
   await kubectl(lab, `-n ${space} exec deploy/late -- nc -w 3 ${far} 8080 -e true`)
   expect(await late()).toBe(before)
+  expect(await kubectl(lab, 'get node a2 -o yaml')).not.toContain(joinerKey)
 })
 
 test('without that node and without the folder, another machine switches back', async () => {

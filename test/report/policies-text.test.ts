@@ -30,7 +30,7 @@ test('lists what closes by policy, with the reason, the connections and what to 
 
 test('a plan has the three counts', () => {
   expect(policiesLine(comparison)).toBe(
-    'Under Cilium, policies newly block 2 direct connections and newly allow 0; 4 stay as they are. Details: migrate policies',
+    'Under Cilium, policies newly block 2 direct connections and newly allow 0; 4 are unchanged. Details: migrate policies',
   )
 })
 

@@ -1,5 +1,6 @@
 /** Nodes come and go during a move in place. LIVING_SEEDS=1000 plays more stories. */
 import { expect, test } from 'vitest'
+import { joinerKey } from '../../src/cluster/in-place/joiner-taint.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { type Base, inventoryOf, planNow } from './base.ts'
 import { inPlace } from './campaign.ts'
@@ -42,6 +43,11 @@ const traces = ({ state }: Simulation) =>
     .flatMap(([part, lines]) => (/ (files|rules|routes)$/.test(part) ? lines : []))
     .filter((line) => /cni-migrate|proto 197/.test(line) && !line.includes('config.yaml.d'))
 
+const marked = ({ state }: Simulation) =>
+  Object.values(state.nodes).flatMap(({ name, labels, taints = [] }) =>
+    joinerKey in labels || taints.some(({ key }) => key === joinerKey) ? name : [],
+  )
+
 async function expectEnds(simulation: Simulation, first: Base, go, story = '') {
   const pods = ofPods(simulation)
   for (const [way, network] of [
@@ -68,7 +74,7 @@ async function expectEnds(simulation: Simulation, first: Base, go, story = '') {
       broken.filter((line) => !/^P[45]:|did not reach|-a2|db-1/.test(line)),
       when,
     ).toEqual([])
-    expect([ofPods(one), traces(one)], when).toEqual([pods, []])
+    expect([ofPods(one), traces(one), marked(one)], when).toEqual([pods, [], []])
   }
 }
 
@@ -86,6 +92,23 @@ test.each([
   const { go, planned } = await takeOver(simulation, first, inventoryOf(large))
   expect([planned.move.newNodes, planned.plan.findings.filter(isBlocking)]).toEqual([['a2'], []])
   await expectEnds(simulation, first, go)
+})
+
+test('the taint of one that joins in the trial goes with a switch back, and when it is brought along', async () => {
+  const { simulation, first, join } = await moveTo('trial', small)
+  join()
+  const own = { key: 'gpu', effect: 'NoSchedule' }
+  simulation.state.nodes.a2.taints = [own]
+  await simulation.idle(20_000)
+  expect(marked(simulation)).toEqual(['a2'])
+  const back = simulation.fork()
+  expect(await arrive(back, first, 'back', 'proved')).toBe('arrived')
+  const { go } = await takeOver(simulation, first, inventoryOf(large))
+  expect(await go(simulation, 'forward', 'trial')).toBe('arrived')
+  for (const one of [back, simulation]) {
+    await one.idle(20_000)
+    expect([marked(one), one.state.nodes.a2.taints]).toEqual([[], [own]])
+  }
 })
 
 test.each(['adopt', 'trial', 'commit-servers'])('one that is deleted after %s stops neither way', async (stepId) => {
@@ -141,6 +164,7 @@ test('one that joins when the servers run without flannel needs nothing', async 
   join()
   expect(await arrive(simulation, first, 'forward')).toBe('arrived')
   expect(endStateOf(simulation.state).pods).toContainEqual(expect.stringMatching(/web-a2.* cilium /))
+  expect(marked(simulation)).toEqual([])
 })
 
 /** What may happen at any moment. Those that return true may stop a run. */

@@ -3,6 +3,7 @@
 package decision
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -43,13 +44,18 @@ type API struct {
 // ErrForbidden is also the answer to a watch in a run that 0.12.0 or an earlier release began: its Role only lets nodes ask.
 var ErrForbidden = errors.New("the API answers 403 Forbidden")
 
+var errChanged = errors.New("the API answers 409 Conflict")
+
 var serverLine = regexp.MustCompile(`(?m)^\s*server: (\S+)`)
 
 // Open reads the keys. K3s renews them when it starts.
-func (keys Keys) Open() (API, error) {
+func (keys Keys) Open() (API, error) { return keys.openAs(string(keys) + "/client-kubelet") }
+
+// openAs takes the client's certificate and key from CLIENT.crt and CLIENT.key.
+func (keys Keys) openAs(client string) (API, error) {
 	config, noConfig := os.ReadFile(string(keys) + "/kubelet.kubeconfig")
 	authority, noAuthority := os.ReadFile(string(keys) + "/server-ca.crt")
-	own, noOwn := tls.LoadX509KeyPair(string(keys)+"/client-kubelet.crt", string(keys)+"/client-kubelet.key")
+	own, noOwn := tls.LoadX509KeyPair(client+".crt", client+".key")
 	if err := errors.Join(noConfig, noAuthority, noOwn); err != nil {
 		return API{}, err
 	}
@@ -71,24 +77,40 @@ func (keys Keys) Open() (API, error) {
 func (api API) Close() { api.client.CloseIdleConnections() }
 
 func (api API) get(ctx context.Context, path string, read func(*json.Decoder) error) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, api.server+path, nil)
+	return api.call(ctx, http.MethodGet, path, nil, read)
+}
+
+// call sends JSON, which with PATCH is a merge patch.
+func (api API) call(ctx context.Context, method, path string, body []byte, read func(*json.Decoder) error) error {
+	request, err := http.NewRequestWithContext(ctx, method, api.server+path, bytes.NewReader(body))
 	if err != nil {
 		return err
+	}
+	request.Header.Set("Content-Type", "application/json")
+	if method == http.MethodPatch {
+		request.Header.Set("Content-Type", "application/merge-patch+json")
 	}
 	response, err := api.client.Do(request)
 	if failed, isOfURL := errors.AsType[*url.Error](err); isOfURL {
 		return failed.Err
 	}
 	defer func() { _ = response.Body.Close() }()
-	if response.StatusCode == http.StatusForbidden {
+	switch response.StatusCode {
+	case http.StatusOK, http.StatusCreated:
+		return read(json.NewDecoder(io.LimitReader(response.Body, mostBytes)))
+	case http.StatusForbidden:
 		return ErrForbidden
-	} else if response.StatusCode != http.StatusOK {
+	case http.StatusConflict:
+		return errChanged
+	default:
 		return fmt.Errorf("the API answers %s", response.Status)
 	}
-	return read(json.NewDecoder(io.LimitReader(response.Body, mostBytes)))
 }
 
-type configMap struct{ Data struct{ Network string } }
+type configMap struct {
+	Metadata struct{ CreationTimestamp time.Time }
+	Data     struct{ Network string }
+}
 
 func (object configMap) network() (network orders.Network, err error) {
 	if network.UnmarshalText([]byte(object.Data.Network)) != nil {

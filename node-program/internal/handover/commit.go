@@ -27,6 +27,7 @@ func (node *Node) Commit(nothing) (nothing, error) {
 		return store.Put(store.Committed, "", 0o600)
 	}
 	return node.withKeeper(plugInBehindCilium, func() error { return store.Switching.During(note) }, node.keepAddresses, func() error {
+		warn(muteAPIPort())
 		// No pod can hold the commit back. The last gate names one that keeps a route of flannel.
 		_ = pods.MendAll()
 		return nil

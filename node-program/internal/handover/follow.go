@@ -24,14 +24,7 @@ func follow(told, changed bell) *follower {
 	go func() {
 		for {
 			// An order to go back changes the node's file and not the ConfigMap, so no watch would tell that they differ.
-			ctx, cancel := context.WithCancel(context.Background())
-			go func() {
-				select {
-				case <-told:
-					cancel()
-				case <-ctx.Done():
-				}
-			}()
+			ctx, cancel := told.context()
 			if err := f.listen(ctx); ctx.Err() == nil && err != nil {
 				f.report(fmt.Errorf("can't read the ConfigMap cni-migrate-handover: %w", err))
 			}

@@ -2,10 +2,11 @@ package handover
 
 import (
 	"errors"
-	"net/netip"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"time"
 
 	"cni-migrate/node-program/internal/cilium"
@@ -21,18 +22,21 @@ const (
 	// From 2.1 on, containerd adds the plugins in a network's folder to its configuration. So ours outlasts those values.
 	dropIn = "/etc/cni/net.d/cbr0/cni-migrate.conf"
 
-	// holdsUntil has the uptime up to which pods wait for the word of migrate.
+	// holdsUntil has the uptime up to which pods wait for migrate to release them.
 	holdsUntil = store.Live + "/holds-until"
-	// held has a file for each pod that our plugin has looked at. It has the pod's address while that waits for this word.
-	held = store.Live + "/held"
+	// holder has the process id of the latest order to hold. An earlier one that still waits then ends.
+	holder = store.Live + "/holder"
 
-	// Half the time that the kubelet allows. A static pod may never be in the API, and an agent may never come back.
-	longestWait = 2 * time.Minute
+	// An agent that starts may accept a request, and answer it only much later.
+	agentPatience = 5 * time.Second
 )
 
 func plugInBehindCilium() error { return store.Link(pluginIn(ciliumsPlugins), current) }
 
 func unplugBehindCilium() error {
+	if err := errors.Join(store.Remove(holder, holdsUntil), unmuteAPIPort()); err != nil {
+		return err
+	}
 	if folder := filepath.Dir(dropIn); store.Exists(folder) {
 		if err := errors.Join(store.Remove(dropIn, store.Fresh(dropIn)), store.Sync(folder), reloadNetworks()); err != nil {
 			return err
@@ -58,68 +62,81 @@ func reloadNetworks() error {
 	return errors.Join(os.WriteFile(nudge, nil, 0o600), store.Remove(nudge))
 }
 
-func isHolding() bool { return store.UptimeMs() < store.Number(holdsUntil) }
-
-// Hold lets the pods with these addresses start, and tells which others wait.
-func (node *Node) Hold(order orders.Hold) (orders.HoldAnswer, error) {
-	answer := orders.HoldAnswer{Waiting: []netip.Addr{}}
-	_, err := node.withKeeper(func() error {
-		if store.Exists(holdsUntil) && store.Exists(dropIn) {
-			return nil
-		}
-		return addDropIn()
-	}, func() error { return store.Save(holdsUntil, store.UptimeMs()+order.ForMs) })
-	files, _ := filepath.Glob(held + "/*")
-	for _, file := range files {
-		address, isGone := netip.ParseAddr(store.Text(file))
-		if isGone != nil {
-			continue
-		}
-		if slices.Contains(order.Released, address) {
-			err = errors.Join(err, kernel.Ignore(os.Truncate(file, 0), os.ErrNotExist))
-		} else {
-			answer.Waiting = append(answer.Waiting, address)
+// Hold releases the pods with these addresses, and answers which others wait.
+// While it has nothing to report it waits, so that migrate need not ask every node all the time.
+func (node *Node) Hold(order orders.Hold) (answer orders.HoldAnswer, err error) {
+	if _, err := node.withKeeper(func() error { return store.Holding.During(func() error { return beginHold(order) }) }); err != nil {
+		return answer, err
+	}
+	limit := time.Now().Add(time.Duration(order.WaitMs) * time.Millisecond)
+	for isOver := false; ; time.Sleep(lookEvery) {
+		err = store.Holding.During(func() error {
+			latest, err := readIfThere(holder)
+			if isOver = latest != strconv.Itoa(os.Getpid()); err != nil || isOver {
+				return err
+			}
+			if answer, err = releaseHeld(order); err != nil {
+				return err
+			}
+			if isOver = len(answer.Waiting) > 0 || answer.LongestWaitMs > 0 || time.Now().After(limit); !isOver {
+				return nil
+			}
+			return store.Save(holdsUntil, store.UptimeMs()+order.ForMs)
+		})
+		if err != nil || isOver {
+			return answer, err
 		}
 	}
-	return answer, err
 }
 
-// Identify tells as whom this node's policies take the addresses.
+func beginHold(order orders.Hold) error {
+	forMs := 0
+	if order.ForMs > 0 {
+		forMs = order.WaitMs + order.ForMs
+		if !store.Exists(holdsUntil) || !store.Exists(dropIn) {
+			if err := addDropIn(); err != nil {
+				return fmt.Errorf("adding our plugin to Cilium's network: %w", err)
+			}
+		}
+	}
+	return errors.Join(store.Save(holder, os.Getpid()), store.Save(holdsUntil, store.UptimeMs()+forMs))
+}
+
+// releaseHeld needs store.Holding. The longest wait is that of the pods that wait now, or have started since the last answer.
+func releaseHeld(order orders.Hold) (answer orders.HoldAnswer, err error) {
+	all, err := listHeld()
+	if err != nil {
+		return answer, err
+	}
+	for _, pod := range all {
+		answer.LongestWaitMs = max(answer.LongestWaitMs, store.UptimeMs()-pod.sinceMs)
+		if !slices.Contains(order.Released, pod.address) {
+			answer.Waiting = append(answer.Waiting, orders.HeldPod{Address: pod.address, Namespace: pod.namespace})
+		} else if err := pod.release(); err != nil {
+			return answer, err
+		}
+	}
+	endedMs, err := readNumber(longestEnded)
+	answer.LongestWaitMs = max(answer.LongestWaitMs, endedMs)
+	return answer, errors.Join(err, store.Remove(longestEnded))
+}
+
+// Identify answers which identities this node's policies give the addresses.
 func (node *Node) Identify(order orders.Identify) (orders.IdentifyAnswer, error) {
-	answer := orders.IdentifyAnswer{IsBuilt: cilium.IsBuilt(), Identities: make([]int, len(order.Addresses))}
-	for at, address := range order.Addresses {
-		if answer.IsBuilt {
-			answer.Identities[at] = cilium.IdentityAt(address)
+	answered := make(chan orders.IdentifyAnswer, 1)
+	go func() {
+		answer := orders.IdentifyAnswer{IsBuilt: cilium.IsBuilt(), Identities: make([]int, len(order.Addresses))}
+		for at, address := range order.Addresses {
+			if answer.IsBuilt {
+				answer.Identities[at] = cilium.IdentityAt(address)
+			}
 		}
+		answered <- answer
+	}()
+	select {
+	case answer := <-answered:
+		return answer, nil
+	case <-time.After(agentPatience):
+		return orders.IdentifyAnswer{Identities: make([]int, len(order.Addresses))}, nil
 	}
-	return answer, nil
-}
-
-// A pod that an agent does not know passes the kubelet's probes, while that agent's node drops its packets. An agent learns
-// nothing while it restarts. After K3s has restarted, it may watch the API again only 60 s later (client-go's reflector).
-// The plugin may be called twice for one pod: by Cilium's configuration, and by the drop-in.
-func waitUntilKnown(sandbox string, address netip.Addr) error {
-	file := filepath.Join(held, sandbox)
-	if store.Exists(file) {
-		return nil
-	}
-	limit := time.Now().Add(longestWait)
-	waitWhile := func(isUnknown func() bool) {
-		for store.Network() == orders.Cilium && time.Now().Before(limit) && isUnknown() {
-			time.Sleep(250 * time.Millisecond)
-		}
-	}
-	// The commit may restart the agent meanwhile.
-	isWaiting := false
-	waitWhile(func() bool {
-		if isUnidentified, silent := cilium.IsUnidentified(sandbox); silent == nil {
-			isWaiting = isUnidentified
-		}
-		return isWaiting
-	})
-	if err := errors.Join(os.MkdirAll(held, 0o700), os.WriteFile(file, []byte(address.String()), 0o600)); err != nil {
-		return err
-	}
-	waitWhile(func() bool { return isHolding() && store.Text(file) != "" })
-	return os.Truncate(file, 0)
 }

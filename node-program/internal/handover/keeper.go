@@ -23,6 +23,8 @@ func (node *Node) Boot() error {
 	steps := []func() error{node.makeRouter, node.addRules}
 	if !store.Exists(store.Committed) {
 		steps = append(steps, node.makeBridge)
+	} else {
+		warn(muteAPIPort())
 	}
 	if _, err := node.withKeeper(steps...); err != nil {
 		return err
@@ -45,14 +47,15 @@ func (b bell) ring() {
 // Keep follows the cluster, ends a lease that nobody renews, and mends what others take away.
 // It sleeps until something changes, and ends only if it can't hear of changes any more.
 func (node *Node) Keep() error {
-	changed, told, deaf := make(bell, 1), make(bell, 1), make(chan error, 3)
+	changed, told, decided, deaf := make(bell, 1), make(bell, 1), make(bell, 1), make(chan error, 3)
 	failed := func(err error) { deaf <- err }
-	if err := errors.Join(kernel.WatchNetwork(changed.ring, failed), watchFiles(changed, told, failed)); err != nil {
+	if err := errors.Join(kernel.WatchNetwork(changed.ring, failed), watchFiles(changed, told, decided, failed)); err != nil {
 		return err
 	}
 	hearsRules := kernel.WatchNftables(changed.ring, failed) == nil
 	cluster := follow(told, changed)
 	go mendAdopted()
+	go taintJoiners(decided)
 
 	notes := readNotes()
 	for {
@@ -102,7 +105,7 @@ func (node *Node) mend(hearsRules bool) (isPolled bool, err error) {
 }
 
 // Orders and the CNI plugin are other processes, and speak through files. told: the API must be asked again.
-func watchFiles(changed, told bell, failed func(error)) error {
+func watchFiles(changed, told, decided bell, failed func(error)) error {
 	watcher, err := fsnotify.NewWatcher()
 	if err != nil {
 		return err
@@ -111,6 +114,9 @@ func watchFiles(changed, told bell, failed func(error)) error {
 		for {
 			select {
 			case event := <-watcher.Events:
+				if event.Name == store.Decision {
+					decided.ring()
+				}
 				switch {
 				case event.Name == store.Proposal || event.Name == store.Decision || event.Name == store.Committed:
 					told.ring()

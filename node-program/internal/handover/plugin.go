@@ -29,8 +29,14 @@ func (node *Node) Plugin() {
 	skel.PluginMainFuncs(skel.CNIFuncs{
 		Add: func(call *skel.CmdArgs) error {
 			if result, isBehind := behindCilium(call); isBehind {
-				waitFor(call.ContainerID, result)
-				_, err := os.Stdout.Write(result)
+				pod, err := podOf(call, result)
+				if err == nil {
+					err = waitUntilKnown(pod, filepath.Dir(ciliumsConflist))
+				}
+				if err := afterWait(err); err != nil {
+					return err
+				}
+				_, err = os.Stdout.Write(result)
 				return err
 			}
 			return node.addPod(call)
@@ -63,12 +69,13 @@ func behindCilium(call *skel.CmdArgs) (result json.RawMessage, isBehind bool) {
 	return given.PrevResult, isBehind
 }
 
-// It starts all the same if the wait can't be noted.
-func waitFor(sandbox string, given json.RawMessage) {
-	var result pods.Result
-	if json.Unmarshal(given, &result) == nil && len(result.Addresses()) > 0 {
-		warn(waitUntilKnown(sandbox, result.Addresses()[0]))
+// afterWait lets the pod start all the same if its wait can't be noted.
+func afterWait(err error) error {
+	if errors.Is(err, errReloadWaits) {
+		return tryAgain(err)
 	}
+	warn(err)
+	return nil
 }
 
 func tryAgain(err error) error {
@@ -116,13 +123,16 @@ func (node *Node) addPod(call *skel.CmdArgs) error {
 			if err != nil {
 				return tryAgain(err)
 			}
-			warn(waitUntilKnown(pod.ID, pod.Addresses[0]))
+			if err := afterWait(waitUntilKnown(pod, filepath.Dir(store.Conflist))); err != nil {
+				return err
+			}
 		}
 		return result.Print()
 	})
 }
 
-func podOf(call *skel.CmdArgs, result types.Result) (pods.Pod, error) {
+// podOf takes the result of the plugins before ours, in any form that gives its JSON.
+func podOf(call *skel.CmdArgs, result any) (pods.Pod, error) {
 	var named struct {
 		types.CommonArgs
 		K8S_POD_NAMESPACE, K8S_POD_NAME, K8S_POD_UID types.UnmarshallableString
@@ -133,7 +143,7 @@ func podOf(call *skel.CmdArgs, result types.Result) (pods.Pod, error) {
 		return pods.Pod{}, err
 	}
 	if len(read.Addresses()) == 0 {
-		return pods.Pod{}, errors.New("flannel gave the pod no address")
+		return pods.Pod{}, errors.New("the pod was given no address")
 	}
 	return pods.Pod{
 		ID: call.ContainerID, Netns: call.Netns, Addresses: read.Addresses(),

@@ -280,11 +280,18 @@ type Renew struct {
 
 type Hold struct {
 	ForMs    int          `json:"forMs"`
+	WaitMs   int          `json:"waitMs"`
 	Released []netip.Addr `json:"released"`
 }
 
+type HeldPod struct {
+	Address   netip.Addr `json:"address"`
+	Namespace string     `json:"namespace"`
+}
+
 type HoldAnswer struct {
-	Waiting []netip.Addr `json:"waiting"`
+	Waiting       []HeldPod `json:"waiting"`
+	LongestWaitMs int       `json:"longestWaitMs"`
 }
 
 type Identify struct {

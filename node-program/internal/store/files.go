@@ -126,6 +126,8 @@ var (
 	Switching = Lock{"lock", unix.LOCK_EX}
 	// Deciding is held by who writes Decision. Switching may be held already.
 	Deciding = Lock{"deciding", unix.LOCK_EX}
+	// Holding is held by who reads or writes which new pods wait.
+	Holding = Lock{"holding", unix.LOCK_EX}
 	// Starting is held by all who work on a pod that starts, and Releasing waits for them.
 	Starting  = Lock{"starting", unix.LOCK_SH}
 	Releasing = Lock{"starting", unix.LOCK_EX}

@@ -5,6 +5,7 @@ import { decisionName } from '../cilium/labels.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { World } from '../steps/world.ts'
 import type { Network } from './facts.ts'
+import { untaintJoiners } from './joiner-taint.ts'
 
 const metadata = { name: decisionName, namespace: 'kube-system' }
 const configMap = { apiVersion: 'v1', kind: 'ConfigMap' }
@@ -40,6 +41,7 @@ export async function decide(kube: KubeApi, network: Network): Promise<void> {
 
 async function removeDecision(kube: KubeApi): Promise<void> {
   await Promise.all(decisionObjects('flannel').map((object) => kube.delete(object, metadata.name, metadata.namespace)))
+  await untaintJoiners(kube)
 }
 
 const named = `the ConfigMap ${metadata.namespace}/${metadata.name}`

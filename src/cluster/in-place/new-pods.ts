@@ -1,30 +1,26 @@
 /**
  * Other nodes learn of a new pod from the API, and their policies refuse it until then. So while K3s or Cilium's agents
- * restart, our CNI plugin holds each new pod back until every agent knows it: node-program/internal/handover/hold.go.
+ * restart, our CNI plugin holds each new pod back: hold.ts.
  */
 import semver from 'semver'
+import { duration } from '../../base/duration.ts'
 import { MigrateError } from '../../base/errors.ts'
 import type { Finding, TaskContext } from '../../engine/model.ts'
+import type { JournalEntry } from '../../engine/records.ts'
 import type { Facts } from '../facts/facts.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import type { ChangeBody } from '../steps/step.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { handoverOf } from './facts.ts'
+import { Hold, timeoutMs } from './hold.ts'
+import { hasPolicies } from './must-know.ts'
 import { tell } from './program.ts'
 
-/**
- * A hold outlasts its step by this long: an agent may watch the API again only so late, and the next step lets pods go that
- * wait by then. It also ends the hold of a migrate that died.
- */
-const holdMs = 60_000
-const timeoutMs = 10_000
-/** No more addresses are asked for at a time. */
-const mostHeld = 250
-const pauseMs = { idle: 1_000, whilePodsWait: 500 }
-
-const hasPolicies = ({ policies, cilium }: Facts['kube']): boolean =>
-  policies.length + (cilium.policies?.length ?? 0) > 0
+/** An agent that takes longer to load its programs has another reason. */
+const buildMs = 60_000
+/** The limit is in node-program/internal/handover/held.go. */
+const delays = 'new pods in the commit, until Cilium knows them: for one restart of K3s or Cilium, at most 2 min'
 
 export function newPodsHeld({ kube }: Facts): Finding[] {
   // Facts of an earlier release do not name the runtime.
@@ -33,7 +29,7 @@ export function newPodsHeld({ kube }: Facts): Finding[] {
   // An agent with its final values leaves our plugin out. Only containerd 2.1 and later adds it again.
   const old = kube.nodes.filter(({ runtime }) => semver.lt(semver.coerce(runtime) ?? '0.0.0', '2.1.0'))
   if (old.length === 0 || kube.nodes.length < 2)
-    return [here.fine('it waits until all nodes know it. That can take a minute')]
+    return [here.fine('it waits until the nodes whose policies concern it know it')]
   return [
     here.warns(
       `containerd on ${firstFew(old.map(({ name }) => name))} is older than 2.1. During the step cilium-alone, policies of other nodes may refuse a pod that starts there, for half a minute`,
@@ -42,98 +38,97 @@ export function newPodsHeld({ kube }: Facts): Finding[] {
   ]
 }
 
-interface Hold {
-  world: World
-  task: TaskContext
-  /** Those with a keeper. A node that has joined may have none yet. */
-  nodes: readonly string[]
+const waitKey = /^new pods waited (\d+) /
+
+/** The longest wait of a new pod that these entries have noted, in ms. null: none. */
+export function longestPodWaitMs(journal: readonly JournalEntry[]): number | null {
+  const waits = journal.flatMap((entry) => (entry.kind === 'noted' ? (waitKey.exec(entry.key)?.[1] ?? []) : []))
+  return waits.length === 0 ? null : Math.max(...waits.map(Number))
 }
 
-/** The answers of the nodes. One that gives none holds nobody up: its pods are lost anyway, if it is down. */
-async function askAll<Answer>({ task, nodes }: Hold, ask: (node: string) => Promise<Answer>): Promise<Answer[]> {
-  const answers = nodes.map(async (node) => {
-    try {
-      return [await ask(node)]
-    } catch (error) {
-      if (!(error instanceof MigrateError)) throw error
-      await task.note(`not held ${node}`, `new pods may have started before ${node} knew them: ${error.message}`)
-      return []
-    }
-  })
-  return (await Promise.all(answers)).flat()
+interface Shared {
+  hold: Hold
+  /** The longest wait that is in the journal. */
+  notedMs: number
 }
 
-/** @returns the addresses of the pods that still wait */
-async function renew(hold: Hold, released: string[]): Promise<string[]> {
-  const answers = await askAll(hold, (node) => tell(hold.world, node, 'hold', { forMs: holdMs, released }, timeoutMs))
-  return answers.flatMap(({ waiting }) => waiting).slice(0, mostHeld)
-}
+const shared = new WeakMap<World, Shared>()
 
-const identify = (hold: Hold, addresses: string[]) =>
-  askAll(hold, (node) => tell(hold.world, node, 'identify', { addresses }, timeoutMs))
-
-/** An agent that is behind may still have an address as that of a pod which has ended. */
-const knownToAll = (addresses: readonly string[], answers: readonly { identities: number[] }[]): string[] =>
-  addresses.filter((_address, at) =>
-    answers.every(({ identities }) => identities[at] && identities[at] === answers[0]?.identities[at]),
+async function noteWaits(world: World, all: Shared, task: TaskContext): Promise<void> {
+  const { failed, longest } = all.hold
+  for (const [node, why] of failed)
+    await task.note(`not held ${node}`, `new pods may have started before ${node} knew them: ${why}`)
+  if (longest.ms <= all.notedMs) return
+  all.notedMs = longest.ms
+  await task.note(
+    `new pods waited ${longest.ms} ${world.clock.nowMs()}`,
+    `a new pod on ${longest.node} waited ${duration(longest.ms)} for its network, the longest so far`,
   )
+}
 
-async function releaseKnown(hold: Hold, first: string[], over: AbortSignal): Promise<void> {
-  for (let waiting = first; !over.aborted; ) {
-    const known = waiting.length === 0 ? [] : knownToAll(waiting, await identify(hold, waiting))
-    if (known.length > 0) await hold.task.note('pods held', 'new pods were held back until all nodes knew them')
-    else await hold.world.clock.sleep(waiting.length > 0 ? pauseMs.whilePodsWait : pauseMs.idle, over).catch(() => {})
-    waiting = await renew(hold, known)
+/** An agent is ready before its programs are, and the hold ends with this step. */
+function untilBuilt(world: World, nodes: readonly string[], task: TaskContext): Promise<void> {
+  const untilMs = world.clock.nowMs() + buildMs
+  const building = new Set(nodes)
+  const look = async (node: string) => {
+    try {
+      if (!(await tell(world, node, 'identify', { addresses: [] }, timeoutMs)).isBuilt) return
+    } catch (error) {
+      // The hold names a node that does not answer.
+      if (!(error instanceof MigrateError)) throw error
+    }
+    building.delete(node)
   }
-}
-
-/** null: no policy could refuse a pod. */
-async function holdFor(world: World, task: TaskContext): Promise<Hold | null> {
-  const up = world.nodes.names.filter((node) => !task.down?.includes(node))
-  const facts = await world.look(['kube', 'handover'], up)
-  if (facts.kube.reachable && !hasPolicies(facts.kube)) return null
-  return { world, task, nodes: up.filter((node) => handoverOf(facts, node) !== null) }
-}
-
-/** Read once for a task, before it takes the API down. */
-const holds = new WeakMap<TaskContext, Hold | null>()
-
-async function whileHolding(hold: Hold, work: () => Promise<void>): Promise<void> {
-  const over = new AbortController()
-  const releasing = releaseKnown(hold, await renew(hold, []), AbortSignal.any([over.signal, hold.task.signal]))
-  const ends = await Promise.allSettled([work().finally(() => over.abort()), releasing])
-  for (const end of ends) if (end.status === 'rejected') throw end.reason
-}
-
-/** An agent is ready before its programs are, and the hold ends with the keeper. One that takes longer has another reason. */
-function untilBuilt(hold: Hold): Promise<void> {
-  const { world, task } = hold
-  const untilMs = world.clock.nowMs() + holdMs
   return waitFor(world, task, "Cilium's agents", async () => {
-    const building = (await identify(hold, [])).filter(({ isBuilt }) => !isBuilt).length
-    return building === 0 || world.clock.nowMs() > untilMs ? null : `${building} still load their programs`
+    await Promise.all([...building].map(look))
+    return building.size === 0 || world.clock.nowMs() > untilMs ? null : `${building.size} still load their programs`
   })
 }
 
 /** The step, with new pods held back while it restarts something, also in a rollback. */
 export function holdingNewPods<Step extends ChangeBody>(step: Step, restarts: 'K3s' | 'agents'): Step {
   const { apply, verify, undo, actsOnlyOnRollback } = step.operation
-  const holding =
-    (effect: typeof apply, isLast = true): typeof apply =>
-    async (world, target, change, task) => {
-      if (!holds.has(task)) holds.set(task, await holdFor(world, task))
-      const hold = holds.get(task)
-      if (!hold) return await effect(world, target, change, task)
-      await whileHolding(hold, async () => {
-        await effect(world, target, change, task)
-        if (isLast && restarts === 'agents') await untilBuilt(hold)
+  /** Read once for all tasks of the step, before one takes the API down. */
+  const sightings = new WeakMap<World, Promise<Facts>>()
+
+  async function holding<Result>(world: World, task: TaskContext, work: () => Promise<Result>, isLast = false) {
+    const up = world.nodes.names.filter((node) => !task.down?.includes(node))
+    const sighting = sightings.get(world) ?? world.look(['kube', 'handover'], up)
+    sightings.set(world, sighting)
+    const facts = await sighting.catch((error: unknown) => {
+      sightings.delete(world)
+      throw error
+    })
+    const all = shared.get(world) ?? { hold: new Hold(world, facts.kube), notedMs: 0 }
+    shared.set(world, all)
+    // A node that has joined may have no keeper yet.
+    const nodes = up.filter((node) => handoverOf(facts, node) !== null)
+    const endsHold = isLast && restarts === 'agents'
+    try {
+      const result = await all.hold.during(nodes, task.signal, async () => {
+        const result = await work()
+        if (endsHold && all.hold.isNeeded) await untilBuilt(world, nodes, task)
+        return result
       })
+      if (endsHold) await all.hold.lift()
+      return result
+    } finally {
+      if (!task.signal.aborted) await noteWaits(world, all, task)
     }
+  }
+  const held =
+    (effect: typeof apply, isLast: boolean): typeof apply =>
+    (world, target, change, task) =>
+      holding(world, task, () => effect(world, target, change, task), isLast)
   const operation = {
     ...step.operation,
-    ...(!actsOnlyOnRollback && { apply: holding(apply, false), verify: holding(verify) }),
-    ...('run' in undo && { undo: { ...undo, run: holding(undo.run) } }),
+    ...(!actsOnlyOnRollback && { apply: held(apply, false), verify: held(verify, true) }),
+    ...('run' in undo && { undo: { ...undo, run: held(undo.run, true) } }),
   }
-  const risk = `${step.risk}. With NetworkPolicies, a new pod waits until all nodes know it`
-  return { ...step, operation, ...(!actsOnlyOnRollback && { risk }) }
+  const { waves } = step
+  const heldWaves: typeof waves = waves && {
+    ...waves,
+    next: (world, progress, task) => holding(world, task, () => waves.next(world, progress, task)),
+  }
+  return { ...step, operation, ...(heldWaves && { waves: heldWaves }), ...(!actsOnlyOnRollback && { delays }) }
 }

@@ -8,10 +8,9 @@ import { runsFlannel } from '../k3s/facts.ts'
 import { about } from '../steps/finding.ts'
 
 /*
- * Keeping pods off such a node would need a taint from its first second. Read, not tried: a MutatingAdmissionPolicy is
- * off by default before Kubernetes 1.36. A policy on bindings makes the scheduler choose the same node again. Cilium's
- * operator taints only a node that gets an agent, and an agent without a keeper would take the node's routes. A
- * kubelet's certificate may change no taint.
+ * A taint keeps pods off such a node (joiner-taint.ts), but comes a moment after it. Read, not tried, for one from its first
+ * second: a MutatingAdmissionPolicy is off by default before Kubernetes 1.36. A policy on bindings makes the scheduler choose
+ * the same node again. Cilium's operator taints only a node that gets an agent.
  */
 
 const check = about('nodes-in-move', 'every node takes part in the move')

@@ -46,7 +46,11 @@ const packet = z
   .object({ name: z.string(), by: address.exactOptional(), frame: z.base64().meta({ go: '[]byte' }) })
   .meta({ go: 'Packet' })
 
-const held = z.array(z.ipv4().meta({ go: 'netip.Addr' }))
+const podAddress = z.ipv4().meta({ go: 'netip.Addr' })
+const held = z.array(podAddress)
+/** `namespace` is empty if the plugin of 0.18.0 or earlier holds the pod. */
+const heldPod = z.object({ address: podAddress, namespace: z.string().max(63) }).meta({ go: 'HeldPod' })
+export type HeldPod = z.infer<typeof heldPod>
 
 const plain = order(nothing, nothing)
 
@@ -89,8 +93,15 @@ export const orders = {
   renew: order(z.object({ network, forMs: ms }), nothing),
   commit: plain,
   uncommit: plain,
-  /** For `forMs` from now, a new pod waits until an order has released its address. */
-  hold: order(z.object({ forMs: ms, released: held }), z.object({ waiting: held })),
+  /**
+   * Until `forMs` after the answer, a new pod waits until an order has released its address. 0 ends the hold.
+   * The answer comes after `waitMs`, or as soon as a pod waits or has waited, or another such order arrives.
+   * `longestWaitMs`: of the pods that wait, or have started since the last answer.
+   */
+  hold: order(
+    z.object({ forMs: ms, waitMs: ms, released: held }),
+    z.object({ waiting: z.array(heldPod), longestWaitMs: ms }),
+  ),
   /** `isBuilt`: the kernel does what the agent knows. An identity is 0 until then, and for an address that it does not know. */
   identify: order(z.object({ addresses: held }), z.object({ isBuilt: z.boolean(), identities: z.array(z.int()) })),
 }

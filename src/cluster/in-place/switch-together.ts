@@ -9,6 +9,7 @@ import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { decide } from './decision.ts'
 import type { Network } from './facts.ts'
+import { untaintJoiners } from './joiner-taint.ts'
 import type { Answer, Given, OrderName } from './orders.ts'
 import { answerMs, type NodePace, type Timing, timingOf, whyTooSlow } from './pace.ts'
 import { NoKeeperError, tell } from './program.ts'
@@ -234,6 +235,10 @@ export async function switchToFlannel(world: Switching, task: TaskContext, suspe
       if (left.length > 0) task.say(`waiting for ${firstFew(left)} to switch back`)
     }),
   ])
+  // The servers' keepers do that too, if they run.
+  await waitFor(world, task, 'nodes that have joined to lose their taint', () =>
+    untaintJoiners(world.kube).then(() => null),
+  )
   if (failures.length > 0)
     throw new FailedError(
       `${failures.join('; ')}. The other nodes are on flannel. A node that missed this follows by itself when it reaches the API`,

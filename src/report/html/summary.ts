@@ -1,4 +1,5 @@
 import { duration } from '../../base/duration.ts'
+import { longestPodWaitMs } from '../../cluster/in-place/new-pods.ts'
 import { foldState, type RunState } from '../../engine/state.ts'
 import type { Compared } from '../../evidence/baseline/compare-periods.ts'
 import { summarize } from '../../evidence/outages/outages.ts'
@@ -23,7 +24,7 @@ export function summary(data: ReportData): Markup {
 <h1>${plan.cluster}</h1>
 ${outcomeOf(state)}
 <p class="quiet">${plan.runbook} · run ${data.runId} · ${fromTo(fromMs, untilMs)} UTC${began?.kind === 'run-started' ? ` · by ${began.operator}` : ''}</p>
-${figuresMarkup([took(data), controlPlane(data), longestOutage(data), kept(data), ...compared(data)])}
+${figuresMarkup([took(data), controlPlane(data), longestOutage(data), ...podWait(data), kept(data), ...compared(data)])}
 </header>`
 }
 
@@ -107,6 +108,12 @@ function longestOutage({ pairs, beforehand }: ReportData): KeyFigure {
     value: duration(longestMs),
     note: `${interrupted} of ${working} pairs were interrupted${notOnly}. ${back}`,
   }
+}
+
+function podWait({ journal }: ReportData): KeyFigure[] {
+  const longestMs = longestPodWaitMs(journal)
+  const note = 'for its network, while K3s or Cilium restarted. Measured on the nodes'
+  return longestMs === null ? [] : [{ name: 'Longest wait of a new pod', value: duration(longestMs), note }]
 }
 
 function kept({ before, after }: ReportData): KeyFigure {

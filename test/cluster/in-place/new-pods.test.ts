@@ -1,67 +1,191 @@
 import { expect, test } from 'vitest'
+import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { UnreachableError } from '../../../src/access/ssh/errors.ts'
-import { holdingNewPods, newPodsHeld } from '../../../src/cluster/in-place/new-pods.ts'
+import { nodesThatMustKnow } from '../../../src/cluster/in-place/must-know.ts'
+import { holdingNewPods, longestPodWaitMs, newPodsHeld } from '../../../src/cluster/in-place/new-pods.ts'
 import { ToyClock } from '../../engine/toy/clock.ts'
 import { noting } from '../../support/fake-guards.ts'
 
-const pod = '10.42.0.9'
+const pod = { address: '10.42.0.9', namespace: 'shop' }
+const policy = (spec: object, namespace = 'shop') => ({ namespace, name: 'p', spec: policySpecSchema.parse(spec) })
+const fromNeighbours = policy({ ingress: [{ from: [{ podSelector: {} }] }] })
+
+/** Each of `guarded` has a pod in the namespace shop. */
+const kubeOf = (policies: object[], guarded: string[], cilium = {}) => ({
+  reachable: true,
+  policies,
+  cilium,
+  namespaces: ['shop', 'other'].map((name) => ({ name, labels: { name } })),
+  pods: guarded.map((node) => ({ namespace: 'shop', node, phase: 'Running', labels: {}, hostNetwork: false })),
+})
 
 /**
- * A pod waits on s1, which knows it as 1000. The step lasts until it has started, or for six looks.
- * @param ofOther what a1 says of its address, look by look
+ * Nodes on a toy clock. From `podAtMs` on, a pod waits on s1, which knows it as 1000.
+ * @param identityOn what another node says of its address, by the time
  */
-async function restarted(ofOther: (number | Error)[], policies = [{}]) {
-  const [orders, notes, { promise, resolve }] = [[], new Map(), Promise.withResolvers<void>()]
-  let [looks, releasedAfter] = [0, null]
-  function answer(name: string, order: string, { released }) {
-    orders.push(order)
-    if (order === 'hold') {
-      if (released.includes(pod)) releasedAfter ??= looks
-      if (releasedAfter !== null || looks === 6) resolve()
-      return { waiting: name === 's1' && releasedAfter === null ? [pod] : [] }
+function cluster({
+  agents = ['a1'],
+  guarded = agents,
+  policies = [fromNeighbours],
+  podAtMs = 1_000,
+  identityOn = (_node: string, _atMs: number): number | Error => 1000,
+}) {
+  const clock = new ToyClock()
+  const beganMs = clock.nowMs()
+  const now = () => clock.nowMs() - beganMs
+  const seen = { orders: [], releasedAtMs: null, notes: new Map() }
+  async function answer(node: string, order: string, given) {
+    seen.orders.push({ node, order, atMs: now(), ...given })
+    if (order === 'identify') {
+      const identity = node === 's1' ? 1000 : identityOn(node, now())
+      if (identity instanceof Error) throw identity
+      return { isBuilt: true, identities: given.addresses.map(() => identity) }
     }
-    const identity = name === 's1' ? 1000 : ofOther[Math.min(looks++, ofOther.length - 1)]
-    if (identity instanceof Error) throw identity
-    return { isBuilt: true, identities: [identity] }
+    const hasPod = node === 's1' && seen.releasedAtMs === null
+    await clock.sleep(hasPod ? Math.min(given.waitMs, Math.max(0, podAtMs - now())) : given.waitMs)
+    if (!hasPod || now() < podAtMs) return { waiting: [], longestWaitMs: 0 }
+    if (given.released.includes(pod.address)) seen.releasedAtMs = now()
+    return { waiting: seen.releasedAtMs === null ? [pod] : [], longestWaitMs: now() - podAtMs }
   }
   const get = (name: string) => ({
     run: async ({ argv, stdin }) => {
-      const said = answer(name, argv.at(-1), JSON.parse(stdin.slice(stdin.lastIndexOf('\n') + 1).replace(/^[^{]*/, '')))
-      return { kind: 'exited', code: 0, stdout: JSON.stringify(said), stderr: '' }
+      const given = JSON.parse(stdin.slice(stdin.lastIndexOf('\n') + 1).replace(/^[^{]*/, ''))
+      return { kind: 'exited', code: 0, stdout: JSON.stringify(await answer(name, argv.at(-1), given)), stderr: '' }
     },
   })
-  const nodes = { s1: { handover: {} }, a1: { handover: {} }, joiner: { handover: null } }
-  const look = async () => ({ kube: { reachable: true, policies, cilium: {} }, nodes })
-  const world = { nodes: { names: Object.keys(nodes), get }, clock: new ToyClock(), look }
-  const apply = async () => {
-    orders.push('restart')
-    if (policies.length > 0) await promise
+  const nodes = { ...Object.fromEntries(['s1', ...agents].map((name) => [name, { handover: {} }])), joiner: {} }
+  const facts = { kube: kubeOf(policies, guarded), nodes }
+  const world = { nodes: { names: Object.keys(nodes), get }, clock, look: async () => facts }
+  /** Each of the tasks applies and verifies, for `takesMs` each. */
+  async function step(restarts: 'K3s' | 'agents', takesMs: number, targets = ['s1']) {
+    const work = async () => {
+      seen.orders.push({ order: 'restart' })
+      await clock.sleep(takesMs)
+    }
+    const { operation } = holdingNewPods({ operation: { apply: work, verify: work, undo: {} } }, restarts)
+    const run = async (target: string, task = noting(seen.notes)) => {
+      await operation.apply(world, target, {}, task)
+      await operation.verify(world, target, {}, task)
+    }
+    await Promise.all(targets.map((target) => run(target)))
   }
-  const { operation } = holdingNewPods({ operation: { apply, undo: {} } }, 'K3s')
-  await operation.apply(world, 's1', {}, noting(notes))
-  return { releasedAfter, orders, notes: [...notes.values()] }
+  return { seen, step, clock, world, sent: (order: string) => seen.orders.filter((one) => one.order === order) }
 }
 
-test('the hold begins before the restart, and a pod starts when all nodes take it for the same', async () => {
-  const { releasedAfter, orders, notes } = await restarted([0, 999, 1000])
-  expect(orders.filter((one) => one !== 'identify').slice(0, 3)).toEqual(['hold', 'hold', 'restart'])
-  expect(releasedAfter).toBe(3)
-  expect(notes).toEqual(['new pods were held back until all nodes knew them'])
-  expect((await restarted([0])).releasedAfter).toBeNull()
+test('all keepers hold before the restart, and a pod starts when the nodes give it one identity', async () => {
+  const { seen, step } = cluster({ identityOn: (_, atMs) => (atMs < 3_000 ? 0 : atMs < 6_000 ? 999 : 1000) })
+  await step('K3s', 10_000)
+  const before = seen.orders.slice(
+    0,
+    seen.orders.findIndex(({ order }) => order === 'restart'),
+  )
+  expect(before.filter(({ waitMs }) => waitMs === 0)).toMatchObject([
+    { node: 's1', forMs: 15_000 },
+    { node: 'a1', forMs: 15_000 },
+  ])
+  expect(seen.releasedAtMs).toBeGreaterThanOrEqual(6_000)
+  expect(seen.releasedAtMs).toBeLessThanOrEqual(7_000)
+  expect([...seen.notes.values()]).toEqual([expect.stringMatching(/^a new pod on s1 waited 5.* s for its network/)])
+  const journal = [...seen.notes.keys()].map((key) => ({ kind: 'noted', key }))
+  expect([longestPodWaitMs(journal), longestPodWaitMs([])]).toEqual([seen.releasedAtMs - 1_000, null])
+})
+
+test('a pod waits for one restart, however many follow', async () => {
+  const agents = Array.from({ length: 10 }, (_, at) => `a${at}`)
+  // One after the other, each is blind for 8 s.
+  const identityOn = (node: string, atMs: number) => (node === `a${Math.floor(atMs / 8_000)}` ? 0 : 1000)
+  const { seen, step, sent } = cluster({ agents, identityOn })
+  await step('K3s', 40_000)
+  expect(seen.releasedAtMs).toBeGreaterThanOrEqual(8_000)
+  expect(seen.releasedAtMs).toBeLessThanOrEqual(9_000)
+  expect(sent('identify').filter(({ node }) => node === 'a5')).toHaveLength(1)
+})
+
+test('a node whose pods no policy protects is not asked', async () => {
+  const { seen, step, sent } = cluster({
+    agents: ['a1', 'a2'],
+    guarded: ['a1'],
+    identityOn: (node) => (node === 'a2' ? 0 : 1000),
+  })
+  await step('K3s', 5_000)
+  expect(seen.releasedAtMs).toBe(1_000)
+  expect(sent('identify').map(({ node }) => node)).toEqual(['s1', 'a1'])
+})
+
+test('while no pod waits, a node gets one order in 10 s, however many tasks run, and none after them', async () => {
+  const agents = Array.from({ length: 30 }, (_, at) => `a${at}`)
+  const { step, sent, clock } = cluster({ agents, podAtMs: Number.POSITIVE_INFINITY })
+  await step('K3s', 14_000, agents.slice(0, 10))
+  await step('K3s', 14_000, agents.slice(10))
+  await clock.sleep(60_000)
+  const times = sent('hold').flatMap(({ node, atMs }) => (node === 'a7' ? atMs : []))
+  expect(times).toEqual([0, 0, 10_000, 20_000, 30_000, 40_000, 50_000])
+  expect(sent('identify')).toEqual([])
+})
+
+test('pods are released between two waves too', async () => {
+  const { seen, clock, world } = cluster({})
+  const next = () => clock.sleep(5_000).then(() => ['a1'])
+  const { waves } = holdingNewPods({ operation: { undo: {} }, waves: { next } }, 'K3s')
+  expect([await waves.next(world, {}, noting(seen.notes)), seen.releasedAtMs]).toEqual([['a1'], 1_000])
+})
+
+test("the hold ends with the restart of Cilium's agents", async () => {
+  const { step, sent } = cluster({})
+  await step('agents', 3_000)
+  expect(sent('hold').slice(-2)).toMatchObject([
+    { node: 's1', forMs: 0 },
+    { node: 'a1', forMs: 0 },
+  ])
 })
 
 test('a node that does not answer holds no pod up, and is named', async () => {
-  const { releasedAfter, notes } = await restarted([new UnreachableError('a1: no route')])
-  expect(releasedAfter).toBe(1)
-  expect(notes).toContain('new pods may have started before a1 knew them: a1: no route')
+  const { seen, step } = cluster({ identityOn: () => new UnreachableError('a1: no route') })
+  await step('K3s', 5_000)
+  expect(seen.releasedAtMs).toBe(1_000)
+  expect([...seen.notes.values()]).toContain('new pods may have started before a1 knew them: a1: no route')
+})
+
+test('a fault of our own in the background fails the task', async () => {
+  await expect(cluster({ identityOn: () => new TypeError('a bug') }).step('K3s', 5_000)).rejects.toThrow('a bug')
 })
 
 test('without policies no pod is held', async () => {
-  expect((await restarted([], [])).orders).toEqual(['restart'])
+  const { step, sent } = cluster({ policies: [], podAtMs: Number.POSITIVE_INFINITY })
+  await step('K3s', 5_000)
+  expect(new Set(sent('hold').map(({ forMs }) => forMs))).toEqual(new Set([0]))
+})
+
+const to = (peer: object) => policy({ egress: [{ to: [peer] }] })
+const inNamespace = (name: string) => ({ namespaceSelector: { matchLabels: { name } } })
+
+test.each([
+  ['admits pods of its namespace', fromNeighbours, 'shop', true],
+  ['admits pods of another namespace', fromNeighbours, 'other', false],
+  ['may admit a namespace that is new', to(inNamespace('shop')), 'new', true],
+  ['lets out to its namespace', to(inNamespace('other')), 'other', true],
+  ['lets out to another namespace', to(inNamespace('shop')), 'other', false],
+  ['admits nobody', policy({}), 'shop', false],
+  ['admits all', policy({ ingress: [{}] }), 'shop', false],
+  ['selects no pod of the node', { ...fromNeighbours, namespace: 'other' }, 'other', false],
+  ['would take it for the internet', to({ ipBlock: { cidr: '0.0.0.0/0' } }), 'other', true],
+  ['leaves its range out', to({ ipBlock: { cidr: '0.0.0.0/0', except: ['10.0.0.0/8'] } }), 'other', false],
+])('a policy that %s: must the node know the pod?', (_, one, namespace, must) => {
+  expect(nodesThatMustKnow(kubeOf([one], ['a1']))({ ...pod, namespace }).has('a1')).toBe(must)
+})
+
+test("a node with a pod under a policy of Cilium's own must know every pod", () => {
+  const rule = (namespace: string) => ({
+    namespace,
+    directions: ['Egress'],
+    pods: { matchLabels: {}, matchExpressions: [] },
+  })
+  const must = (rules) => [...nodesThatMustKnow(kubeOf([], ['a1'], { policies: ['shop'], rules }))(pod)]
+  expect([must([rule('shop')]), must([rule('other')]), must(undefined)]).toEqual([['a1'], [], ['a1']])
 })
 
 test.each([
-  ['containerd://2.1.5-k3s1', 'fine', /waits until all nodes know it/],
+  ['containerd://2.1.5-k3s1', 'fine', /waits until the nodes whose policies concern it know it/],
   ['containerd://2.0.5-k3s2', 'warns', /^containerd on a1 is older than 2.1/],
 ])('with %s, the plan says what becomes of a new pod', (runtime, level, detail) => {
   const kube = {

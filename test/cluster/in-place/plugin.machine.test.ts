@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto'
 import { expect, test } from 'vitest'
 import { describeOnNodes, eventually, twoPods } from './support/cluster.ts'
 import { startPod } from './support/pods.ts'
@@ -95,7 +96,8 @@ describeOnNodes('pods that start and end during the handover', () => {
     await cluster.adopt()
     await cluster.switchTo('cilium')
     await cluster.tellAll('commit')
-    const hold = async (released = [], forMs = 600_000) => (await n0.tell('hold', { forMs, released })).waiting
+    const hold = async (released = [], forMs = 600_000) =>
+      (await n0.tell('hold', { forMs, waitMs: 0, released })).waiting.map(({ address }) => address)
     async function expectHeld(name: string, release) {
       await hold()
       const starting = startPod(n0, name)
@@ -117,6 +119,60 @@ describeOnNodes('pods that start and end during the handover', () => {
     expect(await n1.tell('identify', { addresses: [] })).toMatchObject({ isBuilt: false })
     await cluster.standDown('cilium')
     expect(await n0.sh('ls -A /etc/cni/net.d')).toBe('05-cilium.conflist')
+  })
+
+  test('an order to hold waits for a pod or for the next order, and the node measures the wait', async () => {
+    const { cluster, n0 } = await twoPods()
+    await cluster.adopt()
+    await cluster.switchTo('cilium')
+    await cluster.tellAll('commit')
+    const hold = (waitMs: number, released = []) => n0.tell('hold', { forMs: 600_000, waitMs, released })
+    const holder = () => n0.sh('cat /run/cni-migrate-handover/holder')
+    await hold(0)
+    const first = await holder()
+    const idle = hold(600_000)
+    await eventually(holder).not.toBe(first)
+    const asking = hold(600_000)
+    expect(await idle).toEqual({ waiting: [], longestWaitMs: 0 })
+
+    const beganMs = performance.now()
+    const starting = startPod(n0, 'new')
+    const { waiting } = await asking
+    expect(waiting).toEqual([{ address: expect.any(String), namespace: 'shop' }])
+    await eventually(async () => (await hold(0)).longestWaitMs).toBeGreaterThan(2_000)
+    await hold(0, [waiting[0].address])
+    await starting
+    const { longestWaitMs } = await hold(0)
+    expect(longestWaitMs).toBeGreaterThan(2_000)
+    // The node's clocks count in steps of 10 ms.
+    expect(longestWaitMs).toBeLessThan(performance.now() - beganMs + 30)
+    expect(await hold(0)).toEqual({ waiting: [], longestWaitMs: 0 })
+
+    const filters = () => n0.sh('tc filter show dev lo egress')
+    expect(await filters()).toContain('pref 197')
+    await cluster.tellAll('uncommit')
+    expect(await filters()).toBe('')
+  })
+
+  test('a held pod makes way when containerd must read a new configuration, and its wait goes on', async () => {
+    const { cluster, n0 } = await twoPods()
+    await cluster.adopt()
+    await cluster.switchTo('cilium')
+    await cluster.tellAll('commit')
+    await cluster.onAll((node) => node.setFlannel(false))
+    const hold = (waitMs: number, released = []) => n0.tell('hold', { forMs: 600_000, waitMs, released })
+    await hold(0)
+    const uid = randomUUID()
+    const first = expect(startPod(n0, 'new', { uid })).rejects.toThrow('containerd must first read its new CNI')
+    await hold(600_000)
+    await n0.sh('echo >>/etc/cni/net.d/05-cilium.conflist')
+    await first
+
+    const second = startPod(n0, 'new', { uid })
+    const { waiting, longestWaitMs } = await hold(600_000)
+    expect(longestWaitMs).toBeGreaterThan(15_000)
+    await hold(0, [waiting[0].address])
+    expect((await second).address).toBe(waiting[0].address)
   })
 
   test('one that the agent refuses starts on flannel and holds the switch up, and does not start on Cilium', async () => {

@@ -2,7 +2,7 @@ import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { ciliumKinds } from '../cluster/cilium.ts'
 import { balancerKinds, controllerRuns } from '../cluster/load-balancer.ts'
 import { due } from '../cluster/schedule.ts'
-import type { Answer, ApiRequest, ClusterState } from '../cluster/state.ts'
+import type { Answer, ApiRequest, ClusterState, NodeState } from '../cluster/state.ts'
 import { rawAnswer } from './raw.ts'
 import { objectsOf } from './views.ts'
 
@@ -103,9 +103,10 @@ function patchNode(state: ClusterState, name: string, patch: unknown): Answer {
   const node = state.nodes[name]
   if (!node) return kubeError(404, `Node ${name} not found`)
   const object = objectsOf(state, 'Node').find(({ metadata }) => metadata.name === name)
-  const { metadata, spec } = merged(object, patch) as KubeObject & { spec?: { unschedulable?: boolean } }
+  const { metadata, spec } = merged(object, patch) as KubeObject & { spec?: Partial<NodeState> }
   node.labels = metadata.labels ?? {}
   node.unschedulable = spec?.unschedulable ?? false
+  node.taints = spec?.taints
   return { kind: 'object', object: objectsOf(state, 'Node').find(({ metadata }) => metadata.name === name) ?? null }
 }
 

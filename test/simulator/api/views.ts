@@ -24,7 +24,11 @@ function nodeObject(state: ClusterState, node: NodeState): KubeObject {
         ...(node.runs ? { 'k3s.io/node-args': JSON.stringify(node.runs.args) } : {}),
       },
     },
-    spec: { podCIDR: `10.42.${node.index}.0/24`, ...(node.unschedulable ? { unschedulable: true } : {}) },
+    spec: {
+      podCIDR: `10.42.${node.index}.0/24`,
+      ...(node.unschedulable ? { unschedulable: true } : {}),
+      taints: node.taints,
+    },
     status: {
       conditions: [
         condition('Ready', node.nodeReady && isKnown, node.nodeReady ? '' : 'cni plugin not initialized'),

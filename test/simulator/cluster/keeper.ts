@@ -1,4 +1,6 @@
 /** cni-migrate-handover.service: node-program/internal/handover. Its seconds don't depend on the world's pace. */
+import { admittedLabel, hasLabels } from '../../../src/cluster/cilium/labels.ts'
+import { joinerKey } from '../../../src/cluster/in-place/joiner-taint.ts'
 import { converge, makeBridge, markHost } from './handover.ts'
 import { putLink } from './k3s.ts'
 import { apiServers, schedule } from './schedule.ts'
@@ -20,11 +22,23 @@ export function askCluster(state: ClusterState, node: NodeState, handover: Hando
 export const wakeForSwitch = (state: ClusterState, node: NodeState, atMs: number): void =>
   schedule(state, { kind: 'due', key: `switch:${node.name}`, atMs })
 
+/** node-program/internal/decision/joiners.go. Only migrate removes the taint here, so that tests see whether it does. */
+function taintJoiners(state: ClusterState, server: NodeState): void {
+  if (!kubeletLives(server) || !isReached(server) || apiServers(state).length === 0) return
+  if (Object(state.objects[`ConfigMap ${name}`]?.data).network !== 'cilium') return
+  for (const node of Object.values(state.nodes)) {
+    if (node.joinedMs === undefined || hasLabels(node.labels, admittedLabel) || joinerKey in node.labels) continue
+    node.labels = { ...node.labels, [joinerKey]: 'true' }
+    node.taints = [...(node.taints ?? []), { key: joinerKey, effect: 'NoSchedule' }]
+  }
+}
+
 /** One round of the keeper. */
 export function keep(state: ClusterState, node: NodeState): void {
   const { handover } = node
   if (!handover || !node.powered) return
   if (!handover.committed) askCluster(state, node, handover)
+  if (node.role === 'server') taintJoiners(state, node)
   const atMs = converge(state, node, handover)
   if (atMs !== null) wakeForSwitch(state, node, atMs)
   if (handover.network === 'cilium') markHost(node)

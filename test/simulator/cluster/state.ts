@@ -226,6 +226,7 @@ export interface NodeState {
   labels: Record<string, string>
   annotations?: Record<string, string>
   unschedulable: boolean
+  taints?: { key: string; effect: string }[]
   guard: GuardOfNode | null
   /** A guard that fired keeps Cilium's agent from starting. */
   agentHeld: boolean

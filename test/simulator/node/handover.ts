@@ -202,7 +202,7 @@ const commands: { [Name in Exclude<OrderName, 'look'>]: Command<Name> } = {
   commit: order(commit),
   uncommit,
   // No simulated pod waits in its start. The program's own tests run that.
-  hold: order(() => answer({ waiting: [] })),
+  hold: order((_state, _node, _handover, { waitMs }) => answer({ waiting: [], longestWaitMs: 0 }, waitMs || undefined)),
   identify: (state, node) => answer({ isBuilt: state.cilium.agents[node.name]?.ready === true, identities: [] }),
 }
 

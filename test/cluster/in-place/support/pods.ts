@@ -24,12 +24,11 @@ function networkNow(node: TestNode) {
 export async function startPod(
   node: TestNode,
   name: string,
-  { hostPort = 0, before = [], bandwidth = undefined } = {},
+  { hostPort = 0, before = [], bandwidth = undefined, uid = randomUUID() } = {},
 ) {
   const id = randomBytes(32).toString('hex')
   const lxc = `lxc${createHash('sha256').update(`${id}:eth0`).digest('hex').slice(0, 12)}`
   const netns = `/run/netns/${name}`
-  const uid = randomUUID()
   const cache = node.path(`/var/lib/cni/results/cbr0-${id}-eth0`)
   const cniArgs = Object.entries({
     IgnoreUnknown: '1',

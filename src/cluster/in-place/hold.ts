@@ -1,0 +1,219 @@
+/**
+ * Holds new pods back on all nodes, and releases each once the nodes that must know it do. All tasks of a run share one hold.
+ * It sends nothing while no task is at work. The nodes' side is node-program/internal/handover/hold.go.
+ */
+import { MigrateError } from '../../base/errors.ts'
+import { within } from '../../base/within.ts'
+import type { Facts } from '../facts/facts.ts'
+import type { World } from '../steps/world.ts'
+import { hasPolicies, nodesThatMustKnow } from './must-know.ts'
+import type { Given, HeldPod } from './orders.ts'
+import { tell } from './program.ts'
+
+/** A pod waits so long for a release when no task is at work: between two steps, or when migrate has died. */
+const leaseMs = 15_000
+/** A node on which no pod waits answers only after this time. A command of 15 s would be shown as slow. */
+const idleMs = 10_000
+export const timeoutMs = 10_000
+/** Between two questions to an agent that does not know a pod, and between two tries of a node that has failed. */
+const pauseMs = 500
+/** No more pods of one node are looked after at a time. */
+const mostHeld = 250
+
+interface Waiting extends HeldPod {
+  /** By node. An agent that knew a pod once still does: it reads the API before it replaces its tables. */
+  identities: Map<string, number>
+  /** They hold nobody up. If they are down, their pods are lost anyway. */
+  silent: Set<string>
+}
+
+export class Hold {
+  /** Measured on the nodes, from containerd's first call of a plugin. */
+  longest = { ms: 0, node: '' }
+  /** The nodes that failed to hold or to answer, and why. */
+  readonly failed = new Map<string, string>()
+
+  private readonly world: World
+  private kube: Facts['kube']
+  private mustKnow: ReturnType<typeof nodesThatMustKnow> | null = null
+  private nodes: readonly string[] = []
+  private readonly tasks = new Set<{ signal: AbortSignal }>()
+  /** An error that is no node's fault. */
+  private fault: { error: unknown } | null = null
+  /** By node: resolves when it holds pods. */
+  private readonly serving = new Map<string, Promise<void>>()
+  /** By node: the pods for the next question to its agent, and when it has answered all. */
+  private readonly asking = new Map<string, { pods: Set<Waiting>; done: Promise<void> }>()
+  private readonly askedMs = new Map<string, number>()
+
+  constructor(world: World, kube: Facts['kube']) {
+    this.world = world
+    this.kube = kube
+  }
+
+  /** Without policies a pod waits only for the agent of its own node, and that is only measured. */
+  get isNeeded(): boolean {
+    return !this.kube.reachable || hasPolicies(this.kube)
+  }
+
+  /** Pods are held before the work begins. */
+  async during<Result>(nodes: readonly string[], signal: AbortSignal, work: () => Promise<Result>): Promise<Result> {
+    const task = { signal }
+    this.nodes = nodes
+    this.tasks.add(task)
+    try {
+      await this.updateFacts()
+      await Promise.all(nodes.map((node) => this.serving.get(node) ?? this.begin(node)))
+      const result = await work()
+      if (this.fault !== null) throw this.fault.error
+      return result
+    } finally {
+      this.tasks.delete(task)
+    }
+  }
+
+  /** For when every agent knows all pods. */
+  async lift(): Promise<void> {
+    if (this.isActive) return
+    await Promise.all(this.nodes.map((node) => this.order(node, { forMs: 0, waitMs: 0, released: [] })))
+    // Their orders have ended, and must not be taken for a hold.
+    this.serving.clear()
+  }
+
+  private get isActive(): boolean {
+    return this.fault === null && this.tasks.values().some(({ signal }) => !signal.aborted)
+  }
+
+  /** Takes what the tasks have read last. The API is away while the only server restarts. */
+  private async updateFacts(): Promise<void> {
+    const { kube } = await this.world.look([], [])
+    if (!kube.reachable || kube === this.kube) return
+    this.kube = kube
+    this.mustKnow = null
+  }
+
+  private inBackground(work: Promise<void>): Promise<void> {
+    return work.catch((error: unknown) => {
+      this.fault ??= { error }
+    })
+  }
+
+  /** null: the node gave no answer, also not to a second try. A guard's step renews connections, which ends their commands. */
+  private async answerOf<Answer>(node: string, ask: () => Promise<Answer>): Promise<Answer | null> {
+    for (let isLast = false; ; isLast = true) {
+      try {
+        return await ask()
+      } catch (error) {
+        if (!(error instanceof MigrateError)) throw error
+        if (!this.isActive) return null
+        if (!isLast) continue
+        this.failed.set(node, error.message)
+        return null
+      }
+    }
+  }
+
+  /** @returns the pods that wait */
+  private async order(node: string, given: Given<'hold'>): Promise<HeldPod[] | null> {
+    const answer = await this.answerOf(node, () => tell(this.world, node, 'hold', given, given.waitMs + timeoutMs))
+    if (answer === null) return null
+    if (answer.longestWaitMs > this.longest.ms) this.longest = { ms: answer.longestWaitMs, node }
+    return answer.waiting.slice(0, mostHeld)
+  }
+
+  private begin(node: string): Promise<void> {
+    const { promise: begun, resolve } = Promise.withResolvers<void>()
+    this.serving.set(node, begun)
+    void this.inBackground(this.serve(node, begun, resolve)).finally(resolve)
+    return begun
+  }
+
+  /** An order that waits on its node outlasts the task, so the next task usually finds this loop still running. */
+  private async serve(node: string, own: Promise<void>, hasBegun: () => void): Promise<void> {
+    let [pods, released, waitMs]: [Waiting[], string[], number] = [[], [], 0]
+    const isOwn = () => this.serving.get(node) === own
+    try {
+      for (; this.isActive && isOwn() && this.nodes.includes(node); waitMs = idleMs) {
+        const waiting = await this.order(node, { forMs: this.isNeeded ? leaseMs : 0, waitMs, released })
+        hasBegun()
+        const before = new Map(pods.map((pod) => [pod.address, pod]))
+        pods = (waiting ?? pods).map(
+          (pod) => before.get(pod.address) ?? { ...pod, identities: new Map(), silent: new Set() },
+        )
+        if (waiting?.length === 0) {
+          released = []
+          continue
+        }
+        const pause = this.world.clock.sleep(pauseMs)
+        released = await this.known(node, pods)
+        if (released.length === 0 || waiting === null) await pause
+      }
+    } finally {
+      if (isOwn()) this.serving.delete(node)
+    }
+  }
+
+  /** An agent that is behind may still have the address as that of a pod which has ended, so all must name one identity. */
+  private unaware(home: string, pod: Waiting): string[] {
+    if (pod.silent.has(home)) return []
+    const identity = pod.identities.get(home)
+    // The others learn of the pod from its own agent.
+    if (identity === undefined) return [home]
+    this.mustKnow ??= nodesThatMustKnow(this.kube)
+    const needed = this.mustKnow(pod)
+    return this.nodes.filter(
+      (node) =>
+        (needed.has(node) || !this.kube.reachable) && !pod.silent.has(node) && pod.identities.get(node) !== identity,
+    )
+  }
+
+  /** A slow agent delays only the pods that wait for it. @returns the addresses of those that may start */
+  private async known(home: string, pods: readonly Waiting[]): Promise<string[]> {
+    const askAll = (nodesOf: (pod: Waiting) => string[]) => {
+      const asked = new Set(pods.flatMap((pod) => nodesOf(pod).map((node) => this.ask(node, pod))))
+      return within(this.world.clock, 2 * pauseMs, Promise.all(asked))
+    }
+    await this.updateFacts()
+    // Every time, because a pod's identity changes with its labels.
+    await askAll(() => [home])
+    await askAll((pod) => this.unaware(home, pod).filter((node) => node !== home))
+    return pods.filter((pod) => this.unaware(home, pod).length === 0).map(({ address }) => address)
+  }
+
+  /** One question at a time to each agent, for the pods of all nodes. */
+  private ask(node: string, pod: Waiting): Promise<void> {
+    const running = this.asking.get(node)
+    if (running !== undefined) {
+      running.pods.add(pod)
+      return running.done
+    }
+    const pods = new Set([pod])
+    // It begins when the caller has named its other pods.
+    const done = this.inBackground(Promise.resolve().then(() => this.identify(node, pods)))
+    this.asking.set(node, { pods, done })
+    return done
+  }
+
+  private async identify(node: string, queue: Set<Waiting>): Promise<void> {
+    const { clock } = this.world
+    try {
+      while (queue.size > 0) {
+        const earlyMs = (this.askedMs.get(node) ?? 0) + pauseMs - clock.nowMs()
+        if (earlyMs > 0) await clock.sleep(earlyMs)
+        if (!this.isActive) return
+        this.askedMs.set(node, clock.nowMs())
+        const pods = [...queue]
+        queue.clear()
+        const given = { addresses: pods.map(({ address }) => address) }
+        const answer = await this.answerOf(node, () => tell(this.world, node, 'identify', given, timeoutMs))
+        for (const [at, pod] of pods.entries()) {
+          const identity = answer?.identities[at]
+          if (answer === null) pod.silent.add(node)
+          else if (identity) pod.identities.set(node, identity)
+        }
+      }
+    } finally {
+      this.asking.delete(node)
+    }
+  }
+}
