@@ -30,7 +30,7 @@ const story: EngineEvent[] = [
   { kind: 'step-asked', step: servers },
   { kind: 'step-answered', stepId, answer: 'go' },
   { kind: 'step-started', step: servers },
-  { kind: 'wave-started', stepId, targets: ['s1'], left: 0 },
+  { kind: 'wave-started', stepId, targets: ['a1', 'a2'], left: 3 },
   { kind: 'task-in-doubt', stepId, target: 's1' },
   { kind: 'task-started', stepId, target: 's1', taskId: 't1', summary: 'stop k3s.service', timeoutMs: 120_000 },
   { kind: 'task-said', stepId, target: 's1', message: 'deactivating \u001b[2J' },

@@ -97,6 +97,15 @@ describe('without the folder, another machine finishes the move or rolls it back
     await expectBothWays(simulation)
   })
 
+  test('after a kill between two waves of the undo of cilium-alone', async () => {
+    const simulation = at('cilium-alone')
+    simulation.onInstant = (process) => simulation.state.cilium.agents.a1?.stage === 'trial' && process.die()
+    expect(await arrive(simulation, base, 'back')).toBe('killed')
+    simulation.onInstant = () => undefined
+    await settle(simulation)
+    await expectBothWays(simulation)
+  })
+
   test('after a kill between the two orders that bring a keeper back', async () => {
     const simulation = at('admission-ends')
     whenSent(simulation, 'stand-by', (process) => process.die())
