@@ -130,3 +130,15 @@ test('a run that has given Cilium its last values says how to hand it over, and 
   expect(end([...begun, ...rest], [], [], moving).join(' ')).toMatch(/To hand Cilium to .*migrate export FOLDER/)
   expect(end([...begun, ...rest, ...rollback(null)], [], [], moving).join(' ')).not.toContain('export')
 })
+
+test('the end gives the longest wait of a new pod, and a rollback only its own', () => {
+  const waited = (second: number, ms: number): Story => [
+    [second, { kind: 'noted', stepId: 'commit-agents', target: 'a1', key: `new pods waited ${ms} 1`, message: '' }],
+  ]
+  const run = [...begun, ...waited(2, 17_000), ...waited(3, 9_000), ...rest]
+  expect(end(run, [])).toContain('New pods waited up to 17 s for their network.')
+  expect(end([...run, ...rollback(null).toSpliced(1, 0, ...waited(50, 4_000))], [])).toContain(
+    'New pods waited up to 4 s for their network.',
+  )
+  expect(end([...run, ...rollback(null)], []).join()).not.toContain('New pods')
+})

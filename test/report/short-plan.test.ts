@@ -45,3 +45,8 @@ test('a policy that will cut off DNS is the first warning, and the verdict does 
   expect(text).toMatch(/^Warnings \(3\)\n {2}- web\/out cuts off DNS: /m)
   expect(text).toContain('Nothing blocks a run, but it may change who can connect.')
 })
+
+test('the summary announces the wait of new pods once', async () => {
+  const text = planText(await homePlan(), { colour: false, width: 120, verbose: false })
+  expect(text.match(/^ +delayed +new pods in the commit.*at most 2 min$/gm)).toHaveLength(1)
+})
