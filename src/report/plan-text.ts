@@ -93,7 +93,9 @@ function totals(plan: Plan, colours: Colours, width: number, isWhole: boolean): 
       ...rows('afterwards', summary.afterwards.map(cut), colours.yellow),
       ...rows(
         'interrupted',
-        moreOutages > 0 ? [...outages.slice(0, shownOutages), `and ${moreOutages} more, below`] : outages,
+        moreOutages > 0
+          ? outages.slice(0, shownOutages).with(-1, `${outages[shownOutages - 1]}; and ${moreOutages} more, below`)
+          : outages,
         colours.yellow,
       ),
       ...rows('delayed', summary.delays, colours.yellow),
@@ -106,9 +108,11 @@ function totals(plan: Plan, colours: Colours, width: number, isWhole: boolean): 
 
 /** From which steps the run can be rolled back, and what that costs. */
 function rollback({ oneWay, pointsOfNoReturn }: PlanSummary): string[] {
+  const costs = pointsOfNoReturn.map(({ from, why }) => `from ${from} on: ${why}`)
+  if (oneWay.length === 0)
+    return costs.length === 0 ? ['possible from every step'] : costs.with(0, `always possible; ${costs[0]}`)
   return [
-    ...(oneWay.length === 0 ? ['possible from every step'] : []),
-    ...pointsOfNoReturn.map(({ from, why }) => `from ${from} on: ${why}`),
+    ...costs,
     ...oneWay
       .slice(0, 1)
       .map(

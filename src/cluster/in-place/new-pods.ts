@@ -20,7 +20,7 @@ import { tell } from './program.ts'
 /** An agent that takes longer to load its programs has another reason. */
 const buildMs = 60_000
 /** The limit is in node-program/internal/handover/held.go. */
-const delays = 'new pods in the commit, until Cilium knows them: for one restart of K3s or Cilium, at most 2 min'
+const delays = 'new pods in the commit, for about one restart; at most 2 min'
 
 export function newPodsHeld({ kube }: Facts): Finding[] {
   // Facts of an earlier release do not name the runtime.
