@@ -20,10 +20,12 @@ export function findingsInSource(): { id: string; title: string; file: string }[
   return found.toSorted((a, b) => a.id.localeCompare(b.id, 'en'))
 }
 
+/** Of several titles of an id, the shortest in which nothing is filled in is the most general. */
 export function findingTable(): string {
   const rows = [...Map.groupBy(findingsInSource(), ({ id }) => id)].map(([id, found]) => {
-    const titles = new Set(found.map(({ title }) => title.replaceAll('*', '…')))
-    return [code(id), [...titles].join('; ')]
+    const titles = found.map(({ title }) => title).toSorted((a, b) => a.length - b.length)
+    const general = titles.find((title) => !title.includes('*')) ?? titles[0] ?? ''
+    return [code(id), general.replaceAll('*', '…')]
   })
   return table(['id', 'what is checked'], rows)
 }

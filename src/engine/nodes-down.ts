@@ -59,6 +59,6 @@ export function refuseIfAllWaits(steps: readonly Undoing[], down: Down, command:
   const names = [...down.keys()]
   if (!acts(steps) || acts(withoutNodes(steps, names))) return
   const why = [...down.values()].map(({ message }) => message)
-  const unsafe = `Nothing was rolled back: from where this run stands, ${names.join(', ')} would return to a cluster that it does not fit`
+  const unsafe = `Nothing was rolled back: from where this run stands, ${names.join(', ')} would come back in a state that does not match the other nodes`
   throw new FailedError([...why, unsafe].join('\n'), { next: whenBack(names, command) })
 }

@@ -5,7 +5,7 @@ import { maxLevels } from '../nesting.ts'
 export const limits = {
   yamlBytes: { most: 2_000_000, of: 'bytes' },
   yamlLines: { most: 100_000, of: 'lines' },
-  yamlTokens: { most: 200_000, of: 'words and signs' },
+  yamlTokens: { most: 200_000, of: 'YAML tokens' },
   yamlDocuments: { most: 100, of: 'documents' },
   yamlValues: { most: 200_000, of: 'values, with its aliases (*name) written out' },
   yamlCharacters: { most: 10_000_000, of: 'characters, with its aliases (*name) written out' },

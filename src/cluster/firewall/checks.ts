@@ -33,7 +33,7 @@ const causes: Record<Cause, { why: string; keep: string; close?: string }> = {
   },
   'between-pods': {
     why: 'Cilium carries packets between pods past the rules',
-    keep: 'write a NetworkPolicy in its place, and let the rule spare the pod range',
+    keep: 'write a NetworkPolicy in its place, and exclude the pod range from the rule',
   },
   names: {
     why: "Cilium's pods have other interfaces or addresses",

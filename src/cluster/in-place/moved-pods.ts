@@ -86,7 +86,7 @@ export const podsMended: Operation<Facts, World, undefined, { pods: string[] | n
       )
   },
   undo: {
-    how: "nothing: the pods stay as Cilium's own are. A rollback of the move gives them flannel's MTU again",
+    how: "nothing: the pods keep Cilium's MTU and routes. A rollback of the move gives them flannel's MTU again",
     run: async () => {},
   },
 }

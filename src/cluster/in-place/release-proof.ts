@@ -6,7 +6,7 @@ import { about } from '../steps/finding.ts'
 import { routerOf } from './layout.ts'
 
 const otherRelease =
-  'no packet has taken Cilium yet. Roll back (migrate rollback), and set another cilium.version. Or let pods restart: set cilium.podCidr to a free range'
+  'no packet has gone through Cilium yet. Roll back (migrate rollback), and set another cilium.version. Or let pods restart: set cilium.podCidr to a free range'
 
 /** Before any pod is adopted: a program that is not behind our filter would get the pod's packets at once. */
 export function roomForFlannel({ nodes, kube }: Facts): Finding[] {
@@ -38,8 +38,8 @@ export function roomForFlannel({ nodes, kube }: Facts): Finding[] {
 const results = ({ handover }: NodeFacts, what: string): readonly string[] => handover?.tried?.[what] ?? []
 
 const tableProblems: Readonly<Record<string, string>> = {
-  'services-unread': "the API's Service is not in its list of Services, as migrate reads that",
-  refused: 'it does not take an entry as migrate writes it',
+  'services-unread': "migrate can't find the API's Service in Cilium's list of Services",
+  refused: 'the table refuses the entries that migrate writes',
   differs: 'cilium-dbg reads another entry than migrate wrote',
 }
 
@@ -68,7 +68,7 @@ function nodeKnown(node: NodeFacts): Finding[] {
   if (result === undefined) return []
   return [
     result === 'passed'
-      ? here.fine('in a dry run, to a pod that policies close')
+      ? here.fine('in a dry run, to a pod that a policy protects')
       : here.blocks("in a dry run, a pod's policy dropped a packet with the node's mark", otherRelease),
   ]
 }
@@ -88,8 +88,8 @@ function policiesHold(nodes: readonly NodeFacts[], { kube }: Facts): Finding[] {
   return [
     here.unsure(
       dropping.length > 0
-        ? 'they do in a dry run. It was not tried after a pod has connected to itself: no pod that policies close is the only pod of a Service'
-        : 'not tried: no node has two pods of which a policy closes one to the other, or its programs take no dry run',
+        ? 'they do in a dry run. It was not tried after a pod has connected to itself: that needs a pod that a policy protects, and that is the only pod of a Service'
+        : 'not tried: that needs two pods on one node whose connection a policy forbids, and eBPF programs that support a dry run',
       probesFollow,
     ),
   ]

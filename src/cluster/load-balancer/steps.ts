@@ -71,7 +71,7 @@ export const loadBalancerSteps = {
   'addresses-claimed': ({ inventory }) => ({
     kind: 'gate',
     title: 'Every Service can have its address from Cilium',
-    why: 'One may have been created meanwhile.',
+    why: 'A Service may have been created since the last check.',
     reads: ['balancers', 'kube'],
     check: (facts) => servicesReady(facts, inventory),
     timeoutMs: 10_000,

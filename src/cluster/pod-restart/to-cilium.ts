@@ -95,7 +95,7 @@ export const podsRecreatedApart: typeof podsRecreated = {
   apply: (world, target, { ready }, task) => movePods(world, target, 'cilium', { ready, isConnected: false }, task),
 }
 
-/** Pods whose containers can't start, for reasons that no network mends. */
+/** Pods whose containers can't start, for reasons that no network repairs. */
 export const failingPods = (facts: Facts, target: string): string[] =>
   facts.kube.pods
     .filter(

@@ -191,7 +191,7 @@ function brokenIn(
       // Before the end, a feature may wait for what it needs. The move's own values have checks of their own.
       .filter(({ level, path }) => (level === 'blocks' || back === 0) && (set.stage !== 'move' || isOwn(set, path)))
       .map((problem) =>
-        back === 0 ? problem : { ...problem, what: `${problem.what}. That is so in the stage ${set.stage}` },
+        back === 0 ? problem : { ...problem, what: `${problem.what}. This applies to the stage ${set.stage}` },
       ),
   )
   const first = found.filter(({ path }, at) => found.findIndex((other) => other.path === path) === at)

@@ -134,8 +134,8 @@ export function startsCold(context: PlanningContext, sets: readonly ValueSet[]):
   const found = new Map<string, Finding>()
   for (const set of sets.toReversed())
     for (const finding of [...wayToApi(context, set), ...wayToImages(context, set)]) {
-      const stage = set === sets.at(-1) ? '' : `. That is so in the stage ${set.stage}`
+      const stage = set === sets.at(-1) ? '' : `. This applies to the stage ${set.stage}`
       if (!found.has(finding.detail)) found.set(finding.detail, { ...finding, detail: finding.detail + stage })
     }
-  return orFine([...found.values()], check, 'its way to the API and its images need no pod and no Service')
+  return orFine([...found.values()], check, 'it needs no pod and no Service to reach the API or to get its images')
 }

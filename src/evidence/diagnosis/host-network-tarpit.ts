@@ -162,7 +162,7 @@ function judgePath(evidence: Evidence, path: Path) {
         ? `${milliseconds(modes.fast.medianMs)} or ${milliseconds(modes.slow.medianMs)}, of ${times.length} requests`
         : times.length === 0
           ? 'no request was tried'
-          : `${times.length} requests, without two groups`,
+          : `${times.length}  requests, not split into fast and slow ones`,
     ),
   ]
   const confidence = confidenceOf(points, crossFails === true)

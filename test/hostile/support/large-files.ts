@@ -35,6 +35,6 @@ export const largeFiles = [
     name: '1.8 MB of {} as an inventory',
     files: beside('inventory.yaml', () => `nodes: ${emptyMaps(6e5)}`),
     call: withFacts,
-    said: /is past a limit: it has more than 200,000 words and signs/,
+    said: /is past a limit: it has more than 200,000 YAML tokens/,
   },
 ]
