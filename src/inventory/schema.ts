@@ -273,7 +273,7 @@ export const inventorySchema = z.strictObject({
     .max(10_000)
     .optional()
     .describe(
-      "At most so many nodes restart K3s or Cilium's agent together. You can change it while a run has stopped. Default: a third of the agents, at least 4.",
+      "The most nodes that may restart K3s or Cilium's agent at the same time. You can change it while a run has stopped. Default: a third of the agents, at least 4.",
     )
     .meta({ examples: [10] }),
   cilium: cilium.describe('Which Cilium is installed, and how.'),

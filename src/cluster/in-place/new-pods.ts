@@ -29,7 +29,7 @@ export function newPodsHeld({ kube }: Facts): Finding[] {
   // An agent with its final values leaves our plugin out. Only containerd 2.1 and later adds it again.
   const old = kube.nodes.filter(({ runtime }) => semver.lt(semver.coerce(runtime) ?? '0.0.0', '2.1.0'))
   if (old.length === 0 || kube.nodes.length < 2)
-    return [here.fine('it waits until the nodes whose policies concern it know it')]
+    return [here.fine('a new pod waits until Cilium knows it on every node whose policies affect it')]
   return [
     here.warns(
       `containerd on ${firstFew(old.map(({ name }) => name))} is older than 2.1. During the step cilium-alone, policies of other nodes may refuse a pod that starts there, for half a minute`,

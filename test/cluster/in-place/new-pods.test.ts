@@ -185,7 +185,7 @@ test("a node with a pod under a policy of Cilium's own must know every pod", () 
 })
 
 test.each([
-  ['containerd://2.1.5-k3s1', 'fine', /waits until the nodes whose policies concern it know it/],
+  ['containerd://2.1.5-k3s1', 'fine', /waits until Cilium knows it on every node whose policies affect it/],
   ['containerd://2.0.5-k3s2', 'warns', /^containerd on a1 is older than 2.1/],
 ])('with %s, the plan says what becomes of a new pod', (runtime, level, detail) => {
   const kube = {
