@@ -1,6 +1,7 @@
 /** What follows from the gate's results: the manual's tables, and the product's word "tested". */
 import type { Part, Result } from '../../bench/gate/result.ts'
 import type { Proof } from '../../src/cluster/cilium/tested.ts'
+import { combinedParts } from './combined-parts.ts'
 import { code, table } from './markdown.ts'
 
 const hasPassed = ({ problems }: Part): boolean => problems.length === 0
@@ -13,17 +14,17 @@ const networkOf = ({ cluster: { backend, isDualStack } }: Result): string[] => [
 /** The others have only a move, with events. */
 const isWhole = ({ seed }: Result): boolean => seed === undefined
 
-/** A stage is proved if each part that ran it has passed, and the way back. */
-function provedStages({ parts }: Result): string[] {
+/** A stage is tested if each part that ran it has passed, and the rollback. */
+function testedStages({ parts }: Result): string[] {
   const stages = [...new Set(parts.flatMap((part) => part.stages))]
-  const isWayBackProved = parts.some((part) => part.id === 'rollback' && hasPassed(part))
-  return stages.filter((id) => isWayBackProved && parts.filter((part) => part.stages.includes(id)).every(hasPassed))
+  const isRolledBack = parts.some((part) => part.id === 'rollback' && hasPassed(part))
+  return stages.filter((id) => isRolledBack && parts.filter((part) => part.stages.includes(id)).every(hasPassed))
 }
 
 export const proofsOf = (results: readonly Result[]): Proof[] =>
   results
     .filter(isWhole)
-    .map((one) => ({ cilium: one.builds.cilium, network: networkOf(one), stages: provedStages(one) }))
+    .map((one) => ({ cilium: one.builds.cilium, network: networkOf(one), stages: testedStages(one) }))
 
 const seconds = (ms: number | undefined, digits: number): string =>
   ms === undefined ? '' : (ms / 1000).toFixed(digits)
@@ -45,37 +46,69 @@ export const triedTable = (results: readonly Result[]): string =>
         clusterOf(one),
         one.commit,
         one.passed ? 'passed' : '**failed**',
-        provedStages(one).map(code).join(', ') || 'nothing',
+        testedStages(one).map(code).join(', ') || 'nothing',
       ]),
   )
 
-function figuresOf(result: Result): string {
-  const { parts, machine, commit, tookMs } = result
-  const head = ['part', 'min', 'longest gap, s', 'control path, s', 'open connections ended', 'forbidden, got through']
-  const rows = parts.flatMap((part) => {
-    const { longestGapMs, controlGapMs, ended, openConnections, ...more } = part.figures
-    if (longestGapMs === undefined && hasPassed(part)) return []
-    return [
-      [
-        `${part.title}${hasPassed(part) ? '' : ': **failed**'}`,
-        (part.tookMs / 60_000).toFixed(1),
-        seconds(longestGapMs, 2),
-        seconds(controlGapMs, 2),
-        outOf(ended?.length, openConnections),
-        outOf(more.forbiddenThrough, more.forbiddenAttempts),
-        seconds(more.longestOpenNewPodMs, 1),
-        outOf(more.cellsDiffering, more.cells),
-      ],
-    ]
-  })
-  const wire = parts.map(({ figures }) => outOf(figures.framesWithPayload, figures.frames)).find(Boolean)
-  const total = (key: 'knocks' | 'knocksThrough') => parts.reduce((sum, { figures }) => sum + (figures[key] ?? 0), 0)
-  const knocks = outOf(total('knocksThrough'), total('knocks'))
+const probeHead = [
+  'part',
+  'min',
+  'longest gap, s',
+  'control path, s',
+  'open connections ended',
+  'forbidden, got through',
+]
+
+const probeCells = (part: Part): string[] => {
+  const { longestGapMs, controlGapMs, ended, openConnections, forbiddenThrough, forbiddenAttempts } = part.figures
   return [
-    `**${releasesOf(result)}**, ${originOf(result)}: ${clusterOf(result)}. Commit ${commit}, on Linux ${machine.linux.split('-')[0]} with ${machine.cores} cores, in ${Math.round(tookMs / 60_000)} minutes.\n`,
-    table([...head, 'new pod open, s', 'cells that differ'], rows),
-    ...(total('knocks') > 0 ? [`At closed ports, ${knocks} knocks got through unaccepted.\n`] : []),
-    ...(wire ? [`Between the nodes, ${wire} frames showed the pods' payload.\n`] : []),
+    `${part.title}${hasPassed(part) ? '' : ': **failed**'}`,
+    (part.tookMs / 60_000).toFixed(1),
+    seconds(longestGapMs, 2),
+    seconds(controlGapMs, 2),
+    outOf(ended?.length, openConnections),
+    outOf(forbiddenThrough, forbiddenAttempts),
+  ]
+}
+
+/** Those that the probe has watched, and all that failed. */
+const shownParts = ({ parts }: Result): Part[] =>
+  parts.filter((part) => part.figures.longestGapMs !== undefined || !hasPassed(part))
+
+const totalOf = (parts: readonly Part[], key: 'knocks' | 'knocksThrough' | 'frames' | 'framesWithPayload'): number =>
+  parts.reduce((sum, { figures }) => sum + (figures[key] ?? 0), 0)
+
+/** By backend, because only some encrypt. */
+const wireSentences = (results: readonly Result[]): string[] =>
+  [...Map.groupBy(results, ({ cluster }) => cluster.backend)].flatMap(([backend, runs]) => {
+    const parts = runs.flatMap((run) => run.parts)
+    const frames = outOf(totalOf(parts, 'framesWithPayload'), totalOf(parts, 'frames'))
+    return totalOf(parts, 'frames') > 0
+      ? [`With ${backend}, ${frames} frames between the nodes showed the pods' payload.`]
+      : []
+  })
+
+/** One table for all runs, which docs/versions.md lists. */
+function figuresOf(results: readonly Result[]): string {
+  const parts = results.flatMap((result) => result.parts)
+  const rows = combinedParts(results.flatMap(shownParts)).map((part) => [
+    ...probeCells(part),
+    seconds(part.figures.longestOpenNewPodMs, 1),
+    outOf(part.figures.cellsDiffering, part.figures.cells),
+  ])
+  const machines = new Set(
+    results.map(({ machine }) => `Linux ${machine.linux.split('-')[0]} with ${machine.cores} cores`),
+  )
+  const minutes = Math.round(Math.max(...results.map(({ tookMs }) => tookMs)) / 60_000)
+  const knocks = outOf(totalOf(parts, 'knocksThrough'), totalOf(parts, 'knocks'))
+  const closedPorts =
+    totalOf(parts, 'knocks') > 0
+      ? [`At closed ports, ${knocks} knocks got through that the inventory had not accepted.`]
+      : []
+  return [
+    `The table combines [the runs of the gate](versions.md#tested), which took up to ${minutes} minutes on ${[...machines].join(', or ')}. It has the longest time of any run, and the sum of each count. [\`bench/gate/results/\`](../bench/gate/results) has each run's own figures.\n`,
+    table([...probeHead, 'new pod open, s', 'cells that differ'], rows),
+    `${[...closedPorts, ...wireSentences(results)].join(' ')}\n`,
   ].join('\n')
 }
 
@@ -108,17 +141,24 @@ function eventsTable(results: readonly Result[]): string {
 }
 
 export const figureTables = (results: readonly Result[]): string =>
-  [...results.filter(isWhole).map(figuresOf), eventsTable(results.filter((one) => !isWhole(one)))].join('\n')
+  [figuresOf(results.filter(isWhole)), eventsTable(results.filter((one) => !isWhole(one)))].join('\n')
 
 const ofMove = ({ parts }: Result): Part[] => parts.filter(({ stages }) => stages.includes('move'))
 
-/** For the README: the move in place, of the first run in which its parts have passed. */
+/** For the README: the longest gap of the move in place, in the whole runs in which the move has passed. */
 export function headline(results: readonly Result[]): string {
-  const result = results.find((one) => ofMove(one).length > 0 && ofMove(one).every(hasPassed))
-  if (result === undefined) return 'No move has passed the gate.\n'
-  const figures = ofMove(result).map((part) => part.figures)
-  const gapMs = Math.max(...figures.map(({ longestGapMs = 0 }) => longestGapMs))
-  const controlMs = Math.max(...figures.map(({ controlGapMs = 0 }) => controlGapMs))
+  const moved = results.filter((one) => isWhole(one) && ofMove(one).length > 0 && ofMove(one).every(hasPassed))
+  const [worst] = moved
+    .flatMap((result) =>
+      ofMove(result).map(({ figures }) => ({
+        result,
+        gapMs: figures.longestGapMs ?? 0,
+        controlMs: figures.controlGapMs,
+      })),
+    )
+    .toSorted((a, b) => b.gapMs - a.gapMs)
+  if (worst === undefined) return 'No move has passed the gate.\n'
+  const { result, gapMs, controlMs = 0 } = worst
   const failed = result.passed ? '' : ' Later parts of that run failed.'
   return `With ${releasesOf(result)} (${originOf(result)}), the move lost no open connection. The longest gap in the pods' traffic was ${seconds(gapMs, 2)} s, against ${seconds(controlMs, 2)} s between the nodes themselves, whose traffic the move does not touch.${failed}\n`
 }

@@ -46,3 +46,17 @@ test('the manual shows a failure, and takes its headline only from a move that h
   expect(headline([result('rollback')])).toContain('Later parts of that run failed')
   expect(headline([result('commit')])).toBe('No move has passed the gate.\n')
 })
+
+test('several runs share one table, with the longest gap and its control path, the sums, and every failure', () => {
+  const run = (figures: object, failed?: string) => {
+    const one = result(failed)
+    return { ...one, parts: one.parts.map((part) => (part.id === 'trial' ? { ...part, figures } : part)) }
+  }
+  const runs = [
+    run({ longestGapMs: 100, controlGapMs: 90, ended: [], openConnections: 20 }),
+    run({ longestGapMs: 400, controlGapMs: 50, ended: ['a'], openConnections: 30 }, 'stage'),
+  ]
+  expect(figureTables(runs)).toContain('| trial | 1.0 | 0.40 | 0.05 | 1 of 50 |')
+  expect(figureTables(runs)).toContain('| stage: **failed** |')
+  expect(headline(runs)).toContain('was 0.40 s, against 0.05 s')
+})
