@@ -19,6 +19,8 @@ jobs:
           - { test: gate/seed-2, k3s: v1.34, cilium: 1.19.4 }
           - { test: gate/seed-3, k3s: v1.34, cilium: 1.19.4 }
           - { test: gate/vxlan, k3s: v1.35, cilium: 1.19.11 }
+          - { test: gate/day-after, k3s: v1.35, cilium: 1.19.11 }
+          - { test: gate/day-after-without-kube-proxy, k3s: v1.35, cilium: 1.19.11 }
           - { test: gate/vxlan, k3s: v1.36, cilium: 1.20.5 }
           - { test: gate/three-servers, k3s: v1.36, cilium: 1.20.5 }
           - { test: gate/three-servers-stages, k3s: v1.36, cilium: 1.20.5 }

@@ -10,7 +10,7 @@ import { between } from '../../test/simulator/random.ts'
 import { noticed } from '../in-place/judge.ts'
 import { type Answer, answersDuring, livingSpace, slowApp } from '../in-place/slow-app.ts'
 import { hasPassed } from '../in-place/steps.ts'
-import { addWorkload, applyAndWait } from '../in-place/workload.ts'
+import { addWorkload, applyAndWait, fewestPods } from '../in-place/workload.ts'
 import { leftovers, ofFlannel, probed } from './judges.ts'
 import type { Judged, PlannedPart } from './report.ts'
 import { type Strike, storyOf } from './story.ts'
@@ -24,7 +24,7 @@ const say = (text: string) => console.log(`${new Date().toISOString().slice(11, 
 async function prepare(whole: Lab, operator: Operator): Promise<void> {
   await keepJoinerOut(whole)
   const lab = withoutJoiner(whole)
-  await Promise.all([addWorkload(lab, 16), applyAndWait(lab, [namespace(livingSpace), ...slowApp(lab)])])
+  await Promise.all([addWorkload(lab, fewestPods), applyAndWait(lab, [namespace(livingSpace), ...slowApp(lab)])])
   await operator.init({ podCidr: 'keep' })
 }
 

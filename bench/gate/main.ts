@@ -11,6 +11,7 @@ import { duration } from '../../src/base/duration.ts'
 import { InputError, MigrateError } from '../../src/base/errors.ts'
 import { download, localK3s } from '../../src/cli/lab-k3s.ts'
 import { type Backend, backendNames } from '../../src/cluster/flannel/network.ts'
+import type { Chart } from '../../src/lab/download/chart.ts'
 import { isKit } from '../../src/lab/kit.ts'
 import { up } from '../../src/lab/lab.ts'
 import type { RealK3s } from '../../src/lab/real-k3s.ts'
@@ -20,10 +21,22 @@ import { operatorOf } from '../../test/lab/support/default-k3s/operator.ts'
 import { takeDown } from '../../test/lab/support/fresh-lab.ts'
 import { onNode } from '../../test/lab/support/lab-access.ts'
 import { commitNow } from '../../test/slow/commits.ts'
+import { startWithoutJoiner } from './day-after/new-node.ts'
+import { nextCilium } from './day-after/next-cilium.ts'
+import { dayParts, prepareDay } from './day-after/parts.ts'
 import { livingPart } from './living.ts'
 import { partsFrom, prepare } from './parts.ts'
 import { type PlannedPart, runPart, verdictLine, verdictText } from './report.ts'
-import { fileNameOf, type Part, type Preparation, preparations, type Result, resultsFolder } from './result.ts'
+import {
+  fileNameOf,
+  type Part,
+  type Preparation,
+  preparations,
+  type Result,
+  resultsFolder,
+  type Services,
+  serviceChoices,
+} from './result.ts'
 
 interface Options {
   k3s: string
@@ -35,6 +48,9 @@ interface Options {
   servers: string
   oldIptables?: Preparation[]
   seed?: number
+  dayAfter?: Services
+  nextImages?: string
+  nextChart?: string
 }
 
 function seedOf(text: string): number {
@@ -42,7 +58,6 @@ function seedOf(text: string): number {
   return Number(text)
 }
 
-const name = 'gate'
 const options = new Command('npm run gate --')
   .option('--k3s <release>', 'a version or channel to download. With --images, the k3s program', 'stable')
   .option('--cilium <version>', 'the release to download', defaultCilium.version)
@@ -57,28 +72,43 @@ const options = new Command('npm run gate --')
       .choices(preparations)
       .conflicts('seed'),
   )
+  .addOption(
+    new Option('--day-after <services>', 'what follows a move, after which this serves Services')
+      .choices(serviceChoices)
+      .conflicts(['seed', 'servers', 'oldIptables', 'dualStack', 'flannelBackend']),
+  )
+  .option('--next-images <dir>', "without a network, for --day-after: image archives of Cilium's next series")
+  .option('--next-chart <file>', 'without a network, for --day-after: its packed chart')
   .parse()
   .opts<Options>()
+const name = options.dayAfter ? `day-after-${options.dayAfter}` : 'gate'
 
-async function chosenK3s(): Promise<RealK3s> {
-  const given = await localK3s(options)
-  if (given === undefined) return await download(options.k3s, { ...defaultCilium, version: options.cilium })
+async function chosenK3s(): Promise<RealK3s & { chart: Chart }> {
+  const given =
+    (await localK3s(options)) ?? (await download(options.k3s, { ...defaultCilium, version: options.cilium }))
   if (isKit(given) || given.chart === undefined)
     throw new InputError('the gate needs a real K3s, and a chart', { next: 'Use --k3s FILE --images DIR --chart FILE' })
-  return given
+  return { ...given, chart: given.chart }
 }
 
 async function gate(): Promise<Result> {
   const started = new Date()
   const commit = await commitNow()
-  const k3s = await chosenK3s()
-  const files = [k3s.binary, ...k3s.archives, ...(options.chart ? [options.chart] : [])]
+  const chosen = await chosenK3s()
+  const day = options.dayAfter && { services: options.dayAfter, next: await nextCilium(options, chosen.chart.version) }
+  // The nodes reach no registry, so they have the images of the upgrade from the start.
+  const k3s = { ...chosen, archives: [...new Set([...chosen.archives, ...(day?.next.archives ?? [])])] }
+  const files = [
+    k3s.binary,
+    ...k3s.archives,
+    ...[options.chart, day && options.nextChart].flatMap((file) => file ?? []),
+  ]
   const sums = files.map((file) => [basename(file), createHash('sha256').update(readFileSync(file)).digest('hex')])
   const builds = { k3s: 'unknown', cilium: 'unknown', areDownloaded: !options.images, sha256: Object.fromEntries(sums) }
   const { flannelBackend, dualStack = false, seed } = options
   const oldIptables = options.oldIptables && [...new Set(options.oldIptables)]
   const servers = Number(options.servers)
-  const shape = { servers, agents: (servers === 1 ? 1 : 0) + (seed === undefined ? 0 : 1) }
+  const shape = { servers, agents: (servers === 1 ? 1 : 0) + (seed !== undefined || day ? 1 : 0) }
 
   const parts: Part[] = []
   async function judge(planned: PlannedPart): Promise<void> {
@@ -93,30 +123,36 @@ async function gate(): Promise<Result> {
     await takeDown(name)
     const twin = { summary: 'the gate', minNodes: 2, workload: () => ({ pods: 0, objects: [namespace('empty')] }) }
     const disabled = ['traefik', 'metrics-server', 'local-storage'] as const
-    const lab = await up({ name, ...shape, flannelBackend, dualStack, disabled, twin, k3s, say: console.log })
+    const network = { flannelBackend, dualStack }
+    const lab = await up({ name, ...shape, ...network, disabled, twin, k3s, cluster: !day, say: console.log })
+    if (day) await startWithoutJoiner(lab, twin)
     builds.k3s = /^k3s version (.*)/.exec(await onNode(lab, 's1', 'k3s --version'))?.[1] ?? builds.k3s
     const operator = await operatorOf(lab)
     builds.cilium = operator.ciliumVersion
-    later =
-      seed === undefined
-        ? partsFrom(await prepare(lab, operator, { backend: flannelBackend, oldIptables, probes }))
-        : [await livingPart(lab, operator, seed)]
+    if (day) {
+      const owners = { whole: lab, operator, services: day.services, chart: k3s.chart.path, next: day.next.chart }
+      later = dayParts(owners, await prepareDay(owners))
+    } else if (seed !== undefined) later = [await livingPart(lab, operator, seed)]
+    else later = partsFrom(await prepare(lab, operator, { backend: flannelBackend, oldIptables, probes }))
     return { problems: [] }
   }
   await judge({ id: 'flannel', title: 'the cluster on flannel, and the plan', checks: [setUp] })
   // The other parts follow from the plan.
-  for (const part of later) await judge(part)
+  const havePassed = () => parts.every(({ problems }) => problems.length === 0)
+  // On the day after, each part needs the one before it, and the power cut would wipe out the cause of a failure.
+  for (const part of later) if (!day || havePassed()) await judge(part)
 
   return {
     commit,
     startedAt: started.toISOString(),
     tookMs: Date.now() - started.getTime(),
-    passed: parts.every(({ problems }) => problems.length === 0),
+    passed: havePassed(),
     builds,
     machine: { linux: release(), cores: availableParallelism() },
     cluster: { backend: flannelBackend, isDualStack: dualStack, ...shape },
     ...(oldIptables && { oldIptables }),
     ...(seed !== undefined && { seed }),
+    ...(day && { dayAfter: { services: day.services, nextCilium: day.next.chart.version } }),
     parts,
   }
 }

@@ -12,7 +12,7 @@ import { kubectl } from '../../test/lab/support/default-k3s/ways.ts'
 import { addNamesakes, namesakesTouched } from '../../test/lab/support/namesakes.ts'
 import { traces } from '../../test/lab/support/traces.ts'
 import { noticed, unannounced } from '../in-place/judge.ts'
-import { addWorkload } from '../in-place/workload.ts'
+import { addWorkload, fewestPods } from '../in-place/workload.ts'
 import type { Recording } from '../matrix/outcome.ts'
 import { addWorkload as addMatrix } from '../matrix/workload.ts'
 import { acceptedDoor, closeDoors, type Doors } from './doors.ts'
@@ -30,8 +30,6 @@ import { addOldHosts } from './old-hosts.ts'
 import type { Judged, PlannedPart } from './report.ts'
 import type { Preparation } from './result.ts'
 import { type EndTap, tapWire } from './wiretap.ts'
-
-const probePods = 16
 
 /** host-gw routes natively from the start, and WireGuard needs its tunnel. */
 const valuesFor = (backend: Backend) => ({
@@ -81,7 +79,7 @@ export async function prepare(lab: Lab, operator: Operator, { backend, oldIptabl
   await operator.init({ podCidr: 'keep', valuesFile: 'values.yaml', values })
   if (oldIptables) await addOldHosts(lab, operator, oldIptables)
   const doors = probes.use(await closeDoors(lab))
-  await Promise.all([addWorkload(lab, probePods), addMatrix(lab), addNamesakes(lab)])
+  await Promise.all([addWorkload(lab, fewestPods), addMatrix(lab), addNamesakes(lab)])
   await acceptDoor(operator)
   const file = join(operator.home, 'plan.json')
   const plan = await operator.must('plan', '--verbose', '-o', file)
@@ -173,7 +171,7 @@ export function partsFrom(start: Start): PlannedPart[] {
   async function rollBack(): Promise<Judged> {
     // A pod with a host port that started without portmap.
     await kubectl(lab, '-n in-place delete pod -l app=door')
-    await addWorkload(lab, probePods)
+    await addWorkload(lab, fewestPods)
     let said = ''
     const work = async () => {
       said = await operator.must('rollback', '--yes')

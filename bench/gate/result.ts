@@ -8,6 +8,10 @@ import { backendNames } from '../../src/cluster/flannel/network.ts'
 export const preparations = ['legacy', 'bundled'] as const
 export type Preparation = (typeof preparations)[number]
 
+/** What serves Services at the end of the move. */
+export const serviceChoices = ['kube-proxy', 'cilium'] as const
+export type Services = (typeof serviceChoices)[number]
+
 const figuresSchema = z
   .object({
     longestGapMs: z.int(),
@@ -34,6 +38,10 @@ const figuresSchema = z
     rollouts: z.int(),
     requests: z.int(),
     requestsLost: z.int(),
+    /** Pods that began on flannel, and ran through the upgrade. */
+    movedPods: z.int(),
+    /** From the power cut until all pods were ready again. */
+    backAfterMs: z.int(),
   })
   .partial()
 export type PartFigures = z.infer<typeof figuresSchema>
@@ -69,6 +77,8 @@ const resultSchema = z.object({
   oldIptables: z.array(z.enum(preparations)).exactOptional(),
   /** Of a run with events, which has no stages and no rollback. */
   seed: z.int().exactOptional(),
+  /** Of a run that begins its probe when the move has finished, and has no rollback. */
+  dayAfter: z.object({ services: z.enum(serviceChoices), nextCilium: z.string() }).exactOptional(),
   parts: z.array(partSchema),
 })
 export type Result = z.infer<typeof resultSchema>
@@ -76,12 +86,13 @@ export type Result = z.infer<typeof resultSchema>
 export const resultsFolder = join(import.meta.dirname, 'results')
 
 /** One file for each kind of cluster: a later run takes the place of an earlier one. */
-export function fileNameOf({ builds: { k3s, cilium }, cluster, oldIptables, seed }: Result): string {
+export function fileNameOf({ builds: { k3s, cilium }, cluster, oldIptables, seed, dayAfter }: Result): string {
   const series = /\d+\.\d+/.exec(k3s)?.[0] ?? 'unknown'
   const families = cluster.isDualStack ? 'dual-stack' : 'ipv4'
   const events = seed === undefined ? '' : `_seed-${seed}`
   const hosts = oldIptables ? `_old-iptables-${oldIptables.join('-')}` : ''
-  return `k3s-${series}_cilium-${cilium}_${cluster.backend}_${families}_${cluster.servers}${hosts}${events}.json`
+  const later = dayAfter ? `_day-after-${dayAfter.services}` : ''
+  return `k3s-${series}_cilium-${cilium}_${cluster.backend}_${families}_${cluster.servers}${hosts}${events}${later}.json`
 }
 
 export const readResults = (): Result[] =>

@@ -25,7 +25,7 @@ export const soonOn = (lab: Lab, node: string, script: string): Promise<unknown>
     (await lab.exec(node, ['sh', '-s'], { stdin: script })).code === 0 ? true : undefined,
   )
 
-const apiHas = (lab: Lab, path: string) =>
+export const apiHas = (lab: Lab, path: string): Promise<{ text: string }> =>
   waitUntil({ waitingFor: () => path, timeoutMs: 180_000, everyMs: 500 }, () => ask(lab, 'GET', path))
 
 /** The lab starts every node. This one waits outside the cluster, as a machine that has never run flannel. */

@@ -1,7 +1,7 @@
 import type { Lab } from '../../src/lab/lab.ts'
 import { ipv6Of, network } from '../../src/lab/layout.ts'
 import type { Pod } from './api.ts'
-import { isNewcomer, ports, sidesOf } from './workload.ts'
+import { isNewcomer, latecomer, ports, sidesOf } from './workload.ts'
 
 export const multicastGroup = '239.77.0.1'
 
@@ -64,7 +64,21 @@ export function lastingPaths(lab: Lab, pods: readonly Pod[], services: ServiceAd
     one('forbidden', 'IPv6: ingress, by a Service', place('stranger'), far6),
     one('forbidden', 'IPv6: egress, other node', place('caged'), at6('door')),
   ]
+  const ofNewNode = ({ address }: { address: string }) => [
+    ...both('new node: pod to pod', place(latecomer), at('door')),
+    ...both('new node: pod from pod', client, at(latecomer)),
+    ...both('new node: pod from node', here.name, at(latecomer)),
+    ...both('new node: pod to outside', place(latecomer), network.operator),
+    one('dns', 'new node: DNS', place(latecomer), services.dns, 53),
+    ...both('new node: LoadBalancer', 'outside', address, ports.loadBalancer),
+    ...both('new node: NodePort', 'outside', address, ports.node),
+    ...both('new node: host port', 'outside', address, ports.host),
+    one('forbidden', 'new node: ingress of another node', place(latecomer), at('far')),
+    one('forbidden', 'new node: egress of another node', place('caged'), at(latecomer)),
+  ]
+  const newNode = lab.nodes.find(({ name }) => pods.some((pod) => pod.app === latecomer && pod.node === name))
   const paths = [
+    ...(newNode === undefined ? [] : ofNewNode(newNode)),
     ...(services.far6 === undefined ? [] : overIpv6(services)),
     ...both(controlPath, here.name, there.address),
     ...both('pod to pod, same node', client, at('near')),

@@ -26,6 +26,8 @@ import { listPods } from './api.ts'
 export const space = 'in-place'
 /** The pods answer on 8080 themselves. On `echo`, `bound` and `group` the probe answers for them, while it runs. */
 export const ports = { echo: 7700, bound: 7701, group: 7702, host: 7710, loadBalancer: 7711, node: 30_770 }
+/** On two nodes, these are the pods that the probe itself needs. */
+export const fewestPods = 16
 const size = { pods: 40, policies: 60, fullNode: 110, fillerApps: 6 }
 
 /** The clients run on `here`, and what they reach on another node runs on `there`. */
@@ -40,6 +42,8 @@ export const pause = { name: 'pause', image: pauseImage, command: ['/pause'] }
 const httpd = { image: busybox, command: ['httpd', '-f', '-p', '8080'] }
 export const web = (...more: Port[]): Container[] => [server('web', httpd, [tcp(8080), ...more])]
 const echoPort = { port: ports.echo, targetPort: ports.echo }
+/** The app of a pod with a host port, on a node that has joined. */
+export const latecomer = 'latecomer'
 export const isNewcomer = (appName: string): boolean => appName.startsWith('newcomer-')
 
 function pods(lab: Lab, count: number): Manifest[] {
@@ -129,7 +133,7 @@ export async function applyAndWait(lab: Lab, objects: readonly Manifest[]): Prom
   })
 }
 
-/** 40 pods, or `count` but at least 16, and 60 policies. Resolves when the pods are ready. Safe to repeat. */
+/** 40 pods, or `count` but at least `fewestPods`, and 60 policies. Resolves when the pods are ready. Safe to repeat. */
 export const addWorkload = (lab: Lab, count = size.pods): Promise<void> =>
   applyAndWait(lab, [namespace(space), ...policies(), ...services(), ...pods(lab, count)])
 

@@ -1,5 +1,5 @@
 /** What follows from the gate's results: the manual's tables, and the product's word "tested". */
-import type { Part, Result } from '../../bench/gate/result.ts'
+import type { Part, PartFigures, Result } from '../../bench/gate/result.ts'
 import type { Proof } from '../../src/cluster/cilium/tested.ts'
 import { combinedParts } from './combined-parts.ts'
 import { code, table } from './markdown.ts'
@@ -11,8 +11,8 @@ const networkOf = ({ cluster: { backend, isDualStack } }: Result): string[] => [
   ...(isDualStack ? ['dual-stack'] : []),
 ]
 
-/** The others have only a move, with events. */
-const isWhole = ({ seed }: Result): boolean => seed === undefined
+/** The others have no rollback, and prove no stage: a move with events, or the day after one. */
+const isWhole = ({ seed, dayAfter }: Result): boolean => seed === undefined && dayAfter === undefined
 
 /** A stage is tested if each part that ran it has passed, and the rollback. */
 function testedStages({ parts }: Result): string[] {
@@ -140,8 +140,25 @@ function eventsTable(results: readonly Result[]): string {
   return rows.length === 0 ? '' : `**With events:**\n\n${table(head, rows)}`
 }
 
+function dayAfterTable(result: Result): string[] {
+  const { dayAfter, parts, commit } = result
+  if (dayAfter === undefined) return []
+  const { movedPods, backAfterMs }: PartFigures = Object.assign({}, ...parts.map(({ figures }) => figures))
+  const way = dayAfter.services === 'kube-proxy' ? 'beside' : 'without'
+  const upgraded = movedPods === undefined ? '' : ` under ${movedPods} moved pods`
+  const back = backAfterMs === undefined ? '' : ` All pods were ready ${seconds(backAfterMs, 0)} s after the power cut.`
+  return [
+    `**The day after, ${way} kube-proxy:** ${releasesOf(result)}, upgraded to ${dayAfter.nextCilium}${upgraded}, ${originOf(result)}. Commit ${commit}.${back}\n`,
+    table(probeHead, shownParts(result).map(probeCells)),
+  ]
+}
+
 export const figureTables = (results: readonly Result[]): string =>
-  [figuresOf(results.filter(isWhole)), eventsTable(results.filter((one) => !isWhole(one)))].join('\n')
+  [
+    figuresOf(results.filter(isWhole)),
+    eventsTable(results.filter(({ seed }) => seed !== undefined)),
+    ...results.flatMap(dayAfterTable),
+  ].join('\n')
 
 const ofMove = ({ parts }: Result): Part[] => parts.filter(({ stages }) => stages.includes('move'))
 

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { objectsChanged, objectsSchema, podsChanged } from '../../bench/gate/day-after/changes.ts'
 import { doorPaths, judgeKnocks } from '../../bench/gate/doors.ts'
 import { runPart } from '../../bench/gate/report.ts'
 import { noticed, unannounced } from '../../bench/in-place/judge.ts'
@@ -86,5 +87,29 @@ describe('the knocks at closed ports', () => {
 
   test('a port where nobody knocked is not called closed', () => {
     expect(problems({ [kept]: [] }, false)).toEqual([`nobody knocked at ${kept}`])
+  })
+})
+
+describe('the day after', () => {
+  const pod = { uid: '1', namespace: 'shop', name: 'web', isRunning: true, restarts: 0, address: '10.42.0.5' }
+
+  test.each([
+    [{}, []],
+    [{ uid: '2' }, ['shop/web has ended']],
+    [{ isEnding: true }, ['shop/web has ended']],
+    [{ restarts: 1 }, ['shop/web has restarted']],
+    [{ address: '10.42.0.6' }, ['shop/web had 10.42.0.5, and has 10.42.0.6']],
+  ])('a pod with %j', (changed, problems) => expect(podsChanged([pod], [{ ...pod, ...changed }])).toEqual(problems))
+
+  test('a hand-over that changes a setting is seen, though nothing restarts for it', () => {
+    const look = (data, ...more) =>
+      objectsSchema.parse({ items: [{ kind: 'ConfigMap', metadata: { name: 'cilium-config' }, data }, ...more] })
+    const before = look({ ipam: 'kubernetes', 'tunnel-port': '8473' })
+    const envoy = { kind: 'DaemonSet', metadata: { name: 'cilium-envoy' }, spec: {} }
+    expect(objectsChanged(before, look({ 'tunnel-port': '8473', ipam: 'kubernetes' }))).toEqual([])
+    expect(objectsChanged(before, look({ ipam: 'kubernetes' }, envoy))).toEqual([
+      'ConfigMap/cilium-config has changed: tunnel-port',
+      'DaemonSet/cilium-envoy is new',
+    ])
   })
 })

@@ -33,6 +33,20 @@ test.each([
   expect(proofsOf([result(failed)])).toEqual([{ cilium: '1.19.4', network: [], stages }])
 })
 
+test('the day after proves no stage, and has a table of its own', () => {
+  const parts = [
+    { ...result().parts[0], title: 'the upgrade', stages: [], figures: { longestGapMs: 40, movedPods: 15 } },
+  ]
+  const day = { ...result(), dayAfter: { services: 'cilium', nextCilium: '1.20.0' }, parts }
+  expect(proofsOf([day])).toEqual([])
+  expect([triedTable, headline].map((text) => text([day, result()]))).toEqual([
+    triedTable([result()]),
+    headline([result()]),
+  ])
+  expect(figureTables([day])).toMatch(/^\n\*\*The day after, without kube-proxy.* to 1.20.0 under 15 moved pods/)
+  expect(figureTables([day])).toContain('| the upgrade | 1.0 | 0.04 |')
+})
+
 test('a proof holds for its network and its series of Cilium', () => {
   const releases = (backend: string) => testedReleases('move', someFacts(), proofsOf([result(undefined, backend)]))
   expect([releases('vxlan'), releases('host-gw')]).toEqual([['1.19.4'], []])

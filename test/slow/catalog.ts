@@ -31,6 +31,8 @@ export const slowTests: readonly SlowTest[] = [
   gate('three-servers', '--servers', '3', '--seed', '1'),
   gate('three-servers-stages', '--servers', '3'),
   gate('old-iptables', '--old-iptables', 'legacy', 'bundled'),
+  gate('day-after', '--day-after', 'kube-proxy'),
+  gate('day-after-without-kube-proxy', '--day-after', 'cilium'),
   ...['1', '2', '3'].map((seed) => gate(`seed-${seed}`, '--seed', seed)),
 ]
 

@@ -36,9 +36,10 @@ const series: readonly Series[] = [
 export const needBtf = { always: '>=1.20.0', forSockets: '>=1.19.8', forIpv6Nat: '>=1.19.3' }
 
 /** undefined: not known here. */
-export const testedKubernetes = (version: string): Series['kubernetes'] | undefined =>
+export const seriesOf = (version: string): Series | undefined =>
   series.find(({ newest }) => semver.satisfies(newest, `${semver.major(version)}.${semver.minor(version)}.x`))
-    ?.kubernetes
+
+export const testedKubernetes = (version: string): Series['kubernetes'] | undefined => seriesOf(version)?.kubernetes
 
 /** As the cluster reports them, such as `v1.34.10+k3s1` and `6.8.0-45-generic`. */
 export interface ClusterVersions {
