@@ -1,8 +1,8 @@
 import { join } from 'node:path/posix'
 import { folderOf, mayUse } from './cluster.ts'
 
-/** Top first. A file may use its own floor and those below it: docs/code.md */
-export const floors = [
+/** Top first. A file may use its own layer and those below it: docs/code.md */
+export const layers = [
   'src/cli/',
   'src/fleet/',
   'src/index.ts',
@@ -23,7 +23,7 @@ export const floors = [
 /** What is installed beside the code, and imports nothing. */
 const data = ['package.json', 'docs/', 'inventory/', 'schema/']
 
-/** Any floor may start the program as another process, as a lab does. That loads none of its code here. */
+/** Any layer may start the program as another process, as a lab does. That loads none of its code here. */
 const executable = 'src/cli/main.js'
 
 /** All that our runbooks may use, besides each other: what `cni-migrate` and `cni-migrate/steps` give to everyone. */
@@ -50,7 +50,7 @@ const forFleet = [
  */
 const reference = /(?:['"]|^ *\. |\$\(cat )(\.\.?\/[\w./-]+\.\w+)/gm
 
-const floorOf = (path: string): number => floors.findIndex((floor) => path.startsWith(floor))
+const layerOf = (path: string): number => layers.findIndex((layer) => path.startsWith(layer))
 
 function problemOf(file: string, used: string): string | null {
   if (file.startsWith('runbooks/'))
@@ -58,15 +58,15 @@ function problemOf(file: string, used: string): string | null {
   if (file.startsWith('src/fleet/'))
     return forFleet.some((start) => used.startsWith(start)) ? null : 'is not the public library'
   if (used === executable || data.some((start) => used.startsWith(start))) return null
-  if (floorOf(used) < 0) return 'is no part of the product'
+  if (layerOf(used) < 0) return 'is no part of the product'
   const [from, to] = [folderOf(file), folderOf(used)]
   if (from && to) return mayUse(from, to) ? null : `is not for ${from}/: see test/layout/cluster.ts`
-  return floorOf(used) < floorOf(file) ? 'is on a higher floor' : null
+  return layerOf(used) < layerOf(file) ? 'is in a higher layer' : null
 }
 
 /** One line for each use that breaks the rule. `file` is relative to the repository. */
 export function brokenRules(file: string, text: string): string[] {
-  if (floorOf(file) < 0) return [`${file} is on no floor`]
+  if (layerOf(file) < 0) return [`${file} is in no layer`]
   return [...text.matchAll(reference)].flatMap((match) => {
     const used = join(file, '..', match[1])
     const problem = problemOf(file, used)

@@ -1,7 +1,7 @@
 import { globSync, readdirSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { levels } from './cluster.ts'
-import { brokenRules, floors } from './floors.ts'
+import { brokenRules, layers } from './layers.ts'
 
 test('no import goes upwards', () => {
   const files = globSync('{src,runbooks}/**/*.{ts,js,sh}')
@@ -22,9 +22,9 @@ test.each([
   ['a script for nodes', "shellFile(import.meta.url, '../../evidence/a.sh')"],
   ['an included script', '. ../../evidence/a.sh'],
   ['an included program', 'awk "$(cat ../../evidence/a.awk)"'],
-])('%s from a higher floor is found, and from a lower one it is allowed', (_what, line) => {
+])('%s from a higher layer is found, and from a lower one it is allowed', (_what, line) => {
   expect(brokenRules('src/cluster/pods/b.ts', `\n${line}\n`)).toEqual([
-    expect.stringMatching(/^src\/cluster\/pods\/b\.ts:2: src\/evidence\/a\.\w+ is on a higher floor$/),
+    expect.stringMatching(/^src\/cluster\/pods\/b\.ts:2: src\/evidence\/a\.\w+ is in a higher layer$/),
   ])
   expect(brokenRules('src/report/html/b.ts', `\n${line}\n`)).toEqual([])
 })
@@ -65,13 +65,13 @@ test('the fleet uses the public library alone', () => {
   expect(brokenRules('src/fleet/b.ts', text)).toEqual(['src/fleet/b.ts:3: src/run/jobs.ts is not the public library'])
 })
 
-test('a new folder needs a floor', () => {
-  expect(brokenRules('src/utils/b.ts', '')).toEqual(['src/utils/b.ts is on no floor'])
+test('a new folder needs a layer', () => {
+  expect(brokenRules('src/utils/b.ts', '')).toEqual(['src/utils/b.ts is in no layer'])
 })
 
-test('docs/code.md lists the floors in their order', () => {
+test('docs/code.md lists the layers in their order', () => {
   const [, section] = /^## Folders$(.*?)^## /ms.exec(`${readFileSync('docs/code.md', 'utf8')}\n## `)
-  expect([...section.matchAll(/^\| `((?:src|runbooks)\/[^`]*)` \|/gm)].map(([, floor]) => floor)).toEqual(floors)
+  expect([...section.matchAll(/^\| `((?:src|runbooks)\/[^`]*)` \|/gm)].map(([, layer]) => layer)).toEqual(layers)
   const cells = [...section.matchAll(/^\|[a-z ]+\| (`[^|]+) \|/gm)].map(([, cell]) => cell)
   expect(cells.join().match(/[\w-]+/g)).toEqual(folders.map(([folder]) => folder))
 })
