@@ -6,7 +6,7 @@ import { firstFew } from '../cluster/steps/finding.ts'
 import type { Difference } from '../engine/json.ts'
 import { type Finding, isBlocking } from '../engine/model.ts'
 import type { EngineEvent } from '../engine/operator.ts'
-import { warningsOf } from './findings-text.ts'
+import { mostNamed, warningsOf } from './findings-text.ts'
 import { summarise } from './plan-summary.ts'
 
 /** What a gate waits for, one line each. */
@@ -54,7 +54,7 @@ export function eventText(event: EngineEvent): string | null {
       const unasked =
         event.unasked.length === 0 ? '' : `; not locked, because it does not answer: ${event.unasked.join(', ')}`
       const tookOver = event.tookOver ? ' (this run had kept the lock)' : ''
-      return visible(`locked: ${event.places.join(', ')}${tookOver}${unasked}`)
+      return visible(`locked: ${firstFew(event.places, mostNamed)}${tookOver}${unasked}`)
     }
     case 'locks-awaited':
       return visible(`waiting for an answer: ${event.places.join(', ')}`)
@@ -100,7 +100,7 @@ export function eventText(event: EngineEvent): string | null {
     case 'gate-passed': {
       const warnings = warningsOf(event.findings)
       const warned = warnings.map(
-        ({ finding, targets }) => `warning: ${[targets.join(', '), finding.detail].filter(Boolean).join(': ')}`,
+        ({ finding, targets }) => `warning: ${[firstFew(targets, mostNamed), finding.detail].filter(Boolean).join(': ')}`,
       )
       return ['passed', ...warned].map(visible).join('\n')
     }

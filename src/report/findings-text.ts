@@ -1,6 +1,6 @@
 import { createColors } from 'picocolors'
 import { visible } from '../base/visible.ts'
-import { otherId } from '../cluster/steps/finding.ts'
+import { firstFew, otherId } from '../cluster/steps/finding.ts'
 import { CLUSTER, type Finding, isBlocking } from '../engine/model.ts'
 import { counted, firstSentence, paragraph, type TextOptions, wrap } from './table.ts'
 
@@ -10,6 +10,9 @@ interface FindingsOptions extends TextOptions {
   /** No run follows, so nothing is said about blocking one. */
   afterRun?: true
 }
+
+/** More nodes than this are counted. */
+export const mostNamed = 12
 
 interface Group {
   finding: Finding
@@ -67,7 +70,8 @@ export const warningsOf = (findings: readonly Finding[]): Group[] => [...plainWa
 function findingLines({ finding, targets }: Group, style: (text: string) => string, options: FindingsOptions) {
   const { id, level, title, detail, fix } = finding
   const { width, verbose, afterRun } = options
-  const where = targets.length === 0 || targets.includes(CLUSTER) ? '' : `${targets.join(', ')}: `
+  const named = firstFew(targets, verbose ? targets.length : mostNamed)
+  const where = targets.length === 0 || targets.includes(CLUSTER) ? '' : `${named}: `
   const isUnknown = level === 'unknown'
   const remark = isUnknown && !afterRun && isBlocking(finding) ? ' (blocks a run)' : ''
   const wrong = isUnknown ? `not known whether ${title}: ${detail.replace(/^not checked: /, '')}${remark}` : detail

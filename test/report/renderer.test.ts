@@ -2,7 +2,8 @@ import { PassThrough } from 'node:stream'
 import { stripVTControlCharacters } from 'node:util'
 import { expect, test } from 'vitest'
 import type { EngineEvent } from '../../src/engine/operator.ts'
-import { waitingFor } from '../../src/report/event-text.ts'
+import { eventText, waitingFor } from '../../src/report/event-text.ts'
+import { findingsText } from '../../src/report/findings-text.ts'
 import { eventLineSchema, jsonRenderer } from '../../src/report/json-renderer.ts'
 import { liveRenderer } from '../../src/report/live-renderer.ts'
 import { plainRenderer } from '../../src/report/renderer.ts'
@@ -196,4 +197,14 @@ test('plain: a gate repeats its finding only when there is news', () => {
     '00:00:40    waiting until every node is alive. Now: a1 is not Ready (at most 20 s more)',
     '',
   ])
+})
+
+test('a hundred nodes are counted, and only --verbose names them all in a finding', () => {
+  const names = Array.from({ length: 100 }, (_, at) => `a${at + 1}`)
+  const findings = names.map((target) => ({ level: 'warns' as const, title: 'quick', detail: 'slow', target }))
+  const listed = (verbose: boolean) => findingsText(findings, { width: 1000, colour: false, verbose }).join('\n')
+  const locked = eventText({ kind: 'lock-taken', places: names, unasked: [], tookOver: false })
+  for (const text of [listed(false), locked, eventText({ kind: 'gate-passed', stepId, findings })])
+    expect(text).toContain('a12 and 88 more')
+  expect(listed(true)).toContain('a100')
 })
