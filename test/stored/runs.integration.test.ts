@@ -57,7 +57,8 @@ async function open(release: string, name: 'unfinished' | 'finished') {
       renewal: { of: 'nothing', run: async () => false },
       undo: 'run' in undo ? { ...undo, run: async (_world, _target, change) => void render(change) } : undo,
     }
-    return { ...step, operation }
+    const waves = step.waves && { ...step.waves, next: async (_world, { left }) => left.slice(0, 1) }
+    return { ...step, operation, ...(waves && { waves }) }
   }
   const { operator, interrupts, locks } = new ToyMachine().context()
   const events: EngineEvent[] = []
