@@ -3,6 +3,7 @@ import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeEach, describe, expect, test, vi } from 'vitest'
+import { stepNamed } from '../../src/cluster/stages/step-named.ts'
 import { loadInventory, openInventory } from '../../src/inventory/load.ts'
 import { resumeJob, rollbackJob, runJob } from '../../src/run/jobs.ts'
 import { inventoryCopyOf } from '../../src/run/kept-files.ts'
@@ -60,7 +61,8 @@ async function goBack(to?: string) {
   refuseOtherInventory(job.plan, job.inventory)
   expect([job.inventory.cilium, job.inventory.nodes]).toEqual([inventory.cilium, inventory.nodes])
   const simulation = inTrial.fork()
-  expect(await arrive(simulation, { ...base, run: { ...base.run, inventory: job.inventory } }, 'back', to)).toBe(
+  const kept = to && stepNamed(job.plan.steps, to)
+  expect(await arrive(simulation, { ...base, run: { ...base.run, inventory: job.inventory } }, 'back', kept)).toBe(
     'arrived',
   )
   return simulation
@@ -141,7 +143,7 @@ test('resume refuses an edit, and both ways that it names work', async () => {
   write(`${text}  hubble: true\n`)
   const { message, context } = await jobForward().catch((error) => error)
   expect(message).toContain('cilium.hubble')
-  expect(networksOf(await goBack(/migrate rollback --to (\w+)/.exec(context.next)[1]))).toEqual(onFlannel)
+  expect(networksOf(await goBack(/migrate rollback --to ([\w-]+)/.exec(context.next)[1]))).toEqual(onFlannel)
   cpSync(/as it was is (\S+)\. /.exec(context.next)[1], file)
   expect((await jobForward()).inventory).toEqual(inventory)
 })
