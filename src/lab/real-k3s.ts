@@ -57,10 +57,14 @@ const withoutSysResource = `version = 3
   restrict_oom_score_adj = true
 `
 
-/** Nodes have this machine's cgroups, and a kubelet from 1.35 on refuses version 1. K3s before 1.32 ignores the file. */
-const withAnyCgroups = `apiVersion: kubelet.config.k8s.io/v1beta1
+/**
+ * Nodes have this machine's cgroups, and a kubelet from 1.35 on refuses version 1. They have its disk too: if that is 85 % full,
+ * a kubelet deletes images, and a node can't pull them again. K3s before 1.32 ignores the file.
+ */
+const kubeletSettings = `apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 failCgroupV1: false
+imageGCHighThresholdPercent: 100
 `
 
 /** Copies the program and the archives to a node that is off. */
@@ -78,7 +82,7 @@ export function copyRealK3s(real: RealK3s, machine: Machine): void {
   }
   const kubelet = `${dir}/rancher/k3s/agent/etc/kubelet.conf.d`
   mkdirSync(kubelet, { recursive: true, mode: 0o700 })
-  writeFileSync(`${kubelet}/50-lab.conf`, withAnyCgroups)
+  writeFileSync(`${kubelet}/50-lab.conf`, kubeletSettings)
   const images = `${dir}/rancher/k3s/agent/images`
   mkdirSync(images, { recursive: true, mode: 0o755 })
   // Without this file K3s imports all archives at each start, before its kubelet runs. A K3s that pulls has no such wait.
