@@ -27,7 +27,7 @@ describe("the nodes' program", { timeout: 60_000 }, () => {
     const nodes = visit()
     await Promise.all([1, 2, 3].map(() => ask(nodes.get('s1'))))
     expect(sent).toEqual(['read'])
-    expect(await left()).toContain(`${programs}/${digest}.visit expire`)
+    await expect.poll(left).toContain(`${programs}/${digest}.visit expire`)
     await nodes.close()
     await expect.poll(left).toBe('')
   })
