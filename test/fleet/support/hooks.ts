@@ -1,7 +1,7 @@
 /** `node --import` this, and the process reaches simulated clusters. As in the simulator, SSH and TCP are what is replaced. */
 import { registerHooks } from 'node:module'
 
-const replaced = /\/access\/(ssh\/nodes|kube\/client|tcp)\.ts$/
+const replaced = /\/access\/(nodes|kube\/client|tcp)\.ts$/
 const url = new URL('./access.ts', import.meta.url).href
 
 registerHooks({
