@@ -100,7 +100,8 @@ export function eventText(event: EngineEvent): string | null {
     case 'gate-passed': {
       const warnings = warningsOf(event.findings)
       const warned = warnings.map(
-        ({ finding, targets }) => `warning: ${[firstFew(targets, mostNamed), finding.detail].filter(Boolean).join(': ')}`,
+        ({ finding, targets }) =>
+          `warning: ${[firstFew(targets, mostNamed), finding.detail].filter(Boolean).join(': ')}`,
       )
       return ['passed', ...warned].map(visible).join('\n')
     }
