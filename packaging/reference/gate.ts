@@ -155,7 +155,7 @@ function dayAfterTable(result: Result): string[] {
 
 export const figureTables = (results: readonly Result[]): string =>
   [
-    figuresOf(results.filter(isWhole)),
+    ...(results.some(isWhole) ? [figuresOf(results.filter(isWhole))] : []),
     eventsTable(results.filter(({ seed }) => seed !== undefined)),
     ...results.flatMap(dayAfterTable),
   ].join('\n')
