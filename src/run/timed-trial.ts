@@ -17,7 +17,7 @@ export const trialStep = 'trial'
 const everyMs = 10_000
 const afterStop = 'migrate resume commits; migrate rollback --to before-switch switches back'
 
-/** @throws InputError unless the plan has a trial that is judged by flows, and the run would come to it */
+/** @throws InputError unless the plan has a trial that is judged by flows, and the run would reach it */
 export function refuseUnjudged({ id, steps }: Plan, { trialFor, until }: { trialFor?: number; until?: string }): void {
   if (trialFor === undefined) return
   const ids = steps.map(({ stepId }) => stepId)
