@@ -30,6 +30,7 @@ jobs:
           - drill/second-move
           - drill/simulator
           - drill/take-over
+          - drill/thin-line
           - drill/update
           - drill/verify
           - drill/vm

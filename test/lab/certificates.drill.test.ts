@@ -11,6 +11,7 @@ import { clusterDns } from '../../src/lab/scenarios/manifests.ts'
 import { takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { migrate, mustMigrate } from './support/migrate.ts'
+import { limitRate } from './support/thin-line.ts'
 import { traces } from './support/traces.ts'
 
 const name = 'certificates'
@@ -45,12 +46,7 @@ beforeAll(async () => {
 })
 afterAll(() => takeDown(name))
 
-/** Limits the operator's uplink, in the lab's own namespace. */
-async function thinLine() {
-  const tc = (...args: string[]) => mustRun(['tc', '-n', lab.operatorNamespace, 'qdisc', ...args])
-  await tc('add', 'dev', 'eth0', 'root', 'tbf', 'rate', '1mbit', 'burst', '8kb', 'latency', '300ms')
-  return { [Symbol.asyncDispose]: async () => void (await tc('del', 'dev', 'eth0', 'root')) }
-}
+const thinLine = () => limitRate(lab.operatorNamespace, 'eth0')
 
 test("at 1 Mbit/s, the plan says how far the nodes' program is, and leaves it there", async () => {
   await using _line = await thinLine()

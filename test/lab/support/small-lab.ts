@@ -6,7 +6,7 @@ import { servicesServed } from './workload.ts'
 
 const [door, web] = ['door', 'web'].map((name) => ({ namespace: 'default', name }))
 
-const twin: Scenario = {
+export const smallWorkload: Scenario = {
   summary: 'DNS, a host port on each node, and a Service behind a policy',
   minNodes: 1,
   workload: (nodes, images) => ({
@@ -29,7 +29,7 @@ const twin: Scenario = {
 
 /** For a drill whose subject is not the workload. The probes' work grows with the square of the pods. */
 export async function smallLab(options: LabOptions & { name: string }): Promise<Lab> {
-  const lab = await freshLab({ ...options, twin })
+  const lab = await freshLab({ ...options, twin: smallWorkload })
   await servicesServed(lab)
   return lab
 }
