@@ -7,7 +7,7 @@ import type { Inventory } from '../../src/inventory/schema.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { readForPlan } from '../../src/run/open-run.ts'
 import { inventoryDigest } from '../../src/run/plan-check.ts'
-import { makeCluster, nodeNames, type Shape } from './cluster/make.ts'
+import { addressOf, makeCluster, nodeNames, type Shape } from './cluster/make.ts'
 import { type RunOf, readerOf } from './operator/context.ts'
 import { Simulation } from './simulation.ts'
 
@@ -30,7 +30,7 @@ export function inventoryOf(scenario: Scenario): Inventory {
   const nodes = nodeNames(scenario).map((name, index) => ({
     name,
     role: name.startsWith('s') ? ('server' as const) : ('agent' as const),
-    address: `192.168.77.${11 + index}`,
+    address: addressOf(index),
     ssh: {},
   }))
   return {

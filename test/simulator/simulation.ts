@@ -40,6 +40,8 @@ export class Simulation {
   readonly origin: ClusterState
   faults: Fault[] = []
   instants = 0
+  /** false: the trace does not say what commands did. No promise can be checked then. */
+  tracesWrites = true
   readonly wrongKeys = new Set<string>()
   /** What befalls the next command and the next request. */
   nextCommand: CommandFate['kind'] | null = null
@@ -113,7 +115,7 @@ export class Simulation {
     for (;;) {
       await new Promise((resolve) => setImmediate(resolve))
       if (isOver) return await working
-      this.#next()
+      this.next()
       if (this.state.nowMs > endMs) throw new Error('the simulated run does not end')
     }
   }
@@ -124,7 +126,7 @@ export class Simulation {
   }
 
   /** All that happens at the next moment at which anything does. */
-  #next(): void {
+  protected next(): void {
     let first: number | null = null
     for (;;) {
       const event = this.state.events[0]
@@ -144,7 +146,7 @@ export class Simulation {
   }
 
   #step(event: ClusterState['events'][number]): void {
-    const isWrite = event.kind === 'command' && event.command.mode === 'write'
+    const isWrite = this.tracesWrites && event.kind === 'command' && event.command.mode === 'write'
     const voting = () => votingMembers(this.state).map(({ name }) => name)
     const before = isWrite ? voting() : []
     const result = nextEvent(this.state)

@@ -3,7 +3,7 @@ import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { parseYaml } from '../../../src/base/yaml-text.ts'
 import { defaultConfDir, putFile, putLink, removeLink } from './k3s.ts'
 import { ensureRule, freshChain, tableOf } from './netfilter.ts'
-import { replaceRoute, routeTo } from './routes.ts'
+import { replaceEach, replaceRoute, routeTo } from './routes.ts'
 import type { AgentSettings, ClusterState, NodeState } from './state.ts'
 
 export function agentSettings(values: string): AgentSettings {
@@ -240,12 +240,13 @@ export function syncRoutes(state: ClusterState): void {
   for (const [name, agent] of Object.entries(state.cilium.agents)) {
     const node = state.nodes[name]
     if (!node || !agent.ready) continue
-    for (const other of Object.values(state.nodes)) {
+    const routes = Object.values(state.nodes).flatMap((other) => {
       const range = state.cilium.ranges[other.name]
-      if (other === node || range === undefined) continue
+      if (other === node || range === undefined) return []
       const way = agent.native ? `${other.address} dev eth0` : `${range.slice(0, 5)}.${node.index}.1 dev cilium_host`
-      replaceRoute(node, `${range} via ${way}`)
-    }
+      return `${range} via ${way}`
+    })
+    replaceEach(node, routes)
   }
 }
 

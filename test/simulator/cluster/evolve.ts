@@ -36,7 +36,9 @@ const heartbeatEveryMs = 10_000
 
 /** Moves the time on. Living kubelets and controllers renew their leases as it passes. */
 export function advanceTo(state: ClusterState, atMs: number): void {
-  const isApiUp = apiServers(state).length > 0
+  // Several times a second is enough for a lease.
+  const isTooSoon = state.large !== undefined && Math.floor(atMs / 250) <= Math.floor(state.nowMs / 250)
+  const isApiUp = !isTooSoon && apiServers(state).length > 0
   state.nowMs = Math.max(state.nowMs, atMs)
   if (!isApiUp) return
   if (state.control.led) state.control.renewedMs = state.nowMs
@@ -47,6 +49,12 @@ export function advanceTo(state: ClusterState, atMs: number): void {
   }
 }
 
+/** After an event that may have changed something. */
+export function react(state: ClusterState, key = ''): void {
+  if (!state.large || key === 'reconcile') reconcile(state)
+  else if (!key.startsWith('keeper:')) due(state, 'reconcile', 250)
+}
+
 /** Looks at everything and starts what has to happen: controllers look at levels, not at edges. */
 export function reconcile(state: ClusterState): void {
   const isApiUp = apiServers(state).length > 0
@@ -55,8 +63,9 @@ export function reconcile(state: ClusterState): void {
   else if (!state.control.led) due(state, 'lead', 3_000, 15_000)
   if (state.control.led) reconcileChart(state)
   reconcileBalancers(state)
+  const podsOf = Map.groupBy(state.pods, ({ node }) => node)
   for (const node of Object.values(state.nodes))
-    if (kubeletLives(node)) reconcileNode(state, node, isApiUp && isReached(node))
+    if (kubeletLives(node)) reconcileNode(state, node, podsOf.get(node.name) ?? [], isApiUp && isReached(node))
 }
 
 function reconcileUnit(state: ClusterState, node: NodeState, isApiUp: boolean): void {
@@ -86,7 +95,7 @@ function reconcileChart(state: ClusterState): void {
   if (state.cilium.operatorReady === 0) due(state, 'operator', 3_000, 6_000)
 }
 
-function reconcileNode(state: ClusterState, node: NodeState, isApiUp: boolean): void {
+function reconcileNode(state: ClusterState, node: NodeState, pods: readonly PodState[], isApiUp: boolean): void {
   const { release, generation, observed, agents } = state.cilium
   const agent = agents[node.name]
   const isWanted = hasAgent(state, node)
@@ -103,8 +112,7 @@ function reconcileNode(state: ClusterState, node: NodeState, isApiUp: boolean): 
   }
   node.nodeReady = networkInForce(node) !== null
   collectDead(state, node)
-  for (const pod of state.pods) {
-    if (pod.node !== node.name) continue
+  for (const pod of pods) {
     const sandbox = sandboxOf(node, pod)
     if (!sandbox) due(state, `sandbox:${podKey(pod)}`, 400, 1_200)
     else if (!pod.ready) due(state, `ready:${podKey(pod)}`, 500, 2_000)
@@ -133,6 +141,7 @@ export function happen(state: ClusterState, key: string): void {
   else if (what === 'lead' && apiServers(state).length > 0) {
     state.control = { led: true, renewedMs: state.nowMs }
   } else if (what === 'kind') removeKind(state, of)
+  else if (what === 'routes') syncRoutes(state)
   else if (what === 'observe') state.cilium.observed = state.cilium.generation
   else if (what === 'operator' && state.cilium.release !== null && state.control.led && !state.cilium.withoutAgents) {
     state.cilium.operatorReady = Math.min(2, Object.keys(state.nodes).length)
@@ -232,7 +241,8 @@ function runAgent(state: ClusterState, node: NodeState): void {
     state.cilium.opened[node.name] = node.sandboxes.filter(({ network }) => network === 'cilium').map(({ pod }) => pod)
   state.cilium.enforcing[node.name] = enforces
   if (!state.cilium.withoutOperator) node.ciliumIsUp = true
-  syncRoutes(state)
+  if (state.large) due(state, 'routes', 100)
+  else syncRoutes(state)
   for (const sandbox of node.sandboxes)
     if (sandbox.ready && hasEndpoint(sandbox)) state.cilium.endpoints[sandbox.pod] = sandbox.ip ?? ''
 }

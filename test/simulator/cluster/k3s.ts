@@ -1,7 +1,7 @@
 import { cached } from '../../../src/base/cached.ts'
 import { parseYaml } from '../../../src/base/yaml-text.ts'
 import { chainOf, ensureRule, freshChain, tableOf } from './netfilter.ts'
-import { replaceRoute } from './routes.ts'
+import { replaceEach, replaceRoute } from './routes.ts'
 import type { ClusterState, FileState, Link, NodeState, Runs } from './state.ts'
 
 export const configFile = '/etc/rancher/k3s/config.yaml'
@@ -108,8 +108,11 @@ export function becomeActive(state: ClusterState, node: NodeState, runs: Runs): 
     vxlanPort: 8472,
     addresses: [`${range}.0/32`],
   })
-  for (const other of Object.values(state.nodes))
-    if (other !== node) replaceRoute(node, `10.42.${other.index}.0/24 via 10.42.${other.index}.0 dev flannel.1 onlink`)
+  const others = Object.values(state.nodes).filter((other) => other !== node)
+  replaceEach(
+    node,
+    others.map(({ index }) => `10.42.${index}.0/24 via 10.42.${index}.0 dev flannel.1 onlink`),
+  )
   // The others' flannel learns of a node that joins.
   for (const other of Object.values(state.nodes))
     if (

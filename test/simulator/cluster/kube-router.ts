@@ -10,7 +10,7 @@ const syncEveryMs = 60_000
 const ownChain = /^KUBE-(POD-FW|NWPLCY)-[A-Z2-7]{16}$/
 
 /** Sixteen base32 digits that stand for a text: how kube-router names chains and sets. */
-function named(text: string): string {
+export function named(text: string): string {
   const digits = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567'
   let [a, b] = [0x811c9dc5, 0x9e3779b9]
   for (let at = 0; at < text.length; at++) {
@@ -26,6 +26,17 @@ export const policiesOf = (state: ClusterState): KubeObject[] => storedOf(state,
 export const selects = (policy: KubeObject, pod: { namespace: string; labels: Record<string, string> }): boolean =>
   policy.metadata.namespace === pod.namespace &&
   Object.entries((policy.spec as PolicySpec).podSelector.matchLabels).every(([key, value]) => pod.labels[key] === value)
+
+/** What kube-router writes for a policy with one rule. */
+function wholeRules({ metadata: { namespace, name } }: KubeObject, sources: string, targets: string): string[] {
+  const comment = `rule to ACCEPT traffic from source pods to dest pods selected by policy name ${name} namespace ${namespace}`
+  const match = `-p tcp -m comment --comment "${comment}" -m set --match-set ${sources} src -m set --match-set ${targets} dst -m tcp --dport 80`
+  return [
+    `${match} -j MARK --set-xmark 0x10000/0x10000`,
+    `${match} -m mark --mark 0x10000/0x10000 -j RETURN`,
+    `-m comment --comment "rule to log dropped traffic" -m limit --limit 10/min --limit-burst 10 -m mark ! --mark 0x10000/0x10000 -j NFLOG --nflog-prefix "DROP by policy ${namespace}/${name}" --nflog-group 100`,
+  ]
+}
 
 /**
  * The policy controller's rules and sets, as a sync leaves them. Every sync gives the chains of pods and policies new names.
@@ -52,12 +63,31 @@ export function syncPolicies(state: ClusterState, node: NodeState): void {
   }
   freshChain(filter, 'KUBE-NWPLCY-DEFAULT').rules.push('-j MARK --set-xmark 0x10000/0x10000')
   const policies = policiesOf(state)
-  const sets = policies.map((policy) => {
+  const podsIn = Map.groupBy(
+    state.pods.filter((pod) => !pod.hostNetwork && pod.status.ip !== null),
+    ({ namespace }) => namespace,
+  )
+  const sets = policies.flatMap((policy) => {
     const set = `KUBE-DST-${named(podKey({ namespace: policy.metadata.namespace ?? '', name: policy.metadata.name }))}`
     const chain = name('KUBE-NWPLCY', `${policy.metadata.namespace}/${policy.metadata.name}`)
-    freshChain(filter, chain).rules.push(`-m set --match-set ${set} dst -j MARK --set-xmark 0x10000/0x10000`)
-    const pods = state.pods.filter((pod) => !pod.hostNetwork && selects(policy, pod) && pod.status.ip !== null)
-    return { name: set, type: 'hash:ip', entries: pods.map((pod) => pod.status.ip ?? '') }
+    const neighbours = podsIn.get(policy.metadata.namespace ?? '') ?? []
+    const setOf = (own: string, pods: typeof neighbours) => ({
+      name: own,
+      type: 'hash:ip',
+      entries: pods.map((pod) => pod.status.ip ?? ''),
+    })
+    const sources = set.replace('DST', 'SRC')
+    const rules = state.large
+      ? wholeRules(policy, sources, set)
+      : [`-m set --match-set ${set} dst -j MARK --set-xmark 0x10000/0x10000`]
+    filter.chains.push({ name: chain, policy: null, rules })
+    return [
+      setOf(
+        set,
+        neighbours.filter((pod) => selects(policy, pod)),
+      ),
+      ...(state.large ? [setOf(sources, neighbours)] : []),
+    ]
   })
   node.ipsets = [...node.ipsets.filter((set) => !set.name.startsWith('KUBE-')), ...sets]
   for (const sandbox of local) {

@@ -1,5 +1,5 @@
 import type { KubeObject } from '../../../src/access/kube/api.ts'
-import { advanceTo, happen, reconcile, start } from './evolve.ts'
+import { advanceTo, happen, react, reconcile, start } from './evolve.ts'
 import { bundledBinDir, configFile, execWords, putFile } from './k3s.ts'
 import { type ClusterState, kubeletLives, type NodeState, type PodState, type Table } from './state.ts'
 import { tenantObjects } from './tenant.ts'
@@ -21,6 +21,9 @@ export const nodeNames = ({ servers, agents }: Pick<Shape, 'servers' | 'agents'>
   ...Array.from({ length: servers }, (_, at) => `s${at + 1}`),
   ...Array.from({ length: agents }, (_, at) => `a${at + 1}`),
 ]
+
+/** The 245th node and those after it are in the next network. */
+export const addressOf = (index: number): string => `192.168.${77 + Math.floor(index / 244)}.${11 + (index % 244)}`
 
 const chain = (name: string, rules: string[] = []) => ({ name, policy: 'ACCEPT', rules })
 const own = (name: string, rules: string[]) => ({ name, policy: null, rules })
@@ -62,7 +65,7 @@ export function makeNode(name: string, index: number, role: NodeState['role'], f
   const places = ['nowhere', 'config', 'unit'] as const
   const place = role === 'agent' ? 'nowhere' : flags === 'mixed' ? (places[index % 3] ?? 'nowhere') : flags
   const text = unitText(role, place === 'unit' ? ['--flannel-backend=vxlan'] : ['--node-name', name])
-  const address = `192.168.77.${11 + index}`
+  const address = addressOf(index)
   const node: NodeState = {
     name,
     role,
@@ -147,7 +150,13 @@ function makePods(names: readonly string[], hostPort: boolean): PodState[] {
   ]
 }
 
-const namespaced = (apiVersion: string, kind: string, namespace: string, name: string, spec: object): KubeObject => ({
+export const namespaced = (
+  apiVersion: string,
+  kind: string,
+  namespace: string,
+  name: string,
+  spec: object,
+): KubeObject => ({
   apiVersion,
   kind,
   metadata: { name, namespace },
@@ -206,8 +215,11 @@ const isSettled = (state: ClusterState): boolean =>
   Object.values(state.nodes).every(kubeletLives) &&
   state.pods.every((one) => one.ready && one.status.ready)
 
-/** A cluster that runs on flannel and kube-router and has come to rest. */
-export function makeCluster(shape: Shape, seed: number): ClusterState {
+/**
+ * A cluster that runs on flannel and kube-router and has come to rest.
+ * @param equip adds to it before it starts
+ */
+export function makeCluster(shape: Shape, seed: number, equip?: (state: ClusterState) => void): ClusterState {
   const names = nodeNames(shape)
   const nodes = Object.fromEntries(
     names.map((name, index) => [name, makeNode(name, index, name.startsWith('s') ? 'server' : 'agent', shape.flags)]),
@@ -244,6 +256,7 @@ export function makeCluster(shape: Shape, seed: number): ClusterState {
       kinds: [],
     },
   }
+  equip?.(state)
   for (const node of Object.values(nodes)) start(state, node)
   reconcile(state)
   while (!isSettled(state)) {
@@ -251,7 +264,7 @@ export function makeCluster(shape: Shape, seed: number): ClusterState {
     if (event?.kind !== 'due') throw new Error('the simulated cluster does not come to rest')
     advanceTo(state, event.atMs)
     happen(state, event.key)
-    reconcile(state)
+    react(state, event.key)
   }
   return state
 }

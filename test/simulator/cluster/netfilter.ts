@@ -53,6 +53,12 @@ export interface Refused {
 }
 const refused = (code: Refused['code'], said: string): Refused => ({ code, said: `iptables-restore: ${said}` })
 
+/** It shares the texts of the rules, which structuredClone would copy. */
+const copyOf = ({ name, chains }: Table): Table => ({
+  name,
+  chains: chains.map((chain) => ({ ...chain, rules: [...chain.rules] })),
+})
+
 /** Carries out one table's lines; what went wrong, or null. */
 function applyLine(table: Table, line: string): Refused | null {
   const [, declared] = /^:(\S+) /.exec(line) ?? []
@@ -97,7 +103,7 @@ export function restoreTables(node: NodeState, input: string): Refused | null {
   const lines = input.split('\n')
   const torn = lines.pop()
   for (const line of lines.filter((one) => one !== '')) {
-    if (line.startsWith('*')) draft = structuredClone(tableOf(node, line.slice(1)))
+    if (line.startsWith('*')) draft = copyOf(tableOf(node, line.slice(1)))
     else if (draft === null) return refused(1, `line outside of a table: ${line}`)
     else if (line === 'COMMIT') {
       const done = draft
@@ -125,6 +131,8 @@ export const savedSets = (sets: readonly IpSetState[]): string =>
 
 /** `ipset restore` with lines that destroy: ends at the first that cannot be. */
 export function destroySets(node: NodeState, input: string): string | null {
+  const matching = node.tables.flatMap(({ chains }) => chains.flatMap(({ rules }) => rules)).join('\n')
+  const used = new Set(matching.match(/(?<=--match-set )\S+/g))
   for (const line of input.split('\n').filter((one) => one !== '')) {
     const [verb, name = ''] = line.split(' ')
     if (verb !== 'destroy') {
@@ -133,10 +141,7 @@ export function destroySets(node: NodeState, input: string): string | null {
     }
     const at = node.ipsets.findIndex((set) => set.name === name)
     if (at < 0) return `ipset: The set with the given name does not exist: ${line}`
-    const isUsed = node.tables.some(({ chains }) =>
-      chains.some(({ rules }) => rules.some((rule) => rule.includes(`--match-set ${name} `))),
-    )
-    if (isUsed) return `ipset: Set cannot be destroyed: it is in use by a kernel component: ${line}`
+    if (used.has(name)) return `ipset: Set cannot be destroyed: it is in use by a kernel component: ${line}`
     node.ipsets.splice(at, 1)
   }
   return null

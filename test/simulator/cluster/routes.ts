@@ -7,14 +7,16 @@ const deviceOf = cached((route) => / dev (\S+)/.exec(route)?.[1] ?? '')
 export const routeTo = ({ routes }: NodeState, destination: string): string | undefined =>
   routes.find((one) => destinationOf(one) === destination)
 
-/** `ip route replace`. False: its interface does not exist. */
-export function replaceRoute(node: NodeState, route: string): boolean {
-  const device = deviceOf(route)
-  if (!node.links.some(({ name }) => name === device)) return false
-  if (!node.routes.includes(route))
-    node.routes = [...node.routes.filter((one) => destinationOf(one) !== destinationOf(route)), route]
-  return true
+/** `ip route replace` for each. False: the interface of one does not exist. */
+export function replaceEach(node: NodeState, routes: readonly string[]): boolean {
+  const [links, there] = [new Set(node.links.map(({ name }) => name)), new Set(node.routes)]
+  const possible = routes.filter((route) => links.has(deviceOf(route)))
+  const added = new Map(possible.filter((route) => !there.has(route)).map((route) => [destinationOf(route), route]))
+  if (added.size > 0) node.routes = [...node.routes.filter((one) => !added.has(destinationOf(one))), ...added.values()]
+  return possible.length === routes.length
 }
+
+export const replaceRoute = (node: NodeState, route: string): boolean => replaceEach(node, [route])
 
 /** As `ip route` lists what this line has set. */
 function listed(line: string): string {
@@ -30,11 +32,16 @@ const routesOf = cached((batch) =>
     .map(listed),
 )
 
+/** The batch that these routes have. A keeper sets its batch every second, and a change of routes makes a new list. */
+const applied = new WeakMap<readonly string[], string>()
+
 /** `ip -force -batch` with lines that replace routes. Only the main table is simulated. False: a line failed. */
-export const replaceRoutes = (node: NodeState, batch: string): boolean =>
-  routesOf(batch)
-    .map((route) => replaceRoute(node, route))
-    .every(Boolean)
+export function replaceRoutes(node: NodeState, batch: string): boolean {
+  if (applied.get(node.routes) === batch) return true
+  const isWhole = replaceEach(node, routesOf(batch))
+  if (isWhole) applied.set(node.routes, batch)
+  return isWhole
+}
 
 const rangesOf = cached((address) => {
   const dot = address.lastIndexOf('.')

@@ -20,7 +20,8 @@ export function schedule(state: ClusterState, event: WorldEvent): void {
 export function due(state: ClusterState, key: string, fromMs: number, toMs = fromMs): void {
   if (state.pending[key]) return
   state.pending[key] = true
-  schedule(state, { kind: 'due', key, atMs: state.nowMs + Math.round(between(state, fromMs, toMs) * state.pace) })
+  const tookMs = state.large?.tookMs[key.split(':')[0]] ?? Math.round(between(state, fromMs, toMs) * state.pace)
+  schedule(state, { kind: 'due', key, atMs: state.nowMs + tookMs })
 }
 
 export const servers = (state: ClusterState): NodeState[] =>

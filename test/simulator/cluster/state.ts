@@ -13,6 +13,11 @@ export interface ClusterState extends RandomState {
   nowMs: number
   /** How long the world takes for what it does, 1 as measured: what is waited for is looked at, which costs. */
   pace: number
+  /**
+   * Only in a large cluster (large.ts). Its controllers look a few times a second, not after every event, and its nodes have all the
+   * rules that real ones have. `tookMs`: how long something takes, by the kind of its `due` key.
+   */
+  large?: { tookMs: Readonly<Record<string, number>> }
   /** The last number given to a sandbox, a request, an event. */
   lastId: number
   /** What will happen, soonest first. */

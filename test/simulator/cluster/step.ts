@@ -1,7 +1,7 @@
 import { serve } from '../api/requests.ts'
 import { runCommand } from '../node/run-command.ts'
 import { between } from '../random.ts'
-import { advanceTo, happen, reconcile } from './evolve.ts'
+import { advanceTo, happen, react } from './evolve.ts'
 import { apiServers, schedule } from './schedule.ts'
 import {
   type Answer,
@@ -71,6 +71,7 @@ export function nextEvent(state: ClusterState): { reply: number; answer: Answer 
     })
   }
   // What was only read moves nothing.
-  if (event.kind === 'due' || !isRead(event)) reconcile(state)
+  if (event.kind === 'due') react(state, event.key)
+  else if (!isRead(event)) react(state)
   return 'world'
 }
