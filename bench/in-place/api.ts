@@ -8,6 +8,7 @@ import { nodeDir } from '../../src/lab/layout.ts'
 const ended = z.object({ reason: z.string().default(''), exitCode: z.number(), message: z.string().default('') })
 const container = z.object({
   restartCount: z.number(),
+  state: z.object({ running: z.object({ startedAt: z.string() }).optional() }).optional(),
   lastState: z.object({ terminated: ended.optional() }).optional(),
 })
 
@@ -18,6 +19,7 @@ const podSchema = z
       namespace: z.string(),
       name: z.string(),
       labels: z.record(z.string(), z.string()).default({}),
+      creationTimestamp: z.string().optional(),
       deletionTimestamp: z.string().optional(),
     }),
     spec: z.object({ nodeName: z.string().optional(), hostNetwork: z.boolean().default(false) }),
@@ -38,6 +40,9 @@ const podSchema = z
     isOnHostNetwork: spec.hostNetwork,
     address: status.podIP,
     address6: status.podIPs[1]?.ip,
+    createdAt: metadata.creationTimestamp,
+    /** By its node, so it is right also if the API heard of it later. */
+    startedAt: status.containerStatuses[0]?.state?.running?.startedAt,
     isRunning: status.phase === 'Running',
     isEnding: metadata.deletionTimestamp !== undefined || ['Succeeded', 'Failed'].includes(status.phase),
     isReady: status.conditions.some((one) => one.type === 'Ready' && one.status === 'True'),

@@ -79,7 +79,7 @@ export const graceMs = 10_000
 const refusalsInARow = 5
 
 /** Times count from the first attempt, which follows the API's word that the pod runs. null: never. */
-export function newcomerFigures({ name, node, address }: Pod, recorded: Recorded) {
+export function newcomerFigures({ name, node, address, createdAt, startedAt }: Pod, recorded: Recorded) {
   const ids = newcomerIds(name)
   const [out = [], into = [], shut = []] = Object.values(ids).map((id) => attemptsOf(recorded, id))
   const firstMs = Math.min(...[out, into, shut].flatMap((attempts) => attempts[0]?.startMs ?? []))
@@ -98,6 +98,9 @@ export function newcomerFigures({ name, node, address }: Pod, recorded: Recorded
     name,
     node: node ?? null,
     address: address ?? null,
+    createdAt: createdAt ?? null,
+    /** From its creation, in whole seconds. */
+    startedAfterMs: createdAt && startedAt ? Date.parse(startedAt) - Date.parse(createdAt) : null,
     runningAt: Number.isFinite(firstMs) ? iso(firstMs) : null,
     reachesAfterMs: after(out.find(isAnswered)),
     reachedAfterMs: after(into.find(isAnswered)),

@@ -7,7 +7,7 @@ const gapCells = ({ ms, at }: Gap) => [`${ms} ms`, clock(at)]
 /** The figures as tables. Times of day are UTC. */
 export function show(figures: Figures): string {
   const { paths, held, forbidden, newcomers, pods, startedAt, tookMs, probeCpuMs, probePause } = figures
-  const slowest = (key: 'reachesAfterMs' | 'reachedAfterMs' | 'refusesAfterMs') =>
+  const slowest = (key: 'startedAfterMs' | 'reachesAfterMs' | 'reachedAfterMs' | 'refusesAfterMs') =>
     gapCells(longestOf(newcomers.map((pod) => ({ ms: pod[key] ?? 0, at: pod.runningAt })))).join(' from ')
   const unproven = newcomers.filter((pod) => !isProven(pod))
   const noted = (notes: Figures['pods']['restarted']) =>
@@ -43,6 +43,7 @@ export function show(figures: Figures): string {
     [
       ['pods that come and go', String(newcomers.length)],
       ['never reached, reachable or refusing', unproven.map(({ name }) => name).join('\n') || 'none'],
+      ['slowest to start', slowest('startedAfterMs')],
       ['slowest to reach a pod', slowest('reachesAfterMs')],
       ['slowest to be reached', slowest('reachedAfterMs')],
       ['slowest to refuse', slowest('refusesAfterMs')],

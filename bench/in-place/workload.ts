@@ -84,7 +84,7 @@ export const inBothFamilies = (one: Manifest): Manifest => ({
   spec: { ...one.spec, ipFamilyPolicy: 'PreferDualStack' },
 })
 
-function policies(): Manifest[] {
+function policies(count: number): Manifest[] {
   const newcomers = { matchLabels: { role: 'newcomer' } }
   const open = [tcpPort(8080), tcpPort(ports.echo), { port: ports.echo, protocol: 'UDP' as const }]
   const admit = (name: string, to: object, from: object, allowed = open) =>
@@ -105,7 +105,7 @@ function policies(): Manifest[] {
     }),
   ]
   const filler = (at: number) => app(`app-${at % size.fillerApps}`)
-  const others = Array.from({ length: size.policies - tried.length }, (_, at) => {
+  const others = Array.from({ length: count - tried.length }, (_, at) => {
     const round = Math.floor(at / size.fillerApps)
     return admit(`app-${at}`, filler(at), filler(at + round + 1), [tcpPort(8080 + round)])
   })
@@ -133,9 +133,9 @@ export async function applyAndWait(lab: Lab, objects: readonly Manifest[]): Prom
   })
 }
 
-/** 40 pods, or `count` but at least `fewestPods`, and 60 policies. Resolves when the pods are ready. Safe to repeat. */
-export const addWorkload = (lab: Lab, count = size.pods): Promise<void> =>
-  applyAndWait(lab, [namespace(space), ...policies(), ...services(), ...pods(lab, count)])
+/** By default 40 pods and 60 policies, and at least `fewestPods` and 8. Resolves when the pods are ready. Safe to repeat. */
+export const addWorkload = (lab: Lab, count = size.pods, policyCount = size.policies): Promise<void> =>
+  applyAndWait(lab, [namespace(space), ...policies(policyCount), ...services(), ...pods(lab, count)])
 
 /** Adds pause containers until the node has 110 pods, the kubelet's limit. The probe sends from each of them. */
 export async function fillNode(lab: Lab, node: string): Promise<void> {

@@ -1,0 +1,144 @@
+/**
+ * Measures the commit on a real cluster of a server and several agents, beside a plain restart of K3s and the commit of an earlier
+ * release (docs/measurements.md). All three work under the probe of observe.ts, which replaces a pod every five seconds.
+ *
+ * One cluster serves all, in these parts. `restart`: K3s restarts on flannel, one node after the other. `trial`: the earlier release
+ * goes to the trial. `earlier`: it commits. `back`: this release rolls back to the trial. `commit`: it commits.
+ *
+ * Run it as root, with the variables of the real tests: npx node bench/in-place/commit.ts CLONE_OF_THE_EARLIER_RELEASE [--agents 6]
+ * After an error the cluster stays, and `--from PART` goes on. It exits with 1 if the commit lost more than the restart.
+ */
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { parseArgs } from 'node:util'
+import { exitCodes } from '../../src/base/errors.ts'
+import { readPlanFile } from '../../src/engine/plan-file.ts'
+import { find, type Lab, up } from '../../src/lab/lab.ts'
+import { deployment, namespace } from '../../src/lab/scenarios/manifests.ts'
+import { takesMs } from '../../src/report/plan-summary.ts'
+import { table } from '../../src/report/table.ts'
+import { operatorOf } from '../../test/lab/support/default-k3s/operator.ts'
+import { realK3s, takeDown } from '../../test/lab/support/fresh-lab.ts'
+import { onNode } from '../../test/lab/support/lab-access.ts'
+import { say } from '../support/bench-lab.ts'
+import { type Figures, isProven } from './figures.ts'
+import { observe } from './observe.ts'
+import { show } from './show.ts'
+import { addWorkload, applyAndWait, space, web } from './workload.ts'
+
+const name = 'commit'
+const options = { agents: { type: 'string', default: '6' }, from: { type: 'string' } } as const
+const { values, positionals } = parseArgs({ options, allowPositionals: true })
+if (positionals[0] === undefined)
+  throw new Error('usage: npx node bench/in-place/commit.ts CLONE [--agents N] [--from PART]')
+const clone = resolve(positionals[0])
+
+/** With few pods, and one pod of the Service `several` on each agent. */
+async function freshCluster(): Promise<Lab> {
+  await takeDown(name)
+  const twin = { summary: 'the commit', minNodes: 5, workload: () => ({ pods: 0, objects: [namespace('empty')] }) }
+  const disabled = ['traefik', 'metrics-server', 'local-storage'] as const
+  const made = await up({ name, servers: 1, agents: Number(values.agents), disabled, twin, k3s: await realK3s(), say })
+  const nodes = made.nodes.flatMap((node) => (node.role === 'agent' ? node.name : []))
+  await addWorkload(made, 0, 0)
+  await onNode(made, 's1', `k3s kubectl -n ${space} delete deployment several --cascade=foreground`)
+  await applyAndWait(made, [
+    deployment({ namespace: space, name: 'several', replicas: nodes.length }, web(), { nodes, apart: true }),
+  ])
+  return made
+}
+
+// Commands in a lab can't download what the build of the nodes' program needs.
+const { openBuilds } = await import(join(clone, 'src/access/program/builds.ts'))
+await openBuilds(say)(process.arch === 'arm64' ? 'arm64' : 'amd64')
+const lab = values.from === undefined ? await freshCluster() : find(name)
+const operators = { earlier: await operatorOf(lab, join(clone, 'src/cli/main.js')), commit: await operatorOf(lab) }
+type Release = keyof typeof operators
+const fileOf = (what: string) => join(lab.stateDir, `${what}.json`)
+
+interface Measured extends Figures {
+  /** The output of `migrate`. */
+  said: string
+}
+
+async function measure(part: string, work: () => Promise<string>): Promise<void> {
+  let said = ''
+  const figures = await observe(lab, async () => {
+    said = await work()
+  })
+  say(show(figures))
+  writeFileSync(fileOf(part), JSON.stringify({ ...figures, said } satisfies Measured))
+}
+
+const commitWith = (release: Release) => measure(release, () => operators[release].must('resume', '--yes'))
+
+const parts: Record<string, () => Promise<unknown>> = {
+  // systemctl returns when K3s has said that it is ready.
+  restart: () =>
+    measure('restart', async () => {
+      for (const node of lab.nodes)
+        await onNode(lab, node.name, `systemctl restart k3s${node.role === 'agent' ? '-agent' : ''}`)
+      return ''
+    }),
+  async trial() {
+    if (!operators.earlier.hasInventory()) await operators.earlier.init({ podCidr: 'keep' })
+    for (const release of ['commit', 'earlier'] as const)
+      await operators[release].must('plan', '-o', fileOf(`plan-${release}`))
+    await operators.earlier.ends(exitCodes.stopped, ['run', fileOf('plan-earlier'), '--until', 'trial', '--yes'])
+  },
+  earlier: () => commitWith('earlier'),
+  back: () => operators.commit.must('rollback', '--to', 'trial', '--yes'),
+  commit: () => commitWith('commit'),
+}
+
+const ids = Object.keys(parts)
+if (!ids.includes(values.from ?? 'restart')) throw new Error(`--from: expected one of ${ids.join(', ')}`)
+for (const id of ids.slice(ids.indexOf(values.from ?? 'restart'))) {
+  say(`== ${new Date().toISOString().slice(11, 19)} ${id}`)
+  await parts[id]?.()
+}
+
+/** Of all that follows the trial, by the plan that this release made on flannel. */
+async function estimateOf(part: string): Promise<string> {
+  if (!existsSync(fileOf(`plan-${part}`))) return ''
+  const { steps } = (await readPlanFile(fileOf(`plan-${part}`))).plan
+  return seconds(takesMs(steps.slice(steps.findIndex(({ stepId }) => stepId === 'trial') + 1)))
+}
+
+const seconds = (ms: number) => (ms / 1000).toFixed(0)
+const sum = <One>(all: readonly One[], of: (one: One) => number) => all.reduce((sofar, one) => sofar + of(one), 0)
+const lost = (paths: Figures['paths']) => sum(paths, ({ failed }) => failed)
+const lostText = (paths: Figures['paths']) => `${lost(paths)} of ${sum(paths, ({ attempts }) => attempts)}`
+/** Cilium carries no multicast. */
+const requests = ({ paths }: Figures) => paths.filter((path) => !path.name.startsWith('multicast'))
+const newPods = ({ newcomers, startedAt }: Figures) =>
+  newcomers.filter(({ createdAt }) => (createdAt ?? '') >= startedAt)
+
+const columns = ['restart', 'commit', 'earlier']
+const measured = (part: string): Measured => JSON.parse(readFileSync(fileOf(part), 'utf8'))
+const all = columns.map(measured)
+const row = (title: string, of: (one: Measured) => string | number) => [title, ...all.map((one) => String(of(one)))]
+const rows = [
+  ['', 'a plain restart', 'this release', 'the earlier release'],
+  row('time, s', ({ tookMs }) => seconds(tookMs)),
+  ["the plan's estimate, s", ...(await Promise.all(columns.map(estimateOf)))],
+  row('requests lost: the Service on all agents', ({ paths }) =>
+    lostText(paths.filter((path) => path.name === 'Service, three backends')),
+  ),
+  row('requests lost: all paths', (one) => lostText(requests(one))),
+  row(
+    'open connections ended',
+    ({ held }) => `${sum(held, (one) => one.lost.length)} of ${sum(held, (one) => one.connections)}`,
+  ),
+  row('forbidden, got through', ({ forbidden }) => sum(forbidden, (one) => one.gotThrough)),
+  row('new pods', (one) => newPods(one).length),
+  row('of those, never proved to work', (one) => newPods(one).filter((pod) => !isProven(pod)).length),
+  row('longest from creation to start, s', (one) =>
+    seconds(Math.max(...newPods(one).map((pod) => pod.startedAfterMs ?? 0))),
+  ),
+]
+const [restart, commit] = [measured('restart'), measured('commit')]
+const told = commit.said.split('\n').filter((line) => /\bwave\b|new pods?\b.*\d s\b/i.test(line))
+console.log([...table(rows, 120), '', 'This release said:', ...told].join('\n'))
+if (lost(requests(commit)) > lost(requests(restart))) process.exitCode = 1
+else await takeDown(name)
