@@ -72,10 +72,10 @@ async function expectGuardsUnfired(): Promise<void> {
   }
 }
 
-/** The commands that timed out or lost their connection. */
+/** The commands that timed out or lost their connection. To disarm a guard, `migrate` closes the old one itself. */
 const lostCommands = () =>
   globSync(join(lab.stateDir, `.migrate/${name}/runs/*/log/*.log`)).flatMap(
-    (file) => readFileSync(file, 'utf8').match(/^\S+ #\d+ (outcome unknown|error).*/gm) ?? [],
+    (file) => readFileSync(file, 'utf8').match(/^\S+ #\d+ (outcome unknown|error): (?!this program closed).*/gm) ?? [],
   )
 
 test('in each direction, the line takes 75 ms and carries 1 Mbit/s', async () => {
