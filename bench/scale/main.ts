@@ -18,8 +18,7 @@ import { readDurations } from './real-run.ts'
 type Counted = 'agents' | 'pods' | 'commands' | 'requests' | 'objects' | 'screenLines'
 type Timed = 'planMs' | 'runMs' | 'estimateMs' | 'operatorMs' | 'simulatorMs'
 type Sized = 'mostBytes' | 'clusterBytes' | 'sentBytes' | 'receivedBytes' | 'planBytes' | 'journalBytes'
-/** `steps`: the ms of each, by its id. */
-export type Figures = Record<Counted | Timed | Sized, number> & { steps: Record<string, number> }
+export type Figures = Record<Counted | Timed | Sized, number> & { steps: Record<string, Record<'ms' | 'commands' | 'requests', number>> }
 
 const sizes = process.argv.length > 2 ? process.argv.slice(2) : ['10', '100', '250']
 const all: Figures[] = []
@@ -34,14 +33,14 @@ const row = (title: string, of: (one: Figures) => number, unit = 1, digits = 0) 
   title,
   ...all.map((one) => (of(one) / unit).toFixed(digits)),
 ]
-const longSteps = Object.keys(all[0]?.steps ?? {}).filter((id) => all.some(({ steps }) => (steps[id] ?? 0) >= 20_000))
+const longSteps = Object.keys(all[0]?.steps ?? {}).filter((id) => all.some(({ steps }) => (steps[id]?.ms ?? 0) >= 20_000))
 const rows = [
   row('agents', (one) => one.agents),
   row('pods', (one) => one.pods),
   row('reading for the plan, s', (one) => one.planMs, 1000),
   row('the run, min', (one) => one.runMs, 60_000, 1),
   row("the plan's estimate, min", (one) => one.estimateMs, 60_000, 1),
-  ...longSteps.map((id) => row(`of that ${id}, s`, (one) => one.steps[id] ?? 0, 1000)),
+  ...longSteps.map((id) => row(`of that ${id}, s`, (one) => one.steps[id]?.ms ?? 0, 1000)),
   row("the operator's CPU, s", (one) => one.operatorMs, 1000),
   row("the simulator's CPU, s", (one) => one.simulatorMs, 1000),
   row('memory of both, MB', (one) => one.mostBytes, 1e6),

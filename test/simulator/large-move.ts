@@ -29,7 +29,7 @@ const scenario = { ...inPlace, agents: Number(process.argv[2]) }
 const state = makeLargeCluster(scenario, { agent: real.agentMs })
 const simulation = new MeteredSimulation(state, { bitsPerSecond: 50e6, roundTripMs: 30, commandMs: real.commandMs })
 const inventory = inventoryOf(scenario)
-const steps: Record<string, number> = {}
+const steps: Figures['steps'] = {}
 let screenLines = 0
 
 /** No task and no check is quicker than it was on the real cluster. */
@@ -37,13 +37,16 @@ const asSlowAsReal: Alter = (context) => {
   const { clock, journal } = context
   const notBefore = (atMs: number) => clock.sleep(Math.max(0, atMs - clock.nowMs()))
   let checkpointMs = clock.nowMs()
+  let counted = { ...simulation.counts }
   const append: typeof journal.append = async (line) => {
     const { kind, stepId } = JSON.parse(Buffer.from(line).toString())
     const dueMs = checkpointMs + (real.beforeMs[stepId] ?? 0)
     if ((kind === 'intent' || kind === 'checkpoint') && dueMs > clock.nowMs()) await notBefore(dueMs)
     await journal.append(line)
     if (kind !== 'checkpoint') return
-    steps[stepId] = clock.nowMs() - checkpointMs
+    const { commands, requests } = simulation.counts
+    steps[stepId] = { ms: clock.nowMs() - checkpointMs, commands: commands - counted.commands, requests: requests - counted.requests }
+    counted = { ...simulation.counts }
     checkpointMs = clock.nowMs()
   }
   return withSteps({ ...context, journal: { ...journal, append } }, (step) => {
