@@ -4,6 +4,7 @@ import type { KubeFacts } from '../../access/kube/facts.ts'
 import type { Operation } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flowNameOf } from '../pods/workload.ts'
+import { together } from '../steps/shared-reads.ts'
 import { readKube, type World } from '../steps/world.ts'
 import type { Traffic } from './facts.ts'
 import { gapsOf, namedRows } from './flows.ts'
@@ -54,7 +55,7 @@ export const watched = (planned: Planned): Change => ({
   name: 'flows.watched',
   diff: () => ({ watching: true }),
   render: () => ({ summary: 'start the service cni-migrate-drops' }),
-  apply: async (world, target) => await startWatcher(world, target, await readKube(world), planned),
+  apply: async (world, target, _change, task) => await startWatcher(world, target, await readKube(together(world, task)), planned),
   renewal: { of: 'the service cni-migrate-drops', run: (world, target) => renewWatcher(world, target, planned) },
   undo: { how: 'remove the service and its files', run: removeWatcher },
 })

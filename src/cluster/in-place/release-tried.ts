@@ -1,8 +1,9 @@
 /** What the move uses of Cilium and Cilium does not promise is tried on the cluster: docs/design.md#what-is-tried */
 import { FailedError } from '../../base/errors.ts'
 import { linesOf } from '../../engine/gate-step.ts'
-import { type Finding, isBlocking, type Operation } from '../../engine/model.ts'
+import { type Finding, isBlocking, type Operation, type TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { together } from '../steps/shared-reads.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { mustAnswer, type World } from '../steps/world.ts'
 import { dryPackets } from './dry-run.ts'
@@ -10,8 +11,8 @@ import { routerOf } from './layout.ts'
 import { tell } from './program.ts'
 import { releaseHolds } from './release-proof.ts'
 
-async function tryOn(world: World, node: string, timeoutMs: number): Promise<void> {
-  const facts = await world.look(['kube'])
+async function tryOn(world: World, node: string, task: TaskContext): Promise<void> {
+  const facts = await together(world, task).look(['kube'])
   const { nodes, services } = mustAnswer(facts.kube)
   const api = services.find(({ namespace, name }) => namespace === 'default' && name === 'kubernetes')
   const range = nodes.find(({ name }) => name === node)?.podCidr
@@ -20,7 +21,7 @@ async function tryOn(world: World, node: string, timeoutMs: number): Promise<voi
   const firstPort = 10_000 + (Math.floor(world.clock.nowMs() / 100) % 20_000)
   const packets = dryPackets(facts, node, routerOf(range), firstPort)
   const apiService = `${api?.clusterIp}:${api?.ports[0]?.port}`
-  await tell(world, node, 'try-release', { apiService, packets }, timeoutMs)
+  await tell(world, node, 'try-release', { apiService, packets }, task.remainingMs())
 }
 
 export const releaseTried: Operation<Facts, World, undefined, Record<never, never>> = {
@@ -34,7 +35,7 @@ export const releaseTried: Operation<Facts, World, undefined, Record<never, neve
   }),
   apply: (world, target, _change, task) =>
     waitFor(world, task, `Cilium's agent on ${target}`, () =>
-      tryOn(world, target, task.remainingMs()).then(() => null),
+      tryOn(world, target, task).then(() => null),
     ),
   async verify(world, target) {
     const isOwn = (finding: Finding) => finding.target === target && isBlocking(finding)

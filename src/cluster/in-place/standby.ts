@@ -9,6 +9,7 @@ import { routingProblem } from '../cilium/health.ts'
 import { flannelAbsent } from '../cleanup/flannel.ts'
 import type { Facts } from '../facts/facts.ts'
 import { recreateAgent } from '../release/agents-restarted.ts'
+import { readTogether } from '../steps/shared-reads.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { adoptingConflist } from './adopted.ts'
@@ -134,13 +135,9 @@ export const stoodDown: Operation<Facts, World, Layout | null, Keeper> = {
   fingerprint: ({ own }) => own,
   render: () => ({ summary: 'remove cni-migrate-handover.service, its CNI plugin, its files and the pinned routes' }),
   async apply(world, target, layout, task) {
-    await waitFor(world, task, "Cilium's own routes", async () =>
-      routingProblem(
-        await world.look(['network']),
-        layout.backend === 'host-gw' ? 'native' : 'tunnel',
-        world.inventory.cilium.tunnelPort,
-      ),
-    )
+    const mode = layout.backend === 'host-gw' ? 'native' : 'tunnel'
+    const problem = async () => routingProblem(await world.look(['network']), mode, world.inventory.cilium.tunnelPort)
+    await waitFor(world, task, "Cilium's own routes", () => readTogether(world, task, 'the routes of all', problem))
     // An agent writes its configuration a moment after it is ready.
     await waitFor(world, task, `the keeper of ${target} to go`, async () => {
       await standDown(world, target, layout, 'cilium')
