@@ -141,11 +141,13 @@ export function routingProblem(facts: Facts, mode: RoutingMode, tunnelPort: numb
 }
 
 function routesProblem(facts: Facts, { name, network }: NodeFacts, mode: RoutingMode): string | null {
+  const nodes = new Map(facts.kube.nodes.map((one) => [one.name, one]))
+  const routesTo = Map.groupBy(network.routes, (route) => route.slice(0, route.indexOf(' ')))
   for (const other of facts.kube.cilium.nodes.filter((one) => one.name !== name)) {
-    const node = facts.kube.nodes.find((one) => one.name === other.name)
+    const node = nodes.get(other.name)
     for (const range of other.podCidrs) {
       const address = range.includes(':') ? node?.internalIp6 : node?.internalIp
-      const routes = network.routes.filter((route) => route.startsWith(`${range} `))
+      const routes = routesTo.get(range) ?? []
       const wanted =
         mode === 'tunnel'
           ? routes.filter((route) => / dev cilium_host( |$)/.test(route))

@@ -38,8 +38,10 @@ export const destroyOrder = (sets: readonly IpSet[]): string[] =>
   [...sets].sort((a, b) => Number(b.type === 'list:set') - Number(a.type === 'list:set')).map((set) => set.name)
 
 /** The output of `ipset save` after these sets are destroyed. */
-export const withoutSets = (text: string, names: readonly string[]): string =>
-  printIpsets(parseIpsets(text).filter((set) => !names.includes(set.name)))
+export function withoutSets(text: string, names: readonly string[]): string {
+  const gone = new Set(names)
+  return printIpsets(parseIpsets(text).filter(({ name }) => !gone.has(name)))
+}
 
 /** Input for `ipset restore` that destroys these sets. Remove the rules that use them first. */
 export const destroyScript = (names: readonly string[]): string => names.map((name) => `destroy ${name}\n`).join('')

@@ -30,6 +30,12 @@ export type Removal = Record<string, TableRemoval>
 
 export const isNothing = (removal: Removal): boolean => Object.keys(removal).length === 0
 
+/** Only a rule that names one of the chains is split into words, which takes longer than all else. */
+const jumpsTo = (rule: Rule, chains: ReadonlySet<string>): boolean =>
+  chains.size > 0 &&
+  (rule.text.match(/(?<=\s-[jg]\s+)\S+/g) ?? []).some((name) => chains.has(name) || name.includes('"')) &&
+  chains.has(targetOf(rule) ?? '')
+
 /** Rules in a deleted chain go with it. Jumps to it are listed, because the kernel keeps a chain that has jumps. */
 function removalOf(table: Table, ownChains: ReadonlySet<string>, ownRules: ReadonlySet<Rule>): TableRemoval {
   return {
@@ -37,7 +43,7 @@ function removalOf(table: Table, ownChains: ReadonlySet<string>, ownRules: Reado
       .map((chain) => chain.name)
       .filter((name) => ownChains.has(name)),
     rules: rulesOf(table)
-      .filter((rule) => !ownChains.has(rule.chain) && (ownRules.has(rule) || ownChains.has(targetOf(rule) ?? '')))
+      .filter((rule) => !ownChains.has(rule.chain) && (ownRules.has(rule) || jumpsTo(rule, ownChains)))
       .map((rule) => rule.text),
   }
 }
