@@ -106,6 +106,8 @@ interface CollectOptions extends Pick<About, 'sandboxes'> {
   /** The names of all nodes. Each is resolved on this node. */
   nodeNames: readonly string[]
   clock: Clock
+  /** Also the rules and ipset members that every node has for each pod of the cluster. */
+  wholeRules?: boolean
   /** Parts to read too, and the facts that they bring up to date. */
   update?: { parts: readonly NodePart[]; of: NodeFacts } | undefined
 }
@@ -122,9 +124,10 @@ export async function collect<F extends NodeFamily>(
   const { address, sandboxes, clock, update } = options
   const partly = update?.parts.filter((name) => !wanted.some((whole) => whole === parts[name].family)) ?? []
   const known = wanted.some((name) => name === 'sandboxes') ? knownSandboxes(sandboxes) : []
+  const text = `${options.wholeRules ? 'whole_rules_wanted=1\n' : ''}${collectScript([...partly, ...wanted])}`
   const sentMs = clock.nowMs()
   const { stdout } = await mustRun(node, {
-    ...script('facts', collectScript([...partly, ...wanted]), [...known, ...options.nodeNames]),
+    ...script('facts', text, [...known, ...options.nodeNames]),
     mode: 'read',
     timeoutMs: silenceMs,
     progress,

@@ -74,12 +74,13 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
     name: string,
     families: readonly (NodeFamily | NodePart)[],
     before: NodeFacts | undefined,
+    wholeRules: boolean,
   ) => {
     const address = sources.inventory.nodes.find((node) => node.name === name)?.address ?? name
     if (families.length === 0 && before) return before
     const wanted = before ? families.filter(isNodeFamily) : nodeFamilies
     const update = before && { parts: families.filter(isNodePart), of: before }
-    const options = { address, nodeNames, clock: sources.clock, sandboxes: lastSandboxes.get(name), update }
+    const options = { address, nodeNames, clock: sources.clock, sandboxes: lastSandboxes.get(name), update, wholeRules }
     const { clockOffsetMs, ...read } = await collect(sources.nodes.get(name), wanted, options)
     if (read.sandboxes) lastSandboxes.set(name, read.sandboxes)
     const node = { ...before, ...factsWithoutSecrets(read), name, address } as NodeFacts
@@ -107,7 +108,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
       const names = nodeNames.filter(isWanted)
       const readOne = async (name: string): Promise<NodeAnswer> => {
         try {
-          return { node: await readNode(name, ofNodes, previous?.nodes[name]) }
+          return { node: await readNode(name, ofNodes, previous?.nodes[name], families.includes('whole-rules')) }
         } catch (error) {
           if (targets === 'answering' && isNoAnswer(error)) return { silent: name, why: error.message }
           throw error

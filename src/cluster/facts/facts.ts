@@ -51,7 +51,8 @@ export type ClusterFamily = Exclude<
 >
 /** The names of parts of a node's families: of `netfilter`, `etcd` and `k3s`. */
 export type NodePart = 'iptables' | 'etcd-health' | 'cni-dirs'
-export type FamilyName = NodeFamily | NodePart | ClusterFamily
+/** With `whole-rules`, `netfilter` also has what netfilter/read-iptables.sh otherwise leaves out. */
+export type FamilyName = NodeFamily | NodePart | ClusterFamily | 'whole-rules'
 
 /** The facts after a change to some families of one node. A node without facts stays without. */
 export function withNode(facts: Facts, name: string, changed: (node: NodeFacts) => Partial<NodeFacts>): Facts {

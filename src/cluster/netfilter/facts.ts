@@ -20,7 +20,7 @@ export type RulesetName = (typeof rulesetNames)[number]
 const programSchema = z.object({ version: z.string().max(20), backend: z.enum(['nft', 'legacy']) })
 export type IptablesProgram = z.infer<typeof programSchema>
 
-/** The output of `iptables-save`, without counters and comments, and of `ipset save`. */
+/** The output of `iptables-save`, without counters and comments, and of `ipset save`. read-iptables.sh says what is left out. */
 export const netfilterSchema = z.object({
   /** null: the rule set is empty, or the node has no program that reads it. */
   rulesets: z.record(z.enum(rulesetNames), z.string().nullable()),

@@ -80,7 +80,7 @@ export const backupTaken: Operation<Facts, World, undefined, BackupChange> = {
       const file = await readFile(node, path)
       if (file) await world.backups.put(target, backupName(path), file.bytes)
     }
-    const facts = await world.look(['netfilter', 'network'], [target])
+    const facts = await world.look(['netfilter', 'network', 'whole-rules'], [target])
     const now = facts.nodes[target]
     if (!now) throw new FailedError(`the firewall rules of ${target} could not be read`, { host: target })
     const texts: Record<string, string> = {

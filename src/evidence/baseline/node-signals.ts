@@ -69,7 +69,7 @@ export async function watchSignals(node: Node, options: WatchSignalsOptions): Pr
     problems.push(`${node.name}: the journal cannot be read`)
   const how = { mode: 'read', timeoutMs, maxOutputBytes: 8 * 1024 ** 2 } as const
   const containers = await askBaseline(node, 'read-containers', { sinceMs: fromMs }, how).catch(problem)
-  const collected = await collect(node, ['netfilter'], { address: options.address, nodeNames: [], clock }).catch(
+  const collected = await collect(node, ['netfilter'], { address: options.address, nodeNames: [], clock, wholeRules: true }).catch(
     problem,
   )
   const pods = (await options.pods().catch(problem)) ?? []

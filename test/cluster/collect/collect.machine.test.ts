@@ -153,6 +153,24 @@ describe('a server', () => {
     })
   })
 
+  test('what every node has for each pod of the cluster is read only when it is asked for', async () => {
+    const [service, pod, set] = ['SVC', 'SEP', 'DST'].map((kind) => `KUBE-${kind}-ABCDEFGH234567AB`)
+    const setup = `printf 'create ${set} hash:ip\\nadd ${set} 10.42.7.7\\ncreate mine hash:ip\\nadd mine 10.42.8.8\\n' | ipset restore
+      for rule in '-N ${service}' '-N ${pod}' '-A OUTPUT -j ${service}' '-A OUTPUT -j ${pod}' '-A ${service} -j ${pod}' '-A ${pod} -p tcp -j DNAT --to 10.42.7.7'; do
+        iptables-nft -t nat $rule
+      done`
+    const linesOf = async (wholeRules: boolean) => {
+      const { netfilter } = await collect(machine('k1', { setup }), ['netfilter'], { ...options, wholeRules })
+      return `${netfilter.rulesets['ip-nft']}${netfilter.ipsets}`.replaceAll(/ initval \w+/g, '').split('\n')
+    }
+    const [brief, whole] = [await linesOf(false), await linesOf(true)]
+    expect(whole.filter((line) => !brief.includes(line)).sort()).toEqual([
+      `-A ${pod} -p tcp -j DNAT --to-destination 10.42.7.7`,
+      `-A ${service} -j ${pod}`,
+      `add ${set} 10.42.7.7`,
+    ])
+  })
+
   test('all families are read in one round trip, without any secret', async () => {
     const log: string[] = []
     const facts = await collect(machine('k1', { ...server, log }), nodeFamilies, options)

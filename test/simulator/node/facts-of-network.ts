@@ -44,15 +44,28 @@ export const networkSections: SectionsOf = (_state, node) => {
   ]
 }
 
-export const netfilterSections: SectionsOf = (state, node) => {
+/** As `briefly` in read-iptables.sh. */
+const brief = ({ tables, ipsets }: NodeState): Pick<NodeState, 'tables' | 'ipsets'> => ({
+  tables: tables.map(({ name, chains }) => ({
+    name,
+    chains: chains.map((chain) => ({
+      ...chain,
+      rules: chain.name.startsWith('KUBE-SEP-') ? [] : chain.rules.filter((rule) => !rule.includes('-j KUBE-SEP-')),
+    })),
+  })),
+  ipsets: ipsets.map((set) => (/^KUBE-(SRC|DST)-/.test(set.name) ? { ...set, entries: [] } : set)),
+})
+
+export const netfilterSections: SectionsOf = (state, node, _names, script) => {
   syncPolicies(state, node)
+  const { tables, ipsets } = script.includes('\nwhole_rules_wanted=1\n') ? node : brief(node)
   return [
-    ['netfilter.ip-nft', savedTables(node.tables)],
+    ['netfilter.ip-nft', savedTables(tables)],
     ...['version', 'running', 'next', 'reader'].map((whose): [string, string] => [
       `netfilter.${whose}`,
       'iptables v1.8.9 (nf_tables)\n',
     ]),
-    ['netfilter.ipsets', savedSets(node.ipsets)],
+    ['netfilter.ipsets', savedSets(ipsets)],
     ['netfilter.tables', 'table ip filter\ntable ip nat\ntable ip mangle\n'],
   ]
 }

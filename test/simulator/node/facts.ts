@@ -18,6 +18,7 @@ export type SectionsOf = (
   state: ClusterState,
   node: NodeState,
   nodeNames: readonly string[],
+  script: string,
 ) => (readonly [string, SectionText])[]
 
 const sectionsOf: Readonly<Record<NodeFamily, SectionsOf>> = {
@@ -62,7 +63,7 @@ export const factScripts: Readonly<Record<string, Handler>> = {
   facts: (state, node, { args, text }) => {
     const now = `${Math.round(state.nowMs + node.clockSkewMs)}000000\n`
     const nodeNames = args.filter((arg) => !arg.startsWith(','))
-    const families = familiesOf(text).flatMap((family) => sectionsOf[family](state, node, nodeNames))
+    const families = familiesOf(text).flatMap((family) => sectionsOf[family](state, node, nodeNames, text))
     return said(framed([['begin', now], ...families, ['end', now]]), 20)
   },
 }
